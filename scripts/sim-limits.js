@@ -6,6 +6,7 @@
 import { readFileSync } from 'node:fs';
 
 const BY_FILE = {
+  'base/steps': ['STEP_ITEMS'],
   'changestream/position': ['LISTED_MAX'],
   'changestream/progress-log': ['STEPS_MIN'],
   'client/admin/admin': ['REGION_PAGE'],
@@ -58,7 +59,7 @@ const BY_FILE = {
   'pd/state/state-log': ['LOAD_PAGE_MAX'],
   'raft/unstable': ['COMPACT_SLOTS'],
   'region/apply/apply-batches': ['FLIGHTS_MAX', 'JOINED_BYTES_MAX'],
-  'region/apply/apply-fsm': ['BATCH_BYTES_MAX', 'BATCH_ENTRIES_MAX'],
+  'region/apply/apply-fsm': ['BATCH_BYTES_MAX', 'BATCH_ENTRIES_MAX', 'ROUND_KEYS_MAX'],
   'region/changes/capture': ['RANGES_MAX'],
   'region/changes/coverage': ['BOUND_BYTES_MAX', 'CACHED_MAX'],
   'region/changes/outdated': ['PARTS_MAX'],
@@ -79,7 +80,8 @@ const BY_FILE = {
   'region/split/size-scan': ['PAGE_KEYS'],
   'region/txn/collect': ['PAGE_KEYS'],
   'region/txn/lock-waits': ['TRACKED_KEYS_MAX'],
-  'region/write/delete-range': ['LOCK_PAGE_KEYS'],
+  'region/write/delete-range': ['LOCK_PAGE_KEYS', 'VERSIONED_PAGE_KEYS'],
+  'region/write/large-write': ['ENTRY_KEYS_MAX'],
   'server/callers/request-memory': ['SMALL_MESSAGE_BYTES'],
   'server/pd/admin-service': ['EVENTS_PER_ANSWER_MAX', 'REGIONS_PER_ANSWER_MAX'],
   'server/service/batch-stream': ['PIECE_BYTES', 'REPLIES_PER_MESSAGE_MAX'],
@@ -90,7 +92,7 @@ const BY_FILE = {
   'server/service/large-reply': ['LARGE_REPLY_BYTES', 'PART_BYTES'],
   'server/service/raw/scan-views': ['SCAN_PAGE_PAIRS'],
   'server/transport/link': ['FRAME_BYTES_MAX'],
-  'storage/metered-engine': ['BATCHED_KEYS_MAX'],
+  'storage/metered-engine': ['BATCHED_KEYS_MAX', 'PAGE_RECORDS_MAX'],
   'storage/pages': ['DELETE_BATCH_MAX', 'PAGE_KEYS_MAX', 'PREFIX_BYTES'],
   'storage/read-batcher': ['IN_FLIGHT_BYTES_MAX', 'READ_BATCH_KEYS_MAX', 'SMALL_BATCH_BYTES'],
   'storage/region-records': ['PAGE_RECORDS'],

@@ -21,6 +21,8 @@ import { WriteBuffer } from './values.ts';
 
 /** The SDK's largest request in a versioned region reads this many records. */
 const BATCHED_KEYS_MAX = 1024;
+/** The records of a page are converted without a pause. */
+const PAGE_RECORDS_MAX = 1024;
 
 type Values = (Uint8Array | undefined)[];
 
@@ -110,9 +112,10 @@ export class MeteredEngine implements ReadEngine {
   }
 
   scan(options: ScanOptions): Promise<ScanPage> {
+    const limit = Math.min(options.limit, PAGE_RECORDS_MAX);
     return options.snapshot === undefined
       ? withSnapshot(this, ({ snapshot }) => this.scan({ ...options, snapshot }))
-      : this.#readPage((admit) => this.#batcher.engine.scan({ ...options, admit }), sizeOfPage);
+      : this.#readPage((admit) => this.#batcher.engine.scan({ ...options, limit, admit }), sizeOfPage);
   }
 
   /** Reads the value of a user key as of the current turn. */
@@ -191,6 +194,11 @@ export class MeteredEngine implements ReadEngine {
     this.#pinnedBytes += bytes;
   }
 
+  /** Waits for the caller's next turn. @throws ReadRefusedError if the caller has gone */
+  async nextTurn(): Promise<void> {
+    await this.#meter.step(() => Promise.resolve([]), sizeOfValues);
+  }
+
   #mayBatch(keys: number): boolean {
     return !this.#wasBatchRefused && keys <= BATCHED_KEYS_MAX && !this.#meter.expectsLargeRead(keys);
   }
@@ -217,7 +225,7 @@ export class MeteredEngine implements ReadEngine {
     }
     this.#wasBatchRefused = true;
     // Hundreds of reads fail together, so each waits for its turn before it is repeated.
-    await this.#meter.step(() => Promise.resolve([]), sizeOfValues);
+    await this.nextTurn();
     throw REPEAT;
   }
 

@@ -5,9 +5,11 @@
 import { dataKey, keyStateKey } from '../engine/keyspace.ts';
 import type { Engine } from '../env/engine.ts';
 import { MIB } from '../base/units.ts';
+import { keyPages, type View, withSnapshot } from './pages.ts';
 
 /** One key in so many is read as a sample, because a single large entry can block for long while the engine still seems warm. */
 const SAMPLE_STEP = 8;
+const SAMPLES_MAX = 128;
 const SAMPLE_BYTES_MAX: number = MIB;
 /** The writes of the Raft log share the thread pool with these reads. */
 const READS_IN_FLIGHT = 4;
@@ -16,11 +18,8 @@ export function areCold(engine: Engine, keys: readonly Uint8Array[]): boolean {
   if (keys.length === 0 || engine.isCold === undefined) {
     return false;
   }
-  for (
-    let i = SAMPLE_STEP, bytes = 0;
-    i < keys.length && bytes < SAMPLE_BYTES_MAX && !engine.isCold();
-    i += SAMPLE_STEP
-  ) {
+  const step = Math.max(SAMPLE_STEP, Math.ceil(keys.length / SAMPLES_MAX));
+  for (let i = step, bytes = 0; i < keys.length && bytes < SAMPLE_BYTES_MAX && !engine.isCold(); i += step) {
     bytes += engine.getSync(dataKey(keys[i] as Uint8Array))?.length ?? 0;
   }
   return engine.isCold();
@@ -28,11 +27,13 @@ export function areCold(engine: Engine, keys: readonly Uint8Array[]): boolean {
 
 /** It never rejects. Apply meets the same failure if it needs the record. */
 export async function readAhead(engine: Engine, keys: readonly Uint8Array[], isVersioned: boolean): Promise<void> {
-  const left = [...keys.map(dataKey), ...(isVersioned ? keys.map(keyStateKey) : [])];
-  const readRest = async (): Promise<void> => {
-    for (let key = left.pop(); key !== undefined; key = left.pop()) {
-      await engine.get(key);
-    }
+  const stored = [...keys.map(dataKey), ...(isVersioned ? keys.map(keyStateKey) : [])];
+  const count = Math.ceil(stored.length / READS_IN_FLIGHT);
+  const readPart = async (view: Required<View>, part: number): Promise<void> => {
+    const pages = keyPages(view, stored.slice(part * count, (part + 1) * count));
+    while ((await pages.next()).done !== true);
   };
-  await Promise.allSettled(Array.from({ length: READS_IN_FLIGHT }, readRest));
+  await withSnapshot(engine, (view) =>
+    Promise.allSettled(Array.from({ length: READS_IN_FLIGHT }, (_, part) => readPart(view, part))),
+  ).catch(() => {});
 }

@@ -10,7 +10,7 @@ import { toLatin1 } from '../base/bytes.ts';
 import { FULL_RANGE, type KeyRange } from '../base/key-range.ts';
 import { KIB } from '../base/units.ts';
 import { changedTsIfUnlocked, touchedTsOf } from '../codec/txn-records.ts';
-import { keyOfKeyState, keyStateRange } from '../engine/keyspace.ts';
+import { keyStateRange } from '../engine/keyspace.ts';
 import type { Engine, EngineSnapshot, ReadEngine, WriteObserver } from '../env/engine.ts';
 import { laterTs } from '../meta/timestamp.ts';
 import { Cursor } from './pages.ts';
@@ -24,6 +24,9 @@ const PAGE_KEYS = 1024;
 const COMMIT_SLOTS = 16_384;
 
 const ALL_STATES = keyStateRange(FULL_RANGE);
+
+/** Returns the user key of a stored key state in Latin-1. A view of so small an array would cost more than the conversion. */
+const textOf = (stored: Uint8Array): string => toLatin1(stored).substring(1);
 
 /** FNV-1a. */
 function slotOf(key: Uint8Array): number {
@@ -82,7 +85,7 @@ export class StateIndex implements WriteObserver {
       if (stored[0] === family) {
         hasStates = true;
         this.#noteCommit(stored, values[i]);
-        this.#note(toLatin1(keyOfKeyState(stored)), values[i]);
+        this.#note(textOf(stored), values[i]);
       }
     }
     const count = this.#dropped + this.#changes.length;
@@ -129,7 +132,7 @@ export class StateIndex implements WriteObserver {
     return (
       this.#status === 'complete' &&
       (this.#commits?.[slotOf(stored)] ?? 0n) < ts &&
-      (this.#locked.size === 0 || !this.#locked.has(toLatin1(keyOfKeyState(stored))))
+      (this.#locked.size === 0 || !this.#locked.has(textOf(stored)))
     );
   }
 
@@ -153,8 +156,8 @@ export class StateIndex implements WriteObserver {
         const ts = changedTsIfUnlocked(value);
         if (ts !== undefined) {
           this.#floorTs = laterTs(this.#floorTs, ts);
-        } else if (!unlocked.has(toLatin1(keyOfKeyState(stored)))) {
-          this.#addLock(toLatin1(keyOfKeyState(stored)), value.length);
+        } else if (!unlocked.has(textOf(stored))) {
+          this.#addLock(textOf(stored), value.length);
         }
       }
     }

@@ -1,5 +1,6 @@
 /** The store's resolver and the region's commands, with a correct client and one that sends random commands. */
 import { expect, test } from 'vitest';
+import { runSteps } from '../../src/base/steps.ts';
 import { EMPTY_BYTES, utf8 } from '../../src/base/bytes.ts';
 import type { TxnResult } from '../../src/codec/txn-command.ts';
 import type { Engine } from '../../src/env/engine.ts';
@@ -57,7 +58,7 @@ class World {
     }
     const stamp = { nowMs: 1, requests: [1], timestamps: [this.now()] };
     const entry = { type: 'write', epoch: { confVer: 1, version: 1 }, ops: [{ type: 'txn', command }], stamp } as const;
-    const [applied] = executeVersioned(entry, this.records, NO_REVISION).results;
+    const [applied] = runSteps(executeVersioned(entry, this.records, NO_REVISION)).results;
     return (applied as Extract<OpResult, { type: 'txn' }>).result;
   }
 

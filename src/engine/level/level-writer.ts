@@ -1,5 +1,6 @@
 /** The way of a batch to the disk: into the journal, or into the database with its large values beside it. */
 import { LatencyHistogram } from '../../base/histogram.ts';
+import { sleep } from '../../env/clock.ts';
 import { EngineClosedError, type WriteFigures, type WriteOrder } from '../../env/engine.ts';
 import { addSealed } from '../checksum.ts';
 import type { EngineGate } from '../engine-gate.ts';
@@ -20,6 +21,9 @@ import type { Platform } from './platform.ts';
 import type { OpenedDatabase } from './recovery.ts';
 import { Patrol } from './values/patrol.ts';
 import { ValueFiles } from './values/value-files.ts';
+
+/** A larger group is copied into LevelDB's batch over several turns of the event loop. */
+const RECORDS_PER_TURN = 1024;
 
 export class LevelWriter {
   readonly values: ValueFiles;
@@ -163,11 +167,15 @@ export class LevelWriter {
     const largeBytes = journal === undefined ? Infinity : this.#limits.largeValueBytes;
     let hasData = false;
     let addedBytes = 0;
+    let records = 0;
     for (const { emptied } of batches) {
       emptied.forEach((range) => this.#cached.noteEmptied(range));
     }
     for (const { keys, values } of batches) {
       for (let i = 0; i < keys.length; i++) {
+        if (++records % RECORDS_PER_TURN === 0) {
+          await sleep(this.#platform.clock, 0, 'large-batch');
+        }
         const key = keys[i] as Uint8Array;
         const value = values[i];
         const family = familyOf(key);

@@ -96,7 +96,7 @@ export async function runTimed(
       return failed({ type: 'commit-ts-expired', key: keys[0] as Uint8Array, minCommitTs: 0n });
     }
   }
-  return runInParts(command, (part) =>
+  return runInParts(options.engine, command, (part) =>
     runCommand(backend, header, part, { timeMs: times.isSupported ? timeMs : undefined, commitBeforeMs }),
   );
 }

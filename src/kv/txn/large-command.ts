@@ -1,11 +1,14 @@
 /**
- * Divides a command with very many keys, because every replica applies a log entry without a pause. A client could have sent the parts
+ * Divides a command with very many keys, so that other writes of its region can pass between the parts. A client could have sent the parts
  * itself. After a failure it rolls back all keys of its request, so the locks of earlier parts do no harm. Commands that decide a
  * transaction are not divided here: `region/write/large-commit.ts` begins those with their primary.
  */
 import { toLatin1 } from '../../base/bytes.ts';
 import type { TxnCommand, TxnResult } from '../../codec/txn-command.ts';
 import { PART_KEYS, UNDIVIDED_KEYS_MAX } from '../../region/write/large-commit.ts';
+import type { MeteredEngine } from '../../storage/metered-engine.ts';
+
+type Turns = Pick<MeteredEngine, 'nextTurn'>;
 
 const slicesOf = <T>(items: readonly T[]): T[][] =>
   items.length <= UNDIVIDED_KEYS_MAX
@@ -32,9 +35,14 @@ function partsOf(command: TxnCommand): TxnCommand[] {
     : [];
 }
 
-async function runAll(parts: readonly TxnCommand[], run: (part: TxnCommand) => Promise<TxnResult>): Promise<TxnResult> {
+async function runAll(
+  engine: Turns,
+  parts: readonly TxnCommand[],
+  run: (part: TxnCommand) => Promise<TxnResult>,
+): Promise<TxnResult> {
   let whole: TxnResult | undefined;
   for (const part of parts) {
+    await engine.nextTurn();
     const result = await run(part);
     // One secondary without a lock decides the whole check.
     if (result.type === 'failed' || (result.type === 'secondaries' && result.locks.length === 0)) {
@@ -51,7 +59,11 @@ async function runAll(parts: readonly TxnCommand[], run: (part: TxnCommand) => P
   return whole as TxnResult;
 }
 
-export function runInParts(command: TxnCommand, run: (part: TxnCommand) => Promise<TxnResult>): Promise<TxnResult> {
+export function runInParts(
+  engine: Turns,
+  command: TxnCommand,
+  run: (part: TxnCommand) => Promise<TxnResult>,
+): Promise<TxnResult> {
   const parts = partsOf(command);
-  return parts.length === 0 ? run(command) : runAll(parts, run);
+  return parts.length === 0 ? run(command) : runAll(engine, parts, run);
 }

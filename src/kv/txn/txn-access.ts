@@ -316,6 +316,7 @@ class TxnCall {
     for (const group of byTransaction(locks.filter(({ key }) => mayWrite(key)))) {
       for (let at = 0; at < group.length; at += KEYS_PER_COMMAND) {
         const keys = group.slice(at, at + KEYS_PER_COMMAND).map(({ key }) => key);
+        await this.#options.engine.nextTurn();
         const command = commandFor((group[0] as LockInfo).startTs, keys);
         const result = command === undefined ? DONE : await this.serve(header, command, {});
         if (result.type === 'failed') {

@@ -21,6 +21,7 @@ import { assert, unreachable } from '../../base/assert.ts';
 import { BoundedQueue } from '../../base/bounded-queue.ts';
 import type { PeerId, RegionId } from '../../base/ids.ts';
 import { NO_ITEMS } from '../../base/short-list.ts';
+import { runSteps, type Steps } from '../../base/steps.ts';
 import { MIB } from '../../base/units.ts';
 import type { AdminCommand, RaftCommand, WriteCommand } from '../../codec/command.ts';
 import type { ApplyState } from '../../codec/store-record.ts';
@@ -56,12 +57,20 @@ import { keysRead } from './keys-read.ts';
 import type { ReplacedValues } from '../../storage/replaced-values.ts';
 import { stopOnReadFailure } from '../jobs/engine-failure.ts';
 import { isOutOfSpace } from '../maintenance/room.ts';
-import { readReplaced, REPLACED_BYTES_MAX, untilSpace, writeInSteps } from '../write/large-write.ts';
+import {
+  type LargeWriteResult,
+  readReplaced,
+  REPLACED_BYTES_MAX,
+  untilSpace,
+  writeInSteps,
+} from '../write/large-write.ts';
 import { copiesValues } from '../write/cost.ts';
 
 /** A batch this large is written although more entries are waiting. */
 const BATCH_BYTES_MAX: number = 4 * MIB;
 const BATCH_ENTRIES_MAX = 4096;
+/** When the entries of one round have read this many keys, the next one waits for another round. */
+const ROUND_KEYS_MAX = 256;
 /** A warning is logged when more tasks than this wait in one FSM. It is not a limit, because tasks must never be refused. */
 const TASKS_WARN = 10_000;
 /** How long a step held back by a failpoint waits before it is tried again. */
@@ -73,7 +82,7 @@ type RunState =
   | { readonly type: 'running' }
   /** The next step needs every pipelined batch to be durable, or there are too many of them. */
   | { readonly type: 'draining' }
-  /** A failpoint holds the next step back, its keys are being read ahead, or a large write is in progress. */
+  /** A failpoint holds the next step back, it waits for the next round, its keys are being read ahead, or a large write is in progress. */
   | { readonly type: 'paused' }
   /** A batch is in flight. `deletion` is the range deletion to continue when the batch is durable, if there is one. */
   | { readonly type: 'writing'; readonly flight: Flight; readonly deletion: RangeDeletion | undefined }
@@ -134,8 +143,9 @@ export class ApplyFsm {
   #lockSearch: LockSearch | undefined;
   /** The last entry whose keys were read ahead. */
   #readAheadIndex = 0;
+  #roundKeys = 0;
   /** The result of the large write that only lacks its last batch. */
-  #largeWrite: WriteResult | undefined;
+  #largeWrite: LargeWriteResult | undefined;
 
   constructor(ctx: StoreContext, registration: ApplyRest) {
     const { region, peerId, applyState, isMerging, hash, recording } = registration;
@@ -273,6 +283,7 @@ export class ApplyFsm {
 
   /** Submits the collected effects to the engine. The store loop calls this after it has delivered all tasks of the round. */
   endRound(): void {
+    this.#roundKeys = 0;
     if (this.#state.type === 'running' && !this.#batches.isFlushed) {
       this.#submitPlain();
     }
@@ -678,10 +689,15 @@ export class ApplyFsm {
     if (this.#batches.readBytes > REPLACED_BYTES_MAX && !this.#flushed()) {
       return false;
     }
+    if (this.#roundKeys >= ROUND_KEYS_MAX) {
+      this.#pauseFor(() => Promise.resolve());
+      return false;
+    }
     const keys = keysRead({ ctx: this.#ctx, region: this.#region, recording: this.#recording }, command);
     if ((keys.length > 0 && this.#waitsForSpace()) || this.#waitsForKeys(entry, keys)) {
       return false;
     }
+    this.#roundKeys += keys.length;
     const ranges = deletedRanges(command.ops);
     if (ranges.length === 0) {
       const replaced = readReplaced(this.#ctx, this.#region, command, keys);
@@ -689,7 +705,7 @@ export class ApplyFsm {
         this.#startLargeWrite(command, keys);
         return false;
       }
-      this.#finishWrite(entry, this.#executeOps(command, replaced));
+      this.#finishWrite(entry, runSteps(this.#executeOps(command, replaced)));
       return true;
     }
     // The keys of the ranges are deleted in separate batches, before the batch that advances the applied index. No other effect of
@@ -701,7 +717,7 @@ export class ApplyFsm {
     if (versioning !== undefined) {
       return this.#deleteVersioned(entry, command, ranges, versioning);
     }
-    const written = this.#executeOps(command);
+    const written = runSteps(this.#executeOps(command));
     this.#askForPage(new RangeDeletion(this.#ctx.engine, ranges, written));
     return false;
   }
@@ -743,10 +759,13 @@ export class ApplyFsm {
 
   #finishLargeWrite(): void {
     if (this.#largeWrite !== undefined) {
-      this.#finishWrite(this.#currentEntry(), this.#largeWrite);
+      const { result, hasStubs } = this.#largeWrite;
+      this.#finishWrite(this.#currentEntry(), result);
       this.#largeWrite = undefined;
-      this.#batches.pending.wakesReaders = true;
-      this.#submit(undefined);
+      if (hasStubs) {
+        this.#batches.pending.wakesReaders = true;
+        this.#submit(undefined);
+      }
     }
   }
 
@@ -755,20 +774,24 @@ export class ApplyFsm {
     if (index === this.#readAheadIndex) {
       return false;
     }
-    const { engine, router } = this.#ctx;
+    const { engine } = this.#ctx;
     if (!areCold(engine, keys)) {
       return false;
     }
-    // The earlier entries are answered now. If their batch must be awaited, this entry is tried again afterwards.
+    this.#pauseFor(() => {
+      this.#readAheadIndex = index;
+      return readAhead(engine, keys, this.#region.versioning !== undefined);
+    });
+    return true;
+  }
+
+  /** Answers the earlier entries, and retries the current one after the work. If their batch must be awaited, the work is skipped. */
+  #pauseFor(work: () => Promise<void>): void {
     this.endRound();
     if (this.#state.type === 'running') {
-      this.#readAheadIndex = index;
       this.#state = { type: 'paused' };
-      void readAhead(engine, keys, this.#region.versioning !== undefined).then(() =>
-        router.toApply(this.regionId, { type: 'retry' }),
-      );
+      void work().then(() => this.#ctx.router.toApply(this.regionId, { type: 'retry' }));
     }
-    return true;
   }
 
   /** In a versioned region, a range deletion is the only operation of its entry. */
@@ -790,15 +813,15 @@ export class ApplyFsm {
     }
     const fetchedTs = command.stamp?.timestamps?.[0] as bigint;
     const versioned = { versioning, fetchedTs, dropsOldValues: command.stamp?.dropsOldValues };
-    this.#askForPage(new RangeDeletion(this.#ctx.engine, ranges, this.#executeOps(command), versioned));
+    this.#askForPage(new RangeDeletion(this.#ctx.engine, ranges, runSteps(this.#executeOps(command)), versioned));
     return false;
   }
 
-  #executeOps(command: WriteCommand, replaced?: ReplacedValues): WriteResult {
+  *#executeOps(command: WriteCommand, replaced?: ReplacedValues): Steps<WriteResult> {
     const executor = { ctx: this.#ctx, region: this.#region, recording: this.#recording };
     const { writes } = this.#batches.pending;
     writes.replaced = replaced;
-    const result = executeObserved(executor, command, writes, this.#applyState.maxRevision);
+    const result = yield* executeObserved(executor, command, writes, this.#applyState.maxRevision);
     writes.replaced = undefined;
     return result;
   }

@@ -2,6 +2,7 @@
 import { assert } from '../../base/assert.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { NO_ITEMS } from '../../base/short-list.ts';
+import type { Steps } from '../../base/steps.ts';
 import type { Change, FoundChange } from '../../codec/change-record.ts';
 import type { WriteCommand } from '../../codec/command.ts';
 import { decodeDataValue, hasExpiry, isExpired } from '../../codec/data-value.ts';
@@ -31,19 +32,19 @@ export interface Executor {
  * Executes an entry, and notes its changes in the history and in the summary of the region, if the region has those.
  * @param maxRevision the newest commit before the entry
  */
-export function executeObserved(
+export function* executeObserved(
   { ctx, region, recording }: Executor,
   command: WriteCommand,
   writes: WriteBuffer,
   maxRevision: Revision,
-): WriteResult {
+): Steps<WriteResult> {
   const target = ctx.meta.summaries.observe(region, maxRevision, writes);
   const { capture } = region;
   if (capture === undefined) {
-    return executeIn(region, command, target, writes, maxRevision);
+    return yield* executeIn(region, command, target, writes, maxRevision);
   }
   const recorder = new Recorder(target, capture, (recording as Recording).coverageOf(region), ctx.meta.expiries);
-  const result = executeIn(region, command, recorder, writes, maxRevision);
+  const result = yield* executeIn(region, command, recorder, writes, maxRevision);
   (recording as Recording).add(region.range.start, capture, recorder.changes, writes);
   return result;
 }
@@ -54,7 +55,7 @@ function executeIn(
   target: WriteTarget,
   writes: WriteBuffer,
   maxRevision: Revision,
-): WriteResult {
+): Steps<WriteResult> {
   if (versioning === undefined) {
     return executeWrite(command, target, maxRevision);
   }

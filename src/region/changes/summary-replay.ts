@@ -1,4 +1,5 @@
 /** Brings a stored change summary up to date from the entries of the Raft log that were applied after it was stored. */
+import { runSteps } from '../../base/steps.ts';
 import type { WriteCommand, WriteOp } from '../../codec/command.ts';
 import type { Engine } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
@@ -45,7 +46,7 @@ export function replayLog(engine: Engine, region: Region, span: LogSpan, target:
       continue;
     }
     if (command.type === 'write' && checkOpsInRegion(command.ops, region) === undefined) {
-      ({ maxRevision } = executeWrite(withPlainWrites(command), target, maxRevision));
+      ({ maxRevision } = runSteps(executeWrite(withPlainWrites(command), target, maxRevision)));
     } else if (command.type === 'admin' && command.command.type === 'set-capture') {
       maxRevision = nextRevision(maxRevision, command.stamp?.nowMs);
       target.beginCommit?.(maxRevision);

@@ -1,4 +1,5 @@
 /** The fast path executes committed entries as the apply FSM would, and writes their effects together with the apply state. */
+import { runSteps } from '../../base/steps.ts';
 import { withoutFirst } from '../../base/short-list.ts';
 import type { WriteCommand, WriteOp } from '../../codec/command.ts';
 import { decodeRaftCommand } from '../../codec/raft-records.ts';
@@ -79,7 +80,7 @@ function execute(
   ctx.cluster.notePassed(command.stamp?.nowMs ?? 0);
   const writes = waiting?.writes ?? path.newBuffer();
   writes.replaced = replaced;
-  const { results, firstRevision, maxRevision } = executeObserved(path, command, writes, before.maxRevision);
+  const { results, firstRevision, maxRevision } = runSteps(executeObserved(path, command, writes, before.maxRevision));
   writes.replaced = undefined;
   const changes = path.recording?.takeUnpublished();
   const applyState = advance(withCommit(before, index, term), index, term, maxRevision);

@@ -4,8 +4,9 @@
  * on the region's records.
  */
 import type { KeyRange } from '../../base/key-range.ts';
+import { forEachInSteps, type Steps } from '../../base/steps.ts';
 import type { WriteCommand, WriteOp, WriteStamp } from '../../codec/command.ts';
-import type { ForgetKeys, TxnCommand, TxnResult } from '../../codec/txn-command.ts';
+import type { ForgetKeys, Prewrite, TxnCommand, TxnResult } from '../../codec/txn-command.ts';
 import { NO_STATE } from '../../codec/txn-records.ts';
 import { nextRevision, type Revision, revisionAfter } from '../../meta/revision.ts';
 import { laterTs } from '../../meta/timestamp.ts';
@@ -56,14 +57,16 @@ class KeepingTarget implements WriteTarget {
   }
 }
 
-function executePlain(
+function* executePlain(
   { records, fetchedTs, revision }: CommandInput,
-  ops: readonly WriteOp[],
+  count: number,
+  entryOps: readonly WriteOp[],
   results: OpResult[],
-): void {
+): Steps<void> {
+  const ops = entryOps.slice(results.length, results.length + count);
   const locks: LockInfo[] = [];
   let ts = fetchedTs;
-  for (const op of ops) {
+  yield* forEachInSteps(ops, (op) => {
     if (op.type !== 'delete-range' && op.type !== 'txn' && !records.isQuietBefore(op.key, fetchedTs)) {
       const { lock, touchedTs } = records.state(op.key);
       if (lock !== undefined) {
@@ -71,13 +74,13 @@ function executePlain(
       }
       ts = laterTs(ts, touchedTs + 1n);
     }
-  }
+  });
   if (locks.length > 0) {
     ops.forEach(() => results.push({ type: 'locked', locks }));
     return;
   }
   records.data.setCommitTs?.(ts);
-  executeRequest(ops, new KeepingTarget(records, ts), revision, results);
+  yield* executeRequest(count, entryOps, new KeepingTarget(records, ts), revision, results);
 }
 
 function forgetKeys({ records }: CommandInput, { keys }: ForgetKeys): TxnResult {
@@ -90,10 +93,9 @@ function forgetKeys({ records }: CommandInput, { keys }: ForgetKeys): TxnResult 
   return DONE;
 }
 
-function executeCommand(input: CommandInput, command: TxnCommand): TxnResult {
+/** The leader divides these commands if they have many keys, so they need no steps. */
+function executeCommand(input: CommandInput, command: Exclude<TxnCommand, Prewrite>): TxnResult {
   switch (command.type) {
-    case 'prewrite':
-      return prewrite(input, command);
     case 'pessimistic-lock':
       return pessimisticLock(input, command);
     case 'pessimistic-rollback':
@@ -118,26 +120,27 @@ function executeCommand(input: CommandInput, command: TxnCommand): TxnResult {
 }
 
 /** Every request takes the region's next revision, as in a region that is not versioned. */
-export function executeVersioned(
+export function* executeVersioned(
   { ops, stamp }: WriteCommand,
   records: TxnRecords,
   maxRevision: Revision,
-): WriteResult {
+): Steps<WriteResult> {
   const { nowMs, requests, timestamps } = stamp as Required<WriteStamp>;
   const firstRevision = nextRevision(maxRevision, nowMs);
   const results: OpResult[] = [];
   let revision = firstRevision;
   let newest = maxRevision;
   for (const [i, count] of requests.entries()) {
-    const own = ops.slice(results.length, results.length + count);
-    const [first] = own;
+    const first = count === 0 ? undefined : ops[results.length];
     const timeMs = first?.type === 'txn' ? first.timeMs : undefined;
     const input = { records, fetchedTs: timestamps[i] as bigint, revision, nowMs, timeMs };
     records.data.beginCommit?.(revision);
     if (first?.type === 'txn') {
-      results.push({ type: 'txn', result: executeCommand(input, first.command) });
+      const { command } = first;
+      const result = command.type === 'prewrite' ? yield* prewrite(input, command) : executeCommand(input, command);
+      results.push({ type: 'txn', result });
     } else {
-      executePlain(input, own, results);
+      yield* executePlain(input, count, ops, results);
     }
     newest = revision;
     revision = revisionAfter(revision);

@@ -41,7 +41,7 @@ export interface TxnServices {
   /** Tells PD that a wait continues or is over. Returns the cycle that the wait would close, which is usually empty. */
   reportWait(wait: LockWait, isOver: boolean): Promise<readonly LockWait[]>;
   /** Removes the locks and then the keys of the ranges, at whichever stores lead them. */
-  destroyRanges(ranges: readonly KeyRange[]): Promise<void>;
+  destroyRanges(ranges: readonly KeyRange[], signal: AbortSignal): Promise<void>;
 }
 
 /** Fetches timestamps, and the safe points and the cluster time of the timestamps if they are needed. */

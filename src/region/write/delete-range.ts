@@ -22,7 +22,9 @@ import { valueCursor, valuesIn, WriteBuffer } from '../../storage/values.ts';
 
 /** Bytes of one page of keys to delete. */
 const PAGE_BYTES: number = 256 * KIB;
-const LOCK_PAGE_KEYS = 2048;
+const LOCK_PAGE_KEYS = 1024;
+/** Each key of a versioned region also gets a state and an old value. */
+const VERSIONED_PAGE_KEYS = 512;
 
 /** The applier receives the page as a `range-page` message. */
 function askForPage(ctx: StoreContext, region: RegionId, cursor: Cursor, limit: number, keysOnly: boolean): void {
@@ -77,7 +79,8 @@ export class RangeDeletion {
   }
 
   askForPage(ctx: StoreContext, region: RegionId): void {
-    const limit = isBiased(ctx.failpoints, 'bias::small-range-page', region) ? 1 : ctx.config.cleanBatchKeys;
+    const keys = Math.min(ctx.config.cleanBatchKeys, this.#versioned === undefined ? Infinity : VERSIONED_PAGE_KEYS);
+    const limit = isBiased(ctx.failpoints, 'bias::small-range-page', region) ? 1 : keys;
     askForPage(ctx, region, this.#cursor, limit, !this.copiesValues);
   }
 

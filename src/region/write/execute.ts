@@ -5,6 +5,7 @@
 import { assert } from '../../base/assert.ts';
 import { copyBytes, equalBytes } from '../../base/bytes.ts';
 import { isEmptyRange } from '../../base/key-range.ts';
+import { STEP_ITEMS, type Steps } from '../../base/steps.ts';
 import type { Expectation, WriteCommand, WriteOp } from '../../codec/command.ts';
 import { decodeDataValue, encodeDataValue, isExpired, type DataValue } from '../../codec/data-value.ts';
 import { nextRevision, type Revision, revisionAfter, NO_REVISION } from '../../meta/revision.ts';
@@ -110,22 +111,40 @@ function execute(op: WriteOp, buffer: WriteTarget, revision: Revision, isStamped
   }
 }
 
-/** Executes one request of a stamped entry, and appends a result for each operation. After a failed check, it changes nothing. */
-export function executeRequest(
+/** Executes the next operations of an entry, up to `end`. After a failed check it changes nothing, and returns false. */
+function executeUpTo(
+  end: number,
   ops: readonly WriteOp[],
   buffer: WriteTarget,
   revision: Revision,
   results: OpResult[],
-  from: number = 0,
-  end: number = ops.length,
-): void {
-  let isAllowed = true;
-  for (let at = from; at < end; at++) {
-    const op = ops[at] as WriteOp;
+  wasAllowed: boolean,
+): boolean {
+  let isAllowed = wasAllowed;
+  while (results.length < end) {
+    const op = ops[results.length] as WriteOp;
     const result: OpResult = isAllowed || op.type === 'check' ? execute(op, buffer, revision, true) : DONE;
     isAllowed &&= result.type !== 'checked' || result.holds;
     results.push(result);
   }
+  return isAllowed;
+}
+
+/** Executes the next request of a stamped entry, which has `count` operations, and appends a result for each of them. */
+export function* executeRequest(
+  count: number,
+  ops: readonly WriteOp[],
+  buffer: WriteTarget,
+  revision: Revision,
+  results: OpResult[],
+): Steps<void> {
+  const end = results.length + count;
+  let isAllowed = true;
+  while (end - results.length > STEP_ITEMS) {
+    isAllowed = executeUpTo(results.length + STEP_ITEMS, ops, buffer, revision, results, isAllowed);
+    yield;
+  }
+  executeUpTo(end, ops, buffer, revision, results, isAllowed);
 }
 
 export interface WriteResult {
@@ -138,7 +157,11 @@ export interface WriteResult {
 }
 
 /** Executes the operations of an entry in order. */
-export function executeWrite({ ops, stamp }: WriteCommand, buffer: WriteTarget, maxRevision: Revision): WriteResult {
+export function* executeWrite(
+  { ops, stamp }: WriteCommand,
+  buffer: WriteTarget,
+  maxRevision: Revision,
+): Steps<WriteResult> {
   const first = nextRevision(maxRevision, stamp?.nowMs);
   let revision = first;
   let newest = maxRevision;
@@ -154,11 +177,13 @@ export function executeWrite({ ops, stamp }: WriteCommand, buffer: WriteTarget, 
     return { results, firstRevision: NO_REVISION, maxRevision: newest };
   }
   const results: OpResult[] = [];
-  let at = 0;
   for (const count of stamp.requests) {
     buffer.beginCommit?.(revision);
-    executeRequest(ops, buffer, revision, results, at, at + count);
-    at += count;
+    if (count > STEP_ITEMS) {
+      yield* executeRequest(count, ops, buffer, revision, results);
+    } else {
+      executeUpTo(results.length + count, ops, buffer, revision, results, true);
+    }
     newest = revision;
     revision = revisionAfter(revision);
   }

@@ -1,6 +1,6 @@
 /**
- * A small entry may replace hundreds of large values, which a versioned or watched region copies. Such an entry is executed in
- * steps, so that it holds about one value at a time and other regions continue.
+ * An entry may have many thousands of keys, or replace hundreds of large values, which a versioned or watched region copies. Such
+ * an entry is executed in steps, so that it holds about one large value at a time and other regions continue.
  *
  * ```text
  * earlier entries durable ─► stubs of the old values ─► execute ─► old values and history, page by page ─► data and applied index
@@ -10,6 +10,7 @@
  * stop at the applied revision. After a crash, the entry writes the same pages again.
  */
 import { toLatin1 } from '../../base/bytes.ts';
+import type { Steps } from '../../base/steps.ts';
 import { MIB } from '../../base/units.ts';
 import type { WriteCommand, WriteOp } from '../../codec/command.ts';
 import type { ApplyState } from '../../codec/store-record.ts';
@@ -24,11 +25,13 @@ import type { WriteResult } from './execute.ts';
 
 /** An entry that replaces more is executed in steps. A region also waits for the disk when its unwritten entries have read more. */
 export const REPLACED_BYTES_MAX: number = 2 * MIB;
+/** An entry with more keys is executed in steps. */
+const ENTRY_KEYS_MAX = 2048;
 /** Steps would gain little for so few keys. */
 const FEW_KEYS = 2;
 const PAGE_BYTES: number = MIB;
 /** A lookup takes about as long as reading this many bytes. */
-const LOOKUP_BYTES = 2048;
+const LOOKUP_BYTES = 4096;
 const SPACE_CHECK_MS = 250;
 
 const changesValues = (op: WriteOp): boolean =>
@@ -37,6 +40,9 @@ const changesValues = (op: WriteOp): boolean =>
   op.command.type === 'resolve' ||
   (op.command.type === 'prewrite' && op.command.isOnePhase);
 
+const mayCopyValues = (region: Region, ops: readonly WriteOp[]): boolean =>
+  (region.versioning ?? region.capture) !== undefined && ops.some(changesValues);
+
 /** Reads the values that an entry replaces, for its execution in this turn. Returns undefined if they need no check. */
 export function readReplaced(
   { engine }: StoreContext,
@@ -44,7 +50,10 @@ export function readReplaced(
   { ops }: WriteCommand,
   keys: readonly Uint8Array[],
 ): ReplacedValues | 'too-large' | undefined {
-  if (keys.length <= FEW_KEYS || (region.versioning ?? region.capture) === undefined || !ops.some(changesValues)) {
+  if (Math.max(ops.length, keys.length) > ENTRY_KEYS_MAX) {
+    return 'too-large';
+  }
+  if (keys.length <= FEW_KEYS || !mayCopyValues(region, ops)) {
     return undefined;
   }
   const replaced = new ReplacedValues(engine);
@@ -68,17 +77,29 @@ export interface LargeWrite {
   readonly keys: readonly Uint8Array[];
   /** The state before the entry. Its commit index makes a restart complete the entry before it does anything else. */
   readonly applyState: ApplyState;
-  readonly execute: (replaced: ReplacedValues) => WriteResult;
+  readonly execute: (replaced: ReplacedValues) => Steps<WriteResult>;
   readonly isStopped: () => boolean;
 }
 
+export interface LargeWriteResult {
+  readonly result: WriteResult;
+  /** Whether some of its records were too large for memory, and are therefore only on the disk. */
+  readonly hasStubs: boolean;
+}
+
 /** Does everything but the last batch. Returns undefined if the applier has stopped. */
-export async function writeInSteps(ctx: StoreContext, write: LargeWrite): Promise<WriteResult | undefined> {
+export async function writeInSteps(ctx: StoreContext, write: LargeWrite): Promise<LargeWriteResult | undefined> {
   const replaced = await readStubs(ctx, write);
-  if (write.isStopped()) {
-    return undefined;
+  const steps = write.execute(replaced);
+  let result: WriteResult | undefined;
+  while (result === undefined) {
+    await sleep(ctx.clock, 0, 'large-write');
+    if (write.isStopped()) {
+      return undefined;
+    }
+    const step = steps.next();
+    result = step.done === true ? step.value : undefined;
   }
-  const result = write.execute(replaced);
   let batch = ctx.engine.createBatch();
   const writePage = async (): Promise<void> => {
     await untilSpace(ctx, write.region, write.isStopped);
@@ -100,14 +121,14 @@ export async function writeInSteps(ctx: StoreContext, write: LargeWrite): Promis
   if (batch.count > 0) {
     await writePage();
   }
-  return result;
+  return { result, hasStubs: replaced.hasStubs };
 }
 
-async function readStubs(ctx: StoreContext, { command, keys, isStopped }: LargeWrite): Promise<ReplacedValues> {
+async function readStubs(ctx: StoreContext, { region, command, keys, isStopped }: LargeWrite): Promise<ReplacedValues> {
   const replaced = new ReplacedValues(ctx.engine);
   const whole = new Set(command.ops.flatMap((op) => ('key' in op && !acceptsStub(op) ? [toLatin1(op.key)] : [])));
   let bytes = Infinity;
-  for (const key of keys) {
+  for (const key of mayCopyValues(region, command.ops) ? keys : []) {
     if (bytes >= PAGE_BYTES) {
       await sleep(ctx.clock, 0, 'large-write');
       bytes = 0;

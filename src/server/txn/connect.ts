@@ -46,7 +46,7 @@ export function connectTransactions(
     times,
     resolver,
     reportWait: (wait, isOver) => pd.reportWait(wait, isOver),
-    destroyRanges: (ranges) => destroyRanges(core, resolver, ranges),
+    destroyRanges: (ranges, signal) => destroyRanges(core, resolver, ranges, signal),
     close: () => {
       collector.stop();
       core.destroy();

@@ -18,9 +18,10 @@ export async function destroyRanges(
   core: ClientCore,
   resolver: LockResolver,
   ranges: readonly KeyRange[],
+  signal: AbortSignal,
 ): Promise<void> {
   const calls = new TxnCalls(core);
-  const limits = (): CallLimits => limitsOf(core, STEP_TIMEOUT_MS);
+  const limits = (): CallLimits => limitsOf(core, STEP_TIMEOUT_MS, signal);
   // A transaction with a lock in the range is decided first, so that its other keys all get the same outcome.
   const unlock = async (range: KeyRange): Promise<KeyRange> => {
     const { response, region } = await calls.sendToRegion(

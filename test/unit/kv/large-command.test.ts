@@ -6,6 +6,7 @@ import { runInParts } from '../../../src/kv/txn/large-command.ts';
 import { numbered } from '../../support/stubs.ts';
 import { mutation, pessimisticLock, prewrite } from '../../support/txn-requests.ts';
 
+const engine = { nextTurn: () => Promise.resolve() };
 const NAMES = numbered(2_100, String);
 const keys = NAMES.map(utf8);
 const mutations = NAMES.map((name) => mutation(name, 'v'));
@@ -19,7 +20,7 @@ test.each([
   const run = vi.fn(
     async (_: TxnCommand): Promise<TxnResult> => ({ type: 'prewritten', minCommitTs: 0n, onePhaseCommitTs: 0n }),
   );
-  await runInParts(prewrite(1n, {}, { mutations, ...more }), run);
+  await runInParts(engine, prewrite(1n, {}, { mutations, ...more }), run);
   expect(run.mock.calls.map(([part]) => keysOfCommand(part).length)).toEqual(sizes);
 });
 
@@ -29,7 +30,9 @@ test('a pessimistic lock returns the values of all parts in order, and each part
     keys: some.map((value) => ({ value, conflictTs: 0n })),
   });
   const run = vi.fn(async (part: TxnCommand) => acquired(keysOfCommand(part)));
-  expect(await runInParts(pessimisticLock(1n, '0', { keys, absentKeys: [utf8('600')] }), run)).toEqual(acquired(keys));
+  expect(await runInParts(engine, pessimisticLock(1n, '0', { keys, absentKeys: [utf8('600')] }), run)).toEqual(
+    acquired(keys),
+  );
   expect(run.mock.calls.map(([part]) => 'absentKeys' in part && part.absentKeys.length)).toEqual([0, 1, 0, 0, 0]);
 });
 
@@ -41,6 +44,6 @@ test.each<TxnResult>([
     .fn()
     .mockResolvedValueOnce({ type: 'secondaries', locks: [{}], commitTs: 0n })
     .mockResolvedValue(result);
-  expect(await runInParts({ type: 'check-secondaries', startTs: 1n, keys }, run)).toBe(result);
+  expect(await runInParts(engine, { type: 'check-secondaries', startTs: 1n, keys }, run)).toBe(result);
   expect(run).toHaveBeenCalledTimes(2);
 });

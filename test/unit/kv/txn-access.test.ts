@@ -1,5 +1,6 @@
 /** The transactional requests of a store, on one region that executes its commands without Raft. */
 import { beforeEach, describe, expect, test, vi } from 'vitest';
+import { runSteps } from '../../../src/base/steps.ts';
 import { EMPTY_BYTES, fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import type { WriteOp } from '../../../src/codec/command.ts';
 import { encodeDataValue } from '../../../src/codec/data-value.ts';
@@ -62,10 +63,12 @@ async function open() {
     inBatch(engine, (batch) => {
       const buffer = new WriteBuffer(engine);
       const stamp = { nowMs: 1, requests: [ops.length], timestamps: [ts] };
-      const { results } = executeVersioned(
-        { type: 'write', epoch: header.epoch, ops, stamp },
-        new TxnRecords(state.versioning!, buffer, buffer),
-        NO_REVISION,
+      const { results } = runSteps(
+        executeVersioned(
+          { type: 'write', epoch: header.epoch, ops, stamp },
+          new TxnRecords(state.versioning!, buffer, buffer),
+          NO_REVISION,
+        ),
       );
       buffer.drainTo(batch);
       return results;

@@ -41,15 +41,25 @@ const resultsOf = (outcome: EntryOutcome | undefined): readonly unknown[] =>
 describe('applying writes', () => {
   it('reads cold keys ahead, and answers the earlier entries meanwhile', async () => {
     const s = await store();
-    const [get, getSync] = [vi.fn(s.engine.get.bind(s.engine)), vi.fn(s.engine.getSync.bind(s.engine))];
-    Object.assign(s.engine, { get, getSync, isCold: () => true });
+    const [getMany, getSync] = [vi.fn(s.engine.getMany.bind(s.engine)), vi.fn(s.engine.getSync.bind(s.engine))];
+    Object.assign(s.engine, { getMany, getSync, isCold: () => true });
     const outcomes = s.apply(1, [write(6, put('c', '1')), write(7, cas('c', '1', '2'), cas('d', '1', '2'))]);
     s.round();
     expect(resultsOf(outcomes[0])).toEqual([DONE]);
-    expect(get.mock.calls.map(([key]) => key)).toEqual([dataKey(utf8('d')), dataKey(utf8('c'))]);
+    expect(getMany.mock.calls.flatMap(([keys]) => keys)).toEqual([dataKey(utf8('c')), dataKey(utf8('d'))]);
     expect(getSync).not.toHaveBeenCalled();
     await s.run();
     expect(resultsOf(outcomes[1])).toEqual([compared(true, '1'), compared(false)]);
+  });
+
+  it('leaves entries for the next round when the earlier ones have read many keys', async () => {
+    const s = await store();
+    const swaps = Array.from({ length: 300 }, (_, i) => cas(`c${i}`, '1', '2'));
+    const outcomes = s.apply(1, [write(6, ...swaps), write(7, put('d', '1'))]);
+    s.round();
+    expect([outcomes[0]?.type, outcomes[1]]).toEqual(['write-applied', undefined]);
+    await s.run();
+    expect(resultsOf(outcomes[1])).toEqual([DONE]);
   });
 
   it('answers plain writes when they are executed and reports when data and apply state are durable', async () => {

@@ -1,5 +1,6 @@
 /** Both sides of each comparison and guard in the transactional commands, their gate, and the waits for locks. */
 import { beforeEach, describe, expect, test, vi } from 'vitest';
+import { runSteps } from '../../../src/base/steps.ts';
 import { EMPTY_BYTES, utf8 } from '../../../src/base/bytes.ts';
 import type { WriteOp } from '../../../src/codec/command.ts';
 import { EXPIRY_MS_MAX } from '../../../src/codec/data-value.ts';
@@ -46,10 +47,8 @@ describe('the commands', () => {
 
   function execute(op: WriteOp, ts: bigint) {
     const stamp = { nowMs: 1_000, requests: [1], timestamps: [ts] };
-    return executeVersioned(
-      { type: 'write', epoch: { confVer: 1, version: 1 }, ops: [op], stamp },
-      records(),
-      NO_REVISION,
+    return runSteps(
+      executeVersioned({ type: 'write', epoch: { confVer: 1, version: 1 }, ops: [op], stamp }, records(), NO_REVISION),
     ).results[0];
   }
 

@@ -1,5 +1,6 @@
 /** The rules of the transactional commands, executed as the entries of one region. */
 import { beforeEach, describe, expect, test } from 'vitest';
+import { runSteps } from '../../../src/base/steps.ts';
 import { EMPTY_BYTES, fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import type { WriteOp } from '../../../src/codec/command.ts';
 import { decodeDataValue } from '../../../src/codec/data-value.ts';
@@ -43,7 +44,7 @@ function execute(ops: WriteOp[], fetchedTs: bigint) {
   const command = decodeRaftCommand(
     encodeRaftCommand({ type: 'write', epoch: { confVer: 1, version: 1 }, ops, stamp }),
   );
-  return command.type === 'write' ? executeVersioned(command, records(), NO_REVISION).results : [];
+  return command.type === 'write' ? runSteps(executeVersioned(command, records(), NO_REVISION)).results : [];
 }
 
 function run(command: TxnCommand, fetchedTs = 0n) {

@@ -1,4 +1,5 @@
 /** One store with one region over the memory engine; writes take effect at once, without Raft. */
+import { runSteps } from '../../../src/base/steps.ts';
 import { utf8 } from '../../../src/base/bytes.ts';
 import { rangeContains, rangeCovers } from '../../../src/base/key-range.ts';
 import { peerId, regionId, storeId } from '../../../src/base/ids.ts';
@@ -214,10 +215,8 @@ export class KvFixture implements KvBackend {
       encodeRaftCommand({ type: 'write', epoch: this.region.epoch, ops, ...(isStamped ? { stamp } : {}) }),
     );
     const buffer = new WriteBuffer(this.engine);
-    const { results, firstRevision, maxRevision } = executeWrite(
-      command as WriteCommand,
-      buffer,
-      asRevision(this.#maxRevision),
+    const { results, firstRevision, maxRevision } = runSteps(
+      executeWrite(command as WriteCommand, buffer, asRevision(this.#maxRevision)),
     );
     this.#maxRevision = revisionBits(maxRevision);
     const batch = this.engine.createBatch();

@@ -1,6 +1,7 @@
 /** Prewrite checks all keys, and then locks them or, in a one-phase commit, applies the changes. */
 import { equalBytes } from '../../../base/bytes.ts';
 import { NO_ITEMS } from '../../../base/short-list.ts';
+import { forEachInSteps, type Steps } from '../../../base/steps.ts';
 import type { Mutation, Prewrite, Prewritten, TxnFailure } from '../../../codec/txn-command.ts';
 import type { KeyState, StoredLock } from '../../../codec/txn-records.ts';
 import { laterTs, tsMs } from '../../../meta/timestamp.ts';
@@ -17,16 +18,20 @@ const prewritten = (minCommitTs: bigint, onePhaseCommitTs: bigint): Prewritten =
 const lockTypeOf = ({ op }: Mutation): LockType => (op === 'delete' || op === 'lock' ? op : 'put');
 
 /** A repeated request gets the answer of the first, whatever has happened to its keys since. */
-function answerFromOutcome(records: TxnRecords, command: Prewrite): Prewritten | TxnFailure | undefined {
+function* answerFromOutcome(records: TxnRecords, command: Prewrite): Steps<Prewritten | TxnFailure | undefined> {
   const { startTs, isAsync, isOnePhase } = command;
-  let rolledBack: Mutation | undefined;
-  for (const mutation of command.mutations) {
+  let rolledBack = undefined as Mutation | undefined;
+  let committed = undefined as Prewritten | undefined;
+  yield* forEachInSteps(command.mutations, (mutation) => {
     const commitTs = records.outcome(mutation.key, startTs);
     if (commitTs === ROLLED_BACK) {
       rolledBack ??= mutation;
     } else if (commitTs !== undefined) {
-      return prewritten(isAsync || isOnePhase ? commitTs : 0n, isOnePhase ? commitTs : 0n);
+      committed ??= prewritten(isAsync || isOnePhase ? commitTs : 0n, isOnePhase ? commitTs : 0n);
     }
+  });
+  if (committed !== undefined) {
+    return committed;
   }
   const { safePoint } = records.versioning;
   if (startTs < safePoint) {
@@ -107,10 +112,10 @@ function failureOf(errors: readonly KeyError[]): TxnFailure {
   return { type: 'failed', errors: final === undefined ? errors : [final] };
 }
 
-export function prewrite(input: CommandInput, command: Prewrite): Prewritten | TxnFailure {
+export function* prewrite(input: CommandInput, command: Prewrite): Steps<Prewritten | TxnFailure> {
   const { records } = input;
   const { startTs, mutations, maxCommitTs, forUpdateTs } = command;
-  const known = answerFromOutcome(records, command);
+  const known = yield* answerFromOutcome(records, command);
   if (known !== undefined) {
     return known;
   }
@@ -118,11 +123,11 @@ export function prewrite(input: CommandInput, command: Prewrite): Prewritten | T
   const own: StoredLock[] = [];
   const fresh: Mutation[] = [];
   let commitTs = laterTs(laterTs(input.fetchedTs, command.minCommitTs), laterTs(startTs, forUpdateTs ?? 0n) + 1n);
-  for (const mutation of mutations) {
+  yield* forEachInSteps(mutations, (mutation) => {
     const { lock, touchedTs } = records.state(mutation.key);
     if (lock?.startTs === startTs && lock.type !== 'pessimistic') {
       own.push(lock);
-      continue;
+      return;
     }
     const error = errorOfWrite(input, mutation, command);
     if (error !== undefined) {
@@ -131,7 +136,7 @@ export function prewrite(input: CommandInput, command: Prewrite): Prewritten | T
       fresh.push(mutation);
       commitTs = laterTs(commitTs, laterTs(touchedTs + 1n, lock?.minCommitTs ?? 0n));
     }
-  }
+  });
   const isRepeated = own.length > 0 && fresh.length === 0;
   if (isRepeated) {
     // Readers may already have committed the transaction at the timestamp of its locks.
@@ -140,16 +145,16 @@ export function prewrite(input: CommandInput, command: Prewrite): Prewritten | T
   const fallsBack = own.some((lock) => !lock.isAsync) || (!isRepeated && maxCommitTs !== 0n && commitTs > maxCommitTs);
   const isOnePhase = command.isOnePhase && !fallsBack && own.length === 0;
   const isAsync = command.isAsync && !fallsBack;
-  for (const key of isOnePhase ? command.reads : NO_ITEMS) {
+  yield* forEachInSteps(isOnePhase ? command.reads : NO_ITEMS, (key) => {
     const error = errorOfRead(key, records.state(key), startTs, commitTs);
     if (error !== undefined) {
       errors.push(error);
     }
-  }
+  });
   if (errors.length > 0) {
     return failureOf(errors);
   }
-  for (const mutation of fresh) {
+  yield* forEachInSteps(fresh, (mutation) => {
     const { key, value, ttlMs: valueTtlMs } = mutation;
     const type = lockTypeOf(mutation);
     if (isOnePhase) {
@@ -170,6 +175,6 @@ export function prewrite(input: CommandInput, command: Prewrite): Prewritten | T
       const lock = { type, startTs, primary, ttlMs, minCommitTs, txnSize, isAsync, secondaries, value, valueTtlMs };
       records.setLock(key, forUpdateTs === undefined ? lock : { ...lock, forUpdateTs });
     }
-  }
+  });
   return isOnePhase ? prewritten(0n, commitTs) : prewritten(isAsync ? commitTs : 0n, 0n);
 }

@@ -4,7 +4,7 @@ import { briefOf } from '../../../client/core/errors.ts';
 import { NO_CONTEXT } from '../request-context.ts';
 import type { Handler } from '../call.ts';
 
-export const destroyRange: Handler<'UnsafeDestroyRange'> = ({ access, backend }, request, _call, respond, fail) => {
+export const destroyRange: Handler<'UnsafeDestroyRange'> = ({ access, backend }, request, call, respond, fail) => {
   const range = { start: request.startKey, end: request.endKey };
   // Clients name no store, but the cluster and the API version must still be checked.
   const context = {
@@ -16,10 +16,15 @@ export const destroyRange: Handler<'UnsafeDestroyRange'> = ({ access, backend },
     const parts = [...(backend.regionsIn?.(range) ?? [])].flatMap(
       (region) => intersectRanges(range, region.range) ?? [],
     );
-    backend.txn.destroyRanges(parts).then(
-      () => respond({ error: '' }),
-      (cause: unknown) =>
-        fail(undefined, `the range was not completely destroyed, so repeat the call: ${briefOf(cause)}`),
-    );
+    const gone = new AbortController();
+    const forget = call.client.onGone(() => gone.abort());
+    backend.txn
+      .destroyRanges(parts, gone.signal)
+      .finally(forget)
+      .then(
+        () => respond({ error: '' }),
+        (cause: unknown) =>
+          fail(undefined, `the range was not completely destroyed, so repeat the call: ${briefOf(cause)}`),
+      );
   }
 };

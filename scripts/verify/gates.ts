@@ -6,6 +6,8 @@ import { fileURLToPath } from 'node:url';
 
 export const ROOT: string = fileURLToPath(new URL('../..', import.meta.url));
 const MINUTE_MS = 60_000;
+/** The commit of version 0.10.0. */
+const LAST_RELEASE = '47e13f53';
 
 export type Depth = 'quick' | 'long' | 'soak';
 
@@ -44,12 +46,12 @@ function vitest(name: string, projects: readonly string[], limitMinutes: number)
 const build = check('build', 'scripts/build.js');
 
 /** Checks the build against earlier releases. Their packages and data are beside the project, if they are present. */
-const releases: Gate = {
+const releases = (...only: string[]): Gate => ({
   name: 'releases',
   type: 'optional-script',
-  command: ['bash', join(ROOT, '..', 'shared', 'compat', 'check')],
+  command: ['bash', join(ROOT, '..', 'shared', 'compat', 'check'), ...only],
   limitMs: 30 * MINUTE_MS,
-};
+});
 
 export function stagesOf(depth: Depth): readonly (readonly Gate[])[] {
   if (depth === 'quick') {
@@ -87,7 +89,7 @@ export function stagesOf(depth: Depth): readonly (readonly Gate[])[] {
         45 * scale,
       ),
       { ...vitest('tikv-clients', ['tikv-clients'], 30), maySkipAll: true },
-      releases,
+      depth === 'soak' ? releases() : releases(LAST_RELEASE),
     ],
   ];
 }

@@ -138,7 +138,7 @@ async function outcomeOf(gate: Gate, depth: Depth, scratch: string): Promise<Out
     return runVitest(gate, depth, scratch);
   }
   const isScript = gate.type === 'optional-script';
-  if (isScript && !existsSync(gate.command.at(-1) as string)) {
+  if (isScript && !existsSync(gate.command[1] as string)) {
     return { skipped: 1, note: 'skipped, because its script is not present' };
   }
   const code = await run(gate, depth);

@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { createServer, type Server } from 'node:net';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { firstInCi } from '../support/depth.ts';
 import { parse } from 'yaml';
 import { braid, type Ended, Program, TemporaryDirectory, TestCluster, waitFor } from './cluster.ts';
 
@@ -302,7 +303,7 @@ describe('reading commands', () => {
       ['get', 'row00001'],
       ['version'],
     ];
-    for (const args of commands) {
+    for (const args of firstInCi(3, commands)) {
       const asJson = await run(...args, '-o', 'json');
       expect(asJson.code, `${args.join(' ')}: ${asJson.stderr}`).toBe(0);
       expect(JSON.parse(asJson.stdout)).toMatchObject({ apiVersion: 'braid/v1' });

@@ -5,7 +5,7 @@
 import { cpSync, rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
-import { IS_LONG, longTest } from '../support/depth.ts';
+import { IS_LONG, soakTest } from '../support/depth.ts';
 import { stepsOf } from '../support/manual-page.ts';
 import { ROOT, readText } from '../tidy/source-tree.ts';
 import { ensureBuilt, TemporaryDirectory } from './cluster.ts';
@@ -36,7 +36,7 @@ test('every command of README works in its order and prints what is shown', asyn
   await runner.run(steps);
 });
 
-longTest('a package made from a clean clone has the program', () => {
+soakTest('a package made from a clean clone has the program', () => {
   // The first command of the README installed the dependencies. Packing must build the program again.
   rmSync(join(copy, 'dist'), { recursive: true, force: true });
   expect(outputOf('npm pack --dry-run --json', copy, env)).toContain('"dist/cli/main.js"');

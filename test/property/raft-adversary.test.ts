@@ -12,7 +12,7 @@ import { runSeed } from './raft-adversary.ts';
 const ADVERSARY = 'test/property/raft-adversary.ts';
 
 /** Seeds of one ordinary run of the tests, in portions so that a failure names a small range. */
-const PORTIONS = bySoak(2, 10);
+const PORTIONS = bySoak(1, 10);
 const SEEDS_PER_PORTION = 700;
 
 /** The search for a planted defect gives up after this many seeds behind the one where it starts. */

@@ -15,7 +15,7 @@ describe('planted defects', () => {
     expect(DEFECTS.length).toBeGreaterThanOrEqual(25);
   });
 
-  for (const name of ['read-index-not-awaited', 'cas-ignores-expected']) {
+  for (const name of firstInCi(1, ['read-index-not-awaited', 'cas-ignores-expected'])) {
     test(`${name} is found within a few seeds`, async () => {
       const { code, output } = await runFrontEnd([
         '--profile',
@@ -34,7 +34,7 @@ describe('planted defects', () => {
 
   // A checker that has died lets all histories pass: each of these defects is found by the one it is here for.
   longTest.each(
-    firstInCi<[string, string, number, string]>(6, [
+    firstInCi<[string, string, number, string]>(3, [
       ['leader-commits-alone', 'lite', 1, 'R4'],
       ['pre-votes-count-as-votes', 'lite', 1, 'E1'],
       ['lease-never-expires', 'clock', 1, 'L2'],

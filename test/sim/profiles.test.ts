@@ -54,8 +54,8 @@ describe('random histories', () => {
   let missed: ReadonlySet<string> | undefined;
 
   // Two profiles run at a time with one worker each, because every worker first spends seconds on compiling the simulator.
-  for (const [profile, seeds] of firstInCi(1, RUNS)) {
-    longTest(`${profile}: ${seeds} seeds keep every promise`, { concurrent: true }, async () => {
+  for (const [profile, seeds] of RUNS) {
+    soakTest(`${profile}: ${seeds} seeds keep every promise`, { concurrent: true }, async () => {
       const { code, output } = await runFrontEnd(['--profile', profile, '--seeds', String(seeds), '--jobs', '1']);
       expect(code, output).toBe(0);
       expect(output).toContain(`${profile}: ${seeds} histories, 0 failed`);

@@ -184,8 +184,10 @@ test('Jest without configuration runs the test of the manual, and code that is l
 });
 
 // The declarations are checked too. That excludes unstorage, whose own declarations compile only with skipLibCheck.
-test.each(['commonjs', 'node16'])('TypeScript 5 with module %s compiles a CommonJS program', (module) => {
-  const program = `
+test.each(bySoak(['commonjs'], ['commonjs', 'node16']))(
+  'TypeScript 5 with module %s compiles a CommonJS program',
+  (module) => {
+    const program = `
     import { type Braid, connect } from 'braidkv';
     import { startCluster } from 'braidkv/testing';
     import { BraidLevel } from 'braidkv/level';
@@ -194,11 +196,12 @@ test.each(['commonjs', 'node16'])('TypeScript 5 with module %s compiles a Common
     // @ts-expect-error: were the types lost, this would pass
     const wrong = (db: Braid): Promise<number> => new BraidLevel(db).get('a');
     console.log([connect, startCluster, BraidLevel, KeyvBraid, BraidStore].every(Boolean));`;
-  writeFileSync(join(fromTarball, 'required.ts'), program);
-  const flags = `--strict --skipDefaultLibCheck --module ${module} --target es2022 --lib es2022 --types node --typeRoots "$SOURCES/node_modules/@types"`;
-  const line = `node_modules/.bin/tsc ${flags} required.ts && node --no-experimental-require-module required.js`;
-  expect(run(line, fromTarball)).toBe('true\n');
-});
+    writeFileSync(join(fromTarball, 'required.ts'), program);
+    const flags = `--strict --skipDefaultLibCheck --module ${module} --target es2022 --lib es2022 --types node --typeRoots "$SOURCES/node_modules/@types"`;
+    const line = `node_modules/.bin/tsc ${flags} required.ts && node --no-experimental-require-module required.js`;
+    expect(run(line, fromTarball)).toBe('true\n');
+  },
+);
 
 test('the command of the manual installs a Kafka client that the package accepts', () => {
   const cwd = project('kafka', `npm install ${TARBALL}`);

@@ -16,7 +16,7 @@ import { fromUtf8 } from '../../../src/base/bytes.ts';
 import { all, type Braid, prefix } from '../../../src/index.ts';
 import { TemporaryDirectory, TestCluster } from '../cluster.ts';
 import { startUserCluster } from '../user-cluster.ts';
-import { bySoak } from '../../support/depth.ts';
+import { bySoak, soakTest } from '../../support/depth.ts';
 
 /** client-go fails all reads after 100 s unless it can read the safe point, so the run is longer than that. */
 const TRANSFER_MS = bySoak(120_000, 190_000);
@@ -148,46 +148,47 @@ describe.skipIf(!hasGo()).concurrent("TiKV's transactional clients", () => {
     expect({ victims, cycleLength }).toEqual({ victims: 1, cycleLength: 3 });
   });
 
-  test('go-ycsb loads, reads, updates and scans with tikv.type=txn', { timeout: LIMIT_MS }, async ({
-    expect,
-    onTestFailed,
-  }) => {
-    onTestFailed(() => void process.stderr.write(cluster.logs()));
-    const ycsb = await buildYcsb(directory.path);
-    /** Returns the number of calls by operation. A failed call is counted under a name that ends in `_ERROR`. */
-    const phase = async (name: 'load' | 'run', threads: number): Promise<Record<string, number>> => {
-      const properties = {
-        'tikv.pd': txnPd,
-        'tikv.type': 'txn',
-        recordcount: YCSB_ROWS,
-        operationcount: YCSB_OPERATIONS,
-        threadcount: threads,
-        readproportion: 0.5,
-        updateproportion: 0.4,
-        scanproportion: 0.1,
-        maxscanlength: 20,
+  soakTest(
+    'go-ycsb loads, reads, updates and scans with tikv.type=txn',
+    { timeout: LIMIT_MS },
+    async ({ expect, onTestFailed }) => {
+      onTestFailed(() => void process.stderr.write(cluster.logs()));
+      const ycsb = await buildYcsb(directory.path);
+      /** Returns the number of calls by operation. A failed call is counted under a name that ends in `_ERROR`. */
+      const phase = async (name: 'load' | 'run', threads: number): Promise<Record<string, number>> => {
+        const properties = {
+          'tikv.pd': txnPd,
+          'tikv.type': 'txn',
+          recordcount: YCSB_ROWS,
+          operationcount: YCSB_OPERATIONS,
+          threadcount: threads,
+          readproportion: 0.5,
+          updateproportion: 0.4,
+          scanproportion: 0.1,
+          maxscanlength: 20,
+        };
+        const flags = Object.entries(properties).flatMap(([key, value]) => ['-p', `${key}=${value}`]);
+        const { stdout } = await run(ycsb, [name, 'tikv', ...flags], { signal: ending.signal });
+        const lines = stdout.slice(stdout.indexOf('Run finished')).matchAll(/^(\w+) +- Takes.*? Count: (\d+)/gm);
+        return Object.fromEntries([...lines].map(([, operation = '', count]) => [operation, Number(count)] as const));
       };
-      const flags = Object.entries(properties).flatMap(([key, value]) => ['-p', `${key}=${value}`]);
-      const { stdout } = await run(ycsb, [name, 'tikv', ...flags], { signal: ending.signal });
-      const lines = stdout.slice(stdout.indexOf('Run finished')).matchAll(/^(\w+) +- Takes.*? Count: (\d+)/gm);
-      return Object.fromEntries([...lines].map(([, operation = '', count]) => [operation, Number(count)] as const));
-    };
-    let isDone = false;
-    const reshaped = reshape(
-      () => `usertable:user${randomInt(10, 90)}`,
-      () => isDone,
-    );
-    try {
-      expect(await phase('load', 4)).toEqual({ INSERT: YCSB_ROWS, TOTAL: YCSB_ROWS });
-      // go-ycsb does not repeat a transaction after a conflict, so only one thread can expect no errors.
-      const some = expect.any(Number);
-      expect(await phase('run', 1)).toEqual({ READ: some, UPDATE: some, SCAN: some, TOTAL: YCSB_OPERATIONS });
-    } finally {
-      isDone = true;
-      await reshaped;
-    }
-    expect(await db.scan(prefix('usertable:')).toArray()).toHaveLength(YCSB_ROWS);
-  });
+      let isDone = false;
+      const reshaped = reshape(
+        () => `usertable:user${randomInt(10, 90)}`,
+        () => isDone,
+      );
+      try {
+        expect(await phase('load', 4)).toEqual({ INSERT: YCSB_ROWS, TOTAL: YCSB_ROWS });
+        // go-ycsb does not repeat a transaction after a conflict, so only one thread can expect no errors.
+        const some = expect.any(Number);
+        expect(await phase('run', 1)).toEqual({ READ: some, UPDATE: some, SCAN: some, TOTAL: YCSB_OPERATIONS });
+      } finally {
+        isDone = true;
+        await reshaped;
+      }
+      expect(await db.scan(prefix('usertable:')).toArray()).toHaveLength(YCSB_ROWS);
+    },
+  );
 });
 
 // The program needs Go.

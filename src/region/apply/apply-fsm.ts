@@ -690,7 +690,9 @@ export class ApplyFsm {
       return false;
     }
     if (this.#roundKeys >= ROUND_KEYS_MAX) {
-      this.#pauseFor(() => Promise.resolve());
+      if (this.#pause()) {
+        this.#ctx.router.toApply(this.regionId, { type: 'retry' });
+      }
       return false;
     }
     const keys = keysRead({ ctx: this.#ctx, region: this.#region, recording: this.#recording }, command);
@@ -774,24 +776,27 @@ export class ApplyFsm {
     if (index === this.#readAheadIndex) {
       return false;
     }
-    const { engine } = this.#ctx;
+    const { engine, router } = this.#ctx;
     if (!areCold(engine, keys)) {
       return false;
     }
-    this.#pauseFor(() => {
+    if (this.#pause()) {
       this.#readAheadIndex = index;
-      return readAhead(engine, keys, this.#region.versioning !== undefined);
-    });
+      void readAhead(engine, keys, this.#region.versioning !== undefined).then(() =>
+        router.toApply(this.regionId, { type: 'retry' }),
+      );
+    }
     return true;
   }
 
-  /** Answers the earlier entries, and retries the current one after the work. If their batch must be awaited, the work is skipped. */
-  #pauseFor(work: () => Promise<void>): void {
+  /** Answers the earlier entries, and waits for a `retry`. Returns false if it waits for their batch instead. */
+  #pause(): boolean {
     this.endRound();
-    if (this.#state.type === 'running') {
+    const mayPause = this.#state.type === 'running';
+    if (mayPause) {
       this.#state = { type: 'paused' };
-      void work().then(() => this.#ctx.router.toApply(this.regionId, { type: 'retry' }));
     }
+    return mayPause;
   }
 
   /** In a versioned region, a range deletion is the only operation of its entry. */

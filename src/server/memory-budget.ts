@@ -52,12 +52,11 @@ export function memoryShares(budgetBytes: number): MemoryShares {
 
 /** What all callers share. A lone caller can use half of each pool. */
 export interface CallerLimits {
+  /** It also limits the values of one reply. A store serves one reply at a time that exceeds the pool. */
   readonly budgetBytes: number;
   /** Requests that are not answered yet. */
   readonly requestBytes: number;
   readonly replyBytes: number;
-  /** The values of one request to read several keys. */
-  readonly readBytesMax: number;
 }
 
 /** Only a flood fills the pools. Large requests are mostly the writes that are being replicated. */
@@ -67,7 +66,6 @@ export function callerLimits(budgetBytes: number): CallerLimits {
     budgetBytes: budgetBytes || UNLIMITED_BUDGET_BYTES,
     requestBytes: 2 * replicationBytes,
     replyBytes: 2 * replyBytes,
-    readBytesMax: 4 * replyBytes,
   };
 }
 

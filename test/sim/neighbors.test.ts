@@ -20,7 +20,7 @@ import { CalmCluster } from './calm-cluster.ts';
 import type { Machine } from './full-cluster.ts';
 import type { TxnConfig } from './transactions/case.ts';
 
-const LIMITS = { budgetBytes: 16 * MIB, requestBytes: 2 * MIB, replyBytes: MIB, readBytesMax: 4 * MIB };
+const LIMITS = { budgetBytes: 16 * MIB, requestBytes: 2 * MIB, replyBytes: MIB };
 const FORMS = {
   small: { rows: 100, value: new Uint8Array(16), batchRows: 100, loops: 40, pointLoops: 96 },
   large: { rows: 4, value: new Uint8Array(128 * KIB), batchRows: 2, loops: 24, pointLoops: 48 },

@@ -58,7 +58,7 @@ export class Ticket implements Meter, Share, Task {
     this.nowMs = nowMs;
     this.timeoutMs = timeoutMs;
     this.isForwarded = arrival.isForwarded === true;
-    this.readBytesMax = callers.limits.readBytesMax;
+    this.readBytesMax = callers.limits.budgetBytes;
     this.#callers = callers;
     this.#batcher = batcher;
     this.#deadlineMs = nowMs + Math.min(limitMs || Infinity, timeoutMs ?? Infinity);

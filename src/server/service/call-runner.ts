@@ -180,8 +180,6 @@ export class CallRunner {
     if (bytes !== undefined && call.tryTake(bytes)) {
       return serve();
     }
-    // A write cannot be divided, so it is refused only if its values exceed the whole memory budget.
-    call.readBytesMax = this.callers.limits.budgetBytes;
     const reserved = bytes === undefined ? call.engine.reserveValues(keys) : call.take(bytes);
     reserved.then(serve, (failure: unknown) => fail(this.#store.access.readFailure(failure), ''));
   }

@@ -35,6 +35,7 @@ import { SCAN_BYTES_DEFAULT, userScanRange } from '../scan-range.ts';
 import { EngineWriteBatch } from '../write-batch.ts';
 import { dataRange, regionLocalRoom } from '../keyspace.ts';
 import { CachedReads } from './cache/cached-reads.ts';
+import { UNKNOWN } from './cache/point-cache.ts';
 import { Compactor } from './compaction.ts';
 import { LevelWriter } from './level-writer.ts';
 import { type Limits, limitsForDisk, spaceOf } from './limits.ts';
@@ -150,6 +151,11 @@ export class LevelEngine implements Engine {
   }
 
   getSync(key: Uint8Array): Uint8Array | undefined {
+    this.#gate.check();
+    const cached = this.#cached.peek(key);
+    if (cached !== UNKNOWN) {
+      return cached;
+    }
     const startMs = this.#platform.clock.monoMs();
     const value = this.#readSync(key);
     this.#coldReads.note(startMs, this.#platform.clock.monoMs(), value?.length ?? 0);
@@ -174,7 +180,6 @@ export class LevelEngine implements Engine {
   }
 
   #readSync(key: Uint8Array): Uint8Array | undefined {
-    this.#gate.check();
     try {
       const stored = this.#writer.journal?.read(key) ?? this.#database.getSync(keyForNativeCall(key));
       const pointer = stored && decodePointer(key, stored);

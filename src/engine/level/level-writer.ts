@@ -24,6 +24,12 @@ import { ValueFiles } from './values/value-files.ts';
 
 /** A larger group is copied into LevelDB's batch over several turns of the event loop. */
 const RECORDS_PER_TURN = 1024;
+/** A larger group would displace the records that are in use. */
+const KEPT_RECORDS_MAX = 4096;
+
+/** Every replica reads a lock again for its commit, and the state and the value of a key for its next change. */
+const hasTransactions = ({ keys }: EngineWriteBatch): boolean =>
+  keys.some((key) => familyOf(key)?.needsVersioning === true);
 
 export class LevelWriter {
   readonly values: ValueFiles;
@@ -159,6 +165,9 @@ export class LevelWriter {
     return collecting(async (batches) => {
       await this.#commit(batches);
       this.#cached.settle();
+      if (batches.reduce((sum, { count }) => sum + count, 0) <= KEPT_RECORDS_MAX && batches.some(hasTransactions)) {
+        batches.forEach(({ keys, values }) => keys.forEach((key, i) => this.#cached.keepWritten(key, values[i])));
+      }
     });
   }
 

@@ -46,7 +46,7 @@ describe('the point cache', () => {
     expect(others.map((bytes) => cache.read(Uint8Array.from(bytes)))).toEqual(others.map(() => UNKNOWN));
   });
 
-  test('holds the three newest keys of a bucket, each once, until one of them is written', () => {
+  test('holds the three newest keys of a bucket, each once and until it is written', () => {
     const cache = new PointCache(ONE_BUCKET);
     const held = (): number[] => [1, 2, 3, 4, 5].flatMap((i) => cache.read(keyOf(i))?.[0] ?? []);
     [1, 2, 3, 4, 4].forEach((i) => cache.keep(keyOf(i), Uint8Array.of(i), 0));
@@ -54,7 +54,7 @@ describe('the point cache', () => {
     cache.noteWrite(keyOf(3), 1);
     cache.keep(keyOf(3), Uint8Array.of(3), 0);
     cache.keep(keyOf(5), Uint8Array.of(5), 1);
-    expect(held()).toEqual([5]);
+    expect(held()).toEqual([2, 4, 5]);
   });
 
   test('knows of writes before its first value, in every bucket', () => {

@@ -69,6 +69,18 @@ export class CachedReads {
     this.empty.settle(this.mark);
   }
 
+  /** Call this after {@link settle}, for each written record in order, if the records are likely to be read soon. */
+  keepWritten(key: Uint8Array, value: Uint8Array | undefined): void {
+    if (familyOf(key)?.isCached === true) {
+      this.#points.replace(key, value, this.mark);
+    }
+  }
+
+  /** Returns what the database has now, if memory knows it. */
+  peek(key: Uint8Array): Uint8Array | undefined | typeof UNKNOWN {
+    return this.#points.read(key);
+  }
+
   /** As of the moment of the call. What memory has was not written since, so it fits whatever the database shows now. */
   async values(keys: readonly Uint8Array[], admit?: AdmitRead): Promise<Values> {
     const values = keys.map((key) => this.#points.read(key));

@@ -3,7 +3,7 @@
  * thread of the pool nor a buffer of the `level` package. The collector sees none of it: records lie in a ring of bytes, where
  * new ones replace the oldest, and a table of numbers finds them by the hash of their keys.
  *
- * A write empties the bucket of its key and leaves its number there. Marks are those of `row-cache.ts`.
+ * A write removes the record of its key, and leaves its number in the bucket. Marks are those of `row-cache.ts`.
  */
 
 const VALUE_BYTES_MAX = 2048;
@@ -64,6 +64,21 @@ class Table {
     return -1;
   }
 
+  remove(bucket: number, key: Uint8Array): void {
+    const { ring, cells } = this;
+    const at = this.find(bucket, key);
+    if (at >= 0) {
+      let cell = bucket + 1;
+      while ((cells[cell] as number) % ring.length !== at) {
+        cell++;
+      }
+      for (; cell < bucket + BUCKET_CELLS - 1; cell++) {
+        cells[cell] = cells[cell + 1] as number;
+      }
+      cells[cell] = 0;
+    }
+  }
+
   add(bucket: number, key: Uint8Array, value: Uint8Array | undefined): void {
     const { ring, cells } = this;
     const bytes = HEAD_BYTES + key.length + (value?.length ?? 0);
@@ -101,7 +116,7 @@ function hasKey(ring: Uint8Array, at: number, key: Uint8Array): boolean {
 
 export class PointCache {
   readonly #bytes: number;
-  /** Made by the first read: followers need none. */
+  /** It is created on first use, because a follower of plain regions needs none. */
   #table: Table | undefined;
   #written = 0;
 
@@ -116,8 +131,7 @@ export class PointCache {
     if (table !== undefined) {
       const bucket = table.bucketOf(key);
       table.cells[bucket] = number;
-      // Older ones are behind it, and are not looked at.
-      table.cells[bucket + 1] = 0;
+      table.remove(bucket, key);
     }
   }
 
@@ -136,6 +150,12 @@ export class PointCache {
     const value = new Uint8Array(buffer, byteOffset, length);
     value.set(new Uint8Array(table.ring.buffer, at + HEAD_BYTES + key.length, length));
     return value;
+  }
+
+  /** Takes a copy of what the database has just stored. */
+  replace(key: Uint8Array, value: Uint8Array | undefined, mark: number): void {
+    this.#table?.remove(this.#table.bucketOf(key), key);
+    this.keep(key, value, mark);
   }
 
   /** Takes a copy of what a view with this mark has shown, unless the key may have been written since. */

@@ -39,6 +39,9 @@ export type Part = (context: Context) => AsyncIterable<Row>;
 export const dataSet = (keys: number, valueBytes: number = KIB, keyPrefix: string = 'key/'): DataSet =>
   new DataSet({ keys, valueBytes, scanLimit: 100, keyPrefix, seed: 1 });
 
+/** The rate of transactions nearly triples during the first 30 s, which is six times the default warm-up. */
+export const transactionWarmupMs = ({ warmup }: Context): number => 6 * warmup;
+
 const QUIET_MS = 3_000;
 
 /** Waits for the end of compactions and of the work after a start, but no longer than `--settle`. */

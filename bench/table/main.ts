@@ -30,6 +30,7 @@ import { cachePart, peersPart } from './peers.ts';
 import { regionsPart } from './regions.ts';
 import { type Row, formatRow, isMet, withRow } from './rows.ts';
 import { type StoredSet, peerSet, prepare } from './stored.ts';
+import { transactionsPart } from './transactions.ts';
 import { versionedPart } from './versioned.ts';
 import { ycsbPart, ycsbSets } from './ycsb.ts';
 import { freshPart, mixedPart } from './mixed.ts';
@@ -40,6 +41,7 @@ const PARTS: Readonly<Record<string, Part>> = {
   load: loadPart,
   regions: regionsPart,
   versioned: versionedPart,
+  transactions: transactionsPart,
   peers: peersPart,
   cache: cachePart,
   ycsb: ycsbPart,
@@ -124,7 +126,7 @@ export function define(command: Command): void {
       .argParser((setting: string, earlier: readonly string[]) => [...earlier, setting]),
     new Option('--profiles <directory>', 'save a CPU profile of each braid process, which slows it down a little'),
     new Option('--program <file>', 'the dist/cli/main.js of another build, except in "braid dev"'),
-    new Option('--baseline <file>', 'the dist/cli/main.js that the part "baseline" compares with'),
+    new Option('--baseline <file>', 'the dist/cli/main.js that the parts "baseline" and "transactions" compare with'),
     new Option('--store-cpu <percent>', 'of a core for each store in the part "scale-out"')
       .default(20)
       .argParser(count(1, 1_000)),

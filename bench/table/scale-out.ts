@@ -4,9 +4,10 @@ import { waitFor } from '../child-process.ts';
 import { createCpuLimits } from '../cpu-limits.ts';
 import { cutIntoRegions } from '../regions.ts';
 import { note } from '../report.ts';
+import { swap, twoKeys } from '../transactions/ongoing.ts';
 import { type Cluster, openBraid, storesOf } from './braid.ts';
-import { type Series, type Side, measure, ratioRow } from './compare.ts';
-import { type Context, dataSet, untilQuiet } from './context.ts';
+import { type Series, measure, ratioRow } from './compare.ts';
+import { type Context, dataSet, transactionWarmupMs, untilQuiet } from './context.ts';
 import type { Row } from './rows.ts';
 import { type Opened, openStored } from './stored.ts';
 
@@ -47,10 +48,20 @@ async function balance({ admin }: Cluster, limitMs: number): Promise<void> {
   });
 }
 
-type Calls = 'put' | 'get';
+type Calls = 'put' | 'get' | 'transaction';
+type Side = Opened<Cluster>;
+
+const GOALS: Readonly<Record<Calls, number>> = { put: 1.7, get: 1.7, transaction: 1.6 };
+
+function measureCalls(context: Context, workload: Calls, side: Side, clients: number): Promise<Series[]> {
+  const operation = (random: () => number): Promise<void> => swap(side.target.db, twoKeys(side.data, random));
+  return workload === 'transaction'
+    ? measure(context, { workload: 'put', clients }, [{ ...side, operation }])
+    : measure(context, { workload, clients }, [side]);
+}
 
 async function runOnce(context: Context, workload: Calls, side: Side, clients: number): Promise<RunResult> {
-  const [series] = await measure({ ...context, rounds: 1, warmup: TRIAL_MS / 4 }, { workload, clients }, [side]);
+  const [series] = await measureCalls({ ...context, rounds: 1, warmup: TRIAL_MS / 4 }, workload, side, clients);
   const run = series?.runs[0] as RunResult;
   const p99Ms = Math.round(run.latency.p99Us / 1000);
   note(`${side.label}, ${clients} clients: ${Math.round(run.perSecond)} ${workload}s/s, p99 ${p99Ms} ms`);
@@ -105,17 +116,20 @@ function openCluster(context: Context, stores: number): Promise<Opened<Cluster>>
   });
 }
 
-async function prepareCluster(context: Context, braid: Opened<Cluster>): Promise<void> {
+async function prepareCluster(context: Context, braid: Side, workloads: readonly Calls[]): Promise<void> {
   await cutIntoRegions(braid.target.address, braid.data, REGIONS);
   await balance(braid.target, context.wait);
   // A limited process would take minutes to optimize its code.
-  const duration = (context.warmup * storesOf(braid.target).length) / REPLICAS;
-  for (const workload of ['put', 'get'] as const) {
-    await measure({ ...context, rounds: 1, duration, warmup: 0 }, { workload, clients: 256 }, [braid]);
+  for (const workload of workloads.toReversed()) {
+    const warmupMs = workload === 'transaction' ? transactionWarmupMs(context) : context.warmup;
+    const duration = (warmupMs * storesOf(braid.target).length) / REPLICAS;
+    await measureCalls({ ...context, rounds: 1, duration, warmup: 0 }, workload, braid, 256);
   }
 }
 
-export async function* scaleOutPart(context: Context): AsyncIterable<Row> {
+export const scaleOutPart = (context: Context): AsyncIterable<Row> => scaleOut(context, ['get', 'put']);
+
+export async function* scaleOut(context: Context, workloads: readonly Calls[]): AsyncIterable<Row> {
   using limits = createCpuLimits(6 + 3, context.storeCpu / 100);
   if (limits === undefined) {
     note('scale-out is skipped, because this process cannot create a cgroup with a CPU limit');
@@ -123,12 +137,12 @@ export async function* scaleOutPart(context: Context): AsyncIterable<Row> {
   }
   await using six = await openCluster(context, 6);
   await using three = await openCluster(context, 3);
-  await prepareCluster(context, six);
-  await prepareCluster(context, three);
+  await prepareCluster(context, six, workloads);
+  await prepareCluster(context, three, workloads);
   await untilQuiet(context);
   limits.apply([six, three].flatMap(({ target }) => storesOf(target).map(({ process }) => process.pid)));
-  for (const workload of ['get', 'put'] as const) {
+  for (const workload of workloads) {
     const series = await measureAtBest(context, workload, [six, three]);
-    yield ratioRow(`${workload}s, six limited stores against three`, series, { atLeast: 1.7 });
+    yield ratioRow(`${workload}s, six limited stores against three`, series, { atLeast: GOALS[workload] });
   }
 }

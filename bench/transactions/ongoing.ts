@@ -4,11 +4,22 @@ import { note } from '../report.ts';
 
 const INTERVAL_MS = 20;
 
-export const twoKeys = (data: DataSet, random: () => number): readonly [Uint8Array, Uint8Array] => {
-  const { keys } = data.settings;
-  const first = Math.floor(random() * keys);
-  return [data.key(first), data.key((first + 1 + Math.floor(random() * (keys - 1))) % keys)];
-};
+/** Evenly spaced keys of a data set. */
+interface Subset {
+  readonly first: number;
+  readonly count: number;
+  readonly step: number;
+}
+
+export function twoKeys(
+  data: DataSet,
+  random: () => number,
+  { first, count, step }: Subset = { first: 0, count: data.settings.keys, step: 1 },
+): readonly [Uint8Array, Uint8Array] {
+  const one = Math.floor(random() * count);
+  const other = (one + 1 + Math.floor(random() * (count - 1))) % count;
+  return [data.key(first + step * one), data.key(first + step * other)];
+}
 
 export const swap = (db: Braid, keys: readonly [Uint8Array, Uint8Array]): Promise<void> =>
   db.transaction(async (tx) => {

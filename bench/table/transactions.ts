@@ -1,0 +1,149 @@
+/** Transactions that swap the values of two keys, beside etcd and, with `--baseline`, beside another build and its SDK. */
+import { createRequire } from 'node:module';
+import type { DataSet } from '../../src/cli/bench/workload.ts';
+import type { connect } from '../../src/client/real.ts';
+import { findPeers } from '../contenders.ts';
+import { startEtcd } from '../etcd/etcd-cluster.ts';
+import { GrpcSession } from '../etcd/grpc-session.ts';
+import { cutIntoRegions } from '../regions.ts';
+import { updateInEtcd } from '../transactions/accounts.ts';
+import { swap, twoKeys } from '../transactions/ongoing.ts';
+import { PROGRAM } from '../braid-cluster.ts';
+import { note } from '../report.ts';
+import type { Target } from '../target.ts';
+import { mainSet } from './braid.ts';
+import { measure, ratioRow, type Series } from './compare.ts';
+import { type Context, dataSet, transactionWarmupMs, untilQuiet } from './context.ts';
+import { readIntoPageCache } from './page-cache.ts';
+import type { Row } from './rows.ts';
+import { scaleOut } from './scale-out.ts';
+import { directoryOf, openStored, peerSet, prepare } from './stored.ts';
+
+const SMALL_KEYS = 20_000;
+const SMALL_VALUE_BYTES = 200;
+const REGIONS = 10;
+const ETCD_CONNECTIONS = 4;
+
+type Pair = readonly [Uint8Array, Uint8Array];
+
+interface Case {
+  readonly text: string;
+  readonly clients: number;
+  readonly atLeast: number;
+  readonly keysOf: (data: DataSet, random: () => number) => Pair;
+}
+
+interface System extends AsyncDisposable {
+  readonly label: string;
+  readonly swap: (keys: Pair) => Promise<void>;
+  readonly recache: () => Promise<void>;
+}
+
+function inOneRegion(data: DataSet, random: () => number): Pair {
+  const count = Math.floor(data.settings.keys / REGIONS);
+  return twoKeys(data, random, { count, first: count * Math.floor(random() * REGIONS), step: 1 });
+}
+
+const ofTenKeys = (data: DataSet, random: () => number): Pair =>
+  twoKeys(data, random, { count: REGIONS, first: 0, step: Math.floor(data.settings.keys / REGIONS) });
+
+const SMALL_CASES: readonly Case[] = [
+  { text: '64 callers, across regions', clients: 64, atLeast: 2, keysOf: twoKeys },
+  { text: 'one caller', clients: 1, atLeast: 1, keysOf: twoKeys },
+  { text: '64 callers, within one region', clients: 64, atLeast: 3, keysOf: inOneRegion },
+  { text: '16 callers on ten keys', clients: 16, atLeast: 1.5, keysOf: ofTenKeys },
+];
+const MAIN_CASE: Case = { text: '64 callers, on the main data set', clients: 64, atLeast: 1.5, keysOf: twoKeys };
+
+async function openBuild(
+  context: Context,
+  name: string,
+  program: string,
+  regions: number,
+): Promise<System & { readonly target: Target }> {
+  const sdk = createRequire(program)('../index.js') as { connect: typeof connect };
+  const set = ['placement.merge-schedule-limit=0', ...context.set];
+  const { target, recache } = await openStored(context, { ...mainSet({ ...context, program, set }), name });
+  try {
+    await cutIntoRegions(target.address, context.data, regions);
+    const db = await sdk.connect({ pd: target.address });
+    return {
+      label: name,
+      target,
+      recache,
+      swap: (keys) => swap(db, keys),
+      [Symbol.asyncDispose]: () => db.close().finally(() => target.close()),
+    };
+  } catch (error) {
+    await target.close();
+    throw error;
+  }
+}
+
+async function openEtcd(context: Context): Promise<System | undefined> {
+  const [peer] = findPeers(context.peers.filter((name) => name === 'etcd'));
+  if (peer === undefined) {
+    return undefined;
+  }
+  const set = peerSet(peer, context.data);
+  await prepare(context, set);
+  const recache = (): Promise<void> => readIntoPageCache(directoryOf(context, set));
+  await recache();
+  const etcd = await startEtcd(directoryOf(context, set));
+  const session = new GrpcSession(etcd.leaderEndpoint, ETCD_CONNECTIONS);
+  return {
+    label: `etcd ${etcd.version}`,
+    recache,
+    swap: (keys) => updateInEtcd(session, keys, (values) => values.toReversed()),
+    [Symbol.asyncDispose]: () => session.close().finally(() => etcd.stop()),
+  };
+}
+
+/** The first case is also measured before the warm-up, during which V8 compiles the code. */
+async function* compare(
+  context: Context,
+  regions: number,
+  cases: readonly Case[],
+  baseline?: string,
+): AsyncIterable<Row> {
+  const { data, program = PROGRAM } = context;
+  await using etcd = await openEtcd(context);
+  await using theirs = baseline === undefined ? undefined : await openBuild(context, 'baseline', baseline, regions);
+  if (etcd === undefined && theirs === undefined) {
+    note('transactions are not compared, because there is neither etcd nor --baseline');
+    return;
+  }
+  await using ours = await openBuild(context, 'braid', program, regions);
+  const systems = [ours, theirs, etcd].filter((system) => system !== undefined);
+  async function* rows({ text, clients, atLeast, keysOf }: Case, times: Partial<Context>): AsyncIterable<Row> {
+    // The driver calls only `operation`. It takes nothing but a name from the target.
+    const sides = systems.map((system) => ({
+      ...system,
+      target: ours.target,
+      data,
+      operation: (random: () => number) => system.swap(keysOf(data, random)),
+    }));
+    const [mine, ...others] = await measure({ ...context, ...times }, { workload: 'put', clients }, sides);
+    for (const other of others) {
+      const isCold = times.warmup === 0;
+      const goal = other.label === etcd?.label && !isCold ? { atLeast } : undefined;
+      yield ratioRow(
+        `transactions, ${text}${isCold ? ', cold' : ''}, against ${other.label}`,
+        [mine as Series, other],
+        goal,
+      );
+    }
+  }
+  await untilQuiet(context);
+  yield* rows(cases[0] as Case, { warmup: 0, rounds: 1 });
+  for (const one of cases) {
+    yield* rows(one, one === cases[0] ? { warmup: transactionWarmupMs(context) } : {});
+  }
+}
+
+export async function* transactionsPart(context: Context): AsyncIterable<Row> {
+  const data = dataSet(Math.min(SMALL_KEYS, context.keys), SMALL_VALUE_BYTES);
+  yield* compare({ ...context, data }, REGIONS, SMALL_CASES, context.baseline);
+  yield* compare(context, 1, [MAIN_CASE]);
+  yield* scaleOut(context, ['transaction']);
+}

@@ -2,6 +2,7 @@
  * The transactional commands, which go through the Raft log, and their results. A command is executed entirely or not at
  * all, and it may be repeated at any later time without harm. All keys of a command lie in one region.
  */
+import type { KeyRange } from '../base/key-range.ts';
 import type { Assertion, KeyError, LockInfo } from '../meta/txn.ts';
 
 /** `insert` is a put that requires absence. `check-not-exists` requires absence, and neither locks nor writes. */
@@ -45,6 +46,8 @@ export interface Prewrite {
   readonly maxCommitTs: bigint;
   /** Keys that were read and not written. A one-phase commit fails if one has changed or is locked for a change. */
   readonly reads: readonly Uint8Array[];
+  /** Ranges that a one-phase commit has scanned. The leader turns them into `reads`, so they are never in the log. */
+  readonly readRanges?: readonly KeyRange[];
   /** It is set if the transaction is pessimistic. */
   readonly forUpdateTs?: bigint;
 }

@@ -40,6 +40,8 @@ export interface Validate {
   readonly type: 'validate';
   readonly startTs: bigint;
   readonly commitTs: bigint;
+  /** When the transaction has read, if that was after it took pessimistic locks. Changes up to then are no conflict. */
+  readonly readTs?: bigint;
   readonly keys: readonly Uint8Array[];
   readonly ranges: readonly KeyRange[];
 }

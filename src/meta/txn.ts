@@ -8,6 +8,9 @@ export const LATEST_TS: bigint = 2n ** 64n - 1n;
 /** The most bytes of keys and values that one transaction of the SDK may write. */
 export const TRANSACTION_BYTES_MAX: number = 64 * MIB;
 
+/** The most scanned ranges that a store checks in a one-phase commit. */
+export const ONE_PHASE_RANGES_MAX = 16;
+
 /**
  * A lock of type `lock` changes nothing when it commits. A `pessimistic` one only reserves its key until the prewrite replaces it.
  * Neither blocks readers. The position in this list is what is stored and sent.

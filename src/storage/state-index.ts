@@ -10,9 +10,10 @@ import { toLatin1 } from '../base/bytes.ts';
 import { FULL_RANGE, type KeyRange } from '../base/key-range.ts';
 import { KIB } from '../base/units.ts';
 import { changedTsIfUnlocked, touchedTsOf } from '../codec/txn-records.ts';
-import { keyStateRange } from '../engine/keyspace.ts';
+import { keyStateRange, outcomeRange, tsOfTimedKey } from '../engine/keyspace.ts';
 import type { Engine, EngineSnapshot, ReadEngine, WriteObserver } from '../env/engine.ts';
 import { laterTs } from '../meta/timestamp.ts';
+import { HighestByKey } from './highest-by-key.ts';
 import { Cursor } from './pages.ts';
 
 /** The memory for changes and for locks. Each key takes about `ENTRY_BYTES` more than its length. */
@@ -21,21 +22,14 @@ const LOCKS_KIB_MAX = 32_768;
 const ENTRY_BYTES = 128;
 const PAGE_KEYS = 1024;
 /** Keys share these slots by their hash. A collision only costs a read. */
-const COMMIT_SLOTS = 16_384;
+const SLOTS = 16_384;
+const TS_BYTES = 8;
 
 const ALL_STATES = keyStateRange(FULL_RANGE);
+const ALL_OUTCOMES = outcomeRange(FULL_RANGE);
 
 /** Returns the user key of a stored key state in Latin-1. A view of so small an array would cost more than the conversion. */
 const textOf = (stored: Uint8Array): string => toLatin1(stored).substring(1);
-
-/** FNV-1a. */
-function slotOf(key: Uint8Array): number {
-  let hash = 0x81_1c_9d_c5;
-  for (let i = 0; i < key.length; i++) {
-    hash = Math.imul(hash ^ (key[i] as number), 0x01_00_01_93);
-  }
-  return ((hash ^ (hash >>> 16)) >>> 0) % COMMIT_SLOTS;
-}
 
 /** A write of a key state without a lock, or its deletion. Keys are in Latin-1, which sorts like their bytes. */
 interface StateChange {
@@ -45,8 +39,15 @@ interface StateChange {
   readonly highestTs: bigint;
 }
 
+export interface IndexCapacity {
+  readonly changeBytes: number;
+  readonly lockBytes: number;
+  readonly slots: number;
+}
+
 export class StateIndex implements WriteObserver {
   readonly #engine: Engine;
+  readonly #capacity: IndexCapacity;
   /** Oldest first. The first one has the number `#dropped`. */
   readonly #changes: StateChange[] = [];
   #changeBytes = 0;
@@ -58,12 +59,19 @@ export class StateIndex implements WriteObserver {
   readonly #visibleIn = new WeakMap<EngineSnapshot, number>();
   readonly #locked = new Map<string, { readonly bytes: number }>();
   #lockBytes = 0;
-  /** The highest `touchedTs` of the keys of each slot. */
-  #commits: BigUint64Array | undefined;
+  /** The `touchedTs` of key states, and the start timestamps of outcomes. */
+  readonly #commits: HighestByKey;
+  readonly #outcomes: HighestByKey;
   #lastWrite: Promise<unknown> | undefined;
   #status: 'incomplete' | 'loading' | 'complete' = 'incomplete';
 
-  constructor(engine: Engine) {
+  constructor(
+    engine: Engine,
+    capacity: IndexCapacity = { changeBytes: CHANGES_KIB_MAX * KIB, lockBytes: LOCKS_KIB_MAX * KIB, slots: SLOTS },
+  ) {
+    this.#capacity = capacity;
+    this.#commits = new HighestByKey(0, capacity.slots);
+    this.#outcomes = new HighestByKey(TS_BYTES, capacity.slots);
     this.#engine = engine;
     engine.observers.push(this);
   }
@@ -86,6 +94,8 @@ export class StateIndex implements WriteObserver {
         hasStates = true;
         this.#noteCommit(stored, values[i]);
         this.#note(textOf(stored), values[i]);
+      } else if (stored[0] === ALL_OUTCOMES.start[0] && values[i] !== undefined) {
+        this.#outcomes.raise(stored, tsOfTimedKey(stored));
       }
     }
     const count = this.#dropped + this.#changes.length;
@@ -105,9 +115,10 @@ export class StateIndex implements WriteObserver {
   /**
    * Returns the keys of a range that may be locked in a snapshot, or may have changed there after a timestamp. They are in Latin-1
    * and in no order. Returns undefined if the index cannot tell.
+   * @param snapshot undefined stands for all writes so far, including those in flight
    */
-  unsettled(snapshot: EngineSnapshot, range: KeyRange, ts: bigint): Set<string> | undefined {
-    const firstUnseen = (this.#visibleIn.get(snapshot) ?? -1) - this.#dropped;
+  unsettled(snapshot: EngineSnapshot | undefined, range: KeyRange, ts: bigint): Set<string> | undefined {
+    const firstUnseen = snapshot === undefined ? Infinity : (this.#visibleIn.get(snapshot) ?? -1) - this.#dropped;
     if (this.#status !== 'complete' || firstUnseen < 0 || ts < this.#floorTs) {
       return undefined;
     }
@@ -131,14 +142,19 @@ export class StateIndex implements WriteObserver {
   isQuietBefore(stored: Uint8Array, ts: bigint): boolean {
     return (
       this.#status === 'complete' &&
-      (this.#commits?.[slotOf(stored)] ?? 0n) < ts &&
+      this.#commits.boundOf(stored) < ts &&
       (this.#locked.size === 0 || !this.#locked.has(textOf(stored)))
     );
   }
 
+  /** Whether it is known that no outcome was written under this stored key. */
+  lacksOutcome(stored: Uint8Array, startTs: bigint): boolean {
+    return this.#status === 'complete' && this.#outcomes.boundOf(stored) < startTs;
+  }
+
   /** Whether the index lacks stored states, and has the memory for them. It lacks them after a start, and after too many locks. */
   get needsLoad(): boolean {
-    return this.#status === 'incomplete' && this.#lockBytes <= (LOCKS_KIB_MAX * KIB) / 2;
+    return this.#status === 'incomplete' && this.#lockBytes <= this.#capacity.lockBytes / 2;
   }
 
   /** Only one load may run at a time. @param checkpoint is called for each page, and may throw */
@@ -161,14 +177,17 @@ export class StateIndex implements WriteObserver {
         }
       }
     }
+    for (const cursor = new Cursor(this.#engine, [ALL_OUTCOMES]); !cursor.isDone && this.#status === 'loading'; ) {
+      checkpoint();
+      const { entries } = await cursor.next({ limit: PAGE_KEYS, keysOnly: true });
+      entries.forEach(([stored]) => this.#outcomes.raise(stored, tsOfTimedKey(stored)));
+    }
     this.#status = this.#status === 'loading' ? 'complete' : 'incomplete';
   }
 
   #noteCommit(stored: Uint8Array, value: Uint8Array | undefined): void {
     if (value !== undefined) {
-      const commits = (this.#commits ??= new BigUint64Array(COMMIT_SLOTS));
-      const slot = slotOf(stored);
-      commits[slot] = laterTs(commits[slot] as bigint, touchedTsOf(value));
+      this.#commits.raise(stored, touchedTsOf(value));
     }
   }
 
@@ -181,7 +200,7 @@ export class StateIndex implements WriteObserver {
     this.#removeLock(key);
     this.#changes.push({ key, ts, highestTs: laterTs(ts, this.#changes.at(-1)?.highestTs ?? 0n) });
     this.#changeBytes += ENTRY_BYTES + key.length;
-    if (this.#changeBytes > CHANGES_KIB_MAX * KIB) {
+    if (this.#changeBytes > this.#capacity.changeBytes) {
       for (const old of this.#changes.splice(0, Math.ceil(this.#changes.length / 8))) {
         this.#dropped++;
         this.#changeBytes -= ENTRY_BYTES + old.key.length;
@@ -192,7 +211,7 @@ export class StateIndex implements WriteObserver {
 
   #addLock(key: string, bytes: number): void {
     this.#removeLock(key);
-    if (this.#lockBytes < LOCKS_KIB_MAX * KIB) {
+    if (this.#lockBytes < this.#capacity.lockBytes) {
       this.#locked.set(key, { bytes });
       this.#lockBytes += ENTRY_BYTES + key.length;
     } else {

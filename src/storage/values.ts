@@ -123,6 +123,12 @@ export class WriteBuffer implements WriteTarget {
     this.#deletes += Number(value === undefined);
   }
 
+  /** Returns the user keys whose states this buffer writes, in Latin-1. */
+  keysOfStates(): string[] {
+    const prefix = toLatin1(keyStateKey(EMPTY_BYTES));
+    return [...(this.#records?.keys() ?? [])].filter((key) => key.startsWith(prefix)).map((key) => key.substring(1));
+  }
+
   /** Adds a record that `readRecord` need not find. */
   addRecord(storedKey: Uint8Array, value: Uint8Array): void {
     (this.#unreadRecords ??= []).push([storedKey, value]);

@@ -127,8 +127,13 @@ export class TxnRecords {
    * at its own pace, so they must count as absent.
    */
   outcome(key: Uint8Array, startTs: bigint): bigint | undefined {
-    const isCollected = startTs < this.versioning.outcomeSafePoint;
-    const bytes = isCollected ? undefined : this.#buffer.readRecord(outcomeKey(key, startTs));
+    const buffer = this.#buffer;
+    const stored = outcomeKey(key, startTs);
+    if (startTs < this.versioning.outcomeSafePoint) {
+      return undefined;
+    }
+    const isUnstored = StateIndex.of(buffer.engine)?.lacksOutcome(stored, startTs) === true;
+    const bytes = isUnstored ? buffer.bufferedRecord(stored)?.[1] : buffer.readRecord(stored);
     return bytes && decodeOutcome(bytes);
   }
 

@@ -14,6 +14,7 @@ const PESSIMISTIC = 'src/region/txn/commands/pessimistic.ts';
 const LOCKS = 'src/kv/txn/locks.ts';
 const ACCESS = 'src/kv/txn/txn-access.ts';
 const ROWS = 'src/storage/versions.ts';
+const RANGES = 'src/region/txn/scanned-ranges.ts';
 const COMMIT = 'src/client/txn/commit.ts';
 
 const QUEUE_TEST = 'test/scenario/txn-queue.test.ts';
@@ -24,10 +25,12 @@ const LOCKS_TEST = 'test/scenario/txn-locks.test.ts';
 const COMMANDS_TEST = 'test/unit/region/txn-commands.test.ts';
 const SDK_TEST = 'test/unit/client/transactions.test.ts';
 const RESOLVING_TEST = 'test/unit/changestream/resolving.test.ts';
+const SUMMARIES_TEST = 'test/property/summaries.test.ts';
+const PROGRESS_TEST = 'test/sim/txn-progress.test.ts';
 const HISTORIES = undefined;
 
 const TAKE_COMMIT_TS = 'await this.#core.timestamps.take(this.#limits)';
-const LOCK_ALL = 'const refusal = await this.#lockAll();';
+const LOCK_ALL = 'const refusal = this.#areAllLocked';
 
 /** Each row has the name, the test, and then file, text and replacement for each edit. */
 const ROWS_OF_DEFECTS = [
@@ -185,10 +188,40 @@ const ROWS_OF_DEFECTS = [
   [
     'absent-keys-are-not-noted',
     SDK_TEST,
-    'src/client/txn/attempt.ts',
-    'this.#readKeys.set(key, revisionOf(found));',
-    'if (found !== undefined) this.#readKeys.set(key, revisionOf(found));',
+    'src/client/txn/read-set.ts',
+    'this.keys.set(key, revisionOf(found));',
+    'if (found !== undefined) this.keys.set(key, revisionOf(found));',
   ],
+
+  // The shorter commits.
+  [
+    'primary-does-not-wait-for-the-other-locks',
+    HISTORIES,
+    COMMIT,
+    'await this.#lock(others).catch(failBeforeCommit)',
+    'void this.#lock(others).catch(() => {})',
+  ],
+  ['one-phase-scan-ignores-stored-changes', HISTORIES, RANGES, '[...stored, ...inFlight', '[...inFlight'],
+  ['one-phase-scan-ignores-writes-in-flight', HISTORIES, RANGES, '[...newestByKey.keys(), ...unwritten]', '[]'],
+  ['memory-misses-outcomes', HISTORIES, INDEX, 'this.#outcomes.boundOf(stored) < startTs', 'true'],
+  [
+    'any-new-value-counts-as-a-renewal',
+    PROGRESS_TEST,
+    'src/client/txn/validation.ts',
+    'equalBytes(entry.found.value, value)',
+    'true',
+  ],
+
+  // A summary takes its last input instead of the lowest or the highest.
+  ...[
+    ['bound', 'src/storage/highest-by-key.ts', 'ts > (slots[slot] as bigint)', 'true'],
+    ['stored-floor', INDEX, 'laterTs(this.#floorTs, ts)', 'ts'],
+    ['dropped-floor', INDEX, 'laterTs(this.#floorTs, old.ts)', 'old.ts'],
+    ['highest-change', INDEX, 'laterTs(ts, this.#changes.at(-1)?.highestTs ?? 0n)', 'ts'],
+    ['shared-claim', 'src/pd/gc/readers.ts', 'Math.min(sinceMs, added.sinceMs)', 'added.sinceMs'],
+    ['claimed-deadline', 'src/client/core/open-readers.ts', 'Math.max(this.#dueMs, dueMs)', 'dueMs'],
+    ['first-expiry', 'src/client/txn/read-set.ts', 'Math.min(this.firstExpiryMs, expireAtMs)', 'expireAtMs'],
+  ].map(([name, ...edit]) => [`${name}-is-the-last-input`, SUMMARIES_TEST, ...edit]),
 
   // Regions.
   [

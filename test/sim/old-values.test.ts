@@ -43,12 +43,9 @@ test('plain writes keep old values only while a snapshot is open, and the region
     expect([await reasons(calm), await oldValues(calm)]).toEqual(['plain,plain', 0]);
   }));
 
-test.each([
-  ['serializable', 2, '1'],
-  ['snapshot', 1, '0'],
-] as const)(
-  'with %s isolation, a reader whose keys are always overwritten runs %i times',
-  (isolation, expectedRuns, value) =>
+test.each(['serializable', 'snapshot'] as const)(
+  'with %s isolation, a reader whose keys are always overwritten runs once',
+  (isolation) =>
     CalmCluster.run(['m'], async (calm) => {
       const db = viewOf(calm);
       const other = (await calm.cluster.connect('client-2')).braid;
@@ -67,7 +64,7 @@ test.each([
         },
         { isolation, timeoutMs: 60_000 },
       );
-      expect([runs, seen]).toEqual([expectedRuns, [value, value]]);
+      expect([runs, seen]).toEqual([1, ['0', '0']]);
     }),
 );
 

@@ -30,6 +30,7 @@ const LONG_ONLY = files(
   'sim/old-values',
   'sim/profiles',
   'sim/reload-job',
+  'sim/txn-progress',
 );
 
 /** The files of `npm test` that have further tests for the long suite. */

@@ -4,7 +4,7 @@ import type { ReaderClaim } from '../../meta/txn.ts';
 import { TIMEOUT_MS_MAX } from './defaults.ts';
 import type { ClientEnv } from './store-conn.ts';
 
-/** A claim that is shorter and needs no old values is neither repeated nor withdrawn. */
+/** A shorter claim is neither repeated nor withdrawn. A new leader of PD keeps everything for this long. */
 const SHORT_CLAIM_MS = 10_000;
 /** An idle client repeats other claims at this interval, because PD may have a new leader. */
 const REPEAT_MS = 2_000;
@@ -116,4 +116,4 @@ export class OpenReaders {
 
 const bounded = (ms: number): number => Math.min(TIMEOUT_MS_MAX, Math.max(0, Math.ceil(ms)));
 
-const isLasting = ({ leftMs, needsOldValues }: ReaderClaim): boolean => needsOldValues || leftMs > SHORT_CLAIM_MS;
+const isLasting = ({ leftMs }: ReaderClaim): boolean => leftMs > SHORT_CLAIM_MS;

@@ -74,6 +74,7 @@ export interface ResolvedOptions {
   readonly pd: readonly string[];
   readonly name: string;
   readonly timeoutMs: number;
+  readonly hasDefaultTimeout: boolean;
   readonly connectTimeoutMs: number;
   readonly lazy: boolean;
   readonly failFast: boolean;
@@ -120,6 +121,7 @@ export function resolveOptions(options: ConnectOptions): ResolvedOptions {
     pd: endpoints(options.pd, requireTlsOptions(options.tls) !== undefined),
     name: options.name ?? NAME_DEFAULT,
     timeoutMs: requireTimeoutMs(options.timeoutMs, 'timeoutMs') ?? TIMEOUT_MS_DEFAULT,
+    hasDefaultTimeout: options.timeoutMs === undefined,
     connectTimeoutMs: requireTimeoutMs(options.connectTimeoutMs, 'connectTimeoutMs') ?? CONNECT_TIMEOUT_MS_DEFAULT,
     lazy: options.lazy ?? false,
     failFast: options.failFast ?? false,

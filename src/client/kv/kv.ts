@@ -91,6 +91,7 @@ export interface ViewSettings<K, V> {
   readonly key: Codec<K>;
   readonly value: Codec<V>;
   readonly timeoutMs: number;
+  readonly hasDefaultTimeout: boolean;
   readonly signal: AbortSignal | undefined;
   readonly read: ReadMode;
   readonly policy: MaintenancePolicy;
@@ -503,6 +504,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
         limits: this.#limits(options, 'transaction', TRANSACTION_OPTIONS),
         attemptsMax: requireCount(options?.attemptsMax, 'attemptsMax') ?? Infinity,
         isSerializable: isSerializable(options?.isolation),
+        hasDefaultTimeout: options?.timeoutMs === undefined && this.#view.hasDefaultTimeout,
         guard: options !== undefined && 'ifHolding' in options ? guardOf(options.ifHolding) : undefined,
       };
       const hasDetails = wantsDetails(options);
@@ -812,6 +814,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     return new Braid(this.#core, {
       ...this.#view,
       timeoutMs: requireTimeoutMs(options.timeoutMs, 'timeoutMs') ?? this.#view.timeoutMs,
+      hasDefaultTimeout: options.timeoutMs === undefined && this.#view.hasDefaultTimeout,
       signal: options.signal ?? this.#view.signal,
       read: requireReadMode(options.read) ?? this.#view.read,
       policy: requirePolicy(options, this.#view.policy),
@@ -953,6 +956,7 @@ export function rootView(core: ClientCore): Braid {
     key: bytesCodec,
     value: bytesCodec,
     timeoutMs: core.options.timeoutMs,
+    hasDefaultTimeout: core.options.hasDefaultTimeout,
     signal: undefined,
     read: 'leader',
     policy: core.options.policy,

@@ -2,21 +2,26 @@
  * One run of a transaction's function: its start timestamp, what it has read, and the writes that it has buffered. Reads see the
  * buffer. Nothing is sent to a store for a write before the commit.
  */
-import { compareBytes, copyBytes, EMPTY_BYTES, keyAfter } from '../../base/bytes.ts';
+import { copyBytes, EMPTY_BYTES, keyAfter } from '../../base/bytes.ts';
 import { KeyMap } from '../../base/key-map.ts';
-import { isBeforeEnd, type KeyRange, rangeContains, rangesOverlap, subtractRange } from '../../base/key-range.ts';
+import { type KeyRange, rangeContains, rangesOverlap } from '../../base/key-range.ts';
 import type { Mutation } from '../../codec/txn-command.ts';
+import { tsMs } from '../../meta/timestamp.ts';
 import { TRANSACTION_BYTES_MAX } from '../../meta/txn.ts';
 import type { CallLimits } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { TransactionTooLargeError } from '../core/errors.ts';
 import type { Write } from '../core/outside-writes.ts';
 import type { StoredEntry } from '../kv/records.ts';
+import { TxnCalls } from './calls.ts';
 import { TooEarlyError } from './failures.ts';
 import { Lifetime } from './lifetime.ts';
-import { TRANSACTION_KEYS_MAX } from './limits.ts';
+import { COMMIT_LOCK_WAIT_MS, TRANSACTION_KEYS_MAX } from './limits.ts';
+import { entryOf, isInAny, pagesWithWrites, withoutRanges, writesIn } from './own-writes.ts';
+import { ReadSet, revisionOf } from './read-set.ts';
+import { validate } from './validation.ts';
 import type { Cursor, Source } from './reader.ts';
-import { type Page, type PageRequest, ReadsAt, switchOn } from './reads.ts';
+import { coveredBy, type Page, type PageRequest, ReadsAt, switchOn } from './reads.ts';
 import { SCAN_ASK_MAX } from '../core/defaults.ts';
 import { countRanges, tallyOf } from '../kv/count.ts';
 import type { CountResult } from '../kv/kv-types.ts';
@@ -24,15 +29,17 @@ import type { OpenReader } from '../core/open-readers.ts';
 
 type Found = readonly (StoredEntry | undefined)[];
 
-/** Returns 0 for a value that has no revision, and -1 for an absent key. */
-const revisionOf = (found: StoredEntry | undefined): bigint => (found === undefined ? -1n : (found.revision ?? 0n));
+/** One move of the start timestamp is enough for a read, unless its regions keep becoming plain again. */
+const MOVES_MAX = 2;
 
-/** How far a scan has been read. */
-interface ScanProgress {
-  readonly range: KeyRange;
-  readonly reverse: boolean;
-  lastKey: Uint8Array | undefined;
-  isFinished: boolean;
+/** One read at the start timestamp. */
+interface Read<T> {
+  readonly run: (reads: ReadsAt) => Promise<T>;
+  /** It is called with the result that counts, before the start timestamp can move again. */
+  readonly note: (result: T) => void;
+  readonly firstKey: Uint8Array;
+  /** If one region of these ranges is plain, all are switched on. */
+  readonly ranges?: readonly KeyRange[];
 }
 
 export class Attempt implements Source {
@@ -44,17 +51,18 @@ export class Attempt implements Source {
   /** The keys of these ranges are deleted, unless `#writes` has them. Open scans keep an earlier array. */
   #deleted: readonly KeyRange[] = [];
   #writtenBytes = 0;
-  /** The revision that each key had. */
-  readonly #readKeys = new KeyMap<bigint>();
-  readonly #scans: ScanProgress[] = [];
+  readonly readSet: ReadSet = new ReadSet();
+  /** The ranges that stores have answered for, and the first expiry in them. A scan may not have shown all of that yet. */
+  readonly #fetched: KeyRange[] = [];
+  #fetchedExpiryMs = Infinity;
   #reads: Promise<ReadsAt> | undefined;
   readonly lifetime: Lifetime = new Lifetime();
   /** The monotonic time at which the start timestamp was requested. */
   startedMs = 0;
-  /** When the first of the values that were read expires, in Unix milliseconds of cluster time. */
-  firstExpiryMs: number = Infinity;
   /** A read was too early for its region, so the attempt does not count, whatever its function does. */
   mustRestart = false;
+  /** The first key of the last read that was too early. */
+  earlyKey: Uint8Array | undefined;
 
   /** @param hasRestarted an earlier attempt was too early for one of its regions */
   constructor(core: ClientCore, limits: CallLimits, hasRestarted: boolean, reader?: OpenReader) {
@@ -115,7 +123,8 @@ export class Attempt implements Source {
     const range = { start: copyBytes(start), end: copyBytes(end) };
     writesIn(this.#writes, range).forEach(({ key }) => this.#buffer(key, undefined, 0));
     this.#deleted = [...this.#deleted, range];
-    this.#noteRangeRead(range);
+    this.#reader?.needOldValues();
+    this.readSet.addRange(range);
   }
 
   get deletesRanges(): boolean {
@@ -139,7 +148,8 @@ export class Attempt implements Source {
         }
       }
     } catch (error) {
-      await this.#failRanges(error, this.#deleted);
+      await this.#switchOnIfEarly(error, this.#deleted);
+      await this.#failRead(error);
     }
   }
 
@@ -153,23 +163,24 @@ export class Attempt implements Source {
   /** The stores count what was there at the start. The buffered writes then replace the entries of their keys. */
   async count(range: KeyRange): Promise<CountResult> {
     this.lifetime.use();
-    const parts = this.#deleted.reduce((left, gone) => left.flatMap((part) => subtractRange(part, gone)), [range]);
+    const parts = withoutRanges(range, this.#deleted);
     const writes = writesIn(this.#writes, range);
     const writtenKeys = writes.map(({ key }) => key).filter((key) => isInAny(parts, key));
-    this.#noteRangeRead(range);
-    this.lifetime.beginRead();
-    try {
-      const reads = await this.begin();
-      const stored = await countRanges(parts, (rest) => reads.count(rest, this.#limits));
-      const replaced = tallyOf((await reads.get(writtenKeys, this.#limits)).filter((entry) => entry !== undefined));
-      const added = tallyOf(writes.filter(({ op }) => op === 'put'));
-      this.firstExpiryMs = Math.min(this.firstExpiryMs, stored.firstExpiryMs);
-      return { keys: stored.keys - replaced.keys + added.keys, bytes: stored.bytes - replaced.bytes + added.bytes };
-    } catch (error) {
-      return await this.#failRanges(error, parts);
-    } finally {
-      this.lifetime.endRead();
-    }
+    this.readSet.addRange(range);
+    const { stored, replaced } = await this.#read({
+      run: async (reads) => ({
+        stored: await countRanges(parts, (rest) => reads.count(rest, this.#limits)),
+        replaced: tallyOf((await reads.get(writtenKeys, this.#limits)).filter((entry) => entry !== undefined)),
+      }),
+      note: ({ stored: { keys, firstExpiryMs } }) => {
+        this.readSet.addCounted(keys, firstExpiryMs);
+        parts.forEach((part) => this.#noteFetched(part, firstExpiryMs));
+      },
+      firstKey: range.start,
+      ranges: parts,
+    });
+    const added = tallyOf(writes.filter(({ op }) => op === 'put'));
+    return { keys: stored.keys - replaced.keys + added.keys, bytes: stored.bytes - replaced.bytes + added.bytes };
   }
 
   async get(keys: readonly Uint8Array[]): Promise<Found> {
@@ -178,7 +189,7 @@ export class Attempt implements Source {
     const unwritten = keys.filter((_, i) => buffered[i] === undefined);
     let found: Found = [];
     if (unwritten.length > 0) {
-      found = await this.#readKeysWith(unwritten, (reads) => reads.get(unwritten, this.#limits));
+      found = await this.#readKeys(unwritten, true, (reads) => reads.get(unwritten, this.#limits));
     }
     let next = 0;
     return buffered.map((write) => (write === undefined ? found[next++] : entryOf(write)));
@@ -192,27 +203,49 @@ export class Attempt implements Source {
     }
     const request = { range, limit: 1, reverse: false, keysOnly: true };
     return (
-      (await this.#readKeysWith([range.start], async (reads) => (await reads.page(request, this.#limits)).entries))
+      (await this.#readKeys([range.start], false, async (reads) => (await reads.page(request, this.#limits)).entries))
         .length > 0
     );
   }
 
+  noteDetails(): void {
+    this.readSet.noteDetails();
+  }
+
+  #readKeys(keys: readonly Uint8Array[], hasValues: boolean, run: Read<Found>['run']): Promise<Found> {
+    const note = (found: Found): void => {
+      // If the function has returned without these values, its writes do not depend on them.
+      if (this.lifetime.isRunning) {
+        keys.forEach((key, i) => this.readSet.addKey(key, found[i], hasValues));
+      }
+    };
+    return this.#read({ run, note, firstKey: keys[0] as Uint8Array });
+  }
+
   /** A read counts only if the start timestamp has not moved while it was in flight. */
-  async #readKeysWith(keys: readonly Uint8Array[], read: (reads: ReadsAt) => Promise<Found>): Promise<Found> {
+  async #read<T>({ run, note, firstKey, ranges }: Read<T>): Promise<T> {
     this.lifetime.beginRead();
+    this.#reader?.needOldValues();
     try {
-      for (;;) {
+      for (let moves = 0; ; ) {
         const begun = this.begin();
         try {
-          const found = await read(await begun);
+          const result = await run(await begun);
           if (begun === this.#reads) {
-            keys.forEach((key, i) => this.#noteRead(key, found[i]));
-            return found;
+            note(result);
+            return result;
           }
         } catch (error) {
-          if (!(error instanceof TooEarlyError) || !this.#mayMoveStart()) {
+          await this.#switchOnIfEarly(error, ranges ?? []);
+          if (
+            !(error instanceof TooEarlyError) ||
+            !this.lifetime.isRunning ||
+            this.mustRestart ||
+            moves++ === MOVES_MAX
+          ) {
             return await this.#failRead(error);
           }
+          this.earlyKey = firstKey;
           this.#reads = begun === this.#reads ? this.#moveStart(begun) : this.#reads;
         }
       }
@@ -221,25 +254,33 @@ export class Attempt implements Source {
     }
   }
 
-  #mayMoveStart(): boolean {
-    return this.lifetime.isRunning && !this.mustRestart && this.#scans.length === 0;
-  }
-
   /**
-   * A region that has just become versioned, or has dropped an old value, can be read only at a later timestamp. If every key read
-   * so far is the same there, the attempt might as well have begun then, and continues. Otherwise it must restart.
+   * A region that has just become versioned can be read only at a later timestamp. If everything read so far is the same there,
+   * the attempt might as well have begun then, and continues. Otherwise it must restart.
    */
   async #moveStart(before: Promise<ReadsAt>): Promise<ReadsAt> {
-    const startedMs = this.#core.env.clock.monoMs();
-    this.#reader?.needOldValues();
-    const seen = [...this.#readKeys.entries()];
+    const core = this.#core;
+    const limits = this.#limits;
+    const startedMs = core.env.clock.monoMs();
+    const seen = [...this.readSet.keys.entries()];
     try {
-      const reads = new ReadsAt(this.#core, await this.#core.timestamps.take(this.#limits));
-      const found = await reads.get(
-        seen.map(([key]) => key),
-        this.#limits,
-      );
-      if (seen.every(([, revision], i) => revision === revisionOf(found[i]))) {
+      const reads = new ReadsAt(core, await core.timestamps.take(limits));
+      const span = { startTs: (await before).ts, commitTs: reads.ts };
+      const [found, rangeError] = await Promise.all([
+        reads.get(
+          seen.map(([key]) => key),
+          limits,
+        ),
+        validate(
+          new TxnCalls(core),
+          { type: 'validate', ...span, keys: [], ranges: this.#fetched },
+          COMMIT_LOCK_WAIT_MS,
+          limits,
+        ),
+      ]);
+      // A timestamp is never behind the cluster time that it stands for.
+      const areRangesSame = rangeError === undefined && tsMs(reads.ts) < this.#fetchedExpiryMs;
+      if (areRangesSame && seen.every(([, revision], i) => revision === revisionOf(found[i]))) {
         this.startedMs = startedMs;
         return reads;
       }
@@ -251,20 +292,15 @@ export class Attempt implements Source {
   }
 
   /** The scan sees the writes that were buffered before it began, so a loop that writes into its own range ends. */
-  open({ range, reverse, limit }: PageRequest): Cursor {
+  open({ range, reverse, limit, keysOnly }: PageRequest): Cursor {
     this.lifetime.use();
-    const writes = this.#writes.clone();
-    const deleted = this.#deleted;
-    const progress: ScanProgress = { range, reverse, lastKey: undefined, isFinished: false };
-    this.#scans.push(progress);
+    const progress = this.readSet.addScan(range, reverse);
     return {
-      page: async (request) => withWrites(await this.#page(request, limit), request, writes, deleted),
+      page: pagesWithWrites((request) => this.#page(request, limit), this.#writes.clone(), this.#deleted),
       handOut: (entry) => {
         this.lifetime.continueRead();
         if (this.lifetime.isRunning) {
-          // The key belongs to the caller, who may change it.
-          progress.lastKey = copyBytes(entry.key);
-          this.#noteExpiry(entry);
+          this.readSet.addScanned(progress, entry, !keysOnly);
         }
       },
       finish: () => {
@@ -274,16 +310,20 @@ export class Attempt implements Source {
   }
 
   async #page(request: PageRequest, scanLimit: number): Promise<Page> {
+    const { range, reverse } = request;
     this.lifetime.continueRead();
-    this.lifetime.beginRead();
-    try {
-      return await (await this.begin()).page(request, this.#limits);
-    } catch (error) {
+    return this.#read({
+      run: (reads) => reads.page(request, this.#limits),
+      note: (page) => this.#noteFetched(coveredBy(page, range, reverse), tallyOf(page.entries).firstExpiryMs),
+      firstKey: range.start,
       // A scan with a limit may never leave its first region.
-      return await this.#failRanges(error, scanLimit === Infinity || this.#hasRestarted ? [request.range] : []);
-    } finally {
-      this.lifetime.endRead();
-    }
+      ranges: scanLimit === Infinity || this.#hasRestarted ? [range] : [],
+    });
+  }
+
+  #noteFetched(range: KeyRange, firstExpiryMs: number): void {
+    this.#fetched.push(range);
+    this.#fetchedExpiryMs = Math.min(this.#fetchedExpiryMs, firstExpiryMs);
   }
 
   /** Whether the commit would fail if another writer made this write now. */
@@ -295,7 +335,7 @@ export class Attempt implements Source {
     };
     return (
       isIn(this.#writes) ||
-      (isSerializable && (isIn(this.#readKeys) || this.rangesRead().some((read) => rangesOverlap(read, range))))
+      (isSerializable && (isIn(this.readSet.keys) || this.readSet.ranges().some((read) => rangesOverlap(read, range))))
     );
   }
 
@@ -310,90 +350,22 @@ export class Attempt implements Source {
 
   /** Returns the keys that were read and not written, in key order. The prewrite checks the others. */
   keysOnlyRead(): Uint8Array[] {
-    return [...this.#readKeys.entries()].map(([key]) => key).filter((key) => !this.#writes.has(key));
+    return [...this.readSet.keys.entries()].map(([key]) => key).filter((key) => !this.#writes.has(key));
   }
 
-  /** Returns what each scan has shown: its range up to the last key that it handed out, or all of it if it ended. */
-  rangesRead(): KeyRange[] {
-    return this.#scans.flatMap(({ range, reverse, lastKey, isFinished }) => {
-      if (isFinished || lastKey === undefined) {
-        return isFinished ? [range] : [];
-      }
-      return [reverse ? { start: lastKey, end: range.end } : { start: range.start, end: keyAfter(lastKey) }];
-    });
-  }
-
-  /** An absent key is noted too, because the transaction may rely on its absence. */
-  #noteRead(key: Uint8Array, found: StoredEntry | undefined): void {
-    if (!this.lifetime.isRunning) {
-      // The function has returned without this value, so its writes do not depend on it.
-      return;
-    }
-    this.#readKeys.set(key, revisionOf(found));
-    this.#noteExpiry(found);
-  }
-
-  #noteRangeRead(range: KeyRange): void {
-    this.#scans.push({ range, reverse: false, lastKey: undefined, isFinished: true });
+  isWritten(key: Uint8Array): boolean {
+    return this.#writes.has(key);
   }
 
   /** Switches on all regions of the ranges if one was plain. Otherwise the transaction would begin again once for each of them. */
-  async #failRanges(error: unknown, ranges: readonly KeyRange[]): Promise<never> {
+  async #switchOnIfEarly(error: unknown, ranges: readonly KeyRange[]): Promise<void> {
     for (const range of error instanceof TooEarlyError ? ranges : []) {
       await switchOn(this.#core, range, () => this.#limits).catch((cause: unknown) => this.#failRead(cause));
     }
-    return this.#failRead(error);
-  }
-
-  #noteExpiry(found: StoredEntry | undefined): void {
-    this.firstExpiryMs = Math.min(this.firstExpiryMs, found?.expireAtMs ?? Infinity);
   }
 
   #failRead(error: unknown): Promise<never> {
     this.mustRestart ||= error instanceof TooEarlyError;
     return this.lifetime.failRead(error);
   }
-}
-
-const isInAny = (ranges: readonly KeyRange[], key: Uint8Array): boolean =>
-  ranges.some((range) => rangeContains(range, key));
-
-function writesIn(writes: KeyMap<Mutation>, { start, end }: KeyRange): Mutation[] {
-  const found: Mutation[] = [];
-  for (const [key, write] of writes.entriesFrom(start)) {
-    if (!isBeforeEnd(key, end)) {
-      break;
-    }
-    found.push(write);
-  }
-  return found;
-}
-
-/** A buffered value has no revision and no expiry before it is committed. */
-const entryOf = ({ op, key, value }: Mutation): StoredEntry | undefined =>
-  op === 'delete'
-    ? undefined
-    : { key: copyBytes(key), value: copyBytes(value), expireAtMs: undefined, revision: undefined };
-
-/** Applies the buffered writes to the part of the range that a page covers. */
-function withWrites(
-  page: Page,
-  { range, reverse }: PageRequest,
-  writes: KeyMap<Mutation>,
-  deleted: readonly KeyRange[],
-): Page {
-  if (writes.size === 0 && deleted.length === 0) {
-    return page;
-  }
-  const { rest } = page;
-  const start = reverse && rest !== undefined ? rest.end : range.start;
-  const end = !reverse && rest !== undefined ? rest.start : range.end;
-  const entries = page.entries.filter(({ key }) => !writes.has(key) && !isInAny(deleted, key));
-  for (const write of writesIn(writes, { start, end })) {
-    const entry = entryOf(write);
-    if (entry !== undefined) {
-      entries.push(entry);
-    }
-  }
-  return { entries: entries.sort((a, b) => (reverse ? compareBytes(b.key, a.key) : compareBytes(a.key, b.key))), rest };
 }

@@ -1,26 +1,28 @@
 /**
- * The commit protocol. S is the start timestamp and C the commit timestamp. The first key that is written is the primary.
+ * The commit protocol. S is the start timestamp and C the commit timestamp. The primary is the key whose outcome decides.
  *
- *   one region, no scan:   prewrite that checks the reads and commits ─► answer
+ *   one region:            prewrite that checks the reads and commits ─► answer
+ *   primary last:          lock the keys of the other regions ─► the same in the primary's region ─► answer ─► commit the rest
  *   otherwise:             lock all keys ─► take C ─► validate the reads ─► commit the primary ─► answer ─► commit the rest
  *
  * Only the one-phase prewrite and the commit of the primary can commit the transaction. Any failure before them is certain. If
  * one of them may have arrived unanswered, a failure counts only after the primary has been rolled back.
  */
 import { compareBytes, copyBytes } from '../../base/bytes.ts';
-import type { KeyRange } from '../../base/key-range.ts';
+import { rangeCovers } from '../../base/key-range.ts';
 import type { Mutation, Prewrite, TxnFailure } from '../../codec/txn-command.ts';
 import type { Validate } from '../../codec/txn-request.ts';
 import type { TimerId } from '../../env/clock.ts';
 import { tsAt, tsMs } from '../../meta/timestamp.ts';
-import { type KeyError, LATEST_TS, type LockInfo } from '../../meta/txn.ts';
+import { type KeyError, LATEST_TS, type LockInfo, ONE_PHASE_RANGES_MAX } from '../../meta/txn.ts';
 import type { CallLimits } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
-import { BATCH_GROUPS_MAX, BATCH_KEYS_MAX } from '../core/defaults.ts';
+import { BATCH_KEYS_MAX } from '../core/defaults.ts';
 import { briefOf, DeadlineExceededError } from '../core/errors.ts';
 import type { CachedRegion } from '../core/region-cache.ts';
 import { RegroupSignal } from '../core/request-router.ts';
 import { type Delivery, type SendOptions, TxnCalls } from './calls.ts';
+import type { CommitPlan } from './commit-plan.ts';
 import { errorOf, isUnknown, withOutcome } from './failures.ts';
 import {
   CLEANUP_TIMEOUT_MS,
@@ -30,36 +32,17 @@ import {
   LOCK_TTL_MS,
   ONE_PHASE_BYTES_MAX,
   ONE_PHASE_KEYS_MAX,
+  PRIMARY_LAST_KEYS_MAX,
 } from './limits.ts';
-
-export interface CommitPlan {
-  readonly startTs: bigint;
-  /** The monotonic time at which `startTs` was requested. */
-  readonly startedMs: number;
-  /** In key order, and at least one. */
-  readonly mutations: readonly Mutation[];
-  readonly writtenBytes: number;
-  /** What must be unchanged at C. The keys are in order, and none of them is written. */
-  readonly readKeys: readonly Uint8Array[];
-  readonly readRanges: readonly KeyRange[];
-  /** When the first of the values that were read expires, or Infinity. */
-  readonly firstExpiryMs: number;
-  /** An earlier attempt had a conflict. */
-  readonly isContended: boolean;
-  /** For a transaction with pessimistic locks: the timestamp of its reads. */
-  readonly forUpdateTs?: bigint;
-  /**
-   * Throws if the transaction must not commit. It runs when the keys are locked and C is taken, so whatever happens after a
-   * successful check is ordered after the transaction.
-   */
-  readonly guard?: ((limits: CallLimits) => Promise<void>) | undefined;
-}
+import { compareValues, validate } from './validation.ts';
 
 export interface Conflict {
   readonly type: 'conflict';
   readonly reason: 'changed' | 'locked' | 'expired' | 'rolled-back';
   /** Undefined if the reason concerns no particular key. */
   readonly key: Uint8Array | undefined;
+  /** The other writer was not a transaction, so it never loses a conflict itself. */
+  readonly isPlainWriter?: true;
 }
 
 /** Unless the transaction is committed, it never will be, and it may be run again with a new start timestamp. */
@@ -75,11 +58,17 @@ const NO_KEYS: readonly Uint8Array[] = Object.freeze([]);
 const keyOf = ({ key }: Mutation): Uint8Array => key;
 const valueBytesOf = ({ value }: Mutation): number => value.length;
 
+function failBeforeCommit(error: unknown): never {
+  throw withOutcome(error, 'not-applied');
+}
+
 export class Commit {
   readonly #core: ClientCore;
   readonly #calls: TxnCalls;
   readonly #plan: CommitPlan;
   readonly #limits: CallLimits;
+  /** The adjacent mutations that can commit in one phase, if there are any. */
+  readonly #deciding: readonly Mutation[];
   readonly #primary: Uint8Array;
   /** When the first of the values that were read expires. */
   readonly #commitBeforeMs: number | undefined;
@@ -87,6 +76,7 @@ export class Commit {
   readonly #maxCommitTs: bigint;
   /** The keys that may hold a lock of this transaction, in key order. */
   #locked: readonly Uint8Array[] = NO_KEYS;
+  #areAllLocked = false;
   #heartbeat: TimerId | undefined;
 
   constructor(core: ClientCore, plan: CommitPlan, limits: CallLimits) {
@@ -94,7 +84,8 @@ export class Commit {
     this.#calls = new TxnCalls(core);
     this.#plan = plan;
     this.#limits = limits;
-    this.#primary = (plan.mutations[0] as Mutation).key;
+    this.#deciding = this.#onePhaseMutations();
+    this.#primary = (this.#deciding[0] ?? (plan.mutations[0] as Mutation)).key;
     this.#commitBeforeMs = plan.firstExpiryMs === Infinity ? undefined : plan.firstExpiryMs;
     this.#maxCommitTs = plan.firstExpiryMs < tsMs(LATEST_TS) ? tsAt(plan.firstExpiryMs) - 1n : 0n;
   }
@@ -102,7 +93,7 @@ export class Commit {
   /** An error states the outcome of the whole transaction. Remaining locks are committed or removed in the background. */
   async run(): Promise<CommitOutcome> {
     try {
-      const outcome = (this.#fitsOnePhase() ? await this.#inOnePhase() : undefined) ?? (await this.#inTwoPhases());
+      const outcome = (this.#deciding.length > 0 ? await this.#inOnePhase() : undefined) ?? (await this.#inTwoPhases());
       this.#finish(outcome.type === 'committed' ? outcome.commitTs : 0n);
       return outcome;
     } catch (error) {
@@ -111,31 +102,67 @@ export class Commit {
     }
   }
 
-  #fitsOnePhase(): boolean {
-    const { mutations, readKeys, readRanges, writtenBytes, guard } = this.#plan;
-    if (guard !== undefined || readRanges.length > 0 || mutations.length + readKeys.length > ONE_PHASE_KEYS_MAX) {
-      return false;
+  /** Whatever was read and is not written must be in the region that decides, because only that region knows C in time. */
+  #onePhaseMutations(): readonly Mutation[] {
+    const { mutations, readKeys, readRanges, writtenBytes, guard, comparedReads, forUpdateTs } = this.#plan;
+    if (
+      (guard ?? comparedReads) !== undefined ||
+      readRanges.length > (forUpdateTs === undefined ? ONE_PHASE_RANGES_MAX : 0) ||
+      mutations.length + readKeys.length > ONE_PHASE_KEYS_MAX ||
+      readKeys.reduce((sum, key) => sum + key.length, writtenBytes) > ONE_PHASE_BYTES_MAX
+    ) {
+      return [];
     }
-    if (readKeys.reduce((sum, key) => sum + key.length, writtenBytes) > ONE_PHASE_BYTES_MAX) {
-      return false;
+    // Without such reads the last region decides, so that the regions are used in key order.
+    const cached = this.#core.router.cache.locate(
+      readKeys[0] ?? readRanges[0]?.start ?? keyOf(mutations.at(-1) as Mutation),
+    );
+    if (cached === undefined) {
+      // The router finds out whether one region has all keys.
+      return mutations;
     }
-    // If the region is not cached, the router finds out whether it has all keys.
-    const region = this.#core.router.cache.locate(this.#primary);
+    if (
+      !readKeys.every((key) => cached.contains(key)) ||
+      !readRanges.every((range) => rangeCovers(cached.region.range, range))
+    ) {
+      return [];
+    }
+    const own = mutations.filter(({ key }) => cached.contains(key));
+    return own.length === mutations.length || this.#allowsPrimaryLast(own) ? own : [];
+  }
+
+  /** No primary lock takes heartbeats then. A one-phase commit also counts TTLs from its log entry, and the other keys from C. */
+  #allowsPrimaryLast(deciding: readonly Mutation[]): boolean {
+    const { mutations, needsHeartbeats, forUpdateTs, isContended } = this.#plan;
     return (
-      region === undefined ||
-      (region.contains((mutations.at(-1) as Mutation).key) && readKeys.every((key) => region.contains(key)))
+      needsHeartbeats !== true &&
+      forUpdateTs === undefined &&
+      mutations.length <= PRIMARY_LAST_KEYS_MAX &&
+      deciding.every(({ ttlMs }) => ttlMs === 0) &&
+      (!isContended || deciding.at(-1) === mutations.at(-1))
     );
   }
 
-  /** Returns undefined if the keys turn out to be in several regions. */
+  /** Returns undefined if the commit must continue in two phases. */
   async #inOnePhase(): Promise<CommitOutcome | undefined> {
-    const { mutations, readKeys } = this.#plan;
-    const request = this.#prewrite(mutations, true, readKeys);
+    const { mutations, readKeys, readRanges } = this.#plan;
+    const others = mutations.toSpliced(mutations.indexOf(this.#deciding[0] as Mutation), this.#deciding.length);
+    // The store takes C after this, so every reader at or above C meets these locks.
+    const refusal = others.length === 0 ? undefined : await this.#lock(others).catch(failBeforeCommit);
+    if (refusal?.type === 'too-early') {
+      // Otherwise the next attempt could be too early for the primary's region.
+      await this.#calls.send({ type: 'versioning', enables: true }, this.#limits, { at: this.#primary });
+    }
+    if (refusal !== undefined) {
+      return refusal;
+    }
+    const keysOnly = this.#prewrite(this.#deciding, true, readKeys);
+    const request = readRanges.length === 0 ? keysOnly : { ...keysOnly, readRanges };
     return this.#decisive(async (delivery): Promise<CommitOutcome | undefined> => {
       try {
         const response = await this.#calls.send(request, this.#limits, {
           isStrict: true,
-          lockWaitMs: COMMIT_LOCK_WAIT_MS,
+          lockWaitMs: others.length === 0 ? COMMIT_LOCK_WAIT_MS : this.#lockWaitMs(),
           commitBeforeMs: this.#commitBeforeMs,
           delivery,
         });
@@ -145,9 +172,13 @@ export class Commit {
         if (response.onePhaseCommitTs !== 0n) {
           return { type: 'committed', commitTs: response.onePhaseCommitTs };
         }
-        // The store took locks instead, because a value that was read has expired.
+        // The store took locks instead, because a value that was read has expired, or because it cannot check the ranges.
         this.#locked = mutations.map(keyOf);
-        return EXPIRED;
+        if (readRanges.length === 0) {
+          return EXPIRED;
+        }
+        this.#areAllLocked = true;
+        return delivery.wasLost ? ROLLED_BACK : undefined;
       } catch (error) {
         if (error instanceof RegroupSignal) {
           return delivery.wasLost ? ROLLED_BACK : undefined;
@@ -159,13 +190,7 @@ export class Commit {
 
   async #inTwoPhases(): Promise<CommitOutcome> {
     this.#scheduleHeartbeat();
-    let prepared: bigint | CommitOutcome;
-    try {
-      prepared = await this.#prepare();
-    } catch (error) {
-      throw withOutcome(error, 'not-applied');
-    }
-    const commitTs = prepared;
+    const commitTs = await this.#prepare().catch(failBeforeCommit);
     return typeof commitTs === 'bigint'
       ? this.#decisive((delivery) => this.#commitPrimary(commitTs, delivery))
       : commitTs;
@@ -173,7 +198,7 @@ export class Commit {
 
   /** Returns C if the transaction may commit. Whoever writes a validated key later gets a timestamp above C. */
   async #prepare(): Promise<bigint | CommitOutcome> {
-    const refusal = await this.#lockAll();
+    const refusal = this.#areAllLocked ? undefined : await this.#lock(this.#plan.mutations);
     if (refusal !== undefined) {
       return refusal;
     }
@@ -191,8 +216,9 @@ export class Commit {
    * Two transactions that each hold a lock that the other wants would both wait in vain. A small transaction therefore does not
    * wait at first. After a conflict it locks its regions in key order, in which waiting cannot form a cycle.
    */
-  async #lockAll(): Promise<CommitOutcome | undefined> {
-    const { mutations, isContended } = this.#plan;
+  async #lock(mutations: readonly Mutation[]): Promise<CommitOutcome | undefined> {
+    const { isContended } = this.#plan;
+    const hadLocks = this.#locked.length > 0;
     const delivery: Delivery = { wasLost: false };
     const options: SendOptions = { isStrict: true, lockWaitMs: this.#lockWaitMs(), delivery };
     const isInOrder = isContended && mutations.length <= IN_ORDER_KEYS_MAX;
@@ -215,7 +241,7 @@ export class Commit {
     };
     this.#locked = mutations.map(keyOf);
     await this.#calls.inGroups(mutations, { keyOf, bytesOf: valueBytesOf, send, isInOrder }, this.#limits);
-    if (failure !== undefined && !delivery.wasLost) {
+    if (failure !== undefined && !delivery.wasLost && !hadLocks) {
       this.#locked = accepted.flat().map(keyOf).sort(compareBytes);
     }
     return failure === undefined ? undefined : outcomeOf(failure);
@@ -228,37 +254,24 @@ export class Commit {
 
   /** Checks that nothing that was read has changed after S, or is locked by a transaction that may commit before C. */
   async #validate(commitTs: bigint): Promise<CommitOutcome | undefined> {
-    const { startTs, readKeys, readRanges } = this.#plan;
-    if (readKeys.length === 0 && readRanges.length === 0) {
+    const { startTs, forUpdateTs, readKeys: keys, readRanges: ranges, comparedReads = [] } = this.#plan;
+    if (keys.length + ranges.length + comparedReads.length === 0) {
       return undefined;
     }
-    const limits = this.#limits;
-    const options: SendOptions = { isStrict: true, lockWaitMs: this.#lockWaitMs() };
-    const request = (keys: readonly Uint8Array[], ranges: readonly KeyRange[]): Validate => ({
+    const request: Validate = {
       type: 'validate',
       startTs,
       commitTs,
       keys,
       ranges,
-    });
-    let failure: TxnFailure | undefined;
-    const checkKeys = async (): Promise<void> => {
-      const responses = await this.#calls.sendForKeys(readKeys, (keys) => request(keys, []), limits, options);
-      failure ??= responses.find((response) => response.type === 'failed');
+      ...(forUpdateTs !== undefined && { readTs: forUpdateTs }),
     };
-    const checkPart = async (part: KeyRange): Promise<KeyRange> => {
-      const { response, region } = await this.#calls.sendToRegion(request(NO_KEYS, [part]), limits, options);
-      failure ??= response.type === 'failed' ? response : undefined;
-      return region;
-    };
-    const checks = [
-      checkKeys,
-      ...readRanges.map((range) => () => this.#calls.overRange(range, checkPart, () => limits)),
-    ];
-    for (let from = 0; from < checks.length; from += BATCH_GROUPS_MAX) {
-      await Promise.all(checks.slice(from, from + BATCH_GROUPS_MAX).map((check) => check()));
-    }
-    return failure === undefined ? undefined : outcomeOf(failure);
+    const errors = await Promise.all([
+      validate(this.#calls, request, this.#lockWaitMs(), this.#limits),
+      compareValues(this.#calls, comparedReads, commitTs, this.#lockWaitMs(), this.#limits),
+    ]);
+    const error = errors[0] ?? errors[1];
+    return error && outcomeOf({ type: 'failed', errors: [error] });
   }
 
   /** The keys that share the primary's region are committed with it, in one command. */
@@ -279,7 +292,7 @@ export class Commit {
     if (response.type === 'failed') {
       return outcomeOf(response);
     }
-    this.#locked = this.#locked.slice(keys.length);
+    this.#locked = this.#locked.toSpliced(this.#locked.indexOf(keys[0] as Uint8Array), keys.length);
     return { type: 'committed', commitTs };
   }
 
@@ -419,7 +432,12 @@ function outcomeOf({ errors }: TxnFailure): CommitOutcome {
     case 'conflict':
       return error.reason === 'self-rolled-back'
         ? ROLLED_BACK
-        : { type: 'conflict', reason: 'changed', key: copyBytes(error.key) };
+        : {
+            type: 'conflict',
+            reason: 'changed',
+            key: copyBytes(error.key),
+            ...(error.conflictStartTs === 0n && { isPlainWriter: true }),
+          };
     case 'lock-not-found':
       return ROLLED_BACK;
     case 'commit-ts-expired':

@@ -7,6 +7,8 @@ export const TRANSACTION_KEYS_MAX = 250_000;
 /** A one-phase commit is one Raft entry, so a larger transaction takes two phases even in one region. */
 export const ONE_PHASE_KEYS_MAX = 2048;
 export const ONE_PHASE_BYTES_MAX: number = 2 * MIB;
+/** A transaction across regions with at most this many keys commits its primary's region last, in one phase. */
+export const PRIMARY_LAST_KEYS_MAX = 64;
 
 /** Locks outlive their last sign of life by this long. After that, any store may roll the transaction back. */
 export const LOCK_TTL_MS = 3000;

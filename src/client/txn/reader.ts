@@ -42,6 +42,8 @@ export interface Source {
   has(range: KeyRange): Promise<boolean>;
   count(range: KeyRange): Promise<CountResult>;
   open(scan: PageRequest): Cursor;
+  /** The caller is about to see revisions and expiry times. */
+  noteDetails?(): void;
 }
 
 const GET_OPTIONS = ['details'] as const;
@@ -136,7 +138,7 @@ export class Reader<K, V> {
 
   async #get(key: Input<K>, options?: WithDetails): Promise<DetailedEntry<K, V> | V | undefined> {
     requireKnownOptions('get', options, GET_OPTIONS);
-    const hasDetails = requireFlag(options?.details, 'details');
+    const hasDetails = this.#wantsDetails(options);
     const view = this.#view;
     const [found] = await this.#source.get([entryKey(view, key)]);
     if (found === undefined) {
@@ -144,6 +146,14 @@ export class Reader<K, V> {
     }
     const value = decodeValue(view.value, found.key, found.value);
     return hasDetails ? detailed(decodeKey(view, copyBytes(found.key)), value, found) : value;
+  }
+
+  #wantsDetails(options: Partial<WithDetails> | undefined): boolean {
+    const hasDetails = requireFlag(options?.details, 'details');
+    if (hasDetails) {
+      this.#source.noteDetails?.();
+    }
+    return hasDetails;
   }
 
   /** Returns the values in the order of `keys`, with undefined for a key that has none. */
@@ -192,7 +202,7 @@ export class Reader<K, V> {
     requireKnownOptions('scan', options, SCAN_OPTIONS);
     const view = this.#view;
     const keysOnly = requireFlag(options.keysOnly, 'keysOnly');
-    const hasDetails = requireFlag(options.details, 'details');
+    const hasDetails = this.#wantsDetails(options);
     const scan: PageRequest = {
       range: rawRange(view, range),
       limit: options.limit === 0 ? 0 : (requireCount(options.limit, 'limit') ?? Infinity),

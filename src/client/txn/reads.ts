@@ -224,5 +224,13 @@ const stored = (key: Uint8Array, { value, expireAtMs, revision }: ValueAt): Stor
   revision: revision === NO_REVISION ? undefined : revisionBits(revision),
 });
 
-const partBefore = (range: KeyRange, region: KeyRange): KeyRange | undefined =>
+/** Returns the part of the requested range whose entries are all in the page. */
+export function coveredBy({ rest }: Page, range: KeyRange, reverse: boolean): KeyRange {
+  if (rest === undefined) {
+    return range;
+  }
+  return reverse ? { start: rest.end, end: range.end } : { start: range.start, end: rest.start };
+}
+
+export const partBefore = (range: KeyRange, region: KeyRange): KeyRange | undefined =>
   compareBytes(region.start, range.start) <= 0 ? undefined : { start: range.start, end: region.start };

@@ -7,7 +7,7 @@
  * The prewrite requires each lock to be the one that was taken, and checks every other key for changes since S. So a lock that is
  * lost costs only the attempt.
  */
-import { EMPTY_BYTES } from '../../base/bytes.ts';
+import { EMPTY_BYTES, toLatin1 } from '../../base/bytes.ts';
 import { KeyMap } from '../../base/key-map.ts';
 import type { Mutation } from '../../codec/txn-command.ts';
 import type { TimerId } from '../../env/clock.ts';
@@ -18,56 +18,107 @@ import type { ClientCore } from '../core/client-core.ts';
 import { limitsOf, TxnCalls } from './calls.ts';
 import { CLEANUP_TIMEOUT_MS, LOCK_TTL_MS, READ_LOCK_WAIT_MS } from './limits.ts';
 import { PermissionDeniedError } from '../core/errors.ts';
+import { itemsOf } from '../kv/batch.ts';
+import { ReadsAt } from './reads.ts';
+import { chooseKeys, type UsedKeys } from './reserved-keys.ts';
+
+/** After so many denials, a user stops searching for writable keys in groups that it neither writes nor has lost. */
+const DENIALS_MAX = 32;
 
 export class Reservation {
   readonly #core: ClientCore;
-  readonly #keys: readonly Uint8Array[];
-  /** The timestamp that identifies the lock of each key. */
+  readonly #used: UsedKeys;
+  readonly #holdMs: number;
+  /** The timestamp that identifies the lock of each key. It is 0 until the store has answered. */
   readonly #locks = new KeyMap<bigint>();
   readonly startTs: bigint;
   readonly startedMs: number;
+  #denials = 0;
   #timer: TimerId | undefined;
   #isReleased = false;
 
-  private constructor(core: ClientCore, keys: readonly Uint8Array[], startTs: bigint, startedMs: number) {
+  private constructor(core: ClientCore, used: UsedKeys, holdMs: number, startTs: bigint, startedMs: number) {
     this.#core = core;
-    this.#keys = keys;
+    this.#used = used;
+    this.#holdMs = holdMs;
     this.startTs = startTs;
     this.startedMs = startedMs;
   }
 
   /**
-   * Locks sorted keys in their order, in which waiting cannot form a cycle. Returns undefined after any failure, which the attempt
+   * Locks keys in their order, in which waiting cannot form a cycle. Returns undefined after any failure, which the attempt
    * without locks then overcomes or reports.
    * @param holdMs the locks are released if the function takes longer, because it may be waiting for a write that they block
-   * @param written these keys are locked instead if the user may only read some of `keys`
    */
   static async take(
     core: ClientCore,
-    keys: readonly Uint8Array[],
+    used: UsedKeys,
     holdMs: number,
     limits: CallLimits,
-    written?: readonly Uint8Array[],
   ): Promise<Reservation | undefined> {
-    const { clock } = core.env;
-    const startedMs = clock.monoMs();
-    let taken: Reservation | undefined;
+    const startedMs = core.env.clock.monoMs();
+    let reservation: Reservation | undefined;
     try {
-      const reservation = new Reservation(core, keys, await core.timestamps.take(limits), startedMs);
-      taken = reservation;
-      const send = (group: readonly Uint8Array[]): Promise<void> => reservation.#lock(group, holdMs, limits);
-      await new TxnCalls(core).inGroups(keys, { keyOf: (key) => key, send, isInOrder: true }, limits);
-      reservation.#timer = clock.setTimer(holdMs, () => reservation.release(), 'client-txn-reservation');
+      reservation = new Reservation(core, used, holdMs, await core.timestamps.take(limits), startedMs);
+      await reservation.#lockAll(limits);
       return reservation;
-    } catch (error) {
-      taken?.release();
-      return error instanceof PermissionDeniedError && written !== undefined
-        ? Reservation.take(core, written, holdMs, limits)
-        : undefined;
+    } catch {
+      reservation?.release();
+      return undefined;
     }
   }
 
-  async #lock(keys: readonly Uint8Array[], holdMs: number, limits: CallLimits, lastHolder?: bigint): Promise<void> {
+  async #lockAll(limits: CallLimits): Promise<void> {
+    const core = this.#core;
+    const { keys } = await chooseKeys(new ReadsAt(core, this.startTs), this.#used, this.#holdMs, limits);
+    await new TxnCalls(core).inGroups(
+      itemsOf(keys, (key) => key).map(({ key }) => key),
+      { keyOf: (key) => key, send: (group) => this.#lockWritable(group, limits), isInOrder: true },
+      limits,
+    );
+    this.#timer = core.env.clock.setTimer(this.#holdMs, () => this.release(), 'client-txn-reservation');
+    if (this.#used.read.length + this.#used.ranges.length > 0) {
+      // If this check fails, so do the reads of the function, which ends the reservation.
+      this.#releaseForNewLease(limits).catch(() => {});
+    }
+  }
+
+  /** A key may have joined a lease between its choice and its lock. */
+  async #releaseForNewLease(limits: CallLimits): Promise<void> {
+    const reads = new ReadsAt(this.#core, await this.#core.timestamps.take(limits));
+    const { spared } = await chooseKeys(reads, this.#used, this.#holdMs, limits);
+    if (this.#timer !== undefined && spared.some((key) => this.has(key))) {
+      this.release();
+    }
+  }
+
+  /** A user cannot lock keys that it may only read, and its client does not know which those are. */
+  async #lockWritable(keys: readonly Uint8Array[], limits: CallLimits): Promise<void> {
+    keys.forEach((key) => this.#locks.set(key, 0n));
+    try {
+      await this.#lock(keys, limits);
+    } catch (error) {
+      if (!(error instanceof PermissionDeniedError)) {
+        throw error;
+      }
+      keys.forEach((key) => this.#locks.delete(key));
+      if (keys.length > 1 && (++this.#denials <= DENIALS_MAX || this.#needsAny(keys))) {
+        await this.#lockWritable(keys.slice(0, keys.length >>> 1), limits);
+        await this.#lockWritable(keys.slice(keys.length >>> 1), limits);
+      }
+    }
+  }
+
+  #needsAny(keys: readonly Uint8Array[]): boolean {
+    const group = new Set(keys.map(toLatin1));
+    return [...this.#used.contested, ...this.#used.written].some((key) => group.has(toLatin1(key)));
+  }
+
+  get #keys(): Uint8Array[] {
+    return Array.from(this.#locks.entries(), ([key]) => key);
+  }
+
+  async #lock(keys: readonly Uint8Array[], limits: CallLimits, lastHolder?: bigint): Promise<void> {
     const { startTs } = this;
     const response = await new TxnCalls(this.#core).send(
       {
@@ -77,7 +128,7 @@ export class Reservation {
         primary: this.#keys[0] as Uint8Array,
         keys,
         absentKeys: [],
-        lockTtlMs: Math.ceil(this.#core.env.clock.monoMs() - this.startedMs) + LOCK_TTL_MS + holdMs,
+        lockTtlMs: Math.ceil(this.#core.env.clock.monoMs() - this.startedMs) + LOCK_TTL_MS + this.#holdMs,
         minCommitTs: 0n,
         returnsValues: false,
         skipsAbsent: false,
@@ -90,7 +141,7 @@ export class Reservation {
       const [error] = response.errors;
       // While the holders change, the line moves, and the same timestamp keeps its place. A holder that stays may have died.
       if (error?.type === 'locked' && error.lock.startTs !== lastHolder) {
-        return this.#lock(keys, holdMs, limits, error.lock.startTs);
+        return this.#lock(keys, limits, error.lock.startTs);
       }
       throw new Error('the keys could not be locked');
     }

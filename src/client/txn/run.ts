@@ -1,7 +1,7 @@
 /** Runs a transaction's function and its commit until they succeed, and decides when to try again after a conflict. */
 import { onAbort } from '../../base/abort.ts';
 import { exponentialMs } from '../../base/backoff.ts';
-import { escapeKey, toLatin1 } from '../../base/bytes.ts';
+import { commonPrefixLength, escapeKey, prefixEnd, toLatin1 } from '../../base/bytes.ts';
 import type { Mutation } from '../../codec/txn-command.ts';
 import { sleep } from '../../env/clock.ts';
 import type { Guard } from '../coordination/guard.ts';
@@ -18,9 +18,12 @@ import {
 } from '../core/errors.ts';
 import type { Turn } from '../core/key-set-turns.ts';
 import type { Footprint, FunctionRun, Origin, Suspicion } from '../core/outside-writes.ts';
-import { type BatchWrite, itemsOf, type WriteResult } from '../kv/batch.ts';
+import { type BatchWrite, type WriteResult } from '../kv/batch.ts';
 import { Attempt } from './attempt.ts';
 import { Commit, type CommitOutcome, type Conflict } from './commit.ts';
+import { type CommitPlan, toleratingRenewals } from './commit-plan.ts';
+import { isInAny } from './own-writes.ts';
+import { switchOn } from './reads.ts';
 import { safePointOf } from './safe-point-hold.ts';
 import { Reservation } from './reservation.ts';
 import { IN_ORDER_KEYS_MAX } from './limits.ts';
@@ -30,6 +33,8 @@ export interface RunOptions {
   readonly attemptsMax: number;
   readonly isSerializable: boolean;
   readonly guard?: Guard | undefined;
+  /** The application has set no timeout, so one run that is lost to a restart does not count towards it. */
+  readonly hasDefaultTimeout?: boolean;
 }
 
 /** What `db.transaction` returns with `details: true`. */
@@ -59,11 +64,15 @@ const LONG_ATTEMPT_MS = 5000;
 
 /** A transaction reserves its keys once conflicts have cost it this many attempts and this much time, or a share of its timeout. */
 const RESERVE_AFTER = { conflicts: 3, ms: 250, share: 1 / 4 } as const;
+/** A quick transaction with the same disadvantage reserves its keys after this many conflicts, however little time they took. */
+const CONFLICTS_MAX = 4;
+/** An attempt that takes this long is likely to meet the renewal of a lease. */
+const RENEWAL_RISK_MS = 250;
+/** The regions around a key are switched on for at most this long. */
+const SWITCH_ON_MS_MAX = 1000;
 /** A function is slow if it takes this long, and as long as this many commits. */
 const SLOW_RUN_MS = 50;
 const SLOW_RUN_COMMITS = 4;
-/** A transaction with more keys reserves only those of its conflicts. */
-const RESERVED_KEYS_MAX = 4096;
 /** Reserved keys are held for twice the shortest run of the function, and this much longer. */
 const HOLD_MARGIN_MS = 250;
 const HOLD_MS_MAX = 10_000;
@@ -84,11 +93,13 @@ const REASONS: Readonly<Record<Conflict['reason'], string>> = {
 
 const HOT_KEY_HINT =
   'keep transactions on hot keys short, spread the writes over more keys, or allow more time or attempts';
+const HOT_RANGE_HINT =
+  "other writers keep inserting into a scanned range, or it has too many keys to lock: scan a range that ends before the new keys, give the scan a limit, or use isolation: 'snapshot' if the result may miss them";
 
 export class TransactionRun<R> {
   readonly #core: ClientCore;
   readonly #options: RunOptions;
-  readonly #limits: CallLimits;
+  #limits: CallLimits;
   readonly #body: (attempt: Attempt) => R | Promise<R>;
   readonly #origin: Origin;
   #suspicion: Suspicion | undefined;
@@ -96,6 +107,11 @@ export class TransactionRun<R> {
   #pauses = 0;
   #hasRestarted = false;
   #lastConflict: Conflict | undefined;
+  /** The key of the last conflict was only part of a scanned range. */
+  #isRangeConflict = false;
+  #wasRolledBack = false;
+  /** The key at which the last restart was caused. */
+  #earlyKey: Uint8Array | undefined;
   #turn: Turn | undefined;
   readonly #contested: Uint8Array[] = [];
   /** When the first lost attempt began that would gain from locks. */
@@ -120,12 +136,12 @@ export class TransactionRun<R> {
   async #repeat(): Promise<TransactionResult<R>> {
     const core = this.#core;
     core.requireOpen('transaction', this.#limits.signal);
-    const reader = core.timestamps.readers.open(this.#limits.dueMs);
+    let reader = core.timestamps.readers.open(this.#limits.dueMs);
     try {
       for (;;) {
-        // A serializable transaction that writes has no use for an old value, because it would conflict.
-        if (this.#hasRestarted || !this.#options.isSerializable) {
-          reader.needOldValues();
+        if (reader.dueMs < this.#limits.dueMs) {
+          reader.close();
+          reader = core.timestamps.readers.open(this.#limits.dueMs);
         }
         const attempt = new Attempt(core, this.#limits, this.#hasRestarted, reader);
         const footprint: Footprint = {
@@ -153,6 +169,13 @@ export class TransactionRun<R> {
         await result.wait();
         this.#requireTime();
       }
+    } catch (error) {
+      // The deadline may pass during any call, whose own error would not say why the attempts have failed.
+      const isOverdue =
+        error instanceof DeadlineExceededError &&
+        error.outcome === 'not-applied' &&
+        this.#leftMs() <= FUNCTION_GRACE_MS;
+      throw isOverdue && this.#isRangeConflict && this.#attempts > RESERVE_AFTER.conflicts ? this.#timeout() : error;
     } finally {
       this.#reservation?.release();
       this.#turn?.leave();
@@ -181,7 +204,7 @@ export class TransactionRun<R> {
     }
     outsideWrites.returned(run);
     if (attempt.mustRestart) {
-      return { wait: () => this.#restartAfter(attempt) };
+      return { wait: () => this.#restartAfter(attempt, calledMs) };
     }
     const mutations = attempt.mutations();
     if (mutations.length === 0) {
@@ -197,7 +220,7 @@ export class TransactionRun<R> {
     outsideWrites.check(this.#origin, mutations);
     const wanted = this.#keyThatOthersAwait(mutations);
     if (wanted !== undefined) {
-      this.#noteConflict({ type: 'conflict', reason: 'locked', key: wanted });
+      this.#noteConflict(attempt, { type: 'conflict', reason: 'locked', key: wanted });
       return { wait: () => this.#takeTurn(mutations, wanted) };
     }
     const isBlind = !attempt.hasBegun;
@@ -215,14 +238,15 @@ export class TransactionRun<R> {
       return { value: value as R, attempts: this.#attempts, startTs, commitTs: outcome.commitTs };
     }
     if (outcome.type === 'too-early') {
-      return { wait: () => this.#restartAfter(attempt) };
+      return { wait: () => this.#restartAfter(attempt, calledMs) };
     }
-    this.#noteConflict(outcome);
+    this.#noteConflict(attempt, outcome);
     // Short updates of a few keys have equal chances against each other, and together they are faster without locks.
     const isSlow =
       this.#contested.length > 0 &&
       this.#shortestRunMs >= Math.max(SLOW_RUN_MS, SLOW_RUN_COMMITS * (clock.monoMs() - returnedMs));
-    if (isBlind || isSlow || mutations.length + attempt.keysOnlyRead().length > IN_ORDER_KEYS_MAX) {
+    const keys = mutations.length + attempt.keysOnlyRead().length + attempt.readSet.scannedKeys;
+    if (isBlind || isSlow || outcome.isPlainWriter === true || keys > IN_ORDER_KEYS_MAX) {
       this.#firstLossMs = Math.min(this.#firstLossMs, calledMs);
     }
     return { wait: () => this.#afterConflict(attempt, mutations, outcome.key) };
@@ -235,22 +259,19 @@ export class TransactionRun<R> {
     await this.#takeTurn(mutations, key);
     const isStarving =
       (conflicts >= RESERVE_AFTER.conflicts && lostMs >= RESERVE_AFTER.ms) ||
+      (conflicts >= CONFLICTS_MAX && lostMs >= 0) ||
       (conflicts > 0 && lostMs >= RESERVE_AFTER.share * this.#limits.timeoutMs);
     const holdMs = Math.ceil(2 * this.#shortestRunMs) + HOLD_MARGIN_MS;
     if (isStarving && holdMs <= HOLD_MS_MAX && this.#overruns < OVERRUNS_MAX) {
       this.#requireTime();
-      const used = [
-        ...mutations.map((write) => write.key),
-        ...(this.#options.isSerializable ? attempt.keysOnlyRead() : []),
-      ];
-      const keys = itemsOf([...this.#contested, ...(used.length <= RESERVED_KEYS_MAX ? used : [])], (one) => one);
-      this.#reservation = await Reservation.take(
-        this.#core,
-        keys.map((item) => item.key),
-        holdMs,
-        this.#limits,
-        mutations.slice(0, RESERVED_KEYS_MAX).map((write) => write.key),
-      );
+      const { isSerializable } = this.#options;
+      const used = {
+        written: mutations.map((write) => write.key),
+        read: isSerializable ? attempt.keysOnlyRead() : [],
+        ranges: isSerializable ? attempt.readSet.ranges() : [],
+        contested: this.#contested,
+      };
+      this.#reservation = await Reservation.take(this.#core, used, holdMs, this.#limits);
     }
   }
 
@@ -286,9 +307,14 @@ export class TransactionRun<R> {
    * A region also answers "too early" if it was switched off while the attempt outlasted the history. The next attempt would end
    * the same way, so that is reported instead of repeated.
    */
-  async #restartAfter(attempt: Attempt): Promise<void> {
+  async #restartAfter(attempt: Attempt, calledMs: number): Promise<void> {
+    const nowMs = this.#core.env.clock.monoMs();
+    const tookMs = nowMs - attempt.startedMs;
+    if (!this.#hasRestarted && this.#options.hasDefaultTimeout === true) {
+      this.#limits = { ...this.#limits, dueMs: this.#limits.dueMs + nowMs - calledMs };
+    }
     this.#hasRestarted = true;
-    const tookMs = this.#core.env.clock.monoMs() - attempt.startedMs;
+    await this.#switchOnAround(attempt.earlyKey);
     if (tookMs >= LONG_ATTEMPT_MS) {
       this.#requireTime();
       const safePoint = await safePointOf(this.#core, this.#leftMs(), this.#limits.signal);
@@ -300,6 +326,16 @@ export class TransactionRun<R> {
     }
   }
 
+  /** If its first reads keep changing, a function would restart for every plain region. Its next keys probably resemble the last two. */
+  async #switchOnAround(key: Uint8Array | undefined): Promise<void> {
+    const start = key?.subarray(0, this.#earlyKey === undefined ? 0 : commonPrefixLength(key, this.#earlyKey));
+    this.#earlyKey = key;
+    if (start !== undefined && start.length > 0) {
+      const dueMs = Math.min(this.#limits.dueMs, this.#core.env.clock.monoMs() + SWITCH_ON_MS_MAX);
+      await switchOn(this.#core, { start, end: prefixEnd(start) }, () => ({ ...this.#limits, dueMs })).catch(() => {});
+    }
+  }
+
   async #commit(
     attempt: Attempt,
     startTs: bigint,
@@ -307,7 +343,8 @@ export class TransactionRun<R> {
     reservation: Reservation | undefined,
   ): Promise<CommitOutcome> {
     const { isSerializable, guard } = this.#options;
-    const plan = {
+    const { readSet } = attempt;
+    const strict: CommitPlan = {
       startTs,
       startedMs: attempt.startedMs,
       mutations,
@@ -319,10 +356,16 @@ export class TransactionRun<R> {
         )),
       writtenBytes: attempt.writtenBytes,
       readKeys: isSerializable ? attempt.keysOnlyRead() : [],
-      readRanges: isSerializable ? attempt.rangesRead() : [],
-      firstExpiryMs: attempt.firstExpiryMs,
+      readRanges: isSerializable ? readSet.ranges() : [],
+      firstExpiryMs: readSet.firstExpiryMs,
       isContended: this.#lastConflict !== undefined || this.#options.attemptsMax === 1,
+      needsHeartbeats: this.#wasRolledBack || this.#attempts === this.#options.attemptsMax,
     };
+    const mayMeetRenewal = this.#attempts > 1 || this.#core.env.clock.monoMs() - attempt.startedMs >= RENEWAL_RISK_MS;
+    const plan =
+      isSerializable && mayMeetRenewal
+        ? toleratingRenewals(strict, readSet.expiring(), (key) => attempt.isWritten(key))
+        : strict;
     const reserved = reservation && {
       ...plan,
       startTs: reservation.startTs,
@@ -372,19 +415,24 @@ export class TransactionRun<R> {
     );
   }
 
-  #noteConflict(conflict: Conflict): void {
+  #noteConflict(attempt: Attempt, conflict: Conflict): void {
+    const { key, reason } = conflict;
+    const { readSet } = attempt;
+    this.#isRangeConflict =
+      key !== undefined && !attempt.isWritten(key) && !readSet.keys.has(key) && isInAny(readSet.ranges(), key);
+    this.#wasRolledBack ||= reason === 'rolled-back';
     this.#lastConflict = conflict;
     const attempts = this.#attempts;
     if (attempts >= this.#options.attemptsMax) {
       const tries = attempts === 1 ? 'its only attempt' : `all of its ${attempts} attempts`;
-      throw new ConflictError(`the transaction had a conflict in ${tries}: ${describe(conflict)}`, {
-        hint: HOT_KEY_HINT,
+      throw new ConflictError(`the transaction had a conflict in ${tries}: ${this.#describe(conflict)}`, {
+        hint: this.#conflictHint(),
         details: this.#details(),
       });
     }
     const { tracer } = this.#core;
     if (tracer?.isHeard === true) {
-      tracer.emit({ type: 'retry', what: 'transaction', attempts, delayMs: 0, reason: describe(conflict) });
+      tracer.emit({ type: 'retry', what: 'transaction', attempts, delayMs: 0, reason: this.#describe(conflict) });
     }
     this.#attempts++;
   }
@@ -414,13 +462,25 @@ export class TransactionRun<R> {
     const { timeoutMs } = this.#limits;
     const conflict = this.#lastConflict;
     const text = `the transaction took longer than ${Math.round(timeoutMs)} ms`;
-    return new DeadlineExceededError(conflict === undefined ? text : `${text}; last conflict: ${describe(conflict)}`, {
-      hint:
-        conflict === undefined
-          ? 'nothing was written; raise timeoutMs, which covers all attempts together'
-          : HOT_KEY_HINT,
-      details: { ...this.#details(), timeoutMs },
-    });
+    return new DeadlineExceededError(
+      conflict === undefined ? text : `${text}; last conflict: ${this.#describe(conflict)}`,
+      {
+        hint:
+          conflict === undefined
+            ? 'nothing was written; raise timeoutMs, which covers all attempts together'
+            : this.#conflictHint(),
+        details: { ...this.#details(), timeoutMs },
+      },
+    );
+  }
+
+  #describe({ key, reason }: Conflict): string {
+    const place = this.#isRangeConflict ? ', in a range that the transaction had scanned' : '';
+    return key === undefined ? REASONS[reason] : `${keyText(key)} ${REASONS[reason]}${place}`;
+  }
+
+  #conflictHint(): string {
+    return this.#isRangeConflict && this.#attempts > RESERVE_AFTER.conflicts ? HOT_RANGE_HINT : HOT_KEY_HINT;
   }
 
   #details(): Readonly<Record<string, unknown>> {
@@ -428,9 +488,6 @@ export class TransactionRun<R> {
     return { attempts: this.#attempts, ...(key === undefined ? {} : { key: escapeKey(key) }) };
   }
 }
-
-const describe = ({ key, reason }: Conflict): string =>
-  key === undefined ? REASONS[reason] : `${keyText(key)} ${REASONS[reason]}`;
 
 /** Applies all writes in one transaction, so they all have the same result. */
 export async function writeAtomically(

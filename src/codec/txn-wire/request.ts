@@ -132,13 +132,15 @@ function writeFields(w: WireWriter, request: TxnRequest): number {
     case 'prewrite':
       w.optionalFixed64(FOR_UPDATE_TS, request.forUpdateTs ?? 0n);
       writeByteStrings(w, SECONDARIES, request.secondaries);
+      writeEach(w, RANGES, request.readRanges ?? [], writeRange);
       w.optionalNumber(LIMIT, request.txnSize);
       w.optionalNumber(TTL_MS, request.lockTtlMs);
       w.optionalBytes(PRIMARY, request.primary);
       writeEach(w, MUTATIONS, request.mutations, writeMutation);
       writeByteStrings(w, KEYS, request.reads);
       writeTimestamps(w, request.startTs, request.minCommitTs, request.maxCommitTs);
-      return flag(request.isOnePhase, FIRST) | flag(request.isAsync, SECOND);
+      // A store that does not know the third flag ignores the ranges too, and therefore takes ordinary locks.
+      return flag(request.isOnePhase, request.readRanges === undefined ? FIRST : THIRD) | flag(request.isAsync, SECOND);
     case 'commit':
     case 'resolve':
       writeByteStrings(w, KEYS, request.keys);
@@ -170,7 +172,7 @@ function writeFields(w: WireWriter, request: TxnRequest): number {
     case 'validate':
       writeEach(w, RANGES, request.ranges, writeRange);
       writeByteStrings(w, KEYS, request.keys);
-      writeTimestamps(w, request.startTs, request.commitTs);
+      writeTimestamps(w, request.startTs, request.commitTs, request.readTs);
       return 0;
     case 'scan-locks':
       writeEach(w, RANGES, [request.range], writeRange);
@@ -403,11 +405,12 @@ function requestOf(m: Fields): TxnRequest {
         lockTtlMs: m.ttlMs,
         txnSize: limit,
         minCommitTs: m.secondTs,
-        isOnePhase: m.has(FIRST),
+        isOnePhase: m.has(FIRST | THIRD),
         isAsync: m.has(SECOND),
         secondaries: m.secondaries,
         maxCommitTs: m.thirdTs,
         reads: keys,
+        ...(m.has(THIRD) && { readRanges: m.ranges }),
         ...(forUpdateTs !== 0n && { forUpdateTs }),
       };
     case 'pessimistic-lock':
@@ -451,7 +454,14 @@ function requestOf(m: Fields): TxnRequest {
     case 'cleanup':
       return { type, startTs: ts, primary, currentTs: m.secondTs };
     case 'validate':
-      return { type, startTs: ts, commitTs: m.secondTs, keys, ranges: m.ranges };
+      return {
+        type,
+        startTs: ts,
+        commitTs: m.secondTs,
+        keys,
+        ranges: m.ranges,
+        ...(m.thirdTs !== 0n && { readTs: m.thirdTs }),
+      };
     case 'scan-locks':
       return { type, range: required(m.ranges[0], 'range'), maxTs: ts, limit };
     case 'resolve-region':

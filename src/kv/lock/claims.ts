@@ -44,6 +44,9 @@ export function requestProblem({ owner, added }: ClaimChange & { readonly owner:
   return added.map((claim) => claimProblem(claim, owner)).find((problem) => problem !== undefined);
 }
 
+export const lastExpiryOf = (claims: readonly Claim[]): number =>
+  claims.reduce((latest, { expiresAt }) => Math.max(latest, expiresAt), 0);
+
 /** Applies the changes and drops the expired claims. Returns `before` itself if that makes no difference. */
 export function claimsAfter(
   before: readonly Claim[],

@@ -11,7 +11,7 @@ import type { TimerId } from '../../env/clock.ts';
 import { asRevision, revisionBits } from '../../meta/revision.ts';
 import type { RequestHeader } from '../../region/messages.ts';
 import type { RegionAccess, RegionAccessOptions } from '../region-access.ts';
-import { type ClaimChange, changesClaims, claimsAfter } from './claims.ts';
+import { type ClaimChange, changesClaims, claimsAfter, lastExpiryOf } from './claims.ts';
 
 /** While a contender waits, the key is read this often, to notice a dead holder, a deletion or a new leader. */
 const CHECK_MS = 250;
@@ -124,7 +124,7 @@ export class ServedLock {
     const expects: Expectation =
       before.length === 0 ? { type: 'absent' } : { type: 'revision', revision: asRevision(revision) };
     // The key disappears if all contenders die.
-    const expireAtMs = claims.reduce((latest, { expiresAt }) => Math.max(latest, expiresAt), 0);
+    const expireAtMs = lastExpiryOf(claims);
     const op: WriteOp =
       claims.length === 0 ? { type: 'delete', key } : { type: 'put', key, value: encodeClaims(claims), expireAtMs };
     this.#host.backend.write({

@@ -158,7 +158,7 @@ export const scanAt = (input: ReadInput, read: ScanAt): Promise<EntriesAt | TxnF
 
 /** A validation leaves nothing behind, because every later writer gets a timestamp above its commit timestamp. */
 export async function validate({ engine, region }: ReadInput, request: Validate): Promise<Done | TxnFailure> {
-  const { keys, startTs, commitTs } = request;
+  const { keys, startTs, commitTs, readTs = startTs } = request;
   const ranges = request.ranges.filter((range) => !isEmptyRange(range));
   const outside = ranges.find((range) => !rangeCovers(region.range, range));
   if (outside !== undefined) {
@@ -167,7 +167,7 @@ export async function validate({ engine, region }: ReadInput, request: Validate)
   const locked: KeyError[] = [];
   let conflict: KeyError | undefined;
   const check = ({ key, state }: KeyedState): void => {
-    const error = errorOfRead(key, state, startTs, commitTs);
+    const error = errorOfRead(key, state, startTs, commitTs, readTs);
     if (error?.type === 'locked') {
       locked.push(error);
     } else {
@@ -176,7 +176,7 @@ export async function validate({ engine, region }: ReadInput, request: Validate)
   };
   const checkRanges = async (view: Required<View>): Promise<void> => {
     for (const range of ranges) {
-      for await (const page of unsettledStates(view, range, startTs)) {
+      for await (const page of unsettledStates(view, range, readTs)) {
         page.forEach(check);
         if (conflict !== undefined) {
           return;

@@ -245,7 +245,8 @@ class TxnCall {
   #strictPrewrite(header: RequestHeader, request: Prewrite, commitBeforeMs: number | undefined): Promise<TxnResponse> {
     const { backend } = this.#options;
     const run = ({ versioning }: Region): Promise<TxnResponse> => {
-      const early = versioning && tooEarly(versioning, request.startTs, keysOfCommand(request), []);
+      const early =
+        versioning && tooEarly(versioning, request.startTs, keysOfCommand(request), request.readRanges ?? []);
       return early === undefined ? runTimed(this.#options, header, request, commitBeforeMs) : Promise.resolve(early);
     };
     const known = backend.regionById(header.regionId);
@@ -259,7 +260,7 @@ class TxnCall {
     const { backend, cluster } = this.#options;
     const keys = request.type === 'scan' ? [] : request.keys;
     const ranges = request.type === 'get' ? [] : request.type === 'scan' ? [request.range] : request.ranges;
-    const ts = request.type === 'validate' ? request.startTs : request.ts;
+    const ts = request.type === 'validate' ? (request.readTs ?? request.startTs) : request.ts;
     const permit = { header, keys, isPointRead: ranges.length === 0, isTransactional: true, hasWaited };
     return whenPermitted<TxnResponse>(backend, permit, async (region) => {
       const { versioning } = region;

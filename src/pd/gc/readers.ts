@@ -24,11 +24,13 @@ export class Readers {
   readonly marginMs: number;
   readonly #clock: Clock;
   readonly #historyMs: number;
+  readonly #clientsMax: number;
   readonly #claims = new Map<number, Claim>();
   /** Those that need the old values of plain writes. */
   readonly #needy = new Map<number, Claim>();
 
-  constructor(clock: Clock, historyMs: number) {
+  constructor(clock: Clock, historyMs: number, clientsMax: number = CLIENTS_MAX) {
+    this.#clientsMax = clientsMax;
     this.#clock = clock;
     this.#historyMs = historyMs;
     this.marginMs = Math.min(MARGIN_MS, historyMs / MARGINS_PER_HISTORY);
@@ -50,7 +52,7 @@ export class Readers {
     if (before === undefined ? leftMs === 0 : sequence < before.sequence) {
       return;
     }
-    if (before === undefined && this.#claims.size >= CLIENTS_MAX) {
+    if (before === undefined && this.#claims.size >= this.#clientsMax) {
       this.#share(ageMs, leftMs);
     } else {
       this.#set(client, this.#claim(sequence, ageMs, leftMs), needsOldValues);

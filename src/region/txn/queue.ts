@@ -21,6 +21,7 @@ import { serverIsBusy } from '../refusal.ts';
 import type { Replica } from '../replica.ts';
 import { keysOfOp } from '../write/operations.ts';
 import { describeLock, holdUntilMs } from './lock-waits.ts';
+import { withRangesAsReads } from './scanned-ranges.ts';
 import { type Queued, txnOf, type TxnState } from './state.ts';
 import { hasOpenItems, noteUse } from './use.ts';
 import { type Message, MsgType } from '../../raft/types.ts';
@@ -53,7 +54,8 @@ function addOpen(txn: TxnState, item: Queued): void {
 }
 
 /** Queues a write that admission has accepted. */
-export function enqueueWrite(replica: Replica, request: WriteRequest): void {
+export function enqueueWrite(replica: Replica, admitted: WriteRequest): void {
+  const request = withRangesAsReads(replica, admitted);
   const { ops } = request;
   const [first] = ops;
   if (txnOf(replica).open.length >= OPEN_ITEMS_MAX) {

@@ -13,10 +13,10 @@ import type { AccessEntry } from '../../meta/access.ts';
 import { DENIED } from '../../rpc/roles.ts';
 
 /**
- * What a request touches. `read` is a key that a writing request only reads. `region` stands for the region of a request without keys,
+ * What a request touches. `read` is a key or a range that a writing request only reads. `region` stands for the region of a request without keys,
  * in which the user must have the right to some key.
  */
-export type Target = Uint8Array | KeyRange | { readonly read: Uint8Array } | 'region';
+export type Target = Uint8Array | KeyRange | { readonly read: Uint8Array | KeyRange } | 'region';
 
 const SHOWN_KEY_BYTES = 100;
 

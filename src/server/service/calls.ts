@@ -93,7 +93,7 @@ const SDK_TXN: SdkTxnTable = {
       ...request.mutations.flatMap(key),
       request.primary,
       ...request.secondaries,
-      ...request.reads.map((read) => ({ read })),
+      ...[...request.reads, ...(request.readRanges ?? [])].map((read) => ({ read })),
     ],
     metric: 'txn_prewrite',
   },

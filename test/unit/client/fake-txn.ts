@@ -147,7 +147,8 @@ export class FakeTransactions {
     const { startTs, primary, mutations, isOnePhase, isAsync, secondaries, maxCommitTs } = request;
     const keys = mutations.map(({ key }) => key);
     const committedTs = this.#outcome(keys[0] as Uint8Array, startTs) ?? 0n;
-    const refusal = committedTs === 0n ? this.#check([...keys, ...request.reads], startTs) : undefined;
+    const scanned = (request.readRanges ?? []).flatMap((range) => this.#keysIn(range));
+    const refusal = committedTs === 0n ? this.#check([...keys, ...request.reads, ...scanned], startTs) : undefined;
     if (committedTs !== 0n || refusal !== undefined) {
       return refusal ?? { type: 'prewritten', minCommitTs: 0n, onePhaseCommitTs: isOnePhase ? committedTs : 0n };
     }

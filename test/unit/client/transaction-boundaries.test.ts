@@ -15,7 +15,8 @@ import {
 import { utf8Codec } from '../../../src/client/kv/codecs.ts';
 import { Attempt } from '../../../src/client/txn/attempt.ts';
 import { checkOf, limitsOf, TxnCalls } from '../../../src/client/txn/calls.ts';
-import { Commit, type CommitPlan } from '../../../src/client/txn/commit.ts';
+import type { CommitPlan } from '../../../src/client/txn/commit-plan.ts';
+import { Commit } from '../../../src/client/txn/commit.ts';
 import { withOutcome } from '../../../src/client/txn/failures.ts';
 import { IN_ORDER_KEYS_MAX, ONE_PHASE_BYTES_MAX, ONE_PHASE_KEYS_MAX } from '../../../src/client/txn/limits.ts';
 import { askVersioning, ReadsAt } from '../../../src/client/txn/reads.ts';
@@ -105,7 +106,7 @@ describe('an attempt', () => {
       { request: { keys: ['n', 'o', 'x'].map(utf8) }, options: { isStrict: true, lockWaitMs: 1_000 }, isWrite: false },
     ]);
     attempt.write(utf8('x'), undefined, 0);
-    expect([attempt.keysOnlyRead().map(fromUtf8), attempt.firstExpiryMs]).toEqual([['c', 'd', 'n', 'o'], 2e12]);
+    expect([attempt.keysOnlyRead().map(fromUtf8), attempt.readSet.firstExpiryMs]).toEqual([['c', 'd', 'n', 'o'], 2e12]);
     const conflicts = (isSerializable: boolean) =>
       [
         { key: utf8('a') },
@@ -129,17 +130,17 @@ describe('an attempt', () => {
   ])('notes a scan (reverse: %s) as far as the function has seen it', async (reverse, range) => {
     const attempt = new Attempt(core, limits, false);
     const cursor = attempt.open({ range: ALL, reverse, limit: 9, keysOnly: false });
-    expect(attempt.rangesRead()).toEqual([]);
-    cursor.handOut(stub({ key: utf8('c'), expireAtMs: 7 }));
+    expect(attempt.readSet.ranges()).toEqual([]);
+    cursor.handOut(stub({ key: utf8('c'), value: utf8('1'), expireAtMs: 7 }));
     void attempt.get([utf8('x')]);
     const settled = attempt.lifetime.settle(core);
     cursor.handOut(stub({ key: utf8('d') }));
     cursor.finish();
     await drive(settled);
     expect([
-      attempt.rangesRead(),
+      attempt.readSet.ranges(),
       attempt.keysOnlyRead(),
-      attempt.firstExpiryMs,
+      attempt.readSet.firstExpiryMs,
       attempt.conflictsWith({ key: utf8('c') }, true),
     ]).toEqual([[range], [], 7, true]);
     expect(() => cursor.handOut(stub({}))).toThrow('await is probably missing');
@@ -150,14 +151,14 @@ describe('an attempt', () => {
     [9, false, 1],
     [9, true, 3],
   ])(
-    'that is too early for a scan of %d keys (restarted: %s) sends %i requests',
+    'that stays too early for a scan of %d keys (restarted: %s) sends %i requests at each of three timestamps',
     async (limit, hasRestarted, count) => {
       cluster.txn.before = ({ type }) => (type === 'scan' ? failed({ type: 'too-early', sinceTs: 1n }) : undefined);
       const request = { range: ALL, reverse: false, limit: 9, keysOnly: false };
       await expect(
         drive(new Attempt(core, limits, hasRestarted).open({ ...request, limit }).page(request)),
       ).rejects.toMatchObject({ code: 'TransactionRestart' });
-      expect(cluster.txn.log.filter((step) => step !== 'timestamp')).toHaveLength(count);
+      expect(cluster.txn.log.filter((step) => step !== 'timestamp')).toHaveLength(3 * count);
     },
   );
 });
@@ -182,7 +183,7 @@ test('a scan shows the buffered writes in order across regions, and validates on
     await scan({ limit: 2 }),
     await scan({ limit: 1, reverse: true }),
     await scan({ limit: 0 }),
-  ]).toEqual(['xnmba 4', 'abmnx 4', 'ab 2', 'x 2', ' 0']);
+  ]).toEqual(['xnmba 4', 'abmnx 4', 'ab 1', 'x 1', ' 0']);
 });
 
 test('the reads check their options, and report details and bad entries', async () => {
@@ -331,7 +332,12 @@ describe('a commit', () => {
     ],
     [{ writtenBytes: ONE_PHASE_BYTES_MAX + 1, mutations: writes('a', 'c') }, /^prewrite commit1 commit1$/],
     [{ readKeys: ['b', 'x'].map(utf8) }, /^prewrite validate1 validate1 commit1$/],
-    [{ mutations: writes('a', 'x') }, /^prewrite prewrite commit1 commit1$/],
+    [{ mutations: writes('a', 'x') }, /^prewrite one-phase commit1$/],
+    [{ mutations: writes('a', 'x'), readKeys: [utf8('b')] }, /^prewrite one-phase commit1$/],
+    [{ mutations: writes('a', 'x'), readKeys: [utf8('b')], isContended: true }, /^prewrite prewrite validate1 /],
+    [{ mutations: writes('a', 'x'), needsHeartbeats: true }, /^prewrite prewrite commit1 commit1$/],
+    [{ mutations: writes('a', 'x').map((one) => ({ ...one, ttlMs: 9 })) }, /^prewrite prewrite commit1 commit1$/],
+    [{ readRanges: [span('b', 'c')] }, /^one-phase$/],
     [{ guard: () => Promise.reject(new Error('lost')) }, /^prewrite rollback1$/],
     [
       { readRanges: numbered(2 * BATCH_GROUPS_MAX + 1, () => span('b', 'c')) },
@@ -362,7 +368,7 @@ describe('a commit', () => {
     async (count, isContended, error, ...expected) => {
       cluster.txn.before = (request) =>
         request.type === 'prewrite' && fromUtf8(request.mutations[0]!.key) !== 'x' ? failed(error) : undefined;
-      await commit({ mutations: writes(...many(count - 1), 'x'), isContended });
+      await commit({ mutations: writes(...many(count - 1), 'x'), isContended, needsHeartbeats: true });
       expect([steps(), sent[0]?.options.lockWaitMs]).toEqual(expected);
     },
   );
@@ -387,9 +393,30 @@ describe('a commit', () => {
     ],
   ])('whose primary is refused is rolled back (%#)', async (error, outcome) => {
     cluster.txn.before = ({ type }) => (type === 'commit' ? failed(error) : undefined);
-    expect([await commit({ mutations: writes('a', 'x') }), steps()]).toMatchObject([
+    expect([await commit({ mutations: writes('a', 'x'), needsHeartbeats: true }), steps()]).toMatchObject([
       outcome,
       'prewrite prewrite commit1 rollback1 rollback1',
+    ]);
+  });
+
+  test('whose primary comes last and fails removes the other locks', async () => {
+    cluster.txn.before = (request) =>
+      request.type === 'prewrite' && request.isOnePhase ? failed(locked('x')) : undefined;
+    expect([await commit({ mutations: writes('a', 'x') }), steps(), cluster.txn.locks.size]).toMatchObject([
+      { reason: 'locked' },
+      'prewrite one-phase rollback1',
+      0,
+    ]);
+  });
+
+  test('validates its ranges itself if the store has only taken locks', async () => {
+    cluster.txn.before = (request) =>
+      request.type === 'prewrite' && request.isOnePhase
+        ? cluster.txn.execute({ ...request, isOnePhase: false }, ALL)
+        : undefined;
+    expect([await commit({ readRanges: [span('b', 'c')] }), steps()]).toMatchObject([
+      { type: 'committed' },
+      'one-phase validate0 commit1',
     ]);
   });
 
@@ -404,7 +431,9 @@ describe('a commit', () => {
   test('leaves expiry to stores that convert timestamps, and continues after a split', async () => {
     core.timestamps.areConvertedByStores = true;
     onSend = () => sent.length === 3 && cluster.split('b');
-    expect(await commit({ mutations: writes('a', 'c', 'x'), firstExpiryMs: 7 })).toMatchObject({ type: 'committed' });
+    expect(await commit({ mutations: writes('a', 'c', 'x'), firstExpiryMs: 7, needsHeartbeats: true })).toMatchObject({
+      type: 'committed',
+    });
     expect([steps(), sent[0]?.request, sent[3]?.options]).toMatchObject([
       'prewrite prewrite commit2 commit1 commit1 commit1',
       { maxCommitTs: 0n },

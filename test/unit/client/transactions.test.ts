@@ -38,12 +38,15 @@ const increment =
     (await tx.getMany(keys)).forEach((value, i) => tx.put(keys[i] as string, (value ?? 0) + 1));
   };
 
+/** The last attempt locks its primary too, so that it can send heartbeats. */
+const TWO_PHASES = { attemptsMax: 1 };
+
 describe('the steps of a commit', () => {
   test.each<[string, (tx: Tx) => unknown, string]>([
     ['nothing', () => {}, ''],
     ['only reads', (tx) => tx.getMany(['a', 'x']), 'timestamp get get'],
     ['one region', increment('a', 'b'), 'timestamp get one-phase'],
-    ['two regions', increment('a', 'b', 'x'), 'timestamp get get prewrite prewrite timestamp commit commit'],
+    ['two regions', increment('a', 'b', 'x'), 'timestamp get get prewrite one-phase commit'],
     [
       'a read in another region',
       async (tx) => tx.put('a', (await tx.get('x')) ?? 0),
@@ -78,11 +81,11 @@ describe('the steps of a commit', () => {
   test('the answer does not wait for the other regions, but close does', async () => {
     const { cluster, clock, db, txn, treat } = await open();
     const busy = { regionError: { serverIsBusy: { reason: '', backoffMs: 500, estimatedWaitMs: 0, appliedIndex: 0 } } };
-    treat('commit', 'serve', busy);
+    treat('commit', busy);
     await clock.drive(db.transaction(increment('a', 'x')));
-    expect([...txn.locks.keys()]).toEqual(['x']);
+    expect([...txn.locks.keys()]).toEqual(['a']);
     await clock.drive(db.close());
-    expect([txn.locks.size, cluster.get('x'), clock.pendingTimers]).toEqual([0, '1', 0]);
+    expect([txn.locks.size, cluster.get('a'), clock.pendingTimers]).toEqual([0, '1', 0]);
   });
 
   test('close lets a running transaction finish, and refuses a new one', async () => {
@@ -98,7 +101,7 @@ describe('the steps of a commit', () => {
     const { db, txn, end, treat } = await open();
     const busy = { regionError: { serverIsBusy: { reason: '', backoffMs: 900, estimatedWaitMs: 0, appliedIndex: 0 } } };
     treat('prewrite', 'serve', busy, busy, busy);
-    await end(db.transaction(increment('a', 'x')));
+    await end(db.transaction(increment('a', 'x'), TWO_PHASES));
     expect(txn.log.filter((step) => step === 'heartbeat')).toHaveLength(2);
   });
 
@@ -123,7 +126,9 @@ describe('lost answers', () => {
   ])('a %s is repeated after %j, and %j is written once', async (kind, way, keys) => {
     const { cluster, db, end, treat } = await open();
     treat(kind, way);
-    expect(await end(db.transaction(increment(...keys), { details: true }))).toMatchObject({ attempts: 1 });
+    expect(
+      await end(db.transaction(increment(...keys), { details: true, ...(kind === 'commit' && TWO_PHASES) })),
+    ).toMatchObject({ attempts: 1 });
     expect(keys.map((key) => cluster.get(key))).toEqual(keys.map(() => '1'));
   });
 
@@ -169,7 +174,9 @@ describe('lost answers', () => {
     async (kind, way, keys, outcome, written) => {
       const { cluster, db, txn, end, treat } = await open();
       treat(kind, way);
-      expect(await end(db.transaction(increment(...keys), { timeoutMs: 500 }))).toMatchObject({
+      expect(
+        await end(db.transaction(increment(...keys), { timeoutMs: 500, ...(kind === 'commit' && TWO_PHASES) })),
+      ).toMatchObject({
         code: 'DeadlineExceeded',
         outcome,
         retryable: outcome !== 'unknown',

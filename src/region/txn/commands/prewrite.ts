@@ -94,9 +94,15 @@ function errorOfWrite({ records, timeMs }: CommandInput, mutation: Mutation, com
 }
 
 /** Returns why a key that a transaction has read may have another value when the transaction commits. */
-export function errorOfRead(key: Uint8Array, state: KeyState, startTs: bigint, commitTs: bigint): KeyError | undefined {
+export function errorOfRead(
+  key: Uint8Array,
+  state: KeyState,
+  startTs: bigint,
+  commitTs: bigint,
+  readTs: bigint = startTs,
+): KeyError | undefined {
   const { lock } = state;
-  if (state.changedTs > startTs) {
+  if (state.changedTs > readTs) {
     return conflict('read-changed', key, state);
   }
   return lock !== undefined && changesValue(lock) && lock.startTs !== startTs && lock.startTs < commitTs

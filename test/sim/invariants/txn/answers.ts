@@ -33,10 +33,10 @@ export class TxnAnswers {
         this.#checks.push(() => this.#checkRead(request, response as EntriesAt));
       }
     } else if (request.type === 'validate') {
-      this.#checks.push(() => this.#checkUnchanged(request.startTs, request.keys, request.ranges));
+      this.#checks.push(() => this.#checkUnchanged(request.startTs, request.keys, request.ranges, request.readTs));
     } else if (request.type === 'prewrite' && response.type === 'prewritten' && response.onePhaseCommitTs !== 0n) {
       this.claim('a one-phase commit', request.startTs, response.onePhaseCommitTs);
-      this.#checks.push(() => this.#checkUnchanged(request.startTs, request.reads, []));
+      this.#checks.push(() => this.#checkUnchanged(request.startTs, request.reads, request.readRanges ?? []));
     } else if (request.type === 'commit' || request.type === 'rollback') {
       // A commit whose timestamp was too low succeeds if it arrives again after its successor, so it does not tell the timestamp.
       this.claim(`a ${request.type}`, request.startTs, request.type === 'commit' ? 'some' : ROLLED_BACK);
@@ -98,10 +98,10 @@ export class TxnAnswers {
     }
   }
 
-  #checkUnchanged(startTs: bigint, keys: readonly Uint8Array[], ranges: readonly KeyRange[]): void {
+  #checkUnchanged(startTs: bigint, keys: readonly Uint8Array[], ranges: readonly KeyRange[], readTs = startTs): void {
     const commitTs = this.#ledger.outcomes.get(startTs) ?? ROLLED_BACK;
     for (const { key, changes } of commitTs === ROLLED_BACK ? [] : this.#keysOf(keys, ranges)) {
-      const between = changes.find(({ ts, by }) => by !== startTs && ts !== undefined && ts > startTs && ts < commitTs);
+      const between = changes.find(({ ts, by }) => by !== startTs && ts !== undefined && ts > readTs && ts < commitTs);
       if (between !== undefined) {
         violated(
           'TX4',

@@ -99,7 +99,7 @@ const BY_FILE = {
   'storage/pages': ['DELETE_BATCH_MAX', 'PAGE_KEYS_MAX', 'PREFIX_BYTES'],
   'storage/read-batcher': ['IN_FLIGHT_BYTES_MAX', 'READ_BATCH_KEYS_MAX', 'SMALL_BATCH_BYTES'],
   'storage/region-records': ['PAGE_RECORDS'],
-  'storage/state-index': ['CHANGES_KIB_MAX', 'LOCKS_KIB_MAX', 'PAGE_KEYS', 'SLOTS'],
+  'storage/state-index': ['ANSWER_KEYS_MAX', 'CHANGES_KIB_MAX', 'LOCKS_KIB_MAX', 'PAGE_KEYS', 'SLOTS'],
   'storage/values': ['COMPARISONS_MAX'],
   'storage/versions': ['KEYS_PER_READ', 'PAGE_KEYS', 'POINT_READS_MAX'],
   'store/jobs/abandoned-locks': ['KEYS_PER_READ', 'KEYS_PER_RESOLUTION', 'TRANSACTIONS_MAX'],

@@ -4,6 +4,19 @@ import { compareBytes } from './bytes.ts';
 
 const BTree = (sortedBtree as unknown as { default?: typeof sortedBtree }).default ?? sortedBtree;
 
+export interface OrderedTexts {
+  set(text: string, value: undefined): unknown;
+  delete(text: string): unknown;
+  /** Yields the strings from `first` on. The set must not change meanwhile. */
+  keys(first: string): Iterable<string>;
+}
+
+/** Returns an empty ordered set of strings. */
+export const orderedTexts = (): OrderedTexts =>
+  new (BTree as unknown as typeof sortedBtree.default)<string, undefined>(undefined, (a, b) =>
+    a < b ? -1 : Number(a > b),
+  );
+
 export class KeyMap<V> {
   #tree: InstanceType<typeof sortedBtree.default<Uint8Array, V>>;
 

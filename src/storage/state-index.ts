@@ -7,6 +7,7 @@
  * whose result it proves, so replicas agree whatever their indexes know.
  */
 import { toLatin1 } from '../base/bytes.ts';
+import { orderedTexts } from '../base/key-map.ts';
 import { FULL_RANGE, type KeyRange } from '../base/key-range.ts';
 import { KIB } from '../base/units.ts';
 import { changedTsIfUnlocked, touchedTsOf } from '../codec/txn-records.ts';
@@ -20,6 +21,8 @@ import { Cursor } from './pages.ts';
 const CHANGES_KIB_MAX = 8192;
 const LOCKS_KIB_MAX = 32_768;
 const ENTRY_BYTES = 128;
+/** The keys of an answer are collected without a pause. A reader scans for more than this, page by page. */
+const ANSWER_KEYS_MAX = 1024;
 const PAGE_KEYS = 1024;
 /** Keys share these slots by their hash. A collision only costs a read. */
 const SLOTS = 16_384;
@@ -58,6 +61,7 @@ export class StateIndex implements WriteObserver {
   #visible = 0;
   readonly #visibleIn = new WeakMap<EngineSnapshot, number>();
   readonly #locked = new Map<string, { readonly bytes: number }>();
+  readonly #lockOrder = orderedTexts();
   #lockBytes = 0;
   /** The `touchedTs` of key states, and the start timestamps of outcomes. */
   readonly #commits: HighestByKey;
@@ -125,8 +129,12 @@ export class StateIndex implements WriteObserver {
     const [start, end] = [toLatin1(range.start), toLatin1(range.end)];
     const found = new Set<string>();
     const add = (key: string): unknown => key >= start && (end === '' || key < end) && found.add(key);
-    this.#locked.forEach((_, key) => add(key));
-    for (let at = this.#changes.length - 1; at >= 0; at--) {
+    for (const key of this.#lockOrder.keys(start)) {
+      if (add(key) === false || found.size > ANSWER_KEYS_MAX) {
+        break;
+      }
+    }
+    for (let at = this.#changes.length - 1; at >= 0 && found.size <= ANSWER_KEYS_MAX; at--) {
       const change = this.#changes[at] as StateChange;
       // A change that the snapshot does not show may have removed a lock that it does show.
       if (at >= firstUnseen || change.ts > ts) {
@@ -135,7 +143,7 @@ export class StateIndex implements WriteObserver {
         break;
       }
     }
-    return found;
+    return found.size <= ANSWER_KEYS_MAX ? found : undefined;
   }
 
   /** Whether the newest state that was written under this stored key is known to have no lock, and no commit at or after a timestamp. */
@@ -213,6 +221,7 @@ export class StateIndex implements WriteObserver {
     this.#removeLock(key);
     if (this.#lockBytes < this.#capacity.lockBytes) {
       this.#locked.set(key, { bytes });
+      this.#lockOrder.set(key, undefined);
       this.#lockBytes += ENTRY_BYTES + key.length;
     } else {
       this.#status = 'incomplete';
@@ -220,6 +229,9 @@ export class StateIndex implements WriteObserver {
   }
 
   #removeLock(key: string): void {
-    this.#lockBytes -= this.#locked.delete(key) ? ENTRY_BYTES + key.length : 0;
+    if (this.#locked.delete(key)) {
+      this.#lockOrder.delete(key);
+      this.#lockBytes -= ENTRY_BYTES + key.length;
+    }
   }
 }

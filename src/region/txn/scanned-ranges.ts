@@ -12,7 +12,7 @@ import { txnOf } from './state.ts';
 
 /** With more keys, a conflict is almost certain. */
 const SUSPECT_KEYS_MAX = 64;
-/** Each commit searches all locks and queued keys, which is worthwhile only while they are few. */
+/** Each commit searches all queued keys, which is worthwhile only while they are few. */
 const SEARCHED_KEYS_MAX = 4096;
 
 /** Returns the keys in Latin-1, or undefined if this leader cannot know all of them. */
@@ -24,7 +24,7 @@ function suspectKeys(replica: Replica, ranges: readonly KeyRange[], startTs: big
   if (index === undefined || !replica.node.appliedInTerm() || newestOfAnyKey !== undefined) {
     return undefined;
   }
-  if (ranges.length > ONE_PHASE_RANGES_MAX || index.locked.size + newestByKey.size > SEARCHED_KEYS_MAX) {
+  if (ranges.length > ONE_PHASE_RANGES_MAX || newestByKey.size > SEARCHED_KEYS_MAX) {
     return undefined;
   }
   const unwritten = ctx.router.unwritten(region.id).flatMap((buffer) => buffer.keysOfStates());

@@ -1,15 +1,12 @@
 /** Resolves the locks that no request waits for. A watcher sees the secondaries of a dead client's commit only after that. */
-import { copyBytes } from '../../base/bytes.ts';
+import { copyBytes, EMPTY_BYTES, equalBytes, toLatin1 } from '../../base/bytes.ts';
 import type { RegionId } from '../../base/ids.ts';
-import { rangeContains } from '../../base/key-range.ts';
 import { MIB } from '../../base/units.ts';
 import { sleep } from '../../env/clock.ts';
-import type { Region } from '../../meta/region.ts';
-import type { LockInfo } from '../../meta/txn.ts';
+import type { Lock } from '../../meta/txn.ts';
 import type { StoreContext } from '../../region/context.ts';
 import { JobQueue } from '../../region/jobs/job-queue.ts';
 import { refusedRead } from '../../region/maintenance/gate.ts';
-import { byTransaction } from '../../region/txn/lock-waits.ts';
 import { StateIndex } from '../../storage/state-index.ts';
 import { lockInfoOf, readStates } from '../../storage/versions.ts';
 
@@ -22,11 +19,27 @@ const LOCKS_PER_TURN = 2048;
 const KEYS_PER_RESOLUTION = 2048;
 const TRANSACTIONS_MAX = 64;
 
+/** The locks of a large transaction differ only in their keys, so they share one of these. */
 interface Seen {
   readonly atMs: number;
   /** It is read once, when the lock is old enough. */
-  lock?: LockInfo | undefined;
+  readonly lock?: Lock;
 }
+
+/** A lock that is old enough. Its key is in Latin-1. */
+interface Due {
+  readonly key: string;
+  readonly entry: { readonly bytes: number };
+}
+
+const bytesOf = (key: string): Uint8Array => Buffer.from(key, 'latin1');
+
+const resolvesAlike = (a: Lock, b: Lock): boolean =>
+  a.startTs === b.startTs &&
+  a.type === b.type &&
+  a.ttlMs === b.ttlMs &&
+  a.minCommitTs === b.minCommitTs &&
+  equalBytes(a.primary, b.primary);
 
 type Context = Pick<StoreContext, 'engine' | 'clock' | 'meta' | 'locks' | 'abort'>;
 
@@ -47,7 +60,7 @@ export class AbandonedLocks {
   tick(): void {
     if (this.#jobs.length === 0) {
       this.#jobs.push(async () => {
-        const groups = [...byTransaction(await this.#find())];
+        const groups = await this.#find();
         while (groups.length > 0) {
           await Promise.all(groups.splice(0, TRANSACTIONS_MAX).map((locks) => this.#resolve(locks)));
         }
@@ -60,15 +73,26 @@ export class AbandonedLocks {
     void this.#jobs.stop();
   }
 
-  async #find(): Promise<LockInfo[]> {
-    const { engine, clock, meta } = this.#ctx;
+  /** Returns the prewritten locks that are due, grouped by their transactions. */
+  async #find(): Promise<Due[][]> {
+    const { engine, clock } = this.#ctx;
     const nowMs = clock.monoMs();
-    const due: { readonly key: Uint8Array; readonly seen: Seen; readonly bytes: number }[] = [];
-    let region: Region | undefined;
+    const justSeen: Seen = { atMs: nowMs };
+    const isServed = this.#servedKeys();
+    const groups = new Map<bigint, Due[]>();
+    const group = (due: Due): void => {
+      const lock = this.#seen.get(due.entry)?.lock;
+      if (lock !== undefined && lock.type !== 'pessimistic') {
+        const members = groups.get(lock.startTs) ?? [];
+        members.push(due);
+        groups.set(lock.startTs, members);
+      }
+    };
+    const unread: Due[] = [];
     const locked = StateIndex.of(engine)?.locked;
     // New locks may arrive as fast as this loop visits them.
     let left = locked?.size ?? 0;
-    for (const [text, entry] of locked ?? []) {
+    for (const [key, entry] of locked ?? []) {
       if (left === 0) {
         break;
       }
@@ -78,41 +102,71 @@ export class AbandonedLocks {
       }
       const seen = this.#seen.get(entry);
       if (seen === undefined) {
-        this.#seen.set(entry, { atMs: nowMs });
-      } else if (nowMs - seen.atMs >= AGE_MS_MIN && nowMs - seen.atMs <= AGE_MS_MAX) {
-        const key = seen.lock?.key ?? Buffer.from(text, 'latin1');
-        region = region !== undefined && rangeContains(region.range, key) ? region : meta.regionOfKey(key);
-        if (region !== undefined && this.#isLeader(region.id) && refusedRead(region) === undefined) {
-          due.push({ key, seen, bytes: entry.bytes });
+        this.#seen.set(entry, justSeen);
+      } else if (nowMs - seen.atMs >= AGE_MS_MIN && nowMs - seen.atMs <= AGE_MS_MAX && isServed(key)) {
+        if (seen.lock === undefined) {
+          unread.push({ key, entry });
+        } else {
+          group({ key, entry });
         }
       }
     }
-    const unread = due.filter(({ seen }) => seen.lock === undefined);
     for (let at = 0; at < unread.length; ) {
       this.#jobs.checkpoint();
       let bytesBefore = 0;
       const some = unread
         .slice(at, at + KEYS_PER_READ)
-        .filter(({ bytes }) => (bytesBefore += bytes) - bytes < BYTES_PER_READ);
+        .filter(({ entry: { bytes } }) => (bytesBefore += bytes) - bytes < BYTES_PER_READ);
       at += some.length;
-      const states = await readStates(
-        engine,
-        some.map(({ key }) => key),
-      );
-      for (const [i, { key, seen }] of some.entries()) {
-        const lock = states[i]?.lock;
-        // The keys in a lock share their memory with its value, which may be large.
-        seen.lock = lock && lockInfoOf(key, { ...lock, primary: copyBytes(lock.primary), secondaries: [] });
+      await this.#read(some);
+      some.forEach(group);
+    }
+    return [...groups.values()];
+  }
+
+  /** Returns a test for whether this store leads a key. It looks a region up only when the keys leave the last one. */
+  #servedKeys(): (key: string) => boolean {
+    let last: { readonly start: string; readonly end: string; readonly isServed: boolean } | undefined;
+    return (key) => {
+      if (last === undefined || key < last.start || (last.end !== '' && key >= last.end)) {
+        const region = this.#ctx.meta.regionOfKey(bytesOf(key));
+        last = region && {
+          start: toLatin1(region.range.start),
+          end: toLatin1(region.range.end),
+          isServed: this.#isLeader(region.id) && refusedRead(region) === undefined,
+        };
+      }
+      return last?.isServed === true;
+    };
+  }
+
+  async #read(locks: readonly Due[]): Promise<void> {
+    const states = await readStates(
+      this.#ctx.engine,
+      locks.map(({ key }) => bytesOf(key)),
+    );
+    let last: Required<Seen> | undefined;
+    for (const [i, { entry }] of locks.entries()) {
+      const lock = states[i]?.lock;
+      if (lock !== undefined) {
+        if (last === undefined || !resolvesAlike(last.lock, lock)) {
+          // The keys in a lock share their memory with its value, which may be large.
+          const own = lockInfoOf(EMPTY_BYTES, { ...lock, primary: copyBytes(lock.primary), secondaries: [] });
+          last = { atMs: (this.#seen.get(entry) as Seen).atMs, lock: own };
+        }
+        this.#seen.set(entry, last);
       }
     }
-    return due.flatMap(({ seen: { lock } }) => (lock === undefined || lock.type === 'pessimistic' ? [] : [lock]));
   }
 
   /** Stops at the first step if the transaction is alive. */
-  async #resolve(locks: readonly LockInfo[]): Promise<void> {
+  async #resolve(locks: readonly Due[]): Promise<void> {
     for (let at = 0, areGone = true; at < locks.length && areGone; at += KEYS_PER_RESOLUTION) {
       this.#jobs.checkpoint();
-      areGone = await this.#ctx.locks.resolver.resolve(locks.slice(at, at + KEYS_PER_RESOLUTION), false);
+      const some = locks
+        .slice(at, at + KEYS_PER_RESOLUTION)
+        .map(({ key, entry }) => ({ ...(this.#seen.get(entry)?.lock as Lock), key: bytesOf(key) }));
+      areGone = await this.#ctx.locks.resolver.resolve(some, false);
     }
   }
 }

@@ -72,7 +72,7 @@ async function openBuild(
       target,
       recache,
       swap: (keys) => swap(db, keys),
-      [Symbol.asyncDispose]: () => db.close().finally(() => target.close()),
+      [Symbol.asyncDispose]: () => db.close().then(() => target.close()),
     };
   } catch (error) {
     await target.close();
@@ -95,7 +95,7 @@ async function openEtcd(context: Context): Promise<System | undefined> {
     label: `etcd ${etcd.version}`,
     recache,
     swap: (keys) => updateInEtcd(session, keys, (values) => values.toReversed()),
-    [Symbol.asyncDispose]: () => session.close().finally(() => etcd.stop()),
+    [Symbol.asyncDispose]: () => session.close().then(() => etcd.stop()),
   };
 }
 

@@ -114,7 +114,8 @@ test('locks hold the space of their commit on every replica, and the commit is n
         write(request);
       });
     };
-    await calm.db.transaction((tx) => tx.deleteRange(prefix('a')));
+    // The read in another region makes the commit take two phases.
+    await calm.db.transaction((tx) => tx.get('z').then(() => tx.deleteRange(prefix('a'))));
     expect(held.filter((values) => values > 0)).toEqual([4, 4, 4]);
     await calm.until(async () => storesOf(calm).every((store) => store.lockedBytes() === 0));
   }));

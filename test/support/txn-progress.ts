@@ -52,7 +52,7 @@ export function observe(db: Numbers, oneWayMs: number = 0): { requests: number }
       ? run(...args)
       : wait(db, oneWayMs)
           .then(() => run(...args))
-          .finally(() => wait(db, oneWayMs));
+          .then((answer) => wait(db, oneWayMs).then(() => answer));
   };
   return seen;
 }

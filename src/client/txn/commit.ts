@@ -85,7 +85,7 @@ export class Commit {
     this.#plan = plan;
     this.#limits = limits;
     this.#deciding = this.#onePhaseMutations();
-    this.#primary = (this.#deciding[0] ?? (plan.mutations[0] as Mutation)).key;
+    this.#primary = keyOf((this.#deciding[0] ?? plan.mutations[0]) as Mutation);
     this.#commitBeforeMs = plan.firstExpiryMs === Infinity ? undefined : plan.firstExpiryMs;
     this.#maxCommitTs = plan.firstExpiryMs < tsMs(LATEST_TS) ? tsAt(plan.firstExpiryMs) - 1n : 0n;
   }

@@ -67,13 +67,13 @@ export interface Mutation {
  * |---|---|---|
  * | 1 get | ts, keys, isolation, resolved_locks, committed_locks | |
  * | 2 scan | the same without keys; one range, limit, max_bytes | reverse, keys only |
- * | 3 prewrite | ts, primary, mutations, keys (read, not written), secondaries, ttl_ms, limit (size of the transaction), second_ts (minimum commit), third_ts (maximum commit), for_update_ts (if pessimistic) | one phase, async |
+ * | 3 prewrite | ts, primary, mutations, keys (read, not written), secondaries, ttl_ms, limit (size of the transaction), second_ts (minimum commit), third_ts (maximum commit), for_update_ts (if pessimistic), ranges (scanned) | one phase, async, one phase if the store can check the ranges |
  * | 4 commit, 6 resolve | ts, second_ts (commit), keys | |
  * | 5 rollback, 8 check secondaries | ts, keys | |
  * | 7 check status | ts, primary, second_ts (now), third_ts (of the caller) | roll back if absent, force sync commit, verify the primary, for a pessimistic lock |
  * | 9 heartbeat | ts, primary, ttl_ms | |
  * | 10 cleanup | ts, primary, second_ts (now) | |
- * | 11 validate | ts, second_ts (commit), keys, ranges | |
+ * | 11 validate | ts, second_ts (commit), third_ts (of the reads, if later than ts), keys, ranges | |
  * | 12 scan locks | ts (maximum), one range, limit | |
  * | 13 resolve region | resolved_locks (start timestamps), committed_locks (their commit timestamps, or 0) | |
  * | 14 versioning | ts (id of the backup) | switch on, for a snapshot, for a backup (switches off without the first) |

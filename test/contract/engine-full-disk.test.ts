@@ -132,14 +132,15 @@ test('LevelDB needs room for one compaction, one value file and a restart', asyn
 
 test("the size of levels 0 and 1 is read from LevelDB's statistics", async () => {
   const { database } = await withDeleted(0, 0);
-  // Overlapping memtables become tables in level 0. The result includes half a MiB for rounding.
-  for (let i = 0; i < 3; i++) {
+  // Overlapping memtables become tables in level 0, where a fourth table would start a compaction. The result includes half a MiB for rounding.
+  for (let i = 0; i < 2; i++) {
     const batch = database.batch();
     batch.put(keyOf(0), randomBytes(2 * MIB));
     await batch.write({ sync: false });
     await database.compactRange(Uint8Array.of(0xff), Uint8Array.of(0xff));
   }
-  expect(topLevelBytes(database)).toBe(6.5 * MIB);
+  expect(database.getProperty?.('leveldb.num-files-at-level0')).toBe('3');
+  expect(topLevelBytes(database)).toBe(4.5 * MIB);
 });
 
 async function openLmdb() {

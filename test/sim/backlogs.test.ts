@@ -44,8 +44,8 @@ test('a new leader commits the secondaries that a client has left', () =>
     await calm.db.transaction((tx) => tx.getMany(['a', 'x']));
     calm.cluster.interceptTxn = (request, _, serve) =>
       request.type === 'commit' && request.keys.length > 1 ? new Promise(() => {}) : serve();
-    await calm.db.transaction((tx) => ['a', 'x', 'y', 'z'].forEach((key) => tx.put(key, 'v')));
-    const { id, peers, leader } = await calm.region('x');
+    await calm.db.transaction((tx) => ['a', 'b', 'c', 'x'].forEach((key) => tx.put(key, 'v')));
+    const { id, peers, leader } = await calm.region('a');
     await calm.carryOut(
       calm.admin.transferLeader(id, peers.find(({ storeId }) => storeId !== leader?.storeId)!.storeId),
     );

@@ -47,6 +47,10 @@ class TaggedClock extends ManualClock {
   override setTimer(delayMs: number, fn: () => void, tag: string): TimerId {
     const id = super.setTimer(delayMs, fn, tag);
     this.timers.set(id, { tag, delayMs, fn });
+    if (tag === 'large-batch') {
+      // This timer only lets the event loop turn.
+      setImmediate(() => this.fire(tag));
+    }
     return id;
   }
 
@@ -56,7 +60,7 @@ class TaggedClock extends ManualClock {
   }
 
   /** @returns the delay that the timer had; undefined if none is set */
-  fire(tag: 'value-gc' | 'journal-quiet'): number | undefined {
+  fire(tag: 'value-gc' | 'journal-quiet' | 'large-batch'): number | undefined {
     const [id, timer] = [...this.timers].find(([, one]) => one.tag === tag) ?? [];
     if (id !== undefined) {
       this.clearTimer(id);

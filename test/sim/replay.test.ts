@@ -41,7 +41,7 @@ describe('the line that a failure prints', () => {
         'a scenario',
         "test/scenario/split.test.ts --test 'split S-02 five keys at once; senseless keys and ids are refused and change nothing' --runs 2 --defect several-children-one-version",
         / --seed 1 /,
-        /expected Set.*/,
+        /Error: seed 1: .*/,
       ],
       [
         'a property',

@@ -18,7 +18,7 @@ RUN ln -s /opt/braid/dist/cli/main.js /usr/local/bin/braid \
  && install -d -o 1000 -g 1000 /var/lib/braid
 # As process 1, a server runs as its own child, so that it can still exit when its disk hangs. Under an init process
 # (docker run --init) it needs no child, provided that the size of the thread pool is set.
-ENV NODE_ENV=production UV_THREADPOOL_SIZE=16 MALLOC_ARENA_MAX=2
+ENV NODE_ENV=production UV_THREADPOOL_SIZE=16 MALLOC_ARENA_MAX=2 MALLOC_MMAP_THRESHOLD_=2097152 MALLOC_TRIM_THRESHOLD_=33554432
 USER 1000:1000
 WORKDIR /var/lib/braid
 EXPOSE 2379 2381 2390 20160 20180

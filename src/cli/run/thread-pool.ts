@@ -1,5 +1,6 @@
 /** Starts the same command again as a child: to give LevelDB enough threads, and so that it is not process 1. */
 import { spawn } from 'node:child_process';
+import { MIB } from '../../base/units.ts';
 import { THREAD_POOL_SIZE_RECOMMENDED } from '../../engine/settings.ts';
 import { isEndingMessage } from '../../env/real/end-process.ts';
 import { type SignalMessage, survivesTerminal } from './control.ts';
@@ -8,16 +9,20 @@ const POOL_VARIABLE = 'UV_THREADPOOL_SIZE';
 /** As shells report a process that was killed. */
 const EXIT_CODE_KILLED = 137;
 
-/**
- * glibc gives each thread an arena of its own, and memory that is free in one arena cannot serve another. With the store's many
- * threads, that wastes up to a fifth of the default memory budget.
- */
-const MALLOC_ARENAS = 2;
+/** Without these settings, glibc keeps so much free memory that a store exceeds its budget. */
+const MALLOC_VARIABLES: Readonly<Record<string, string>> = {
+  // Each thread would get an arena of its own, and memory that is free in one arena cannot serve another.
+  MALLOC_ARENA_MAX: '2',
+  // This threshold would rise to 32 MiB, and large messages would then leave holes in the heap that are never given back.
+  MALLOC_MMAP_THRESHOLD_: String(2 * MIB),
+  // With a fixed threshold, the heap would shrink and grow again for every large value.
+  MALLOC_TRIM_THRESHOLD_: String(32 * MIB),
+};
 
 /** Variables every store process is started with. */
 export const storeEnvironment = (env: Readonly<Record<string, string | undefined>>): NodeJS.ProcessEnv => ({
   ...env,
-  MALLOC_ARENA_MAX: env['MALLOC_ARENA_MAX'] ?? String(MALLOC_ARENAS),
+  ...Object.fromEntries(Object.entries(MALLOC_VARIABLES).map(([name, value]) => [name, env[name] ?? value])),
   [POOL_VARIABLE]: env[POOL_VARIABLE] ?? String(THREAD_POOL_SIZE_RECOMMENDED),
 });
 

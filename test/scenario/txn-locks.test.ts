@@ -89,3 +89,27 @@ scenario('a plain write resolves all abandoned locks that it meets at once', { i
   expect(await s.cluster.run(t.plainWrite('a', delRange('a0', 'a:')))).toBe('ok');
   expect(await t.get('a299', t.ts())).toBeUndefined();
 });
+
+scenario(
+  'a pessimistic lock returns its whole value from an entry that replaces large values',
+  { isExact: true },
+  async (s) => {
+    const t = new Transactions(s);
+    await t.enable('a');
+    const large = 'v'.repeat(800_000);
+    for (const key of ['a', 'b', 'c', 'd']) {
+      await t.write({ [key]: large });
+    }
+    const locker = t.ts();
+    const [written, locked] = await s.cluster.run(
+      Promise.all([
+        t.ask('a', prewrite(t.ts(), { a: '1', b: '1', c: '1' }, { isOnePhase: true })),
+        t.ask('d', pessimisticLock(locker, 'd')),
+      ]),
+    );
+    expect(shown(written)).toBe('prewritten');
+    expect(locked.type === 'acquired' && locked.keys[0]?.value?.length).toBe(large.length);
+    await t.must('d', rollback(locker, 'd'));
+    ['a', 'b', 'c'].forEach((key) => s.expectRow(key, '1'));
+  },
+);

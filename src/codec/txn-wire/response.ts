@@ -107,14 +107,18 @@ const LOCK_WAITERS = varint(11);
 /** The tags, lengths and timestamps around the key and value of an entry. */
 const ENTRY_BYTES_GUESS = 40;
 
-/** Returns about how many bytes the encoded entries of a response have. */
-export const entryBytesOf = (response: TxnResponse): number =>
-  response.type === 'entries'
+/** Returns about how many bytes the values of a response take when it is encoded. A writer that has to grow copies them again. */
+function entryBytesOf(response: TxnResponse): number {
+  if (response.type === 'acquired') {
+    return response.keys.reduce((sum, { value }) => sum + ENTRY_BYTES_GUESS + (value?.length ?? 0), 0);
+  }
+  return response.type === 'entries'
     ? response.entries.reduce(
         (sum, { key, found }) => sum + ENTRY_BYTES_GUESS + key.length + (found?.value.length ?? 0),
         0,
       )
     : 0;
+}
 
 export function encodeTxnResponse(response: TxnResponse): Uint8Array {
   const w = new WireWriter(entryBytesOf(response));

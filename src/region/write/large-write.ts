@@ -22,6 +22,7 @@ import type { StoreContext } from '../context.ts';
 import { writeBatch } from '../jobs/engine-steps.ts';
 import { isOutOfSpace } from '../maintenance/room.ts';
 import type { WriteResult } from './execute.ts';
+import { keysOfOp } from './operations.ts';
 
 /** An entry that replaces more is executed in steps. A region also waits for the disk when its unwritten entries have read more. */
 export const REPLACED_BYTES_MAX: number = 2 * MIB;
@@ -68,8 +69,10 @@ export async function untilSpace(ctx: StoreContext, region: Region, isStopped: (
 }
 
 /** Whether the result of an operation is independent of the content of the value that it replaces. */
-const acceptsStub = ({ type }: WriteOp): boolean =>
-  type === 'put' || type === 'delete' || type === 'expire' || type === 'txn';
+const acceptsStub = (op: WriteOp): boolean =>
+  op.type === 'txn'
+    ? op.command.type !== 'pessimistic-lock' || !op.command.returnsValues
+    : op.type === 'put' || op.type === 'delete' || op.type === 'expire';
 
 export interface LargeWrite {
   readonly region: Region;
@@ -126,7 +129,7 @@ export async function writeInSteps(ctx: StoreContext, write: LargeWrite): Promis
 
 async function readStubs(ctx: StoreContext, { region, command, keys, isStopped }: LargeWrite): Promise<ReplacedValues> {
   const replaced = new ReplacedValues(ctx.engine);
-  const whole = new Set(command.ops.flatMap((op) => ('key' in op && !acceptsStub(op) ? [toLatin1(op.key)] : [])));
+  const whole = new Set(command.ops.flatMap((op) => (acceptsStub(op) ? [] : keysOfOp(op).map(toLatin1))));
   let bytes = Infinity;
   for (const key of mayCopyValues(region, command.ops) ? keys : []) {
     if (bytes >= PAGE_BYTES) {

@@ -32,7 +32,7 @@ import {
 } from './routes.ts';
 import * as commands from './txn/commands.ts';
 import { abortsOf } from './txn/key-errors.ts';
-import { failedLock, pessimisticLock, pessimisticRollback } from './txn/pessimistic.ts';
+import { failedLock, mayReturnValues, pessimisticLock, pessimisticRollback } from './txn/pessimistic.ts';
 import * as reads from './txn/reads.ts';
 import { type SdkTxnTable, sdkTxnVariant } from './txn/sdk-calls.ts';
 import { txnCall } from './txn/txn-call.ts';
@@ -365,7 +365,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
     metric: 'txn_lock',
     route: writesKeys(({ mutations }) => mutations.flatMap(key)),
     ...txnCall(pessimisticLock, failedLock),
-    variant: ({ returnValues }) => (returnValues ? { storedValues: 'returned' } : undefined),
+    variant: (request) => (mayReturnValues(request) ? { storedValues: 'returned' } : undefined),
   },
   // Without keys, these two mean the region that their client knows, so they cannot be redirected.
   ResolveLock: {

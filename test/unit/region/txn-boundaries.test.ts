@@ -142,11 +142,11 @@ describe('the commands', () => {
     ]);
   });
 
-  test('a repeated pessimistic lock only moves forward, and returns values on request or after a conflict', () => {
+  test('a repeated pessimistic lock only moves forward, and returns values only on request', () => {
     const again = (more: Partial<PessimisticLock>) =>
       run(pessimisticLock(10n, 'a', { returnsValues: false, ...more }))['keys'];
     expect(again({ isForced: true, lockTtlMs: 9_000, minCommitTs: 50n })).toEqual([
-      { value: utf8('1'), conflictTs: 20n },
+      { value: EMPTY_BYTES, conflictTs: 20n },
     ]);
     expect(again({ absentKeys: keys })).toEqual([{ value: EMPTY_BYTES, conflictTs: 0n }]);
     again({ forUpdateTs: 20n, lockTtlMs: 99_000 });

@@ -10,6 +10,7 @@ import {
   GetRequest,
   Op,
   PessimisticLockRequest,
+  type PessimisticLockResponse,
   PrewriteRequest,
   ScanRequest,
   Mutation,
@@ -118,6 +119,25 @@ describe("TiKV's transactional calls", () => {
     const { path, request } = tikvMethods.kvPrewrite;
     const unary = table.unary.get(path)?.(request.encode(prewriteOf()), { peer: '', metadata: {}, timeoutMs: 100 });
     await expect(unary).rejects.toMatchObject({ status: RpcStatus.UNAVAILABLE });
+  });
+
+  test('a forced lock asks for the value, and returns it only after a conflict', async () => {
+    const request = wireMessage(PessimisticLockRequest, {
+      context: wireMessage(ReadContext, context()),
+      mutations: [wireMessage(Mutation, { op: Op.PessimisticLock, key: put.key })],
+      wakeUpMode: 1,
+    });
+    for (const [conflictTs, value] of [
+      [0n, ''],
+      [7n, 'v'],
+    ] as const) {
+      answer = { type: 'acquired', keys: [{ value: Buffer.from('v'), conflictTs }] };
+      const reply = (await send({ $case: 'PessimisticLock', value: request })) as PessimisticLockResponse;
+      expect(reply.results.map((result) => [result.existence, Buffer.from(result.value).toString()])).toEqual([
+        [true, value],
+      ]);
+      expect(asked.at(-1)).toMatchObject({ returnsValues: true });
+    }
   });
 
   test('what is unsupported, invalid or not allowed is refused with a sentence and reaches no region', async () => {

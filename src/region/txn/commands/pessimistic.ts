@@ -62,7 +62,7 @@ function examine(
     return { type: 'already-exists', key };
   }
   const conflictTs = hasConflict && isForced ? touchedTs : 0n;
-  return { value: command.returnsValues || conflictTs !== 0n ? value : value && EMPTY_BYTES, conflictTs };
+  return { value: command.returnsValues ? value : value && EMPTY_BYTES, conflictTs };
 }
 
 function place(records: TxnRecords, command: PessimisticLock, key: Uint8Array, found: AcquiredKey): void {

@@ -25,9 +25,12 @@ const FAILED: LockResult = {
 
 const isForced = ({ wakeUpMode }: PessimisticLockRequest): boolean => wakeUpMode === WakeUpMode.WakeUpModeForceLock;
 
-const resultOf = ({ value, conflictTs }: AcquiredKey): LockResult => ({
+/** A forced lock that meets a conflict returns the value even if the client has not asked for it. */
+export const mayReturnValues = (request: PessimisticLockRequest): boolean => request.returnValues || isForced(request);
+
+const resultOf = ({ value, conflictTs }: AcquiredKey, returnValues: boolean): LockResult => ({
   type: conflictTs === 0n ? LockResultType.LockResultNormal : LockResultType.LockResultLockedWithConflict,
-  value: value ?? EMPTY_BYTES,
+  value: (returnValues || conflictTs !== 0n ? value : undefined) ?? EMPTY_BYTES,
   existence: value !== undefined,
   lockedWithConflictTs: String(conflictTs),
 });
@@ -35,7 +38,7 @@ const resultOf = ({ value, conflictTs }: AcquiredKey): LockResult => ({
 function replyOf(request: PessimisticLockRequest, keys: readonly AcquiredKey[]): PessimisticLockResponse {
   const { returnValues, checkExistence } = request;
   if (isForced(request)) {
-    return { errors: [], values: [], notFounds: [], results: keys.map(resultOf) };
+    return { errors: [], values: [], notFounds: [], results: keys.map((key) => resultOf(key, returnValues)) };
   }
   return {
     errors: [],
@@ -69,7 +72,7 @@ export const pessimisticLock: Handler<'PessimisticLock'> = (request, exchange) =
       absentKeys: mutations.filter(({ assertion }) => assertion === Assertion.NotExist).map(({ key }) => key),
       lockTtlMs: amountOf(request.lockTtl),
       minCommitTs: BigInt(request.minCommitTs),
-      returnsValues: request.returnValues,
+      returnsValues: mayReturnValues(request),
       skipsAbsent: request.lockOnlyIfExists,
       isForced: isForced(request),
     },

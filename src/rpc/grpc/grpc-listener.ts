@@ -286,6 +286,8 @@ function serveStream(handler: StreamHandler, role: CallerRole, options: Resolved
       call.emit('error', { code: status, details: message });
       resetWhenStuck(call, stream, options.cancelFlushMs);
     };
+    // A paused stream of objects would still read 16 messages of any size, and grpc-js has no option for that.
+    (call as unknown as { _readableState: { highWaterMark: number } })._readableState.highWaterMark = 0;
     const stream = new GrpcStream({
       call: {
         write: (message, done) => call.write(message, done),

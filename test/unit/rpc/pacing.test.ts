@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { expect, onTestFinished, test } from 'vitest';
 import { KIB, MIB } from '../../../src/base/units.ts';
-import type { StreamHandler } from '../../../src/env/net.ts';
+import type { ByteStream, StreamHandler } from '../../../src/env/net.ts';
 import { ACK_BYTES, FlowWindow } from '../../../src/rpc/grpc/direct/flow-window.ts';
 import { createGrpcNet } from '../../../src/rpc/grpc/grpc-net.ts';
 
@@ -80,3 +80,35 @@ test.each([true, false])(
     expect((await exchange(echo, messages, isPaced)).equals(Buffer.concat(messages))).toBe(true);
   },
 );
+
+test('a paused gRPC stream leaves its messages with the sender', async () => {
+  const net = createGrpcNet();
+  onTestFinished(() => net.close(0));
+  const paused: ByteStream[] = [];
+  let received = 0;
+  const handler: StreamHandler = (stream) => {
+    stream.onMessage = () => {
+      if (++received === 1) {
+        paused.push(stream);
+        stream.pause?.();
+      }
+    };
+  };
+  const { address } = await net.listen('127.0.0.1:0', {
+    unary: new Map([['/t.T/U', () => Promise.resolve(new Uint8Array(0))]]),
+    stream: new Map([['/t.T/S', handler]]),
+  });
+  const channel = net.dial(address);
+  const stream = channel.stream('/t.T/S');
+  const message = new Uint8Array(4 * MIB);
+  for (let i = 0; i < 12; i++) {
+    stream.send(message);
+  }
+  // These calls share the connection, and carry more bytes than the stream has.
+  for (let i = 0; i < 16; i++) {
+    await channel.unary('/t.T/U', message, { timeoutMs: 15_000 });
+  }
+  expect([received, stream.bufferedBytes >= 4 * message.length]).toEqual([1, true]);
+  paused[0]!.resume?.();
+  await expect.poll(() => received, { timeout: 15_000 }).toBe(12);
+});

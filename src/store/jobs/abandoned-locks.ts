@@ -15,7 +15,9 @@ const AGE_MS_MIN = 2_000;
 const AGE_MS_MAX = 120_000;
 const KEYS_PER_READ = 64;
 const BYTES_PER_READ: number = MIB;
-const LOCKS_PER_TURN = 2048;
+const LOCKS_PER_TURN = 512;
+/** A search visits every lock of the store. With very many locks, it would otherwise run without a break and delay all callers. */
+const SEARCHED_LOCKS_PER_SECOND = 10_000;
 const KEYS_PER_RESOLUTION = 2048;
 const TRANSACTIONS_MAX = 64;
 
@@ -49,6 +51,7 @@ export class AbandonedLocks {
   readonly #jobs: JobQueue;
   /** By the entries of the {@link StateIndex}. */
   readonly #seen = new WeakMap<object, Seen>();
+  #searchedAtMs = -Infinity;
 
   constructor(ctx: Context, isLeader: (region: RegionId) => boolean) {
     this.#ctx = ctx;
@@ -58,7 +61,10 @@ export class AbandonedLocks {
 
   /** Call this regularly. */
   tick(): void {
-    if (this.#jobs.length === 0) {
+    const { engine, clock } = this.#ctx;
+    const pauseMs = (1000 * (StateIndex.of(engine)?.locked.size ?? 0)) / SEARCHED_LOCKS_PER_SECOND;
+    if (this.#jobs.length === 0 && clock.monoMs() >= this.#searchedAtMs + pauseMs) {
+      this.#searchedAtMs = clock.monoMs();
       this.#jobs.push(async () => {
         const groups = await this.#find();
         while (groups.length > 0) {

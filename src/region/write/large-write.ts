@@ -57,8 +57,13 @@ export function readReplaced(
   if (keys.length <= FEW_KEYS || !mayCopyValues(region, ops)) {
     return undefined;
   }
+  // A prewrite that only locks its keys does not read their values.
+  const changed = ops.every(changesValues) ? keys : ops.filter(changesValues).flatMap(keysOfOp);
+  if (changed.length <= FEW_KEYS) {
+    return undefined;
+  }
   const replaced = new ReplacedValues(engine);
-  return replaced.load(keys, REPLACED_BYTES_MAX) ? replaced : 'too-large';
+  return replaced.load(changed, REPLACED_BYTES_MAX) ? replaced : 'too-large';
 }
 
 /** The leader admits a write that fits on a majority, so the remaining replicas may have to wait in the middle of it. */

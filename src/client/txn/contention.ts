@@ -1,0 +1,169 @@
+/**
+ * Helps a transaction that has lost a conflict to win the next one. It pauses, waits for its turn among the transactions of its
+ * client, and finally locks its keys before its function runs.
+ */
+import { exponentialMs } from '../../base/backoff.ts';
+import { toLatin1 } from '../../base/bytes.ts';
+import type { Mutation } from '../../codec/txn-command.ts';
+import { sleep } from '../../env/clock.ts';
+import type { CallLimits } from '../core/call.ts';
+import type { ClientCore } from '../core/client-core.ts';
+import type { Turn } from '../core/key-set-turns.ts';
+import type { Attempt } from './attempt.ts';
+import type { Conflict } from './commit.ts';
+import { IN_ORDER_KEYS_MAX } from './limits.ts';
+import { Reservation } from './reservation.ts';
+
+/** A transaction that writes more keys takes its turn only on the key of its conflict. */
+const TURN_KEYS_MAX = 64;
+
+/** A transaction reserves its keys once conflicts have cost it this many attempts and this much time, or a share of its timeout. */
+export const RESERVE_AFTER: Readonly<Record<'conflicts' | 'ms' | 'share', number>> = {
+  conflicts: 3,
+  ms: 250,
+  share: 1 / 4,
+};
+/** A quick transaction with the same disadvantage reserves its keys after this many conflicts, however little time they took. */
+const CONFLICTS_MAX = 4;
+/** A function is slow if it takes this long, and as long as this many commits. */
+const SLOW_RUN_MS = 50;
+const SLOW_RUN_COMMITS = 4;
+/** Reserved keys are held for twice the shortest run of the function, and this much longer. */
+const HOLD_MARGIN_MS = 250;
+const HOLD_MS_MAX = 10_000;
+/** A function that outlasts this many reservations gets no more. */
+const OVERRUNS_MAX = 2;
+
+const PAUSE_BASE_MS = 8;
+const PAUSE_MS_MAX = 500;
+/** The share of its pause that a transaction keeps when half of its time is used up. */
+const LATE_PAUSE_SHARE = 0.05;
+
+/** An attempt whose commit has met a conflict. */
+export interface Loss {
+  readonly attempt: Attempt;
+  readonly mutations: readonly Mutation[];
+  readonly conflict: Conflict;
+  /** The function wrote without reading. */
+  readonly isBlind: boolean;
+  /** The monotonic times at which the function was called and returned. */
+  readonly calledMs: number;
+  readonly returnedMs: number;
+}
+
+export class Contention {
+  readonly #core: ClientCore;
+  readonly #isSerializable: boolean;
+  readonly #contested: Uint8Array[] = [];
+  #pauses = 0;
+  #turn: Turn | undefined;
+  /** When the first lost attempt began that would gain from locks. */
+  #firstLossMs = Infinity;
+  #shortestRunMs = Infinity;
+  #reservation: Reservation | undefined;
+  #overruns = 0;
+
+  constructor(core: ClientCore, isSerializable: boolean) {
+    this.#core = core;
+    this.#isSerializable = isSerializable;
+  }
+
+  /** The locks of the present attempt, unless its function has outlasted them. */
+  get reservation(): Reservation | undefined {
+    return this.#reservation?.isReleased === false ? this.#reservation : undefined;
+  }
+
+  /** Call this when the commit has taken over the locks. */
+  noteCommitted(): void {
+    this.#reservation = undefined;
+  }
+
+  endAttempt(): void {
+    this.#overruns += Number(this.#reservation?.isReleased === true);
+    this.#reservation?.release();
+    this.#reservation = undefined;
+  }
+
+  close(): void {
+    this.#reservation?.release();
+    this.#turn?.leave();
+  }
+
+  /** A newcomer must not overtake the transactions that wait for their turn, or they could starve. It joins them instead. */
+  keyThatOthersAwait(mutations: readonly Mutation[]): Uint8Array | undefined {
+    const { turns } = this.#core;
+    return this.#turn === undefined && !turns.isEmpty && mutations.length <= TURN_KEYS_MAX
+      ? mutations.find(({ key }) => turns.isWanted(toLatin1(key)))?.key
+      : undefined;
+  }
+
+  /** Keeps the current turn if it covers the keys, so that a conflict with another client does not cost the place in the line. */
+  async takeTurn(mutations: readonly Mutation[], contested: Uint8Array | undefined, limits: CallLimits): Promise<void> {
+    const keys = new Set(mutations.length <= TURN_KEYS_MAX ? mutations.map(({ key }) => toLatin1(key)) : []);
+    if (contested !== undefined) {
+      keys.add(toLatin1(contested));
+    }
+    const held = this.#turn?.keys ?? [];
+    if (![...keys].every((key) => held.includes(key))) {
+      this.#turn?.leave();
+      this.#turn = await this.#core.turns.take([...keys], this.#leftMs(limits), limits.signal);
+    }
+  }
+
+  /** Resolves when the next attempt may begin. */
+  async afterLoss(loss: Loss, limits: CallLimits): Promise<void> {
+    const { attempt, mutations, conflict } = loss;
+    this.#noteLoss(loss);
+    const conflicts = conflict.key === undefined ? 0 : this.#contested.push(conflict.key);
+    await this.#pause(limits);
+    const lostMs = this.#core.env.clock.monoMs() - this.#firstLossMs;
+    await this.takeTurn(mutations, conflict.key, limits);
+    const isStarving =
+      (conflicts >= RESERVE_AFTER.conflicts && lostMs >= RESERVE_AFTER.ms) ||
+      (conflicts >= CONFLICTS_MAX && lostMs >= 0) ||
+      (conflicts > 0 && lostMs >= RESERVE_AFTER.share * limits.timeoutMs);
+    const holdMs = Math.ceil(2 * this.#shortestRunMs) + HOLD_MARGIN_MS;
+    const isWanted = this.#leftMs(limits) > 0 && limits.signal?.aborted !== true;
+    if (isStarving && isWanted && holdMs <= HOLD_MS_MAX && this.#overruns < OVERRUNS_MAX) {
+      const used = {
+        written: mutations.map((write) => write.key),
+        read: this.#isSerializable ? attempt.keysOnlyRead() : [],
+        ranges: this.#isSerializable ? attempt.readSet.ranges() : [],
+        contested: this.#contested,
+      };
+      this.#reservation = await Reservation.take(this.#core, used, holdMs, limits);
+    }
+  }
+
+  /** Short updates of a few keys have equal chances against each other, and together they are faster without locks. */
+  #noteLoss({ attempt, mutations, conflict, isBlind, calledMs, returnedMs }: Loss): void {
+    this.#shortestRunMs = Math.min(this.#shortestRunMs, returnedMs - calledMs);
+    const commitMs = this.#core.env.clock.monoMs() - returnedMs;
+    const isSlow =
+      this.#contested.length > 0 && this.#shortestRunMs >= Math.max(SLOW_RUN_MS, SLOW_RUN_COMMITS * commitMs);
+    const keys = mutations.length + attempt.keysOnlyRead().length + attempt.readSet.scannedKeys;
+    if (isBlind || isSlow || conflict.isPlainWriter === true || keys > IN_ORDER_KEYS_MAX) {
+      this.#firstLossMs = Math.min(this.#firstLossMs, calledMs);
+    }
+  }
+
+  /**
+   * The pause grows with each conflict, which thins out the rivals. It shrinks again as the deadline approaches, so the transactions
+   * that have waited longest get the most attempts.
+   */
+  async #pause(limits: CallLimits): Promise<void> {
+    const { clock, rng } = this.#core.env;
+    const { timeoutMs, signal } = limits;
+    const leftMs = this.#leftMs(limits);
+    const share = Math.max(LATE_PAUSE_SHARE, (2 * leftMs) / timeoutMs - 1);
+    const ceilingMs = exponentialMs(PAUSE_BASE_MS, this.#pauses++, Math.min(PAUSE_MS_MAX, timeoutMs / 10)) * share;
+    // The caller reports an abort.
+    await sleep(clock, Math.max(0, Math.min(leftMs, rng.float() * ceilingMs)), 'client-txn-pause', signal).catch(
+      () => {},
+    );
+  }
+
+  #leftMs({ dueMs }: CallLimits): number {
+    return dueMs - this.#core.env.clock.monoMs();
+  }
+}

@@ -67,6 +67,15 @@ test('a reply in parts arrives whole: as a unary reply, in a gRPC stream and in 
   expect(isAll((await db.scan(prefix('large/')).toArray()).map(({ value }) => value))).toBe(true);
 });
 
+test('a read above a quarter of the memory budget is served to a client that cannot divide it', async () => {
+  const net = createGrpcNet();
+  onTestFinished(() => net.close(0));
+  const client = new RawClient(net.dial(cluster.store(1).address));
+  const keys = numbered(6, () => KEYS).flat();
+  const { pairs } = (await client.send('RawBatchGet', { context, keys }, true)) as RawBatchGetResponse;
+  expect([pairs.length, isAll(pairs.slice(-KEYS.length).map(({ value }) => value))]).toEqual([keys.length, true]);
+});
+
 test('unary replies that are not read stay charged, hold up no other caller, and end with their connection', async () => {
   const { path, request } = dataMethods.get;
   const { session } = stalledCalls('slow', path, 24, request.encode({ context, keys: KEYS }));

@@ -3,17 +3,28 @@
  * `kafka.test.ts` runs the examples that need a broker.
  */
 import { expect, test } from 'vitest';
+import { bySoak } from '../support/depth.ts';
 import { splitAtKafka } from '../support/manual-page.ts';
 import { listFiles, readText } from '../tidy/source-tree.ts';
 import { runGuide } from './run-guide.ts';
 
 const PAGES = listFiles('docs').filter((path) => path.endsWith('.md') && /^<!-- tested -->$/m.test(readText(path)));
 
-test('the administration tour is among the tested pages', () => {
-  expect(PAGES).toContain('docs/getting-started/administration.md');
+/** Each page starts a cluster of its own, so CI runs the pages that most users follow. */
+const PAGES_IN_CI = [
+  'docs/getting-started/administration.md',
+  'docs/developing/sdk.md',
+  'docs/developing/transactions.md',
+  'docs/developing/changes.md',
+  'docs/operating/backup.md',
+  'docs/operating/security.md',
+];
+
+test('the pages that CI runs are among the tested pages', () => {
+  expect(PAGES).toEqual(expect.arrayContaining(PAGES_IN_CI));
 });
 
-test.each([...PAGES, 'test/integration/further-examples.md'])(
+test.each(bySoak(PAGES_IN_CI, [...PAGES, 'test/integration/further-examples.md']))(
   'the examples of %s work and print what is shown',
   (path) => runGuide(splitAtKafka(readText(path)).before),
   600_000,

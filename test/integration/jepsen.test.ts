@@ -110,7 +110,7 @@ test('every workload gets right answers under faults of processes, links, disks,
 
 // Only Linux shows the processes in /proc.
 test.runIf(hasProc).each(
-  firstInCi<[string, string, number | null]>(2, [
+  firstInCi<[string, string, number | null]>(1, [
     ['SIGINT', 'main.ts', 130],
     ['SIGKILL', 'main.ts', null],
     ['SIGKILL', 'conductor.ts', 5],

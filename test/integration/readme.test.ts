@@ -1,11 +1,11 @@
 /**
- * Runs the examples of the README on a fresh copy of the sources and compares their output. The long suite installs and builds
+ * Runs the examples of the README on a fresh copy of the sources and compares their output. The soak suite installs and builds
  * there, so it needs what `npm ci` needs. The quick suite uses the packages and the build of the checkout.
  */
 import { cpSync, rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
-import { IS_LONG, soakTest } from '../support/depth.ts';
+import { IS_SOAK, soakTest } from '../support/depth.ts';
 import { stepsOf } from '../support/manual-page.ts';
 import { ROOT, readText } from '../tidy/source-tree.ts';
 import { ensureBuilt, TemporaryDirectory } from './cluster.ts';
@@ -20,7 +20,7 @@ const env = userEnvironment(directory.join('global'));
 
 beforeAll(() => {
   copySources(copy);
-  if (!IS_LONG) {
+  if (!IS_SOAK) {
     ensureBuilt();
     cpSync(join(ROOT, 'dist'), join(copy, 'dist'), { recursive: true });
     symlinkSync(join(ROOT, 'node_modules'), join(copy, 'node_modules'), 'junction');
@@ -30,7 +30,7 @@ afterAll(() => directory[Symbol.dispose]());
 
 test('every command of README works in its order and prints what is shown', async () => {
   const page = readText('README.md');
-  const steps = stepsOf(IS_LONG ? page : page.replaceAll('npm ci && ', ''), IS_LONG);
+  const steps = stepsOf(IS_SOAK ? page : page.replaceAll('npm ci && ', ''), IS_SOAK);
   expect(steps.filter((step) => step.type === 'commands' && step.output !== undefined).length).toBeGreaterThan(3);
   await using runner = await PageRunner.open(copy, env);
   await runner.run(steps);

@@ -44,7 +44,7 @@ const DEFECTS: readonly [name: string, seed: number, checker: string][] = [
   ['surplus-is-kept', 1, 'G10'],
 ];
 
-test.each(byDepth(DEFECTS.slice(0, 1), DEFECTS))('%s is found by its own checker', async (name, seed, checker) => {
+test.each(firstInCi(byDepth(1, 2), DEFECTS))('%s is found by its own checker', async (name, seed, checker) => {
   const { output } = await runFrontEnd(['--profile', 'group', '--seed', String(seed), '--defect', name]);
   expect(output).toContain(`: ${checker} at `);
 });

@@ -4,7 +4,7 @@
  */
 import { expect } from 'vitest';
 import { prefix } from '../../src/index.ts';
-import { longTest } from '../support/depth.ts';
+import { firstInCi, longTest } from '../support/depth.ts';
 import { CalmCluster } from './calm-cluster.ts';
 import type { Machine } from './full-cluster.ts';
 
@@ -70,7 +70,7 @@ const FAULTS: Readonly<Record<string, (calm: CalmCluster, follower: Machine) => 
   'a region is paused': (calm) => calm.set('a', 'paused'),
 };
 
-longTest.each(Object.keys(FAULTS))('no queue grows while %s', (fault) =>
+longTest.each(firstInCi(3, Object.keys(FAULTS)))('no queue grows while %s', (fault) =>
   CalmCluster.run(
     ['m'],
     async (calm) => {

@@ -77,16 +77,18 @@ describe('the line that a failure prints', () => {
 });
 
 describe('a line that names nothing', () => {
-  longTest.each([
-    ['', 'which test?'],
-    ['test/sim/none.test.ts', 'there is no test file test/sim/none.test.ts'],
-    ['src/index.ts', 'src/index.ts is no test'],
-    ['test/sim/replay.test.ts --seed seven', '--seed must be a whole number, not "seven"'],
-    ['test/sim/replay.test.ts --sed 7', "Unknown option '--sed'"],
-    ['test/sim/replay.test.ts --defect none', 'there is no defect none'],
-    ['test/tidy/imports.test.ts --test nobody', 'has no test "nobody"'],
-    ['--profile none --seed 1', 'there is no profile none'],
-  ])('is refused: %s', async (line, reason) => {
+  longTest.each(
+    firstInCi(3, [
+      ['', 'which test?'],
+      ['test/sim/none.test.ts', 'there is no test file test/sim/none.test.ts'],
+      ['src/index.ts', 'src/index.ts is no test'],
+      ['test/sim/replay.test.ts --seed seven', '--seed must be a whole number, not "seven"'],
+      ['test/sim/replay.test.ts --sed 7', "Unknown option '--sed'"],
+      ['test/sim/replay.test.ts --defect none', 'there is no defect none'],
+      ['test/tidy/imports.test.ts --test nobody', 'has no test "nobody"'],
+      ['--profile none --seed 1', 'there is no profile none'],
+    ]),
+  )('is refused: %s', async (line, reason) => {
     const { code, output } = await shell(`npm run --silent replay -- ${line}`);
     expect(output).toContain(reason);
     expect(code).toBe(2);

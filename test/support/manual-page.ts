@@ -5,7 +5,7 @@
  * | block                | meaning                                                                          |
  * |----------------------|----------------------------------------------------------------------------------|
  * | `sh`                 | Each line is run and must exit with 0, or with N if its comment has `exit code N` |
- * | `sh skip`, `sh long` | The block is not run, or is run only in the long suite                            |
+ * | `sh skip`, `sh long` | The block is not run, or is run only in the soak suite                            |
  * | `sh background`      | Each line starts a process that keeps running, and the test waits until it is ready |
  * | `js file=NAME`       | The block (in any language) is saved as NAME, for a later command to use          |
  * | `text output`        | The stdout and stderr of the preceding `sh` block                                 |

@@ -35,7 +35,6 @@ const LONG_ONLY = files(
 
 /** The files of `npm test` that have further tests for the long suite. */
 const ALSO_LONG = files(
-  'integration/readme',
   'scenario/fast-path',
   'scenario/forgotten',
   'scenario/hibernation',

@@ -5,6 +5,14 @@
  */
 import { Packr, Unpackr } from 'msgpackr';
 import { AppError } from '../base/app-error.ts';
+import { KIB, MIB } from '../base/units.ts';
+
+/**
+ * Records share blocks, and each keeps its block alive. A block grows to four times the largest record and never shrinks, so
+ * the packer starts again with a small one after a large record.
+ */
+const LARGE_RECORD_BYTES: number = 2 * MIB;
+const BLOCK_BYTES: number = 8 * KIB;
 
 const packr = new Packr({ useRecords: false, moreTypes: false });
 const unpackr = new Unpackr({ useRecords: false, moreTypes: false, copyBuffers: true, int64AsType: 'bigint' });
@@ -23,7 +31,11 @@ export class RecordError extends AppError {
 
 /** Packs `[version, ...fields]`. */
 export function encodeRecord(version: number, fields: readonly unknown[]): Uint8Array {
-  return packr.pack([version, ...fields]);
+  const record = packr.pack([version, ...fields]);
+  if (record.length > LARGE_RECORD_BYTES) {
+    packr.useBuffer(Buffer.allocUnsafeSlow(BLOCK_BYTES));
+  }
+  return record;
 }
 
 export interface DecodedRecord {

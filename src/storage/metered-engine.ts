@@ -160,6 +160,8 @@ export class MeteredEngine implements ReadEngine {
       for await (const page of keyPages(view, keys)) {
         summaries.push(...page.map(summaryOf));
         this.release(bytesOfValues(page));
+        // The loops still refer to this page while they wait for the next one.
+        page.fill(undefined);
       }
       return summaries;
     });

@@ -115,9 +115,13 @@ export class Cursor {
   /** Yields the remaining pages, decoded. Each is released when the next one is requested. */
   async *pages<T>(options: PageOptions, decode: (record: StoredPair) => T): AsyncGenerator<T[]> {
     while (!this.isDone) {
-      const page = await this.next(options);
-      yield page.entries.map(decode);
-      this.#engine.release?.(memoryOf(page.entries.length, bytesOfPage(page)));
+      // A variable of the generator would keep the records in memory while it waits for the next page.
+      const { items, bytes } = await this.next(options).then((page) => ({
+        items: page.entries.map(decode),
+        bytes: memoryOf(page.entries.length, bytesOfPage(page)),
+      }));
+      yield items;
+      this.#engine.release?.(bytes);
     }
   }
 }

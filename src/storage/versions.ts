@@ -315,9 +315,12 @@ export const stateCursor = (engine: ReadEngine, range: KeyRange): Cursor => new 
 export const locksIn = ({ entries }: ScanPage): LockInfo[] =>
   entries.map(keyedStateOf).flatMap(({ key, state: { lock } }) => (lock === undefined ? [] : [lockInfoOf(key, lock)]));
 
-/** Yields the key states of a range in key order, page by page. */
+/** Yields the key states of a range in key order, page by page. Their locks lack large values. */
 export const scanStates = ({ engine, snapshot }: Required<View>, range: KeyRange): AsyncGenerator<KeyedState[]> =>
-  stateCursor(engine, range).pages({ limit: PAGE_KEYS, maxBytes: PAGE_BYTES, snapshot }, keyedStateOf);
+  stateCursor(engine, range).pages({ limit: PAGE_KEYS, maxBytes: PAGE_BYTES, snapshot }, ([key, bytes]) => ({
+    key: keyOfKeyState(key),
+    state: stateWithoutValue(bytes),
+  }));
 
 /** Like {@link scanStates}, but it may leave out the states that have no lock and no change after the timestamp. */
 export async function* unsettledStates(
@@ -333,10 +336,14 @@ export async function* unsettledStates(
   const keys = [...found].sort();
   for (let at = 0; at < keys.length; ) {
     const next = keys.slice(at, at + KEYS_PER_READ).map(bytesOf);
-    const stored = await readPrefix(view, next.map(keyStateKey));
-    yield keyedStates(next, stored);
-    view.engine.release?.(memoryOf(stored.length, bytesOfValues(stored)));
-    at += stored.length;
+    // A variable of the generator would keep the records in memory while it waits for the next page.
+    const { states, bytes } = await readPrefix(view, next.map(keyStateKey)).then((stored) => ({
+      states: stored.map((record, i) => ({ key: next[i] as Uint8Array, state: stateWithoutValue(record) })),
+      bytes: memoryOf(stored.length, bytesOfValues(stored)),
+    }));
+    yield states;
+    view.engine.release?.(bytes);
+    at += states.length;
   }
 }
 
@@ -349,12 +356,14 @@ const withoutValue = (lock: StoredLock): StoredLock =>
     ? lock
     : { ...lock, primary: copyBytes(lock.primary), secondaries: lock.secondaries.map(copyBytes), value: EMPTY_BYTES };
 
+function stateWithoutValue(stored: Uint8Array | undefined): KeyState {
+  const state = decodeKeyState(stored);
+  return state.lock === undefined ? state : { ...state, lock: withoutValue(state.lock) };
+}
+
 /** Like {@link readStates}, for a call that does not need the values in the locks. */
 export const readLockStates = (engine: MeteredEngine, keys: readonly Uint8Array[]): Promise<KeyState[]> =>
-  engine.summarize(keys.map(keyStateKey), (stored) => {
-    const state = decodeKeyState(stored);
-    return state.lock === undefined ? state : { ...state, lock: withoutValue(state.lock) };
-  });
+  engine.summarize(keys.map(keyStateKey), stateWithoutValue);
 
 /** Returns the value that was replaced by the first commit after a timestamp, or undefined if it is not stored. */
 export async function readOldValue(

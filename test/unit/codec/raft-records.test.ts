@@ -365,3 +365,9 @@ describe('records', () => {
     });
   });
 });
+
+test('a small record does not keep the block of a large one alive', () => {
+  const large = encodeRecord(1, [new Uint8Array(3_000_000).fill(7)]);
+  expect(encodeRecord(1, ['small']).buffer.byteLength).toBeLessThan(100_000);
+  expect((decodeRecord(large, 'record', 1, 1).fields[0] as Uint8Array).every((byte) => byte === 7)).toBe(true);
+});

@@ -202,7 +202,7 @@ const ROWS_OF_DEFECTS = [
     'void this.#lock(others).catch(() => {})',
   ],
   ['one-phase-scan-ignores-stored-changes', HISTORIES, RANGES, '[...stored, ...inFlight', '[...inFlight'],
-  ['one-phase-scan-ignores-writes-in-flight', HISTORIES, RANGES, '[...newestByKey.keys(), ...unwritten]', '[]'],
+  ['one-phase-scan-ignores-writes-in-flight', QUEUE_TEST, RANGES, '[...newestByKey.keys(), ...unwritten]', '[]'],
   ['memory-misses-outcomes', HISTORIES, INDEX, 'this.#outcomes.boundOf(stored) < startTs', 'true'],
   [
     'any-new-value-counts-as-a-renewal',

@@ -311,3 +311,30 @@ describe('a conditional write whose timestamp has no known time', () => {
     });
   }
 });
+
+describe('a one-phase commit that has scanned a range', () => {
+  const commitAfterScan = (t: Transactions, startTs: bigint) =>
+    t.ask(
+      'z',
+      prewrite(startTs, { z: 'sum' }, { isOnePhase: true, readRanges: [{ start: utf8('a'), end: utf8('b') }] }),
+    );
+
+  scenario('conflicts with an insert into it that is still in the queue', EXACT, async (s) => {
+    const t = await versioned(s);
+    const startTs = t.ts();
+    const { held, answer } = await heldPut(s, t);
+    const committed = commitAfterScan(t, startTs);
+    await s.cluster.advance(50);
+    held.release();
+    expect([await s.cluster.run(answer), shown(await s.cluster.run(committed))]).toEqual(['ok', 'conflict']);
+    s.expectRow('a', 'new');
+  });
+
+  scenario('conflicts with an insert into it that is answered but not yet in the engine', EXACT, async (s) => {
+    const t = await versioned(s);
+    const startTs = t.ts();
+    expect(await s.cluster.run(t.plainWrite('a', put('a', 'new')))).toBe('ok');
+    expect(shown(await s.cluster.run(commitAfterScan(t, startTs)))).toBe('conflict');
+    s.expectRow('a', 'new');
+  });
+});

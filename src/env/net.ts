@@ -195,7 +195,7 @@ export interface ServiceTable {
   readonly stream: ReadonlyMap<string, StreamHandler>;
   /** The roles that methods need, in addition to those in `rpc/roles.ts`. */
   readonly roles?: ReadonlyMap<string, Exclude<CallerRole, 'none' | 'user'>>;
-  /** The memory for unary requests that are still arriving. Default: no limit. */
+  /** The memory for large messages of clients that are still arriving. Default: no limit. */
   readonly uploadBytesMax?: number;
   /** Without a gate, users may call nothing. */
   readonly gate?: Gate | undefined;

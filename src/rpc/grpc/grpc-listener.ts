@@ -25,11 +25,13 @@ import {
   type UnaryHandler,
   type Caller,
 } from '../../env/net.ts';
+import { CLIENT_ID_METADATA } from '../client-id.ts';
 import { serveDirect } from './direct/serve.ts';
 import { GrpcStream } from './grpc-stream.ts';
+import { Http2Uploads } from './http2-uploads.ts';
 import { type ResolvedGrpcNetOptions, serverSettings } from './options.ts';
 import { placeholderFor } from './message-parts.ts';
-import { UploadLimit } from './upload-limit.ts';
+import { SERVER_METHOD, UploadLimit } from './upload-limit.ts';
 import { servePages } from './pages.ts';
 import { Port, type CallerSocket } from './port.ts';
 import type { TlsCredentials } from './tls-credentials.ts';
@@ -178,7 +180,7 @@ export async function listenGrpc(
         const handler = services.stream.get(path);
         return handler && cancelsAtError(guarded(services, role, path, handler), options);
       };
-      serveDirect(socket, role, handlerOf, options, isOverLimit);
+      serveDirect(socket, role, handlerOf, options, { isOverLimit, uploads });
     },
     onHttp1: servePages(services.pages),
     gate: services.gate,
@@ -251,9 +253,23 @@ function serverFor(
   const connections = server.createConnectionInjector(ServerCredentials.createInsecure());
   widenWindows(server, options.receiveWindowBytes);
   for (const inner of http2ServersOf(server)) {
-    inner.on('stream', (stream, headers) => services.unary.has(headers[':path'] ?? '') && uploads.watch(stream));
+    limitUploads(inner, services, uploads, options.receiveWindowBytes);
   }
   return { server, connections };
+}
+
+function limitUploads(server: Http2Server, services: ServiceTable, limit: UploadLimit, windowBytes: number): void {
+  server.on('session', (session) => {
+    const uploads = new Http2Uploads(limit, session, windowBytes);
+    // Node's own listener, which passes the stream to grpc-js, was added before this one.
+    session.on('stream', (stream, headers) => {
+      const path = headers[':path'] ?? '';
+      const isUnary = services.unary.has(path);
+      if (isUnary || (services.stream.has(path) && !SERVER_METHOD.test(path))) {
+        uploads.watch(stream, headers[CLIENT_ID_METADATA]?.toString(), isUnary);
+      }
+    });
+  });
 }
 
 function serveUnary(handler: UnaryHandler, role: CallerRole, options: ResolvedGrpcNetOptions) {

@@ -5,6 +5,7 @@ import { GIB, KIB } from '../../../base/units.ts';
 import { type ByteStream, RpcStatus, type RpcStatusCode, type StreamEnd } from '../../../env/net.ts';
 import type { ResolvedGrpcNetOptions } from '../options.ts';
 import { lengthOfParts } from '../message-parts.ts';
+import { SMALL_MESSAGE_BYTES, type Upload, type Uploader, type UploadLimit } from '../upload-limit.ts';
 import { ACK_BYTES } from './flow-window.ts';
 import { FrameReader, HEADER_BYTES, Kind, writeHeader } from './frames.ts';
 import { PacedWriter } from './paced-writer.ts';
@@ -41,6 +42,15 @@ export class DirectStream implements ByteStream {
   #isPaused = false;
   readonly #undelivered: { readonly kind: number; readonly body: Buffer }[] = [];
   #undeliveredBytes = 0;
+  readonly #reader: FrameReader;
+  /** False while the owner's pause keeps the socket from being read. */
+  #wantsData = true;
+  #share: { readonly limit: UploadLimit; readonly uploader: Uploader } | undefined;
+  /** The charge for a large frame, from its header until it is delivered. */
+  #upload: Upload | undefined;
+  #isUploadComplete = false;
+  /** Runs while a frame waits for its caller's share. */
+  #waitingTimer: NodeJS.Timeout | undefined;
 
   constructor(socket: Socket, side: 'caller' | 'server', options: ResolvedGrpcNetOptions) {
     this.#socket = socket;
@@ -48,13 +58,16 @@ export class DirectStream implements ByteStream {
     this.#options = options;
     const reader: FrameReader = new FrameReader((kind, body) => {
       reader.bodyBytesMax = side === 'server' ? options.requestBytesMax : GIB;
+      this.#isUploadComplete = true;
       this.#onFrame(kind, body);
     });
+    this.#reader = reader;
     reader.bodyBytesMax = OPENING_BYTES_MAX;
     const lost = side === 'caller' ? RpcStatus.UNAVAILABLE : RpcStatus.CANCELLED;
     socket.on('data', (chunk: Buffer) => {
       if (this.#state === 'ended' || reader.take(chunk)) {
         this.#acknowledge(chunk.length);
+        this.#chargeUpload();
         return;
       }
       if (reader.refusedBytes === undefined) {
@@ -82,6 +95,67 @@ export class DirectStream implements ByteStream {
     if (this.#side === 'caller') {
       this.#timeHandshake();
     }
+  }
+
+  /** Charges the large frames that arrive from now on to a caller. */
+  limitUploads(limit: UploadLimit, uploader: Uploader): void {
+    this.#share = { limit, uploader };
+  }
+
+  #chargeUpload(): void {
+    // While the kept frames stop the socket, they stay charged and no further frame arrives.
+    if (this.#share === undefined || this.#undeliveredBytes >= UNDELIVERED_BYTES_MAX) {
+      return;
+    }
+    if (this.#isUploadComplete) {
+      this.#isUploadComplete = false;
+      this.#endUpload();
+    }
+    const bytes = this.#reader.bodyBytes;
+    if (bytes <= SMALL_MESSAGE_BYTES || this.#upload !== undefined || this.#state === 'ended') {
+      return;
+    }
+    this.#upload = { uploader: this.#share.uploader, bytes, onAdmitted: () => this.#stopWaiting() };
+    if (!this.#share.limit.begin(this.#upload)) {
+      // The caller's pings are not read meanwhile. A write also reveals a connection that the caller has closed.
+      const answer = (): void => this.#deliver(Kind.PING, Buffer.alloc(0));
+      this.#waitingTimer = setInterval(answer, this.#options.keepaliveTimeoutMs).unref();
+      this.#updateReading();
+      this.#drainIfEmpty();
+    }
+  }
+
+  #endUpload(): void {
+    const upload = this.#upload;
+    if (upload !== undefined) {
+      this.#upload = undefined;
+      this.#share?.limit.end(upload);
+      this.#stopWaiting();
+    }
+  }
+
+  #stopWaiting(): void {
+    if (this.#waitingTimer !== undefined) {
+      clearInterval(this.#waitingTimer);
+      this.#waitingTimer = undefined;
+      this.#updateReading();
+    }
+  }
+
+  #setWantsData(wantsData: boolean): void {
+    this.#wantsData = wantsData;
+    this.#updateReading();
+  }
+
+  #updateReading(): void {
+    const isReading = this.#wantsData && this.#waitingTimer === undefined;
+    if (isReading) {
+      this.#socket.resume();
+    } else {
+      this.#socket.pause();
+    }
+    // The owner may resume only when its replies have left, so they must not wait for ACK frames that nobody reads.
+    this.#paced?.setEnforced(isReading && this.#side === 'server' && this.#state !== 'ended');
   }
 
   /** ACK frames come only under load, so they alone would overestimate the round trip. */
@@ -163,7 +237,7 @@ export class DirectStream implements ByteStream {
 
   pause(): void {
     if (this.#paced === undefined) {
-      this.#socket.pause();
+      this.#setWantsData(false);
     } else {
       this.#isPaused = true;
     }
@@ -171,10 +245,11 @@ export class DirectStream implements ByteStream {
 
   resume(): void {
     this.#isPaused = false;
-    if (this.#undelivered.length === 0) {
-      this.#socket.resume();
-    } else {
+    if (this.#undelivered.length > 0) {
       setImmediate(() => this.#deliverKept());
+    } else if (!this.#wantsData) {
+      this.#setWantsData(true);
+      this.#chargeUpload();
     }
   }
 
@@ -183,9 +258,7 @@ export class DirectStream implements ByteStream {
     this.#undelivered.push({ kind, body: body.length < UNDELIVERED_BYTES_MAX ? Buffer.from(body) : body });
     this.#undeliveredBytes += body.length + FRAME_OVERHEAD_BYTES;
     if (this.#undeliveredBytes >= UNDELIVERED_BYTES_MAX) {
-      // The owner may resume only when its replies have left, so they must not wait for ACK frames that nobody reads.
-      this.#socket.pause();
-      this.#paced?.setEnforced(false);
+      this.#setWantsData(false);
       this.#drainIfEmpty();
     }
   }
@@ -194,8 +267,8 @@ export class DirectStream implements ByteStream {
     while (!this.#isPaused && this.#state !== 'ended') {
       const frame = this.#undelivered.shift();
       if (frame === undefined) {
-        this.#paced?.setEnforced(this.#side === 'server');
-        this.#socket.resume();
+        this.#setWantsData(true);
+        this.#chargeUpload();
         this.#drainIfEmpty();
         return;
       }
@@ -257,6 +330,7 @@ export class DirectStream implements ByteStream {
   #finish(status: RpcStatusCode, message: string): void {
     if (this.#state !== 'ended') {
       this.#state = 'ended';
+      this.#endUpload();
       if (!this.#socket.writableEnded) {
         this.#socket.destroy();
       }

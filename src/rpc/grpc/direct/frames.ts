@@ -35,9 +35,15 @@ export class FrameReader {
   #missing = HEADER_BYTES;
   /** Of the frame whose body is being read. */
   #kind: number | undefined;
+  #bodyBytes = 0;
 
   constructor(onFrame: (kind: number, body: Buffer) => void) {
     this.#onFrame = onFrame;
+  }
+
+  /** The length of the body that is arriving, or 0. */
+  get bodyBytes(): number {
+    return this.#kind === undefined ? 0 : this.#bodyBytes;
   }
 
   /** @returns false at something that is no frame; the reader is of no use then */
@@ -54,6 +60,7 @@ export class FrameReader {
       if (kind === undefined) {
         this.#kind = whole[0];
         this.#missing = whole.readUInt32LE(1);
+        this.#bodyBytes = this.#missing;
         if (crc32(whole.subarray(0, CHECK_AT)) !== whole.readUInt32LE(CHECK_AT)) {
           return false;
         }

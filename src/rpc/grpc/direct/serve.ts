@@ -1,8 +1,10 @@
 /** The serving side of a direct stream: the handlers are those of gRPC. */
 import type { Socket } from 'node:net';
 import { type CallerRole, RpcStatus, type StreamHandler } from '../../../env/net.ts';
+import { CLIENT_ID_METADATA } from '../../client-id.ts';
 import type { ResolvedGrpcNetOptions } from '../options.ts';
 import { FIRST_BYTES_TIMEOUT_MS, peerOf, type CallerSocket } from '../port.ts';
+import { SERVER_METHOD, type UploadLimit, uploaderOf } from '../upload-limit.ts';
 import { DirectStream } from './direct-stream.ts';
 import { Kind } from './frames.ts';
 
@@ -23,8 +25,11 @@ function openingOf(body: Buffer): Opening | undefined {
   }
 }
 
-/** The streams between the servers of a cluster. Clients that take all connections must not keep them out. */
-const SERVER_METHOD = /^\/braid\.(peer|pd)\./;
+export interface PortLimits {
+  /** The port has too many connections; a refused client then uses the gRPC connection that it has. */
+  readonly isOverLimit: boolean;
+  readonly uploads: UploadLimit;
+}
 
 /** The caller's ping waits behind what it is sending, so the server answers without being asked while bytes arrive. */
 function acknowledgeUploads(socket: Socket, stream: DirectStream, intervalMs: number): void {
@@ -38,25 +43,25 @@ function acknowledgeUploads(socket: Socket, stream: DirectStream, intervalMs: nu
   });
 }
 
-/**
- * @param handlerOf one that has checked the role, and does not throw
- * @param isOverLimit the port has too many connections; a refused client then uses the gRPC connection that it has
- */
+/** @param handlerOf one that has checked the role, and does not throw */
 export function serveDirect(
   socket: CallerSocket,
   role: CallerRole,
   handlerOf: (method: string) => StreamHandler | undefined,
   options: ResolvedGrpcNetOptions,
-  isOverLimit: boolean,
+  { isOverLimit, uploads }: PortLimits,
 ): void {
   const stream = new DirectStream(socket, 'server', options);
   const timer = setTimeout(() => socket.destroy(), FIRST_BYTES_TIMEOUT_MS).unref();
   stream.onOpen = (body) => {
     clearTimeout(timer);
     const opening = openingOf(body);
-    if (isOverLimit && !SERVER_METHOD.test(opening?.method ?? '')) {
-      socket.destroy();
-      return;
+    if (!SERVER_METHOD.test(opening?.method ?? '')) {
+      if (isOverLimit) {
+        socket.destroy();
+        return;
+      }
+      stream.limitUploads(uploads, uploaderOf(socket.caller, opening?.metadata[CLIENT_ID_METADATA], socket));
     }
     if (opening?.isPaced === true) {
       stream.write(Kind.ACCEPTED, Uint8Array.of(1));

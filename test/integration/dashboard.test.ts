@@ -325,6 +325,27 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     expect(await inspect(page, 'keys')).toEqual([]);
   });
 
+  test('lists the callers of a store, and shows their names as text', async () => {
+    const name = '<img/src=x><b>&amp;"';
+    await using caller = await connect({ pd: [cluster.pdAddress], name, timeoutMs: 60_000 });
+    await caller.put('a', 'from a caller');
+    const storeId = await waitFor('the store that was called', async () => {
+      const { peers } = (await admin.region({ key: utf8('a') })).region;
+      const lists = await Promise.all(peers.map((peer) => admin.callers(peer.storeId)));
+      return peers[lists.findIndex((list) => list.some((one) => one.name.startsWith(name)))]?.storeId;
+    });
+    await show(page, `store?id=${storeId}`);
+    const table = page.getByRole('table', { name: 'Callers' });
+    const cells = table.getByRole('row').filter({ hasText: name }).getByRole('cell');
+    await cells.first().waitFor();
+    const [shownName, work] = await cells.allInnerTexts();
+    expect(shownName?.split('@')[0]).toBe(name);
+    expect(work).toMatch(/^\d+ %$/);
+    expect(await table.locator('img, td b').count()).toBe(0);
+    await page.getByText('Rates cover about the last ten seconds').waitFor();
+    expect(await inspect(page, 'callers')).toEqual([]);
+  });
+
   test('pauses a region, says so, and resumes it', async () => {
     const id = await regionAt('a');
     await show(page, `region?id=${id}`);

@@ -150,10 +150,12 @@ interface LookProps extends Extras {
   readonly title: string;
   readonly look: LookName;
   readonly values?: Values;
+  /** Explains the columns of a table that has rows. */
+  readonly legend?: string;
 }
 
 /** A command that only looks, kept current, with its words above it. */
-export function Look({ title, look, values = {}, ...extras }: LookProps): VNode {
+export function Look({ title, look, values = {}, legend, ...extras }: LookProps): VNode {
   const { value, error } = useAnswer<Output>(`look/${look}`, values);
   return (
     <Card title={title} tools={<code class="source">{commandLine(wordsOf(LOOKS[look], values) ?? [])}</code>}>
@@ -163,6 +165,7 @@ export function Look({ title, look, values = {}, ...extras }: LookProps): VNode 
       ) : (
         error === undefined && <Empty isBusy>Loading…</Empty>
       )}
+      {legend !== undefined && value?.tables[0]?.rows[0] && <small>{legend}</small>}
     </Card>
   );
 }

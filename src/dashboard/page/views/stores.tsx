@@ -17,6 +17,9 @@ const SHARES = [
   ['data', 'regionSizeBytes', formatBytes],
 ] as const;
 
+const CALLERS_LEGEND =
+  "Rates cover about the last ten seconds. Work is the caller's part of the work for all callers, not of the store's capacity. Open calls are not answered yet, and waiting ones need their turn or memory. Scans are open scan streams. Memory holds requests and unsent replies.";
+
 function Removal({ store: { removal, regionCount, blockers } }: { readonly store: StoreInfo }): VNode | undefined {
   const { nowMs } = useCluster();
   if (removal === undefined) {
@@ -120,7 +123,13 @@ export function Store(): VNode {
           <LoadCharts rows={[TRAFFIC_CHARTS, RESOURCE_CHARTS, DISK_CHARTS]} storeId={id} />
         </Card>
       )}
-      <Look title="Callers" look="callers" values={{ store: id }} empty="No client has called this store recently." />
+      <Look
+        title="Callers"
+        look="callers"
+        values={{ store: id }}
+        empty="No client has called this store recently."
+        legend={CALLERS_LEGEND}
+      />
       <Look title="Scheduling checks" look="explainStore" values={{ store: id }} />
       <Look title="Details" look="store" values={{ store: id }} />
       <EventsOf what="store" id={id} />

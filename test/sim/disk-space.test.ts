@@ -13,8 +13,8 @@ const KEYS = ['a0', 'a1', 'a2', 'a3'];
 const ALL_BYTES = KEYS.length * VALUE_BYTES;
 const REFUSED = { code: 'DiskFull', outcome: 'not-applied' };
 
-const run = (script: (calm: CalmCluster) => Promise<void>) =>
-  CalmCluster.run(['m'], script, { transactions: { tsoWindowMs: 5_000, historyMs: 600_000 } as TxnConfig });
+const run = (script: (calm: CalmCluster) => Promise<void>, boundaries: readonly string[] = ['m']) =>
+  CalmCluster.run(boundaries, script, { transactions: { tsoWindowMs: 5_000, historyMs: 600_000 } as TxnConfig });
 
 const fill = (db: Braid, ttl: { ttlMs?: number } = {}) =>
   Promise.all(KEYS.map((key) => db.put(key, 'v'.repeat(VALUE_BYTES), ttl)));
@@ -158,3 +158,95 @@ test('new TTLs are charged for a value that is not on the disk yet', () =>
     expect(length).toBeGreaterThan(1);
     expect(length).toBeLessThan(10);
   }));
+
+describe('the margin of a deletion', () => {
+  const PREFIXES = ['a', 'n', 'x'];
+  const DELETIONS: Record<string, (db: Braid, start: string) => Promise<unknown>> = {
+    'tx.deleteRange': (db, start) => db.transaction((tx) => tx.deleteRange(prefix(start))),
+    deleteRange: (db, start) => db.deleteRange(prefix(start)),
+  };
+
+  /** Runs a script on three versioned regions of `ALL_BYTES` each, which so many different stores lead. */
+  const runWithLeaders = (leaders: number, script: (calm: CalmCluster, db: Braid) => Promise<void>) =>
+    run(
+      async (calm) => {
+        const snapshot = await calm.db.snapshot();
+        for (const [at, start] of PREFIXES.entries()) {
+          const [region, { storeId: target }] = [await calm.region(start), storesOf(calm)[at % leaders]!];
+          if (region.leader?.storeId !== target) {
+            await calm.carryOut(calm.admin.transferLeader(region.id, target));
+          }
+          await Promise.all(KEYS.map((key) => calm.db.put(start + key, 'v'.repeat(VALUE_BYTES))));
+          await snapshot.get(start);
+        }
+        await calm.sleep(300);
+        await script(calm, calm.db.with({ timeoutMs: 1_000 }));
+      },
+      ['m', 'w'],
+    );
+
+  /** Gives all stores the same allowances, in multiples of the values of one region. */
+  function measureAll(calm: CalmCluster, copy: number, free: number): void {
+    for (const store of storesOf(calm)) {
+      measure(store, copy * ALL_BYTES, { free: free * ALL_BYTES });
+      const others = storesOf(calm).filter((other) => other !== store);
+      store.cluster.space.noteOthers(new Map(others.map((other) => [storeId(other.storeId), copy * ALL_BYTES])));
+    }
+  }
+
+  describe.each(Object.entries(DELETIONS))('%s', (_, remove) => {
+    test.each([1, 2, 3])(
+      'with %i leaders, it needs its copies once above the reserve, and once per leader in all',
+      (leaders) =>
+        runWithLeaders(leaders, async (calm, db) => {
+          measureAll(calm, 0.99, 100);
+          await expect(remove(db, 'a')).rejects.toMatchObject(REFUSED);
+          measureAll(calm, Math.min(1.05, 0.99 * leaders), 0.99 * leaders);
+          await expect(remove(db, 'a')).rejects.toMatchObject(REFUSED);
+          measureAll(calm, 1.05, 1.05 * leaders);
+          await remove(db, 'a');
+          expect(await db.scan(prefix('a')).toArray()).toEqual([]);
+        }),
+    );
+
+    test('three leaders together never admit more than the disks hold', () =>
+      runWithLeaders(3, async (calm, db) => {
+        const admitted = async (): Promise<number> =>
+          (await Promise.allSettled(PREFIXES.map((start) => remove(db, start)))).filter(
+            ({ status }) => status === 'fulfilled',
+          ).length;
+        measureAll(calm, 2, 2.99);
+        expect(await admitted()).toBe(0);
+        measureAll(calm, 2, 3.1);
+        expect(await admitted()).toBe(3);
+      }));
+
+    test('a leader with much more space does not count on the reserves of its followers', () =>
+      runWithLeaders(3, async (calm, db) => {
+        for (const followersHave of [2.9, 3.1]) {
+          measureAll(calm, followersHave, 100);
+          measure(await leaderOf(calm), 1_000 * ALL_BYTES, { free: 1_010 * ALL_BYTES });
+          await (followersHave < 3 ? expect(remove(db, 'a')).rejects.toMatchObject(REFUSED) : remove(db, 'a'));
+        }
+      }));
+
+    test('it succeeds after the next measurement if only earlier charges are in the way', () =>
+      runWithLeaders(1, async (calm) => {
+        measureAll(calm, 2.1, 100);
+        await remove(calm.db, 'a');
+        let isDone = false;
+        const second = remove(calm.db, 'n').then(() => (isDone = true));
+        await calm.sleep(1_000);
+        expect(isDone).toBe(false);
+        measureAll(calm, 1.05, 100);
+        await second;
+      }));
+  });
+
+  test('an overwrite does not count on the reserve', () =>
+    runWithLeaders(3, async (calm, db) => {
+      measureAll(calm, 2.9 / KEYS.length, 100);
+      await expect(db.put('aa0', 'small')).rejects.toMatchObject(REFUSED);
+      await db.delete('aa0');
+    }));
+});

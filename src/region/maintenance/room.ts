@@ -9,6 +9,7 @@ import type { RegionError } from '../../codec/region-error.ts';
 import { isVoterRole, type Region } from '../../meta/region.ts';
 import { isWoundDown } from '../../meta/versioning.ts';
 import type { ClusterView } from '../cluster-view.ts';
+import type { SpaceMeasurement } from '../write/space-budget.ts';
 import { storesValue } from './gate.ts';
 
 type Disks = Pick<ClusterView, 'fullStores' | 'space'>;
@@ -66,15 +67,28 @@ export interface Charge {
   readonly isPlain: boolean;
 }
 
+/**
+ * Returns how many times a write's copies must fit, because other leaders may admit as many at the same time. That is rare, so a
+ * deletion counts on the reserve for theirs: all of them together must only fit in the `free` allowance. Followers report only
+ * their `copy` allowance, so the same factor applies to them. It approaches `sharers` if the leader has much more space.
+ */
+function copyFactor({ allowances, lockedBytes }: SpaceMeasurement, { kind }: Charge, sharers: number): number {
+  const [copyBytes, freeBytes] = [allowances.copy - lockedBytes, allowances.free - lockedBytes];
+  return kind === 'copy' && copyBytes > 0 && copyBytes < freeBytes
+    ? Math.max(1, (sharers * copyBytes) / freeBytes)
+    : sharers;
+}
+
 /** Refuses a write that does not fit on the leader's disk, or on those of a majority. */
 export function refusedCharge(region: Region, disks: Disks, store: number, charge: Charge): RegionError | undefined {
   const { space } = disks;
   const { allowances, lockedBytes } = space.measured;
   const { kind, bytes, copyBytes } = charge;
   const voters = votersOf(region);
-  // The other voters lead regions too, and may have admitted as much for this disk as this store has.
-  const sharers = Math.min(charge.leaders, voters.length);
-  const neededBytes = bytes + (sharers - 1) * copyBytes + voters.length * space.pendingBytes;
+  const factor = copyFactor(space.measured, charge, Math.min(charge.leaders, voters.length));
+  // The other voters lead regions too, and may have admitted as much for this disk as this store has. Pending charges end with
+  // the next measurement, so a client's retry passes if only they are in the way.
+  const neededBytes = bytes + (factor - 1) * copyBytes + voters.length * space.pendingBytes;
   const own = [storeId(store)];
   let storeIds: StoreId[] | undefined;
   if (kind === 'free') {

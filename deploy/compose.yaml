@@ -33,6 +33,7 @@ x-pd: &pd
     BRAID_ADDR: 0.0.0.0:2379
     BRAID_PD__STATUS_ADDR: 0.0.0.0:20180
     BRAID_DASHBOARD_ADDR: 0.0.0.0:2390
+    BRAID_TLS__REQUIRE_ROLE: "true"
     BRAID_DATA_DIR: /var/lib/braid/pd
     BRAID_INITIAL_CLUSTER: pd1=pd1:2379,pd2=pd2:2379,pd3=pd3:2379
 
@@ -42,6 +43,8 @@ x-store: &store
   environment:
     BRAID_ADDR: 0.0.0.0:20160
     BRAID_STATUS_ADDR: 0.0.0.0:20180
+    BRAID_SERVER__STATUS_PROBES_ONLY: "true"
+    BRAID_TLS__REQUIRE_ROLE: "true"
     BRAID_DATA_DIR: /var/lib/braid/store
     BRAID_PD: &members pd1:2379,pd2:2379,pd3:2379
 

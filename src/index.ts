@@ -113,6 +113,7 @@ export {
   type DocumentKind,
   type DocumentList,
   type DocumentOutcome,
+  type ApplyOptions,
   type DocumentResult,
   Documents,
   DocumentsRefusedError,

@@ -61,6 +61,7 @@ spec:
             - --addr=0.0.0.0:20160
             - --advertise-addr=$(POD).braid-store.$(NAMESPACE).svc:20160
             - --status-addr=0.0.0.0:20180
+            - --set=server.status-probes-only=true
             - --data-dir=/var/lib/braid/store
             - --labels=name=$(POD),host=$(NODE)
           envFrom:

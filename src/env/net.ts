@@ -116,6 +116,10 @@ export interface Identity {
   readonly name: string;
   readonly fingerprint: string;
   readonly keyFingerprint: string;
+  /** Unix time in milliseconds. */
+  readonly expiryMs: number;
+  /** The subject names no role. `role` is then `admin`, unless the gate finds a user with this name. */
+  readonly isRoleMissing: boolean;
 }
 
 /** The ranges of each list neither overlap nor touch. `read` includes `write`. */
@@ -125,7 +129,14 @@ export type KeyRights = Readonly<Record<'read' | 'write', readonly KeyRange[]>>;
 export interface Caller extends Identity {
   /** The present rights of the role `user`. Other roles apply to all keys. */
   readonly rights: KeyRights | undefined;
+  /** The certificate was revoked, or its user has lost a right. The connection is about to be closed. */
+  readonly isEvicted: boolean;
   noteDenial(message: string): void;
+  /**
+   * Registers a stream that must answer its calls in flight if the caller is evicted. The connection then stays open for a moment.
+   * Returns a function that removes the listener.
+   */
+  onEviction(listener: () => void): () => void;
 }
 
 export interface Connection {
@@ -135,7 +146,7 @@ export interface Connection {
 
 /** Decides who may connect, and destroys a connection when its caller loses a right. */
 export interface Gate {
-  admit(identity: Identity, connection: Connection): Caller | 'revoked' | 'unknown-user' | 'starting';
+  admit(identity: Identity, connection: Connection): Caller | 'revoked' | 'unknown-user' | 'role-required' | 'starting';
 }
 
 export interface ServerCall {
@@ -219,6 +230,8 @@ export interface CertificateExpiry {
 export interface Net {
   /** Describes the certificates that new connections use. A network without TLS returns an empty object or lacks it. */
   certificateExpiry?(): CertificateExpiry;
+  /** Describes the certificate of this process that new connections use. */
+  identity?(): Identity | undefined;
   /** Never fails by itself; calls on the channel do. */
   dial(address: string): Channel;
   /** Rejects if the address cannot be bound. */

@@ -5,6 +5,16 @@
 import { utf8 } from '../base/bytes.ts';
 import { fingerprint64 } from '../base/farmhash.ts';
 
+/** Fingerprints are SHA-256 hashes in hexadecimal. */
+export interface Certificate {
+  /** The common name of the subject. */
+  readonly name: string;
+  readonly fingerprint: string;
+  readonly keyFingerprint: string;
+  /** Unix time in milliseconds. */
+  readonly expiryMs: number;
+}
+
 export interface AccessEntry {
   /** `User` or `Revocation`. */
   readonly kind: string;
@@ -18,6 +28,10 @@ export interface AccessEntry {
   readonly read: string[];
   readonly write: string[];
   readonly isDeleted: boolean;
+  /** Every certificate of the cluster's CA with the user's name is valid, unless it is revoked. */
+  readonly isAcceptedByName?: boolean | undefined;
+  /** Describes those of a user's `fingerprints` whose certificates PD has been shown. */
+  readonly certificates: Certificate[];
 }
 
 export type AccessKind = 'User' | 'Revocation';
@@ -26,8 +40,23 @@ export type AccessKind = 'User' | 'Revocation';
 export const parseFingerprint = (text: string): string | undefined =>
   /^[0-9a-f]{64}$/.exec(text.replaceAll(':', '').toLowerCase())?.[0];
 
-export const contentOf = ({ kind, name, fingerprints, read, write, isDeleted }: AccessEntry): string =>
-  JSON.stringify([kind, name, fingerprints, read, write, isDeleted]);
+export const certificateOf = ({ name, fingerprint, keyFingerprint, expiryMs }: Certificate): Certificate => ({
+  name,
+  fingerprint,
+  keyFingerprint,
+  expiryMs,
+});
+
+/** Returns the fields that 0.10.0 does not know, or nothing if they have their defaults. */
+export function newerFieldsOf({ isAcceptedByName = false, certificates }: AccessEntry): readonly unknown[] {
+  const described = certificates.map((one) => [one.fingerprint, one.keyFingerprint, one.expiryMs]);
+  return isAcceptedByName || described.length > 0 ? [isAcceptedByName, described] : [];
+}
+
+export function contentOf(entry: AccessEntry): string {
+  const { kind, name, fingerprints, read, write, isDeleted } = entry;
+  return JSON.stringify([kind, name, fingerprints, read, write, isDeleted, ...newerFieldsOf(entry)]);
+}
 
 const hashOf = (entry: AccessEntry | undefined): bigint =>
   entry === undefined ? 0n : fingerprint64(utf8(entry.version + contentOf(entry)));
@@ -55,6 +84,11 @@ export class AccessTable {
   get(kind: AccessKind, name: string): AccessEntry | undefined {
     const entry = this.#entries.get(`${kind}/${name}`);
     return entry?.isDeleted === true ? undefined : entry;
+  }
+
+  /** Whether a user has this name, or had it before it was deleted. */
+  isUserName(name: string): boolean {
+    return this.#entries.has(`User/${name}`);
   }
 
   /** @param fingerprint of a certificate or of its public key */

@@ -12,10 +12,11 @@
  * | 6 | transactions; increments and touches |
  * | 7 | pessimistic locks; the change history has commit timestamps |
  * | 8 | PD stores the timeline of its timestamps; transactional commands carry the cluster time of theirs; the receiver of a snapshot grants its window; users and revocations; saved region sizes |
+ * | 9 | users that are accepted by name; the keys and expiry times of users' certificates; forwarded calls name their user |
  */
 export const FIRST_FEATURE_LEVEL = 1;
 /** What this program understands. */
-export const FEATURE_LEVEL = 8;
+export const FEATURE_LEVEL = 9;
 
 /** Log entries carry a timestamp, and one write may have many conditions. An older process stops at such an entry. */
 export const STAMPED_LEVEL = 2;
@@ -52,9 +53,13 @@ export const USER_LEVEL = 8;
 export const READER_CLAIM_LEVEL = 8;
 /** A store saves the sizes of its regions when it stops, and a replica reports the size to a new leader. */
 export const SAVED_SIZES_LEVEL = 8;
+/** A user can be accepted by name, and its entry describes its certificates. */
+export const RENEWAL_LEVEL = 9;
+/** A store runs a forwarded call with the rights of the user that the call names. */
+export const FORWARDED_USER_LEVEL = 9;
 
 /** The first version of the program with each level, beginning with level 1. */
-const SINCE: readonly string[] = ['0.1.0', '0.2.0', '0.3.0', '0.4.0', '0.7.0', '0.8.0', '0.9.0', '0.10.0'];
+const SINCE: readonly string[] = ['0.1.0', '0.2.0', '0.3.0', '0.4.0', '0.7.0', '0.8.0', '0.9.0', '0.10.0', '0.11.0'];
 
 /** The oldest program that has a level, for people who are to install one. */
 export const versionOfLevel = (level: number): string => SINCE[level - 1] ?? `with feature level ${level}`;

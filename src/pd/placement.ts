@@ -104,6 +104,7 @@ export interface RequestOptions {
   readonly note?: string;
   /** Who asks; what a person asks for is kept in the audit log. */
   readonly actor?: string;
+  readonly certificate?: string | undefined;
 }
 
 /** Undefined operator: the wish is fulfilled already. */
@@ -360,8 +361,8 @@ export class Placement {
   }
 
   /** Something that the audit log keeps already. */
-  kept({ wallMs, type, message, actor, reason, sequence }: AuditEntry): void {
-    this.events.add({ type: type as EventType, message, actor, reason }, wallMs, sequence);
+  kept({ wallMs, type, message, actor, reason, certificate, sequence }: AuditEntry): void {
+    this.events.add({ type: type as EventType, message, actor, reason, certificate }, wallMs, sequence);
   }
 
   /** An event that is to be kept in the audit log, although what it tells of changes nothing that is durable. */
@@ -586,7 +587,7 @@ export class Placement {
    * Stops a running or waiting operator and, for a merge, its partner.
    * @param reason given, if only as an empty text, when a person asks: that is kept in the audit log
    */
-  cancelOperator(operator: Operator, actor: string, reason?: string): Refusal | undefined {
+  cancelOperator(operator: Operator, actor: string, reason?: string, certificate?: string): Refusal | undefined {
     if (reason !== undefined && !operator.hasEnded) {
       this.auditedEvent({
         type: 'operator-canceled',
@@ -595,6 +596,7 @@ export class Placement {
         operatorId: operator.id,
         actor,
         reason,
+        certificate,
       });
     }
     const canceled = this.controller.cancel(operator, {
@@ -737,6 +739,7 @@ export class Placement {
       operatorId: operator.id,
       actor: options.actor ?? operator.maker,
       reason: options.note ?? '',
+      certificate: options.certificate,
     };
     if (options.actor === undefined) {
       this.event(event);

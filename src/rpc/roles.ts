@@ -34,7 +34,7 @@ const OPEN_METHODS: Readonly<Record<string, { readonly read: string; readonly wr
     read: `GetStatus ListStores GetStore ListRegions GetRegion GetReload ListOperators GetOperator FinishedOperators ExplainMerge
       Explain ListSwitches ListSchedulers ListMembers ListEvents ListAudit ListDocuments WatchDocuments ListRules
       ListPartitions GetTransactions`,
-    write: 'PinStream',
+    write: 'PinStream AuditRestore',
   },
 };
 
@@ -62,7 +62,7 @@ const USER_METHODS: ReadonlySet<string> = new Set(
     'meta_storagepb.MetaStorage': 'Get Watch',
     'braid.data.v1.Data': 'Scan',
     'braid.changes.v1.Changes': 'ReadMany',
-    'braid.admin.v1.Admin': 'GetTransactions',
+    'braid.admin.v1.Admin': 'GetTransactions AuditRestore',
   }).flatMap(([service, names]) => names.split(/\s+/).map((name) => `/${service}/${name}`)),
 );
 

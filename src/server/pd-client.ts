@@ -405,12 +405,15 @@ export class StorePd implements PdClient {
   }
 
   /** Returns PD's users and revocations, unless the store has the same ones or PD's version has none. */
-  async reportAccess(report: Omit<AccessReport, 'header'>): Promise<readonly AccessEntry[] | undefined> {
+  async reportAccess(
+    report: Omit<AccessReport, 'header'>,
+  ): Promise<{ readonly entries: readonly AccessEntry[] | undefined; readonly term: number }> {
     try {
-      return (await this.#ask(placementMethods.reportAccess, { ...report, header: this.#header() })).table?.entries;
+      const { table, term } = await this.#ask(placementMethods.reportAccess, { ...report, header: this.#header() });
+      return { entries: table?.entries, term };
     } catch (error) {
       if (error instanceof Error && error.cause instanceof RpcError && error.cause.status === RpcStatus.UNIMPLEMENTED) {
-        return undefined;
+        return { entries: undefined, term: 0 };
       }
       throw error;
     }

@@ -45,6 +45,14 @@ export function processFacts(
 export function addProcessService(builder: ServiceBuilder, facts: ProcessFacts, net: Net): void {
   builder.unary(processMethods.getSettings, () => {
     const { own = 0, authority = 0 } = net.certificateExpiry?.() ?? {};
-    return { ...facts, settings: [...facts.settings], certificateExpirySeconds: own, caExpirySeconds: authority };
+    const identity = net.identity?.();
+    return {
+      ...facts,
+      settings: [...facts.settings],
+      certificateExpirySeconds: own,
+      caExpirySeconds: authority,
+      certificate: identity,
+      isRoleMissing: identity?.isRoleMissing ?? false,
+    };
   });
 }

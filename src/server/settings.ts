@@ -39,6 +39,7 @@ export interface ServerSettings {
   readonly advertiseAddr: string;
   /** Status HTTP; empty switches it off. */
   readonly statusAddr: string;
+  readonly statusProbesOnly: boolean;
   /** Host names under which plain HTTP pages are served, in addition to those that `isTrustedHost` accepts. */
   readonly allowedHosts: readonly string[];
   readonly dataDir: string;
@@ -85,6 +86,7 @@ export interface TlsSettings {
   readonly ca: string;
   readonly cert: string;
   readonly key: string;
+  readonly requireRole: boolean;
 }
 
 /** Section `[pd]` of the placement service. */
@@ -102,6 +104,7 @@ export interface PdSettings {
   readonly join: readonly string[];
   /** `name=http://host:port` */
   readonly initialCluster: readonly string[];
+  readonly waitForStores: boolean;
   readonly startTimeoutMs: number;
   readonly gracefulStopMs: number;
 }
@@ -131,13 +134,14 @@ export interface PdProcessConfig {
   readonly log: LogSettings;
 }
 
-const NO_TLS: TlsSettings = Object.freeze({ ca: '', cert: '', key: '' });
+const NO_TLS: TlsSettings = Object.freeze({ ca: '', cert: '', key: '', requireRole: false });
 
 export const DEFAULT_STORE_CONFIG: StoreProcessConfig = Object.freeze({
   server: Object.freeze({
     addr: '127.0.0.1:20160',
     advertiseAddr: '',
     statusAddr: '127.0.0.1:20180',
+    statusProbesOnly: false,
     allowedHosts: Object.freeze([]),
     dataDir: 'braid-store',
     pd: Object.freeze(['127.0.0.1:2379']),
@@ -175,6 +179,7 @@ export const DEFAULT_PD_PROCESS_CONFIG: PdProcessConfig = Object.freeze({
     dataDir: 'braid-pd',
     join: Object.freeze([]),
     initialCluster: Object.freeze([]),
+    waitForStores: true,
     startTimeoutMs: 60_000,
     gracefulStopMs: 1_000,
   }),
@@ -335,6 +340,8 @@ const SERVER: readonly Setting[] = sectionOf('server', DEFAULT_STORE_CONFIG.serv
   addr: 'Listen address for clients and other stores, as host:port. Port 0 picks a free port.',
   advertiseAddr: 'Address that other processes connect to. Required when addr is a wildcard address. Empty means addr.',
   statusAddr: 'HTTP listen address for /status, /config, /regions and /metrics. Empty disables it.',
+  statusProbesOnly:
+    'Serve only /metrics, /livez and /readyz on status-addr. The other pages show settings and region boundaries without authentication.',
   allowedHosts: ALLOWED_HOSTS,
   dataDir: 'Data directory. It belongs permanently to one store of one cluster.',
   pd: 'Endpoints of PD.',
@@ -450,6 +457,8 @@ const PD: readonly Setting[] = sectionOf('pd', DEFAULT_PD_PROCESS_CONFIG.pd, {
   join: 'Members of the cluster to join. Used only when the data directory is empty.',
   initialCluster:
     'All members of a new cluster, such as "pd1=http://10.0.0.1:2379". Every member needs the same list in the same order. Used only when the data directory is empty.',
+  waitForStores:
+    'With TLS, accept no changes after a start until the stores have reported their users and revocations. Turn it off only if no store is left.',
   startTimeoutMs: 'How long a new member tries to reach the others before it exits.',
   gracefulStopMs: 'How long calls in flight may take to finish when the process stops.',
 });
@@ -541,6 +550,8 @@ const TLS: readonly Setting[] = sectionOf('tls', NO_TLS, {
   ca: 'Certificates (PEM) of the CAs that sign the certificates of stores, members and clients. Empty disables TLS.',
   cert: 'Certificate (PEM) of this process, issued for the name or address that others connect to.',
   key: 'Private key (PEM) of cert, without a password.',
+  requireRole:
+    'Refuse every certificate that has no role. Otherwise such a certificate has full access, unless a user has its name.',
 });
 
 const log = (): readonly Setting[] =>

@@ -4,6 +4,7 @@ import { storeId as brandStoreId } from '../base/ids.ts';
 import { engineOf } from '../engine/index.ts';
 import type { TimerId } from '../env/clock.ts';
 import type { Env } from '../env/env.ts';
+import { FIRST_FEATURE_LEVEL } from '../meta/feature-level.ts';
 import type { StoreHeartbeat } from '../meta/heartbeat.ts';
 import type { ClusterView } from '../region/cluster-view.ts';
 import type { StoreLife } from '../store/life.ts';
@@ -17,6 +18,9 @@ import type { Ballast } from './ballast.ts';
 
 /** Interval of reports while cluster time is not known: nothing expires here before it is. */
 const TIME_UNKNOWN_MS = 250;
+
+/** A new cluster gets its feature level when all its processes have reported. A store asks for it as often during this time. */
+const NEW_CLUSTER_MS = 10_000;
 
 /** Interval of checks for a stalled disk, and of reports while it is. */
 const STALL_CHECK_MS = 500;
@@ -59,11 +63,13 @@ export class StoreHeartbeats {
   /** What was true before the disk failed. */
   #last: StoreHeartbeat | undefined;
   #engine: string | undefined;
+  readonly #createdMs: number;
   readonly #room: RoomWatch;
   readonly #freeSpace: FreeSpaceWatch;
 
   constructor(options: HeartbeatSource) {
     this.#options = options;
+    this.#createdMs = options.env.clock.monoMs();
     options.pd.onCluster = (answer) => this.#onCluster(answer);
     this.#room = new RoomWatch({
       env: options.env,
@@ -110,7 +116,9 @@ export class StoreHeartbeats {
     const { storeHeartbeatMs } = config.raftstore;
     void this.send().then(() => {
       if (!this.#isStopped) {
-        const isWaiting = this.#keepsTime === true && cluster.nowMs() === undefined;
+        const isNew =
+          cluster.featureLevel === FIRST_FEATURE_LEVEL && env.clock.monoMs() < this.#createdMs + NEW_CLUSTER_MS;
+        const isWaiting = this.#keepsTime === true && (cluster.nowMs() === undefined || isNew);
         const pauseMs = isWaiting ? Math.min(TIME_UNKNOWN_MS, storeHeartbeatMs) : storeHeartbeatMs;
         this.#timer = env.clock.setTimer(pauseMs, () => this.#repeat(), 'store-heartbeat');
       }

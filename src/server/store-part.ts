@@ -29,6 +29,7 @@ import { TxnAccess } from '../kv/txn/txn-access.ts';
 import type { TxnServices } from '../region/txn/services.ts';
 import { CallRunner } from './service/call-runner.ts';
 import { StoreStreams } from './service/store-streams.ts';
+import type { DeletedRanges } from './access/deleted-ranges.ts';
 import type { Callers } from './callers/callers.ts';
 
 /** The results of consistency checks do not survive a restart, so the first check runs as soon as leaders are elected. */
@@ -46,6 +47,7 @@ export interface StorePartOptions {
   readonly announcer: Announcer;
   readonly cluster: ClusterView;
   readonly callers: Callers;
+  readonly deletions: DeletedRanges;
   readonly metrics: RequestMetrics;
   readonly txnMetrics: TransactionMetrics;
   /** Whether the process goes on without this part after a fault that may pass. Otherwise it ends with it. */
@@ -69,7 +71,7 @@ export class StorePart implements LivingStore {
   readonly #open = new AbortController();
 
   private constructor(
-    { env, config, engine, identity, stores, callers, metrics, txnMetrics }: StorePartOptions,
+    { env, config, engine, identity, stores, callers, deletions, metrics, txnMetrics }: StorePartOptions,
     made: MadeFirst,
   ) {
     const { store, transport, disk } = made;
@@ -86,6 +88,7 @@ export class StorePart implements LivingStore {
       log,
       resolve: (id) => stores.addressOf(id),
       holdMs: config.raftstore.proxyHoldMs,
+      featureLevel: () => store.cluster.featureLevel,
     });
     const options: KvOptions = {
       identity,
@@ -98,7 +101,7 @@ export class StorePart implements LivingStore {
     };
     const txn = new TxnAccess({ ...options, onAnswer: (request, response) => txnMetrics.count(request, response) });
     const served = { ...options, engine, callers, txn, history: store, redirector: this.#redirector, metrics };
-    this.calls = new CallRunner(served);
+    this.calls = new CallRunner({ ...served, deletions });
     this.streams = new StoreStreams(served, this.calls);
   }
 

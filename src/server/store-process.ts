@@ -223,6 +223,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     dataDir: server.dataDir,
     storeId: ident.storeId,
     saved: savedAccess,
+    requiresRole: config.tls.requireRole,
   });
   closers.add(() => access.close());
   const hasTls = config.tls.cert !== '';
@@ -266,7 +267,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
       ? undefined
       : await startStatusServer(
           server.statusAddr,
-          statusRoutes(() => pages.routes),
+          statusRoutes(() => pages.routes, server.statusProbesOnly),
           [address, ...server.allowedHosts],
         );
   if (status !== undefined) {
@@ -327,6 +328,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
       announcer,
       cluster,
       callers,
+      deletions: access.deletions,
       metrics: requestMetrics,
       txnMetrics,
       outlives: () => living.life !== undefined && config.storage.onFailure === 'reopen',
@@ -342,7 +344,12 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
   pd.onStep = (step) => part().store.onStep(step);
   pd.onRemoved = () => options.onFatal(new StoreRemovedError(ident.storeId));
 
-  const tikv = new CallService({ calls: () => part().calls, clock, ownAddresses: [address, listener.address] });
+  const tikv = new CallService({
+    calls: () => part().calls,
+    clock,
+    ownAddresses: [address, listener.address],
+    gate: access.gate,
+  });
   const health = new HealthService();
   health.announce(table);
   /** Streams of clients and other stores outlive a part; whatever else asks for data gets the part that serves now. */

@@ -11,7 +11,7 @@ import type { HealthService } from './service/health-service.ts';
 import type { StoreIdentity } from './service/request-context.ts';
 import type { CallService } from './service/call-service.ts';
 import { SETTINGS, settingName, type StoreProcessConfig } from './settings.ts';
-import { jsonPage, type StatusRoutes } from './status-server.ts';
+import { isProbe, jsonPage, type StatusRoutes } from './status-server.ts';
 import type { StorePart } from './store-part.ts';
 
 export interface StatusSource {
@@ -33,8 +33,8 @@ export interface StatusSource {
 const STATUS_PATHS = ['/status', '/config', '/regions', '/regions/', '/metrics', '/livez', '/readyz'] as const;
 
 /** Paths exist from the start; pages come when the store has opened. */
-export function statusRoutes(current: () => StatusRoutes): StatusRoutes {
-  const entries = STATUS_PATHS.map((path) => [
+export function statusRoutes(current: () => StatusRoutes, isProbesOnly: boolean = false): StatusRoutes {
+  const entries = STATUS_PATHS.filter((path) => !isProbesOnly || isProbe(path)).map((path) => [
     path,
     (rest: string, query: URLSearchParams) => {
       const page = current()[path];

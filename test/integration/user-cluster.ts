@@ -4,9 +4,11 @@ import { expect } from 'vitest';
 import { createCertificate } from '../../src/cli/cert/directory.ts';
 import { filesOf, flagsOf } from '../../src/cli/cert/files.ts';
 import { type Braid, connect } from '../../src/index.ts';
+import { createGrpcNet } from '../../src/rpc/grpc/grpc-net.ts';
+import { loadTls } from '../../src/rpc/grpc/tls-credentials.ts';
+import { healthMethods } from '../../src/rpc/services/health.ts';
 import type { CertificateFiles } from '../support/certificates.ts';
-import { braid, type ClusterOptions, type Ended, TestCluster, waitFor } from './cluster.ts';
-import { USER_LEVEL } from '../../src/meta/feature-level.ts';
+import { braid, type ClusterOptions, type Ended, TestCluster } from './cluster.ts';
 
 export interface UserCluster extends AsyncDisposable {
   readonly cluster: TestCluster;
@@ -19,20 +21,26 @@ export interface UserCluster extends AsyncDisposable {
   run(line: string, name?: string): Promise<Ended>;
   /** Like `run`, but requires success, and returns the output. */
   must(line: string, name?: string): Promise<string>;
+  /** Returns what a port says to a new connection: `accepted`, or the error. */
+  verdictOf(name: string, address: string): Promise<string>;
 }
 
+function createServerCertificate(directory: string): CertificateFiles {
+  const certs = join(directory, 'certs');
+  createCertificate(
+    certs,
+    { name: 'server', role: 'admin', hosts: ['127.0.0.1'] },
+    { validMs: 3_600_000, replaces: false },
+  );
+  return filesOf(certs, 'server');
+}
+
+/** A function in `options.tls` must put the CA and the certificate `server` into the folder `certs`. */
 export async function startUserCluster(options: ClusterOptions = {}): Promise<UserCluster> {
   const cluster = await TestCluster.start({
     ...options,
     pdSettings: ['pd.txn-addr=127.0.0.1:0', ...(options.pdSettings ?? [])],
-    tls: (directory) => {
-      createCertificate(
-        join(directory, 'certs'),
-        { name: 'server', role: 'admin', hosts: ['127.0.0.1'] },
-        { validMs: 3_600_000, replaces: false },
-      );
-      return filesOf(join(directory, 'certs'), 'server');
-    },
+    tls: options.tls ?? createServerCertificate,
   });
   const certs = cluster.directory.join('certs');
   const clients: Braid[] = [];
@@ -61,15 +69,18 @@ export async function startUserCluster(options: ClusterOptions = {}): Promise<Us
       expect(code, stderr).toBe(0);
       return stdout;
     },
+    verdictOf: (name, address) => {
+      const channel = createGrpcNet({ tls: loadTls(filesOf(certs, name)) }).dial(address);
+      return channel
+        .unary(healthMethods.check.path, new Uint8Array(), { timeoutMs: 30_000 })
+        .then(() => 'accepted', String)
+        .finally(() => channel.close());
+    },
     [Symbol.asyncDispose]: () => {
       clients.forEach((client) => client.destroy());
       return cluster[Symbol.asyncDispose]();
     },
   };
-  await waitFor(
-    'the feature level of users',
-    async () => ((await users.root.admin().status()).processes?.featureLevel ?? 0) >= USER_LEVEL,
-  );
   await users.must('ctl user add shop --write shop/ --read catalog/');
   return users;
 }

@@ -5,9 +5,6 @@ import { braid, waitFor } from './cluster.ts';
 import { startUserCluster, type UserCluster } from './user-cluster.ts';
 import { createCertificate } from '../../src/cli/cert/directory.ts';
 import { type Braid, prefix } from '../../src/index.ts';
-import { createGrpcNet } from '../../src/rpc/grpc/grpc-net.ts';
-import { loadTls } from '../../src/rpc/grpc/tls-credentials.ts';
-import { healthMethods } from '../../src/rpc/services/health.ts';
 
 const REVOKED = 'it was revoked';
 let users: UserCluster;
@@ -18,14 +15,7 @@ beforeAll(async () => {
 
 afterAll(() => users?.[Symbol.asyncDispose]());
 
-/** Returns what a port says to a new connection. */
-async function verdictOf(name: string, address: string): Promise<string> {
-  const channel = createGrpcNet({ tls: loadTls(users.filesOf(name)) }).dial(address);
-  return channel
-    .unary(healthMethods.check.path, new Uint8Array(), { timeoutMs: 30_000 })
-    .then(() => 'accepted', String)
-    .finally(() => channel.close());
-}
+const verdictOf = (name: string, address: string): Promise<string> => users.verdictOf(name, address);
 
 const firstPd = (): string => users.cluster.pdAddress.split(',')[0] as string;
 

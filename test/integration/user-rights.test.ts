@@ -252,7 +252,7 @@ test('every method on every port and transport is closed to users, except these 
     }
   }
   expect(open.toSorted().join(' ')).toBe(
-    'BatchCommands BatchScanRegions Check DeleteGCBarrier Get GetAllStores GetClusterInfo GetGCSafePoint GetGCState GetMembers GetMinTS GetPrevRegion GetRegion GetRegionByID GetStore GetTransactions IsBootstrapped MemberList QueryRegion Range ReadMany Scan ScanRegions SetGCBarrier Tso UpdateServiceGCSafePoint Watch',
+    'AuditRestore BatchCommands BatchScanRegions Check DeleteGCBarrier Get GetAllStores GetClusterInfo GetGCSafePoint GetGCState GetMembers GetMinTS GetPrevRegion GetRegion GetRegionByID GetStore GetTransactions IsBootstrapped MemberList QueryRegion Range ReadMany Scan ScanRegions SetGCBarrier Tso UpdateServiceGCSafePoint Watch',
   );
 });
 
@@ -369,6 +369,21 @@ test('the store resolves a lock with a foreign primary, and does not show that k
   ).toMatchObject({ locks: [{ primaryLock: { length: 0 } }] });
   const read = async () => send(tikvMethods.kvGet, { key, version: String(await now()) });
   expect(await read()).toMatchObject({ error: undefined, regionError: { serverIsBusy: {} } });
+  // A store that does not lead forwards the call, with the rights of its user.
+  const { context } = await leaderOf('shop/');
+  const follower = (await root.locate('shop/')).peers.find(
+    ({ storeId }) => storeId !== (context['peer'] as Fields)['storeId'],
+  );
+  const forwarded = await ask(
+    dial(users.cluster.stores.find(({ id }) => id === follower?.storeId)?.address ?? ''),
+    tikvMethods.kvGet,
+    {
+      key,
+      version: String(await now()),
+      context: { ...context, peer: { id: follower?.id, storeId: follower?.storeId, role: 0, isWitness: false } },
+    },
+  );
+  expect(forwarded).toMatchObject({ error: undefined, regionError: { serverIsBusy: {} } });
   await transact('server', commit(ts, await now(), 'till/f'));
   await waitFor('the committed value', async () => fromUtf8((await read())['value'] as Uint8Array) === 'new');
 });

@@ -1261,7 +1261,7 @@ class PdWorld {
           ? placement.planSetRule(version, rule, undefined)
           : placement.planDeleteRule(version, rule.group, rule.id, undefined);
       },
-      { dryRun: false, actor: 'nemesis', note: '' },
+      { dryRun: false, author: { actor: 'nemesis', reason: '' } },
     );
     if (result.type === 'refused') {
       this.#count(`${kind}:${result.refusal.code}`);

@@ -4,14 +4,12 @@ import { AppError } from '../../base/app-error.ts';
 import { FULL_RANGE, rangesEqual } from '../../base/key-range.ts';
 import { formatBytes } from '../../base/units.ts';
 import type { AdminClient } from '../../client/admin/admin.ts';
-import { type BraidError, PermissionDeniedError, RefusedError } from '../../client/core/errors.ts';
+import { PermissionDeniedError } from '../../client/core/errors.ts';
 import { STAMPED_LEVEL } from '../../meta/feature-level.ts';
 import { type App, addCommand } from '../command.ts';
 import { choice, count, flag } from '../common-options.ts';
-import { exportText, inApplyOrder, isWorthKeeping } from '../ctl/document-export.ts';
 import { EXIT_DONE, EXIT_PARTLY, type ExitCode } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
-import { parseYaml } from '../output/yaml-reader.ts';
 import { COMMON_MODES } from '../output/mode.ts';
 import { section, type Single } from '../output/printer.ts';
 import { ProgressLine } from '../output/progress.ts';
@@ -23,6 +21,7 @@ import { BackupInput, checkRange } from './input.ts';
 import { KeyMapping } from './key-mapping.ts';
 import { Patience } from './patience.ts';
 import { CONFLICT_POLICIES, type ConflictPolicy, PuttingBack, type RestoreCounts } from './put-back.ts';
+import { type DocumentPlan, planDocuments, type RestoredDocuments, restoreDocuments } from './restore-documents.ts';
 import { GROUP_OUTCOME_COLUMNS, type GroupOutcome, isClusterEmpty, restoreGroups } from './restore-groups.ts';
 import { splitAhead } from './split-ahead.ts';
 import { clusterLevel } from './cluster-level.ts';
@@ -46,7 +45,7 @@ export function registerRestoreCommand(program: Command, app: App): void {
       'The whole backup is checked before anything is written.',
       'Entries that the cluster already has, with the same value and expiry, are skipped, so running the command again resumes an interrupted restore.',
       'A conflict is a key that has a different value in the cluster. Expired entries are skipped.',
-      'Documents and settings are restored if you restore the whole backup and the cluster has no documents of its own.',
+      'Revocations are always restored, first. A restore of the whole backup also creates the users that the cluster lacks, and restores the other documents and settings if the cluster has none of its own.',
       'Task groups that the cluster lacks are created if their streams exist, and the command prints what each delivers next.',
       'With -, the backup is read from stdin and first copied to TMPDIR.',
     ].join(' '),
@@ -70,7 +69,7 @@ export function registerRestoreCommand(program: Command, app: App): void {
       flag('--prefix <key>', 'only keys with this prefix'),
       flag('--to-prefix <key>', 'replace --prefix with this prefix'),
       flag('--documents', 'restore documents and settings even if the cluster has its own'),
-      flag('--no-documents', 'omit them, and the task groups'),
+      flag('--no-documents', 'omit them and the task groups, except for revocations'),
       flag('--no-groups', 'omit the task groups'),
       flag('--concurrency <files>', 'number of files restored concurrently')
         .default(CONCURRENCY_DEFAULT)
@@ -119,7 +118,7 @@ class RestoreRun {
 
   async run(): Promise<ExitCode> {
     const { dryRun, onConflict } = this.#flags;
-    const documents = await this.#wantedDocuments();
+    const documents = await this.#planDocuments();
     const restoreWantedGroups = await this.#prepareGroups();
     // Comparing reads every file to its end, so it checks them, too.
     const plan = dryRun === true || onConflict === 'refuse' ? await this.#put(true) : undefined;
@@ -128,9 +127,8 @@ class RestoreRun {
     }
     const isRefused = onConflict === 'refuse' && plan !== undefined && plan.counts.conflicts > 0;
     if (dryRun === true) {
-      const problem = await this.#applyDocuments(documents, true);
-      const applied = problem === undefined ? documents.length : 0;
-      await this.#print(plan as PuttingBack, applied, await restoreWantedGroups(applied > 0));
+      const { count: applied, hasOthers } = await this.#applyDocuments(documents, true);
+      await this.#print(plan as PuttingBack, applied, await restoreWantedGroups(hasOthers));
       await this.#session.printer.note('dry run: nothing was changed');
     }
     if (isRefused) {
@@ -139,18 +137,20 @@ class RestoreRun {
     if (dryRun === true) {
       return EXIT_DONE;
     }
-    const problem = await this.#applyDocuments(documents, false);
+    await this.#audit();
+    const { count: applied, problems } = await this.#applyDocuments(documents, false);
     // Where nothing is missing there is no need to look again.
     const done = plan?.counts.written === 0 ? plan : await this.#write();
     const groups = await restoreWantedGroups(false);
-    await this.#print(done, problem === undefined ? documents.length : 0, groups);
-    if (problem !== undefined) {
+    await this.#print(done, applied, groups);
+    for (const { part, error } of problems) {
       await this.#session.io.stderr.write(
-        `the entries were restored, but the documents were not: ${problem.message}\nnext: correct documents.yaml in the backup and pass it to "braid ctl apply -f", or use --no-documents\n`,
+        `the entries were restored, but the ${part} were not: ${error.message}\nnext: correct documents.yaml in the backup and pass it to "braid ctl apply -f" as an administrator${part === 'revocations' ? '' : ', or use --no-documents'}\n`,
       );
     }
     const isPartly =
-      problem !== undefined ||
+      // An application that restores its own keys has no right to revoke certificates.
+      problems.some(({ error }) => this.#isAboutCluster || !(error instanceof PermissionDeniedError)) ||
       groups.some(({ outcome }) => outcome === 'refused') ||
       (onConflict === 'refuse' && done.counts.conflicts > 0);
     return isPartly ? EXIT_PARTLY : EXIT_DONE;
@@ -249,50 +249,39 @@ class RestoreRun {
       restoreGroups(groups, { admin, limits, manifest, isCopy, isDryRun: dryRun === true, willGetStreams });
   }
 
-  /** Documents that are to be restored, as plain values. */
-  async #wantedDocuments(): Promise<readonly unknown[]> {
+  async #planDocuments(): Promise<DocumentPlan> {
     const { documents } = this.#flags;
-    if (!this.#isAboutCluster) {
-      return [];
-    }
     const text = await this.#input.documents();
     if (text === undefined && documents === true) {
       throw new UsageError('the backup has no documents', 'it was made with --no-documents; omit --documents');
     }
-    const wanted = parseYaml(text ?? '');
-    if (documents === undefined && wanted.length > 0) {
-      const own = (await this.#admin.documents.list(this.#limits)).documents.filter(isWorthKeeping);
-      // Those of the backup are there after an earlier run.
-      if (own.length > 0 && exportText(inApplyOrder(own)) === text) {
-        return [];
-      }
-      if (own.length > 0) {
-        await this.#session.printer.note(
-          'the cluster has its own documents, so those of the backup were skipped; --documents restores them',
-        );
-        return [];
-      }
+    const scope = documents === true ? 'all' : this.#isAboutCluster ? 'missing' : 'revocations';
+    const plan = await planDocuments(this.#admin, text ?? '', scope, this.#limits);
+    for (const note of plan.notes) {
+      await this.#session.printer.note(`${note}; --documents restores them`);
     }
-    return wanted;
+    return plan;
   }
 
-  /** Before the entries, so that these go where they belong. Returns why they were refused, unless they were asked for. */
-  async #applyDocuments(documents: readonly unknown[], dryRun: boolean): Promise<BraidError | undefined> {
-    if (documents.length === 0) {
-      return undefined;
+  /** Documents come before the entries, so that these go where they belong. A problem is an error if they were asked for. */
+  async #applyDocuments(plan: DocumentPlan, dryRun: boolean): Promise<RestoredDocuments> {
+    const restored = await restoreDocuments(this.#admin, plan, { ...this.#limits, dryRun });
+    if (this.#flags.documents === true && restored.problems[0] !== undefined) {
+      throw restored.problems[0].error;
     }
-    try {
-      await this.#admin.documents.apply(documents, { ...this.#limits, dryRun });
-      return undefined;
-    } catch (error) {
-      if (
-        this.#flags.documents === true ||
-        !(error instanceof RefusedError || error instanceof PermissionDeniedError)
-      ) {
-        throw error;
-      }
-      return error;
-    }
+    return restored;
+  }
+
+  #audit(): Promise<void> {
+    const { clusterId, startedAtMs } = this.#input.manifest;
+    const { prefix, toPrefix, onConflict } = this.#flags;
+    const keys = prefix === undefined ? 'all keys' : `the prefix ${JSON.stringify(prefix)}`;
+    const target = toPrefix === undefined ? '' : ` under ${JSON.stringify(toPrefix)}`;
+    const backup = `the backup of cluster ${clusterId} from ${new Date(startedAtMs).toISOString()}`;
+    return this.#admin.auditRestore(
+      `${keys} of ${backup}${target}, with the conflict policy ${onConflict}`,
+      this.#limits,
+    );
   }
 
   #conflictError({ counts, conflictKeys }: PuttingBack): AppError {

@@ -50,9 +50,9 @@ function readAuthority(directory: string, hint = `put its two files there, or ${
     if (certificate === undefined) {
       throw new Error(`${files.cert} is not a CA certificate for the key in ${files.key}`);
     }
-    if (key.asymmetricKeyType !== 'ec') {
+    if (key.asymmetricKeyType !== 'ec' && key.asymmetricKeyType !== 'rsa') {
       throw new Error(
-        `its key has type ${key.asymmetricKeyType}, but this command signs only with elliptic-curve keys`,
+        `its key has type ${key.asymmetricKeyType}, but this command signs only with elliptic-curve and RSA keys`,
       );
     }
     if (Date.parse(certificate.validTo) <= Date.now()) {
@@ -131,7 +131,7 @@ export function prepareUserCertificate(
   name: string,
   validMs: number,
   trusted: string,
-): { readonly fingerprint: string; readonly save: () => void } {
+): { readonly identity: ReturnType<typeof identityOf>; readonly save: () => void } {
   const hint = "use --dir with the directory of the cluster's CA, or --certificate with one that it has issued";
   const authority = readAuthority(directory, hint);
   const bare = (pem: string): string => pem.replaceAll(/\s/g, '');
@@ -150,5 +150,5 @@ export function prepareUserCertificate(
     { name, role: 'user', hosts: [] },
     Math.min(Date.now() + validMs, Date.parse(authority.certificate.validTo)),
   );
-  return { fingerprint: identityOf(issued.certificate).fingerprint, save: () => save(directory, name, issued, true) };
+  return { identity: identityOf(issued.certificate), save: () => save(directory, name, issued, true) };
 }

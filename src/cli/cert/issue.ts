@@ -9,6 +9,7 @@ import type { Role } from '../../rpc/roles.ts';
 const COMMON_NAME = '2.5.4.3';
 const ORGANIZATIONAL_UNIT = '2.5.4.11';
 const ECDSA_WITH_SHA256 = '1.2.840.10045.4.3.2';
+const RSA_WITH_SHA256 = '1.2.840.113549.1.1.11';
 /** A new certificate works at once, also on a machine whose clock is behind. */
 const BACKDATED_MS = 3_600_000;
 
@@ -37,6 +38,14 @@ const extension = (extnID: string, value: object, critical = false): x509.Extens
 const keyIdOf = ({ subjectPublicKey }: x509.SubjectPublicKeyInfo): ArrayBuffer =>
   bufferOf(createHash('sha1').update(new Uint8Array(subjectPublicKey)).digest());
 
+/** Verifiers compare this id with the one in the CA's certificate, which may have been derived in any way (RFC 5280, 4.2.1.2). */
+function issuerKeyId(issuer: Pick<x509.TBSCertificate, 'subjectPublicKeyInfo' | 'extensions'>): ArrayBuffer {
+  const stated = issuer.extensions?.find(({ extnID }) => extnID === x509.id_ce_subjectKeyIdentifier);
+  return stated === undefined
+    ? keyIdOf(issuer.subjectPublicKeyInfo)
+    : AsnConvert.parse(stated.extnValue, x509.SubjectKeyIdentifier).buffer;
+}
+
 /** @param authority undefined: it signs itself */
 function certify(
   subject: x509.Name,
@@ -56,8 +65,12 @@ function certify(
     authority === undefined
       ? own
       : AsnConvert.parse(bufferOf(authority.certificate.raw), x509.Certificate).tbsCertificate;
-  const keyIdentifier = new x509.KeyIdentifier(keyIdOf(issuer.subjectPublicKeyInfo));
-  const signatureAlgorithm = new x509.AlgorithmIdentifier({ algorithm: ECDSA_WITH_SHA256 });
+  const keyIdentifier = new x509.KeyIdentifier(issuerKeyId(issuer));
+  const signatureAlgorithm = new x509.AlgorithmIdentifier(
+    authority?.key.asymmetricKeyType === 'rsa'
+      ? { algorithm: RSA_WITH_SHA256, parameters: null }
+      : { algorithm: ECDSA_WITH_SHA256 },
+  );
   const wholeSecond = (ms: number): Date => new Date(ms - (ms % 1000));
   const tbsCertificate = new x509.TBSCertificate({
     ...own,

@@ -9,7 +9,9 @@ export const CERTIFICATE_NOTICE_MS: number = 14 * 24 * 3_600_000;
 export interface CertificateOwner {
   /** Such as `store 4` or `this client`. */
   readonly subject: string;
-  readonly certificateExpiryUnixMs?: number;
+  readonly certificateExpiryUnixMs?: number | undefined;
+  /** What to do about it. Default: the advice for a server. */
+  readonly hint?: string;
   readonly caExpiryUnixMs?: number;
 }
 
@@ -31,8 +33,8 @@ export function certificateProblems(owners: readonly CertificateOwner[], nowMs: 
     return [{ code: 'CertificateExpiring', message, hint, storeId: undefined, regionId: undefined }];
   };
   return [
-    ...owners.flatMap(({ subject, certificateExpiryUnixMs }) =>
-      problem(`the certificate of ${subject}`, certificateExpiryUnixMs, 'renew its files; no restart is needed'),
+    ...owners.flatMap(({ subject, certificateExpiryUnixMs, hint = 'renew its files; no restart is needed' }) =>
+      problem(`the certificate of ${subject}`, certificateExpiryUnixMs, hint),
     ),
     ...[...new Set(owners.map(({ caExpiryUnixMs }) => caExpiryUnixMs))].flatMap((expiryMs) =>
       problem(

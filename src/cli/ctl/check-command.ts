@@ -30,6 +30,7 @@ import {
 } from './check-findings.ts';
 import { consistencyShape, differenceText, PROBLEM_SHAPE, rangeObject, rangeText, timeText } from './shapes.ts';
 import { checkTransactions } from './txn-commands.ts';
+import { expiryOf, userOf } from './user-changes.ts';
 
 const WORDS = ['health', 'regions', 'consistency', 'config', 'clocks', 'transactions'] as const;
 type What = (typeof WORDS)[number];
@@ -158,7 +159,25 @@ async function certificateOwners(session: Session, admin: AdminClient): Promise<
     tls.cert === undefined
       ? []
       : [{ subject: `this client (${tls.cert})`, certificateExpiryUnixMs: await expiryOfFile(tls.cert) }];
-  return [...told.map(({ subject, settings }) => ({ subject, ...settings })), ...own];
+  return [
+    ...told.map(({ subject, settings }) => ({ subject, ...settings })),
+    ...own,
+    ...(await userOwners(session, admin)),
+  ];
+}
+
+/** All documents are listed, because an older PD would refuse the kind `User`. */
+async function userOwners(session: Session, admin: AdminClient): Promise<readonly CertificateOwner[]> {
+  const { documents } = await admin.documents.list(session.limits());
+  return documents
+    .filter(({ kind }) => kind === 'User')
+    .map((document) => ({
+      subject: `the user ${document.metadata.name}`,
+      certificateExpiryUnixMs: expiryOf(document),
+      hint: userOf(document).acceptByName
+        ? 'check that its issuer renews it, and that the application connects with the new one'
+        : `issue a new one: braid ctl user rotate ${document.metadata.name}`,
+    }));
 }
 
 const CLOCK_SHAPE: ListShape<ProcessInfo> = {

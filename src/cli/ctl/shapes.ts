@@ -610,13 +610,16 @@ export function operatorSingle(operator: OperatorInfo, nowUnixMs: number): Singl
 
 // --------------------------------------------------------------------------------------------------------- events
 
+const authorText = ({ actor, certificate = actor }: Pick<AuditEntry, 'actor' | 'certificate'>): string =>
+  certificate === actor ? actor : `${actor} (certificate ${certificate})`;
+
 export const EVENT_SHAPE: ListShape<ClusterEvent> = {
   kind: 'EventList',
   columns: [
     { head: 'time', cell: (event) => timeText(event.unixMs) ?? '' },
     { head: 'type', cell: (event) => event.type },
     { head: 'event', cell: (event) => event.message },
-    { head: 'by', cell: (event) => event.actor },
+    { head: 'by', cell: authorText },
     { head: 'reason', cell: (event) => event.reason },
     { head: 'sequence', cell: ({ sequence }) => (sequence === 0 ? '' : sequence), align: 'right', isWide: true },
     { head: 'audit', cell: (event) => event.auditSequence ?? '', align: 'right', isWide: true },
@@ -635,7 +638,7 @@ export const AUDIT_SHAPE: ListShape<AuditEntry> = {
   columns: [
     { head: 'sequence', cell: (entry) => entry.sequence, align: 'right' },
     { head: 'time', cell: (entry) => timeText(entry.unixMs) ?? '' },
-    { head: 'by', cell: (entry) => entry.actor },
+    { head: 'by', cell: authorText },
     { head: 'what', cell: (entry) => entry.message },
     { head: 'reason', cell: (entry) => entry.reason },
     { head: 'type', cell: (entry) => entry.type, isWide: true },

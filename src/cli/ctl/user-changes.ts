@@ -1,7 +1,7 @@
 /** Reads users from their documents, and applies changes until the stores have confirmed them. */
 import { setTimeout as pause } from 'node:timers/promises';
 import { fromHex, toHex, utf8 } from '../../base/bytes.ts';
-import type { DocumentInfo } from '../../client/admin/documents.ts';
+import type { ApplyOptions, DocumentInfo } from '../../client/admin/documents.ts';
 import { EXIT_DONE, EXIT_PARTLY, type ExitCode } from '../exit-code.ts';
 import type { ListShape } from '../output/printer.ts';
 import type { Session } from '../session.ts';
@@ -18,6 +18,7 @@ export interface User {
   readonly write: readonly string[];
   /** The certificates that are not revoked, oldest first. */
   readonly fingerprints: readonly string[];
+  readonly acceptByName: boolean;
 }
 
 export const unconfirmedOf = ({ observed }: DocumentInfo): readonly number[] =>
@@ -32,17 +33,27 @@ export function userOf({ metadata: { name, resourceVersion }, spec, observed }: 
     read: prefixes('read'),
     write: prefixes('write'),
     fingerprints: observed?.['validFingerprints'] as string[],
+    acceptByName: spec['acceptByName'] === true,
   };
 }
+
+/** Returns the unlisted certificates with which a user that is accepted by name has connected. */
+export const seenFingerprintsOf = ({ observed }: DocumentInfo): readonly string[] =>
+  (observed?.['seenFingerprints'] as string[] | undefined) ?? [];
+
+/** Returns when the last certificate of a user expires, if PD knows that. */
+export const expiryOf = ({ observed }: DocumentInfo): number | undefined =>
+  observed?.['certificateExpiryUnixMs'] as number | undefined;
 
 export const readUser = async (session: Session, name: string): Promise<DocumentInfo> =>
   // An empty name would select all users.
   (await session.admin()).documents.get('User', name || '""', session.limits());
 
-export const userDocument = ({ name, resourceVersion, ...spec }: User): object => ({
+export const userDocument = ({ name, resourceVersion, acceptByName, ...spec }: User): object => ({
   kind: 'User',
   metadata: { name, resourceVersion },
-  spec: { ...spec, encoding: 'hex' },
+  // An older PD refuses a field that it does not know.
+  spec: { ...spec, ...(acceptByName && { acceptByName }), encoding: 'hex' },
 });
 
 export const revocation = (name: string, publicKey?: string): object => ({
@@ -52,15 +63,24 @@ export const revocation = (name: string, publicKey?: string): object => ({
 });
 
 /** Returns the first of the documents when all stores have confirmed it, or when the time for that is over. */
-export async function applyConfirmed(session: Session, changes: readonly object[]): Promise<DocumentInfo> {
+export async function applyConfirmed(
+  session: Session,
+  changes: readonly object[],
+  options: ApplyOptions = {},
+): Promise<DocumentInfo> {
   const { documents } = await session.admin();
-  let document = (await documents.apply(changes, session.limits()))[0]?.after as DocumentInfo;
+  let document = (await documents.apply(changes, { ...session.limits(), ...options }))[0]?.after as DocumentInfo;
   const untilMs = session.elapsedMs + Math.min(CONFIRM_MS, session.leftMs);
   while (unconfirmedOf(document).length > 0 && session.elapsedMs < untilMs && !session.signal.aborted) {
     await pause(POLL_MS);
     // The change is made, so a failure here only leaves it unconfirmed.
     document =
-      (await documents.get(document.kind, document.metadata.name, session.limits()).catch(() => undefined)) ?? document;
+      (await documents
+        .get(document.kind, document.metadata.name, {
+          ...session.limits(),
+          timeoutMs: Math.min(CONFIRM_MS, session.limits().timeoutMs),
+        })
+        .catch(() => undefined)) ?? document;
   }
   return document;
 }
@@ -75,15 +95,21 @@ export async function exitCodeFor(session: Session, document: DocumentInfo): Pro
   return stores.length === 0 ? EXIT_DONE : EXIT_PARTLY;
 }
 
-type ShownUser = User & { readonly state: string; readonly unconfirmedStores: readonly number[] };
+type ShownUser = User & {
+  readonly state: string;
+  readonly validUntil: string | undefined;
+  readonly unconfirmedStores: readonly number[];
+};
 
 export function shownUser({ options }: Session, document: DocumentInfo): ShownUser {
   const user = userOf(document);
   const shown = (hex: string): string => formatKey(fromHex(hex) as Uint8Array, options.keyFormat);
-  const state = user.fingerprints.length > 0 ? 'active' : 'revoked';
+  const state = user.fingerprints.length > 0 || user.acceptByName ? 'active' : 'revoked';
+  const expiryMs = expiryOf(document);
   return {
     ...user,
     state,
+    validUntil: expiryMs === undefined ? undefined : new Date(expiryMs).toISOString(),
     read: user.read.map(shown),
     write: user.write.map(shown),
     unconfirmedStores: unconfirmedOf(document),
@@ -97,8 +123,13 @@ export const USER_SHAPE: ListShape<ShownUser> = {
     { head: 'state', cell: ({ state }) => state },
     { head: 'write', cell: ({ write }) => write.join(' ') },
     { head: 'read', cell: ({ read }) => read.join(' ') },
-    { head: 'certificates', cell: ({ fingerprints }) => fingerprints.length, align: 'right' },
+    {
+      head: 'certificates',
+      cell: ({ fingerprints, acceptByName }) => (acceptByName ? 'by name' : fingerprints.length),
+      align: 'right',
+    },
     { head: 'unconfirmed', cell: ({ unconfirmedStores }) => unconfirmedStores.join(',') },
+    { head: 'valid until', cell: ({ validUntil }) => validUntil ?? '', isWide: true },
   ],
   toObject: (user) => ({ ...user }),
   name: ({ name }) => name,

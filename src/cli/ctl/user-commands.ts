@@ -3,7 +3,7 @@ import { type Command, Option } from 'commander';
 import { AppError } from '../../base/app-error.ts';
 import { toHex } from '../../base/bytes.ts';
 import { shellWord } from '../../base/shell-word.ts';
-import type { DocumentInfo } from '../../client/admin/documents.ts';
+import type { ApplyOptions, DocumentInfo } from '../../client/admin/documents.ts';
 import { parseFingerprint } from '../../meta/access.ts';
 import { checkName, filesOf, flagsOf } from '../cert/files.ts';
 import { type App, addCommand } from '../command.ts';
@@ -20,6 +20,7 @@ import {
   exitCodeFor,
   readUser,
   revocation,
+  seenFingerprintsOf,
   shownUser,
   unconfirmedOf,
   type User,
@@ -37,6 +38,14 @@ interface IssueFlags {
   readonly dir: string;
   readonly validFor: number;
   readonly certificate?: string;
+  readonly byName?: true;
+}
+
+interface RevokeFlags extends ExpectVersionFlag {
+  readonly old?: true;
+  readonly certificate?: readonly string[];
+  readonly yes?: true;
+  readonly force?: true;
 }
 
 const OUTPUT = { modes: COMMON_MODES, mode: 'table' } as const;
@@ -57,6 +66,10 @@ const issueFlags = (): Option[] => [
   ),
   new Option('--valid-for <duration>', 'validity period of the certificate').default(span('1y'), '1y').argParser(span),
   new Option('--certificate <file>', 'register this certificate instead of issuing one').conflicts(['dir', 'validFor']),
+  new Option(
+    '--by-name',
+    "accept every certificate of the cluster's CA with this name instead of issuing one",
+  ).conflicts(['dir', 'validFor', 'certificate']),
 ];
 
 const hexOf = ({ options }: Session, text: string): string => toHex(parseKey(text, options.keyFormat));
@@ -99,20 +112,33 @@ function printUser(session: Session, document: DocumentInfo, files?: Required<Tl
       { name: 'version', value: String(user.resourceVersion) },
       list('write', user.write),
       list('read', user.read),
-      list('certificates', user.fingerprints),
+      list('certificates', [...(user.acceptByName ? ['all with its name'] : []), ...user.fingerprints]),
+      { name: 'valid until', value: user.validUntil ?? 'unknown' },
       list('unconfirmed stores', user.unconfirmedStores),
       ...(files === undefined ? [] : [list('use with', flagsOf(files).map(shellWord))]),
     ],
   });
 }
 
-async function userToChange(session: Session, name: string, { expectVersion }: ExpectVersionFlag): Promise<User> {
-  const user = userOf(await readUser(session, name));
-  return { ...user, resourceVersion: expectVersion ?? user.resourceVersion };
-}
+const withVersion = (user: User, { expectVersion }: ExpectVersionFlag): User => ({
+  ...user,
+  resourceVersion: expectVersion ?? user.resourceVersion,
+});
 
-async function change(session: Session, user: User, revoked: readonly string[] = []): Promise<ExitCode> {
-  const document = await applyConfirmed(session, [userDocument(user), ...revoked.map((one) => revocation(one))]);
+const userToChange = async (session: Session, name: string, flags: ExpectVersionFlag): Promise<User> =>
+  withVersion(userOf(await readUser(session, name)), flags);
+
+async function change(
+  session: Session,
+  user: User,
+  revoked: readonly string[] = [],
+  options?: ApplyOptions,
+): Promise<ExitCode> {
+  const document = await applyConfirmed(
+    session,
+    [userDocument(user), ...revoked.map((one) => revocation(one))],
+    options,
+  );
   await printUser(session, document);
   return exitCodeFor(session, document);
 }
@@ -120,32 +146,39 @@ async function change(session: Session, user: User, revoked: readonly string[] =
 async function addCertificate(
   session: Session,
   user: User,
-  { dir, validFor, certificate }: IssueFlags,
+  { dir, validFor, certificate, byName }: IssueFlags,
 ): Promise<ExitCode> {
   const { prepareUserCertificate, readIdentity } = await import('../cert/directory.ts');
   const { ca } = await tlsOf(session);
   const { name, fingerprints } = user;
+  if (byName === true) {
+    return change(session, { ...user, acceptByName: true });
+  }
   if (certificate !== undefined) {
     const given = readIdentity(certificate);
-    if (given.role !== 'user' || given.name !== name) {
+    if ((given.role !== 'user' && !given.isRoleMissing) || given.name !== name) {
       throw new UsageError(
-        `${certificate} has the name ${given.name} and the role ${given.role}`,
+        `${certificate} has the name ${given.name} and ${given.isRoleMissing ? 'no role' : `the role ${given.role}`}`,
         `issue one with the subject OU=braid-role:user, CN=${name}`,
       );
     }
-    return change(session, { ...user, fingerprints: [...fingerprints, given.fingerprint] });
+    return change(session, { ...user, fingerprints: [...fingerprints, given.fingerprint] }, [], {
+      certificates: [given],
+    });
   }
   checkName(name);
   const issued = prepareUserCertificate(dir, name, validFor, ca);
-  const document = await applyConfirmed(session, [
-    userDocument({ ...user, fingerprints: [...fingerprints, issued.fingerprint] }),
-  ]);
+  const document = await applyConfirmed(
+    session,
+    [userDocument({ ...user, fingerprints: [...fingerprints, issued.identity.fingerprint] })],
+    { certificates: [issued.identity] },
+  );
   issued.save();
   await printUser(session, document, filesOf(dir, name));
   return exitCodeFor(session, document);
 }
 
-async function revokeCertificate(session: Session, text: string, yes: true | undefined): Promise<ExitCode> {
+async function revokeCertificate(session: Session, text: string, { yes, force }: RevokeFlags): Promise<ExitCode> {
   const { readIdentity } = await import('../cert/directory.ts');
   const { cert = '' } = await tlsOf(session);
   const given = parseFingerprint(text);
@@ -161,13 +194,15 @@ async function revokeCertificate(session: Session, text: string, yes: true | und
   if (file === undefined || file.role === 'admin') {
     await confirmByName(
       session,
-      'A store or PD member that still uses this certificate will be cut off.',
+      `A ${force === true ? '' : 'stopped '}store or PD member that still uses this certificate or its key will be cut off.`,
       'revoke',
       yes,
     );
     session.restartTimeout();
   }
-  const document = await applyConfirmed(session, [revocation(fingerprint, file?.keyFingerprint)]);
+  const document = await applyConfirmed(session, [revocation(fingerprint, file?.keyFingerprint)], {
+    force: force === true,
+  });
   await session.printer.single({
     document: { kind: 'Revocation', fingerprint, unconfirmedStores: unconfirmedOf(document) },
     name: fingerprint,
@@ -194,13 +229,18 @@ export function userCommands(ctl: Command, app: App): void {
     examples: [
       'braid ctl user add shop --write shop/ --read catalog/',
       'braid ctl user add report --read shop/ --valid-for 30d',
+      'braid ctl user add billing --write billing/ --by-name',
     ],
     options: [...rightFlags(), ...issueFlags(), reasonFlag()],
     task: ([name]) => `add the user ${name}`,
     run: (session, [name = ''], flags) =>
       addCertificate(
         session,
-        withRights(session, { name, resourceVersion: 0, read: [], write: [], fingerprints: [] }, flags),
+        withRights(
+          session,
+          { name, resourceVersion: 0, read: [], write: [], fingerprints: [], acceptByName: false },
+          flags,
+        ),
         flags,
       ).catch((error: unknown) => {
         throw error instanceof AppError && error.details['reason'] === 'Conflict'
@@ -280,9 +320,7 @@ export function userCommands(ctl: Command, app: App): void {
     run: async (session, [name = ''], flags) =>
       addCertificate(session, await userToChange(session, name, flags), flags),
   });
-  addCommand<
-    ExpectVersionFlag & { readonly old?: true; readonly certificate?: readonly string[]; readonly yes?: true }
-  >(parent, app, {
+  addCommand<RevokeFlags>(parent, app, {
     ...NAMED,
     usage: 'revoke [name]',
     summary: 'Permanently revoke the certificates of a user, or one certificate of any role',
@@ -298,25 +336,26 @@ export function userCommands(ctl: Command, app: App): void {
         collect,
       ),
       flag('--yes', 'do not ask before revoking a certificate that may belong to a server'),
+      new Option('--force', 'revoke even a key that a running store or PD member uses'),
       expectVersionFlag('user').conflicts('certificate'),
       reasonFlag(),
     ],
     task: ([name]) => `revoke ${name ?? 'the certificate'}`,
     run: async (session, [name], flags) => {
-      const { old, certificate = [], yes } = flags;
+      const { old, certificate = [], force } = flags;
       if (certificate.length + Number(name !== undefined) !== 1) {
         throw new UsageError('the command takes one user or one certificate', 'give either a name or --certificate');
       }
       if (name === undefined) {
-        return revokeCertificate(session, certificate[0] as string, yes);
+        return revokeCertificate(session, certificate[0] as string, flags);
       }
-      const user = await userToChange(session, name, flags);
-      const fingerprints = old === true ? user.fingerprints.slice(-1) : [];
-      return change(
-        session,
-        { ...user, fingerprints },
-        user.fingerprints.filter((one) => !fingerprints.includes(one)),
-      );
+      const document = await readUser(session, name);
+      const user = withVersion(userOf(document), flags);
+      const kept =
+        old === true ? { fingerprints: user.fingerprints.slice(-1) } : { fingerprints: [], acceptByName: false };
+      const all = [...user.fingerprints, ...(old === true ? [] : seenFingerprintsOf(document))];
+      const revoked = all.filter((one) => !kept.fingerprints.some((other) => other === one));
+      return change(session, { ...user, ...kept }, revoked, { force: force === true });
     },
   });
 }

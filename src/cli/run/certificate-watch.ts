@@ -13,7 +13,7 @@ import type { TlsSettings } from '../../server/settings.ts';
 export const CERTIFICATE_CHECK_MS = 5_000;
 
 export interface CertificateWatchOptions {
-  readonly tls: TlsSettings;
+  readonly tls: Pick<TlsSettings, 'ca' | 'cert' | 'key'> & Partial<TlsSettings>;
   readonly net: Pick<GrpcNet, 'renewTls'>;
   readonly log: Logger;
   /** Default: {@link CERTIFICATE_CHECK_MS}. */

@@ -137,6 +137,8 @@ async function runPd(app: App, flags: PdFlags): Promise<ExitCode> {
         startTimeoutMs: pd.startTimeoutMs,
         closeGraceMs: pd.gracefulStopMs,
         scheme: config.tls.ca === '' ? 'http' : 'https',
+        requiresRole: config.tls.requireRole,
+        waitsForStores: pd.waitForStores,
         ...(pd.advertiseAddr === '' ? {} : { advertiseAddress: pd.advertiseAddr }),
       },
     });

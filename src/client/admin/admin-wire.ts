@@ -527,6 +527,8 @@ export interface ClusterEvent {
   readonly actor: string;
   /** The reason that the actor gave, or an empty string if there was none. */
   readonly reason: string;
+  /** The name in the certificate with which the actor connected. It is absent without TLS. */
+  readonly certificate?: string;
   /** The event's sequence number in the audit log, or undefined if the event is not recorded there. */
   readonly auditSequence: number | undefined;
 }
@@ -545,6 +547,8 @@ export interface AuditEntry {
   /** Who made the change. It is empty for changes that PD made automatically. */
   readonly actor: string;
   readonly reason: string;
+  /** The name in the certificate with which the actor connected. Unlike `actor`, the caller cannot choose it. It is absent without TLS. */
+  readonly certificate?: string;
 }
 
 export interface AuditPage {
@@ -873,6 +877,7 @@ export const eventsFromWire = (reply: WireEvents): ClusterEvents => ({
     operatorId: given(event.operatorId),
     actor: event.actor,
     reason: event.reason,
+    ...(event.certificate !== '' && { certificate: event.certificate }),
     auditSequence: given(event.auditSequence),
   })),
   oldestSequence: reply.oldestSequence,
@@ -880,8 +885,9 @@ export const eventsFromWire = (reply: WireEvents): ClusterEvents => ({
 });
 
 export const auditFromWire = ({ entries, oldestSequence, lastSequence }: WireAudit): AuditPage => ({
-  entries: entries.map((entry) => ({
+  entries: entries.map(({ certificate, ...entry }) => ({
     ...entry,
+    ...(certificate !== '' && { certificate }),
     regionId: given(entry.regionId),
     storeId: given(entry.storeId),
     operatorId: given(entry.operatorId),

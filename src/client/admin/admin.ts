@@ -859,6 +859,17 @@ export class AdminClient implements AsyncDisposable {
     return eventsFromWire(await this.#read(adminMethods.listEvents, request, options, known));
   }
 
+  /** Records in the audit log that a restore begins. A PD whose version cannot record that is no error. */
+  async auditRestore(description: string, options?: CallOptions): Promise<void> {
+    try {
+      await this.#read(adminMethods.auditRestore, { header: this.#header(), description }, options);
+    } catch (error) {
+      if (!(error instanceof ServerRefusedError && error.details['status'] === RpcStatus.UNIMPLEMENTED)) {
+        throw error;
+      }
+    }
+  }
+
   /**
    * Returns the audit log, oldest first: what administrators changed and what was removed. The log is stored with PD's state, so it
    * survives restarts and leader changes. One response holds at most 1000 entries. To get more, pass the sequence number of the last entry

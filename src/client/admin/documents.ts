@@ -3,6 +3,7 @@
  * Stream). Specs and statuses are plain objects with the same field names as in the documents. Only PD interprets and produces them.
  */
 import { sleep } from '../../env/clock.ts';
+import type { Certificate } from '../../meta/access.ts';
 import type { UnaryMethod } from '../../rpc/method.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import { type RegionDetails, type WireHeader, type WireRefusal, regionDetailsFromWire } from './admin-wire.ts';
@@ -132,6 +133,17 @@ const HOLD_MARGIN_MS = 2_000;
 /** The delay before a failed watch call is retried. */
 const WATCH_RETRY_MS = 200;
 
+export interface ApplyOptions extends CallOptions {
+  readonly dryRun?: boolean;
+  /** Applies a revocation or a new user even if that cuts off a running store or PD member. */
+  readonly force?: boolean;
+  /**
+   * Describes the certificates that users in the documents list. PD can then report their expiry, and revoke their keys with them.
+   * `keyFingerprint` is the SHA-256 hash of the public key in SPKI form.
+   */
+  readonly certificates?: readonly Certificate[];
+}
+
 export class Documents {
   readonly #calls: DocumentCalls;
 
@@ -143,16 +155,15 @@ export class Documents {
    * Creates and changes documents atomically: either all are applied or none.
    * @throws DocumentsRefusedError
    */
-  apply(
-    documents: readonly unknown[],
-    options: CallOptions & { readonly dryRun?: boolean } = {},
-  ): Promise<readonly DocumentResult[]> {
+  apply(documents: readonly unknown[], options: ApplyOptions = {}): Promise<readonly DocumentResult[]> {
     const request = {
       header: this.#calls.header(),
       documents: documents.map((document) => JSON.stringify(document) ?? 'null'),
       dryRun: options.dryRun ?? false,
+      force: options.force ?? false,
+      certificates: [...(options.certificates ?? [])],
     };
-    return this.#results(adminMethods.applyDocuments, request, options, ['dryRun']);
+    return this.#results(adminMethods.applyDocuments, request, options, ['dryRun', 'force', 'certificates']);
   }
 
   /** Deletes a document. An Assignment that can no longer be rolled back ends after its current step, and the outcome is `ending`. */

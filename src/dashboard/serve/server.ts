@@ -5,6 +5,7 @@ import { createServer } from 'node:http';
 import { createServer as createSecureServer } from 'node:https';
 import type { AddressInfo, Socket } from 'node:net';
 import type { SecureContextOptions } from 'node:tls';
+import { trustPartialChains } from '../../base/partial-chains.ts';
 import { AppError } from '../../base/app-error.ts';
 import type { AdminClient } from '../../client/admin/admin.ts';
 import { briefOf } from '../../client/core/errors.ts';
@@ -60,6 +61,9 @@ export async function startDashboard(options: DashboardOptions): Promise<Dashboa
   const secure =
     tls &&
     createSecureServer({ ...secured(tls), requestCert: true, rejectUnauthorized: false, handshakeTimeout: OPENING_MS });
+  if (secure !== undefined) {
+    trustPartialChains(secure);
+  }
   const server = secure ?? createServer();
   server.headersTimeout = OPENING_MS;
   server.maxConnections = CONNECTIONS_MAX;
@@ -86,7 +90,12 @@ export async function startDashboard(options: DashboardOptions): Promise<Dashboa
   server.on('request', routes({ assets, observer, load, keys, commands, access, pd }));
   return {
     url: `${secure === undefined ? 'http' : 'https'}://${host}:${(server.address() as AddressInfo).port}/`,
-    renewTls: (renewed) => secure?.setSecureContext(secured(renewed)),
+    renewTls: (renewed) => {
+      if (secure !== undefined) {
+        secure.setSecureContext(secured(renewed));
+        trustPartialChains(secure);
+      }
+    },
     close: () => {
       observer.close();
       load.close();

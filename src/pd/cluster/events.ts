@@ -5,7 +5,7 @@
 import type { RegionId, StoreId } from '../../base/ids.ts';
 import { isLeftNeighbour, rangeCovers, rangesEqual } from '../../base/key-range.ts';
 import { isByItself, maintenanceOf } from '../../meta/maintenance.ts';
-import { AUDIT_TEXT_CHARS_MAX, type AuditInput } from '../state/audit-log.ts';
+import { AUDIT_NAME_CHARS_MAX, AUDIT_TEXT_CHARS_MAX, type AuditInput } from '../state/audit-log.ts';
 import type { RegionInfo } from './region-info.ts';
 
 export type EventType =
@@ -39,6 +39,8 @@ export type EventType =
   | 'safe-point'
   | 'access-changed'
   | 'access-denied'
+  | 'range-deleted'
+  | 'restore'
   | 'document';
 
 export interface ClusterEvent {
@@ -53,6 +55,8 @@ export interface ClusterEvent {
   readonly actor?: string;
   /** What the actor gave as the reason; undefined or empty when none was. */
   readonly reason?: string;
+  /** The name in the certificate with which the actor connected. */
+  readonly certificate?: string | undefined;
   /** Its number in the audit log; absent for events that are not kept there. */
   readonly audit?: number;
 }
@@ -61,6 +65,8 @@ export interface ClusterEvent {
 export interface Author {
   readonly actor: string;
   readonly reason: string;
+  /** The name in the certificate with which the actor connected. Only the audit log keeps it. */
+  readonly certificate?: string | undefined;
 }
 
 export type EventInput = Omit<ClusterEvent, 'sequence' | 'wallMs' | 'audit'>;
@@ -72,6 +78,7 @@ export const auditOf = (event: EventInput, wallMs: number): AuditInput => ({
   message: event.message.substring(0, AUDIT_TEXT_CHARS_MAX),
   actor: (event.actor ?? '').substring(0, AUDIT_TEXT_CHARS_MAX),
   reason: (event.reason ?? '').substring(0, AUDIT_TEXT_CHARS_MAX),
+  ...(event.certificate !== undefined && { certificate: event.certificate.substring(0, AUDIT_NAME_CHARS_MAX) }),
   regionId: event.regionId ?? 0,
   storeId: event.storeId ?? 0,
   operatorId: event.operatorId ?? 0,

@@ -7,6 +7,7 @@ import {
   fail,
   type Fields,
   fieldsOf,
+  flagOf,
   headOf,
   isAbsent,
   keyOf,
@@ -33,6 +34,7 @@ export const emptyEntry = (kind: AccessKind, name: string, version: number): Acc
   read: [],
   write: [],
   isDeleted: false,
+  certificates: [],
 });
 
 const fingerprintOf = (value: unknown, path: string): string =>
@@ -43,8 +45,8 @@ const fingerprintOf = (value: unknown, path: string): string =>
     'write its 64 hexadecimal digits: openssl x509 -in FILE -noout -fingerprint -sha256',
   );
 
-function userFields(written: unknown): Pick<AccessEntry, 'fingerprints' | 'read' | 'write'> {
-  const spec = fieldsOf(written, 'spec', ['fingerprints', 'read', 'write', 'encoding']);
+function userFields(written: unknown): Pick<AccessEntry, 'fingerprints' | 'isAcceptedByName' | 'read' | 'write'> {
+  const spec = fieldsOf(written, 'spec', ['fingerprints', 'acceptByName', 'read', 'write', 'encoding']);
   const encoding = encodingOf(spec['encoding'], 'spec.encoding');
   const list = (field: string, itemOf: (value: unknown, path: string) => string): string[] => [
     ...new Set(listOf(spec[field] ?? [], `spec.${field}`).map((value, i) => itemOf(value, `spec.${field}[${i}]`))),
@@ -61,20 +63,29 @@ function userFields(written: unknown): Pick<AccessEntry, 'fingerprints' | 'read'
       'revoke the old ones: braid ctl user revoke NAME --old',
     );
   }
-  return { fingerprints, read: list('read', prefixOf), write: list('write', prefixOf) };
+  return {
+    fingerprints,
+    ...(flagOf(spec['acceptByName'], 'spec.acceptByName') && { isAcceptedByName: true }),
+    read: list('read', prefixOf),
+    write: list('write', prefixOf),
+  };
+}
+
+interface ParsedAccess extends AccessDocument {
+  readonly resourceVersion: number | undefined;
+  /** Which of the ways to accept a user's certificates the document does not mention. */
+  readonly omitted?: Readonly<Record<'fingerprints' | 'acceptByName', boolean>>;
 }
 
 /** @throws DocumentError */
-export function parseAccess(
-  document: unknown,
-  version: number,
-  warnings: string[],
-): AccessDocument & { readonly resourceVersion: number | undefined } {
+export function parseAccess(document: unknown, version: number, warnings: string[]): ParsedAccess {
   const fields = envelopeOf(document);
   const { name, resourceVersion } = headOf(fields, warnings);
   if (fields['kind'] === 'User') {
     const entry = { ...emptyEntry('User', nameOf(name, 'metadata.name'), version), ...userFields(fields['spec']) };
-    return { kind: 'User', entry, resourceVersion };
+    const { fingerprints, acceptByName } = fields['spec'] as Fields;
+    const omitted = { fingerprints: isAbsent(fingerprints), acceptByName: isAbsent(acceptByName) };
+    return { kind: 'User', entry, resourceVersion, omitted };
   }
   const { publicKey } = fieldsOf(fields['spec'] ?? {}, 'spec', ['publicKey']);
   const fingerprints = isAbsent(publicKey) ? [] : [fingerprintOf(publicKey, 'spec.publicKey')];
@@ -82,12 +93,13 @@ export function parseAccess(
   return { kind: 'Revocation', entry, resourceVersion };
 }
 
-export function accessSpecShown({ kind, fingerprints, read, write }: AccessEntry): Fields {
+export function accessSpecShown({ kind, fingerprints, isAcceptedByName, read, write }: AccessEntry): Fields {
   if (kind === 'Revocation') {
     return { publicKey: fingerprints[0] };
   }
   const text = (hex: string): string => fromUtf8(fromHex(hex) as Uint8Array);
+  const accepted = { fingerprints, ...(isAcceptedByName === true && { acceptByName: true }) };
   return [...read, ...write].every((hex) => isPlainText(fromHex(hex) as Uint8Array))
-    ? { read: read.map(text), write: write.map(text), fingerprints }
-    : { read, write, encoding: 'hex', fingerprints };
+    ? { read: read.map(text), write: write.map(text), ...accepted }
+    : { read, write, encoding: 'hex', ...accepted };
 }

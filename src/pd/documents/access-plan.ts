@@ -1,12 +1,21 @@
 /** Plans changes of users and revocations. The functions are pure. */
 import { MIB } from '../../base/units.ts';
-import { type AccessEntry, type AccessKind, type AccessTable, contentOf } from '../../meta/access.ts';
-import { USER_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
+import { type AccessEntry, type AccessKind, type AccessTable, certificateOf, contentOf } from '../../meta/access.ts';
+import { RENEWAL_LEVEL, USER_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
 import { type Refusal, refuse } from '../schedule/verdict.ts';
 import { type AccessDocument, accessDocument, emptyEntry, parseAccess } from './access-document.ts';
 import { conflict, unreadable } from './document-refusals.ts';
 import { fail, reading } from './fields.ts';
 import { type DocumentResult, resourceNotFound } from './resources.ts';
+import {
+  cutOffRefusal,
+  describe,
+  describedOf,
+  isRevoked,
+  keyToRevoke,
+  type KnownCertificates,
+  NO_CERTIFICATES,
+} from './user-certificates.ts';
 
 /** Every store gets the whole table after a change. Revocations have no limit, because they must never be refused. */
 const USERS_MAX = 4_096;
@@ -14,6 +23,7 @@ const PREFIX_BYTES_MAX: number = MIB;
 
 export interface AccessView {
   readonly access: AccessTable;
+  readonly certificates?: KnownCertificates | undefined;
   readonly featureLevel: number;
   readonly wallMs: number;
 }
@@ -34,30 +44,92 @@ export const listAccess = ({ access }: AccessView, kind: AccessKind | undefined,
     .sort((a, b) => (a.kind + a.name < b.kind + b.name ? -1 : 1))
     .map(accessDocument);
 
+function requireLevel({ featureLevel }: AccessView, level: number, path: string, what: string): void {
+  if (featureLevel < level) {
+    fail(
+      path,
+      `${what} needs braid ${versionOfLevel(level)} or newer on every store and PD member`,
+      'finish the upgrade; see braid ctl status',
+      'MaintenanceNotReady',
+    );
+  }
+}
+
+const hasAccess = (user: AccessEntry): boolean => user.fingerprints.length > 0 || user.isAcceptedByName === true;
+
+/**
+ * Completes a user with the certificates that its document does not mention. A document that lists fingerprints states all of them,
+ * because that is how older command lines revoke a user.
+ */
+function completeUser(
+  view: AccessView,
+  { entry, omitted }: ReturnType<typeof parseAccess>,
+  before: AccessEntry | undefined,
+  warnings: string[],
+): AccessEntry {
+  const kept = omitted?.fingerprints === true ? before : undefined;
+  const fingerprints = kept?.fingerprints ?? entry.fingerprints;
+  const isAcceptedByName = (omitted?.acceptByName === true ? kept : entry)?.isAcceptedByName === true;
+  if (isAcceptedByName) {
+    requireLevel(view, RENEWAL_LEVEL, 'spec.acceptByName', 'true');
+  }
+  const described = describedOf(entry.name, before, view.certificates ?? NO_CERTIFICATES);
+  for (const fingerprint of fingerprints.filter((one) => isRevoked(view.access, described, one))) {
+    if (describe(view.certificates?.shown ?? [], fingerprint) !== undefined) {
+      fail(
+        'spec.fingerprints',
+        `has the certificate ${fingerprint}, whose key was revoked`,
+        'issue a certificate with a new key',
+        'CertificateRevoked',
+      );
+    }
+    warnings.push(`the certificate ${fingerprint} stays revoked`);
+  }
+  const user = { ...entry, fingerprints, ...(isAcceptedByName && { isAcceptedByName }) };
+  if (before !== undefined && hasAccess(before) && !hasAccess(user)) {
+    warnings.push('its last certificate is removed, so the user can no longer connect');
+  }
+  // What PD has only seen in a connection does not make a user's document differ from the stored one.
+  const registered = describedOf(entry.name, before, { ...NO_CERTIFICATES, shown: view.certificates?.shown ?? [] });
+  const certificates = fingerprints.flatMap((one) => describe(registered, one) ?? []).map(certificateOf);
+  return view.featureLevel < RENEWAL_LEVEL ? user : { ...user, certificates };
+}
+
+/** Adds the key to the revocation of a certificate, if the same request takes that certificate from its user. */
+function withKey(view: AccessView, revocation: AccessEntry, users: readonly AccessEntry[]): AccessEntry {
+  const keys = users.flatMap((after) => {
+    const described = describedOf(
+      after.name,
+      view.access.get('User', after.name),
+      view.certificates ?? NO_CERTIFICATES,
+    );
+    return keyToRevoke(after, described, revocation.name) ?? [];
+  });
+  return revocation.fingerprints.length > 0 ? revocation : { ...revocation, fingerprints: keys.slice(0, 1) };
+}
+
+/** The users must come before the revocations. */
 export function planAccess(view: AccessView, documents: readonly unknown[]): AccessPlan {
   const puts = new Map<string, AccessEntry>();
+  const changedUsers: AccessEntry[] = [];
   const users = listAccess(view, 'User', '');
   let count = users.length;
   let bytes = users.reduce((sum, { entry }) => sum + prefixBytes(entry), 0);
   const plan = (document: unknown): DocumentResult<AccessDocument> => {
     const warnings: string[] = [];
-    const { kind, entry, resourceVersion } = parseAccess(document, nextVersion(view), warnings);
-    const { name, fingerprints } = entry;
-    if (view.featureLevel < USER_LEVEL) {
-      fail(
-        'kind',
-        `${kind} needs braid ${versionOfLevel(USER_LEVEL)} or newer on every store and PD member`,
-        'finish the upgrade; see braid ctl status',
-        'MaintenanceNotReady',
-      );
-    }
+    const parsed = parseAccess(document, nextVersion(view), warnings);
+    const { kind } = parsed;
+    const { name } = parsed.entry;
+    requireLevel(view, USER_LEVEL, 'kind', kind);
     const stored = view.access.get(kind, name);
-    const refusal = conflict(kind, name, stored?.version ?? 0, resourceVersion);
-    if (refusal !== undefined) {
-      return unreadable(document, refusal);
+    const outdated = conflict(kind, name, stored?.version ?? 0, parsed.resourceVersion);
+    if (outdated !== undefined) {
+      return unreadable(document, outdated);
     }
     const before = puts.get(kind + name) ?? stored;
+    let { entry } = parsed;
     if (kind === 'User') {
+      entry = completeUser(view, parsed, before, warnings);
       const addedBytes = prefixBytes(entry) - prefixBytes(before);
       bytes += addedBytes;
       if ((before === undefined && ++count > USERS_MAX) || (addedBytes > 0 && bytes > PREFIX_BYTES_MAX)) {
@@ -68,25 +140,29 @@ export function planAccess(view: AccessView, documents: readonly unknown[]): Acc
           'OutOfRange',
         );
       }
-      warnings.push(
-        ...fingerprints
-          .filter((one) => view.access.isRevoked(one))
-          .map((one) => `the certificate ${one} stays revoked`),
-      );
+    } else if (before === undefined) {
+      entry = withKey(view, entry, changedUsers);
     }
     // A revocation keeps the public key that it has.
     const isSame =
       before !== undefined &&
       (contentOf(before) === contentOf(entry) || (kind === 'Revocation' && before.fingerprints.length > 0));
+    const isNew = kind === 'User' ? before === undefined : !isSame;
+    const cutOff = isNew ? cutOffRefusal(entry, view.certificates ?? NO_CERTIFICATES) : undefined;
+    if (cutOff !== undefined) {
+      return unreadable(document, cutOff);
+    }
     if (!isSame) {
       puts.set(kind + name, entry);
     }
-    const outcome = isSame ? 'unchanged' : before === undefined ? 'created' : 'changed';
+    if (!isSame && kind === 'User' && stored !== undefined) {
+      changedUsers.push(entry);
+    }
     return {
       kind,
       name,
-      outcome,
-      refusal,
+      outcome: isSame ? 'unchanged' : before === undefined ? 'created' : 'changed',
+      refusal: undefined,
       warnings,
       before: before && accessDocument(before),
       after: accessDocument(isSame ? before : entry),
@@ -114,11 +190,15 @@ export function planAccessDelete(
     return refuse('InvalidArgument', 'a revocation is permanent', 'issue a new certificate');
   }
   const version = nextVersion(view);
-  const revocations = entry.fingerprints
+  const known = view.certificates ?? NO_CERTIFICATES;
+  const deleted = { ...emptyEntry(kind, name, version), isDeleted: true };
+  const seen = entry.isAcceptedByName === true ? known.seenOf(name).map(({ fingerprint }) => fingerprint) : [];
+  const revocations = [...new Set([...entry.fingerprints, ...seen])]
     .filter((one) => !view.access.isRevoked(one))
-    .map((one) => emptyEntry('Revocation', one, version));
+    .map((one) => withKey(view, emptyEntry('Revocation', one, version), [deleted]));
   return (
-    conflict(kind, name, entry.version, expectVersion || undefined) ?? {
+    conflict(kind, name, entry.version, expectVersion || undefined) ??
+    revocations.flatMap((one) => cutOffRefusal(one, known) ?? [])[0] ?? {
       results: [
         {
           kind,
@@ -130,7 +210,7 @@ export function planAccessDelete(
           after: undefined,
         },
       ],
-      changes: { access: [{ ...emptyEntry(kind, name, version), isDeleted: true }, ...revocations] },
+      changes: { access: [deleted, ...revocations] },
     }
   );
 }

@@ -25,6 +25,7 @@ import type { Refusal, Result } from '../schedule/verdict.ts';
 import type { DocumentChanges, PlainCommand } from '../state/pd-state.ts';
 import type { RegionLog } from '../state/state-log.ts';
 import { accessSpecShown } from './access-document.ts';
+import type { KnownCertificates } from './user-certificates.ts';
 
 /** The maximum number of changes that one call of `reconcile` writes; the next call continues. */
 const RECONCILE_ROUNDS_MAX = 32;
@@ -38,6 +39,12 @@ export interface DocumentManagerOptions {
   readonly act: <T>(change: (placement: Placement) => T) => T;
   /** Called after changed settings have become durable. */
   readonly onSettings: () => void;
+}
+
+interface ChangeOptions {
+  readonly dryRun: boolean;
+  readonly author: Author;
+  readonly certificates?: KnownCertificates;
 }
 
 export class DocumentManager {
@@ -80,7 +87,7 @@ export class DocumentManager {
    */
   changeRules(
     plan: (placement: Placement, version: number) => Result<RulePlan>,
-    options: { readonly dryRun: boolean; readonly actor: string; readonly note: string },
+    options: { readonly dryRun: boolean; readonly author: Author },
   ): Promise<Result<RulePlan>> {
     return this.inTurn(async () => {
       const planned = plan(this.#placement, this.#log.state.ruleVersion);
@@ -92,8 +99,7 @@ export class DocumentManager {
         {
           type: 'rule-changed',
           message: `placement rule ${ruleName(rule)} was ${outcome}`,
-          actor: options.actor,
-          reason: options.note,
+          ...options.author,
         },
       ]);
       assert(result.type === 'done', 'another member changed the placement rules', { base: change.baseVersion });
@@ -109,28 +115,24 @@ export class DocumentManager {
   // ------------------------------------------------------------------------------------------- documents of all kinds
 
   /** Creates and changes documents atomically. */
-  apply(
-    documents: readonly unknown[],
-    options: { readonly dryRun: boolean; readonly author: Author },
-  ): Promise<DocumentsPlan> {
-    return this.#changeAll(() => planDocuments(this.#view(options.author), documents), options);
+  apply(documents: readonly unknown[], options: ChangeOptions): Promise<DocumentsPlan> {
+    return this.#changeAll(() => planDocuments(this.#view(options), documents), options);
   }
 
   /** Deletes a document. An `expectVersion` of 0 is not checked. */
   delete(
     kind: string,
     name: string,
-    options: { readonly expectVersion: number; readonly dryRun: boolean; readonly author: Author },
+    options: ChangeOptions & { readonly expectVersion: number },
   ): Promise<DocumentsPlan> {
-    const { expectVersion, author } = options;
-    return this.#changeAll(() => planDeleteDocument(this.#view(author), kind, name, expectVersion), options);
+    return this.#changeAll(() => planDeleteDocument(this.#view(options), kind, name, options.expectVersion), options);
   }
 
   list(kind: string, name: string): readonly AnyDocument[] | Refusal {
-    return listDocuments(this.#view(undefined), kind, name);
+    return listDocuments(this.#view({}), kind, name);
   }
 
-  #view(author: Author | undefined): DocumentsView {
+  #view({ author, certificates }: Partial<ChangeOptions>): DocumentsView {
     const { cluster, resources } = this.#placement;
     return {
       cluster,
@@ -138,6 +140,7 @@ export class DocumentManager {
       rules: this.#placement.ruleView(this.#log.state.ruleVersion),
       settings: this.#log.state.settings,
       access: this.#log.state.access,
+      certificates,
       streams: this.#log.state.streams,
       featureLevel: this.#log.state.featureLevel,
       switches: this.#log.state.switches,
@@ -148,10 +151,7 @@ export class DocumentManager {
   }
 
   /** A dry run and a refusal change nothing. A crash before the write is durable leaves everything as it was. */
-  #changeAll(
-    plan: () => DocumentsPlan,
-    { dryRun, author }: { readonly dryRun: boolean; readonly author: Author },
-  ): Promise<DocumentsPlan> {
+  #changeAll(plan: () => DocumentsPlan, { dryRun, author }: ChangeOptions): Promise<DocumentsPlan> {
     return this.inTurn(async () => {
       const planned = plan();
       if (planned.refusal === undefined && !dryRun) {

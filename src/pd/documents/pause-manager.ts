@@ -14,6 +14,7 @@ export interface PauseOptions {
   /** The duration of the pause; 0 means until it is resumed. */
   readonly forMs: number;
   readonly actor: string;
+  readonly certificate?: string | undefined;
   /** If set, the request is refused unless the region has exactly this epoch. */
   readonly expectEpoch?: RegionEpoch;
 }
@@ -49,7 +50,7 @@ export class PauseManager {
 
   /** Stops all PD activity on a region. A crash before the pause is durable leaves the region as it was. */
   async pause(id: RegionId, options: PauseOptions): Promise<Result<PauseOutcome>> {
-    const { reason, forMs, actor, expectEpoch } = options;
+    const { reason, forMs, actor, certificate, expectEpoch } = options;
     const planned = this.#act((placement) => placement.planPause(id, reason, forMs, actor, expectEpoch));
     if (planned.type === 'refused') {
       return planned;
@@ -57,7 +58,7 @@ export class PauseManager {
     const pause = planned.value;
     const until = forMs === 0 ? '' : ` for ${Math.ceil(forMs / 1_000)} s`;
     const result = await this.#auditor.change({ type: 'pause-range', pause }, [
-      { type: 'region-paused', message: `region ${id} was paused${until}`, regionId: id, actor, reason },
+      { type: 'region-paused', message: `region ${id} was paused${until}`, regionId: id, actor, reason, certificate },
     ]);
     if (result.type === 'refused') {
       return refused(
@@ -80,9 +81,9 @@ export class PauseManager {
   /** Resumes a region, and returns whether any part of it was paused. */
   async resume(
     id: RegionId,
-    options: { readonly actor: string; readonly reason?: string; readonly expectEpoch?: RegionEpoch },
+    options: Omit<PauseOptions, 'forMs' | 'reason'> & { readonly reason?: string },
   ): Promise<Result<boolean>> {
-    const { actor, reason = '' } = options;
+    const { actor, reason = '', certificate } = options;
     const found = this.#act((placement) => {
       const info = placement.cluster.tree.get(id);
       return info === undefined
@@ -103,7 +104,7 @@ export class PauseManager {
       return ok(false);
     }
     await this.#auditor.change({ type: 'resume-range', range: found.range }, [
-      { type: 'region-paused', message: `region ${id} was resumed`, regionId: id, actor, reason },
+      { type: 'region-paused', message: `region ${id} was resumed`, regionId: id, actor, reason, certificate },
     ]);
     this.#act((placement) => placement.resources.pauses.set(this.#log.state.pauses));
     return ok(true);

@@ -61,7 +61,11 @@ export class ReloadKeeper {
   }
 
   /** @param total regions that have the keys now */
-  start(order: ReloadOrder, left: readonly KeyRange[], total: number): Promise<Result<ReloadJob>> {
+  start(
+    { certificate, ...order }: ReloadOrder & Author,
+    left: readonly KeyRange[],
+    total: number,
+  ): Promise<Result<ReloadJob>> {
     return this.#changes.runExclusive(async () => {
       const busy = this.busy();
       if (busy !== undefined) {
@@ -85,7 +89,9 @@ export class ReloadKeeper {
         order.storeId === 0
           ? ''
           : ` of store ${order.storeId}${order.isAuthoritative ? ', whose data is authoritative' : ''}`;
-      await this.#write(job, [told(job, `started: ${formatNumberOf(total, 'region')}${of}`, order)]);
+      await this.#write(job, [
+        told(job, `started: ${formatNumberOf(total, 'region')}${of}`, { ...order, certificate }),
+      ]);
       return ok(job);
     });
   }
@@ -191,6 +197,7 @@ const told = ({ id }: ReloadJob, what: string, author?: Author): EventInput => (
   message: `reload ${id} ${what}`,
   actor: author?.actor ?? '',
   reason: author?.reason ?? '',
+  certificate: author?.certificate,
 });
 
 /** Regions that were reloaded tell of that themselves. */

@@ -10,6 +10,7 @@ export interface SwitchOptions {
   /** How long it is to be off; 0 = until it is switched on. Nothing to one that is switched on. */
   readonly offMs?: number;
   readonly reason?: string;
+  readonly certificate?: string | undefined;
   /** Refused unless it was set so often before. */
   readonly expectVersion?: number;
 }
@@ -27,7 +28,7 @@ export class ScheduleControls {
     actor: string,
     options: SwitchOptions = {},
   ): Promise<Refusal | undefined> {
-    const { offMs = 0, reason = '', expectVersion } = options;
+    const { offMs = 0, reason = '', certificate, expectVersion } = options;
     if (!Number.isSafeInteger(offMs) || offMs < 0 || offMs > SWITCH_OFF_MAX_MS || (enabled && offMs > 0)) {
       return refuse(
         'InvalidArgument',
@@ -45,7 +46,15 @@ export class ScheduleControls {
         ...(offMs === 0 ? {} : { untilWallMs }),
         ...(expectVersion === undefined ? {} : { expectVersion }),
       },
-      [{ type: 'switch', message: `${name} was switched ${enabled ? 'on' : 'off'}${until}`, actor, reason }],
+      [
+        {
+          type: 'switch',
+          message: `${name} was switched ${enabled ? 'on' : 'off'}${until}`,
+          actor,
+          reason,
+          certificate,
+        },
+      ],
     );
     if (result.type === 'refused') {
       return versionConflict(`the switch ${name}`, this.switchVersion(name), expectVersion ?? 0, { name });
@@ -60,7 +69,7 @@ export class ScheduleControls {
   }
 
   /** What the cluster remembers of its founding. A Config document wins over it, so it is refused beside one. */
-  async setMaxReplicas(maxReplicas: number): Promise<Refusal | undefined> {
+  async setMaxReplicas(maxReplicas: number, author?: Author): Promise<Refusal | undefined> {
     if (this.#ctx.log.state.settings.values.has('max-replicas')) {
       return refuse(
         'Conflict',
@@ -69,7 +78,7 @@ export class ScheduleControls {
       );
     }
     const result = await this.#ctx.auditor.change({ type: 'set-max-replicas', maxReplicas }, [
-      { type: 'replica-count', message: `the number of replicas per region was set to ${maxReplicas}` },
+      { type: 'replica-count', message: `the number of replicas per region was set to ${maxReplicas}`, ...author },
     ]);
     if (result.type === 'refused') {
       return refuse('InvalidArgument', `${maxReplicas} is not a valid number of replicas`, 'give a positive integer');

@@ -52,7 +52,7 @@ export class SchedulerManager {
   async #run(
     name: SwitchName,
     change: SchedulerChange,
-    { dryRun, expectVersion, actor, reason }: SchedulerChangeOptions,
+    { dryRun, expectVersion, ...author }: SchedulerChangeOptions,
   ): Promise<Result<SchedulerPlan>> {
     const planned = planSchedulerChange(this.#placement.cluster, name, change, expectVersion);
     if (planned.type === 'refused' || planned.value.record === undefined || dryRun) {
@@ -60,7 +60,7 @@ export class SchedulerManager {
     }
     const { record, baseVersion, text } = planned.value;
     const result = await this.#auditor.change({ type: 'change-scheduler', record, baseVersion }, [
-      { type: 'scheduler-changed', message: `${name} ${text}`, actor, reason },
+      { type: 'scheduler-changed', message: `${name} ${text}`, ...author },
     ]);
     assert(result.type === 'done', 'another member changed a scheduler', { name, base: baseVersion });
     this.load();

@@ -96,6 +96,8 @@ export const REFUSAL_CODES = [
   'DuplicatePod',
   'NotStalled',
   'NeedsRestart',
+  'CertificateInUse',
+  'CertificateRevoked',
   // Placement rules.
   'InvalidRule',
   'NoVoterRule',

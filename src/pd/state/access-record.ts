@@ -2,7 +2,7 @@
 import { prefixEnd, utf8 } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { decodeRecord, encodeRecord, fieldArray, fieldInt, fieldText } from '../../codec/record.ts';
-import type { AccessEntry } from '../../meta/access.ts';
+import { type AccessEntry, newerFieldsOf } from '../../meta/access.ts';
 
 const VERSION = 1;
 const PREFIX = 'pd/access/';
@@ -11,11 +11,13 @@ export const ACCESS_KEYS: KeyRange = { start: utf8(PREFIX), end: prefixEnd(utf8(
 
 export const accessKey = ({ kind, name }: AccessEntry): Uint8Array => utf8(`${PREFIX}${kind}/${name}`);
 
-export const encodeAccess = ({ kind, name, version, fingerprints, read, write, isDeleted }: AccessEntry): Uint8Array =>
-  encodeRecord(VERSION, [kind, name, version, fingerprints, read, write, isDeleted]);
+export function encodeAccess(entry: AccessEntry): Uint8Array {
+  const { kind, name, version, fingerprints, read, write, isDeleted } = entry;
+  return encodeRecord(VERSION, [kind, name, version, fingerprints, read, write, isDeleted, ...newerFieldsOf(entry)]);
+}
 
 export function decodeAccess(bytes: Uint8Array): AccessEntry {
-  const [kind, name, version, fingerprints, read, write, isDeleted] = decodeRecord(
+  const [kind, name, version, fingerprints, read, write, isDeleted, isAcceptedByName, certificates] = decodeRecord(
     bytes,
     'access entry',
     VERSION,
@@ -30,5 +32,15 @@ export function decodeAccess(bytes: Uint8Array): AccessEntry {
     read: texts(read, 'prefixes'),
     write: texts(write, 'prefixes'),
     isDeleted: isDeleted === true,
+    ...(isAcceptedByName === true && { isAcceptedByName }),
+    certificates: fieldArray(certificates ?? [], 'certificates').map((described) => {
+      const [fingerprint, keyFingerprint, expiryMs] = fieldArray(described, 'certificate');
+      return {
+        name: fieldText(name, 'name'),
+        fingerprint: fieldText(fingerprint, 'fingerprint'),
+        keyFingerprint: fieldText(keyFingerprint, 'key fingerprint'),
+        expiryMs: fieldInt(expiryMs, 'expiry'),
+      };
+    }),
   };
 }

@@ -13,6 +13,7 @@ export const AUDIT_ENTRIES_MAX = 10_000;
 export const AUDIT_BYTES_MAX: number = 2 * 1024 * 1024;
 /** Longer texts are cut when an entry is made, UTF-16 units. */
 export const AUDIT_TEXT_CHARS_MAX = 1_024;
+export const AUDIT_NAME_CHARS_MAX = 128;
 /** What an entry takes besides its texts. */
 const ENTRY_BYTES = 64;
 
@@ -27,6 +28,8 @@ export interface AuditInput {
   readonly actor: string;
   /** Empty when none was given. */
   readonly reason: string;
+  /** The name in the actor's certificate. Older members drop it, so it does not count towards the size of the log. */
+  readonly certificate?: string;
   /** 0 = none is concerned. */
   readonly regionId: number;
   readonly storeId: number;
@@ -129,6 +132,7 @@ export const packAudit = (input: AuditInput): readonly unknown[] => [
   input.regionId,
   input.storeId,
   input.operatorId,
+  ...(input.certificate === undefined ? [] : [input.certificate]),
 ];
 
 function text(value: unknown): string {
@@ -150,6 +154,7 @@ export function unpackAudit(value: unknown): AuditInput {
     regionId: fieldInt(f[5], 'region of an audit entry'),
     storeId: fieldInt(f[6], 'store of an audit entry'),
     operatorId: fieldInt(f[7], 'operator of an audit entry'),
+    ...(f[8] !== undefined && { certificate: text(f[8]) }),
   };
 }
 

@@ -17,6 +17,7 @@ import type { StoreTarget } from './store-planner.ts';
 export interface StoreChangeOptions {
   readonly actor: string;
   readonly reason?: string;
+  readonly certificate?: string | undefined;
   /** If set, the change is refused unless the settings have this version. */
   readonly expectVersion?: number;
 }
@@ -75,13 +76,14 @@ export class StoreManager {
 
   /** Drains, removes or restores a store at an administrator's request. */
   async setState(id: StoreId, target: StoreTarget, options: StoreStateOptions): Promise<Refusal | undefined> {
-    const { actor, reason = '' } = options;
+    const { actor, reason = '', certificate } = options;
     const event: EventInput = {
       type: 'store-state',
       message: `store ${id} was set to ${target}`,
       storeId: id,
       actor,
       reason,
+      certificate,
     };
     const result = await this.#plan(id, () => {
       const { physicallyDestroyed, expectVersion } = options;
@@ -102,13 +104,14 @@ export class StoreManager {
     change: StoreSettingsChange,
     options: StoreChangeOptions,
   ): Promise<Refusal | undefined> {
-    const { actor, reason = '' } = options;
+    const { actor, reason = '', certificate } = options;
     const event: EventInput = {
       type: 'store-settings',
       message: `settings of store ${id} were changed: ${JSON.stringify(change)}`,
       storeId: id,
       actor,
       reason,
+      certificate,
     };
     const result = await this.#plan(id, () => {
       const planned = this.#placement.planStoreSettings(id, change, options.expectVersion);
@@ -123,7 +126,7 @@ export class StoreManager {
   async setPause(
     id: StoreId,
     order: StorePauseOrder | undefined,
-    { actor, reason = '', expectVersion, dryRun }: StoreChangeOptions & { readonly dryRun: boolean },
+    { actor, reason = '', certificate, expectVersion, dryRun }: StoreChangeOptions & { readonly dryRun: boolean },
   ): Promise<Refusal | undefined> {
     const result = await this.#plan(id, () => {
       const { cluster } = this.#placement;
@@ -140,7 +143,10 @@ export class StoreManager {
         pause === undefined
           ? `store ${id} was resumed`
           : `store ${id} was ${pause.isUnavailable === true ? 'made unavailable' : 'paused'} for ${Math.ceil((pause.untilWallMs - pause.sinceWallMs) / 1_000)} s`;
-      return { type: 'ok', value: { record, event: { type: 'store-state', message, storeId: id, actor, reason } } };
+      return {
+        type: 'ok',
+        value: { record, event: { type: 'store-state', message, storeId: id, actor, reason, certificate } },
+      };
     });
     return result.type === 'refused' ? result.refusal : undefined;
   }

@@ -9,7 +9,7 @@ import { assert } from '../../base/assert.ts';
 import type { StoreId } from '../../base/ids.ts';
 import { type Clock, sleep } from '../../env/clock.ts';
 import type { Logger } from '../../env/log.ts';
-import { FEATURE_LEVEL, PD_STATE_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
+import { FEATURE_LEVEL, FIRST_FEATURE_LEVEL, PD_STATE_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
 import type { ClusterReport, ProcessReport } from '../../meta/heartbeat.ts';
 import type { StoreInfo } from '../cluster/store-info.ts';
 import type { Placement } from '../placement.ts';
@@ -49,6 +49,7 @@ export class ProcessManager {
   #raising: { readonly level: number; readonly done: Promise<unknown> } | undefined;
   /** The number of store registrations in flight. */
   #joining = 0;
+  #lastJoinMs = -Infinity;
 
   constructor(options: ProcessManagerOptions) {
     this.#options = options;
@@ -83,6 +84,7 @@ export class ProcessManager {
       return refusal;
     } finally {
       this.#joining--;
+      this.#lastJoinMs = this.#options.clock.monoMs();
     }
   }
 
@@ -111,6 +113,7 @@ export class ProcessManager {
 
   /** Returns the cluster report for a store. @throws the errors of a proposal, if leadership is lost */
   async report(): Promise<ClusterReport> {
+    await this.raiseFirstLevel(this.#lastJoinMs);
     await this.#raiseLevel();
     const { featureLevel } = this;
     // Nothing is stamped with cluster time below the feature level that also persists the bound.
@@ -150,6 +153,22 @@ export class ProcessManager {
       await sleep(clock, LOOK_AGAIN_MS, 'pd-member-level');
     }
     return below().map(({ name }) => name);
+  }
+
+  /**
+   * Gives a new cluster its feature level. Its processes start together, so this waits briefly for those that have not reported yet.
+   * @param sinceMs the time from which the wait counts
+   */
+  async raiseFirstLevel(sinceMs: number = this.#options.clock.monoMs()): Promise<void> {
+    const { clock, placement } = this.#options;
+    const isNew = (): boolean => this.featureLevel === FIRST_FEATURE_LEVEL && placement.cluster.bootstrapped;
+    const isIncomplete = (): boolean => this.#joining > 0 || this.#processes().some(({ sight }) => sight === undefined);
+    while (isNew() && isIncomplete() && clock.monoMs() < sinceMs + REDIALLED_BY_MS) {
+      await sleep(clock, LOOK_AGAIN_MS, 'pd-first-level');
+    }
+    if (isNew()) {
+      await this.#raiseLevel();
+    }
   }
 
   /** Raises the level as soon as every process supports a higher one. */

@@ -10,9 +10,11 @@ export const ROLE_MARK = 'braid-role:';
 const valuesOf = (subject: string, start: string): string[] =>
   subject.split(/\n| \+ /).flatMap((part) => (part.startsWith(start) ? [part.substring(start.length)] : []));
 
+const roleWordsIn = (subject: string): string[] => valuesOf(subject.toLowerCase(), `ou=${ROLE_MARK}`);
+
 /** All rights without a role. Of several the least counts, and a misspelt one gives none. So does `user` together with another. */
 export function roleIn({ subject = '' }: Partial<Pick<X509Certificate, 'subject'>>): CallerRole {
-  const words = valuesOf(subject.toLowerCase(), `ou=${ROLE_MARK}`);
+  const words = roleWordsIn(subject);
   if (words.length === 1 && words[0] === 'user') {
     return 'user';
   }
@@ -27,6 +29,8 @@ export const identityOf = (certificate: X509Certificate): Identity => ({
   name: valuesOf(certificate.subject ?? '', 'CN=').join(),
   fingerprint: sha256(certificate.raw),
   keyFingerprint: sha256(certificate.publicKey.export({ type: 'spki', format: 'der' })),
+  expiryMs: Date.parse(certificate.validTo),
+  isRoleMissing: roleWordsIn(certificate.subject ?? '').length === 0,
 });
 
 /** Asks the gate about a client whose certificate was accepted. */

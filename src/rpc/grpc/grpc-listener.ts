@@ -216,6 +216,9 @@ function guarded<Input, Output>(
 ): typeof handler {
   const isAllowed = denialOfMethod(role, path, roles) === undefined;
   return (input, call) => {
+    if (call.caller?.isEvicted === true) {
+      throw new RpcError(RpcStatus.UNAVAILABLE, 'the rights of this connection have changed: reconnect');
+    }
     if (isAllowed && call.role === role) {
       return handler(input, call);
     }

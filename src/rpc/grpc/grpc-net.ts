@@ -3,12 +3,12 @@
  * moves bytes and knows no message. A process has one network, and with it one set of certificates for all it dials
  * and serves.
  */
-import type { CertificateExpiry, Channel, Listener, Net, ServiceTable } from '../../env/net.ts';
+import type { CertificateExpiry, Channel, Identity, Listener, Net, ServiceTable } from '../../env/net.ts';
 import { assert } from '../../base/assert.ts';
 import { GrpcChannel } from './grpc-channel.ts';
 import { type GrpcListener, listenGrpc } from './grpc-listener.ts';
 import { type GrpcNetOptions, type ResolvedGrpcNetOptions, resolveGrpcNetOptions } from './options.ts';
-import { expiryOf, type TlsCredentials } from './tls-credentials.ts';
+import { expiryOf, ownIdentity, type TlsCredentials } from './tls-credentials.ts';
 
 /** A Net whose channels and listeners are closed together. */
 export class GrpcNet implements Net {
@@ -27,6 +27,10 @@ export class GrpcNet implements Net {
 
   certificateExpiry(): CertificateExpiry {
     return expiryOf(this.#options.tls);
+  }
+
+  identity(): Identity | undefined {
+    return ownIdentity(this.#options.tls);
   }
 
   /** @param address `host:port` without a scheme. */

@@ -14,6 +14,7 @@ import { constants } from 'node:crypto';
 import { type Server as TlsServer, type TLSSocket, createServer as createTlsServer } from 'node:tls';
 import { InvariantError } from '../../base/assert.ts';
 import { type CallerRole, RpcError, RpcStatus, type Caller, type Gate } from '../../env/net.ts';
+import { trustPartialChains } from '../../base/partial-chains.ts';
 import type { TlsCredentials } from './tls-credentials.ts';
 import { lastWords } from './pages.ts';
 import { refusalFrames, refusalOf, refusalPage } from './tls-refusal.ts';
@@ -162,7 +163,10 @@ export class Port {
 
   /** Open connections keep what they began with. */
   renewTls(tls: TlsCredentials): void {
-    this.#tls?.setSecureContext(secureSettings(tls));
+    if (this.#tls !== undefined) {
+      this.#tls.setSecureContext(secureSettings(tls));
+      trustPartialChains(this.#tls);
+    }
   }
 
   #createTls(tls: TlsCredentials): TlsServer {
@@ -176,6 +180,7 @@ export class Port {
       requestCert: true,
       rejectUnauthorized: false,
     });
+    trustPartialChains(server);
     server.on('secureConnection', (socket: TLSSocket & CallerSocket) => {
       socket.on('error', () => undefined);
       const verdict = refusalOf(socket) ?? (gate && admitTo(gate, socket));

@@ -5,9 +5,9 @@
 import { type KeyObject, X509Certificate, createPrivateKey } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { type SecureContext, createSecureContext } from 'node:tls';
-import type { CertificateExpiry } from '../../env/net.ts';
+import type { CertificateExpiry, Identity } from '../../env/net.ts';
 import { TlsFailure } from '../tls-failure.ts';
-import { roleIn } from './certificate-role.ts';
+import { identityOf, ROLE_MARK } from './certificate-role.ts';
 
 /** Where certificates come from: each a path of a PEM file, or its content. */
 export interface TlsSources {
@@ -117,7 +117,11 @@ export function loadTls(sources: TlsSources, nowMs: number = Date.now()): TlsCre
   const ca = load('ca', sources.ca);
   readCertificates('ca', ca);
   if (sources.cert === undefined && sources.key === undefined) {
-    return { ca: ca.bytes, own: undefined, context: createSecureContext({ ca: ca.bytes }) };
+    return {
+      ca: ca.bytes,
+      own: undefined,
+      context: createSecureContext({ ca: ca.bytes, allowPartialTrustChain: true }),
+    };
   }
   if (sources.cert === undefined || sources.key === undefined) {
     const [given, missing]: [Part, Part] = sources.key === undefined ? ['cert', 'key'] : ['key', 'cert'];
@@ -141,14 +145,24 @@ export function loadTls(sources: TlsSources, nowMs: number = Date.now()): TlsCre
   return {
     ca: ca.bytes,
     own: { cert: cert.bytes, key: key.bytes },
-    context: createSecureContext({ ca: ca.bytes, cert: cert.bytes, key: key.bytes }),
+    context: createSecureContext({ ca: ca.bytes, cert: cert.bytes, key: key.bytes, allowPartialTrustChain: true }),
   };
 }
 
+export const ownIdentity = (tls: TlsCredentials | undefined): Identity | undefined =>
+  tls?.own && identityOf(new X509Certificate(tls.own.cert));
+
 /** As {@link loadTls}, for a store or placement member. @throws TlsFailure */
-export function loadServerTls(sources: TlsSources): TlsCredentials {
+export function loadServerTls(sources: TlsSources & { readonly requireRole?: boolean }): TlsCredentials {
   const credentials = loadTls(sources);
-  const role = credentials.own === undefined ? 'admin' : roleIn(new X509Certificate(credentials.own.cert));
+  const { role = 'admin', isRoleMissing = false } = ownIdentity(credentials) ?? {};
+  if (isRoleMissing && sources.requireRole === true) {
+    throw new TlsFailure(
+      'client-role',
+      `the certificate of ${flagOf('cert')} has no role, which tls.require-role forbids`,
+      `issue one with OU=${ROLE_MARK}admin in its subject, or turn the setting off`,
+    );
+  }
   if (role !== 'admin') {
     throw new TlsFailure(
       'client-role',

@@ -85,6 +85,14 @@ const REFUSED_BECAUSE: Readonly<Record<Exclude<RefusalWord, 'certificate-require
   untrusted: 'it cannot be verified',
   revoked: 'it was revoked',
   'unknown-user': 'no user of this cluster lists it',
+  'role-required': 'it has no role, which this cluster requires (tls.require-role)',
+};
+
+const NEW_CERTIFICATE = 'ask the administrator for a new certificate; "braid ctl user list" shows the users';
+const REMEDIES: Readonly<Partial<Record<RefusalWord, string>>> = {
+  revoked: NEW_CERTIFICATE,
+  'unknown-user': NEW_CERTIFICATE,
+  'role-required': 'issue a certificate with OU=braid-role:user, read, write or admin in its subject',
 };
 
 /** What the server says about the certificate of this side. */
@@ -98,9 +106,8 @@ function aboutOwn(address: string, word: RefusalWord): TlsFailure {
     : new TlsFailure(
         'certificate-refused',
         `${address} rejected the client certificate: ${REFUSED_BECAUSE[word]}`,
-        word === 'revoked' || word === 'unknown-user'
-          ? 'ask the administrator for a new certificate; "braid ctl user list" shows the users'
-          : 'pass a certificate signed by the CA of this cluster to --tls-cert and --tls-key (tls.cert, tls.key)',
+        REMEDIES[word] ??
+          'pass a certificate signed by the CA of this cluster to --tls-cert and --tls-key (tls.cert, tls.key)',
       );
 }
 

@@ -13,7 +13,8 @@ export type RefusalWord =
   | 'unknown-authority'
   | 'untrusted'
   | 'revoked'
-  | 'unknown-user';
+  | 'unknown-user'
+  | 'role-required';
 
 /** Stands before the word. */
 export const REFUSAL_MARK = 'braid-tls-refused: ';

@@ -7,22 +7,38 @@
  * ```
  */
 import type { Env } from '../../env/env.ts';
-import type { Caller, Connection, Gate, Identity, KeyRights } from '../../env/net.ts';
+import type { Caller, CallerRole, Connection, Gate, Identity, KeyRights } from '../../env/net.ts';
 import type { Denial } from '../../gen/braid/access/v1/access.ts';
 import type { AccessTable } from '../../meta/access.ts';
 import { denialLimit } from './denial-limit.ts';
 import { hasRange, rightsOf } from './rights.ts';
+import { SeenCertificates } from './seen-certificates.ts';
 
 const LOG_PERIOD_MS = 60_000;
+/** How long the connection of an evicted caller stays open for the answers to its calls in flight. */
+const DRAIN_MS = 1_000;
 const NO_RIGHTS: KeyRights = { read: [], write: [] };
+
+type Refusal = Exclude<ReturnType<Gate['admit']>, Caller>;
+type Grant = Pick<Caller, 'role' | 'rights'>;
+
+interface Admitted {
+  readonly identity: Identity;
+  readonly caller: { -readonly [Field in keyof Caller]: Caller[Field] };
+  readonly streams: Set<() => void>;
+}
 
 const includes = (now: KeyRights, before: KeyRights): boolean =>
   before.read.every((range) => hasRange(now.read, range)) && before.write.every((range) => hasRange(now.write, range));
 
 export class AccessGate implements Gate {
+  readonly seen: SeenCertificates = new SeenCertificates();
+  readonly #clock: Env['clock'];
   readonly #table: () => AccessTable | undefined;
   readonly #note: (denial: Denial) => void;
-  readonly #open = new Map<Connection, Identity & { rights: KeyRights | undefined }>();
+  readonly #requiresRole: boolean;
+  readonly #open = new Map<Connection, Admitted>();
+  readonly #draining = new Set<Connection>();
   #enforced: string | undefined;
 
   /** @param table returns undefined while the process starts */
@@ -30,9 +46,12 @@ export class AccessGate implements Gate {
     { clock, log }: Pick<Env, 'clock' | 'log'>,
     table: () => AccessTable | undefined,
     audit: (denial: Denial) => void,
+    requiresRole: boolean = false,
   ) {
     const isRecorded = denialLimit(clock, LOG_PERIOD_MS);
+    this.#clock = clock;
     this.#table = table;
+    this.#requiresRole = requiresRole;
     this.#note = (denial) => {
       if (isRecorded(denial.caller)) {
         log.warn({ caller: denial.caller, reason: denial.message }, 'access was denied');
@@ -41,19 +60,38 @@ export class AccessGate implements Gate {
     };
   }
 
+  /** Whether an evicted caller is still connected. */
+  get isDraining(): boolean {
+    return this.#draining.size > 0;
+  }
+
   admit(identity: Identity, connection: Connection): ReturnType<Gate['admit']> {
-    const noteDenial = (message: string): void => this.#note({ caller: identity.name, message });
     const verdict = this.#judge(identity);
     if (typeof verdict === 'string') {
       if (verdict !== 'starting') {
-        noteDenial(`the certificate ${identity.fingerprint} was refused: ${verdict}`);
+        const message = `the certificate ${identity.fingerprint} was refused: ${verdict}`;
+        this.#note({ caller: identity.name, message });
       }
       return verdict;
     }
-    const caller: Caller = { ...identity, rights: verdict, noteDenial };
-    this.#open.set(connection, caller);
-    connection.once('close', () => this.#open.delete(connection));
+    if (verdict.role === 'user') {
+      this.seen.add(identity);
+    }
+    const streams = new Set<() => void>();
+    const caller = this.#callerOf(identity, verdict, streams);
+    this.#open.set(connection, { identity, caller, streams });
+    connection.once('close', () => {
+      this.#open.delete(connection);
+      this.#draining.delete(connection);
+    });
     return caller;
+  }
+
+  /** Returns the caller of a call that another store has forwarded for a user. That store has checked the user's certificate. */
+  forwardedBy(store: Identity, name: string): Caller {
+    const user = this.#table()?.get('User', name);
+    const rights = user === undefined ? NO_RIGHTS : rightsOf(user);
+    return this.#callerOf({ ...store, name }, { role: 'user', rights }, new Set());
   }
 
   /** Call this after the table may have changed. Scans and watches were checked when they began, so any loss closes the connection. */
@@ -63,35 +101,69 @@ export class AccessGate implements Gate {
       return;
     }
     this.#enforced = digest;
-    for (const [connection, caller] of this.#open) {
-      const verdict = this.#judge(caller);
-      if (typeof verdict === 'string' || !includes(verdict ?? NO_RIGHTS, caller.rights ?? NO_RIGHTS)) {
-        caller.rights = NO_RIGHTS;
-        connection.destroy();
+    for (const [connection, admitted] of this.#open) {
+      const { identity, caller } = admitted;
+      const verdict = this.#judge(identity);
+      if (
+        typeof verdict === 'string' ||
+        verdict.role !== caller.role ||
+        !includes(verdict.rights ?? NO_RIGHTS, caller.rights ?? NO_RIGHTS)
+      ) {
+        this.#evict(connection, admitted);
       } else {
-        caller.rights = verdict;
+        caller.rights = verdict.rights;
       }
     }
   }
 
-  #judge({
-    role,
-    name,
-    fingerprint,
-    keyFingerprint,
-  }: Identity): KeyRights | Exclude<ReturnType<Gate['admit']>, Caller> | undefined {
+  /** A client whose certificate was renewed reconnects and continues, so its writes in flight must not lose their answers. */
+  #evict(connection: Connection, { caller, streams }: Admitted): void {
+    this.#open.delete(connection);
+    caller.rights = NO_RIGHTS;
+    caller.isEvicted = true;
+    if (streams.size === 0) {
+      connection.destroy();
+    } else {
+      this.#draining.add(connection);
+      this.#clock.setTimer(DRAIN_MS, () => connection.destroy(), 'access-drain');
+      streams.forEach((drain) => drain());
+    }
+  }
+
+  #callerOf(identity: Identity, grant: Grant, streams: Set<() => void>): Admitted['caller'] {
+    return {
+      ...identity,
+      ...grant,
+      isEvicted: false,
+      noteDenial: (message) => this.#note({ caller: identity.name, message }),
+      onEviction: (listener) => {
+        streams.add(listener);
+        return () => void streams.delete(listener);
+      },
+    };
+  }
+
+  #judge(identity: Identity): Grant | Refusal {
+    const { name, fingerprint, keyFingerprint, isRoleMissing } = identity;
     const table = this.#table();
+    if (isRoleMissing && this.#requiresRole) {
+      return 'role-required';
+    }
+    // Many issuers drop the role from a subject. That must not turn a user into an administrator.
+    const role: CallerRole = isRoleMissing && table?.isUserName(name) === true ? 'user' : identity.role;
     if (table === undefined) {
       // A PD member that joins gets its table from the other members.
-      return role === 'user' ? 'starting' : undefined;
+      return role === 'user' ? 'starting' : { role, rights: undefined };
     }
     if (table.isRevoked(fingerprint) || table.isRevoked(keyFingerprint)) {
       return 'revoked';
     }
     if (role !== 'user') {
-      return undefined;
+      return { role, rights: undefined };
     }
     const user = table.get('User', name);
-    return user?.fingerprints.includes(fingerprint) === true ? rightsOf(user) : 'unknown-user';
+    return user !== undefined && (user.isAcceptedByName === true || user.fingerprints.includes(fingerprint))
+      ? { role, rights: rightsOf(user) }
+      : 'unknown-user';
   }
 }

@@ -8,9 +8,10 @@ import { sleep } from '../../env/clock.ts';
 import type { Env } from '../../env/env.ts';
 import { replaceFile } from '../../env/real/directories.ts';
 import type { Denial } from '../../gen/braid/access/v1/access.ts';
-import { type AccessEntry, AccessTable, contentOf } from '../../meta/access.ts';
+import { type AccessEntry, AccessTable, type Certificate, contentOf } from '../../meta/access.ts';
 import type { StorePd } from '../pd-client.ts';
 import { AccessGate } from './access-gate.ts';
+import { DeletedRanges } from './deleted-ranges.ts';
 import { DENIALS_MAX } from './denial-limit.ts';
 
 const ACCESS_FILE = 'ACCESS';
@@ -22,7 +23,10 @@ export async function readSavedAccess(dataDir: string, clusterId: bigint): Promi
   try {
     const saved = JSON.parse(await readFile(join(dataDir, ACCESS_FILE), 'utf8')) as Record<string, unknown>;
     const table = new AccessTable();
-    table.merge(saved['entries'] as AccessEntry[]);
+    // The files of 0.10.0 describe no certificates.
+    table.merge(
+      (saved['entries'] as AccessEntry[]).map((entry) => ({ ...entry, certificates: entry.certificates ?? [] })),
+    );
     return saved['format'] === FORMAT && saved['clusterId'] === String(clusterId) && saved['digest'] === table.digest
       ? table
       : undefined;
@@ -37,15 +41,19 @@ export interface StoreAccessOptions {
   readonly dataDir: string;
   readonly storeId: number;
   readonly saved: AccessTable | undefined;
+  readonly requiresRole?: boolean;
 }
 
 export class StoreAccess {
   readonly table: AccessTable;
   readonly gate: AccessGate;
+  readonly deletions: DeletedRanges = new DeletedRanges();
   readonly #options: StoreAccessOptions;
   readonly #closed = new AbortController();
   readonly #denials: Denial[] = [];
   #lost: AccessEntry[] = [];
+  /** PD's leader keeps the certificates only in memory, so a new one must be told of them again. */
+  #reported = { term: 0, certificates: new WeakSet<Certificate>() };
   #savedDigest: string | undefined;
   #failedDigest: string | undefined;
   #saving: Promise<void> | undefined;
@@ -62,6 +70,7 @@ export class StoreAccess {
           this.#denials.push(denial);
         }
       },
+      options.requiresRole,
     );
   }
 
@@ -70,13 +79,19 @@ export class StoreAccess {
     const { pd, storeId } = this.#options;
     const { digest } = this.table;
     const denials = [...this.#denials];
-    const entries = await pd.reportAccess({
-      storeId,
-      digest,
-      isSaved: digest === this.#savedDigest,
-      lost: this.#lost,
-      denials,
-    });
+    const deletions = this.deletions.take();
+    const seen = this.gate.seen.all.filter((one) => !this.#reported.certificates.has(one));
+    const isSaved = digest === this.#savedDigest && !this.gate.isDraining;
+    const { entries, term } = await pd
+      .reportAccess({ storeId, digest, isSaved, lost: this.#lost, denials, seen, deletions })
+      .catch((cause: unknown) => {
+        deletions.forEach(({ caller, ranges }) => this.deletions.add(caller, ranges));
+        throw cause;
+      });
+    if (term !== this.#reported.term) {
+      this.#reported = { term, certificates: new WeakSet() };
+    }
+    seen.forEach((one) => this.#reported.certificates.add(one));
     this.#denials.splice(0, denials.length);
     this.#lost = [];
     if (entries !== undefined) {
@@ -96,9 +111,10 @@ export class StoreAccess {
     const { signal } = this.#closed;
     while (!signal.aborted) {
       const { digest } = this.table;
+      const hadLost = this.#lost.length > 0;
       await this.report().catch((cause: unknown) => log.debug({ cause }, 'the users could not be read from PD'));
-      // The administrator waits for the confirmation of a change.
-      const isUrgent = this.table.digest !== digest;
+      // The administrator waits for the confirmation of a change, and a PD that has lost entries waits for those.
+      const isUrgent = this.table.digest !== digest || this.gate.isDraining || hadLost !== this.#lost.length > 0;
       await sleep(clock, isUrgent ? REPORT_MS / 10 : REPORT_MS, 'access-report', signal).catch(() => undefined);
     }
   }

@@ -1,30 +1,54 @@
-/** Exchanges users and revocations with the stores during one leadership, and writes denials into the audit log. */
+/** Exchanges users and revocations with the stores during one leadership. */
 import { storeId } from '../../base/ids.ts';
-import type { Denial } from '../../gen/braid/access/v1/access.ts';
 import type { AccessReport, AccessReportReply } from '../../gen/braid/placement/v1/placement.ts';
 import type { AccessEntry } from '../../meta/access.ts';
 import { USER_LEVEL } from '../../meta/feature-level.ts';
-import type { PdNode } from '../../pd/pd-node.ts';
-import { denialLimit } from '../access/denial-limit.ts';
-
-/** The audit log is bounded, and denials must not push the changes out of it. */
-const AUDIT_PERIOD_MS = 3_600_000;
+import { describe, isRevoked } from '../../pd/documents/user-certificates.ts';
+import type { ServiceBuilder } from '../../rpc/service-builder.ts';
+import { adminMethods } from '../../rpc/services/admin.ts';
+import { placementMethods } from '../../rpc/services/placement.ts';
+import type { SeenCertificates } from '../access/seen-certificates.ts';
+import { authorOf } from './author.ts';
+import { CallerAudit } from './caller-audit.ts';
+import type { ChangeGuard } from './change-guard.ts';
+import type { ServiceContext } from './context.ts';
 
 export class AccessReports {
-  readonly #node: PdNode;
-  readonly #isAudited: (caller: string) => boolean;
+  readonly audit: CallerAudit;
+  /** The certificates that this member and the stores have seen. */
+  readonly seen: SeenCertificates;
+  readonly #context: ServiceContext;
+  readonly #guard: Pick<ChangeGuard, 'noteReport'>;
   /** The version of the table that each store enforces and has saved. */
   readonly #confirmed = new Map<number, number>();
 
-  constructor(node: PdNode) {
-    this.#node = node;
-    this.#isAudited = denialLimit(node.env.clock, AUDIT_PERIOD_MS);
+  constructor(context: ServiceContext, seen: SeenCertificates, guard: Pick<ChangeGuard, 'noteReport'>) {
+    this.#context = context;
+    this.#guard = guard;
+    this.seen = seen;
+    this.audit = new CallerAudit(context.node);
   }
 
-  async answer(report: AccessReport): Promise<AccessReportReply['table']> {
-    const { log, auditor, documents } = this.#node;
+  addTo(builder: ServiceBuilder): void {
+    const context = this.#context;
+    builder
+      .unary(placementMethods.reportAccess, async (report, call) => {
+        context.check(report.header, call);
+        return { header: context.header(), term: context.members().term, table: await this.#answer(report) };
+      })
+      .unary(adminMethods.auditRestore, async ({ header, description }, call) => {
+        context.check(header, call);
+        await this.audit.noteRestore(description, authorOf(header, call), (call.role ?? 'admin') !== 'admin');
+        return {};
+      });
+  }
+
+  async #answer(report: AccessReport): Promise<AccessReportReply['table']> {
+    const { log, auditor, documents } = this.#context.node;
     const { access, featureLevel } = log.state;
-    report.denials.forEach((denial) => this.audit(denial, report.storeId));
+    report.denials.forEach((denial) => this.audit.noteDenial(denial, report.storeId));
+    report.seen.forEach((certificate) => this.seen.add(certificate));
+    this.audit.noteDeletions(report.deletions);
     const lost = report.lost.filter((entry) => access.isNews(entry));
     if (lost.length > 0 && featureLevel >= USER_LEVEL) {
       const message = `store ${report.storeId} has restored users and revocations that PD had lost (${lost.length})`;
@@ -33,6 +57,7 @@ export class AccessReports {
       );
       this.#confirmed.clear();
     }
+    this.#guard.noteReport(storeId(report.storeId), report.digest === access.digest);
     if (report.digest !== access.digest) {
       return { entries: access.entries };
     }
@@ -42,23 +67,32 @@ export class AccessReports {
     return undefined;
   }
 
-  audit({ caller: actor, message }: Denial, store?: number): void {
-    const node = this.#node;
-    if (node.isLeading && this.#isAudited(actor)) {
-      const place = store === undefined ? {} : { storeId: storeId(store) };
-      node.inBackground(node.auditor.change(undefined, [{ type: 'access-denied', actor, message, ...place }]));
-    }
+  /** Returns what a document shows besides its spec. */
+  observed(entry: AccessEntry): object {
+    const { stores } = this.#context.node.log.state;
+    const unconfirmedStores = [...stores.values()]
+      .filter(({ store }) => store.state !== 'tombstone' && (this.#confirmed.get(store.id) ?? 0) < entry.version)
+      .map(({ store }) => store.id);
+    return { unconfirmedStores, ...(entry.kind === 'User' && this.#certificatesOf(entry)) };
   }
 
-  /** Returns what a document shows besides its spec. */
-  observed({ kind, version, fingerprints }: AccessEntry): object {
-    const { stores, access } = this.#node.log.state;
-    const unconfirmedStores = [...stores.values()]
-      .filter(({ store }) => store.state !== 'tombstone' && (this.#confirmed.get(store.id) ?? 0) < version)
-      .map(({ store }) => store.id);
+  #certificatesOf({ name, fingerprints, certificates, isAcceptedByName }: AccessEntry): object {
+    const { access } = this.#context.node.log.state;
+    const described = [...certificates, ...this.seen.of(name)];
+    const valid = (list: readonly string[]): string[] => list.filter((one) => !isRevoked(access, described, one));
+    const unlisted = this.seen
+      .of(name)
+      .flatMap(({ fingerprint }) => (fingerprints.includes(fingerprint) ? [] : fingerprint));
+    const validFingerprints = valid(fingerprints);
+    const seenFingerprints = isAcceptedByName === true ? valid(unlisted) : [];
+    // A certificate that PD cannot describe may last longer than the others.
+    const expiryMs = Math.max(
+      ...[...validFingerprints, ...seenFingerprints].map((one) => describe(described, one)?.expiryMs ?? Infinity),
+    );
     return {
-      unconfirmedStores,
-      ...(kind === 'User' && { validFingerprints: fingerprints.filter((one) => !access.isRevoked(one)) }),
+      validFingerprints,
+      seenFingerprints,
+      ...(Number.isFinite(expiryMs) && { certificateExpiryUnixMs: expiryMs }),
     };
   }
 }

@@ -44,7 +44,8 @@ import {
 } from '../../pd/schedule/verdict.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
-import { actorOf } from './actor.ts';
+import type { Author } from '../../pd/cluster/events.ts';
+import { authorOf } from './author.ts';
 import {
   auditToWire,
   checkToWire,
@@ -192,8 +193,7 @@ function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
       context.check(request.header, call);
       const store = id(storeId, request.storeId);
       const refusal = await node.stores.setStoreSettings(store, settingsChangeOf(request), {
-        actor: actorOf(request.header),
-        reason: request.header?.reason ?? '',
+        ...authorOf(request.header, call),
         ...expected(request.expectVersion),
       });
       const info = placement.cluster.store(store);
@@ -217,8 +217,7 @@ function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
       const refusal = await node.stores.setStoreState(store, target, {
         physicallyDestroyed: request.physicallyDestroyed,
         dryRun: request.dryRun,
-        actor: actorOf(request.header),
-        reason: request.header?.reason ?? '',
+        ...authorOf(request.header, call),
         ...expected(request.expectVersion),
       });
       const info = placement.cluster.store(store);
@@ -350,10 +349,10 @@ function listRegions(context: ServiceContext, request: ListRegionsRequest): List
   };
 }
 
-function optionsOf(header: RequestHeader | undefined, options: OperatorOptions | undefined): RequestOptions {
-  const note = options?.reason || (header?.reason ?? '');
+function optionsOf({ reason, ...author }: Author, options: OperatorOptions | undefined): RequestOptions {
+  const note = options?.reason || reason;
   return {
-    actor: actorOf(header),
+    ...author,
     dryRun: options?.dryRun ?? false,
     ...(note === '' ? {} : { note }),
     ...(options?.expectEpoch === undefined ? {} : { expectEpoch: options.expectEpoch }),
@@ -368,7 +367,7 @@ function addChangeCalls(builder: ServiceBuilder, context: ServiceContext): void 
     start: (placement: Placement, options: RequestOptions) => Result<Submitted>,
   ): Promise<SubmitOperatorResponse> => {
     context.check(request.header, call);
-    const options = optionsOf(request.header, request.options);
+    const options = optionsOf(authorOf(request.header, call), request.options);
     const result = context.node.isBootstrapped
       ? context.node.act((placement) => start(placement, options))
       : ({
@@ -537,8 +536,8 @@ function addOperatorCalls(builder: ServiceBuilder, context: ServiceContext): voi
       if (operator === undefined) {
         return { refusal: refusalToWire(operatorMissing(request.which)), operator: undefined };
       }
-      const reason = request.header?.reason ?? '';
-      const refusal = node.act((p) => p.cancelOperator(operator, actorOf(request.header), reason));
+      const { actor, reason, certificate } = authorOf(request.header, call);
+      const refusal = node.act((p) => p.cancelOperator(operator, actor, reason, certificate));
       await node.auditor.written();
       return { refusal: refusal === undefined ? undefined : refusalToWire(refusal), operator: toWire(operator) };
     })
@@ -622,9 +621,10 @@ function addSettingCalls(builder: ServiceBuilder, context: ServiceContext): void
       if (name.type === 'refused') {
         return { refusal: refusalToWire(name.refusal), switch: undefined };
       }
-      const refusal = await node.controls.setSwitch(name.value, request.enabled, actorOf(request.header), {
+      const { actor, ...author } = authorOf(request.header, call);
+      const refusal = await node.controls.setSwitch(name.value, request.enabled, actor, {
         offMs: request.offMs,
-        reason: request.header?.reason ?? '',
+        ...author,
         ...expected(request.expectVersion),
       });
       if (refusal !== undefined) {

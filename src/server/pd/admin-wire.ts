@@ -314,10 +314,15 @@ export const eventToWire = (event: ClusterEvent): WireEvent => ({
   operatorId: event.operatorId ?? 0,
   actor: event.actor ?? '',
   reason: event.reason ?? '',
+  certificate: event.certificate ?? '',
   auditSequence: event.audit ?? 0,
 });
 
-export const auditToWire = ({ wallMs: unixMs, ...entry }: AuditEntry): WireAuditEntry => ({ ...entry, unixMs });
+export const auditToWire = ({ wallMs: unixMs, ...entry }: AuditEntry): WireAuditEntry => ({
+  certificate: '',
+  ...entry,
+  unixMs,
+});
 
 const stepToWire = (step: StepProgress): WireStep => ({
   type: step.type,

@@ -2,14 +2,8 @@
 import { toHex } from '../../base/bytes.ts';
 import { isSafeId, regionId } from '../../base/ids.ts';
 import { RpcError, RpcStatus } from '../../env/net.ts';
-import type {
-  ApplyDocumentsResponse,
-  Document,
-  DocumentResult as WireResult,
-  RequestHeader,
-} from '../../gen/braid/admin/v1/admin.ts';
+import type { ApplyDocumentsResponse, Document, DocumentResult as WireResult } from '../../gen/braid/admin/v1/admin.ts';
 import type { RegionEpoch } from '../../meta/region.ts';
-import type { Author } from '../../pd/cluster/events.ts';
 import type { PauseOutcome } from '../../pd/documents/pause-manager.ts';
 import type { PdNode } from '../../pd/pd-node.ts';
 import type { Placement } from '../../pd/placement.ts';
@@ -42,12 +36,14 @@ import { livePins } from '../../pd/stream/stream.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import { refusalToWire, regionToWire } from './admin-wire.ts';
+import { authorOf } from './author.ts';
 import type { ServiceContext } from './context.ts';
 import { toWirePart } from '../../codec/listed-part-wire.ts';
 import { catalogueOf } from '../../pd/stream/catalogue.ts';
 import { type AccessDocument, accessSpecShown } from '../../pd/documents/access-document.ts';
 import type { AccessReports } from './access-reports.ts';
-import { placementMethods } from '../../rpc/services/placement.ts';
+import { isFields } from '../../pd/documents/fields.ts';
+import { protectedCertificates } from './protected-certificates.ts';
 
 /** Characters of all documents in one request. */
 const REQUEST_CHARS_MAX = 4 * 1024 * 1024;
@@ -57,11 +53,6 @@ const WATCH_WAIT_MAX_MS = 30_000;
 const REGIONS_MAX = 64;
 
 const NO_TLS = 'this has no effect, because the cluster does not use TLS';
-
-const authorOf = (header: RequestHeader | undefined): Author => ({
-  actor: header === undefined || header.actor === '' ? 'an administrator' : header.actor,
-  reason: header?.reason ?? '',
-});
 
 const expectedEpoch = (epoch: RegionEpoch | undefined): { readonly expectEpoch?: RegionEpoch } =>
   epoch === undefined ? {} : { expectEpoch: epoch };
@@ -104,29 +95,36 @@ export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContex
     return answer(await run());
   };
   builder
-    .unary(placementMethods.reportAccess, async (report, call) => {
-      context.check(report.header, call);
-      return { header: context.header(), table: await access.answer(report) };
-    })
     .unary(adminMethods.applyDocuments, (request, call) => {
       context.check(request.header, call);
       if (request.documents.reduce((sum, text) => sum + text.length, 0) > REQUEST_CHARS_MAX) {
         throw new RpcError(RpcStatus.INVALID_ARGUMENT, `documents of more than ${REQUEST_CHARS_MAX} characters`);
       }
       const documents = request.documents.map(fromText);
-      const { dryRun, header } = request;
-      return change(() => node.documents.apply(documents, { dryRun, author: authorOf(header) }));
+      const { dryRun, header, force, certificates: shown } = request;
+      const mayCutOff = documents.some(
+        (one) => isFields(one) && (one['kind'] === 'User' || one['kind'] === 'Revocation'),
+      );
+      return change(async () => {
+        const inUse = mayCutOff && !force ? await protectedCertificates(context, call) : [];
+        const certificates = { shown, inUse, seenOf: (user: string) => access.seen.of(user) };
+        return node.documents.apply(documents, { dryRun, author: authorOf(header, call), certificates });
+      });
     })
     .unary(adminMethods.deleteDocument, (request, call) => {
       context.check(request.header, call);
       const { kind, name, expectVersion, dryRun, header } = request;
-      const author = authorOf(header);
-      return change(() => node.documents.delete(kind, name, { expectVersion, dryRun, author }));
+      const author = authorOf(header, call);
+      return change(async () => {
+        const inUse = kind === 'User' ? await protectedCertificates(context, call) : [];
+        const certificates = { shown: [], inUse, seenOf: (user: string) => access.seen.of(user) };
+        return node.documents.delete(kind, name, { expectVersion, dryRun, author, certificates });
+      });
     })
     .unary(adminMethods.retryAssignment, (request, call) => {
       context.check(request.header, call);
       const { name, header, expectVersion } = request;
-      const author = authorOf(header);
+      const author = authorOf(header, call);
       const plan = (): DocumentPlan => placement.resources.planRetry(name, author, expectVersion);
       return change(() => node.documents.change(plan, { dryRun: false, author }));
     })
@@ -183,7 +181,7 @@ export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContex
       if (!isSafeId(request.regionId) || placement.cluster.tree.get(regionId(request.regionId)) === undefined) {
         return { refusal: refusalToWire(regionNotFound(request.regionId)), changed: false };
       }
-      const author = authorOf(request.header);
+      const author = authorOf(request.header, call);
       const pinned = await node.controls.pinRegion(
         regionId(request.regionId),
         request.pinned,
@@ -196,12 +194,12 @@ export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContex
     })
     .unary(adminMethods.pauseRegion, async (request, call) => {
       context.check(request.header, call);
-      const { actor, reason } = authorOf(request.header);
+      const { reason, ...author } = authorOf(request.header, call);
       const paused = isSafeId(request.regionId)
         ? await node.pauses.pause(regionId(request.regionId), {
             reason: request.reason === '' ? reason : request.reason,
             forMs: request.forMs,
-            actor,
+            ...author,
             ...expectedEpoch(request.expectEpoch),
           })
         : refused<PauseOutcome>(regionNotFound(request.regionId));
@@ -218,7 +216,7 @@ export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContex
       context.check(request.header, call);
       const resumed = isSafeId(request.regionId)
         ? await node.pauses.resume(regionId(request.regionId), {
-            ...authorOf(request.header),
+            ...authorOf(request.header, call),
             ...expectedEpoch(request.expectEpoch),
           })
         : refused<boolean>(regionNotFound(request.regionId));

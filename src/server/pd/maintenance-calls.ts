@@ -32,6 +32,7 @@ import {
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import { operatorToWire, refusalToWire, regionToWire, storeToWire } from './admin-wire.ts';
+import { authorOf } from './author.ts';
 import type { ServiceContext } from './context.ts';
 
 /** Regions changed by one call at most; whoever asks goes on behind them. */
@@ -47,7 +48,7 @@ export function addMaintenanceCalls(builder: ServiceBuilder, context: ServiceCon
   const { node } = context;
   builder.unary(adminMethods.setMaintenance, async (request, call) => {
     context.check(request.header, call);
-    const answer = setMaintenance(context, request);
+    const answer = setMaintenance(context, request, authorOf(request.header, call));
     // Whoever has the answer finds the request in the audit log, whichever member leads then.
     await node.auditor.written();
     return answer;
@@ -72,7 +73,7 @@ export function addStoreMaintenanceCall(builder: ServiceBuilder, context: Servic
       return { refusal: refusalToWire(refusal), store: undefined };
     }
     const id = storeId(request.storeId);
-    const author = authorOf(request.header);
+    const author = authorOf(request.header, call);
     const wish = to === 'available' ? undefined : { ...author, forMs, force, isUnavailable: to === 'unavailable' };
     const refusal = await node.stores.setStorePause(id, wish, {
       ...author,
@@ -93,9 +94,13 @@ const refusedWith = (refusal: Refusal): SetMaintenanceResponse => ({
   rest: undefined,
 });
 
-function setMaintenance(context: ServiceContext, request: SetMaintenanceRequest): SetMaintenanceResponse {
+function setMaintenance(
+  context: ServiceContext,
+  request: SetMaintenanceRequest,
+  author: Author,
+): SetMaintenanceResponse {
   const { node } = context;
-  const wish = wishOf(node, request);
+  const wish = wishOf(node, request, author);
   if (wish.type === 'refused') {
     return refusedWith(wish.refusal);
   }
@@ -120,7 +125,7 @@ function setMaintenance(context: ServiceContext, request: SetMaintenanceRequest)
     const hint = 'reload them one at a time';
     return refusedWith(refuse('InvalidArgument', `${all.length} regions cannot be reloaded in one request`, hint));
   }
-  const results = regions.map((info) => changeOne(context, info, wish.value, request));
+  const results = regions.map((info) => changeOne(context, info, wish.value, request, author));
   const [only] = results;
   return {
     refusal: results.length === 1 ? only?.refusal : undefined,
@@ -167,10 +172,11 @@ function changeOne(
   info: RegionInfo,
   wish: MaintenanceWish,
   request: SetMaintenanceRequest,
+  { certificate }: Author,
 ): MaintenanceResult {
   const { dryRun } = request;
   const region = regionToWire(info, node.placement, clock.monoMs());
-  const options = { actor: wish.by, dryRun, ...(wish.reason === '' ? {} : { note: wish.reason }) };
+  const options = { actor: wish.by, certificate, dryRun, ...(wish.reason === '' ? {} : { note: wish.reason }) };
   const own = wishFor(maintenanceOf(info.region), wish, request);
   const result = node.act((placement) => placement.maintain(info.region.id, own, options));
   return result.type === 'refused'
@@ -185,7 +191,7 @@ function changeOne(
       };
 }
 
-function wishOf(node: PdNode, request: SetMaintenanceRequest): Result<MaintenanceWish> {
+function wishOf(node: PdNode, request: SetMaintenanceRequest, author: Author): Result<MaintenanceWish> {
   const { header, to, forMs, expectVersion } = request;
   const target =
     to === RELOAD || LOCKING.has(to)
@@ -224,7 +230,7 @@ function wishOf(node: PdNode, request: SetMaintenanceRequest): Result<Maintenanc
     ...(afterDrain === undefined ? {} : { afterDrain }),
     expectVersion,
     reason: header?.reason ?? '',
-    by: authorOf(header).actor,
+    by: author.actor,
     resumeAtMs: resumeAtMs.value,
   });
 }
@@ -236,11 +242,6 @@ export const levelRefusal = (node: PdNode): Refusal | undefined =>
         'a process of the cluster runs a version that does not support maintenance states',
       )
     : undefined;
-
-export const authorOf = (header: SetMaintenanceRequest['header']): Author => ({
-  actor: header === undefined || header.actor === '' ? 'an administrator' : header.actor,
-  reason: header?.reason ?? '',
-});
 
 /** By the clock that the leaders of regions go by. */
 function endOf(node: PdNode, forMs: number): Result<number> {

@@ -1,4 +1,5 @@
 /** braid.admin.v1.Admin: the members of the placement service itself. */
+import type { ServerCall } from '../../env/net.ts';
 import type { ChangeMemberResponse, Member as WireMember, RequestHeader } from '../../gen/braid/admin/v1/admin.ts';
 import type { Author } from '../../pd/cluster/events.ts';
 import type { Problem } from '../../pd/cluster/statistics.ts';
@@ -10,6 +11,7 @@ import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import { refusalToWire } from './admin-wire.ts';
 import type { Scheme } from './config.ts';
+import { authorOf } from './author.ts';
 import type { ServiceContext } from './context.ts';
 import { urlOf } from './discovery-service.ts';
 
@@ -33,17 +35,17 @@ export const memberProblems = (status: GroupStatus): Problem[] =>
       hint: `start it again, or replace it: braid ctl pd member remove ${name}`,
     }));
 
-const optionsOf = ({
-  header,
-  expectVersion,
-}: {
-  readonly header?: RequestHeader | undefined;
-  readonly expectVersion?: number | undefined;
-}): MemberChangeOptions & { readonly author: Author } => ({
-  author: {
-    actor: header === undefined || header.actor === '' ? 'an administrator' : header.actor,
-    reason: header?.reason ?? '',
+const optionsOf = (
+  {
+    header,
+    expectVersion,
+  }: {
+    readonly header?: RequestHeader | undefined;
+    readonly expectVersion?: number | undefined;
   },
+  call: ServerCall,
+): MemberChangeOptions & { readonly author: Author } => ({
+  author: authorOf(header, call),
   ...(expectVersion === undefined ? {} : { expectVersion }),
 });
 
@@ -72,7 +74,7 @@ export function addMemberCalls(builder: ServiceBuilder, context: ServiceContext)
     })
     .unary(adminMethods.removeMember, async (request, call) => {
       context.check(request.header, call);
-      const result = await group.removeMember(request.member, request.dryRun, optionsOf(request));
+      const result = await group.removeMember(request.member, request.dryRun, optionsOf(request, call));
       if (result.type === 'ok' && result.value.audit !== undefined) {
         node.placement.kept(result.value.audit);
       }
@@ -80,7 +82,7 @@ export function addMemberCalls(builder: ServiceBuilder, context: ServiceContext)
     })
     .unary(adminMethods.transferMemberLeader, async (request, call) => {
       context.check(request.header, call);
-      const options = optionsOf(request);
+      const options = optionsOf(request, call);
       const planned = group.planTransfer(request.member === '' ? undefined : request.member, options);
       if (planned.type === 'refused' || planned.value.id === group.id) {
         return reply(planned);

@@ -53,6 +53,7 @@ import { addTimestampCalls } from './tso-stream.ts';
 import { TxnPort } from './txn-port/txn-port.ts';
 import { AccessGate } from '../access/access-gate.ts';
 import { AccessReports } from './access-reports.ts';
+import { ChangeGuard } from './change-guard.ts';
 
 export { MemberRemovedError };
 
@@ -143,6 +144,7 @@ class StartingPd {
   readonly #metrics: Metrics;
   readonly #monitoring: StatusRoutes;
   readonly #gate: AccessGate;
+  readonly #guard: ChangeGuard;
   #access: AccessReports | undefined;
   #enforcing: TimerId | undefined;
   #status: StatusServer | undefined;
@@ -168,8 +170,15 @@ class StartingPd {
     this.#gate = new AccessGate(
       { clock: env.clock, log: this.#log },
       () => this.#member?.group.state.meta && this.#member.group.state.access,
-      (denial) => this.#access?.audit(denial),
+      (denial) => this.#access?.audit.noteDenial(denial),
+      config.requiresRole,
     );
+    this.#guard = new ChangeGuard({
+      clock: env.clock,
+      gate: this.#gate,
+      node: () => this.#member?.node,
+      waitsForStores: config.scheme === 'https' && config.waitsForStores,
+    });
     this.#metrics = metrics;
     this.#monitoring = monitorMember(metrics, {
       engine,
@@ -193,6 +202,7 @@ class StartingPd {
       view: () => this.#view(),
       refusal,
       gate: this.#gate,
+      guard: this.#guard,
       pages: this.#pages.answer,
     });
   }
@@ -211,7 +221,7 @@ class StartingPd {
     addMembershipCalls(always, () => this.#member);
     this.#txnPort.addToMainPort(always);
     addProcessService(always, this.#facts, this.#env.net);
-    const table = timedCalls(this.#metrics, this.#env.clock, this.#front.table(always.build()));
+    const table = timedCalls(this.#metrics, this.#env.clock, this.#guard.guard(this.#front.table(always.build())));
     this.#health.announce(table);
     this.#health.isServing = true;
     try {
@@ -454,7 +464,8 @@ class StartingPd {
     addTaskGroupService(builder, context);
     addHeartbeatStreams(builder, context);
     addAdminService(builder, context);
-    this.#access = new AccessReports(node);
+    this.#access = new AccessReports(context, this.#gate.seen, this.#guard);
+    this.#access.addTo(builder);
     addDocumentCalls(builder, context, this.#access);
     addRuleCalls(builder, context);
     addTransactionCalls(builder, context);

@@ -20,6 +20,7 @@ import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { pdMethods } from '../../rpc/services/pd.ts';
 import { placementMethods } from '../../rpc/services/placement.ts';
 import { levelOf, startsOf, STORE_STARTS } from '../transport/identity.ts';
+import { authorOf } from './author.ts';
 import type { ServiceContext } from './context.ts';
 import { addRoutingCalls } from './routing-calls.ts';
 import { scatterRegions, splitRegions } from './split-calls.ts';
@@ -105,7 +106,10 @@ function addClusterCalls(builder: ServiceBuilder, context: ServiceContext): void
     })
     .unary(pdMethods.putClusterConfig, async (request, call) => {
       context.check(request.header, call);
-      const refusal = await node.controls.setMaxReplicas(request.cluster?.maxPeerCount ?? 0);
+      const refusal = await node.controls.setMaxReplicas(
+        request.cluster?.maxPeerCount ?? 0,
+        call.caller && authorOf(undefined, call),
+      );
       return { header: refusal === undefined ? context.header() : context.refusal(refusal) };
     });
 }

@@ -13,7 +13,9 @@ import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import { refusalToWire } from './admin-wire.ts';
 import type { ServiceContext } from './context.ts';
-import { authorOf, levelRefusal } from './maintenance-calls.ts';
+import type { Author } from '../../pd/cluster/events.ts';
+import { authorOf } from './author.ts';
+import { levelRefusal } from './maintenance-calls.ts';
 
 /** Of the ranges of one reload, which are written with each of its steps. */
 const RANGES_MAX = 1_024;
@@ -26,7 +28,7 @@ export function addReloadCalls(builder: ServiceBuilder, context: ServiceContext)
   builder
     .unary(adminMethods.startReload, async (request, call) => {
       context.check(request.header, call);
-      const started = await start(context, request);
+      const started = await start(context, request, authorOf(request.header, call));
       return started.type === 'refused' ? { refusal: refusalToWire(started.refusal) } : shown(started.value);
     })
     .unary(adminMethods.getReload, ({ header }, call) => {
@@ -35,20 +37,20 @@ export function addReloadCalls(builder: ServiceBuilder, context: ServiceContext)
     })
     .unary(adminMethods.cancelReload, async ({ header }, call) => {
       context.check(header, call);
-      await reloads.cancel(authorOf(header));
+      await reloads.cancel(authorOf(header, call));
       return shown(reloads.job);
     });
 }
 
-async function start(context: ServiceContext, request: StartReloadRequest): Promise<Result<ReloadJob>> {
+async function start(context: ServiceContext, request: StartReloadRequest, author: Author): Promise<Result<ReloadJob>> {
   const { node } = context;
-  const { header, ranges, expectVersion } = request;
+  const { ranges, expectVersion } = request;
   const refusal = levelRefusal(node) ?? node.reloads.busy() ?? sizeRefusal(request) ?? storeRefusal(context, request);
   if (refusal !== undefined) {
     return refused(refusal);
   }
   const order = {
-    ...authorOf(header),
+    ...author,
     storeId: request.storeId,
     isAuthoritative: request.authoritative,
     keepsPaused: request.keepPaused,
@@ -84,7 +86,7 @@ async function start(context: ServiceContext, request: StartReloadRequest): Prom
 }
 
 function sizeRefusal({ header, ranges }: StartReloadRequest): Refusal | undefined {
-  const { actor, reason } = authorOf(header);
+  const { actor = '', reason = '' } = header ?? {};
   if (Math.max(actor.length, reason.length) > PAUSE_REASON_MAX) {
     return refuse(
       'InvalidArgument',

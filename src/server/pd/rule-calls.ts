@@ -13,7 +13,7 @@ import { type RulePlan, ruleNotFound } from '../../pd/schedule/placement/rule-pl
 import { type Refusal, type Result, ok, refuse, refused } from '../../pd/schedule/verdict.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
-import { actorOf } from './actor.ts';
+import { authorOf } from './author.ts';
 import { refusalToWire } from './admin-wire.ts';
 import type { ServiceContext } from './context.ts';
 
@@ -55,8 +55,7 @@ export function addRuleCalls(builder: ServiceBuilder, context: ServiceContext): 
               (placement, version) => placement.planSetRule(version, rule.value, expectVersion),
               {
                 dryRun,
-                note,
-                actor: actorOf(request.header),
+                author: { ...authorOf(request.header, call), reason: note },
               },
             )
           : notBootstrapped(),
@@ -71,8 +70,7 @@ export function addRuleCalls(builder: ServiceBuilder, context: ServiceContext): 
           (placement, version) => placement.planDeleteRule(version, group, id, expectVersion),
           {
             dryRun,
-            note,
-            actor: actorOf(request.header),
+            author: { ...authorOf(request.header, call), reason: note },
           },
         ),
       );

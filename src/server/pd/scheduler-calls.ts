@@ -16,7 +16,8 @@ import { SWITCHES, type SwitchName, isSwitchName, switchInfo } from '../../pd/sc
 import { type Refusal, refuse, unknownSwitch } from '../../pd/schedule/verdict.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
-import { actorOf } from './actor.ts';
+import type { Author } from '../../pd/cluster/events.ts';
+import { authorOf } from './author.ts';
 import { refusalToWire } from './admin-wire.ts';
 import type { ServiceContext } from './context.ts';
 
@@ -39,23 +40,24 @@ export function addSchedulerCalls(builder: ServiceBuilder, context: ServiceConte
       if (change === undefined) {
         return refusedWith(refuse('InvalidArgument', 'the request contains no change', 'add, remove or configure it'));
       }
+      const author = authorOf(request.header, call);
       return name === 'evict-leader' && change.type !== 'configure' && change.storeId !== undefined
-        ? evict(node, request, change.type, change.storeId)
-        : changeScheduler(node, name, request, change);
+        ? evict(node, request, change.type, change.storeId, author)
+        : changeScheduler(node, name, request, change, author);
     });
 }
 
 async function changeScheduler(
   node: PdNode,
   name: SwitchName,
-  { header, dryRun, expectVersion }: ChangeSchedulerRequest,
+  { dryRun, expectVersion }: ChangeSchedulerRequest,
   change: SchedulerChange,
+  author: Author,
 ): Promise<ChangeSchedulerResponse> {
   const planned = await node.schedulers.change(name, change, {
     dryRun,
     expectVersion,
-    actor: actorOf(header),
-    reason: header?.reason ?? '',
+    ...author,
   });
   if (planned.type === 'refused') {
     return refusedWith(planned.refusal);
@@ -74,9 +76,10 @@ async function changeScheduler(
 /** To be about a store is a setting of that store, and the version is that of the store's settings. */
 async function evict(
   node: PdNode,
-  { header, dryRun, expectVersion }: ChangeSchedulerRequest,
+  { dryRun, expectVersion }: ChangeSchedulerRequest,
   type: 'add' | 'remove',
   id: StoreId,
+  author: Author,
 ): Promise<ChangeSchedulerResponse> {
   const { placement } = node;
   const { cluster } = placement;
@@ -92,8 +95,7 @@ async function evict(
   const isEvicted = settingsOf(cluster.store(id)).leadersEvicted;
   if (!dryRun) {
     const refusal = await node.stores.setStoreSettings(id, change, {
-      actor: actorOf(header),
-      reason: header?.reason ?? '',
+      ...author,
       ...(expectVersion === undefined ? {} : { expectVersion }),
     });
     if (refusal !== undefined) {

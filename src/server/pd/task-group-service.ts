@@ -10,6 +10,7 @@ import type { RequestOf, UnaryMethod } from '../../rpc/method.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { taskGroupMethods as methods } from '../../rpc/services/task-groups.ts';
 import { refusalToWire } from './admin-wire.ts';
+import { authorOf } from './author.ts';
 import type { ServiceContext } from './context.ts';
 import { groupSummaries, lagTimeOf, summaryOf } from './group-summary.ts';
 
@@ -18,7 +19,6 @@ interface Headed {
   readonly group?: GroupRef | undefined;
 }
 
-const authorOf = ({ header }: Headed): Author => ({ actor: header?.actor ?? '', reason: header?.reason ?? '' });
 const refOf = ({ group }: Headed): GroupRef => group ?? { name: '', createdMs: 0 };
 const nothing = (): object => ({});
 
@@ -29,12 +29,12 @@ export function addTaskGroupService(builder: ServiceBuilder, context: ServiceCon
 
   function serve<Request extends Headed, Reply>(
     method: UnaryMethod<Request, Reply>,
-    answer: (request: Request) => NoInfer<Reply> | Promise<NoInfer<Reply>>,
+    answer: (request: Request, author: Author) => NoInfer<Reply> | Promise<NoInfer<Reply>>,
   ): void {
     builder.unary(method, async (request, call) => {
       context.check(request.header, call);
       try {
-        return await answer(request);
+        return await answer(request, authorOf(request.header, call));
       } catch (error) {
         if (error instanceof GroupRefusedError) {
           return { ...method.reply.decode(EMPTY_BYTES), refusal: refusalToWire(error.refusal) };
@@ -50,7 +50,7 @@ export function addTaskGroupService(builder: ServiceBuilder, context: ServiceCon
     return reply;
   }
 
-  async function open(request: RequestOf<typeof methods.open>, config?: string): Promise<GroupRef> {
+  async function open(request: RequestOf<typeof methods.open>, author: Author, config?: string): Promise<GroupRef> {
     if (node.processes.featureLevel < TASK_GROUP_LEVEL) {
       throw new GroupRefusedError(
         'GroupsNotReady',
@@ -58,10 +58,10 @@ export function addTaskGroupService(builder: ServiceBuilder, context: ServiceCon
         'finish the upgrade; "braid ctl status" shows the feature level',
       );
     }
-    return (await groups.open(request, authorOf(request), config)).ref;
+    return (await groups.open(request, author, config)).ref;
   }
 
-  serve(methods.open, (request) => open(request));
+  serve(methods.open, (request, author) => open(request, author));
   serve(methods.join, (request) => of(request).join(request).then(nothing));
   serve(methods.heartbeat, (request) => of(request).heartbeat(request).then(asLeader));
   serve(methods.leave, (request) => of(request).leave(request).then(nothing));
@@ -76,9 +76,9 @@ export function addTaskGroupService(builder: ServiceBuilder, context: ServiceCon
     const found = name === undefined ? groupSummaries(node) : [summaryOf(node, groups.named(name), nowMs)];
     return { groups: found, nowMs };
   });
-  serve(methods.evict, (request) => groups.evict(refOf(request), request.member, authorOf(request)).then(nothing));
-  serve(methods.create, (request) => open(request, request.config));
-  serve(methods.configure, (request) => groups.configure(refOf(request), request, authorOf(request)).then(nothing));
-  serve(methods.reset, (request) => groups.reset(refOf(request), request, authorOf(request)).then(nothing));
-  serve(methods.drop, (request) => groups.drop(refOf(request), authorOf(request)).then(nothing));
+  serve(methods.evict, (request, author) => groups.evict(refOf(request), request.member, author).then(nothing));
+  serve(methods.create, (request, author) => open(request, author, request.config));
+  serve(methods.configure, (request, author) => groups.configure(refOf(request), request, author).then(nothing));
+  serve(methods.reset, (request, author) => groups.reset(refOf(request), request, author).then(nothing));
+  serve(methods.drop, (request, author) => groups.drop(refOf(request), author).then(nothing));
 }

@@ -4,7 +4,7 @@ import { blockersOf } from '../../pd/gc/status.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import { placementMethods } from '../../rpc/services/placement.ts';
-import { actorOf } from './actor.ts';
+import { authorOf } from './author.ts';
 import type { ServiceContext } from './context.ts';
 import { isVisible } from './service-safe-points.ts';
 import { hasKey } from '../access/rights.ts';
@@ -31,7 +31,7 @@ export function addTransactionCalls(builder: ServiceBuilder, context: ServiceCon
       if (safePoints.services.some((service) => service.serviceId === serviceId)) {
         const message = `the safe point of the service ${JSON.stringify(serviceId)} was released`;
         await auditor.change({ type: 'drop-service-safe-point', serviceId }, [
-          { type: 'safe-point', message, actor: actorOf(header), reason: header?.reason ?? '' },
+          { type: 'safe-point', message, ...authorOf(header, call) },
         ]);
       }
       return {};

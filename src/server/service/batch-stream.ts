@@ -53,6 +53,8 @@ export class BatchCommandsStream {
   #ids: number[] = [];
   #replies: BatchCommandsResponse_Response[] = [];
   #unanswered = 0;
+  /** The unanswered commands that wait for a lock. The SDK repeats them, so an eviction does not wait for them. */
+  #lockWaits = 0;
   #flushScheduled = false;
   #isBlocked = false;
   #isEnding = false;
@@ -75,7 +77,9 @@ export class BatchCommandsStream {
       this.#flush();
     };
     stream.onHalfClose = () => this.#end();
+    const forgetEviction = options.call.caller?.onEviction(() => this.end());
     stream.onEnd = () => {
+      forgetEviction?.();
       this.#isOver = true;
       this.#client.close();
       this.#tickets.splice(0).forEach((ticket) => ticket?.close());
@@ -86,7 +90,7 @@ export class BatchCommandsStream {
   }
 
   /**
-   * Ends the stream because the store stops. An empty message follows the last reply, and no command runs after it. The SDK
+   * Ends the stream because the store stops or its caller is evicted. An empty message follows the last reply, and no command runs after it. The SDK
    * therefore knows that it can send the unanswered writes to another store.
    */
   end(): void {
@@ -135,7 +139,9 @@ export class BatchCommandsStream {
 
   /** @param ids those of the commands, if the message is a piece of a larger one */
   #runAll(message: Uint8Array, ids: readonly number[] | undefined, nowMs: number): void {
-    const request = this.#isOver ? undefined : this.#decoded(() => decodeBatchRequest(message));
+    // Commands of an evicted caller stay unanswered, so that the SDK sends them again on a new connection.
+    const isIgnored = this.#isOver || this.#options.call.caller?.isEvicted === true;
+    const request = isIgnored ? undefined : this.#decoded(() => decodeBatchRequest(message));
     if (request === undefined) {
       return;
     }
@@ -178,7 +184,10 @@ export class BatchCommandsStream {
 
   #run<Name extends Reply['$case']>(id: number, $case: Name, request: Requests[Name], call: Arrival): void {
     this.#inheritCluster(request.context);
+    const lockWaits = $case === 'BraidLock' && (request as Requests['BraidLock']).waitMs > 0 ? 1 : 0;
+    this.#lockWaits += lockWaits;
     this.#options.calls().run($case, request, call, (value, ticket) => {
+      this.#lockWaits -= lockWaits;
       const { method, isWithheld }: Call<Name> = CALLS[$case];
       if (isWithheld?.(value) === true) {
         // client-go treats an empty reply as a failed call, while the rest of the stream continues.
@@ -263,7 +272,12 @@ export class BatchCommandsStream {
   }
 
   #endIfDone(): void {
-    if (this.#isEnding && !this.#isOver && this.#unanswered + this.#client.client.undecoded === 0) {
+    const { undecoded, caller } = this.#client.client;
+    if (
+      this.#isEnding &&
+      !this.#isOver &&
+      this.#unanswered + undecoded === (caller?.isEvicted === true ? this.#lockWaits : 0)
+    ) {
       this.#isOver = true;
       if (this.#isStopping) {
         this.#stream.send(EMPTY_BYTES);

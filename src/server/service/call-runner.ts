@@ -26,6 +26,7 @@ import { requestCostUs, valuesCostUs, VERSIONED_CALL_US } from '../callers/costs
 import { NO_REQUEST_MEMORY } from '../callers/request-memory.ts';
 import { SLICE_US } from '../callers/scheduler.ts';
 import { type Arrival, Ticket } from '../callers/ticket.ts';
+import type { DeletedRanges } from '../access/deleted-ranges.ts';
 import { keyDenialOf, type Target } from '../access/rights.ts';
 import { addressedRange } from './txn/user-txn.ts';
 
@@ -37,6 +38,7 @@ export interface CallRunnerOptions extends KvOptions, Pick<CallStore, 'txn' | 'h
   readonly metrics: RequestMetrics;
   readonly engine: Engine;
   readonly callers: Callers;
+  readonly deletions?: Pick<DeletedRanges, 'add'>;
 }
 
 export class CallRunner {
@@ -116,6 +118,9 @@ export class CallRunner {
     }
     if (row.isUnaddressed !== true && store.access.refuse(context, request.cf ?? '', fail)) {
       return;
+    }
+    if (caller !== undefined && row.deletes !== undefined && (role === 'user' || !call.isForwarded)) {
+      store.deletions?.add(caller.name, row.deletes(request));
     }
     const handler = variant?.run ?? row.run;
     const serve = (): void => {

@@ -13,7 +13,8 @@ import { toWireRegionError } from '../../codec/error-wire.ts';
 import { serverIsBusy } from '../../region/refusal.ts';
 import { NO_REQUEST_MEMORY } from '../callers/request-memory.ts';
 import { CALLS } from './calls.ts';
-import { FORWARDED } from './redirector.ts';
+import { FORWARDED, FORWARDED_USER } from './redirector.ts';
+import type { AccessGate } from '../access/access-gate.ts';
 
 /** Metadata of a client that wants this store to pass its calls on to another one. */
 const FORWARDED_HOST = 'tikv-forwarded-host';
@@ -21,6 +22,8 @@ const FORWARDED_HOST = 'tikv-forwarded-host';
 export interface CallServiceOptions extends Omit<BatchStreamOptions, 'call'> {
   /** Every `host:port` under which clients know this store. */
   readonly ownAddresses: readonly string[];
+  /** It knows the rights of the users for whom other stores forward calls. */
+  readonly gate?: Pick<AccessGate, 'forwardedBy'>;
 }
 
 /** The client of a unary call goes when its reply has been sent. */
@@ -62,7 +65,7 @@ export class CallService {
     const serve: UnaryHandler = async (encoded, call) => {
       this.#refuseForwarding(call);
       const { callers } = calls();
-      const client = callers.connect(call, { abort: () => call.abort?.() });
+      const client = callers.connect(this.#asItsUser(call), { abort: () => call.abort?.() });
       call.onClose?.(() => client.close());
       const isForwarded = call.metadata[FORWARDED] !== undefined;
       const arrival = { client, nowMs: clock.monoMs(), timeoutMs: call.timeoutMs, bytes: encoded.length, isForwarded };
@@ -107,6 +110,17 @@ export class CallService {
     const handler: UnaryHandler = (encoded, call) =>
       serve(encoded, call).catch((error: unknown) => Promise.reject(toRpcError(error)));
     builder.rawUnary(method.path, checkedHandler(method.path, FORWARDED, handler));
+  }
+
+  /** Gives a forwarded call the rights of the user that made it. Only a server may speak for a user. */
+  #asItsUser(call: ServerCall): ServerCall {
+    const { role = 'admin', caller: store, peer, metadata, timeoutMs } = call;
+    const name = metadata[FORWARDED_USER];
+    if (name === undefined || role !== 'admin') {
+      return call;
+    }
+    const caller = store && this.#options.gate?.forwardedBy(store, name);
+    return { role: caller?.role ?? 'none', caller, peer, metadata, timeoutMs };
   }
 
   /** Ends every batch stream after its last reply. */

@@ -1,4 +1,5 @@
 /** The type of a row in `calls.ts`. The names come from the protocol, so a call without a row does not compile. */
+import type { KeyRange } from '../../base/key-range.ts';
 import type { Command, Reply as CommandReply } from '../../codec/batch/commands.ts';
 import type { Error as WireRegionError } from '../../gen/errorpb.ts';
 import type { Context } from '../../gen/kvrpcpb.ts';
@@ -82,6 +83,8 @@ export interface Call<Name extends CallName> {
    * values, it also needs the memory for them before it starts.
    */
   readonly storedValues?: 'ignored' | 'returned' | undefined;
+  /** Returns the range that the request deletes, for the audit log. */
+  readonly deletes?: (request: Requests[Name]) => readonly KeyRange[];
   /** The request names no store, so its context is not checked. */
   readonly isUnaddressed?: true;
   /** Builds the reply for a region error, or for a permanent refusal. */

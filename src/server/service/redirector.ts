@@ -16,6 +16,7 @@ import type { Logger } from '../../env/log.ts';
 import { type Channel, type Net, RpcError, RpcStatus } from '../../env/net.ts';
 import type { Error as WireRegionError } from '../../gen/errorpb.ts';
 import type { Context } from '../../gen/kvrpcpb.ts';
+import { FEATURE_LEVEL, FORWARDED_USER_LEVEL } from '../../meta/feature-level.ts';
 import type { RequestHeader } from '../../region/messages.ts';
 import type { StoreCounters } from '../../region/counters.ts';
 import type { RedirectDecision, RequestSpan } from '../../region/redirect/records.ts';
@@ -27,6 +28,8 @@ import { headerOf, NO_CONTEXT } from './request-context.ts';
 
 /** Metadata of a request that another store passed on. */
 export const FORWARDED = 'braid-forwarded';
+/** Metadata with the name of the user whose request another store passed on. */
+export const FORWARDED_USER = 'braid-forwarded-user';
 /** `request_source` of clients that follow refusals by themselves. */
 export const SELF_ROUTING_SOURCE = 'braid';
 
@@ -50,6 +53,8 @@ export interface RedirectorOptions {
   readonly resolve: (storeId: number) => Promise<string>;
   /** How long a request waits while its region is in the middle of a change. */
   readonly holdMs: number;
+  /** Returns the feature level of the cluster. Default: that of this version. */
+  readonly featureLevel?: () => number;
   /** Also works for clients that could follow refusals by themselves. Default: false. */
   readonly servesSelfRouting?: boolean;
 }
@@ -140,6 +145,7 @@ export class Redirector {
   ): void {
     const { request, context, call, respond } = work;
     const { redirects, clock, holdMs } = this.#options;
+    const featureLevel = this.#options.featureLevel?.() ?? FEATURE_LEVEL;
     const header = headerOf(context, call.nowMs, call.timeoutMs);
     const decision = redirects.redirect(header, plan.route.span(request));
     const { redirects: counts } = redirects.counters;
@@ -172,7 +178,8 @@ export class Redirector {
         return;
       }
       case 'forward':
-        if (call.isForwarded) {
+        // An older store would run a user's request with the rights of this store.
+        if (call.isForwarded || (call.role === 'user' && featureLevel < FORWARDED_USER_LEVEL)) {
           respond(refusal);
           return;
         }
@@ -209,9 +216,10 @@ export class Redirector {
     timeoutMs: number,
   ): Promise<Reply> {
     const channel = await this.#channelTo(decision.peer.storeId);
+    const { role, caller } = work.call;
     return unaryCall(checkedCalls(channel), plan.method, rewritten(plan, work, decision), {
       timeoutMs,
-      metadata: { [FORWARDED]: '1' },
+      metadata: { [FORWARDED]: '1', ...(role === 'user' && { [FORWARDED_USER]: caller?.name ?? '' }) },
     });
   }
 

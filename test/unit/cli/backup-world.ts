@@ -52,6 +52,7 @@ export class World {
     const admin = {
       clusterId,
       withActor: () => admin,
+      auditRestore: () => Promise.resolve(),
       status: () =>
         Promise.resolve({ clusterId, processes: featureLevel === undefined ? undefined : { featureLevel } }),
       regions: () => Promise.resolve({ regions: [{ id: 1, range: FULL_RANGE }], holes: [], more: false }),

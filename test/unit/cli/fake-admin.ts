@@ -6,6 +6,7 @@ export const auditEntry = (
   unixMs: T0 + sequence,
   type: 'store-state',
   message,
+  certificate: '',
   regionId: 0,
   storeId: 2,
   operatorId: 0,
@@ -218,6 +219,7 @@ export const event = (sequence: number, type: string, message: string): WireEven
   actor: 'cli',
   reason: '',
   auditSequence: 0,
+  certificate: '',
 });
 
 /** An administration service that answers from fixtures and remembers what it was asked to change. */

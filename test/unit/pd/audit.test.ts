@@ -261,7 +261,7 @@ describe('a placement service', () => {
     await settle(node.pauses.pause(R(2), { forMs: 60_000, ...ADA }));
     await settle(node.pauses.resume(R(2), ADA));
     const rule = { ...defaultRule(1), id: 'ssd', index: 1, range: { start: utf8('g'), end: utf8('p') } };
-    const how = { dryRun: false, actor: 'ada', note: 'why' };
+    const how = { dryRun: false, author: { actor: 'ada', reason: 'why' } };
     await settle(
       node.documents.changeRules((placement, version) => placement.planSetRule(version, rule, undefined), how),
     );

@@ -444,8 +444,7 @@ describe('placement rules', () => {
     machine.settle(
       node.documents.changeRules((placement, version) => placement.planSetRule(version, rule, expect), {
         dryRun,
-        actor: 'test',
-        note: 'why',
+        author: { actor: 'test', reason: 'why' },
       }),
     );
 

@@ -5,9 +5,11 @@ import { utf8 } from '../../../src/base/bytes.ts';
 import { formatRange } from '../../../src/base/key-range.ts';
 import { SILENT_LOGGER } from '../../../src/env/log.ts';
 import { AccessTable } from '../../../src/meta/access.ts';
-import { USER_LEVEL } from '../../../src/meta/feature-level.ts';
+import { RENEWAL_LEVEL, USER_LEVEL } from '../../../src/meta/feature-level.ts';
 import { emptyEntry } from '../../../src/pd/documents/access-document.ts';
 import { planAccess, planAccessDelete } from '../../../src/pd/documents/access-plan.ts';
+import { NO_CERTIFICATES } from '../../../src/pd/documents/user-certificates.ts';
+import { DeletedRanges } from '../../../src/server/access/deleted-ranges.ts';
 import { decodeAccess, encodeAccess } from '../../../src/pd/state/access-record.ts';
 import { AccessGate } from '../../../src/server/access/access-gate.ts';
 import { hasRange, rightsOf } from '../../../src/server/access/rights.ts';
@@ -67,10 +69,86 @@ test('a revocation with a public key closes and refuses every certificate with t
     () => table,
     () => {},
   );
-  const identity = { role: 'admin', name: 'ada', fingerprint: 'another', keyFingerprint: 'key' } as const;
+  const identity = {
+    role: 'admin',
+    name: 'ada',
+    fingerprint: 'another',
+    keyFingerprint: 'key',
+    expiryMs: 1,
+    isRoleMissing: false,
+  } as const;
   const connection = new PassThrough();
   expect(gate.admit(identity, connection)).toMatchObject(identity);
   table.merge([{ ...emptyEntry('Revocation', CERTIFICATE, 1), fingerprints: ['key'] }]);
   gate.enforce();
   expect([connection.destroyed, gate.admit(identity, connection)]).toEqual([true, 'revoked']);
+});
+
+const certificate = (digit: string, key: string) => ({
+  name: 'u',
+  fingerprint: digit.repeat(64),
+  keyFingerprint: key,
+  expiryMs: 5,
+});
+const revocation = (digit: string) => ({ kind: 'Revocation', metadata: { name: digit.repeat(64) } });
+
+/** Returns a function that applies documents to one table, through their stored form. */
+function applierOf(access: AccessTable, featureLevel = RENEWAL_LEVEL) {
+  return (documents: object[], known = {}) => {
+    const certificates = { ...NO_CERTIFICATES, ...known };
+    const { changes, results } = planAccess({ access, featureLevel, wallMs: 1e12, certificates }, documents);
+    access.merge((changes.access ?? []).map(encodeAccess).map(decodeAccess));
+    return results[0];
+  };
+}
+
+test.each([
+  ['another key', [certificate('1', 'old'), certificate('2', 'new')], true],
+  ['the same key', [certificate('1', 'old'), certificate('2', 'old')], false],
+  ['an unknown key', [certificate('1', 'old')], false],
+])('whether the key of an old certificate is revoked if its renewal has %s', (_, shown, isRevoked) => {
+  const access = new AccessTable();
+  const apply = applierOf(access);
+  apply([user('u', { fingerprints: ['1'.repeat(64), '2'.repeat(64)] })], { shown });
+  apply([user('u', { fingerprints: ['2'.repeat(64)] }), revocation('1')]);
+  expect([access.isRevoked('1'.repeat(64)), access.isRevoked('old')]).toEqual([true, isRevoked]);
+});
+
+test('the key of a certificate that 0.10.0 registered is revoked if it has connected', () => {
+  const access = new AccessTable();
+  applierOf(access, USER_LEVEL)([user('u', { fingerprints: ['1'.repeat(64)] })], { shown: [certificate('1', 'key')] });
+  expect(access.get('User', 'u')?.certificates).toEqual([]);
+  applierOf(access)([user('u', { fingerprints: [] }), revocation('1')], { seenOf: () => [certificate('1', 'key')] });
+  expect(access.isRevoked('key')).toBe(true);
+});
+
+test('acceptance by name needs its level, and ends with the document by which an older command line revokes', () => {
+  const access = new AccessTable();
+  expect(applierOf(access, USER_LEVEL)([user('u', { acceptByName: true })])?.refusal?.code).toBe('MaintenanceNotReady');
+  const apply = applierOf(access);
+  apply([user('u', { acceptByName: true })]);
+  expect([apply([user('u', { read: ['a'] })])?.warnings, access.get('User', 'u')?.isAcceptedByName]).toEqual([
+    [],
+    true,
+  ]);
+  expect(apply([user('u', { fingerprints: [] })])?.warnings).toEqual([
+    expect.stringContaining('can no longer connect'),
+  ]);
+  expect(access.get('User', 'u')?.isAcceptedByName).toBeUndefined();
+});
+
+test('the parts of a range deletion are joined, and many ranges become one', () => {
+  const deleted = new DeletedRanges();
+  const add = (caller: string, ...bounds: string[]) =>
+    deleted.add(
+      caller,
+      bounds.map(([start = '', end = '']) => ({ start: utf8(start), end: utf8(end) })),
+    );
+  add('ada', 'bc', 'x', 'ab', 'ef', 'yz');
+  add('shop', 'ab', 'cd', 'ef', 'gh', 'ij', 'kl', 'mn', 'op', 'qr');
+  expect(deleted.take().map(({ ranges }) => ranges.map(formatRange))).toEqual([
+    ['[a, c)', '[e, f)', '[x, +inf)'],
+    ['[a, r)'],
+  ]);
+  expect(deleted.isEmpty).toBe(true);
 });

@@ -158,6 +158,12 @@ export const PLACEMENT_CODES: readonly CodeEntry[] = entriesOf('placement servic
   ['Expired', 'The plan was too old to be admitted.', 'Try again.'],
   // Documents.
   ['InvalidDocument', 'The document is invalid.', 'The message names the field.'],
+  [
+    'CertificateInUse',
+    'The change would cut off a running store or PD member, or the caller.',
+    'Give it a certificate with a new key and the role admin first.',
+  ],
+  ['CertificateRevoked', 'The key of the certificate was revoked.', 'Issue a certificate with a new key.'],
   ['UnknownKind', 'There is no such kind of document.', 'The "next:" line of the error lists the kinds.'],
   ['UnknownField', 'The document has an unknown field.', 'Check the spelling of the field.'],
   ['UnknownPod', 'No store has this name label.', 'braid ctl store list -o wide.'],

@@ -18,6 +18,7 @@ import { groupMethods } from '../../../rpc/services/group.ts';
 import { pdMethods } from '../../../rpc/services/pd.ts';
 import { HealthService } from '../../service/health-service.ts';
 import { DEFAULT_PD_PORT, DEFAULT_TXN_PORT, type PdConfig, type TxnPortConfig } from '../config.ts';
+import type { ChangeGuard } from '../change-guard.ts';
 import { ServiceContext } from '../context.ts';
 import { addDiscovery, type MembersView } from '../discovery-service.ts';
 import { Front } from '../front.ts';
@@ -48,6 +49,7 @@ export interface TxnPortOptions {
   /** Why this member does not serve. */
   readonly refusal: () => Error;
   readonly gate?: Gate;
+  readonly guard?: Pick<ChangeGuard, 'guard'>;
   readonly pages: NonNullable<ServiceTable['pages']>;
 }
 
@@ -115,7 +117,7 @@ export class TxnPort {
   }
 
   async #listen(address: string, { advertiseAddress }: TxnPortConfig): Promise<void> {
-    const { env, config, pages, gate, mainAddress, view, member } = this.#options;
+    const { env, config, pages, gate, guard, mainAddress, view, member } = this.#options;
     const table = withTsoProxy(this.#front.table(this.#alwaysServed()), env.net, () => {
       const { leader } = view();
       return leader?.id === member()?.id ? undefined : leader?.address;
@@ -123,7 +125,7 @@ export class TxnPort {
     this.#health.announce(table);
     this.#health.isServing = true;
     try {
-      this.#listener = await env.net.listen(address, { ...table, pages, gate });
+      this.#listener = await env.net.listen(address, { ...(guard?.guard(table) ?? table), pages, gate });
     } catch (cause) {
       throw new AppError(
         'Listen',

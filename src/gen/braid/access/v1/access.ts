@@ -18,6 +18,26 @@ export interface AccessEntry {
   read: string[];
   write: string[];
   isDeleted: boolean;
+  isAcceptedByName?: boolean | undefined;
+  certificates: Certificate[];
+}
+
+export interface Certificate {
+  name: string;
+  fingerprint: string;
+  keyFingerprint: string;
+  expiryMs: number;
+}
+
+/** The key ranges that one caller has deleted. */
+export interface Deletions {
+  caller: string;
+  ranges: DeletedRange[];
+}
+
+export interface DeletedRange {
+  start: Uint8Array;
+  end: Uint8Array;
 }
 
 export interface AccessEntries {
@@ -30,7 +50,17 @@ export interface Denial {
 }
 
 function createBaseAccessEntry(): AccessEntry {
-  return { kind: "", name: "", version: 0, fingerprints: [], read: [], write: [], isDeleted: false };
+  return {
+    kind: "",
+    name: "",
+    version: 0,
+    fingerprints: [],
+    read: [],
+    write: [],
+    isDeleted: false,
+    isAcceptedByName: undefined,
+    certificates: [],
+  };
 }
 
 export const AccessEntry: MessageFns<AccessEntry> = {
@@ -55,6 +85,12 @@ export const AccessEntry: MessageFns<AccessEntry> = {
     }
     if (message.isDeleted !== false) {
       writer.uint32(56).bool(message.isDeleted);
+    }
+    if (message.isAcceptedByName !== undefined) {
+      writer.uint32(64).bool(message.isAcceptedByName);
+    }
+    for (const v of message.certificates) {
+      Certificate.encode(v!, writer.uint32(74).fork()).join();
     }
     return writer;
   },
@@ -126,6 +162,215 @@ export const AccessEntry: MessageFns<AccessEntry> = {
             }
 
             message.isDeleted = reader.bool();
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.isAcceptedByName = reader.bool();
+            continue;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.certificates.push(Certificate.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseCertificate(): Certificate {
+  return { name: "", fingerprint: "", keyFingerprint: "", expiryMs: 0 };
+}
+
+export const Certificate: MessageFns<Certificate> = {
+  encode(message: Certificate, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.fingerprint !== "") {
+      writer.uint32(18).string(message.fingerprint);
+    }
+    if (message.keyFingerprint !== "") {
+      writer.uint32(26).string(message.keyFingerprint);
+    }
+    if (message.expiryMs !== 0) {
+      writer.uint32(32).uint64(message.expiryMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Certificate {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCertificate();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.fingerprint = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.keyFingerprint = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.expiryMs = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseDeletions(): Deletions {
+  return { caller: "", ranges: [] };
+}
+
+export const Deletions: MessageFns<Deletions> = {
+  encode(message: Deletions, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.caller !== "") {
+      writer.uint32(10).string(message.caller);
+    }
+    for (const v of message.ranges) {
+      DeletedRange.encode(v!, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Deletions {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDeletions();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.caller = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.ranges.push(DeletedRange.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseDeletedRange(): DeletedRange {
+  return { start: new Uint8Array(0), end: new Uint8Array(0) };
+}
+
+export const DeletedRange: MessageFns<DeletedRange> = {
+  encode(message: DeletedRange, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.start.length !== 0) {
+      writer.uint32(10).bytes(message.start);
+    }
+    if (message.end.length !== 0) {
+      writer.uint32(18).bytes(message.end);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DeletedRange {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDeletedRange();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.start = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.end = reader.bytes();
             continue;
           }
         }

@@ -2,6 +2,7 @@
 // source: braid/admin/v1/admin.proto
 
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
+import { Certificate } from "../../access/v1/access.ts";
 import { TimestampJump } from "../../txn/v1/timeline.ts";
 
 export const protobufPackage = "braid.admin.v1";
@@ -1091,6 +1092,8 @@ export interface Event {
   reason: string;
   /** Its number in the audit log; 0 = it is not kept there. */
   auditSequence: number;
+  /** The name in the certificate with which the actor connected. */
+  certificate: string;
 }
 
 export interface ListAuditRequest {
@@ -1116,6 +1119,19 @@ export interface AuditEntry {
   /** Empty for what the service did by itself. */
   actor: string;
   reason: string;
+  /** The name in the certificate with which the actor connected. */
+  certificate: string;
+}
+
+export interface AuditRestoreRequest {
+  header?:
+    | RequestHeader
+    | undefined;
+  /** Names the backup and the keys. */
+  description: string;
+}
+
+export interface AuditRestoreResponse {
 }
 
 export interface ListAuditResponse {
@@ -1196,6 +1212,10 @@ export interface ApplyDocumentsRequest {
   /** One JSON text each. */
   documents: string[];
   dryRun: boolean;
+  /** Accepts a change that cuts off a running store or PD member. */
+  force: boolean;
+  /** What the caller knows about the certificates that the documents name by their fingerprints. */
+  certificates: Certificate[];
 }
 
 export interface DocumentResult {
@@ -9305,6 +9325,7 @@ function createBaseEvent(): Event {
     actor: "",
     reason: "",
     auditSequence: 0,
+    certificate: "",
   };
 }
 
@@ -9339,6 +9360,9 @@ export const Event: MessageFns<Event> = {
     }
     if (message.auditSequence !== 0) {
       writer.uint32(80).uint64(message.auditSequence);
+    }
+    if (message.certificate !== "") {
+      writer.uint32(90).string(message.certificate);
     }
     return writer;
   },
@@ -9436,6 +9460,14 @@ export const Event: MessageFns<Event> = {
             message.auditSequence = longToNumber(reader.uint64());
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.certificate = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -9528,6 +9560,7 @@ function createBaseAuditEntry(): AuditEntry {
     operatorId: 0,
     actor: "",
     reason: "",
+    certificate: "",
   };
 }
 
@@ -9559,6 +9592,9 @@ export const AuditEntry: MessageFns<AuditEntry> = {
     }
     if (message.reason !== "") {
       writer.uint32(74).string(message.reason);
+    }
+    if (message.certificate !== "") {
+      writer.uint32(82).string(message.certificate);
     }
     return writer;
   },
@@ -9648,6 +9684,106 @@ export const AuditEntry: MessageFns<AuditEntry> = {
             message.reason = reader.string();
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.certificate = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseAuditRestoreRequest(): AuditRestoreRequest {
+  return { header: undefined, description: "" };
+}
+
+export const AuditRestoreRequest: MessageFns<AuditRestoreRequest> = {
+  encode(message: AuditRestoreRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.header !== undefined) {
+      RequestHeader.encode(message.header, writer.uint32(10).fork()).join();
+    }
+    if (message.description !== "") {
+      writer.uint32(18).string(message.description);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AuditRestoreRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAuditRestoreRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.header = RequestHeader.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.description = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseAuditRestoreResponse(): AuditRestoreResponse {
+  return {};
+}
+
+export const AuditRestoreResponse: MessageFns<AuditRestoreResponse> = {
+  encode(_: AuditRestoreResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AuditRestoreResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAuditRestoreResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -10234,7 +10370,7 @@ export const Document_PodsEntry: MessageFns<Document_PodsEntry> = {
 };
 
 function createBaseApplyDocumentsRequest(): ApplyDocumentsRequest {
-  return { header: undefined, documents: [], dryRun: false };
+  return { header: undefined, documents: [], dryRun: false, force: false, certificates: [] };
 }
 
 export const ApplyDocumentsRequest: MessageFns<ApplyDocumentsRequest> = {
@@ -10247,6 +10383,12 @@ export const ApplyDocumentsRequest: MessageFns<ApplyDocumentsRequest> = {
     }
     if (message.dryRun !== false) {
       writer.uint32(24).bool(message.dryRun);
+    }
+    if (message.force !== false) {
+      writer.uint32(32).bool(message.force);
+    }
+    for (const v of message.certificates) {
+      Certificate.encode(v!, writer.uint32(42).fork()).join();
     }
     return writer;
   },
@@ -10286,6 +10428,22 @@ export const ApplyDocumentsRequest: MessageFns<ApplyDocumentsRequest> = {
             }
 
             message.dryRun = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.force = reader.bool();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.certificates.push(Certificate.decode(reader, reader.uint32()));
             continue;
           }
         }
@@ -14012,6 +14170,15 @@ export const AdminDefinition = {
       requestType: ListEventsRequest as typeof ListEventsRequest,
       requestStream: false,
       responseType: ListEventsResponse as typeof ListEventsResponse,
+      responseStream: false,
+      options: {},
+    },
+    /** Records that a restore begins. Its writes look like any others to the cluster. */
+    auditRestore: {
+      name: "AuditRestore",
+      requestType: AuditRestoreRequest as typeof AuditRestoreRequest,
+      requestStream: false,
+      responseType: AuditRestoreResponse as typeof AuditRestoreResponse,
       responseStream: false,
       options: {},
     },

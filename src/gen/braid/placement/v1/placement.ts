@@ -15,7 +15,7 @@ import {
   StoreHeartbeatResponse,
   TransferLeader,
 } from "../../../pdpb.ts";
-import { AccessEntries, AccessEntry, Denial } from "../../access/v1/access.ts";
+import { AccessEntries, AccessEntry, Certificate, Deletions, Denial } from "../../access/v1/access.ts";
 import { Timeline } from "../../txn/v1/timeline.ts";
 
 export const protobufPackage = "braid.placement.v1";
@@ -399,6 +399,9 @@ export interface AccessReport {
   /** Entries that PD has lost in a recovery. */
   lost: AccessEntry[];
   denials: Denial[];
+  /** The certificates with which users have connected, unless this leader has been told of them. */
+  seen: Certificate[];
+  deletions: Deletions[];
 }
 
 export interface AccessReportReply {
@@ -406,7 +409,11 @@ export interface AccessReportReply {
     | ResponseHeader
     | undefined;
   /** Absent if the store has the same table. */
-  table?: AccessEntries | undefined;
+  table?:
+    | AccessEntries
+    | undefined;
+  /** The Raft term of PD's leader. */
+  term: number;
 }
 
 function createBaseRegionReport(): RegionReport {
@@ -3072,7 +3079,7 @@ export const StepRefusal: MessageFns<StepRefusal> = {
 };
 
 function createBaseAccessReport(): AccessReport {
-  return { header: undefined, storeId: 0, digest: "", isSaved: false, lost: [], denials: [] };
+  return { header: undefined, storeId: 0, digest: "", isSaved: false, lost: [], denials: [], seen: [], deletions: [] };
 }
 
 export const AccessReport: MessageFns<AccessReport> = {
@@ -3094,6 +3101,12 @@ export const AccessReport: MessageFns<AccessReport> = {
     }
     for (const v of message.denials) {
       Denial.encode(v!, writer.uint32(50).fork()).join();
+    }
+    for (const v of message.seen) {
+      Certificate.encode(v!, writer.uint32(58).fork()).join();
+    }
+    for (const v of message.deletions) {
+      Deletions.encode(v!, writer.uint32(66).fork()).join();
     }
     return writer;
   },
@@ -3159,6 +3172,22 @@ export const AccessReport: MessageFns<AccessReport> = {
             message.denials.push(Denial.decode(reader, reader.uint32()));
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.seen.push(Certificate.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.deletions.push(Deletions.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3173,7 +3202,7 @@ export const AccessReport: MessageFns<AccessReport> = {
 };
 
 function createBaseAccessReportReply(): AccessReportReply {
-  return { header: undefined, table: undefined };
+  return { header: undefined, table: undefined, term: 0 };
 }
 
 export const AccessReportReply: MessageFns<AccessReportReply> = {
@@ -3183,6 +3212,9 @@ export const AccessReportReply: MessageFns<AccessReportReply> = {
     }
     if (message.table !== undefined) {
       AccessEntries.encode(message.table, writer.uint32(18).fork()).join();
+    }
+    if (message.term !== 0) {
+      writer.uint32(24).uint64(message.term);
     }
     return writer;
   },
@@ -3214,6 +3246,14 @@ export const AccessReportReply: MessageFns<AccessReportReply> = {
             }
 
             message.table = AccessEntries.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.term = longToNumber(reader.uint64());
             continue;
           }
         }

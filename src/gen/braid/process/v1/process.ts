@@ -3,7 +3,7 @@
 
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import { Region, Store } from "../../../metapb.ts";
-import { AccessEntry } from "../../access/v1/access.ts";
+import { AccessEntry, Certificate } from "../../access/v1/access.ts";
 
 export const protobufPackage = "braid.process.v1";
 
@@ -24,6 +24,9 @@ export interface GetSettingsResponse {
   /** When the certificate in use and its CA expire, in Unix seconds. 0 without TLS. */
   certificateExpirySeconds: number;
   caExpirySeconds: number;
+  /** The certificate that new connections use. Absent without TLS. */
+  certificate?: Certificate | undefined;
+  isRoleMissing: boolean;
 }
 
 export interface Setting {
@@ -152,7 +155,15 @@ export const GetSettingsRequest: MessageFns<GetSettingsRequest> = {
 };
 
 function createBaseGetSettingsResponse(): GetSettingsResponse {
-  return { version: "", role: "", settings: [], certificateExpirySeconds: 0, caExpirySeconds: 0 };
+  return {
+    version: "",
+    role: "",
+    settings: [],
+    certificateExpirySeconds: 0,
+    caExpirySeconds: 0,
+    certificate: undefined,
+    isRoleMissing: false,
+  };
 }
 
 export const GetSettingsResponse: MessageFns<GetSettingsResponse> = {
@@ -171,6 +182,12 @@ export const GetSettingsResponse: MessageFns<GetSettingsResponse> = {
     }
     if (message.caExpirySeconds !== 0) {
       writer.uint32(40).uint64(message.caExpirySeconds);
+    }
+    if (message.certificate !== undefined) {
+      Certificate.encode(message.certificate, writer.uint32(50).fork()).join();
+    }
+    if (message.isRoleMissing !== false) {
+      writer.uint32(56).bool(message.isRoleMissing);
     }
     return writer;
   },
@@ -226,6 +243,22 @@ export const GetSettingsResponse: MessageFns<GetSettingsResponse> = {
             }
 
             message.caExpirySeconds = longToNumber(reader.uint64());
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.certificate = Certificate.decode(reader, reader.uint32());
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.isRoleMissing = reader.bool();
             continue;
           }
         }

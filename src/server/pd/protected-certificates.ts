@@ -1,0 +1,58 @@
+/**
+ * Finds the certificates that a change of users and revocations must leave working. The servers are asked, because their open
+ * connections may still show the certificates from before a renewal.
+ */
+import type { Net, ServerCall } from '../../env/net.ts';
+import type { CertificateInUse } from '../../pd/documents/user-certificates.ts';
+import { unaryCall } from '../../rpc/call.ts';
+import { processMethods } from '../../rpc/services/process.ts';
+import type { ServiceContext } from './context.ts';
+
+/** A revocation is urgent, so a server that needs longer does not count as running. */
+const ANSWER_MS = 1_500;
+
+async function ask(net: Net, holder: string, address: string): Promise<CertificateInUse[]> {
+  const channel = net.dial(address);
+  try {
+    const { certificate, isRoleMissing } = await unaryCall(
+      channel,
+      processMethods.getSettings,
+      {},
+      { timeoutMs: ANSWER_MS },
+    );
+    return certificate === undefined ? [] : [{ holder, certificate, isRoleMissing }];
+  } catch {
+    return [];
+  } finally {
+    channel.close();
+  }
+}
+
+export async function protectedCertificates(
+  context: ServiceContext,
+  { caller }: ServerCall,
+): Promise<CertificateInUse[]> {
+  const { env, placement } = context.node;
+  const { group } = context.member;
+  const own = env.net.identity?.();
+  if (own === undefined) {
+    return [];
+  }
+  const members = group.membership.members.map(({ id, name, address }) =>
+    id === group.id
+      ? [{ holder: `PD member ${name}`, certificate: own, isRoleMissing: own.isRoleMissing }]
+      : ask(env.net, `PD member ${name}`, address),
+  );
+  const stores = placement.cluster
+    .stores()
+    .filter(({ record }) => record.store.state !== 'tombstone' && !record.physicallyDestroyed)
+    .map(({ record: { store } }) => ask(env.net, `store ${store.id}`, store.address));
+  const servers = (await Promise.all([...members, ...stores])).flat();
+  // An administrator may revoke its own certificate, but must not become a user by accident.
+  return caller?.isRoleMissing === true
+    ? [
+        ...servers,
+        { holder: 'this client', certificate: { ...caller, fingerprint: '', keyFingerprint: '' }, isRoleMissing: true },
+      ]
+    : servers;
+}

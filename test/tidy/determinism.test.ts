@@ -12,6 +12,7 @@ const WORLD = [
   'src/taskgroup/kafka',
   'src/taskgroup/sinks',
   'src/client/telemetry',
+  'src/objectstore',
   'src/offline',
   'src/server',
   'src/cli',

@@ -22,6 +22,7 @@ const ALLOWED: Readonly<Record<string, readonly string[]>> = {
   store: ['base', 'meta', 'env', 'codec', 'raft', 'engine', 'storage', 'region'],
   kv: ['base', 'meta', 'env', 'codec', 'engine', 'storage', 'region'],
   changestream: ['base', 'meta', 'env'],
+  objectstore: ['base', 'env'],
   pd: ['base', 'meta', 'env', 'codec', 'raft', 'engine'],
   client: ['base', 'changestream', 'taskgroup', 'meta', 'env', 'codec', 'rpc'],
   taskgroup: ['base', 'meta', 'env', 'codec', 'changestream'],

@@ -1,0 +1,107 @@
+/**
+ * Named, immutable byte strings: the storage of backups. The interface has only what both a directory and S3 can do, so there is
+ * no append, no rename and no overwrite. A name is a relative path with `/` between its parts.
+ */
+import { AppError } from '../base/app-error.ts';
+import type { Clock } from '../env/clock.ts';
+
+/** The store may keep the parts that it receives, so the caller must not change them afterwards. */
+export type ObjectContent = Uint8Array | AsyncIterable<Uint8Array>;
+
+export interface ObjectInfo {
+  readonly name: string;
+  /** The number of bytes that `read` yields. Undefined if the store cannot tell without reading, as when it encrypts. */
+  readonly sizeBytes: number | undefined;
+}
+
+export interface ObjectStore {
+  /** The size at which a writer should begin another object. A store that holds each upload in memory keeps it small. */
+  readonly objectBytesTarget: number;
+  /** Returns the path or URL of an object, or of the store itself, for messages. It contains no secret. */
+  describe(name?: string): string;
+  /**
+   * Yields the content of an object in parts. Leaving the loop early releases the object.
+   * @throws ObjectNotFoundError, ObjectReadError
+   */
+  read(name: string): AsyncIterable<Uint8Array>;
+  /**
+   * Creates an object, or returns false if the name exists. The object appears whole or not at all, and is durable when the promise
+   * resolves. An error of `content` is passed on unchanged, and creates nothing. After any other error the object may exist.
+   * @throws ObjectWriteError
+   */
+  create(name: string, content: ObjectContent): Promise<boolean>;
+  /**
+   * Yields the objects whose names start with `prefix`, at any depth, in ascending order of their names.
+   * @throws ObjectReadError
+   */
+  list(prefix: string): AsyncIterable<ObjectInfo>;
+  /**
+   * Removes an object. It is no error if there is none.
+   * @throws ObjectWriteError
+   */
+  remove(name: string): Promise<void>;
+  /**
+   * Excludes other writers until the result is disposed, or returns undefined if another writer has the lock. Writers to a store
+   * without this method notice each other when `create` returns false.
+   */
+  lock?(clock: Clock): Promise<AsyncDisposable | undefined>;
+}
+
+/** An object or a listing could not be read. */
+export class ObjectReadError extends AppError {
+  constructor(path: string, why: string, cause?: unknown) {
+    super('InputFile', `${path} cannot be read: ${why}`, {
+      hint: 'check the path, and that the backup was copied completely',
+      cause,
+    });
+  }
+}
+
+export class ObjectNotFoundError extends ObjectReadError {
+  constructor(path: string, cause?: unknown) {
+    super(path, 'there is no such file', cause);
+  }
+}
+
+/** An object could not be written or removed, for example because of a full disk or missing rights. */
+export class ObjectWriteError extends AppError {
+  constructor(path: string, why: string, cause?: unknown) {
+    super('Output', `${path} could not be written: ${why}`, {
+      hint: 'free some space or check the permissions, then run the same backup again to resume it',
+      cause,
+    });
+  }
+}
+
+/** Returns the content in one piece, or undefined as soon as it exceeds `bytesMax`. */
+export async function readWhole(content: ObjectContent, bytesMax: number): Promise<Uint8Array | undefined> {
+  const parts: Uint8Array[] = [];
+  let length = 0;
+  for await (const part of partsOf(content)) {
+    length += part.length;
+    if (length > bytesMax) {
+      return undefined;
+    }
+    parts.push(part);
+  }
+  return Buffer.concat(parts, length);
+}
+
+export const partsOf = (content: ObjectContent): Iterable<Uint8Array> | AsyncIterable<Uint8Array> =>
+  ArrayBuffer.isView(content) ? [content] : content;
+
+/** Returns the whole listing of a prefix. */
+export async function listAll(store: ObjectStore, prefix: string): Promise<ObjectInfo[]> {
+  const objects: ObjectInfo[] = [];
+  for await (const object of store.list(prefix)) {
+    objects.push(object);
+  }
+  return objects;
+}
+
+/** Names come from manifests that anybody may have written, so none may lead out of its store. */
+export function requireObjectName(name: string): void {
+  if (name.split('/').some((part) => part === '' || part === '.' || part === '..' || /[\\\0]/.test(part))) {
+    throw new AppError('InvalidArgument', `${JSON.stringify(name)} is not the name of an object`);
+  }
+}

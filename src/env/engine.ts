@@ -143,6 +143,8 @@ export interface Engine {
   diskBytesOf?(bytes: number, usesValueFiles: boolean): number;
   /** Whether `getSync` has recently waited for the disk. It does not wait for a key that `get` has just read. */
   isCold?(): boolean;
+  /** Whether `getSync` would answer from memory. A `getMany` without a snapshot brings small records there. */
+  isCached?(key: Uint8Array): boolean;
   get(key: Uint8Array, snapshot?: EngineSnapshot): Promise<Uint8Array | undefined>;
   /** Reads as of the moment of the call; results in the order of `keys`. Without a snapshot user data may come from memory. */
   getMany(

@@ -3,7 +3,7 @@
  * discarded and apply reads them again, so nothing here can change the result of an entry.
  */
 import { dataKey, keyStateKey } from '../engine/keyspace.ts';
-import type { Engine } from '../env/engine.ts';
+import { type Engine, ReadRefusedError } from '../env/engine.ts';
 import { MIB } from '../base/units.ts';
 import { keyPages, type View, withSnapshot } from './pages.ts';
 
@@ -13,6 +13,8 @@ const SAMPLES_MAX = 128;
 const SAMPLE_BYTES_MAX: number = MIB;
 /** The writes of the Raft log share the thread pool with these reads. */
 const READS_IN_FLIGHT = 4;
+/** Larger values are not cached anyway. */
+const CACHED_BYTES_MAX: number = MIB / 4;
 
 export function areCold(engine: Engine, keys: readonly Uint8Array[]): boolean {
   if (keys.length === 0 || engine.isCold === undefined) {
@@ -36,4 +38,30 @@ export async function readAhead(engine: Engine, keys: readonly Uint8Array[], isV
   await withSnapshot(engine, (view) =>
     Promise.allSettled(Array.from({ length: READS_IN_FLIGHT }, (_, part) => readPart(view, part))),
   ).catch(() => {});
+}
+
+/** Returns the stored keys of the values and key states that apply would have to read from the database. */
+export function uncachedRecords(
+  engine: Engine,
+  keys: readonly Uint8Array[],
+  isBuffered: (key: Uint8Array) => boolean,
+): Uint8Array[] {
+  const uncached: Uint8Array[] = [];
+  for (const key of engine.isCached === undefined ? [] : keys) {
+    const missing = [dataKey(key), keyStateKey(key)].filter((stored) => engine.isCached?.(stored) === false);
+    if (missing.length > 0 && !isBuffered(key)) {
+      uncached.push(...missing);
+    }
+  }
+  return uncached;
+}
+
+/** Reads records into the engine's cache with one call. It never rejects. */
+export async function cacheRecords(engine: Engine, stored: readonly Uint8Array[]): Promise<void> {
+  const admit = (bytes: number): void => {
+    if (bytes > CACHED_BYTES_MAX) {
+      throw new ReadRefusedError();
+    }
+  };
+  await engine.getMany(stored, undefined, admit).catch(() => {});
 }

@@ -138,7 +138,7 @@ export const stampedEntry = (
 export const adminEntry = (index: number, epoch: RegionEpoch, command: AdminCommand, term = 6, nowMs?: number): Entry =>
   commandEntry(index, { type: 'admin', epoch, command, ...(nowMs === undefined ? {} : { stamp: { nowMs } }) }, term);
 
-const commandEntry = (index: number, command: RaftCommand, term: number): Entry => ({
+export const commandEntry = (index: number, command: RaftCommand, term: number): Entry => ({
   type: EntryType.Normal,
   term,
   index,

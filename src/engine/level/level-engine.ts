@@ -150,6 +150,10 @@ export class LevelEngine implements Engine {
     return this.#coldReads.isCold(this.#platform.clock.monoMs());
   }
 
+  isCached(key: Uint8Array): boolean {
+    return this.#cached.has(key);
+  }
+
   getSync(key: Uint8Array): Uint8Array | undefined {
     this.#gate.check();
     const cached = this.#cached.peek(key);

@@ -125,6 +125,11 @@ export class ApplyBatches {
     return index;
   }
 
+  /** Whether a batch that is not durable writes the value or the state of a key. */
+  touches(key: Uint8Array): boolean {
+    return this.pending.writes.touches([key]) || this.conflictIndex([key]) > 0;
+  }
+
   /** Hands plain writes over and answers their proposers, without waiting for the disk. */
   sendPlain(applyState: ApplyState): void {
     const { pending } = this;

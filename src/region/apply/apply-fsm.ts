@@ -52,8 +52,8 @@ import type { WriteResult } from '../write/execute.ts';
 import { checkOpsInRegion, deletedRanges } from '../write/operations.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import type { Versioning } from '../../meta/versioning.ts';
-import { areCold, readAhead } from '../../storage/read-ahead.ts';
-import { keysRead } from './keys-read.ts';
+import { areCold, cacheRecords, readAhead, uncachedRecords } from '../../storage/read-ahead.ts';
+import { isSmallTransaction, keysRead, keysReadNext } from './keys-read.ts';
 import type { ReplacedValues } from '../../storage/replaced-values.ts';
 import { stopOnReadFailure } from '../jobs/engine-failure.ts';
 import { isOutOfSpace } from '../maintenance/room.ts';
@@ -696,7 +696,7 @@ export class ApplyFsm {
       return false;
     }
     const keys = keysRead({ ctx: this.#ctx, region: this.#region, recording: this.#recording }, command);
-    if ((keys.length > 0 && this.#waitsForSpace()) || this.#waitsForKeys(entry, keys)) {
+    if ((keys.length > 0 && this.#waitsForSpace()) || this.#waitsForKeys(entry, command, keys)) {
       return false;
     }
     this.#roundKeys += keys.length;
@@ -771,20 +771,34 @@ export class ApplyFsm {
     }
   }
 
-  /** Reads cold keys in the thread pool first, because many reads from the disk could block the store beyond an election timeout. */
-  #waitsForKeys({ index }: Entry, keys: readonly Uint8Array[]): boolean {
-    if (index === this.#readAheadIndex) {
+  /**
+   * Reads keys in the thread pool first. Many reads from a cold disk could block the store beyond an election timeout, and the records
+   * of transactions cost less in one call than one by one.
+   */
+  #waitsForKeys({ index }: Entry, command: WriteCommand, keys: readonly Uint8Array[]): boolean {
+    if (index <= this.#readAheadIndex) {
       return false;
     }
     const { engine, router } = this.#ctx;
-    if (!areCold(engine, keys)) {
+    const uncachedOf = (some: readonly Uint8Array[]): Uint8Array[] =>
+      uncachedRecords(engine, some, (key) => this.#batches.touches(key));
+    const isCold = areCold(engine, keys);
+    const uncached = !isCold && isSmallTransaction(command, keys) ? uncachedOf(keys) : [];
+    if (!isCold && uncached.length === 0) {
       return false;
     }
     if (this.#pause()) {
-      this.#readAheadIndex = index;
-      void readAhead(engine, keys, this.#region.versioning !== undefined).then(() =>
-        router.toApply(this.regionId, { type: 'retry' }),
+      const executor = { ctx: this.#ctx, region: this.#region, recording: this.#recording };
+      const next = keysReadNext(
+        executor,
+        !isCold && this.#task?.type === 'apply' ? this.#task.entries : [],
+        this.#next + 1,
       );
+      this.#readAheadIndex = index + next.count;
+      const reading = isCold
+        ? readAhead(engine, keys, this.#region.versioning !== undefined)
+        : cacheRecords(engine, [...uncached, ...uncachedOf(next.keys)]);
+      void reading.then(() => router.toApply(this.regionId, { type: 'retry' }));
     }
     return true;
   }

@@ -2,13 +2,14 @@ import { describe, expect, it, vi } from 'vitest';
 import { toHex, utf8 } from '../../../src/base/bytes.ts';
 import { regionId } from '../../../src/base/ids.ts';
 import type { WriteOp } from '../../../src/codec/command.ts';
-import { dataKey } from '../../../src/engine/keyspace.ts';
+import { dataKey, keyStateKey } from '../../../src/engine/keyspace.ts';
 import { NO_REVISION } from '../../../src/meta/revision.ts';
 import { EntryType, type Entry } from '../../../src/raft/types.ts';
 import type { EntryOutcome } from '../../../src/region/messages.ts';
 import {
   Aborted,
   cas,
+  commandEntry,
   del,
   delRange,
   put,
@@ -16,6 +17,7 @@ import {
   StoreHarness,
   writeEntry,
 } from '../../support/store-harness.ts';
+import { prewrite } from '../../support/txn-requests.ts';
 
 const EPOCH = { confVer: 1, version: 1 };
 const region = sketchRegion({ id: 1, start: 'b', end: 'y' });
@@ -50,6 +52,36 @@ describe('applying writes', () => {
     expect(getSync).not.toHaveBeenCalled();
     await s.run();
     expect(resultsOf(outcomes[1])).toEqual([compared(true, '1'), compared(false)]);
+  });
+
+  it('reads the uncached records of all waiting transactions in one call', async () => {
+    const s = await StoreHarness.open();
+    const versioning = { segments: [{ start: utf8('b'), sinceTs: 1n }], safePoint: 0n, outcomeSafePoint: 0n };
+    await s.seed({ ...region, versioning });
+    s.start(1);
+    const getMany = vi.fn(s.engine.getMany.bind(s.engine));
+    Object.assign(s.engine, { getMany, isCached: (key: Uint8Array) => toHex(key) === toHex(dataKey(utf8('d'))) });
+    const entries = ['c', 'd'].map((key, i) =>
+      commandEntry(
+        6 + i,
+        {
+          type: 'write',
+          epoch: EPOCH,
+          ops: [{ type: 'txn', key: utf8(key), command: prewrite(5n, { [key]: 'v' }) }],
+          stamp: { nowMs: 1_000, requests: [1], timestamps: [0n] },
+        },
+        6,
+      ),
+    );
+    const outcomes = s.apply(1, entries);
+    await s.run();
+    expect(getMany.mock.calls.map(([keys]) => keys)).toEqual([
+      [dataKey(utf8('c')), keyStateKey(utf8('c')), keyStateKey(utf8('d'))],
+    ]);
+    expect(outcomes.flatMap(resultsOf)).toMatchObject([
+      { result: { type: 'prewritten' } },
+      { result: { type: 'prewritten' } },
+    ]);
   });
 
   it('leaves entries for the next round when the earlier ones have read many keys', async () => {

@@ -76,6 +76,10 @@ export class CachedReads {
     }
   }
 
+  has(key: Uint8Array): boolean {
+    return this.#points.has(key);
+  }
+
   /** Returns what the database has now, if memory knows it. */
   peek(key: Uint8Array): Uint8Array | undefined | typeof UNKNOWN {
     return this.#points.read(key);

@@ -135,6 +135,11 @@ export class PointCache {
     }
   }
 
+  has(key: Uint8Array): boolean {
+    const table = this.#table;
+    return table !== undefined && table.find(table.bucketOf(key), key) >= 0;
+  }
+
   /** A copy of what the database has now; undefined if it has no such key. */
   read(key: Uint8Array): Uint8Array | undefined | typeof UNKNOWN {
     const table = this.#table;

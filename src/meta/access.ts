@@ -27,6 +27,8 @@ export interface AccessEntry {
   /** Prefixes in hexadecimal. */
   readonly read: string[];
   readonly write: string[];
+  /** The names of the task groups that a user may run. */
+  readonly groups: string[];
   readonly isDeleted: boolean;
   /** Every certificate of the cluster's CA with the user's name is valid, unless it is revoked. */
   readonly isAcceptedByName?: boolean | undefined;
@@ -48,9 +50,9 @@ export const certificateOf = ({ name, fingerprint, keyFingerprint, expiryMs }: C
 });
 
 /** Returns the fields that 0.10.0 does not know, or nothing if they have their defaults. */
-export function newerFieldsOf({ isAcceptedByName = false, certificates }: AccessEntry): readonly unknown[] {
+export function newerFieldsOf({ isAcceptedByName = false, certificates, groups }: AccessEntry): readonly unknown[] {
   const described = certificates.map((one) => [one.fingerprint, one.keyFingerprint, one.expiryMs]);
-  return isAcceptedByName || described.length > 0 ? [isAcceptedByName, described] : [];
+  return isAcceptedByName || described.length + groups.length > 0 ? [isAcceptedByName, described, groups] : [];
 }
 
 export function contentOf(entry: AccessEntry): string {

@@ -12,7 +12,7 @@
  * | 6 | transactions; increments and touches |
  * | 7 | pessimistic locks; the change history has commit timestamps |
  * | 8 | PD stores the timeline of its timestamps; transactional commands carry the cluster time of theirs; the receiver of a snapshot grants its window; users and revocations; saved region sizes |
- * | 9 | users that are accepted by name; the keys and expiry times of users' certificates; forwarded calls name their user |
+ * | 9 | users that are accepted by name; the keys and expiry times of users' certificates; forwarded calls name their user; users' task groups |
  */
 export const FIRST_FEATURE_LEVEL = 1;
 /** What this program understands. */
@@ -57,6 +57,8 @@ export const SAVED_SIZES_LEVEL = 8;
 export const RENEWAL_LEVEL = 9;
 /** A store runs a forwarded call with the rights of the user that the call names. */
 export const FORWARDED_USER_LEVEL = 9;
+/** The entry of a user names the task groups that it may run. */
+export const GROUP_GRANT_LEVEL = 9;
 
 /** The first version of the program with each level, beginning with level 1. */
 const SINCE: readonly string[] = ['0.1.0', '0.2.0', '0.3.0', '0.4.0', '0.7.0', '0.8.0', '0.9.0', '0.10.0', '0.11.0'];

@@ -48,7 +48,7 @@ const NEEDED: ReadonlyMap<string, Role> = new Map(
 
 /**
  * What users may call of the methods above: what a client needs to find its keys and to run transactions. The streams of a store check
- * the keys of each request. Task groups and pins have no owner, so they are not listed.
+ * the keys of each request. PD limits task groups, streams and pins to those of the user (`server/pd/group-rights.ts`).
  */
 const USER_METHODS: ReadonlySet<string> = new Set(
   Object.entries({
@@ -62,7 +62,9 @@ const USER_METHODS: ReadonlySet<string> = new Set(
     'meta_storagepb.MetaStorage': 'Get Watch',
     'braid.data.v1.Data': 'Scan',
     'braid.changes.v1.Changes': 'ReadMany',
-    'braid.admin.v1.Admin': 'GetTransactions AuditRestore',
+    'braid.groups.v1.TaskGroups':
+      'List Read ReadCheckpoints Open Join Heartbeat Leave Report Append Truncate WriteCheckpoints',
+    'braid.admin.v1.Admin': 'ListDocuments PinStream GetTransactions AuditRestore',
   }).flatMap(([service, names]) => names.split(/\s+/).map((name) => `/${service}/${name}`)),
 );
 

@@ -1,7 +1,6 @@
 /** What a user may do on real processes. The requests are generated from the protocol, and not from the column that is under test. */
-import { readFileSync } from 'node:fs';
 import { get } from 'node:https';
-import { inspect, promisify } from 'node:util';
+import { promisify } from 'node:util';
 import { createStorage } from 'unstorage';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { checkStatus, commit, mutation, pessimisticLock, prewrite, rollback } from '../support/txn-requests.ts';
@@ -9,6 +8,18 @@ import { wireMessage } from '../support/wire-message.ts';
 import { waitFor } from './cluster.ts';
 import { METHODS, statusOf } from './protocol-methods.ts';
 import { startUserCluster, type UserCluster } from './user-cluster.ts';
+import {
+  type AnyMethod,
+  ask,
+  BATCHED,
+  type Fields,
+  inBatch,
+  INSIDE,
+  keyFields,
+  NOTHING,
+  REQUESTS,
+  textOf,
+} from './user-requests.ts';
 import { BraidStore } from '../../src/adapters/express-session.ts';
 import { KeyvBraid } from '../../src/adapters/keyv.ts';
 import { BraidLevel } from '../../src/adapters/level/index.ts';
@@ -19,10 +30,8 @@ import type { TxnRequest, TxnResponse } from '../../src/codec/txn-request.ts';
 import { encodeTxnRequest } from '../../src/codec/txn-wire/request.ts';
 import { decodeTxnResponse } from '../../src/codec/txn-wire/response.ts';
 import { type Channel, RpcStatus } from '../../src/env/net.ts';
-import { CountRequest, LockRequest, WriteOp } from '../../src/gen/braid/data/v1/data.ts';
-import { Context, KvPair, Mutation, ReadContext, type KeyError } from '../../src/gen/kvrpcpb.ts';
+import { Context, Mutation, ReadContext, type KeyError } from '../../src/gen/kvrpcpb.ts';
 import { all, type Braid, prefix } from '../../src/index.ts';
-import { openStream } from '../../src/rpc/call.ts';
 import { createGrpcNet } from '../../src/rpc/grpc/grpc-net.ts';
 import { loadTls } from '../../src/rpc/grpc/tls-credentials.ts';
 import type { Method } from '../../src/rpc/method.ts';
@@ -38,10 +47,6 @@ import { placementMethods } from '../../src/rpc/services/placement.ts';
 import { tikvMethods } from '../../src/rpc/services/tikv.ts';
 import { LATEST_TS } from '../../src/meta/txn.ts';
 
-type Fields = Record<string, unknown>;
-type AnyMethod = Method<Fields, Fields, 'bidi'>;
-
-const NOTHING = new Uint8Array();
 const DENIED = { code: 'PermissionDenied', retryable: false };
 const NO_RIGHT = 'the user shop has no right to';
 const channels = new Map<string, Channel>();
@@ -68,21 +73,7 @@ function dial(address: string, name = 'shop'): Channel {
   return channel;
 }
 
-const textOf = (reply: unknown): string => inspect(reply, { depth: 9 });
 const valueOf = async (key: string): Promise<string> => fromUtf8((await root.get(key)) ?? NOTHING);
-
-/** Returns the first reply. On the wire, a unary call is a stream too. */
-const ask = (channel: Channel, method: unknown, fields: Fields, isDirect = false): Promise<Fields> =>
-  new Promise((resolve) => {
-    const stream = openStream(channel, method as AnyMethod, { isDirect });
-    stream.onMessage = resolve;
-    stream.onEnd = (end) => resolve({ ...end });
-    stream.send(wireMessage((method as AnyMethod).request, fields));
-    stream.end();
-  });
-
-const inBatch = (channel: Channel, $case: string, value: Fields, isDirect = false): Promise<Fields> =>
-  ask(channel, tikvMethods.batchCommands, { requests: [{ cmd: { $case, value } }], requestIds: [1] }, isDirect);
 
 async function leaderOf(key: string, name = 'shop'): Promise<{ channel: Channel; context: Fields }> {
   // The read corrects the client's cache of regions.
@@ -129,42 +120,12 @@ const reshape = (start: (admin: AdminClient) => ReturnType<AdminClient['splitReg
 const splitAt = (key: string): Promise<boolean> =>
   reshape(async (admin) => admin.splitRegion((await leaderOf(key)).context['regionId'] as number, [utf8(key)]));
 
-/** Returns a value for each field that holds keys. Lists begin with an allowed key. */
-function keyFields(start: string, end: string): Fields[] {
-  const [key, endKey] = [utf8(start), utf8(end)];
-  const keys = [utf8('shop/0'), key];
-  const range = { startKey: key, endKey };
-  const each = (type: { decode(bytes: Uint8Array): object }) =>
-    keys.map((one) => ({ ...type.decode(NOTHING), key: one, value: one }));
-  return [
-    { range },
-    { ranges: [{ startKey: keys[0], endKey: utf8('shop/1') }, range] },
-    range,
-    { key },
-    { keys },
-    { primaryLock: key },
-    { primaryKey: key },
-    { secondaries: keys },
-    { pairs: each(KvPair) },
-    { mutations: each(Mutation) },
-    { ops: each(WriteOp) },
-  ];
-}
-
 const RANGE_FIELDS = 3;
-const INSIDE: Fields = Object.assign({}, ...keyFields('shop/a', 'shop/b'));
 const NOT_KEYS =
   'value previousValue ttls txnInfos pessimisticActions forUpdateTsConstraints regionIds owner added renewed removed'.split(
     ' ',
   );
 const READS = /Get|Scan|Checksum|Count|Changes/;
-const BATCHED = readFileSync(new URL('../../proto/tikvpb.proto', import.meta.url), 'utf8');
-const REQUESTS: Record<string, unknown> = {
-  BraidCount: CountRequest,
-  BraidLock: LockRequest,
-  DataScan: dataMethods.scan.request,
-};
-
 /** Sends every call of a store in every way, with each of its key fields in turn inside, outside and across the rights. */
 async function tryAllCalls({ channel, context }: Awaited<ReturnType<typeof leaderOf>>): Promise<void> {
   let denials = 0;
@@ -252,7 +213,7 @@ test('every method on every port and transport is closed to users, except these 
     }
   }
   expect(open.toSorted().join(' ')).toBe(
-    'AuditRestore BatchCommands BatchScanRegions Check DeleteGCBarrier Get GetAllStores GetClusterInfo GetGCSafePoint GetGCState GetMembers GetMinTS GetPrevRegion GetRegion GetRegionByID GetStore GetTransactions IsBootstrapped MemberList QueryRegion Range ReadMany Scan ScanRegions SetGCBarrier Tso UpdateServiceGCSafePoint Watch',
+    'Append AuditRestore BatchCommands BatchScanRegions Check DeleteGCBarrier Get GetAllStores GetClusterInfo GetGCSafePoint GetGCState GetMembers GetMinTS GetPrevRegion GetRegion GetRegionByID GetStore GetTransactions Heartbeat IsBootstrapped Join Leave List ListDocuments MemberList Open PinStream QueryRegion Range Read ReadCheckpoints ReadMany Report Scan ScanRegions SetGCBarrier Truncate Tso UpdateServiceGCSafePoint Watch WriteCheckpoints',
   );
 });
 

@@ -16,6 +16,8 @@ export interface User {
   /** Prefixes in hexadecimal. */
   readonly read: readonly string[];
   readonly write: readonly string[];
+  /** The task groups that it may run. An older PD refuses this field, so it is absent unless the user has or had a group. */
+  readonly groups?: readonly string[] | undefined;
   /** The certificates that are not revoked, oldest first. */
   readonly fingerprints: readonly string[];
   readonly acceptByName: boolean;
@@ -32,6 +34,7 @@ export function userOf({ metadata: { name, resourceVersion }, spec, observed }: 
     resourceVersion,
     read: prefixes('read'),
     write: prefixes('write'),
+    groups: spec['groups'] as string[] | undefined,
     fingerprints: observed?.['validFingerprints'] as string[],
     acceptByName: spec['acceptByName'] === true,
   };
@@ -95,7 +98,15 @@ export async function exitCodeFor(session: Session, document: DocumentInfo): Pro
   return stores.length === 0 ? EXIT_DONE : EXIT_PARTLY;
 }
 
+interface SuspendedGroup {
+  readonly group: string;
+  readonly reason: string;
+}
+
 type ShownUser = User & {
+  readonly groups: readonly string[];
+  /** The granted groups that the user cannot run at the moment. */
+  readonly suspendedGroups: readonly SuspendedGroup[];
   readonly state: string;
   readonly validUntil: string | undefined;
   readonly unconfirmedStores: readonly number[];
@@ -112,6 +123,8 @@ export function shownUser({ options }: Session, document: DocumentInfo): ShownUs
     validUntil: expiryMs === undefined ? undefined : new Date(expiryMs).toISOString(),
     read: user.read.map(shown),
     write: user.write.map(shown),
+    groups: user.groups ?? [],
+    suspendedGroups: (document.observed?.['suspendedGroups'] as SuspendedGroup[] | undefined) ?? [],
     unconfirmedStores: unconfirmedOf(document),
   };
 }
@@ -129,6 +142,7 @@ export const USER_SHAPE: ListShape<ShownUser> = {
       align: 'right',
     },
     { head: 'unconfirmed', cell: ({ unconfirmedStores }) => unconfirmedStores.join(',') },
+    { head: 'groups', cell: ({ groups }) => groups.join(' ') },
     { head: 'valid until', cell: ({ validUntil }) => validUntil ?? '', isWide: true },
   ],
   toObject: (user) => ({ ...user }),

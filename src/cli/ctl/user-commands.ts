@@ -32,6 +32,7 @@ import {
 interface RightFlags {
   readonly read?: readonly string[];
   readonly write?: readonly string[];
+  readonly group?: readonly string[];
 }
 
 interface IssueFlags {
@@ -58,6 +59,10 @@ const collect = (text: string, before: readonly string[] | undefined): string[] 
 const rightFlags = (): Option[] => [
   new Option('--write <prefix>', 'a prefix that the user may read and write; may be repeated').argParser(collect),
   new Option('--read <prefix>', 'a prefix that the user may only read; may be repeated').argParser(collect),
+  new Option(
+    '--group <name>',
+    'a task group that the user may run, if it may read the whole stream; may be repeated',
+  ).argParser(collect),
 ];
 
 const issueFlags = (): Option[] => [
@@ -82,11 +87,30 @@ const without = (user: User, prefixes: readonly string[]): User => ({
 
 function withRights(session: Session, user: User, flags: RightFlags): User {
   const [read = [], write = []] = [flags.read, flags.write].map((texts) => texts?.map((text) => hexOf(session, text)));
-  if (read.length + write.length === 0) {
-    throw new UsageError('no prefix was given', 'give --write PREFIX or --read PREFIX');
+  if (read.length + write.length === 0 && flags.group === undefined) {
+    throw new UsageError('no prefix or group was given', 'give --write PREFIX, --read PREFIX or --group NAME');
   }
   const rest = without(user, [...read, ...write]);
-  return { ...user, read: [...rest.read, ...read], write: [...rest.write, ...write] };
+  const groups = flags.group === undefined ? user.groups : [...(user.groups ?? []), ...flags.group];
+  return { ...user, read: [...rest.read, ...read], write: [...rest.write, ...write], groups };
+}
+
+function withoutPrefix(session: Session, user: User, prefix: string): User {
+  const hex = hexOf(session, prefix);
+  if (![...user.read, ...user.write].includes(hex)) {
+    throw new UsageError(
+      `${JSON.stringify(prefix)} is not one of its prefixes`,
+      `see "braid ctl user show ${user.name}"`,
+    );
+  }
+  return without(user, [hex]);
+}
+
+function withoutGroup(user: User, group: string): User {
+  if (user.groups?.includes(group) !== true) {
+    throw new UsageError(`${JSON.stringify(group)} is not one of its groups`, `see "braid ctl user show ${user.name}"`);
+  }
+  return { ...user, groups: user.groups.filter((one) => one !== group) };
 }
 
 async function tlsOf(session: Session): Promise<TlsFiles> {
@@ -112,6 +136,8 @@ function printUser(session: Session, document: DocumentInfo, files?: Required<Tl
       { name: 'version', value: String(user.resourceVersion) },
       list('write', user.write),
       list('read', user.read),
+      list('groups', user.groups),
+      ...user.suspendedGroups.map(({ group, reason }) => ({ name: 'cannot run', value: `${group}: ${reason}` })),
       list('certificates', [...(user.acceptByName ? ['all with its name'] : []), ...user.fingerprints]),
       { name: 'valid until', value: user.validUntil ?? 'unknown' },
       list('unconfirmed stores', user.unconfirmedStores),
@@ -282,31 +308,39 @@ export function userCommands(ctl: Command, app: App): void {
   addCommand<RightFlags & ExpectVersionFlag>(parent, app, {
     ...NAMED,
     usage: 'grant <name>',
-    summary: 'Set the right of a user to prefixes, and keep its other rights',
-    examples: ['braid ctl user grant shop --write cart/', 'braid ctl user grant shop --read prices/ --read stock/'],
+    summary: 'Give a user prefixes or task groups, and keep its other rights',
+    examples: [
+      'braid ctl user grant shop --write cart/',
+      'braid ctl user grant shop --read prices/ --read stock/',
+      'braid ctl user grant shop --group billing',
+    ],
     options: [...rightFlags(), expectVersionFlag('user'), reasonFlag()],
     task: ([name]) => `change the user ${name}`,
     run: async (session, [name = ''], flags) =>
       change(session, withRights(session, await userToChange(session, name, flags), flags)),
   });
-  addCommand<ExpectVersionFlag>(parent, app, {
+  addCommand<ExpectVersionFlag & Pick<RightFlags, 'group'>>(parent, app, {
     ...OUTPUT,
-    usage: 'withdraw <name> <prefix>',
-    summary: 'Remove a prefix from the rights of a user',
+    usage: 'withdraw <name> [prefix]',
+    summary: 'Remove a prefix or a task group from the rights of a user',
     arguments: { ...NAMED.arguments, prefix: 'the prefix, exactly as it was granted' },
-    examples: ['braid ctl user withdraw shop cart/', "braid ctl user withdraw shop stock/ --reason 'no longer used'"],
-    options: [expectVersionFlag('user'), reasonFlag()],
+    examples: [
+      'braid ctl user withdraw shop cart/',
+      "braid ctl user withdraw shop stock/ --reason 'no longer used'",
+      'braid ctl user withdraw shop --group billing',
+    ],
+    options: [
+      new Option('--group <name>', 'a task group that the user may no longer run; may be repeated').argParser(collect),
+      expectVersionFlag('user'),
+      reasonFlag(),
+    ],
     task: ([name]) => `change the user ${name}`,
-    run: async (session, [name = '', prefix = ''], flags) => {
-      const user = await userToChange(session, name, flags);
-      const hex = hexOf(session, prefix);
-      if (![...user.read, ...user.write].includes(hex)) {
-        throw new UsageError(
-          `${JSON.stringify(prefix)} is not one of its prefixes`,
-          `see "braid ctl user show ${name}"`,
-        );
+    run: async (session, [name = '', prefix], flags) => {
+      if (prefix === undefined && flags.group === undefined) {
+        throw new UsageError('no prefix or group was given', 'give a prefix, or --group NAME');
       }
-      return change(session, without(user, [hex]));
+      const user = (flags.group ?? []).reduce(withoutGroup, await userToChange(session, name, flags));
+      return change(session, prefix === undefined ? user : withoutPrefix(session, user, prefix));
     },
   });
   addCommand<IssueFlags & ExpectVersionFlag>(parent, app, {

@@ -75,11 +75,12 @@ export class Groups {
       import('./start-task.ts'),
       this.#call(methods.list, {}, {}),
     ]);
-    const known = groups.find(({ name }) => name === options.group);
+    const listed = groups.find(({ name }) => name === options.group);
+    const known = listed === undefined ? await this.#unlisted(options.group) : summaryOf(listed);
     const stream = options.stream ?? known?.stream ?? options.group;
     return startTask(
       this.#calls.core,
-      known && summaryOf(known),
+      known,
       { source: this.#source(), stream, ...startOf(options.from ?? 'now', nowMs) },
       options,
     );
@@ -280,6 +281,16 @@ export class Groups {
     }
     await source.pin(stream, name, watermark);
     return true;
+  }
+
+  /** A user's list lacks the groups that it may not run. Asked by name, PD denies such a group and says why. */
+  #unlisted(name: string): Promise<GroupSummary | undefined> {
+    return this.get(name).catch((error: unknown) => {
+      if (error instanceof RefusedError && error.reason === 'GroupNotFound') {
+        return undefined;
+      }
+      throw error;
+    });
   }
 
   /** `before` is the text of its settings. */

@@ -16,6 +16,7 @@ import {
   textOf,
 } from './fields.ts';
 import { isPlainText } from './range-field.ts';
+import { groupNameOf } from './user-groups.ts';
 
 const CERTIFICATES_MAX = 8;
 
@@ -33,6 +34,7 @@ export const emptyEntry = (kind: AccessKind, name: string, version: number): Acc
   fingerprints: [],
   read: [],
   write: [],
+  groups: [],
   isDeleted: false,
   certificates: [],
 });
@@ -45,8 +47,10 @@ const fingerprintOf = (value: unknown, path: string): string =>
     'write its 64 hexadecimal digits: openssl x509 -in FILE -noout -fingerprint -sha256',
   );
 
-function userFields(written: unknown): Pick<AccessEntry, 'fingerprints' | 'isAcceptedByName' | 'read' | 'write'> {
-  const spec = fieldsOf(written, 'spec', ['fingerprints', 'acceptByName', 'read', 'write', 'encoding']);
+function userFields(
+  written: unknown,
+): Pick<AccessEntry, 'fingerprints' | 'isAcceptedByName' | 'read' | 'write' | 'groups'> {
+  const spec = fieldsOf(written, 'spec', ['fingerprints', 'acceptByName', 'read', 'write', 'groups', 'encoding']);
   const encoding = encodingOf(spec['encoding'], 'spec.encoding');
   const list = (field: string, itemOf: (value: unknown, path: string) => string): string[] => [
     ...new Set(listOf(spec[field] ?? [], `spec.${field}`).map((value, i) => itemOf(value, `spec.${field}[${i}]`))),
@@ -68,13 +72,14 @@ function userFields(written: unknown): Pick<AccessEntry, 'fingerprints' | 'isAcc
     ...(flagOf(spec['acceptByName'], 'spec.acceptByName') && { isAcceptedByName: true }),
     read: list('read', prefixOf),
     write: list('write', prefixOf),
+    groups: list('groups', groupNameOf),
   };
 }
 
 interface ParsedAccess extends AccessDocument {
   readonly resourceVersion: number | undefined;
-  /** Which of the ways to accept a user's certificates the document does not mention. */
-  readonly omitted?: Readonly<Record<'fingerprints' | 'acceptByName', boolean>>;
+  /** The fields that keep their values if the document does not mention them. */
+  readonly omitted?: Readonly<Record<'fingerprints' | 'acceptByName' | 'groups', boolean>>;
 }
 
 /** @throws DocumentError */
@@ -83,8 +88,12 @@ export function parseAccess(document: unknown, version: number, warnings: string
   const { name, resourceVersion } = headOf(fields, warnings);
   if (fields['kind'] === 'User') {
     const entry = { ...emptyEntry('User', nameOf(name, 'metadata.name'), version), ...userFields(fields['spec']) };
-    const { fingerprints, acceptByName } = fields['spec'] as Fields;
-    const omitted = { fingerprints: isAbsent(fingerprints), acceptByName: isAbsent(acceptByName) };
+    const { fingerprints, acceptByName, groups } = fields['spec'] as Fields;
+    const omitted = {
+      fingerprints: isAbsent(fingerprints),
+      acceptByName: isAbsent(acceptByName),
+      groups: isAbsent(groups),
+    };
     return { kind: 'User', entry, resourceVersion, omitted };
   }
   const { publicKey } = fieldsOf(fields['spec'] ?? {}, 'spec', ['publicKey']);
@@ -93,13 +102,14 @@ export function parseAccess(document: unknown, version: number, warnings: string
   return { kind: 'Revocation', entry, resourceVersion };
 }
 
-export function accessSpecShown({ kind, fingerprints, isAcceptedByName, read, write }: AccessEntry): Fields {
+export function accessSpecShown({ kind, fingerprints, isAcceptedByName, read, write, groups }: AccessEntry): Fields {
   if (kind === 'Revocation') {
     return { publicKey: fingerprints[0] };
   }
   const text = (hex: string): string => fromUtf8(fromHex(hex) as Uint8Array);
+  const granted = groups.length > 0 && { groups };
   const accepted = { fingerprints, ...(isAcceptedByName === true && { acceptByName: true }) };
   return [...read, ...write].every((hex) => isPlainText(fromHex(hex) as Uint8Array))
-    ? { read: read.map(text), write: write.map(text), ...accepted }
-    : { read, write, encoding: 'hex', ...accepted };
+    ? { read: read.map(text), write: write.map(text), ...granted, ...accepted }
+    : { read, write, encoding: 'hex', ...granted, ...accepted };
 }

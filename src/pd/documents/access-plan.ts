@@ -1,8 +1,9 @@
 /** Plans changes of users and revocations. The functions are pure. */
 import { MIB } from '../../base/units.ts';
 import { type AccessEntry, type AccessKind, type AccessTable, certificateOf, contentOf } from '../../meta/access.ts';
-import { RENEWAL_LEVEL, USER_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
+import { GROUP_GRANT_LEVEL, RENEWAL_LEVEL, USER_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
 import { type Refusal, refuse } from '../schedule/verdict.ts';
+import type { GrantView } from '../taskgroup/grants.ts';
 import { type AccessDocument, accessDocument, emptyEntry, parseAccess } from './access-document.ts';
 import { conflict, unreadable } from './document-refusals.ts';
 import { fail, reading } from './fields.ts';
@@ -16,12 +17,13 @@ import {
   type KnownCertificates,
   NO_CERTIFICATES,
 } from './user-certificates.ts';
+import { checkGrants } from './user-groups.ts';
 
 /** Every store gets the whole table after a change. Revocations have no limit, because they must never be refused. */
 const USERS_MAX = 4_096;
 const PREFIX_BYTES_MAX: number = MIB;
 
-export interface AccessView {
+export interface AccessView extends GrantView {
   readonly access: AccessTable;
   readonly certificates?: KnownCertificates | undefined;
   readonly featureLevel: number;
@@ -36,7 +38,7 @@ interface AccessPlan {
 const nextVersion = ({ access, wallMs }: AccessView): number => Math.max(access.version + 1, wallMs);
 
 const prefixBytes = (entry: AccessEntry | undefined): number =>
-  (entry?.read.concat(entry.write).join('').length ?? 0) / 2;
+  entry === undefined ? 0 : entry.read.concat(entry.write).join('').length / 2 + entry.groups.join('').length;
 
 export const listAccess = ({ access }: AccessView, kind: AccessKind | undefined, name: string): AccessDocument[] =>
   access.entries
@@ -95,6 +97,24 @@ function completeUser(
   return view.featureLevel < RENEWAL_LEVEL ? user : { ...user, certificates };
 }
 
+/** A document without `groups` keeps them, because older command lines write the whole document without that field. */
+function grantedGroups(
+  view: AccessView,
+  { entry, omitted }: ReturnType<typeof parseAccess>,
+  before: AccessEntry | undefined,
+  warnings: string[],
+): string[] {
+  const groups = (omitted?.groups === true ? before : entry)?.groups ?? [];
+  if (groups.length > 0) {
+    requireLevel(view, GROUP_GRANT_LEVEL, 'spec.groups', 'a task group');
+    if (omitted?.groups === true) {
+      warnings.push(`the user keeps its task groups ${groups.join(', ')}; write "groups: []" to withdraw them`);
+    }
+  }
+  checkGrants(view, { ...entry, groups }, before, warnings);
+  return groups;
+}
+
 /** Adds the key to the revocation of a certificate, if the same request takes that certificate from its user. */
 function withKey(view: AccessView, revocation: AccessEntry, users: readonly AccessEntry[]): AccessEntry {
   const keys = users.flatMap((after) => {
@@ -129,13 +149,16 @@ export function planAccess(view: AccessView, documents: readonly unknown[]): Acc
     const before = puts.get(kind + name) ?? stored;
     let { entry } = parsed;
     if (kind === 'User') {
-      entry = completeUser(view, parsed, before, warnings);
+      entry = {
+        ...completeUser(view, parsed, before, warnings),
+        groups: grantedGroups(view, parsed, before, warnings),
+      };
       const addedBytes = prefixBytes(entry) - prefixBytes(before);
       bytes += addedBytes;
       if ((before === undefined && ++count > USERS_MAX) || (addedBytes > 0 && bytes > PREFIX_BYTES_MAX)) {
         fail(
           'spec',
-          `exceeds the limit of ${USERS_MAX} users with ${PREFIX_BYTES_MAX} bytes of prefixes`,
+          `exceeds the limit of ${USERS_MAX} users with ${PREFIX_BYTES_MAX} bytes of prefixes and group names`,
           'delete users, or use fewer prefixes',
           'OutOfRange',
         );

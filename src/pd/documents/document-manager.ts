@@ -142,6 +142,7 @@ export class DocumentManager {
       access: this.#log.state.access,
       certificates,
       streams: this.#log.state.streams,
+      taskGroups: this.#log.state.taskGroups,
       featureLevel: this.#log.state.featureLevel,
       switches: this.#log.state.switches,
       switchVersions: this.#log.state.switchVersions,

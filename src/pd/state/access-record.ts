@@ -17,12 +17,8 @@ export function encodeAccess(entry: AccessEntry): Uint8Array {
 }
 
 export function decodeAccess(bytes: Uint8Array): AccessEntry {
-  const [kind, name, version, fingerprints, read, write, isDeleted, isAcceptedByName, certificates] = decodeRecord(
-    bytes,
-    'access entry',
-    VERSION,
-    7,
-  ).fields;
+  const [kind, name, version, fingerprints, read, write, isDeleted, isAcceptedByName, certificates, groups] =
+    decodeRecord(bytes, 'access entry', VERSION, 7).fields;
   const texts = (list: unknown, what: string): string[] => fieldArray(list, what).map((one) => fieldText(one, what));
   return {
     kind: fieldText(kind, 'kind'),
@@ -31,6 +27,7 @@ export function decodeAccess(bytes: Uint8Array): AccessEntry {
     fingerprints: texts(fingerprints, 'fingerprints'),
     read: texts(read, 'prefixes'),
     write: texts(write, 'prefixes'),
+    groups: texts(groups ?? [], 'groups'),
     isDeleted: isDeleted === true,
     ...(isAcceptedByName === true && { isAcceptedByName }),
     certificates: fieldArray(certificates ?? [], 'certificates').map((described) => {

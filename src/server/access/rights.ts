@@ -1,5 +1,5 @@
 /** Compares the keys of a request with the rights of a user. */
-import { equalBytes, escapeKey, fromHex, prefixEnd } from '../../base/bytes.ts';
+import { escapeKey } from '../../base/bytes.ts';
 import {
   formatRange,
   isEmptyRange,
@@ -10,6 +10,7 @@ import {
 } from '../../base/key-range.ts';
 import type { Caller, KeyRights } from '../../env/net.ts';
 import type { AccessEntry } from '../../meta/access.ts';
+import { prefixRanges } from '../../meta/prefix-ranges.ts';
 import { DENIED } from '../../rpc/roles.ts';
 
 /**
@@ -20,22 +21,9 @@ export type Target = Uint8Array | KeyRange | { readonly read: Uint8Array | KeyRa
 
 const SHOWN_KEY_BYTES = 100;
 
-function rangesOf(hexPrefixes: readonly string[]): KeyRange[] {
-  const ranges: KeyRange[] = [];
-  for (const hex of hexPrefixes.toSorted()) {
-    const start = fromHex(hex) as Uint8Array;
-    const last = ranges.at(-1);
-    if (last === undefined || !rangeContains(last, start)) {
-      const isAdjacent = last !== undefined && equalBytes(last.end, start);
-      ranges[ranges.length - Number(isAdjacent)] = { start: isAdjacent ? last.start : start, end: prefixEnd(start) };
-    }
-  }
-  return ranges;
-}
-
 export const rightsOf = ({ read, write }: AccessEntry): KeyRights => ({
-  read: rangesOf([...read, ...write]),
-  write: rangesOf(write),
+  read: prefixRanges([...read, ...write]),
+  write: prefixRanges(write),
 });
 
 export const hasKey = (granted: readonly KeyRange[], key: Uint8Array): boolean =>

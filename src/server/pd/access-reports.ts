@@ -11,6 +11,7 @@ import type { SeenCertificates } from '../access/seen-certificates.ts';
 import { authorOf } from './author.ts';
 import { CallerAudit } from './caller-audit.ts';
 import type { ChangeGuard } from './change-guard.ts';
+import { suspendedGroups } from '../../pd/taskgroup/grants.ts';
 import type { ServiceContext } from './context.ts';
 
 export class AccessReports {
@@ -73,7 +74,12 @@ export class AccessReports {
     const unconfirmedStores = [...stores.values()]
       .filter(({ store }) => store.state !== 'tombstone' && (this.#confirmed.get(store.id) ?? 0) < entry.version)
       .map(({ store }) => store.id);
-    return { unconfirmedStores, ...(entry.kind === 'User' && this.#certificatesOf(entry)) };
+    return { unconfirmedStores, ...(entry.kind === 'User' && this.#certificatesOf(entry)), ...this.#groupsOf(entry) };
+  }
+
+  #groupsOf(user: AccessEntry): object {
+    const suspended = suspendedGroups(this.#context.node.log.state, user);
+    return suspended.length === 0 ? {} : { suspendedGroups: suspended.map(({ group, reason }) => ({ group, reason })) };
   }
 
   #certificatesOf({ name, fingerprints, certificates, isAcceptedByName }: AccessEntry): object {

@@ -32,12 +32,14 @@ import { partitionSpecShown, specShown, statusShown } from '../../pd/documents/r
 import { writtenSpec } from '../../pd/documents/written.ts';
 import { refuse, refused, regionNotFound } from '../../pd/schedule/verdict.ts';
 import { type StreamDocument, streamSpecShown } from '../../pd/stream/stream-document.ts';
+import { streamDocument } from '../../pd/stream/stream-plan.ts';
 import { livePins } from '../../pd/stream/stream.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import { refusalToWire, regionToWire } from './admin-wire.ts';
 import { authorOf } from './author.ts';
 import type { ServiceContext } from './context.ts';
+import { requirePin, streamsOfUser } from './group-rights.ts';
 import { toWirePart } from '../../codec/listed-part-wire.ts';
 import { catalogueOf } from '../../pd/stream/catalogue.ts';
 import { type AccessDocument, accessSpecShown } from '../../pd/documents/access-document.ts';
@@ -130,11 +132,15 @@ export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContex
     })
     .unary(adminMethods.listDocuments, (request, call) => {
       context.check(request.header, call);
-      const found = node.documents.list(request.kind, request.name);
+      const { kind, name } = request;
+      const found =
+        call.role === 'user'
+          ? streamsOfUser(node, call, kind, name).map(streamDocument)
+          : node.documents.list(kind, name);
       const { version } = placement.resources.store;
       return 'code' in found
         ? { refusal: refusalToWire(found), documents: [], version }
-        : { refusal: undefined, documents: found.map((document) => toWire(document, request.name !== '')), version };
+        : { refusal: undefined, documents: found.map((document) => toWire(document, name !== '')), version };
     })
     .unary(adminMethods.watchDocuments, async (request, call) => {
       context.check(request.header, call);
@@ -162,6 +168,7 @@ export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContex
     })
     .unary(adminMethods.pinStream, async ({ header, stream, holder, fromUnixMs }, call) => {
       context.check(header, call);
+      requirePin(node, call, stream, holder);
       const refusal = await node.streams.pin({ stream, holder, fromMs: fromUnixMs });
       return { refusal: refusal === undefined ? undefined : refusalToWire(refusal) };
     })

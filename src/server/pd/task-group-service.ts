@@ -1,5 +1,6 @@
 /** braid.groups.v1.TaskGroups: hands calls to the coordinators, and answers only as the leader. */
 import { EMPTY_BYTES } from '../../base/bytes.ts';
+import type { ServerCall } from '../../env/net.ts';
 import type { RequestHeader } from '../../gen/braid/admin/v1/admin.ts';
 import { TASK_GROUP_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
 import type { GroupRef } from '../../meta/task-group.ts';
@@ -12,11 +13,14 @@ import { taskGroupMethods as methods } from '../../rpc/services/task-groups.ts';
 import { refusalToWire } from './admin-wire.ts';
 import { authorOf } from './author.ts';
 import type { ServiceContext } from './context.ts';
+import { groupsOfUser, requireGroup } from './group-rights.ts';
 import { groupSummaries, lagTimeOf, summaryOf } from './group-summary.ts';
 
 interface Headed {
   readonly header?: RequestHeader | undefined;
   readonly group?: GroupRef | undefined;
+  /** The group of a request that has no reference to one yet. */
+  readonly name?: string | undefined;
 }
 
 const refOf = ({ group }: Headed): GroupRef => group ?? { name: '', createdMs: 0 };
@@ -29,12 +33,15 @@ export function addTaskGroupService(builder: ServiceBuilder, context: ServiceCon
 
   function serve<Request extends Headed, Reply>(
     method: UnaryMethod<Request, Reply>,
-    answer: (request: Request, author: Author) => NoInfer<Reply> | Promise<NoInfer<Reply>>,
+    answer: (request: Request, author: Author, call: ServerCall) => NoInfer<Reply> | Promise<NoInfer<Reply>>,
   ): void {
     builder.unary(method, async (request, call) => {
       context.check(request.header, call);
+      if (method.path !== methods.list.path || request.name !== undefined) {
+        requireGroup(node, call, request.name ?? refOf(request).name);
+      }
       try {
-        return await answer(request, authorOf(request.header, call));
+        return await answer(request, authorOf(request.header, call), call);
       } catch (error) {
         if (error instanceof GroupRefusedError) {
           return { ...method.reply.decode(EMPTY_BYTES), refusal: refusalToWire(error.refusal) };
@@ -44,10 +51,18 @@ export function addTaskGroupService(builder: ServiceBuilder, context: ServiceCon
     });
   }
 
-  /** For calls that were held back: the lead may have gone meanwhile. */
-  function asLeader<Reply>(reply: Reply): Reply {
+  /** Waits for a reply that is held back. The leadership or the right of the caller may be lost in the meantime. */
+  async function held<Reply>(request: Headed, call: ServerCall, pending: Promise<Reply>): Promise<Reply> {
+    const reply = await pending;
     node.requireLead();
+    requireGroup(node, call, refOf(request).name);
     return reply;
+  }
+
+  /** The commands of administrators connect to the stored brokers, so a user's task may use other addresses, but not store them. */
+  function withStoredBrokers(request: RequestOf<typeof methods.open>): typeof request {
+    const { brokers } = groups.named(request.name).group.head;
+    return brokers === '' || request.brokers === '' ? request : { ...request, brokers };
   }
 
   async function open(request: RequestOf<typeof methods.open>, author: Author, config?: string): Promise<GroupRef> {
@@ -61,19 +76,22 @@ export function addTaskGroupService(builder: ServiceBuilder, context: ServiceCon
     return (await groups.open(request, author, config)).ref;
   }
 
-  serve(methods.open, (request, author) => open(request, author));
+  serve(methods.open, (request, author, call) =>
+    open(call.role === 'user' ? withStoredBrokers(request) : request, author),
+  );
   serve(methods.join, (request) => of(request).join(request).then(nothing));
-  serve(methods.heartbeat, (request) => of(request).heartbeat(request).then(asLeader));
+  serve(methods.heartbeat, (request, _, call) => held(request, call, of(request).heartbeat(request)));
   serve(methods.leave, (request) => of(request).leave(request).then(nothing));
   serve(methods.report, (request) => of(request).report(request).then(nothing));
   serve(methods.append, (request) => of(request).append(request));
-  serve(methods.read, (request) => of(request).read(request).then(asLeader));
+  serve(methods.read, (request, _, call) => held(request, call, of(request).read(request)));
   serve(methods.truncate, (request) => of(request).truncate(request).then(nothing));
   serve(methods.readCheckpoints, (request) => of(request).readCheckpoints(request));
   serve(methods.writeCheckpoints, (request) => of(request).writeCheckpoints(request));
-  serve(methods.list, ({ name }) => {
+  serve(methods.list, ({ name }, _, call) => {
     const nowMs = lagTimeOf(node);
-    const found = name === undefined ? groupSummaries(node) : [summaryOf(node, groups.named(name), nowMs)];
+    const names = name === undefined ? (call.role === 'user' ? groupsOfUser(node, call) : undefined) : [name];
+    const found = names?.map((one) => summaryOf(node, groups.named(one), nowMs)) ?? groupSummaries(node);
     return { groups: found, nowMs };
   });
   serve(methods.evict, (request, author) => groups.evict(refOf(request), request.member, author).then(nothing));

@@ -11,14 +11,17 @@ import { planAccess, planAccessDelete } from '../../../src/pd/documents/access-p
 import { NO_CERTIFICATES } from '../../../src/pd/documents/user-certificates.ts';
 import { DeletedRanges } from '../../../src/server/access/deleted-ranges.ts';
 import { decodeAccess, encodeAccess } from '../../../src/pd/state/access-record.ts';
+import { NO_STREAMS } from '../../../src/pd/stream/stream.ts';
+import { TaskGroupState } from '../../../src/pd/taskgroup/state.ts';
 import { AccessGate } from '../../../src/server/access/access-gate.ts';
 import { hasRange, rightsOf } from '../../../src/server/access/rights.ts';
 import { ManualClock } from '../../support/manual-clock.ts';
 
 const CERTIFICATE = 'ab'.repeat(32);
+const NO_GROUPS = { streams: NO_STREAMS, taskGroups: new TaskGroupState() };
 const user = (name: string, spec: object): object => ({ kind: 'User', metadata: { name }, spec });
 const plan = (documents: object[], featureLevel = USER_LEVEL) =>
-  planAccess({ access: new AccessTable(), featureLevel, wallMs: 1e12 }, documents);
+  planAccess({ ...NO_GROUPS, access: new AccessTable(), featureLevel, wallMs: 1e12 }, documents);
 
 test('prefixes that contain or touch each other form one range', () => {
   const { read, write } = rightsOf({
@@ -34,7 +37,12 @@ test('prefixes that contain or touch each other form one range', () => {
 test('tables agree in whichever order they merge, and a deleted user stays deleted and revoked', () => {
   const [first, second] = [new AccessTable(), new AccessTable()];
   const added = first.merge(plan([user('u', { fingerprints: [CERTIFICATE] })]).changes.access ?? []);
-  const deletion = planAccessDelete({ access: first, featureLevel: USER_LEVEL, wallMs: 1 }, 'User', 'u', 0);
+  const deletion = planAccessDelete(
+    { ...NO_GROUPS, access: first, featureLevel: USER_LEVEL, wallMs: 1 },
+    'User',
+    'u',
+    0,
+  );
   const deleted = first.merge('changes' in deletion ? (deletion.changes.access ?? []) : []);
   second.merge([...deleted, ...added].map(encodeAccess).map(decodeAccess));
   expect([second.digest, second.get('User', 'u'), second.isRevoked(CERTIFICATE)]).toEqual([
@@ -96,7 +104,10 @@ const revocation = (digit: string) => ({ kind: 'Revocation', metadata: { name: d
 function applierOf(access: AccessTable, featureLevel = RENEWAL_LEVEL) {
   return (documents: object[], known = {}) => {
     const certificates = { ...NO_CERTIFICATES, ...known };
-    const { changes, results } = planAccess({ access, featureLevel, wallMs: 1e12, certificates }, documents);
+    const { changes, results } = planAccess(
+      { ...NO_GROUPS, access, featureLevel, wallMs: 1e12, certificates },
+      documents,
+    );
     access.merge((changes.access ?? []).map(encodeAccess).map(decodeAccess));
     return results[0];
   };

@@ -20,6 +20,7 @@ export interface AccessEntry {
   isDeleted: boolean;
   isAcceptedByName?: boolean | undefined;
   certificates: Certificate[];
+  groups: string[];
 }
 
 export interface Certificate {
@@ -60,6 +61,7 @@ function createBaseAccessEntry(): AccessEntry {
     isDeleted: false,
     isAcceptedByName: undefined,
     certificates: [],
+    groups: [],
   };
 }
 
@@ -91,6 +93,9 @@ export const AccessEntry: MessageFns<AccessEntry> = {
     }
     for (const v of message.certificates) {
       Certificate.encode(v!, writer.uint32(74).fork()).join();
+    }
+    for (const v of message.groups) {
+      writer.uint32(162).string(v!);
     }
     return writer;
   },
@@ -178,6 +183,14 @@ export const AccessEntry: MessageFns<AccessEntry> = {
             }
 
             message.certificates.push(Certificate.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.groups.push(reader.string());
             continue;
           }
         }

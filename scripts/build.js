@@ -67,10 +67,8 @@ function licenseOf(name, inputs) {
 const BUNDLED = ['@bufbuild/protobuf', '@grpc/grpc-js', 'commander', 'sorted-btree'];
 /** What those load only for uses that the command does not make of them. */
 const NEVER_LOADED = ['@grpc/proto-loader'];
-const EXTERNAL = [
-  ...NEVER_LOADED,
-  ...Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies }).filter((name) => !BUNDLED.includes(name)),
-];
+const PACKAGES = Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies });
+const EXTERNAL = [...NEVER_LOADED, ...PACKAGES.filter((name) => !BUNDLED.includes(name))];
 
 const EXPORTS = Object.entries(manifest.exports).filter(([, { types }]) => types !== undefined);
 const withinDist = (path) => path.replace('./dist/', '');
@@ -130,7 +128,11 @@ async function bundleCommand() {
   for (const { path, text } of outputFiles) {
     writeFileSync(join(directory, basename(path)), path.endsWith('.map') ? lineMap(text) : text);
   }
-  const inputs = Object.keys(metafile.inputs);
+  writeLicenses(directory, Object.keys(metafile.inputs));
+}
+
+/** @param {string[]} inputs the paths of the files that were bundled into the directory */
+function writeLicenses(directory, inputs) {
   const packages = new Set(inputs.flatMap((path) => /^node_modules\/((?:@[^/]+\/)?[^/]+)\//.exec(path)?.[1] ?? []));
   const licenses = [...packages].toSorted().map((name) => `${name}\n\n${licenseOf(name, inputs)}`);
   writeFileSync(join(directory, 'LICENSES.txt'), licenses.join('\n\n---\n\n'));
@@ -229,7 +231,8 @@ async function build() {
   await ignoreInternalDeclarations();
   await writeReference();
   const entries = EXPORTS.map(([, targets]) => withinDist(targets.default));
-  await (await import('./bundle-library.js')).bundleLibrary(ROOT, fresh, entries);
+  const bundled = await (await import('./bundle-library.js')).bundleLibrary(ROOT, fresh, entries, PACKAGES);
+  writeLicenses(join(fresh, 'lib'), bundled);
   await bundleCommand();
   declareFormats();
   await (await import('./precompile.js')).precompile(ROOT, join(fresh, 'cli'), EXTERNAL);

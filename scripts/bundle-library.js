@@ -24,12 +24,19 @@ const CHUNK_FOOTER = 'module.exports = { ...module.exports };';
 const requireOwnChunks = (code) =>
   code.replaceAll(/\bimport\(("\.[^"]+")\)/g, 'Promise.resolve().then(() => require($1))');
 
-/** @param entries the paths of the exports within `dist/`, which mirror those within `src/` */
-export async function bundleLibrary(root, directory, entries) {
+/** The test cluster issues certificates with these packages. They are ES modules, which Jest cannot load, so they are bundled. */
+const isBundled = (name) => name.startsWith('@peculiar/');
+
+/**
+ * Returns the paths of the bundled files.
+ * @param entries the paths of the exports within `dist/`, which mirror those within `src/`
+ * @param packages the names of the packages that the sources import
+ */
+export async function bundleLibrary(root, directory, entries, packages) {
   // Maps lead from where the files will be to the sources.
   const outdir = join(root, 'dist');
   const common = { platform: 'node', target: 'node20', sourcesContent: false, logLevel: 'warning' };
-  const { outputFiles } = await build({
+  const { outputFiles, metafile } = await build({
     ...common,
     entryPoints: entries.map((entry) => join(root, 'src', entry.replace(/\.js$/, '.ts'))),
     absWorkingDir: root,
@@ -38,7 +45,8 @@ export async function bundleLibrary(root, directory, entries) {
     write: false,
     bundle: true,
     splitting: true,
-    packages: 'external',
+    metafile: true,
+    external: packages.filter((name) => !isBundled(name)),
     format: 'esm',
     chunkNames: 'lib/[name]-[hash]',
     sourcemap: 'inline',
@@ -65,4 +73,5 @@ export async function bundleLibrary(root, directory, entries) {
       writeFileSync(`${file}.map`, lineMap(map));
     }
   }
+  return Object.keys(metafile.inputs);
 }

@@ -6,3 +6,5 @@ export {
   type TestPdMember,
   type TestStore,
 } from './test-cluster.ts';
+export type { TestTlsFiles } from './certificates.ts';
+export type { TestUser } from './users.ts';

@@ -10,8 +10,10 @@ import { join } from 'node:path';
 import { assert } from '../base/assert.ts';
 import { AppError } from '../base/app-error.ts';
 import type { AdminClient } from '../client/admin/admin.ts';
+import { InvalidArgumentError } from '../client/core/errors.ts';
 import type { Braid } from '../client/kv/kv.ts';
 import { type ConnectOptions, requireKnownOptions } from '../client/core/options.ts';
+import { requireFlag } from '../client/core/stray-fields.ts';
 import { connect, connectAdmin } from '../client/real.ts';
 import { sleep } from '../env/clock.ts';
 import type { Env } from '../env/env.ts';
@@ -29,6 +31,10 @@ import { type PdProcess, startPd } from '../server/pd/pd-process.ts';
 import { DEFAULT_STORE_CONFIG, type StoreProcessConfig } from '../server/settings.ts';
 import { type StoreProcess, startStore } from '../server/store-process.ts';
 import { MIB } from '../base/units.ts';
+import { FEATURE_LEVEL } from '../meta/feature-level.ts';
+import { loadServerTls } from '../rpc/grpc/tls-credentials.ts';
+import type { TestCertificates, TestTlsFiles } from './certificates.ts';
+import { requireUser, type TestUser, userDocument } from './users.ts';
 
 export interface StartClusterOptions {
   /** Number of stores, 1 to 9. Default 3. */
@@ -47,6 +53,10 @@ export interface StartClusterOptions {
   readonly transactions?: TransactionsConfig;
   /** Changes of the stores' settings. */
   readonly raftstore?: Partial<StoreProcessConfig['raftstore']>;
+  /** Uses mutual TLS, with a CA that exists only for this cluster. Default: true if `users` is given. */
+  readonly tls?: boolean;
+  /** The users of the cluster by their names. Connect as one with `connectAs`. */
+  readonly users?: Readonly<Record<string, TestUser>>;
 }
 
 export interface TestPdMember {
@@ -112,6 +122,7 @@ export class TestCluster implements AsyncDisposable {
   readonly #pds: PdSlot[] = [];
   readonly #slots: Slot[] = [];
   readonly #clients: (Braid | AdminClient)[] = [];
+  #certificates: TestCertificates | undefined;
   #closing: Promise<void> | undefined;
 
   /** For `startCluster`. `root` is taken over and removed in the end. */
@@ -166,16 +177,33 @@ export class TestCluster implements AsyncDisposable {
     }));
   }
 
-  /** A connection that `close` closes, too. */
+  /** A connection that `close` closes, too. With TLS, it has the role `admin`. */
   async connect(options: Omit<ConnectOptions, 'pd'> = {}): Promise<Braid> {
-    const db = await connect({ ...options, pd: this.pd });
+    const db = await connect({ ...this.#adminOptions, ...options, pd: this.pd });
     this.#clients.push(db);
     return db;
   }
 
+  /** A connection with the rights of a user, which `close` closes, too. */
+  async connectAs(user: string, options: Omit<ConnectOptions, 'pd' | 'tls'> = {}): Promise<Braid> {
+    return this.connect({ ...options, tls: this.tlsFiles(user) });
+  }
+
+  /** Returns the certificate files of a user, for a program that opens its own connection. Without a name, they have the role `admin`. */
+  tlsFiles(user?: string): TestTlsFiles {
+    const certificates = this.#requireCertificates();
+    return user === undefined ? certificates.admin : certificates.ofUser(user);
+  }
+
+  /** Creates a user or replaces all of its rights. Resolves when every running store enforces them. */
+  async setUser(name: string, user: TestUser): Promise<void> {
+    requireUser(name, user);
+    await this.#applyUsers({ [name]: user });
+  }
+
   /** An administration client that `close` closes, too. */
   async admin(): Promise<AdminClient> {
-    const admin = await connectAdmin({ pd: this.pd, name: 'test-cluster' });
+    const admin = await connectAdmin({ ...this.#adminOptions, name: 'test-cluster' });
     this.#clients.push(admin);
     return admin;
   }
@@ -232,12 +260,68 @@ export class TestCluster implements AsyncDisposable {
 
   /** For `startCluster`. */
   async start(): Promise<void> {
-    const count = this.#options.stores ?? 3;
+    const { stores: count = 3, users, tls = users !== undefined } = this.#options;
+    if (tls) {
+      // The code that issues certificates is large, and most clusters do not need it.
+      const { TestCertificates } = await import('./certificates.ts');
+      this.#certificates = new TestCertificates(join(this.#root, 'certs'));
+    }
     await this.#startPds(this.#options.pdMembers ?? 1);
     for (let i = 0; i < count; i++) {
       await this.addStore();
     }
     await this.#waitForReplicas(Math.min(this.#replicas, count));
+    if (Object.keys(users ?? {}).length > 0) {
+      await this.#applyUsers(users ?? {});
+    }
+  }
+
+  get #adminOptions(): Pick<ConnectOptions, 'pd' | 'tls'> {
+    return { pd: this.pd, ...(this.#certificates && { tls: this.#certificates.admin }) };
+  }
+
+  #requireCertificates(): TestCertificates {
+    if (this.#certificates === undefined) {
+      throw new InvalidArgumentError('this test cluster does not use TLS, so it has no users or certificates', {
+        hint: 'start it with tls: true, or with users',
+      });
+    }
+    return this.#certificates;
+  }
+
+  async #applyUsers(users: Readonly<Record<string, TestUser>>): Promise<void> {
+    const certificates = this.#requireCertificates();
+    const documents = Object.entries(users).map(([name, user]) => userDocument(name, user, certificates.issue(name)));
+    await using admin = await connectAdmin({ ...this.#adminOptions, timeoutMs: this.#timeoutMs });
+    await this.#waitUntil(
+      'the cluster did not reach its feature level in time',
+      async () => (await admin.status()).processes?.featureLevel === FEATURE_LEVEL,
+    );
+    await admin.documents.apply(documents);
+    await this.#waitUntil('the stores did not confirm the users in time', async () => {
+      const listed = await admin.documents.list({ kind: 'User' });
+      const unconfirmed = listed.documents.flatMap(({ observed }) => observed?.['unconfirmedStores']);
+      return this.stores.every(({ id, isRunning }) => !isRunning || !unconfirmed.includes(id));
+    });
+  }
+
+  get #timeoutMs(): number {
+    return this.#options.startTimeoutMs ?? START_TIMEOUT_MS;
+  }
+
+  async #waitUntil(failure: string, holds: () => Promise<boolean>): Promise<void> {
+    const clock = realClock();
+    const deadlineMs = clock.monoMs() + this.#timeoutMs;
+    while (!(await holds())) {
+      if (clock.monoMs() >= deadlineMs) {
+        throw new TestClusterError(failure);
+      }
+      await sleep(clock, POLL_MS, 'test-cluster');
+    }
+  }
+
+  #newNet(): GrpcNet {
+    return createGrpcNet({ tls: this.#certificates && loadServerTls(this.#certificates.admin) });
   }
 
   get #replicas(): number {
@@ -247,7 +331,7 @@ export class TestCluster implements AsyncDisposable {
   /** The first one founds the cluster; each further one joins and votes before the next one comes. */
   async #startPds(count: number): Promise<void> {
     const clock = realClock();
-    const deadlineMs = clock.monoMs() + (this.#options.startTimeoutMs ?? START_TIMEOUT_MS);
+    const deadlineMs = clock.monoMs() + this.#timeoutMs;
     for (let number = 1; number <= count; number++) {
       const slot: PdSlot = {
         number,
@@ -269,7 +353,7 @@ export class TestCluster implements AsyncDisposable {
   }
 
   async #startPd(slot: PdSlot): Promise<void> {
-    const net = createGrpcNet();
+    const net = this.#newNet();
     try {
       const process = await startPd({
         env: this.#env(net),
@@ -277,6 +361,7 @@ export class TestCluster implements AsyncDisposable {
           name: `pd${slot.number}`,
           dataDir: slot.dataDir,
           listenAddress: slot.address,
+          scheme: this.#certificates === undefined ? 'http' : 'https',
           txnPort: { listenAddress: slot.txnAddress, advertiseAddress: '', reserved: [] },
           transactions: { ...DEFAULT_TRANSACTIONS_CONFIG, ...this.#options.transactions },
           join: this.#pds.filter((other) => other !== slot).map(({ address }) => address),
@@ -310,7 +395,7 @@ export class TestCluster implements AsyncDisposable {
   }
 
   async #start(slot: Slot): Promise<void> {
-    const net = createGrpcNet();
+    const net = this.#newNet();
     const { server, storage, raftstore, tls, log } = DEFAULT_STORE_CONFIG;
     try {
       const process = await startStore({
@@ -327,7 +412,7 @@ export class TestCluster implements AsyncDisposable {
             pdHeartbeatMs: REGION_HEARTBEAT_MS,
             ...this.#options.raftstore,
           },
-          tls,
+          tls: { ...tls, ...this.#certificates?.admin },
           log,
         },
         // A store that was removed from the cluster cannot go on; its slot stays, as a stopped store.
@@ -361,8 +446,8 @@ export class TestCluster implements AsyncDisposable {
   /** Every region has its replicas and a leader. */
   async #waitForReplicas(replicas: number): Promise<void> {
     const clock = realClock();
-    const deadlineMs = clock.monoMs() + (this.#options.startTimeoutMs ?? START_TIMEOUT_MS);
-    await using admin = await connectAdmin({ pd: this.pd });
+    const deadlineMs = clock.monoMs() + this.#timeoutMs;
+    await using admin = await connectAdmin(this.#adminOptions);
     for (;;) {
       const { regions } = await admin.regions();
       const isReady =
@@ -405,6 +490,8 @@ const OPTION_NAMES: readonly (keyof StartClusterOptions)[] = [
   'placement',
   'transactions',
   'raftstore',
+  'tls',
+  'users',
 ];
 
 /**
@@ -431,6 +518,11 @@ export async function startCluster(options: StartClusterOptions = {}): Promise<T
   if (pdMembers !== undefined && !(Number.isSafeInteger(pdMembers) && pdMembers >= 1 && pdMembers <= PD_MEMBERS_MAX)) {
     throw new TestClusterError(`pdMembers must be 1 to ${PD_MEMBERS_MAX}, got ${pdMembers}`);
   }
+  requireFlag(options.tls, 'tls');
+  if (options.tls === false && options.users !== undefined) {
+    throw new InvalidArgumentError('users need a cluster with TLS', { hint: 'leave out tls: false' });
+  }
+  Object.entries(options.users ?? {}).forEach(([name, user]) => requireUser(name, user));
   const cluster = new TestCluster(await mkdtemp(join(tmpdir(), 'braid-test-')), options);
   try {
     await cluster.start();

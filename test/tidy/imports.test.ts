@@ -62,6 +62,8 @@ const ALLOWED: Readonly<Record<string, readonly string[]>> = {
     'pd',
     'server',
     'client',
+    'cli/cert/directory.ts',
+    'cli/cert/files.ts',
   ],
   'index.ts': ['base', 'changestream', 'client'],
 };

@@ -168,7 +168,9 @@ test('require and import give the same exports, under their own names', () => {
 });
 
 test('Jest without configuration runs the test of the manual, and code that is loaded on demand', () => {
-  const example = filesOf('docs/developing/sdk.md').find(({ name }) => name === 'cluster.test.js');
+  const [example, rights] = ['cluster.test.js', 'rights.test.js'].map((file) =>
+    filesOf('docs/developing/sdk.md').find(({ name }) => name === file),
+  );
   const onDemand = `
     test('task groups and adapters', async () => {
       const db = await cluster.connect({ timeoutMs: 60_000 });
@@ -179,8 +181,9 @@ test('Jest without configuration runs the test of the manual, and code that is l
       await level.close();
     });`;
   writeFileSync(join(fromTarball, 'cluster.test.js'), `${example?.text}${onDemand}`);
+  writeFileSync(join(fromTarball, 'rights.test.js'), `${rights?.text}`);
   const report = run('"$SOURCES/node_modules/.bin/jest" --json --cacheDirectory "$PACKED/jest"', fromTarball);
-  expect(JSON.parse(report)).toMatchObject({ numPassedTests: 2, success: true });
+  expect(JSON.parse(report)).toMatchObject({ numPassedTests: 3, success: true });
 });
 
 // The declarations are checked too. That excludes unstorage, whose own declarations compile only with skipLibCheck.

@@ -1,0 +1,39 @@
+/** The users of a test cluster, as `User` documents. */
+import { toHex, utf8 } from '../base/bytes.ts';
+import { InvalidArgumentError } from '../client/core/errors.ts';
+import { requireKnownOptions } from '../client/core/options.ts';
+
+/** The rights of a user, as in `braid ctl user add`. */
+export interface TestUser {
+  /** The prefixes that the user may only read. */
+  readonly read?: readonly (string | Uint8Array)[];
+  /** The prefixes that the user may read and write. */
+  readonly write?: readonly (string | Uint8Array)[];
+  /** The task groups that the user may run. Create them with `cluster.admin()`. */
+  readonly groups?: readonly string[];
+}
+
+const FIELDS: readonly (keyof TestUser)[] = ['read', 'write', 'groups'];
+
+/** @throws InvalidArgumentError */
+export function requireUser(name: string, user: TestUser): void {
+  requireKnownOptions(`the user ${name}`, user, FIELDS);
+  const wrong = FIELDS.find((field) => !Array.isArray(user[field] ?? []));
+  if (wrong !== undefined) {
+    throw new InvalidArgumentError(`${wrong} of the user ${name} must be an array`, {
+      hint: "for example { write: ['shop/'], groups: ['billing'] }",
+    });
+  }
+}
+
+const hexOf = (prefix: string | Uint8Array): string => toHex(typeof prefix === 'string' ? utf8(prefix) : prefix);
+
+export const userDocument = (
+  name: string,
+  { read = [], write = [], groups = [] }: TestUser,
+  fingerprint: string,
+): object => ({
+  kind: 'User',
+  metadata: { name },
+  spec: { read: read.map(hexOf), write: write.map(hexOf), groups, encoding: 'hex', fingerprints: [fingerprint] },
+});

@@ -84,6 +84,8 @@ export const VACUITY = [
       'calls of watch',
       'calls of lease',
       'calls of backup',
+      'replies to a user',
+      'forwarded calls of a user',
       'merges committed',
       'budgets',
       'endings with slow store',

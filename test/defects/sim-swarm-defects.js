@@ -10,6 +10,16 @@ const defect = (name, ...edits) => ({
 const scripted = (...args) => ({ ...defect(...args), test: 'test/sim/swarm.test.ts' });
 
 export const SWARM_DEFECTS = [
+  defect('forwarded-call-forgets-its-user', [
+    'server/service/call-service',
+    'const name = metadata[FORWARDED_USER];',
+    'const name = undefined;',
+  ]),
+  defect('lock-shows-a-foreign-primary', [
+    'server/service/txn/user-txn',
+    'primary: shown(lock.primary),',
+    'primary: lock.primary,',
+  ]),
   defect('timestamp-is-taken-for-a-time', [
     'kv/txn/reads',
     'const { expireAtMs, revision } = data;',

@@ -77,6 +77,8 @@ describe('planted defects', () => {
     ['log-is-truncated-under-a-snapshot', 7, 'V2|V4'],
     ['leader-without-pd-stays', 2, 'V1|V3'],
     ['one-log-entry-for-each-expired-value', 5, 'Q2'],
+    ['lock-shows-a-foreign-primary', 3, 'A1'],
+    ['forwarded-call-forgets-its-user', 9, 'A1'],
   ] as const)) {
     longTest(`the profile ${profile} finds ${name}`, { concurrent: true }, async () => {
       const search = ['--profile', profile, '--first-seed', String(firstSeed), '--seeds', '100', '--jobs', '1'];

@@ -25,6 +25,7 @@ import type { PeerTransport } from '../../src/region/context.ts';
 import { bootstrapStore, countStart, readStoreIdent } from '../../src/store/bootstrap.ts';
 import { RaftStore } from '../../src/store/raft-store.ts';
 import { ServiceBuilder } from '../../src/rpc/service-builder.ts';
+import type { AccessGate } from '../../src/server/access/access-gate.ts';
 import { joinCluster } from '../../src/server/data-dir.ts';
 import { Metrics } from '../../src/server/metrics.ts';
 import type { PdNode } from '../../src/pd/pd-node.ts';
@@ -54,6 +55,7 @@ import { watchGrants, watchReads } from './watch-reads.ts';
 import { type TxnInterceptor, watchedBackend } from './transactions/front.ts';
 import { LevelMachine, type StorageHost } from './storage/level-machine.ts';
 import { CallRunner } from '../../src/server/service/call-runner.ts';
+import { METHOD_ROLES } from '../../src/server/service/calls.ts';
 import { StoreStreams } from '../../src/server/service/store-streams.ts';
 import type { CallerLimits } from '../../src/server/memory-budget.ts';
 import { Callers } from '../../src/server/callers/callers.ts';
@@ -151,6 +153,8 @@ export class FullCluster {
   onEffect: ((number: number, host: SimHost) => boolean) | undefined;
   observer: ClusterObserver | undefined;
   interceptTxn: TxnInterceptor | undefined;
+  /** Tells all stores the rights of the users for whom calls are forwarded. */
+  gate: AccessGate | undefined;
   readonly #callerLimits: CallerLimits | undefined;
   readonly pdMembers: readonly PdMember[];
   /** The member that was the last to become leader. Faults of PD strike this one. */
@@ -666,7 +670,12 @@ export class FullCluster {
     machine.callers = callers;
     const served = { ...kvOptions, engine, callers, txn: backend, history: store, redirector, metrics };
     const calls = new CallRunner(served);
-    const tikv = new CallService({ calls: () => calls, clock, ownAddresses: [address] });
+    const tikv = new CallService({
+      calls: () => calls,
+      clock,
+      ownAddresses: [address],
+      gate: { forwardedBy: (...call) => this.gate!.forwardedBy(...call) },
+    });
     const services = new ServiceBuilder();
     tikv.addTo(services);
     new StoreStreams(served, calls).addTo(services);
@@ -690,7 +699,7 @@ export class FullCluster {
         },
       },
     });
-    await env.net.listen(address, services.build());
+    await env.net.listen(address, { ...services.build(), roles: METHOD_ROLES });
     await this.#retry(env, () => pd.putStore(self, starts));
     alive();
     machine.store = store;

@@ -5,6 +5,7 @@
  */
 import {
   type ByteStream,
+  type Caller,
   type CallOptions,
   type Channel,
   type Listener,
@@ -17,6 +18,7 @@ import {
   type StreamEnd,
 } from '../../src/env/net.ts';
 import type { Rng } from '../../src/env/rng.ts';
+import { denialOfMethod } from '../../src/rpc/roles.ts';
 import type { Scheduler, SimClock } from './scheduler.ts';
 import { Line } from '../../jepsen-lite/network/line.ts';
 
@@ -90,6 +92,10 @@ export class SimNetwork {
   delivered = 0;
   /** Told of everything a process is about to send; it may kill the process. True: the connection breaks instead. */
   onSend: ((host: SimHost) => boolean) | undefined;
+  /** Stands for TLS: returns what the certificate of a host would make of it. Without a caller, a host may do everything. */
+  callerOf: ((host: SimHost) => Caller | undefined) | undefined;
+  /** Is shown every message and error text that a server sends to a client. */
+  onReply: ((client: SimHost, method: string, reply: Uint8Array | string) => void) | undefined;
 
   constructor(scheduler: Scheduler, rng: Rng, config: LinkConfig) {
     this.scheduler = scheduler;
@@ -395,6 +401,8 @@ class SimStream implements ByteStream, End {
   #isOver = false;
   #isSendClosed = false;
   #isHigh = false;
+  /** Is shown what this end sends. */
+  onSent: (message: Uint8Array | string) => void = ignore;
 
   constructor(options: {
     host: SimHost;
@@ -420,6 +428,7 @@ class SimStream implements ByteStream, End {
     }
     // A copy: what the sender does to its buffer afterwards must not travel.
     const bytes = new Uint8Array(message);
+    this.onSent(bytes);
     this.#buffered += bytes.length;
     this.#send((peer) => {
       this.#sent(bytes.length);
@@ -471,6 +480,7 @@ class SimStream implements ByteStream, End {
   cancel(status: RpcStatusCode, message: string): void {
     if (!this.#isOver) {
       this.#isSendClosed = true;
+      this.onSent(message);
       const end: StreamEnd = { status, message };
       this.#send((peer) => peer.#finish(this.#isServer ? end : { status: RpcStatus.CANCELLED, message }));
       this.#later(end);
@@ -492,6 +502,18 @@ class SimStream implements ByteStream, End {
       this.onEnd(end);
     }
   }
+}
+
+/** Returns the fields of a call that the real port takes from the certificate, and its refusal of the method. */
+function admit(
+  host: SimHost,
+  method: string,
+  { roles }: ServiceTable,
+): { readonly identity: Pick<ServerCall, 'role' | 'caller'>; readonly denial?: string | undefined } {
+  const caller = host.network.callerOf?.(host);
+  return caller === undefined
+    ? { identity: {} }
+    : { identity: { role: caller.role, caller }, denial: denialOfMethod(caller.role, method, roles, caller.name) };
 }
 
 class SimChannel implements Channel {
@@ -559,7 +581,9 @@ class SimChannel implements Channel {
           }
         };
         const serverEnd: End = { broken: close };
+        const { identity, denial } = admit(host, method, services);
         const serverCall: ServerCall = {
+          ...identity,
           peer: host.name,
           metadata: call.metadata ?? {},
           timeoutMs: call.timeoutMs,
@@ -573,10 +597,13 @@ class SimChannel implements Channel {
         const answer =
           handler === undefined
             ? Promise.reject(new RpcError(RpcStatus.UNIMPLEMENTED, `no method ${method}`))
-            : handler(bytes, serverCall);
+            : denial === undefined
+              ? handler(bytes, serverCall)
+              : Promise.reject(new RpcError(RpcStatus.PERMISSION_DENIED, denial));
         answer.then(
           (reply) => {
             const copy = new Uint8Array(reply);
+            host.network.onReply?.(host, method, copy);
             connection.down(() => {
               close();
               finish(() => resolve(copy));
@@ -585,6 +612,7 @@ class SimChannel implements Channel {
           (error: unknown) => {
             const status = error instanceof RpcError ? error.status : RpcStatus.UNKNOWN;
             const message = error instanceof Error ? error.message : String(error);
+            host.network.onReply?.(host, method, message);
             close();
             connection.down(() => finish(() => reject(new RpcError(status, message))));
           },
@@ -625,13 +653,17 @@ class SimChannel implements Channel {
         isServer: true,
         release: () => connection.serverEnds.delete(made),
       });
+      made.onSent = (message) => host.network.onReply?.(host, method, message);
+      const { identity, denial } = admit(host, method, services);
       server = made;
       connection.serverEnds.add(made);
       if (handler === undefined) {
         made.cancel(RpcStatus.UNIMPLEMENTED, `no method ${method}`);
+      } else if (denial !== undefined) {
+        made.cancel(RpcStatus.PERMISSION_DENIED, denial);
       } else {
         try {
-          handler(made, { peer: host.name, metadata: options.metadata ?? {}, timeoutMs: undefined });
+          handler(made, { ...identity, peer: host.name, metadata: options.metadata ?? {}, timeoutMs: undefined });
         } catch (error) {
           // As on the real network: the call is refused, nothing else happens.
           if (!(error instanceof RpcError)) {

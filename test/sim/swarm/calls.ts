@@ -11,7 +11,7 @@ import { WATCHES } from './watches.ts';
 import { prefix } from '../../../src/client/kv/ranges.ts';
 
 /** A lock has a record of its own format, so its key is outside the shared ones. The writes that it guards are not. */
-const LOCK_KEY = 'lock';
+export const LOCK_KEY = 'lock';
 
 /** A plain call reads each of its keys at a moment of its own. */
 const plainRead =

@@ -18,6 +18,8 @@ export interface SwarmConfig {
   readonly hasLearners: boolean;
   /** Whether PD's leader changes before the first call, so that timestamps are ahead of the time. */
   readonly hasJumped: boolean;
+  /** Whether the clients are users with rights to their keys only, beside an administrator who writes other keys. */
+  readonly isLimited: boolean;
   /** What follows the random faults. */
   readonly ending: LastingFault | 'cost';
 }
@@ -161,6 +163,7 @@ export function drawSwarmCase(seed: number): FullCase {
       distanceMs: rng.pick([0, 20, 20, 60, 150]),
       hasLearners: rng.chance(0.15),
       hasJumped: rng.chance(0.5),
+      isLimited: rng.fork('limited').chance(0.5),
       ending,
     },
   };

@@ -21,13 +21,14 @@ import { checkCosts } from './cost.ts';
 import { Model } from './model.ts';
 import { Order } from './order.ts';
 import { checkProgress, insist } from './progress.ts';
-import { holds, User } from './user.ts';
+import { limitClients, NEIGHBOR_CALLS, probesOf } from './rights.ts';
+import { type Call, holds, User } from './user.ts';
 
 const LIMIT_MS = 120_000;
 /** Times are rounded, and timestamps advance in steps. */
 const ROUNDING_MS = 10;
 /** No fault excuses these errors. */
-const BUG_CODES = ['Internal', 'InvalidArgument', 'Codec', 'Unsupported'];
+const BUG_CODES = ['Internal', 'InvalidArgument', 'Codec', 'Unsupported', 'PermissionDenied'];
 const LEARNER_RULES = [
   { group: 'swarm', id: 'voter', index: 1, override: true, role: 'voter', count: 1 },
   { group: 'swarm', id: 'learners', index: 2, role: 'learner', count: 2 },
@@ -79,6 +80,9 @@ class SwarmWorld extends TxnWorld {
     }
     this.#followTime();
     this.#followCommits();
+    if (this.#swarm.isLimited) {
+      limitClients(cluster, (check) => this.countCheck(check));
+    }
     return own;
   }
 
@@ -129,11 +133,30 @@ class SwarmWorld extends TxnWorld {
   }
 
   protected override async work(n: number): Promise<void> {
+    const { users, isLimited } = this.#swarm;
+    const habits = users[n]!;
+    const clients = [this.#runClient(`client-${n}`, habits, CALLS)];
+    if (isLimited && n === 0) {
+      const calm = { ...habits, timeoutMs: 1_500, thinkMs: 30, distanceMs: 5, chasing: 0.8 };
+      const probes = probesOf(this.cluster, (check) => this.countCheck(check));
+      clients.push(
+        this.#runClient('neighbor', { ...calm, calls: Object.keys(NEIGHBOR_CALLS) }, NEIGHBOR_CALLS),
+        this.#runClient('client-prober', { ...calm, thinkMs: 8, calls: Object.keys(probes) }, probes),
+      );
+    }
+    await Promise.all(clients);
+  }
+
+  /** Makes calls until the faults end, and starts the client again whenever it dies. */
+  async #runClient(
+    id: string,
+    habits: SwarmConfig['users'][number],
+    calls: Readonly<Record<string, Call>>,
+  ): Promise<void> {
     const { cluster } = this;
-    const habits = this.#swarm.users[n]!;
-    const rng = cluster.rng.fork(`client-${n}`);
+    const rng = cluster.rng.fork(id);
     for (let life = 1; !this.isOver; life++) {
-      const client = await cluster.connect(`client-${n}-${life}`, { timeoutMs: habits.timeoutMs, lazy: true });
+      const client = await cluster.connect(`${id}-${life}`, { timeoutMs: habits.timeoutMs, lazy: true });
       for (const server of this.#servers) {
         cluster.network.line(client.name, server).shape = {
           ...LOOPBACK_SHAPE,
@@ -144,7 +167,7 @@ class SwarmWorld extends TxnWorld {
       user.onGrant = (lock) => this.#onGrant(client, lock);
       while (!this.isOver && cluster.clients.has(client)) {
         const name = rng.pick(habits.calls);
-        await Promise.race([CALLS[name]!(user), client.died]).then(
+        await Promise.race([calls[name]!(user), client.died]).then(
           () => {
             this.counts.ok++;
             this.countCheck(`calls of ${name}`);

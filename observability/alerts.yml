@@ -225,3 +225,16 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is deleting change history early for lack of space"
           runbook: observability/runbook.md#braidhistorycut
+      - alert: BraidArchiveStale
+        expr: max by (cluster, stream) (braid_archive_point_age_seconds) > 300
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "the archive of stream {{ $labels.stream }} has no restore point in the last five minutes"
+          runbook: observability/runbook.md#braidarchivestale
+      - alert: BraidArchiveHole
+        expr: max by (cluster, stream) (max_over_time(braid_archive_holes{state="open"}[15m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "the archive of stream {{ $labels.stream }} has missed changes"
+          runbook: observability/runbook.md#braidarchivehole

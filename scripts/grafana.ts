@@ -75,6 +75,10 @@ const ROWS: Readonly<Record<string, readonly Panel[]>> = {
       max('stream', 'braid_stream_pinned_seconds / braid_stream_retention_max_seconds'),
     ],
   ],
+  Archives: [
+    ['Age of the newest restore point', 's', max('stream', 'braid_archive_point_age_seconds')],
+    ['Holes', 'short', max('stream, state', 'braid_archive_holes')],
+  ],
   Processes: [
     ['Event loop busy', 'percentunit', rate('braid_process_event_loop_busy_seconds_total')],
     ['p99 event-loop delay', 's', quantile(0.99, 'instance', 'braid_process_event_loop_delay_seconds_bucket')],

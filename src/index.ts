@@ -89,6 +89,9 @@ export {
   UnsupportedError,
 } from './client/core/errors.ts';
 export type {
+  ArchiveHole,
+  ArchiveReport,
+  ArchiveStatus,
   StreamDetails,
   StreamOptions,
   ListedPartition,

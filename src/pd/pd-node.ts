@@ -37,6 +37,7 @@ import type { PdState } from './state/pd-state.ts';
 import type { RegionLog } from './state/state-log.ts';
 import { StoreRequests } from './stores/store-requests.ts';
 import { TaskGroupKeeper } from './taskgroup/keeper.ts';
+import { ArchiveMonitor } from './stream/archive-monitor.ts';
 import { StreamKeeper } from './stream/stream-keeper.ts';
 import { PeriodicTasks } from './time/periodic-tasks.ts';
 import type { MemberSight } from './time/process-sight.ts';
@@ -94,6 +95,7 @@ export class PdNode implements LeaderContext {
   readonly taskGroups: TaskGroupKeeper;
   readonly pauses: PauseManager;
   readonly streams: StreamKeeper;
+  readonly archives: ArchiveMonitor = new ArchiveMonitor(() => this.streams.all);
   readonly reloads: ReloadKeeper;
   readonly schedulers: SchedulerManager;
   readonly documents: DocumentManager;

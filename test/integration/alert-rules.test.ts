@@ -37,6 +37,8 @@ const CASES: Readonly<Record<string, readonly [series: string, sound: string, fa
   GroupHistoryCut: ['braid_group_problem{code="GroupHistoryCut"}', '0', '1'],
   StreamPositionExpiring: ['braid_stream_pinned_seconds', '10', '90'],
   HistoryCut: ['braid_changes_history_cut', '0', '1'],
+  ArchiveStale: ['braid_archive_point_age_seconds', '70', '301'],
+  ArchiveHole: ['braid_archive_holes{state="open"}', '0', '1'],
 };
 
 const SOUND: Readonly<Record<string, string>> = {

@@ -7,9 +7,12 @@ import { once } from 'node:events';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
+import { REAL_CONNECTOR } from '../../src/cli/session.ts';
 import { all, type Braid, type Submission } from '../../src/index.ts';
+import { archiveStreamName } from '../../src/meta/archive.ts';
 import { ALERTS, metricsIn, observabilityPath, observabilityText, PANEL_QUERIES } from '../support/observability.ts';
 import { readText } from '../tidy/source-tree.ts';
+import { runWith } from '../unit/cli/harness.ts';
 import { freePort, TestCluster, waitFor } from './cluster.ts';
 
 const LIMIT_MS = 120_000;
@@ -99,6 +102,31 @@ test('a task group shows its task and partitions, and falls behind without one',
   await reaches(`braid_group_state{${labels},state="empty"}`, 1);
   const [lag = 0] = await valuesOf(`braid_group_lag_seconds{${labels}}`);
   await reaches(`braid_group_lag_seconds{${labels}}`, lag + 0.1);
+});
+
+test('an archive shows the age of its restore point and its holes in every view, and is not exported', async () => {
+  const { streams } = db.admin();
+  const run = (words: string) => runWith(REAL_CONNECTOR, [...words.split(' '), '--pd', cluster.pdAddress]);
+  const stream = archiveStreamName('0123456789abcdef');
+  const hole = { fromUnixMs: Date.now() - 600_000.5, untilUnixMs: undefined, reason: 'changes were deleted' };
+  const report = { location: 's3://backups/shop', newestPointUnixMs: hole.fromUnixMs, holes: [hole] };
+  await expect(streams.reportArchive(stream, report)).rejects.toMatchObject({
+    message: `there is no stream ${stream}`,
+  });
+  await streams.create(stream);
+  await streams.reportArchive(stream, report);
+  expect((await run('ctl check')).stdout).toMatch(
+    /ArchiveStale .*s3:\/\/backups\/shop is .*\nArchiveHole .*were deleted/,
+  );
+  expect((await run('stream list')).stdout).toMatch(/s3:\/\/backups\/shop .* ago +1 \(open\)/);
+  expect((await valuesOf(`braid_archive_point_age_seconds{stream="${stream}"}`))[0]).toBeGreaterThan(500);
+  expect(await valuesOf(`braid_archive_holes{stream="${stream}",state="open"}`)).toEqual([1]);
+
+  const now = Date.now();
+  await streams.reportArchive(stream, { ...report, newestPointUnixMs: now, holes: [{ ...hole, untilUnixMs: now }] });
+  expect((await run('ctl check')).stdout).not.toContain('Archive');
+  expect((await run(`stream show ${stream}`)).stdout).toContain('changes were deleted');
+  expect(await run('ctl export')).toMatchObject({ code: 0, stdout: expect.not.stringContaining(stream) });
 });
 
 test('processes serve all that alerts and dashboard name, and the released name on request', async () => {

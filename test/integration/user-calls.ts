@@ -16,7 +16,7 @@ const BY_SERVICE: Readonly<Record<string, Partial<Record<Need, string>>>> = {
       ListSwitches SetSwitch ListSchedulers ChangeScheduler ListMembers RemoveMember TransferMemberLeader
       ListEvents ListAudit ApplyDocuments DeleteDocument RetryAssignment WatchDocuments ListPartitions
       PinRegion PauseRegion ResumeRegion SetMaintenance StartReload GetReload CancelReload ListRules
-      SetRule DeleteRule ReleaseSafePoint`,
+      SetRule DeleteRule ReleaseSafePoint ReportArchive`,
   },
   'braid.changes.v1.Changes': {
     read: 'Capture Read ReadMany ListParts CheckUnchanged',

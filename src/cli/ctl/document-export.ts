@@ -1,5 +1,6 @@
 /** Documents as a file that `braid ctl apply` takes again, whole. */
 import type { DocumentInfo } from '../../client/admin/documents.ts';
+import { isArchiveStream } from '../../meta/archive.ts';
 import { toPlainYaml } from '../output/document.ts';
 import { exportedDocument } from './document-shapes.ts';
 
@@ -15,6 +16,8 @@ export function isWorthKeeping({ kind, settled, metadata, spec, observed, writte
     case 'Scheduler':
       return observed?.['changed'] === true;
     case 'Stream':
+      // The stream of an archive belongs to this cluster. In another one, it would record changes that nothing reads.
+      return !isArchiveStream(metadata.name);
     case 'User':
     case 'Revocation':
       return true;

@@ -44,7 +44,8 @@ export function registerStreamCommands(program: Command, app: App): void {
     task: () => 'list streams',
     run: async (session) => {
       const { streams } = await session.admin();
-      await session.printer.list(streamShape(session.options.keyFormat), await streams.list(session.limits()));
+      const all = await streams.list(session.limits());
+      await session.printer.list(streamShape(session.options.keyFormat, all), all);
       return EXIT_DONE;
     },
   });

@@ -1,6 +1,6 @@
 /** How streams and their partitions are printed. */
 import type { KeyRange } from '../../base/key-range.ts';
-import { formatBytes, formatDurationMs } from '../../base/units.ts';
+import { formatAge, formatBytes, formatDurationMs } from '../../base/units.ts';
 import type {
   ListedPartition,
   StreamDetails,
@@ -8,6 +8,7 @@ import type {
   StreamPin,
   StreamSummary,
 } from '../../client/admin/streams.ts';
+import { type ArchiveHole, type ArchiveStatus, isOpenHole } from '../../meta/archive.ts';
 import { tsMs } from '../../meta/timestamp.ts';
 import { type ListShape, type Single, section } from '../output/printer.ts';
 import type { Column } from '../output/table.ts';
@@ -23,7 +24,37 @@ const rangeObject = ({ start, end }: KeyRange, format: KeyFormat): object => ({
   end: formatKey(end, format),
 });
 
-export const streamShape = (format: KeyFormat): ListShape<StreamSummary> => ({
+function restorePointText({ newestPointUnixMs, ageMs }: ArchiveStatus): string {
+  return newestPointUnixMs === undefined ? 'none yet' : `${formatAge(ageMs)} ago`;
+}
+
+const holesText = ({ holes }: ArchiveStatus): string => `${holes.length}${holes.some(isOpenHole) ? ' (open)' : ''}`;
+
+const ARCHIVE_COLUMNS: readonly Column<StreamSummary>[] = [
+  { head: 'archive', cell: ({ archive }) => (archive === undefined ? '' : (archive.location ?? 'not reported')) },
+  { head: 'restore-point', cell: ({ archive }) => (archive === undefined ? '' : restorePointText(archive)) },
+  { head: 'holes', cell: ({ archive }) => (archive === undefined ? '' : holesText(archive)) },
+];
+
+const HOLE_COLUMNS: readonly Column<ArchiveHole>[] = [
+  { head: 'from', cell: ({ fromUnixMs }) => timeText(fromUnixMs) },
+  { head: 'until', cell: ({ untilUnixMs }) => (untilUnixMs === undefined ? 'open' : timeText(untilUnixMs)) },
+  { head: 'reason', cell: ({ reason }) => reason },
+];
+
+const archiveObject = ({ location, newestPointUnixMs, ageMs, holes }: ArchiveStatus): object => ({
+  location: location ?? null,
+  newestPoint: newestPointUnixMs === undefined ? null : timeText(newestPointUnixMs),
+  ageMs,
+  holes: holes.map(({ fromUnixMs, untilUnixMs, reason }) => ({
+    from: timeText(fromUnixMs),
+    until: untilUnixMs === undefined ? null : timeText(untilUnixMs),
+    reason,
+  })),
+});
+
+/** @param streams the streams to print; the columns of archives appear only if one of them has an archive */
+export const streamShape = (format: KeyFormat, streams: readonly StreamSummary[]): ListShape<StreamSummary> => ({
   kind: 'StreamList',
   columns: [
     { head: 'name', cell: ({ name }) => name },
@@ -32,9 +63,10 @@ export const streamShape = (format: KeyFormat): ListShape<StreamSummary> => ({
     { head: 'retention', cell: ({ retentionMs }) => formatDurationMs(retentionMs) },
     { head: 'max-retention', cell: ({ maxRetentionMs }) => formatDurationMs(maxRetentionMs) },
     { head: 'pins', cell: ({ pins }) => pins.length },
+    ...(streams.some(({ archive }) => archive !== undefined) ? ARCHIVE_COLUMNS : []),
     { head: 'created', cell: ({ createdUnixMs }) => timeText(createdUnixMs), isWide: true },
   ],
-  toObject: ({ name, range, values, retentionMs, maxRetentionMs, createdUnixMs, pins }) => ({
+  toObject: ({ name, range, values, retentionMs, maxRetentionMs, createdUnixMs, pins, archive }) => ({
     name,
     ...rangeObject(range, format),
     values,
@@ -42,12 +74,13 @@ export const streamShape = (format: KeyFormat): ListShape<StreamSummary> => ({
     maxRetentionMs,
     createdAt: timeText(createdUnixMs),
     pins: pins.map(({ holder, fromUnixMs, lagMs }) => ({ holder, from: timeText(fromUnixMs), lagMs })),
+    ...(archive === undefined ? {} : { archive: archiveObject(archive) }),
   }),
   name: ({ name }) => name,
 });
 
 export function streamSingle(stream: StreamSummary, format: KeyFormat): Single {
-  const { columns, toObject } = streamShape(format);
+  const { columns, toObject } = streamShape(format, [stream]);
   return {
     document: { kind: 'Stream', ...toObject(stream) },
     name: stream.name,
@@ -101,6 +134,7 @@ const PIN_COLUMNS: readonly Column<StreamPin>[] = [
 
 export function detailsSingle(stream: StreamDetails, format: KeyFormat): Single {
   const { partitions, pins, bytes, lagMs, unrecordedRegions } = stream;
+  const holes = stream.archive?.holes ?? [];
   const single = streamSingle(stream, format);
   const objects = partitions.map((partition) => ({
     token: partition.token,
@@ -123,6 +157,7 @@ export function detailsSingle(stream: StreamDetails, format: KeyFormat): Single 
     sections: [
       section('Partitions', partitionColumns(format), partitions),
       ...(pins.length === 0 ? [] : [section('Pins', PIN_COLUMNS, pins)]),
+      ...(holes.length === 0 ? [] : [section('Holes', HOLE_COLUMNS, holes)]),
     ],
   };
 }

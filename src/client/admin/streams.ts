@@ -7,13 +7,17 @@ import type { ChangeSource, Partition, StreamInfo } from '../../changestream/ind
 import { recordAll } from '../../changestream/layout.ts';
 import { layoutOf } from '../../changestream/partitions.ts';
 import { fromWirePart } from '../../codec/listed-part-wire.ts';
+import { RpcStatus } from '../../env/net.ts';
+import type { ArchiveReport, ArchiveStatus } from '../../meta/archive.ts';
 import { tsMs } from '../../meta/timestamp.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import { type DocumentCalls, type DocumentInfo, Documents } from './documents.ts';
-import { RefusedError } from '../core/errors.ts';
+import { RefusedError, ServerRefusedError } from '../core/errors.ts';
 import { type CallOptions, requireKnownOptions } from '../core/options.ts';
 import { historyAccess } from '../watch/access.ts';
 import { changeSource } from '../watch/change-source.ts';
+
+export type { ArchiveHole, ArchiveReport, ArchiveStatus } from '../../meta/archive.ts';
 
 export interface StreamOptions extends CallOptions {
   /** The key range of the stream. Default: all keys. */
@@ -37,6 +41,8 @@ export interface StreamSummary extends StreamInfo {
   readonly maxRetentionMs: number;
   readonly createdUnixMs: number;
   readonly pins: readonly StreamPin[];
+  /** Present if an archive follows the stream. */
+  readonly archive?: ArchiveStatus | undefined;
 }
 
 export interface StreamPartition extends Partition {
@@ -176,6 +182,33 @@ export class Streams {
     return this.#pin(name, holder, undefined, options);
   }
 
+  /**
+   * Tells PD the state of the archive that follows a stream, for `ctl check` and the metrics. A PD whose version does not know
+   * archives is no error.
+   * @throws RefusedError `ResourceNotFound` if there is no such stream of an archive
+   */
+  async reportArchive(stream: string, report: ArchiveReport, options?: CallOptions): Promise<void> {
+    const wholeMs = (unixMs: number | undefined): number | undefined => unixMs && Math.floor(unixMs);
+    const request = {
+      header: this.#calls.header(),
+      stream,
+      location: report.location,
+      newestPointUnixMs: wholeMs(report.newestPointUnixMs),
+      holes: report.holes.map(({ fromUnixMs, untilUnixMs, reason }) => ({
+        fromUnixMs: Math.floor(fromUnixMs),
+        untilUnixMs: wholeMs(untilUnixMs),
+        reason,
+      })),
+    };
+    try {
+      await this.#calls.call(adminMethods.reportArchive, request, options, { once: false, known: [] });
+    } catch (error) {
+      if (!(error instanceof ServerRefusedError && error.details['status'] === RpcStatus.UNIMPLEMENTED)) {
+        throw error;
+      }
+    }
+  }
+
   /** Returns a change source for consumers that divide the partitions of a stream among themselves. */
   source(): ChangeSource {
     return changeSource(this.#calls.core, this);
@@ -199,7 +232,8 @@ export class Streams {
 
 const durationText = (ms: number | undefined): string | undefined => (ms === undefined ? undefined : `${ms}ms`);
 
-type Observed = Pick<StreamSummary, 'retentionMs' | 'maxRetentionMs' | 'pins'> & Record<'startHex' | 'endHex', string>;
+type Observed = Pick<StreamSummary, 'retentionMs' | 'maxRetentionMs' | 'pins' | 'archive'> &
+  Record<'startHex' | 'endHex', string>;
 
 function summaryOf({ metadata, spec, observed, createdUnixMs }: DocumentInfo): StreamSummary {
   const { startHex, endHex, ...rest } = observed as Observed;

@@ -29,6 +29,8 @@ export interface Problem {
     | 'ClockDiffers'
     | 'ClusterTimeUnknown'
     | 'UpgradeUnfinished'
+    | 'ArchiveStale'
+    | 'ArchiveHole'
     | GroupProblem['code'];
   readonly message: string;
   readonly hint: string;

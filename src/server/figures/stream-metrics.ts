@@ -1,8 +1,9 @@
-/** Metrics of streams and task groups, from the leader of the placement service. Partitions are counted, never named. */
+/** Metrics of streams, archives and task groups, from the leader of the placement service. Partitions are counted, never named. */
+import { type ArchiveStatus, isOpenHole } from '../../meta/archive.ts';
 import { GROUP_PROBLEM_CODES, type GroupSummary } from '../../meta/task-group.ts';
 import { livePins, type Stream } from '../../pd/stream/stream.ts';
 import { by, type Metrics, only, type Samples } from '../metrics.ts';
-import { groupSummaries } from '../pd/group-summary.ts';
+import { groupSummaries, lagTimeOf } from '../pd/group-summary.ts';
 import type { Leading } from './cluster-metrics.ts';
 
 export function addStreamMetrics(metrics: Metrics, leading: Leading): void {
@@ -15,6 +16,25 @@ export function addStreamMetrics(metrics: Metrics, leading: Leading): void {
   ofStreams('braid_stream_pinned_seconds', 'Age of the oldest change that a consumer still needs.', (stream, nowMs) =>
     Math.max(0, ...livePins(stream, nowMs).map(({ fromMs }) => nowMs - fromMs)),
   );
+
+  const ofArchives = (name: string, help: string, read: (status: ArchiveStatus) => Samples): void =>
+    metrics.gauge(name, help, () => {
+      const node = leading()?.node;
+      return (
+        node?.archives.streams.flatMap(
+          (stream): Samples =>
+            read(node.archives.statusOf(stream, lagTimeOf(node))).map(([labels, value]) => [
+              { stream: stream.name, ...labels },
+              value,
+            ]),
+        ) ?? []
+      );
+    });
+  ofArchives('braid_archive_point_age_seconds', 'Age of the newest restore point.', ({ ageMs }) => only(ageMs / 1000));
+  ofArchives('braid_archive_holes', 'Spans of time that cannot be restored.', ({ holes }) => {
+    const open = holes.filter(isOpenHole).length;
+    return by('state', { open, closed: holes.length - open });
+  });
 
   const groups = metrics.shared(() => {
     const node = leading()?.node;

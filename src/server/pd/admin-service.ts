@@ -62,7 +62,7 @@ import {
   storesSummary,
 } from './admin-wire.ts';
 import type { ServiceContext } from './context.ts';
-import { groupSummaries } from './group-summary.ts';
+import { groupSummaries, lagTimeOf } from './group-summary.ts';
 import { memberProblems, memberToWire } from './member-calls.ts';
 import { withWaitReason } from '../../pd/schedule/wait-reasons.ts';
 
@@ -158,6 +158,7 @@ export function problemsOf(context: ServiceContext): Problem[] {
     ...memberProblems(context.members()),
     ...(node.isBootstrapped ? processProblems(node.processes.status()) : []),
     ...groupSummaries(node).flatMap(({ problems }) => problems),
+    ...node.archives.problems(lagTimeOf(node)),
     ...collectionProblems(node.walks.status()),
   ];
 }

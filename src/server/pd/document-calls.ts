@@ -3,6 +3,7 @@ import { toHex } from '../../base/bytes.ts';
 import { isSafeId, regionId } from '../../base/ids.ts';
 import { RpcError, RpcStatus } from '../../env/net.ts';
 import type { ApplyDocumentsResponse, Document, DocumentResult as WireResult } from '../../gen/braid/admin/v1/admin.ts';
+import { isArchiveStream } from '../../meta/archive.ts';
 import type { RegionEpoch } from '../../meta/region.ts';
 import type { PauseOutcome } from '../../pd/documents/pause-manager.ts';
 import type { PdNode } from '../../pd/pd-node.ts';
@@ -40,6 +41,7 @@ import { refusalToWire, regionToWire } from './admin-wire.ts';
 import { authorOf } from './author.ts';
 import type { ServiceContext } from './context.ts';
 import { requirePin, streamsOfUser } from './group-rights.ts';
+import { lagTimeOf } from './group-summary.ts';
 import { toWirePart } from '../../codec/listed-part-wire.ts';
 import { catalogueOf } from '../../pd/stream/catalogue.ts';
 import { type AccessDocument, accessSpecShown } from '../../pd/documents/access-document.ts';
@@ -172,6 +174,19 @@ export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContex
       const refusal = await node.streams.pin({ stream, holder, fromMs: fromUnixMs });
       return { refusal: refusal === undefined ? undefined : refusalToWire(refusal) };
     })
+    .unary(adminMethods.reportArchive, ({ header, stream, location, newestPointUnixMs, holes }, call) => {
+      context.check(header, call);
+      const times = [newestPointUnixMs, ...holes.flatMap((hole) => [hole.fromUnixMs, hole.untilUnixMs])];
+      if (times.some((unixMs = 0) => Number.isNaN(new Date(unixMs).getTime()))) {
+        throw new RpcError(RpcStatus.INVALID_ARGUMENT, 'a time in the report of an archive is out of range');
+      }
+      const refusal = node.archives.report(stream, {
+        location,
+        newestPointUnixMs,
+        holes: holes.map(({ fromUnixMs, untilUnixMs, reason }) => ({ fromUnixMs, untilUnixMs, reason })),
+      });
+      return { refusal: refusal === undefined ? undefined : refusalToWire(refusal) };
+    })
     .unary(adminMethods.listPartitions, ({ header, startKey: start, endKey: end }, call) => {
       context.check(header, call);
       const entries = catalogueOf(placement.cluster.tree.values(), { start, end });
@@ -264,7 +279,7 @@ function anyToWire(
     case 'Scheduler':
       return schedulerToWire(document, node.placement);
     case 'Stream':
-      return streamToWire(document, node.streams.nowMs);
+      return streamToWire(document, node);
     case 'Config':
       return configToWire(document, node);
     default:
@@ -333,7 +348,8 @@ function schedulerToWire(document: SchedulerDocument, { cluster, switches }: Pla
   };
 }
 
-function streamToWire(document: StreamDocument, nowMs: number): Document {
+function streamToWire(document: StreamDocument, node: PdNode): Document {
+  const { nowMs } = node.streams;
   const { stream } = document;
   const { range, retentionMs, retentionMaxMs } = stream;
   const pins = livePins(stream, nowMs).map(({ holder, fromMs }) => ({
@@ -350,6 +366,7 @@ function streamToWire(document: StreamDocument, nowMs: number): Document {
       retentionMs,
       maxRetentionMs: retentionMaxMs,
       pins,
+      archive: isArchiveStream(stream.name) ? node.archives.statusOf(stream, lagTimeOf(node)) : undefined,
     }),
   };
 }

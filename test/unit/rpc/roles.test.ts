@@ -56,7 +56,7 @@ const OPEN: readonly (readonly [service: string, role: Role, methods: string])[]
       Explain ListSwitches ListSchedulers ListMembers ListEvents ListAudit ListDocuments WatchDocuments ListRules
       ListPartitions GetTransactions`,
   ],
-  ['braid.admin.v1.Admin', 'write', 'PinStream AuditRestore'],
+  ['braid.admin.v1.Admin', 'write', 'PinStream ReportArchive AuditRestore'],
 ];
 
 test('exactly the listed methods are open to readers and writers', () => {

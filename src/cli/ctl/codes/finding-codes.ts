@@ -79,6 +79,16 @@ export const STATUS_CODES: readonly CodeEntry[] = entriesOf('ctl status', 'none 
   ['AssignmentBlocked', 'An operator that an Assignment needs was refused.', 'braid ctl describe assignment NAME.'],
   ['AssignmentStalled', 'Too many operators of an Assignment failed.', 'braid ctl retry assignment NAME.'],
   [
+    'ArchiveStale',
+    'The newest restore point of an archive is older than five minutes, or it has none.',
+    'Check that "braid archive run" is running, and read its log. If the archive is no longer wanted, drop its stream.',
+  ],
+  [
+    'ArchiveHole',
+    'An archive has missed changes, and has no restore point after them yet.',
+    'Keep the archiver running until its new base is complete.',
+  ],
+  [
     'GroupDegraded',
     'A task group has stopped, because changes were deleted before it read them.',
     'Reset the group, or restart its tasks with --on-expired backfill or skip.',

@@ -7,7 +7,9 @@ import { parameter } from '../route.ts';
 
 export const Streams = (): VNode => (
   <>
-    <Problems problems={useCluster().problems.filter(isOfGroup)} />
+    <Problems
+      problems={useCluster().problems.filter((problem) => isOfGroup(problem) || problem.code.startsWith('Archive'))}
+    />
     <Look
       title="Streams"
       look="streams"

@@ -1329,6 +1329,30 @@ export interface PinStreamResponse {
   refusal?: Refusal | undefined;
 }
 
+/** A span of cluster time to which an archive cannot be restored. */
+export interface ArchiveHole {
+  fromUnixMs: number;
+  /** Absent while the hole is open. */
+  untilUnixMs?: number | undefined;
+  reason: string;
+}
+
+export interface ReportArchiveRequest {
+  header?: RequestHeader | undefined;
+  stream: string;
+  location: string;
+  /** Absent if the archive has no restore point. */
+  newestPointUnixMs?:
+    | number
+    | undefined;
+  /** Oldest first. */
+  holes: ArchiveHole[];
+}
+
+export interface ReportArchiveResponse {
+  refusal?: Refusal | undefined;
+}
+
 export interface PinRegionRequest {
   header?: RequestHeader | undefined;
   regionId: number;
@@ -11497,6 +11521,210 @@ export const PinStreamResponse: MessageFns<PinStreamResponse> = {
   },
 };
 
+function createBaseArchiveHole(): ArchiveHole {
+  return { fromUnixMs: 0, untilUnixMs: undefined, reason: "" };
+}
+
+export const ArchiveHole: MessageFns<ArchiveHole> = {
+  encode(message: ArchiveHole, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.fromUnixMs !== 0) {
+      writer.uint32(8).uint64(message.fromUnixMs);
+    }
+    if (message.untilUnixMs !== undefined) {
+      writer.uint32(16).uint64(message.untilUnixMs);
+    }
+    if (message.reason !== "") {
+      writer.uint32(26).string(message.reason);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ArchiveHole {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseArchiveHole();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.fromUnixMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.untilUnixMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.reason = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseReportArchiveRequest(): ReportArchiveRequest {
+  return { header: undefined, stream: "", location: "", newestPointUnixMs: undefined, holes: [] };
+}
+
+export const ReportArchiveRequest: MessageFns<ReportArchiveRequest> = {
+  encode(message: ReportArchiveRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.header !== undefined) {
+      RequestHeader.encode(message.header, writer.uint32(10).fork()).join();
+    }
+    if (message.stream !== "") {
+      writer.uint32(18).string(message.stream);
+    }
+    if (message.location !== "") {
+      writer.uint32(26).string(message.location);
+    }
+    if (message.newestPointUnixMs !== undefined) {
+      writer.uint32(32).uint64(message.newestPointUnixMs);
+    }
+    for (const v of message.holes) {
+      ArchiveHole.encode(v!, writer.uint32(42).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReportArchiveRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReportArchiveRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.header = RequestHeader.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.stream = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.location = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.newestPointUnixMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.holes.push(ArchiveHole.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseReportArchiveResponse(): ReportArchiveResponse {
+  return { refusal: undefined };
+}
+
+export const ReportArchiveResponse: MessageFns<ReportArchiveResponse> = {
+  encode(message: ReportArchiveResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.refusal !== undefined) {
+      Refusal.encode(message.refusal, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReportArchiveResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReportArchiveResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.refusal = Refusal.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
 function createBasePinRegionRequest(): PinRegionRequest {
   return { header: undefined, regionId: 0, pinned: false, expectEpoch: undefined };
 }
@@ -14240,6 +14468,15 @@ export const AdminDefinition = {
       requestType: PinStreamRequest as typeof PinStreamRequest,
       requestStream: false,
       responseType: PinStreamResponse as typeof PinStreamResponse,
+      responseStream: false,
+      options: {},
+    },
+    /** Tells the leader the state of an archive, for monitoring. The leader keeps only the last report, in memory. */
+    reportArchive: {
+      name: "ReportArchive",
+      requestType: ReportArchiveRequest as typeof ReportArchiveRequest,
+      requestStream: false,
+      responseType: ReportArchiveResponse as typeof ReportArchiveResponse,
       responseStream: false,
       options: {},
     },

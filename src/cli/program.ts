@@ -13,6 +13,7 @@ import type { CliIo } from './io.ts';
 import { packageVersion } from './package-version.ts';
 import { refuseRepeatedTargets } from './repeated-flags.ts';
 import type { Connector } from './session.ts';
+import { warnAboutVariables } from './variable-warnings.ts';
 
 /** A command that commander could not make sense of, with the command whose help explains it. */
 class NotUnderstoodError extends Error {
@@ -66,6 +67,7 @@ export function buildProgram(
   }
   catchExits(program);
   refuseRepeatedTargets(program);
+  program.hook('preAction', (_, command) => warnAboutVariables(command, io));
   return program;
 }
 

@@ -1,179 +1,326 @@
 /**
- * Settings of the placement service: one interface, one set of defaults, one check of the relations between them.
- * Every duration is in milliseconds, every size in bytes. Nothing here is read from the environment.
+ * Declares the settings of PD, each in one row (see `setting-row.ts`), and checks the relations between them. Durations are in
+ * milliseconds and sizes in bytes.
  */
 import { assert } from '../base/assert.ts';
-import { MIB } from '../base/units.ts';
+import { GIB, MIB } from '../base/units.ts';
+import { RULE_REPLICAS_MAX } from './schedule/placement/rule.ts';
+import { defaultsOf, type SettingRows } from './setting-row.ts';
+
+const SECOND = 1_000;
+const MINUTE = 60 * SECOND;
+const HOUR = 60 * MINUTE;
+const DAY = 24 * HOUR;
+const TIB = 1_024 * GIB;
 
 /** When and how regions are repaired, balanced, moved and merged. */
 export interface PlacementConfig {
-  /** Wanted voters per region. */
   readonly maxReplicas: number;
-  /** Store labels from the widest to the narrowest failure domain, compared without case. */
   readonly locationLabels: readonly string[];
-  /** Change several peers in one joint step; off means one by one. */
   readonly jointConsensus: boolean;
 
-  /** Silence after which a store counts as disconnected: nothing is sent to it, nothing is repaired yet. */
   readonly storeDisconnectedMs: number;
-  /** Silence after which a store counts as down and its replicas are replaced. */
   readonly storeDownMs: number;
-  /** A store that cannot use its disk for this long counts as down. */
   readonly errorReplaceAfterMs: number;
-  /** A step that needs a store silent for this long is given up. */
   readonly stepStoreSilentMs: number;
-  /** Interval of checks that turn an empty removing store into a removed one. */
   readonly storeCheckMs: number;
-  /** A store's last heartbeat is written to disk at most this often. */
   readonly storeHeartbeatSaveMs: number;
-  /** Used share of the capacity above which a store receives no more replicas. */
   readonly lowSpaceRatio: number;
 
-  /** Most running operators by what they mainly do; a merge pair counts two. */
   readonly leaderScheduleLimit: number;
   readonly regionScheduleLimit: number;
   readonly replicaScheduleLimit: number;
   readonly mergeScheduleLimit: number;
-  /** Most running operators of all kinds, those of administrators included. */
   readonly runningOperatorsMax: number;
-  /** Most waiting operators per maker. */
   readonly waitingPerMakerMax: number;
-  /** Peers of regions above 20 MiB that may be added to, or removed from, one store per minute. */
   readonly storeLimitPerMinute: number;
-  /** A store sending, receiving or applying more snapshots takes part in no more region moves. */
   readonly storeSnapshotsMax: number;
-  /** A store with more pending peers receives no more. */
   readonly storePendingPeersMax: number;
 
-  /** An operator that was not started this long after it was made is dropped. */
   readonly operatorExpiryMs: number;
-  /** Shortest time limit of quick steps, and the part added per MiB of region. */
   readonly fastStepMs: number;
   readonly fastStepMsPerMib: number;
-  /** Shortest time limit of steps that copy data, and the part added per MiB of region. */
   readonly slowStepMs: number;
   readonly slowStepMsPerMib: number;
-  /** Interval of the loop that sends unfinished steps again. */
   readonly pushIntervalMs: number;
-  /** Time until an unfinished quick step is sent again. */
   readonly pushQuickMs: number;
-  /** Time until any other unfinished step is sent again. */
   readonly pushSlowMs: number;
-  /** Ended operators kept for inspection. */
   readonly operatorHistoryMax: number;
-  /** Events kept for inspection. */
   readonly eventHistoryMax: number;
 
-  /** Interval of the patrol that looks for regions to repair. */
   readonly patrolIntervalMs: number;
-  /** Regions looked at per patrol round. */
   readonly patrolBatchMax: number;
-  /** Interval of the balancing schedulers. */
   readonly schedulerIntervalMs: number;
-  /** Share of known regions, and of each store's regions, that must have reported before anything is scheduled … */
   readonly warmupReportedRatio: number;
-  /** … unless this time has passed since the start. */
   readonly warmupMaxMs: number;
 
-  /** Leaders a store may have above another one before a leader is moved. */
   readonly leaderTolerance: number;
-  /** Balancing moves a region only if the difference exceeds this multiple of the average region size. */
   readonly regionToleranceRatio: number;
 
-  /** Interval of looks at documents that are not as they should be. */
   readonly reconcileIntervalMs: number;
-  /** How long old routes are still served after a merge or a move of a Partition. */
   readonly proxyThresholdMs: number;
 
-  /** A region is not merged automatically this long after it was split, nor after this process started. */
   readonly splitMergeIntervalMs: number;
-  /** Larger regions are never a source of an automatic merge. */
   readonly mergeSourceSizeMaxBytes: number;
   readonly mergeSourceKeysMax: number;
-  /** Regions that together serve more keys or bytes per second are not merged automatically: the load would split them again. */
   readonly mergeQpsMax: number;
   readonly mergeFlowMaxBytes: number;
-  /** Two regions are never merged, by nobody, if together they are larger than this. */
   readonly mergedSizeMaxBytes: number;
-  /** Size and keys at which stores split a region; an automatic merge never comes near. */
   readonly regionMaxSizeBytes: number;
   readonly regionMaxKeys: number;
 }
 
 /** Ids and timestamps. */
 export interface AllocationConfig {
-  /** Ids reserved on disk at a time. */
   readonly idWindow: number;
-  /** How far ahead of the timestamps given out the reservation on disk reaches. */
   readonly tsoWindowMs: number;
-  /** Interval at which the timestamp follows the wall clock. */
   readonly tsoUpdateMs: number;
-  /** Rounds of waiting for a timestamp before the call fails. */
   readonly tsoWaitRoundsMax: number;
 }
 
 export interface TransactionsConfig {
-  /** How long old values stay readable. It is also the longest time that a transaction can take. */
   readonly historyMs: number;
 }
 
-export const DEFAULT_TRANSACTIONS_CONFIG: TransactionsConfig = Object.freeze({ historyMs: 600_000 });
+export const TRANSACTIONS_SETTINGS: SettingRows<TransactionsConfig> = {
+  historyMs: {
+    initial: 600_000,
+    description:
+      'The longest time for which a transaction can read old values. A transaction that takes longer fails. Keep it equal on all members.',
+  },
+};
 
-export const DEFAULT_PLACEMENT_CONFIG: PlacementConfig = Object.freeze({
-  maxReplicas: 3,
-  locationLabels: Object.freeze(['zone', 'rack', 'host']),
-  jointConsensus: true,
-  storeDisconnectedMs: 20_000,
-  storeDownMs: 300_000,
-  errorReplaceAfterMs: 600_000,
-  stepStoreSilentMs: 60_000,
-  storeCheckMs: 10_000,
-  storeHeartbeatSaveMs: 300_000,
-  lowSpaceRatio: 0.8,
-  leaderScheduleLimit: 4,
-  regionScheduleLimit: 2048,
-  replicaScheduleLimit: 64,
-  mergeScheduleLimit: 8,
-  runningOperatorsMax: 4096,
-  waitingPerMakerMax: 5,
-  storeLimitPerMinute: 60,
-  storeSnapshotsMax: 64,
-  storePendingPeersMax: 64,
-  operatorExpiryMs: 3_000,
-  fastStepMs: 60_000,
-  fastStepMsPerMib: 600,
-  slowStepMs: 600_000,
-  slowStepMsPerMib: 6_000,
-  pushIntervalMs: 500,
-  pushQuickMs: 2_000,
-  pushSlowMs: 5_000,
-  operatorHistoryMax: 1_024,
-  eventHistoryMax: 4_096,
-  patrolIntervalMs: 50,
-  patrolBatchMax: 128,
-  schedulerIntervalMs: 500,
-  warmupReportedRatio: 0.9,
-  warmupMaxMs: 60_000,
-  leaderTolerance: 1,
-  regionToleranceRatio: 2,
-  reconcileIntervalMs: 200,
-  proxyThresholdMs: 60_000,
-  splitMergeIntervalMs: 300_000,
-  mergeSourceSizeMaxBytes: 4 * MIB,
-  mergeSourceKeysMax: 40_000,
-  mergeQpsMax: 5_000,
-  mergeFlowMaxBytes: 15 * MIB,
-  mergedSizeMaxBytes: 512 * MIB,
-  regionMaxSizeBytes: 96 * MIB,
-  regionMaxKeys: 960_000,
-});
+export const DEFAULT_TRANSACTIONS_CONFIG: TransactionsConfig = defaultsOf(TRANSACTIONS_SETTINGS);
 
-export const DEFAULT_ALLOCATION_CONFIG: AllocationConfig = Object.freeze({
-  idWindow: 1_000,
-  tsoWindowMs: 5_000,
-  tsoUpdateMs: 50,
-  tsoWaitRoundsMax: 10,
-});
+export const PLACEMENT_SETTINGS: SettingRows<PlacementConfig> = {
+  maxReplicas: { initial: 3, range: [1, RULE_REPLICAS_MAX], description: 'Number of voting replicas of each region.' },
+  locationLabels: {
+    initial: Object.freeze(['zone', 'rack', 'host']),
+    range: [0, 16],
+    description: 'Store labels from the widest to the narrowest failure domain.',
+  },
+  jointConsensus: {
+    initial: true,
+    range: [0, 1],
+    description:
+      'Change several replicas in one step with joint consensus. If false, replicas are changed one at a time.',
+  },
+  storeDisconnectedMs: {
+    initial: 20_000,
+    range: [100, HOUR],
+    description:
+      'A store without a heartbeat for this long is disconnected: it receives nothing new, but its replicas are not replaced yet.',
+  },
+  storeDownMs: {
+    initial: 300_000,
+    range: [100, 7 * DAY],
+    description: 'A store without a heartbeat for this long is down, and its replicas are replaced.',
+  },
+  errorReplaceAfterMs: {
+    initial: 600_000,
+    range: [100, 7 * DAY],
+    description: 'The replicas of a store are replaced when it cannot use its disk for this long.',
+  },
+  stepStoreSilentMs: {
+    initial: 60_000,
+    range: [100, DAY],
+    description: 'An operator step is abandoned when a store that it needs is unreachable for this long.',
+  },
+  storeCheckMs: {
+    initial: 10_000,
+    range: [100, HOUR],
+    description: 'Interval between checks that mark an empty draining store as removed.',
+  },
+  storeHeartbeatSaveMs: {
+    initial: 300_000,
+    range: [0, DAY],
+    description: "A store's last heartbeat is written to disk at most this often.",
+  },
+  lowSpaceRatio: {
+    initial: 0.8,
+    range: [0.01, 1],
+    description: 'Fraction of used capacity above which replicas move off a store.',
+  },
+  leaderScheduleLimit: {
+    initial: 4,
+    range: [0, 100_000],
+    description: 'Maximum number of running operators that move leaders, across all schedulers. 0 disables them.',
+  },
+  regionScheduleLimit: {
+    initial: 2048,
+    range: [0, 100_000],
+    description: 'Maximum number of running operators that move regions, across all schedulers. 0 disables them.',
+  },
+  replicaScheduleLimit: {
+    initial: 64,
+    range: [0, 100_000],
+    description: 'Maximum number of running operators that repair replicas, across all checkers. 0 disables repairs.',
+  },
+  mergeScheduleLimit: {
+    initial: 8,
+    range: [0, 100_000],
+    description: 'Maximum number of running operators that merge regions; one merge counts as two. 0 disables them.',
+  },
+  runningOperatorsMax: {
+    initial: 4096,
+    range: [1, 100_000],
+    description: 'Maximum number of running operators of all kinds, including those that administrators request.',
+  },
+  waitingPerMakerMax: {
+    initial: 5,
+    range: [1, 10_000],
+    description: 'Maximum number of waiting operators per checker or scheduler.',
+  },
+  storeLimitPerMinute: {
+    initial: 60,
+    range: [1, 1_000_000],
+    description: 'Maximum number of replicas above 20 MiB that are added to or removed from one store per minute.',
+  },
+  storeSnapshotsMax: {
+    initial: 64,
+    range: [1, 10_000],
+    description: 'A store with more snapshots in progress than this is excluded from new moves.',
+  },
+  storePendingPeersMax: {
+    initial: 64,
+    range: [1, 10_000],
+    description: 'A store with more pending replicas than this receives no new replicas.',
+  },
+  operatorExpiryMs: {
+    initial: 3_000,
+    range: [100, HOUR],
+    description: 'An operator that has not started within this time is dropped.',
+  },
+  fastStepMs: {
+    initial: 60_000,
+    range: [SECOND, DAY],
+    description: 'Minimum timeout of operator steps that copy no data.',
+  },
+  fastStepMsPerMib: {
+    initial: 600,
+    range: [0, HOUR],
+    description: 'Milliseconds added to that minimum timeout for each MiB of region size.',
+  },
+  slowStepMs: {
+    initial: 600_000,
+    range: [SECOND, DAY],
+    description: 'Minimum timeout of operator steps that copy data.',
+  },
+  slowStepMsPerMib: {
+    initial: 6_000,
+    range: [0, HOUR],
+    description: 'Milliseconds added to that minimum timeout for each MiB of region size.',
+  },
+  pushIntervalMs: {
+    initial: 500,
+    range: [10, MINUTE],
+    description: 'Interval of the loop that resends unfinished steps.',
+  },
+  pushQuickMs: {
+    initial: 2_000,
+    range: [10, 10 * MINUTE],
+    description: 'Delay before an unfinished quick step is resent.',
+  },
+  pushSlowMs: {
+    initial: 5_000,
+    range: [10, 10 * MINUTE],
+    description: 'Delay before any other unfinished step is resent.',
+  },
+  operatorHistoryMax: { initial: 1_024, range: [1, 100_000], description: 'Number of finished operators to retain.' },
+  eventHistoryMax: { initial: 4_096, description: 'Number of events to retain.' },
+  patrolIntervalMs: {
+    initial: 50,
+    range: [10, MINUTE],
+    description: 'Interval of the patrol that looks for regions to repair.',
+  },
+  patrolBatchMax: { initial: 128, range: [1, 10_000], description: 'Number of regions checked per patrol round.' },
+  schedulerIntervalMs: { initial: 500, range: [10, 10 * MINUTE], description: 'Interval of the balancing schedulers.' },
+  warmupReportedRatio: {
+    initial: 0.9,
+    range: [0, 1],
+    description: 'Fraction of the known regions that must report before scheduling starts.',
+  },
+  warmupMaxMs: {
+    initial: 60_000,
+    range: [0, HOUR],
+    description: 'Maximum time to wait for regions to report before scheduling starts.',
+  },
+  leaderTolerance: {
+    initial: 1,
+    range: [0, 100_000],
+    description: 'Difference in leader count between two stores that is tolerated before a leader is moved.',
+  },
+  regionToleranceRatio: {
+    initial: 2,
+    range: [0, 1_000],
+    description:
+      'A region is moved for balance only if the difference exceeds this multiple of the average region size.',
+  },
+  reconcileIntervalMs: {
+    initial: 200,
+    range: [10, MINUTE],
+    description: 'Interval between reconciliations of documents that are not settled.',
+  },
+  proxyThresholdMs: {
+    initial: 60_000,
+    range: [0, DAY],
+    description: 'How long outdated routes are still served after a Partition is merged or moved.',
+  },
+  splitMergeIntervalMs: {
+    initial: 300_000,
+    range: [0, 7 * DAY],
+    description: 'A region is not merged automatically for this long after a split or after PD starts.',
+  },
+  mergeSourceSizeMaxBytes: {
+    initial: 4 * MIB,
+    range: [0, TIB],
+    description: 'Larger regions are never the source of an automatic merge.',
+  },
+  mergeSourceKeysMax: {
+    initial: 40_000,
+    range: [0, 1_000_000_000],
+    description: 'Regions with more keys are never the source of an automatic merge.',
+  },
+  mergeQpsMax: {
+    initial: 5_000,
+    range: [1, 1_000_000_000],
+    description:
+      'Two regions are not merged automatically while they serve more keys per second together. Keep it well below raftstore.load-split-qps.',
+  },
+  mergeFlowMaxBytes: {
+    initial: 15 * MIB,
+    range: [1, TIB],
+    description:
+      'Two regions are not merged automatically while they serve more bytes per second together. Keep it well below raftstore.load-split-flow.',
+  },
+  mergedSizeMaxBytes: {
+    initial: 512 * MIB,
+    range: [1, TIB],
+    description: 'Two regions are never merged if their combined size exceeds this.',
+  },
+  regionMaxSizeBytes: {
+    initial: 96 * MIB,
+    description: 'Size at which stores split a region. Keep it equal to raftstore.region-max-size.',
+  },
+  regionMaxKeys: {
+    initial: 960_000,
+    description: 'Number of keys at which stores split a region. Keep it equal to raftstore.region-max-keys.',
+  },
+};
+
+export const DEFAULT_PLACEMENT_CONFIG: PlacementConfig = defaultsOf(PLACEMENT_SETTINGS);
+
+export const ALLOCATION_SETTINGS: SettingRows<AllocationConfig> = {
+  idWindow: { initial: 1_000, description: 'Number of ids reserved with each disk write.' },
+  tsoWindowMs: { initial: 5_000, description: 'How far ahead timestamps are reserved on disk.' },
+  tsoUpdateMs: { initial: 50, description: 'Interval at which the timestamp is advanced to follow the clock.' },
+  tsoWaitRoundsMax: {
+    initial: 10,
+    description: 'Maximum number of rounds that a call waits for a timestamp before it fails.',
+  },
+};
+
+export const DEFAULT_ALLOCATION_CONFIG: AllocationConfig = defaultsOf(ALLOCATION_SETTINGS);
 
 /** Checks relations between settings; returns a sentence naming the broken one, or undefined. */
 export function checkPlacementConfig(config: PlacementConfig): string | undefined {

@@ -1,21 +1,20 @@
 /**
- * Settings of the placement service that administrators may change while it runs: their names as configuration files
- * write them, the limits of their values, and how they are read and written as text. A value set at run time wins over
- * the file; which ones are set is part of the replicated state. What is not in this table needs a restart.
+ * The settings of PD that administrators may change while it runs, and how their values are read and written as text. A value that is
+ * set at run time overrides the file, and is part of the replicated state. The settings are declared in `defaults.ts`.
  */
 import { GIB, KIB, MIB, parseDurationMs, parseSizeBytes } from '../base/units.ts';
 import type { Author } from './cluster/events.ts';
 import { LABEL_CHARS_MAX } from './cluster/store-settings.ts';
 import {
-  type AllocationConfig,
-  DEFAULT_ALLOCATION_CONFIG,
+  ALLOCATION_SETTINGS,
   DEFAULT_PLACEMENT_CONFIG,
+  PLACEMENT_SETTINGS,
   type PlacementConfig,
   checkPlacementConfig,
 } from './defaults.ts';
-import { DEFAULT_GROUP_CONFIG, type GroupConfig } from './replication/config.ts';
-import { RULE_REPLICAS_MAX } from './schedule/placement/rule.ts';
+import { GROUP_SETTINGS } from './replication/config.ts';
 import { type Refusal, type Result, ok, refuse, refused } from './schedule/verdict.ts';
+import { keyOf, numberKindOf, rowsOf, type SettingRows } from './setting-row.ts';
 
 export type SettingValue = number | boolean | readonly string[];
 
@@ -45,14 +44,10 @@ export interface SettingsChange {
   readonly settings: RunTimeSettings;
 }
 
-/** Read once when the service starts, or said to the stores as well. */
-type FixedKey = 'eventHistoryMax' | 'regionMaxSizeBytes' | 'regionMaxKeys';
-export type SettableKey = Exclude<keyof PlacementConfig, FixedKey>;
-
 type SettingKind = 'duration' | 'size' | 'integer' | 'ratio' | 'boolean' | 'labels';
 
 export interface RunTimeSetting {
-  readonly property: SettableKey;
+  readonly property: keyof PlacementConfig;
   /** As in configuration files, without section and unit. */
   readonly name: string;
   readonly kind: SettingKind;
@@ -64,95 +59,43 @@ export interface RunTimeSetting {
 const SECOND = 1_000;
 const MINUTE = 60 * SECOND;
 const HOUR = 60 * MINUTE;
-const DAY = 24 * HOUR;
-const TIB = 1_024 * GIB;
-const LOCATION_LABELS_MAX = 16;
 
-const LIMITS: Readonly<Record<SettableKey, readonly [kind: SettingKind, min: number, max: number]>> = {
-  maxReplicas: ['integer', 1, RULE_REPLICAS_MAX],
-  locationLabels: ['labels', 0, LOCATION_LABELS_MAX],
-  jointConsensus: ['boolean', 0, 1],
-  storeDisconnectedMs: ['duration', 100, HOUR],
-  storeDownMs: ['duration', 100, 7 * DAY],
-  errorReplaceAfterMs: ['duration', 100, 7 * DAY],
-  stepStoreSilentMs: ['duration', 100, DAY],
-  storeCheckMs: ['duration', 100, HOUR],
-  storeHeartbeatSaveMs: ['duration', 0, DAY],
-  lowSpaceRatio: ['ratio', 0.01, 1],
-  leaderScheduleLimit: ['integer', 0, 100_000],
-  regionScheduleLimit: ['integer', 0, 100_000],
-  replicaScheduleLimit: ['integer', 0, 100_000],
-  mergeScheduleLimit: ['integer', 0, 100_000],
-  runningOperatorsMax: ['integer', 1, 100_000],
-  waitingPerMakerMax: ['integer', 1, 10_000],
-  storeLimitPerMinute: ['integer', 1, 1_000_000],
-  storeSnapshotsMax: ['integer', 1, 10_000],
-  storePendingPeersMax: ['integer', 1, 10_000],
-  operatorExpiryMs: ['duration', 100, HOUR],
-  fastStepMs: ['duration', SECOND, DAY],
-  fastStepMsPerMib: ['integer', 0, HOUR],
-  slowStepMs: ['duration', SECOND, DAY],
-  slowStepMsPerMib: ['integer', 0, HOUR],
-  pushIntervalMs: ['duration', 10, MINUTE],
-  pushQuickMs: ['duration', 10, 10 * MINUTE],
-  pushSlowMs: ['duration', 10, 10 * MINUTE],
-  operatorHistoryMax: ['integer', 1, 100_000],
-  patrolIntervalMs: ['duration', 10, MINUTE],
-  patrolBatchMax: ['integer', 1, 10_000],
-  schedulerIntervalMs: ['duration', 10, 10 * MINUTE],
-  warmupReportedRatio: ['ratio', 0, 1],
-  warmupMaxMs: ['duration', 0, HOUR],
-  leaderTolerance: ['integer', 0, 10_000],
-  regionToleranceRatio: ['ratio', 0, 1_000],
-  reconcileIntervalMs: ['duration', 10, MINUTE],
-  proxyThresholdMs: ['duration', 0, DAY],
-  splitMergeIntervalMs: ['duration', 0, 7 * DAY],
-  mergeSourceSizeMaxBytes: ['size', 0, TIB],
-  mergeSourceKeysMax: ['integer', 0, 1_000_000_000],
-  mergeQpsMax: ['integer', 1, 1_000_000_000],
-  mergeFlowMaxBytes: ['size', 1, TIB],
-  mergedSizeMaxBytes: ['size', 1, TIB],
-};
+const kindOf = (property: string, initial: unknown): SettingKind =>
+  typeof initial === 'number' ? numberKindOf(property) : typeof initial === 'boolean' ? 'boolean' : 'labels';
 
-/** `storeDownMs` is `store-down`, `mergedSizeMaxBytes` is `merged-size-max`, as in configuration files. */
-const nameOf = (property: string): string =>
-  property.replace(/(?:Ms|Bytes)$/, '').replaceAll(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
-
-export const RUN_TIME_SETTINGS: readonly RunTimeSetting[] = Object.freeze(
-  (Object.entries(LIMITS) as [SettableKey, (typeof LIMITS)[SettableKey]][]).map(([property, [kind, min, max]]) =>
-    Object.freeze({ property, name: nameOf(property), kind, min, max }),
-  ),
+export const RUN_TIME_SETTINGS: readonly RunTimeSetting[] = rowsOf(PLACEMENT_SETTINGS).flatMap(
+  ([property, { initial, range }]) =>
+    range === undefined
+      ? []
+      : [{ property, name: keyOf(property), kind: kindOf(property, initial), min: range[0], max: range[1] }],
 );
 
 export const settingOf = (name: string): RunTimeSetting | undefined =>
   RUN_TIME_SETTINGS.find((setting) => setting.name === name);
 
-/** Why a known setting cannot change while the service runs, by its name; what to do instead. */
-const FIXED: ReadonlyMap<string, string> = new Map([
-  [
-    nameOf('eventHistoryMax' satisfies FixedKey),
-    'set placement.event-history-max in the configuration of every PD member, and restart them one at a time',
-  ],
-  ...(['regionMaxSizeBytes', 'regionMaxKeys'] satisfies FixedKey[]).map(
-    (property) =>
-      [
-        nameOf(property),
-        `stores use it for splits: set raftstore.${nameOf(property)} on every store and placement.${nameOf(property)} on every PD member, and restart them one at a time`,
-      ] as const,
-  ),
-  ...(Object.keys(DEFAULT_ALLOCATION_CONFIG) as (keyof AllocationConfig)[]).map(inFile('allocation')),
-  ...(Object.keys(DEFAULT_GROUP_CONFIG) as (keyof GroupConfig)[]).map(inFile('group')),
-]);
+/** Stores have settings of the same names, which must be changed too. */
+const SHARED_WITH_STORES: ReadonlySet<string> = new Set<keyof PlacementConfig>(['regionMaxSizeBytes', 'regionMaxKeys']);
 
-function inFile(section: string): (property: string) => readonly [string, string] {
-  return (property) => [
-    nameOf(property),
-    `set ${section}.${nameOf(property)} in the configuration of every PD member, and restart them one at a time`,
-  ];
+function restartHints<Config>(section: string, rows: SettingRows<Config>): (readonly [name: string, hint: string])[] {
+  return rowsOf(rows)
+    .filter(([, { range }]) => range === undefined)
+    .map(([property]) => {
+      const name = keyOf(property);
+      const change = SHARED_WITH_STORES.has(property)
+        ? `stores use it for splits: set raftstore.${name} on every store and ${section}.${name} on every PD member`
+        : `set ${section}.${name} in the configuration of every PD member`;
+      return [name, `${change}, and restart them one at a time`];
+    });
 }
 
+const RESTART_HINTS: ReadonlyMap<string, string> = new Map([
+  ...restartHints('placement', PLACEMENT_SETTINGS),
+  ...restartHints('allocation', ALLOCATION_SETTINGS),
+  ...restartHints('group', GROUP_SETTINGS),
+]);
+
 /** What to do about a setting that needs a restart; undefined for other names. */
-export const restartHint = (name: string): string | undefined => FIXED.get(name);
+export const restartHint = (name: string): string | undefined => RESTART_HINTS.get(name);
 
 // ------------------------------------------------------------------------------------------------------ effect
 
@@ -180,7 +123,7 @@ export function effectiveSettings(base: PlacementConfig, values: RunTimeSettings
 
 /** A sentence about properties in the names of their settings. */
 const inNames = (sentence: string): string =>
-  sentence.replaceAll(/[a-z]+(?:[A-Z][A-Za-z]*)/g, (word) => (word in DEFAULT_PLACEMENT_CONFIG ? nameOf(word) : word));
+  sentence.replaceAll(/[a-z]+(?:[A-Z][A-Za-z]*)/g, (word) => (word in DEFAULT_PLACEMENT_CONFIG ? keyOf(word) : word));
 
 /** Where the value of a setting comes from. */
 export type SettingSource = 'default' | 'file' | 'cluster' | 'run-time' | 'scheduler';

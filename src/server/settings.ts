@@ -10,14 +10,18 @@ import { LOG_LEVELS, type LogLevel } from '../env/log.ts';
 import { BLOCK_CACHE_BYTES_DEFAULT, BLOCK_CACHE_BYTES_MAX, ENGINES, type EngineName } from '../engine/settings.ts';
 import type { StoreLabel } from '../meta/region.ts';
 import {
+  ALLOCATION_SETTINGS,
   type AllocationConfig,
   DEFAULT_ALLOCATION_CONFIG,
   DEFAULT_PLACEMENT_CONFIG,
   DEFAULT_TRANSACTIONS_CONFIG,
+  PLACEMENT_SETTINGS,
   type PlacementConfig,
+  TRANSACTIONS_SETTINGS,
   type TransactionsConfig,
 } from '../pd/defaults.ts';
-import { DEFAULT_GROUP_CONFIG, type GroupConfig } from '../pd/replication/config.ts';
+import { DEFAULT_GROUP_CONFIG, GROUP_SETTINGS, type GroupConfig } from '../pd/replication/config.ts';
+import { keyOf, numberKindOf, rowsOf, type SettingRows } from '../pd/setting-row.ts';
 import { DEFAULT_RAFTSTORE_CONFIG, type RaftstoreConfig } from '../region/config.ts';
 
 /** The configuration cannot be used; the message names file and line, environment variable or flag. */
@@ -255,24 +259,7 @@ const ZERO_ALLOWED: ReadonlySet<string> = new Set([
   'mergeMaxLogGap',
   'leaderTransferMaxLogLag',
   'holdRequestMs',
-  'leaderScheduleLimit',
-  'regionScheduleLimit',
-  'replicaScheduleLimit',
-  'mergeScheduleLimit',
-  'leaderTolerance',
-  'regionToleranceRatio',
-  'warmupReportedRatio',
-  'warmupMaxMs',
-  'proxyThresholdMs',
-  'splitMergeIntervalMs',
-  'mergeSourceSizeMaxBytes',
-  'mergeSourceKeysMax',
-  'fastStepMsPerMib',
-  'slowStepMsPerMib',
-  'storeHeartbeatSaveMs',
 ]);
-
-const kebab = (name: string): string => name.replaceAll(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
 
 function kindOf(property: string, initial: unknown): SettingKind {
   if (property === 'addr' || property.endsWith('Addr')) {
@@ -282,22 +269,9 @@ function kindOf(property: string, initial: unknown): SettingKind {
     return 'boolean';
   }
   if (typeof initial === 'number') {
-    if (property.endsWith('Ms')) {
-      return 'duration';
-    }
-    if (property.endsWith('Bytes')) {
-      return 'size';
-    }
-    return property.endsWith('Ratio') ? 'ratio' : 'integer';
+    return numberKindOf(property);
   }
   return Array.isArray(initial) ? 'texts' : 'text';
-}
-
-function keyOf(property: string, kind: SettingKind): string {
-  if (kind === 'duration') {
-    return kebab(property.replace(/Ms$/, ''));
-  }
-  return kebab(kind === 'size' ? property.replace(/Bytes$/, '') : property);
 }
 
 type Descriptions<T> = { readonly [K in keyof T]: string };
@@ -316,7 +290,7 @@ function sectionOf<T extends object>(
     const max = MAXIMA[property];
     return {
       section,
-      key: keyOf(property, kind),
+      key: keyOf(property),
       property,
       kind,
       initial,
@@ -326,6 +300,19 @@ function sectionOf<T extends object>(
       ...(max === undefined ? {} : { max }),
     };
   });
+}
+
+/** Returns the settings of a section that PD declares in rows. */
+function sectionOfRows<T>(section: string, rows: SettingRows<T>): readonly Setting[] {
+  return rowsOf(rows).map(([property, { initial, range, description }]) => ({
+    section,
+    key: keyOf(property),
+    property,
+    kind: kindOf(property, initial),
+    initial,
+    description,
+    zeroAllowed: typeof initial === 'number' && range?.[0] === 0,
+  }));
 }
 
 const LOG_DESCRIPTIONS: Descriptions<LogSettings> = {
@@ -463,82 +450,10 @@ const PD: readonly Setting[] = sectionOf('pd', DEFAULT_PD_PROCESS_CONFIG.pd, {
   gracefulStopMs: 'How long calls in flight may take to finish when the process stops.',
 });
 
-const PLACEMENT: readonly Setting[] = sectionOf('placement', DEFAULT_PLACEMENT_CONFIG, {
-  maxReplicas: 'Number of voting replicas of each region.',
-  locationLabels: 'Store labels from the widest to the narrowest failure domain.',
-  jointConsensus:
-    'Change several replicas in one step with joint consensus. If false, replicas are changed one at a time.',
-  storeDisconnectedMs:
-    'A store without a heartbeat for this long is disconnected: it receives nothing new, but its replicas are not replaced yet.',
-  storeDownMs: 'A store without a heartbeat for this long is down, and its replicas are replaced.',
-  errorReplaceAfterMs: 'The replicas of a store are replaced when it cannot use its disk for this long.',
-  stepStoreSilentMs: 'An operator step is abandoned when a store that it needs is unreachable for this long.',
-  storeCheckMs: 'Interval between checks that mark an empty draining store as removed.',
-  storeHeartbeatSaveMs: "A store's last heartbeat is written to disk at most this often.",
-  lowSpaceRatio: 'Fraction of used capacity above which replicas move off a store.',
-  leaderScheduleLimit: 'Maximum number of running operators that move leaders. 0 disables them.',
-  regionScheduleLimit: 'Maximum number of running operators that move regions. 0 disables them.',
-  replicaScheduleLimit: 'Maximum number of running operators that repair replicas. 0 disables them.',
-  mergeScheduleLimit:
-    'Maximum number of running operators that merge regions; one merge counts as two. 0 disables them.',
-  runningOperatorsMax: 'Maximum number of running operators of all kinds, including those that administrators request.',
-  waitingPerMakerMax: 'Maximum number of waiting operators per checker or scheduler.',
-  storeLimitPerMinute: 'Maximum number of large replicas added to or removed from one store per minute.',
-  storeSnapshotsMax: 'A store with more snapshots in progress than this is excluded from new moves.',
-  storePendingPeersMax: 'A store with more pending replicas than this receives no new replicas.',
-  operatorExpiryMs: 'An operator that has not started within this time is dropped.',
-  fastStepMs: 'Minimum timeout of operator steps that copy no data.',
-  fastStepMsPerMib: 'Milliseconds added to that minimum timeout for each MiB of region size.',
-  slowStepMs: 'Minimum timeout of operator steps that copy data.',
-  slowStepMsPerMib: 'Milliseconds added to that minimum timeout for each MiB of region size.',
-  pushIntervalMs: 'Interval of the loop that resends unfinished steps.',
-  pushQuickMs: 'Delay before an unfinished quick step is resent.',
-  pushSlowMs: 'Delay before any other unfinished step is resent.',
-  operatorHistoryMax: 'Number of finished operators to retain.',
-  eventHistoryMax: 'Number of events to retain.',
-  patrolIntervalMs: 'Interval of the patrol that looks for regions to repair.',
-  patrolBatchMax: 'Number of regions checked per patrol round.',
-  schedulerIntervalMs: 'Interval of the balancing schedulers.',
-  warmupReportedRatio: 'Fraction of the known regions that must report before scheduling starts.',
-  warmupMaxMs: 'Maximum time to wait for regions to report before scheduling starts.',
-  leaderTolerance: 'Difference in leader count between two stores that is tolerated before a leader is moved.',
-  regionToleranceRatio:
-    'A region is moved for balance only if the difference exceeds this multiple of the average region size.',
-  reconcileIntervalMs: 'Interval between reconciliations of documents that are not settled.',
-  proxyThresholdMs: 'How long outdated routes are still served after a Partition is merged or moved.',
-  splitMergeIntervalMs: 'A region is not merged automatically for this long after a split or after PD starts.',
-  mergeSourceSizeMaxBytes: 'Only regions up to this size are merged automatically.',
-  mergeSourceKeysMax: 'Only regions with up to this many keys are merged automatically.',
-  mergeQpsMax:
-    'Two regions are not merged automatically while they serve more keys per second together. Keep it well below raftstore.load-split-qps.',
-  mergeFlowMaxBytes:
-    'Two regions are not merged automatically while they serve more bytes per second together. Keep it well below raftstore.load-split-flow.',
-  mergedSizeMaxBytes: 'Two regions are never merged if their combined size exceeds this.',
-  regionMaxSizeBytes: 'Size at which stores split a region. Keep it equal to raftstore.region-max-size.',
-  regionMaxKeys: 'Number of keys at which stores split a region. Keep it equal to raftstore.region-max-keys.',
-});
-
-const ALLOCATION: readonly Setting[] = sectionOf('allocation', DEFAULT_ALLOCATION_CONFIG, {
-  idWindow: 'Number of ids reserved with each disk write.',
-  tsoWindowMs: 'How far ahead timestamps are reserved on disk.',
-  tsoUpdateMs: 'Interval at which the timestamp is advanced to follow the clock.',
-  tsoWaitRoundsMax: 'Maximum number of rounds that a call waits for a timestamp before it fails.',
-});
-
-const TRANSACTIONS: readonly Setting[] = sectionOf('transactions', DEFAULT_TRANSACTIONS_CONFIG, {
-  historyMs:
-    'The longest time for which a transaction can read old values. A transaction that takes longer fails. Keep it equal on all members.',
-});
-
-const GROUP: readonly Setting[] = sectionOf('group', DEFAULT_GROUP_CONFIG, {
-  tickMs: 'Length of one Raft tick of the members. Keep this section equal on all members.',
-  heartbeatTicks: "Ticks between the leader's heartbeats.",
-  electionTicks: 'Election timeout in ticks. The actual timeout is random, between one and two times this value.',
-  leaderLeaseMs:
-    'How long the leader serves without hearing from a majority. Must be below the election timeout minus one tick.',
-  logKeepEntries: 'Number of log entries kept for lagging members. A member that lags further receives a snapshot.',
-  logKeepBytes: 'Maximum size of the log entries kept for lagging members.',
-});
+const PLACEMENT: readonly Setting[] = sectionOfRows('placement', PLACEMENT_SETTINGS);
+const ALLOCATION: readonly Setting[] = sectionOfRows('allocation', ALLOCATION_SETTINGS);
+const TRANSACTIONS: readonly Setting[] = sectionOfRows('transactions', TRANSACTIONS_SETTINGS);
+const GROUP: readonly Setting[] = sectionOfRows('group', GROUP_SETTINGS);
 
 const DASHBOARD: readonly Setting[] = sectionOf('dashboard', DEFAULT_PD_PROCESS_CONFIG.dashboard, {
   addr: 'Listen address of the dashboard, such as "127.0.0.1:2390". Empty disables it.',

@@ -1,33 +1,41 @@
 /** Settings of the Raft group that the PD members form, with their defaults and their validation. */
 import { assert } from '../../base/assert.ts';
 import { MIB } from '../../base/units.ts';
+import { defaultsOf, type SettingRows } from '../setting-row.ts';
 
 export interface GroupConfig {
-  /** Length of one Raft tick. */
   readonly tickMs: number;
-  /** Ticks between a leader's heartbeats. */
   readonly heartbeatTicks: number;
-  /** The number of ticks without a leader before an election. The actual timeout is random, between one and two times this. */
   readonly electionTicks: number;
-  /**
-   * How long a leader serves without hearing from a majority, counted from when it sent the request. It is shorter than the shortest
-   * election timeout, so that no other leader can exist in the meantime.
-   */
   readonly leaderLeaseMs: number;
-  /** The number of applied log entries kept for lagging members. Members that lag further receive a snapshot. */
   readonly logKeepEntries: number;
-  /** The maximum payload bytes of the applied entries that are kept. */
   readonly logKeepBytes: number;
 }
 
-export const DEFAULT_GROUP_CONFIG: GroupConfig = Object.freeze({
-  tickMs: 100,
-  heartbeatTicks: 2,
-  electionTicks: 10,
-  leaderLeaseMs: 800,
-  logKeepEntries: 2_048,
-  logKeepBytes: 8 * MIB,
-});
+export const GROUP_SETTINGS: SettingRows<GroupConfig> = {
+  tickMs: {
+    initial: 100,
+    description: 'Length of one Raft tick of the members. Keep this section equal on all members.',
+  },
+  heartbeatTicks: { initial: 2, description: "Ticks between the leader's heartbeats." },
+  electionTicks: {
+    initial: 10,
+    description: 'Election timeout in ticks. The actual timeout is random, between one and two times this value.',
+  },
+  // The lease counts from when the leader sent its request, and ends before any election can, so no other leader exists meanwhile.
+  leaderLeaseMs: {
+    initial: 800,
+    description:
+      'How long the leader serves without hearing from a majority. Must be below the election timeout minus one tick.',
+  },
+  logKeepEntries: {
+    initial: 2_048,
+    description: 'Number of log entries kept for lagging members. A member that lags further receives a snapshot.',
+  },
+  logKeepBytes: { initial: 8 * MIB, description: 'Maximum size of the log entries kept for lagging members.' },
+};
+
+export const DEFAULT_GROUP_CONFIG: GroupConfig = defaultsOf(GROUP_SETTINGS);
 
 /** Returns the first violated constraint as a sentence that starts with the name of a setting; undefined if there is none. */
 export function checkGroupConfig(config: GroupConfig): string | undefined {

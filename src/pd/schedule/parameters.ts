@@ -3,8 +3,10 @@
  * ranges and defaults. A parameter that stands for a setting of the service has the configured value as its default and
  * takes the place of that setting everywhere while it is set.
  */
+import { assert } from '../../base/assert.ts';
 import { MIB } from '../../base/units.ts';
-import type { PlacementConfig } from '../defaults.ts';
+import { PLACEMENT_SETTINGS, type PlacementConfig } from '../defaults.ts';
+import { keyOf, numberKindOf } from '../setting-row.ts';
 import type { SwitchName } from './switches.ts';
 
 /** `count` and `milliseconds` are whole numbers, as are bytes; a `ratio` may have a fraction. */
@@ -22,30 +24,23 @@ export interface ParameterSpec {
   readonly setting: ParameterSetting | undefined;
 }
 
-/** Settings of the service that are parameters, too. */
-export type ParameterSetting =
-  | 'leaderTolerance'
-  | 'regionToleranceRatio'
-  | 'leaderScheduleLimit'
-  | 'regionScheduleLimit'
-  | 'replicaScheduleLimit'
-  | 'mergeScheduleLimit'
-  | 'splitMergeIntervalMs'
-  | 'mergeSourceSizeMaxBytes'
-  | 'mergeSourceKeysMax';
+/** The settings of PD that are numbers, and can therefore be parameters too. */
+export type ParameterSetting = {
+  [Property in keyof PlacementConfig]: PlacementConfig[Property] extends number ? Property : never;
+}[keyof PlacementConfig];
 
-/** The parameters of each part that has some, in the order in which they are shown. */
+/** The parameters that each part reads by name. A parameter that stands for a setting is read from the configuration instead. */
 export interface ParameterNames {
-  readonly 'balance-leader': 'tolerance' | 'batch' | 'limit' | 'interval';
-  readonly 'balance-region': 'tolerance' | 'batch' | 'limit' | 'interval';
+  readonly 'balance-leader': 'batch' | 'interval';
+  readonly 'balance-region': 'batch' | 'interval';
   readonly 'evict-leader': 'batch' | 'interval';
   readonly 'grant-leader': 'batch' | 'interval';
   readonly 'hot-region': 'ratio' | 'min-rate' | 'rest' | 'interval';
   readonly 'shuffle-leader': 'batch' | 'interval';
   readonly 'shuffle-region': 'batch' | 'interval';
   readonly 'random-merge': 'batch' | 'interval';
-  readonly 'merge-checker': 'max-merge-region-size' | 'max-merge-region-keys' | 'limit' | 'split-merge-interval';
-  readonly 'replica-checker': 'limit';
+  readonly 'merge-checker': never;
+  readonly 'replica-checker': never;
   readonly 'split-checker': 'batch';
 }
 
@@ -65,14 +60,9 @@ export type BatchOwner = {
 const BATCH_MAX = 64;
 /** Borders of placement rules at which one operator splits a region. */
 const BORDERS_MAX = 128;
-/** Leaders of one store above another one. */
-const LEADER_TOLERANCE_MAX = 100_000;
-/** Multiples of the average region size. */
-const REGION_TOLERANCE_MAX = 1_000;
 const HOT_RATIO_MAX = 100;
 const HOT_RATE_MAX_BYTES: number = 1024 * 1024 * MIB;
 const HOUR_MS: number = 60 * 60 * 1_000;
-const DAY_MS: number = 24 * HOUR_MS;
 
 type Bound = number | ((config: PlacementConfig) => number);
 
@@ -94,25 +84,34 @@ const spec = <N extends string>(
   setting: undefined,
 });
 
-/** The configured value is in range whatever it is: a service is not refused what it was started with. */
-const settingSpec = <N extends string>(
-  name: N,
-  unit: ParameterUnit,
-  description: string,
-  setting: ParameterSetting,
-  [min, max]: readonly [min: Bound, max: Bound],
-): ParameterSpec & { readonly name: N } => ({
-  name,
-  unit,
-  description,
-  defaultOf: (config) => config[setting],
-  minOf: (config) => Math.min(boundOf(min)(config), config[setting]),
-  maxOf: (config) => Math.max(boundOf(max)(config), config[setting]),
-  setting,
-});
+const UNITS = { duration: 'milliseconds', size: 'bytes', ratio: 'ratio', integer: 'count' } as const;
 
-const limit = (what: string, setting: ParameterSetting): ParameterSpec & { readonly name: 'limit' } =>
-  settingSpec('limit', 'count', what, setting, [0, (config) => config.runningOperatorsMax]);
+type SettingParameter = ParameterSpec & { readonly setting: ParameterSetting };
+
+/**
+ * Makes a setting of PD a parameter. The range always includes the configured value, because a file may exceed it.
+ * @param options.name by default, the key of the setting
+ * @param options.upTo another setting whose value replaces the upper end of the range
+ */
+function fromSetting(
+  setting: ParameterSetting,
+  { name = keyOf(setting), upTo }: { readonly name?: string; readonly upTo?: ParameterSetting } = {},
+): SettingParameter {
+  const { range, description } = PLACEMENT_SETTINGS[setting];
+  assert(range !== undefined, 'a parameter can change at run time', { setting });
+  return {
+    name,
+    unit: UNITS[numberKindOf(setting)],
+    description,
+    defaultOf: (config) => config[setting],
+    minOf: (config) => Math.min(range[0], config[setting]),
+    maxOf: (config) => Math.max(upTo === undefined ? range[1] : config[upTo], config[setting]),
+    setting,
+  };
+}
+
+const limit = (setting: ParameterSetting): SettingParameter =>
+  fromSetting(setting, { name: 'limit', upTo: 'runningOperatorsMax' });
 
 const batch = (initial: number): ParameterSpec & { readonly name: 'batch' } =>
   spec('batch', 'count', 'Maximum number of operators created per round.', [initial, 1, BATCH_MAX]);
@@ -129,37 +128,25 @@ const interval: ParameterSpec & { readonly name: 'interval' } = spec(
   ],
 );
 
-type Specs = { readonly [S in ParameterOwner]: readonly (ParameterSpec & { readonly name: ParameterNames[S] })[] };
+type Specs = {
+  readonly [S in ParameterOwner]: readonly (
+    | SettingParameter
+    | (ParameterSpec & { readonly name: ParameterNames[S] })
+  )[];
+};
 
+/** The parameters of each part, in the order in which they are shown. */
 const SPECS: Specs = {
   'balance-leader': [
-    settingSpec(
-      'tolerance',
-      'count',
-      'Difference in leader count between two stores that is tolerated before a leader is moved.',
-      'leaderTolerance',
-      [1, LEADER_TOLERANCE_MAX],
-    ),
+    fromSetting('leaderTolerance', { name: 'tolerance' }),
     batch(4),
-    limit(
-      'Maximum number of running operators that move leaders, across all schedulers. 0 disables them.',
-      'leaderScheduleLimit',
-    ),
+    limit('leaderScheduleLimit'),
     interval,
   ],
   'balance-region': [
-    settingSpec(
-      'tolerance',
-      'ratio',
-      'Size difference between two stores, in average regions, above which a region is moved.',
-      'regionToleranceRatio',
-      [0, REGION_TOLERANCE_MAX],
-    ),
+    fromSetting('regionToleranceRatio', { name: 'tolerance' }),
     batch(4),
-    limit(
-      'Maximum number of running operators that move regions, across all schedulers. 0 disables them.',
-      'regionScheduleLimit',
-    ),
+    limit('regionScheduleLimit'),
     interval,
   ],
   'evict-leader': [batch(8), interval],
@@ -188,38 +175,12 @@ const SPECS: Specs = {
   'shuffle-region': [batch(1), interval],
   'random-merge': [batch(1), interval],
   'merge-checker': [
-    settingSpec(
-      'max-merge-region-size',
-      'bytes',
-      'Larger regions are never the source of an automatic merge.',
-      'mergeSourceSizeMaxBytes',
-      [0, (config) => config.regionMaxSizeBytes],
-    ),
-    settingSpec(
-      'max-merge-region-keys',
-      'count',
-      'Regions with more keys are never the source of an automatic merge.',
-      'mergeSourceKeysMax',
-      [0, (config) => config.regionMaxKeys],
-    ),
-    limit(
-      'Maximum number of running operators that merge regions; one merge counts as two. 0 disables merges.',
-      'mergeScheduleLimit',
-    ),
-    settingSpec(
-      'split-merge-interval',
-      'milliseconds',
-      'A region is not merged automatically for this long after a split or after PD starts.',
-      'splitMergeIntervalMs',
-      [0, 7 * DAY_MS],
-    ),
+    fromSetting('mergeSourceSizeMaxBytes', { name: 'max-merge-region-size', upTo: 'regionMaxSizeBytes' }),
+    fromSetting('mergeSourceKeysMax', { name: 'max-merge-region-keys', upTo: 'regionMaxKeys' }),
+    limit('mergeScheduleLimit'),
+    fromSetting('splitMergeIntervalMs'),
   ],
-  'replica-checker': [
-    limit(
-      'Maximum number of running operators that repair replicas, across all checkers. 0 disables repairs.',
-      'replicaScheduleLimit',
-    ),
-  ],
+  'replica-checker': [limit('replicaScheduleLimit')],
   'split-checker': [
     spec('batch', 'count', 'Maximum number of placement rule boundaries at which one operator splits a region.', [
       16,

@@ -108,7 +108,11 @@ describe('parameters', () => {
   test('are the settings of the service and the numbers of the schedulers unless somebody changes them', () => {
     const settings = new SchedulerSettings(DEFAULT_PLACEMENT_CONFIG);
     expect(settings.overrides()).toEqual({});
-    expect([settings.value('balance-leader', 'tolerance'), settings.value('balance-leader', 'batch')]).toEqual([1, 4]);
+    expect(
+      parametersOf('balance-leader')
+        .slice(0, 2)
+        .map((spec) => settings.valueOf('balance-leader', spec)),
+    ).toEqual([1, 4]);
     expect([settings.value('evict-leader', 'batch'), settings.value('split-checker', 'batch')]).toEqual([8, 16]);
     expect([settings.value('hot-region', 'ratio'), settings.value('hot-region', 'min-rate')]).toEqual([1.25, MIB]);
     expect(settings.value('hot-region', 'rest')).toBe(60_000);
@@ -181,7 +185,6 @@ describe('parameters', () => {
       },
       { name: 'a-part-of-a-newer-program', version: 1, presence: undefined, stores: [], parameters: [['x', 1]] },
     ]);
-    expect(settings.value('merge-checker', 'max-merge-region-size')).toBe(8 * MIB);
     expect(settings.overrides()).toEqual({ mergeSourceSizeMaxBytes: 8 * MIB });
   });
 });

@@ -44,7 +44,7 @@ import { checkPeerTarget } from './schedule/filter/store-filter.ts';
 import type { WantedRole } from './schedule/operator/builder.ts';
 import { OperatorController, type OutgoingCommand } from './schedule/operator/controller.ts';
 import { type Made, type MaintenanceWish, type Maker, OperatorFactory } from './schedule/operator/create.ts';
-import { type MigrationGoal, nextMove } from './schedule/operator/migrate.ts';
+import { type MigrationGoal, planMigration } from './schedule/operator/migrate.ts';
 import type { Operator } from './schedule/operator/operator.ts';
 import { refusedByPause } from './schedule/operator/store-guard.ts';
 import type { OperatorGroup } from './schedule/operator/waiting-queue.ts';
@@ -463,13 +463,21 @@ export class Placement {
     return this.#request(id, options, (info) => this.#factory.move(info, from, to, admin('move-region', options)));
   }
 
-  /** Moves the next replica to other storage; see {@link nextMove}. */
+  /** Starts the next move of a migration, unless any of its remaining moves is impossible. */
   migrateRegion(id: RegionId, goal: MigrationGoal, options: RequestOptions = {}): Result<Submitted> {
     return this.#request(id, options, (info) => {
-      const move = nextMove(this.cluster, info, goal, this.#clock.monoMs());
-      return move.type === 'refused' || move.value === undefined
-        ? (move as Result<undefined>)
-        : this.#factory.move(info, move.value.from, move.value.to, admin('migrate-region', options));
+      const moves = planMigration(this.cluster, info, goal, this.#clock.monoMs());
+      if (moves.type === 'refused') {
+        return moves;
+      }
+      const pinned = moves.value.map(({ from }) => this.resources.migrationRefusal(info, from)).find(Boolean);
+      if (pinned !== undefined) {
+        return refused(pinned);
+      }
+      const [next] = moves.value;
+      return next === undefined
+        ? ok(undefined)
+        : this.#factory.move(info, next.from, next.to, admin('migrate-region', options));
     });
   }
 

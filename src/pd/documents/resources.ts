@@ -259,6 +259,26 @@ export class Resources implements RegionClaims {
     );
   }
 
+  /** Whether the replica on this store may not be removed. A replica on a lost store may be replaced, whatever the documents say. */
+  #keepsReplica(info: RegionInfo, store: StoreId): boolean {
+    return this.protects(info, store) && this.facts().isUsable(store);
+  }
+
+  /** Returns the reason why the replica on this store may not migrate: a Partition names its pod. */
+  migrationRefusal(info: RegionInfo, store: StoreId): Refusal | undefined {
+    const [partition] = this.partitionsOn(info);
+    if (partition === undefined || !this.#keepsReplica(info, store)) {
+      return undefined;
+    }
+    const { name } = partition.meta;
+    return refuse(
+      'RegionPinned',
+      `Partition ${name} keeps a replica of region ${info.region.id} on ${this.facts().podOfStore(store) ?? ''} (store ${store})`,
+      `first move the Partition to a pod of the destination ("braid ctl move ${name} --to POD") or change its pods; then migrate the other replicas`,
+      { region_id: info.region.id, partition: name, store_id: store },
+    );
+  }
+
   evacuationView(): EvacuationView {
     return { store: this.store, cluster: this.#cluster, facts: this.facts(), nowMs: this.#clock.monoMs() };
   }
@@ -319,7 +339,7 @@ export class Resources implements RegionClaims {
     }
     const taken = operator.steps.find(
       (step) =>
-        (step.type === 'remove-peer' && this.protects(info, step.storeId) && this.facts().isUsable(step.storeId)) ||
+        (step.type === 'remove-peer' && this.#keepsReplica(info, step.storeId)) ||
         (step.type === 'transfer-leader' && this.#movesPrimary(info, step.toStore)),
     );
     return taken === undefined ? undefined : this.pinnedReason(info);

@@ -2,6 +2,8 @@
 import { describe, expect, test } from 'vitest';
 import type { StoreLabel } from '../../../src/meta/region.ts';
 import type { MigrationGoal } from '../../../src/pd/schedule/operator/migrate.ts';
+import { defaultRule } from '../../../src/pd/schedule/placement/rule.ts';
+import { DocumentWorld } from './document-world.ts';
 import { R, S, World } from './world.ts';
 
 const LMDB: MigrationGoal = { toEngine: 'lmdb' };
@@ -57,6 +59,39 @@ describe('a region migrates', () => {
     expect(storesOf(world)).toEqual([1, 3, 4]);
     expect(migrate(world, { toStore: S(2), from: S(1) })).toBe(1);
     expect(storesOf(world)).toEqual([2, 3, 4]);
+  });
+
+  test('not at all if a placement rule or a full disk would stop a later move', () => {
+    const ruled = cluster(6, (id) => [{ key: 'disk', value: id === 6 ? 'hdd' : 'ssd' }]);
+    ruled.placement.cluster.setRules([
+      { ...defaultRule(3), constraints: [{ key: 'disk', op: 'in', values: ['ssd'] }] },
+    ]);
+    const full = cluster(6);
+    full.beat(6, { engine: 'lmdb', capacityBytes: 1_000, availableBytes: 1 });
+    for (const { placement } of [ruled, full]) {
+      expect(placement.migrateRegion(R(1), LMDB)).toMatchObject({ refusal: { code: 'NoTargetStore' } });
+      expect(placement.controller.running()).toEqual([]);
+    }
+  });
+
+  test('not at all if a Partition names the pod of a replica that would have to move', () => {
+    const documents = new DocumentWorld(['pod1', 'pod2', 'pod3', 'pod4', 'pod5', 'pod6']);
+    const { world } = documents;
+    world.region({ id: 1, on: ['1', '2', '3'] });
+    documents.apply({
+      kind: 'Partition',
+      metadata: { name: 'all' },
+      spec: { range: { start: '', end: '' }, primary: 'pod1' },
+    });
+    documents.until('ready', () => documents.partition('all').status.ready);
+    for (let id = 1; id <= 6; id++) {
+      world.beat(id, { engine: id <= 3 ? 'level' : 'lmdb' });
+    }
+    expect(world.placement.migrateRegion(R(1), LMDB)).toMatchObject({
+      refusal: { code: 'RegionPinned', message: 'Partition all keeps a replica of region 1 on pod1 (store 1)' },
+    });
+    expect(world.placement.controller.running()).toEqual([]);
+    expect(world.placement.migrateRegion(R(1), { toStore: S(4), from: S(2) })).toMatchObject({ type: 'ok' });
   });
 
   test('not at all if some replica would find no place, and says what is missing', () => {

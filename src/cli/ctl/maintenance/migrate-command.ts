@@ -54,11 +54,11 @@ export function migrateCommand(maintenance: Command, app: App): void {
   addCommand<MigrateFlags>(maintenance, app, {
     usage: 'migrate [region]',
     summary: 'Migrate regions to other stores while they keep serving',
-    details: `Moves regions to a given store, or to stores with another engine ("ctl store list -o wide" shows the engines). Replicas move one at a time, so every region stays fully replicated. ${CHOICE_HELP}`,
+    details: `Moves regions to a given store, or to stores with another engine ("ctl store list -o wide" shows the engines). Replicas move one at a time, so every region stays fully replicated. A region is refused before its first move if any of its replicas cannot move, for example because a Partition names its pod. ${CHOICE_HELP}`,
     arguments: { region: 'region id' },
     examples: [
       'braid ctl maintenance migrate 7 --to-store 4',
-      'braid ctl maintenance migrate --partition orders --to-engine lmdb',
+      'braid ctl maintenance migrate --prefix orders/ --to-engine lmdb',
       'braid ctl maintenance migrate --store 1 --to-store 4',
     ],
     modes: LIST_MODES,

@@ -1,6 +1,6 @@
 /**
- * A region migrates to other storage by moving its replicas, one at a time: to a store, or to stores that keep their data
- * with another engine. Says which replica moves next, and where to; the steps are those of every move.
+ * Plans the migration of a region to a store, or to stores with another engine. Replicas move one at a time, but all moves are planned
+ * before each one starts, so that a migration that cannot finish is refused before it changes anything.
  */
 import type { StoreId } from '../../../base/ids.ts';
 import type { Peer } from '../../../meta/region.ts';
@@ -25,27 +25,44 @@ export interface ReplicaMove {
 /** What a store said of itself; undefined until it has reported, and from older programs. */
 const engineOf = (cluster: Cluster, id: StoreId): string | undefined => cluster.store(id)?.stats?.engine;
 
-/** The next move; undefined when the region is where it is to be. */
-export function nextMove(
+/** Returns the remaining moves in order, or none if the region has reached the goal. */
+export function planMigration(
   cluster: Cluster,
   info: RegionInfo,
   goal: MigrationGoal,
   nowMs: number,
-): Result<ReplicaMove | undefined> {
-  return 'toEngine' in goal ? toEngine(cluster, info, goal.toEngine, nowMs) : toStore(cluster, info, goal);
+): Result<readonly ReplicaMove[]> {
+  if ('toStore' in goal) {
+    const move = toStore(cluster, info, goal);
+    return ok(move === undefined ? [] : [move]);
+  }
+  const next = toEngine(cluster, info, goal.toEngine, nowMs);
+  if (next.type === 'refused') {
+    return next;
+  }
+  if (next.value === undefined) {
+    return ok([]);
+  }
+  const rest = planMigration(cluster, afterMove(info, next.value), goal, nowMs);
+  return rest.type === 'refused' ? rest : ok([next.value, ...rest.value]);
+}
+
+function afterMove(info: RegionInfo, { from, to }: ReplicaMove): RegionInfo {
+  const moved = (peer: Peer): Peer => (peer.storeId === from ? { ...peer, storeId: to } : peer);
+  return { ...info, region: { ...info.region, peers: info.region.peers.map(moved) } };
 }
 
 function toStore(
   cluster: Cluster,
   info: RegionInfo,
   { toStore: to, from }: Extract<MigrationGoal, { toStore: StoreId }>,
-): Result<ReplicaMove | undefined> {
+): ReplicaMove | undefined {
   const target = cluster.store(to)?.record.store;
   if (peerOn(info, to) !== undefined && (from === undefined || from === to || peerOn(info, from) === undefined)) {
-    return ok(undefined);
+    return undefined;
   }
   if (from !== undefined || target === undefined) {
-    return ok({ from: from ?? (info.region.peers[0] as Peer).storeId, to });
+    return { from: from ?? (info.region.peers[0] as Peer).storeId, to };
   }
   const engine = engineOf(cluster, to);
   /** Smaller goes first: whom the rules let go, who has another engine, whose place is worse, and the leader last. */
@@ -59,12 +76,12 @@ function toStore(
   const [leaving] = info.region.peers
     .map((peer) => ({ peer, rank: rank(peer) }))
     .sort((a, b) => a.rank.map((n, i) => n - (b.rank[i] as number)).find((n) => n !== 0) ?? 0);
-  return ok({ from: (leaving as { readonly peer: Peer }).peer.storeId, to });
+  return { from: (leaving as { readonly peer: Peer }).peer.storeId, to };
 }
 
 function toEngine(cluster: Cluster, info: RegionInfo, engine: string, nowMs: number): Result<ReplicaMove | undefined> {
   const isThere = (id: StoreId): boolean => engineOf(cluster, id) === engine;
-  // The leader moves last, so that the lead moves once.
+  // The leader moves last, so that leadership is transferred only once.
   const leaving = info.region.peers
     .filter(({ storeId }) => !isThere(storeId))
     .sort((a, b) => Number(a.id === info.leader?.id) - Number(b.id === info.leader?.id));

@@ -62,6 +62,7 @@ import {
   storesSummary,
 } from './admin-wire.ts';
 import type { ServiceContext } from './context.ts';
+import { runningStoreRefusal } from './destroyed-store.ts';
 import { groupSummaries, lagTimeOf } from './group-summary.ts';
 import { memberProblems, memberToWire } from './member-calls.ts';
 import { withWaitReason } from '../../pd/schedule/wait-reasons.ts';
@@ -215,12 +216,16 @@ function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
         };
       }
       const store = id(storeId, request.storeId);
-      const refusal = await node.stores.setStoreState(store, target, {
-        physicallyDestroyed: request.physicallyDestroyed,
-        dryRun: request.dryRun,
-        ...authorOf(request.header, call),
-        ...expected(request.expectVersion),
-      });
+      const isDestroyed = request.physicallyDestroyed && target !== 'up';
+      const running = isDestroyed ? await runningStoreRefusal(node, store) : undefined;
+      const refusal =
+        running ??
+        (await node.stores.setStoreState(store, target, {
+          physicallyDestroyed: request.physicallyDestroyed,
+          dryRun: request.dryRun,
+          ...authorOf(request.header, call),
+          ...expected(request.expectVersion),
+        }));
       const info = placement.cluster.store(store);
       return {
         refusal: refusal === undefined ? undefined : refusalToWire(refusal),

@@ -132,7 +132,11 @@ export const PLACEMENT_CODES: readonly CodeEntry[] = entriesOf('placement servic
     'The grant-leader scheduler is set for the store, so the store must be able to hold leaders.',
     'Remove grant-leader first.',
   ],
-  ['StoreNotDown', 'Only a store that is down can be declared destroyed.', 'Drain the store instead.'],
+  [
+    'StoreNotDown',
+    'A running store cannot be removed directly or declared destroyed.',
+    'Drain the store without --destroyed, or stop it first.',
+  ],
   ['TooFewStores', 'Too few stores would be left for the required replicas.', 'Add a store first.'],
   ['DuplicateAddress', 'Another live store has this address.', 'Give each store a unique address.'],
   ['PeersLeft', 'Regions still have a peer on the store.', 'Drain the store and wait.'],

@@ -154,7 +154,10 @@ export {
   type ReloadOptions,
   type ReloadResult,
   type SetMaintenanceOptions,
+  type SetStoreMaintenanceOptions,
 } from './client/admin/maintenance.ts';
+export type { WaitOptions } from './client/admin/poll.ts';
+export type { AwaitedRegion, DrainStatus, ReloadStatus, ReplicaStatus, Waits } from './client/admin/wait.ts';
 export type { MaintenanceEvent, MaintenanceHook, MaintenancePolicy } from './client/core/maintenance-policy.ts';
 export {
   AdminClient,

@@ -1,23 +1,20 @@
-/** `braid ctl store …`: changing stores. Emptying one is long work: it shows progress, an estimate and what blocks it. */
+/** `braid ctl store …`: the commands that drain, remove and configure stores. */
 import type { Command, Option } from 'commander';
 import { formatBytes, formatNumberOf } from '../../base/units.ts';
 import type { AdminClient } from '../../client/admin/admin.ts';
 import type { StoreInfo, StoreSettingsChange } from '../../client/admin/admin-wire.ts';
-import { DeadlineExceededError } from '../../client/core/errors.ts';
 import { type App, addCommand } from '../command.ts';
 import { type ExpectVersionFlag, expectedVersion, expectVersionFlag, flag, reasonFlag } from '../common-options.ts';
 import { confirmByName } from '../confirm.ts';
-import { WaitEndedError } from '../ending.ts';
 import { EXIT_DONE, type ExitCode } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { LIST_MODES } from '../output/mode.ts';
 import type { Session } from '../session.ts';
 import { formatAge } from '../text-form.ts';
-import { rest } from '../watch.ts';
 import { storeSingle } from './shapes.ts';
 import { resolveStore } from './store-name.ts';
+import { progressPrinter, runWait } from './waiting.ts';
 
-const POLL_MS = 500;
 const LIMIT_MAX = 1_000_000;
 
 interface DrainFlags extends ExpectVersionFlag {
@@ -50,7 +47,10 @@ export function storeChangeCommands(store: Command, app: App): void {
     options: [
       flag('--wait', 'wait until the store is removed and show progress; the default on a terminal'),
       flag('--detach', 'return immediately; the default without a terminal'),
-      flag('--destroyed', 'the machine and its disk are permanently lost; this cannot be undone'),
+      flag(
+        '--destroyed',
+        'the machine and its disk are permanently lost; this cannot be undone, and is refused while the store runs',
+      ),
       ...planFlags(),
     ],
     task: ([id]) => `drain store ${id}`,
@@ -214,14 +214,14 @@ async function show(session: Session, store: StoreInfo): Promise<ExitCode> {
   return EXIT_DONE;
 }
 
-/** Moves everything away from a store, and waits for that if somebody looks on. */
+/** Starts to drain a store. It waits for the end with --wait, and by default on a terminal. */
 export async function drainStore(session: Session, storeId: number, flags: DrainFlags): Promise<ExitCode> {
   if (flags.wait === true && flags.detach === true) {
     throw new UsageError('--wait and --detach cannot be used together', 'omit one of them');
   }
   const admin = await session.admin();
   const physicallyDestroyed = flags.destroyed ?? false;
-  // Says why it would be refused before anybody is asked.
+  // The dry run reports a refusal before the user is asked to confirm.
   const before = await admin.setStoreState(storeId, 'removing', {
     ...session.limits(),
     ...expectedVersion(flags),
@@ -246,10 +246,10 @@ export async function drainStore(session: Session, storeId: number, flags: Drain
     );
     return show(session, started);
   }
-  return show(session, await watchDrain(session, admin, storeId));
+  return show(session, await watchDrain(session, admin, started));
 }
 
-/** One line about how far it is: replicas left, share done, and when it will be over at the pace so far. */
+/** Describes the progress of a drain: the replicas left, the share that is done, and an estimate from the rate so far. */
 export function drainLine(store: StoreInfo, nowUnixMs: number): string {
   const { removal } = store;
   if (store.state === 'removed') {
@@ -265,42 +265,19 @@ export function drainLine(store: StoreInfo, nowUnixMs: number): string {
   return `store ${store.id}: ${store.regionCount} of ${removal.peers} replicas left, ${percent} % done in ${formatAge(elapsedMs)}, ${left}`;
 }
 
-async function watchDrain(session: Session, admin: AdminClient, storeId: number): Promise<StoreInfo> {
-  const { stderr } = session.io;
-  const ended = new WaitEndedError(
-    `stopped watching; draining continues, check it with: braid ctl store show ${storeId}`,
-  );
-  const limitMs = session.isTimeoutGiven ? performance.now() + session.leftMs : Infinity;
-  let shown = '';
-  let drawn = false;
-  for (;;) {
-    const store = await admin.store(storeId, { signal: session.signal }).catch((error: unknown) => {
-      throw session.signal.aborted ? ended : error;
-    });
+async function watchDrain(session: Session, admin: AdminClient, started: StoreInfo): Promise<StoreInfo> {
+  const print = progressPrinter(session, { redraws: true });
+  const onProgress = (store: StoreInfo): Promise<void> => {
     const line = drainLine(store, Date.now());
     const blocker = store.blockers.find((problem) => problem.code !== 'PeersLeft');
-    const text =
-      blocker === undefined ? line : `${line}; waiting: ${blocker.message} (${blocker.code}): ${blocker.hint}`;
-    if (!session.options.quiet && text !== shown) {
-      shown = text;
-      await stderr.write(
-        stderr.isTerminal
-          ? `${drawn ? '\u001B[1A' : ''}\u001B[2K${text.substring(0, stderr.columns - 1)}\n`
-          : `${text}\n`,
-      );
-      drawn = true;
-    }
-    if (store.state === 'removed') {
-      return store;
-    }
-    if (performance.now() > limitMs) {
-      throw new DeadlineExceededError(`store ${storeId} still holds ${formatNumberOf(store.regionCount, 'replica')}`, {
-        hint: `draining continues; check it with: braid ctl explain store ${storeId}`,
-      });
-    }
-    await rest(POLL_MS, session.signal);
-    if (session.signal.aborted) {
-      throw ended;
-    }
-  }
+    return print(
+      blocker === undefined ? line : `${line}; waiting: ${blocker.message} (${blocker.code}): ${blocker.hint}`,
+    );
+  };
+  const interrupted = `stopped watching; draining continues, check it with: braid ctl store show ${started.id}`;
+  const removed = await runWait(session, interrupted, (limits) =>
+    admin.wait.storeRemoved(started, { ...limits, onProgress }),
+  );
+  await onProgress(removed);
+  return removed;
 }

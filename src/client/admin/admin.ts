@@ -57,6 +57,7 @@ import { Rules } from './rules.ts';
 import { Transactions } from './transactions.ts';
 import { Streams } from './streams.ts';
 import { Schedulers } from './schedulers.ts';
+import { Waits } from './wait.ts';
 import { ACTOR_CHARS_MAX, OPERATOR_WAIT_MS_MAX, ADMIN_TRY_TIMEOUT_MS, PD_TRY_TIMEOUT_MS } from '../core/defaults.ts';
 import {
   DeadlineExceededError,
@@ -229,6 +230,8 @@ export class AdminClient implements AsyncDisposable {
   readonly schedulers: Schedulers;
   /** Maintenance states of regions and stores. */
   readonly maintenance: Maintenance;
+  /** Waits until a pause, a resumption, a drain or a reload has taken effect. */
+  readonly wait: Waits;
   /** The locks, waits and safe points of transactions. */
   readonly transactions: Transactions;
 
@@ -252,6 +255,7 @@ export class AdminClient implements AsyncDisposable {
     this.streams = new Streams(calls);
     this.schedulers = new Schedulers(calls);
     this.maintenance = new Maintenance(calls);
+    this.wait = new Waits(core, this);
     this.transactions = new Transactions(calls);
   }
 
@@ -426,6 +430,10 @@ export class AdminClient implements AsyncDisposable {
     return storeInfoFromWire(present(reply.store, 'store'));
   }
 
+  /**
+   * Drains a store (`removing`), cancels its drain (`up`), or removes a store that is down and empty. See `wait.storeRemoved`.
+   * @throws RefusedError, for example `StoreNotDown` if `physicallyDestroyed` is given for a running store
+   */
   async setStoreState(
     id: number,
     target: StoreTarget,

@@ -12,8 +12,9 @@ import {
   storeInfoFromWire,
 } from './admin-wire.ts';
 import type { DocumentCalls } from './documents.ts';
-import { refusedError, ServerRefusedError } from '../core/errors.ts';
-import type { CallOptions } from '../core/options.ts';
+import { delay } from './poll.ts';
+import { RefusedError, refusedError, ServerRefusedError } from '../core/errors.ts';
+import { type CallOptions, requireTimeoutMs } from '../core/options.ts';
 import { refuseAmbiguity, refuseStrayFields } from '../core/stray-fields.ts';
 
 export type { AfterDrain, MaintenanceMode } from '../../meta/maintenance.ts';
@@ -52,6 +53,8 @@ export interface SetStoreMaintenanceOptions extends CallOptions {
   readonly force?: boolean;
   /** The request is refused unless the store's settings have this version. */
   readonly expectVersion?: number;
+  /** How long to repeat a pause that is refused only because replicas on other stores are still catching up. Default: 0. */
+  readonly retryMs?: number;
   /** Plans the change without making it. */
   readonly dryRun?: boolean;
 }
@@ -99,6 +102,8 @@ export interface ReloadInfo {
   /** The latest 64 results, oldest first. */
   readonly results: readonly ReloadResult[];
 }
+
+const PAUSE_RETRY_MS = 250;
 
 export class Maintenance {
   readonly #calls: DocumentCalls;
@@ -151,7 +156,7 @@ export class Maintenance {
 
   /**
    * Pauses a store, for example for a restart. PD moves leaders off the store, moves none to it, starts no operations on it, and does not
-   * replace its replicas while it is down. The store can be stopped once its `pause.leadersLeft` is 0. With `unavailable`, the store then
+   * replace its replicas while it is down. The store can be stopped once `wait.storePaused` resolves. With `unavailable`, the store then
    * also closes its database; see `isClosed`. `available` ends both states.
    * @throws RefusedError, for example `WouldLoseQuorum`
    */
@@ -170,16 +175,33 @@ export class Maintenance {
       dryRun,
       ...(expectVersion === undefined ? {} : { expectVersion }),
     };
-    const known = ['forMs', 'force', 'dryRun', 'expectVersion'];
-    const reply = await this.#calls.call(adminMethods.setStoreMaintenance, request, options, { once: true, known });
-    if (reply.store === undefined) {
-      throw new ServerRefusedError('PD answered without the store');
+    const known = ['forMs', 'force', 'dryRun', 'expectVersion', 'retryMs'];
+    const { core } = this.#calls;
+    const retryUntilMs =
+      core.env.clock.monoMs() + (requireTimeoutMs(options.retryMs === 0 ? undefined : options.retryMs, 'retryMs') ?? 0);
+    for (;;) {
+      try {
+        const { store } = await this.#calls.call(adminMethods.setStoreMaintenance, request, options, {
+          once: true,
+          known,
+        });
+        if (store === undefined) {
+          throw new ServerRefusedError('PD answered without the store');
+        }
+        return storeInfoFromWire(store);
+      } catch (error) {
+        // A new leader does not know yet how far its followers are, so this refusal is common just after the previous store's restart.
+        const isTemporary = error instanceof RefusedError && error.details['passing'] === 'true';
+        if (!isTemporary || core.env.clock.monoMs() >= retryUntilMs) {
+          throw error;
+        }
+      }
+      await delay(core, 'maintenance.setStore', PAUSE_RETRY_MS, options.signal);
     }
-    return storeInfoFromWire(reply.store);
   }
 
   /**
-   * Asks PD to reload every region that overlaps the ranges, one at a time. Use `reloadStatus` to follow the progress.
+   * Asks PD to reload every region that overlaps the ranges, one at a time. Use `wait.reloadEnded` to follow the progress.
    * @throws RefusedError, for example `ReloadInProgress`
    */
   async reload(ranges: readonly KeyRange[], options: ReloadOptions = {}): Promise<ReloadInfo> {

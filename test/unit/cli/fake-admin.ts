@@ -16,6 +16,7 @@ export const auditEntry = (
 
 /** An administration service that answers from fixtures, for tests of `braid ctl` without a cluster. */
 import { utf8 } from '../../../src/base/bytes.ts';
+import type { Clock } from '../../../src/env/clock.ts';
 import { SILENT_LOGGER } from '../../../src/env/log.ts';
 import { realClock } from '../../../src/env/real/index.ts';
 import { createRng } from '../../../src/env/rng.ts';
@@ -224,7 +225,7 @@ export const event = (sequence: number, type: string, message: string): WireEven
 
 /** An administration service that answers from fixtures and remembers what it was asked to change. */
 export class FakeAdmin {
-  readonly net: FakeNet = new FakeNet(realClock());
+  readonly net: FakeNet;
   readonly changes: unknown[] = [];
   /** What `getOperator` answers, one after the other; the last one stays. */
   operatorAnswers: WireOperator[] = [DONE];
@@ -284,7 +285,8 @@ export class FakeAdmin {
   readonly maintenance: FakeMaintenance = new FakeMaintenance(() => this.regions, RUNNING);
   pause: NonNullable<ReplyOf<typeof adminMethods.getRegion>['region']>['pause'];
 
-  constructor() {
+  constructor(clock: Clock = realClock()) {
+    this.net = new FakeNet(clock);
     const pd = {
       name: 'pd',
       memberId: '1',
@@ -363,6 +365,9 @@ export class FakeAdmin {
       })
       .unary(adminMethods.setStoreMaintenance, (request) => {
         this.storeChanges.push(request);
+        if (this.storeMaintenance.temporaryRefusals-- > 0) {
+          return { refusal: { ...refusal('WouldLoseQuorum'), details: new Map([['passing', 'true']]) } };
+        }
         return this.refuse === undefined
           ? { store: this.storeMaintenance.set(store(request.storeId), request) }
           : { refusal: refusal(this.refuse) };

@@ -11,6 +11,8 @@ export class FakeStoreMaintenance {
   readonly pauses: Map<number, WirePause> = new Map();
   /** What a store says of itself from one look to the next; the last one stays. */
   readonly looks: Map<number, Partial<WireStore>[]> = new Map();
+  /** How many requests are refused because other replicas are still catching up. */
+  temporaryRefusals = 0;
 
   shown(store: WireStore): WireStore {
     const looks = this.looks.get(store.id) ?? [];

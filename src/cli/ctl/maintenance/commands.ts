@@ -1,4 +1,4 @@
-/** `braid ctl maintenance …`: regions that people rest, drain, take away and resume; which are so, and who changed what. */
+/** `braid ctl maintenance …`: the commands that change the maintenance state of regions and stores. */
 import type { Command, Option } from 'commander';
 import { rangeContains } from '../../../base/key-range.ts';
 import type { RegionDetails } from '../../../client/admin/admin-wire.ts';
@@ -10,7 +10,7 @@ import type { ExitCode } from '../../exit-code.ts';
 import { UsageError } from '../../failure.ts';
 import { LIST_MODES } from '../../output/mode.ts';
 import type { Session } from '../../session.ts';
-import { awaitAllReplicas } from './all-replicas.ts';
+import { runWait } from '../waiting.ts';
 import { changeRegions, changeShape, exitCodeOfRows, isAboutLock, type WantedState } from './change.ts';
 import { CHOICE_HELP, type ChoiceFlags, choiceFlags, choiceOf, requiredChoice } from './choice.ts';
 import { watchDrain } from './drain-progress.ts';
@@ -206,7 +206,14 @@ async function change(
   }
   const changed = rows.flatMap(({ after, outcome }) => (after === undefined || outcome === 'refused' ? [] : [after]));
   if ((flags.allReplicas === true || to === 'unavailable') && changed.length > 0) {
-    await awaitAllReplicas(session, admin, changed);
+    const interrupted = 'stopped waiting for the replicas; the change is in effect';
+    const { applied, total, skippedStoreIds } = await runWait(session, interrupted, (limits) =>
+      admin.wait.replicasApplied(changed, limits),
+    );
+    const skipped = skippedStoreIds.map((id) => `store ${id}`).join(', ');
+    await session.printer.note(
+      `applied on ${applied}/${total} replicas${skipped === '' ? '' : `; skipped because unreachable: ${skipped}`}`,
+    );
   }
   const shape = changeShape(to, session.options.keyFormat);
   if (to === 'draining' && flags.wait === true && changed.length > 0) {

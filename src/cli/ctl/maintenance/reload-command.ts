@@ -1,35 +1,30 @@
-/** `braid ctl maintenance reload`: regions whose data were touched behind the stores' back, one after the other. */
+/** `braid ctl maintenance reload`: compares the replicas of regions after the files of a store were changed. */
 import type { Command } from 'commander';
 import type { KeyRange } from '../../../base/key-range.ts';
 import { formatNumberOf } from '../../../base/units.ts';
 import type { AdminClient } from '../../../client/admin/admin.ts';
 import type { RegionDetails } from '../../../client/admin/admin-wire.ts';
 import { uncomparedRemark } from '../../../client/core/defaults.ts';
-import { DeadlineExceededError, RefusedError } from '../../../client/core/errors.ts';
 import type { ReloadInfo, ReloadResult } from '../../../client/admin/maintenance.ts';
+import { type ReloadStatus, reloadText } from '../../../client/admin/wait.ts';
 import { agreedSummaryIn } from '../../../meta/data-summary.ts';
 import { type App, addCommand } from '../../command.ts';
 import { type ExpectVersionFlag, expectedVersion, expectVersionFlag, flag, reasonFlag } from '../../common-options.ts';
 import { confirmByName } from '../../confirm.ts';
-import { WaitEndedError } from '../../ending.ts';
 import { EXIT_DONE, EXIT_PARTLY, EXIT_REFUSED, type ExitCode } from '../../exit-code.ts';
 import { UsageError } from '../../failure.ts';
 import { LIST_MODES } from '../../output/mode.ts';
 import type { ListShape } from '../../output/printer.ts';
 import type { Session } from '../../session.ts';
 import { type KeyFormat } from '../../text-form.ts';
-import { rest } from '../../watch.ts';
 import { rangeObject, rangeText } from '../shapes.ts';
 import { CHOICE_HELP, type ChoiceFlags, choiceFlags, choiceOf, choiceOnStore, chosenRegions } from './choice.ts';
-import { modeOf, reloadText } from './state-text.ts';
+import { modeOf } from './state-text.ts';
 import { resolveStore } from '../store-name.ts';
+import { progressPrinter, runWait } from '../waiting.ts';
 
 /** After these failures the region stays unavailable, so the command has changed it. */
 const LEFT_UNAVAILABLE: ReadonlySet<string | undefined> = new Set(['ReplicaDamaged', 'MaintenanceLocked']);
-const POLL_MS = 100;
-/** Longer than an election of the placement service, which the reload outlives. */
-const LOOK_MS = 60_000;
-const LOOK_AGAIN = 'check it with: braid ctl maintenance status';
 
 interface ReloadFlags extends ChoiceFlags, ExpectVersionFlag {
   readonly store?: string;
@@ -117,7 +112,7 @@ async function reload(session: Session, ids: readonly string[], flags: ReloadFla
     return EXIT_DONE;
   }
   session.hasChanged = true;
-  const { last, rows: results } = await follow(session, admin, begun);
+  const { reload: last, results } = await follow(session, admin, begun);
   const rows = results.map((row) => withoutStore(row, storeId));
   await list(rows, 'reloaded');
   if (rows.some(({ code }) => code === 'ReplicaDamaged')) {
@@ -145,36 +140,20 @@ function withoutStore(row: ReloadResult, storeId: number | undefined): ReloadRes
     : row;
 }
 
-async function follow(
-  session: Session,
-  admin: AdminClient,
-  begun: ReloadInfo,
-): Promise<{ readonly last: ReloadInfo; readonly rows: readonly ReloadResult[] }> {
-  const limitMs = session.isTimeoutGiven ? performance.now() + session.leftMs : Number.POSITIVE_INFINITY;
-  const rows: ReloadResult[] = [];
-  for (let seen = 0; ; ) {
-    const timeoutMs = Math.ceil(Math.min(LOOK_MS, Math.max(0, limitMs - performance.now()) + 1_000));
-    const last = await admin.maintenance.reloadStatus({ signal: session.signal, timeoutMs }).catch((error: unknown) => {
-      throw session.signal.aborted ? new WaitEndedError(`stopped waiting; the reload continues, ${LOOK_AGAIN}`) : error;
-    });
-    if (last?.id !== begun.id) {
-      throw new RefusedError('ReloadInProgress', `reload ${begun.id} has ended, and another reload has started`, {
-        hint: 'see its result in: braid ctl maintenance log',
-      });
+/** Waits for the reload, and prints a line whenever more regions are done. */
+async function follow(session: Session, admin: AdminClient, started: ReloadInfo): Promise<ReloadStatus> {
+  const print = progressPrinter(session);
+  const onProgress = async (status: ReloadStatus): Promise<void> => {
+    if (status.reload.done > 0) {
+      await print(reloadText(status.reload));
     }
-    if (last.done > seen) {
-      rows.push(...last.results.slice(seen - last.done));
-      seen = last.done;
-      await session.printer.note(reloadText(last));
-    }
-    if (last.state !== 'running') {
-      return { last, rows };
-    }
-    if (performance.now() > limitMs) {
-      throw new DeadlineExceededError(reloadText(last), { hint: `it continues; ${LOOK_AGAIN}` });
-    }
-    await rest(POLL_MS, session.signal);
-  }
+  };
+  const interrupted = 'stopped waiting; the reload continues, check it with: braid ctl maintenance status';
+  const ended = await runWait(session, interrupted, (limits) =>
+    admin.wait.reloadEnded(started, { ...limits, onProgress }),
+  );
+  await onProgress(ended);
+  return ended;
 }
 
 async function cancel(session: Session, ids: readonly string[], flags: ReloadFlags): Promise<ExitCode> {

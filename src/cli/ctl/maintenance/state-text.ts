@@ -1,7 +1,6 @@
 /** The state of a region in words and as fields: what clients may do with it, who wants it so, and how far it drained. */
 import { formatNumberOf } from '../../../base/units.ts';
 import type { RegionDetails, RegionMaintenance } from '../../../client/admin/admin-wire.ts';
-import type { ReloadInfo } from '../../../client/admin/maintenance.ts';
 import { formatCount } from '../../text-form.ts';
 
 const timeText = (unixMs: number): string => new Date(unixMs).toISOString();
@@ -46,10 +45,6 @@ export function stateText(region: RegionDetails): string {
   const drain = drainText(region);
   return `${mode}${lock === undefined ? '' : `, locked (${lock.kind})`}${by === '' ? '' : ` by ${by}`}${until}${reason === '' ? '' : `: ${reason}`}${drain === '' ? '' : `; ${drain}`}`;
 }
-
-/** How far a reload is. Regions that split meanwhile make more of them. */
-export const reloadText = ({ id, done, total, failed }: ReloadInfo): string =>
-  `reload ${id}: ${done} of ${Math.max(done, total)} regions${failed === 0 ? '' : `, ${failed} refused`}`;
 
 /** Field names are API. */
 export function stateObject({ maintenance, keys }: RegionDetails): Record<string, unknown> | null {

@@ -5,6 +5,7 @@ import type { AdminClient } from '../../../client/admin/admin.ts';
 import type { AuditEntry, RegionDetails, StoreInfo } from '../../../client/admin/admin-wire.ts';
 import { ServerRefusedError } from '../../../client/core/errors.ts';
 import type { MaintenanceMode, ReloadInfo } from '../../../client/admin/maintenance.ts';
+import { reloadText } from '../../../client/admin/wait.ts';
 import { type App, addCommand } from '../../command.ts';
 import { flag } from '../../common-options.ts';
 import { EXIT_DONE } from '../../exit-code.ts';
@@ -16,7 +17,7 @@ import { type KeyFormat } from '../../text-form.ts';
 import { rangeObject, rangeText, timeText } from '../shapes.ts';
 import { type ChoiceFlags, choiceFlags, choiceOf, chosenRegions } from './choice.ts';
 import { allAudit } from './log-command.ts';
-import { drainText, isPlainState, modeOf, reloadText, stateObject } from './state-text.ts';
+import { drainText, isPlainState, modeOf, stateObject } from './state-text.ts';
 import { resolveStore } from '../store-name.ts';
 
 /** The audit entry for the start of a drain. Entries that earlier versions stored use the first wording. */

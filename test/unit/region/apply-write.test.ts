@@ -67,7 +67,7 @@ describe('applying writes', () => {
         {
           type: 'write',
           epoch: EPOCH,
-          ops: [{ type: 'txn', key: utf8(key), command: prewrite(5n, { [key]: 'v' }) }],
+          ops: [{ type: 'txn', command: prewrite(5n, { [key]: 'v' }) }],
           stamp: { nowMs: 1_000, requests: [1], timestamps: [0n] },
         },
         6,

@@ -15,12 +15,17 @@ import { utf8 } from '../src/base/bytes.ts';
 import { FULL_RANGE } from '../src/base/key-range.ts';
 import { GIB, KIB, MIB, formatBytes } from '../src/base/units.ts';
 import { connect } from '../src/client/real.ts';
-import { DirectoryOutput } from '../src/cli/backup/directory-output.ts';
-import { type BackupOrigin, inKeyOrder } from '../src/cli/backup/format/manifest.ts';
-import { BackupInput, checkRange } from '../src/cli/backup/input.ts';
-import { Throttle } from '../src/cli/backup/throttle.ts';
-import { Patience } from '../src/cli/backup/patience.ts';
-import { type ClusterReader, type StoredEntry, Taking } from '../src/cli/backup/take.ts';
+import { Repository } from '../src/backup/repository.ts';
+import { type BackupOrigin, inKeyOrder } from '../src/backup/format/manifest.ts';
+import { Throttle } from '../src/backup/create/throttle.ts';
+import { RetryBudget } from '../src/backup/retry-budget.ts';
+import type { ClusterReader } from '../src/backup/cluster.ts';
+import type { RegionId } from '../src/base/ids.ts';
+import type { StoredEntry } from '../src/client/kv/records.ts';
+import { realClock } from '../src/env/real/real-clock.ts';
+import { DirectoryStore } from '../src/objectstore/index.ts';
+import { verifyBackup } from '../src/backup/verify.ts';
+import { RangeCopier } from '../src/backup/create/range-copier.ts';
 import { seededRandom } from '../src/cli/bench/workload.ts';
 import { count, sizeBytes } from '../src/cli/common-options.ts';
 import { startBraid } from './braid-cluster.ts';
@@ -32,6 +37,7 @@ const VALUE_BYTES: number = 1 * KIB;
 const REGION_BYTES: number = 96 * MIB;
 const PAGE_ENTRIES = 512;
 const WRITERS = 8;
+const COMPARED_ROUNDS = 5;
 
 interface Step {
   readonly name: string;
@@ -83,7 +89,7 @@ function madeUpCluster(entries: number): ClusterReader {
         }
       };
       return Promise.resolve({
-        regionId: 1 + Math.floor(first / perRegion),
+        regionId: (1 + Math.floor(first / perRegion)) as RegionId,
         range: { start, end: end === entries ? FULL_RANGE.end : keyOf(end) },
         nowMs: Date.now(),
         revision: undefined,
@@ -112,26 +118,25 @@ async function formatAlone(bytes: number, dir: string): Promise<Step[]> {
     ranges: [FULL_RANGE],
   };
   const write = await measured('write', bytes, async () => {
-    const output = await DirectoryOutput.open(path, origin);
-    const taking = new Taking([FULL_RANGE], {
+    const clock = realClock();
+    await using output = await Repository.open(new DirectoryStore(path), origin, clock);
+    const copier = new RangeCopier([FULL_RANGE], {
       cluster: madeUpCluster(Math.ceil(bytes / VALUE_BYTES)),
       clusterId: '1',
       output,
       concurrency: 4,
-      throttle: new Throttle(Number.POSITIVE_INFINITY),
-      patience: new Patience(1000, signal),
+      throttle: new Throttle(clock, Number.POSITIVE_INFINITY),
+      retryBudget: new RetryBudget(clock, 1000, signal),
       signal,
       onProgress: () => Promise.resolve(),
     });
-    const files = inKeyOrder(await taking.run());
+    const files = inKeyOrder(await copier.run());
     await output.finish({ ...origin, finishedAtMs: Date.now(), files, documents: undefined });
-    await output.close();
   });
   const read = await measured('read and check', bytes, async () => {
-    await using input = await BackupInput.open(path);
-    for (const file of input.manifest.files) {
-      await using reader = await input.openRange(file);
-      await checkRange(reader, file, () => Promise.resolve());
+    const { problems } = await verifyBackup(path);
+    if (problems.length > 0) {
+      throw new Error(problems.join('; '));
     }
   });
   return [write, read];
@@ -140,10 +145,10 @@ async function formatAlone(bytes: number, dir: string): Promise<Step[]> {
 // -------------------------------------------------------------------------------------------------- through a cluster
 
 /** Runs the program and learns the most memory it had. */
-async function program(name: string, args: readonly string[], bytes: number): Promise<Step> {
+async function program(name: string, args: readonly string[], bytes: number, main: string = PROGRAM): Promise<Step> {
   const report = 'data:text/javascript,process.on("exit",()=>process.send(process.resourceUsage().maxRSS))';
   const startMs = performance.now();
-  const child = spawn(process.execPath, ['--import', report, PROGRAM, ...args], {
+  const child = spawn(process.execPath, ['--import', report, main, ...args], {
     stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
   });
   let peakBytes = 0;
@@ -184,7 +189,7 @@ async function load(pd: string, bytes: number): Promise<void> {
   );
 }
 
-async function throughCluster(bytes: number, stores: number, dir: string): Promise<Step[]> {
+async function throughCluster({ cluster: bytes, stores, against }: Flags, dir: string): Promise<Step[]> {
   const path = join(dir, 'backup');
   const steps: Step[] = [];
   const startIn = (name: string): ReturnType<typeof startBraid> => {
@@ -195,6 +200,16 @@ async function throughCluster(bytes: number, stores: number, dir: string): Promi
   try {
     await load(from.pd, bytes);
     note('the data set is written');
+    // The two programs alternate on one cluster, so that compaction and caches affect both alike.
+    for (let round = 0; against !== undefined && round < COMPARED_ROUNDS; round++) {
+      for (const [name, main] of [
+        ['backup, other program', resolve(against)],
+        ['backup', PROGRAM],
+      ] as const) {
+        steps.push(await program(name, ['backup', path, '--pd', from.pd], bytes, main));
+        rmSync(path, { recursive: true });
+      }
+    }
     steps.push(await program('backup', ['backup', path, '--pd', from.pd], bytes));
   } finally {
     await from.stop();
@@ -215,6 +230,7 @@ interface Flags {
   readonly cluster: number;
   readonly stores: number;
   readonly dir: string;
+  readonly against?: string;
 }
 
 async function run(flags: Flags): Promise<void> {
@@ -228,9 +244,7 @@ async function run(flags: Flags): Promise<void> {
       throw new Error(`${parent} has ${formatBytes(bavail * bsize)} left, ${formatBytes(needed)} may be needed`);
     }
     const steps =
-      flags.format === undefined
-        ? await throughCluster(flags.cluster, flags.stores, scratch)
-        : await formatAlone(flags.format, scratch);
+      flags.format === undefined ? await throughCluster(flags, scratch) : await formatAlone(flags.format, scratch);
     printTable<Step>(
       [
         { head: 'step', cell: ({ name }) => name },
@@ -251,6 +265,7 @@ export function define(command: Command): void {
     .addOption(new Option('--format <size>', 'writer and reader alone, with so much data').argParser(sizeBytes))
     .addOption(new Option('--cluster <size>', 'data in the cluster').argParser(sizeBytes).default(GIB, '1GiB'))
     .addOption(new Option('--stores <n>', 'of each cluster').argParser(count(1, 16)).default(3))
+    .addOption(new Option('--against <main.js>', 'also time the backups of this program, such as an earlier release'))
     .addOption(new Option('--dir <directory>', 'where files are made').default(join(root, '.tmp')))
     .action(run);
 }

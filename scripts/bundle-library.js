@@ -24,6 +24,15 @@ const CHUNK_FOOTER = 'module.exports = { ...module.exports };';
 const requireOwnChunks = (code) =>
   code.replaceAll(/\bimport\(("\.[^"]+")\)/g, 'Promise.resolve().then(() => require($1))');
 
+/** The command loads `yaml` through `createRequire`, which CommonJS has no URL for, and which `reach.js` and users' bundlers cannot see. */
+const PLAIN_YAML_IMPORT = {
+  name: 'plain-yaml-import',
+  setup: (bundler) =>
+    bundler.onLoad({ filter: /yaml-library\.ts$/ }, () => ({
+      contents: "import yaml from 'yaml'; export const yamlLibrary = () => yaml;",
+    })),
+};
+
 /** The test cluster issues certificates with these packages. They are ES modules, which Jest cannot load, so they are bundled. */
 const isBundled = (name) => name.startsWith('@peculiar/');
 
@@ -47,6 +56,7 @@ export async function bundleLibrary(root, directory, entries, packages) {
     splitting: true,
     metafile: true,
     external: packages.filter((name) => !isBundled(name)),
+    plugins: [PLAIN_YAML_IMPORT],
     format: 'esm',
     chunkNames: 'lib/[name]-[hash]',
     sourcemap: 'inline',

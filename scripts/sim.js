@@ -93,6 +93,7 @@ const PROFILES = [
   'group-large',
   'transactions',
   'locks',
+  'backup',
   'swarm',
 ];
 

@@ -23,7 +23,11 @@ export const AREAS: readonly Area[] = [
       ['test/property/engine-differential', 'test/contract/sync-ledger'],
     ],
   },
-  { name: 'backup', sources: ['src/cli/backup/'], stages: [['test/unit/cli/backup', 'test/property/backup']] },
+  {
+    name: 'backup',
+    sources: ['src/backup/', 'src/cli/backup/'],
+    stages: [['test/unit/backup', 'test/unit/cli/backup', 'test/property/backup']],
+  },
   {
     name: 'import',
     sources: ['src/cli/import/duplicate-keys.ts'],

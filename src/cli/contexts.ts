@@ -15,8 +15,8 @@ import { open, readFile, rename } from 'node:fs/promises';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
 import { closestName, parseEndpoint, requireScheme } from '../client/core/options.ts';
 import { InputFileError, UsageError } from './failure.ts';
-import { YamlError, parseYaml } from './output/yaml-reader.ts';
-import { yamlText } from './output/yaml-text.ts';
+import { YamlError, parseYaml } from '../documents/yaml-reader.ts';
+import { yamlText } from '../documents/yaml-text.ts';
 import { makeDirectories } from '../env/real/directories.ts';
 import { decodeTextFile, TextEncodingError } from '../base/text-file.ts';
 

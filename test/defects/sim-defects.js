@@ -9,6 +9,7 @@
  * Three minutes of seeds seldom find `merge-behind-a-snapshot`, which a scripted scenario covers, and
  * `split-replaces-accepted-snapshot`.
  */
+import { BACKUP_DEFECTS } from './backup-defects.js';
 import { FAST_PATH_DEFECTS } from './fast-path-defects.js';
 import { GROUP_DEFECTS } from './group-defects.js';
 import { HISTORY_DEFECTS } from './history-defects.js';
@@ -775,6 +776,7 @@ export const DEFECTS = [
   ...TRANSACTION_DEFECTS,
   ...LOCK_DEFECTS,
   ...SWARM_DEFECTS,
+  ...BACKUP_DEFECTS,
 ].map(({ name, room, profile, test, edits, file, find, replace }) => ({
   name,
   room,

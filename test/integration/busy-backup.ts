@@ -6,7 +6,7 @@
 import { existsSync, readdirSync } from 'node:fs';
 import { afterEach, expect } from 'vitest';
 import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
-import { BackupInput } from '../../src/cli/backup/input.ts';
+import { BackupReader } from '../../src/backup/reader.ts';
 import { all, type Braid } from '../../src/index.ts';
 import { Program, TestCluster, braid, waitFor } from './cluster.ts';
 
@@ -129,12 +129,11 @@ class Restless {
 
 /** Every value of the writers belongs to one moment of the region that it was read from. */
 async function expectOneMomentPerRegion(dir: string, writers: BusyWriters): Promise<number> {
-  await using input = await BackupInput.open(dir);
+  await using backup = await BackupReader.open(dir);
   let values = 0;
-  for (const file of input.manifest.files) {
+  for (const file of backup.manifest.files) {
     let [fromMs, toMs] = [0, Infinity];
-    await using reader = await input.openRange(file);
-    for await (const block of reader.blocks()) {
+    for await (const block of backup.blocks(file)) {
       for (const { key, value } of block.filter((entry) => fromUtf8(entry.key).startsWith(BUSY))) {
         const during = writers.currentDuring(fromUtf8(key), Number(fromUtf8(value)));
         fromMs = Math.max(fromMs, during[0]);

@@ -4,7 +4,8 @@ import { expect, test } from 'vitest';
 import { EMPTY_BYTES, utf8 } from '../../src/base/bytes.ts';
 import { FULL_RANGE } from '../../src/base/key-range.ts';
 import { MIB } from '../../src/base/units.ts';
-import { manifestText, rangeFileName } from '../../src/cli/backup/format/manifest.ts';
+import { manifestText } from '../../src/backup/format/manifest.ts';
+import { rangeFileName } from '../../src/backup/format/names.ts';
 import { braid, TemporaryDirectory } from './cluster.ts';
 
 const OPTIONS = { env: { NODE_OPTIONS: '--max-old-space-size=512' }, limitMs: 150_000 };

@@ -7,20 +7,23 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { AppError } from '../../src/base/app-error.ts';
 import { compareBytes, equalBytes, prefixEnd, startsWith, utf8 } from '../../src/base/bytes.ts';
 import { FULL_RANGE, type KeyRange, subtractRange } from '../../src/base/key-range.ts';
-import { DirectoryOutput } from '../../src/cli/backup/directory-output.ts';
-import type { BackupEntry } from '../../src/cli/backup/format/entry-block.ts';
-import { type BackupOrigin, type Manifest, inKeyOrder, requireTiling } from '../../src/cli/backup/format/manifest.ts';
-import { RangeReader } from '../../src/cli/backup/format/range-reader.ts';
-import { RangeWriter } from '../../src/cli/backup/format/range-writer.ts';
-import { BackupInput, checkRange } from '../../src/cli/backup/input.ts';
-import { KeyMapping } from '../../src/cli/backup/key-mapping.ts';
-import type { BackupOutput } from '../../src/cli/backup/output.ts';
-import { Throttle } from '../../src/cli/backup/throttle.ts';
-import { Patience } from '../../src/cli/backup/patience.ts';
-import { type ConflictPolicy, PuttingBack } from '../../src/cli/backup/put-back.ts';
-import { StreamOutput } from '../../src/cli/backup/stream-output.ts';
-import { Taking } from '../../src/cli/backup/take.ts';
-import { InputFileError } from '../../src/cli/failure.ts';
+import { Repository } from '../../src/backup/repository.ts';
+import type { BackupEntry } from '../../src/backup/format/entry-block.ts';
+import { type BackupOrigin, type Manifest, inKeyOrder, requireTiling } from '../../src/backup/format/manifest.ts';
+import { RangeReader } from '../../src/backup/format/range-reader.ts';
+import { RangeWriter } from '../../src/backup/format/range-writer.ts';
+import { BackupReader } from '../../src/backup/reader.ts';
+import { KeyMapping } from '../../src/backup/restore/key-mapping.ts';
+import type { BackupOutput } from '../../src/backup/output.ts';
+import { Throttle } from '../../src/backup/create/throttle.ts';
+import { RetryBudget } from '../../src/backup/retry-budget.ts';
+import { type ConflictPolicy, EntryRestorer } from '../../src/backup/restore/entry-restorer.ts';
+import { TarOutput } from '../../src/backup/tar/tar-output.ts';
+import { RangeCopier } from '../../src/backup/create/range-copier.ts';
+import { BackupError } from '../../src/backup/errors.ts';
+import { DirectoryStore } from '../../src/objectstore/index.ts';
+import { InstantClock } from '../support/instant-clock.ts';
+import { ManualClock } from '../support/manual-clock.ts';
 import { RegionFake, brokenOff } from '../support/region-fake.ts';
 
 let directory = '';
@@ -35,7 +38,9 @@ afterAll(() => {
 });
 
 const never = new AbortController().signal;
-const patience = (): Patience => new Patience(10_000, never, { nowMs: () => 0, wait: () => Promise.resolve() });
+const retryBudget = (): RetryBudget => new RetryBudget(new InstantClock(), Infinity);
+const openDirectory = (path: string, origin: BackupOrigin): Promise<Repository> =>
+  Repository.open(new DirectoryStore(path), origin, new ManualClock());
 
 const originOf = (ranges: readonly KeyRange[]): BackupOrigin => ({
   clusterId: '7',
@@ -45,49 +50,49 @@ const originOf = (ranges: readonly KeyRange[]): BackupOrigin => ({
   ranges,
 });
 
-async function take(cluster: RegionFake, output: BackupOutput): Promise<Manifest> {
-  const todo = output.files.reduce<readonly KeyRange[]>(
+async function backUp(cluster: RegionFake, output: BackupOutput): Promise<Manifest> {
+  const todo = output.earlierFiles.reduce<readonly KeyRange[]>(
     (left, { range }) => left.flatMap((one) => subtractRange(one, range)),
     output.origin.ranges,
   );
-  const taking = new Taking(todo, {
+  const copier = new RangeCopier(todo, {
     cluster,
     clusterId: '7',
     output,
     concurrency: 3,
-    throttle: new Throttle(Number.POSITIVE_INFINITY),
-    patience: patience(),
+    throttle: new Throttle(new InstantClock(), Number.POSITIVE_INFINITY),
+    retryBudget: retryBudget(),
     signal: never,
     onProgress: () => Promise.resolve(),
   });
-  const files = inKeyOrder([...output.files, ...(await taking.run())]);
+  const files = inKeyOrder([...output.earlierFiles, ...(await copier.run())]);
   requireTiling('backup', output.origin.ranges, files);
   const manifest = { ...output.origin, finishedAtMs: 2_000, files, documents: undefined };
   await output.finish(manifest);
   return manifest;
 }
 
-async function putBack(
+async function restoreInto(
   cluster: RegionFake,
-  input: BackupInput,
+  backup: BackupReader,
   onConflict: ConflictPolicy = 'refuse',
   keys: KeyMapping = new KeyMapping(new Uint8Array(0)),
-): Promise<PuttingBack> {
-  const putting = new PuttingBack({
-    input,
-    files: input.manifest.files,
+): Promise<EntryRestorer> {
+  const restorer = new EntryRestorer({
+    backup,
+    files: backup.manifest.files,
     cluster,
     keys,
     onConflict,
-    isGuarded: true,
+    hasConditionalWrites: true,
     isDryRun: false,
     concurrency: 3,
-    patience: patience(),
+    retryBudget: retryBudget(),
     signal: never,
     onProgress: () => Promise.resolve(),
   });
-  await putting.run();
-  return putting;
+  await restorer.run();
+  return restorer;
 }
 
 const withoutRevisions = (entries: readonly BackupEntry[]): object[] =>
@@ -111,7 +116,7 @@ const entriesArb = fc.array(entryArb, { maxLength: 60 });
 const bordersArb = fc.uniqueArray(keyArb, { maxLength: 5, selector: (key) => Buffer.from(key).toString('hex') });
 
 /** A cluster whose regions change and whose connections break at the given steps. */
-function troubled(
+function faultyCluster(
   entries: readonly { key: Uint8Array; value: Uint8Array; expireAtMs: number | undefined }[],
   steps: readonly (readonly Uint8Array[] | 'break')[],
 ): RegionFake {
@@ -142,18 +147,18 @@ describe('any entries, backed up and restored, are the same', () => {
   test('through a directory, while regions split and merge and connections break', async () => {
     await fc.assert(
       fc.asyncProperty(entriesArb, stepsArb, stepsArb, async (entries, steps, laterSteps) => {
-        const from = troubled(entries, steps);
+        const from = faultyCluster(entries, steps);
         const path = fresh();
-        const output = await DirectoryOutput.open(path, originOf([FULL_RANGE]));
-        await take(from, output);
-        await output.close();
-        const to = troubled([], laterSteps);
-        const done = await putBack(to, await BackupInput.open(path));
+        const output = await openDirectory(path, originOf([FULL_RANGE]));
+        await backUp(from, output);
+        await output[Symbol.asyncDispose]();
+        const to = faultyCluster([], laterSteps);
+        const done = await restoreInto(to, await BackupReader.open(path));
         expect(withoutRevisions(to.content())).toEqual(withoutRevisions(from.content()));
         expect(done.counts.conflicts).toBe(0);
         // A second time there is nothing left to do.
         const { writes } = to;
-        await putBack(to, await BackupInput.open(path));
+        await restoreInto(to, await BackupReader.open(path));
         expect(to.writes).toBe(writes);
         rmSync(path, { recursive: true });
       }),
@@ -164,17 +169,17 @@ describe('any entries, backed up and restored, are the same', () => {
   test('through a stream', async () => {
     await fc.assert(
       fc.asyncProperty(entriesArb, stepsArb, async (entries, steps) => {
-        const from = troubled(entries, steps);
+        const from = faultyCluster(entries, steps);
         const parts: Uint8Array[] = [];
-        const output = new StreamOutput(originOf([FULL_RANGE]), (bytes) => {
+        const output = new TarOutput(originOf([FULL_RANGE]), (bytes) => {
           parts.push(Uint8Array.from(bytes));
           return Promise.resolve();
         });
-        await take(from, output);
-        await output.close();
-        await using input = await BackupInput.spool(inPieces(parts, 700));
+        await backUp(from, output);
+        await output[Symbol.asyncDispose]();
+        await using backup = await BackupReader.open({ tar: inPieces(parts, 700) });
         const to = new RegionFake();
-        await putBack(to, input);
+        await restoreInto(to, backup);
         expect(withoutRevisions(to.content())).toEqual(withoutRevisions(from.content()));
       }),
       { numRuns: 20 },
@@ -184,16 +189,16 @@ describe('any entries, backed up and restored, are the same', () => {
   test('with one prefix, under another one', async () => {
     await fc.assert(
       fc.asyncProperty(entriesArb, bordersArb, keyArb, keyArb, async (entries, borders, prefix, other) => {
-        const from = troubled(
+        const from = faultyCluster(
           [...entries, ...entries.map((one) => ({ ...one, key: Uint8Array.of(...prefix, ...one.key) }))],
           [borders],
         );
         const path = fresh();
-        const output = await DirectoryOutput.open(path, originOf([{ start: prefix, end: prefixEnd(prefix) }]));
-        await take(from, output);
-        await output.close();
+        const output = await openDirectory(path, originOf([{ start: prefix, end: prefixEnd(prefix) }]));
+        await backUp(from, output);
+        await output[Symbol.asyncDispose]();
         const to = new RegionFake();
-        await putBack(to, await BackupInput.open(path), 'refuse', new KeyMapping(prefix, other));
+        await restoreInto(to, await BackupReader.open(path), 'refuse', new KeyMapping(prefix, other));
         const moved = from
           .content()
           .filter(({ key }) => startsWith(key, prefix))
@@ -220,15 +225,15 @@ test('every key of a filled cluster is treated by the policy', async () => {
       entriesArb,
       fc.constantFrom<ConflictPolicy>('keep', 'replace', 'newer'),
       async (entries, later, policy) => {
-        const from = troubled(entries, []);
+        const from = faultyCluster(entries, []);
         const path = fresh();
-        const output = await DirectoryOutput.open(path, originOf([FULL_RANGE]));
-        await take(from, output);
-        await output.close();
+        const output = await openDirectory(path, originOf([FULL_RANGE]));
+        await backUp(from, output);
+        await output[Symbol.asyncDispose]();
         // Revisions of both grow from the same number on: some are newer here, some there.
-        const to = troubled(later, []);
+        const to = faultyCluster(later, []);
         const before = new Map(to.content().map((entry) => [Buffer.from(entry.key).toString('hex'), entry]));
-        await putBack(to, await BackupInput.open(path), policy);
+        await restoreInto(to, await BackupReader.open(path), policy);
         const after = new Map(to.content().map((entry) => [Buffer.from(entry.key).toString('hex'), entry]));
         for (const entry of from.content()) {
           const id = Buffer.from(entry.key).toString('hex');
@@ -314,7 +319,7 @@ describe('a damaged file', () => {
           }
           if (!damaged.equals(sound)) {
             const error: unknown = await readBack(damaged).catch((reason: unknown) => reason);
-            expect(error).toBeInstanceOf(InputFileError);
+            expect(error).toBeInstanceOf(BackupError);
             expect((error as Error).message).toMatch(
               /^f (is corrupt: byte \d+: |is not a file of a backup|has format version \d+)/,
             );
@@ -329,7 +334,7 @@ describe('a damaged file', () => {
     const start = (await rangeFile([])).subarray(0, 10);
     await fc.assert(
       fc.asyncProperty(fc.uint8Array({ maxLength: 200 }), async (noise) => {
-        await expect(readBack(Buffer.concat([start, noise]))).rejects.toThrow(InputFileError);
+        await expect(readBack(Buffer.concat([start, noise]))).rejects.toThrow(BackupError);
       }),
       { numRuns: 300 },
     );
@@ -338,14 +343,14 @@ describe('a damaged file', () => {
 
 test('a manifest with any change to its values is refused', async () => {
   const path = fresh();
-  const output = await DirectoryOutput.open(path, originOf([FULL_RANGE]));
-  await take(troubled([{ key: utf8('k'), value: utf8('v'), expireAtMs: undefined }], []), output);
-  await output.close();
+  const output = await openDirectory(path, originOf([FULL_RANGE]));
+  await backUp(faultyCluster([{ key: utf8('k'), value: utf8('v'), expireAtMs: undefined }], []), output);
+  await output[Symbol.asyncDispose]();
   const file = join(path, 'manifest.json');
   const text = readFileSync(file, 'utf8');
   // Another form of the same values is no change.
   writeFileSync(file, JSON.stringify(JSON.parse(text)));
-  expect((await BackupInput.open(path)).manifest.files).toHaveLength(1);
+  expect((await BackupReader.open(path)).manifest.files).toHaveLength(1);
   await fc.assert(
     fc.asyncProperty(fc.nat(text.length - 1), fc.integer({ min: 32, max: 126 }), async (at, code) => {
       const changed = text.slice(0, at) + String.fromCharCode(code) + text.slice(at + 1);
@@ -358,14 +363,14 @@ test('a manifest with any change to its values is refused', async () => {
         }
       })();
       if (!isSame) {
-        await expect(BackupInput.open(path)).rejects.toThrow(InputFileError);
+        await expect(BackupReader.open(path)).rejects.toThrow(BackupError);
       }
     }),
     { numRuns: 500 },
   );
 });
 
-test('a backup that breaks off at any place goes on there, and counts every key once', async () => {
+test('a backup that fails at any point is resumed there, and counts every key once', async () => {
   await fc.assert(
     fc.asyncProperty(
       entriesArb,
@@ -373,7 +378,7 @@ test('a backup that breaks off at any place goes on there, and counts every key 
       fc.array(fc.nat(12), { maxLength: 4 }),
       async (entries, borders, deaths) => {
         const path = fresh();
-        const from = troubled(entries, []);
+        const from = faultyCluster(entries, []);
         from.borders = borders;
         for (const death of deaths) {
           let steps = 0;
@@ -386,30 +391,28 @@ test('a backup that breaks off at any place goes on there, and counts every key 
           });
           dying.borders = borders;
           entries.forEach(({ key, value, expireAtMs }) => dying.put(key, value, expireAtMs));
-          const output = await DirectoryOutput.open(path, originOf([FULL_RANGE]));
-          const isDone = await take(dying, output).then(
+          const output = await openDirectory(path, originOf([FULL_RANGE]));
+          const isDone = await backUp(dying, output).then(
             () => true,
             () => false,
           );
-          await output.close();
+          await output[Symbol.asyncDispose]();
           if (isDone) {
             break;
           }
-          await expect(BackupInput.open(path)).rejects.toThrow(/not finished/);
+          await expect(BackupReader.open(path)).rejects.toThrow(/not finished/);
         }
         if (!existsSync(join(path, 'manifest.json'))) {
-          const output = await DirectoryOutput.open(path, originOf([FULL_RANGE]));
-          await take(from, output);
-          await output.close();
+          const output = await openDirectory(path, originOf([FULL_RANGE]));
+          await backUp(from, output);
+          await output[Symbol.asyncDispose]();
         }
-        const input = await BackupInput.open(path);
+        const backup = await BackupReader.open(path);
         let read = 0;
-        for (const file of input.manifest.files) {
-          await using reader = await input.openRange(file);
-          await checkRange(reader, file, (some) => {
-            read += some;
-            return Promise.resolve();
-          });
+        for (const file of backup.manifest.files) {
+          for await (const block of backup.blocks(file)) {
+            read += block.length;
+          }
         }
         expect(read).toBe(from.content().length);
         rmSync(path, { recursive: true });

@@ -39,6 +39,7 @@ const RUNS: readonly (readonly [profile: string, seeds: number])[] = [
   ['swarm', 24],
   ['transactions', 24],
   ['locks', 8],
+  ['backup', 12],
 ];
 
 /** Points that no history can pass, and why. */

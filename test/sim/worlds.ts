@@ -10,6 +10,7 @@ import { runPd } from './pd-world.ts';
 import type { RunResult } from './run-result.ts';
 import { drawSwarmCase } from './swarm/case.ts';
 import { runSwarm } from './swarm/world.ts';
+import { drawBackupCase, runBackups } from './transactions/backups.ts';
 import { drawTxnCase } from './transactions/case.ts';
 import { drawLockCase, runLocks } from './transactions/locks.ts';
 import { runTransactions } from './transactions/world.ts';
@@ -24,6 +25,7 @@ export const ALL_PROFILES: readonly AnyProfile[] = [
   ...GROUP_PROFILES,
   'transactions',
   'locks',
+  'backup',
   'swarm',
 ];
 
@@ -35,8 +37,8 @@ export const isFullCase = (simCase: WorldCase): simCase is FullCase => simCase.c
 export const isPdCase = (simCase: WorldCase): simCase is PdCase => simCase.config.world === 'pd';
 
 export const draw = (profile: Exclude<AnyProfile, 'sweep'>, seed: number): WorldCase =>
-  profile === 'transactions' || profile === 'locks' || profile === 'swarm'
-    ? { transactions: drawTxnCase, locks: drawLockCase, swarm: drawSwarmCase }[profile](seed)
+  profile === 'transactions' || profile === 'locks' || profile === 'backup' || profile === 'swarm'
+    ? { transactions: drawTxnCase, locks: drawLockCase, backup: drawBackupCase, swarm: drawSwarmCase }[profile](seed)
     : isGroup(profile)
       ? drawGroupCase(profile, seed)
       : isPd(profile)
@@ -56,7 +58,7 @@ export function runCase(simCase: WorldCase, options: { readonly trace?: boolean 
     const { profile } = simCase;
     const run = isFull(profile)
       ? runFull
-      : { transactions: runTransactions, locks: runLocks, swarm: runSwarm }[profile];
+      : { transactions: runTransactions, locks: runLocks, backup: runBackups, swarm: runSwarm }[profile];
     return run(simCase, options);
   }
   return runLite(simCase, options);

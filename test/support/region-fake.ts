@@ -1,11 +1,13 @@
-/** Regions in memory, as a backup reads and a restore writes them: each part is one moment, and borders move meanwhile. */
+/** Regions in memory for backups and restores. Each read is a snapshot of one region, and a hook can move the boundaries meanwhile. */
 import { compareBytes } from '../../src/base/bytes.ts';
 import { KeyMap } from '../../src/base/key-map.ts';
 import { FULL_RANGE, type KeyRange, compareEnds, intersectRanges, rangeContains } from '../../src/base/key-range.ts';
-import { UnavailableError } from '../../src/client/core/errors.ts';
-import type { BackupEntry } from '../../src/cli/backup/format/entry-block.ts';
-import type { ClusterWriter, EntryOutcome, EntryToWrite } from '../../src/cli/backup/put-back.ts';
-import type { RegionPart, StoredEntry } from '../../src/cli/backup/take.ts';
+import { type BraidError, UnavailableError } from '../../src/client/core/errors.ts';
+import type { BackupEntry } from '../../src/backup/format/entry-block.ts';
+import type { ClusterWriter } from '../../src/backup/cluster.ts';
+import type { RegionId } from '../../src/base/ids.ts';
+import type { StoredEntry } from '../../src/client/kv/records.ts';
+import type { EntryOutcome, EntryToWrite, RegionPart, WriteEntriesOptions } from '../../src/client/kv/region-data.ts';
 
 export interface RegionFakeOptions {
   /** Called before every page and every write; throws to break a connection, moves borders, writes entries. */
@@ -49,7 +51,7 @@ export class RegionFake implements ClusterWriter {
     const range = intersectRanges(this.#regionOf(asked.start), asked) as KeyRange;
     const found = [...this.entries.values()].filter((entry) => rangeContains(range, entry.key) && this.#isAlive(entry));
     return Promise.resolve({
-      regionId: 1 + this.borders.filter((border) => compareBytes(border, asked.start) <= 0).length,
+      regionId: (1 + this.borders.filter((border) => compareBytes(border, asked.start) <= 0).length) as RegionId,
       range,
       nowMs: this.nowMs,
       revision: this.#revision - 1n,
@@ -58,15 +60,12 @@ export class RegionFake implements ClusterWriter {
     });
   }
 
-  write(
-    entries: readonly EntryToWrite[],
-    { when }: { readonly when: 'always' | 'if-absent' | 'if-older' },
-  ): Promise<readonly EntryOutcome[]> {
+  write(entries: readonly EntryToWrite[], { when }: WriteEntriesOptions = {}): Promise<readonly EntryOutcome[]> {
     this.writes++;
     try {
       this.#options.onStep?.(this);
     } catch (error) {
-      return Promise.resolve(entries.map(() => ({ type: 'failed', error: error as Error })));
+      return Promise.resolve(entries.map(() => ({ type: 'failed', error: error as BraidError })));
     }
     return Promise.resolve(
       entries.map(({ key, value, expireAtMs, revision }) => {

@@ -23,11 +23,24 @@ const ALLOWED: Readonly<Record<string, readonly string[]>> = {
   kv: ['base', 'meta', 'env', 'codec', 'engine', 'storage', 'region'],
   changestream: ['base', 'meta', 'env'],
   objectstore: ['base', 'env'],
+  documents: ['meta', 'client/admin/documents.ts'],
+  backup: ['base', 'meta', 'env/clock.ts', 'changestream', 'taskgroup', 'client', 'documents', 'objectstore'],
   pd: ['base', 'meta', 'env', 'codec', 'raft', 'engine'],
   client: ['base', 'changestream', 'taskgroup', 'meta', 'env', 'codec', 'rpc'],
   taskgroup: ['base', 'meta', 'env', 'codec', 'changestream'],
   offline: ['base', 'meta', 'env', 'codec', 'raft', 'engine', 'storage', 'region', 'store', 'pd', 'server'],
-  cli: ['base', 'meta', 'offline', 'changestream', 'client', 'taskgroup', 'env/real/directories.ts'],
+  cli: [
+    'base',
+    'meta',
+    'offline',
+    'changestream',
+    'client',
+    'taskgroup',
+    'backup',
+    'documents',
+    'objectstore',
+    'env/real/directories.ts',
+  ],
   server: [
     'base',
     'meta',
@@ -92,6 +105,7 @@ const PACKAGE_FOLDERS: Readonly<Record<string, string>> = {
 /** Files that are started or published rather than imported. */
 const ENTRY_POINTS: ReadonlySet<string> = new Set([
   'src/index.ts',
+  'src/backup/index.ts',
   'src/testing/index.ts',
   'src/adapters/level/index.ts',
   'src/adapters/keyv.ts',

@@ -1,10 +1,10 @@
-/** What a backup holds, as it is printed. */
+/** Prints the manifest of a backup as a table or a document. */
 import type { KeyRange } from '../../base/key-range.ts';
 import { formatBytes } from '../../base/units.ts';
 import { positionBehind } from '../../changestream/position.ts';
 import type { Single } from '../output/printer.ts';
 import { type KeyFormat, formatAge, formatCount, formatEnd, formatNumberOf, formatStart } from '../text-form.ts';
-import type { Manifest } from './format/manifest.ts';
+import { countEntries, type Manifest } from '../../backup/format/manifest.ts';
 
 const isoOrNull = (ms: number): string | null => (ms === 0 ? null : new Date(ms).toISOString());
 
@@ -16,15 +16,15 @@ const rangeObject = ({ start, end }: KeyRange, format: KeyFormat): object => ({
   endKey: end.length === 0 ? null : formatEnd(end, format),
 });
 
-/** @param more fields behind those of the manifest */
+/** @param more fields that follow those of the manifest */
 export function contentSingle(manifest: Manifest, format: KeyFormat, more: Partial<Single> = {}): Single {
   const { files, documents, groups, consistentAt } = manifest;
-  const entries = files.reduce((sum, file) => sum + file.entries, 0);
+  const entries = countEntries(files);
   const bytes = files.reduce((sum, file) => sum + file.bytes, 0);
   const fileBytes = files.reduce((sum, file) => sum + file.fileBytes, 0);
-  const moments = files.flatMap(({ readAtMs }) => (readAtMs === 0 ? [] : [readAtMs]));
-  const first = moments.reduce((a, b) => Math.min(a, b), moments[0] ?? 0);
-  const last = moments.reduce((a, b) => Math.max(a, b), 0);
+  const readTimes = files.flatMap(({ readAtMs }) => (readAtMs === 0 ? [] : [readAtMs]));
+  const first = readTimes.reduce((a, b) => Math.min(a, b), readTimes[0] ?? 0);
+  const last = readTimes.reduce((a, b) => Math.max(a, b), 0);
   const position =
     first === 0
       ? null

@@ -1,4 +1,4 @@
-/** Commands that keep a cluster's entries outside of it and bring them back. */
+/** The commands for backups. They parse flags, call `src/backup` and print. */
 import type { Command } from 'commander';
 import type { App } from '../command.ts';
 import { registerBackupCommand } from './backup-command.ts';

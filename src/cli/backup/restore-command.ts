@@ -1,37 +1,29 @@
-/** `braid restore`: the entries of a backup, its documents, its task groups and its region borders into a cluster. */
+/** `braid restore`: restores the entries, documents and task groups of a backup into a cluster. */
 import type { Command } from 'commander';
+import { CONCURRENCY_DEFAULT, CONCURRENCY_MAX } from '../../backup/cluster.ts';
+import { RestoreConflictError } from '../../backup/errors.ts';
+import { CONFLICT_POLICIES, type ConflictPolicy } from '../../backup/restore/entry-restorer.ts';
+import type { GroupOutcome } from '../../backup/restore/groups.ts';
+import type { RestoreResult } from '../../backup/restore/options.ts';
+import { restoreBackup } from '../../backup/restore/restore.ts';
 import { AppError } from '../../base/app-error.ts';
-import { FULL_RANGE, rangesEqual } from '../../base/key-range.ts';
 import { formatBytes } from '../../base/units.ts';
-import type { AdminClient } from '../../client/admin/admin.ts';
-import { PermissionDeniedError } from '../../client/core/errors.ts';
-import { STAMPED_LEVEL } from '../../meta/feature-level.ts';
 import { type App, addCommand } from '../command.ts';
 import { choice, count, flag } from '../common-options.ts';
 import { EXIT_DONE, EXIT_PARTLY, type ExitCode } from '../exit-code.ts';
-import { UsageError } from '../failure.ts';
 import { COMMON_MODES } from '../output/mode.ts';
 import { section, type Single } from '../output/printer.ts';
-import { ProgressLine } from '../output/progress.ts';
+import type { Column } from '../output/table.ts';
 import type { Session } from '../session.ts';
-import { formatAge, formatCount, formatKey, formatNumberOf, parseKey } from '../text-form.ts';
-import { CONCURRENCY_DEFAULT, CONCURRENCY_MAX, PATIENCE_MS } from './backup-command.ts';
-import type { RangeFile } from './format/manifest.ts';
-import { BackupInput, checkRange } from './input.ts';
-import { KeyMapping } from './key-mapping.ts';
-import { Patience } from './patience.ts';
-import { CONFLICT_POLICIES, type ConflictPolicy, PuttingBack, type RestoreCounts } from './put-back.ts';
-import { type DocumentPlan, planDocuments, type RestoredDocuments, restoreDocuments } from './restore-documents.ts';
-import { GROUP_OUTCOME_COLUMNS, type GroupOutcome, isClusterEmpty, restoreGroups } from './restore-groups.ts';
-import { splitAhead } from './split-ahead.ts';
-import { clusterLevel } from './cluster-level.ts';
+import { formatAge, formatCount, formatKey, parseKey } from '../text-form.ts';
+import { reporting, sourceOf } from './report.ts';
 
 interface RestoreFlags {
   readonly dryRun?: true;
   readonly onConflict: ConflictPolicy;
   readonly prefix?: string;
   readonly toPrefix?: string;
-  /** Undefined: if the cluster has none of its own. */
+  /** Undefined if neither --documents nor --no-documents is given. */
   readonly documents?: boolean;
   readonly groups: boolean;
   readonly concurrency: number;
@@ -47,13 +39,14 @@ export function registerRestoreCommand(program: Command, app: App): void {
       'A conflict is a key that has a different value in the cluster. Expired entries are skipped.',
       'Revocations are always restored, first. A restore of the whole backup also creates the users that the cluster lacks, and restores the other documents and settings if the cluster has none of its own.',
       'Task groups that the cluster lacks are created if their streams exist, and the command prints what each delivers next.',
-      'With -, the backup is read from stdin and first copied to TMPDIR.',
+      'A tar archive, from a file or from stdin, is first unpacked into TMPDIR.',
     ].join(' '),
-    arguments: { dir: 'directory of a backup, or - for stdin' },
+    arguments: { dir: 'directory or tar file of a backup, or - for stdin' },
     examples: [
       'braid restore backups/monday --dry-run',
       'braid restore backups/monday --on-conflict newer',
       'braid restore backups/monday --prefix user: --to-prefix restored:user:',
+      'braid restore monday.tar',
       'ssh archive "cat monday.tar" | braid restore -',
     ],
     modes: COMMON_MODES,
@@ -81,277 +74,95 @@ export function registerRestoreCommand(program: Command, app: App): void {
 }
 
 async function restore(session: Session, dir: string, flags: RestoreFlags): Promise<ExitCode> {
-  const keys = mappingOf(session, flags);
-  // Whoever cannot be reached is known before a long stream is read.
+  const { io, options, printer } = session;
+  const [prefix, toPrefix] = [flags.prefix, flags.toPrefix].map((text) =>
+    text === undefined ? undefined : parseKey(text, options.keyFormat),
+  );
+  const { dryRun, onConflict, documents, groups, concurrency } = flags;
+  const settings = { prefix, toPrefix, dryRun, onConflict, documents, groups, concurrency, timeoutMs: options.timeout };
   const admin = await session.admin();
-  await using input = dir === '-' ? await BackupInput.spool(session.io.stdin) : await BackupInput.open(dir);
-  const run = new RestoreRun(session, admin, input, keys, flags);
-  // Awaited here, because the input is given back at the end of this block.
-  return await run.run();
-}
-
-function mappingOf(session: Session, { prefix = '', toPrefix }: RestoreFlags): KeyMapping {
-  const from = parseKey(prefix, session.options.keyFormat);
-  return toPrefix === undefined
-    ? new KeyMapping(from)
-    : new KeyMapping(from, parseKey(toPrefix, session.options.keyFormat));
-}
-
-class RestoreRun {
-  readonly #session: Session;
-  readonly #admin: AdminClient;
-  readonly #input: BackupInput;
-  readonly #keys: KeyMapping;
-  readonly #flags: RestoreFlags;
-  readonly #files: readonly RangeFile[];
-  readonly #progress: ProgressLine;
-
-  constructor(session: Session, admin: AdminClient, input: BackupInput, keys: KeyMapping, flags: RestoreFlags) {
-    this.#session = session;
-    this.#admin = admin;
-    this.#input = input;
-    this.#keys = keys;
-    this.#flags = flags;
-    this.#files = input.manifest.files.filter(({ range }) => keys.rangeOf(range) !== undefined);
-    this.#progress = new ProgressLine(session.io.stderr, session.options.quiet);
+  const result = await reporting(session, dir, (reported) =>
+    restoreBackup(admin, sourceOf(session, dir), { ...reported, ...settings }),
+  ).catch((error: unknown) => {
+    throw error instanceof RestoreConflictError ? conflictError(session, error) : error;
+  });
+  await printer.single(summarySingle(session, result, dryRun === true));
+  if (result.similarPrefixes !== undefined) {
+    const similar = keyTexts(session, result.similarPrefixes).join(', ');
+    const known = similar === '' ? '' : `; it has keys that start with ${similar}`;
+    await io.stderr.write(`warning: no key of the backup starts with ${flags.prefix}${known}\n`);
   }
-
-  async run(): Promise<ExitCode> {
-    const { dryRun, onConflict } = this.#flags;
-    const documents = await this.#planDocuments();
-    const restoreWantedGroups = await this.#prepareGroups();
-    // Comparing reads every file to its end, so it checks them, too.
-    const plan = dryRun === true || onConflict === 'refuse' ? await this.#put(true) : undefined;
-    if (plan === undefined) {
-      await this.#check();
+  if (dryRun === true) {
+    await printer.note('dry run: nothing was changed');
+    if (onConflict === 'refuse' && result.conflicts > 0) {
+      throw conflictError(session, result);
     }
-    const isRefused = onConflict === 'refuse' && plan !== undefined && plan.counts.conflicts > 0;
-    if (dryRun === true) {
-      const { count: applied, hasOthers } = await this.#applyDocuments(documents, true);
-      await this.#print(plan as PuttingBack, applied, await restoreWantedGroups(hasOthers));
-      await this.#session.printer.note('dry run: nothing was changed');
-    }
-    if (isRefused) {
-      throw this.#conflictError(plan);
-    }
-    if (dryRun === true) {
-      return EXIT_DONE;
-    }
-    await this.#audit();
-    const { count: applied, problems } = await this.#applyDocuments(documents, false);
-    // Where nothing is missing there is no need to look again.
-    const done = plan?.counts.written === 0 ? plan : await this.#write();
-    const groups = await restoreWantedGroups(false);
-    await this.#print(done, applied, groups);
-    for (const { part, error } of problems) {
-      await this.#session.io.stderr.write(
-        `the entries were restored, but the ${part} were not: ${error.message}\nnext: correct documents.yaml in the backup and pass it to "braid ctl apply -f" as an administrator${part === 'revocations' ? '' : ', or use --no-documents'}\n`,
-      );
-    }
-    const isPartly =
-      // An application that restores its own keys has no right to revoke certificates.
-      problems.some(({ error }) => this.#isAboutCluster || !(error instanceof PermissionDeniedError)) ||
-      groups.some(({ outcome }) => outcome === 'refused') ||
-      (onConflict === 'refuse' && done.counts.conflicts > 0);
-    return isPartly ? EXIT_PARTLY : EXIT_DONE;
+    return EXIT_DONE;
   }
-
-  get #limits(): { readonly timeoutMs: number; readonly signal: AbortSignal } {
-    return { timeoutMs: this.#session.options.timeout, signal: this.#session.signal };
-  }
-
-  /** Reads every file that is restored, before the first entry is written. */
-  async #check(): Promise<void> {
-    let entries = 0;
-    const total = this.#files.reduce((sum, file) => sum + file.entries, 0);
-    try {
-      for (const file of this.#files) {
-        await using reader = await this.#input.openRange(file);
-        await checkRange(reader, file, async (read) => {
-          this.#session.signal.throwIfAborted();
-          entries += read;
-          await this.#progress.update(() => ({
-            done: entries,
-            total,
-            unit: 'entries',
-            count: entries,
-            remark: 'checked',
-          }));
-        });
-      }
-    } finally {
-      await this.#progress.clear();
-    }
-  }
-
-  async #write(): Promise<PuttingBack> {
-    await splitAhead(this.#admin, this.#files, this.#keys, this.#limits).catch((error: unknown) => {
-      // A user may not list the regions. They then split as they grow.
-      if (!(error instanceof PermissionDeniedError)) {
-        throw error;
-      }
-    });
-    return this.#put(false);
-  }
-
-  async #put(isDryRun: boolean): Promise<PuttingBack> {
-    const { signal, options } = this.#session;
-    const total = this.#files.reduce((sum, file) => sum + file.entries, 0);
-    const progress = new ProgressLine(this.#session.io.stderr, options.quiet);
-    const { featureLevel } = await clusterLevel(this.#admin, this.#limits);
-    const putting: PuttingBack = new PuttingBack({
-      input: this.#input,
-      files: this.#files,
-      cluster: this.#admin.regionData(this.#limits),
-      keys: this.#keys,
-      onConflict: this.#flags.onConflict,
-      isGuarded: featureLevel >= STAMPED_LEVEL,
-      isDryRun,
-      concurrency: this.#flags.concurrency,
-      patience: new Patience(Math.max(PATIENCE_MS, options.timeout), signal),
-      signal,
-      onProgress: () =>
-        progress.update(() => {
-          const { entries, bytes } = putting.counts;
-          const remark = `${formatBytes(bytes)}  ${isDryRun ? 'compared' : 'restored'}`;
-          return { done: entries, total, unit: 'entries', count: entries, remark };
-        }),
-    });
-    try {
-      await putting.run();
-      return putting;
-    } catch (error) {
-      await progress.clear();
-      if (!isDryRun) {
-        await this.#session.printer.note(
-          `${formatNumberOf(putting.counts.written, 'entry', 'entries')} written; run the same command to restore the rest`,
-        );
-      }
-      throw error;
-    } finally {
-      await progress.clear();
-    }
-  }
-
-  /** Whether more than entries is restored: by default only with the whole backup. */
-  get #isAboutCluster(): boolean {
-    const { documents, toPrefix } = this.#flags;
-    return documents ?? (rangesEqual(this.#keys.range, FULL_RANGE) && toPrefix === undefined);
-  }
-
-  /** Reads the groups and looks at the cluster before anything is written. The result restores them afterwards. */
-  async #prepareGroups(): Promise<(willGetStreams: boolean) => Promise<readonly GroupOutcome[]>> {
-    const [admin, limits, { manifest }] = [this.#admin, this.#limits, this.#input];
-    const { groups: isWanted, toPrefix, dryRun } = this.#flags;
-    const groups = isWanted && this.#isAboutCluster ? await this.#input.groups() : [];
-    const isCopy = groups.length > 0 && toPrefix === undefined && (await isClusterEmpty(admin, limits));
-    return (willGetStreams) =>
-      restoreGroups(groups, { admin, limits, manifest, isCopy, isDryRun: dryRun === true, willGetStreams });
-  }
-
-  async #planDocuments(): Promise<DocumentPlan> {
-    const { documents } = this.#flags;
-    const text = await this.#input.documents();
-    if (text === undefined && documents === true) {
-      throw new UsageError('the backup has no documents', 'it was made with --no-documents; omit --documents');
-    }
-    const scope = documents === true ? 'all' : this.#isAboutCluster ? 'missing' : 'revocations';
-    const plan = await planDocuments(this.#admin, text ?? '', scope, this.#limits);
-    for (const note of plan.notes) {
-      await this.#session.printer.note(`${note}; --documents restores them`);
-    }
-    return plan;
-  }
-
-  /** Documents come before the entries, so that these go where they belong. A problem is an error if they were asked for. */
-  async #applyDocuments(plan: DocumentPlan, dryRun: boolean): Promise<RestoredDocuments> {
-    const restored = await restoreDocuments(this.#admin, plan, { ...this.#limits, dryRun });
-    if (this.#flags.documents === true && restored.problems[0] !== undefined) {
-      throw restored.problems[0].error;
-    }
-    return restored;
-  }
-
-  #audit(): Promise<void> {
-    const { clusterId, startedAtMs } = this.#input.manifest;
-    const { prefix, toPrefix, onConflict } = this.#flags;
-    const keys = prefix === undefined ? 'all keys' : `the prefix ${JSON.stringify(prefix)}`;
-    const target = toPrefix === undefined ? '' : ` under ${JSON.stringify(toPrefix)}`;
-    const backup = `the backup of cluster ${clusterId} from ${new Date(startedAtMs).toISOString()}`;
-    return this.#admin.auditRestore(
-      `${keys} of ${backup}${target}, with the conflict policy ${onConflict}`,
-      this.#limits,
+  for (const { part, error } of result.documentProblems) {
+    await io.stderr.write(
+      `the entries were restored, but the ${part} were not: ${error.message}\nnext: correct documents.yaml in the backup and pass it to "braid ctl apply -f" as an administrator${part === 'revocations' ? '' : ', or use --no-documents'}\n`,
     );
   }
-
-  #conflictError({ counts, conflictKeys }: PuttingBack): AppError {
-    const shown = conflictKeys.slice(0, 3).map((key) => formatKey(key, this.#session.options.keyFormat));
-    return new AppError(
-      'Refused',
-      counts.conflicts === 1
-        ? `the key ${shown.join('')} has another value in the cluster`
-        : `${formatCount(counts.conflicts)} keys have another value in the cluster, for example ${shown.join(', ')}`,
-      {
-        hint: 'nothing was written; choose --on-conflict keep, replace or newer, or restore under another prefix with --to-prefix',
-      },
-    );
-  }
-
-  async #print(
-    { counts, conflictKeys }: PuttingBack,
-    documents: number,
-    groups: readonly GroupOutcome[],
-  ): Promise<void> {
-    await this.#session.printer.single(
-      summarySingle(counts, {
-        isDryRun: this.#flags.dryRun === true,
-        conflictKeys: conflictKeys.map((key) => formatKey(key, this.#session.options.keyFormat)),
-        documents,
-        groups,
-        elapsedMs: this.#session.elapsedMs,
-      }),
-    );
-  }
+  return result.isPartial ? EXIT_PARTLY : EXIT_DONE;
 }
 
-interface SummaryFacts {
-  readonly isDryRun: boolean;
-  readonly conflictKeys: readonly string[];
-  readonly documents: number;
-  readonly groups: readonly GroupOutcome[];
-  readonly elapsedMs: number;
+const keyTexts = (session: Session, keys: readonly Uint8Array[]): string[] =>
+  keys.map((key) => formatKey(key, session.options.keyFormat));
+
+function conflictError(
+  session: Session,
+  { conflicts, conflictKeys }: Pick<RestoreResult, 'conflicts' | 'conflictKeys'>,
+): AppError {
+  const shown = keyTexts(session, conflictKeys.slice(0, 3)).join(', ');
+  return new AppError(
+    'Refused',
+    conflicts === 1
+      ? `the key ${shown} has another value in the cluster`
+      : `${formatCount(conflicts)} keys have another value in the cluster, for example ${shown}`,
+    {
+      hint: 'nothing was written; choose --on-conflict keep, replace or newer, or restore under another prefix with --to-prefix',
+    },
+  );
 }
 
-function summarySingle(counts: RestoreCounts, facts: SummaryFacts): Single {
-  const { isDryRun, conflictKeys, documents, groups, elapsedMs } = facts;
+const GROUP_OUTCOME_COLUMNS: readonly Column<GroupOutcome>[] = [
+  { head: 'group', cell: ({ name }) => name },
+  { head: 'outcome', cell: ({ outcome }) => outcome },
+  { head: 'remark', cell: ({ remark }) => remark },
+];
+
+function summarySingle(session: Session, result: RestoreResult, isDryRun: boolean): Single {
+  const { documents, groups } = result;
+  const { elapsedMs } = session;
   return {
     document: {
       kind: 'RestoreSummary',
       dryRun: isDryRun,
-      entries: counts.entries,
-      sizeBytes: counts.bytes,
-      written: counts.written,
-      writtenBytes: counts.writtenBytes,
-      same: counts.same,
-      expired: counts.expired,
-      conflicts: counts.conflicts,
-      kept: counts.kept,
-      conflictKeys,
+      entries: result.entries,
+      sizeBytes: result.bytes,
+      written: result.written,
+      writtenBytes: result.writtenBytes,
+      same: result.same,
+      expired: result.expired,
+      conflicts: result.conflicts,
+      kept: result.kept,
+      conflictKeys: keyTexts(session, result.conflictKeys),
       documents,
       groups,
       elapsedMs: Math.round(elapsedMs),
     },
     fields: [
-      { name: 'entries', value: formatCount(counts.entries) },
+      { name: 'entries', value: formatCount(result.entries) },
       {
         name: isDryRun ? 'would write' : 'written',
-        value: `${formatCount(counts.written)}, ${formatBytes(counts.writtenBytes)}`,
+        value: `${formatCount(result.written)}, ${formatBytes(result.writtenBytes)}`,
       },
-      { name: 'already present', value: formatCount(counts.same) },
-      { name: 'expired', value: formatCount(counts.expired) },
+      { name: 'already present', value: formatCount(result.same) },
+      { name: 'expired', value: formatCount(result.expired) },
       {
         name: 'conflicts',
-        value: counts.conflicts === 0 ? '0' : `${formatCount(counts.conflicts)}, ${formatCount(counts.kept)} kept`,
+        value: result.conflicts === 0 ? '0' : `${formatCount(result.conflicts)}, ${formatCount(result.kept)} kept`,
       },
       { name: 'documents', value: documents },
       { name: 'time', value: formatAge(elapsedMs) },

@@ -2,7 +2,7 @@
  * The result file of a benchmark: settings, machine, commit and one entry per run; and what is derived from it: medians
  * over rounds, ratios between two targets in one file, ratios between two files. Nothing here measures.
  */
-import { API_VERSION } from '../output/document.ts';
+import { API_VERSION } from '../../documents/export.ts';
 import { InputFileError } from '../failure.ts';
 import { type WorkloadName, type WorkloadSettings, WORKLOAD_NAMES } from './workload.ts';
 import type { LatencySummary, RunResult } from './driver.ts';

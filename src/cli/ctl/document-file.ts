@@ -3,7 +3,7 @@ import { readFile, stat } from 'node:fs/promises';
 import { decodeTextFile, TextEncodingError } from '../../base/text-file.ts';
 import { InputFileError, UsageError } from '../failure.ts';
 import { type CliIo, readAll } from '../io.ts';
-import { YamlError, parseYaml } from '../output/yaml-reader.ts';
+import { YamlError, parseYaml } from '../../documents/yaml-reader.ts';
 
 /** Largest file that is read. */
 export const DOCUMENT_FILE_BYTES_MAX: number = 4 * 1024 * 1024;

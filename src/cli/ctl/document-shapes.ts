@@ -1,5 +1,6 @@
 /** How documents look. In YAML and JSON a document has the words its authors write. */
 import type { DocumentInfo, DocumentResult } from '../../client/admin/documents.ts';
+import { exportedDocument } from '../../documents/export.ts';
 import { type Document, toPlainYaml } from '../output/document.ts';
 import { type Field, type ListShape, type Section, type Single, section } from '../output/printer.ts';
 import { formatAge, type KeyFormat } from '../text-form.ts';
@@ -123,13 +124,6 @@ export const plainDocument = ({ kind, metadata, spec, status }: DocumentInfo): D
   // Settings have neither an identity nor a status of their own.
   return metadata.uid === '' ? { kind, metadata: { name, resourceVersion }, spec } : { kind, metadata, spec, status };
 };
-
-/** What a file for `apply` needs: no status, no versions. */
-export const exportedDocument = ({ kind, metadata, spec, written }: DocumentInfo): Document => ({
-  kind,
-  metadata: { name: metadata.name },
-  spec: written ?? spec,
-});
 
 /** Everything known about a document. */
 export function fullDocument(document: DocumentInfo, format: KeyFormat): Document {

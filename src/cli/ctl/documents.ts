@@ -25,7 +25,7 @@ import { UsageError } from '../failure.ts';
 import { toPlainYaml } from '../output/document.ts';
 import { LIST_MODES, isMachineMode } from '../output/mode.ts';
 import type { Session } from '../session.ts';
-import { exportText, inApplyOrder, isWorthKeeping } from './document-export.ts';
+import { exportedDocument, exportText, inApplyOrder, isWorthKeeping } from '../../documents/export.ts';
 import { readDocuments } from './document-file.ts';
 import { printDocument, watchDocuments } from './document-watch.ts';
 import {
@@ -33,7 +33,6 @@ import {
   RESULT_SHAPE,
   documentName,
   documentSingle,
-  exportedDocument,
   fullDocument,
   lineDiff,
   specYaml,

@@ -3,8 +3,9 @@
  * that is no object is refused alone. Where values span lines, a broken one leaves no way to tell where the next
  * begins, so the file is refused as a whole.
  */
+import { shapeOf, stringEnd } from '../../base/json-shape.ts';
 import { InputFileError } from '../failure.ts';
-import { compactJson, fieldsOf, isJsonSpace, shapeOf, stringEnd } from './json-text.ts';
+import { compactJson, fieldsOf, isJsonSpace } from './json-text.ts';
 import { BLOCK_CHARS_MAX, COLUMNS_MAX, JSON_DEPTH_MAX, JSON_PARTS_MAX } from './limits.ts';
 import type { SourceLine } from './line-reader.ts';
 import { type SourceRecord, badLine, isFence, tooComplex } from './source-record.ts';

@@ -2,10 +2,10 @@
  * JSON as text. A number that goes through a double loses digits and its spelling, so fields are cut out of the text
  * that `JSON.parse` has already found valid, instead of being written again from what it returns.
  */
+import { stringEnd } from '../../base/json-shape.ts';
 import { TextBuilder } from './text-builder.ts';
 
 const QUOTE = 0x22;
-const BACKSLASH = 0x5c;
 const COMMA = 0x2c;
 const COLON = 0x3a;
 const OPEN_ARRAY = 0x5b;
@@ -14,20 +14,6 @@ const OPEN_OBJECT = 0x7b;
 const CLOSE_OBJECT = 0x7d;
 
 export const isJsonSpace = (code: number): boolean => code === 0x20 || code === 0x0a || code === 0x0d || code === 0x09;
-
-/** Where the text behind `at`, which is inside a string, leaves it: behind the closing quote; -1 when it does not. */
-export function stringEnd(text: string, at: number): number {
-  for (let end = text.indexOf('"', at); end >= 0; end = text.indexOf('"', end + 1)) {
-    let escapes = 0;
-    while (end - escapes > at && text.charCodeAt(end - escapes - 1) === BACKSLASH) {
-      escapes++;
-    }
-    if (escapes % 2 === 0) {
-      return end + 1;
-    }
-  }
-  return -1;
-}
 
 /**
  * Behind the object or array that a line begins with; `open` if it goes on in the next line, `broken` if it cannot,
@@ -52,38 +38,6 @@ export function firstValueEnd(line: string): number | 'open' | 'broken' {
     }
   }
   return 'open';
-}
-
-/** What decides the memory that `JSON.parse` takes. */
-export interface JsonShape {
-  readonly depth: number;
-  /** Objects and arrays. */
-  readonly containers: number;
-  /** Values and names, about. */
-  readonly parts: number;
-  /** Fields of the outermost object. */
-  readonly fields: number;
-}
-
-/** Takes no memory. The text need not be valid. */
-export function shapeOf(text: string): JsonShape {
-  const shape = { depth: 0, containers: 0, parts: 0, fields: 0 };
-  for (let at = 0, depth = 0; at >= 0 && at < text.length; ) {
-    const code = text.charCodeAt(at++);
-    if (code === QUOTE) {
-      at = stringEnd(text, at);
-    } else if (code === OPEN_OBJECT || code === OPEN_ARRAY) {
-      shape.depth = Math.max(shape.depth, ++depth);
-      shape.containers++;
-      shape.parts++;
-    } else if (code === CLOSE_OBJECT || code === CLOSE_ARRAY) {
-      depth--;
-    } else if (code === COMMA || code === COLON) {
-      shape.parts++;
-      shape.fields += Number(code === COLON && depth === 1);
-    }
-  }
-  return shape;
 }
 
 function skipSpace(text: string, at: number): number {

@@ -2,7 +2,7 @@
 import { EMPTY_BYTES, compareBytes, copyBytes, equalBytes, shortestSeparator } from '../../base/bytes.ts';
 import { type KeyRange, rangeContains } from '../../base/key-range.ts';
 import { seededRandom } from '../bench/workload.ts';
-import type { RegionLimits } from '../split-ahead.ts';
+import type { RegionLimits } from '../../client/admin/split-ahead.ts';
 
 const SAMPLES_MAX = 8_192;
 /** Regions are planned this full, like the parts of a split by size, so that an uneven sample causes no second split. */

@@ -9,7 +9,7 @@ import { EXIT_DONE, EXIT_INTERRUPTED, EXIT_PARTLY, type ExitCode, exitCodeOf } f
 import { InputFileError, UsageError } from '../failure.ts';
 import { ProgressLine } from '../output/progress.ts';
 import type { Session } from '../session.ts';
-import { regionLimitsOf, splitRegions } from '../split-ahead.ts';
+import { regionLimitsOf, splitRegions } from '../../client/admin/split-ahead.ts';
 import { formatCount, formatNumberOf } from '../text-form.ts';
 import { type CheckedFile, type Mapper, checkFile } from './check.ts';
 import { DumpedRowMapper } from './dumped-row.ts';

@@ -3,7 +3,7 @@ import { stat } from 'node:fs/promises';
 import { FULL_RANGE } from '../../base/key-range.ts';
 import { ENTRY_BYTES_MAX, KEY_BYTES_MAX } from '../../client/core/defaults.ts';
 import type { LoadSource } from '../../offline/load-write.ts';
-import { BackupInput, requireSameRange } from '../backup/input.ts';
+import { BackupReader } from '../../backup/reader.ts';
 import { InputFileError } from '../failure.ts';
 import { checkFile } from '../import/check.ts';
 import { DumpedRowMapper } from '../import/dumped-row.ts';
@@ -17,13 +17,13 @@ const TAR_MAGIC_AT = 257;
 /** @param name a path, or `-` for standard input @throws InputFileError */
 export async function openLoadSource(session: Session, name: string): Promise<LoadSource> {
   if (name !== '-' && (await stat(name).catch(() => undefined))?.isDirectory() === true) {
-    return ofBackup(await BackupInput.open(name));
+    return ofBackup(await BackupReader.open(name));
   }
   const file = await openSource(session.io, name);
   let source: LoadSource | undefined;
   try {
     if (await isArchive(file)) {
-      return ofBackup(await BackupInput.spool(file.content()));
+      return ofBackup(await BackupReader.open({ tar: file.content() }));
     }
     source = await ofRows(session, file);
     return source;
@@ -43,13 +43,11 @@ async function isArchive(file: ImportSource): Promise<boolean> {
   return false;
 }
 
-const ofBackup = (input: BackupInput): LoadSource => ({
+const ofBackup = (input: BackupReader): LoadSource => ({
   ranges: input.manifest.ranges,
   async *rows() {
     for (const file of input.manifest.files) {
-      await using reader = await input.openRange(file);
-      yield* reader.blocks();
-      requireSameRange(reader, file);
+      yield* input.blocks(file);
     }
   },
   [Symbol.asyncDispose]: () => input[Symbol.asyncDispose](),

@@ -2,9 +2,8 @@
  * The machine-readable face: JSON and YAML documents. Field names are API: they may be added to, never change meaning.
  * Ids are numbers, 64-bit values decimal strings, durations end in `Ms`, sizes in `Bytes`.
  */
-import { yamlText } from './yaml-text.ts';
-
-export const API_VERSION = 'braid/v1';
+import { API_VERSION } from '../../documents/export.ts';
+import { yamlText } from '../../documents/yaml-text.ts';
 
 /** A document's `kind` and fields; `apiVersion` is added on output. */
 export interface Document {

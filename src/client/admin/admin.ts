@@ -3,7 +3,7 @@
  * the call throws `RefusedError` and nothing has changed. A request that changes something is sent only once. If its response is lost, the
  * error says that the outcome is unknown.
  */
-import { sleep } from '../../env/clock.ts';
+import { type Clock, sleep } from '../../env/clock.ts';
 import type { UnaryMethod } from '../../rpc/method.ts';
 import { RpcError, RpcStatus } from '../../env/net.ts';
 import { unaryCall } from '../../rpc/call.ts';
@@ -296,6 +296,11 @@ export class AdminClient implements AsyncDisposable {
    */
   regionData(limits: Partial<RegionDataLimits> = {}): RegionData {
     return new RegionData(this.#core, { ...limits, timeoutMs: limits.timeoutMs ?? this.#core.options.timeoutMs });
+  }
+
+  /** @internal The clock of the connection, which is virtual in the simulator. */
+  get clock(): Clock {
+    return this.#core.env.clock;
   }
 
   /** The `host:port` of the PD leader, if the client knows it. */

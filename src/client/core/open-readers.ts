@@ -42,8 +42,8 @@ export class OpenReaders {
 
   /** Call this before the reader requests its timestamp. It ends at `dueMs` unless it is closed earlier. */
   open(dueMs: number): OpenReader {
-    const { clock, rng } = this.#env;
-    this.#client ||= 1 + rng.below(2 ** 26) * 2 ** 26 + rng.below(2 ** 26);
+    const { clock } = this.#env;
+    this.#client ||= this.#newClientId();
     this.#dueMs = this.#open.size === 0 ? dueMs : Math.max(this.#dueMs, dueMs);
     const reader: OpenReader = {
       sinceMs: clock.monoMs(),
@@ -79,10 +79,9 @@ export class OpenReaders {
     this.#isClaimed = isLasting(claim) && claim.client === this.#client;
   }
 
-  /** Leaves the last claim with PD until it expires. It ends all readers of this client. */
+  /** Leaves the last claim with PD until it expires. The open readers continue under a new id, so that no later claim replaces it. */
   abandon(): void {
-    this.stop();
-    this.#client = 0;
+    this.#client = this.#newClientId();
   }
 
   async withdraw(): Promise<void> {
@@ -97,6 +96,11 @@ export class OpenReaders {
       this.#env.clock.clearTimer(this.#timer);
       this.#timer = undefined;
     }
+  }
+
+  #newClientId(): number {
+    const { rng } = this.#env;
+    return 1 + rng.below(2 ** 26) * 2 ** 26 + rng.below(2 ** 26);
   }
 
   #repeatLater(): void {

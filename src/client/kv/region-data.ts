@@ -179,7 +179,7 @@ export class RegionData {
     return SafePointHold.open(this.#core, this.#callLimits());
   }
 
-  /** Lets the open holds of this client outlast it, for at most `transactions.history`. Call it only when the client has no other work. */
+  /** Keeps the history that this client holds now for at most `transactions.history` longer, even if it closes. Its readers stay open. */
   leaveHistory(): void {
     this.#core.timestamps.readers.abandon();
   }

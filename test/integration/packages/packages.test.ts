@@ -3,6 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
+import * as backup from '../../../src/backup/index.ts';
 import * as sdk from '../../../src/index.ts';
 import { skippedLines, stepsOf } from '../../support/manual-page.ts';
 import { ROOT, readText } from '../../tidy/source-tree.ts';
@@ -60,6 +61,26 @@ const typedRead = (name: string, pd: string): string => `
   // @ts-expect-error: were the types lost, this would pass
   const wrong: number = await texts.get('typed');
   console.log(wrong);`;
+
+/** The snapshot must survive a backup that fails, which leaves its claim on the history with PD, and one that succeeds. */
+const backupProgram = (pd: string): string => `
+  import { createRequire } from 'node:module';
+  import { connect, prefix, utf8 } from 'braidkv-client';
+  const loadsYaml = Object.keys(createRequire(import.meta.url).cache).some((path) => /node_modules.yaml/.test(path));
+  const { createBackup, restoreBackup, verifyBackup } = await import('braidkv-client/backup');
+  await using client = await connect({ pd: '${pd}', timeoutMs: 60_000, connectTimeoutMs: 60_000 });
+  const db = client.withCodec({ value: utf8 });
+  await db.admin().streams.create('saved', { range: prefix('saved/') });
+  await Promise.all([db.put('saved/a', 'text'), db.put('saved/b', 'text')]);
+  await using snapshot = await db.snapshot({ range: prefix('typed') });
+  await db.put('typed', 'changed');
+  const onEvent = ({ type }: { type: string }) => { if (type === 'progress') throw new Error('stop'); };
+  await createBackup(db, 'monday', { prefixes: ['saved/'], onEvent }).catch(() => {});
+  await createBackup(db, 'monday', { prefixes: ['saved/'] });
+  const { problems } = await verifyBackup('monday');
+  await db.deleteRange(prefix('saved/'));
+  const { written } = await restoreBackup(db, 'monday');
+  console.log(loadsYaml, problems.length, written, await db.get('saved/a'), await snapshot.get('typed'));`;
 
 const localCommand = (cwd: string): string => join(cwd, 'node_modules/.bin/braid');
 
@@ -163,7 +184,7 @@ test('require and import give the same exports, under their own names', () => {
   writeFileSync(join(fromTarball, 'both.cjs'), program);
   const others = ['startCluster', 'TestCluster', 'BraidLevel', 'KeyvBraid', 'braidDriver', 'default', 'BraidStore'];
   expect(run('node both.cjs', fromTarball).trim().split('\n').toSorted()).toEqual(
-    [...Object.keys(sdk), ...others].toSorted(),
+    [...Object.keys(sdk), ...Object.keys(backup), ...others].toSorted(),
   );
 });
 
@@ -193,12 +214,13 @@ test.each(bySoak(['commonjs'], ['commonjs', 'node16']))(
     const program = `
     import { type Braid, connect } from 'braidkv';
     import { startCluster } from 'braidkv/testing';
+    import { createBackup } from 'braidkv/backup';
     import { BraidLevel } from 'braidkv/level';
     import { KeyvBraid } from 'braidkv/keyv';
     import { BraidStore } from 'braidkv/express-session';
     // @ts-expect-error: were the types lost, this would pass
     const wrong = (db: Braid): Promise<number> => new BraidLevel(db).get('a');
-    console.log([connect, startCluster, BraidLevel, KeyvBraid, BraidStore].every(Boolean));`;
+    console.log([connect, startCluster, createBackup, BraidLevel, KeyvBraid, BraidStore].every(Boolean));`;
     writeFileSync(join(fromTarball, 'required.ts'), program);
     const flags = `--strict --skipDefaultLibCheck --module ${module} --target es2022 --lib es2022 --types node --typeRoots "$SOURCES/node_modules/@types"`;
     const line = `node_modules/.bin/tsc ${flags} required.ts && node --no-experimental-require-module required.js`;
@@ -243,6 +265,7 @@ test('the client alone brings neither servers nor storage engines, and runs the 
   expect(lostSources(join(cwd, 'node_modules/braidkv-client'))).toEqual([]);
   const pd = await startDev(cwd, localCommand(fromTarball));
   expect(runTyped(typedRead('braidkv-client', pd), cwd)).toBe('text\n');
+  expect(runTyped(backupProgram(pd), cwd)).toBe('false 0 2 text text\n');
 
   linkHosts(cwd, 'abstract-level');
   const examples = filesOf('docs/developing/adapters.md');

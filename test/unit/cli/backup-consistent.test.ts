@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
 import { type KeyRange, rangeContains } from '../../../src/base/key-range.ts';
-import { parseManifest } from '../../../src/cli/backup/format/manifest.ts';
+import { parseManifest } from '../../../src/backup/format/manifest.ts';
 import { ServerRefusedError } from '../../../src/client/core/errors.ts';
 import { backupDirectory, World } from './backup-world.ts';
 

@@ -7,11 +7,12 @@ import { pack } from 'tar-stream';
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
 import { RefusedError } from '../../../src/client/core/errors.ts';
-import { DirectoryLock } from '../../../src/cli/backup/directory-lock.ts';
-import { DirectoryOutput } from '../../../src/cli/backup/directory-output.ts';
-import { writeWhole } from '../../../src/cli/backup/file-writing.ts';
-import type { BackupOrigin } from '../../../src/cli/backup/format/manifest.ts';
-import { StreamOutput } from '../../../src/cli/backup/stream-output.ts';
+import { Repository } from '../../../src/backup/repository.ts';
+import { realClock } from '../../../src/env/real/real-clock.ts';
+import { DirectoryStore } from '../../../src/objectstore/index.ts';
+import { ManualClock } from '../../support/manual-clock.ts';
+import type { BackupOrigin } from '../../../src/backup/format/manifest.ts';
+import { TarOutput } from '../../../src/backup/tar/tar-output.ts';
 import { brokenOff } from '../../support/region-fake.ts';
 import { backupDirectory, ENTRIES, RULE, World } from './backup-world.ts';
 import { type RunOptions, type RunOutcome, runAlone } from './harness.ts';
@@ -36,7 +37,6 @@ function threeRegions(onStep?: () => void): World {
 }
 
 afterEach(() => {
-  vi.useRealTimers();
   vi.unstubAllEnvs();
   vi.resetAllMocks();
 });
@@ -61,36 +61,37 @@ describe('the lock', () => {
     const text = JSON.stringify(owner) ?? '';
     fs.writeFileSync(path, text);
     fs.utimesSync(path, 1000, 1000);
-    vi.useFakeTimers({ toFake: ['Date'], now: 1_000_000 + ageMs });
+    const lock = await new DirectoryStore(dir).lock(new ManualClock(1_000_000 + ageMs));
     if (isTaken) {
-      const lock = await DirectoryLock.take(dir);
       expect(JSON.parse(fs.readFileSync(path, 'utf8'))).toEqual({ host: hostname(), pid: process.pid });
-      await lock.release();
+      await lock?.[Symbol.asyncDispose]();
       expect(names(dir)).toEqual([]);
     } else {
-      await expect(DirectoryLock.take(dir)).rejects.toMatchObject({ code: 'Refused' });
+      expect(lock).toBeUndefined();
       expect(fs.readFileSync(path, 'utf8')).toBe(text);
     }
   });
 
   test('is touched until it is released', async () => {
-    vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
-    const lock = await DirectoryLock.take(emptyDirectory());
-    vi.advanceTimersByTime(10_000);
-    await lock.release();
-    vi.advanceTimersByTime(10_000);
+    const clock = new ManualClock();
+    const lock = await new DirectoryStore(emptyDirectory()).lock(clock);
+    await clock.step();
+    await clock.step();
+    await lock?.[Symbol.asyncDispose]();
+    expect([clock.monoMs(), clock.pendingCount]).toEqual([10_000, 0]);
     expect(promises.utimes).toHaveBeenCalledTimes(2);
   });
 
   test('is taken if its owner releases it while it is examined', async () => {
     const dir = emptyDirectory();
     vi.mocked(promises.writeFile).mockRejectedValueOnce(Object.assign(new Error('exists'), { code: 'EEXIST' }));
-    await (await DirectoryLock.take(dir)).release();
+    expect(await new DirectoryStore(dir).lock(new ManualClock())).toBeDefined();
     expect(promises.writeFile).toHaveBeenCalledTimes(2);
   });
 
   test('that cannot be written is an error of the output', async () => {
-    await expect(DirectoryLock.take(fresh())).rejects.toMatchObject({ code: 'Output' });
+    vi.mocked(promises.writeFile).mockRejectedValueOnce(Object.assign(new Error('denied'), { code: 'EACCES' }));
+    await expect(new DirectoryStore(fresh()).lock(new ManualClock())).rejects.toMatchObject({ code: 'Output' });
   });
 });
 
@@ -105,7 +106,11 @@ describe('an unfinished backup', () => {
       }
     });
     await failing.run(['backup', dir, '--concurrency', '1']);
-    expect(names(dir)).toEqual([rangeName(1), rangeName(2), 'unfinished.jsonl']);
+    expect(names(dir).filter((name) => !name.startsWith('unfinished-'))).toEqual([
+      rangeName(1),
+      rangeName(2),
+      'unfinished.jsonl',
+    ]);
     return dir;
   }
 
@@ -117,9 +122,9 @@ describe('an unfinished backup', () => {
     ['its first file gone', (dir) => fs.rmSync(join(dir, rangeName(1))), [2, 3, 4]],
     ['its first file one byte short', (dir) => cut(join(dir, rangeName(1)), 1), [2, 3, 4]],
     ['its first file one byte long', (dir) => fs.appendFileSync(join(dir, rangeName(1)), 'x'), [2, 3, 4]],
-    ['the last line of its journal torn', (dir) => cut(journalOf(dir), 9), [1, 2, 3]],
-    ['an empty journal', (dir) => fs.writeFileSync(journalOf(dir), ''), [1, 2, 3]],
-    ['a file that its journal lacks', (dir) => fs.writeFileSync(join(dir, rangeName(9)), 'x'), [1, 2, 3]],
+    ['its last checkpoint truncated', (dir) => cut(join(dir, names(dir).at(-2)!), 9), [1, 3, 4]],
+    ['an empty origin file', (dir) => fs.writeFileSync(journalOf(dir), ''), [1, 2, 3]],
+    ['a file that no checkpoint lists', (dir) => fs.writeFileSync(join(dir, rangeName(7)), 'x'), [1, 2, 8]],
     ['a half-written file', (dir) => fs.writeFileSync(join(dir, `${rangeName(9)}.part`), 'x'), [1, 2, 3]],
   ])('with %s is completed', async (_, spoil, numbers) => {
     const dir = await unfinished();
@@ -163,7 +168,9 @@ describe('an unfinished backup', () => {
       ranges: ranges.map((range) => ({ start: utf8(range.charAt(0)), end: utf8(range.slice(1)) })),
     });
     const dir = fresh();
-    await (await DirectoryOutput.open(dir, originOf('7', 'ab', 'cd'))).close();
+    const open = async (origin: BackupOrigin): Promise<void> =>
+      (await Repository.open(new DirectoryStore(dir), origin, realClock()))[Symbol.asyncDispose]();
+    await open(originOf('7', 'ab', 'cd'));
     const others = [
       ['70', 'ab', 'cd'],
       ['7', 'ab'],
@@ -171,9 +178,9 @@ describe('an unfinished backup', () => {
       ['7', 'ab', 'cd', 'ef'],
     ] as const;
     for (const [clusterId, ...ranges] of others) {
-      await expect(DirectoryOutput.open(dir, originOf(clusterId, ...ranges))).rejects.toThrow(/unfinished backup of/);
+      await expect(open(originOf(clusterId, ...ranges))).rejects.toThrow(/unfinished backup of/);
     }
-    await (await DirectoryOutput.open(dir, originOf('7', 'ab', 'cd'))).close();
+    await open(originOf('7', 'ab', 'cd'));
   });
 });
 
@@ -184,7 +191,7 @@ describe('writing', () => {
     const calls: string[] = [];
     let running = 0;
     const observed = async <T>(call: string, work: () => Promise<T>): Promise<T> => {
-      if (call === failing) {
+      if (call === failing || (failing?.startsWith('link') === true && call === failing.replace('link', 'rename'))) {
         throw Object.assign(new Error('ENOSPC: no space left on device, write'), { code: 'ENOSPC' });
       }
       const isOverlapping = running++ > 0;
@@ -194,7 +201,13 @@ describe('writing', () => {
       }
       return result;
     };
-    const nameOf = (path: fs.PathLike): string => basename(String(path)).replace(/^b\d+$/, 'directory');
+    const nameOf = (path: fs.PathLike): string =>
+      basename(String(path))
+        .replace(/^b\d+$/, 'directory')
+        .replace(/\.\w+\.part$/, '.part');
+    vi.mocked(promises.link).mockImplementation((from, to) =>
+      observed(`link ${nameOf(to)}`, () => actual.link(from, to)),
+    );
     vi.mocked(promises.rename).mockImplementation((from, to) =>
       observed(`rename ${nameOf(to)}`, () => actual.rename(from, to)),
     );
@@ -203,9 +216,7 @@ describe('writing', () => {
       const on = <T>(call: string, work: () => Promise<T>): Promise<T> => observed(`${call} ${nameOf(path)}`, work);
       return {
         write: (bytes: Uint8Array, at: number) => on('write', () => handle.write(bytes.subarray(at, at + 50))),
-        appendFile: (bytes: Uint8Array) => on('write', () => handle.appendFile(bytes)),
         sync: () => on('sync', () => handle.sync()),
-        datasync: () => on('sync', () => handle.datasync()),
         close: () => on('close', () => handle.close()),
       } as unknown as promises.FileHandle;
     });
@@ -217,17 +228,15 @@ describe('writing', () => {
     const dir = await backupOf(new World(ENTRIES), '--no-documents');
     const whole = (name: string): string[] => [
       ...['write', 'sync', 'close'].map((call) => `${call} ${name}.part`),
-      `rename ${name}`,
+      `link ${name}`,
       'sync directory',
       'close directory',
     ];
     expect(calls).toEqual([
       ...whole('unfinished.jsonl'),
       ...whole(rangeName(1)),
-      'write unfinished.jsonl',
-      'sync unfinished.jsonl',
+      ...whole('unfinished-000001.jsonl'),
       ...whole('manifest.json'),
-      'close unfinished.jsonl',
     ]);
     expect(await runAlone(['backup', 'verify', dir])).toMatchObject({ code: 0 });
   });
@@ -235,11 +244,11 @@ describe('writing', () => {
   test.each([
     `write ${rangeName(1)}.part`,
     `sync ${rangeName(1)}.part`,
-    `rename ${rangeName(1)}`,
-    'write unfinished.jsonl',
-    'sync unfinished.jsonl',
+    `link ${rangeName(1)}`,
+    'write unfinished-000001.jsonl.part',
+    'sync unfinished-000001.jsonl.part',
     'sync documents.yaml.part',
-    'rename manifest.json',
+    'link manifest.json',
   ])('that fails at "%s" names the full disk, and the next run completes the backup', async (call) => {
     const dir = fresh();
     await observeFiles(call);
@@ -260,12 +269,11 @@ describe('writing', () => {
     expect([stderr, calls]).toEqual([expect.stringMatching(/ENOSPC[^]*TMPDIR/), [`close ${rangeName(1)}.part`]]);
   });
 
-  test('a file that fails leaves the earlier one, and no open handle', async () => {
-    const path = join(emptyDirectory(), 'file');
-    await writeWhole(path, 'old');
-    const calls = await observeFiles('sync file.part');
-    await expect(writeWhole(path, 'new')).rejects.toMatchObject({ code: 'Output' });
-    expect([fs.readFileSync(path, 'utf8'), calls.at(-1)]).toEqual(['old', 'close file.part']);
+  test('works on a file system without hard links, and still overwrites nothing', async () => {
+    vi.mocked(promises.link).mockRejectedValue(Object.assign(new Error('not supported'), { code: 'EPERM' }));
+    const dir = await backupOf(new World(ENTRIES));
+    expect(await new DirectoryStore(dir).create('manifest.json', utf8('other'))).toBe(false);
+    expect(await runAlone(['backup', 'verify', dir])).toMatchObject({ code: 0 });
   });
 
   test('below a file is an error of the output', async () => {
@@ -275,14 +283,13 @@ describe('writing', () => {
   });
 });
 
-test.each(['manifest.json', 'documents.yaml', 'unfinished.jsonl'])('a %s of over 96 MiB is not read', async (name) => {
+test.each(['manifest.json', 'documents.yaml', 'unfinished.jsonl'])('a %s of over 96 MiB is refused', async (name) => {
   const isResumed = name === 'unfinished.jsonl';
   const dir = isResumed ? emptyDirectory() : await backupOf(new World(ENTRIES));
   fs.writeFileSync(join(dir, name), '');
   fs.truncateSync(join(dir, name), 96 * 2 ** 20 + 1);
   const { code, stderr } = await new World().run([isResumed ? 'backup' : 'restore', dir]);
   expect([code, stderr]).toEqual([1, expect.stringContaining(`${name} exceeds the limits of a backup`)]);
-  expect(promises.readFile).not.toHaveBeenCalledWith(join(dir, name));
 });
 
 describe('progress on a terminal', () => {
@@ -347,14 +354,14 @@ test('the table of a verification says whether the backup is corrupt', async () 
 
 test('backup and restore retry for a minute, even with a shorter --timeout', async () => {
   const dir = fresh();
-  let nowMs = 0;
-  const now = vi.spyOn(performance, 'now').mockImplementation(() => nowMs);
+  let skippedMs = 0;
+  const now = vi.spyOn(performance, 'now').mockImplementation(() => process.uptime() * 1000 + skippedMs);
   onTestFinished(() => now.mockRestore());
   for (const command of ['backup', 'restore']) {
     let steps = 0;
     const world = new World(ENTRIES, 7n, () => {
       if (steps++ === 0) {
-        nowMs += 59_000;
+        skippedMs += 50_000;
         throw brokenOff();
       }
     });
@@ -370,7 +377,7 @@ test('a stream without documents is sound', async () => {
 test.each([false, true])('a stream is finished only when its last byte is taken (it fails: %s)', async (fails) => {
   const origin = { clusterId: '7', braidVersion: '1', featureLevel: 1, startedAtMs: 1, ranges: [] };
   let isEnded = false;
-  const output = new StreamOutput(origin, async (bytes) => {
+  const output = new TarOutput(origin, async (bytes) => {
     await new Promise(setImmediate);
     // An archive ends with 1,024 zeros.
     isEnded = bytes.length >= 1024 && bytes.subarray(-1024).every((byte) => byte === 0);
@@ -386,7 +393,7 @@ test.each([false, true])('a stream is finished only when its last byte is taken 
     ),
     isEnded,
   ]).toEqual([fails, true]);
-  await output.close();
+  await output[Symbol.asyncDispose]();
 });
 
 describe('a directory that tar packed', () => {

@@ -6,10 +6,10 @@ import { positionBehind } from '../../../src/changestream/position.ts';
 import type { AdminClient } from '../../../src/client/admin/admin.ts';
 import { OperatorFailedError, PermissionDeniedError, RefusedError } from '../../../src/client/core/errors.ts';
 import { contentSingle } from '../../../src/cli/backup/content.ts';
-import { estimateBytes } from '../../../src/cli/backup/estimate.ts';
-import type { Manifest, RangeFile } from '../../../src/cli/backup/format/manifest.ts';
-import { KeyMapping } from '../../../src/cli/backup/key-mapping.ts';
-import { bordersOf, splitAhead } from '../../../src/cli/backup/split-ahead.ts';
+import { estimateBytes } from '../../../src/backup/create/estimate.ts';
+import type { Manifest, RangeFile } from '../../../src/backup/format/manifest.ts';
+import { KeyMapping } from '../../../src/backup/restore/key-mapping.ts';
+import { boundariesOf, splitAhead } from '../../../src/backup/restore/boundaries.ts';
 import { brokenOff } from '../../support/region-fake.ts';
 import { backupDirectory, ENTRIES, NEVER, RULE, World } from './backup-world.ts';
 
@@ -170,7 +170,7 @@ describe('splitting ahead of a restore', () => {
   }
 
   test('draws a boundary after a third of a region, and never inside a region of the backup', () => {
-    const borders = (files: RangeFile[], keys = ALL_KEYS): string[] => bordersOf(files, keys, 30).map(fromUtf8);
+    const borders = (files: RangeFile[], keys = ALL_KEYS): string[] => boundariesOf(files, keys, 30).map(fromUtf8);
     expect(borders(filesOf(4, 10))).toEqual(['k101', 'k102', 'k103']);
     expect(borders(filesOf(5, 9))).toEqual(['k102', 'k104']);
     expect(borders(filesOf(4, 10, (i) => Number(i > 2)))).toEqual(['k103']);

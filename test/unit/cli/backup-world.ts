@@ -8,8 +8,10 @@ import { FULL_RANGE } from '../../../src/base/key-range.ts';
 import type { AdminClient } from '../../../src/client/admin/admin.ts';
 import type { DocumentInfo } from '../../../src/client/admin/documents.ts';
 import { RefusedError } from '../../../src/client/core/errors.ts';
-import { Patience } from '../../../src/cli/backup/patience.ts';
+import { RetryBudget } from '../../../src/backup/retry-budget.ts';
+import { realClock } from '../../../src/env/real/real-clock.ts';
 import type { Connector } from '../../../src/cli/session.ts';
+import { InstantClock } from '../../support/instant-clock.ts';
 import { RegionFake } from '../../support/region-fake.ts';
 import { type RunOptions, type RunOutcome, runWith } from './harness.ts';
 
@@ -24,8 +26,7 @@ export const RULE: DocumentInfo = {
 export const NEVER: AbortSignal = new AbortController().signal;
 
 /** Retries without waiting and never gives up. */
-export const endlessPatience = (): Patience =>
-  new Patience(1, NEVER, { nowMs: () => 0, wait: () => Promise.resolve() });
+export const endlessRetries = (): RetryBudget => new RetryBudget(new InstantClock(), Infinity);
 
 export class World {
   readonly regions: RegionFake;
@@ -47,10 +48,11 @@ export class World {
     }
   }
 
-  run(args: readonly string[], options?: RunOptions): Promise<RunOutcome> {
+  admin(): AdminClient {
     const { clusterId, featureLevel } = this;
     const admin = {
       clusterId,
+      clock: realClock(),
       withActor: () => admin,
       auditRestore: () => Promise.resolve(),
       status: () =>
@@ -77,9 +79,13 @@ export class World {
       close: () => Promise.resolve(),
       ...this.overrides,
     };
+    return admin as unknown as AdminClient;
+  }
+
+  run(args: readonly string[], options?: RunOptions): Promise<RunOutcome> {
     const connector: Connector = {
       data: () => Promise.reject(new Error('not needed')),
-      admin: () => Promise.resolve(admin as unknown as AdminClient),
+      admin: () => Promise.resolve(this.admin()),
     };
     return runWith(connector, args, options);
   }

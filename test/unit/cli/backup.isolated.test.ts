@@ -5,7 +5,7 @@ import { describe, expect, test } from 'vitest';
 import { parse } from 'yaml';
 import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import { RefusedError, UnavailableError } from '../../../src/client/core/errors.ts';
-import { StreamOutput } from '../../../src/cli/backup/stream-output.ts';
+import { TarOutput } from '../../../src/backup/tar/tar-output.ts';
 import { OutputError } from '../../../src/cli/io.ts';
 import { COMMON_MODES } from '../../../src/cli/output/mode.ts';
 import type { Connector } from '../../../src/cli/session.ts';
@@ -165,7 +165,7 @@ describe('verify', () => {
   test('says what something else is', async () => {
     const file = join(directory, 'a-file');
     writeFileSync(file, 'x');
-    expect((await runAlone(['backup', 'verify', file])).stderr).toContain('it is a file');
+    expect((await runAlone(['backup', 'verify', file])).stderr).toContain(`${file} is not a backup`);
     expect((await runAlone(['backup', 'verify', join(directory, 'nowhere')])).stderr).toContain('no such directory');
     expect((await runAlone(['backup', 'verify', directory])).stderr).toContain('holds no backup');
     expect((await runAlone(['backup', 'verify', '-'], { stdin: '' })).stderr).toContain('the stream is empty');
@@ -249,6 +249,25 @@ describe('restore', () => {
     expect(to.regions.content()).toHaveLength(90);
   });
 
+  test('warns, even with -q, of a prefix that matches nothing, and names those that do', async () => {
+    const dir = await backupOf(new World(ENTRIES));
+    expect(await new World().run(['restore', dir, '--prefix', 'usr:', '-q'])).toMatchObject({
+      code: 0,
+      stderr: 'warning: no key of the backup starts with usr:; it has keys that start with user:, a, b\n',
+    });
+  });
+
+  test('and verify take the file that "backup -" wrote', async () => {
+    const file = `${fresh()}.tar`;
+    const { stdoutBytes } = await new World(ENTRIES).run(['backup', '-']);
+    writeFileSync(file, stdoutBytes);
+    const to = new World();
+    expect([(await runAlone(['backup', 'verify', file])).code, (await to.run(['restore', file])).code]).toEqual([0, 0]);
+    expect(to.content()).toEqual(ENTRIES);
+    truncateSync(file, 600);
+    expect((await to.run(['restore', file])).stderr).toContain(`${file} is not a backup, or is corrupt or truncated`);
+  });
+
   test('puts one prefix under another one', async () => {
     const dir = await backupOf(new World(ENTRIES));
     const to = new World({ 'user:ada': 'mine' });
@@ -304,7 +323,7 @@ describe('restore', () => {
     try {
       const { code, stderr } = await new World().run(['restore', '-'], { stdin: stdoutBytes });
       expect(code).toBe(1);
-      expect(stderr).toMatch(/cannot be copied to .*nowhere: ENOENT \(Output\)\nnext: {2}set TMPDIR/);
+      expect(stderr).toMatch(/cannot be unpacked, because .*nowhere .*\(ENOENT\) \(Output\)\nnext: {2}set TMPDIR/);
     } finally {
       if (before === undefined) {
         delete process.env['TMPDIR'];
@@ -328,16 +347,15 @@ describe('restore', () => {
 
 test('a stream that nobody takes ends with the reason', async () => {
   const full = new OutputError(new Error('ENOSPC: no space left on device, write'));
-  const output = new StreamOutput(
-    { clusterId: '7', braidVersion: '0', featureLevel: 0, startedAtMs: 0, ranges: [] },
-    () => Promise.reject(full),
+  const output = new TarOutput({ clusterId: '7', braidVersion: '0', featureLevel: 0, startedAtMs: 0, ranges: [] }, () =>
+    Promise.reject(full),
   );
   await expect(
     (async () => {
       for (let i = 0; i < 100; i++) {
-        await output.writeDocuments('x'.repeat(100_000));
+        await output.writeText('documents.yaml', 'x'.repeat(100_000));
       }
     })(),
   ).rejects.toBe(full);
-  await output.close();
+  await output[Symbol.asyncDispose]();
 });

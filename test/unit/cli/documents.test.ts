@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { afterAll, describe, expect, test } from 'vitest';
 import { lineDiff } from '../../../src/cli/ctl/document-shapes.ts';
 import { toPlainYaml } from '../../../src/cli/output/document.ts';
-import { parseYaml, YamlError } from '../../../src/cli/output/yaml-reader.ts';
+import { parseYaml, YamlError } from '../../../src/documents/yaml-reader.ts';
 import { FakeDocuments } from './fake-documents.ts';
 import { runAlone } from './harness.ts';
 

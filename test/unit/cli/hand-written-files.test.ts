@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, test } from 'vitest';
 import { loadContexts } from '../../../src/cli/contexts.ts';
-import { parseYaml, YAML_ALIASES_MAX, YAML_DEPTH_MAX, YAML_TOKENS_MAX } from '../../../src/cli/output/yaml-reader.ts';
+import { parseYaml, YAML_ALIASES_MAX, YAML_DEPTH_MAX, YAML_TOKENS_MAX } from '../../../src/documents/yaml-reader.ts';
 import { loadStoreConfig } from '../../../src/server/config.ts';
 import { FakeDocuments } from './fake-documents.ts';
 import { runAlone } from './harness.ts';

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { parse } from 'yaml';
-import { yamlText } from '../../../src/cli/output/yaml-text.ts';
+import { yamlText } from '../../../src/documents/yaml-text.ts';
 
 // Each is something else than text for readers of YAML 1.1 or 1.2.
 test.each(

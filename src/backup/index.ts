@@ -1,0 +1,23 @@
+/** `braidkv/backup`: creates, verifies and restores backups. `braid backup` and `braid restore` call these functions. */
+export {
+  DirectoryStore,
+  type ObjectContent,
+  type ObjectInfo,
+  ObjectNotFoundError,
+  ObjectReadError,
+  type ObjectStore,
+  ObjectWriteError,
+} from '../objectstore/index.ts';
+export type { BackupClient } from './cluster.ts';
+export { type BackupOptions, type BackupTarget, createBackup, type TarTarget } from './create/create.ts';
+export { BackupError, type BackupProblem, RestoreConflictError } from './errors.ts';
+export type { BackupEvent, Phase, Progress, RunOptions } from './events.ts';
+export type { Manifest, RangeFile } from './format/manifest.ts';
+export type { BackupSource } from './reader.ts';
+export type { DocumentProblem } from './restore/documents.ts';
+export type { ConflictPolicy } from './restore/entry-restorer.ts';
+export type { GroupOutcome } from './restore/groups.ts';
+export type { RestoreOptions, RestoreResult } from './restore/options.ts';
+export { restoreBackup } from './restore/restore.ts';
+export type { TarSource } from './tar/read-tar.ts';
+export { type Verification, verifyBackup } from './verify.ts';

@@ -1,0 +1,72 @@
+/** The second half of a restore. It executes a plan, or in a dry run asks the cluster what that would do. */
+import { escapeKey } from '../../base/bytes.ts';
+import { isoTime } from '../../base/iso-time.ts';
+import { PermissionDeniedError } from '../../client/core/errors.ts';
+import { RestoreConflictError } from '../errors.ts';
+import { splitAhead } from './boundaries.ts';
+import { restoreDocuments } from './documents.ts';
+import { restoreGroups } from './groups.ts';
+import { type EntryReport, passOverEntries, type RestoreJob } from './job.ts';
+import type { RestoreResult } from './options.ts';
+import type { RestorePlan } from './plan.ts';
+import { similarPrefixes } from './similar-prefixes.ts';
+
+export async function applyRestore(job: RestoreJob, plan: RestorePlan): Promise<RestoreResult> {
+  const { cluster, backup, options, onConflict, keys } = job;
+  const { admin, limits } = cluster;
+  const { comparison } = plan;
+  const isDryRun = options.dryRun === true;
+  if (!isDryRun) {
+    if (onConflict === 'refuse' && comparison !== undefined && comparison.counts.conflicts > 0) {
+      throw new RestoreConflictError(comparison.counts.conflicts, comparison.conflictKeys);
+    }
+    await admin.auditRestore(auditText(job), limits);
+  }
+  // Documents come before the entries, so that Partitions and placement rules decide where those are stored.
+  const documents = await restoreDocuments(admin, plan.documents, { ...limits, dryRun: isDryRun });
+  if (options.documents === true && documents.problems[0] !== undefined) {
+    throw documents.problems[0].error;
+  }
+  const isComparisonFinal = comparison !== undefined && (isDryRun || comparison.counts.written === 0);
+  const { counts, conflictKeys } = isComparisonFinal ? comparison : await writeEntries(job);
+  const groups = await restoreGroups(plan.groups, {
+    admin,
+    limits,
+    manifest: backup.manifest,
+    isExactCopy: plan.isExactCopy,
+    isDryRun,
+    willGetStreams: isDryRun && documents.hasOthers,
+  });
+  const isPartial =
+    // An application that restores its own keys has no right to revoke certificates.
+    documents.problems.some(({ error }) => job.includesMetadata || !(error instanceof PermissionDeniedError)) ||
+    groups.some(({ outcome }) => outcome === 'refused') ||
+    (onConflict === 'refuse' && counts.conflicts > 0);
+  const isPrefixAbsent = keys.from.length > 0 && counts.entries === 0;
+  return {
+    ...counts,
+    conflictKeys,
+    documents: documents.count,
+    documentProblems: documents.problems,
+    groups,
+    isPartial,
+    similarPrefixes: isPrefixAbsent ? await similarPrefixes(backup, keys.from, options.signal) : undefined,
+  };
+}
+
+async function writeEntries(job: RestoreJob): Promise<EntryReport> {
+  await splitAhead(job.cluster.admin, job.files, job.keys, job.cluster.limits).catch((error: unknown) => {
+    // A user may not list the regions. They then split as they grow.
+    if (!(error instanceof PermissionDeniedError)) {
+      throw error;
+    }
+  });
+  return passOverEntries(job, 'restore');
+}
+
+function auditText({ backup, options, onConflict, keys }: RestoreJob): string {
+  const { clusterId, startedAtMs } = backup.manifest;
+  const selection = options.prefix === undefined ? 'all keys' : `the prefix ${JSON.stringify(escapeKey(keys.from))}`;
+  const target = options.toPrefix === undefined ? '' : ` under ${JSON.stringify(escapeKey(keys.to))}`;
+  return `${selection} of the backup of cluster ${clusterId} from ${isoTime(startedAtMs)}${target}, with the conflict policy ${onConflict}`;
+}

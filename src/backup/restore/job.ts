@@ -1,0 +1,57 @@
+/** What the two halves of a restore share: its inputs, and the pass over its entries. */
+import { STAMPED_LEVEL } from '../../meta/feature-level.ts';
+import type { Cluster } from '../cluster.ts';
+import { inPhase } from '../events.ts';
+import { countEntries, type RangeFile } from '../format/manifest.ts';
+import type { BackupReader } from '../reader.ts';
+import { type ConflictPolicy, EntryRestorer } from './entry-restorer.ts';
+import type { KeyMapping } from './key-mapping.ts';
+import type { RestoreOptions } from './options.ts';
+
+/** What a restore reads. Anything that yields sorted entries for the files of a manifest can take the place of a backup. */
+export type RestoreSource = Pick<BackupReader, 'manifest' | 'blocks' | 'documents' | 'groups'>;
+
+export interface RestoreJob {
+  readonly cluster: Cluster;
+  readonly backup: RestoreSource;
+  readonly options: RestoreOptions;
+  readonly onConflict: ConflictPolicy;
+  readonly keys: KeyMapping;
+  /** The files that can contain selected keys. */
+  readonly files: readonly RangeFile[];
+  /** Whether users, the other documents and task groups are restored besides entries and revocations. */
+  readonly includesMetadata: boolean;
+}
+
+export type EntryReport = Pick<EntryRestorer, 'counts' | 'conflictKeys'>;
+
+/** Compares the selected entries with the cluster. The phase `restore` also writes the missing ones. */
+export async function passOverEntries(job: RestoreJob, phase: 'compare' | 'restore'): Promise<EntryReport> {
+  const { cluster, backup, options, onConflict, keys, files } = job;
+  const totalEntries = countEntries(files);
+  let restorer: EntryRestorer | undefined;
+  try {
+    return await inPhase(phase, options, async (report) => {
+      restorer = new EntryRestorer({
+        backup,
+        files,
+        cluster: cluster.data,
+        keys,
+        onConflict,
+        hasConditionalWrites: cluster.featureLevel >= STAMPED_LEVEL,
+        isDryRun: phase === 'compare',
+        concurrency: cluster.concurrency,
+        retryBudget: cluster.newRetryBudget(),
+        signal: options.signal,
+        onProgress: ({ entries, bytes }) => report({ entries, bytes, totalEntries }),
+      });
+      await restorer.run();
+      return restorer;
+    });
+  } catch (error) {
+    if (phase === 'restore') {
+      await options.onEvent?.({ type: 'partly-restored', written: restorer?.counts.written ?? 0 });
+    }
+    throw error;
+  }
+}

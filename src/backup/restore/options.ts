@@ -1,0 +1,37 @@
+/** The options and the result of a restore. */
+import type { ClusterOptions } from '../cluster.ts';
+import type { DocumentProblem } from './documents.ts';
+import type { ConflictPolicy, RestoreCounts } from './entry-restorer.ts';
+import type { GroupOutcome } from './groups.ts';
+
+export interface RestoreOptions extends ClusterOptions {
+  /** Restores only the keys with this prefix. */
+  readonly prefix?: string | Uint8Array | undefined;
+  /** Replaces `prefix` in the restored keys. */
+  readonly toPrefix?: string | Uint8Array | undefined;
+  /** What happens to a key that has another value in the cluster. The default, `refuse`, writes nothing at all then. */
+  readonly onConflict?: ConflictPolicy | undefined;
+  /**
+   * By default, a restore of the whole backup creates the users that the cluster lacks, and the other documents if the cluster has
+   * none. True restores all documents, and false omits them and the task groups. Revocations are always restored.
+   */
+  readonly documents?: boolean | undefined;
+  /** False omits the task groups. */
+  readonly groups?: boolean | undefined;
+  /** Writes nothing, and returns what a restore would do. Conflicts are then counted, and not thrown. */
+  readonly dryRun?: boolean | undefined;
+}
+
+export interface RestoreResult extends Readonly<RestoreCounts> {
+  /** The first ten keys that have another value in the cluster. */
+  readonly conflictKeys: readonly Uint8Array[];
+  /** The number of documents that were applied. */
+  readonly documents: number;
+  /** The documents that the cluster refused. The entries are restored nevertheless. */
+  readonly documentProblems: readonly DocumentProblem[];
+  readonly groups: readonly GroupOutcome[];
+  /** Some documents or task groups were refused, or another writer caused a conflict under the policy `refuse`. */
+  readonly isPartial: boolean;
+  /** Defined if `prefix` matches no key of the backup: up to five prefixes that do, the most similar one first. */
+  readonly similarPrefixes: readonly Uint8Array[] | undefined;
+}

@@ -1,0 +1,56 @@
+/** The first half of a restore. It reads and checks everything that will be restored, and writes nothing. */
+import { BackupError } from '../errors.ts';
+import { inPhase } from '../events.ts';
+import type { BackedUpGroup } from '../format/groups-file.ts';
+import { countEntries } from '../format/manifest.ts';
+import { type DocumentPlan, planDocuments } from './documents.ts';
+import { isClusterEmpty } from './groups.ts';
+import { type EntryReport, passOverEntries, type RestoreJob } from './job.ts';
+
+export interface RestorePlan {
+  readonly documents: DocumentPlan;
+  readonly groups: readonly BackedUpGroup[];
+  /** The cluster is empty and the keys keep their names, so it will hold nothing that the backup lacks. Known only if there are groups. */
+  readonly isExactCopy: boolean;
+  /** What would happen to the entries. It is computed only for a dry run and for the policy `refuse`, because it reads the cluster. */
+  readonly comparison: EntryReport | undefined;
+}
+
+export async function planRestore(job: RestoreJob): Promise<RestorePlan> {
+  const { cluster, backup, options } = job;
+  const documents = await selectDocuments(job);
+  const groups = options.groups !== false && job.includesMetadata ? await backup.groups() : [];
+  const isExactCopy = groups.length > 0 && options.toPrefix === undefined && (await isClusterEmpty(cluster.data));
+  if (options.dryRun === true || job.onConflict === 'refuse') {
+    // The comparison reads every file to its end, so it also checks them.
+    return { documents, groups, isExactCopy, comparison: await passOverEntries(job, 'compare') };
+  }
+  await checkFiles(job);
+  return { documents, groups, isExactCopy, comparison: undefined };
+}
+
+async function selectDocuments({ cluster, backup, options, includesMetadata }: RestoreJob): Promise<DocumentPlan> {
+  const text = await backup.documents();
+  if (text === undefined && options.documents === true) {
+    throw new BackupError('no-documents', 'the backup has no documents');
+  }
+  const scope = options.documents === true ? 'all' : includesMetadata ? 'missing' : 'revocations';
+  const plan = await planDocuments(cluster.admin, text ?? '', scope, cluster.limits);
+  for (const reason of plan.notes) {
+    await options.onEvent?.({ type: 'documents-skipped', reason });
+  }
+  return plan;
+}
+
+function checkFiles({ backup, files, options }: RestoreJob): Promise<void> {
+  return inPhase('check', options, async (report) => {
+    const totalEntries = countEntries(files);
+    let entries = 0;
+    for (const file of files) {
+      for await (const block of backup.blocks(file)) {
+        entries += block.length;
+        await report({ entries, totalEntries });
+      }
+    }
+  });
+}

@@ -1,0 +1,84 @@
+/** Splits regions before a bulk load, so that the load is spread from the start and no store has to find the boundaries. */
+import { compareBytes } from '../../base/bytes.ts';
+import { isBeforeEnd, type KeyRange } from '../../base/key-range.ts';
+import { MIB } from '../../base/units.ts';
+import type { AdminClient } from './admin.ts';
+import { OperatorFailedError, PermissionDeniedError, RefusedError } from '../core/errors.ts';
+import type { CallOptions } from '../core/options.ts';
+
+/** The size and the number of keys above which stores split a region. */
+export interface RegionLimits {
+  readonly bytes: number;
+  readonly keys: number;
+}
+
+/** For a cluster that does not report its own limits. */
+const DEFAULT_LIMITS: RegionLimits = { bytes: 96 * MIB, keys: 960_000 };
+/** Boundaries that one operator creates. */
+const KEYS_MAX = 64;
+
+export interface SplitPlan {
+  /** No boundary is before this key. */
+  readonly start: Uint8Array;
+  /** Returns the keys at which a region is split, in ascending order. Keys outside the region are ignored. */
+  readonly bordersFor: (range: KeyRange) => readonly Uint8Array[];
+  readonly reason: string;
+}
+
+/** Returns how many splits were made. A region that cannot be split now is split later, by its size. */
+export async function splitRegions(admin: AdminClient, plan: SplitPlan, limits: CallOptions): Promise<number> {
+  let splits = 0;
+  const { regions } = await admin.regions({ ...limits, start: plan.start });
+  // PD would obey a request to split a pinned region or a Partition, but their boundaries are the administrator's choice.
+  for (const { id, range } of regions.filter(({ pinned, partition }) => !pinned && partition === undefined)) {
+    const inside = plan
+      .bordersFor(range)
+      .filter((key) => compareBytes(range.start, key) < 0 && isBeforeEnd(key, range.end));
+    for (let end = inside.length; end > 0; end -= KEYS_MAX) {
+      if (await split(admin, id, inside.slice(Math.max(0, end - KEYS_MAX), end), plan.reason, limits)) {
+        splits++;
+      }
+    }
+  }
+  return splits;
+}
+
+/** Asks one store. The stores agree, unless "braid ctl check config" reports a difference. */
+export async function regionLimitsOf(admin: AdminClient, limits: CallOptions): Promise<RegionLimits> {
+  const store = (await admin.stores(limits)).find(({ state }) => state === 'up');
+  // If the store does not answer, the boundaries are only a little worse.
+  const known = store === undefined ? undefined : await admin.settings(store.address, limits).catch(() => undefined);
+  const setting = (name: string): number | undefined => {
+    const value = known?.settings.get(`raftstore.${name}`)?.value;
+    return typeof value === 'number' && value > 0 ? value : undefined;
+  };
+  return {
+    bytes: setting('region-max-size') ?? DEFAULT_LIMITS.bytes,
+    keys: setting('region-max-keys') ?? DEFAULT_LIMITS.keys,
+  };
+}
+
+async function split(
+  admin: AdminClient,
+  regionId: number,
+  borders: readonly Uint8Array[],
+  reason: string,
+  limits: CallOptions,
+): Promise<boolean> {
+  try {
+    const submission = await admin.splitRegion(regionId, borders, { ...limits, reason });
+    if (submission.type === 'started') {
+      await admin.waitOperator(submission.operator.id, limits.signal === undefined ? {} : { signal: limits.signal });
+    }
+    return submission.type === 'started';
+  } catch (error) {
+    if (
+      error instanceof RefusedError ||
+      error instanceof PermissionDeniedError ||
+      error instanceof OperatorFailedError
+    ) {
+      return false;
+    }
+    throw error;
+  }
+}

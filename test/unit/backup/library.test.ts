@@ -1,0 +1,157 @@
+/** The functions of `braidkv/backup` on an object store that has no lock, as S3 has none. */
+import { describe, expect, test } from 'vitest';
+import { type BackupEvent, createBackup, restoreBackup, verifyBackup } from '../../../src/backup/index.ts';
+import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
+import { isoTime, parseIsoTime } from '../../../src/base/iso-time.ts';
+import { VERSION } from '../../../src/base/version.ts';
+import { packageVersion } from '../../../src/cli/package-version.ts';
+import { MemoryObjectStore, type StoreCall } from '../../support/memory-object-store.ts';
+import { ENTRIES, RULE, World } from '../cli/backup-world.ts';
+
+const INJECTED = new Error('injected');
+
+function threeRegions(): World {
+  const world = new World(ENTRIES);
+  world.regions.borders = [utf8('b'), utf8('user:')];
+  world.documents = [RULE];
+  return world;
+}
+
+async function expectComplete(store: MemoryObjectStore): Promise<void> {
+  const target = new World();
+  expect((await verifyBackup(store)).problems).toEqual([]);
+  await restoreBackup(target.admin(), store);
+  expect([target.content(), target.applied.length]).toEqual([ENTRIES, 1]);
+}
+
+test('a backup, its verification and its restore return plain results and report their phases', async () => {
+  const store = new MemoryObjectStore();
+  const phases: string[] = [];
+  const onEvent = (event: BackupEvent): void => void (event.type === 'phase-ended' && phases.push(event.phase));
+  const manifest = await createBackup(threeRegions().admin(), store, { prefixes: ['user:', utf8('a')], onEvent });
+  expect([...store.objects.keys()].sort()).toEqual([
+    'documents.yaml',
+    'manifest.json',
+    'range-000001.braid',
+    'range-000002.braid',
+  ]);
+  expect(await verifyBackup(store, { onEvent })).toEqual({ manifest, problems: [] });
+  const target = new World({ a: 'mine' });
+  await expect(restoreBackup(target.admin(), store)).rejects.toMatchObject({
+    code: 'Refused',
+    problem: 'conflict',
+    conflicts: 1,
+  });
+  expect(await restoreBackup(target.admin(), store, { dryRun: true })).toMatchObject({ written: 2, conflicts: 1 });
+  expect(target.content()).toEqual({ a: 'mine' });
+  expect(await restoreBackup(target.admin(), store, { onConflict: 'keep', onEvent })).toMatchObject({
+    written: 2,
+    kept: 1,
+    isPartial: false,
+  });
+  expect(phases).toEqual(['copy', 'verify', 'check', 'restore']);
+});
+
+test.each(['before', 'after'] as const)(
+  'a backup is completed by a second call, whichever store call fails (%s)',
+  async (hook) => {
+    let hasFailed = true;
+    for (let failing = 1; hasFailed; failing++) {
+      expect(failing).toBeLessThan(50);
+      const store = new MemoryObjectStore();
+      let calls = 0;
+      // The store stays broken, as if the process had died at this call.
+      store[hook] = () => (++calls >= failing ? Promise.reject(INJECTED) : undefined);
+      await createBackup(threeRegions().admin(), store).catch((error: unknown) => expect(error).toBe(INJECTED));
+      hasFailed = calls >= failing;
+      store[hook] = () => {};
+      if (!store.objects.has('manifest.json')) {
+        await createBackup(threeRegions().admin(), store);
+      }
+      await expectComplete(store);
+    }
+  },
+);
+
+test('of two writers, whenever the second starts, at most one succeeds, and the backup is intact or can be completed', async () => {
+  let hasSecondWriter = true;
+  for (let pausedCall = 1; hasSecondWriter; pausedCall++) {
+    expect(pausedCall).toBeLessThan(50);
+    const store = new MemoryObjectStore();
+    const outcomes: unknown[] = [];
+    const write = async (): Promise<void> => {
+      const writing = createBackup(threeRegions().admin(), store, { concurrency: 1 });
+      outcomes.push(await writing.then(() => 'done', (error: { readonly code?: string }) => error.code));
+    };
+    let calls = 0;
+    store.before = ({ type }: StoreCall) => (type !== 'remove' && ++calls === pausedCall ? write() : undefined);
+    await write();
+    store.before = () => {};
+    hasSecondWriter = outcomes.length === 2;
+    if (!outcomes.includes('done')) {
+      await write();
+    }
+    expect(outcomes.filter((outcome) => outcome !== 'Refused')).toEqual(['done']);
+    await expectComplete(store);
+  }
+});
+
+test('a backup that an earlier version left unfinished is resumed from the lines that it appended', async () => {
+  const store = new MemoryObjectStore();
+  store.before = ({ name }) => (name === 'range-000003.braid' ? Promise.reject(INJECTED) : undefined);
+  await expect(createBackup(threeRegions().admin(), store, { concurrency: 1 })).rejects.toBe(INJECTED);
+  store.before = () => {};
+  const journals = [...store.objects].filter(([name]) => name.startsWith('unfinished'));
+  journals.forEach(([name]) => store.objects.delete(name));
+  store.objects.set(
+    'unfinished.jsonl',
+    utf8(`${journals.map(([, bytes]) => fromUtf8(bytes)).join('')}{"file":"range-0`),
+  );
+  const world = threeRegions();
+  await createBackup(world.admin(), store);
+  expect(world.regions.reads).toBe(1);
+  await expectComplete(store);
+});
+
+describe('a prefix that matches no key', () => {
+  const keys = ['logs/1', 'session:a', 'session:b', 'shop/carts/1', 'shop/orders/1', 'shop/orders/2', 'version'];
+
+  test.each([
+    ['shpo/', ['shop/', 'session:', 'logs/', 'version']],
+    ['shop/order/', ['shop/orders/', 'shop/carts/', 'session:', 'logs/', 'version']],
+    ['shop/orders/', undefined],
+  ])('such as %s gets the suggestions %j', async (prefix, expected) => {
+    const from = new World(Object.fromEntries(keys.map((key) => [key, 'v'])));
+    from.regions.borders = [utf8('shop/d')];
+    const store = new MemoryObjectStore();
+    await createBackup(from.admin(), store);
+    expect((await restoreBackup(new World().admin(), store, { prefix })).similarPrefixes?.map(fromUtf8)).toEqual(
+      expected,
+    );
+  });
+});
+
+test.each<[typeof createBackup | typeof restoreBackup, object]>([
+  [createBackup, { prefix: 'a' }],
+  [createBackup, { prefixes: 'a' }],
+  [createBackup, { concurrency: 0 }],
+  [createBackup, { bytesPerSecond: 1 }],
+  [restoreBackup, { onConflict: 'overwrite' }],
+  [restoreBackup, { prefix: ['a'] }],
+  [restoreBackup, { dryrun: true }],
+])('%o refuses the options %j before it writes', async (call, options) => {
+  const store = new MemoryObjectStore();
+  await expect(call(threeRegions().admin(), store, options)).rejects.toMatchObject({ code: 'InvalidArgument' });
+  expect(store.objects.size).toBe(0);
+});
+
+test('the version in a manifest is that of package.json', () => {
+  expect(VERSION).toBe(packageVersion());
+});
+
+test('the times of a manifest are parsed as Date writes them', () => {
+  for (const ms of [0, 951_782_400_000, 1_709_251_199_999, 1_798_761_599_001]) {
+    expect([isoTime(ms), parseIsoTime(new Date(ms).toISOString())]).toEqual([new Date(ms).toISOString(), ms]);
+  }
+  expect(['', 'yesterday', '2025-02-29T00:00:00.000Z'].map(parseIsoTime)).toEqual([undefined, undefined, undefined]);
+});

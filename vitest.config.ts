@@ -42,6 +42,8 @@ function project(name: string, limitMs: number, more: Project = {}): ViteUserCon
     name,
     include: files.filter((path) => projectOf(path) === name),
     testTimeout: limitMs,
+    // Without credentials, the AWS SDK would ask a cloud's metadata service. Tests contact only loopback.
+    env: { AWS_EC2_METADATA_DISABLED: 'true' },
     ...more,
     setupFiles: ['test/support/replay-line.ts', ...(more.setupFiles ?? [])],
   };

@@ -1,12 +1,15 @@
 /** `braidkv/backup`: creates, verifies and restores backups. `braid backup` and `braid restore` call these functions. */
 export {
   DirectoryStore,
+  type LocationOptions,
   type ObjectContent,
   type ObjectInfo,
   ObjectNotFoundError,
   ObjectReadError,
   type ObjectStore,
   ObjectWriteError,
+  openLocation,
+  WrongKeyError,
 } from '../objectstore/index.ts';
 export type { BackupClient } from './cluster.ts';
 export { type BackupOptions, type BackupTarget, createBackup, type TarTarget } from './create/create.ts';

@@ -1,7 +1,8 @@
 /** Reads a finished backup, and checks each file against the manifest. Restores, verification and `offline load` all use it. */
 import { rangesEqual } from '../base/key-range.ts';
-import { DirectoryStore, kindOfPath, readPath, temporaryDirectory } from '../objectstore/directory.ts';
+import { kindOfPath, readPath, temporaryDirectory } from '../objectstore/directory.ts';
 import { listAll, ObjectNotFoundError, type ObjectStore, ObjectWriteError } from '../objectstore/index.ts';
+import { isUrl, openLocation } from '../objectstore/location.ts';
 import { BackupError, CorruptBackupError } from './errors.ts';
 import type { BackupEntry } from './format/entry-block.ts';
 import { type BackedUpGroup, parseGroups } from './format/groups-file.ts';
@@ -17,7 +18,7 @@ import { RangeReader } from './format/range-reader.ts';
 import { checkedText, readText, readTextBytes } from './format/text-file.ts';
 import { missingManifest, readTar, type TarSource, tarName } from './tar/read-tar.ts';
 
-/** The path of a directory or of a tar file, an object store, or the bytes of a tar archive. */
+/** The path of a directory or of a tar file, an `s3://` URL, an object store, or the bytes of a tar archive. */
 export type BackupSource = string | ObjectStore | TarSource;
 
 /** Decides whether a path names a directory or a tar file. */
@@ -25,11 +26,14 @@ export async function resolveSource(source: BackupSource): Promise<ObjectStore |
   if (typeof source !== 'string') {
     return source;
   }
+  if (isUrl(source)) {
+    return openLocation(source);
+  }
   const kind = await kindOfPath(source);
   if (kind === 'absent') {
     throw new BackupError('not-a-backup', `${source} cannot be read: there is no such directory or file`);
   }
-  return kind === 'directory' ? new DirectoryStore(source) : { tar: readPath(source), name: source };
+  return kind === 'directory' ? openLocation(source) : { tar: readPath(source), name: source };
 }
 
 export class BackupReader implements AsyncDisposable {

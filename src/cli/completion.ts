@@ -109,7 +109,11 @@ export function candidates(program: Command, words: readonly string[]): Wanted {
     }
   }
   if (awaited !== undefined) {
-    return { words: listed(awaited), live: FLAGS[awaited.long ?? ''] };
+    // The commands that use S3 take the region of a bucket.
+    return {
+      words: listed(awaited),
+      live: awaited.flags === '--region <name>' ? undefined : FLAGS[awaited.long ?? ''],
+    };
   }
   const last = words.at(-1) ?? '';
   if (last.startsWith('-')) {

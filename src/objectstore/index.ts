@@ -1,5 +1,7 @@
 /** Storage for backups: the interface of an object store, and its implementations. */
 export { DirectoryStore } from './directory.ts';
+export { WrongKeyError } from './encrypted.ts';
+export { type LocationOptions, openLocation } from './location.ts';
 export {
   listAll,
   type ObjectContent,

@@ -49,9 +49,9 @@ export interface ObjectStore {
 
 /** An object or a listing could not be read. */
 export class ObjectReadError extends AppError {
-  constructor(path: string, why: string, cause?: unknown) {
+  constructor(path: string, why: string, cause?: unknown, hint?: string) {
     super('InputFile', `${path} cannot be read: ${why}`, {
-      hint: 'check the path, and that the backup was copied completely',
+      hint: hint ?? 'check the path, and that the backup was copied completely',
       cause,
     });
   }
@@ -65,9 +65,9 @@ export class ObjectNotFoundError extends ObjectReadError {
 
 /** An object could not be written or removed, for example because of a full disk or missing rights. */
 export class ObjectWriteError extends AppError {
-  constructor(path: string, why: string, cause?: unknown) {
+  constructor(path: string, why: string, cause?: unknown, hint?: string) {
     super('Output', `${path} could not be written: ${why}`, {
-      hint: 'free some space or check the permissions, then run the same backup again to resume it',
+      hint: hint ?? 'free some space or check the permissions, then run the same backup again to resume it',
       cause,
     });
   }

@@ -17,6 +17,7 @@ export async function runGuide(page: string, kafkaPort?: number): Promise<void> 
   symlinkSync(ROOT, join(project, 'node_modules/braidkv'));
   symlinkSync(join(ROOT, 'dist/cli/main.js'), join(bin, 'braid'));
   symlinkSync(join(ROOT, 'examples'), join(project, 'examples'));
+  symlinkSync(join(ROOT, 'node_modules/age-encryption'), join(project, 'node_modules/age-encryption'));
   const env = userEnvironment(directory.join('global'));
   await using runner = await PageRunner.open(project, {
     ...env,

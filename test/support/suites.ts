@@ -80,6 +80,8 @@ const PAIRED = files(
   'integration/real-data',
   'integration/reload',
   'integration/roles',
+  'integration/s3-backup',
+  'integration/s3-store',
   'integration/streams',
   'integration/txn-port',
 );

@@ -91,9 +91,11 @@ const FOLDER_ALLOWED: readonly (readonly [folder: string, rooms: readonly string
 
 /** The one folder that may import a package. Packages that are not listed must keep to one room. */
 const PACKAGE_FOLDERS: Readonly<Record<string, string>> = {
+  '@aws-sdk/client-s3': 'src/objectstore',
   '@bufbuild/protobuf': 'src/gen',
   '@grpc/grpc-js': 'src/rpc/grpc',
   '@platformatic/kafka': 'src/taskgroup/kafka',
+  'age-encryption': 'src/objectstore',
   commander: 'src/cli',
   level: 'src/engine/level',
   lmdb: 'src/engine/lmdb',

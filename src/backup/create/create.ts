@@ -11,7 +11,7 @@ import { InvalidArgumentError, UnsupportedError } from '../../client/core/errors
 import { requireKnownOptions } from '../../client/core/options.ts';
 import { UPGRADE_HINT } from '../../client/txn/calls.ts';
 import { TASK_GROUP_LEVEL, TRANSACTION_LEVEL } from '../../meta/feature-level.ts';
-import { DirectoryStore, type ObjectStore } from '../../objectstore/index.ts';
+import { type ObjectStore, openLocation } from '../../objectstore/index.ts';
 import {
   type BackupClient,
   CLUSTER_OPTIONS,
@@ -92,7 +92,7 @@ export async function createBackup(
       await using archive = new TarOutput(origin, target.tar);
       return await writeBackup(cluster, archive, origin, options);
     }
-    const store = typeof target === 'string' ? new DirectoryStore(target) : target;
+    const store = typeof target === 'string' ? await openLocation(target) : target;
     await using repository = await Repository.open(store, origin, admin.clock);
     try {
       return await writeBackup(cluster, repository, origin, options);

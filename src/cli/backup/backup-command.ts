@@ -12,9 +12,10 @@ import { COMMON_MODES } from '../output/mode.ts';
 import type { Session } from '../session.ts';
 import { formatNumberOf, parseKey } from '../text-form.ts';
 import { contentSingle } from './content.ts';
+import { type LocationFlags, locationFlags, targetOf } from './location-flags.ts';
 import { reporting } from './report.ts';
 
-interface BackupFlags {
+interface BackupFlags extends LocationFlags {
   readonly prefix?: readonly string[];
   readonly documents: boolean;
   readonly consistent?: true;
@@ -34,10 +35,11 @@ export function registerBackupCommand(program: Command, app: App): Command {
       'Writes, splits, merges and moves can continue during the backup; --rate limits its load on the stores.',
       'With -o wide or -o json, it prints a position from which "braid watch --after" can resume, if a stream retains the changes.',
     ].join(' '),
-    arguments: { dir: 'directory to create, or - for stdout' },
+    arguments: { dir: 'directory to create, s3://BUCKET/PATH, or - for stdout' },
     examples: [
       'braid backup backups/monday',
       'braid backup backups/users --prefix user: --prefix session: --rate 20MiB',
+      'braid backup s3://backups/monday --region eu-west-1 --key-file backup.key',
       'braid backup - | ssh archive "cat > monday.tar"',
       'braid backup verify backups/monday',
     ],
@@ -56,6 +58,7 @@ export function registerBackupCommand(program: Command, app: App): Command {
         .default(CONCURRENCY_DEFAULT)
         .argParser(count(1, CONCURRENCY_MAX)),
       flag('--rate <size>', 'maximum read rate per second, for example 20MiB').argParser(sizeBytes),
+      ...locationFlags(),
     ],
     isExport: ([dir]) => dir === '-',
     task: ([dir]) => `back up the cluster into ${dir === '-' ? 'stdout' : dir}`,
@@ -76,11 +79,12 @@ async function backup(session: Session, dir: string, flags: BackupFlags): Promis
       'give a directory, or redirect the output: braid backup - > FILE',
     );
   }
-  const { io, options, printer } = session;
+  const { options, printer } = session;
   const prefixes = flags.prefix?.map((text) => parseKey(text, options.keyFormat));
+  const target = await targetOf(session, dir, flags);
   const admin = await session.admin();
   const manifest = await reporting(session, dir, (reported) =>
-    createBackup(admin, dir === '-' ? { tar: (bytes) => io.stdout.write(bytes) } : dir, {
+    createBackup(admin, target, {
       ...reported,
       prefixes,
       documents: flags.documents,

@@ -1,16 +1,12 @@
 /** Shows the events and the errors of the backup library in the words of the command line. */
 import { BackupError, type BackupProblem } from '../../backup/errors.ts';
 import type { BackupEvent, Phase, Progress } from '../../backup/events.ts';
-import type { BackupSource } from '../../backup/reader.ts';
 import { AppError } from '../../base/app-error.ts';
 import { formatBytes } from '../../base/units.ts';
 import { LOCK_EXPIRY_MS } from '../../objectstore/directory.ts';
 import { ProgressLine, type ProgressState } from '../output/progress.ts';
 import type { Session } from '../session.ts';
 import { formatNumberOf } from '../text-form.ts';
-
-export const sourceOf = (session: Session, dir: string): BackupSource =>
-  dir === '-' ? { tar: session.io.stdin } : dir;
 
 /** Runs a function of the library with options that print its events. Its errors get hints that name commands and flags. */
 export async function reporting<T>(

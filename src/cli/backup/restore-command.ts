@@ -16,9 +16,10 @@ import { section, type Single } from '../output/printer.ts';
 import type { Column } from '../output/table.ts';
 import type { Session } from '../session.ts';
 import { formatAge, formatCount, formatKey, parseKey } from '../text-form.ts';
-import { reporting, sourceOf } from './report.ts';
+import { type LocationFlags, locationFlags, sourceOf } from './location-flags.ts';
+import { reporting } from './report.ts';
 
-interface RestoreFlags {
+interface RestoreFlags extends LocationFlags {
   readonly dryRun?: true;
   readonly onConflict: ConflictPolicy;
   readonly prefix?: string;
@@ -41,7 +42,7 @@ export function registerRestoreCommand(program: Command, app: App): void {
       'Task groups that the cluster lacks are created if their streams exist, and the command prints what each delivers next.',
       'A tar archive, from a file or from stdin, is first unpacked into TMPDIR.',
     ].join(' '),
-    arguments: { dir: 'directory or tar file of a backup, or - for stdin' },
+    arguments: { dir: 'directory, tar file or s3://BUCKET/PATH of a backup, or - for stdin' },
     examples: [
       'braid restore backups/monday --dry-run',
       'braid restore backups/monday --on-conflict newer',
@@ -67,6 +68,7 @@ export function registerRestoreCommand(program: Command, app: App): void {
       flag('--concurrency <files>', 'number of files restored concurrently')
         .default(CONCURRENCY_DEFAULT)
         .argParser(count(1, CONCURRENCY_MAX)),
+      ...locationFlags(),
     ],
     task: ([dir]) => `restore ${dir === '-' ? 'the backup from stdin' : dir}`,
     run: (session, [dir], flags) => restore(session, dir as string, flags),
@@ -80,9 +82,10 @@ async function restore(session: Session, dir: string, flags: RestoreFlags): Prom
   );
   const { dryRun, onConflict, documents, groups, concurrency } = flags;
   const settings = { prefix, toPrefix, dryRun, onConflict, documents, groups, concurrency, timeoutMs: options.timeout };
+  const source = await sourceOf(session, dir, flags);
   const admin = await session.admin();
   const result = await reporting(session, dir, (reported) =>
-    restoreBackup(admin, sourceOf(session, dir), { ...reported, ...settings }),
+    restoreBackup(admin, source, { ...reported, ...settings }),
   ).catch((error: unknown) => {
     throw error instanceof RestoreConflictError ? conflictError(session, error) : error;
   });

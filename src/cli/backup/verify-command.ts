@@ -7,26 +7,27 @@ import { COMMON_MODES } from '../output/mode.ts';
 import { section } from '../output/printer.ts';
 import type { Session } from '../session.ts';
 import { contentSingle } from './content.ts';
-import { reporting, sourceOf } from './report.ts';
+import { type LocationFlags, locationFlags, sourceOf } from './location-flags.ts';
+import { reporting } from './report.ts';
 
 export function registerVerifyCommand(backup: Command, app: App): void {
-  addCommand<object>(backup, app, {
+  addCommand<LocationFlags>(backup, app, {
     usage: 'verify <dir>',
     summary: 'Verify a backup and show its contents or its corrupt files',
     details: 'This command does not need a cluster. The exit code is 5 if anything is corrupt or missing.',
-    arguments: { dir: 'directory or tar file of a backup, or - for stdin' },
+    arguments: { dir: 'directory, tar file or s3://BUCKET/PATH of a backup, or - for stdin' },
     examples: ['braid backup verify backups/monday', 'braid backup verify monday.tar'],
     modes: COMMON_MODES,
     mode: 'table',
+    options: locationFlags(),
     task: ([dir]) => `verify ${dir === '-' ? 'the backup from stdin' : dir}`,
-    run: (session, [dir]) => verify(session, dir as string),
+    run: (session, [dir], flags) => verify(session, dir as string, flags),
   });
 }
 
-async function verify(session: Session, dir: string): Promise<ExitCode> {
-  const { manifest, problems: damage } = await reporting(session, dir, (reported) =>
-    verifyBackup(sourceOf(session, dir), reported),
-  );
+async function verify(session: Session, dir: string, flags: LocationFlags): Promise<ExitCode> {
+  const source = await sourceOf(session, dir, flags);
+  const { manifest, problems: damage } = await reporting(session, dir, (reported) => verifyBackup(source, reported));
   await session.printer.single(
     contentSingle(manifest, session.options.keyFormat, {
       document: { kind: 'Backup', sound: damage.length === 0, damage },

@@ -9,6 +9,11 @@ export const COMMAND_CODES: readonly CodeEntry[] = entriesOf('command', 'not mad
   ],
   ['InputFile', 'A file cannot be read or has an unexpected format.', 'Check the path and the format.'],
   [
+    'WrongKey',
+    'A backup or archive is encrypted with another key, or a key was missing, or one was given for data that is not encrypted.',
+    'Give --key-file with every key that was used to write it, or omit the flag for plain data.',
+  ],
+  [
     'Output',
     'The output could not be written, for example because the disk is full.',
     'Free some space or redirect the output. Changes that the command made in the cluster remain in effect.',

@@ -1,0 +1,42 @@
+/** Turns the location that a user gives into an object store. */
+import { AppError } from '../base/app-error.ts';
+import { DirectoryStore } from './directory.ts';
+import { encryptedStore, plainStore } from './encrypted.ts';
+import type { ObjectStore } from './object-store.ts';
+import { type S3Options, S3Store } from './s3.ts';
+
+export interface LocationOptions extends Pick<S3Options, 'endpoint' | 'region' | 'singleWriter'> {
+  /** A file with one age secret key on each line. All of them decrypt, and the last one encrypts. Default: no encryption. */
+  readonly keyFile?: string | undefined;
+}
+
+const schemeOf = (location: string): string | undefined =>
+  /^([a-z][a-z\d+.-]+):\/\//i.exec(location)?.[1]?.toLowerCase();
+
+/** Whether a location is a URL, and not a path of the file system. */
+export const isUrl = (location: string): boolean => schemeOf(location) !== undefined;
+
+/**
+ * Opens a directory or `s3://bucket/path`. It checks the key file, the bucket and the credentials, and writes nothing. Reading an
+ * object throws `WrongKeyError` if the key is wrong or missing, or if the object is not encrypted although a key was given.
+ */
+export async function openLocation(location: string, options: LocationOptions = {}): Promise<ObjectStore> {
+  const store = await openStore(location, options);
+  return options.keyFile === undefined ? plainStore(store) : encryptedStore(store, options.keyFile);
+}
+
+/** A mistyped URL is refused, because as a directory it would keep the backup on this machine. */
+async function openStore(location: string, { endpoint, region, singleWriter }: LocationOptions): Promise<ObjectStore> {
+  const scheme = schemeOf(location);
+  if (scheme === 's3') {
+    return S3Store.open(location, { endpoint, region, singleWriter });
+  }
+  const hint = 'give a directory, or s3://BUCKET/PATH with --endpoint for a server other than Amazon S3';
+  if (scheme !== undefined) {
+    throw new AppError('InvalidArgument', `locations that begin with ${scheme}:// are not supported`, { hint });
+  }
+  if (endpoint !== undefined || region !== undefined) {
+    throw new AppError('InvalidArgument', `${location} is a directory, but an endpoint or region was given`, { hint });
+  }
+  return new DirectoryStore(location);
+}

@@ -1,0 +1,81 @@
+/** The built commands with S3 and encryption, against a real server and a real cluster. */
+import { readdirSync } from 'node:fs';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { fromUtf8 } from '../../src/base/bytes.ts';
+import { all, type Braid } from '../../src/index.ts';
+import { keyFileOf } from '../support/key-file.ts';
+import { errorReply, startS3Proxy } from '../support/s3-proxy.ts';
+import { hasS3Server, S3Server } from '../support/s3-server.ts';
+import { braid, type Ended, TestCluster } from './cluster.ts';
+
+let cluster: TestCluster;
+let db: Braid;
+
+beforeAll(async () => {
+  cluster = await TestCluster.start({ stores: 1 });
+  db = await cluster.client({ timeoutMs: 60_000 });
+  await db.put('order/1', 'tea');
+});
+afterAll(() => cluster?.[Symbol.asyncDispose]());
+
+const run = (args: readonly string[], env: Record<string, string> = {}): Promise<Ended> =>
+  braid([...args, '--pd', cluster.pdAddress, '--timeout', '1m'], { env });
+
+function expectFailure({ code, stderr }: Ended, why: RegExp): void {
+  expect([code === 0, stderr]).toEqual([false, expect.stringMatching(/^error: .*\nwhy: .*\nnext: .*\n$/)]);
+  expect(stderr).toMatch(why);
+}
+
+test('an encrypted directory is read only with its key, and a tar archive takes none', async () => {
+  const dir = cluster.directory.join('sealed');
+  const keyFile = await keyFileOf();
+  expect(await run(['backup', dir], { BRAID_KEY_FILE: keyFile })).toMatchObject({ code: 0 });
+  expect(readdirSync(dir)).toContain('manifest.json');
+  expect(await run(['backup', 'verify', dir, '--key-file', keyFile])).toMatchObject({ code: 0 });
+  expectFailure(await run(['restore', dir]), /is encrypted, but no key was given \(WrongKey\)/);
+  expectFailure(await run(['backup', '-', '--key-file', keyFile]), /cannot be used with a tar archive/);
+});
+
+// Needs SeaweedFS.
+describe.runIf(hasS3Server('the tests of backups in S3'))('in S3', () => {
+  let server: S3Server;
+
+  beforeAll(async () => {
+    server = await S3Server.start();
+  });
+  afterAll(() => server?.[Symbol.asyncDispose]());
+
+  test('an encrypted backup resumes after a failure, and is restored through a busy server', async () => {
+    let isDenying = true;
+    let requests = 0;
+    using proxy = await startS3Proxy(server.endpoint, ({ method, url = '' }, forward) => {
+      if (isDenying && method === 'PUT' && url.includes('manifest.json')) {
+        return errorReply(403, 'AccessDenied');
+      }
+      return ++requests % 4 === 0 ? errorReply(503, 'SlowDown') : forward();
+    });
+    const place = [server.newLocation(), '--endpoint', proxy.endpoint];
+    const [key, otherKey] = [await keyFileOf(), await keyFileOf()];
+    expectFailure(await run(['backup', ...place, '--key-file', key]), /access was denied/);
+    isDenying = false;
+    expectFailure(await run(['backup', ...place]), /no key was given/);
+    expect(await run(['backup', ...place, '--key-file', key])).toMatchObject({
+      code: 0,
+      stderr: expect.stringContaining('resuming'),
+    });
+    expect(await run(['backup', 'verify', ...place, '--key-file', key])).toMatchObject({ code: 0, stderr: '' });
+
+    await db.deleteRange(all());
+    expectFailure(await run(['restore', ...place, '--key-file', otherKey]), /no key in .* decrypts s3:/);
+    expect(await db.get('order/1')).toBeUndefined();
+    expect(await run(['restore', ...place, '--key-file', key])).toMatchObject({ code: 0 });
+    expect(fromUtf8((await db.get('order/1')) as Uint8Array)).toBe('tea');
+  });
+
+  test('wrong credentials get one error, which shows no secret even with --debug', async () => {
+    const env = { AWS_ENDPOINT_URL: server.endpoint, AWS_SECRET_ACCESS_KEY: 'mistyped', AWS_SESSION_TOKEN: 'mistyped' };
+    const { code, stdout, stderr } = await run(['backup', server.newLocation(), '--debug'], env);
+    expect([code, stderr]).toEqual([1, expect.stringMatching(/rejected the credentials|access was denied/)]);
+    expect(stdout + stderr).not.toContain('mistyped');
+  });
+});

@@ -94,6 +94,7 @@ const PROFILES = [
   'transactions',
   'locks',
   'backup',
+  'archive',
   'swarm',
 ];
 

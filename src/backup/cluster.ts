@@ -17,7 +17,7 @@ const RETRY_BUDGET_MS = 60_000;
 export type BackupClient = AdminClient | { admin(): AdminClient };
 
 export type ClusterReader = Pick<RegionData, 'read'>;
-export type ClusterWriter = Pick<RegionData, 'read' | 'write'>;
+export type ClusterWriter = Pick<RegionData, 'read' | 'write' | 'delete'>;
 
 export interface ClusterOptions extends RunOptions {
   /** The timeout of each request, by default that of the client. The work as a whole has no deadline. */

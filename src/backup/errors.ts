@@ -4,6 +4,8 @@ import { AppError } from '../base/app-error.ts';
 /** The code of each problem, and what to do about it. */
 const PROBLEMS = {
   'not-a-backup': ['InputFile', 'give the directory or the tar file of a backup'],
+  archive: ['InputFile', 'use restoreArchive or verifyArchive'],
+  'not-an-archive': ['InputFile', 'name the location that "braid archive run" writes to'],
   corrupt: ['InputFile', 'copy the backup again from its source, or use another one'],
   'unknown-format': ['InputFile', 'use a newer version of braid'],
   'too-large': ['InputFile', 'check that it belongs to a backup; split a larger backup into several by prefix'],

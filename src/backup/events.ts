@@ -1,7 +1,10 @@
 /** What backups, verifications and restores report while they run, and the options that all of them take. */
 
-/** `copy` belongs to a backup and `verify` to a verification. A restore runs `compare` or `check`, and then `restore`. */
-export type Phase = 'copy' | 'verify' | 'check' | 'compare' | 'restore';
+/**
+ * `copy` belongs to a backup and `verify` to a verification. A restore runs `compare` or `check`, and then `restore`.
+ * The restore of an archive first reads the changes in `replay`, and applies them to a base in `assemble`.
+ */
+export type Phase = 'copy' | 'verify' | 'replay' | 'assemble' | 'check' | 'compare' | 'restore';
 
 export interface Progress {
   readonly type: 'progress';
@@ -30,6 +33,10 @@ export type BackupEvent =
   | { readonly type: 'unfinished'; readonly isResumable: boolean }
   /** The restore keeps documents of the cluster that differ from those of the backup. */
   | { readonly type: 'documents-skipped'; readonly reason: string }
+  /** The restore of an archive contains the writes that were acknowledged before `fromMs`, and none that began after `untilMs`. */
+  | { readonly type: 'point-chosen'; readonly fromMs: number; readonly untilMs: number }
+  /** An exact restore, or that of an archive, is about to write. If the listener throws, nothing is written. */
+  | { readonly type: 'planned'; readonly added: number; readonly replaced: number; readonly deleted: number }
   /** The restore is about to fail. The same call writes the remaining entries. */
   | { readonly type: 'partly-restored'; readonly written: number };
 

@@ -1,4 +1,4 @@
-/** `braidkv/backup`: creates, verifies and restores backups. `braid backup` and `braid restore` call these functions. */
+/** `braidkv/backup`: creates, verifies and restores backups and archives. The commands `backup`, `archive` and `restore` call it. */
 export {
   DirectoryStore,
   type LocationOptions,
@@ -11,6 +11,19 @@ export {
   openLocation,
   WrongKeyError,
 } from '../objectstore/index.ts';
+export { archivedChanges, type ChangeQuery, type ListedChange } from './archive/changes.ts';
+export {
+  type ArchiveProblem,
+  type ArchiveStatus,
+  archiveStatus,
+  type ArchiveVerification,
+  verifyArchive,
+} from './archive/inspect.ts';
+export type { ArchiveEvent } from './archive/job.ts';
+export type { Hole } from './archive/manifest.ts';
+export type { TimeSpan } from './archive/points.ts';
+export { type ArchiveRestoreOptions, type ArchiveRestoreResult, restoreArchive } from './archive/restore.ts';
+export { type ArchiveLocation, type ArchiveOptions, runArchive, stopArchive } from './archive/run.ts';
 export type { BackupClient } from './cluster.ts';
 export { type BackupOptions, type BackupTarget, createBackup, type TarTarget } from './create/create.ts';
 export { BackupError, type BackupProblem, RestoreConflictError } from './errors.ts';

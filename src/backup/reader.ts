@@ -13,7 +13,7 @@ import {
   parseManifest,
   type RangeFile,
 } from './format/manifest.ts';
-import { MANIFEST_FILE, ORIGIN_FILE } from './format/names.ts';
+import { ARCHIVE_MANIFESTS, MANIFEST_FILE, ORIGIN_FILE } from './format/names.ts';
 import { RangeReader } from './format/range-reader.ts';
 import { checkedText, readText, readTextBytes } from './format/text-file.ts';
 import { missingManifest, readTar, type TarSource, tarName } from './tar/read-tar.ts';
@@ -83,11 +83,8 @@ export class BackupReader implements AsyncDisposable {
     }
   }
 
-  /** Yields the entries of a file in key order. Whether it is the file that the manifest lists is known only after the last block. */
-  async *blocks(file: RangeFile): AsyncGenerator<readonly BackupEntry[], void, undefined> {
-    await using reader = await RangeReader.open(this.#store.read(file.file), this.#store.describe(file.file));
-    yield* reader.blocks();
-    requireListedRange(reader, file);
+  blocks(file: RangeFile): AsyncGenerator<readonly BackupEntry[], void, undefined> {
+    return readRangeFile(this.#store, file);
   }
 
   /**
@@ -126,6 +123,16 @@ export class BackupReader implements AsyncDisposable {
   }
 }
 
+/** Yields the entries of a file in key order. Whether it is the file that the manifest lists is known only after the last block. */
+export async function* readRangeFile(
+  store: ObjectStore,
+  file: RangeFile,
+): AsyncGenerator<readonly BackupEntry[], void, undefined> {
+  await using reader = await RangeReader.open(store.read(file.file), store.describe(file.file));
+  yield* reader.blocks();
+  requireListedRange(reader, file);
+}
+
 /** Checks that a file that was read to its end is the one that the manifest lists. */
 export function requireListedRange({ head, end }: Pick<RangeReader, 'head' | 'end'>, file: RangeFile): void {
   if (
@@ -146,6 +153,9 @@ async function readManifest(store: ObjectStore): Promise<Manifest> {
     if (!(error instanceof ObjectNotFoundError)) {
       throw error;
     }
+  }
+  if ((await listAll(store, ARCHIVE_MANIFESTS)).length > 0) {
+    throw new BackupError('archive', `${store.describe()} holds an archive, not a backup`);
   }
   throw (await listAll(store, ORIGIN_FILE)).length > 0
     ? new BackupError('unfinished', `${store.describe()} holds a backup that is not finished`)

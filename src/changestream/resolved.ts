@@ -30,7 +30,7 @@ export const pauseAfter = ({ ranges }: Mark, leastMs: number): number =>
   Math.max(leastMs, ranges.length * PAUSE_MS_PER_REGION);
 
 /** Returns the revision up to which a partition must be read. */
-export function revisionFor({ ranges }: Mark, keys: KeyRange): bigint {
+export function revisionFor({ ranges }: Pick<Mark, 'ranges'>, keys: KeyRange): bigint {
   let first = 0;
   for (let last = ranges.length - 1; first < last; ) {
     const middle = Math.ceil((first + last) / 2);

@@ -71,9 +71,16 @@ export const COMMAND_GROUPS: readonly CommandGroup[] = [
         usage: 'backup [options] <dir>',
         summary: 'Back up the entries, documents, settings and task groups of a running cluster',
       },
-      { usage: 'restore [options] <dir>', summary: 'Restore a backup into an empty or non-empty cluster' },
+      { usage: 'restore [options] <dir>', summary: 'Restore a backup, or an archive to a point in time' },
     ],
     load: async () => (await import('./backup/index.ts')).registerBackupCommands,
+  },
+  {
+    title: 'Data:',
+    commands: [
+      { usage: 'archive', summary: 'Back up a cluster continuously, so that it can be restored to a point in time' },
+    ],
+    load: async () => (await import('./archive/index.ts')).registerArchiveCommands,
   },
   {
     title: 'Cluster:',

@@ -11,12 +11,12 @@ const names = (text: string): ReadonlySet<string> => new Set(text.split(/\s+/));
 const SELECTIONS = names(
   `after all at audit documents earliest empty-key end ended file filter from from-store from-stores group header-row initial key
   key-prefix keys-only kind limit log lost-stores no-documents no-groups older-than partition prefix region revision since
-  skip-records start store stream to to-engine to-prefix to-store where`,
+  skip-records start store stream to to-engine to-prefix to-store type until where`,
 );
 
 /** Flags that skip a question or a safety check, allow data to be overwritten, or decide whether the change is made at all. */
 const CONFIRMATIONS = names(
-  `authoritative cancel destroyed dry-run force i-understand-data-loss on-conflict override replace reset unset yes`,
+  `authoritative cancel destroyed dry-run exact force i-understand-data-loss keep on-conflict override replace reset single-writer unset yes`,
 );
 
 /** @param name a long flag without its dashes */

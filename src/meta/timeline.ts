@@ -30,6 +30,9 @@ export interface Timeline {
   readonly isComplete: boolean;
 }
 
+/** The `untilMs` of a jump whose time is only an estimate, because its leader does not know the cluster time yet. */
+export const ESTIMATE_UNTIL_MS: number = Number.MAX_SAFE_INTEGER;
+
 /** Returns the cluster time at which timestamps that began at `fromMs` at the time `timeMs` are no longer ahead. */
 export const caughtUpMs = (fromMs: number, timeMs: number): number =>
   timeMs + ((fromMs - timeMs) * SLOWDOWN) / (SLOWDOWN - 1);

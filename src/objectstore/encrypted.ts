@@ -8,7 +8,7 @@ import { KIB } from '../base/units.ts';
 import { AgeKeys } from './age-keys.ts';
 import { decryptPayload, encryptPayload } from './age-payload.ts';
 import { ByteReader } from './byte-reader.ts';
-import { type ObjectContent, type ObjectInfo, ObjectReadError, type ObjectStore } from './object-store.ts';
+import { CorruptObjectError, type ObjectContent, type ObjectInfo, type ObjectStore } from './object-store.ts';
 
 const FIRST_LINE: Uint8Array = utf8('age-encryption.org/v1\n');
 const HEADER_BYTES_MAX: number = 64 * KIB;
@@ -34,8 +34,7 @@ export async function encryptedStore(store: ObjectStore, keyFile: string): Promi
 
   async function* read(name: string): AsyncGenerator<Uint8Array, void, undefined> {
     const path = store.describe(name);
-    const corrupt = (): Error =>
-      new ObjectReadError(path, 'its encrypted content is corrupt or incomplete', undefined, 'use another copy of it');
+    const corrupt = (): Error => new CorruptObjectError(path);
     await using sealed = new ByteReader(store.read(name));
     const start = await sealed.peek(HEADER_BYTES_MAX);
     const firstBytes = start.subarray(0, FIRST_LINE.length);

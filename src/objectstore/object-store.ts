@@ -63,6 +63,13 @@ export class ObjectNotFoundError extends ObjectReadError {
   }
 }
 
+/** The object exists, but its encrypted content is not what was written. Reading it again does not help. */
+export class CorruptObjectError extends ObjectReadError {
+  constructor(path: string) {
+    super(path, 'its encrypted content is corrupt or incomplete', undefined, 'use another copy of it');
+  }
+}
+
 /** An object could not be written or removed, for example because of a full disk or missing rights. */
 export class ObjectWriteError extends AppError {
   constructor(path: string, why: string, cause?: unknown, hint?: string) {

@@ -1,4 +1,4 @@
-/** Planted defects of `src/backup`, which the profile `backup` finds. */
+/** Planted defects of `src/backup`, which the profiles `backup` and `archive` find. */
 
 const LIST = [
   {
@@ -37,4 +37,34 @@ const LIST = [
   },
 ];
 
-export const BACKUP_DEFECTS = LIST.map((defect) => ({ ...defect, room: 'backup', profile: 'backup' }));
+const ARCHIVE_LIST = [
+  {
+    name: 'archive-cuts-by-revision-alone',
+    file: 'src/backup/archive/cut.ts',
+    find: 'const { type, key, revision, commitTs } = change;',
+    replace: 'const { type, key, revision } = change; const commitTs = 0n;',
+  },
+  {
+    name: 'archive-uses-a-base-too-early',
+    file: 'src/backup/archive/follower.ts',
+    find: 'bases.findLast(({ endTs }) => BigInt(endTs) <= mark.ts)',
+    replace: 'bases.at(-1)',
+  },
+  {
+    name: 'archive-point-before-its-changes',
+    file: 'src/backup/archive/follower.ts',
+    find: '!this.#watch.hasPassed(mark);',
+    replace: 'false;',
+  },
+  {
+    name: 'archive-trusts-an-estimated-time',
+    file: 'src/backup/archive/job.ts',
+    find: 'jumps.at(-1)?.untilMs === ESTIMATE_UNTIL_MS',
+    replace: 'false',
+  },
+];
+
+export const BACKUP_DEFECTS = [
+  ...LIST.map((defect) => ({ ...defect, room: 'backup', profile: 'backup' })),
+  ...ARCHIVE_LIST.map((defect) => ({ ...defect, room: 'backup', profile: 'archive' })),
+];

@@ -3,10 +3,13 @@ import { readdirSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { fromUtf8 } from '../../src/base/bytes.ts';
 import { all, type Braid } from '../../src/index.ts';
+import { openLocation } from '../../src/objectstore/location.ts';
+import { listAll, readWhole } from '../../src/objectstore/object-store.ts';
+import { S3Store } from '../../src/objectstore/s3.ts';
 import { keyFileOf } from '../support/key-file.ts';
 import { errorReply, startS3Proxy } from '../support/s3-proxy.ts';
 import { hasS3Server, S3Server } from '../support/s3-server.ts';
-import { braid, type Ended, TestCluster } from './cluster.ts';
+import { braid, type Ended, Program, TestCluster, waitFor } from './cluster.ts';
 
 let cluster: TestCluster;
 let db: Braid;
@@ -44,6 +47,46 @@ describe.runIf(hasS3Server('the tests of backups in S3'))('in S3', () => {
     server = await S3Server.start();
   });
   afterAll(() => server?.[Symbol.asyncDispose]());
+
+  test('an encrypted archive outlives a busy server and its writer, and is restored only with its key', async () => {
+    let requests = 0;
+    using proxy = await startS3Proxy(server.endpoint, (_, forward) =>
+      ++requests % 5 === 0 ? errorReply(503, 'SlowDown') : forward(),
+    );
+    const [location, keyFile] = [server.newLocation(), await keyFileOf()];
+    const place = [location, '--endpoint', proxy.endpoint];
+    const store = await openLocation(location, { endpoint: server.endpoint, keyFile });
+    for (const value of ['first', 'second']) {
+      await db.put('archived/1', value);
+      const archiver = new Program(['archive', 'run', ...place, '--key-file', keyFile, '--pd', cluster.pdAddress]);
+      try {
+        await waitFor('a restore point', () => archiver.stderr.includes('restore point'), 60_000);
+      } finally {
+        await archiver.kill('SIGKILL');
+      }
+    }
+    const objects = await listAll(store, '');
+    expectFailure(await run(['archive', 'run', ...place]), /is encrypted, but no key was given/);
+    expectFailure(await run(['archive', 'run', ...place, '--key-file', await keyFileOf()]), /WrongKey/);
+    expect(await listAll(store, '')).toEqual(objects);
+
+    const flags = [...place, '--key-file', keyFile];
+    await db.delete('archived/1');
+    expect(await run(['restore', ...flags, '--to', 'latest', '--prefix', 'archived/'])).toMatchObject({ code: 0 });
+    expect(fromUtf8((await db.get('archived/1'))!)).toBe('second');
+    await db.delete('archived/1');
+    expect(await run(['archive', 'stop', ...flags])).toMatchObject({ code: 0 });
+
+    const { name } = objects.findLast((object) => object.name.endsWith('.segment'))!;
+    const raw = await S3Store.open(location, { endpoint: server.endpoint });
+    const bytes = (await readWhole(raw.read(name), Infinity))!;
+    await raw.remove(name);
+    await raw.create(name, bytes.subarray(0, -1));
+    expect(await run(['archive', 'verify', ...flags])).toMatchObject({
+      code: 5,
+      stdout: expect.stringContaining(`${name} is corrupt`) as string,
+    });
+  });
 
   test('an encrypted backup resumes after a failure, and is restored through a busy server', async () => {
     let isDenying = true;

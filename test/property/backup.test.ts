@@ -77,6 +77,7 @@ async function restoreInto(
   backup: BackupReader,
   onConflict: ConflictPolicy = 'refuse',
   keys: KeyMapping = new KeyMapping(new Uint8Array(0)),
+  deletesOthers = false,
 ): Promise<EntryRestorer> {
   const restorer = new EntryRestorer({
     backup,
@@ -84,6 +85,7 @@ async function restoreInto(
     cluster,
     keys,
     onConflict,
+    deletesOthers,
     hasConditionalWrites: true,
     isDryRun: false,
     concurrency: 3,
@@ -163,6 +165,50 @@ describe('any entries, backed up and restored, are the same', () => {
         rmSync(path, { recursive: true });
       }),
       { numRuns: 30 },
+    );
+  });
+
+  test('exactly, within a prefix of a cluster that has other entries', async () => {
+    const crowded = entriesArb.map((entries) =>
+      entries.map((one) => ({ ...one, key: one.key.slice(0, 3).map((byte) => byte % 3) })),
+    );
+    await fc.assert(
+      fc.asyncProperty(
+        crowded,
+        crowded,
+        stepsArb,
+        fc.uint8Array({ maxLength: 1, max: 2 }),
+        async (saved, present, steps, prefix) => {
+          const from = faultyCluster(saved, [[Uint8Array.of(1, 1)]]);
+          const path = fresh();
+          const output = await openDirectory(path, originOf([FULL_RANGE]));
+          await backUp(from, output);
+          await output[Symbol.asyncDispose]();
+          const to = faultyCluster(present, steps);
+          // Some of the saved values have expired by now.
+          from.nowMs = to.nowMs = 2 ** 47;
+          const isSelected = ({ key }: BackupEntry): boolean => startsWith(key, prefix);
+          const [inside, outside] = [from.content().filter(isSelected), to.content().filter((one) => !isSelected(one))];
+          const others = to
+            .content()
+            .filter((one) => isSelected(one) && !inside.some(({ key }) => equalBytes(key, one.key)));
+          const { counts } = await restoreInto(
+            to,
+            await BackupReader.open(path),
+            'replace',
+            new KeyMapping(prefix),
+            true,
+          );
+          const valuesOf = (entries: readonly BackupEntry[]): object[] =>
+            withoutRevisions(entries.map((one) => ({ ...one, expireAtMs: 0 })));
+          expect(valuesOf(to.content())).toEqual(
+            valuesOf([...inside, ...outside].sort((a, b) => compareBytes(a.key, b.key))),
+          );
+          expect(counts.deleted).toBe(others.length);
+          rmSync(path, { recursive: true });
+        },
+      ),
+      { numRuns: 40 },
     );
   });
 

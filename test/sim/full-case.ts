@@ -115,7 +115,7 @@ export interface FullConfig extends SimConfig {
 
 export interface FullCase {
   readonly seed: number;
-  readonly profile: FullProfile | 'transactions' | 'locks' | 'backup' | 'swarm';
+  readonly profile: FullProfile | 'transactions' | 'locks' | 'backup' | 'archive' | 'swarm';
   readonly config: FullConfig;
   readonly schedule: readonly FullAction[];
 }

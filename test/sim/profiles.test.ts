@@ -40,6 +40,7 @@ const RUNS: readonly (readonly [profile: string, seeds: number])[] = [
   ['transactions', 24],
   ['locks', 8],
   ['backup', 12],
+  ['archive', 12],
 ];
 
 /** Points that no history can pass, and why. */

@@ -10,6 +10,7 @@ import { runPd } from './pd-world.ts';
 import type { RunResult } from './run-result.ts';
 import { drawSwarmCase } from './swarm/case.ts';
 import { runSwarm } from './swarm/world.ts';
+import { drawArchiveCase, runArchives } from './transactions/archives.ts';
 import { drawBackupCase, runBackups } from './transactions/backups.ts';
 import { drawTxnCase } from './transactions/case.ts';
 import { drawLockCase, runLocks } from './transactions/locks.ts';
@@ -26,6 +27,7 @@ export const ALL_PROFILES: readonly AnyProfile[] = [
   'transactions',
   'locks',
   'backup',
+  'archive',
   'swarm',
 ];
 
@@ -37,8 +39,18 @@ export const isFullCase = (simCase: WorldCase): simCase is FullCase => simCase.c
 export const isPdCase = (simCase: WorldCase): simCase is PdCase => simCase.config.world === 'pd';
 
 export const draw = (profile: Exclude<AnyProfile, 'sweep'>, seed: number): WorldCase =>
-  profile === 'transactions' || profile === 'locks' || profile === 'backup' || profile === 'swarm'
-    ? { transactions: drawTxnCase, locks: drawLockCase, backup: drawBackupCase, swarm: drawSwarmCase }[profile](seed)
+  profile === 'transactions' ||
+  profile === 'locks' ||
+  profile === 'backup' ||
+  profile === 'archive' ||
+  profile === 'swarm'
+    ? {
+        transactions: drawTxnCase,
+        locks: drawLockCase,
+        backup: drawBackupCase,
+        archive: drawArchiveCase,
+        swarm: drawSwarmCase,
+      }[profile](seed)
     : isGroup(profile)
       ? drawGroupCase(profile, seed)
       : isPd(profile)
@@ -58,7 +70,9 @@ export function runCase(simCase: WorldCase, options: { readonly trace?: boolean 
     const { profile } = simCase;
     const run = isFull(profile)
       ? runFull
-      : { transactions: runTransactions, locks: runLocks, backup: runBackups, swarm: runSwarm }[profile];
+      : { transactions: runTransactions, locks: runLocks, backup: runBackups, archive: runArchives, swarm: runSwarm }[
+          profile
+        ];
     return run(simCase, options);
   }
   return runLite(simCase, options);

@@ -83,6 +83,11 @@ export class RegionFake implements ClusterWriter {
     );
   }
 
+  async delete(keys: readonly Uint8Array[]): Promise<void> {
+    this.#options.onStep?.(this);
+    keys.forEach((key) => this.entries.delete(key));
+  }
+
   async *#pages(found: readonly StoredEntry[]): AsyncGenerator<readonly StoredEntry[], void, undefined> {
     const size = this.#options.pageEntries ?? 3;
     for (let at = 0; at < found.length; at += size) {

@@ -15,6 +15,7 @@ const WORLD = [
   'src/objectstore',
   'src/backup/tar',
   'src/backup/format/sha256.ts',
+  'src/backup/archive/segment.ts',
   'src/documents/yaml-library.ts',
   'src/offline',
   'src/server',

@@ -15,7 +15,7 @@ import type { RegionPart } from '../../client/kv/region-data.ts';
 import type { ClusterReader } from '../cluster.ts';
 import { type BackupEntry, storedBytes } from '../format/entry-block.ts';
 import type { RangeFile } from '../format/manifest.ts';
-import { type RangeSummary, RangeWriter } from '../format/range-writer.ts';
+import { type Pages, writeRangeFiles } from '../format/range-files.ts';
 import type { BackupOutput } from '../output.ts';
 import type { RetryBudget } from '../retry-budget.ts';
 import { runWorkers, type Worker } from '../worker-pool.ts';
@@ -38,9 +38,6 @@ export interface CopyOptions {
   /** Called after every page. */
   readonly onProgress: (progress: Readonly<CopyProgress>) => Promise<void>;
 }
-
-/** The pages of one region. None of them is empty. */
-type Pages = AsyncIterator<readonly BackupEntry[], void>;
 
 const toBackupEntry = ({ key, value, expireAtMs, revision }: StoredEntry): BackupEntry => ({
   key,
@@ -68,7 +65,7 @@ export class RangeCopier {
   }
 
   async #copyFirstRegion(requested: KeyRange, { signal, add }: Worker<KeyRange>): Promise<void> {
-    const { cluster, output, retryBudget } = this.#options;
+    const { cluster, clusterId, output, retryBudget } = this.#options;
     let range = requested;
     for (let failures = 0; !signal.aborted; failures++) {
       const attempt: CopyProgress = { entries: 0, bytes: 0 };
@@ -83,7 +80,8 @@ export class RangeCopier {
           }
           // A later attempt must not extend into the queued keys, even if the regions have merged.
           range = { start: range.start, end };
-          const files = await this.#writeFiles(part, range, this.#pagesOf(part, attempt, signal));
+          const origin = { clusterId, regionId: part.regionId, readAtMs: part.nowMs ?? 0, revision: part.revision };
+          const files = await writeRangeFiles(output, origin, range, this.#pagesOf(part, attempt, signal));
           output.checkpoint(files);
           this.#files.push(...files);
           retryBudget.succeeded();
@@ -118,40 +116,5 @@ export class RangeCopier {
       await onProgress(this.progress);
       await throttle.take(bytes, signal);
     }
-  }
-
-  /** Writes one snapshot of a region into one file, or into several adjacent ones. */
-  async #writeFiles({ regionId, nowMs, revision }: RegionPart, range: KeyRange, pages: Pages): Promise<RangeFile[]> {
-    const { output, clusterId } = this.#options;
-    const readAtMs = nowMs ?? 0;
-    const files: RangeFile[] = [];
-    let next = await pages.next();
-    do {
-      const start = files.at(-1)?.range.end ?? range.start;
-      let end = range.end;
-      let summary: RangeSummary | undefined;
-      async function* content(): AsyncGenerator<Uint8Array, void, undefined> {
-        const encoded: Uint8Array[] = [];
-        const writer = await RangeWriter.open(async (bytes) => void encoded.push(bytes), {
-          clusterId,
-          regionId,
-          start,
-          readAtMs,
-        });
-        for (; next.done !== true; next = await pages.next()) {
-          if (writer.entries > 0 && writer.fileBytes >= output.fileBytesTarget) {
-            end = copyBytes((next.value[0] as BackupEntry).key);
-            break;
-          }
-          await writer.add(next.value);
-          yield* encoded.splice(0);
-        }
-        summary = await writer.finish(end, revision);
-        yield* encoded;
-      }
-      const file = await output.writeRange(content());
-      files.push({ file, range: { start, end }, regionId, readAtMs, ...(summary as RangeSummary) });
-    } while (next.done !== true);
-    return files;
   }
 }

@@ -19,3 +19,6 @@ export const isContentName = (name: string): boolean =>
 
 /** Returns the number in the name of a range file or a checkpoint, and 0 for the other names. */
 export const numberOf = (name: string): number => Number(/\d+/.exec(name)?.[0] ?? 0);
+
+/** The names of an archive's manifests begin with this. */
+export const ARCHIVE_MANIFESTS = 'manifests/';

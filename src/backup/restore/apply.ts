@@ -8,7 +8,7 @@ import { restoreDocuments } from './documents.ts';
 import { restoreGroups } from './groups.ts';
 import { type EntryReport, passOverEntries, type RestoreJob } from './job.ts';
 import type { RestoreResult } from './options.ts';
-import type { RestorePlan } from './plan.ts';
+import { isPlanShown, type RestorePlan } from './plan.ts';
 import { similarPrefixes } from './similar-prefixes.ts';
 
 export async function applyRestore(job: RestoreJob, plan: RestorePlan): Promise<RestoreResult> {
@@ -20,6 +20,11 @@ export async function applyRestore(job: RestoreJob, plan: RestorePlan): Promise<
     if (onConflict === 'refuse' && comparison !== undefined && comparison.counts.conflicts > 0) {
       throw new RestoreConflictError(comparison.counts.conflicts, comparison.conflictKeys);
     }
+    if (comparison !== undefined && isPlanShown(job)) {
+      const { written, conflicts, kept, deleted } = comparison.counts;
+      const replaced = conflicts - kept;
+      await options.onEvent?.({ type: 'planned', added: written - replaced, replaced, deleted });
+    }
     await admin.auditRestore(auditText(job), limits);
   }
   // Documents come before the entries, so that Partitions and placement rules decide where those are stored.
@@ -27,12 +32,16 @@ export async function applyRestore(job: RestoreJob, plan: RestorePlan): Promise<
   if (options.documents === true && documents.problems[0] !== undefined) {
     throw documents.problems[0].error;
   }
-  const isComparisonFinal = comparison !== undefined && (isDryRun || comparison.counts.written === 0);
-  const { counts, conflictKeys } = isComparisonFinal ? comparison : await writeEntries(job);
+  // A plan without deletions may not have been confirmed, so keys that have appeared since then stay.
+  const deletesOthers = (comparison?.counts.deleted ?? 0) > 0;
+  const isComparisonFinal =
+    comparison !== undefined && (isDryRun || (comparison.counts.written === 0 && !deletesOthers));
+  const { counts, conflictKeys } = isComparisonFinal ? comparison : await writeEntries({ ...job, deletesOthers });
   const groups = await restoreGroups(plan.groups, {
     admin,
     limits,
     manifest: backup.manifest,
+    isPointInTime: backup.isPointInTime === true,
     isExactCopy: plan.isExactCopy,
     isDryRun,
     willGetStreams: isDryRun && documents.hasOthers,
@@ -68,5 +77,7 @@ function auditText({ backup, options, onConflict, keys }: RestoreJob): string {
   const { clusterId, startedAtMs } = backup.manifest;
   const selection = options.prefix === undefined ? 'all keys' : `the prefix ${JSON.stringify(escapeKey(keys.from))}`;
   const target = options.toPrefix === undefined ? '' : ` under ${JSON.stringify(escapeKey(keys.to))}`;
-  return `${selection} of the backup of cluster ${clusterId} from ${isoTime(startedAtMs)}${target}, with the conflict policy ${onConflict}`;
+  const source = backup.isPointInTime === true ? 'archive' : 'backup';
+  const manner = options.exact === true ? 'deleting other keys' : `with the conflict policy ${onConflict}`;
+  return `${selection} of the ${source} of cluster ${clusterId} from ${isoTime(startedAtMs)}${target}, ${manner}`;
 }

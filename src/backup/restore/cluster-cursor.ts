@@ -26,18 +26,28 @@ export class ClusterCursor {
     this.#retryBudget = retryBudget;
   }
 
-  /** Moves to the first entry at or after the key. Returns false if {@link read} must be called first. */
-  seek(key: Uint8Array): boolean {
-    while (this.#index < this.#page.length && compareBytes((this.#page[this.#index] as StoredEntry).key, key) < 0) {
-      this.#index++;
+  /**
+   * Moves to the first entry at or after the key, or without a key to the end. Returns false if {@link read} must be called first.
+   * @param skipped receives the keys on the way
+   */
+  seek(key: Uint8Array | undefined, skipped?: Uint8Array[]): boolean {
+    for (let next = this.#page[this.#index]; next !== undefined; next = this.#page[++this.#index]) {
+      if (key !== undefined && compareBytes(next.key, key) >= 0) {
+        return true;
+      }
+      skipped?.push(next.key);
     }
-    return this.#index < this.#page.length || this.#unread === undefined;
+    return this.#unread === undefined;
   }
 
-  /** Returns the entry of the key, if the cluster has one. Call it after {@link seek} has returned true. */
-  entryAt(key: Uint8Array): StoredEntry | undefined {
+  /** Returns the entry of the key and moves past it, if the cluster has one. Call it after {@link seek} has returned true. */
+  take(key: Uint8Array): StoredEntry | undefined {
     const found = this.#page[this.#index];
-    return found !== undefined && compareBytes(found.key, key) === 0 ? found : undefined;
+    if (found === undefined || compareBytes(found.key, key) !== 0) {
+      return undefined;
+    }
+    this.#index++;
+    return found;
   }
 
   /** Reads the next page, or moves to the next region. */

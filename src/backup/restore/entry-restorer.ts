@@ -36,6 +36,8 @@ export interface RestoreCounts {
   conflicts: number;
   /** The conflicts in which the cluster's value stays. */
   kept: number;
+  /** Keys of the cluster that an exact restore has deleted, or would delete in a dry run. */
+  deleted: number;
 }
 
 export interface EntryRestorerOptions {
@@ -44,6 +46,8 @@ export interface EntryRestorerOptions {
   readonly cluster: ClusterWriter;
   readonly keys: KeyMapping;
   readonly onConflict: ConflictPolicy;
+  /** Whether keys that only the cluster has are deleted. */
+  readonly deletesOthers?: boolean;
   /** Whether a batch can have a condition for each key. Otherwise a write between the comparison and the restore may be overwritten. */
   readonly hasConditionalWrites: boolean;
   /** Only compares. */
@@ -86,6 +90,7 @@ export class EntryRestorer {
     writtenBytes: 0,
     conflicts: 0,
     kept: 0,
+    deleted: 0,
   };
   /** The first keys that have another value in the cluster. */
   readonly conflictKeys: Uint8Array[] = [];
@@ -102,17 +107,18 @@ export class EntryRestorer {
   }
 
   async #restoreFile(file: RangeFile, { signal, fail }: Worker<RangeFile>): Promise<void> {
-    const { backup, cluster, keys, retryBudget, isDryRun, onProgress } = this.#options;
+    const { backup, cluster, keys, retryBudget, isDryRun, deletesOthers, onProgress } = this.#options;
     const range = keys.rangeOf(file.range);
     if (range === undefined) {
       return;
     }
     const cursor = new ClusterCursor(cluster, range, retryBudget);
     const writes = new Set<Promise<void>>();
+    const others: Uint8Array[] | undefined = deletesOthers === true ? [] : undefined;
     try {
       for await (const block of backup.blocks(file)) {
         signal.throwIfAborted();
-        const missing = await this.#compare(this.#select(block), cursor);
+        const missing = await this.#compare(this.#select(block), cursor, others);
         this.#countWritten(missing, 1);
         if (missing.length > 0 && !isDryRun) {
           const write = this.#write(missing, signal)
@@ -124,6 +130,10 @@ export class EntryRestorer {
           }
         }
         await onProgress(this.counts);
+      }
+      if (others !== undefined) {
+        await this.#seek(cursor, undefined, others);
+        await this.#delete(others);
       }
     } finally {
       cursor.close();
@@ -145,16 +155,24 @@ export class EntryRestorer {
     return selected;
   }
 
-  /** Returns the entries that must be written, and counts the others. */
-  async #compare(entries: readonly BackupEntry[], cursor: ClusterCursor): Promise<BackupEntry[]> {
+  /**
+   * Returns the entries that must be written, and counts the rest.
+   * @param others receives the keys that only the cluster has
+   */
+  async #compare(
+    entries: readonly BackupEntry[],
+    cursor: ClusterCursor,
+    others?: Uint8Array[],
+  ): Promise<BackupEntry[]> {
     const missing: BackupEntry[] = [];
     for (const entry of entries) {
-      while (!cursor.seek(entry.key)) {
-        await cursor.read();
+      if (!cursor.seek(entry.key, others)) {
+        await this.#seek(cursor, entry.key, others);
       }
-      const found = cursor.entryAt(entry.key);
+      const found = cursor.take(entry.key);
       if (entry.expireAtMs !== 0 && cursor.nowMs !== undefined && entry.expireAtMs <= cursor.nowMs) {
         this.counts.expired++;
+        others?.push(...(found === undefined ? [] : [found.key]));
       } else if (found !== undefined && isSame(entry, found)) {
         this.counts.same++;
       } else if (found === undefined || this.#winsConflict(entry, found)) {
@@ -164,6 +182,24 @@ export class EntryRestorer {
       }
     }
     return missing;
+  }
+
+  /** Deletes the other keys page by page, because there may be any number of them between two entries. */
+  async #seek(cursor: ClusterCursor, key: Uint8Array | undefined, others: Uint8Array[] | undefined): Promise<void> {
+    while (!cursor.seek(key, others)) {
+      await this.#delete(others ?? []);
+      await cursor.read();
+    }
+  }
+
+  /** Empties the list. */
+  async #delete(others: Uint8Array[]): Promise<void> {
+    const { cluster, retryBudget, isDryRun } = this.#options;
+    const keys = others.splice(0);
+    if (keys.length > 0 && !isDryRun) {
+      await retryBudget.retrying(() => cluster.delete(keys));
+    }
+    this.counts.deleted += keys.length;
   }
 
   /** Counts the conflict, and returns whether the policy replaces the cluster's value. */

@@ -30,6 +30,8 @@ export interface GroupRestore {
   readonly admin: AdminClient;
   readonly limits: CallOptions;
   readonly manifest: Manifest;
+  /** The sinks have seen changes that came after the restored state. */
+  readonly isPointInTime: boolean;
   /** The cluster was empty and the keys keep their names, so it holds nothing that the backup lacks. */
   readonly isExactCopy: boolean;
   readonly isDryRun: boolean;
@@ -110,11 +112,14 @@ async function restoreGroup(group: BackedUpGroup, run: GroupRestore): Promise<Om
 async function startOf(
   group: BackedUpGroup,
   stream: StreamInfo | undefined,
-  { admin, manifest, isExactCopy }: GroupRestore,
+  { admin, manifest, isPointInTime, isExactCopy }: GroupRestore,
 ): Promise<RestoredStart | null> {
   const ts = lowWatermark(Object.values(group.partitions));
   if (ts === undefined) {
     return null;
+  }
+  if (isPointInTime) {
+    return 'initial';
   }
   // A position means nothing in the history of another cluster.
   if (String(admin.clusterId) !== manifest.clusterId) {

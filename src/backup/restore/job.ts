@@ -9,7 +9,10 @@ import type { KeyMapping } from './key-mapping.ts';
 import type { RestoreOptions } from './options.ts';
 
 /** What a restore reads. Anything that yields sorted entries for the files of a manifest can take the place of a backup. */
-export type RestoreSource = Pick<BackupReader, 'manifest' | 'blocks' | 'documents' | 'groups'>;
+export type RestoreSource = Pick<BackupReader, 'manifest' | 'blocks' | 'documents' | 'groups'> & {
+  /** The source is a restore point of an archive. The sinks of its task groups have seen later changes. */
+  readonly isPointInTime?: boolean;
+};
 
 export interface RestoreJob {
   readonly cluster: Cluster;
@@ -21,6 +24,8 @@ export interface RestoreJob {
   readonly files: readonly RangeFile[];
   /** Whether users, the other documents and task groups are restored besides entries and revocations. */
   readonly includesMetadata: boolean;
+  /** Whether selected keys that only the cluster has are deleted. */
+  readonly deletesOthers: boolean;
 }
 
 export type EntryReport = Pick<EntryRestorer, 'counts' | 'conflictKeys'>;
@@ -38,6 +43,7 @@ export async function passOverEntries(job: RestoreJob, phase: 'compare' | 'resto
         cluster: cluster.data,
         keys,
         onConflict,
+        deletesOthers: job.deletesOthers,
         hasConditionalWrites: cluster.featureLevel >= STAMPED_LEVEL,
         isDryRun: phase === 'compare',
         concurrency: cluster.concurrency,

@@ -18,6 +18,11 @@ export interface RestoreOptions extends ClusterOptions {
   readonly documents?: boolean | undefined;
   /** False omits the task groups. */
   readonly groups?: boolean | undefined;
+  /**
+   * Also replaces other values, and deletes the selected keys that the backup lacks. It is not atomic, so stop the writers of those
+   * keys first.
+   */
+  readonly exact?: boolean | undefined;
   /** Writes nothing, and returns what a restore would do. Conflicts are then counted, and not thrown. */
   readonly dryRun?: boolean | undefined;
 }

@@ -12,16 +12,19 @@ export interface RestorePlan {
   readonly groups: readonly BackedUpGroup[];
   /** The cluster is empty and the keys keep their names, so it will hold nothing that the backup lacks. Known only if there are groups. */
   readonly isExactCopy: boolean;
-  /** What would happen to the entries. It is computed only for a dry run and for the policy `refuse`, because it reads the cluster. */
+  /** What would happen to the entries. It is computed only if something depends on it, because it reads the cluster. */
   readonly comparison: EntryReport | undefined;
 }
+
+export const isPlanShown = ({ backup, deletesOthers }: RestoreJob): boolean =>
+  deletesOthers || backup.isPointInTime === true;
 
 export async function planRestore(job: RestoreJob): Promise<RestorePlan> {
   const { cluster, backup, options } = job;
   const documents = await selectDocuments(job);
   const groups = options.groups !== false && job.includesMetadata ? await backup.groups() : [];
   const isExactCopy = groups.length > 0 && options.toPrefix === undefined && (await isClusterEmpty(cluster.data));
-  if (options.dryRun === true || job.onConflict === 'refuse') {
+  if (options.dryRun === true || job.onConflict === 'refuse' || isPlanShown(job)) {
     // The comparison reads every file to its end, so it also checks them.
     return { documents, groups, isExactCopy, comparison: await passOverEntries(job, 'compare') };
   }

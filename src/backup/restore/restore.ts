@@ -6,11 +6,11 @@
  */
 import { InvalidArgumentError } from '../../client/core/errors.ts';
 import { requireKnownOptions } from '../../client/core/options.ts';
-import { type BackupClient, CLUSTER_OPTIONS, openCluster, prefixBytes } from '../cluster.ts';
+import { type BackupClient, type Cluster, CLUSTER_OPTIONS, openCluster, prefixBytes } from '../cluster.ts';
 import { BackupReader, type BackupSource } from '../reader.ts';
 import { applyRestore } from './apply.ts';
 import { CONFLICT_POLICIES } from './entry-restorer.ts';
-import type { RestoreJob } from './job.ts';
+import type { RestoreJob, RestoreSource } from './job.ts';
 import { KeyMapping } from './key-mapping.ts';
 import type { RestoreOptions, RestoreResult } from './options.ts';
 import { planRestore } from './plan.ts';
@@ -23,10 +23,11 @@ const OPTIONS: readonly string[] = [
   'documents',
   'groups',
   'dryRun',
+  'exact',
 ];
 
 /**
- * Checks a backup and writes what the cluster lacks of it. It deletes nothing. After a failure, the same call resumes the restore.
+ * Checks a backup and writes what the cluster lacks of it. It deletes only with `exact`. After a failure, the same call resumes the restore.
  * @throws BackupError if the backup is unfinished or corrupt, RestoreConflictError; nothing has been written then
  */
 export async function restoreBackup(
@@ -34,17 +35,35 @@ export async function restoreBackup(
   source: BackupSource,
   options: RestoreOptions = {},
 ): Promise<RestoreResult> {
-  requireKnownOptions('restoreBackup', options, OPTIONS);
-  const { prefix = '', toPrefix, onConflict = 'refuse' } = options;
+  checkRestoreOptions('restoreBackup', options);
+  // An unreachable cluster is noticed before a long archive is unpacked.
+  const cluster = await openCluster(client, options);
+  await using backup = await BackupReader.open(source);
+  return await restoreFrom(cluster, backup, options);
+}
+
+/** @param others the caller's own options */
+export function checkRestoreOptions(caller: string, options: RestoreOptions, others: readonly string[] = []): void {
+  requireKnownOptions(caller, options, [...OPTIONS, ...others]);
+  const { prefix = '', toPrefix = '', onConflict = 'replace', exact } = options;
+  [prefix, toPrefix].forEach(prefixBytes);
   if (!CONFLICT_POLICIES.includes(onConflict)) {
     throw new InvalidArgumentError(
       `onConflict must be one of ${CONFLICT_POLICIES.join(', ')}, got ${JSON.stringify(onConflict)}`,
     );
   }
+  if (exact === true && onConflict !== 'replace') {
+    throw new InvalidArgumentError(`an exact restore replaces values, so the conflict policy cannot be ${onConflict}`);
+  }
+}
+
+export async function restoreFrom(
+  cluster: Cluster,
+  backup: RestoreSource,
+  options: RestoreOptions,
+): Promise<RestoreResult> {
+  const { prefix = '', toPrefix, exact, onConflict = exact === true ? 'replace' : 'refuse' } = options;
   const keys = new KeyMapping(prefixBytes(prefix), toPrefix === undefined ? undefined : prefixBytes(toPrefix));
-  // An unreachable cluster is noticed before a long archive is unpacked.
-  const cluster = await openCluster(client, options);
-  await using backup = await BackupReader.open(source);
   const job: RestoreJob = {
     cluster,
     backup,
@@ -53,6 +72,7 @@ export async function restoreBackup(
     keys,
     files: backup.manifest.files.filter(({ range }) => keys.rangeOf(range) !== undefined),
     includesMetadata: options.documents ?? (keys.from.length === 0 && toPrefix === undefined),
+    deletesOthers: exact === true,
   };
-  return await applyRestore(job, await planRestore(job));
+  return applyRestore(job, await planRestore(job));
 }

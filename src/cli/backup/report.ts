@@ -2,11 +2,12 @@
 import { BackupError, type BackupProblem } from '../../backup/errors.ts';
 import type { BackupEvent, Phase, Progress } from '../../backup/events.ts';
 import { AppError } from '../../base/app-error.ts';
+import { isoTime } from '../../base/iso-time.ts';
 import { formatBytes } from '../../base/units.ts';
 import { LOCK_EXPIRY_MS } from '../../objectstore/directory.ts';
 import { ProgressLine, type ProgressState } from '../output/progress.ts';
 import type { Session } from '../session.ts';
-import { formatNumberOf } from '../text-form.ts';
+import { formatCount, formatNumberOf } from '../text-form.ts';
 
 /** Runs a function of the library with options that print its events. Its errors get hints that name commands and flags. */
 export async function reporting<T>(
@@ -19,6 +20,7 @@ export async function reporting<T>(
 ): Promise<T> {
   let line: ProgressLine | undefined;
   let unfinishedNote: string | undefined;
+  let pointMs: number | undefined;
   const onEvent = async (event: BackupEvent): Promise<void> => {
     if (event.type === 'progress') {
       const current = (line ??= new ProgressLine(session.io.stderr, session.options.quiet));
@@ -29,7 +31,8 @@ export async function reporting<T>(
     } else if (event.type === 'unfinished') {
       unfinishedNote = `${dir} is not finished; run the same command to ${event.isResumable ? 'resume' : 'start it again'}`;
     } else {
-      await session.printer.note(noteOf(event));
+      pointMs = event.type === 'point-chosen' ? event.untilMs : pointMs;
+      await session.printer.note(noteOf(event, pointMs));
     }
   };
   try {
@@ -46,7 +49,13 @@ export async function reporting<T>(
   }
 }
 
-function noteOf(event: Exclude<BackupEvent, { readonly type: 'progress' | 'phase-ended' | 'unfinished' }>): string {
+export const planText = ({ added, replaced, deleted }: Extract<BackupEvent, { readonly type: 'planned' }>): string =>
+  `the restore will add ${formatNumberOf(added, 'key')}, replace ${formatCount(replaced)} and delete ${formatCount(deleted)}`;
+
+function noteOf(
+  event: Exclude<BackupEvent, { readonly type: 'progress' | 'phase-ended' | 'unfinished' }>,
+  pointMs: number | undefined,
+): string {
   switch (event.type) {
     case 'resumed':
       return `resuming the backup that started at ${new Date(event.startedAtMs).toISOString()}: ${formatNumberOf(event.entries, 'entry', 'entries')} in ${formatNumberOf(event.files, 'file')} so far`;
@@ -54,8 +63,12 @@ function noteOf(event: Exclude<BackupEvent, { readonly type: 'progress' | 'phase
       return `starting the backup again, because ${event.reason}`;
     case 'documents-skipped':
       return `${event.reason}; --documents restores them`;
+    case 'point-chosen':
+      return `restore point: it has the writes that were acknowledged before ${isoTime(event.fromMs)}, and none that began after ${isoTime(event.untilMs)}`;
+    case 'planned':
+      return planText(event);
     case 'partly-restored':
-      return `${formatNumberOf(event.written, 'entry', 'entries')} written; run the same command to restore the rest`;
+      return `${formatNumberOf(event.written, 'entry', 'entries')} written; run the same command${pointMs === undefined ? '' : ` with --to ${isoTime(pointMs)}`} to restore the rest`;
   }
 }
 
@@ -65,6 +78,8 @@ function progressState(progress: Progress, elapsedMs: number): ProgressState {
   const remarks: Readonly<Record<Phase, string>> = {
     copy: `${size}  ${formatBytes(Math.round((bytes * 1000) / elapsedMs))}/s${retries === 0 ? '' : `  ${retries} retried`}`,
     verify: '',
+    replay: 'changes read',
+    assemble: 'assembled',
     check: 'checked',
     compare: `${size}  compared`,
     restore: `${size}  restored`,
@@ -74,6 +89,8 @@ function progressState(progress: Progress, elapsedMs: number): ProgressState {
 }
 
 const hintsFor = (dir: string): Partial<Record<BackupProblem, string>> => ({
+  archive: `restore it with --to TIME or --to latest; "braid archive status ${dir}" shows the times, and "braid archive verify" checks it`,
+  'not-an-archive': 'name the location that "braid archive run" writes to; restore a backup without --to',
   corrupt: 'copy the backup again from its source, or use another one; "braid backup verify" lists every corrupt file',
   'unknown-format': 'use a newer version of braid; "braid version" prints the one you have',
   'too-large': 'check that it belongs to a backup; split a larger backup into several with --prefix',

@@ -1,27 +1,39 @@
 /** `braid restore`: restores the entries, documents and task groups of a backup into a cluster. */
 import type { Command } from 'commander';
+import type { TimeSpan } from '../../backup/archive/points.ts';
+import { restoreArchive } from '../../backup/archive/restore.ts';
 import { CONCURRENCY_DEFAULT, CONCURRENCY_MAX } from '../../backup/cluster.ts';
 import { RestoreConflictError } from '../../backup/errors.ts';
+import type { BackupEvent } from '../../backup/events.ts';
 import { CONFLICT_POLICIES, type ConflictPolicy } from '../../backup/restore/entry-restorer.ts';
 import type { GroupOutcome } from '../../backup/restore/groups.ts';
 import type { RestoreResult } from '../../backup/restore/options.ts';
 import { restoreBackup } from '../../backup/restore/restore.ts';
 import { AppError } from '../../base/app-error.ts';
+import { isoTime } from '../../base/iso-time.ts';
 import { formatBytes } from '../../base/units.ts';
+import type { ObjectStore } from '../../objectstore/index.ts';
+import { openLocation } from '../../objectstore/location.ts';
+import { restoreTime } from '../archive/time.ts';
 import { type App, addCommand } from '../command.ts';
 import { choice, count, flag } from '../common-options.ts';
+import { confirmByName } from '../confirm.ts';
 import { EXIT_DONE, EXIT_PARTLY, type ExitCode } from '../exit-code.ts';
+import { UsageError } from '../failure.ts';
 import { COMMON_MODES } from '../output/mode.ts';
 import { section, type Single } from '../output/printer.ts';
 import type { Column } from '../output/table.ts';
 import type { Session } from '../session.ts';
 import { formatAge, formatCount, formatKey, parseKey } from '../text-form.ts';
 import { type LocationFlags, locationFlags, sourceOf } from './location-flags.ts';
-import { reporting } from './report.ts';
+import { planText, reporting } from './report.ts';
 
 interface RestoreFlags extends LocationFlags {
   readonly dryRun?: true;
-  readonly onConflict: ConflictPolicy;
+  readonly to?: number | 'latest';
+  readonly exact?: true;
+  readonly yes?: true;
+  readonly onConflict?: ConflictPolicy;
   readonly prefix?: string;
   readonly toPrefix?: string;
   /** Undefined if neither --documents nor --no-documents is given. */
@@ -33,21 +45,23 @@ interface RestoreFlags extends LocationFlags {
 export function registerRestoreCommand(program: Command, app: App): void {
   addCommand<RestoreFlags>(program, app, {
     usage: 'restore <dir>',
-    summary: 'Restore a backup into an empty or non-empty cluster',
+    summary: 'Restore a backup, or an archive to a point in time',
     details: [
-      'The whole backup is checked before anything is written.',
+      'The whole backup is checked before anything is written. An archive needs --to, and is first assembled in TMPDIR.',
       'Entries that the cluster already has, with the same value and expiry, are skipped, so running the command again resumes an interrupted restore.',
       'A conflict is a key that has a different value in the cluster. Expired entries are skipped.',
       'Revocations are always restored, first. A restore of the whole backup also creates the users that the cluster lacks, and restores the other documents and settings if the cluster has none of its own.',
       'Task groups that the cluster lacks are created if their streams exist, and the command prints what each delivers next.',
       'A tar archive, from a file or from stdin, is first unpacked into TMPDIR.',
     ].join(' '),
-    arguments: { dir: 'directory, tar file or s3://BUCKET/PATH of a backup, or - for stdin' },
+    arguments: { dir: 'directory, tar file or s3://BUCKET/PATH of a backup or an archive, or - for stdin' },
     examples: [
       'braid restore backups/monday --dry-run',
       'braid restore backups/monday --on-conflict newer',
       'braid restore backups/monday --prefix user: --to-prefix restored:user:',
       'braid restore monday.tar',
+      'braid restore /mnt/backup/braid --to latest',
+      'braid restore /mnt/backup/braid --to 2030-01-31T12:00:00Z --prefix shop/ --exact',
       'ssh archive "cat monday.tar" | braid restore -',
     ],
     modes: COMMON_MODES,
@@ -56,10 +70,14 @@ export function registerRestoreCommand(program: Command, app: App): void {
       flag('--dry-run', 'verify the backup and compare it with the cluster without writing anything'),
       flag(
         '--on-conflict <policy>',
-        `what to do with keys that have a different value in the cluster: ${CONFLICT_POLICIES.join(', ')}`,
-      )
-        .default('refuse')
-        .argParser(choice(CONFLICT_POLICIES)),
+        `what to do with keys that have a different value in the cluster: ${CONFLICT_POLICIES.join(', ')} (default: "refuse")`,
+      ).argParser(choice(CONFLICT_POLICIES)),
+      flag(
+        '--to <time>',
+        'for an archive: an ISO 8601 time with a zone, a duration before now such as 10m, or latest',
+      ).argParser(restoreTime),
+      flag('--exact', 'also replace other values, and delete the selected keys that the backup lacks'),
+      flag('-y, --yes', 'do not ask before --exact replaces or deletes keys'),
       flag('--prefix <key>', 'only keys with this prefix'),
       flag('--to-prefix <key>', 'replace --prefix with this prefix'),
       flag('--documents', 'restore documents and settings even if the cluster has its own'),
@@ -75,21 +93,56 @@ export function registerRestoreCommand(program: Command, app: App): void {
   }).helpGroup('Data:');
 }
 
+type Restored = RestoreResult & { readonly point?: TimeSpan };
+
 async function restore(session: Session, dir: string, flags: RestoreFlags): Promise<ExitCode> {
   const { io, options, printer } = session;
   const [prefix, toPrefix] = [flags.prefix, flags.toPrefix].map((text) =>
     text === undefined ? undefined : parseKey(text, options.keyFormat),
   );
-  const { dryRun, onConflict, documents, groups, concurrency } = flags;
-  const settings = { prefix, toPrefix, dryRun, onConflict, documents, groups, concurrency, timeoutMs: options.timeout };
-  const source = await sourceOf(session, dir, flags);
+  const {
+    to,
+    dryRun,
+    exact,
+    onConflict = exact === true ? 'replace' : 'refuse',
+    documents,
+    groups,
+    concurrency,
+  } = flags;
+  if (exact === true && onConflict !== 'replace') {
+    throw new UsageError(
+      `--exact replaces values, so it cannot be used with --on-conflict ${onConflict}`,
+      'omit one of them',
+    );
+  }
+  const settings = {
+    prefix,
+    toPrefix,
+    dryRun,
+    exact,
+    onConflict,
+    documents,
+    groups,
+    concurrency,
+    timeoutMs: options.timeout,
+  };
+  const source = await (to === undefined ? sourceOf(session, dir, flags) : openLocation(dir, flags));
   const admin = await session.admin();
-  const result = await reporting(session, dir, (reported) =>
-    restoreBackup(admin, source, { ...reported, ...settings }),
-  ).catch((error: unknown) => {
+  const result = await reporting<Restored>(session, dir, async ({ signal, onEvent: print }) => {
+    const onEvent = async (event: BackupEvent): Promise<void> => {
+      const isAsking =
+        event.type === 'planned' && exact === true && event.replaced + event.deleted > 0 && flags.yes !== true;
+      await (isAsking
+        ? confirmByName(session, `With --exact, ${planText(event)}.`, 'restore', undefined)
+        : print(event));
+    };
+    return to === undefined
+      ? restoreBackup(admin, source, { ...settings, signal, onEvent })
+      : restoreArchive(admin, source as ObjectStore, { ...settings, to, signal, onEvent });
+  }).catch((error: unknown) => {
     throw error instanceof RestoreConflictError ? conflictError(session, error) : error;
   });
-  await printer.single(summarySingle(session, result, dryRun === true));
+  await printer.single(summarySingle(session, result, flags));
   if (result.similarPrefixes !== undefined) {
     const similar = keyTexts(session, result.similarPrefixes).join(', ');
     const known = similar === '' ? '' : `; it has keys that start with ${similar}`;
@@ -135,8 +188,9 @@ const GROUP_OUTCOME_COLUMNS: readonly Column<GroupOutcome>[] = [
   { head: 'remark', cell: ({ remark }) => remark },
 ];
 
-function summarySingle(session: Session, result: RestoreResult, isDryRun: boolean): Single {
-  const { documents, groups } = result;
+function summarySingle(session: Session, result: Restored, { dryRun, exact }: RestoreFlags): Single {
+  const { documents, groups, point } = result;
+  const isDryRun = dryRun === true;
   const { elapsedMs } = session;
   return {
     document: {
@@ -150,12 +204,15 @@ function summarySingle(session: Session, result: RestoreResult, isDryRun: boolea
       expired: result.expired,
       conflicts: result.conflicts,
       kept: result.kept,
+      deleted: exact && result.deleted,
+      point: point && { from: isoTime(point.fromMs), until: isoTime(point.untilMs) },
       conflictKeys: keyTexts(session, result.conflictKeys),
       documents,
       groups,
       elapsedMs: Math.round(elapsedMs),
     },
     fields: [
+      ...(point === undefined ? [] : [{ name: 'restore point', value: isoTime(point.untilMs) }]),
       { name: 'entries', value: formatCount(result.entries) },
       {
         name: isDryRun ? 'would write' : 'written',
@@ -167,6 +224,7 @@ function summarySingle(session: Session, result: RestoreResult, isDryRun: boolea
         name: 'conflicts',
         value: result.conflicts === 0 ? '0' : `${formatCount(result.conflicts)}, ${formatCount(result.kept)} kept`,
       },
+      ...(exact === true ? [{ name: isDryRun ? 'would delete' : 'deleted', value: formatCount(result.deleted) }] : []),
       { name: 'documents', value: documents },
       { name: 'time', value: formatAge(elapsedMs) },
     ],

@@ -1,6 +1,5 @@
 /** `braid group run`: one task or several, until Ctrl-C or SIGTERM. Says on stderr what it reads and what troubles it. */
 import type { Command, Option } from 'commander';
-import { onAbort } from '../../base/abort.ts';
 import type { GroupStart } from '../../client/group/options.ts';
 import { DEFAULT_GROUP_CONFIG, skippedIds } from '../../taskgroup/config.ts';
 import { ALLOWED_SETTINGS, allowedOf } from '../../taskgroup/settings.ts';
@@ -11,6 +10,7 @@ import { EXIT_DONE } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { packageVersion } from '../package-version.ts';
 import type { Session } from '../session.ts';
+import { untilStopped } from '../stop-signal.ts';
 import { TASK_NAMES, settingFlag, settingsOf } from './config-flags.ts';
 import { openKeyIndex } from './key-index.ts';
 import { statusTeller, taskLogger, warningTeller } from './task-remarks.ts';
@@ -67,16 +67,7 @@ export function runCommand(group: Command, app: App): void {
     ],
     task: ([name]) => `run a task of group ${name}`,
     run: async (session, [name = ''], flags) => {
-      const stop = new AbortController();
-      const onStop = (): void => stop.abort();
-      const forget = onAbort(session.signal, onStop);
-      process.once('SIGTERM', onStop);
-      try {
-        await runUntil(stop, session, name, flags);
-      } finally {
-        forget();
-        process.off('SIGTERM', onStop);
-      }
+      await untilStopped(session, (stop) => runUntil(stop, session, name, flags));
       return EXIT_DONE;
     },
   });

@@ -303,6 +303,11 @@ export class AdminClient implements AsyncDisposable {
     return this.#core.env.clock;
   }
 
+  /** @internal An archive takes marks and timestamps itself. */
+  get core(): ClientCore {
+    return this.#core;
+  }
+
   /** The `host:port` of the PD leader, if the client knows it. */
   get leader(): string | undefined {
     return this.#core.pd.leader;

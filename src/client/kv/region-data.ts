@@ -288,6 +288,31 @@ export class RegionData {
     return outcomes;
   }
 
+  /** Deletes keys, grouped by region. After a failure, any of them may have been deleted. */
+  async delete(keys: readonly Uint8Array[]): Promise<void> {
+    this.#core.requireOpen('deleting entries', this.#limits.signal);
+    const callLimits = (): CallLimits => this.#callLimits();
+    const failures: unknown[] = [];
+    await runGroups<EntryToWrite>(
+      {
+        core: this.#core,
+        get limits(): CallLimits {
+          return callLimits();
+        },
+        fit,
+        send: async (items) => void (await this.#write(items.map(({ key }) => ({ key, value: undefined })))),
+        onError: (_, error) => void failures.push(error),
+      },
+      itemsOf(
+        keys.map((key) => ({ key, value: new Uint8Array(0) })),
+        ({ key }) => key,
+      ),
+    );
+    if (failures.length > 0) {
+      throw failures[0];
+    }
+  }
+
   /**
    * Writes the items that `isProtected` does not exclude. Each request is atomic and returns the previous entries of its keys. Items are
    * therefore sent on the condition that their keys still match the known entries. If a condition fails, the response updates the known

@@ -5,7 +5,7 @@
  * from its monotonic clock when the time is known. Stores are told only of complete and durable jumps, which never change.
  */
 import { TIMELINE_LEVEL } from '../../meta/feature-level.ts';
-import { caughtUpMs, type Jump, physicalAt, type Timeline } from '../../meta/timeline.ts';
+import { caughtUpMs, ESTIMATE_UNTIL_MS, type Jump, physicalAt, type Timeline } from '../../meta/timeline.ts';
 import type { LeaderContext } from '../leader-context.ts';
 import type { ProcessManager } from '../time/process-manager.ts';
 
@@ -33,7 +33,7 @@ export class TimelineManager {
       sinceMs: jumps.find(({ timeMs }) => timeMs === 0)?.sinceMs ?? fromMs,
       fromMs,
       timeMs: timeReservedMs === 0 ? fromMs : timeReservedMs,
-      untilMs: Number.MAX_SAFE_INTEGER,
+      untilMs: ESTIMATE_UNTIL_MS,
     };
   }
 

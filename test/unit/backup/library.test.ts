@@ -81,7 +81,12 @@ test('of two writers, whenever the second starts, at most one succeeds, and the 
     const outcomes: unknown[] = [];
     const write = async (): Promise<void> => {
       const writing = createBackup(threeRegions().admin(), store, { concurrency: 1 });
-      outcomes.push(await writing.then(() => 'done', (error: { readonly code?: string }) => error.code));
+      outcomes.push(
+        await writing.then(
+          () => 'done',
+          (error: { readonly code?: string }) => error.code,
+        ),
+      );
     };
     let calls = 0;
     store.before = ({ type }: StoreCall) => (type !== 'remove' && ++calls === pausedCall ? write() : undefined);

@@ -134,6 +134,7 @@ describe.each(CONFLICT_POLICIES)('the policy %s', (policy) => {
             same: 0,
             written: 0,
             kept: 0,
+            deleted: 0,
             [outcome]: 1,
             writtenBytes: outcome === 'written' ? 8 : 0,
             conflicts: Number(isConflict),

@@ -110,7 +110,7 @@ describe('the cursor over a cluster', () => {
         expect(reads).toBeLessThan(20);
         await cursor.read();
       }
-      found += fromUtf8(cursor.entryAt(key)?.key ?? EMPTY_BYTES);
+      found += fromUtf8(cursor.take(key)?.key ?? EMPTY_BYTES);
     }
     cursor.close();
     return found;

@@ -10,11 +10,11 @@ import { MemorySink, type RunOutcome } from './harness.ts';
 
 /** Flags that neither select data nor confirm a change. Add a new flag here, or to a list in `variable-warnings.ts`. */
 const PLAIN_SETTINGS: ReadonlySet<string> = new Set(
-  `absent addr advertise-addr all-replicas answer-timeout automatic balance batch by certificate-notice checkpoint-every clients
+  `absent addr advertise-addr all-replicas answer-timeout automatic balance base-every batch by certificate-notice checkpoint-every clients
   columns concurrency config consistent context count dashboard-addr data-dir dead-letter debug delimiter detach details duration
   encoding epoch-ahead expect expect-epoch expect-version fail-below fields for format full-state-max header heartbeat ids-ahead
-  if-absent if-revision index initial-cluster isolation join kafka keep-finished keep-paused keep-topics key-column key-format
-  key-index keys labels leader line-end load location-labels log-file log-level max-lag max-retention max-uncommitted memory-shares
+  if-absent if-revision index initial-cluster interval isolation join kafka keep-finished keep-paused keep-topics key-column key-format
+  key-file key-index keys labels leader line-end load location-labels log-file log-level max-lag max-retention max-uncommitted memory-shares
   name no-header no-headers no-trim no-wait off offer-timeout on-duplicate on-expired on-membership-loss on-refused output page-size
   partitions-per-task pd pd-members persist pod-names port-base positions previous print progress proxy-threshold quiet quote rate
   reason rebalance-delay region-size rejects resolved retention reverse role rounds rows save scan-limit seed session-timeout sink

@@ -14,6 +14,16 @@ export const COMMAND_CODES: readonly CodeEntry[] = entriesOf('command', 'not mad
     'Give --key-file with every key that was used to write it, or omit the flag for plain data.',
   ],
   [
+    'NotRestorable',
+    'The time or the prefix is outside the archive, or the time is in one of its holes.',
+    'See the times that can be restored: braid archive status ARCHIVE.',
+  ],
+  [
+    'ArchiveTakenOver',
+    'Another process has begun to write to the archive, or has stopped it. The archive is intact.',
+    'Run only one "braid archive run" for each archive.',
+  ],
+  [
     'Output',
     'The output could not be written, for example because the disk is full.',
     'Free some space or redirect the output. Changes that the command made in the cluster remain in effect.',

@@ -1,0 +1,72 @@
+/**
+ * A base is a copy of all keys, read region by region without a snapshot, so that it makes no region versioned. Alone it may show half
+ * of a transaction. The changes since its start repair that.
+ */
+import { utf8 } from '../../base/bytes.ts';
+import { MIB } from '../../base/units.ts';
+import type { ObjectStore } from '../../objectstore/object-store.ts';
+import { RangeCopier } from '../create/range-copier.ts';
+import { Throttle } from '../create/throttle.ts';
+import { countEntries, fileFromJson, fileToJson, inKeyOrder, type RangeFile } from '../format/manifest.ts';
+import { rangeFileName } from '../format/names.ts';
+import { RetryBudget } from '../retry-budget.ts';
+import type { ArchiveJob } from './job.ts';
+import { type Base, CorruptArchiveError } from './manifest.ts';
+import { readJson } from './reader.ts';
+
+/** The restore of a prefix reads whole files. */
+const FILE_BYTES: number = 4 * MIB;
+
+/** The watch must be ready, so that every later write is in the log. */
+export async function takeBase(job: ArchiveJob): Promise<void> {
+  const { cluster, writer, range, signal } = job;
+  const { store } = writer;
+  const firstSequence = writer.draft.sequence + 1;
+  const writeRange = async (content: AsyncIterable<Uint8Array>): Promise<string> => {
+    // A file is small, and in memory it can be sent again.
+    const parts: Uint8Array[] = [];
+    for await (const part of content) {
+      parts.push(part);
+    }
+    const name = writer.newName('base');
+    await writer.attempt(() => store.create(name, Buffer.concat(parts)));
+    return name;
+  };
+  await job.onEvent({ type: 'base-started' });
+  const copier = new RangeCopier([range], {
+    cluster: cluster.data,
+    clusterId: writer.draft.clusterId,
+    output: { fileBytesTarget: FILE_BYTES, writeRange, checkpoint: () => {} },
+    concurrency: cluster.concurrency,
+    throttle: new Throttle(job.clock, job.settings.bytesPerSecond),
+    retryBudget: new RetryBudget(job.clock, Infinity, signal),
+    signal,
+    onProgress: () => Promise.resolve(),
+  });
+  const files = inKeyOrder(await copier.run());
+  const end = await job.now();
+  const facts = {
+    firstSequence,
+    endTs: String(end.ts),
+    endMs: end.ms,
+    firstPointMs: null,
+    entries: countEntries(files),
+    fileBytes: files.reduce((sum, file) => sum + file.fileBytes, 0),
+  };
+  await writer.put('files', utf8(JSON.stringify(files.map(fileToJson))), (ref) =>
+    writer.update({ bases: [...writer.draft.bases, { ...ref, ...facts }] }),
+  );
+  await job.onEvent({ type: 'base-finished', entries: facts.entries, bytes: facts.fileBytes });
+}
+
+/** Returns the files in key order. */
+export async function readBaseFiles(store: ObjectStore, base: Base): Promise<RangeFile[]> {
+  // A backup's manifest allows only the names of its own files.
+  return (await readJson<{ readonly file: string }[]>(store, base)).map((fields) => {
+    const file = fileFromJson({ ...fields, file: rangeFileName(1) });
+    if (file === undefined) {
+      throw new CorruptArchiveError(store.describe(base.name), 'corrupt');
+    }
+    return { ...file, file: fields.file };
+  });
+}

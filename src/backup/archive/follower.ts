@@ -1,0 +1,171 @@
+/**
+ * Follows the changes of the cluster into the log, and makes restore points.
+ *
+ * ```text
+ * watch ─► receive ─► buffer ─┐
+ *                             ├─► store: segment ─► manifest
+ * mark ─► wait until the watch has passed it ─► point ─┘
+ * ```
+ *
+ * Segments are also stored while no mark can be taken, so that the stores need not keep those changes.
+ */
+import { type Mark, pauseAfter } from '../../changestream/resolved.ts';
+import type { RawWatch } from '../../changestream/watch.ts';
+import { takeMark } from '../../client/watch/take-mark.ts';
+import { timeOfTs } from '../../meta/timeline.ts';
+import { laterTs } from '../../meta/timestamp.ts';
+import type { ArchiveJob } from './job.ts';
+import { type Base, hexRangeOf, type Manifest, type RestorePoint } from './manifest.ts';
+import { type ArchivedChange, archivedChangeOf, changeBytes, encodeBatch } from './segment.ts';
+
+const CHECK_MS_MIN = 5;
+const CHECK_MS_MAX = 200;
+/** More points than this move from the manifest into a segment. */
+const MANIFEST_POINTS_MAX = 8;
+
+type NewPoint = Omit<RestorePoint, 'sequence'>;
+
+/** Returns the bases that the present log continues without a hole. */
+export const currentBases = ({ bases, chainSequence }: Manifest): readonly Base[] =>
+  bases.filter(({ firstSequence }) => firstSequence >= chainSequence);
+
+export class Follower {
+  /** The stores must keep the changes after this revision. It is undefined until the first manifest. */
+  storedRevision: bigint | undefined;
+  readonly #job: ArchiveJob;
+  readonly #watch: RawWatch;
+  #changes: ArchivedChange[] = [];
+  #bytes = 0;
+  #points: NewPoint[] = [];
+  #newest: Manifest['newest'];
+  /** Whether something has happened since the last mark was asked for. */
+  #hasNews = true;
+  /** No change in the log has a higher commit timestamp. */
+  #commitTsMax: bigint;
+
+  /** @param startTs a timestamp that was taken after the last writer has stopped */
+  constructor(job: ArchiveJob, watch: RawWatch, startTs: bigint) {
+    this.#job = job;
+    this.#watch = watch;
+    this.#newest = job.writer.draft.newest;
+    this.#commitTsMax = startTs;
+  }
+
+  /** Asks for a restore point although no key has changed. */
+  requestPoint(): void {
+    this.#hasNews = true;
+    this.#job.wake();
+  }
+
+  async receive(): Promise<void> {
+    const job = this.#job;
+    for (let next = this.#watch.poll(false); next !== 'closed'; next = this.#watch.poll(false)) {
+      if (typeof next === 'string') {
+        await this.#watch.changed();
+        continue;
+      }
+      const change = archivedChangeOf(next.change);
+      this.#changes.push(change);
+      this.#bytes += changeBytes(change);
+      this.#commitTsMax = laterTs(this.#commitTsMax, change.commitTs);
+      if (!this.#hasNews || this.#changes.length === 1) {
+        this.requestPoint();
+      }
+      if (this.#isFull) {
+        job.wake();
+        await job.until(() => !this.#isFull, Infinity);
+      }
+    }
+  }
+
+  async makePoints(): Promise<never> {
+    const job = this.#job;
+    const { clock, settings, range, signal } = job;
+    const { core } = job.cluster.admin;
+    await job.until(() => currentBases(job.writer.draft).length > 0, Infinity);
+    for (;;) {
+      const isComplete = (): boolean => BigInt(this.#newest?.ts ?? 0) >= this.#commitTsMax && !this.#hasNews;
+      await job.until(() => !isComplete(), settings.idleMs);
+      const wasComplete = isComplete();
+      const startMs = clock.monoMs();
+      this.#hasNews = false;
+      const mark = await job.persist(() => takeMark(core, range, core.options.timeoutMs, signal));
+      const { ms: untilMs, jumps } = await job.now();
+      for (let checkMs = CHECK_MS_MIN; !this.#watch.hasPassed(mark); checkMs = Math.min(2 * checkMs, CHECK_MS_MAX)) {
+        await job.sleep(checkMs);
+      }
+      this.#addPoint(mark, { fromMs: timeOfTs(jumps, mark.ts), untilMs, isIdle: wasComplete && !this.#hasNews });
+      await job.sleep(startMs + pauseAfter(mark, settings.intervalMs) - clock.monoMs());
+    }
+  }
+
+  async store(): Promise<never> {
+    const job = this.#job;
+    const isDue = (): boolean => this.#points.length > 0 || this.#isFull;
+    for (;;) {
+      await this.#commit();
+      await job.until(() => isDue() || this.#changes.length > 0, Infinity);
+      await job.until(isDue, 2 * job.settings.intervalMs);
+    }
+  }
+
+  get #isFull(): boolean {
+    return this.#bytes >= this.#job.settings.batchBytes;
+  }
+
+  /** An open transaction holds the timestamp of a mark back, possibly to before the end of a base, which may contain later commits. */
+  #addPoint(mark: Mark, times: Pick<NewPoint, 'fromMs' | 'untilMs' | 'isIdle'>): void {
+    const bases = currentBases(this.#job.writer.draft);
+    const base = bases.findLast(({ endTs }) => BigInt(endTs) <= mark.ts);
+    const isNew = base !== undefined && mark.ts > BigInt(this.#newest?.ts ?? 0);
+    this.#hasNews ||= !isNew || base !== bases.at(-1);
+    if (isNew) {
+      const untilMs = Math.max(times.untilMs, (this.#newest?.untilMs ?? 0) + 1);
+      const revisions = mark.ranges.map((one) => [...hexRangeOf(one), String(one.revision)] as const);
+      this.#newest = { fromMs: times.fromMs, untilMs, ts: String(mark.ts) };
+      this.#points.push({ ...times, ...this.#newest, revisions, base: base.name });
+      this.#job.wake();
+    }
+  }
+
+  /** The position enters the draft together with the changes before it. */
+  async #commit(): Promise<void> {
+    const job = this.#job;
+    const { writer } = job;
+    const [changes, added] = [this.#changes, this.#points];
+    const [position, revision] = [this.#watch.moment.encode(), this.#watch.revision];
+    [this.#changes, this.#points, this.#bytes] = [[], [], 0];
+    job.wake();
+    const hasBatch = changes.length > 0 || writer.draft.points.length >= MANIFEST_POINTS_MAX;
+    const sequence = writer.draft.sequence + Number(hasBatch);
+    // Points that repeat the same state need only their last one.
+    const earlier = writer.draft.points.filter(
+      (point, i, all) => !(point.isIdle && i === all.length - 1 && added[0]?.isIdle === true),
+    );
+    const points = [...earlier, ...added.map((point) => ({ ...point, sequence }))];
+    if (hasBatch) {
+      const span = { firstPointMs: points[0]?.untilMs ?? null, lastPointMs: points.at(-1)?.untilMs ?? null };
+      await writer.put('segment', encodeBatch({ sequence, changes, points }), (ref) => {
+        const segment = { ...ref, ...span, firstSequence: sequence, lastSequence: sequence, level: 0 };
+        writer.update({ segments: [...writer.draft.segments, segment], sequence, points: [] });
+      });
+    } else {
+      writer.update({ points });
+    }
+    writer.update({ position });
+    added.forEach((point) => writer.update(withPoint(writer.draft, point)));
+    await writer.commit();
+    this.storedRevision = revision;
+    job.wake();
+    for (const { fromMs, untilMs } of added) {
+      await job.onEvent({ type: 'point', fromMs, untilMs });
+    }
+  }
+}
+
+/** A point ends a hole, and makes its base usable. */
+const withPoint = ({ bases, holes }: Manifest, { fromMs, untilMs, ts, base }: NewPoint): Partial<Manifest> => ({
+  newest: { fromMs, untilMs, ts },
+  bases: bases.map((one) => (one.name === base && one.firstPointMs === null ? { ...one, firstPointMs: untilMs } : one)),
+  holes: holes.map((hole) => (hole.untilMs === null ? { ...hole, untilMs } : hole)),
+});

@@ -1,0 +1,227 @@
+/**
+ * Restores an archive to a point in time. It builds the content of that point as a backup in a temporary store, and restores that.
+ * Everything that the point needs has therefore been read and checked before anything is written.
+ *
+ * ```text
+ * log ─► cut.ts ─► fold.ts: the last change of each key ─┐
+ * base ──────────────────────────────────────────────────┴─► range files ─► ../restore
+ * ```
+ */
+import { AppError } from '../../base/app-error.ts';
+import { compareBytes, prefixEnd } from '../../base/bytes.ts';
+import {
+  formatRange,
+  intersectRanges,
+  isBeforeEnd,
+  type KeyRange,
+  rangeContains,
+  rangesOverlap,
+} from '../../base/key-range.ts';
+import { MIB } from '../../base/units.ts';
+import { VERSION } from '../../base/version.ts';
+import { InvalidArgumentError } from '../../client/core/errors.ts';
+import { temporaryDirectory } from '../../objectstore/directory.ts';
+import type { ObjectStore } from '../../objectstore/index.ts';
+import { type BackupClient, openCluster, prefixBytes } from '../cluster.ts';
+import { inPhase, type RunOptions } from '../events.ts';
+import type { BackupEntry } from '../format/entry-block.ts';
+import { countEntries, type RangeFile } from '../format/manifest.ts';
+import { rangeFileName } from '../format/names.ts';
+import { writeRangeFiles } from '../format/range-files.ts';
+import { readRangeFile } from '../reader.ts';
+import type { RestoreSource } from '../restore/job.ts';
+import type { RestoreOptions, RestoreResult } from '../restore/options.ts';
+import { checkRestoreOptions, restoreFrom } from '../restore/restore.ts';
+import { readBaseFiles } from './base.ts';
+import { Cut, keysOf } from './cut.ts';
+import { Deletions } from './deletions.ts';
+import { type ChangeCursor, Fold, FOLD_BYTES } from './fold.ts';
+import { type Base, keyRangeOf, type RestorePoint } from './manifest.ts';
+import { metadataAt } from './metadata.ts';
+import { findPoint, type TimeSpan } from './points.ts';
+import { ArchiveReader } from './reader.ts';
+import { type ArchiveLocation, storeOf } from './run.ts';
+import { type ArchivedChange, isLater } from './segment.ts';
+
+const FILE_BYTES: number = 32 * MIB;
+const BLOCK_ENTRIES = 1_024;
+const BLOCK_BYTES: number = MIB;
+
+export interface ArchiveRestoreOptions extends RestoreOptions {
+  /** A time of the cluster's clock, as a date or in Unix milliseconds. No write that began after it is restored. */
+  readonly to: Date | number | 'latest';
+}
+
+export interface ArchiveRestoreResult extends RestoreResult {
+  /** Writes that were acknowledged before `fromMs` are present, and those that began after `untilMs` are absent. */
+  readonly point: TimeSpan;
+}
+
+/** Where a restore keeps what does not fit into memory. */
+export interface Workspace {
+  readonly store: ObjectStore;
+  readonly memoryBytes: number;
+}
+
+/**
+ * Restores the newest restore point before a time. After a failure, the same call with the `untilMs` of that point resumes the restore.
+ * @param workspace by default a directory in `TMPDIR`, which needs space for the compressed entries
+ * @throws AppError `NotRestorable` if the time is outside the archive or in a hole; nothing has been written then
+ */
+export async function restoreArchive(
+  client: BackupClient,
+  location: ArchiveLocation,
+  { to, ...options }: ArchiveRestoreOptions,
+  workspace?: Workspace,
+): Promise<ArchiveRestoreResult> {
+  checkRestoreOptions('restoreArchive', options, ['to']);
+  const time = to === 'latest' ? to : Number(to?.valueOf());
+  if (typeof time === 'number' && !Number.isFinite(time)) {
+    throw new InvalidArgumentError(`to must be a date, Unix milliseconds or "latest", got ${String(to)}`);
+  }
+  const archive = await ArchiveReader.open(await storeOf(location));
+  const found = await findPoint(archive, time);
+  const range = selectedRange(archive, options);
+  const point = { fromMs: found.point.fromMs, untilMs: found.point.untilMs };
+  const cluster = await openCluster(client, options);
+  await options.onEvent?.({ type: 'point-chosen', ...point });
+  await using temporary = workspace === undefined ? await temporaryDirectory('braid-restore-') : undefined;
+  const source = await assemble(
+    archive,
+    found,
+    range,
+    workspace ?? { store: temporary as ObjectStore, memoryBytes: FOLD_BYTES },
+    options,
+  );
+  return { ...(await restoreFrom(cluster, source, options)), point };
+}
+
+function selectedRange({ manifest, store }: ArchiveReader, { prefix = '' }: RestoreOptions): KeyRange {
+  const [start, archived] = [prefixBytes(prefix), keyRangeOf(manifest.range)];
+  const range = intersectRanges(archived, { start, end: prefixEnd(start) });
+  if (range === undefined) {
+    throw new AppError('NotRestorable', `${store.describe()} holds only the keys ${formatRange(archived)}`, {
+      hint: 'choose a prefix within them',
+    });
+  }
+  return range;
+}
+
+/** Builds the content of a restore point within a range. */
+export async function assemble(
+  archive: ArchiveReader,
+  { point, base }: { readonly point: RestorePoint; readonly base: Base },
+  range: KeyRange,
+  { store, memoryBytes }: Workspace,
+  options: RunOptions,
+): Promise<RestoreSource> {
+  const { clusterId, featureLevel } = archive.manifest;
+  const metadata = await metadataAt(archive, point);
+  const baseFiles = (await readBaseFiles(archive.store, base)).filter((file) => rangesOverlap(file.range, range));
+  const [fold, deletions, cut] = [new Fold(store, memoryBytes), new Deletions(), new Cut(point)];
+  await inPhase('replay', options, async (report) => {
+    let entries = 0;
+    for await (const { changes, sequence } of archive.batches(base.firstSequence, point.sequence)) {
+      const kept = changes.filter((change) => cut.keeps(change) && concerns(change, range));
+      kept.filter(({ type }) => type === 'delete-range').forEach((deletion) => deletions.add(deletion));
+      await fold.add(kept.filter(({ type }) => type !== 'delete-range'));
+      entries += changes.length;
+      const done = (sequence + 1 - base.firstSequence) / (point.sequence + 1 - base.firstSequence);
+      await report({ entries, totalEntries: Math.round(entries / done) });
+    }
+  });
+  const changes = await fold.finish();
+  const files: RangeFile[] = [];
+  let number = 0;
+  const writeRange = async (content: AsyncIterable<Uint8Array>): Promise<string> => {
+    const name = rangeFileName(++number);
+    await store.create(name, content);
+    return name;
+  };
+  await inPhase('assemble', options, async (report) => {
+    const totalEntries = countEntries(baseFiles);
+    let entries = 0;
+    for (const file of baseFiles) {
+      const part = intersectRanges(file.range, range) as KeyRange;
+      const blocks = mergeChanges(readRangeFile(archive.store, file), part, changes, deletions);
+      const head = { clusterId, regionId: file.regionId, readAtMs: point.untilMs, revision: undefined };
+      files.push(...(await writeRangeFiles({ fileBytesTarget: FILE_BYTES, writeRange }, head, part, blocks)));
+      entries += file.entries;
+      await report({ entries, totalEntries });
+    }
+  });
+  const times = { startedAtMs: point.untilMs, finishedAtMs: point.untilMs };
+  return {
+    manifest: {
+      clusterId,
+      braidVersion: VERSION,
+      featureLevel,
+      ...times,
+      ranges: [range],
+      files,
+      documents: undefined,
+    },
+    isPointInTime: true,
+    blocks: (file) => readRangeFile(store, file),
+    documents: () => Promise.resolve(metadata.documents),
+    groups: () => Promise.resolve(metadata.groups),
+  };
+}
+
+export const concerns = (change: ArchivedChange, range: KeyRange): boolean =>
+  change.type === 'delete-range' ? rangesOverlap(keysOf(change), range) : rangeContains(range, change.key);
+
+/**
+ * Yields the entries of a range in blocks that are not empty. The log begins before the base, so a key's last change in it is never
+ * older than its entry in the base. Expired values stay, because the restore judges them.
+ */
+async function* mergeChanges(
+  base: AsyncIterable<readonly BackupEntry[]>,
+  range: KeyRange,
+  changes: ChangeCursor,
+  deletions: Deletions,
+): AsyncGenerator<readonly BackupEntry[], void, undefined> {
+  let block: BackupEntry[] = [];
+  let bytes = 0;
+  const add = (entry: BackupEntry): void => {
+    block.push(entry);
+    bytes += entry.key.length + entry.value.length;
+  };
+  const take = (): BackupEntry[][] => {
+    const blocks = block.length > 0 ? [block] : [];
+    [block, bytes] = [[], 0];
+    return blocks;
+  };
+  /** Applies the changes through a key, or else through the end of the range. Returns whether the key itself has one. */
+  async function* applyThrough(key: Uint8Array | undefined): AsyncGenerator<BackupEntry[], boolean, undefined> {
+    for (let change = changes.current; change !== undefined; change = changes.current) {
+      const order = key === undefined ? (isBeforeEnd(change.key, range.end) ? -1 : 1) : compareBytes(change.key, key);
+      if (order > 0) {
+        break;
+      }
+      const deletion = deletions.lastOf(change.key);
+      if (change.type === 'put' && (deletion === undefined || isLater(change, deletion))) {
+        add(change);
+      }
+      await changes.advance();
+      if (block.length >= BLOCK_ENTRIES || bytes >= BLOCK_BYTES) {
+        yield* take();
+      }
+      if (order === 0) {
+        return true;
+      }
+    }
+    return false;
+  }
+  for await (const entries of base) {
+    for (const entry of entries.filter(({ key }) => rangeContains(range, key))) {
+      const hasChanges = changes.current !== undefined && compareBytes(changes.current.key, entry.key) <= 0;
+      if (!(hasChanges && (yield* applyThrough(entry.key))) && deletions.lastOf(entry.key) === undefined) {
+        add(entry);
+      }
+    }
+    yield* take();
+  }
+  yield* applyThrough(undefined);
+  yield* take();
+}

@@ -1,0 +1,71 @@
+/** Keeps the archive's stream and pin, tells PD how far the archive is, and notices when the cluster has lost its past. */
+import { RefusedError } from '../../client/core/errors.ts';
+import { ARCHIVE_PIN } from '../../meta/archive.ts';
+import { earlierTs, tsAt } from '../../meta/timestamp.ts';
+import { type ArchiveJob, ChainBrokenError } from './job.ts';
+
+/** The pin keeps what the archive still needs, so the stream itself keeps little. */
+const STREAM_RETENTION_MS = 600_000;
+/** An unsafe recovery raises the term of a region by at least this much, which elections take far longer to do. */
+const RECOVERY_TERMS = 1_000;
+
+/** Creates the stream for a new chain. For an existing one, checks that the stream is still the same. */
+export async function requireStream(job: ArchiveJob): Promise<void> {
+  const { writer, range } = job;
+  const { admin, limits } = job.cluster;
+  const { stream: name, streamCreatedMs, position } = writer.draft;
+  let stream = (await job.persist(() => admin.streams.list(limits))).find((one) => one.name === name);
+  if (position !== null && stream?.createdUnixMs !== streamCreatedMs) {
+    throw new ChainBrokenError('its stream was dropped, or PD was rebuilt');
+  }
+  stream ??= await job.persist(() =>
+    admin.streams.create(name, { ...limits, range, retentionMs: STREAM_RETENTION_MS }),
+  );
+  writer.update({ streamCreatedMs: stream.createdUnixMs });
+}
+
+/** An unsafe recovery can drop writes that the archive already holds, without a gap in the changes. */
+export async function checkTerms(job: ArchiveJob): Promise<void> {
+  const { writer, range } = job;
+  const { admin, limits } = job.cluster;
+  const { regions } = await job.persist(() => admin.regions({ ...limits, ...range }));
+  const { terms, position } = writer.draft;
+  const high = regions.filter(({ term }) => term >= RECOVERY_TERMS / 2);
+  const recovered = high.find(({ id, term }) => term - (terms[id] ?? 0) >= RECOVERY_TERMS);
+  // A new leader of PD does not know the term of a region before its first heartbeat.
+  const known = regions.flatMap(({ id, term }) =>
+    terms[id] === undefined || term > 0 ? [] : [[id, terms[id]] as const],
+  );
+  writer.update({ terms: Object.fromEntries([...known, ...high.map(({ id, term }) => [id, term] as const)]) });
+  if (recovered !== undefined && position !== null) {
+    throw new ChainBrokenError(`region ${recovered.id} was recovered after it had lost its majority`);
+  }
+}
+
+/** @param storedRevision the stores may forget the changes up to it */
+export async function report(job: ArchiveJob, storedRevision: bigint): Promise<void> {
+  const { admin, limits } = job.cluster;
+  const { store, committed } = job.writer;
+  const { stream, newest, holes } = committed;
+  const status = {
+    location: store.describe(),
+    newestPointUnixMs: newest?.untilMs,
+    holes: holes.map(({ fromMs, untilMs, reason }) => ({
+      fromUnixMs: fromMs,
+      untilUnixMs: untilMs ?? undefined,
+      reason,
+    })),
+  };
+  // After a failover, PD takes the pin for the newest point until the next report.
+  const revision = newest === null ? storedRevision : earlierTs(storedRevision, tsAt(newest.untilMs));
+  try {
+    await job.persist(() => admin.streams.pin(stream, ARCHIVE_PIN, revision, limits));
+    await job.persist(() => admin.streams.reportArchive(stream, status, limits));
+  } catch (error) {
+    // The next check of the stream says what has happened to it.
+    if (!(error instanceof RefusedError)) {
+      throw error;
+    }
+    await job.onEvent({ type: 'retrying', error });
+  }
+}

@@ -7,9 +7,10 @@ WORKDIR /opt/braid
 COPY package.json package-lock.json ./
 RUN npm ci --ignore-scripts --no-audit --no-fund
 COPY . .
-# Nothing can be installed into a running container, so the Kafka library stays.
+# Nothing can be installed into a running container, so the libraries for Kafka, S3 and encryption stay.
 RUN npm run build \
- && npm pkg delete devDependencies peerDependenciesMeta.@platformatic/kafka scripts \
+ && npm pkg delete devDependencies scripts peerDependenciesMeta.@platformatic/kafka \
+    peerDependenciesMeta.@aws-sdk/client-s3 peerDependenciesMeta.age-encryption \
  && npm prune --ignore-scripts --no-audit --no-fund
 
 FROM ${NODE_IMAGE}

@@ -74,6 +74,24 @@ services:
     <<: *store
     command: server --labels name=store3 --advertise-addr store3:20160
     volumes: ["store3:/var/lib/braid", /tmp]
+  # Enter the bucket and its region, and create the two files under "secrets" below.
+  archive:
+    <<: *container
+    profiles: [archive]
+    # An archive has one writer, and a fixed name prevents scaling.
+    container_name: braid-archive
+    restart: unless-stopped
+    stop_grace_period: 30s
+    command: archive run s3://BUCKET/braid --keep 7d --base-every 24h
+    volumes: [/tmp]
+    secrets: [backup.key, credentials]
+    environment:
+      BRAID_PD: *members
+      BRAID_KEY_FILE: /run/secrets/backup.key
+      AWS_SHARED_CREDENTIALS_FILE: /run/secrets/credentials
+      AWS_REGION: us-east-1
+      # For a server other than Amazon S3:
+      # AWS_ENDPOINT_URL: https://s3.example.com
   cli:
     <<: *container
     profiles: [cli]
@@ -83,6 +101,11 @@ services:
       dockerfile: deploy/Dockerfile
     environment:
       BRAID_PD: *members
+
+# User 1000 must be able to read these files.
+secrets:
+  backup.key: { file: secrets/backup.key }
+  credentials: { file: secrets/credentials }
 
 networks:
   default:

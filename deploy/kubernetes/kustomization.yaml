@@ -1,7 +1,12 @@
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: braid
-resources: [pd.yaml, store.yaml, network.yaml]
+resources:
+  - pd.yaml
+  - store.yaml
+  - network.yaml
+  # With a bucket and the secret braid-archive:
+  # - archive.yaml
 images:
   # Where you have pushed the image of ../Dockerfile.
   - { name: braid, newName: registry.invalid/braid, newTag: 0.10.0 }

@@ -1,6 +1,6 @@
-/** The built commands with S3 and encryption, against a real server and a real cluster. */
-import { readdirSync } from 'node:fs';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+/** The built commands and the archivers of `deploy/` with S3 and encryption, against a real server and a real cluster. */
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { fromUtf8 } from '../../src/base/bytes.ts';
 import { all, type Braid } from '../../src/index.ts';
 import { openLocation } from '../../src/objectstore/location.ts';
@@ -8,8 +8,9 @@ import { listAll, readWhole } from '../../src/objectstore/object-store.ts';
 import { S3Store } from '../../src/objectstore/s3.ts';
 import { keyFileOf } from '../support/key-file.ts';
 import { errorReply, startS3Proxy } from '../support/s3-proxy.ts';
-import { hasS3Server, S3Server } from '../support/s3-server.ts';
+import { hasS3Server, S3_ENVIRONMENT, S3Server } from '../support/s3-server.ts';
 import { braid, type Ended, Program, TestCluster, waitFor } from './cluster.ts';
+import { ARCHIVERS } from './deploy/archivers.ts';
 
 let cluster: TestCluster;
 let db: Braid;
@@ -120,5 +121,36 @@ describe.runIf(hasS3Server('the tests of backups in S3'))('in S3', () => {
     const { code, stdout, stderr } = await run(['backup', server.newLocation(), '--debug'], env);
     expect([code, stderr]).toEqual([1, expect.stringMatching(/rejected the credentials|access was denied/)]);
     expect(stdout + stderr).not.toContain('mistyped');
+  });
+
+  test.each(ARCHIVERS)('the archiver of $platform works with its secret files alone', async (archiver) => {
+    const secrets = cluster.directory.join(archiver.platform);
+    const { AWS_ACCESS_KEY_ID: id, AWS_SECRET_ACCESS_KEY: secret } = S3_ENVIRONMENT;
+    mkdirSync(secrets);
+    writeFileSync(`${secrets}/backup.key`, readFileSync(await keyFileOf()));
+    writeFileSync(
+      `${secrets}/credentials`,
+      `[default]\naws_access_key_id = ${id}\naws_secret_access_key = ${secret}\n`,
+    );
+    const location = server.newLocation();
+    const local = (text: string): string =>
+      text.replace('s3://BUCKET/braid', location).replace(archiver.secretsDirectory, secrets);
+    const env = {
+      ...Object.fromEntries(Object.entries(archiver.env).map(([name, value]) => [name, local(value)])),
+      BRAID_PD: cluster.pdAddress,
+      AWS_ENDPOINT_URL: server.endpoint,
+      AWS_ACCESS_KEY_ID: undefined,
+      AWS_SECRET_ACCESS_KEY: undefined,
+    };
+    const program = new Program(archiver.args.map(local), { env });
+    onTestFinished(async () => void (await program.kill()));
+    await waitFor('a restore point', async () =>
+      (await db.admin().streams.list()).some(
+        ({ archive }) => archive?.location === location && archive.newestPointUnixMs !== undefined,
+      ),
+    );
+    expect(await program.kill('SIGTERM')).toMatchObject({ code: 0 });
+    expect(await braid(['archive', 'verify', location], { env })).toMatchObject({ code: 0 });
+    expectFailure(await run(['archive', 'verify', location, '--endpoint', server.endpoint]), /is encrypted/);
   });
 });

@@ -10,6 +10,7 @@ import { listFiles, ROOT, readText } from '../../tidy/source-tree.ts';
 import { CheckedLoad } from '../checked-load.ts';
 import { waitFor } from '../cluster.ts';
 import { soakTest } from '../../support/depth.ts';
+import { ARCHIVERS } from './archivers.ts';
 import { type Container, startContainers } from './containers.ts';
 import { byCompose, byKubernetes, bySystemd, type Described, manifestsOf, ROLES } from './described.ts';
 import { runRestartScript } from './restart-script.ts';
@@ -25,12 +26,12 @@ test.for([
   {
     tools: ['docker compose', 'docker-compose'],
     probe: 'version',
-    args: '--file deploy/compose.yaml --profile cli config --quiet',
+    args: '--file deploy/compose.yaml --profile cli --profile archive config --quiet',
   },
   { tools: ['kubectl kustomize'], args: 'deploy/kubernetes' },
   {
     tools: ['kubernetes-validate'],
-    args: `--strict ${[...ROLES, 'network'].map((name) => `deploy/kubernetes/${name}.yaml`).join(' ')}`,
+    args: `--strict ${[...ROLES, 'network', 'archive'].map((name) => `deploy/kubernetes/${name}.yaml`).join(' ')}`,
   },
 ])('$tools finds nothing', ({ tools, probe = '--help', args }, { skip }) => {
   const tool = tools.find((one) => run(`${one} ${probe}`).status === 0);
@@ -55,6 +56,12 @@ test.each(ROLES)('service and disruption budget of %s select its pods', (role) =
   expect(StatefulSet.spec).toMatchObject({ selector: { matchLabels: labels }, updateStrategy: { type: 'OnDelete' } });
   expect(Service).toMatchObject({ metadata: { name: StatefulSet.spec.serviceName }, spec: { selector: labels } });
   expect(PodDisruptionBudget).toMatchObject({ spec: { selector: { matchLabels: labels } } });
+});
+
+test('each archiver reaches PD where the stores of its platform do', () => {
+  const expected = [byKubernetes(), byCompose()].map((all) => all.at(-1)?.env['BRAID_PD']);
+  const local = /^pd = \["(.+)"\]$/m.exec(readText('deploy/systemd/store.toml'))?.[1];
+  expect(ARCHIVERS.map(({ env }) => env['BRAID_PD'])).toEqual([...expected, local]);
 });
 
 /** The `braid` commands that the manual runs inside containers. */

@@ -73,23 +73,33 @@ export function manifestsOf(role: string): { Service: object; PodDisruptionBudge
   >;
 }
 
-function podOf({ metadata, spec }: StatefulSet, ordinal: number): Described {
-  const name = `${metadata.name}-${ordinal}`;
+/** Returns the arguments and the environment of a container, with their references to variables and fields resolved. */
+export function commandOf(
+  container: Pick<Container, 'args' | 'env'>,
+  name: string,
+  ordinal: number,
+): Pick<Described, 'args' | 'env'> {
   const fields: Record<string, string> = {
     'metadata.name': name,
     'metadata.namespace': 'shop',
     'spec.nodeName': `node-${ordinal}.eu-west-1.test`,
   };
-  const [container] = spec.template.spec.containers;
   const env: Record<string, string> = {};
   const expand = (text: string): string =>
     text.replaceAll(/\$\((\w+)\)/g, (whole, variable: string) => env[variable] ?? whole);
   for (const one of container.env) {
     env[one.name] = 'value' in one ? expand(one.value) : String(fields[one.valueFrom.fieldRef.fieldPath]);
   }
+  return { args: container.args.map(expand), env };
+}
+
+function podOf({ metadata, spec }: StatefulSet, ordinal: number): Described {
+  const name = `${metadata.name}-${ordinal}`;
+  const [container] = spec.template.spec.containers;
+  const { args, env } = commandOf(container, name, ordinal);
   return {
     host: `${name}.${spec.serviceName}.shop.svc`,
-    args: container.args.map(expand),
+    args,
     env: Object.fromEntries(Object.entries(env).filter(([variable]) => variable.startsWith('BRAID_'))),
     hasTmp: container.volumeMounts.some(({ mountPath }) => mountPath === '/tmp'),
     volume: String(container.volumeMounts.find((mount) => mount.name === 'data')?.mountPath),

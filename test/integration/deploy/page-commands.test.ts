@@ -31,7 +31,7 @@ const emptyCluster = createServer((_, response) => response.writeHead(404).end()
 const run = async (line: string, cwd: string = directory.path): Promise<string> =>
   (await promisify(exec)(line, { cwd, env, timeout: 120_000 })).stdout;
 const manifest = (name: string): string => readText(`deploy/kubernetes/${name}.yaml`);
-const units = (): string[] => ROLES.map((role) => readText(`deploy/systemd/braid-${role}.service`));
+const units = (): string[] => [...ROLES, 'archive'].map((name) => readText(`deploy/systemd/braid-${name}.service`));
 
 beforeAll(async () => {
   await once(emptyCluster.listen(0, '127.0.0.1'), 'listening');
@@ -47,6 +47,7 @@ beforeAll(async () => {
   // The test of the page checks that its earlier command creates these files.
   mkdirSync(directory.join('certs'));
   ['ca', 'pods', 'pods-key'].forEach((name) => writeFileSync(directory.join(`certs/${name}.pem`), name));
+  ['backup.key', 'credentials'].forEach((name) => writeFileSync(directory.join(name), name));
 });
 
 afterAll(() => {
@@ -72,6 +73,10 @@ const CHECKS: readonly Check[] = [
       const { services } = parse(await run(`docker compose --profile ${service} config`, join(ROOT, 'deploy')));
       expect(services[service].build).toBeDefined();
     },
+  },
+  {
+    pattern: /^docker compose up .* --no-deps (\w+)$/,
+    check: (_, service) => expect(parse(readText('deploy/compose.yaml')).services).toHaveProperty(service),
   },
   {
     // deploy.test.ts runs the script.
@@ -103,6 +108,15 @@ const CHECKS: readonly Check[] = [
     check: (_, label, value) => expect(manifest('network')).toContain(`matchLabels: { ${label}: "${value}" }`),
   },
   {
+    pattern: /^kubectl -n \S+ create secret generic braid-archive/,
+    needs: KUBECTL,
+    check: async (line) => {
+      const { metadata, data } = parse(await run(`${line} --dry-run=client --validate=false --output yaml`));
+      expect(manifest('archive')).toContain(`secretName: ${metadata.name} }`);
+      Object.keys(data as object).forEach((file) => expect(manifest('archive')).toContain(`/archive/${file} }`));
+    },
+  },
+  {
     pattern: /^kubectl -n \S+ create secret/,
     needs: KUBECTL,
     check: async (line) => {
@@ -120,17 +134,21 @@ const CHECKS: readonly Check[] = [
     needs: 'install --version',
     check: async (line, target) => {
       await run(line.replace(target, join(root, target)));
-      expect(readdirSync(join(root, target))).toHaveLength(ROLES.length);
+      expect(readdirSync(join(root, target)).length).toBeGreaterThanOrEqual(units().length);
     },
   },
   {
-    pattern: /^systemctl enable --now/,
+    pattern: /^systemctl enable --now (.+)$/,
     needs: 'systemctl --version && systemd-analyze --version',
-    check: async (line) => {
+    check: async (line, names) => {
       await run(line.replace('--now', `--root=${root}`));
-      expect(readdirSync(join(root, 'etc/systemd/system/multi-user.target.wants'))).toHaveLength(ROLES.length);
+      const enabled = readdirSync(join(root, 'etc/systemd/system/multi-user.target.wants'));
       await run(`systemd-analyze verify ${root}/etc/systemd/system/*.service`);
-      units().forEach((unit) => expect(existsSync(join(root, String(/--config (\S+)/.exec(unit)?.[1])))).toBe(true));
+      for (const name of names.split(' ')) {
+        expect(enabled).toContain(`${name}.service`);
+        const files = readText(`deploy/systemd/${name}.service`).match(/\/etc\/braid\/\S+/g);
+        expect(files?.filter((file) => !existsSync(join(root, file)))).toEqual([]);
+      }
     },
   },
 ];

@@ -232,7 +232,12 @@ async function recoverOpen(dirs: readonly string[], flags: RecoverFlags, shown: 
 const outline = ({ regions }: RecoverPlan): string =>
   JSON.stringify(
     regions.map(({ region, chosen, facts, action }) => [region.id, chosen.directory, lastPosition(facts), action]),
-    (_, value: unknown) => (value instanceof Uint8Array ? Buffer.from(value).toString('hex') : value),
+    (_, value: unknown) =>
+      value instanceof Uint8Array
+        ? Buffer.from(value).toString('hex')
+        : typeof value === 'bigint'
+          ? String(value)
+          : value,
   );
 
 const countOf = ({ regions }: RecoverPlan, type: RegionPlan['action']['type']): number =>

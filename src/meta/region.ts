@@ -125,3 +125,9 @@ export function formatRegion(region: Region): string {
   const end = region.range.end.length === 0 ? '+inf' : escapeKey(region.range.end);
   return `r${region.id}[${escapeKey(region.range.start)},${end})@${formatEpoch(region.epoch)}{${peers}}`;
 }
+
+/**
+ * The amount by which an unsafe recovery raises the term. The lost replicas may have held elections that the survivor never heard of,
+ * and PD ignores reports from an earlier term.
+ */
+export const TERMS_AHEAD = 1000;

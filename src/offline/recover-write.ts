@@ -3,7 +3,7 @@ import { open, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Engine } from '../env/engine.ts';
 import { syncDirectory } from '../env/real/directories.ts';
-import { formatRegion } from '../meta/region.ts';
+import { formatRegion, TERMS_AHEAD } from '../meta/region.ts';
 import { initialRaftState } from '../region/log/storage.ts';
 import { raftStates } from '../storage/raft-log.ts';
 import { applyStates, putRegion } from '../storage/region-records.ts';
@@ -12,11 +12,6 @@ import { dumpStates, lastPosition } from '../storage/store-content.ts';
 
 /** The backup file in the store's directory. It has one JSON line per changed region, with the region's previous records. */
 export const BACKUP_FILE = 'unsafe-recover.jsonl';
-/**
- * The amount by which the term is raised. The lost replicas may have held elections that the survivor never heard of, and PD
- * ignores reports from an earlier term.
- */
-export const TERMS_AHEAD = 1000;
 
 /** Appends a line and makes it durable. */
 async function writeBackup(directory: string, line: object): Promise<void> {

@@ -1,11 +1,12 @@
 /** The commands of archives on a real cluster: an accident is found and undone, and the archiver is killed and replaced. */
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { afterAll, beforeAll, expect, test } from 'vitest';
 import { archiveStatus } from '../../src/backup/index.ts';
 import { all, type Braid, prefix } from '../../src/index.ts';
 import { numbered } from '../support/stubs.ts';
-import { braid, type Ended, Program, TemporaryDirectory, TestCluster, waitFor } from './cluster.ts';
+import { closedHole, nextPoint, startArchiver } from './archiving.ts';
+import { braid, type Ended, TemporaryDirectory, TestCluster, waitFor } from './cluster.ts';
 
 let cluster: TestCluster;
 let db: Braid;
@@ -30,24 +31,6 @@ async function json<T = Record<string, unknown>>(...args: string[]): Promise<T> 
   return JSON.parse(stdout) as T;
 }
 
-function startArchiver(path: string, ...flags: string[]): Program {
-  const program = new Program(['archive', 'run', path, '--interval', '100ms', '--pd', cluster.pdAddress, ...flags]);
-  onTestFinished(async () => void (await program.kill()));
-  return program;
-}
-
-/** Waits for a restore point with every write so far, and returns its time. */
-async function nextPoint(path: string, marker = 'marker'): Promise<string> {
-  const newest = async (): Promise<number> =>
-    (await archiveStatus(path).catch(() => undefined))?.restorable.at(-1)?.untilMs ?? 0;
-  // The first point may have begun before the last write.
-  for (let points = 0; points < 2; points++) {
-    const known = await newest();
-    await waitFor('a restore point', () => db.put(marker, 'x').then(async () => (await newest()) > known), 60_000);
-  }
-  return new Date(await newest()).toISOString();
-}
-
 async function content(start: string, from: Braid = db): Promise<string[]> {
   const entries = await from.scan(start === '' ? all() : prefix(start)).toArray();
   return entries.map(
@@ -61,15 +44,15 @@ const addOrders = (first: number, count: number): Promise<unknown> =>
 test('a shop returns exactly after its prefix was deleted', { timeout: 180_000 }, async () => {
   const path = directory.join('shop');
   await addOrders(0, 100);
-  const first = startArchiver(path);
-  const beginning = await nextPoint(path);
+  const first = startArchiver(cluster, path);
+  const beginning = await nextPoint(db, path);
 
   // The stores keep what happens while no archiver runs.
   await first.kill('SIGKILL');
   await addOrders(100, 50);
   await Promise.all(numbered(5, (i) => db.delete(`shop/order/${i}`)));
-  const second = startArchiver(path);
-  await nextPoint(path);
+  const second = startArchiver(cluster, path);
+  await nextPoint(db, path);
   const shop = await content('shop/');
   expect(shop).toHaveLength(145);
 
@@ -77,7 +60,7 @@ test('a shop returns exactly after its prefix was deleted', { timeout: 180_000 }
   await db.put('shop/order/7', 'wrong');
   await db.put('shop/stray', 'wrong');
   await db.put('other', 'stays');
-  await nextPoint(path);
+  await nextPoint(db, path);
   expect(await db.admin().regionData().isVersioned(all())).toBe(false);
 
   type Changes = { items: { type: string; restoreTo: string; key: string; value?: string }[] };
@@ -106,13 +89,13 @@ test('a shop returns exactly after its prefix was deleted', { timeout: 180_000 }
   await json('restore', path, '--to', beginning, '--prefix', 'shop/', '--to-prefix', 'old/', '--exact', '--yes');
   expect(await content('old/')).toHaveLength(100);
 
-  const third = startArchiver(path);
+  const third = startArchiver(cluster, path);
   await waitFor('the older archiver to end', () => db.put('marker', 'x').then(() => !second.isRunning), 60_000);
   expect(await second.ended).toMatchObject({
     code: 1,
     stderr: expect.stringContaining('another process has taken over') as string,
   });
-  await nextPoint(path);
+  await nextPoint(db, path);
   expect(await third.kill('SIGTERM')).toMatchObject({ code: 0 });
   expect(await json('archive', 'verify', path)).toMatchObject({ sound: true, holes: [] });
   await json('archive', 'status', path, '--max-lag', '5m');
@@ -125,9 +108,9 @@ test('a new cluster gets the keys and documents, but cannot continue the archive
   const path = directory.join('whole');
   await db.put('expiring', 'x', { ttlMs: 3_600_000 });
   await db.admin().streams.create('orders', { range: prefix('shop/') });
-  const archiver = startArchiver(path);
+  const archiver = startArchiver(cluster, path);
   await db.transaction(async (tx) => ['a', 'z'].forEach((key) => tx.put(key, 'together')));
-  await nextPoint(path);
+  await nextPoint(db, path);
   await archiver.kill();
 
   await using other = await TestCluster.start({ stores: 1 });
@@ -145,15 +128,11 @@ test('a new cluster gets the keys and documents, but cannot continue the archive
 
 test('wrong times, holes and corrupt objects are named', { timeout: 180_000 }, async () => {
   const path = directory.join('holes');
-  const archiver = startArchiver(path, '--prefix', 'h/');
-  await nextPoint(path, 'h/1');
+  const archiver = startArchiver(cluster, path, ['--prefix', 'h/']);
+  await nextPoint(db, path, 'h/1');
   await db.admin().streams.drop((await archiveStatus(path)).stream);
-  const hole = await waitFor(
-    'a closed hole',
-    async () => (await archiveStatus(path)).holes.find(({ untilMs }) => untilMs !== null),
-    60_000,
-  );
-  const last = await nextPoint(path, 'h/2');
+  const hole = await closedHole(path);
+  const last = await nextPoint(db, path, 'h/2');
   expect((await archiver.kill('SIGTERM')).stderr).toContain(
     'warning: the archive has a hole, because its stream was dropped',
   );

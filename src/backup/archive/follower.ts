@@ -17,6 +17,7 @@ import { laterTs } from '../../meta/timestamp.ts';
 import type { ArchiveJob } from './job.ts';
 import { type Base, hexRangeOf, type Manifest, type RestorePoint } from './manifest.ts';
 import { type ArchivedChange, archivedChangeOf, changeBytes, encodeBatch } from './segment.ts';
+import { checkTerms } from './supervision.ts';
 
 const CHECK_MS_MIN = 5;
 const CHECK_MS_MAX = 200;
@@ -94,6 +95,7 @@ export class Follower {
       for (let checkMs = CHECK_MS_MIN; !this.#watch.hasPassed(mark); checkMs = Math.min(2 * checkMs, CHECK_MS_MAX)) {
         await job.sleep(checkMs);
       }
+      await checkTerms(job);
       this.#addPoint(mark, { fromMs: timeOfTs(jumps, mark.ts), untilMs, isIdle: wasComplete && !this.#hasNews });
       await job.sleep(startMs + pauseAfter(mark, settings.intervalMs) - clock.monoMs());
     }

@@ -126,7 +126,9 @@ export class ArchiveJob {
       const ts = await core.timestamps.take(limitsOf(core, core.options.timeoutMs, this.signal));
       const { jumps = [] } = await admin.transactions.status(limits);
       if (jumps.at(-1)?.untilMs === ESTIMATE_UNTIL_MS) {
-        throw new UnavailableError('the new leader of PD does not know the cluster time yet');
+        throw new UnavailableError(
+          'PD does not know the cluster time, because too few processes have reported their clocks',
+        );
       }
       return { ts, ms: timeOfTs(jumps, ts) + ROUNDING_MS, jumps };
     });

@@ -296,7 +296,6 @@ async function supervise(job: ArchiveJob, follower: Follower): Promise<never> {
     await report(job, follower.storedRevision as bigint);
     await job.until(() => hasPoint() !== hadPoint, settings.pollMs);
     await requireStream(job);
-    await checkTerms(job);
     if (await pollMetadata(job)) {
       follower.requestPoint();
     }

@@ -1,13 +1,12 @@
 /** Keeps the archive's stream and pin, tells PD how far the archive is, and notices when the cluster has lost its past. */
 import { RefusedError } from '../../client/core/errors.ts';
 import { ARCHIVE_PIN } from '../../meta/archive.ts';
+import { TERMS_AHEAD } from '../../meta/region.ts';
 import { earlierTs, tsAt } from '../../meta/timestamp.ts';
 import { type ArchiveJob, ChainBrokenError } from './job.ts';
 
 /** The pin keeps what the archive still needs, so the stream itself keeps little. */
 const STREAM_RETENTION_MS = 600_000;
-/** An unsafe recovery raises the term of a region by at least this much, which elections take far longer to do. */
-const RECOVERY_TERMS = 1_000;
 
 /** Creates the stream for a new chain. For an existing one, checks that the stream is still the same. */
 export async function requireStream(job: ArchiveJob): Promise<void> {
@@ -24,14 +23,14 @@ export async function requireStream(job: ArchiveJob): Promise<void> {
   writer.update({ streamCreatedMs: stream.createdUnixMs });
 }
 
-/** An unsafe recovery can drop writes that the archive already holds, without a gap in the changes. */
+/** An unsafe recovery can drop writes that the archive already holds, without a gap in the changes. It raises the term far. */
 export async function checkTerms(job: ArchiveJob): Promise<void> {
   const { writer, range } = job;
   const { admin, limits } = job.cluster;
   const { regions } = await job.persist(() => admin.regions({ ...limits, ...range }));
   const { terms, position } = writer.draft;
-  const high = regions.filter(({ term }) => term >= RECOVERY_TERMS / 2);
-  const recovered = high.find(({ id, term }) => term - (terms[id] ?? 0) >= RECOVERY_TERMS);
+  const high = regions.filter(({ term }) => term >= TERMS_AHEAD / 2);
+  const recovered = high.find(({ id, term }) => term - (terms[id] ?? 0) >= TERMS_AHEAD);
   // A new leader of PD does not know the term of a region before its first heartbeat.
   const known = regions.flatMap(({ id, term }) =>
     terms[id] === undefined || term > 0 ? [] : [[id, terms[id]] as const],

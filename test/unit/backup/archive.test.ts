@@ -1,4 +1,5 @@
 /** The formats of an archive, the rule that cuts its log, the folding of changes, and the protection against a second writer. */
+import { readFileSync } from 'node:fs';
 import { brotliCompressSync } from 'node:zlib';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
@@ -11,11 +12,15 @@ import {
   firstManifest,
   type RestorePoint,
 } from '../../../src/backup/archive/manifest.ts';
+import { verifyArchive } from '../../../src/backup/archive/inspect.ts';
+import { findPoint } from '../../../src/backup/archive/points.ts';
+import { assemble } from '../../../src/backup/archive/restore.ts';
 import { ArchiveReader } from '../../../src/backup/archive/reader.ts';
 import { type ArchivedChange, batchesIn, encodeBatch } from '../../../src/backup/archive/segment.ts';
 import { ArchiveTakenOverError, ArchiveWriter } from '../../../src/backup/archive/writer.ts';
 import { sha256Of } from '../../../src/backup/format/sha256.ts';
 import { fromUtf8, toHex, utf8 } from '../../../src/base/bytes.ts';
+import { FULL_RANGE } from '../../../src/base/key-range.ts';
 import { exactTime } from '../../../src/cli/archive/time.ts';
 import { MemoryObjectStore } from '../../support/memory-object-store.ts';
 
@@ -100,6 +105,34 @@ describe('formats', () => {
         ).toBeUndefined();
       }),
     );
+  });
+
+  test('an archive that was stored in format version 1 returns its first and its last point', async () => {
+    const stored = JSON.parse(readFileSync(new URL('stored/archive-1.json', import.meta.url), 'utf8')) as Record<
+      string,
+      string
+    >;
+    const store = new MemoryObjectStore(
+      Object.entries(stored).map(([name, text]) => [name, Buffer.from(text, 'base64')]),
+    );
+    const { problems, restorable } = await verifyArchive(store);
+    expect(problems).toEqual([]);
+    const contentAt = async (time: number | 'latest'): Promise<string> => {
+      const archive = await ArchiveReader.open(store);
+      const workspace = { store: new MemoryObjectStore(), memoryBytes: Infinity };
+      const source = await assemble(archive, await findPoint(archive, time), FULL_RANGE, workspace, {});
+      const entries: string[] = [];
+      for await (const block of source.blocks(source.manifest.files[0]!)) {
+        entries.push(
+          ...block.map(
+            ({ key, value, expireAtMs }) => `${fromUtf8(key)}=${fromUtf8(value)}${expireAtMs > 0 ? '*' : ''}`,
+          ),
+        );
+      }
+      return entries.join(' ');
+    };
+    expect(await contentAt(restorable[0]!.fromMs)).toBe('shop/base=1 shop/deleted=1 shop/expiring=1* shop/range/1=1');
+    expect(await contentAt('latest')).toBe('shop/base=1 shop/expiring=1* shop/put=2 shop/txn/1=3 shop/txn/2=3');
   });
 
   test('a newer format is refused with its version', () => {

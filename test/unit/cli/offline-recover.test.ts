@@ -13,7 +13,7 @@ import {
   soleVoterRegion,
   type Survivor,
 } from '../../../src/offline/recover-plan.ts';
-import { BACKUP_FILE, TERMS_AHEAD } from '../../../src/offline/recover-write.ts';
+import { BACKUP_FILE } from '../../../src/offline/recover-write.ts';
 import type { RegionFacts } from '../../../src/storage/store-content.ts';
 import { LIST_MODES } from '../../../src/cli/output/mode.ts';
 import { connect } from '../../../src/client/real.ts';
@@ -29,7 +29,7 @@ import {
 } from '../../../src/codec/raft-records.ts';
 import { applyStateKey, fenceKey, raftLogKey, raftStateKey, storeIdentKey } from '../../../src/engine/index.ts';
 import type { Engine, WriteBatch } from '../../../src/env/engine.ts';
-import type { Peer, PeerRole, Region } from '../../../src/meta/region.ts';
+import { type Peer, type PeerRole, type Region, TERMS_AHEAD } from '../../../src/meta/region.ts';
 import { EntryType } from '../../../src/raft/types.ts';
 import { readStoreIdent } from '../../../src/store/bootstrap.ts';
 import { loadRegions } from '../../../src/store/load.ts';

@@ -50,14 +50,14 @@ export const timeFlag = (name: string, description: string, defaultMs: number): 
 
 /** Names of a catalogue, separated by commas. */
 export const namesIn =
-  (catalogue: readonly { readonly name: string; readonly needsCompiler?: boolean }[]) =>
+  (catalogue: readonly { readonly name: string; readonly needsCompiler?: boolean; readonly isOptIn?: boolean }[]) =>
   (text: string): readonly string[] => {
     const known = catalogue.map(({ name }) => name);
     const unknown = words(text).find((word) => word !== 'all' && !known.includes(word));
     if (unknown !== undefined) {
       throw new InvalidArgumentError(`There is no "${unknown}"; there are ${known.join(', ')}, or all.`);
     }
-    const all = catalogue.filter((one) => one.needsCompiler !== true).map(({ name }) => name);
+    const all = catalogue.filter((one) => one.needsCompiler !== true && one.isOptIn !== true).map(({ name }) => name);
     return [...new Set(words(text).flatMap((word) => (word === 'all' ? all : word)))];
   };
 

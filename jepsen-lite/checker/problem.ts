@@ -14,6 +14,7 @@ export type PromiseName =
   | 'bank'
   | 'phantom'
   | 'fencing'
+  | 'archive'
   | 'history-format';
 
 export interface Problem {

@@ -1,5 +1,6 @@
 /** All faults by name. */
 import { named, type Plan } from '../run/plan.ts';
+import { ARCHIVE_FAULTS } from './archive.ts';
 import { KILL_CLIENT } from './clients.ts';
 import { CLOCK_FAULTS } from './clocks.ts';
 import { CONSUMER_FAULTS } from './consumers.ts';
@@ -8,6 +9,7 @@ import { DISK_FAULTS } from './disks.ts';
 import type { Fault, Need } from './fault.ts';
 import { LINK_FAULTS } from './links.ts';
 import { MAINTENANCE_FAULTS } from './maintenance.ts';
+import { MERGE_ROLLBACK } from './merge-rollback.ts';
 import { OVERLOAD } from './overload.ts';
 import { PLACEMENT_FAULTS } from './placement.ts';
 import { PROCESS_FAULTS } from './processes.ts';
@@ -21,6 +23,8 @@ export const FAULTS: readonly Fault[] = [
   ...PLACEMENT_FAULTS,
   ...MAINTENANCE_FAULTS,
   ...CONSUMER_FAULTS,
+  ...ARCHIVE_FAULTS,
+  MERGE_ROLLBACK,
   KILL_CLIENT,
   OVERLOAD,
 ];

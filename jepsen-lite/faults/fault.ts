@@ -12,6 +12,8 @@ export type Need =
   | 'consumers'
   | 'tasks'
   | 'transactions'
+  | 'archive'
+  | 'S3 server'
   | 'old version';
 
 export interface Strike extends Stage {
@@ -32,7 +34,7 @@ export interface Fault {
   readonly about: string;
   readonly needs?: readonly Need[];
   /** Faults of different layers may be in force together. One without a layer strikes alone. */
-  readonly layer?: 'process' | 'network' | 'clock' | 'people' | 'consumer';
+  readonly layer?: 'process' | 'network' | 'clock' | 'people' | 'consumer' | 'storage';
   /** It cannot happen to a cluster twice. */
   readonly isOnce?: boolean;
   /** Breaks something and heals it again. */

@@ -1,10 +1,12 @@
 /** From the record of a run to its verdict. */
+import { checkRestorePoints } from '../checker/archive.ts';
 import { checkChanges } from '../checker/changes.ts';
 import { groupBy } from '../checker/problem.ts';
 import { checkOperations, type Problem } from '../checkers.ts';
 import { type Operation, operationsOf } from '../history.ts';
+import { CHECKED_WORKLOADS } from '../workloads/archive/points.ts';
 import { workloadNamed } from '../workloads/catalogue.ts';
-import { generationOf, keysOf, workloadOf } from '../workloads/keys.ts';
+import { generationOf, keysOf, plainKeys, workloadOf } from '../workloads/keys.ts';
 import { notesOf, type RunRecord, startOf } from './record.ts';
 import { vacuities } from './vacuity.ts';
 import { type Finding, gravest, type Verdict } from './verdict.ts';
@@ -45,6 +47,17 @@ function changeProblems(record: RunRecord, operations: readonly Operation[]): Pr
   );
 }
 
+function accountsOf(key: string): readonly string[] | undefined {
+  const accounts = plainKeys(key.substring(0, key.lastIndexOf('/') + 1));
+  return key.startsWith('txn-bank/') && accounts.includes(key) ? accounts : undefined;
+}
+
+function archiveProblems(record: RunRecord, operations: readonly Operation[]): Problem[] {
+  const points = notesOf(record, 'restore-point');
+  const checked = operations.filter(({ request }) => CHECKED_WORKLOADS.includes(workloadOf(request)));
+  return checkRestorePoints(checked, points, { accountsOf, ttlSlackNs: TTL_SLACK_NS });
+}
+
 /** @throws HistoryFormatError */
 export function judge(record: RunRecord): Judgement {
   const { plan } = record;
@@ -59,7 +72,11 @@ export function judge(record: RunRecord): Judgement {
       ttlSlackNs: TTL_SLACK_NS,
     }),
   );
-  const problems = [...reports.flatMap((report) => report.problems), ...changeProblems(record, operations)];
+  const problems = [
+    ...reports.flatMap((report) => report.problems),
+    ...changeProblems(record, operations),
+    ...archiveProblems(record, operations),
+  ];
   const keys = reports.reduce((sum, report) => sum + report.keys, 0);
   const undecided = reports.flatMap((report) => report.undecided).length;
   const findings: Finding[] = [

@@ -1,5 +1,6 @@
 /** Makes a wish a plan that can be carried out on this machine, or says what it lacks. */
 import { existsSync } from 'node:fs';
+import { hasS3Server } from '../../test/support/s3-server.ts';
 import { hasLedger } from '../cluster/disk.ts';
 import { BUILD, defectNamed } from '../cluster/programs.ts';
 import { faultNamed, needs } from '../faults/catalogue.ts';
@@ -19,6 +20,8 @@ const LACKS: Readonly<Record<Need, (plan: Plan) => string | false>> = {
   tasks: ({ workloads }) => !workloads.includes('group') && 'the workload group',
   transactions: ({ workloads }) =>
     !workloads.some((name) => workloadNamed(name).hasTransactions) && 'a workload with transactions',
+  archive: ({ workloads }) => !workloads.includes('archive') && 'the workload archive',
+  'S3 server': () => !hasS3Server('faults of S3') && 'SeaweedFS',
   'old version': ({ old, workloads, faults }) =>
     old === undefined
       ? '--old, the version to begin with'
@@ -28,10 +31,13 @@ const LACKS: Readonly<Record<Need, (plan: Plan) => string | false>> = {
 
 /** Why a fault cannot be part of a plan; undefined if it can. */
 export function obstacle(plan: Plan, fault: string): string | undefined {
-  const lack = faultNamed(fault)
-    .needs?.map((need) => LACKS[need](plan))
-    .find((text) => text !== false);
-  return lack === undefined ? undefined : `the fault ${fault} needs ${lack}`;
+  for (const need of faultNamed(fault).needs ?? []) {
+    const lack = LACKS[need](plan);
+    if (lack !== false) {
+      return `the fault ${fault} needs ${lack}`;
+    }
+  }
+  return undefined;
 }
 
 function networkOf(plan: Plan): Plan['network'] {

@@ -1,5 +1,6 @@
 /** All workloads by name. */
 import { named } from '../run/plan.ts';
+import { ARCHIVE_WORKLOAD } from './archive/workload.ts';
 import { COLLECTION_WORKLOADS } from './collections.ts';
 import { GROUP_WORKLOAD } from './group.ts';
 import { LOCK_WORKLOAD } from './locks/on-cluster.ts';
@@ -20,6 +21,7 @@ export const WORKLOADS: readonly Workload[] = [
   GROUP_WORKLOAD,
   ...TRANSACTION_WORKLOADS,
   LOCK_WORKLOAD,
+  ARCHIVE_WORKLOAD,
   ...TIKV_WORKLOADS,
 ];
 

@@ -32,6 +32,8 @@ export interface Workload {
   readonly hasTransactions?: boolean;
   /** It builds one of TiKV's clients, so it runs only if it is named. */
   readonly needsCompiler?: boolean;
+  /** It changes how the cluster serves the other workloads, so it runs only if it is named. */
+  readonly isOptIn?: boolean;
   /** Without an answer that came this way, the workload has not done what it is for. */
   readonly mustMeet?: string;
   /** Who reads its changes; `prepare` starts them. */

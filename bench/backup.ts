@@ -39,7 +39,7 @@ const PAGE_ENTRIES = 512;
 const WRITERS = 8;
 const COMPARED_ROUNDS = 5;
 
-interface Step {
+export interface Step {
   readonly name: string;
   readonly seconds: number;
   readonly bytes: number;
@@ -47,7 +47,7 @@ interface Step {
 }
 
 /** Values that share the memory of one pool, so that making them costs nothing. */
-function valuePool(): (i: number) => Uint8Array {
+export function valuePool(): (i: number) => Uint8Array {
   const pool = new Uint8Array(64 * MIB);
   const random = seededRandom(1);
   const text = utf8('{"state":"delivered","country":"Norway","items":[{"amount":1,"unit":"piece"}]}');
@@ -145,7 +145,12 @@ async function formatAlone(bytes: number, dir: string): Promise<Step[]> {
 // -------------------------------------------------------------------------------------------------- through a cluster
 
 /** Runs the program and learns the most memory it had. */
-async function program(name: string, args: readonly string[], bytes: number, main: string = PROGRAM): Promise<Step> {
+export async function program(
+  name: string,
+  args: readonly string[],
+  bytes: number,
+  main: string = PROGRAM,
+): Promise<Step> {
   const report = 'data:text/javascript,process.on("exit",()=>process.send(process.resourceUsage().maxRSS))';
   const startMs = performance.now();
   const child = spawn(process.execPath, ['--import', report, main, ...args], {

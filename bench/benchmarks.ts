@@ -43,6 +43,10 @@ export const BENCHMARKS: ReadonlyMap<string, Benchmark> = new Map(
       load: () => import('./group/main.ts'),
     },
     backup: { summary: 'the time and memory of a backup and a restore', load: () => import('./backup.ts') },
+    archive: {
+      summary: 'what an archive loses in a disaster, and what it costs',
+      load: () => import('./archive/main.ts'),
+    },
     placement: {
       summary: 'the CPU time and memory of PD with many simulated stores',
       load: () => import('./placement.ts'),

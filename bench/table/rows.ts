@@ -5,7 +5,7 @@ export interface Row {
   readonly text: string;
   /** Infinity stands for something that did not happen within the time limit. */
   readonly values: readonly number[];
-  readonly unit: 'x' | 'ms' | 's' | '/s';
+  readonly unit: 'x' | 'ms' | 's' | '/s' | '/min' | '%' | 'MiB';
   readonly goal?: Goal | undefined;
   /** The absolute figures. */
   readonly detail: string;

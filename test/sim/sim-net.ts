@@ -46,6 +46,7 @@ export class SimHost {
   readonly node: number;
   readonly clock: SimClock;
   isAlive = true;
+  readonly #waiting: (() => void)[] = [];
 
   constructor(network: SimNetwork, name: string, node: number, clock: SimClock) {
     this.network = network;
@@ -57,9 +58,12 @@ export class SimHost {
   /** Runs `fn` on this host unless it is dead; waits while it is stalled. */
   run(fn: () => void, kind: string): void {
     if (this.isAlive) {
+      // What arrives just after a stall must not overtake what has waited, because a connection keeps its order.
+      this.#waiting.push(fn);
       this.clock.deliver(() => {
+        const oldest = this.#waiting.shift();
         if (this.isAlive) {
-          fn();
+          oldest?.();
         }
       }, kind);
     }

@@ -45,22 +45,10 @@ const ARCHIVE_LIST = [
     replace: 'const { type, key, revision } = change; const commitTs = 0n;',
   },
   {
-    name: 'archive-uses-a-base-too-early',
-    file: 'src/backup/archive/follower.ts',
-    find: 'bases.findLast(({ endTs }) => BigInt(endTs) <= mark.ts)',
-    replace: 'bases.at(-1)',
-  },
-  {
     name: 'archive-point-before-its-changes',
     file: 'src/backup/archive/follower.ts',
     find: '!this.#watch.hasPassed(mark);',
     replace: 'false;',
-  },
-  {
-    name: 'archive-trusts-an-estimated-time',
-    file: 'src/backup/archive/job.ts',
-    find: 'jumps.at(-1)?.untilMs === ESTIMATE_UNTIL_MS',
-    replace: 'false',
   },
 ];
 

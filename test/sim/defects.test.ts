@@ -66,10 +66,12 @@ describe('planted defects', () => {
   });
 
   // The search stops at the first finding. It begins at a seed that is likely to have one, but any change of timing may move that.
-  for (const [name, firstSeed, checker, profile = 'swarm'] of firstInCi(5, [
+  for (const [name, firstSeed, checker, profile = 'swarm'] of firstInCi(7, [
     ['backup-checks-versioning-once', 4, 'B3', 'backup'],
     ['manifest-before-its-files', 1, 'B1', 'backup'],
     ['resumed-backup-skips-a-range', 2, 'B2', 'backup'],
+    ['archive-cuts-by-revision-alone', 1, 'A3', 'archive'],
+    ['archive-point-before-its-changes', 1, 'A3|A4', 'archive'],
     ['guard-trusts-the-clock', 5, 'TX5', 'locks'],
     ['timestamp-is-taken-for-a-time', 2, 'TX3|W3'],
     ['each-region-starts-its-own-ttl', 3, 'W2'],

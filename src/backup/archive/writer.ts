@@ -45,6 +45,8 @@ export class ArchiveWriter {
   readonly inFlight: Set<string> = new Set();
   attempt: Attempt = (call) => call();
   #committed: Manifest;
+  /** The manifest of a commit that was interrupted. It may exist, so its number cannot get other content. */
+  #unconfirmed: Manifest | undefined;
   #sha256: string;
   #objects = 0;
 
@@ -101,8 +103,15 @@ export class ArchiveWriter {
 
   /** Publishes the draft. Only one call may run at a time. @throws ArchiveTakenOverError */
   async commit(): Promise<void> {
+    if (this.#unconfirmed !== undefined) {
+      await this.#publish(this.#unconfirmed);
+    }
+    await this.#publish({ ...this.draft, number: this.#committed.number + 1, previousSha256: this.#sha256 });
+  }
+
+  async #publish(manifest: Manifest): Promise<void> {
     const { store, attempt } = this;
-    const manifest = { ...this.draft, number: this.#committed.number + 1, previousSha256: this.#sha256 };
+    this.#unconfirmed = manifest;
     const name = manifestName(manifest.number);
     const content = encodeManifest(manifest);
     // If the name exists, an attempt whose answer was lost may have created it.
@@ -112,6 +121,7 @@ export class ArchiveWriter {
     if (numbers.at(-1) !== manifest.number) {
       throw new ArchiveTakenOverError(store);
     }
+    this.#unconfirmed = undefined;
     this.#committed = manifest;
     this.#sha256 = sha256Of(content);
     for (const number of numbers.slice(0, -MANIFESTS_KEPT)) {

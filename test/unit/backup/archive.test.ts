@@ -247,6 +247,17 @@ describe('writers', () => {
     expect(outcomes.map(({ status }) => status).sort()).toEqual(['fulfilled', 'rejected']);
   });
 
+  test('a writer continues after a commit whose outcome it has not learned', async () => {
+    const store = new MemoryObjectStore();
+    const writer = await takeOver(store);
+    store.after = () => Promise.reject(new Error('lost'));
+    await expect(writer.commit()).rejects.toThrow('lost');
+    store.after = () => {};
+    writer.update({ sequence: 7 });
+    await writer.commit();
+    expect((await ArchiveReader.open(store)).manifest).toMatchObject({ number: 3, sequence: 7 });
+  });
+
   test('a writer recognizes its own manifest after a lost reply', async () => {
     const store = new MemoryObjectStore();
     const writer = await takeOver(store);

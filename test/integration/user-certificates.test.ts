@@ -231,7 +231,7 @@ describe.skipIf(!hasOpenSsl)('under an intermediate CA', () => {
 
   test('the key of a running server is revoked if the administrator insists', async () => {
     const revoke = 'ctl user revoke --certificate certs/strict.pem --yes';
-    expect((await users.run(revoke)).stderr).toContain(`in use by store ${users.cluster.store(4).id}\n`);
+    expect((await users.run(revoke)).stderr).toContain(`in use by store ${users.cluster.store(4).id} (`);
     await users.run(`${revoke} --force`);
     expect(await verdictOf('strict')).toContain(REVOKED);
   });

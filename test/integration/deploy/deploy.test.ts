@@ -164,6 +164,7 @@ test('pods restart without a failed request, but not while one is down or replac
   await expectRefusal(/braid-store-2 is not ready: .*replacing a lost store/s);
   await ctl('switch on replica-checker');
   await store.waitReady();
-  expect(await (await store.get('20180/status')).json()).toMatchObject({ regions: 1 });
+  expect(await (await store.get('20180/metrics')).text()).toContain('braid_raftstore_regions{type="region"} 1\n');
+  expect((await store.get('20180/status')).status).toBe(404);
   expectNoOtherFiles(deployed);
 }, 300_000);

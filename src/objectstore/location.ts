@@ -3,9 +3,16 @@ import { AppError } from '../base/app-error.ts';
 import { DirectoryStore } from './directory.ts';
 import { encryptedStore, plainStore } from './encrypted.ts';
 import type { ObjectStore } from './object-store.ts';
-import { type S3Options, S3Store } from './s3.ts';
+import { S3Store } from './s3.ts';
 
-export interface LocationOptions extends Pick<S3Options, 'endpoint' | 'region' | 'singleWriter'> {
+// It does not extend the options of `s3.ts`, whose declarations need the optional S3 package.
+export interface LocationOptions {
+  /** The URL of an S3-compatible server. */
+  readonly endpoint?: string | undefined;
+  /** The region of the bucket. */
+  readonly region?: string | undefined;
+  /** Accepts a server without conditional writes. The caller must then ensure that only one process writes to the location. */
+  readonly singleWriter?: boolean | undefined;
   /** A file with one age secret key on each line. All of them decrypt, and the last one encrypts. Default: no encryption. */
   readonly keyFile?: string | undefined;
 }

@@ -166,5 +166,7 @@ test('with TLS a certificate has the rights of its role, and a stranger has none
   expect(await reading({ ...as('read'), headers: {} })).toBe(403);
   expect(await reading(as('read'))).toBe(400);
   expect(await reading({ ...as('write'), headers: WITH_TOKEN })).toBe(400);
-  expect((await outputOf(`${url}api/look/audit`, as('read'))).tables[0]?.rows.flat()).toContain('dashboard:admin');
+  expect((await outputOf(`${url}api/look/audit`, as('read'))).tables[0]?.rows.flat()).toContain(
+    'dashboard:admin (certificate cluster)',
+  );
 });

@@ -98,7 +98,9 @@ describe.each<Transport>(['gRPC', 'direct'])('a %s stream', (transport) => {
     const waiting = send(send(open('waiting'), Buffer.alloc(2)), LARGE);
     send(open('small'), Buffer.alloc(64 * KIB));
     send(open('raft', 'busy', PEER_STREAM), LARGE);
-    expect((await overtake()).sort()).toEqual([`raft ${LARGE.length}`, 'small 65536', 'waiting 2']);
+    const admitted = [`raft ${LARGE.length}`, 'small 65536', 'waiting 2'];
+    await expect.poll(() => received.toSorted(), POLL).toEqual(admitted);
+    expect((await overtake()).sort()).toEqual(admitted);
     expect(waiting.writableLength).toBeGreaterThan(0);
     stalled.write(Buffer.alloc(1));
     await expect.poll(() => received, POLL).toEqual([`stalled ${LARGE.length}`, `waiting ${LARGE.length}`]);

@@ -5,6 +5,7 @@ import { KILL_CLIENT } from './clients.ts';
 import { CLOCK_FAULTS } from './clocks.ts';
 import { CONSUMER_FAULTS } from './consumers.ts';
 import { DAMAGE_FAULTS } from './damage.ts';
+import { DEGRADED_FAULTS } from './degraded.ts';
 import { DISK_FAULTS } from './disks.ts';
 import type { Fault, Need } from './fault.ts';
 import { LINK_FAULTS } from './links.ts';
@@ -17,6 +18,7 @@ import { PROCESS_FAULTS } from './processes.ts';
 export const FAULTS: readonly Fault[] = [
   ...PROCESS_FAULTS,
   ...LINK_FAULTS,
+  ...DEGRADED_FAULTS,
   ...DISK_FAULTS,
   ...DAMAGE_FAULTS,
   ...CLOCK_FAULTS,

@@ -10,12 +10,16 @@ const DRIP_MS = 100;
 /** Beyond this the sender has to wait, as behind a full window. */
 const HELD_BYTES_MAX = 1024 * 1024;
 
-/** All flows from one machine to another. */
+/** All flows from one machine to another, on the connections that one of the two has opened. */
 export class Wire {
   readonly #flows: Set<Flow> = new Set();
   disturbance: Disturbance | undefined;
   toll = 0;
-  readonly line: Line = new Line();
+  readonly line: Line;
+
+  constructor(line: Line = new Line()) {
+    this.line = line;
+  }
 
   carry(from: Socket, to: Socket): void {
     const flow = new Flow(this, from, to);

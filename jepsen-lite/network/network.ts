@@ -4,8 +4,8 @@ import type { Rng } from '../../src/env/rng.ts';
 /** The machine of all clients. */
 export const CLIENTS = 'clients';
 
-/** Bytes on their way from one machine to another, whoever has opened the connection. */
-export type Direction = readonly [from: string, to: string];
+/** Bytes on their way from one machine to another. With `caller`, which needs proxies, only on connections that this machine has opened. */
+export type Direction = readonly [from: string, to: string, caller?: string];
 
 export type Disturbance =
   /** Nothing arrives. */
@@ -40,3 +40,10 @@ export const bothWays = (some: readonly string[], others: readonly string[]): Di
   ...oneWay(some, others),
   ...oneWay(others, some),
 ];
+
+/** Both directions of the connections that the callers open to a machine. Its own connections are not among them. */
+export const callsTo = (callee: string, callers: readonly string[]): Direction[] =>
+  oneWay(callers, [callee]).flatMap(([caller]): Direction[] => [
+    [caller, callee, caller],
+    [callee, caller, caller],
+  ]);

@@ -3,7 +3,7 @@ import { connect, createServer } from 'node:net';
 import { Wire } from './flow.ts';
 import { CLIENTS, type Direction, type Disturbance, type Network, oneWay, type Toll } from './network.ts';
 import { listen, LOOPBACK, reservePorts } from './ports.ts';
-import type { Line } from './line.ts';
+import { Line } from './line.ts';
 
 const TOLLS: Readonly<Record<Disturbance['type'], string>> = {
   cut: 'bytes never arrived',
@@ -18,6 +18,7 @@ export class Proxies implements Network {
   readonly #ports: ReadonlyMap<string, number>;
   readonly #detours = new Map<string, Record<string, string>>();
   readonly #wires = new Map<string, Wire>();
+  readonly #lines = new Map<string, Line>();
 
   private constructor(ports: ReadonlyMap<string, number>) {
     this.#ports = ports;
@@ -36,20 +37,22 @@ export class Proxies implements Network {
   async #addProxy([from, to]: Direction): Promise<void> {
     const proxy = createServer({ noDelay: true }, (caller) => {
       const callee = connect({ host: LOOPBACK, port: this.#ports.get(to) as number, noDelay: true });
-      this.#wire([from, to]).carry(caller, callee);
-      this.#wire([to, from]).carry(callee, caller);
+      this.#wire([from, to, from]).carry(caller, callee);
+      this.#wire([to, from, from]).carry(callee, caller);
     });
     this.#detours.set(from, { ...this.detoursOf(from), [this.addressOf(to)]: `${LOOPBACK}:${await listen(proxy)}` });
   }
 
   #wire(direction: Direction): Wire {
-    const wire = this.#wires.get(direction.join()) ?? new Wire();
+    const wire = this.#wires.get(direction.join()) ?? new Wire(this.lineOf(direction));
     this.#wires.set(direction.join(), wire);
     return wire;
   }
 
-  lineOf(direction: Direction): Line {
-    return this.#wire(direction).line;
+  lineOf([from, to]: Direction): Line {
+    const line = this.#lines.get(`${from},${to}`) ?? new Line();
+    this.#lines.set(`${from},${to}`, line);
+    return line;
   }
 
   addressOf(machine: string): string {
@@ -65,7 +68,9 @@ export class Proxies implements Network {
   }
 
   disturb(directions: readonly Direction[], disturbance: Disturbance): () => Toll {
-    const wires = directions.map((direction) => this.#wire(direction));
+    const wires = directions.flatMap(([from, to, caller]) =>
+      (caller === undefined ? [from, to] : [caller]).map((one) => this.#wire([from, to, one])),
+    );
     for (const wire of wires) {
       wire.disturbance = disturbance;
     }

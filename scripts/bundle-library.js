@@ -8,7 +8,10 @@ import { basename, dirname, join, relative } from 'node:path';
 import { build, transform } from 'esbuild';
 import { lineMap } from './line-map.js';
 
-/** Names stay, for stack traces and profiles. Lines are short because Node prints the line of an uncaught error. */
+/**
+ * For the command. Names stay, for stack traces and profiles. Lines are short because Node prints the line of an uncaught error.
+ * The library is not minified, because its users step through it in a debugger.
+ */
 export const COMPACT = { minifyWhitespace: true, minifySyntax: true, lineLimit: 500 };
 
 /** The bundler renames some classes, for example `Braid` to `_Braid`. Its option `keepNames` would slow down every closure. */
@@ -65,7 +68,6 @@ export async function bundleLibrary(root, directory, entries, packages) {
     const isEntry = entries.some((entry) => join(outdir, entry) === path);
     const { code, map } = await transform(requireOwnChunks(text), {
       ...common,
-      ...COMPACT,
       format: 'cjs',
       // With this extension, a default import has the meaning that it has in Node.
       sourcefile: 'chunk.mjs',

@@ -18,8 +18,8 @@ const readJson = (path) => JSON.parse(readFileSync(path, 'utf8'));
 const whole = readJson(join(ROOT, 'package.json'));
 const { './testing': _testing, ...exports } = whole.exports;
 const { testing: _testingTypes, ...typePaths } = whole.typesVersions['*'];
-// The servers need abstract-level, but in this package only its adapter does.
-const { 'abstract-level': levelVersion, ...dependencies } = whole.dependencies;
+// The servers need these two packages, but here only one export needs each of them.
+const { 'abstract-level': levelVersion, msgpackr, ...dependencies } = whole.dependencies;
 const { files, packages } = reach(
   Object.values(exports)
     .flatMap((targets) => (typeof targets === 'string' ? [] : Object.values(targets)))
@@ -38,8 +38,12 @@ const manifest = {
   exports,
   typesVersions: { '*': typePaths },
   dependencies: Object.fromEntries(Object.entries(dependencies).filter(([name]) => packages.has(name))),
-  peerDependencies: { ...whole.peerDependencies, 'abstract-level': `^${levelVersion}` },
-  peerDependenciesMeta: { ...whole.peerDependenciesMeta, 'abstract-level': { optional: true } },
+  peerDependencies: { ...whole.peerDependencies, 'abstract-level': `^${levelVersion}`, msgpackr: `^${msgpackr}` },
+  peerDependenciesMeta: {
+    ...whole.peerDependenciesMeta,
+    'abstract-level': { optional: true },
+    msgpackr: { optional: true },
+  },
 };
 const maps = [...files].map((file) => `${file}.map`).filter((map) => existsSync(map));
 const sources = maps.flatMap((map) => readJson(map).sources.map((source) => join(dirname(map), source)));

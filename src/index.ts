@@ -55,6 +55,9 @@ export {
   u64be,
   utf8Codec as utf8,
 } from './client/kv/codecs.ts';
+export { arrayKey, type KeyPart, type KeyPartTypes, type PartialKey } from './client/kv/array-key.ts';
+export type { Page, PageOptions } from './client/kv/page.ts';
+export type { Schema } from './client/kv/schema.ts';
 export { all, from, prefix, range } from './client/kv/ranges.ts';
 export type { KeyRange } from './base/key-range.ts';
 export { escapeKey, unescapeKey } from './base/bytes.ts';
@@ -186,7 +189,12 @@ export {
 } from './client/group/groups.ts';
 export type { GroupConfig, GroupStart, RunOptions, TaskStatus } from './client/group/options.ts';
 export { type SoloChange, SoloChanges, type SoloOptions } from './client/group/solo-changes.ts';
-export { type ChangeHandler, type SubscribeOptions, Subscription } from './client/group/subscription.ts';
+export {
+  type ChangeHandler,
+  type HandlerOptions,
+  type SubscribeOptions,
+  Subscription,
+} from './client/group/subscription.ts';
 export type { StoredEntry } from './client/kv/records.ts';
 export {
   type EntryOutcome,

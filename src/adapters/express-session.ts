@@ -13,9 +13,9 @@ import { queuePut } from './writes.ts';
 
 export interface BraidStoreOptions {
   /** The start of every stored key. Default: `session/`. */
-  readonly prefix?: string;
+  readonly prefix?: string | undefined;
   /** How long an unused session is kept if its cookie has no expiry, in ms. Default: one day. */
-  readonly ttlMs?: number;
+  readonly ttlMs?: number | undefined;
 }
 
 type Callback<Result = void> = (error: Error | null, result?: Result) => void;

@@ -12,7 +12,7 @@ import { deleteEach, queuePut } from './writes.ts';
 
 export interface KeyvBraidOptions {
   /** The start of every stored key. Default: `keyv/`. */
-  readonly prefix?: string;
+  readonly prefix?: string | undefined;
 }
 
 /** Keyv's types let the caller choose the type of a result, although an adapter only ever sees serialized text. */

@@ -21,11 +21,11 @@ import { deleteEach, putFor } from './writes.ts';
 
 export interface BraidDriverOptions {
   /** The start of every stored key. Default: `unstorage/`. */
-  readonly prefix?: string;
+  readonly prefix?: string | undefined;
   /** The time to live of items that are set without their own `ttl`, in seconds as everywhere in unstorage. Default: 0, no expiry. */
-  readonly ttl?: number;
+  readonly ttl?: number | undefined;
   /** Called when a watch fails permanently or one of its listeners throws. Default: emit a process warning. */
-  readonly onError?: (error: unknown) => void;
+  readonly onError?: ((error: unknown) => void) | undefined;
 }
 
 /** The options of a driver that opens its own connection. They can be written as JSON, as in Nitro's configuration. */

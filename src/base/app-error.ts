@@ -14,7 +14,7 @@ export interface AppErrorOptions {
   readonly outcome?: Outcome;
   readonly details?: Readonly<Record<string, unknown>>;
   /** What the user should do next, as a sentence or a command. */
-  readonly hint?: string;
+  readonly hint?: string | undefined;
   readonly cause?: unknown;
 }
 

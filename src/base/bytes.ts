@@ -1,4 +1,5 @@
 /** Byte strings. Order is unsigned lexicographic everywhere, the order LevelDB and TiKV use. */
+import { parseArrayKey } from './array-key-text.ts';
 
 export const EMPTY_BYTES: Uint8Array = new Uint8Array(0);
 
@@ -114,13 +115,22 @@ export function escapeKey(bytes: Uint8Array): string {
 
 const BACKSLASH = 0x5c;
 
-/** Reverse of {@link escapeKey}; non-ASCII characters stand for their UTF-8 bytes. Undefined for a broken escape. */
+const OPENING_BRACKET = 0x5b;
+
+/**
+ * The reverse of {@link escapeKey}. Non-ASCII characters stand for their UTF-8 bytes, and the text may end with an array key after a
+ * backslash, as in `\["orders",1]`. Returns undefined if an escape is invalid.
+ */
 export function unescapeKey(text: string): Uint8Array | undefined {
   // Undone in place, for an escape is longer than its byte.
   const bytes = utf8(text);
   let length = 0;
   for (let at = 0; at < bytes.length; at++) {
     let byte = bytes[at] as number;
+    if (byte === BACKSLASH && bytes[at + 1] === OPENING_BRACKET) {
+      const array = parseArrayKey(fromUtf8(bytes.subarray(at + 1)));
+      return array && concatBytes(bytes.subarray(0, length), array);
+    }
     if (byte === BACKSLASH && bytes[++at] !== BACKSLASH) {
       const code = String.fromCharCode(bytes[at] ?? 0, bytes[at + 1] ?? 0, bytes[at + 2] ?? 0);
       if (!/^x[0-9a-fA-F]{2}$/.test(code)) {

@@ -1,4 +1,5 @@
 /** Opens a connection on a given Env, so that the simulator runs the SDK as it is. */
+import { withCaller } from './core/caller-stack.ts';
 import { ClientCore } from './core/client-core.ts';
 import { FIND_LEADER } from './kv/find-leader.ts';
 import { type Braid, rootView } from './kv/kv.ts';
@@ -19,7 +20,7 @@ export async function connectCore(env: ClientEnv, options: ConnectOptions): Prom
       await core.request('connect', () => core.pd.connect(resolved.connectTimeoutMs, resolved.failFast));
     } catch (error) {
       core.destroy();
-      throw error;
+      throw withCaller(error);
     }
   }
   return core;

@@ -3,6 +3,7 @@ import { SILENT_LOGGER } from '../env/log.ts';
 import { realAsyncContext } from '../env/real/real-async-context.ts';
 import { realClock } from '../env/real/real-clock.ts';
 import { realOrigin } from '../env/real/real-origin.ts';
+import { environmentVariables } from '../env/real/real-process.ts';
 import { realRng } from '../env/real/real-rng.ts';
 import { CertificateFiles } from '../rpc/grpc/certificate-files.ts';
 import { createGrpcNet, type GrpcNet } from '../rpc/grpc/grpc-net.ts';
@@ -10,6 +11,8 @@ import { AdminClient } from './admin/admin.ts';
 import { connectCore } from './connect.ts';
 import { type Braid, rootView } from './kv/kv.ts';
 import { type TlsCredentials, loadTls } from '../rpc/grpc/tls-credentials.ts';
+import type { ClientCore } from './core/client-core.ts';
+import { withEnvironment } from './core/environment-options.ts';
 import { tlsErrorOf } from './core/errors.ts';
 import { type ConnectOptions, type TlsOptions, requireTlsOptions } from './core/options.ts';
 import type { ClientEnv } from './core/store-conn.ts';
@@ -45,16 +48,21 @@ export const realClientEnv = ({ tls, tracer }: ConnectOptions): ClientEnv => ({
   telemetry: new NodeTelemetry(tracer),
 });
 
+function realCore(given: ConnectOptions): Promise<ClientCore> {
+  const options = withEnvironment(given, environmentVariables());
+  return connectCore(realClientEnv(options ?? {}), options);
+}
+
 /**
- * Connects to a cluster: `await using db = await connect({ pd: ['127.0.0.1:2379'] })`. Rejects when no placement
- * endpoint answers within `connectTimeoutMs`, naming each with its failure, or when TLS keeps it from answering.
+ * Connects to a cluster. Without the option `pd`, it uses the variables `BRAID_PD` and `BRAID_TLS_*`, as the command line does. It rejects
+ * if no PD endpoint answers within `connectTimeoutMs`, and the error lists each endpoint with its failure.
  * @throws TlsError, UnavailableError, ClusterMismatchError, InvalidArgumentError
  * @example
  * await using db = await connect({ pd, timeoutMs: 30_000 });
  * console.log(await db.get('absent')); // → undefined
  */
-export async function connect(options: ConnectOptions): Promise<Braid> {
-  return rootView(await connectCore(realClientEnv(options ?? {}), options));
+export async function connect(options: ConnectOptions = {}): Promise<Braid> {
+  return rootView(await realCore(options));
 }
 
 /**
@@ -63,6 +71,6 @@ export async function connect(options: ConnectOptions): Promise<Braid> {
  * await using admin = await connectAdmin({ pd, timeoutMs: 30_000 });
  * console.log((await admin.regions()).regions.length); // → 1
  */
-export async function connectAdmin(options: ConnectOptions): Promise<AdminClient> {
-  return new AdminClient(await connectCore(realClientEnv(options ?? {}), options), { owns: true });
+export async function connectAdmin(options: ConnectOptions = {}): Promise<AdminClient> {
+  return new AdminClient(await realCore(options), { owns: true });
 }

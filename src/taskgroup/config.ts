@@ -1,4 +1,5 @@
 /** What the cluster keeps for all tasks of a group: their settings, their sink, and how many of them are advised. */
+import type { Optional } from '../base/optional.ts';
 import { MAX_LAG_MS, REBALANCE_DELAY_MAX_MS, REBALANCE_DELAY_MS, TASKS_MAX } from '../meta/task-group.ts';
 import {
   ALLOWED_SETTINGS,
@@ -71,7 +72,7 @@ export const ALLOWED_CONFIG: Readonly<Record<Exclude<keyof GroupConfig, TextSett
 };
 
 /** The dead-letter sink, if it is used. @throws AppError `InvalidArgument` */
-export function deadLetterOf({ onRefused, deadLetter = '' }: Partial<RefusalSettings>): string | undefined {
+export function deadLetterOf({ onRefused, deadLetter = '' }: Optional<RefusalSettings>): string | undefined {
   demand(onRefused !== 'dead-letter' || deadLetter !== '', 'refused records need a dead-letter sink, but none is set');
   return deadLetter !== '' && (onRefused ?? 'dead-letter') === 'dead-letter' ? deadLetter : undefined;
 }

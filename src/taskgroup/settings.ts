@@ -1,5 +1,6 @@
 /** What can be set for the tasks of a group. */
 import { AppError } from '../base/app-error.ts';
+import type { Optional } from '../base/optional.ts';
 import { KIB } from '../base/units.ts';
 import { SESSION_TIMEOUT_MAX_MS, SESSION_TIMEOUT_MIN_MS } from '../meta/task-group.ts';
 
@@ -91,7 +92,7 @@ export function allowedOf(table: Readonly<Record<string, Allowed>>, given: objec
 }
 
 /** The task's own wishes, then those of its group, then the defaults. @throws AppError `InvalidArgument` */
-export function groupSettings(own: Partial<GroupSettings> = {}, ofGroup: Partial<GroupSettings> = {}): GroupSettings {
+export function groupSettings(own: Optional<GroupSettings> = {}, ofGroup: Partial<GroupSettings> = {}): GroupSettings {
   const given: Partial<GroupSettings> = {
     ...allowedOf(ALLOWED_SETTINGS, ofGroup),
     ...allowedOf(ALLOWED_SETTINGS, own),

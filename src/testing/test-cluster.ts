@@ -30,6 +30,7 @@ import { type GrpcNet, createGrpcNet } from '../rpc/grpc/grpc-net.ts';
 import { type PdProcess, startPd } from '../server/pd/pd-process.ts';
 import { DEFAULT_STORE_CONFIG, type StoreProcessConfig } from '../server/settings.ts';
 import { type StoreProcess, startStore } from '../server/store-process.ts';
+import { definedOf, type Optional } from '../base/optional.ts';
 import { MIB } from '../base/units.ts';
 import { FEATURE_LEVEL } from '../meta/feature-level.ts';
 import { loadServerTls } from '../rpc/grpc/tls-credentials.ts';
@@ -38,25 +39,25 @@ import { requireUser, type TestUser, userDocument } from './users.ts';
 
 export interface StartClusterOptions {
   /** Number of stores, 1 to 9. Default 3. */
-  readonly stores?: number;
+  readonly stores?: number | undefined;
   /** Members of the placement service, 1 to 5. Default 1. */
-  readonly pdMembers?: number;
+  readonly pdMembers?: number | undefined;
   /** Replicas of each region. Default: one per store, at most 3. */
-  readonly replicas?: number;
+  readonly replicas?: number | undefined;
   /** Where the servers' log lines of this level and worse go: standard error. Default `error`, so that a store that stops the process says why. */
-  readonly logLevel?: LogLevel;
+  readonly logLevel?: LogLevel | undefined;
   /** How long the start may take until every region has its replicas, ms. Default 60000. */
-  readonly startTimeoutMs?: number;
+  readonly startTimeoutMs?: number | undefined;
   /** Changes of the placement service's settings, for tests of what it does. */
-  readonly placement?: Partial<PlacementConfig>;
+  readonly placement?: Optional<PlacementConfig> | undefined;
   /** The setting `transactions.history`: how long old values stay readable. Default 10 minutes. */
-  readonly transactions?: TransactionsConfig;
+  readonly transactions?: TransactionsConfig | undefined;
   /** Changes of the stores' settings. */
-  readonly raftstore?: Partial<StoreProcessConfig['raftstore']>;
+  readonly raftstore?: Optional<StoreProcessConfig['raftstore']> | undefined;
   /** Uses mutual TLS, with a CA that exists only for this cluster. Default: true if `users` is given. */
-  readonly tls?: boolean;
+  readonly tls?: boolean | undefined;
   /** The users of the cluster by their names. Connect as one with `connectAs`. */
-  readonly users?: Readonly<Record<string, TestUser>>;
+  readonly users?: Readonly<Record<string, TestUser>> | undefined;
 }
 
 export interface TestPdMember {
@@ -179,7 +180,7 @@ export class TestCluster implements AsyncDisposable {
 
   /** A connection that `close` closes, too. With TLS, it has the role `admin`. */
   async connect(options: Omit<ConnectOptions, 'pd'> = {}): Promise<Braid> {
-    const db = await connect({ ...this.#adminOptions, ...options, pd: this.pd });
+    const db = await connect({ ...this.#adminOptions, ...definedOf<ConnectOptions>(options), pd: this.pd });
     this.#clients.push(db);
     return db;
   }
@@ -209,7 +210,7 @@ export class TestCluster implements AsyncDisposable {
   }
 
   /** Stops a store. Graceful lets its leaders move away first; otherwise it is gone as after a crash, but closes its files. */
-  stopStore(number: number, options: { readonly graceful?: boolean } = {}): Promise<void> {
+  stopStore(number: number, options: { readonly graceful?: boolean | undefined } = {}): Promise<void> {
     return this.#changes.runExclusive(async () => {
       const slot = this.#slot(number);
       const { running } = slot;
@@ -365,7 +366,7 @@ export class TestCluster implements AsyncDisposable {
           txnPort: { listenAddress: slot.txnAddress, advertiseAddress: '', reserved: [] },
           transactions: { ...DEFAULT_TRANSACTIONS_CONFIG, ...this.#options.transactions },
           join: this.#pds.filter((other) => other !== slot).map(({ address }) => address),
-          cluster: { maxReplicas: this.#replicas, ...this.#options.placement },
+          cluster: { maxReplicas: this.#replicas, ...definedOf<PlacementConfig>(this.#options.placement) },
         },
       });
       slot.running = { process, net };
@@ -410,7 +411,7 @@ export class TestCluster implements AsyncDisposable {
             leaderLeaseMs: (raftstore.leaderLeaseMs * TICK_MS) / raftstore.tickMs,
             storeHeartbeatMs: STORE_HEARTBEAT_MS,
             pdHeartbeatMs: REGION_HEARTBEAT_MS,
-            ...this.#options.raftstore,
+            ...definedOf<StoreProcessConfig['raftstore']>(this.#options.raftstore),
           },
           tls: { ...tls, ...this.#certificates?.admin },
           log,

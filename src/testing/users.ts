@@ -1,16 +1,18 @@
 /** The users of a test cluster, as `User` documents. */
-import { toHex, utf8 } from '../base/bytes.ts';
+import { toHex } from '../base/bytes.ts';
 import { InvalidArgumentError } from '../client/core/errors.ts';
 import { requireKnownOptions } from '../client/core/options.ts';
+import type { PartialKey } from '../client/kv/array-key.ts';
+import { prefix } from '../client/kv/ranges.ts';
 
 /** The rights of a user, as in `braid ctl user add`. */
 export interface TestUser {
   /** The prefixes that the user may only read. */
-  readonly read?: readonly (string | Uint8Array)[];
+  readonly read?: readonly (string | Uint8Array | PartialKey)[] | undefined;
   /** The prefixes that the user may read and write. */
-  readonly write?: readonly (string | Uint8Array)[];
+  readonly write?: readonly (string | Uint8Array | PartialKey)[] | undefined;
   /** The task groups that the user may run. Create them with `cluster.admin()`. */
-  readonly groups?: readonly string[];
+  readonly groups?: readonly string[] | undefined;
 }
 
 const FIELDS: readonly (keyof TestUser)[] = ['read', 'write', 'groups'];
@@ -26,7 +28,7 @@ export function requireUser(name: string, user: TestUser): void {
   }
 }
 
-const hexOf = (prefix: string | Uint8Array): string => toHex(typeof prefix === 'string' ? utf8(prefix) : prefix);
+const hexOf = (p: string | Uint8Array | PartialKey): string => toHex(prefix(p).start);
 
 export const userDocument = (
   name: string,

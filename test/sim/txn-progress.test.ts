@@ -63,6 +63,7 @@ const METHODS: { readonly [Name in keyof Tx]: (tx: Tx, rng: Rng, db: Numbers) =>
     tx
       .scan(rangeOf(rng), { reverse: rng.chance(0.5), keysOnly: rng.chance(0.5), limit: rng.pick([1, 5, 99]) })
       .toArray(),
+  page: (tx, rng) => tx.page(rangeOf(rng), { reverse: rng.chance(0.5), limit: rng.pick([1, 5, 99]) }),
   put: (tx, rng) => tx.put(rng.pick(KEYS), 2, rng.chance(0.3) ? { ttlMs: 600_000 } : {}),
   delete: (tx, rng) => tx.delete(rng.pick(KEYS)),
   deleteRange: (tx, rng) => tx.deleteRange(rangeOf(rng)),

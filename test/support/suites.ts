@@ -83,6 +83,7 @@ const PAIRED = files(
   'integration/roles',
   'integration/s3-backup',
   'integration/s3-store',
+  'integration/shop',
   'integration/streams',
   'integration/txn-port',
 );

@@ -109,6 +109,7 @@ const ENTRY_POINTS: ReadonlySet<string> = new Set([
   'src/index.ts',
   'src/backup/index.ts',
   'src/testing/index.ts',
+  'src/client/kv/msgpack-codec.ts',
   'src/adapters/level/index.ts',
   'src/adapters/keyv.ts',
   'src/adapters/unstorage.ts',

@@ -21,9 +21,9 @@ import { LevelSnapshot, release } from './snapshot.ts';
 
 export interface BraidLevelOptions<K, V> extends AbstractDatabaseOptions<K, V> {
   /** The start of every stored key. Default: `level/`. */
-  readonly prefix?: string;
+  readonly prefix?: string | undefined;
   /** With false, iterators, `getMany` and `hasMany` are plain reads, which are faster but may see part of a batch. Default: true. */
-  readonly implicitSnapshots?: boolean;
+  readonly implicitSnapshots?: boolean | undefined;
 }
 
 interface ReadOptions {

@@ -246,16 +246,16 @@ export interface StorePause {
 
 /** A change to the settings of a store. Omitted fields keep their values. */
 export interface StoreSettingsChange {
-  readonly leadersEvicted?: boolean;
+  readonly leadersEvicted?: boolean | undefined;
   /** A weight from 0.01 to 100. */
-  readonly leaderWeight?: number;
-  readonly regionWeight?: number;
+  readonly leaderWeight?: number | undefined;
+  readonly regionWeight?: number | undefined;
   /** 0 means no limit, and null restores the cluster-wide limit. */
-  readonly limitPerMinute?: number | null;
+  readonly limitPerMinute?: number | null | undefined;
   /** Labels to add to the store's existing ones. An empty value removes a label. */
-  readonly labels?: Readonly<Record<string, string>>;
+  readonly labels?: Readonly<Record<string, string>> | undefined;
   /** Whether `labels` replaces all existing labels of the store. */
-  readonly replaceLabels?: boolean;
+  readonly replaceLabels?: boolean | undefined;
 }
 
 /** One finding of an explanation. */

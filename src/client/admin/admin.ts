@@ -3,6 +3,7 @@
  * the call throws `RefusedError` and nothing has changed. A request that changes something is sent only once. If its response is lost, the
  * error says that the outcome is unknown.
  */
+import type { Optional } from '../../base/optional.ts';
 import { type Clock, sleep } from '../../env/clock.ts';
 import type { UnaryMethod } from '../../rpc/method.ts';
 import { RpcError, RpcStatus } from '../../env/net.ts';
@@ -49,6 +50,7 @@ import {
   targetToWire,
 } from './admin-wire.ts';
 import type { CallerUsage } from './callers.ts';
+import { rethrowWithCaller } from '../core/caller-stack.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { type DocumentCalls, Documents } from './documents.ts';
 import { Maintenance } from './maintenance.ts';
@@ -74,11 +76,11 @@ import { refuseAmbiguity, refuseStrayFields } from '../core/stray-fields.ts';
 
 export interface OperatorRequestOptions extends CallOptions {
   /** Plans the change without starting it. The returned operator has id 0. */
-  readonly dryRun?: boolean;
+  readonly dryRun?: boolean | undefined;
   /** The request is refused unless the region (for a merge, the source region) has exactly this epoch. */
-  readonly expectEpoch?: { readonly confVer: number; readonly version: number };
+  readonly expectEpoch?: { readonly confVer: number; readonly version: number } | undefined;
   /** A note that is stored with the operator. */
-  readonly reason?: string;
+  readonly reason?: string | undefined;
 }
 
 /** The result of a request to start an operator. */
@@ -90,31 +92,31 @@ export type Submission =
 
 export interface ListRegionsOptions extends CallOptions {
   /** The list starts with the region that contains this key. */
-  readonly start?: Uint8Array;
+  readonly start?: Uint8Array | undefined;
   /** The exclusive end of the key range to list. */
-  readonly end?: Uint8Array;
-  readonly storeId?: number;
-  readonly filter?: RegionFilter;
+  readonly end?: Uint8Array | undefined;
+  readonly storeId?: number | undefined;
+  readonly filter?: RegionFilter | undefined;
   /** The maximum total number of regions. Default: no limit. */
-  readonly limit?: number;
+  readonly limit?: number | undefined;
 }
 
 export interface WaitOperatorOptions {
   /** How long to wait, in milliseconds. Default: the operator's own timeout plus a small margin. */
-  readonly timeoutMs?: number;
-  readonly signal?: AbortSignal;
+  readonly timeoutMs?: number | undefined;
+  readonly signal?: AbortSignal | undefined;
   /** Called with the first state and after every change of a step or phase. */
-  readonly onProgress?: (operator: OperatorInfo) => void;
+  readonly onProgress?: ((operator: OperatorInfo) => void) | undefined;
 }
 
 /** The change is refused with `Conflict` unless its target has this version. This prevents overwriting a concurrent change. */
 export interface ExpectVersion {
-  readonly expectVersion?: number;
+  readonly expectVersion?: number | undefined;
 }
 
 /** A change is refused with `EpochChanged` unless the region has exactly this epoch. */
 export interface ExpectEpoch {
-  readonly expectEpoch?: { readonly confVer: number; readonly version: number };
+  readonly expectEpoch?: { readonly confVer: number; readonly version: number } | undefined;
 }
 
 const expectedVersion = ({ expectVersion }: ExpectVersion): ExpectVersion =>
@@ -149,7 +151,7 @@ const SPLIT_APPROXIMATE = 1;
 
 interface WireOperatorOptions {
   readonly dryRun: boolean;
-  readonly expectEpoch?: { confVer: number; version: number };
+  readonly expectEpoch?: { confVer: number; version: number } | undefined;
   readonly reason: string;
 }
 
@@ -238,7 +240,7 @@ export class AdminClient implements AsyncDisposable {
   /** If `owns` is true, `close` also closes the connection. */
   constructor(
     core: ClientCore,
-    options: { readonly owns: boolean; readonly actor?: string; readonly reason?: string },
+    options: { readonly owns: boolean; readonly actor?: string | undefined; readonly reason?: string | undefined },
   ) {
     this.#core = core;
     this.#ownsCore = options.owns;
@@ -294,7 +296,7 @@ export class AdminClient implements AsyncDisposable {
    * Returns an interface for tools that copy data. It reads and writes complete entries, including expiry and revision. It shares this
    * client's connection and, by default, its timeout.
    */
-  regionData(limits: Partial<RegionDataLimits> = {}): RegionData {
+  regionData(limits: Optional<RegionDataLimits> = {}): RegionData {
     return new RegionData(this.#core, { ...limits, timeoutMs: limits.timeoutMs ?? this.#core.options.timeoutMs });
   }
 
@@ -405,7 +407,7 @@ export class AdminClient implements AsyncDisposable {
    */
   async removePlacementMember(
     member: string,
-    options: CallOptions & ExpectVersion & { readonly dryRun?: boolean } = {},
+    options: CallOptions & ExpectVersion & { readonly dryRun?: boolean | undefined } = {},
   ): Promise<PlacementMember> {
     const request = {
       header: this.#header(),
@@ -428,7 +430,9 @@ export class AdminClient implements AsyncDisposable {
     return memberFromWire(present(reply.member, 'member'));
   }
 
-  async stores(options: CallOptions & { readonly includeRemoved?: boolean } = {}): Promise<readonly StoreInfo[]> {
+  async stores(
+    options: CallOptions & { readonly includeRemoved?: boolean | undefined } = {},
+  ): Promise<readonly StoreInfo[]> {
     const request = { header: this.#header(), includeRemoved: options.includeRemoved ?? false };
     return (await this.#read(adminMethods.listStores, request, options, ['includeRemoved'])).stores.map(
       storeInfoFromWire,
@@ -447,7 +451,11 @@ export class AdminClient implements AsyncDisposable {
   async setStoreState(
     id: number,
     target: StoreTarget,
-    options: CallOptions & ExpectVersion & { readonly physicallyDestroyed?: boolean; readonly dryRun?: boolean } = {},
+    options: CallOptions &
+      ExpectVersion & {
+        readonly physicallyDestroyed?: boolean | undefined;
+        readonly dryRun?: boolean | undefined;
+      } = {},
   ): Promise<StoreInfo> {
     const request = {
       header: this.#header(),
@@ -592,7 +600,7 @@ export class AdminClient implements AsyncDisposable {
    */
   async migrateRegion(
     regionId: number,
-    to: { readonly toStore: number; readonly fromStore?: number } | { readonly toEngine: string },
+    to: { readonly toStore: number; readonly fromStore?: number | undefined } | { readonly toEngine: string },
     options: OperatorRequestOptions = {},
   ): Promise<Submission> {
     refuseStrayFields('the target of migrateRegion', to, {
@@ -636,7 +644,7 @@ export class AdminClient implements AsyncDisposable {
     keys: readonly Uint8Array[] = [],
     options: OperatorRequestOptions & {
       /** Splits the region even if it is paused for maintenance. */
-      readonly force?: boolean;
+      readonly force?: boolean | undefined;
     } = {},
   ): Promise<Submission> {
     return this.#submit(
@@ -665,7 +673,7 @@ export class AdminClient implements AsyncDisposable {
   addPeer(
     regionId: number,
     storeId: number,
-    options: OperatorRequestOptions & { readonly learner?: boolean } = {},
+    options: OperatorRequestOptions & { readonly learner?: boolean | undefined } = {},
   ): Promise<Submission> {
     return this.#submit(
       adminMethods.addPeer,
@@ -691,7 +699,7 @@ export class AdminClient implements AsyncDisposable {
 
   /** Returns the running operators. */
   async operators(
-    options: CallOptions & { readonly kind?: string; readonly includeWaiting?: boolean } = {},
+    options: CallOptions & { readonly kind?: string | undefined; readonly includeWaiting?: boolean | undefined } = {},
   ): Promise<readonly OperatorInfo[]> {
     const request = {
       header: this.#header(),
@@ -710,7 +718,11 @@ export class AdminClient implements AsyncDisposable {
 
   /** Returns finished operators, newest first. */
   async finishedOperators(
-    options: CallOptions & { readonly limit?: number; readonly regionId?: number; readonly sinceUnixMs?: number } = {},
+    options: CallOptions & {
+      readonly limit?: number | undefined;
+      readonly regionId?: number | undefined;
+      readonly sinceUnixMs?: number | undefined;
+    } = {},
   ): Promise<readonly OperatorInfo[]> {
     const request = {
       header: this.#header(),
@@ -784,7 +796,7 @@ export class AdminClient implements AsyncDisposable {
   /** Returns the outcome of every check that a merge must pass. It changes nothing. */
   async explainMerge(
     merge: { readonly source: number; readonly target: number },
-    options: CallOptions & { readonly automatic?: boolean } = {},
+    options: CallOptions & { readonly automatic?: boolean | undefined } = {},
   ): Promise<MergeExplanation> {
     const request = {
       header: this.#header(),
@@ -809,7 +821,7 @@ export class AdminClient implements AsyncDisposable {
   async setSwitch(
     name: string,
     enabled: boolean,
-    options: CallOptions & ExpectVersion & { readonly offMs?: number } = {},
+    options: CallOptions & ExpectVersion & { readonly offMs?: number | undefined } = {},
   ): Promise<SwitchInfo> {
     const request = {
       header: this.#header(),
@@ -837,7 +849,8 @@ export class AdminClient implements AsyncDisposable {
    */
   async pauseRegion(
     regionId: number,
-    options: CallOptions & ExpectEpoch & { readonly reason?: string; readonly forMs?: number } = {},
+    options: CallOptions &
+      ExpectEpoch & { readonly reason?: string | undefined; readonly forMs?: number | undefined } = {},
   ): Promise<PauseAnswer> {
     const request = {
       header: this.#header(),
@@ -862,9 +875,9 @@ export class AdminClient implements AsyncDisposable {
    */
   async events(
     options: CallOptions & {
-      readonly afterSequence?: number;
-      readonly afterTerm?: number;
-      readonly limit?: number;
+      readonly afterSequence?: number | undefined;
+      readonly afterTerm?: number | undefined;
+      readonly limit?: number | undefined;
     } = {},
   ): Promise<ClusterEvents> {
     const request = {
@@ -894,14 +907,14 @@ export class AdminClient implements AsyncDisposable {
    * as `afterSequence`.
    */
   async audit(
-    options: CallOptions & { readonly afterSequence?: number; readonly limit?: number } = {},
+    options: CallOptions & { readonly afterSequence?: number | undefined; readonly limit?: number | undefined } = {},
   ): Promise<AuditPage> {
     const request = { header: this.#header(), afterSequence: options.afterSequence ?? 0, limit: options.limit ?? 0 };
     return auditFromWire(await this.#read(adminMethods.listAudit, request, options, ['afterSequence', 'limit']));
   }
 
   /** Waits up to `drainMs` (default 0) for running calls. A client made by `Braid.admin` leaves the connection open. */
-  close(options: { readonly drainMs?: number } = {}): Promise<void> {
+  close(options: { readonly drainMs?: number | undefined } = {}): Promise<void> {
     requireKnownOptions('close', options, ['drainMs']);
     return this.#ownsCore ? this.#core.close(options.drainMs ?? 0) : Promise.resolve();
   }
@@ -1002,6 +1015,6 @@ export class AdminClient implements AsyncDisposable {
       return reply;
     });
     // A long poll only observes work that continues in the cluster, so `close` does not wait for it.
-    return how.tryTimeoutMs === undefined ? this.#core.track(call) : call;
+    return how.tryTimeoutMs === undefined ? this.#core.track(call) : call.catch(rethrowWithCaller);
   }
 }

@@ -134,14 +134,14 @@ const HOLD_MARGIN_MS = 2_000;
 const WATCH_RETRY_MS = 200;
 
 export interface ApplyOptions extends CallOptions {
-  readonly dryRun?: boolean;
+  readonly dryRun?: boolean | undefined;
   /** Applies a revocation or a new user even if that cuts off a running store or PD member. */
-  readonly force?: boolean;
+  readonly force?: boolean | undefined;
   /**
    * Describes the certificates that users in the documents list. PD can then report their expiry, and revoke their keys with them.
    * `keyFingerprint` is the SHA-256 hash of the public key in SPKI form.
    */
-  readonly certificates?: readonly Certificate[];
+  readonly certificates?: readonly Certificate[] | undefined;
 }
 
 export class Documents {
@@ -170,7 +170,7 @@ export class Documents {
   async delete(
     kind: DocumentKind,
     name: string,
-    options: CallOptions & { readonly expectVersion?: number; readonly dryRun?: boolean } = {},
+    options: CallOptions & { readonly expectVersion?: number | undefined; readonly dryRun?: boolean | undefined } = {},
   ): Promise<DocumentResult> {
     const request = {
       header: this.#calls.header(),
@@ -186,7 +186,7 @@ export class Documents {
   /** Resumes an Assignment that stopped after too many failures. */
   async retryAssignment(
     name: string,
-    options: CallOptions & { readonly expectVersion?: number } = {},
+    options: CallOptions & { readonly expectVersion?: number | undefined } = {},
   ): Promise<DocumentResult> {
     const request = { header: this.#calls.header(), name, expectVersion: options.expectVersion ?? 0 };
     const results = await this.#results(adminMethods.retryAssignment, request, options, ['expectVersion']);
@@ -198,7 +198,7 @@ export class Documents {
    * that a user has written. It omits the default rule, schedulers and settings that every cluster starts with.
    */
   async list(
-    options: CallOptions & { readonly kind?: DocumentKind; readonly name?: string } = {},
+    options: CallOptions & { readonly kind?: DocumentKind | undefined; readonly name?: string | undefined } = {},
   ): Promise<DocumentList> {
     const request = { header: this.#calls.header(), kind: options.kind ?? '', name: options.name ?? '' };
     const reply = await this.#calls.call(adminMethods.listDocuments, request, options, {
@@ -219,7 +219,7 @@ export class Documents {
    */
   async *watch(options: {
     readonly afterVersion: number;
-    readonly signal?: AbortSignal;
+    readonly signal?: AbortSignal | undefined;
   }): AsyncGenerator<DocumentChange> {
     refuseStrayFields('the argument of documents.watch', options, {
       fields: ['afterVersion', 'signal'],

@@ -33,30 +33,30 @@ export type RegionChoice =
 
 export interface SetMaintenanceOptions extends CallOptions {
   /** How long the `paused` or `unavailable` state lasts, in cluster time. By default, it lasts until it is changed. */
-  readonly forMs?: number;
+  readonly forMs?: number | undefined;
   /** The request is refused unless it selects exactly one region and that region has this maintenance version. 0 means never changed. */
-  readonly expectVersion?: number;
+  readonly expectVersion?: number | undefined;
   /** Makes the change even if another actor has locked the region, and releases that lock. */
-  readonly force?: boolean;
+  readonly force?: boolean | undefined;
   /** Pauses a paused region again after it is reloaded. */
-  readonly keepPaused?: boolean;
+  readonly keepPaused?: boolean | undefined;
   /** For `draining`, what the cluster does with each region once it has no keys left. Default: the earlier plan if any, else nothing. */
-  readonly afterDrain?: AfterDrain | 'none';
+  readonly afterDrain?: AfterDrain | 'none' | undefined;
   /** Plans the change without starting it. The returned operators have id 0. */
-  readonly dryRun?: boolean;
+  readonly dryRun?: boolean | undefined;
 }
 
 export interface SetStoreMaintenanceOptions extends CallOptions {
   /** How long the pause may last. Default: 30 minutes. */
-  readonly forMs?: number;
+  readonly forMs?: number | undefined;
   /** Makes the change even if regions would lose their majority without the store. */
-  readonly force?: boolean;
+  readonly force?: boolean | undefined;
   /** The request is refused unless the store's settings have this version. */
-  readonly expectVersion?: number;
+  readonly expectVersion?: number | undefined;
   /** How long to repeat a pause that is refused only because replicas on other stores are still catching up. Default: 0. */
-  readonly retryMs?: number;
+  readonly retryMs?: number | undefined;
   /** Plans the change without making it. */
-  readonly dryRun?: boolean;
+  readonly dryRun?: boolean | undefined;
 }
 
 /** The result for one region. */
@@ -70,9 +70,9 @@ export interface MaintenanceResult {
 
 export interface ReloadOptions extends CallOptions, Pick<SetMaintenanceOptions, 'keepPaused' | 'expectVersion'> {
   /** Reloads only regions that have a replica on this store. */
-  readonly storeId?: number;
+  readonly storeId?: number | undefined;
   /** Treats the data on that store as correct, and replaces replicas that differ from it. By default, the majority is correct. */
-  readonly authoritative?: boolean;
+  readonly authoritative?: boolean | undefined;
 }
 
 /** The result for a region that a reload has processed. */

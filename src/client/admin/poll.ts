@@ -6,11 +6,11 @@ import { type CallOptions, requireKnownOptions, requireTimeoutMs } from '../core
 
 export interface WaitOptions<State> {
   /** How long to wait, in milliseconds. Each wait states its default. */
-  readonly timeoutMs?: number;
+  readonly timeoutMs?: number | undefined;
   /** Ends the wait with `AbortError`. The change itself continues. */
-  readonly signal?: AbortSignal;
+  readonly signal?: AbortSignal | undefined;
   /** Called after each check that finds the wait unfinished. `message` says what is missing, and is meant for display only. */
-  readonly onProgress?: (state: State, message: string) => void | Promise<void>;
+  readonly onProgress?: ((state: State, message: string) => void | Promise<void>) | undefined;
 }
 
 /** The outcome of one check. `missing` is undefined when the wait is over. */

@@ -22,24 +22,27 @@ export interface RuleSettings {
   readonly group: string;
   readonly id: string;
   /** Rules apply in the order of index, group, id. Default 0. */
-  readonly index?: number;
+  readonly index?: number | undefined;
   /** Whether this rule disables earlier rules within its range. Default: false. */
-  readonly override?: boolean;
+  readonly override?: boolean | undefined;
   /** The first key of the range. Default: the start of the key space. */
-  readonly start?: Uint8Array;
+  readonly start?: Uint8Array | undefined;
   /** The exclusive end of the range. Default: no upper bound. */
-  readonly end?: Uint8Array;
+  readonly end?: Uint8Array | undefined;
   readonly role: 'leader' | 'voter' | 'follower' | 'learner';
   readonly count: number;
   /** The constraints that a store must all meet. */
-  readonly constraints?: readonly RuleConstraint[];
+  readonly constraints?: readonly RuleConstraint[] | undefined;
   /** Default: the cluster's location labels. */
-  readonly locationLabels?: readonly string[];
+  readonly locationLabels?: readonly string[] | undefined;
   /** One of the location labels. Two replicas of this rule never have the same value for it. */
-  readonly isolationLevel?: string;
+  readonly isolationLevel?: string | undefined;
 }
 
-export interface RuleInfo extends Required<RuleSettings> {
+type CompleteRule = { readonly [Name in keyof RuleSettings]-?: Exclude<RuleSettings[Name], undefined> };
+
+/** A rule as PD stores it, with a value for every field of {@link RuleSettings}. */
+export interface RuleInfo extends CompleteRule {
   /** A number that increases with every change to any rule. It is 0 for the default rule that every cluster starts with. */
   readonly version: number;
 }
@@ -55,11 +58,11 @@ export interface RuleChange {
 }
 
 export interface RuleChangeOptions extends CallOptions {
-  readonly dryRun?: boolean;
+  readonly dryRun?: boolean | undefined;
   /** The request is refused unless the rule has this version. 0 means that the rule must not exist. */
-  readonly expectVersion?: number;
+  readonly expectVersion?: number | undefined;
   /** The reason, which is recorded with the event. */
-  readonly reason?: string;
+  readonly reason?: string | undefined;
 }
 
 const SETTINGS: readonly (keyof RuleSettings)[] = [
@@ -89,7 +92,11 @@ export class Rules {
    * name is refused.
    */
   async list(
-    options: CallOptions & { readonly group?: string; readonly id?: string; readonly key?: Uint8Array } = {},
+    options: CallOptions & {
+      readonly group?: string | undefined;
+      readonly id?: string | undefined;
+      readonly key?: Uint8Array | undefined;
+    } = {},
   ): Promise<readonly RuleInfo[]> {
     const request = {
       header: this.#calls.header(),

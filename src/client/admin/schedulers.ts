@@ -39,9 +39,9 @@ export interface SchedulerInfo {
 }
 
 export interface SchedulerChangeOptions extends CallOptions {
-  readonly dryRun?: boolean;
+  readonly dryRun?: boolean | undefined;
   /** The request is refused unless the checker or scheduler has this version. */
-  readonly expectVersion?: number;
+  readonly expectVersion?: number | undefined;
 }
 
 export interface SchedulerChanged {
@@ -72,7 +72,10 @@ export class Schedulers {
    * Adds a scheduler.
    * @param options `storeId` is the store that `grant-leader` or `evict-leader` applies to
    */
-  add(name: string, options: SchedulerChangeOptions & { readonly storeId?: number } = {}): Promise<SchedulerChanged> {
+  add(
+    name: string,
+    options: SchedulerChangeOptions & { readonly storeId?: number | undefined } = {},
+  ): Promise<SchedulerChanged> {
     return this.#change(name, { $case: 'add', value: { storeId: options.storeId ?? 0 } }, options);
   }
 
@@ -82,7 +85,7 @@ export class Schedulers {
    */
   remove(
     name: string,
-    options: SchedulerChangeOptions & { readonly storeId?: number } = {},
+    options: SchedulerChangeOptions & { readonly storeId?: number | undefined } = {},
   ): Promise<SchedulerChanged> {
     return this.#change(name, { $case: 'remove', value: { storeId: options.storeId ?? 0 } }, options);
   }
@@ -91,7 +94,7 @@ export class Schedulers {
   configure(
     name: string,
     values: Readonly<Record<string, number>>,
-    options: SchedulerChangeOptions & { readonly reset?: readonly string[] | 'all' } = {},
+    options: SchedulerChangeOptions & { readonly reset?: readonly string[] | 'all' | undefined } = {},
   ): Promise<SchedulerChanged> {
     const reset = options.reset ?? [];
     const value = {

@@ -1,6 +1,6 @@
 /** Manages streams: key ranges whose changes are retained even while no consumer is connected. Each is a document of kind Stream. */
 import { fromHex, toHex } from '../../base/bytes.ts';
-import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
+import type { KeyRange } from '../../base/key-range.ts';
 import { Catalogue } from '../../changestream/catalogue.ts';
 import { type HistoryAccess, tokenOf } from '../../changestream/history.ts';
 import type { ChangeSource, Partition, StreamInfo } from '../../changestream/index.ts';
@@ -14,6 +14,9 @@ import { adminMethods } from '../../rpc/services/admin.ts';
 import { type DocumentCalls, type DocumentInfo, Documents } from './documents.ts';
 import { RefusedError, ServerRefusedError } from '../core/errors.ts';
 import { type CallOptions, requireKnownOptions } from '../core/options.ts';
+import { refuseAmbiguity } from '../core/stray-fields.ts';
+import type { PartialKey } from '../kv/array-key.ts';
+import { prefix as prefixRange } from '../kv/ranges.ts';
 import { historyAccess } from '../watch/access.ts';
 import { changeSource } from '../watch/change-source.ts';
 
@@ -22,6 +25,8 @@ export type { ArchiveHole, ArchiveReport, ArchiveStatus } from '../../meta/archi
 export interface StreamOptions extends CallOptions {
   /** The key range of the stream. Default: all keys. */
   readonly range?: KeyRange | undefined;
+  /** The prefix of the stream's keys, as an alternative to `range`. */
+  readonly prefix?: string | Uint8Array | PartialKey | undefined;
   /** Which values consumers receive with each change. Default: `new`. */
   readonly values?: StreamInfo['values'] | undefined;
   /** How long changes are retained. Default: one day. */
@@ -95,11 +100,13 @@ export class Streams {
       'timeoutMs',
       'signal',
       'range',
+      'prefix',
       'values',
       'retentionMs',
       'maxRetentionMs',
     ]);
-    const { range = FULL_RANGE, values, retentionMs, maxRetentionMs, ...limits } = options;
+    refuseAmbiguity('streams.create', options, ['range', 'prefix']);
+    const { prefix = '', range = prefixRange(prefix), values, retentionMs, maxRetentionMs, ...limits } = options;
     const spec = {
       range: { start: toHex(range.start), end: toHex(range.end), encoding: 'hex' },
       values,

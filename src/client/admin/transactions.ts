@@ -12,11 +12,11 @@ import type { DocumentCalls } from './documents.ts';
 
 export interface LockListOptions extends CallOptions {
   /** Default: all keys. */
-  readonly range?: KeyRange;
+  readonly range?: KeyRange | undefined;
   /** Only the locks of transactions that began at least this long ago. */
-  readonly olderThanMs?: number;
+  readonly olderThanMs?: number | undefined;
   /** Default: 100. At most 10,000. */
-  readonly limit?: number;
+  readonly limit?: number | undefined;
 }
 
 /** What the primary key says about a transaction. */

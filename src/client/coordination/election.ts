@@ -6,9 +6,11 @@ import { type CallLimits, keyText } from '../core/call.ts';
 import { ClientClosedError, InvalidArgumentError } from '../core/errors.ts';
 import type { CallOptions } from '../core/options.ts';
 import { refuseStrayFunctions } from '../core/stray-functions.ts';
-import { type Codec, encodeWith } from '../kv/codecs.ts';
+import { rethrowWithCaller, withCaller } from '../core/caller-stack.ts';
+import type { Codec } from '../kv/codecs.ts';
 import { decodeValue } from '../kv/entry-codec.ts';
 import type { Input } from '../kv/kv-types.ts';
+import { encodeValue } from '../kv/view.ts';
 import { isTemporary, pauseAfterFailure } from './background.ts';
 import { acquire, type Lock, type LockOptions } from './lock.ts';
 import { LockFeed, type LockKey } from './lock-feed.ts';
@@ -48,7 +50,7 @@ export class Election<V> implements AsyncDisposable {
   /** Waits until this process is the leader. It is the leader until the signal of the returned lock aborts. */
   async campaign(value: Input<V>, options?: LockOptions): Promise<Lock> {
     const { signal, ...limits } = this.#limitsOf(options, 'campaign', [...CALL_OPTIONS, 'ttlMs']);
-    const bytes = encodeWith(this.#codec, value as V, 'the value');
+    const bytes = encodeValue(this.#codec, value as V, this.#key.key);
     if (bytes.length > CLAIM_VALUE_BYTES_MAX) {
       throw new InvalidArgumentError(
         `the value for the election ${keyText(this.#key.key)} has ${bytes.length} bytes, but the limit is ${CLAIM_VALUE_BYTES_MAX}`,
@@ -75,7 +77,7 @@ export class Election<V> implements AsyncDisposable {
       return await elected;
     } catch (error) {
       this.#resignations.delete(resign);
-      throw error;
+      throw withCaller(error);
     } finally {
       forgetSignal?.();
     }
@@ -93,7 +95,7 @@ export class Election<V> implements AsyncDisposable {
   /** Returns the current leader, or undefined if there is none. */
   async leader(options?: CallOptions): Promise<Leader<V> | undefined> {
     const feed = new LockFeed(this.#key);
-    await feed.read(this.#limitsOf(options, 'leader', CALL_OPTIONS));
+    await feed.read(this.#limitsOf(options, 'leader', CALL_OPTIONS)).catch(rethrowWithCaller);
     return this.#leaderIn(feed);
   }
 
@@ -120,7 +122,7 @@ export class Election<V> implements AsyncDisposable {
             return;
           }
           if (!isTemporary(error)) {
-            throw error;
+            throw withCaller(error);
           }
           feed.isStale = true;
           await pauseAfterFailure(core, failures++, core.destroyed);

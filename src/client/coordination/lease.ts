@@ -20,7 +20,7 @@ import { renewedTtlMs, Tenure } from './tenure.ts';
 
 export interface LeaseOptions extends CallOptions {
   /** How long the keys outlive an owner that has died or is cut off, from 1,000 ms to a day. Default: 10,000. */
-  readonly ttlMs?: number;
+  readonly ttlMs?: number | undefined;
 }
 
 const CALL_OPTIONS = ['timeoutMs', 'signal'] as const;

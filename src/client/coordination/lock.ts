@@ -10,9 +10,9 @@ import { renewedTtlMs, Tenure } from './tenure.ts';
 
 export interface LockOptions extends CallOptions {
   /** How long the lock outlives a holder that has died or is cut off, from 1,000 ms to a day. Default: 10,000. */
-  readonly ttlMs?: number;
+  readonly ttlMs?: number | undefined;
   /** Limits the whole wait. Without it, the call must join the queue within the view's timeout, and then waits indefinitely. */
-  readonly timeoutMs?: number;
+  readonly timeoutMs?: number | undefined;
 }
 
 /** A function that runs while a lock is held. It should stop when the signal of the lock aborts. */

@@ -3,6 +3,7 @@ import { onAbort } from '../../base/abort.ts';
 import { formatClientId } from '../../rpc/client-id.ts';
 import type { CallKind } from './call-kind.ts';
 import { Call, type CallLimits, keyText } from './call.ts';
+import { withCaller } from './caller-stack.ts';
 import { NAME_DEFAULT, RUNNING_RENEWALS, RUNNING_WATCH_STARTS } from './defaults.ts';
 import { AbortError, ClientClosedError } from './errors.ts';
 import { KeySetTurns } from './key-set-turns.ts';
@@ -138,6 +139,8 @@ export class ClientCore {
     this.#tracked.add(call);
     try {
       return await call;
+    } catch (error) {
+      throw withCaller(error);
     } finally {
       this.#tracked.delete(call);
       this.endOperation();

@@ -6,9 +6,9 @@ import { briefOf, InvalidArgumentError, type RefusingMode, REFUSING_MODES } from
 
 export interface MaintenancePolicy {
   /** What a call does in a paused or unavailable region: `wait` (default) until the deadline, or `fail` with a `MaintenanceError`. */
-  readonly onPaused?: 'wait' | 'fail';
+  readonly onPaused?: 'wait' | 'fail' | undefined;
   /** If true, a put into a draining region is retried until the deadline. By default it fails immediately. */
-  readonly retryOnDraining?: boolean;
+  readonly retryOnDraining?: boolean | undefined;
 }
 
 export const POLICY_OPTIONS = ['onPaused', 'retryOnDraining'] as const;

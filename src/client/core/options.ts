@@ -21,53 +21,56 @@ export interface TlsOptions {
   /** The certificates of the CAs that sign the cluster's certificates. */
   readonly ca: string | Uint8Array;
   /** The certificate of this client. Braid servers require one. Omit both `cert` and `key` for other servers that do not. */
-  readonly cert?: string | Uint8Array;
+  readonly cert?: string | Uint8Array | undefined;
   /** The private key of `cert`. */
-  readonly key?: string | Uint8Array;
+  readonly key?: string | Uint8Array | undefined;
 }
 
 export interface ConnectOptions extends MaintenancePolicy {
-  /** One or more PD endpoints of the same cluster, as `host:port`. The form `https://host:port` requires `tls`. */
-  readonly pd: readonly string[] | string;
+  /**
+   * One or more PD endpoints of the same cluster, as `host:port`. The form `https://host:port` requires `tls`. Default: the variable
+   * `BRAID_PD`, or else `127.0.0.1:2379`. Without `pd`, `tls` defaults to `BRAID_TLS_CA`, `BRAID_TLS_CERT` and `BRAID_TLS_KEY`.
+   */
+  readonly pd?: readonly string[] | string | undefined;
   /** The TLS certificates. Files are reloaded when they change, so a renewed certificate needs no restart. Default: no encryption. */
-  readonly tls?: TlsOptions;
+  readonly tls?: TlsOptions | undefined;
   /** The name of this client, which is shown in the servers' logs. */
-  readonly name?: string;
+  readonly name?: string | undefined;
   /** The timeout of every call, in ms. Default: 5000. */
-  readonly timeoutMs?: number;
+  readonly timeoutMs?: number | undefined;
   /** The timeout of `connect` itself, in ms. Default: 5000. */
-  readonly connectTimeoutMs?: number;
+  readonly connectTimeoutMs?: number | undefined;
   /** If true, `connect` returns without contacting the cluster, and the first call connects instead. */
-  readonly lazy?: boolean;
+  readonly lazy?: boolean | undefined;
   /**
    * If true, `connect` rejects as soon as no endpoint accepts a connection. By default it retries until `connectTimeoutMs` has
    * passed, which suits applications that start together with their cluster.
    */
-  readonly failFast?: boolean;
+  readonly failFast?: boolean | undefined;
   /** The maximum number of unanswered calls. Further calls fail with `QueueFullError`. Default: 65536. */
-  readonly queueMax?: number;
+  readonly queueMax?: number | undefined;
   /** The maximum number of unanswered commands per store. Further commands wait in the client. Default: 4096. */
-  readonly maxInFlightPerStore?: number;
+  readonly maxInFlightPerStore?: number | undefined;
   /** The maximum number of regions in the client's routing cache. Default: 100000. */
-  readonly regionCacheMax?: number;
+  readonly regionCacheMax?: number | undefined;
   /** The logger to which the SDK reports reconnects and route changes. Default: no logging. */
-  readonly log?: Logger;
+  readonly log?: Logger | undefined;
   /** A hook that receives an event for each RPC, each retry and each change of the PD leader. Default: none. */
-  readonly onTrace?: TraceHook;
+  readonly onTrace?: TraceHook | undefined;
   /**
    * A hook that is called once per second for each region that refuses calls because of its maintenance state, so that the
    * application can shed load. Default: none.
    */
-  readonly onMaintenance?: MaintenanceHook;
+  readonly onMaintenance?: MaintenanceHook | undefined;
   /** The tracer that creates OpenTelemetry spans: `trace.getTracer('braidkv')` from `@opentelemetry/api`. Default: no spans. */
-  readonly tracer?: SpanTracer;
+  readonly tracer?: SpanTracer | undefined;
 }
 
 export interface CallOptions {
   /** The timeout of this call, in ms. */
-  readonly timeoutMs?: number;
+  readonly timeoutMs?: number | undefined;
   /** A signal that cancels the call immediately when it aborts. A write that was already sent then has an unknown outcome. */
-  readonly signal?: AbortSignal;
+  readonly signal?: AbortSignal | undefined;
 }
 
 export interface ResolvedOptions {

@@ -33,7 +33,11 @@ export async function requireBrokers(
 export async function openBackend(
   core: ClientCore,
   group: GroupDefinition,
-  options: { readonly kafka?: string | undefined; readonly signal?: AbortSignal | undefined; readonly log?: Logger },
+  options: {
+    readonly kafka?: string | undefined;
+    readonly signal?: AbortSignal | undefined;
+    readonly log?: Logger | undefined;
+  },
 ): Promise<OpenBackend> {
   const env = { clock: core.env.clock, log: options.log ?? core.env.log };
   const calls = coordinatorCalls(core, group);

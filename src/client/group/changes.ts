@@ -4,6 +4,7 @@ import type { StreamInfo } from '../../changestream/index.ts';
 import type { TimerId } from '../../env/clock.ts';
 import type { SinkRecord, SinkReset } from '../../taskgroup/sink.ts';
 import type { RunningTask } from '../../taskgroup/task-options.ts';
+import { withCaller } from '../core/caller-stack.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import type { EntryCodecs } from '../kv/entry-codec.ts';
 import { DeadlineExceededError } from '../core/errors.ts';
@@ -20,18 +21,18 @@ const ACK_TIMEOUT_MS = 300_000;
 
 export interface ChangesOptions extends JoinOptions {
   /** A change, or a batch, is acknowledged when the loop asks for the next one. */
-  readonly autoAck?: boolean;
+  readonly autoAck?: boolean | undefined;
   /** A program that holds changes and acknowledges none of them for so long leaves the group with an error. Default 5 min. */
-  readonly ackTimeoutMs?: number;
+  readonly ackTimeoutMs?: number | undefined;
   /** Gets changes that the codecs cannot read, which then count as acknowledged. Without it they end the loop. */
-  readonly onBadEntry?: (entry: BadEntry) => void;
+  readonly onBadEntry?: ((entry: BadEntry) => void) | undefined;
   /** Told when changes were gone before they were read. The partition waits for it; a failure ends the loop. */
-  readonly onReset?: (reset: GroupReset) => unknown;
+  readonly onReset?: ((reset: GroupReset) => unknown) | undefined;
   /**
    * Called in the task that leads the group, when the tasks have acknowledged every change with a `commitTs` up to `resolvedTs`. A
    * failure ends the loop.
    */
-  readonly onResolved?: (resolvedTs: bigint) => unknown;
+  readonly onResolved?: ((resolvedTs: bigint) => unknown) | undefined;
 }
 
 /** Changes of `range`, whose keys are raw, are lost behind `revision`. */
@@ -71,6 +72,8 @@ export class GroupChanges<K, V> implements AsyncIterable<GroupChange<K, V>>, Asy
   #view: EntryCodecs<K, V>;
   #failure: { readonly error: unknown } | undefined;
   #timer: TimerId | undefined;
+  #values: StreamInfo['values'] = 'new';
+  #onSkipped: ((refusal: Error) => void) | undefined;
 
   /** For `Braid.changes`. */
   constructor(core: ClientCore, groups: Groups, view: EntryCodecs<K, V>, options: ChangesOptions) {
@@ -99,12 +102,22 @@ export class GroupChanges<K, V> implements AsyncIterable<GroupChange<K, V>>, Asy
     const started = groups.run({
       ...joining,
       signal: this.#stop.signal,
-      openSink: ({ stream }) => this.#openSink(stream),
+      openSink: ({ stream, onSkipped }) => this.#openSink(stream, onSkipped),
     });
     this.ended = this.#live(started);
     this.ready = started.then(({ ready }) => ready);
     // Loops throw the same, and nobody has to look at both.
     this.ready.catch(() => undefined);
+  }
+
+  /** @internal Which values the changes have. It is known after `ready`. */
+  get values(): StreamInfo['values'] {
+    return this.#values;
+  }
+
+  /** @internal Counts a change that the program continues without, for `describe`. */
+  noteSkipped(refusal: Error): void {
+    this.#onSkipped?.(refusal);
   }
 
   /** Stores the positions, hands the partitions to the other tasks and ends every loop. Leaving a loop does the same. */
@@ -180,7 +193,9 @@ export class GroupChanges<K, V> implements AsyncIterable<GroupChange<K, V>>, Asy
     }
   }
 
-  #openSink(stream: StreamInfo): Promise<AckSink> {
+  #openSink(stream: StreamInfo, onSkipped: (refusal: Error) => void): Promise<AckSink> {
+    this.#values = stream.values;
+    this.#onSkipped = onSkipped;
     this.#view = viewOfStream(this.#view, stream);
     return Promise.resolve(this.#sink);
   }
@@ -203,7 +218,7 @@ export class GroupChanges<K, V> implements AsyncIterable<GroupChange<K, V>>, Asy
       await Promise.all([this.close(), this.#sink.close()]);
     }
     if (this.#failure !== undefined) {
-      throw this.#failure.error;
+      throw withCaller(this.#failure.error);
     }
   }
 

@@ -1,4 +1,5 @@
 /** Task groups of a cluster: running a task, and looking after groups. The code of tasks is loaded when it is needed. */
+import type { Optional } from '../../base/optional.ts';
 import { onAbort } from '../../base/abort.ts';
 import type { ChangeSource } from '../../changestream/index.ts';
 import { lowWatermark, partitionRecords } from '../../meta/partition-record.ts';
@@ -33,11 +34,11 @@ export interface GroupCallOptions extends CallOptions {
 
 export interface CreateGroupOptions
   extends CallOptions,
-    Partial<GroupConfig>,
+    Optional<GroupConfig>,
     Pick<RunOptions, 'stream' | 'from' | 'kafka'> {}
 
 /** Null gives a setting its default back. */
-export type GroupConfigChange = { readonly [Name in keyof GroupConfig]?: GroupConfig[Name] | null };
+export type GroupConfigChange = { readonly [Name in keyof GroupConfig]?: GroupConfig[Name] | null | undefined };
 
 const KNOWN = ['kafka', 'follow', 'keepTopics'];
 const CONFIG_NAMES: readonly string[] = Object.keys(DEFAULT_GROUP_CONFIG);
@@ -160,7 +161,7 @@ export class Groups {
   /** What the sync topic keeps, page by page; with `follow` also what comes, until the signal aborts. */
   async *messages(
     name: string,
-    options: GroupCallOptions & { readonly follow?: boolean } = {},
+    options: GroupCallOptions & { readonly follow?: boolean | undefined } = {},
   ): AsyncGenerator<readonly GroupMessage[], void, undefined> {
     const { decodeMessage } = await import('../../taskgroup/protocol/message-text.ts');
     const find = (): Promise<GroupSummary> => this.get(name, options);
@@ -225,7 +226,10 @@ export class Groups {
   }
 
   /** Removes positions, topics and the hold on the stream's history. @throws RefusedError `GroupActive` while tasks run */
-  async drop(name: string, options: GroupCallOptions & { readonly keepTopics?: boolean } = {}): Promise<void> {
+  async drop(
+    name: string,
+    options: GroupCallOptions & { readonly keepTopics?: boolean | undefined } = {},
+  ): Promise<void> {
     const group = await this.get(name, options);
     await this.#using(options.keepTopics === true ? { ...group, brokers: '' } : group, options, async ({ kafka }) => {
       await this.#call(methods.drop, { group }, options, true);
@@ -311,7 +315,7 @@ export class Groups {
   /** Keeps the backend open while somebody reads. Following outlasts outages, and its signal is its usual end. */
   async *#reading<T>(
     group: GroupDefinition,
-    options: GroupCallOptions & { readonly follow?: boolean },
+    options: GroupCallOptions & { readonly follow?: boolean | undefined },
     read: (backend: OpenBackend, attempts: Attempts) => AsyncIterable<T>,
   ): AsyncGenerator<T, void, undefined> {
     const { core } = this.#calls;

@@ -1,4 +1,5 @@
 /** What programs say when they join a task group, and its checks. */
+import type { Optional } from '../../base/optional.ts';
 import type { StreamInfo } from '../../changestream/index.ts';
 import type { Clock } from '../../env/clock.ts';
 import type { Logger } from '../../env/log.ts';
@@ -21,7 +22,7 @@ export interface GroupSummary extends Omit<KeptSummary, 'config'> {
 export type GroupStart = 'now' | 'earliest' | 'initial' | Date | bigint;
 
 /** Settings that are left out are those of the group. */
-export interface JoinOptions extends Partial<GroupSettings> {
+export interface JoinOptions extends Optional<GroupSettings> {
   /** Tasks with the same name share the partitions. The first one creates the group. */
   readonly group: string;
   /** Default: what the group reads, and for a new group the stream of its name. */
@@ -32,14 +33,14 @@ export interface JoinOptions extends Partial<GroupSettings> {
   readonly kafka?: string | undefined;
   /** Stores the positions and leaves the group. */
   readonly signal?: AbortSignal | undefined;
-  readonly onStatus?: (status: TaskStatus) => void;
+  readonly onStatus?: ((status: TaskStatus) => void) | undefined;
   /** Default: that of the connection. */
-  readonly log?: Logger;
+  readonly log?: Logger | undefined;
 }
 
 export interface RunOptions extends JoinOptions {
   /** Tells several tasks of one process apart in their ids. */
-  readonly ordinal?: number;
+  readonly ordinal?: number | undefined;
   /** Called once, before the task joins. The task closes the sink. */
   readonly openSink: (opening: {
     readonly taskID: string;

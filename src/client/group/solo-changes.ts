@@ -1,9 +1,11 @@
 /** Changes for a program without a group: it reads all partitions itself, and keeps its own position. */
 import type { KeyRange } from '../../base/key-range.ts';
+import type { StreamInfo } from '../../changestream/index.ts';
+import type { PartialKey } from '../kv/array-key.ts';
 import type { EntryCodecs } from '../kv/entry-codec.ts';
 import { InvalidArgumentError } from '../core/errors.ts';
 import { requireKnownOptions } from '../core/options.ts';
-import { prefix as prefixRange, requireNonEmptyRange } from '../kv/ranges.ts';
+import { prefix as prefixRange } from '../kv/ranges.ts';
 import type { Streams } from '../admin/streams.ts';
 import type { Change } from '../watch/decode-change.ts';
 import type { Watch, WatchOptions } from '../watch/typed-watch.ts';
@@ -16,16 +18,16 @@ const UNACKNOWLEDGED_MAX = 100_000;
 /** One of `stream`, `prefix` and `range` says what is read. */
 export interface SoloOptions {
   readonly group?: undefined;
-  readonly stream?: string;
-  readonly prefix?: string | Uint8Array;
-  readonly range?: KeyRange;
+  readonly stream?: string | undefined;
+  readonly prefix?: string | Uint8Array | PartialKey | undefined;
+  readonly range?: KeyRange | undefined;
   /** `now` (default), `earliest`, `initial` (every entry that is there, then what changes), a moment, a revision or a `position`. */
   readonly from?: string | Date | bigint | undefined;
-  readonly onBadEntry?: WatchOptions['onBadEntry'];
+  readonly onBadEntry?: WatchOptions['onBadEntry'] | undefined;
   /** Called when every change with a `commitTs` up to `resolvedTs` has been acknowledged. The loop waits for it, and ends if it fails. */
-  readonly onResolved?: (resolvedTs: bigint) => unknown;
+  readonly onResolved?: ((resolvedTs: bigint) => unknown) | undefined;
   /** A change is acknowledged when the loop asks for the next one. */
-  readonly autoAck?: boolean;
+  readonly autoAck?: boolean | undefined;
   /** Ends the loop. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -50,6 +52,7 @@ export class SoloChanges<K, V> implements AsyncIterable<SoloChange<K, V>>, Async
   readonly #opened: Promise<Watch<K, V>>;
   /** The place before each change that was not acknowledged, oldest first, with the timestamp that was resolved there. */
   readonly #pending = new Map<Place, bigint>();
+  #values: StreamInfo['values'] = 'new';
   #resolvedTs = 0n;
   #reportedTs = 0n;
   #latest: Place = { position: undefined };
@@ -88,6 +91,11 @@ export class SoloChanges<K, V> implements AsyncIterable<SoloChange<K, V>>, Async
   get position(): string | undefined {
     const [oldest = this.#latest] = this.#pending.keys();
     return oldest.position;
+  }
+
+  /** @internal Which values the changes have. It is known after `ready`. */
+  get values(): StreamInfo['values'] {
+    return this.#values;
   }
 
   /** Ends every loop. */
@@ -160,10 +168,10 @@ export class SoloChanges<K, V> implements AsyncIterable<SoloChange<K, V>>, Async
       ...(from === 'initial' ? { initial: true } : { from }),
     };
     if (stream === undefined) {
-      requireNonEmptyRange(range, 'changes');
       return host.watch(host.rawRange(range), host.view, options);
     }
     const info = await host.streams.get(stream, limits);
+    this.#values = info.values;
     return host.watch(info.range, viewOfStream(host.view, info), { ...options, previous: info.values === 'old+new' });
   }
 }

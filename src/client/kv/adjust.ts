@@ -10,7 +10,7 @@ import { ttlMsOf } from './exact-ttl.ts';
 
 export interface IncrementOptions extends CallOptions {
   /** The time to live of a counter that has none yet. Later increments do not extend it. */
-  readonly ttlMs?: number;
+  readonly ttlMs?: number | undefined;
 }
 
 export interface IncrementResult {

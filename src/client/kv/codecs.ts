@@ -105,8 +105,26 @@ export const u64be: KeyCodec<bigint> = {
 
 /** A codec for tuples. It can also encode only the leading elements, which gives the common prefix of all tuples that start with them. */
 export interface TupleCodec<T extends readonly unknown[]> extends KeyCodec<T> {
-  /** Returns the byte prefix of all tuples that start with `elements`. Pass it to `prefix()` to get a key range. */
+  /** Returns the byte prefix of all tuples that start with `elements`. For a key range, use `prefix(elements)`. */
   prefix(...elements: Partial<T>): Uint8Array;
+}
+
+export const isTupleCodec = (codec: Codec<unknown> | undefined): codec is TupleCodec<readonly unknown[]> =>
+  typeof (codec as Partial<TupleCodec<never>> | undefined)?.prefix === 'function';
+
+/** Explains the common ways of passing something else as a codec. A view that only reads or only writes needs only one method. */
+export function requireCodec<T>(codec: Codec<T> | undefined, option: string): Codec<T> | undefined {
+  const given: unknown = codec ?? undefined;
+  if (given === undefined || typeof codec?.encode === 'function' || typeof codec?.decode === 'function') {
+    return codec;
+  }
+  throw typeof given === 'function'
+    ? new InvalidArgumentError(`the ${option} codec is a function that was not called: the parentheses are missing`, {
+        hint: `write ${option}: ${given.name.replace(/\d+$/, '') || 'json'}()`,
+      })
+    : new InvalidArgumentError(`the ${option} codec needs the methods encode and decode, got ${describe(given)}`, {
+        hint: 'pass a codec such as utf8, json() or json({ schema })',
+      });
 }
 
 const ESCAPE = 0x00;
@@ -114,14 +132,14 @@ const ESCAPED_ZERO = 0xff;
 const TERMINATOR = 0x01;
 
 /**
- * Returns a codec for composite keys, which sort element by element. A zero byte inside an element becomes 00 ff, and every element ends
+ * Returns a codec for composite keys, which sort element by element. Prefer `arrayKey` for new data. A zero byte inside an element becomes 00 ff, and every element ends
  * with 00 01, so an element sorts before every longer element that starts with it. This is the scheme of CockroachDB's key encoding
  * (cockroachdb/cockroach: pkg/util/encoding/encoding.go).
  * @example
  * const key = tuple(utf8, u64be);
  * const orders = db.withCodec({ key });
  * await Promise.all([orders.put(['ann', 10n], 'tea'), orders.put(['ann', 9n], 'cake')]);
- * const found = await orders.scan(prefix(key.prefix('ann'))).toArray();
+ * const found = await orders.scan(prefix(['ann'])).toArray();
  * console.log(found.map((order) => order.key[1])); // → [ 9n, 10n ]
  */
 export function tuple<T extends readonly unknown[]>(

@@ -11,6 +11,8 @@ export interface EntryCodecs<K, V> {
   readonly prefix: Uint8Array;
   readonly key: Codec<K>;
   readonly value: Codec<V>;
+  /** Each decoded change also carries its stored form, which a subscription needs for its dead letters. */
+  readonly keepsRaw?: boolean;
 }
 
 /** @throws CodecError that names the key. Errors from the user's own validation are rethrown unchanged. */
@@ -20,6 +22,24 @@ export function decodeValue<V>(codec: Codec<V>, key: Uint8Array, value: Uint8Arr
   } catch (cause) {
     throw cause instanceof BraidError ? unreadable('value', key, cause) : cause;
   }
+}
+
+/** Decodes a value for a call that reports a missing key as undefined. */
+export function decodePresent<V>(codec: Codec<V>, key: Uint8Array, bytes: Uint8Array): V {
+  const requireValue = (value: V): V => {
+    if (value === undefined) {
+      const hint = 'decode, and the validate function of json, must return the value; use null for an empty one';
+      throw unreadable(
+        'value',
+        key,
+        new CodecError('the codec returned undefined, which means a missing key', { hint }),
+      );
+    }
+    return value;
+  };
+  const value = decodeValue(codec, key, bytes);
+  // `get` passes on the promise of an asynchronous `validate`, so its result is what the caller sees.
+  return value instanceof Promise ? (value.then(requireValue) as V) : requireValue(value);
 }
 
 /** Returns the key without the view's prefix. */
@@ -64,7 +84,7 @@ function unreadable(what: 'key' | 'value', key: Uint8Array, cause: unknown, wayO
   const hints = [cause instanceof BraidError ? cause.hint : undefined, wayOut].filter((hint) => hint !== undefined);
   return new CodecError(`the ${what} of ${keyText(key)} cannot be read: ${briefOf(cause)}`, {
     cause,
-    details: { key: escapeKey(key) },
+    details: { ...(cause instanceof BraidError && cause.details), key: escapeKey(key) },
     ...(hints.length === 0 ? {} : { hint: hints.join('; ') }),
   });
 }

@@ -2,12 +2,15 @@
  * A codec that stores values as JSON text. A JavaScript number holds about 16 digits, but a JSON number can have any length, and other
  * programs write longer ids. Such a number causes an error or becomes a bigint. It is never rounded unless the caller asks for that.
  */
+import { types } from 'node:util';
 import { parse, stringify } from 'lossless-json';
 import { utf8 } from '../../base/bytes.ts';
+import { hasWarned, warnOnce } from '../../env/real/real-process.ts';
 import { type Codec, READS_COUNTERS, utf8Codec } from './codecs.ts';
 import { CodecError, InvalidArgumentError } from '../core/errors.ts';
 import { refuseStrayFields } from '../core/stray-fields.ts';
-import { refuseNestedPromise } from './promises.ts';
+import { findNested, refuseNestedPromise } from './promises.ts';
+import { type Schema, withSchema } from './schema.ts';
 
 /**
  * How to decode a number that JavaScript's `number` cannot represent. `exact` throws an error. `bigint` returns a `bigint` for integers
@@ -16,11 +19,15 @@ import { refuseNestedPromise } from './promises.ts';
 export type JsonNumbers = 'exact' | 'bigint' | 'nearest';
 
 export interface JsonOptions<T> {
-  /** Converts the parsed value to the desired type, and throws if the value is invalid. */
-  readonly validate?: (value: unknown) => T;
+  /** Checks every value that is written or read, and gives the codec its type. */
+  readonly schema?: Schema<T> | undefined;
+  /** Receives each value that is read, and returns it as the desired type or throws. It does not check writes; `schema` does. */
+  readonly validate?: ((value: unknown) => T) | undefined;
   /** Default: `exact`. With `bigint`, the codec can also encode bigints. */
-  readonly numbers?: JsonNumbers;
+  readonly numbers?: JsonNumbers | undefined;
 }
+
+const LOSS_WARNING = 'BRAID_JSON_LOSS';
 
 /**
  * Returns a codec for JSON text. It is not suitable for keys, because property order and number formats do not preserve sort order.
@@ -30,14 +37,17 @@ export interface JsonOptions<T> {
  * console.log(await users.get('user')); // → { id: 9007199254740993n }
  */
 export function json<T>(how: ((value: unknown) => T) | JsonOptions<T> = {}): Codec<T> {
-  const { validate, numbers = 'exact' }: JsonOptions<T> = typeof how === 'function' ? { validate: how } : how;
+  const { schema, validate, numbers = 'exact' }: JsonOptions<T> = typeof how === 'function' ? { validate: how } : how;
   refuseStrayFields('the argument of json', how, {
-    fields: ['validate', 'numbers'],
-    unsupported: /^(schema|parse|reviver|replacer)$/,
-    hint: 'pass a function that checks the value, such as json((value) => schema.parse(value))',
+    fields: ['schema', 'validate', 'numbers'],
+    unsupported: /^(~standard|parse|reviver|replacer)$/,
+    hint: 'pass a schema as json({ schema }), or a function that returns the checked value as json({ validate })',
   });
   if (numbers !== 'exact' && numbers !== 'bigint' && numbers !== 'nearest') {
     throw new InvalidArgumentError(`numbers must be 'exact', 'bigint' or 'nearest', got ${JSON.stringify(numbers)}`);
+  }
+  if (schema !== undefined && validate !== undefined) {
+    throw new InvalidArgumentError('json takes only one of schema and validate');
   }
   const codec: Codec<T> = {
     encode(value) {
@@ -50,6 +60,9 @@ export function json<T>(how: ((value: unknown) => T) | JsonOptions<T> = {}): Cod
       // A promise is written as an empty object, so other values need no search.
       if (text.includes('{}')) {
         refuseNestedPromise(value);
+      }
+      if (!hasWarned(LOSS_WARNING) && MAY_HAVE_LOST.test(text)) {
+        warnOfLoss(value);
       }
       return utf8(text);
     },
@@ -77,10 +90,42 @@ export function json<T>(how: ((value: unknown) => T) | JsonOptions<T> = {}): Cod
           });
         }
       }
-      return validate === undefined ? (parsed as T) : validate(parsed);
+      const value = validate === undefined ? (parsed as T) : validate(parsed);
+      if (value === undefined) {
+        throw new CodecError('the validate function of json returned nothing, but its result is used as the value', {
+          hint: 'end validate with "return value", or use json({ schema })',
+        });
+      }
+      return value;
     },
   };
-  return Object.defineProperty(codec, READS_COUNTERS, { value: true });
+  return schema === undefined
+    ? Object.defineProperty(codec, READS_COUNTERS, { value: true })
+    : withSchema(codec, schema);
+}
+
+/** Matches what JSON makes of a Map or a Set, of a number that is not finite, and of bytes. */
+const MAY_HAVE_LOST = /\{\}|null|\{"0":/;
+
+function lossOf(value: unknown): string | undefined {
+  if (typeof value === 'number') {
+    return Number.isFinite(value) ? undefined : `${value} as null`;
+  }
+  if (typeof value !== 'object' || value === null || Array.isArray(value) || 'toJSON' in value) {
+    return undefined;
+  }
+  const kind = types.isMap(value) ? 'a Map' : types.isSet(value) ? 'a Set' : undefined;
+  return kind === undefined ? (ArrayBuffer.isView(value) ? 'bytes as an object' : undefined) : `${kind} as {}`;
+}
+
+function warnOfLoss(value: unknown): void {
+  const found = findNested(value, (part) => lossOf(part) !== undefined);
+  if (found !== undefined) {
+    warnOnce(
+      LOSS_WARNING,
+      `the json codec stores ${lossOf(found.part)} (value${found.path}); msgpack() from braidkv/msgpack keeps such values`,
+    );
+  }
 }
 
 function stringifyNumbers(value: unknown): string | undefined {

@@ -11,7 +11,7 @@ export type Input<T> = Uint8Array extends T ? T | string : T;
 
 export interface ReadOptions extends CallOptions {
   /** `leader` (default) reads from the leader. `follower` reads from another replica if one can serve the read. Both are linearizable. */
-  readonly read?: ReadMode;
+  readonly read?: ReadMode | undefined;
 }
 
 /** Makes a read return entries with their revision and expiry, and makes a write return its revision. */
@@ -40,9 +40,9 @@ export interface DetailedEntry<K, V> {
 
 export interface PutOptions extends CallOptions {
   /** The time to live in milliseconds. On stores that support only seconds, it is rounded up to a whole second. */
-  readonly ttlMs?: number;
+  readonly ttlMs?: number | undefined;
   /** Write only if the key has no value. */
-  readonly ifAbsent?: boolean;
+  readonly ifAbsent?: boolean | undefined;
 }
 
 export interface PutResult {
@@ -58,7 +58,7 @@ export interface CompareAndSwapOptions<V> extends CallOptions {
   readonly expected: Input<V> | undefined;
   /** The value to write; undefined deletes the key. */
   readonly value: Input<V> | undefined;
-  readonly ttlMs?: number;
+  readonly ttlMs?: number | undefined;
 }
 
 export interface CompareAndSwapResult<V> {
@@ -72,7 +72,7 @@ export interface SwapByRevisionOptions<V> extends CallOptions {
   readonly ifRevision: bigint;
   /** The value to write; undefined deletes the key. */
   readonly value: Input<V> | undefined;
-  readonly ttlMs?: number;
+  readonly ttlMs?: number | undefined;
 }
 
 export interface SwapByRevisionResult<V> extends CompareAndSwapResult<V> {
@@ -94,7 +94,7 @@ export interface DeleteByRevisionResult {
 
 export interface UpdateOptions extends CallOptions {
   /** The new time to live in milliseconds. If it is omitted, the entry keeps its current expiry. */
-  readonly ttlMs?: number;
+  readonly ttlMs?: number | undefined;
 }
 
 export interface UpdateResult<V> {
@@ -104,7 +104,7 @@ export interface UpdateResult<V> {
 }
 
 export type WriteOp<K, V> =
-  | { readonly type: 'put'; readonly key: Input<K>; readonly value: Input<V>; readonly ttlMs?: number }
+  | { readonly type: 'put'; readonly key: Input<K>; readonly value: Input<V>; readonly ttlMs?: number | undefined }
   | { readonly type: 'delete'; readonly key: Input<K> };
 
 export interface WriteManyOptions extends CallOptions {
@@ -113,7 +113,7 @@ export interface WriteManyOptions extends CallOptions {
    * is independent. With `region`, only the writes that are in the same region at that moment succeed or fail together. A region can
    * split at any time, so use `true` if correctness depends on it.
    */
-  readonly atomic?: boolean | 'region' | 'none';
+  readonly atomic?: boolean | 'region' | 'none' | undefined;
 }
 
 export interface DeleteRangeProgress {
@@ -130,33 +130,33 @@ export interface DeleteRangeResult {
 
 export interface DeleteRangeOptions extends CallOptions {
   /** Called after each step, and so at least once for each region. */
-  readonly onProgress?: (progress: DeleteRangeProgress) => void;
+  readonly onProgress?: ((progress: DeleteRangeProgress) => void) | undefined;
 }
 
 export interface ScanOptions<K> extends ReadOptions {
   /** Returns the entries in descending key order. */
-  readonly reverse?: boolean;
+  readonly reverse?: boolean | undefined;
   /** Values are not read; `value` is undefined in every entry. */
-  readonly keysOnly?: boolean;
+  readonly keysOnly?: boolean | undefined;
   /** The maximum total number of entries. */
-  readonly limit?: number;
+  readonly limit?: number | undefined;
   /**
    * The number of entries fetched at a time, from 1 to 10240. Fewer are fetched when values are large. By default, a page has 256 entries,
    * and a long scan fetches up to eight pages at a time.
    */
-  readonly pageSize?: number;
+  readonly pageSize?: number | undefined;
   /** Continues after this key, which is the last key that an earlier scan returned. */
-  readonly resume?: Input<K>;
+  readonly resume?: Input<K> | undefined;
   /**
    * Whether keys and values are copied. Default: true. False is faster, but the bytes are then views of the received message, so keeping
    * any of them keeps the whole message in memory.
    */
-  readonly copy?: boolean;
+  readonly copy?: boolean | undefined;
   /**
    * Called for each entry that the codecs cannot decode, which the scan then skips. Without this callback, such an entry ends the scan
    * with a CodecError.
    */
-  readonly onBadEntry?: (entry: BadEntry) => void;
+  readonly onBadEntry?: ((entry: BadEntry) => void) | undefined;
 }
 
 /** The raw bytes of an entry that a view's codecs cannot decode. The key does not include the view's prefix. */

@@ -20,10 +20,12 @@ import {
   type TouchResult,
   touch,
 } from './adjust.ts';
+import { encodePartialKey, type PartialKey } from './array-key.ts';
 import { type BatchWrite, type WriteResult, getMany, writeMany } from './batch.ts';
 import { argumentText } from '../core/argument-text.ts';
 import { type CallLimits, type ReadMode, keyText } from '../core/call.ts';
-import { type Codec, type KeyCodec, bytesCodec, encodeKey } from './codecs.ts';
+import { rethrowWithCaller } from '../core/caller-stack.ts';
+import { type Codec, type KeyCodec, bytesCodec, encodeKey, requireCodec } from './codecs.ts';
 import { count } from './count.ts';
 import { HAS } from './data-calls.ts';
 import { deleteRange } from './delete-range.ts';
@@ -32,9 +34,18 @@ import type { StoredEntry } from './records.ts';
 import { readOne, reportedRevision, swapByValue, updateEntry, writeIf } from './compare.ts';
 import { type ClientCore, requireNotAborted } from '../core/client-core.ts';
 import { DRAIN_MS_DEFAULT, REGIONS_PAGE, SCAN_ASK_MAX, SCAN_PAGE_DEFAULT, SCAN_PAGE_MAX } from '../core/defaults.ts';
-import { type EntryCodecs, badEntryHandler, decodeEntry, decodeKey, decodeValue, detailed } from './entry-codec.ts';
+import {
+  type EntryCodecs,
+  badEntryHandler,
+  decodeEntry,
+  decodeKey,
+  decodePresent,
+  decodeValue,
+  detailed,
+} from './entry-codec.ts';
 import { BraidError, CodecError, InvalidArgumentError, briefOf } from '../core/errors.ts';
 import { isWholeSeconds, putEntries, remainingTtl, toSeconds, ttlMsOf } from './exact-ttl.ts';
+import { contentOf, refuseForgottenReturn } from './forgotten-return.ts';
 import { type ChangesOptions, GroupChanges } from '../group/changes.ts';
 import { SoloChanges, type SoloHost, type SoloOptions } from '../group/solo-changes.ts';
 import {
@@ -70,8 +81,8 @@ import type {
   WriteRevision,
 } from './kv-types.ts';
 import { type CallOptions, requireCount, requireKnownOptions, requireTimeoutMs } from '../core/options.ts';
+import { type Page, PAGE_OPTIONS, type PageOptions, readPage } from './page.ts';
 import { refusePromise, unconvertible } from './promises.ts';
-import { requireNonEmptyRange } from './ranges.ts';
 import { RegionData } from './region-data.ts';
 import { Scan, rangeAfter } from './scan.ts';
 import { historyAccess } from '../watch/access.ts';
@@ -90,6 +101,8 @@ export interface ViewSettings<K, V> {
   readonly prefix: Uint8Array;
   readonly key: Codec<K>;
   readonly value: Codec<V>;
+  /** See {@link EntryCodecs.keepsRaw}. */
+  readonly keepsRaw?: boolean;
   readonly timeoutMs: number;
   readonly hasDefaultTimeout: boolean;
   readonly signal: AbortSignal | undefined;
@@ -100,6 +113,7 @@ export interface ViewSettings<K, V> {
 const CALL_OPTIONS = ['timeoutMs', 'signal'] as const;
 const READ_OPTIONS = [...CALL_OPTIONS, 'read'] as const;
 const VIEW_OPTIONS = [...READ_OPTIONS, ...POLICY_OPTIONS] as const;
+const READ_PAGE_OPTIONS = [...READ_OPTIONS, ...PAGE_OPTIONS] as const;
 const GET_OPTIONS = [...READ_OPTIONS, 'details'] as const;
 const WRITE_OPTIONS = [...CALL_OPTIONS, 'details'] as const;
 const DELETE_OPTIONS = [...WRITE_OPTIONS, 'ifRevision'] as const;
@@ -155,6 +169,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
         'has',
         'ttl',
         'count',
+        'page',
         'put',
         'delete',
         'compareAndSwap',
@@ -201,7 +216,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
         return readOne(this.#core, rawKey, limits).then((found) => this.#detailed(found));
       }
       return this.#core.run(GET, { key: rawKey }, limits, (value) =>
-        value === undefined ? undefined : decodeValue(codec, rawKey, value),
+        value === undefined ? undefined : decodePresent(codec, rawKey, value),
       );
     });
     return unconvertible(read);
@@ -222,7 +237,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
       const raw = keys.map((key) => entryKey(this.#view, key));
       const values = await getMany(this.#core, raw, limits);
       return values.map((value, i) =>
-        value === undefined ? undefined : decodeValue(this.#view.value, raw[i] as Uint8Array, value),
+        value === undefined ? undefined : decodePresent(this.#view.value, raw[i] as Uint8Array, value),
       );
     });
   }
@@ -355,7 +370,8 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   /**
    * Reads a value, calls `change` with it, and writes the result unless the key was written in between. In that case it retries with the
    * newer value until the deadline, so `change` may be called several times. `change` may modify its argument and return it. Returning
-   * undefined deletes the key. Nothing is written if `change` returns its argument unchanged and there is no `ttlMs`.
+   * undefined deletes the key, but modifying the argument and returning nothing is an error. Nothing is written if `change` returns its
+   * argument unchanged and there is no `ttlMs`.
    * @example
    * const counters = db.withCodec({ value: json<number>() });
    * console.log((await counters.update('visits', (count) => (count ?? 0) + 1)).value); // → 1
@@ -371,22 +387,28 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
       const { value: codec } = this.#view;
       const ttlMs = ttlMsOf(options?.ttlMs);
       const hasDetails = wantsDetails(options);
+      let result: V | undefined;
       const { value, revision } = await updateEntry(
         this.#core,
         rawKey,
         async (found) => {
           // The function may change its argument in place, so it gets a copy of the stored bytes.
-          const current = found === undefined ? undefined : decodeValue(codec, rawKey, copyBytes(found.value));
+          const current = found === undefined ? undefined : decodePresent(codec, rawKey, copyBytes(found.value));
+          const before = contentOf(current);
           const next = await change(current);
+          if (next === undefined) {
+            refuseForgottenReturn(rawKey, change, before);
+          }
           const encoded = next === undefined ? undefined : rawValue(this.#view, next, rawKey);
           const isUnchanged = next === current && ttlMs === 0 && this.#encodesTo(found?.value, encoded);
+          // The result is decoded first, so that a value which the codec cannot read is not written.
+          const kept = isUnchanged ? found?.value : encoded;
+          result = kept && decodePresent(codec, rawKey, copyBytes(kept));
           return isUnchanged ? { type: 'keep' } : { type: 'write', value: encoded };
         },
         { ttlMs, limits },
       );
-      return value === undefined
-        ? { value, revision: hasDetails ? revision : undefined }
-        : { value: decodeValue(codec, rawKey, value), revision };
+      return value === undefined ? { value, revision: hasDetails ? revision : undefined } : { value: result, revision };
     });
   }
 
@@ -528,12 +550,8 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     return this.#inSteps('snapshot', async () => {
       const limits = (): CallLimits => ({ ...this.#limits(options, 'snapshot', SNAPSHOT_OPTIONS), read: 'leader' });
       const range = options?.range ?? FULL_RANGE;
-      requireNonEmptyRange(range, 'snapshot');
-      return new Snapshot(
-        await SnapshotSource.open(this.#core, [rawRange(this.#view, range)], limits, true),
-        this.#view,
-        this.#codecsOf,
-      );
+      const raw = rawRange(this.#view, range, 'snapshot');
+      return new Snapshot(await SnapshotSource.open(this.#core, [raw], limits, true), this.#view, this.#codecsOf);
     });
   }
 
@@ -605,12 +623,12 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   deleteRange(range: KeyRange, options?: DeleteRangeOptions): Promise<DeleteRangeResult>;
   deleteRange(range: KeyRange, options?: DeleteRangeOptions): Promise<DeleteRangeResult> {
     return this.#inSteps('deleteRange', async () => {
-      requireNonEmptyRange(range, 'deleteRange');
+      const raw = rawRange(this.#view, range, 'deleteRange');
       requireKnownOptions('deleteRange', options, DELETE_RANGE_OPTIONS);
       const needsRevision = wantsDetails(options);
       const result = await deleteRange({
         core: this.#core,
-        range: rawRange(this.#view, range),
+        range: raw,
         needsRevision,
         limits: () => this.#limits(options, 'deleteRange', DELETE_RANGE_OPTIONS),
         onProgress: options?.onProgress,
@@ -627,8 +645,8 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
    */
   count(range: KeyRange, options?: ReadOptions): Promise<CountResult> {
     return this.#inSteps('count', () => {
-      requireNonEmptyRange(range, 'count');
-      return count(this.#core, rawRange(this.#view, range), () => this.#limits(options, 'count', READ_OPTIONS));
+      const raw = rawRange(this.#view, range, 'count');
+      return count(this.#core, raw, () => this.#limits(options, 'count', READ_OPTIONS));
     });
   }
 
@@ -648,10 +666,9 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   scan(range: KeyRange, options: ScanOptions<K> & { readonly keysOnly: true }): Scan<KeyValue<K, undefined>, K>;
   scan(range: KeyRange, options?: ScanOptions<K>): Scan<KeyValue<K, V>, K>;
   scan(range: KeyRange, options: ScanOptions<K> & Partial<WithDetails> = {}): Scan<KeyValue<K, V | undefined>, K> {
-    requireNonEmptyRange(range, 'scan');
+    const whole = rawRange(this.#view, range, 'scan');
     requireKnownOptions('scan', options, SCAN_OPTIONS);
     const reverse = options.reverse ?? false;
-    const whole = rawRange(this.#view, range);
     const keysOnly = options.keysOnly ?? false;
     const view = this.#view;
     return new Scan({
@@ -671,12 +688,43 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   }
 
   /**
+   * Returns exactly `limit` entries of a range, or the rest, and a cursor if more follow. The cursor may come from an untrusted client:
+   * it never leads outside `range`, and a malformed one is an `InvalidArgumentError`. It is not secret, because it contains a key.
+   * @example
+   * await Promise.all([db.put('log/1', 'a'), db.put('log/2', 'b'), db.put('log/3', 'c')]);
+   * const first = await db.page(prefix('log/'), { limit: 2 });
+   * const second = await db.page(prefix('log/'), { limit: 2, cursor: first.cursor });
+   * console.log(first.entries.length, second.entries.length, second.cursor); // → 2 1 undefined
+   */
+  page(range: KeyRange, options: PageOptions & ReadOptions): Promise<Page<K, V>> {
+    return this.#inSteps('page', () => {
+      const limits = this.#limits(options, 'page', READ_PAGE_OPTIONS);
+      return readPage(this.#view, range, options, (rest, { limit, reverse }) =>
+        new Scan<KeyValue<Uint8Array, Uint8Array>, Uint8Array>({
+          core: this.#core,
+          range: rest,
+          reverse,
+          keysOnly: false,
+          hasDetails: false,
+          copies: true,
+          limit,
+          pageSize: Math.min(limit, SCAN_ASK_MAX),
+          askMax: SCAN_ASK_MAX,
+          limits: () => limits,
+          decode: ([key, value]) => ({ key, value }),
+          onBadEntry: undefined,
+        }).toArray(),
+      );
+    });
+  }
+
+  /**
    * Returns the changes in a range as they happen, in commit order for each key. The watch survives cluster failures, splits, merges and
    * moves. After a restart, it can resume from the position of the last change that was handled.
    */
   watch(range: KeyRange, options: WatchOptions = {}): Watch<K, V> {
-    requireNonEmptyRange(range, 'watch');
-    return this.#watch(rawRange(this.#view, range), this.#view, options);
+    const raw = rawRange(this.#view, range, 'watch');
+    return this.#watch(raw, this.#view, options);
   }
 
   /** Watches a single key, as {@link watch} does a range. */
@@ -699,7 +747,8 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
       onBadEntry: requireCallback(options.onBadEntry, 'onBadEntry'),
       onState: requireCallback(options.onState, 'onState'),
       rawKey: (key) => rawKeyOf(this.#view, key),
-      limits: (given) => this.#limits({ timeoutMs, ...given }, 'reached', REACHED_OPTIONS),
+      limits: (given) =>
+        this.#limits({ ...given, timeoutMs: given?.timeoutMs ?? timeoutMs }, 'reached', REACHED_OPTIONS),
       takeMark: requireFlag(options.resolved, 'resolved')
         ? (ended) => takeMark(core, whole, timeoutMs, ended)
         : undefined,
@@ -728,14 +777,15 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     const host: SoloHost<K, V> = {
       view: this.#view,
       streams,
-      rawRange: (range) => rawRange(this.#view, range),
+      rawRange: (range) => rawRange(this.#view, range, 'changes'),
       watch: (raw, view, how) => this.#watch(raw, view, how),
     };
     return new SoloChanges(host, options);
   }
 
   /**
-   * Calls `handler` for each of the {@link changes}: in order for the same key, and concurrently for different keys.
+   * Calls `handler` for each of the {@link changes}: in order for the same key, and concurrently for different keys. Await `ready`
+   * before writing what it must receive. If the handler throws, the subscription ends, unless it has `retries` or `deadLetter`.
    * @example
    * const subscription = db.withCodec({ key: utf8 }).subscribe({ prefix: 'job/' }, (change) => {
    *   console.log(change.type, change.key); // → put job/1
@@ -745,10 +795,10 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
    * await db.put('job/1', 'send mail');
    * await subscription.done;
    */
-  subscribe(options: SubscribeOptions, handler: ChangeHandler<K, V>): Subscription<K, V> {
+  subscribe(options: SubscribeOptions<K, V>, handler: ChangeHandler<K, V>): Subscription<K, V> {
     const host: SubscriptionHost<K, V> = {
       core: this.#core,
-      open: (reading) => this.#changes(reading),
+      open: (reading, keepsRaw) => new Braid(this.#core, { ...this.#view, keepsRaw }).#changes(reading),
       rawKey: (key) => encodeKey(this.#view.key, key),
     };
     return new Subscription(host, { ...options, signal: options?.signal ?? this.#view.signal }, handler);
@@ -766,9 +816,8 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   /** Returns the regions of a range in key order. They are fetched from PD, not from the cache. */
   regions(range: KeyRange, options?: CallOptions): Promise<readonly RegionInfo[]> {
     return this.#inSteps('regions', async () => {
-      requireNonEmptyRange(range, 'regions');
+      let rest: KeyRange | undefined = rawRange(this.#view, range, 'regions');
       const found: RegionInfo[] = [];
-      let rest: KeyRange | undefined = rawRange(this.#view, range);
       while (rest !== undefined) {
         const limits = this.#limits(options, 'regions', CALL_OPTIONS);
         requireNotAborted('regions', limits.signal);
@@ -786,25 +835,30 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
 
   /**
    * Returns a view of the keys that start with `prefix`. The view prepends the prefix to every key and strips it from every returned key.
+   * An array stands for the first elements of array keys.
    * @example
    * await db.sub('users/').put('ann', 'Ann');
    * console.log(await db.has('users/ann')); // → true
    */
-  sub(prefix: string | Uint8Array): Braid<K, V> {
+  sub(prefix: string | Uint8Array | PartialKey): Braid<K, V> {
+    const bytes = Array.isArray(prefix) ? encodePartialKey(prefix) : encodeKey(bytesCodec, prefix as Uint8Array);
     return new Braid(this.#core, {
       ...this.#view,
-      prefix: concatBytes(this.#view.prefix, encodeKey(bytesCodec, prefix as Uint8Array)),
+      prefix: concatBytes(this.#view.prefix, bytes),
     });
   }
 
   /** Returns a view that uses other codecs for keys or values. */
-  withCodec<K2 = K, V2 = V>(codecs: { readonly key?: KeyCodec<K2>; readonly value?: Codec<V2> }): Braid<K2, V2> {
+  withCodec<K2 = K, V2 = V>(codecs: {
+    readonly key?: KeyCodec<K2> | undefined;
+    readonly value?: Codec<V2> | undefined;
+  }): Braid<K2, V2> {
     requireKnownOptions('withCodec', codecs, CODEC_OPTIONS);
     const { key, value } = this.#view;
     return new Braid<K2, V2>(this.#core, {
       ...this.#view,
-      key: codecs.key ?? (key as unknown as Codec<K2>),
-      value: codecs.value ?? (value as unknown as Codec<V2>),
+      key: requireCodec(codecs.key, 'key') ?? (key as unknown as Codec<K2>),
+      value: requireCodec(codecs.value, 'value') ?? (value as unknown as Codec<V2>),
     });
   }
 
@@ -835,7 +889,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
    * Closes the connection and all its views. Rejects new calls, waits up to `drainMs` (default 5000) for running calls, and then cancels
    * the rest.
    */
-  close(options: { readonly drainMs?: number } = {}): Promise<void> {
+  close(options: { readonly drainMs?: number | undefined } = {}): Promise<void> {
     requireKnownOptions('close', options, CLOSE_OPTIONS);
     return this.#core.close(options.drainMs ?? DRAIN_MS_DEFAULT);
   }
@@ -853,7 +907,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   #attempt<R>(operation: string, start: () => Promise<R>): Promise<R> {
     try {
       this.#core.requireOpen(operation, undefined);
-      return this.#core.request(operation, start);
+      return this.#core.request(operation, start).then(undefined, rethrowWithCaller);
     } catch (error) {
       return Promise.reject(error instanceof Error ? error : new BraidError('Internal', String(error)));
     }
@@ -873,7 +927,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   /** Decodes the previous value that a conditional write found. If decoding fails after a successful write, the error reports the write. */
   #previous(key: Uint8Array, previous: Uint8Array, written: boolean): V {
     try {
-      return decodeValue(this.#view.value, key, previous);
+      return decodePresent(this.#view.value, key, previous);
     } catch (cause) {
       if (!written) {
         throw cause;

@@ -15,25 +15,28 @@ export function refusePromise(value: unknown, what: string): void {
   }
 }
 
-/** Searches what `JSON.stringify` has visited, which therefore has no cycle. */
 export function refuseNestedPromise(value: unknown): void {
-  const path = pathToPromise(value);
-  if (path !== undefined) {
-    throw missingAwait(`value${path} is a promise`);
+  const found = findNested(value, isPromise);
+  if (found !== undefined) {
+    throw missingAwait(`value${found.path} is a promise`);
   }
 }
 
-function pathToPromise(value: unknown): string | undefined {
-  if (isPromise(value)) {
-    return '';
+/** Returns the first matching part of a value. It searches only what an encoder has visited, which therefore has no cycle. */
+export function findNested(
+  value: unknown,
+  matches: (part: unknown) => boolean,
+): { readonly path: string; readonly part: unknown } | undefined {
+  if (matches(value)) {
+    return { path: '', part: value };
   }
-  if (typeof value !== 'object' || value === null || 'toJSON' in value) {
+  if (typeof value !== 'object' || value === null || 'toJSON' in value || ArrayBuffer.isView(value)) {
     return undefined;
   }
   for (const name of Array.isArray(value) ? value.keys() : Object.keys(value)) {
-    const rest = pathToPromise((value as Readonly<Record<string, unknown>>)[name]);
-    if (rest !== undefined) {
-      return typeof name === 'number' ? `[${name}]${rest}` : `.${name}${rest}`;
+    const found = findNested((value as Readonly<Record<string, unknown>>)[name], matches);
+    if (found !== undefined) {
+      return { ...found, path: typeof name === 'number' ? `[${name}]${found.path}` : `.${name}${found.path}` };
     }
   }
   return undefined;

@@ -27,7 +27,7 @@ export interface RegionDataLimits {
 
 export interface ReadRegionOptions {
   /** Reads only the keys and leaves the values empty. */
-  readonly keysOnly?: boolean;
+  readonly keysOnly?: boolean | undefined;
 }
 
 /** A snapshot of the entries of one region, or of a part of it. */
@@ -80,7 +80,7 @@ export interface WriteEntriesOptions {
    * `always` (default) overwrites existing values. `if-absent` keeps every existing value. `if-older` keeps existing values that have the
    * same or a higher revision.
    */
-  readonly when?: 'always' | 'if-absent' | 'if-older';
+  readonly when?: 'always' | 'if-absent' | 'if-older' | undefined;
 }
 
 export type EntryOutcome =

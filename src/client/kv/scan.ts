@@ -7,6 +7,7 @@
 import { compareBytes, copyBytes, keyAfter } from '../../base/bytes.ts';
 import { type KeyRange, compareEnds, isEmptyRange, rangeCovers, rangesEqual } from '../../base/key-range.ts';
 import type { CallLimits } from '../core/call.ts';
+import { rethrowWithCaller } from '../core/caller-stack.ts';
 import type { CachedRegion } from '../core/region-cache.ts';
 import { DATA_SCAN } from './data-calls.ts';
 import { SCAN } from './raw-calls.ts';
@@ -104,7 +105,12 @@ export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> 
     let requests = this.#request(first, Math.min(ask, left), undefined, [], 0);
     let emptyRegions = 0;
     while (requests[0] !== undefined) {
-      const page = truncated(await requests[0].page, requests[0].range, left, reverse);
+      const page = truncated(
+        await requests[0].page.then(undefined, rethrowWithCaller),
+        requests[0].range,
+        left,
+        reverse,
+      );
       left -= page.entries.length;
       ask = adaptPage(ask, page.entries, this.#plan.askMax);
       emptyRegions = page.entries.length === 0 ? emptyRegions + 1 : 0;
@@ -129,7 +135,7 @@ export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> 
   }
 
   /** Returns all entries as an array. Throws if there are more than `max`, because a truncated result would look complete. */
-  toArray(options: { readonly max?: number } = {}): Promise<T[]> {
+  toArray(options: { readonly max?: number | undefined } = {}): Promise<T[]> {
     return this.#plan.core.track(this.#collect(options.max ?? Infinity));
   }
 

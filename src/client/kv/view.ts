@@ -1,12 +1,16 @@
 /** Encodes keys, values and ranges with the prefix and codecs of a view. The results never share memory with the arguments. */
-import { concatBytes, copyBytes, prefixEnd } from '../../base/bytes.ts';
+import { concatBytes, copyBytes, escapeKey, prefixEnd } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
+import { tuplePrefixEnd } from '../../base/tuple-encoding.ts';
 import { keyText } from '../core/call.ts';
 import { ENTRY_BYTES_MAX, KEY_BYTES_MAX } from '../core/defaults.ts';
 import { EntryTooLargeError, emptyKey, InvalidArgumentError } from '../core/errors.ts';
-import { encodeKey, encodeWith } from './codecs.ts';
+import { isArrayKey } from './array-key.ts';
+import { type Codec, encodeKey, encodeWith } from './codecs.ts';
 import type { EntryCodecs } from './entry-codec.ts';
 import type { Input } from './kv-types.ts';
+import { rangeFor } from './ranges.ts';
+import { SchemaMismatch } from './schema.ts';
 
 /** Encodes the key of an entry, which must not be empty. */
 export function entryKey<K>(view: EntryCodecs<K, unknown>, key: Input<K>): Uint8Array {
@@ -30,8 +34,22 @@ export function rawKeyOf<K>(view: EntryCodecs<K, unknown>, key: Input<K>): Uint8
   return raw;
 }
 
+export function encodeValue<V>(codec: Codec<V>, value: V, key: Uint8Array): Uint8Array {
+  try {
+    return encodeWith(codec, value, 'the value');
+  } catch (error) {
+    if (!(error instanceof SchemaMismatch)) {
+      throw error;
+    }
+    throw new InvalidArgumentError(`the value for ${keyText(key)} does not match the schema: ${error.message}`, {
+      hint: error.hint,
+      details: { ...error.details, key: escapeKey(key) },
+    });
+  }
+}
+
 export function rawValue<V>(view: EntryCodecs<unknown, V>, value: Input<V>, key: Uint8Array): Uint8Array {
-  const encoded = encodeWith(view.value, value as V, 'the value');
+  const encoded = encodeValue(view.value, value as V, key);
   const sizeBytes = key.length + encoded.length;
   if (sizeBytes > ENTRY_BYTES_MAX) {
     throw new EntryTooLargeError(
@@ -42,14 +60,18 @@ export function rawValue<V>(view: EntryCodecs<unknown, V>, value: Input<V>, key:
   return encoded === value ? copyBytes(encoded) : encoded;
 }
 
-/** Converts a range of a view to a range of raw keys. */
-export function rawRange(view: { readonly prefix: Uint8Array }, range: KeyRange): KeyRange {
+/** Converts a range of a view to a range of raw keys. @throws InvalidArgumentError if it cannot contain a key */
+export function rawRange(view: EntryCodecs<unknown, unknown>, given: KeyRange, call: string): KeyRange {
   const { prefix } = view;
+  const range = rangeFor(view.key, given, call);
   if (prefix.length === 0) {
     return { start: copyBytes(range.start), end: copyBytes(range.end) };
   }
   return {
     start: concatBytes(prefix, range.start),
-    end: range.end.length === 0 ? prefixEnd(prefix) : concatBytes(prefix, range.end),
+    end:
+      range.end.length === 0
+        ? (isArrayKey(view.key) ? tuplePrefixEnd : prefixEnd)(prefix)
+        : concatBytes(prefix, range.end),
   };
 }

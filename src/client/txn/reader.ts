@@ -1,34 +1,43 @@
 /** The reads that transactions and snapshots have in common. They apply a view's prefix and codecs to a {@link Source}. */
 import { copyBytes, keyAfter } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
+import { rethrowWithCaller, withCaller } from '../core/caller-stack.ts';
 import { SCAN_ASK_MAX, SCAN_PAGE_DEFAULT } from '../core/defaults.ts';
 import { CodecError } from '../core/errors.ts';
 import { requireCount, requireKnownOptions } from '../core/options.ts';
 import { requireFlag } from '../core/stray-fields.ts';
 import { refuseStrayFunctions } from '../core/stray-functions.ts';
-import { badEntryHandler, decodeEntry, decodeKey, decodeValue, detailed, type EntryCodecs } from '../kv/entry-codec.ts';
+import {
+  badEntryHandler,
+  decodeEntry,
+  decodeKey,
+  decodePresent,
+  decodeValue,
+  detailed,
+  type EntryCodecs,
+} from '../kv/entry-codec.ts';
 import type { BadEntry, CountResult, DetailedEntry, Input, KeyValue, WithDetails } from '../kv/kv-types.ts';
+import { type Page, PAGE_OPTIONS, type PageOptions, readPage } from '../kv/page.ts';
 import { refusePromise, unconvertible } from '../kv/promises.ts';
-import { requireNonEmptyRange } from '../kv/ranges.ts';
 import type { StoredEntry } from '../kv/records.ts';
 import { type ScannedEntry, tooManyEntries } from '../kv/scan.ts';
 import { entryKey, rawRange } from '../kv/view.ts';
-import type { Page, PageRequest } from './reads.ts';
+import type { Page as RawPage, PageRequest } from './reads.ts';
 
 export interface ScanAtOptions {
   /** Returns the entries in descending key order. */
-  readonly reverse?: boolean;
+  readonly reverse?: boolean | undefined;
   /** Values are not read; `value` is undefined in every entry. */
-  readonly keysOnly?: boolean;
+  readonly keysOnly?: boolean | undefined;
   /** The maximum total number of entries. */
-  readonly limit?: number;
+  readonly limit?: number | undefined;
   /** Called for each entry that the codecs cannot decode, which the scan then skips instead of failing with a CodecError. */
-  readonly onBadEntry?: (entry: BadEntry) => void;
+  readonly onBadEntry?: ((entry: BadEntry) => void) | undefined;
 }
 
 /** One pass over a range. */
 export interface Cursor {
-  page(request: PageRequest): Promise<Page>;
+  page(request: PageRequest): Promise<RawPage>;
   /** The caller has been given this entry, and so knows that the range has no others before it. */
   handOut(entry: StoredEntry): void;
   /** The caller knows that the range has no more entries. */
@@ -51,8 +60,13 @@ const SCAN_OPTIONS = ['reverse', 'keysOnly', 'limit', 'details', 'onBadEntry'] a
 
 /** A read that is awaited later than another one, or never, must not end the process when its transaction begins again. */
 function guarded<T>(read: Promise<T>): Promise<T> {
-  read.catch(() => {});
-  return unconvertible(read);
+  const result: Promise<T> = read.catch((error: unknown) => {
+    // The second handler is added last, because it hides the caller.
+    withCaller(error);
+    result.catch(() => {});
+    throw error;
+  });
+  return unconvertible(result);
 }
 
 /** The entries of a range as of one moment. They are fetched page by page during iteration. */
@@ -80,7 +94,7 @@ export class ScanAt<T> implements AsyncIterable<T> {
   }
 
   /** Returns all entries as an array. Throws if there are more than `max`, because a truncated result would look complete. */
-  toArray(options: { readonly max?: number } = {}): Promise<T[]> {
+  toArray(options: { readonly max?: number | undefined } = {}): Promise<T[]> {
     return guarded(this.#collect(options.max ?? Infinity));
   }
 
@@ -103,7 +117,9 @@ export class ScanAt<T> implements AsyncIterable<T> {
     let range: KeyRange | undefined = this.#scan.range;
     let left = this.#scan.limit;
     for (let ask = SCAN_PAGE_DEFAULT; range !== undefined && left > 0; ask = Math.min(SCAN_ASK_MAX, 2 * ask)) {
-      const { entries, rest }: Page = await cursor.page({ ...this.#scan, range, limit: Math.min(ask, left) });
+      const { entries, rest }: RawPage = await cursor
+        .page({ ...this.#scan, range, limit: Math.min(ask, left) })
+        .catch(rethrowWithCaller);
       yield entries.length > left ? entries.slice(0, left) : entries;
       left -= entries.length;
       range = rest;
@@ -117,7 +133,7 @@ export class ScanAt<T> implements AsyncIterable<T> {
 /** The reads of a transaction or a snapshot. They all see the data as of one moment. */
 export class Reader<K, V> {
   static {
-    refuseStrayFunctions(this.prototype, { awaited: ['get', 'getMany', 'has', 'count'], iterated: ['scan'] });
+    refuseStrayFunctions(this.prototype, { awaited: ['get', 'getMany', 'has', 'count', 'page'], iterated: ['scan'] });
   }
 
   readonly #source: Source;
@@ -144,7 +160,7 @@ export class Reader<K, V> {
     if (found === undefined) {
       return undefined;
     }
-    const value = decodeValue(view.value, found.key, found.value);
+    const value = (hasDetails ? decodeValue : decodePresent)(view.value, found.key, found.value);
     return hasDetails ? detailed(decodeKey(view, copyBytes(found.key)), value, found) : value;
   }
 
@@ -165,7 +181,9 @@ export class Reader<K, V> {
     refusePromise(keys, 'the list of keys');
     const view = this.#view;
     const entries = await this.#source.get(keys.map((key) => entryKey(view, key)));
-    return entries.map((found) => (found === undefined ? undefined : decodeValue(view.value, found.key, found.value)));
+    return entries.map((found) =>
+      found === undefined ? undefined : decodePresent(view.value, found.key, found.value),
+    );
   }
 
   /** Returns whether a key has a value, without transferring the value. */
@@ -184,9 +202,21 @@ export class Reader<K, V> {
   }
 
   async #count(range: KeyRange): Promise<CountResult> {
-    requireNonEmptyRange(range, 'count');
-    const { keys, bytes } = await this.#source.count(rawRange(this.#view, range));
+    const raw = rawRange(this.#view, range, 'count');
+    const { keys, bytes } = await this.#source.count(raw);
     return { keys, bytes };
+  }
+
+  /** Returns exactly `limit` entries of a range, or the rest, and a cursor if more follow, as `db.page` does. */
+  page(range: KeyRange, options: PageOptions): Promise<Page<K, V>> {
+    return guarded(this.#page(range, options));
+  }
+
+  async #page(range: KeyRange, options: PageOptions): Promise<Page<K, V>> {
+    requireKnownOptions('page', options, PAGE_OPTIONS);
+    return readPage(this.#view, range, options, (rest, how) =>
+      new ScanAt(this.#source, { ...how, range: rest, keysOnly: false }, (entry) => [entry]).toArray(),
+    );
   }
 
   /** Returns the entries of a range in key order. With `details`, each entry includes its revision and expiry. */
@@ -198,13 +228,13 @@ export class Reader<K, V> {
   scan(range: KeyRange, options: ScanAtOptions & { readonly keysOnly: true }): ScanAt<KeyValue<K, undefined>>;
   scan(range: KeyRange, options?: ScanAtOptions): ScanAt<KeyValue<K, V>>;
   scan(range: KeyRange, options: ScanAtOptions & Partial<WithDetails> = {}): ScanAt<KeyValue<K, V | undefined>> {
-    requireNonEmptyRange(range, 'scan');
+    const raw = rawRange(this.#view, range, 'scan');
     requireKnownOptions('scan', options, SCAN_OPTIONS);
     const view = this.#view;
     const keysOnly = requireFlag(options.keysOnly, 'keysOnly');
     const hasDetails = this.#wantsDetails(options);
     const scan: PageRequest = {
-      range: rawRange(view, range),
+      range: raw,
       limit: options.limit === 0 ? 0 : (requireCount(options.limit, 'limit') ?? Infinity),
       reverse: requireFlag(options.reverse, 'reverse'),
       keysOnly,

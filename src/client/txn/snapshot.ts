@@ -17,9 +17,9 @@ import type { VersionReader } from '../../meta/versioning.ts';
 
 export interface SnapshotOptions extends CallOptions {
   /** The keys that the snapshot can read. All of their regions become versioned. Default: all keys of the view. */
-  readonly range?: KeyRange;
+  readonly range?: KeyRange | undefined;
   /** The timeout of each step of opening the snapshot, and of each of its reads, in ms. */
-  readonly timeoutMs?: number;
+  readonly timeoutMs?: number | undefined;
 }
 
 /** The raw reads of an open snapshot. */

@@ -11,18 +11,17 @@ import { entryKey, rawRange, rawValue } from '../kv/view.ts';
 import type { Attempt } from './attempt.ts';
 import { Reader } from './reader.ts';
 import type { KeyRange } from '../../base/key-range.ts';
-import { requireNonEmptyRange } from '../kv/ranges.ts';
 
 export interface TransactionOptions extends CallOptions {
   /** The timeout of all attempts together, in ms. Default: that of the view. */
-  readonly timeoutMs?: number;
+  readonly timeoutMs?: number | undefined;
   /** After this many conflicts the transaction fails with a `ConflictError`. By default it is retried until the timeout. */
-  readonly attemptsMax?: number;
+  readonly attemptsMax?: number | undefined;
   /**
    * With `serializable` (default), the transaction commits only if everything that it has read is unchanged. With `snapshot`, only
    * the keys that it writes are checked, which allows write skew and phantoms.
    */
-  readonly isolation?: 'serializable' | 'snapshot';
+  readonly isolation?: 'serializable' | 'snapshot' | undefined;
   /** The transaction commits only while this lock or lease is held, whatever the clocks do. Otherwise it fails with a `LeaseLostError`. */
   readonly ifHolding?: Lock | Omit<Lease<unknown, unknown>, 'put'>;
 }
@@ -47,7 +46,7 @@ export class Transaction<K = Uint8Array, V = Uint8Array> extends Reader<K, V> {
   }
 
   /** Buffers a write until the commit. The time to live counts from the commit. */
-  put(key: Input<K>, value: Input<V>, options?: { readonly ttlMs?: number }): void {
+  put(key: Input<K>, value: Input<V>, options?: { readonly ttlMs?: number | undefined }): void {
     requireKnownOptions('put in a transaction', options, PUT_OPTIONS);
     const raw = entryKey(this.#view, key);
     this.#attempt.write(raw, rawValue(this.#view, value, raw), ttlMsOf(options?.ttlMs));
@@ -68,8 +67,8 @@ export class Transaction<K = Uint8Array, V = Uint8Array> extends Reader<K, V> {
 
   /** Buffers the deletion of a range until the commit. Each of its keys then counts towards the limits of the transaction. */
   deleteRange(range: KeyRange): void {
-    requireNonEmptyRange(range, 'deleteRange');
-    this.#attempt.deleteRange(rawRange(this.#view, range));
+    const raw = rawRange(this.#view, range, 'deleteRange');
+    this.#attempt.deleteRange(raw);
   }
 
   /** Returns the same transaction with the prefix and codecs of another view of this connection. */

@@ -106,6 +106,9 @@ function decodeChange<K, V>(
   }
 }
 
+/** The property with the stored form of a change, in a view that has `keepsRaw`. */
+export const RAW_CHANGE: unique symbol = Symbol('raw change');
+
 /** Returns undefined for a change that the codecs cannot read and that `onBadEntry` has taken. */
 export function decodeOrReport<K, V>(
   view: EntryCodecs<K, V>,
@@ -115,6 +118,9 @@ export function decodeOrReport<K, V>(
 ): ChangeContent<K, V> | undefined {
   try {
     const content = decodeChange(view, raw, partition);
+    if (view.keepsRaw === true) {
+      Object.assign(content, { [RAW_CHANGE]: raw });
+    }
     return raw.commitTs === undefined ? content : Object.assign(content, { commitTs: raw.commitTs });
   } catch (cause) {
     if (onBadEntry === undefined) {

@@ -12,6 +12,7 @@ import { AbortError, DeadlineExceededError, InvalidArgumentError } from '../core
 import type { CallOptions } from '../core/options.ts';
 import type { EntryCodecs } from '../kv/entry-codec.ts';
 import type { BadEntry, Input } from '../kv/kv-types.ts';
+import { withCaller } from '../core/caller-stack.ts';
 import { type Change, type ChangeContent, decodeOrReport } from './decode-change.ts';
 import { entryAsPut, initialPages, type ReadInitial } from './initial-scan.ts';
 
@@ -20,22 +21,22 @@ export interface WatchOptions extends CallOptions {
    * Where to begin: `now` (default), after a `position` that was read before, after a revision, at a moment, or as early as
    * history is kept. If a change since then may be lost, the watch fails with a `GapError`.
    */
-  readonly from?: 'now' | 'earliest' | Date | string | bigint;
+  readonly from?: 'now' | 'earliest' | Date | string | bigint | undefined;
   /** Delivers the existing entries first, as puts with `isInitial`, and then the changes. */
-  readonly initial?: boolean;
+  readonly initial?: boolean | undefined;
   /** Changes tell the value that was replaced or deleted, from now on. */
-  readonly previous?: boolean;
+  readonly previous?: boolean | undefined;
   /** The `progress` events of {@link Watch.events} have a `resolvedTs`, and come whenever it moves. */
-  readonly resolved?: boolean;
+  readonly resolved?: boolean | undefined;
   /** `follower` takes the changes from another replica than the leader when one can serve; they come a little later. */
-  readonly read?: ReadMode;
+  readonly read?: ReadMode | undefined;
   /**
    * Called for each entry or change that the codecs cannot read, which the watch then leaves out. Without it, such an entry ends
    * the watch with a CodecError.
    */
-  readonly onBadEntry?: (entry: BadEntry) => void;
+  readonly onBadEntry?: ((entry: BadEntry) => void) | undefined;
   /** Called whenever `state` changes. `cause` says why the watch is reconnecting or has failed. If it throws, the watch fails. */
-  readonly onState?: (state: WatchState, cause: unknown) => void;
+  readonly onState?: ((state: WatchState, cause: unknown) => void) | undefined;
 }
 
 /** `synced` comes once, after the initial scan or at the start. `progress` comes while no change is waiting. */
@@ -52,7 +53,7 @@ export type WatchEvent<K, V> = Change<K, V> | WatchProgress;
 
 export interface ReachedOptions<K> extends CallOptions {
   /** Wait only for the changes of this key, which is quicker if the watch spans several regions. */
-  readonly key?: Input<K>;
+  readonly key?: Input<K> | undefined;
 }
 
 export interface TypedWatchOptions<K, V> extends RawWatchOptions {
@@ -173,6 +174,8 @@ export class Watch<K, V> implements AsyncIterable<Change<K, V>>, AsyncDisposable
     const timer = access.clock.setTimer(timeoutMs, expire, 'client-watch');
     try {
       await this.#raw.reached({ ts: revision, key }, stop.signal);
+    } catch (error) {
+      throw withCaller(error);
     } finally {
       stopListening?.();
       access.clock.clearTimer(timer);
@@ -232,7 +235,7 @@ export class Watch<K, V> implements AsyncIterable<Change<K, V>>, AsyncDisposable
       }
     } catch (cause) {
       raw.fail(cause);
-      throw cause;
+      throw withCaller(cause);
     } finally {
       this.close();
     }

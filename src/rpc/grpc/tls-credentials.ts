@@ -14,9 +14,9 @@ export interface TlsSources {
   /** Certificates of the authorities that may have signed those of the others. */
   readonly ca: string | Uint8Array;
   /** Certificate of this process, with those between it and the authority, if there are any. */
-  readonly cert?: string | Uint8Array;
+  readonly cert?: string | Uint8Array | undefined;
   /** Private key of `cert`. */
-  readonly key?: string | Uint8Array;
+  readonly key?: string | Uint8Array | undefined;
 }
 
 /** Checked and ready to use. */

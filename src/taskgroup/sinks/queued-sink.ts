@@ -93,10 +93,10 @@ export class QueuedSink implements Sink {
     this.#closed.abort(reason);
     this.#writes.forEach((write) => this.#reject(write, reason));
     await this.#draining;
-    await Promise.all([this.#outlet.close(), this.#deadLetter?.close()]);
+    await Promise.all([this.#outlet.close(), this.#deadLetter?.close?.()]);
   }
 
-  get #deadLetter(): Sink | undefined {
+  get #deadLetter(): Partial<Sink> | undefined {
     const { action } = this.#options.refusals;
     return typeof action === 'object' ? action.deadLetter : undefined;
   }

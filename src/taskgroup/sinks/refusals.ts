@@ -10,7 +10,7 @@ import type { Formatted } from './outlet.ts';
 const SHOWN_KEY_BYTES = 200;
 
 export interface RefusalPolicy {
-  readonly action: 'stop' | 'skip' | { readonly deadLetter: Sink };
+  readonly action: 'stop' | 'skip' | { readonly deadLetter: Pick<Sink, 'write'> & Partial<Sink> };
   /** The ids of records that are skipped instead of stopping the task. */
   readonly skipRecords: readonly string[];
   /** Called for each record that was skipped or sent to the dead-letter sink. */

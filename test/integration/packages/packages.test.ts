@@ -182,7 +182,16 @@ test('require and import give the same exports, under their own names', () => {
       });
     }`;
   writeFileSync(join(fromTarball, 'both.cjs'), program);
-  const others = ['startCluster', 'TestCluster', 'BraidLevel', 'KeyvBraid', 'braidDriver', 'default', 'BraidStore'];
+  const others = [
+    'msgpack',
+    'startCluster',
+    'TestCluster',
+    'BraidLevel',
+    'KeyvBraid',
+    'braidDriver',
+    'default',
+    'BraidStore',
+  ];
   expect(run('node both.cjs', fromTarball).trim().split('\n').toSorted()).toEqual(
     [...Object.keys(sdk), ...Object.keys(backup), ...others].toSorted(),
   );

@@ -1,0 +1,177 @@
+/** The codec for keys that are arrays. It converts between JavaScript's values and the elements of FoundationDB's tuple encoding. */
+import { types as valueTypes } from 'node:util';
+import { hasHalfPair } from '../../base/bytes.ts';
+import { decodeTuple, encodeTuple, INTEGER_LIMIT, type TupleElement } from '../../base/tuple-encoding.ts';
+import { dateAt } from '../../env/real/dates.ts';
+import { argumentText } from '../core/argument-text.ts';
+import { CodecError, InvalidArgumentError } from '../core/errors.ts';
+import type { Codec, TupleCodec } from './codecs.ts';
+import { refusePromise } from './promises.ts';
+
+/** The types that {@link arrayKey} accepts, and the values that they stand for. */
+export interface KeyPartTypes {
+  readonly string: string;
+  /** A safe integer. */
+  readonly integer: number;
+  /** Any number. It is always stored as a double, so whole and fractional numbers sort together. */
+  readonly float: number;
+  readonly bigint: bigint;
+  readonly boolean: boolean;
+  readonly bytes: Uint8Array;
+  /** It is stored as an integer: the Unix time in milliseconds. */
+  readonly date: Date;
+}
+
+/** An element of an array key without declared types. */
+export type KeyPart = string | number | bigint | boolean | Uint8Array;
+
+/** The leading elements of array keys, as `prefix`, `range`, `from` and `sub` take them. */
+export type PartialKey = readonly (KeyPart | Date)[];
+
+/** Both functions return undefined for a value of another type. */
+interface PartType {
+  readonly wanted: string;
+  readonly store: (part: unknown) => TupleElement | undefined;
+  readonly load: (element: TupleElement) => unknown;
+}
+
+const DATE_MS_MAX = 8.64e15;
+
+function unchanged(wanted: string, fits: (value: unknown) => boolean): PartType {
+  const keep = (value: unknown): TupleElement | undefined => (fits(value) ? (value as TupleElement) : undefined);
+  return { wanted, store: keep, load: keep };
+}
+
+const storeInteger = (part: unknown): bigint | undefined =>
+  Number.isSafeInteger(part) ? BigInt(part as number) : undefined;
+
+const loadInteger = (element: TupleElement): number | undefined =>
+  typeof element === 'bigint' && Number.isSafeInteger(Number(element)) ? Number(element) : undefined;
+
+const TYPES: Readonly<Record<keyof KeyPartTypes, PartType>> = {
+  string: unchanged('a string without unpaired surrogates', (part) => typeof part === 'string' && !hasHalfPair(part)),
+  integer: { wanted: 'a safe integer', store: storeInteger, load: loadInteger },
+  float: {
+    ...unchanged('a float', (part) => typeof part === 'number'),
+    // Adding zero turns -0 into 0, so that equal numbers are the same key.
+    store: (part) => (typeof part === 'number' ? part + 0 : undefined),
+  },
+  bigint: unchanged(
+    'a bigint of at most 255 bytes',
+    (part) => typeof part === 'bigint' && part < INTEGER_LIMIT && -part < INTEGER_LIMIT,
+  ),
+  boolean: unchanged('a boolean', (part) => typeof part === 'boolean'),
+  bytes: unchanged('a Uint8Array', (part) => part instanceof Uint8Array),
+  date: {
+    wanted: 'a valid Date',
+    store: (part) => (valueTypes.isDate(part) ? storeInteger(part.getTime()) : undefined),
+    load: (element) =>
+      Math.abs(loadInteger(element) ?? Infinity) <= DATE_MS_MAX ? dateAt(Number(element)) : undefined,
+  },
+};
+
+/** Chooses the encoding by the value, as FoundationDB's binding for Node does. */
+const UNTYPED: PartType = {
+  wanted: 'a well-formed string, a number, a bigint, a boolean or a Uint8Array',
+  store: (part) =>
+    typeof part === 'number'
+      ? Object.is(part, -0)
+        ? part
+        : (storeInteger(part) ?? part)
+      : (TYPES.string.store(part) ?? TYPES.bigint.store(part) ?? TYPES.boolean.store(part) ?? TYPES.bytes.store(part)),
+  load: (element) => loadInteger(element) ?? element,
+};
+
+/** A prefix is never decoded, so it can hold a date without a declared type. */
+const UNTYPED_OR_DATE: PartType = { ...UNTYPED, store: (part) => UNTYPED.store(part) ?? TYPES.date.store(part) };
+
+function encodeParts(parts: readonly unknown[], typeAt: (index: number) => PartType): Uint8Array {
+  return encodeTuple(
+    Array.from(parts, (part, i) => {
+      refusePromise(part, `element ${i} of the key`);
+      const { store, wanted } = typeAt(i);
+      const element = store(part);
+      if (element === undefined) {
+        const isDate = valueTypes.isDate(part);
+        const got = !isDate ? argumentText(part) : Number.isNaN(part.getTime()) ? 'an invalid Date' : 'a Date';
+        throw new InvalidArgumentError(`element ${i} of the key must be ${wanted}, got ${got}`, {
+          hint: "the codec lists the types of the elements, as in arrayKey('string', 'date', 'float')",
+        });
+      }
+      return element;
+    }),
+  );
+}
+
+/** Encodes leading elements where no codec is known. */
+export const encodePartialKey = (parts: PartialKey): Uint8Array => encodeParts(parts, () => UNTYPED_OR_DATE);
+
+const IS_ARRAY_KEY: unique symbol = Symbol('is an array key');
+
+export const isArrayKey = (codec: Codec<unknown>): boolean => IS_ARRAY_KEY in codec;
+
+/**
+ * Returns a codec for keys that are arrays of any length. Elements of different types sort by type, and all fractional numbers sort
+ * after all integers. A bigint that is a safe integer is read as a number. Declare the types to avoid both.
+ */
+export function arrayKey(): TupleCodec<readonly KeyPart[]>;
+/**
+ * Returns a codec for keys that are arrays with these element types. Keys sort element by element. They are stored in FoundationDB's
+ * tuple encoding, which libraries of many languages can read.
+ * @example
+ * const orders = db.withCodec({ key: arrayKey('string', 'string', 'integer') });
+ * await Promise.all([orders.put(['orders', 'ann', -5], 'tea'), orders.put(['orders', 'anna', 1], 'cake')]);
+ * const found = await orders.scan(prefix(['orders', 'ann'])).toArray();
+ * console.log(found.map((order) => order.key)); // → [ [ 'orders', 'ann', -5 ] ]
+ */
+export function arrayKey<const T extends readonly (keyof KeyPartTypes)[]>(
+  ...types: T
+): TupleCodec<{ readonly [I in keyof T]: KeyPartTypes[T[I]] }>;
+export function arrayKey(...names: readonly (keyof KeyPartTypes)[]): TupleCodec<readonly unknown[]> {
+  const types = names.map((name) => {
+    if (!Object.hasOwn(TYPES, name)) {
+      throw new InvalidArgumentError(`arrayKey takes the names of types, got ${argumentText(name)}`, {
+        hint: `the types are ${Object.keys(TYPES).join(', ')}`,
+      });
+    }
+    return TYPES[name];
+  });
+  const isTyped = types.length > 0;
+  const typeAt = (index: number): PartType => types[index] ?? UNTYPED;
+  const wrongLength = (length: number): string => `the key has ${length} elements, but its codec has ${types.length}`;
+  const codec: TupleCodec<readonly unknown[]> = {
+    ordered: true,
+    encode(key) {
+      if (!Array.isArray(key)) {
+        throw new InvalidArgumentError(`the arrayKey codec takes an array, got ${argumentText(key)}`);
+      }
+      if (isTyped && key.length !== types.length) {
+        throw new InvalidArgumentError(wrongLength(key.length));
+      }
+      return encodeParts(key, typeAt);
+    },
+    decode(bytes) {
+      const elements = decodeTuple(bytes);
+      if (elements === undefined) {
+        throw new CodecError('the key is not an array of strings, numbers, booleans and bytes');
+      }
+      if (isTyped && elements.length !== types.length) {
+        throw new CodecError(wrongLength(elements.length));
+      }
+      return elements.map((element, i) => {
+        const part = typeAt(i).load(element);
+        if (part === undefined) {
+          throw new CodecError(`element ${i} of the key is not ${typeAt(i).wanted}`);
+        }
+        return part;
+      });
+    },
+    prefix(...parts) {
+      if (isTyped && parts.length > types.length) {
+        throw new InvalidArgumentError(wrongLength(parts.length));
+      }
+      return encodeParts(parts, (index) => types[index] ?? UNTYPED_OR_DATE);
+    },
+  };
+  return Object.assign(codec, { [IS_ARRAY_KEY]: true });
+}

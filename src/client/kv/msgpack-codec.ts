@@ -1,0 +1,46 @@
+/** Public face of `braidkv/msgpack`. It is an export of its own, so that only its users load msgpackr. */
+import { packValue, unpackValue } from '../../codec/application-value.ts';
+import { briefOf, CodecError, InvalidArgumentError } from '../core/errors.ts';
+import { requireKnownOptions } from '../core/options.ts';
+import type { Codec } from './codecs.ts';
+import { refuseNestedPromise } from './promises.ts';
+import { type Schema, withSchema } from './schema.ts';
+
+export interface MsgpackOptions<T> {
+  /** Checks every value that is written or read, and gives the codec its type. */
+  readonly schema?: Schema<T> | undefined;
+}
+
+const plain: Codec<unknown> = {
+  encode(value) {
+    if (value === undefined || typeof value === 'function') {
+      throw new InvalidArgumentError(`${typeof value} cannot be stored`, {
+        hint: 'delete the key instead of storing undefined',
+      });
+    }
+    let bytes: Uint8Array;
+    try {
+      bytes = packValue(value);
+    } catch (cause) {
+      throw new InvalidArgumentError(`the value has no MessagePack form: ${briefOf(cause)}`, {
+        cause,
+        hint: 'a value cannot contain itself or a symbol',
+      });
+    }
+    refuseNestedPromise(value);
+    return bytes;
+  },
+  decode(bytes) {
+    try {
+      return unpackValue(bytes);
+    } catch (cause) {
+      throw new CodecError(`${bytes.length} bytes are not MessagePack`, { cause });
+    }
+  },
+};
+
+/** Returns a codec for values that keeps Date, Map, Set, bigint, NaN and bytes. It stores MessagePack with the extensions of msgpackr. */
+export function msgpack<T>(options: MsgpackOptions<T> = {}): Codec<T> {
+  requireKnownOptions('msgpack', options, ['schema']);
+  return options.schema === undefined ? (plain as Codec<T>) : withSchema(plain, options.schema);
+}

@@ -1,0 +1,19 @@
+/** What the SDK takes from the process that it runs in. */
+
+export const environmentVariables = (): Readonly<Record<string, string | undefined>> => process.env;
+
+const warned = new Set<string>();
+
+export const hasWarned = (code: string): boolean => warned.has(code);
+
+/** Emits a process warning, unless one with this code was emitted before. */
+export function warnOnce(code: string, message: string): void {
+  if (!warned.has(code)) {
+    warned.add(code);
+    process.emitWarning(message, { code });
+  }
+}
+
+/** Resolves when the system has taken the text. */
+export const standardOutput = (text: string): Promise<void> =>
+  new Promise((resolve, reject) => process.stdout.write(text, (error) => (error ? reject(error) : resolve())));

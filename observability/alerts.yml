@@ -86,6 +86,13 @@ groups:
         annotations:
           summary: "store {{ $labels.store }} at {{ $labels.address }} has stopped reporting"
           runbook: observability/runbook.md#braidstorestalled
+      - alert: BraidStoreImpaired
+        expr: max by (cluster, store, address) (braid_pd_store_impaired) == 1
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "store {{ $labels.store }} at {{ $labels.address }} is slow, flapping or unreachable"
+          runbook: observability/runbook.md#braidstoreimpaired
       - alert: BraidMajorityLost
         expr: max by (cluster) (braid_pd_unhealthy_regions{reason="majority_lost"}) > 0
         for: 30s

@@ -21,9 +21,18 @@ export type PeerMessageBody =
   /** It belongs to no region. A store that cannot reach PD says so, and each store that can answers. */
   | { readonly type: 'pd-reach'; readonly reachesPd: boolean }
   | StoreLivenessBody
+  | ProbeBody
   | SizeReport
   /** Start ticking and campaign if there is no leader. */
   | { readonly type: 'wake-up' };
+
+/** Measures a round trip between two stores. `Probe` in `peer.proto` describes the fields. */
+export interface ProbeBody {
+  readonly type: 'probe';
+  readonly incarnation: number;
+  readonly sentAtMs: number;
+  readonly isAnswer: boolean;
+}
 
 /** A store-to-store heartbeat, which belongs to no region. `Pulse` in `peer.proto` describes the fields. */
 export interface StoreLivenessBody {

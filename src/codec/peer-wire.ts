@@ -7,7 +7,7 @@
 import { EMPTY_BYTES } from '../base/bytes.ts';
 import { peerId, regionId, storeId } from '../base/ids.ts';
 import type { KeyRange } from '../base/key-range.ts';
-import { PdReach, Pulse, SizeReport, Sleep, Support } from '../gen/braid/peer/v1/peer.ts';
+import { PdReach, Probe, Pulse, SizeReport, Sleep, Support } from '../gen/braid/peer/v1/peer.ts';
 import type { ProcessReport } from '../meta/heartbeat.ts';
 import type { Peer, PeerRole, Region, RegionEpoch } from '../meta/region.ts';
 import { type ConfState, type Entry, type EntryType, type Message, MsgType, type Snapshot } from '../raft/types.ts';
@@ -63,6 +63,7 @@ const ENVELOPE_SLEEP = section(17);
 const ENVELOPE_PULSE = section(18);
 const ENVELOPE_PD_REACH = section(19);
 const ENVELOPE_SIZE_REPORT = section(20);
+const ENVELOPE_PROBE = section(21);
 
 const FIELD_1_VARINT = varint(1);
 const FIELD_2_VARINT = varint(2);
@@ -259,6 +260,10 @@ function writeBody(w: WireWriter, body: PeerMessageBody): void {
     case 'pd-reach':
       w.optionalBool(FIELD_1_VARINT, body.reachesPd);
       w.section(ENVELOPE_PD_REACH, before);
+      return;
+    case 'probe':
+      w.raw(Probe.encode(body).finish());
+      w.section(ENVELOPE_PROBE, before);
       return;
     case 'size-report':
       w.raw(SizeReport.encode(body).finish());
@@ -686,6 +691,9 @@ function readEnvelope(r: WireReader): PeerMessage | undefined {
         break;
       case ENVELOPE_PD_REACH:
         body = { type: 'pd-reach', ...PdReach.decode(r.bytes()) };
+        break;
+      case ENVELOPE_PROBE:
+        body = { type: 'probe', ...Probe.decode(r.bytes()) };
         break;
       case ENVELOPE_SIZE_REPORT:
         body = { type: 'size-report', ...SizeReport.decode(r.bytes()) };

@@ -10,6 +10,8 @@ export interface Clock {
   monoMs(): number;
   /** Unix time in milliseconds; may jump both ways. For TTL input and log lines only. */
   wallMs(): number;
+  /** The CPU time that the process has used. Only the platform's clock has it. */
+  cpuMs?(): number;
   /** Calls `fn` once after at least `delayMs` (0 to 2^31-1). `tag` names the timer in traces. */
   setTimer(delayMs: number, fn: () => void, tag: string): TimerId;
   /** Cancels a timer; unknown and fired timers are ignored. */

@@ -59,6 +59,8 @@ export const RENEWAL_LEVEL = 9;
 export const FORWARDED_USER_LEVEL = 9;
 /** The entry of a user names the task groups that it may run. */
 export const GROUP_GRANT_LEVEL = 9;
+/** Stores probe each other. */
+export const PROBE_LEVEL = 9;
 
 /** The first version of the program with each level, beginning with level 1. */
 const SINCE: readonly string[] = ['0.1.0', '0.2.0', '0.3.0', '0.4.0', '0.7.0', '0.8.0', '0.9.0', '0.10.0', '0.11.0'];

@@ -2,6 +2,7 @@
 import type { PeerId, RegionId, StoreId, Term } from '../base/ids.ts';
 import type { MaintenanceChange } from './maintenance.ts';
 import type { Peer, Region, RegionEpoch } from './region.ts';
+import type { HealthReport } from './store-health.ts';
 import type { StepRefusal } from './step-refusal.ts';
 import type { HistoryOrders, ListedPart } from './capture.ts';
 import type { VersioningReason } from './versioning.ts';
@@ -86,6 +87,8 @@ export interface StoreHeartbeat {
   readonly allowanceBytes?: number;
   /** The stores that have just told this one that PD does not answer them. */
   readonly storesWithoutPd?: readonly number[];
+  /** What it has measured about other stores. Undefined from older stores. */
+  readonly health?: HealthReport;
   /** What keeps its data, such as `level` or `lmdb`; undefined from older stores. */
   readonly engine?: string;
   /** Set while history takes too much of its disk: changes before this cluster time have to go. */

@@ -264,6 +264,9 @@ export class Placement {
       this.event({ type: 'store-state', message, storeId, reason: storageError?.reason ?? '' });
     }
     this.cluster.heartbeatStore(heartbeat, this.#clock.monoMs());
+    for (const change of this.cluster.health.judge(this.cluster, this.#clock.monoMs())) {
+      this.event({ type: 'store-state', ...change });
+    }
     for (const { regionId, peerId, index } of heartbeat.damagedPeers ?? []) {
       if (!before.some((damaged) => damaged.regionId === regionId && damaged.peerId === peerId)) {
         this.event({

@@ -47,6 +47,7 @@ export function onPeerMessage(replica: Replica, message: PeerMessage): void {
       return;
     case 'pulse':
     case 'pd-reach':
+    case 'probe':
     case 'wake-up':
       return;
     case 'hash-report':

@@ -361,6 +361,7 @@ export class StorePd implements PdClient {
       readonly closeStorage: boolean;
       readonly awaitedReplicas: number;
       readonly fullStores: readonly StoreId[];
+      readonly storesToProbe: readonly number[];
       readonly allowances?: ReadonlyMap<StoreId, number>;
     }
   > {
@@ -392,6 +393,7 @@ export class StorePd implements PdClient {
         awaitedReplicas: reply.awaitedReplicas ?? 0,
         closeStorage: reply.closeStorage ?? false,
         fullStores: reply.fullStores.map(toStoreId),
+        storesToProbe: reply.storesToProbe,
         allowances: new Map(reply.allowances.map((one) => [toStoreId(one.storeId), one.bytes])),
         retire: reply.retireRedirects.map(toRegionId),
         keep: reply.keepRedirects?.regionIds.map(toRegionId),

@@ -162,6 +162,7 @@ export class StoreHeartbeats {
         return;
       }
       part().store.orderRedirects(orders);
+      part().store.probes.watch(orders.storesToProbe);
       if (orders.retire.length > 0) {
         // Whoever waits for it hears at once; what is answered now comes again with the next report.
         await pd.storeHeartbeat(await this.#collect());
@@ -230,6 +231,7 @@ export class StoreHeartbeats {
       isBusy: false,
       isStopping: this.isStopping,
       storesWithoutPd: store.storesWithoutPd,
+      health: store.probes.report(),
       damagedPeers: store.damagedPeers(),
       redirectedRegions: store.redirectedRegions(),
     };

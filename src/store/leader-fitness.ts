@@ -7,15 +7,18 @@
  * | a write or a read of the disk hangs | transfers all leaders, and does not campaign |
  * | the disk is full | transfers the leaders of regions that continue without it |
  * | PD does not answer | asks the other stores, and transfers leaders only to those that PD answers |
+ * | it is slow, flaps or is unreachable | cannot know that; the others report it, and PD moves the leaders within its rules |
  *
  * So no leadership moves while PD is down for all stores.
  */
 import type { StoreId } from '../base/ids.ts';
+import type { PeerMessageBody } from '../codec/peer-message.ts';
 import { type DiskStall, DiskWatch } from '../engine/disk-watch.ts';
 import type { StoreContext } from '../region/context.ts';
 import { storeMessage } from '../region/hibernation/liveness.ts';
 import type { Replica } from '../region/replica.ts';
 import { isFullMinority } from '../region/maintenance/room.ts';
+import { StoreProbes } from './store-probes.ts';
 
 /** The other stores are asked when PD has not answered for this long, and then again at this interval. */
 const ASK_MS = 500;
@@ -34,6 +37,7 @@ export interface Leaders {
 }
 
 export class LeaderFitness {
+  readonly probes: StoreProbes;
   readonly #ctx: StoreContext;
   readonly #leaders: Leaders;
   readonly #disk: DiskWatch;
@@ -47,6 +51,12 @@ export class LeaderFitness {
     this.#ctx = ctx;
     this.#leaders = leaders;
     this.#disk = new DiskWatch(ctx.log);
+    this.probes = new StoreProbes({
+      clock: ctx.clock,
+      rng: ctx.rng.fork('probes'),
+      incarnation: ctx.liveness.incarnation,
+      send: (stores, body) => this.#tell(stores, body),
+    });
   }
 
   get diskStall(): DiskStall | undefined {
@@ -61,6 +71,7 @@ export class LeaderFitness {
 
   tick(nowMs: number): void {
     const { engine, pd, cluster, storeId } = this.#ctx;
+    this.probes.tick(nowMs);
     const hasChanged = this.#disk.tick(nowMs, engine.writes, engine.oldestRead);
     const isStalled = this.#disk.stall !== undefined;
     if (hasChanged || isStalled) {
@@ -90,7 +101,7 @@ export class LeaderFitness {
       this.#answers.set(store, { firstMs: this.#reachesSinceMs(store, nowMs) ?? nowMs, lastMs: nowMs });
     } else if (this.#disk.stall === undefined) {
       this.#questions.set(store, clock.monoMs());
-      void pd.probe?.().then((isReached) => isReached && this.#tell([store], true));
+      void pd.probe?.().then((isReached) => isReached && this.#tell([store], { type: 'pd-reach', reachesPd: true }));
     }
   }
 
@@ -99,7 +110,7 @@ export class LeaderFitness {
       this.#askedMs = nowMs;
       void this.#ctx.pd.probe?.();
       const peers = this.#leaders.replicas().flatMap(({ region }) => region.peers);
-      this.#tell(new Set(peers.map(({ storeId }) => storeId)), false);
+      this.#tell(new Set(peers.map(({ storeId }) => storeId)), { type: 'pd-reach', reachesPd: false });
     }
     if (this.#answers.size > 0) {
       this.#leaders.transfer(({ region, txn }, store) => {
@@ -114,11 +125,11 @@ export class LeaderFitness {
     return answer !== undefined && nowMs - answer.lastMs < ANSWER_VALID_MS ? answer.firstMs : undefined;
   }
 
-  #tell(stores: Iterable<StoreId>, reachesPd: boolean): void {
+  #tell(stores: Iterable<number>, body: PeerMessageBody): void {
     const { transport, storeId } = this.#ctx;
     for (const store of stores) {
       if (store !== storeId) {
-        transport.send(storeMessage(storeId, store, { type: 'pd-reach', reachesPd }));
+        transport.send(storeMessage(storeId, store, body));
       }
     }
     transport.flush();

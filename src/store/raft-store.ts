@@ -72,6 +72,7 @@ import { NO_TXN_SERVICES, type TxnServices } from '../region/txn/services.ts';
 import { isUnusedSince } from '../region/txn/use.ts';
 import { rangeObstacle } from '../region/snapshot/precheck.ts';
 import { LeaderFitness } from './leader-fitness.ts';
+import type { StoreProbes } from './store-probes.ts';
 import type { LoadWatch, ScannedRow } from '../region/split/load-watch.ts';
 import type { FirstTurns } from './periodic-work.ts';
 import { stopOnReadFailure } from '../region/jobs/engine-failure.ts';
@@ -471,6 +472,10 @@ export class RaftStore {
       this.#fitness.hear(message.from.storeId, message.body.reachesPd);
       return;
     }
+    if (message.body.type === 'probe') {
+      this.#fitness.probes.hear(message.from.storeId, message.body);
+      return;
+    }
     if (message.body.type === 'pulse') {
       this.#ctx.liveness.hear(message.from.storeId, message.body);
       return;
@@ -586,6 +591,10 @@ export class RaftStore {
 
   get storesWithoutPd(): StoreId[] {
     return this.#fitness.storesWithoutPd;
+  }
+
+  get probes(): Pick<StoreProbes, 'watch' | 'report'> {
+    return this.#fitness.probes;
   }
 
   get counters(): StoreCounters {

@@ -18,6 +18,7 @@ const CASES: Readonly<Record<string, readonly [series: string, sound: string, fa
   DiskSlow: ['braid_engine_sync_duration_seconds_bucket{le="0.1"}', '0+100', '0+50'],
   NoPlacementLeader: ['braid_pd_leader', '1', '0'],
   StoreStalled: ['braid_pd_store_paused{store="1"}', '1', '0'],
+  StoreImpaired: ['braid_pd_store_impaired{store="1"}', '0', '1'],
   MajorityLost: ['braid_pd_unhealthy_regions{reason="majority_lost"}', '0', '1'],
   MajorityAtRisk: ['braid_pd_unhealthy_regions{reason="majority_at_risk"}', '0', '1'],
   RegionWithoutLeader: ['braid_raftstore_leaderless_replicas', '0', '1'],

@@ -88,6 +88,8 @@ export type ClientRole = (typeof CLIENT_ROLES)[number];
 export type ReadMode = 'leader' | 'follower' | 'mixed';
 
 export interface FullConfig extends SimConfig {
+  /** Stores probe each other, so PD judges their health. */
+  readonly probesStores?: boolean;
   readonly callerLimits?: CallerLimits;
   /** One entry per client. */
   readonly roles: readonly ClientRole[];

@@ -722,6 +722,7 @@ export class FullCluster {
         });
       } else if (closing === undefined) {
         store.orderRedirects(orders);
+        store.probes.watch(this.config.probesStores === true ? orders.storesToProbe : []);
       } else if (isClosed && !orders.closeStorage) {
         // It is opened and checked as at a start.
         this.crashStore(id, 'kill');
@@ -749,6 +750,7 @@ export class FullCluster {
           // Only a name here; the contract tests hold both engines to what the simulated one does.
           engine: id + 3 > this.machines.size ? 'lmdb' : 'level',
           storesWithoutPd: store.storesWithoutPd,
+          ...(this.config.probesStores === true && { health: store.probes.report() }),
           damagedPeers: store.damagedPeers(),
           redirectedRegions: store.redirectedRegions(),
         })

@@ -37,6 +37,11 @@ class PlatformClock implements RealClock {
     return Date.now();
   }
 
+  cpuMs(): number {
+    const { user, system } = process.cpuUsage();
+    return (user + system) / 1000;
+  }
+
   setTimer(delayMs: number, fn: () => void, _tag: string): TimerId {
     const id = ++this.#lastId as TimerId;
     this.#arm(id, this.monoMs() + delayMs, delayMs, fn);

@@ -33,6 +33,7 @@ import {
   isolationScore,
   livenessOf,
 } from './store-info.ts';
+import { StoreHealth } from './store-health.ts';
 import { VacatedRanges } from './vacated.ts';
 
 /** Why a region report was dropped without asking the map. */
@@ -80,6 +81,7 @@ export class Cluster {
     heldReason: () => undefined,
   };
   readonly tree: RegionTree = new RegionTree();
+  readonly health: StoreHealth = new StoreHealth();
   /** What administrators have set for checkers and schedulers. */
   readonly schedulers: SchedulerSettings;
   /** Without what is set at run time. */
@@ -219,6 +221,7 @@ export class Cluster {
     assert(this.tree.ofStore(id).peers.size === 0, 'a store with replicas must not be forgotten', { store: id });
     this.#bestIsolation = undefined;
     this.#stores.delete(id);
+    this.health.forget(id);
   }
 
   /** The isolation score of a replica that is as far from one other replica as any two stores are. */
@@ -252,10 +255,15 @@ export class Cluster {
     return info === undefined ? undefined : livenessOf(info, this.config, nowMs);
   }
 
-  /** Whether the store may be told to do something: up, and heard from recently. */
+  /** Whether the store may be told to do something: up, heard from recently, and reachable. */
   isUsable(id: StoreId, nowMs: number): boolean {
     const info = this.#stores.get(id);
-    return info !== undefined && isUp(info) && livenessOf(info, this.config, nowMs) === 'up';
+    return (
+      info !== undefined &&
+      isUp(info) &&
+      livenessOf(info, this.config, nowMs) === 'up' &&
+      !this.health.isUnreachable(id)
+    );
   }
 
   /** Takes a store's heartbeat. False if the store is unknown. */

@@ -7,6 +7,7 @@ import type { Cluster } from './cluster.ts';
 import { type RegionInfo, learnersOf, votersOf } from './region-info.ts';
 import { absentMs, type StoreInfo, isLowOnSpace, isPaused, livenessOf } from './store-info.ts';
 import { cutOffFromPd } from './cut-off.ts';
+import { type HealthProblem, healthProblem } from './health-problems.ts';
 
 export interface Problem {
   readonly code:
@@ -31,6 +32,7 @@ export interface Problem {
     | 'UpgradeUnfinished'
     | 'ArchiveStale'
     | 'ArchiveHole'
+    | HealthProblem['code']
     | GroupProblem['code'];
   readonly message: string;
   readonly hint: string;
@@ -279,14 +281,13 @@ function problemsOfStore(store: StoreInfo, cluster: Cluster, nowMs: number): Pro
       },
     ];
   }
-  return isLowOnSpace(store, cluster.config)
-    ? [
-        {
-          code: 'StoreLowOnSpace',
-          message: `store ${storeId} is low on space`,
-          hint: 'add a store or free space',
-          storeId,
-        },
-      ]
-    : [];
+  const lowOnSpace: Problem | undefined = isLowOnSpace(store, cluster.config)
+    ? {
+        code: 'StoreLowOnSpace',
+        message: `store ${storeId} is low on space`,
+        hint: 'add a store or free space',
+        storeId,
+      }
+    : undefined;
+  return [healthProblem(store, cluster.health.of(storeId)), lowOnSpace].filter((problem) => problem !== undefined);
 }

@@ -9,13 +9,14 @@ import type { Cluster } from '../cluster/cluster.ts';
 import type { RegionInfo } from '../cluster/region-info.ts';
 import { CHECKERS, type Checker, type CheckerContext } from './checker/checkers.ts';
 import type { MergeCheckContext } from './checker/merge-checks.ts';
+import { checkHealthy } from './filter/store-filter.ts';
 import type { OperatorController } from './operator/controller.ts';
 import type { OperatorFactory } from './operator/create.ts';
 import type { Operator } from './operator/operator.ts';
 import type { OperatorGroup } from './operator/waiting-queue.ts';
 import { type SchedulerContext, scheduleLeaderBalance } from './scheduler/balance-leader.ts';
 import { scheduleRegionBalance } from './scheduler/balance-region.ts';
-import { leavePausedStores, scheduleLeaderEviction } from './scheduler/evict-leader.ts';
+import { leaveImpairedStores, leavePausedStores, scheduleLeaderEviction } from './scheduler/evict-leader.ts';
 import { scheduleLeaderGrant } from './scheduler/grant-leader.ts';
 import { scheduleHotRegion } from './scheduler/hot-region.ts';
 import { projectedLoads } from './scheduler/load.ts';
@@ -58,6 +59,14 @@ const BLOCKED_RETRY_MS = 1_000;
 
 /** Schedulers that even something out; the others mean to disturb. */
 const EVENING: ReadonlySet<string> = new Set(['balance-leader', 'balance-region']);
+/** Their leader transfers are optional. */
+const OPTIONAL_MAKERS: ReadonlySet<string> = new Set([
+  'balance-leader',
+  'hot-region',
+  'grant-leader',
+  'shuffle-leader',
+  'replica-checker',
+]);
 
 interface Blocked {
   readonly refusal: Refusal;
@@ -275,8 +284,13 @@ export class Coordinator {
     for (const group of leavePausedStores(context)) {
       this.#controller.submit(group);
     }
+    this.#cancelTransfersToImpaired();
     if (this.#isDue('evict-leader')) {
       this.#offerAll(scheduleLeaderEviction(context));
+      // Clients wait for these leaders, so the limit on leader operators does not apply.
+      for (const group of leaveImpairedStores(context)) {
+        this.#controller.submit(group);
+      }
     }
     if (this.#isDue('grant-leader')) {
       this.#offerAll(scheduleLeaderGrant(context));
@@ -289,6 +303,18 @@ export class Coordinator {
     this.#round('shuffle-leader', () => scheduleLeaderShuffle(context, this.#rng));
     this.#round('shuffle-region', () => scheduleRegionShuffle(context, this.#rng));
     this.#round('random-merge', () => scheduleRandomMerge(context, this.mergeContext(), this.#rng));
+  }
+
+  /** A transfer to an impaired store tends to fail, and would be retried long after the store's other leaders have left. */
+  #cancelTransfersToImpaired(): void {
+    for (const operator of [...this.#controller.waiting(), ...this.#controller.running()]) {
+      const [step, next] = operator.steps;
+      const isOptional = step?.type === 'transfer-leader' && next === undefined && OPTIONAL_MAKERS.has(operator.maker);
+      const refusal = isOptional ? checkHealthy(this.#cluster, step.toStore) : undefined;
+      if (refusal !== undefined) {
+        this.#controller.cancel(operator, { code: 'StepStale', text: refusal.message, hint: refusal.hint });
+      }
+    }
   }
 
   /** Stores that leaders were granted to keep them while the scheduler that brings them works. */

@@ -9,7 +9,7 @@ import { settingsOf } from '../cluster/store-info.ts';
 import { CHECKERS, type CheckerContext } from './checker/checkers.ts';
 import { firstRefusal, mergeChecks } from './checker/merge-checks.ts';
 import type { Coordinator } from './coordinator.ts';
-import { checkLeaderTarget, checkPeerTarget, checkRoom } from './filter/store-filter.ts';
+import { checkHealthy, checkOptionalLeaderTarget, checkPeerTarget, checkRoom } from './filter/store-filter.ts';
 import type { OperatorController } from './operator/controller.ts';
 import type { OperatorFactory } from './operator/create.ts';
 import { hasRole } from './placement/fit.ts';
@@ -237,7 +237,7 @@ export function explainStore(context: ExplainContext, id: StoreId, blockers: rea
   const usable = checkPeerTarget(cluster, id, nowMs) ?? cutOffFromPd(cluster, id, nowMs);
   const lack = checkRoom(cluster, id);
   const room = lack?.code === 'StoreLowOnSpace' ? { ...lack, hint: lowSpaceHint(context, id, nowMs) } : lack;
-  const leads = checkLeaderTarget(cluster, id, nowMs);
+  const leads = checkOptionalLeaderTarget(cluster, id, nowMs);
   const limit = limitPerMinute ?? cluster.config.storeLimitPerMinute;
   const finding = (name: string, detail: string, refusal: Refusal | undefined): Finding =>
     refusal === undefined ? fine(name, detail) : { name, detail: '', refusal };
@@ -314,8 +314,10 @@ export function explainScheduler(context: ExplainContext, name: string): Finding
     for (const load of projectedLoads(cluster, controller)) {
       const refusal =
         kind === 'region'
-          ? (checkPeerTarget(cluster, load.storeId, context.nowMs) ?? checkRoom(cluster, load.storeId))
-          : checkLeaderTarget(cluster, load.storeId, context.nowMs);
+          ? (checkPeerTarget(cluster, load.storeId, context.nowMs) ??
+            checkRoom(cluster, load.storeId) ??
+            checkHealthy(cluster, load.storeId))
+          : checkOptionalLeaderTarget(cluster, load.storeId, context.nowMs);
       findings.push({ name: `store-${load.storeId}`, detail: text(load), refusal });
     }
   }

@@ -94,7 +94,7 @@ export const SWITCHES: readonly SwitchInfo[] = [
     name: 'evict-leader',
     kind: 'scheduler',
     enabledByDefault: true,
-    description: 'Moves leaders off stores that are marked for leader eviction.',
+    description: 'Moves leaders off stores that are marked for leader eviction, slow or flapping.',
   },
   {
     name: 'hot-region',

@@ -25,6 +25,8 @@ import type { ServiceContext } from './context.ts';
 import { addRoutingCalls } from './routing-calls.ts';
 import { scatterRegions, splitRegions } from './split-calls.ts';
 import { regionOf, statsOf, storeOf, storeReportOf, storeToWire } from './wire.ts';
+import { PROBE_LEVEL } from '../../meta/feature-level.ts';
+import { storesToProbe } from '../../pd/cluster/store-health.ts';
 import { awaitedReplicas } from '../../pd/stores/replacement.ts';
 import { isToBeClosed } from '../../pd/stores/store-pause.ts';
 
@@ -158,6 +160,10 @@ function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
               : [{ storeId: store.id, bytes: reported.allowanceBytes }],
           ),
         awaitedReplicas: awaitedReplicas(node.placement.cluster, stats.storeId) || undefined,
+        storesToProbe:
+          cluster.featureLevel < PROBE_LEVEL
+            ? []
+            : storesToProbe(node.placement.cluster, stats.storeId, context.clock.monoMs()),
         closeStorage: isToBeClosed(node.placement.cluster, stats.storeId),
       };
     });

@@ -36,6 +36,7 @@ test('a report that waited for a leader of the placement service tells the clock
         cluster: { unixMs: Math.floor(clock.wallMs()), featureLevel: 2, streams: [], crowdedStores: new Map() },
         retireRedirects: [],
         fullStores: [],
+        storesToProbe: [],
         allowances: [],
       };
     });

@@ -17,6 +17,13 @@ export const STATUS_CODES: readonly CodeEntry[] = entriesOf('ctl status', 'none 
   ],
   ['StoreDisconnected', 'A store is unreachable. Its replicas are not being replaced yet.', 'Restart the store.'],
   [
+    'StoreUnreachable',
+    'A store is running, but other stores cannot connect to it.',
+    'Check its firewall and its advertised address.',
+  ],
+  ['StoreSlow', 'A store answers much later than the others.', 'Check its CPU and its network.'],
+  ['StoreFlapping', 'A store has had repeated outages without restarting.', 'Check its network and its machine.'],
+  [
     'StoreLowOnSpace',
     'A store is low on disk space. Its replicas move to stores that have space.',
     'Free space or add a store.',

@@ -7,7 +7,7 @@ import type { StoreId } from '../../../base/ids.ts';
 import type { Peer } from '../../../meta/region.ts';
 import { type RegionInfo, isDown, isPending } from '../../cluster/region-info.ts';
 import { isolationScore } from '../../cluster/store-info.ts';
-import { checkLeaderTarget } from '../filter/store-filter.ts';
+import { checkOptionalLeaderTarget } from '../filter/store-filter.ts';
 import type { WantedRole } from '../operator/builder.ts';
 import type { Made, Maker } from '../operator/create.ts';
 import { type Fit, type Slot, hasRole, roleOf, targetOf } from '../placement/fit.ts';
@@ -261,7 +261,7 @@ function placeLeader(
       peer?.role === 'voter' &&
       !isPending(info, peer) &&
       !isDown(info, peer) &&
-      checkLeaderTarget(cluster, peer.storeId, nowMs) === undefined
+      checkOptionalLeaderTarget(cluster, peer.storeId, nowMs) === undefined
     ) {
       return factory.transferLeader(info, peer.storeId, { ...view.maker, priority: 'medium' });
     }

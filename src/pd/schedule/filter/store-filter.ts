@@ -34,7 +34,7 @@ export function checkUsable(cluster: Cluster, id: StoreId, nowMs: number): Refus
   }
   const liveness = livenessOf(info, cluster.config, nowMs);
   return liveness === 'up'
-    ? undefined
+    ? unreachableStore(cluster, id)
     : (cutOffFromPd(cluster, id, nowMs) ??
         refuse(
           'StoreDisconnected',
@@ -42,6 +42,24 @@ export function checkUsable(cluster: Cluster, id: StoreId, nowMs: number): Refus
           `restart store ${id}, or choose another one`,
           details,
         ));
+}
+
+function unreachableStore({ health }: Cluster, id: StoreId): Refusal | undefined {
+  return health.isUnreachable(id)
+    ? refuse(
+        'StoreDisconnected',
+        `store ${id} ${health.of(id)?.evidence}`,
+        `check the firewall and the advertised address of store ${id}`,
+        { store_id: id },
+      )
+    : undefined;
+}
+
+/** Only optional moves respect this. A repair, a drain or an administrator may still need a store that is slow or flaps. */
+export function checkHealthy({ health }: Cluster, id: StoreId): Refusal | undefined {
+  return health.isAvoided(id)
+    ? refuse('StoreBusy', `store ${id} ${health.of(id)?.evidence}`, 'wait until it has recovered', { store_id: id })
+    : undefined;
 }
 
 /** Why nothing is begun on a store that people let rest. */
@@ -107,3 +125,7 @@ export function checkLeaderTarget(cluster: Cluster, id: StoreId, nowMs: number):
       )
     : undefined;
 }
+
+/** A store to move a leader to that could also stay where it is. */
+export const checkOptionalLeaderTarget = (cluster: Cluster, id: StoreId, nowMs: number): Refusal | undefined =>
+  checkLeaderTarget(cluster, id, nowMs) ?? checkHealthy(cluster, id);

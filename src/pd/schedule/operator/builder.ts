@@ -21,6 +21,8 @@ export interface BuilderView {
   mayLead(store: StoreId): boolean;
   /** Leaders on the store, to spread them. */
   leaderCount(store: StoreId): number;
+  /** Whether the store is impaired, so that it leads only if no other can. */
+  isAvoided?(store: StoreId): boolean;
   /** Distance of two stores along the location labels; 0 = same place. */
   distance(a: StoreId, b: StoreId): number;
 }
@@ -116,7 +118,7 @@ function plan(request: BuildRequest, view: BuilderView): Result<Plan> {
   return ok({ adds, removes, promotes, demotes, originLeader, finalLeader });
 }
 
-/** Current leader first, then voters of today, then the store with the fewest leaders, then the smallest id. */
+/** Current leader first, then healthy stores, then voters of today, then the store with the fewest leaders, then the smallest id. */
 function chooseLeader(request: BuildRequest, view: BuilderView, origin: StoreId | undefined): StoreId | undefined {
   const candidates = [...request.wanted]
     .filter(([store, role]) => role === 'voter' && (store === origin || view.mayLead(store)))
@@ -125,6 +127,7 @@ function chooseLeader(request: BuildRequest, view: BuilderView, origin: StoreId 
     const peer = findPeerOnStore(request.region.region, store);
     return [
       store === origin ? 0 : 1,
+      view.isAvoided?.(store) === true ? 1 : 0,
       peer?.role === 'voter' ? 0 : 1,
       peer === undefined ? 1 : 0,
       view.leaderCount(store),

@@ -85,7 +85,7 @@ export class OperatorController {
       },
       silentMs: (id) => {
         const store = this.#cluster.store(id);
-        if (store !== undefined && isFenced(store)) {
+        if (store !== undefined && (isFenced(store) || cluster.health.isUnreachable(id))) {
           // No step waits for it, which would hold up the repair of its region.
           return cluster.config.stepStoreSilentMs + 1;
         }

@@ -2,7 +2,7 @@
 import type { StoreId } from '../../../base/ids.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
 import { isHealthy, isPending, peerOn } from '../../cluster/region-info.ts';
-import { checkLeaderTarget } from '../filter/store-filter.ts';
+import { checkOptionalLeaderTarget } from '../filter/store-filter.ts';
 import type { OperatorController } from '../operator/controller.ts';
 import type { OperatorFactory } from '../operator/create.ts';
 import type { OperatorGroup } from '../operator/waiting-queue.ts';
@@ -61,7 +61,7 @@ const isWorthIt = (source: StoreLoad, target: StoreLoad, tolerance: number): boo
 
 function moveOneLeader(context: SchedulerContext, from: StoreId, to: StoreId): OperatorGroup | undefined {
   const { cluster, controller, factory } = context;
-  if (checkLeaderTarget(cluster, to, context.nowMs) !== undefined) {
+  if (checkOptionalLeaderTarget(cluster, to, context.nowMs) !== undefined) {
     return undefined;
   }
   let seen = 0;

@@ -5,7 +5,7 @@ import type { Cluster } from '../../cluster/cluster.ts';
 import { type RegionInfo, isHealthy, peerOn } from '../../cluster/region-info.ts';
 import { type StoreInfo, isPaused, isolationScore, spareBytes } from '../../cluster/store-info.ts';
 import { scoreOf, stayingStores } from '../checker/placement-choice.ts';
-import { checkPeerTarget, checkRoom } from '../filter/store-filter.ts';
+import { checkHealthy, checkPeerTarget, checkRoom } from '../filter/store-filter.ts';
 import type { OperatorGroup } from '../operator/waiting-queue.ts';
 import type { SchedulerContext } from './balance-leader.ts';
 import { REPLICA_COST_BYTES, type StoreLoad, projectedLoads, regionScore } from './load.ts';
@@ -80,7 +80,10 @@ export const balancingSpaceBytes = (cluster: Cluster, info: StoreInfo): number =
 /** Returns how much a store can take now. Replicas that are arriving or have just arrived may be missing from its heartbeat. */
 function intakeBytes({ cluster, window, nowMs }: SchedulerContext, load: StoreLoad): number {
   const { storeId } = load;
-  if ((checkPeerTarget(cluster, storeId, nowMs) ?? checkRoom(cluster, storeId)) !== undefined) {
+  if (
+    (checkPeerTarget(cluster, storeId, nowMs) ?? checkRoom(cluster, storeId) ?? checkHealthy(cluster, storeId)) !==
+    undefined
+  ) {
     return 0;
   }
   const before = Math.min(window.lowest(load, regionScore).sizeBytes, cluster.tree.sizeOfStoreBytes(storeId));

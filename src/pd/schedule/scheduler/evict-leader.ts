@@ -1,6 +1,6 @@
 /**
- * Moves leaders away from stores that administrators have set to lead nothing, or that they let rest. Regions with down or
- * pending peers are not spared: their leader goes to a voter that is neither.
+ * Moves leaders away from stores that administrators have set to lead nothing, that are paused, or that are impaired. Regions
+ * with down or pending peers are not spared: their leader goes to a voter that is neither.
  */
 import type { StoreId } from '../../../base/ids.ts';
 import { type RegionInfo, isDown, isPending } from '../../cluster/region-info.ts';
@@ -21,6 +21,15 @@ export function scheduleLeaderEviction(context: SchedulerContext): OperatorGroup
   return transfersFrom(context, evicted, cluster.schedulers.value('evict-leader', 'batch'), false);
 }
 
+/** Transfers away from slow and flapping stores. They go only to healthy stores, and only where rules and Partitions allow it. */
+export function leaveImpairedStores(context: SchedulerContext): OperatorGroup[] {
+  const { cluster } = context;
+  const impaired = cluster.stores().filter((info) => cluster.health.isEvicted(info.record.store.id) && !isPaused(info));
+  const mayMove = (region: RegionInfo, from: StoreId, to: StoreId): boolean =>
+    !cluster.health.isAvoided(to) && !cluster.claims.protects(region, from);
+  return transfersFrom(context, impaired, URGENT_MAX, false, mayMove);
+}
+
 /** Transfers away from stores that are about to be restarted: whatever schedulers may do, and whatever rules prefer. */
 export const leavePausedStores = (context: SchedulerContext): OperatorGroup[] =>
   transfersFrom(context, context.cluster.stores().filter(isPaused), URGENT_MAX, true);
@@ -31,6 +40,7 @@ function transfersFrom(
   stores: readonly StoreInfo[],
   transfersMax: number,
   isUrgent: boolean,
+  mayMove: (region: RegionInfo, from: StoreId, to: StoreId) => boolean = () => true,
 ): OperatorGroup[] {
   const { cluster, controller, factory } = context;
   const maker: Maker = { name: 'evict-leader', kind: 'leader', priority: 'high' };
@@ -53,7 +63,10 @@ function transfersFrom(
         continue;
       }
       const to = successor(context, region, leaders);
-      const made = to === undefined ? undefined : factory.transferLeader(region, to, maker, isUrgent);
+      const made =
+        to === undefined || !mayMove(region, info.record.store.id, to)
+          ? undefined
+          : factory.transferLeader(region, to, maker, isUrgent);
       if (made?.type === 'ok' && made.value !== undefined) {
         groups.push(made.value);
         leaders.set(to as StoreId, (leaders.get(to as StoreId) ?? 0) + 1);
@@ -69,8 +82,11 @@ function successor(
   region: RegionInfo,
   leaders: ReadonlyMap<StoreId, number>,
 ): StoreId | undefined {
-  // A store on which the rules allow no leader comes last. Only an urgent transfer accepts it.
-  const rank = (store: StoreId): number => (cluster.rulesLetLead(region, store) ? 0 : 1);
+  // A store on which the rules allow no leader comes last. Only an urgent transfer accepts it. An impaired store comes before that.
+  const rank = (store: StoreId): number =>
+    cluster.rulesLetLead(region, store)
+      ? Number(cluster.health.of(store) !== undefined) + Number(cluster.health.isAvoided(store))
+      : 3;
   return region.region.peers
     .filter(
       (peer) =>

@@ -4,7 +4,7 @@
  */
 import type { StoreId } from '../../../base/ids.ts';
 import { type RegionInfo, isDown, isPending, peerOn } from '../../cluster/region-info.ts';
-import { checkLeaderTarget } from '../filter/store-filter.ts';
+import { checkOptionalLeaderTarget } from '../filter/store-filter.ts';
 import type { OperatorGroup } from '../operator/waiting-queue.ts';
 import type { SchedulerContext } from './balance-leader.ts';
 
@@ -18,7 +18,7 @@ export function scheduleLeaderGrant(context: SchedulerContext): OperatorGroup[] 
   const transfersMax = cluster.schedulers.value('grant-leader', 'batch');
   const { stores } = cluster.schedulers.record('grant-leader');
   for (const store of stores) {
-    if (checkLeaderTarget(cluster, store, context.nowMs) !== undefined) {
+    if (checkOptionalLeaderTarget(cluster, store, context.nowMs) !== undefined) {
       continue;
     }
     const { peers, leaders } = cluster.tree.ofStore(store);

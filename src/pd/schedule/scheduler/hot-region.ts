@@ -6,7 +6,7 @@
 import type { StoreId } from '../../../base/ids.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
 import { type RegionInfo, isHealthy, isPending, peerOn } from '../../cluster/region-info.ts';
-import { checkLeaderTarget } from '../filter/store-filter.ts';
+import { checkOptionalLeaderTarget } from '../filter/store-filter.ts';
 import type { OperatorGroup } from '../operator/waiting-queue.ts';
 import type { SchedulerContext } from './balance-leader.ts';
 
@@ -64,7 +64,7 @@ export function scheduleHotRegion(
         peer?.role !== 'voter' ||
         isPending(info, peer) ||
         !cluster.rulesWantLeadOn(info, target.id) ||
-        checkLeaderTarget(cluster, target.id, nowMs) !== undefined
+        checkOptionalLeaderTarget(cluster, target.id, nowMs) !== undefined
       ) {
         continue;
       }

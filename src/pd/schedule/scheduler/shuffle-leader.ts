@@ -1,7 +1,7 @@
 /** Moves the lead of a random region to a random other voter (tikv/pd pkg/schedule/schedulers/shuffle_leader.go). */
 import type { Rng } from '../../../env/rng.ts';
 import { isPending, peerOn } from '../../cluster/region-info.ts';
-import { checkLeaderTarget } from '../filter/store-filter.ts';
+import { checkOptionalLeaderTarget } from '../filter/store-filter.ts';
 import type { OperatorGroup } from '../operator/waiting-queue.ts';
 import type { SchedulerContext } from './balance-leader.ts';
 import { shuffledStores, someRegions } from './random-pick.ts';
@@ -13,7 +13,7 @@ export function scheduleLeaderShuffle(context: SchedulerContext, rng: Rng): Oper
     return undefined;
   }
   for (const to of shuffledStores(context, rng)) {
-    if (checkLeaderTarget(cluster, to, nowMs) !== undefined) {
+    if (checkOptionalLeaderTarget(cluster, to, nowMs) !== undefined) {
       continue;
     }
     for (const info of someRegions(context, cluster.tree.ofStore(to).peers, rng)) {

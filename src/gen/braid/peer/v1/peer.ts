@@ -57,6 +57,7 @@ export interface RaftEnvelope {
     | { $case: "pulse"; value: Pulse }
     | { $case: "pdReach"; value: PdReach }
     | { $case: "sizeReport"; value: SizeReport }
+    | { $case: "probe"; value: Probe }
     | undefined;
 }
 
@@ -148,6 +149,15 @@ export interface Support {
 /** From store to store; region and peer ids are 0. A store that cannot reach PD says so, and each store that can answers. */
 export interface PdReach {
   reachesPd: boolean;
+}
+
+/** From store to store; region and peer ids are 0. It measures a round trip, and the receiver answers it immediately. */
+export interface Probe {
+  /** The same as `life` in Pulse. */
+  incarnation: number;
+  /** The time on the clock of the store that asks. The answer repeats it. */
+  sentAtMs: number;
+  isAnswer: boolean;
 }
 
 export interface PromiseChange {
@@ -384,6 +394,9 @@ export const RaftEnvelope: MessageFns<RaftEnvelope> = {
       case "sizeReport":
         SizeReport.encode(message.body.value, writer.uint32(162).fork()).join();
         break;
+      case "probe":
+        Probe.encode(message.body.value, writer.uint32(170).fork()).join();
+        break;
     }
     return writer;
   },
@@ -530,6 +543,14 @@ export const RaftEnvelope: MessageFns<RaftEnvelope> = {
             }
 
             message.body = { $case: "sizeReport", value: SizeReport.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 21: {
+            if (tag !== 170) {
+              break;
+            }
+
+            message.body = { $case: "probe", value: Probe.decode(reader, reader.uint32()) };
             continue;
           }
         }
@@ -1291,6 +1312,74 @@ export const PdReach: MessageFns<PdReach> = {
             }
 
             message.reachesPd = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseProbe(): Probe {
+  return { incarnation: 0, sentAtMs: 0, isAnswer: false };
+}
+
+export const Probe: MessageFns<Probe> = {
+  encode(message: Probe, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.incarnation !== 0) {
+      writer.uint32(8).uint64(message.incarnation);
+    }
+    if (message.sentAtMs !== 0) {
+      writer.uint32(16).uint64(message.sentAtMs);
+    }
+    if (message.isAnswer !== false) {
+      writer.uint32(24).bool(message.isAnswer);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Probe {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseProbe();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.incarnation = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.sentAtMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.isAnswer = reader.bool();
             continue;
           }
         }

@@ -180,7 +180,37 @@ export interface StoreReport {
   /** The stores that have just told this one that PD does not answer them. */
   storesWithoutPd: number[];
   /** The bytes that it may still write for puts and old values. Absent while it has ample space. */
-  allowance?: number | undefined;
+  allowance?:
+    | number
+    | undefined;
+  /** Absent from stores below feature level 9. */
+  health?: HealthReport | undefined;
+}
+
+export interface HealthReport {
+  /** The same as in the probes of this store. */
+  incarnation: number;
+  /** The CPU time that the process has recently used, in percent of one core. */
+  cpuPercent: number;
+  observations: StoreObservation[];
+}
+
+/** What the reporting store has seen of one incarnation of another store. */
+export interface StoreObservation {
+  storeId: number;
+  /** 0 if it was never heard. */
+  incarnation: number;
+  /** The shortest round trip of the last seconds, and their 75th percentile. Absent if there were too few. */
+  fastestMs?: number | undefined;
+  typicalMs?:
+    | number
+    | undefined;
+  /** For how long its own probes have been arriving while it has answered none. */
+  unreachableMs: number;
+  /** How often it has stopped answering and come back, while other stores kept answering. */
+  outages: number;
+  /** The time since its last outage, which is 0 during one. Absent if it has had none. */
+  stableMs?: number | undefined;
 }
 
 export interface StorageError {
@@ -236,6 +266,8 @@ export interface StoreReportReply {
     | undefined;
   /** Stores that report an `allowance`. */
   allowances: StoreAllowance[];
+  /** The stores that this one is to probe. Empty below feature level 9. */
+  storesToProbe: number[];
 }
 
 export interface StoreAllowance {
@@ -1279,6 +1311,7 @@ function createBaseStoreReport(): StoreReport {
     isFull: undefined,
     storesWithoutPd: [],
     allowance: undefined,
+    health: undefined,
   };
 }
 
@@ -1320,6 +1353,9 @@ export const StoreReport: MessageFns<StoreReport> = {
     }
     if (message.allowance !== undefined) {
       writer.uint32(240).uint64(message.allowance);
+    }
+    if (message.health !== undefined) {
+      HealthReport.encode(message.health, writer.uint32(322).fork()).join();
     }
     return writer;
   },
@@ -1433,6 +1469,202 @@ export const StoreReport: MessageFns<StoreReport> = {
             }
 
             message.allowance = longToNumber(reader.uint64());
+            continue;
+          }
+          case 40: {
+            if (tag !== 322) {
+              break;
+            }
+
+            message.health = HealthReport.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseHealthReport(): HealthReport {
+  return { incarnation: 0, cpuPercent: 0, observations: [] };
+}
+
+export const HealthReport: MessageFns<HealthReport> = {
+  encode(message: HealthReport, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.incarnation !== 0) {
+      writer.uint32(8).uint64(message.incarnation);
+    }
+    if (message.cpuPercent !== 0) {
+      writer.uint32(16).uint32(message.cpuPercent);
+    }
+    for (const v of message.observations) {
+      StoreObservation.encode(v!, writer.uint32(26).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): HealthReport {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseHealthReport();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.incarnation = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.cpuPercent = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.observations.push(StoreObservation.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseStoreObservation(): StoreObservation {
+  return {
+    storeId: 0,
+    incarnation: 0,
+    fastestMs: undefined,
+    typicalMs: undefined,
+    unreachableMs: 0,
+    outages: 0,
+    stableMs: undefined,
+  };
+}
+
+export const StoreObservation: MessageFns<StoreObservation> = {
+  encode(message: StoreObservation, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.storeId !== 0) {
+      writer.uint32(8).uint64(message.storeId);
+    }
+    if (message.incarnation !== 0) {
+      writer.uint32(16).uint64(message.incarnation);
+    }
+    if (message.fastestMs !== undefined) {
+      writer.uint32(24).uint64(message.fastestMs);
+    }
+    if (message.typicalMs !== undefined) {
+      writer.uint32(32).uint64(message.typicalMs);
+    }
+    if (message.unreachableMs !== 0) {
+      writer.uint32(40).uint64(message.unreachableMs);
+    }
+    if (message.outages !== 0) {
+      writer.uint32(48).uint32(message.outages);
+    }
+    if (message.stableMs !== undefined) {
+      writer.uint32(56).uint64(message.stableMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StoreObservation {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStoreObservation();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.storeId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.incarnation = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.fastestMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.typicalMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.unreachableMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.outages = reader.uint32();
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.stableMs = longToNumber(reader.uint64());
             continue;
           }
         }
@@ -1606,6 +1838,7 @@ function createBaseStoreReportReply(): StoreReportReply {
     collection: undefined,
     awaitedReplicas: undefined,
     allowances: [],
+    storesToProbe: [],
   };
 }
 
@@ -1645,6 +1878,13 @@ export const StoreReportReply: MessageFns<StoreReportReply> = {
     }
     for (const v of message.allowances) {
       StoreAllowance.encode(v!, writer.uint32(242).fork()).join();
+    }
+    if (message.storesToProbe.length !== 0) {
+      writer.uint32(322).fork();
+      for (const v of message.storesToProbe) {
+        writer.uint64(v);
+      }
+      writer.join();
     }
     return writer;
   },
@@ -1753,6 +1993,24 @@ export const StoreReportReply: MessageFns<StoreReportReply> = {
 
             message.allowances.push(StoreAllowance.decode(reader, reader.uint32()));
             continue;
+          }
+          case 40: {
+            if (tag === 320) {
+              message.storesToProbe.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 322) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.storesToProbe.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
           }
         }
         if ((tag & 7) === 4 || tag === 0) {

@@ -1,0 +1,28 @@
+/** The whole stack notices a slow store, moves its leaders under writes, and takes it back. */
+import { expect, test } from 'vitest';
+import { CalmCluster } from './calm-cluster.ts';
+
+test('leaders leave a store with slow connections, and it is healthy again after they recover', () =>
+  CalmCluster.run(
+    ['m'],
+    async (calm) => {
+      const { admin, cluster, db } = calm;
+      const slow = calm.machineOf((await calm.region('a')).leader);
+      const delay = (delayMs: number): void => {
+        for (const { id } of cluster.machines.values()) {
+          cluster.network.line(`store-${id}`, `store-${slow.id}`).shape = { delayMs, bytesPerSecond: Infinity };
+          cluster.network.line(`store-${slow.id}`, `store-${id}`).shape = { delayMs, bytesPerSecond: Infinity };
+        }
+      };
+      delay(150);
+      const fromMs = cluster.scheduler.nowMs;
+      while ((await admin.regions()).regions.some(({ leader }) => leader?.storeId === slow.storeId)) {
+        await db.put('a', 'value');
+        expect(cluster.scheduler.nowMs - fromMs).toBeLessThan(30_000);
+      }
+      expect((await admin.status()).problems).toMatchObject([{ code: 'StoreSlow', storeId: slow.storeId }]);
+      delay(0);
+      await calm.until(async () => (await admin.status()).problems.length === 0);
+    },
+    { stores: 3, probesStores: true },
+  ));

@@ -95,6 +95,7 @@ const PROFILES = [
   'locks',
   'backup',
   'archive',
+  'lost-writes',
   'swarm',
 ];
 

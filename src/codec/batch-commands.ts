@@ -24,9 +24,11 @@ import { WireReader } from './wire-reader.ts';
 import { WireWriter } from './wire-writer.ts';
 
 /** Estimates for the writer's first allocation. */
-const COMMAND_BYTES_GUESS = 96;
+const COMMAND_BYTES_GUESS = 112;
 const REPLY_BYTES_GUESS = 24;
 const ID_BYTES_MAX = 10;
+
+const WRITE_TOKEN: number = 250 << 3;
 
 /** A row of the table. That values fit is known from `$case`: both always come from the same message. */
 interface Row extends CommandRow<unknown, unknown> {
@@ -173,6 +175,7 @@ export function decodeBatchResponse(bytes: Uint8Array): BatchCommandsResponse {
     requestIds: [],
     transportLayerLoad: 0,
     healthFeedback: undefined,
+    writeToken: undefined,
   };
   try {
     const r = new WireReader(bytes);
@@ -188,6 +191,8 @@ export function decodeBatchResponse(bytes: Uint8Array): BatchCommandsResponse {
         message.transportLayerLoad = r.uint64Saturated();
       } else if (tag === S4) {
         message.healthFeedback = HealthFeedback.decode(r.bytes());
+      } else if (tag === WRITE_TOKEN) {
+        message.writeToken = r.uint64();
       } else {
         r.skip(tag);
       }
@@ -238,6 +243,7 @@ export function encodeBatchResponse(message: BatchCommandsResponse): Uint8Array 
     }
   }
   const w = new WireWriter(capacity);
+  w.presentNumber(WRITE_TOKEN, message.writeToken);
   if (message.healthFeedback !== undefined) {
     w.bytes(S4, HealthFeedback.encode(message.healthFeedback).finish());
   }

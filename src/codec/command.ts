@@ -158,4 +158,6 @@ export interface WriteStamp extends Stamp {
   readonly timestamps?: readonly bigint[];
   /** No reader needs the values that the plain requests replace. */
   readonly dropsOldValues?: boolean;
+  /** The id of each request, or 0 if it has none. It is absent if no request has one. */
+  readonly ids?: readonly number[] | undefined;
 }

@@ -46,7 +46,7 @@ export function toWireRegionError(error: RegionError): WireError {
         serverIsBusy: { reason: error.reason, backoffMs: error.backoffMs, estimatedWaitMs: 0, appliedIndex: 0 },
       };
     case 'stale-command':
-      return { message, staleCommand: {} };
+      return { message, staleCommand: error.writeToken === undefined ? {} : { writeToken: error.writeToken } };
     case 'store-not-match':
       return {
         message,
@@ -118,7 +118,8 @@ export function fromWireRegionError(error: WireError): RegionError {
     return { type: 'server-is-busy', reason, backoffMs: safeNumber(backoffMs, 'backoff_ms') };
   }
   if (error.staleCommand !== undefined) {
-    return { type: 'stale-command' };
+    const { writeToken } = error.staleCommand;
+    return writeToken === undefined ? { type: 'stale-command' } : { type: 'stale-command', writeToken };
   }
   if (error.storeNotMatch !== undefined) {
     const { requestStoreId, actualStoreId } = error.storeNotMatch;

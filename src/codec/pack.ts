@@ -60,6 +60,14 @@ export class PackWriter {
     return this.#wide(FLOAT_64);
   }
 
+  numbers(values: readonly number[]): this {
+    this.list(values.length);
+    for (const value of values) {
+      this.number(value);
+    }
+    return this;
+  }
+
   bigint(value: bigint): this {
     wide.setBigUint64(0, value);
     return this.#wide(value < INT_64_END ? INT_64 : UINT_64);

@@ -15,6 +15,7 @@ export const VERSION_TS = 2;
 export const KIND_WRITE = 0;
 export const OP_PUT = 0;
 
+/** One more follows if the requests have ids. */
 const WRITE_FIELDS = 7;
 const PUT_FIELDS = 3;
 /** Room for all numbers of a record. */
@@ -53,27 +54,30 @@ export function encodePlainPuts({ epoch, ops, stamp }: WriteCommand): Uint8Array
   if (stamp === undefined || stamp.timestamps !== undefined || !ops.every(isPlainPut)) {
     return undefined;
   }
-  const { nowMs, requests } = stamp;
+  const { nowMs, requests, ids } = stamp;
   const bytes = ops.reduce((sum, { key, value }) => sum + PUT_BYTES + key.length + value.length, NUMBERS_BYTES);
-  const w = writer.begin(bytes + requests.length * FIELD_BYTES_MAX);
-  w.list(WRITE_FIELDS).number(VERSION_TS).number(KIND_WRITE).number(epoch.confVer).number(epoch.version);
+  const w = writer.begin(bytes + 2 * requests.length * FIELD_BYTES_MAX);
+  w.list(ids === undefined ? WRITE_FIELDS : WRITE_FIELDS + 1);
+  w.number(VERSION_TS).number(KIND_WRITE).number(epoch.confVer).number(epoch.version);
   w.list(ops.length);
   for (const { key, value } of ops) {
     w.list(PUT_FIELDS).number(OP_PUT).bytes(key).bytes(value);
   }
   w.number(nowMs);
   if (requests.length === 1) {
-    return w.nil().end();
+    w.nil();
+  } else {
+    w.numbers(requests);
   }
-  w.list(requests.length);
-  requests.forEach((count) => w.number(count));
-  return w.end();
+  return (ids === undefined ? w : w.numbers(ids)).end();
 }
 
 /** Keys and values are views. Undefined for anything else, damaged bytes included. */
 export function decodePlainPuts(bytes: Uint8Array): WriteCommand | undefined {
   const r = new PackReader(bytes);
-  if (r.list() !== WRITE_FIELDS || r.number() !== VERSION_TS || r.number() !== KIND_WRITE) {
+  const fields = r.list();
+  const hasIds = fields === WRITE_FIELDS + 1;
+  if ((fields !== WRITE_FIELDS && !hasIds) || r.number() !== VERSION_TS || r.number() !== KIND_WRITE) {
     return undefined;
   }
   const epoch = { confVer: r.number(), version: r.number() };
@@ -86,7 +90,10 @@ export function decodePlainPuts(bytes: Uint8Array): WriteCommand | undefined {
   }
   const nowMs = r.number();
   const requests = r.takeNil() ? [ops.length] : r.numbers();
-  return r.isWhole && requests.reduce((sum, count) => sum + count, 0) === ops.length
-    ? { type: 'write', epoch, ops, stamp: { nowMs, requests } }
+  const ids = hasIds ? r.numbers() : undefined;
+  const isConsistent =
+    requests.reduce((sum, count) => sum + count, 0) === ops.length && (ids ?? requests).length === requests.length;
+  return r.isWhole && isConsistent
+    ? { type: 'write', epoch, ops, stamp: ids === undefined ? { nowMs, requests } : { nowMs, requests, ids } }
     : undefined;
 }

@@ -684,14 +684,15 @@ export function encodeRaftCommand(command: RaftCommand): Uint8Array {
   const unit = stamp === undefined ? SECONDS : MILLISECONDS;
   const fields = [KIND_WRITE, epoch.confVer, epoch.version, command.ops.map((op) => packOp(op, unit))];
   if (command.stamp?.timestamps !== undefined) {
-    const { nowMs, timestamps, dropsOldValues } = command.stamp;
-    const flags = dropsOldValues === true ? [true] : [];
-    return encodeRecord(VERSION_VERSIONED_WRITE, [...fields, nowMs, packRequests(command.stamp), timestamps, ...flags]);
+    const { nowMs, timestamps, dropsOldValues = false, ids } = command.stamp;
+    const last = ids === undefined ? (dropsOldValues ? [true] : []) : [dropsOldValues, ids];
+    return encodeRecord(VERSION_VERSIONED_WRITE, [...fields, nowMs, packRequests(command.stamp), timestamps, ...last]);
   }
-  return encodeRecord(
-    version,
-    command.stamp === undefined ? fields : [...fields, command.stamp.nowMs, packRequests(command.stamp)],
-  );
+  if (command.stamp === undefined) {
+    return encodeRecord(version, fields);
+  }
+  const { nowMs, ids } = command.stamp;
+  return encodeRecord(version, [...fields, nowMs, packRequests(command.stamp), ...(ids === undefined ? [] : [ids])]);
 }
 
 /** Whether the command cannot be said in format 1. */
@@ -712,8 +713,20 @@ function unpackRequests(value: unknown, ops: number): readonly number[] {
   return requests;
 }
 
+function unpackIds(value: unknown, requests: number): Pick<WriteStamp, 'ids'> {
+  if (!Array.isArray(value)) {
+    return {};
+  }
+  if (value.length !== requests) {
+    throw new RecordError(`a command has ${requests} requests and ${value.length} ids`);
+  }
+  return { ids: value.map((id) => fieldInt(id, 'id of a write')) };
+}
+
 function unpackStamp(version: number, f: readonly unknown[], ops: number): WriteStamp {
-  const stamp = { nowMs: fieldInt(f[4], 'time'), requests: unpackRequests(f[5], ops) };
+  const requests = unpackRequests(f[5], ops);
+  const ids = unpackIds(version < VERSION_VERSIONED_WRITE ? f[6] : f[8], requests.length);
+  const stamp = { nowMs: fieldInt(f[4], 'time'), requests, ...ids };
   if (version < VERSION_VERSIONED_WRITE) {
     return stamp;
   }

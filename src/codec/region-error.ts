@@ -23,8 +23,8 @@ export type RegionError =
   | { readonly type: 'epoch-not-match'; readonly currentRegions: readonly Region[] }
   /** Only for sustained overload: some clients back off for seconds or give up. */
   | { readonly type: 'server-is-busy'; readonly reason: string; readonly backoffMs: number }
-  /** The proposal lost its place in the log to a change of leadership. */
-  | { readonly type: 'stale-command' }
+  /** The proposal lost its place in the log to a change of leadership. With `writeToken`, the write was older than the leader's term. */
+  | { readonly type: 'stale-command'; readonly writeToken?: number }
   | { readonly type: 'store-not-match'; readonly requestStoreId: StoreId; readonly actualStoreId: StoreId }
   | { readonly type: 'raft-entry-too-large'; readonly regionId: RegionId; readonly entrySizeBytes: number }
   | { readonly type: 'read-index-not-ready'; readonly regionId: RegionId; readonly reason: string }

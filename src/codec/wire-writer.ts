@@ -89,6 +89,14 @@ export class WireWriter {
     }
   }
 
+  /** Writes a field that is declared `optional`, which may also be 0. */
+  presentNumber(tag: number, value: number | undefined): void {
+    if (value !== undefined) {
+      this.number(value);
+      this.#uint32(tag);
+    }
+  }
+
   /** Any 64-bit number as decimal text; nothing if 0. */
   optionalDecimal(tag: number, text: string): void {
     if (text !== '0') {

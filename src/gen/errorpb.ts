@@ -49,6 +49,8 @@ export interface ServerIsBusy {
 }
 
 export interface StaleCommand {
+  /** braid's own field: the write had an outdated token, and may be sent again immediately with this one. */
+  writeToken?: number | undefined;
 }
 
 export interface RaftEntryTooLarge {
@@ -547,11 +549,14 @@ export const ServerIsBusy: MessageFns<ServerIsBusy> = {
 };
 
 function createBaseStaleCommand(): StaleCommand {
-  return {};
+  return { writeToken: undefined };
 }
 
 export const StaleCommand: MessageFns<StaleCommand> = {
-  encode(_: StaleCommand, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+  encode(message: StaleCommand, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.writeToken !== undefined) {
+      writer.uint32(2000).uint64(message.writeToken);
+    }
     return writer;
   },
 
@@ -568,6 +573,14 @@ export const StaleCommand: MessageFns<StaleCommand> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 250: {
+            if (tag !== 2000) {
+              break;
+            }
+
+            message.writeToken = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;

@@ -179,6 +179,12 @@ export interface Context {
   keyspaceId: number;
   /** 0 or ours. */
   clusterId: string;
+  /** braid's own fields. A write with an id can be looked up later: see braid.data.v1.WriteOutcomeRequest. */
+  writeId?:
+    | number
+    | undefined;
+  /** The newest token that the client has from this store. */
+  writeToken?: number | undefined;
 }
 
 /** Error of one key. Only texts are used by the raw API. */
@@ -855,6 +861,8 @@ function createBaseContext(): Context {
     busyThresholdMs: 0,
     keyspaceId: 0,
     clusterId: "0",
+    writeId: undefined,
+    writeToken: undefined,
   };
 }
 
@@ -901,6 +909,12 @@ export const Context: MessageFns<Context> = {
     }
     if (message.clusterId !== "0") {
       writer.uint32(280).uint64(message.clusterId);
+    }
+    if (message.writeId !== undefined) {
+      writer.uint32(2000).uint64(message.writeId);
+    }
+    if (message.writeToken !== undefined) {
+      writer.uint32(2008).uint64(message.writeToken);
     }
     return writer;
   },
@@ -1028,6 +1042,22 @@ export const Context: MessageFns<Context> = {
             }
 
             message.clusterId = reader.uint64().toString();
+            continue;
+          }
+          case 250: {
+            if (tag !== 2000) {
+              break;
+            }
+
+            message.writeId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 251: {
+            if (tag !== 2008) {
+              break;
+            }
+
+            message.writeToken = longToNumber(reader.uint64());
             continue;
           }
         }

@@ -11,6 +11,8 @@ import {
   GetRequest as GetRequest1,
   LockReply,
   LockRequest,
+  WriteOutcomeReply,
+  WriteOutcomeRequest,
   WriteReply,
   WriteRequest,
 } from "./braid/data/v1/data.ts";
@@ -119,7 +121,8 @@ export interface BatchCommandsRequest_Request {
     | { $case: "Empty"; value: BatchCommandsEmptyRequest }
     | //
     /** braid's own commands, far from the numbers that TiKV uses. */
-    { $case: "BraidCount"; value: CountRequest }
+    { $case: "BraidWriteOutcome"; value: WriteOutcomeRequest }
+    | { $case: "BraidCount"; value: CountRequest }
     | { $case: "RawCompareAndSwap"; value: RawCASRequest }
     | { $case: "BraidTxn"; value: Call }
     | { $case: "BraidWrite"; value: WriteRequest }
@@ -158,7 +161,11 @@ export interface BatchCommandsResponse {
   responses: BatchCommandsResponse_Response[];
   requestIds: number[];
   transportLayerLoad: number;
-  healthFeedback?: HealthFeedback | undefined;
+  healthFeedback?:
+    | HealthFeedback
+    | undefined;
+  /** braid's own field, sent whenever the store's token has changed: see braid.data.v1.WriteOutcomeRequest. */
+  writeToken?: number | undefined;
 }
 
 export interface BatchCommandsResponse_Response {
@@ -175,6 +182,7 @@ export interface BatchCommandsResponse_Response {
     | { $case: "RawCoprocessor"; value: RawCoprocessorResponse }
     | { $case: "GetHealthFeedback"; value: GetHealthFeedbackResponse }
     | { $case: "Empty"; value: BatchCommandsEmptyResponse }
+    | { $case: "BraidWriteOutcome"; value: WriteOutcomeReply }
     | { $case: "BraidCount"; value: CountReply }
     | { $case: "RawCompareAndSwap"; value: RawCASResponse }
     | { $case: "BraidTxn"; value: Reply }
@@ -425,6 +433,9 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
       case "Empty":
         BatchCommandsEmptyRequest.encode(message.cmd.value, writer.uint32(2042).fork()).join();
         break;
+      case "BraidWriteOutcome":
+        WriteOutcomeRequest.encode(message.cmd.value, writer.uint32(1978).fork()).join();
+        break;
       case "BraidCount":
         CountRequest.encode(message.cmd.value, writer.uint32(1986).fork()).join();
         break;
@@ -629,6 +640,14 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
             }
 
             message.cmd = { $case: "Empty", value: BatchCommandsEmptyRequest.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 247: {
+            if (tag !== 1978) {
+              break;
+            }
+
+            message.cmd = { $case: "BraidWriteOutcome", value: WriteOutcomeRequest.decode(reader, reader.uint32()) };
             continue;
           }
           case 248: {
@@ -891,7 +910,7 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
 };
 
 function createBaseBatchCommandsResponse(): BatchCommandsResponse {
-  return { responses: [], requestIds: [], transportLayerLoad: 0, healthFeedback: undefined };
+  return { responses: [], requestIds: [], transportLayerLoad: 0, healthFeedback: undefined, writeToken: undefined };
 }
 
 export const BatchCommandsResponse: MessageFns<BatchCommandsResponse> = {
@@ -911,6 +930,9 @@ export const BatchCommandsResponse: MessageFns<BatchCommandsResponse> = {
     }
     if (message.healthFeedback !== undefined) {
       HealthFeedback.encode(message.healthFeedback, writer.uint32(34).fork()).join();
+    }
+    if (message.writeToken !== undefined) {
+      writer.uint32(2000).uint64(message.writeToken);
     }
     return writer;
   },
@@ -970,6 +992,14 @@ export const BatchCommandsResponse: MessageFns<BatchCommandsResponse> = {
             message.healthFeedback = HealthFeedback.decode(reader, reader.uint32());
             continue;
           }
+          case 250: {
+            if (tag !== 2000) {
+              break;
+            }
+
+            message.writeToken = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1025,6 +1055,9 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
         break;
       case "Empty":
         BatchCommandsEmptyResponse.encode(message.cmd.value, writer.uint32(2042).fork()).join();
+        break;
+      case "BraidWriteOutcome":
+        WriteOutcomeReply.encode(message.cmd.value, writer.uint32(1978).fork()).join();
         break;
       case "BraidCount":
         CountReply.encode(message.cmd.value, writer.uint32(1986).fork()).join();
@@ -1230,6 +1263,14 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
             }
 
             message.cmd = { $case: "Empty", value: BatchCommandsEmptyResponse.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 247: {
+            if (tag !== 1978) {
+              break;
+            }
+
+            message.cmd = { $case: "BraidWriteOutcome", value: WriteOutcomeReply.decode(reader, reader.uint32()) };
             continue;
           }
           case 248: {

@@ -16,6 +16,7 @@ import type { RegionError } from '../codec/region-error.ts';
 import { CorruptionError, type EngineSnapshot, ReadRefusedError } from '../env/engine.ts';
 import type { Region } from '../meta/region.ts';
 import { revisionMs } from '../meta/revision.ts';
+import type { StoreContext } from '../region/context.ts';
 import type { OpResult, RequestHeader } from '../region/messages.ts';
 import { isRefusedWithoutPd } from '../region/txn/release.ts';
 import { CLOCK_MARGIN_MS } from '../region/txn/write-time.ts';
@@ -30,7 +31,7 @@ import type { TxnStore } from './txn/txn-backend.ts';
 import { regionId } from '../base/ids.ts';
 
 /** The part of the store that reads and writes need. */
-export interface KvBackend extends TxnStore {
+export interface KvBackend extends TxnStore, Partial<Pick<StoreContext, 'writeTokens' | 'recentWrites'>> {
   /** Returns the regions of this store that overlap the range. */
   regionsIn?(range: KeyRange): Iterable<Region>;
 }

@@ -30,6 +30,8 @@ import type { EndingView } from './ending/state.ts';
 import type { ReplicaStorage } from './log/storage.ts';
 import type { LockWaits } from './txn/lock-waits.ts';
 import type { TxnServices } from './txn/services.ts';
+import type { RecentWrites } from './write/recent-writes.ts';
+import type { WriteTokens } from './write/write-tokens.ts';
 import type { WriteBuffer } from '../storage/values.ts';
 
 /** A replica, as far as whoever takes its place has to know it. */
@@ -175,6 +177,8 @@ export interface StoreContext {
   readonly pd: PdClient;
   readonly txn: TxnServices;
   readonly locks: LockWaits;
+  readonly writeTokens: WriteTokens;
+  readonly recentWrites: RecentWrites;
   readonly workers: Workers;
   readonly snapshots: SnapshotRegistry;
   /** Writes a batch in order with all other writes of the store; `done` runs when it is durable. A failed write stops the process. */

@@ -37,6 +37,9 @@ export interface RequestHeader {
   readonly term: number;
   /** Monotonic time (clock.monoMs) after which the request must not start any more. */
   readonly deadlineMonoMs: number;
+  /** The id and the token of a write whose client may ask for its outcome later. See `write/write-tokens.ts`. */
+  readonly writeId?: number | undefined;
+  readonly writeToken?: number | undefined;
 }
 
 /** Result of one WriteOp. */
@@ -109,6 +112,8 @@ export interface ReadRequest {
   readonly isTransactional?: boolean;
   /** The leader sets this when the writes that were queued before the read are settled. */
   readonly hasWaited?: boolean;
+  /** The answer only says that the leader has applied everything that it had accepted. It does not confirm the leadership. */
+  readonly awaitsLog?: boolean;
   /** Called exactly once. */
   readonly respond: (outcome: ReadOutcome) => void;
 }

@@ -98,6 +98,8 @@ export class Replica {
   lostLeadAtMs: number | undefined;
   /** The monotonic time at which it last became the leader, in whole milliseconds. */
   electedAtMs = 0;
+  /** The first write token of its present term as the leader. */
+  electionToken = 0;
   /** From the first one on. */
   transfers: LeadTransfers | undefined;
   readonly contacts: Contacts = new Contacts();

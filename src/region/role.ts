@@ -10,6 +10,7 @@ import { noteUse } from './txn/use.ts';
 export function onBecomeLeader(replica: Replica): void {
   replica.log.info({ term: replica.node.term, region: replica.regionId }, 'became leader');
   replica.electedAtMs = Math.floor(replica.ctx.clock.monoMs());
+  replica.electionToken = replica.ctx.writeTokens.advance();
   replica.epochChecker?.reset(replica.node.term);
   replica.lease.suspect(replica.ctx.leaseClock.nowMs());
   onLeadChanged(replica);

@@ -357,7 +357,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     const services = new ServiceBuilder();
     tikv.addTo(services);
     served.streams.addTo(services);
-    health.addTo(services);
+    health.addTo(services, () => served.calls.writeToken());
     addProcessService(
       services,
       processFacts('store', { version: options.version ?? '', config, origins: options.origins }),

@@ -76,6 +76,8 @@ import type { StoreProbes } from './store-probes.ts';
 import type { LoadWatch, ScannedRow } from '../region/split/load-watch.ts';
 import type { FirstTurns } from './periodic-work.ts';
 import { stopOnReadFailure } from '../region/jobs/engine-failure.ts';
+import { RecentWrites } from '../region/write/recent-writes.ts';
+import { WriteTokens } from '../region/write/write-tokens.ts';
 import { WriteCharger } from '../region/write/charge.ts';
 
 export type { RegionStatus } from './region-status.ts';
@@ -133,6 +135,8 @@ export class RaftStore {
   readonly cluster: ClusterView;
   readonly txn: TxnServices;
   readonly locks: LockWaits;
+  readonly writeTokens: WriteTokens;
+  readonly recentWrites: RecentWrites;
 
   private constructor(options: RaftStoreOptions) {
     const { env, config, storeId, engine, transport, pd } = options;
@@ -159,6 +163,8 @@ export class RaftStore {
     });
     const biased = biasedTransport(transport, env.failpoints);
     const rng = env.rng.fork(`store-${storeId}`);
+    this.writeTokens = new WriteTokens(rng.fork('write-tokens'), env.clock.monoMs());
+    this.recentWrites = new RecentWrites(env.clock);
     const leaseClock = new LeaseClock(env.clock);
     const liveness = new StoreLiveness({
       storeId,
@@ -226,6 +232,8 @@ export class RaftStore {
       pd,
       txn: this.txn,
       locks: this.locks,
+      writeTokens: this.writeTokens,
+      recentWrites: this.recentWrites,
       workers: this.#workers,
       snapshots: this.#workers.snapshots,
       write: (batch, done) => this.#writer.write(batch, done),

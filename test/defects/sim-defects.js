@@ -11,6 +11,7 @@
  */
 import { BACKUP_DEFECTS } from './backup-defects.js';
 import { FAST_PATH_DEFECTS } from './fast-path-defects.js';
+import { LOST_WRITE_DEFECTS } from './lost-write-defects.js';
 import { GROUP_DEFECTS } from './group-defects.js';
 import { HISTORY_DEFECTS } from './history-defects.js';
 import { JEPSEN_DEFECTS } from './jepsen-defects.js';
@@ -547,9 +548,8 @@ const LIST = [
     room: 'client',
     profile: 'full',
     file: 'src/client/core/request-router.ts',
-    find: '    } else if (!call.isRepeatable) {\n      this.#fail(\n        call,\n        new UndeterminedResultError(\n          `${call.describe()} was sent',
-    replace:
-      '    } else if (!call.isRepeatable && call.dueMs < 0) {\n      this.#fail(\n        call,\n        new UndeterminedResultError(\n          `${call.describe()} was sent',
+    find: '    } else if (!call.isRepeatable) {\n      this.#recover(',
+    replace: '    } else if (!call.isRepeatable && call.dueMs < 0) {\n      this.#recover(',
   },
   {
     name: 'scan-skips-at-region-borders',
@@ -777,6 +777,7 @@ export const DEFECTS = [
   ...LOCK_DEFECTS,
   ...SWARM_DEFECTS,
   ...BACKUP_DEFECTS,
+  ...LOST_WRITE_DEFECTS,
 ].map(({ name, room, profile, test, edits, file, find, replace }) => ({
   name,
   room,

@@ -84,4 +84,9 @@ export const METHOD_NEEDS: ReadonlyMap<string, Need> = new Map(
 );
 
 /** The commands of the batch stream that have no method. The need of `BraidTxn` is that of the request in it. */
-export const COMMAND_NEEDS: Readonly<Record<string, Need>> = { Empty: 'open', BraidCount: 'read', BraidLock: 'write' };
+export const COMMAND_NEEDS: Readonly<Record<string, Need>> = {
+  Empty: 'open',
+  BraidCount: 'read',
+  BraidWriteOutcome: 'write',
+  BraidLock: 'write',
+};

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { inspect } from 'node:util';
 import { utf8 } from '../../src/base/bytes.ts';
 import type { Channel } from '../../src/env/net.ts';
-import { CountRequest, LockRequest, WriteOp } from '../../src/gen/braid/data/v1/data.ts';
+import { CountRequest, LockRequest, WriteOutcomeRequest, WriteOp } from '../../src/gen/braid/data/v1/data.ts';
 import { KvPair, Mutation } from '../../src/gen/kvrpcpb.ts';
 import { openStream } from '../../src/rpc/call.ts';
 import type { Method } from '../../src/rpc/method.ts';
@@ -58,5 +58,6 @@ export const BATCHED: string = readFileSync(new URL('../../proto/tikvpb.proto', 
 export const REQUESTS: Record<string, unknown> = {
   BraidCount: CountRequest,
   BraidLock: LockRequest,
+  BraidWriteOutcome: WriteOutcomeRequest,
   DataScan: dataMethods.scan.request,
 };

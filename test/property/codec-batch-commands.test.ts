@@ -49,6 +49,8 @@ const context: fc.Arbitrary<Context | undefined> = fc.option(
     busyThresholdMs: uint32,
     keyspaceId: uint32,
     clusterId: uint64.map(String),
+    writeId: fc.option(safeInt, { nil: undefined }),
+    writeToken: fc.option(safeInt, { nil: undefined }),
   }),
   { nil: undefined },
 );
@@ -160,6 +162,7 @@ const response: fc.Arbitrary<BatchCommandsResponse> = fc.record({
   requestIds: fc.array(safeInt, { maxLength: 5 }),
   transportLayerLoad: safeInt,
   healthFeedback: fc.option(healthFeedback, { nil: undefined }),
+  writeToken: fc.option(safeInt, { nil: undefined }),
 });
 
 const hex = (message: Uint8Array): string => Buffer.from(message).toString('hex');

@@ -50,6 +50,25 @@ test('puts have the same bytes, and are read back', () => {
   }
 });
 
+test('the ids of requests have the same bytes, and are read back in all formats', () => {
+  fc.assert(
+    fc.property(fc.array(number, { minLength: 2, maxLength: 20 }), fc.boolean(), (ids, dropsOldValues) => {
+      const pairs = ids.map((): [Uint8Array, Uint8Array] => [Uint8Array.of(1), Uint8Array.of(2)]);
+      const puts = putsOf(pairs, 1, 5, false);
+      const stamp = { ...puts.stamp!, ids };
+      const bytes = encodePlainPuts({ ...puts, stamp }) as Uint8Array;
+      expectRecord(bytes, 2, [0, 3, 1, pairs.map((pair) => [0, ...pair]), 5, stamp.requests, ids]);
+      const deletes = encodeRaftCommand({ ...puts, stamp, ops: pairs.map(([key]) => ({ type: 'delete', key })) });
+      const versioned = encodeRaftCommand({
+        ...puts,
+        stamp: { ...stamp, timestamps: ids.map(BigInt), dropsOldValues },
+      });
+      const read = [decodePlainPuts(bytes), ...[bytes, deletes, versioned].map((each) => decodeRaftCommand(each))];
+      expect(read).toMatchObject(read.map(() => ({ stamp: { ids } })));
+    }),
+  );
+});
+
 test('entries and states have the same bytes', () => {
   const ts = fc.oneof(fc.constant(0n), fc.bigInt(0n, 2n ** 64n - 1n));
   const numbers = fc.tuple(number, number, number, number, number, number);

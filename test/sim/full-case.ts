@@ -108,6 +108,8 @@ export interface FullConfig extends SimConfig {
   /** Where the nemesis splits regions, if the clients are not those of `full-clients.ts`. */
   readonly splitPoints?: readonly string[];
   readonly transactions?: TxnConfig;
+  /** Whether stores redirect the SDK's calls like those of other clients. Its writes then have no ids. Default: on odd seeds. */
+  readonly redirectsSdk?: boolean;
   /** Default: 1. */
   readonly pdMembers?: 1 | 3;
   readonly swarm?: SwarmConfig;
@@ -117,7 +119,7 @@ export interface FullConfig extends SimConfig {
 
 export interface FullCase {
   readonly seed: number;
-  readonly profile: FullProfile | 'transactions' | 'locks' | 'backup' | 'archive' | 'swarm';
+  readonly profile: FullProfile | 'transactions' | 'locks' | 'backup' | 'archive' | 'lost-writes' | 'swarm';
   readonly config: FullConfig;
   readonly schedule: readonly FullAction[];
 }

@@ -185,7 +185,7 @@ export class FullCluster {
   constructor(seed: number, config: FullConfig) {
     this.config = config;
     this.#oldMail = new OldMailbox(config.oldMail);
-    this.#servesSelfRouting = seed % 2 === 1;
+    this.#servesSelfRouting = config.redirectsSdk ?? seed % 2 === 1;
     this.#levelAtMs = config.levelAtMs ?? levelAtMs(seed, config.durationMs);
     this.rng = createRng(seed).fork('full');
     this.#mailRng = this.rng.fork('old-mail');
@@ -680,7 +680,7 @@ export class FullCluster {
     tikv.addTo(services);
     new StoreStreams(served, calls).addTo(services);
     const health = new HealthService();
-    health.addTo(services);
+    health.addTo(services, () => calls.writeToken());
     addPeerService(services, {
       env,
       self: identity,

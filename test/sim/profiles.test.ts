@@ -41,6 +41,7 @@ const RUNS: readonly (readonly [profile: string, seeds: number])[] = [
   ['locks', 8],
   ['backup', 12],
   ['archive', 12],
+  ['lost-writes', 12],
 ];
 
 /** Points that no history can pass, and why. */

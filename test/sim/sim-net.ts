@@ -116,6 +116,13 @@ export class SimNetwork {
     return false;
   }
 
+  /** The connections that one host has open to another carry nothing more, as after a NAT has forgotten them. New ones work. */
+  silence(client: string, server: string): void {
+    for (const connection of this.#connections) {
+      connection.isSilent ||= connection.client.name === client && connection.port?.host.name === server;
+    }
+  }
+
   /** Returns the line from one host to another. Its delay is added to that of `config`. */
   line(from: string, to: string): Line {
     const line = this.#lines.get(`${from} ${to}`) ?? new Line();
@@ -243,7 +250,7 @@ class Pipe {
       const isBlocked =
         server !== undefined &&
         (this.#toServer ? network.isBlocked(connection.client, server) : network.isBlocked(server, connection.client));
-      if (isBlocked) {
+      if (isBlocked || connection.isSilent) {
         if (nowMs - head.sentMs > GIVE_UP_MS) {
           connection.breakBoth('keep-alive timed out');
           return;
@@ -271,6 +278,7 @@ class Connection {
   /** Set once the other side answered to the connection. */
   port: BoundPort | undefined;
   isOpen = true;
+  isSilent = false;
   readonly #up: Pipe;
   readonly #down: Pipe;
   readonly clientEnds: Set<End> = new Set();

@@ -14,6 +14,7 @@ import { drawArchiveCase, runArchives } from './transactions/archives.ts';
 import { drawBackupCase, runBackups } from './transactions/backups.ts';
 import { drawTxnCase } from './transactions/case.ts';
 import { drawLockCase, runLocks } from './transactions/locks.ts';
+import { drawLostWritesCase, runLostWrites } from './transactions/lost-writes.ts';
 import { runTransactions } from './transactions/world.ts';
 
 export type AnyProfile = ProfileName | PdProfile | GroupProfile | FullCase['profile'];
@@ -28,6 +29,7 @@ export const ALL_PROFILES: readonly AnyProfile[] = [
   'locks',
   'backup',
   'archive',
+  'lost-writes',
   'swarm',
 ];
 
@@ -43,12 +45,14 @@ export const draw = (profile: Exclude<AnyProfile, 'sweep'>, seed: number): World
   profile === 'locks' ||
   profile === 'backup' ||
   profile === 'archive' ||
+  profile === 'lost-writes' ||
   profile === 'swarm'
     ? {
         transactions: drawTxnCase,
         locks: drawLockCase,
         backup: drawBackupCase,
         archive: drawArchiveCase,
+        'lost-writes': drawLostWritesCase,
         swarm: drawSwarmCase,
       }[profile](seed)
     : isGroup(profile)
@@ -70,9 +74,14 @@ export function runCase(simCase: WorldCase, options: { readonly trace?: boolean 
     const { profile } = simCase;
     const run = isFull(profile)
       ? runFull
-      : { transactions: runTransactions, locks: runLocks, backup: runBackups, archive: runArchives, swarm: runSwarm }[
-          profile
-        ];
+      : {
+          transactions: runTransactions,
+          locks: runLocks,
+          backup: runBackups,
+          archive: runArchives,
+          'lost-writes': runLostWrites,
+          swarm: runSwarm,
+        }[profile];
     return run(simCase, options);
   }
   return runLite(simCase, options);

@@ -45,6 +45,8 @@ import { StoreMeta } from '../../src/region/region-map.ts';
 import { createWorkers, type StoreWorkers } from '../../src/store/jobs/workers.ts';
 import { createMemoryEngineFactory } from '../sim/memory/memory-engine.ts';
 import { drainMicrotasks, ManualClock } from './manual-clock.ts';
+import { RecentWrites } from '../../src/region/write/recent-writes.ts';
+import { WriteTokens } from '../../src/region/write/write-tokens.ts';
 import { LockWaits } from '../../src/region/txn/lock-waits.ts';
 import { NO_TXN_SERVICES } from '../../src/region/txn/services.ts';
 
@@ -248,6 +250,8 @@ export class StoreHarness implements Router {
       },
       txn: NO_TXN_SERVICES,
       locks: new LockWaits(clock, NO_TXN_SERVICES.resolver),
+      writeTokens: new WriteTokens(createRng(5), 0),
+      recentWrites: new RecentWrites(clock),
       workers: this.workers,
       snapshots: this.workers.snapshots,
       write: (batch, done) => {

@@ -2,16 +2,20 @@
  * Everything that the router and the connections know about a kind of call. A new call is one more value of {@link CallKind},
  * and needs no change in this folder. The kinds are in `kv/raw-calls.ts`, `kv/data-calls.ts` and `watch/history-calls.ts`.
  */
+import type { StoreId } from '../../base/ids.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import type { RegionError } from '../../codec/region-error.ts';
 import type { Clock } from '../../env/clock.ts';
 import type { Channel } from '../../env/net.ts';
 import type { ReplyOf, RequestOf } from '../../rpc/method.ts';
+import type { WriteOutcomeReply } from '../../rpc/services/data.ts';
 import type { tikvMethods } from '../../rpc/services/tikv.ts';
 
 export type WireContext = NonNullable<RequestOf<typeof tikvMethods.rawGet>['context']>;
 export type BatchRequest = NonNullable<RequestOf<typeof tikvMethods.batchCommands>['requests'][number]['cmd']>;
 export type BatchReply = NonNullable<ReplyOf<typeof tikvMethods.batchCommands>['responses'][number]['cmd']>;
+
+export type AppliedWrite = NonNullable<WriteOutcomeReply['applied']>;
 
 export type Failure =
   | { readonly type: 'refused'; readonly error: RegionError }
@@ -72,6 +76,15 @@ export interface CallKind<Args = unknown, Answer = unknown> {
   onRetry?(args: Args, cause: unknown): void;
   /** Marks a write that may be repeated without harm. It is called when an attempt may have been executed without an answer. */
   onLost?(args: Args): void;
+  /**
+   * Makes a write carry an id, so that its outcome can be found after a lost answer (`lost-write.ts`). It builds the answer from what a
+   * store remembers, and returns undefined if that is not enough.
+   */
+  recover?(args: Args, write: AppliedWrite, regionRange: KeyRange): Reply<Answer> | undefined;
+  /** `recover` needs the value that the first condition has matched. */
+  readonly needsPrevious?: boolean;
+  /** If true, a follower read does not go to this store. */
+  avoids?(args: Args, store: StoreId): boolean;
   /** What to do if a store does not know the call. */
   readonly unsupportedHint?: string;
   /** The bytes of the keys and values, for the size limits of messages. */

@@ -62,6 +62,10 @@ export class Call implements WheelItem {
   requestId = 0;
   /** The time at which the call was last sent, in ms on the monotonic clock. */
   sentMs = 0;
+  /** The id, the token and the wall clock time of the last attempt of a write. The id is undefined if the store takes none. */
+  writeId: number | undefined = undefined;
+  writeToken: number | undefined = undefined;
+  sentWallMs = 0;
   /** The number of attempts that ended in a refusal or a failure. */
   attempts = 0;
   /** The exponent of the next backoff delay. */
@@ -107,6 +111,11 @@ export class Call implements WheelItem {
     this.conn = undefined;
     this.backoffTimer = undefined;
     this.forgetSignal = undefined;
+  }
+
+  /** Whether the call can still end with its true result if the answer to its last attempt is given up. */
+  get isRecoverable(): boolean {
+    return this.isRepeatable || this.writeId !== undefined;
   }
 
   /** Describes the call for error messages. */

@@ -2,10 +2,10 @@
  * Routes each call to its region and retries it until a store answers or the deadline passes. The router is responsible for
  * routing, for handling every region error (by the wire-protocol rules of errorpb.Error) and for the lifecycle of calls. It keeps
  * two main rules: a call ends exactly once, no later than its deadline, and a write whose outcome is unknown is never sent again
- * unless its kind says that this is harmless.
+ * unless its kind says that this is harmless. `lost-write.ts` finds the outcome of a write that got no answer.
  *
  *   start ─► routing ─► connecting/queued ─► in-flight ─► answered
- *              ▲                 │ unsent        │ refused, or lost and not a write
+ *              ▲                 │ unsent        │ refused, lost and not a write, or proven not applied
  *              └──── backoff ◄───┴───────────────┘
  */
 import { onAbort } from '../../base/abort.ts';
@@ -47,6 +47,7 @@ import {
 } from './errors.ts';
 import { FailureQueue } from './failure-queue.ts';
 import { Locator } from './locator.ts';
+import { findOutcome } from './lost-write.ts';
 import type { PdClient } from './pd-client.ts';
 import type { CachedRegion, RegionCache } from './region-cache.ts';
 import type { ClientEnv, StoreConnOwner } from './store-conn.ts';
@@ -166,6 +167,10 @@ export class RequestRouter implements StoreConnOwner {
       this.#failures.add(() => call.onError(error));
       return;
     }
+    this.#begin(call);
+  }
+
+  #begin(call: Call): void {
     this.#active++;
     this.#writes += call.isWrite && !call.isKeepAlive ? 1 : 0;
     this.#keepAlives += call.isKeepAlive ? 1 : 0;
@@ -282,7 +287,11 @@ export class RequestRouter implements StoreConnOwner {
 
   #chooseFollower(entry: CachedRegion, call: Call): Peer | undefined {
     const followers = entry.region.peers.filter(
-      (peer) => peer !== entry.leader && isVoterRole(peer.role) && this.#poolOf(call).isAvailable(peer.storeId),
+      (peer) =>
+        peer !== entry.leader &&
+        isVoterRole(peer.role) &&
+        this.#poolOf(call).isAvailable(peer.storeId) &&
+        call.kind.avoids?.(call.args, peer.storeId) !== true,
     );
     // The reads of one message share a read index, so the reads of one turn go to the same follower.
     const shared = followers.find(({ storeId }) => this.#poolOf(call).conn(storeId).isAboutToSend);
@@ -395,18 +404,53 @@ export class RequestRouter implements StoreConnOwner {
     if (this.#closed !== undefined && cause === this.#closed) {
       this.#fail(call, this.#closedError(call, true));
     } else if (!call.isRepeatable) {
-      this.#fail(
-        call,
-        new UndeterminedResultError(
-          `${call.describe()} was sent to ${call.where()}, then the connection broke: ${briefOf(cause)}`,
-          {
-            cause,
-          },
-        ),
-      );
+      this.#recover(call, ` was sent to ${call.where()}, then the connection broke: ${briefOf(cause)}`, cause);
     } else {
       this.#retryAfterFailure(call, cause);
     }
+  }
+
+  /**
+   * Ends a write whose answer is lost with its true result, or sends it again. Meanwhile it stays in flight, but on no connection.
+   * @param loss continues the description of the call in an error
+   */
+  #recover(call: Call, loss: string, cause: unknown): void {
+    const entry = call.entry as CachedRegion;
+    const giveUp = (reason: string): void =>
+      this.#failLate(call, () => new UndeterminedResultError(`${call.describe()}${loss}${reason}`, { cause }));
+    if (call.writeId === undefined) {
+      this.#fail(call, new UndeterminedResultError(`${call.describe()}${loss}`, { cause }));
+      return;
+    }
+    entry.needsReload = true;
+    // The query has the same deadline and signal, and always reports.
+    this.#deadlines.remove(call);
+    findOutcome(
+      call,
+      this.#env.clock,
+      (query) => this.#begin(query),
+      (verdict) => {
+        if (call.phase === 'done') {
+          return;
+        }
+        const reply =
+          verdict.type === 'applied' ? call.kind.recover?.(call.args, verdict.write, entry.region.range) : undefined;
+        if (reply?.type === 'answer') {
+          this.#answer(call, entry, reply.answer);
+        } else if (verdict.type === 'applied') {
+          giveUp('; it was applied, but the stores have forgotten a part of its result');
+        } else if (verdict.type === 'not-applied') {
+          this.#deadlines.add(call, this.#env.clock.monoMs());
+          this.#retryNow(call, cause);
+        } else if (verdict.cause instanceof ClientClosedError) {
+          this.#fail(call, this.#closedError(call, true));
+        } else if (verdict.cause instanceof AbortError) {
+          this.#onAbort(call);
+        } else {
+          giveUp(`; ${briefOf(verdict.cause)}`);
+        }
+      },
+    );
   }
 
   #traceReply(call: Call, reply: Reply): void {
@@ -503,10 +547,15 @@ export class RequestRouter implements StoreConnOwner {
     }
     if (error.type === 'undetermined-result') {
       if (!call.isRepeatable) {
-        this.#fail(call, new UndeterminedResultError(`${call.describe()}: ${cause.message}`, { cause }));
+        this.#recover(call, `: ${cause.message}`, cause);
         return;
       }
       call.kind.onLost?.(call.args);
+    }
+    if (error.type === 'stale-command' && error.writeToken !== undefined) {
+      this.#poolOf(call).conn(peer.storeId).noteWriteToken(error.writeToken);
+      this.#retryNow(call, cause);
+      return;
     }
     if (error.type === 'maintenance' && isFinalFor(call, error.code)) {
       this.#fail(call, new MaintenanceError(error.code, `${call.describe()}: ${cause.message}`, { cause }));

@@ -19,6 +19,7 @@ import { NO_ITEMS } from '../../base/short-list.ts';
 import { sleep, type TimerId } from '../../env/clock.ts';
 import type { Env } from '../../env/env.ts';
 import { type ByteStream, type Channel, RpcError, RpcStatus, type StreamEnd } from '../../env/net.ts';
+import { writeIdBase, writeIdOf } from '../../meta/write-id.ts';
 import { type ClientProcess, withClientId } from '../../rpc/client-id.ts';
 import { backoffCeilingMs } from './backoff.ts';
 import type { CallKind, Reply, Target } from './call-kind.ts';
@@ -130,6 +131,9 @@ export class StoreConn {
   #inFlight = new Map<number, Call>();
   #sentSinceCopy = 0;
   #nextRequestId = 1;
+  /** The newest token that the store has given out. With 0, writes have no ids. */
+  #writeToken = 0;
+  #writeIdBase = 0;
   /** An upper bound on the number of calls in the queue that the owner has released. */
   #released = 0;
   #flushScheduled = false;
@@ -264,7 +268,10 @@ export class StoreConn {
       this.#address = address;
       // Every attempt uses a new channel, so that the transport's own reconnect delays do not add to ours.
       channel = this.#dial(address);
-      await this.#probe(channel, Math.min(PROBE_TIMEOUT_MS * Math.max(1, attempt), PROBE_TIMEOUT_MS_MAX));
+      this.#writeToken = await this.#probe(
+        channel,
+        Math.min(PROBE_TIMEOUT_MS * Math.max(1, attempt), PROBE_TIMEOUT_MS_MAX),
+      );
     } catch (cause) {
       channel?.close();
       if (!this.#isClosed()) {
@@ -279,6 +286,10 @@ export class StoreConn {
     if (attempt > 0) {
       this.#env.log.info({ storeId: this.storeId, address: this.#address }, 'store is reachable again');
     }
+    const { rng, clock } = this.#env;
+    // Processes that were restored from one memory image draw the same random numbers, so the time is added.
+    const ids = rng.fork(`write ids ${rng.u32()} ${clock.wallMs()}`);
+    this.#writeIdBase = writeIdBase(ids.u32(), ids.u32());
     this.#channel = channel;
     this.#state = { type: 'open', channel };
     this.#lastHeardMs = this.#env.clock.monoMs();
@@ -289,8 +300,8 @@ export class StoreConn {
     return withClientId(this.#env.net.dial(address), this.#clientId);
   }
 
-  #probe(channel: Channel, timeoutMs: number): Promise<void> {
-    const probe = (): Promise<void> => probeHealth(channel, timeoutMs);
+  #probe(channel: Channel, timeoutMs: number): Promise<number> {
+    const probe = (): Promise<number> => probeHealth(channel, timeoutMs);
     return this.#tracer === undefined
       ? probe()
       : this.#tracer.call({ method: HEALTH_METHOD, endpoint: channel.address }, probe);
@@ -302,7 +313,7 @@ export class StoreConn {
 
   /**
    * Handles a store that does not respond, not even to a probe. It may only be slow, and sending its calls again would make it
-   * slower. A repeatable call is therefore handed back only when it has a better route. Any other write can only be answered on
+   * slower. A recoverable call is therefore handed back only when it has a better route. Any other write can only be answered on
    * this connection, and closing it would make the write's outcome unknown before its deadline.
    */
   #stall(channel: Channel, cause: unknown): void {
@@ -318,7 +329,7 @@ export class StoreConn {
       return;
     }
     this.#armStallTimer(STALL_MS);
-    const waiting = [...this.#inFlight.values()].filter((call) => call.isRepeatable).sort((a, b) => a.dueMs - b.dueMs);
+    const waiting = [...this.#inFlight.values()].filter((call) => call.isRecoverable).sort((a, b) => a.dueMs - b.dueMs);
     // The search for each region lasts as long as the call with the latest deadline.
     for (const [entry, last] of new Map(waiting.map((call) => [call.entry, call]))) {
       void this.#owner
@@ -354,9 +365,9 @@ export class StoreConn {
     }
   }
 
-  /** Stops waiting for some of the repeatable calls that a stalled store has received. */
+  /** Stops waiting for some of the recoverable calls that a stalled store has received. */
   #handBack(matches: (call: Call) => boolean): void {
-    const calls = [...this.#inFlight.values()].filter((call) => call.isRepeatable && matches(call));
+    const calls = [...this.#inFlight.values()].filter((call) => call.isRecoverable && matches(call));
     calls.forEach(({ requestId }) => this.#forget(requestId));
     this.#returnCalls(calls, this.downCause);
     this.#leaveIfUseless();
@@ -523,6 +534,9 @@ export class StoreConn {
         call.sentMs = nowMs;
         call.requestId = this.#nextRequestId++;
         this.#inFlight.set(call.requestId, call);
+        if (call.kind.recover !== undefined) {
+          this.#identify(call);
+        }
         if (call.kind.isLongPoll === true) {
           this.#longPolls.add(call.requestId);
         }
@@ -550,6 +564,19 @@ export class StoreConn {
       }
     }
   }
+
+  #identify(write: Call): void {
+    const hasId = this.#writeToken !== 0;
+    write.writeId = hasId
+      ? writeIdOf(this.#writeIdBase, write.requestId, write.kind.needsPrevious === true)
+      : undefined;
+    write.writeToken = hasId ? this.#writeToken : undefined;
+    write.sentWallMs = this.#env.clock.wallMs();
+  }
+
+  readonly noteWriteToken = (token: number): void => {
+    this.#writeToken = token;
+  };
 
   #openStream(channel: Channel): ByteStream {
     if (this.#stream !== undefined) {
@@ -598,7 +625,7 @@ export class StoreConn {
   #onMessage(message: Uint8Array): void {
     this.#onHeard();
     try {
-      decodeReplies(message, this.#callOf, this.#onReply, this.#onWasted);
+      decodeReplies(message, this.#callOf, this.#onReply, this.#onWasted, this.noteWriteToken);
     } catch (cause) {
       // The rest of the stream cannot be trusted, so the calls in flight are reported as lost.
       this.#goDown(cause, 0);

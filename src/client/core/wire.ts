@@ -55,6 +55,8 @@ export function contextOf(call: Call, clusterId: string, nowMs: number): WireCon
     busyThresholdMs: 0,
     keyspaceId: 0,
     clusterId,
+    writeId: call.writeId,
+    writeToken: call.writeToken,
   };
 }
 
@@ -84,14 +86,19 @@ export function partInRegion(range: KeyRange, regionRange: KeyRange): KeyRange {
 /**
  * Passes the replies of a message to `onReply`, if their calls are still in flight. A malformed message throws, possibly after some replies.
  * @param onWasted is called for each command that the store has executed for a call that has already ended
+ * @param onWriteToken is called before the replies, if the store has a new token
  */
 export function decodeReplies(
   message: Uint8Array,
   inFlight: (id: number) => Call | undefined,
   onReply: (call: Call, reply: Reply) => void,
   onWasted: () => void,
+  onWriteToken: (token: number) => void,
 ): void {
-  const { responses, requestIds } = decodeBatchResponse(message);
+  const { responses, requestIds, writeToken } = decodeBatchResponse(message);
+  if (writeToken !== undefined) {
+    onWriteToken(writeToken);
+  }
   if (responses.length !== requestIds.length) {
     throw new RpcError(RpcStatus.INTERNAL, `${responses.length} responses for ${requestIds.length} request ids`);
   }
@@ -146,17 +153,18 @@ export const HEALTH_METHOD: string = healthMethods.check.path;
 /** grpc.health.v1 answers. */
 const NOT_SERVING = 2;
 
-/** Resolves if the store takes requests; rejects with the reason otherwise. */
-export async function probeHealth(channel: Channel, timeoutMs: number): Promise<void> {
+/** Resolves with its write token if the store takes requests, and rejects with the reason otherwise. */
+export async function probeHealth(channel: Channel, timeoutMs: number): Promise<number> {
   try {
-    const { status } = await unaryCall(channel, healthMethods.check, { service: '' }, { timeoutMs });
+    const { status, writeToken = 0 } = await unaryCall(channel, healthMethods.check, { service: '' }, { timeoutMs });
     if (status === NOT_SERVING) {
       throw new RpcError(RpcStatus.UNAVAILABLE, 'the store reports that it is not serving');
     }
+    return writeToken;
   } catch (error) {
     if (error instanceof RpcError && error.status === RpcStatus.UNIMPLEMENTED) {
       // It has no health service, but it answers.
-      return;
+      return 0;
     }
     throw error;
   }

@@ -4,7 +4,7 @@ import { equalBytes } from '../../base/bytes.ts';
 import { rangeContains } from '../../base/key-range.ts';
 import { backoffMs } from '../core/backoff.ts';
 import { type CallLimits, keyText } from '../core/call.ts';
-import { DATA_GET, DATA_WRITE } from './data-calls.ts';
+import { DATA_GET, DATA_WRITE, SWAP } from './data-calls.ts';
 import { COMPARE_AND_SWAP } from './raw-calls.ts';
 import type { DataWrite, StoredEntry, WriteCondition } from './records.ts';
 import type { ClientCore } from '../core/client-core.ts';
@@ -71,7 +71,7 @@ function swapOnce(core: ClientCore, swap: ValueSwap, limits: CallLimits): Promis
   }
   const condition: WriteCondition = expected === undefined ? { type: 'absent' } : { type: 'value', value: expected };
   const exactly = async (): Promise<SwapOutcome> => {
-    const outcome = await writeIf(core, { key, value, ttlMs, condition }, limits);
+    const outcome = await swapIf(core, { key, value, ttlMs, condition }, limits);
     return { swapped: outcome.written, previous: outcome.previous?.value, revision: reportedRevision(outcome) };
   };
   return hasDetails ? exactly() : orRaw(exactly, roughly);
@@ -87,13 +87,17 @@ export interface ConditionalOutcome {
 export const reportedRevision = ({ written, revision, previous }: ConditionalOutcome): bigint | undefined =>
   written ? revision : previous?.revision;
 
-/** Sends one write, with or without a condition, through the data service. */
+/** Sends one write, with or without a condition, through the data service. Use `previous` only if nothing was written. */
 export const writeIf = (core: ClientCore, op: DataWrite, limits: CallLimits): Promise<ConditionalOutcome> =>
   core.run(DATA_WRITE, [op], limits, ({ written, revision, previous }) => ({
     written,
     revision,
     previous: previous[0],
   }));
+
+/** Like {@link writeIf}, for a caller that also uses the replaced value. */
+export const swapIf = (core: ClientCore, op: DataWrite, limits: CallLimits): Promise<ConditionalOutcome> =>
+  core.run(SWAP, [op], limits, ({ written, revision, previous }) => ({ written, revision, previous: previous[0] }));
 
 export const readOne = (core: ClientCore, key: Uint8Array, limits: CallLimits): Promise<StoredEntry | undefined> =>
   core.run(DATA_GET, { keys: [key] }, limits, ({ entries }) => entries[0]);

@@ -1,5 +1,5 @@
 /** The calls of braid's own data service, whose entries have revisions and expire to the millisecond. */
-import { EMPTY_BYTES } from '../../base/bytes.ts';
+import { EMPTY_BYTES, equalBytes } from '../../base/bytes.ts';
 import { ADJUSTMENT_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
 import { unaryCall } from '../../rpc/call.ts';
 import type { ReplyOf, RequestOf } from '../../rpc/method.ts';
@@ -37,7 +37,7 @@ interface Written {
   /** It is false if a condition did not hold. */
   readonly written: boolean;
   readonly revision: bigint | undefined;
-  /** The previous values of the keys that had a condition, in their order. */
+  /** The previous values of the keys that had a condition, in their order. After a write, only {@link SWAP} is sure to have them. */
   readonly previous: readonly (StoredEntry | undefined)[];
 }
 
@@ -87,6 +87,7 @@ export const DATA_WRITE: CallKind<readonly DataWrite[], Written> = {
   ),
   method: dataMethods.write.path,
   isWrite: true,
+  recover: (_, write) => answered({ written: true, revision: revisionOf(write), previous: [] }),
   ...batched(
     'BraidWrite',
     dataMethods.write,
@@ -101,16 +102,30 @@ export const DATA_WRITE: CallKind<readonly DataWrite[], Written> = {
   ),
 };
 
+/** One conditional write whose caller also needs the value that it has replaced. */
+export const SWAP: CallKind<readonly [DataWrite], Written> = {
+  ...(DATA_WRITE as CallKind<readonly [DataWrite], Written>),
+  needsPrevious: true,
+  recover: ([{ condition }], write) =>
+    write.previous === undefined && condition?.type !== 'absent'
+      ? undefined
+      : answered({
+          written: true,
+          revision: revisionOf(write),
+          previous: [write.previous && storedEntryOf(write.previous, copy)],
+        }),
+};
+
 type AdjustArgs = Omit<RequestOf<typeof dataMethods.adjust>, 'context'>;
 type Adjusted = ReplyOf<typeof dataMethods.adjust>;
 
-/** Like every plain write, it is never sent again after a lost answer. */
 export const ADJUST: CallKind<AdjustArgs, Adjusted> = {
   ...byKey('adjust'),
   describe: ({ key, by }) => `${by === undefined ? 'touch' : 'increment'} of ${keyText(key)}`,
   method: dataMethods.adjust.path,
   isWrite: true,
   unsupportedHint: UPGRADE_HINT,
+  recover: (_, { count, revision }) => answered({ error: '', unchanged: '', count, revision }),
   ...batched(
     'BraidAdjust',
     undefined,
@@ -152,6 +167,13 @@ export const DATA_DELETE_RANGE: CallKind<Range, DeletionStep> = {
   ...byRange('deleteRange'),
   method: dataMethods.deleteRange.path,
   isWrite: true,
+  recover: ({ range }, { endKey, ...write }, regionRange) => {
+    if (endKey === undefined) {
+      return undefined;
+    }
+    const isWhole = equalBytes(endKey, partInRegion(range, regionRange).end);
+    return answered({ revision: revisionOf(write), resumeKey: isWhole ? undefined : copy(endKey), keys: undefined });
+  },
   transport: ownRpc(async ({ range }, { channel, context, regionRange, timeoutMs }) => {
     const { start, end } = partInRegion(range, regionRange);
     const request = { context, startKey: start, endKey: end, keysMax: DELETION_STEP_KEYS, wholeEndKey: range.end };

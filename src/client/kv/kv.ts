@@ -31,7 +31,7 @@ import { HAS } from './data-calls.ts';
 import { deleteRange } from './delete-range.ts';
 import { DELETE, GET, PUT } from './raw-calls.ts';
 import type { StoredEntry } from './records.ts';
-import { readOne, reportedRevision, swapByValue, updateEntry, writeIf } from './compare.ts';
+import { readOne, reportedRevision, swapByValue, swapIf, updateEntry, writeIf } from './compare.ts';
 import { type ClientCore, requireNotAborted } from '../core/client-core.ts';
 import { DRAIN_MS_DEFAULT, REGIONS_PAGE, SCAN_ASK_MAX, SCAN_PAGE_DEFAULT, SCAN_PAGE_MAX } from '../core/defaults.ts';
 import {
@@ -357,7 +357,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
       }
       this.#core.outsideWrites.announce([{ key: rawKey, condition: revision }]);
       const condition = { type: 'revision', revision } as const;
-      return writeIf(this.#core, { key: rawKey, value, ttlMs, condition }, limits).then(
+      return swapIf(this.#core, { key: rawKey, value, ttlMs, condition }, limits).then(
         (outcome): SwapByRevisionResult<V> => ({
           swapped: outcome.written,
           previous: previousOf(outcome.written, outcome.previous?.value),

@@ -148,6 +148,7 @@ export const PUT: CallKind<PutEntry, undefined> = {
   payloadBytes: ({ key, value }) => key.length + value.length,
   method: tikvMethods.rawPut.path,
   isWrite: true,
+  recover: () => DONE,
   transport: plainWrite(({ key, value, ttlSeconds }, context) => ({
     $case: 'RawPut',
     value: { context, key, value, cf, ttl: ttlSeconds, forCas: false },
@@ -161,6 +162,7 @@ export const BATCH_PUT: CallKind<readonly PutEntry[], undefined> = {
   ),
   method: tikvMethods.rawBatchPut.path,
   isWrite: true,
+  recover: () => DONE,
   transport: plainWrite((entries, context) => {
     const pairs = entries.map(({ key, value }) => ({ key, value }));
     const ttls = entries.some(({ ttlSeconds }) => ttlSeconds > 0) ? entries.map(({ ttlSeconds }) => ttlSeconds) : [];
@@ -172,6 +174,7 @@ export const DELETE: CallKind<OneKey, undefined> = {
   ...byKey('delete'),
   method: tikvMethods.rawDelete.path,
   isWrite: true,
+  recover: () => DONE,
   transport: plainWrite(({ key }, context) => ({ $case: 'RawDelete', value: { context, key, cf, forCas: false } })),
 };
 
@@ -179,6 +182,7 @@ export const BATCH_DELETE: CallKind<Keys, undefined> = {
   ...byKeys(({ keys }) => `writeMany of ${keys.length} deletes`),
   method: tikvMethods.rawBatchDelete.path,
   isWrite: true,
+  recover: () => DONE,
   transport: plainWrite(({ keys }, context) => ({
     $case: 'RawBatchDelete',
     value: { context, keys: [...keys], cf, forCas: false },
@@ -189,6 +193,7 @@ export const DELETE_RANGE: CallKind<Range, undefined> = {
   ...byRange('deleteRange'),
   method: tikvMethods.rawDeleteRange.path,
   isWrite: true,
+  recover: () => DONE,
   transport: plainWrite(({ range }, context, regionRange) => {
     const { start, end } = partInRegion(range, regionRange);
     return { $case: 'RawDeleteRange', value: { context, startKey: start, endKey: end, cf } };
@@ -211,6 +216,7 @@ export const COMPARE_AND_SWAP: CallKind<
   payloadBytes: ({ key, value, expected }) => key.length + (value?.length ?? 0) + (expected?.length ?? 0),
   method: tikvMethods.rawCompareAndSwap.path,
   isWrite: true,
+  recover: ({ expected }) => answered({ swapped: true, previous: expected && new Uint8Array(expected) }),
   ...batched(
     'RawCompareAndSwap',
     tikvMethods.rawCompareAndSwap,

@@ -23,6 +23,8 @@ import {
   GetRequest,
   LockReply,
   LockRequest,
+  WriteOutcomeReply,
+  WriteOutcomeRequest,
   WriteReply,
   WriteRequest,
 } from '../../gen/braid/data/v1/data.ts';
@@ -66,6 +68,7 @@ export const COMMANDS: Commands = {
     request: generated(GetHealthFeedbackRequest),
     reply: generated(GetHealthFeedbackResponse),
   },
+  BraidWriteOutcome: pointRow(247, WriteOutcomeRequest, WriteOutcomeReply),
   BraidCount: pointRow(248, CountRequest, CountReply),
   RawCompareAndSwap: pointRow(249, RawCASRequest, RawCASResponse),
   BraidTxn: { field: 250, request: braidTxnCall, reply: braidTxnReply },

@@ -38,6 +38,8 @@ const CONTEXT_REQUEST_SOURCE = section(24);
 const CONTEXT_BUSY_THRESHOLD = varint(27);
 const CONTEXT_KEYSPACE_ID = varint(32);
 const CONTEXT_CLUSTER_ID = varint(35);
+const CONTEXT_WRITE_ID = varint(250);
+const CONTEXT_WRITE_TOKEN = varint(251);
 
 /** Tag and lengths around each pair or key. */
 const PAIR_BYTES_GUESS = 12;
@@ -94,6 +96,8 @@ export function readContext(r: WireReader): Context {
     busyThresholdMs: 0,
     keyspaceId: 0,
     clusterId: '0',
+    writeId: undefined,
+    writeToken: undefined,
   };
   for (const end = r.sectionEnd(); r.isBefore(end); ) {
     const tag = r.tag();
@@ -139,6 +143,12 @@ export function readContext(r: WireReader): Context {
         break;
       case CONTEXT_CLUSTER_ID:
         context.clusterId = r.uint64Text();
+        break;
+      case CONTEXT_WRITE_ID:
+        context.writeId = r.uint64();
+        break;
+      case CONTEXT_WRITE_TOKEN:
+        context.writeToken = r.uint64();
         break;
       default:
         r.skip(tag);
@@ -189,6 +199,8 @@ export function writeContext(w: WireWriter, context: Context | undefined): void 
     return;
   }
   const before = w.size;
+  w.presentNumber(CONTEXT_WRITE_TOKEN, context.writeToken);
+  w.presentNumber(CONTEXT_WRITE_ID, context.writeId);
   w.optionalDecimal(CONTEXT_CLUSTER_ID, context.clusterId);
   w.optionalNumber(CONTEXT_KEYSPACE_ID, context.keyspaceId);
   w.optionalNumber(CONTEXT_BUSY_THRESHOLD, context.busyThresholdMs);

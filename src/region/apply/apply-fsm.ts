@@ -845,7 +845,11 @@ export class ApplyFsm {
     return result;
   }
 
-  #finishWrite(entry: Entry, { results, firstRevision, maxRevision }: WriteResult): void {
+  #finishWrite(entry: Entry, result: WriteResult): void {
+    const { results, firstRevision, maxRevision } = result;
+    const payload = this.#payload?.payload;
+    assert(payload?.type === 'command' && payload.command.type === 'write', 'no write is being applied');
+    this.#ctx.recentWrites.note(payload.command, result);
     this.#finishEntry(entry, { type: 'write-applied', results, firstRevision }, maxRevision);
   }
 

@@ -80,7 +80,9 @@ function execute(
   ctx.cluster.notePassed(command.stamp?.nowMs ?? 0);
   const writes = waiting?.writes ?? path.newBuffer();
   writes.replaced = replaced;
-  const { results, firstRevision, maxRevision } = runSteps(executeObserved(path, command, writes, before.maxRevision));
+  const result = runSteps(executeObserved(path, command, writes, before.maxRevision));
+  const { results, firstRevision, maxRevision } = result;
+  ctx.recentWrites.note(command, result);
   writes.replaced = undefined;
   const changes = path.recording?.takeUnpublished();
   const applyState = advance(withCommit(before, index, term), index, term, maxRevision);

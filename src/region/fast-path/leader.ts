@@ -27,6 +27,7 @@ const acceptsWrite = ({ replica }: FastPath, request: WriteRequest, now: RoundTi
   (headerObstacle(replica, request.header, true, now.monoMs) ?? writeObstacle(replica, request)) === undefined;
 
 const acceptsRead = (path: FastPath, request: ReadRequest, now: RoundTime): boolean =>
+  request.awaitsLog !== true &&
   canServeRead(path, now.leaseMs) &&
   (headerObstacle(path.replica, request.header, true, now.monoMs) ?? readObstacle(path.replica, request)) === undefined;
 

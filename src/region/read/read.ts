@@ -27,6 +27,7 @@ import { maintenanceError, readObstacle } from './admit.ts';
 import { type PendingRead, readsOf } from './state.ts';
 import { waitsForQueue } from '../txn/queue.ts';
 import { noteUse } from '../txn/use.ts';
+import { proposeBatch } from '../write/propose.ts';
 import type { WriteBuffer } from '../../storage/values.ts';
 
 /** Reads of one region waiting for a read index. */
@@ -51,6 +52,11 @@ export function addRead(replica: Replica, request: ReadRequest, wasHeld: boolean
     readObstacle(replica, request);
   if (obstacle !== undefined) {
     waitOrRefuse(replica, { type: 'read', request }, obstacle, wasHeld);
+    return;
+  }
+  if (request.awaitsLog === true) {
+    proposeBatch(replica);
+    serveOnceApplied(replica, request, replica.node.lastIndex);
     return;
   }
   if (request.isTransactional === true) {

@@ -190,6 +190,7 @@ export function onSnapshotInstalled(replica: Replica, sizeBytes: number, keys: n
   assert(replica.snapshots.installing.type === 'installing', 'snapshot installed out of turn');
   snapshotsOf(replica).installing = { type: 'none' };
   replica.size.set(sizeBytes, keys);
+  replica.ctx.recentWrites.noteSnapshot(replica.region.range);
   replica.log.info({ index: replica.appliedIndex, keys }, 'snapshot installed');
   liftFence(replica);
   replica.ctx.router.registerApply({

@@ -15,11 +15,21 @@ import { isVersionedFor } from '../../meta/versioning.ts';
 import { holdsWrites } from '../merge/close-gap.ts';
 import { READER_CLAIM_LEVEL } from '../../meta/feature-level.ts';
 import type { StoreContext } from '../context.ts';
-import type { WriteRequest } from '../messages.ts';
+import type { RequestHeader, WriteRequest } from '../messages.ts';
 
 /** Call this after `headerObstacle` has found nothing. */
 export const writeObstacle = (replica: Replica, request: WriteRequest): Obstacle | undefined =>
-  contentObstacle(replica, request.ops) ?? stateObstacle(replica, request);
+  contentObstacle(replica, request.ops) ?? tokenObstacle(replica, request.header) ?? stateObstacle(replica, request);
+
+/** The client of a write with an id may already have been told that it was not applied. */
+function tokenObstacle(
+  { ctx, electionToken }: Replica,
+  { writeId, writeToken = 0 }: RequestHeader,
+): Obstacle | undefined {
+  return writeId === undefined || ctx.writeTokens.admits(writeId, writeToken, electionToken)
+    ? undefined
+    : { error: { type: 'stale-command', writeToken: ctx.writeTokens.current } };
+}
 
 export const mayDropOldValues = ({ cluster, txn }: StoreContext): boolean =>
   cluster.featureLevel >= READER_CLAIM_LEVEL && txn.dropsOldValues();

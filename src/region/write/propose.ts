@@ -162,6 +162,8 @@ function answerAll(requests: readonly WriteRequest[], outcome: WriteOutcome): vo
   }
 }
 
+const hasId = ({ header }: WriteRequest): boolean => header.writeId !== undefined;
+
 /** One entry for all of them. */
 export function commandOf(
   requests: readonly WriteRequest[],
@@ -176,18 +178,19 @@ export function commandOf(
     }
   }
   const counts = requests.map((r) => r.ops.length);
+  const ids = requests.some(hasId) ? requests.map(({ header }) => header.writeId ?? 0) : undefined;
   if (requests[0]?.ts !== undefined) {
     const timestamps = requests.map(({ ts }) => ts as bigint);
     return {
       type: 'write',
       epoch,
       ops,
-      stamp: { nowMs: stamp?.nowMs ?? 0, requests: counts, timestamps, dropsOldValues },
+      stamp: { nowMs: stamp?.nowMs ?? 0, requests: counts, timestamps, dropsOldValues, ids },
     };
   }
   return stamp === undefined
     ? { type: 'write', epoch, ops }
-    : { type: 'write', epoch, ops, stamp: { nowMs: stamp.nowMs, requests: counts } };
+    : { type: 'write', epoch, ops, stamp: { nowMs: stamp.nowMs, requests: counts, ids } };
 }
 
 /** Proposes the writes collected in this round as one entry. */

@@ -64,6 +64,8 @@ export class BatchCommandsStream {
   #clusterId = '0';
   /** Goes out with the next message, because clients read it there and not in the reply to their command. */
   #feedback: HealthFeedback | undefined;
+  /** The write token that this stream has sent last. */
+  #writeToken = 0;
 
   constructor(stream: ByteStream, options: BatchStreamOptions, onEnd: (stream: BatchCommandsStream) => void) {
     this.#stream = stream;
@@ -243,12 +245,15 @@ export class BatchCommandsStream {
     while (at < length && !this.#isBlocked) {
       const to = this.#endOfMessage(at);
       const isAll = at === 0 && to === length;
+      const writeToken = this.#options.calls().writeToken();
       const message = encodeBatchResponse({
         responses: isAll ? this.#replies : this.#replies.slice(at, to),
         requestIds: isAll ? this.#ids : this.#ids.slice(at, to),
         transportLayerLoad: 0,
         healthFeedback: this.#feedback,
+        writeToken: writeToken === this.#writeToken ? undefined : writeToken,
       });
+      this.#writeToken = writeToken;
       this.#feedback = undefined;
       this.#isBlocked = !this.#stream.send(message);
       for (; at < to; at++) {

@@ -14,10 +14,12 @@ import type { Call, CallName, CallStore, Replies, Requests } from './call.ts';
 import { CALLS } from './calls.ts';
 import { ChangeReads } from './changes-read.ts';
 import { ScanViews } from './raw/scan-views.ts';
-import type { Redirector } from './redirector.ts';
+import { type Redirector, SELF_ROUTING_SOURCE } from './redirector.ts';
+import { NO_CONTEXT } from './request-context.ts';
+import { WRITE_ID_LEVEL } from '../../meta/feature-level.ts';
 import type { RequestMetrics } from './request-metrics.ts';
 import { type Fail, type KvOptions, type Respond, WireAccess } from './wire-access.ts';
-import { CommandPri } from '../../gen/kvrpcpb.ts';
+import { CommandPri, type Context } from '../../gen/kvrpcpb.ts';
 import type { Engine } from '../../env/engine.ts';
 import { ReadBatcher } from '../../storage/read-batcher.ts';
 import { RecordSizes } from '../../storage/record-sizes.ts';
@@ -32,6 +34,8 @@ import { addressedRange } from './txn/user-txn.ts';
 
 /** A larger call is not treated as a keep-alive, whatever its client says. */
 const KEEP_ALIVE_US_MAX: number = 2 * SLICE_US;
+
+const SDK_CONTEXT: Context = { ...NO_CONTEXT, requestSource: SELF_ROUTING_SOURCE };
 
 export interface CallRunnerOptions extends KvOptions, Pick<CallStore, 'txn' | 'history'> {
   readonly redirector: Pick<Redirector, 'serves' | 'run'>;
@@ -63,6 +67,14 @@ export class CallRunner {
 
   get callers(): Callers {
     return this.#store.callers;
+  }
+
+  /** Returns the token for writes with ids. It is 0 while some store would not remember them, and where the SDK's writes are redirected. */
+  writeToken(): number {
+    const { cluster, redirector, backend } = this.#store;
+    return cluster.featureLevel < WRITE_ID_LEVEL || redirector.serves(SDK_CONTEXT)
+      ? 0
+      : (backend.writeTokens?.current ?? 0);
   }
 
   /** The ticket must be closed in the end. */

@@ -37,6 +37,7 @@ import * as reads from './txn/reads.ts';
 import { type SdkTxnTable, sdkTxnVariant } from './txn/sdk-calls.ts';
 import { txnCall } from './txn/txn-call.ts';
 import type { Fail } from './wire-access.ts';
+import { writeOutcome } from './write-outcome-call.ts';
 import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
 import type { KeyRange as WireRange } from '../../gen/kvrpcpb.ts';
 
@@ -451,6 +452,14 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
     route: writesRange(),
     failed: notWritten,
     run: data.deleteRange,
+  },
+  BraidWriteOutcome: {
+    role: 'write',
+    keys: key,
+    metric: 'other',
+    failed: withText({ completeForMs: 0 }),
+    storedValues: 'ignored',
+    run: writeOutcome,
   },
   BraidCount: { role: 'read', keys: range, metric: 'data_scan', failed: textOnly, run: count },
   BraidVersions: {

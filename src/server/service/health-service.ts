@@ -37,13 +37,14 @@ export class HealthService {
     this.#tell();
   }
 
-  addTo(builder: ServiceBuilder): void {
+  /** @param writeToken returns the write token of a store */
+  addTo(builder: ServiceBuilder, writeToken?: () => number): void {
     builder.unary(healthMethods.check, ({ service }) => {
       const status = this.#statusOf(service);
       if (status === Status.SERVICE_UNKNOWN) {
         throw new RpcError(RpcStatus.NOT_FOUND, `unknown service ${service}; an empty name asks for the whole process`);
       }
-      return { status };
+      return { status, writeToken: writeToken?.() };
     });
     builder.stream(healthMethods.watch, (stream) => {
       stream.onMessage = ({ service }) => {

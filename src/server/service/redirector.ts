@@ -114,9 +114,13 @@ export class Redirector {
     this.#channels.clear();
   }
 
-  /** Whether a client's requests are redirected at all. */
-  serves({ replicaRead, requestSource }: Context = NO_CONTEXT): boolean {
-    return !replicaRead && (requestSource !== SELF_ROUTING_SOURCE || this.#options.servesSelfRouting === true);
+  /** Whether a client's requests are redirected at all. A write with an id is valid only where its client has sent it. */
+  serves({ replicaRead, requestSource, writeId }: Context = NO_CONTEXT): boolean {
+    return (
+      !replicaRead &&
+      writeId === undefined &&
+      (requestSource !== SELF_ROUTING_SOURCE || this.#options.servesSelfRouting === true)
+    );
   }
 
   /** Runs the plan here and, if the region refuses because the client is out of date, where the keys are now. */

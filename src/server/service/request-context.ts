@@ -59,6 +59,8 @@ export function headerOf(context: Context, nowMs: number, callTimeoutMs: number 
     peerId: peerId(context.peer?.id ?? 0),
     term: context.term,
     deadlineMonoMs: nowMs + (callTimeoutMs !== undefined && callTimeoutMs < limitMs ? callTimeoutMs : limitMs),
+    writeId: context.writeId,
+    writeToken: context.writeToken,
   };
 }
 

@@ -48,6 +48,7 @@ export type CallInfo = Pick<
   | 'engine'
   | 'readBytesMax'
   | 'step'
+  | 'addCost'
   | 'leaveWindow'
   | 'replyPrefix'
 >;

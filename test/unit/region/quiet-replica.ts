@@ -130,6 +130,7 @@ export function quietReplica(role: 'leader' | 'follower', changes: ReplicaChange
       leaseClock: { nowMs: () => 0, sinceMs: () => 3 },
       cluster: { ...noting('notePassed'), featureLevel: FEATURE_LEVEL, nowMs: () => 50_000, fullStores: [] },
       router: noting('toReplica', 'wake'),
+      recentWrites: { note: () => {} },
       transport: noting('send'),
       failpoints: noting('hit'),
       workers: noting('deleteHistory', 'collectVersions'),

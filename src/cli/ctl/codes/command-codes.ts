@@ -109,7 +109,7 @@ export const COMMAND_CODES: readonly CodeEntry[] = entriesOf('command', 'not mad
   ],
   [
     'UndeterminedResult',
-    'A write was sent, but its response was lost.',
+    'The response to a write was lost, and no store could tell its outcome.',
     'Read the key before writing again.',
     'unknown',
   ],

@@ -135,6 +135,43 @@ export interface AdjustReply {
   revision: string;
 }
 
+/**
+ * Asks whether a write was applied. It travels only in the batch stream, as `BraidWriteOutcome`.
+ *
+ * A store that has given a client a `write_token` other than 0 accepts raw and braid writes with a `write_id` in their context. The id is
+ * a random number below 2^53 that is used for one attempt; an odd one makes the stores remember the value that a condition has matched.
+ * When the leader has answered this request, the write can no longer be applied. Followers may be asked after that, with `replica_read`.
+ */
+export interface WriteOutcomeRequest {
+  context?:
+    | Context
+    | undefined;
+  /** Any key of the write. */
+  key: Uint8Array;
+  writeId: number;
+  /** The version of the epoch with which the write was sent. */
+  sentVersion: number;
+}
+
+export interface WriteOutcomeReply {
+  regionError?: Error | undefined;
+  error: string;
+  applied?:
+    | AppliedWrite
+    | undefined;
+  /** Without `applied`: the write has changed nothing if it was sent less than this long ago. Otherwise this store cannot tell. */
+  completeForMs: number;
+}
+
+export interface AppliedWrite {
+  revision: string;
+  /** The value after an increment. */
+  count: number;
+  /** The value that the first condition has matched, and the end of a deleted range. The store may have forgotten them. */
+  previous?: Entry | undefined;
+  endKey?: Uint8Array | undefined;
+}
+
 /** Changes the claims that one connection has on a lock, or waits for their turn. It travels only in the batch stream, as `BraidLock`. */
 export interface LockRequest {
   context?: Context | undefined;
@@ -1193,6 +1230,243 @@ export const AdjustReply: MessageFns<AdjustReply> = {
             }
 
             message.revision = reader.uint64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseWriteOutcomeRequest(): WriteOutcomeRequest {
+  return { context: undefined, key: new Uint8Array(0), writeId: 0, sentVersion: 0 };
+}
+
+export const WriteOutcomeRequest: MessageFns<WriteOutcomeRequest> = {
+  encode(message: WriteOutcomeRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.context !== undefined) {
+      Context.encode(message.context, writer.uint32(10).fork()).join();
+    }
+    if (message.key.length !== 0) {
+      writer.uint32(18).bytes(message.key);
+    }
+    if (message.writeId !== 0) {
+      writer.uint32(24).uint64(message.writeId);
+    }
+    if (message.sentVersion !== 0) {
+      writer.uint32(32).uint64(message.sentVersion);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WriteOutcomeRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWriteOutcomeRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.context = Context.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.key = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.writeId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.sentVersion = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseWriteOutcomeReply(): WriteOutcomeReply {
+  return { regionError: undefined, error: "", applied: undefined, completeForMs: 0 };
+}
+
+export const WriteOutcomeReply: MessageFns<WriteOutcomeReply> = {
+  encode(message: WriteOutcomeReply, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.regionError !== undefined) {
+      Error.encode(message.regionError, writer.uint32(10).fork()).join();
+    }
+    if (message.error !== "") {
+      writer.uint32(18).string(message.error);
+    }
+    if (message.applied !== undefined) {
+      AppliedWrite.encode(message.applied, writer.uint32(26).fork()).join();
+    }
+    if (message.completeForMs !== 0) {
+      writer.uint32(32).uint64(message.completeForMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WriteOutcomeReply {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWriteOutcomeReply();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.regionError = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.error = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.applied = AppliedWrite.decode(reader, reader.uint32());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.completeForMs = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseAppliedWrite(): AppliedWrite {
+  return { revision: "0", count: 0, previous: undefined, endKey: undefined };
+}
+
+export const AppliedWrite: MessageFns<AppliedWrite> = {
+  encode(message: AppliedWrite, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.revision !== "0") {
+      writer.uint32(8).uint64(message.revision);
+    }
+    if (message.count !== 0) {
+      writer.uint32(16).sint64(message.count);
+    }
+    if (message.previous !== undefined) {
+      Entry.encode(message.previous, writer.uint32(26).fork()).join();
+    }
+    if (message.endKey !== undefined) {
+      writer.uint32(34).bytes(message.endKey);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AppliedWrite {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAppliedWrite();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.revision = reader.uint64().toString();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.count = longToNumber(reader.sint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.previous = Entry.decode(reader, reader.uint32());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.endKey = reader.bytes();
             continue;
           }
         }

@@ -16,6 +16,8 @@ export interface HealthCheckRequest {
 
 export interface HealthCheckResponse {
   status: HealthCheckResponse_ServingStatus;
+  /** braid's own field, which saves the SDK a round trip before its first write: see braid.data.v1.WriteOutcomeRequest. */
+  writeToken?: number | undefined;
 }
 
 export const HealthCheckResponse_ServingStatus = {
@@ -82,13 +84,16 @@ export const HealthCheckRequest: MessageFns<HealthCheckRequest> = {
 };
 
 function createBaseHealthCheckResponse(): HealthCheckResponse {
-  return { status: 0 };
+  return { status: 0, writeToken: undefined };
 }
 
 export const HealthCheckResponse: MessageFns<HealthCheckResponse> = {
   encode(message: HealthCheckResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.status !== 0) {
       writer.uint32(8).int32(message.status);
+    }
+    if (message.writeToken !== undefined) {
+      writer.uint32(2000).uint64(message.writeToken);
     }
     return writer;
   },
@@ -112,6 +117,14 @@ export const HealthCheckResponse: MessageFns<HealthCheckResponse> = {
             }
 
             message.status = reader.int32() as any;
+            continue;
+          }
+          case 250: {
+            if (tag !== 2000) {
+              break;
+            }
+
+            message.writeToken = longToNumber(reader.uint64());
             continue;
           }
         }
@@ -151,6 +164,17 @@ export const HealthDefinition = {
     },
   },
 } as const;
+
+function longToNumber(int64: bigint | string): number {
+  const num = globalThis.Number(int64);
+  if (num > globalThis.Number.MAX_SAFE_INTEGER) {
+    throw new globalThis.Error("Value is larger than Number.MAX_SAFE_INTEGER");
+  }
+  if (num < globalThis.Number.MIN_SAFE_INTEGER) {
+    throw new globalThis.Error("Value is smaller than Number.MIN_SAFE_INTEGER");
+  }
+  return num;
+}
 
 export interface MessageFns<T> {
   encode(message: T, writer?: BinaryWriter): BinaryWriter;

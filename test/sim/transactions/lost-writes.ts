@@ -1,0 +1,131 @@
+/**
+ * Histories of the profile `lost-writes`. Clients add to a few counters, under the faults of the profile `transactions`. In addition,
+ * their connections often break: after a request was sent, or before it arrives. Such a request still reaches its store, up to seconds later.
+ *
+ *   X1  A counter is the number of its acknowledged additions, plus at most those whose outcome stayed unknown.
+ *   X2  Every addition returns the value that it has written, so no two of them return the same one.
+ */
+import { AppError } from '../../../src/base/app-error.ts';
+import { connectWith } from '../../../src/client/connect.ts';
+import { BATCH_METHOD } from '../../../src/client/core/wire.ts';
+import type { Rng } from '../../../src/env/rng.ts';
+import { type Numbers, numbersOf } from '../../support/txn-progress.ts';
+import type { FullCase } from '../full-case.ts';
+import type { ClientProcess } from '../full-cluster.ts';
+import type { FullRunOptions } from '../full-world.ts';
+import { interceptSends } from '../intercepted-net.ts';
+import type { RunResult } from '../run-result.ts';
+import { WorldError } from '../world-error.ts';
+import { drawTxnCase } from './case.ts';
+import { TxnWorld } from './world.ts';
+
+const DURATION_MS = 4_000;
+const TIMEOUT_MS = 20_000;
+const KEYS = ['c0', 'c1', 'c2', 'c3', 'c4', 'c5'];
+const LOSS_CHANCE = 0.08;
+
+export function drawLostWritesCase(seed: number): FullCase {
+  const { config, schedule } = drawTxnCase(seed, DURATION_MS);
+  return {
+    seed,
+    profile: 'lost-writes',
+    config: {
+      ...config,
+      clients: 4,
+      redirectsSdk: false,
+      splitPoints: KEYS,
+      transactions: { ...config.transactions!, isWatched: false, deathChance: 0, repeatChance: 0 },
+    },
+    schedule: schedule.filter(({ kind }) => kind !== 'wall-jump'),
+  };
+}
+
+/** Each returns the new value of the counter, or undefined if another client was faster. */
+const ADDITIONS: Record<string, (db: Numbers, key: string) => Promise<number | undefined>> = {
+  increment: (db, key) => db.increment(key, 1),
+  update: async (db, key) => (await db.update(key, (value = 0) => value + 1)).value,
+  'swap by value': async (db, key) => {
+    const expected = await db.get(key);
+    const { swapped, previous = 0 } = await db.compareAndSwap(key, { expected, value: (expected ?? 0) + 1 });
+    return swapped ? previous + 1 : undefined;
+  },
+  'swap by revision': async (db, key) => {
+    const entry = await db.get(key, { details: true });
+    const { swapped, previous = 0 } =
+      entry?.revision === undefined
+        ? { swapped: false }
+        : await db.compareAndSwap(key, { ifRevision: entry.revision, value: entry.value + 1 });
+    return swapped ? previous + 1 : undefined;
+  },
+  transaction: (db, key) =>
+    db.transaction(async (tx) => {
+      const value = ((await tx.get(key)) ?? 0) + 1;
+      tx.put(key, value);
+      return value;
+    }),
+};
+
+class LostWritesWorld extends TxnWorld {
+  readonly #counters = new Map(KEYS.map((key) => [key, { returned: [] as number[], unknown: 0 }]));
+
+  protected override async work(n: number): Promise<void> {
+    const rng = this.cluster.rng.fork(`client-${n}`);
+    const process = await this.cluster.connect(`client-${n}`, { lazy: true });
+    const db = await this.#connectBadly(process, rng);
+    // Transactions make regions versioned, which half of the histories avoid.
+    const kinds = Object.keys(ADDITIONS).filter((kind) => kind !== 'transaction' || this.simCase.seed % 2 === 0);
+    while (!this.isOver) {
+      await this.#add(db, rng.chance(0.5) ? 'increment' : rng.pick(kinds), rng.pick(KEYS));
+      await this.sleep(rng.below(30));
+    }
+    await db.close();
+    process.kill();
+  }
+
+  async #connectBadly({ core, host }: ClientProcess, rng: Rng): Promise<Numbers> {
+    const net = interceptSends(host.net, BATCH_METHOD, ({ deliver, breakStream }) => {
+      if (this.isOver || !rng.chance(LOSS_CHANCE)) {
+        return false;
+      }
+      this.count('lost request');
+      host.clock.setTimer(rng.pick([0, 3, 20, 200, 2_000]) * rng.float(), deliver, 'late-request');
+      host.clock.setTimer(rng.float() * 5, breakStream, 'lost-request');
+      return true;
+    });
+    return numbersOf(
+      await connectWith({ ...core.env, net }, { pd: core.options.pd, timeoutMs: TIMEOUT_MS, lazy: true }),
+    );
+  }
+
+  async #add(db: Numbers, kind: string, key: string): Promise<void> {
+    const counter = this.#counters.get(key)!;
+    try {
+      const value = await ADDITIONS[kind]!(db, key);
+      if (value !== undefined) {
+        counter.returned.push(value);
+        this.countCheck('acknowledged additions');
+      }
+    } catch (error) {
+      if (!(error instanceof AppError)) {
+        throw error;
+      }
+      counter.unknown += error.outcome === 'unknown' ? 1 : 0;
+      this.countCheck(`additions that failed with ${error.code}`);
+    }
+  }
+
+  protected override async readAll({ braid }: ClientProcess): Promise<void> {
+    for (const [key, { returned, unknown }] of this.#counters) {
+      const value = (await numbersOf(braid).get(key, { timeoutMs: 60_000 })) ?? 0;
+      if (value < returned.length || value > returned.length + unknown) {
+        throw new WorldError('X1', `${key} is ${value} after ${returned.length} additions and ${unknown} unknown ones`);
+      }
+      if (new Set(returned).size < returned.length || returned.some((each) => each < 1 || each > value)) {
+        throw new WorldError('X2', `the additions to ${key} returned ${returned.join(', ')}, and it is ${value}`);
+      }
+    }
+  }
+}
+
+export const runLostWrites = (simCase: FullCase, options: FullRunOptions = {}): Promise<RunResult> =>
+  new LostWritesWorld(simCase, options).runToResult();

@@ -33,6 +33,10 @@ export const BENCHMARKS: ReadonlyMap<string, Benchmark> = new Map(
       summary: 'what a flood of each call does to a store and its other callers',
       load: () => import('./neighbors/main.ts'),
     },
+    failover: {
+      summary: 'the pause and the failed calls while one machine fails, beside etcd',
+      load: () => import('./failover/main.ts'),
+    },
     history: {
       summary: 'the cost of recording changes',
       load: () => import('./history.ts'),

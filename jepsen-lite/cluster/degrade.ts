@@ -1,8 +1,12 @@
 /** Ways to make a machine work badly without stopping it. Each function returns one that heals the machine. */
 import { setTimeout as wait } from 'node:timers/promises';
-import { bothWays, callsTo, CLIENTS, type Direction } from '../network/network.ts';
-import type { Cluster } from './cluster.ts';
-import type { Member } from './member.ts';
+import { bothWays, callsTo, CLIENTS, type Direction, type Network } from '../network/network.ts';
+import type { Service } from './service.ts';
+
+interface Cluster {
+  readonly network: Network;
+  readonly all: readonly Service[];
+}
 
 /** Resolves when the fault is over, with what it was seen to do, or with false if it did nothing. */
 export type Heal = () => Promise<string | false>;
@@ -39,16 +43,16 @@ function repeat(
 }
 
 /** Starves a process of CPU, as a container's quota does. */
-export function starve(victim: Pick<Member, 'stopWhile'>, rhythm: Rhythm = STARVED): Heal {
+export function starve(victim: Pick<Service, 'stopWhile'>, rhythm: Rhythm = STARVED): Heal {
   const end = repeat(rhythm, (phase) => victim.stopWhile(phase));
   return async () => `was stopped ${await end()} times for ${rhythm.badMs} ms`;
 }
 
 const callersOf = ({ all }: Cluster): string[] => [...all.map(({ name }) => name), CLIENTS];
-const linksOf = (cluster: Cluster, { name }: Member): Direction[] => bothWays([name], callersOf(cluster));
+const linksOf = (cluster: Cluster, { name }: Service): Direction[] => bothWays([name], callersOf(cluster));
 
 /** Delays all connections of a machine, also those of clients, in each direction. It needs proxies. */
-export function slowLinks(cluster: Cluster, victim: Member, oneWayMs: number): Heal {
+export function slowLinks(cluster: Cluster, victim: Service, oneWayMs: number): Heal {
   const heal = cluster.network.disturb(linksOf(cluster, victim), { type: 'delay', ms: oneWayMs });
   return () => {
     const { count, of } = heal();
@@ -57,7 +61,7 @@ export function slowLinks(cluster: Cluster, victim: Member, oneWayMs: number): H
 }
 
 /** Cuts all connections of a machine again and again, also those of clients. It needs proxies. */
-export function flapLinks(cluster: Cluster, victim: Member, rhythm: Rhythm): Heal {
+export function flapLinks(cluster: Cluster, victim: Service, rhythm: Rhythm): Heal {
   let lostBytes = 0;
   const end = repeat(rhythm, async (phase) => {
     const heal = cluster.network.disturb(linksOf(cluster, victim), { type: 'cut' });
@@ -71,7 +75,7 @@ export function flapLinks(cluster: Cluster, victim: Member, rhythm: Rhythm): Hea
 }
 
 /** Drops all connections to a machine, as a firewall does, while its own connections work. It needs proxies. */
-export function blockCalls(cluster: Cluster, victim: Member): Heal {
+export function blockCalls(cluster: Cluster, victim: Service): Heal {
   const heal = cluster.network.disturb(callsTo(victim.name, callersOf(cluster)), { type: 'cut' });
   return () => {
     const { count, of } = heal();

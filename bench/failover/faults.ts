@@ -1,0 +1,30 @@
+/** The faults of the failover benchmark. Each resolves when its machine works again. */
+import { setTimeout as wait } from 'node:timers/promises';
+import { flapLinks, type Heal, slowLinks, starve } from '../../jepsen-lite/cluster/degrade.ts';
+import type { Service } from '../../jepsen-lite/cluster/service.ts';
+import type { System } from './system.ts';
+
+/** It is longer than the deadline of a call, so no call can succeed by waiting for the machine. */
+const OUTAGE_MS = 6_000;
+const SLOW_MS = 10_000;
+const ONE_WAY_DELAY_MS = 200;
+const FLAP = { badMs: 3_000, goodMs: 2_000 };
+const FLAPS = 3;
+
+async function lasting(ms: number, heal: Heal): Promise<void> {
+  await wait(ms);
+  await heal();
+}
+
+export const FAULTS: Readonly<Record<string, (system: System, victim: Service, round: number) => Promise<void>>> = {
+  killed: async (_, victim) => {
+    await victim.kill();
+    await wait(OUTAGE_MS);
+    await victim.start();
+  },
+  frozen: (_, victim) => victim.stopWhile(() => wait(OUTAGE_MS)),
+  slow: (system, victim, round) =>
+    lasting(SLOW_MS, round % 2 === 0 ? starve(victim) : slowLinks(system, victim, ONE_WAY_DELAY_MS)),
+  flapping: (system, victim) =>
+    lasting(FLAPS * (FLAP.badMs + FLAP.goodMs) - FLAP.goodMs, flapLinks(system, victim, FLAP)),
+};

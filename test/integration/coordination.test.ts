@@ -212,6 +212,21 @@ describe('braid lock', () => {
     expect([(await program.kill('SIGTERM')).code, await db.has('signaled')]).toEqual([143, false]);
   });
 
+  test('a signal reaches the command once, whether it is sent to all processes or to braid lock alone', async () => {
+    const script = `
+      let count = 0;
+      process.on('SIGTERM', () => console.log('term', ++count));
+      process.on('SIGUSR2', () => console.log('total', count) ?? process.exit());
+      setTimeout(() => {}, 100000);
+      console.log('pids', process.ppid, process.pid);`;
+    const program = locked('unit', `exec "${process.execPath}" -e "${script}"`);
+    const [, supervisor, command] = await program.line(/pids (\d+) (\d+)/);
+    [supervisor, program.child.pid, command].forEach((pid) => process.kill(Number(pid), 'SIGTERM'));
+    await program.line(/term 1/);
+    // Forwarded signals keep their order, so a second SIGTERM would arrive before this one.
+    expect((await program.kill('SIGUSR2')).stdout).toMatch(/term 1\ntotal 1\n$/);
+  });
+
   /** The script prints a pid. The next holder reports whether that process still runs. */
   test.each([
     ['SIGTERM', `sh -c 'trap "" TERM; echo $$; exec sleep 2' & sleep 100`],

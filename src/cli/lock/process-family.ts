@@ -2,7 +2,7 @@
  * A command and the processes that it has started. The command leads a session of its own. On Linux, the family is that session, which
  * includes the process groups that programs such as `timeout` create. Elsewhere it is the command's process group.
  */
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, write } from 'node:fs';
 
 interface ProcessStatus {
   readonly pid: number;
@@ -43,14 +43,28 @@ export function signalGroup(group: number, signal: NodeJS.Signals | 0): boolean 
   }
 }
 
+/** Returns whether a process, or every process of a group if `target` is negative, belongs to a user that this one may not signal. */
+function isForbidden(target: number): boolean {
+  try {
+    process.kill(target, 0);
+    return false;
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code === 'EPERM';
+  }
+}
+
 export class ProcessFamily {
   readonly #leader: number;
   readonly #sessions: Set<number>;
   /** The member that was found last. While it runs, no other process needs to be read. */
   #known: number;
   #isKilled = false;
+  readonly #stderr: number;
+  #warned = new Set<number>();
 
-  constructor(leader: number) {
+  /** @param stderr the file descriptor for warnings, which must appear even if `braid lock` has been stopped or killed */
+  constructor(leader: number, stderr: number) {
+    this.#stderr = stderr;
     this.#leader = leader;
     this.#known = leader;
     this.#sessions = new Set([leader]);
@@ -59,8 +73,22 @@ export class ProcessFamily {
   /** Descendants in other sessions get the signal too, and belong to the family from then on. */
   signal(signal: NodeJS.Signals): void {
     this.#isKilled ||= signal === 'SIGKILL';
-    const groups = HAS_PROC ? this.#withDescendants().map(({ group }) => group) : [];
-    new Set([this.#leader, ...groups]).forEach((group) => signalGroup(group, signal));
+    const members = HAS_PROC ? this.#withDescendants() : [];
+    // A signal to a group succeeds if it reaches any of its processes, so each process is checked.
+    const targets = members.length > 0 ? members.map(({ pid }) => pid) : [HAS_GROUPS ? -this.#leader : this.#leader];
+    const forbidden = targets.filter(isForbidden).map(Math.abs);
+    new Set([this.#leader, ...members.map(({ group }) => group)]).forEach((group) => signalGroup(group, signal));
+    this.#warn(forbidden, signal);
+  }
+
+  /** Each process is reported once for SIGKILL, which is repeated until it exits. */
+  #warn(forbidden: readonly number[], signal: NodeJS.Signals): void {
+    const pids = forbidden.filter((pid) => !this.#warned.has(pid));
+    this.#warned = new Set(signal === 'SIGKILL' ? forbidden : []);
+    if (pids.length > 0) {
+      const text = `warning: braid lock is not permitted to send ${signal} to process ${pids.join(', ')} of the command, which keeps running even if the lock is lost; stop it as its user\n`;
+      write(this.#stderr, text, () => {});
+    }
   }
 
   /** Returns the id of a process that is still running, or that of its group. */

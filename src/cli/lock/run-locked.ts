@@ -42,7 +42,7 @@ class LockedRun {
     try {
       const outcome = await this.#supervise();
       if (outcome === undefined && this.#pid !== undefined) {
-        const family = new ProcessFamily(this.#pid);
+        const family = new ProcessFamily(this.#pid, process.stderr.fd);
         family.signal('SIGKILL');
         await family.exited();
       }

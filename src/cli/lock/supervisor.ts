@@ -10,6 +10,7 @@
 import { spawn } from 'node:child_process';
 import { constants } from 'node:os';
 import { HAS_GROUPS, ProcessFamily } from './process-family.ts';
+import { SignalRelay } from './signal-relay.ts';
 
 interface Start {
   readonly type: 'start';
@@ -39,7 +40,8 @@ export type Report =
 
 export const FORWARDED = ['SIGINT', 'SIGTERM', 'SIGQUIT', 'SIGUSR2'] as const;
 /** The command's streams follow the IPC channel. As the supervisor's own, Node would reset their terminal when it exits. */
-const COMMAND_STDIO = [4, 5, 6];
+const COMMAND_STDERR = 6;
+const COMMAND_STDIO = [4, 5, COMMAND_STDERR];
 /** Shells report the death by a signal as this plus the signal's number. */
 const SIGNALED = 128;
 const OUTLIVED_NOTE_MS = 1_000;
@@ -55,6 +57,14 @@ class Supervisor {
   #deadlineMs = 0;
   #timer: NodeJS.Timeout | undefined;
   #hasExpired = false;
+  readonly #relay = new SignalRelay((signal) => this.#family?.signal(signal));
+
+  /** A command that has not started yet cannot have received the signal. */
+  onSignal(signal: NodeJS.Signals): void {
+    if (this.#family !== undefined) {
+      this.#relay.noteReceived(signal);
+    }
+  }
 
   obey(order: Order): void {
     switch (order.type) {
@@ -68,7 +78,7 @@ class Supervisor {
         this.#setDeadline(order.atMs);
         return;
       case 'signal':
-        this.#family?.signal(order.signal);
+        this.#relay.forward(order.signal);
         return;
       case 'terminate':
         this.#family?.signal('SIGTERM');
@@ -96,7 +106,7 @@ class Supervisor {
     this.#graceMs = graceMs;
     const child = spawn(program, args, { stdio: COMMAND_STDIO, env, detached: HAS_GROUPS });
     if (child.pid !== undefined) {
-      this.#family = new ProcessFamily(child.pid);
+      this.#family = new ProcessFamily(child.pid, COMMAND_STDERR);
       void report({ type: 'started', pid: child.pid });
     }
     const code = await new Promise<number>((resolve, reject) => {
@@ -116,8 +126,11 @@ class Supervisor {
 
 export function supervise(): void {
   const supervisor = new Supervisor();
-  FORWARDED.forEach((signal) => process.on(signal, () => supervisor.obey({ type: 'signal', signal })));
-  process.on('SIGHUP', () => {});
+  // Under its original name, `pkill node` or `pkill -f braid` would look like a signal to all processes, and the command would miss it.
+  process.title = 'lock-supervisor';
+  for (const signal of [...FORWARDED, 'SIGHUP', 'SIGCONT'] as const) {
+    process.on(signal, () => supervisor.onSignal(signal));
+  }
   process.on('disconnect', () => supervisor.obey({ type: 'terminate' }));
   if (process.connected) {
     process.on('message', (order: Order) => supervisor.obey(order));

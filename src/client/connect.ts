@@ -23,5 +23,8 @@ export async function connectCore(env: ClientEnv, options: ConnectOptions): Prom
       throw withCaller(error);
     }
   }
+  if (env.backgroundClock !== undefined) {
+    core.pd.followMembers(env.backgroundClock);
+  }
   return core;
 }

@@ -1,7 +1,7 @@
 /** Opens connections of a real process: real clock, real chance, gRPC. The only file of the room that knows them. */
 import { SILENT_LOGGER } from '../env/log.ts';
 import { realAsyncContext } from '../env/real/real-async-context.ts';
-import { realClock } from '../env/real/real-clock.ts';
+import { backgroundClock, realClock } from '../env/real/real-clock.ts';
 import { realOrigin } from '../env/real/real-origin.ts';
 import { environmentVariables } from '../env/real/real-process.ts';
 import { realRng } from '../env/real/real-rng.ts';
@@ -40,6 +40,7 @@ function netFor(tls: TlsOptions | undefined): GrpcNet {
 
 export const realClientEnv = ({ tls, tracer }: ConnectOptions): ClientEnv => ({
   clock: realClock(),
+  backgroundClock: backgroundClock(),
   rng: realRng(),
   net: netFor(tls),
   log: SILENT_LOGGER,

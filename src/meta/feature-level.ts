@@ -12,7 +12,7 @@
  * | 6 | transactions; increments and touches |
  * | 7 | pessimistic locks; the change history has commit timestamps |
  * | 8 | PD stores the timeline of its timestamps; transactional commands carry the cluster time of theirs; the receiver of a snapshot grants its window; users and revocations; saved region sizes |
- * | 9 | users that are accepted by name; the keys and expiry times of users' certificates; forwarded calls name their user; users' task groups; writes carry ids |
+ * | 9 | users that are accepted by name; the keys and expiry times of users' certificates; forwarded calls name their user; users' task groups; writes carry ids; leader priorities of PD members |
  */
 export const FIRST_FEATURE_LEVEL = 1;
 /** What this program understands. */
@@ -63,6 +63,8 @@ export const GROUP_GRANT_LEVEL = 9;
 export const PROBE_LEVEL = 9;
 /** Log entries carry the ids of writes, and every replica remembers their results. */
 export const WRITE_ID_LEVEL = 9;
+/** PD's log and membership hold the leader priorities of its members. */
+export const LEADER_PRIORITY_LEVEL = 9;
 
 /** The first version of the program with each level, beginning with level 1. */
 const SINCE: readonly string[] = ['0.1.0', '0.2.0', '0.3.0', '0.4.0', '0.7.0', '0.8.0', '0.9.0', '0.10.0', '0.11.0'];

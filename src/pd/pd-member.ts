@@ -3,7 +3,7 @@
  * members exactly one serves at a time; a member alone is a group of one and takes the same way.
  *
  * ```text
- * follower ──elected, own entry applied──► starting ──state loaded, windows reserved, old lease over──► serving
+ * follower ──elected, own entry applied──► starting ──state loaded, windows reserved──────────────────► serving
  *     ▲                                       │                                                            │
  *     └──────────────── lead lost ────────────┴────────────────────────────────────────────────────────────┘
  * ```
@@ -241,13 +241,9 @@ export class PdMember {
     return this.#serving.type === 'starting' && this.#serving.term === term;
   }
 
-  /** Waits out the lease of earlier leaders, loads what they left, reserves the windows above theirs. */
+  /** Loads what earlier leaders left, and reserves the windows above theirs. */
   async #startServing(term: number): Promise<void> {
     const group = this.#group;
-    const leftMs = group.serveFromMs - this.#env.clock.monoMs();
-    if (leftMs > 0) {
-      await this.#pause(term, leftMs);
-    }
     await group.flush();
     const regions = await loadGroupRegions(this.#engine);
     if (!this.#isStarting(term)) {

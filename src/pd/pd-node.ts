@@ -10,6 +10,7 @@ import type { Env } from '../env/env.ts';
 import type { RegionHeartbeat, RegionHeartbeatReply } from '../meta/heartbeat.ts';
 import type { Region } from '../meta/region.ts';
 import type { ReportVerdict } from './cluster/cluster.ts';
+import { MemberDistances } from './cluster/member-distances.ts';
 import { Auditor } from './auditor.ts';
 import {
   type AllocationConfig,
@@ -102,6 +103,7 @@ export class PdNode implements LeaderContext {
   readonly safePoints: SafePoints;
   readonly walks: Walks;
   readonly waitGraph: WaitGraph;
+  readonly distances: MemberDistances = new MemberDistances();
   readonly controls: ScheduleControls = new ScheduleControls(this);
   readonly operatorWaits: OperatorWaits = new OperatorWaits(this);
   readonly #periodic: PeriodicTasks = new PeriodicTasks(this);

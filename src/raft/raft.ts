@@ -49,7 +49,7 @@ export const TRANSFER_CONTEXT: Uint8Array = new TextEncoder().encode('CampaignTr
 
 const NO_READ_STATES: readonly ReadState[] = NO_ITEMS;
 
-function isTransfer(context: Uint8Array): boolean {
+export function isTransfer(context: Uint8Array): boolean {
   return context.length === TRANSFER_CONTEXT.length && context.every((byte, i) => byte === TRANSFER_CONTEXT[i]);
 }
 

@@ -1,5 +1,6 @@
 /**
- * What a store remembers about the other stores of its cluster, so that it can reach them and restart while PD is down.
+ * What a store remembers about the other stores of its cluster, so that it can reach them and restart while PD is down. It also
+ * remembers the PD members, which may all have been replaced since `--pd` was written.
  *
  * `<data-dir>/STORES` holds it as JSON. The file is first written after PD has accepted the store, so its presence also
  * proves that the store has joined its cluster. It is only a cache: without it, the store needs PD to start.
@@ -26,6 +27,8 @@ export interface SavedStores {
   readonly stores: readonly Store[];
   /** By store id: how often each store had started when it last connected. */
   readonly starts: Readonly<Record<string, number>>;
+  /** Absent in the files of versions before 0.11.0. */
+  readonly pdMembers?: readonly string[];
 }
 
 /** Returns undefined if the file is missing, corrupt, of another store, or written for a newer version. */
@@ -40,6 +43,7 @@ export async function readSavedStores(dataDir: string, ident: StoreIdent): Promi
       saved.featureLevel >= FIRST_FEATURE_LEVEL &&
       saved.featureLevel <= FEATURE_LEVEL &&
       Object.values(saved.starts).every((starts) => Number.isSafeInteger(starts)) &&
+      (saved.pdMembers ?? []).every((address) => typeof address === 'string') &&
       saved.stores.every(
         ({ id, address, labels }) => isSafeId(id) && typeof address === 'string' && Array.isArray(labels),
       );
@@ -53,7 +57,7 @@ export interface KnownStoresOptions {
   readonly dataDir: string;
   readonly ident: StoreIdent;
   readonly saved: SavedStores | undefined;
-  readonly pd: Pick<StorePd, 'getStore' | 'getAllStores'>;
+  readonly pd: Pick<StorePd, 'getStore' | 'getAllStores' | 'members' | 'watchMembers'>;
   readonly featureLevel: () => number;
   /** False while the store has not joined its cluster, or cannot use its disk. */
   readonly maySave: () => boolean;
@@ -127,6 +131,7 @@ export class KnownStores {
         await sleep(clock, intervalMs, 'known-stores', this.#closed.signal).catch(() => undefined);
       }
     };
+    this.#options.pd.watchMembers(() => void this.#save());
     void repeat();
   }
 
@@ -137,9 +142,14 @@ export class KnownStores {
   }
 
   #save(): Promise<void> {
-    const { dataDir, ident, featureLevel, maySave, log } = this.#options;
+    const { dataDir, ident, featureLevel, maySave, log, pd } = this.#options;
     return this.#saving.runExclusive(async () => {
-      const saved: SavedStores = { featureLevel: featureLevel(), stores: this.all, starts: this.#starts };
+      const saved: SavedStores = {
+        featureLevel: featureLevel(),
+        stores: this.all,
+        starts: this.#starts,
+        pdMembers: pd.members,
+      };
       const text = JSON.stringify({
         format: FORMAT,
         clusterId: String(ident.clusterId),

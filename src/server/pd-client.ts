@@ -142,6 +142,7 @@ export class StorePd implements PdClient {
   /** Regions whose latest report was not given to the stream yet. */
   readonly #unsent = new Set<RegionId>();
   #flushScheduled = false;
+  readonly #memberListeners: ((members: readonly string[]) => void)[] = [];
   /** A step for a region of this store. Set before {@link start}. */
   onStep: (reply: RegionHeartbeatReply) => void = () => undefined;
   /** Cluster time and feature level. Set before the first report. */
@@ -158,6 +159,26 @@ export class StorePd implements PdClient {
     this.#options = options;
     this.#client = new RoutingClient({ env: options.env, endpoints: options.endpoints, name: 'braid-store' });
     this.#timestamps = new Timestamps(options.env, this.#client);
+    this.#client.onChange = () => {
+      this.#followLeader();
+      this.#memberListeners.forEach((listener) => listener(this.members));
+    };
+  }
+
+  /** The addresses of the PD members, as far as they are known. */
+  get members(): readonly string[] {
+    return this.#client.members;
+  }
+
+  /** Calls the listener now, and whenever the members may have changed. */
+  watchMembers(listener: (members: readonly string[]) => void): void {
+    this.#memberListeners.push(listener);
+    listener(this.members);
+  }
+
+  /** Gives {@link connect} the members that the store knew before its restart. */
+  remember(clusterId: bigint, members: readonly string[]): void {
+    this.#client.remember(clusterId, members);
   }
 
   /** 0 before {@link connect}. */
@@ -215,6 +236,7 @@ export class StorePd implements PdClient {
   start(storeId: number): void {
     this.#storeId = storeId;
     this.#isStarted = true;
+    this.#client.followMembers(this.#options.env.clock);
     this.#connectStream();
   }
 
@@ -373,7 +395,8 @@ export class StorePd implements PdClient {
       const report = (): StoreReport => {
         sentMs = clock.monoMs();
         const process = { wallMs: clock.wallMs(), featureLevel: FEATURE_LEVEL, version: this.#options.version ?? '' };
-        return toWireStoreReport(this.#header(), { ...heartbeat, process });
+        const memberRoundTrips = { members: [...this.#client.roundTrips] };
+        return { ...toWireStoreReport(this.#header(), { ...heartbeat, process }), memberRoundTrips };
       };
       const reply = await this.#watched(
         this.#client.call(placementMethods.reportStore, report, { timeoutMs: CALL_TIMEOUT_MS }),
@@ -384,7 +407,6 @@ export class StorePd implements PdClient {
           ? undefined
           : { report: fromWireCluster(reply.cluster), tookMs: clock.monoMs() - sentMs },
       );
-      this.#followLeader();
       if (reply.collection !== undefined) {
         const { safePoint, outcomeSafePoint, isQuick = false } = reply.collection;
         this.onCollection({ safePoint: BigInt(safePoint), outcomeSafePoint: BigInt(outcomeSafePoint), isQuick });

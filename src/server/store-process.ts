@@ -180,6 +180,9 @@ async function connectIfPossible(
   const access = ident && (await readSavedAccess(server.dataDir, ident.clusterId));
   // Without its list of revoked certificates, the store would accept them.
   const needsPd = saved === undefined || (tls.cert !== '' && saved.featureLevel >= USER_LEVEL && access === undefined);
+  if (ident !== undefined && saved?.pdMembers !== undefined) {
+    pd.remember(ident.clusterId, saved.pdMembers);
+  }
   try {
     await pd.connect(needsPd ? server.startTimeoutMs : Math.min(server.startTimeoutMs, PD_WAIT_MS), signal);
     return { saved, access, isPdDown: false };

@@ -1,5 +1,5 @@
 /** Three placement members as processes: killed, stopped, replaced and restarted under load. */
-import { rmSync } from 'node:fs';
+import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { EMPTY_BYTES, fromUtf8 } from '../../src/base/bytes.ts';
 import { connect } from '../../src/index.ts';
@@ -134,6 +134,22 @@ describe('three placement members', () => {
         status.regions.total > 0 &&
         status.regions.withoutLeader === 0 &&
         status.problems.some(({ code }) => code === 'MemberSilent')
+      );
+    });
+    const preferred = [1, 2, 3].find((n) => n !== old) as number;
+    await members.start(old);
+    await waitFor(
+      'the priority is set',
+      async () => (await members.ctl('set-priority', `pd${preferred}`, '7')).code === 0,
+    );
+    expect((await members.list()).filter(({ leaderPriority }) => leaderPriority === 7)).toMatchObject([
+      { name: `pd${preferred}` },
+    ]);
+    await waitFor('a store has saved the members', () => {
+      const path = members.directory.join('store1/STORES');
+      return (
+        existsSync(path) &&
+        members.addresses.slice(0, 3).every((address) => readFileSync(path, 'utf8').includes(`"${address}"`))
       );
     });
   });

@@ -13,7 +13,7 @@ const BY_SERVICE: Readonly<Record<string, Partial<Record<Need, string>>>> = {
     closed: `GetStatus ListStores GetStore SetStoreState SetStoreSettings SetStoreMaintenance ListRegions
       GetRegion MoveRegion MigrateRegion MergeRegion SplitRegion TransferLeader AddPeer RemovePeer
       ScatterRegion ListOperators GetOperator FinishedOperators CancelOperator ExplainMerge Explain
-      ListSwitches SetSwitch ListSchedulers ChangeScheduler ListMembers RemoveMember TransferMemberLeader
+      ListSwitches SetSwitch ListSchedulers ChangeScheduler ListMembers RemoveMember TransferMemberLeader SetMemberPriority
       ListEvents ListAudit ApplyDocuments DeleteDocument RetryAssignment WatchDocuments ListPartitions
       PinRegion PauseRegion ResumeRegion SetMaintenance StartReload GetReload CancelReload ListRules
       SetRule DeleteRule ReleaseSafePoint ReportArchive`,

@@ -27,7 +27,7 @@ interface SimMember {
 }
 
 export class PdSimMembers {
-  readonly members: readonly SimMember[];
+  readonly members: SimMember[];
   /** Reasons of members that stopped themselves. */
   readonly failStops: string[] = [];
   readonly #scheduler: Scheduler;
@@ -50,13 +50,17 @@ export class PdSimMembers {
     this.#rng = options.rng;
     this.#config = options.config ?? {};
     this.#nodeBase = options.nodeBase ?? 100;
-    this.members = Array.from({ length: options.count }, (_, i) => ({
-      number: i + 1,
-      disk: new MemoryDisk(this.#rng.fork(`disk-pd${i + 1}`)),
-      host: undefined,
-      process: undefined,
-      incarnation: 0,
-    }));
+    this.members = Array.from({ length: options.count }, (_, i) => this.#create(i + 1));
+  }
+
+  #create(number: number): SimMember {
+    const disk = new MemoryDisk(this.#rng.fork(`disk-pd${number}`));
+    return { number, disk, host: undefined, process: undefined, incarnation: 0 };
+  }
+
+  /** Starts a further member, at a new address. */
+  join(): Promise<void> {
+    return this.start(this.members.push(this.#create(this.members.length + 1)));
   }
 
   /** For the option `pd` of clients and stores. */
@@ -109,10 +113,10 @@ export class PdSimMembers {
     )?.number;
   }
 
-  client(host: SimHost, rng: Rng): PdClient {
+  client(host: SimHost, rng: Rng, endpoints: readonly string[] = this.addresses): PdClient {
     return new PdClient({
       env: { net: host.net, clock: host.clock, rng, log: SILENT_LOGGER },
-      endpoints: this.addresses,
+      endpoints,
       name: 'sim',
     });
   }

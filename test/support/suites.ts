@@ -28,6 +28,7 @@ const LONG_ONLY = files(
   'sim/maintenance-matrix',
   'sim/maintenance-operations',
   'sim/old-values',
+  'sim/pd-leadership',
   'sim/profiles',
   'sim/reload-job',
   'sim/txn-progress',

@@ -3,10 +3,12 @@ import type { Command, Option } from 'commander';
 import type { AdminClient } from '../../client/admin/admin.ts';
 import type { PlacementMember } from '../../client/admin/admin-wire.ts';
 import { DeadlineExceededError } from '../../client/core/errors.ts';
+import { LEADER_PRIORITY_MAX } from '../../meta/leader-priority.ts';
 import { type App, addCommand } from '../command.ts';
 import { type ExpectVersionFlag, expectedVersion, expectVersionFlag, flag, reasonFlag } from '../common-options.ts';
 import { confirmByName } from '../confirm.ts';
 import { EXIT_DONE, type ExitCode } from '../exit-code.ts';
+import { UsageError } from '../failure.ts';
 import { LIST_MODES } from '../output/mode.ts';
 import type { ListShape } from '../output/printer.ts';
 import type { Session } from '../session.ts';
@@ -34,6 +36,7 @@ const MEMBER_SHAPE: ListShape<PlacementMember> = {
     { head: 'state', cell: stateOf },
     { head: 'voter', cell: (member) => (member.isVoter ? 'yes' : 'no') },
     { head: 'lag', cell: (member) => member.lag, align: 'right' },
+    { head: 'priority', cell: (member) => member.leaderPriority, align: 'right' },
   ],
   toObject: memberObject,
   name: (member) => member.name,
@@ -112,7 +115,7 @@ export function memberCommands(ctl: Command, app: App): void {
     usage: 'transfer-leader [member]',
     summary: 'Transfer PD leadership to another member',
     details:
-      'Without a name, PD chooses the most up-to-date member. The command returns when that member is the leader.',
+      'Without a name, PD chooses an up-to-date member, by priority. The command returns when that member is the leader. Leadership later returns to a member with a higher priority.',
     arguments: { member: 'name or id' },
     examples: ['braid ctl pd member transfer-leader', 'braid ctl pd member transfer-leader pd2'],
     modes: LIST_MODES,
@@ -123,6 +126,29 @@ export function memberCommands(ctl: Command, app: App): void {
       const admin = await session.admin();
       const target = await admin.transferPlacementLeader(which, { ...session.limits(), ...expectedVersion(options) });
       return show(session, target.isLeader ? target : await untilLeader(session, admin, target));
+    },
+  });
+  addCommand<ExpectVersionFlag>(member, app, {
+    usage: 'set-priority <member> <priority>',
+    summary: 'Set the leader priority of a PD member',
+    details:
+      'Leadership moves to the member with the highest priority once that member has been healthy for 10 seconds, or for longer if it has lost the leadership before.',
+    arguments: { member: 'name or id', priority: `from 0, the default, to ${LEADER_PRIORITY_MAX}` },
+    examples: ['braid ctl pd member set-priority pd1 10', 'braid ctl pd member set-priority pd1 0'],
+    modes: LIST_MODES,
+    mode: 'table',
+    options: [reasonFlag(), expectMembership()],
+    task: ([which]) => `set the leader priority of ${which}`,
+    run: async (session, [which, text = ''], options) => {
+      if (!/^\d+$/.test(text) || Number(text) > LEADER_PRIORITY_MAX) {
+        throw new UsageError(
+          `${JSON.stringify(text)} is not a priority`,
+          `give an integer from 0 to ${LEADER_PRIORITY_MAX}`,
+        );
+      }
+      const admin = await session.admin();
+      const limits = { ...session.limits(), ...expectedVersion(options) };
+      return show(session, await admin.setPlacementLeaderPriority(which as string, Number(text), limits));
     },
   });
 }
@@ -136,6 +162,7 @@ async function show(session: Session, member: PlacementMember): Promise<ExitCode
       { name: 'id', value: String(member.id) },
       { name: 'url', value: member.clientUrls.join(', ') },
       { name: 'state', value: stateOf(member) },
+      { name: 'priority', value: String(member.leaderPriority) },
     ],
   });
   return EXIT_DONE;

@@ -99,6 +99,8 @@ export interface PlacementMember {
   readonly isAnswering: boolean;
   /** The number of log entries by which the member lags behind the leader. */
   readonly lag: number;
+  /** Leadership moves to the healthy member with the highest priority. The default is 0. */
+  readonly leaderPriority: number;
 }
 
 export interface StoresSummary {
@@ -611,7 +613,17 @@ export const memberFromWire = ({
   isVoter,
   isAnswering,
   lag,
-}: WireStatus['members'][number]): PlacementMember => ({ name, id, clientUrls, isLeader, isVoter, isAnswering, lag });
+  leaderPriority = 0,
+}: WireStatus['members'][number]): PlacementMember => ({
+  name,
+  id,
+  clientUrls,
+  isLeader,
+  isVoter,
+  isAnswering,
+  lag,
+  leaderPriority,
+});
 
 export function statusFromWire(status: WireStatus): ClusterStatus {
   const { stores, regions, warmup } = status;

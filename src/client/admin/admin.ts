@@ -60,6 +60,7 @@ import { Transactions } from './transactions.ts';
 import { Streams } from './streams.ts';
 import { Schedulers } from './schedulers.ts';
 import { Waits } from './wait.ts';
+import { LEADER_PRIORITY_MAX } from '../../meta/leader-priority.ts';
 import { ACTOR_CHARS_MAX, OPERATOR_WAIT_MS_MAX, ADMIN_TRY_TIMEOUT_MS, PD_TRY_TIMEOUT_MS } from '../core/defaults.ts';
 import {
   DeadlineExceededError,
@@ -427,6 +428,25 @@ export class AdminClient implements AsyncDisposable {
   async transferPlacementLeader(member?: string, options: CallOptions & ExpectVersion = {}): Promise<PlacementMember> {
     const request = { header: this.#header(), member: member ?? '', ...expectedVersion(options) };
     const reply = await this.#change(adminMethods.transferMemberLeader, request, options, ['expectVersion']);
+    return memberFromWire(present(reply.member, 'member'));
+  }
+
+  /**
+   * Sets the leader priority of a PD member. Leadership moves to the healthy member with the highest priority.
+   * @param member the name or id of the member
+   * @param priority from 0, the default, to 100
+   * @param options `expectVersion` is the expected membership version
+   */
+  async setPlacementLeaderPriority(
+    member: string,
+    priority: number,
+    options: CallOptions & ExpectVersion = {},
+  ): Promise<PlacementMember> {
+    if (!Number.isInteger(priority) || priority < 0 || priority > LEADER_PRIORITY_MAX) {
+      throw new InvalidArgumentError(`priority must be an integer from 0 to ${LEADER_PRIORITY_MAX}`);
+    }
+    const request = { header: this.#header(), member, priority, ...expectedVersion(options) };
+    const reply = await this.#change(adminMethods.setMemberPriority, request, options, ['expectVersion']);
     return memberFromWire(present(reply.member, 'member'));
   }
 
@@ -1006,6 +1026,7 @@ export class AdminClient implements AsyncDisposable {
         timeoutMs,
         tryTimeoutMs,
         once: how.once,
+        isLongPoll: how.tryTimeoutMs !== undefined,
         ...(options?.signal === undefined ? {} : { signal: options.signal }),
       });
       const { refusal } = reply as { readonly refusal?: WireRefusal | undefined };

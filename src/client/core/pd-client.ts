@@ -3,14 +3,14 @@
  * must carry. It must never cache regions, which is the job of the region cache.
  */
 import type { RegionId, StoreId } from '../../base/ids.ts';
-import { sleep } from '../../env/clock.ts';
+import { type Clock, sleep } from '../../env/clock.ts';
 import { type CallOptions as ChannelCallOptions, type Channel, RpcError, RpcStatus } from '../../env/net.ts';
 import { fromWireStore } from '../../codec/meta-wire.ts';
 import { fromWireRoute } from '../../codec/pd-wire.ts';
 import type { RegionRoute } from '../../meta/heartbeat.ts';
 import type { Store } from '../../meta/region.ts';
 import { unaryCall } from '../../rpc/call.ts';
-import type { UnaryMethod } from '../../rpc/method.ts';
+import type { ReplyOf, UnaryMethod } from '../../rpc/method.ts';
 import { pdMethods } from '../../rpc/services/pd.ts';
 import { backoffMs } from './backoff.ts';
 import { PD_TRY_TIMEOUT_MS, STORE_BACKOFF_CAP_MS } from './defaults.ts';
@@ -31,6 +31,7 @@ import {
   lastingTlsError,
 } from './errors.ts';
 import { parseEndpoint } from './options.ts';
+import { type Members, PdWatch, type RoundTrip } from './pd-watch.ts';
 import type { ClientEnv } from './store-conn.ts';
 import type { Tracer } from './trace.ts';
 
@@ -54,24 +55,22 @@ interface PdError {
   readonly message: string;
 }
 
-interface Members {
-  readonly clusterId: bigint;
-  /** The leader's `host:port`, or undefined during an election. */
-  readonly leader: string | undefined;
-  readonly addresses: readonly string[];
-}
-
 /** The pdpb.ErrorType of a cluster that has no store yet. */
 const NOT_BOOTSTRAPPED = 2;
 
 /** How long discovery waits for other endpoints if the first response names no leader, or one that recently failed. */
 const DISCOVERY_GRACE_MS = 100;
 const CONNECT_TRY_MAX_MS = 10_000;
+/** For as long as an election can take, retries have a lower maximum delay, so that they find the new leader promptly. */
+const ELECTION_MS = 2_500;
+const ELECTION_BACKOFF_CAP_MS = 200;
 
 /** How long `connect` waits for slow endpoints when it compares the cluster ids of all endpoints. */
 const IDENTITY_GRACE_MS = 200;
 
 export class PdClient {
+  /** Called when the leader or the members have changed. */
+  onChange: () => void = () => {};
   readonly #env: ClientEnv;
   readonly #name: string;
   readonly #tracer: Tracer | undefined;
@@ -80,6 +79,10 @@ export class PdClient {
   readonly #userEndpoints: ReadonlySet<string>;
   /** The endpoints in the order in which they are tried: the user's first, then the members that PD reported. */
   #endpoints: readonly string[];
+  /** The addresses of the members, as PD last reported them. */
+  #memberAddresses: readonly string[] = [];
+  #remembered: Pick<Members, 'clusterId' | 'addresses'> | undefined;
+  readonly #watch: PdWatch;
   #leader: string | undefined;
   #clusterId = 0n;
   /** The latest failure of each endpoint since it last worked. */
@@ -100,6 +103,38 @@ export class PdClient {
     this.#tracer = options.tracer;
     this.#endpoints = options.endpoints;
     this.#userEndpoints = new Set(options.endpoints);
+    this.#watch = new PdWatch(options.env.clock, {
+      members: () => this.#memberAddresses,
+      ask: (endpoint) => this.#survey(endpoint),
+      onAnswer: (endpoint, members, isAgreed) => this.#onSurveyed(endpoint, members, isAgreed),
+    });
+  }
+
+  get members(): readonly string[] {
+    return this.#memberAddresses;
+  }
+
+  get roundTrips(): readonly RoundTrip[] {
+    return this.#watch.roundTrips;
+  }
+
+  /** Keeps learning the members until `close`, even if no call needs PD. */
+  followMembers(clock: Clock): void {
+    this.#watch.follow(clock);
+  }
+
+  /** Gives `connect` the members of an earlier run. It ignores them if an endpoint belongs to another cluster. */
+  remember(clusterId: bigint, addresses: readonly string[]): void {
+    this.#remembered = { clusterId, addresses };
+  }
+
+  /** Adds members of this cluster. They stay until the leader lists the members without them. */
+  addMembers(addresses: readonly string[]): void {
+    this.#endpoints = [...new Set([...this.#endpoints, ...addresses])];
+    if (addresses.some((address) => !this.#memberAddresses.includes(address))) {
+      this.#memberAddresses = [...new Set([...this.#memberAddresses, ...addresses])];
+      this.onChange();
+    }
   }
 
   /** The cluster id, or 0 until an endpoint has answered. */
@@ -148,7 +183,12 @@ export class PdClient {
    */
   async connect(timeoutMs: number, failFast = false): Promise<void> {
     const deadlineMs = this.#env.clock.monoMs() + timeoutMs;
-    await this.#compareIdentities(Math.min(timeoutMs, PD_TRY_TIMEOUT_MS));
+    const clusterId = await this.#compareIdentities(Math.min(timeoutMs, PD_TRY_TIMEOUT_MS));
+    const remembered = this.#remembered;
+    if (remembered !== undefined && (clusterId ?? remembered.clusterId) === remembered.clusterId) {
+      this.#clusterId = remembered.clusterId;
+      this.addMembers(remembered.addresses);
+    }
     if (failFast && this.#endpoints.every((endpoint) => this.#refusing.has(endpoint))) {
       throw this.unavailableError('connect') as UnavailableError;
     }
@@ -226,6 +266,8 @@ export class PdClient {
       readonly once?: boolean;
       /** The call uses a connection that carries no large requests or replies. */
       readonly isKeepAlive?: boolean;
+      /** The leader may hold the request, so a late response is no sign of a failure. */
+      readonly isLongPoll?: boolean;
       readonly tryTimeoutMs?: number;
       readonly metadata?: Readonly<Record<string, string>>;
     },
@@ -236,12 +278,13 @@ export class PdClient {
       try {
         const timeoutMs = Math.min(leftMs, options.tryTimeoutMs ?? PD_TRY_TIMEOUT_MS);
         const current = request instanceof Function ? request() : request;
-        const reply = await this.#unary(address, method, current, {
+        const response = this.#unary(address, method, current, {
           timeoutMs,
           isKeepAlive: options.isKeepAlive === true,
           ...(options.signal === undefined ? {} : { signal: options.signal }),
           ...(options.metadata === undefined ? {} : { metadata: options.metadata }),
         });
+        const reply = await (options.isLongPoll === true ? response : this.#watched(response));
         this.#noteSuccess(address);
         return reply;
       } catch (cause) {
@@ -278,9 +321,9 @@ export class PdClient {
       this.#requireOpen(method);
       try {
         const exchange = (): Promise<R> => attempt(this.#channel(endpoint));
-        const result = await (this.#tracer === undefined
-          ? exchange()
-          : this.#tracer.call({ method, endpoint }, exchange));
+        const result = await this.#watched(
+          this.#tracer === undefined ? exchange() : this.#tracer.call({ method, endpoint }, exchange),
+        );
         this.#noteSuccess(endpoint);
         return result;
       } catch (cause) {
@@ -291,6 +334,57 @@ export class PdClient {
         throw cause instanceof RpcError ? refusalOf(method, cause) : cause;
       }
     });
+  }
+
+  #watched<R>(response: Promise<R>): Promise<R> {
+    this.#watch.beginCall();
+    response.then(
+      () => this.#watch.endCall(true),
+      () => this.#watch.endCall(false),
+    );
+    return response;
+  }
+
+  /** Asks for the members on behalf of the watch. This is no call of the user, so it is neither traced nor recorded as a failure. */
+  async #survey(endpoint: string): Promise<Members | undefined> {
+    const request = { header: this.header() };
+    try {
+      const channel = this.#channel(endpoint);
+      const members = membersOf(
+        await unaryCall(channel, pdMethods.getMembers, request, { timeoutMs: PD_TRY_TIMEOUT_MS }),
+      );
+      return members.clusterId === this.#clusterId ? members : undefined;
+    } catch {
+      if (endpoint !== this.#leader) {
+        this.#disconnect(endpoint, false);
+      }
+      return undefined;
+    }
+  }
+
+  /** A single member may be outdated, so only a majority changes the leader, and only the leader removes members. */
+  #onSurveyed(endpoint: string, members: Members, isAgreed: boolean): void {
+    const { leader } = members;
+    const before = this.#leader;
+    if (leader === undefined) {
+      return;
+    }
+    if (leader === before ? endpoint === leader : isAgreed) {
+      this.#acceptMembers(members, leader);
+      if (before !== undefined && before !== leader) {
+        // This ends the calls that wait for the old leader, and they are retried.
+        this.#disconnect(before, true);
+      }
+    } else {
+      this.addMembers(members.addresses);
+    }
+  }
+
+  #disconnect(address: string, includesKeepAlive: boolean): void {
+    for (const channels of includesKeepAlive ? [this.#channels, this.#keepAliveChannels] : [this.#channels]) {
+      channels.get(address)?.close();
+      channels.delete(address);
+    }
   }
 
   /** A channel that is opened after `close` would never be closed. */
@@ -321,6 +415,7 @@ export class PdClient {
 
   close(): void {
     this.#isClosed = true;
+    this.#watch.close();
     for (const channel of [...this.#channels.values(), ...this.#keepAliveChannels.values()]) {
       channel.close();
     }
@@ -334,18 +429,14 @@ export class PdClient {
 
   /** Asks one endpoint for the list of members. */
   async #members(endpoint: string, timeoutMs: number): Promise<Members> {
-    const reply = await this.#unary(endpoint, pdMethods.getMembers, { header: this.header() }, { timeoutMs });
-    const clusterId = BigInt(reply.header?.clusterId ?? 0);
-    if (clusterId === 0n) {
-      throw new RpcError(RpcStatus.UNAVAILABLE, 'the endpoint did not report a cluster id');
+    const members = membersOf(
+      await this.#unary(endpoint, pdMethods.getMembers, { header: this.header() }, { timeoutMs }),
+    );
+    if (members.clusterId !== this.#clusterId && !this.#userEndpoints.has(endpoint)) {
+      // Another cluster may have taken the address of a former member.
+      throw new RpcError(RpcStatus.UNAVAILABLE, `it now belongs to cluster ${members.clusterId}`);
     }
-    const addressOf = (member: { readonly clientUrls: readonly string[] } | undefined): string | undefined =>
-      member?.clientUrls[0] === undefined ? undefined : parseEndpoint(member.clientUrls[0]);
-    return {
-      clusterId,
-      leader: addressOf(reply.leader),
-      addresses: reply.members.map(addressOf).filter((address) => address !== undefined),
-    };
+    return members;
   }
 
   #unary<Request, Reply>(
@@ -395,12 +486,7 @@ export class PdClient {
       (cause.status === RpcStatus.UNAVAILABLE || cause.status === RpcStatus.DEADLINE_EXCEEDED)
     ) {
       // The next attempt uses a new channel, so that the transport's own reconnect delays do not add to ours.
-      this.#channels.get(address)?.close();
-      this.#channels.delete(address);
-      if (isKeepAlive) {
-        this.#keepAliveChannels.get(address)?.close();
-        this.#keepAliveChannels.delete(address);
-      }
+      this.#disconnect(address, isKeepAlive);
     }
   }
 
@@ -411,6 +497,7 @@ export class PdClient {
     signal: AbortSignal | undefined,
     step: (leftMs: number) => Promise<R>,
   ): Promise<R> {
+    const electionEndMs = this.#env.clock.monoMs() + ELECTION_MS;
     for (let attempt = 0; ; attempt++) {
       const leftMs = deadlineMs - this.#env.clock.monoMs();
       try {
@@ -427,7 +514,9 @@ export class PdClient {
         if (!isRoutingFailure(cause) || this.#isClosed || signal?.aborted === true) {
           throw cause;
         }
-        const delayMs = attempt === 0 ? 0 : backoffMs(this.#env.rng, attempt, STORE_BACKOFF_CAP_MS);
+        const mayElect = this.#memberAddresses.length > 1 && this.#env.clock.monoMs() < electionEndMs;
+        const capMs = mayElect ? ELECTION_BACKOFF_CAP_MS : STORE_BACKOFF_CAP_MS;
+        const delayMs = attempt === 0 ? 0 : backoffMs(this.#env.rng, attempt, capMs);
         if (this.#env.clock.monoMs() + delayMs >= deadlineMs) {
           throw (
             this.unavailableError(what) ??
@@ -547,16 +636,26 @@ export class PdClient {
       this.#env.log.info({ leader }, 'PD leader found');
       this.#tracer?.emit({ type: 'leader', endpoint: leader });
     }
+    const hasChanged = leader !== this.#leader || members.addresses.join() !== this.#memberAddresses.join();
     this.#leader = leader;
-    const introduced = members.addresses.filter((address) => !this.#endpoints.includes(address));
-    this.#endpoints = [...this.#endpoints, ...introduced].filter(
-      // A member that has left the cluster stays in the list only if the user named it.
+    this.#memberAddresses = members.addresses;
+    const known = [...new Set([...this.#endpoints, ...members.addresses])];
+    // A member that has left the cluster stays in the list only if the user named it.
+    this.#endpoints = known.filter(
       (address) => address === leader || members.addresses.includes(address) || this.#userEndpoints.has(address),
     );
+    for (const address of known.filter((one) => !this.#endpoints.includes(one))) {
+      this.#disconnect(address, true);
+      this.#noteSuccess(address);
+      this.#discoveryMs.delete(address);
+    }
+    if (hasChanged) {
+      this.onChange();
+    }
   }
 
-  /** Asks every endpoint for its cluster id. Does not wait for endpoints that do not respond soon after the first one. */
-  async #compareIdentities(timeoutMs: number): Promise<void> {
+  /** Returns the cluster id of the endpoints, if any responds. Does not wait for endpoints that do not respond soon after the first one. */
+  async #compareIdentities(timeoutMs: number): Promise<bigint | undefined> {
     const seen = new Map<bigint, string>();
     let answered: () => void = () => {};
     const first = new Promise<void>((resolve) => {
@@ -584,7 +683,22 @@ export class PdClient {
       const list = [...seen].map(([id, endpoint]) => `${endpoint} belongs to cluster ${id}`).join(', ');
       throw new ClusterMismatchError(`the PD endpoints belong to different clusters: ${list}`);
     }
+    return [...seen.keys()][0];
   }
+}
+
+function membersOf(reply: ReplyOf<typeof pdMethods.getMembers>): Members {
+  const clusterId = BigInt(reply.header?.clusterId ?? 0);
+  if (clusterId === 0n) {
+    throw new RpcError(RpcStatus.UNAVAILABLE, 'the endpoint did not report a cluster id');
+  }
+  const addressOf = (member: { readonly clientUrls: readonly string[] } | undefined): string | undefined =>
+    member?.clientUrls[0] === undefined ? undefined : parseEndpoint(member.clientUrls[0]);
+  return {
+    clusterId,
+    leader: addressOf(reply.leader),
+    addresses: reply.members.map(addressOf).filter((address) => address !== undefined),
+  };
 }
 
 /** Whether the failure may not recur at another endpoint, or at the same endpoint a little later. */

@@ -64,6 +64,8 @@ const UNARY_MARGIN_MS = 100;
 const RECHECK_MS = 250;
 
 export type ClientEnv = Pick<Env, 'clock' | 'rng' | 'net' | 'log'> & {
+  /** A clock whose timers do not keep the process alive. Without it, an idle client does no periodic work. */
+  readonly backgroundClock?: Env['clock'];
   readonly origin?: ClientProcess;
   readonly telemetry?: Telemetry;
   readonly asyncContext?: <T>() => AsyncContext<T>;

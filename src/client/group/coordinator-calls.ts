@@ -30,6 +30,7 @@ async function ask<Request, Reply extends ReplyOf<typeof methods.join>>(
       timeoutMs: waitMs + core.options.timeoutMs,
       tryTimeoutMs: waitMs + (once ? WRITE_TIMEOUT_MS : PD_TRY_TIMEOUT_MS),
       once,
+      isLongPoll: waitMs > 0,
       isKeepAlive: method.path === methods.heartbeat.path,
       ...(signal === undefined ? {} : { signal }),
     },

@@ -27,6 +27,7 @@ export interface Problem {
     | 'KeySpaceHole'
     | 'TooFewStores'
     | 'MemberSilent'
+    | 'PdLeaderFar'
     | 'ClockDiffers'
     | 'ClusterTimeUnknown'
     | 'UpgradeUnfinished'

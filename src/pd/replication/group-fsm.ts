@@ -9,15 +9,17 @@
  *                                                                        └► changed records join the next batch
  * ```
  *
- * A member serves only while it is the leader, has applied an entry of its own term, holds the lease, and has waited for any lease
- * of an earlier leader to expire.
+ * A member serves only while it is the leader, has applied an entry of its own term, and holds the lease. No earlier lease is left
+ * by then: a member does not vote while a lease that it has supported may be valid, unless the holder has given it up for a transfer.
  */
 import { assert } from '../../base/assert.ts';
 import type { WriteBatch } from '../../env/engine.ts';
 import type { Logger } from '../../env/log.ts';
 import { decodeConfChangeV2 } from '../../raft/conf-change.ts';
 import { createMember, drivenSettings, Driver, type Effects } from '../../raft/driver.ts';
+import { isTransfer } from '../../raft/raft.ts';
 import type { RawNode } from '../../raft/raw-node.ts';
+import { contextToPosition } from '../../raft/read-index.ts';
 import type { ProgressView } from '../../raft/ready.ts';
 import {
   type ConfChangeV2,
@@ -174,6 +176,12 @@ export class GroupFsm {
   readonly #progress: ProgressView[] = [];
   /** The time at which each member was last heard from. The core's own activity flag is reset at every quorum check. */
   readonly #heardMs = new Map<number, number>();
+  /** The time at which each member last answered a lease renewal within half of the lease. */
+  readonly #promptMs = new Map<number, number>();
+  /** The time until which a lease that this member has supported may be valid. */
+  #supportsUntilMs = 0;
+  /** The core's number for the latest lease renewal. It grows by one at each tick, and members echo it. */
+  #lastRenewal = 0;
   /**
    * Senders that this member does not know yet. A joining member knows no others before its first snapshot, and a member that was
    * down for a long time may have a leader that joined in the meantime.
@@ -293,9 +301,14 @@ export class GroupFsm {
     );
   }
 
-  /** The time from which any earlier leader's lease has definitely expired; 0 on a member that is not the leader. */
-  get serveFromMs(): number {
-    return this.#lead.serveFromMs;
+  /** Whether a member has recently answered quickly enough to hold a lease itself. */
+  isPrompt(id: number): boolean {
+    return this.#monoMs() - (this.#promptMs.get(id) ?? -Infinity) < this.#config.leaderLeaseMs;
+  }
+
+  /** Whether this leader has been slow for longer than a lease. Its heartbeats still prevent an election. */
+  get isTooSlow(): boolean {
+    return this.#lead.slowTicks * this.#config.tickMs > this.#config.leaderLeaseMs;
   }
 
   // ------------------------------------------------------------------------------------------------------ input
@@ -310,15 +323,33 @@ export class GroupFsm {
   tick(): void {
     this.#node.tick();
     this.#settleTransfer();
+    if (this.#node.appliedInTerm() && !isSoleVoter(this.#membership, this.id)) {
+      this.#lead.tick(this.#monoMs());
+    }
     this.#renewLease();
   }
 
   /** Handles a message from another member. Invalid messages are dropped. */
   receive(message: Message): void {
-    const { from } = message;
+    const { from, type, context } = message;
+    const { leaderLeaseMs, tickMs } = this.#config;
+    const nowMs = this.#monoMs();
+    // The core has the same rule, but forgets its leader when a delayed response tells it of a higher term.
+    if (type === MsgType.Vote && nowMs < this.#supportsUntilMs && !isTransfer(context)) {
+      return;
+    }
     const result = this.#node.step(message);
     if (result.type === 'ok') {
-      this.#heardMs.set(from, this.#monoMs());
+      this.#heardMs.set(from, nowMs);
+      if (type === MsgType.Heartbeat && message.term === this.term) {
+        this.#supportsUntilMs = nowMs + leaderLeaseMs;
+      } else if (
+        type === MsgType.HeartbeatResp &&
+        context.length > 0 &&
+        (this.#lastRenewal - contextToPosition(context)) * tickMs < leaderLeaseMs / 2
+      ) {
+        this.#promptMs.set(from, nowMs);
+      }
     }
     if (result.type === 'malformed') {
       this.#log.warn(
@@ -493,6 +524,8 @@ export class GroupFsm {
     if (message.type === MsgType.TimeoutNow) {
       // The transferee may win an election at any later time in this term, without waiting for the lease to expire.
       this.#lead.handOver();
+    } else if (message.type === MsgType.Heartbeat && message.context.length > 0) {
+      this.#lastRenewal = contextToPosition(message.context);
     }
     if (to === undefined) {
       if (message.type === MsgType.Snap) {
@@ -567,6 +600,12 @@ export class GroupFsm {
         return { outcome: DONE, membersChanged: false };
       case 'member':
         this.#membership = updatedMembership(this.#membership, command.member);
+        return { outcome: DONE, membersChanged: true };
+      case 'priority':
+        this.#membership = updatedMembership(this.#membership, {
+          id: command.id,
+          leaderPriority: command.leaderPriority,
+        });
         return { outcome: DONE, membersChanged: true };
     }
   }
@@ -659,6 +698,7 @@ export class GroupFsm {
     for (const id of this.#heardMs.keys()) {
       if (wasRemoved(this.#membership, id)) {
         this.#heardMs.delete(id);
+        this.#promptMs.delete(id);
       }
     }
   }
@@ -683,7 +723,7 @@ export class GroupFsm {
       this.#stepDown();
     } else if (this.#lead.term !== term) {
       this.#stepDown();
-      this.#lead.begin(term, this.#monoMs(), isSoleVoter(this.#membership, this.id));
+      this.#lead.begin(term);
     }
   }
 

@@ -26,10 +26,12 @@ import {
   type MemberChangeOptions,
   describeChange,
   planJoin,
+  planPriority,
   planPromotion,
   planRemoval,
   planTransfer,
 } from './membership-change.ts';
+import { Succession } from './succession.ts';
 
 /** Returns the report that a member sends to the others about itself. */
 export const ownReport = (clock: Pick<Clock, 'wallMs'>): ProcessReport => ({
@@ -93,6 +95,8 @@ const changedMember = (member: Member, audit: AuditInput, sequence: number | und
 
 /** The maximum number of rounds of a join. A round may first have to remove an old learner of the same name. */
 const JOIN_ROUNDS_MAX = 3;
+/** How long after a change of a priority the leadership stays where it is. */
+const PRIORITY_DELAY_MS = 2_000;
 
 export interface PdGroupOptions {
   readonly env: Env;
@@ -112,6 +116,7 @@ export class PdGroup {
   readonly #config: GroupConfig;
   readonly #fsm: GroupFsm;
   readonly #diskWatch: DiskWatch;
+  readonly #succession = new Succession();
   readonly #transport: GroupTransport;
   readonly #events: GroupEvents;
   /** The latest report of each other member about itself. */
@@ -124,6 +129,7 @@ export class PdGroup {
   #lastWrite: Promise<void> = Promise.resolve();
   /** Whether the promotion of a learner is in flight. */
   #promoting = false;
+  #transferFromMs = 0;
 
   constructor(options: PdGroupOptions) {
     const { env, id, config, saved, restarted } = options;
@@ -195,10 +201,6 @@ export class PdGroup {
   /** The term in which this member is the leader; undefined if it is not the leader. */
   get leadTerm(): number | undefined {
     return this.#fsm.isLeader ? this.#fsm.term : undefined;
-  }
-
-  get serveFromMs(): number {
-    return this.#fsm.serveFromMs;
   }
 
   /** Whether this member may answer as the leader of `term` right now. Call it after the last `await` before the answer. */
@@ -372,6 +374,18 @@ export class PdGroup {
     return plan;
   }
 
+  /** Replicates a member's leader priority. @param which name or id. @throws as `propose` */
+  async setPriority(which: string, priority: number, options: MemberChangeOptions = {}): Promise<Result<Member>> {
+    const term = this.#requireLead();
+    const plan = planPriority(this.#view(), which, { priority, featureLevel: this.state.featureLevel }, options);
+    if (plan.type === 'ok') {
+      // The caller still has to write the audit log, which a transfer would prevent.
+      this.#transferFromMs = this.#env.clock.monoMs() + PRIORITY_DELAY_MS;
+      await this.propose(term, { type: 'priority', id: plan.value.id, leaderPriority: priority });
+    }
+    return plan;
+  }
+
   /** Replicates a member's new name or address. @throws as `propose` */
   async updateMember(member: Member): Promise<void> {
     await this.propose(this.#requireLead(), { type: 'member', member });
@@ -431,7 +445,8 @@ export class PdGroup {
         if (!this.#isClosed) {
           // Tick only once, however late the timer is: a local stall must not look like an unreachable leader.
           this.#guard(() => this.#fsm.tick());
-          this.#watchDisk();
+          this.#watchFitness();
+          this.#followPriority();
           this.#promote();
           this.#schedule();
           this.#armTick();
@@ -441,18 +456,34 @@ export class PdGroup {
     );
   }
 
-  /** While its disk is stalled, a member transfers leadership away and does not campaign. */
-  #watchDisk(): void {
+  /** A leader whose disk is stalled, or that is too slow, transfers leadership. A stalled member also does not campaign. */
+  #watchFitness(): void {
     const hasChanged = this.#diskWatch.tick(this.#env.clock.monoMs(), this.#engine.writes);
     const isStalled = this.#diskWatch.stall !== undefined;
     if (hasChanged) {
       this.#fsm.bar(isStalled);
     }
-    if (isStalled && this.#fsm.isLeader && !this.#fsm.isTransferring) {
+    if ((isStalled || this.#fsm.isTooSlow) && this.#fsm.isLeader && !this.#fsm.isTransferring) {
       const successor = planTransfer(this.#view(), undefined);
       if (successor.type === 'ok') {
         this.#guard(() => this.#fsm.transferLeader(successor.value.id));
       }
+    }
+  }
+
+  #followPriority(): void {
+    const fsm = this.#fsm;
+    const nowMs = this.#env.clock.monoMs();
+    this.#succession.noteLeader(fsm.membership, fsm.leader, nowMs);
+    if (!fsm.servesTerm(fsm.term) || fsm.isTransferring) {
+      this.#succession.reset();
+      return;
+    }
+    this.#succession.observe(this.#view(), (id) => fsm.isPrompt(id), nowMs);
+    const successor = nowMs < this.#transferFromMs ? undefined : this.#succession.choose(this.#view(), nowMs);
+    if (successor !== undefined) {
+      this.#log.info({ to: describeMember(successor) }, 'transferring leadership to a member with a higher priority');
+      this.#guard(() => fsm.transferLeader(successor.id));
     }
   }
 

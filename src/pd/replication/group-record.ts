@@ -107,7 +107,8 @@ export type GroupCommand =
   /** Region descriptors, saved for the next leader. */
   | { readonly type: 'regions'; readonly changes: RegionChanges }
   /** A member announces a new address. */
-  | { readonly type: 'member'; readonly member: Member };
+  | { readonly type: 'member'; readonly member: Member }
+  | { readonly type: 'priority'; readonly id: number; readonly leaderPriority: number };
 
 export interface GroupEntry {
   /** The term of the leader that proposed the command. If the log entry has a different term, the command has no effect. */
@@ -118,6 +119,7 @@ export interface GroupEntry {
 const KIND_COMMAND = 1;
 const KIND_REGIONS = 2;
 const KIND_MEMBER = 3;
+const KIND_PRIORITY = 4;
 
 export function encodeGroupEntry({ term, command }: GroupEntry): Uint8Array {
   switch (command.type) {
@@ -132,6 +134,8 @@ export function encodeGroupEntry({ term, command }: GroupEntry): Uint8Array {
       ]);
     case 'member':
       return encodeRecord(VERSION, [KIND_MEMBER, term, encodeMember(command.member)]);
+    case 'priority':
+      return encodeRecord(VERSION, [KIND_PRIORITY, term, command.id, command.leaderPriority]);
   }
 }
 
@@ -155,6 +159,15 @@ export function decodeGroupEntry(bytes: Uint8Array): GroupEntry {
       };
     case KIND_MEMBER:
       return { term, command: { type: 'member', member: decodeMember(fieldBytes(f[2], 'member')) } };
+    case KIND_PRIORITY:
+      return {
+        term,
+        command: {
+          type: 'priority',
+          id: fieldInt(f[2], 'member id'),
+          leaderPriority: fieldInt(f[3], 'leader priority'),
+        },
+      };
     default:
       throw new RecordError(`the placement log holds an entry of the unknown kind ${String(f[0])}`);
   }

@@ -1,6 +1,6 @@
 /**
- * Tracks whether a member is the leader and during which time it may answer: the lease, the requests that renew it, and the wait for
- * an earlier leader's lease to expire. It does not depend on logs or messages.
+ * Tracks whether a member is the leader and during which time it may answer: the lease, and the requests that renew it.
+ * It does not depend on logs or messages.
  */
 import { Lease } from '../../raft/lease.ts';
 
@@ -14,7 +14,6 @@ type State =
   | {
       readonly type: 'yes';
       readonly term: number;
-      readonly serveFromMs: number;
       announced: boolean;
       handedOver: boolean;
     };
@@ -22,6 +21,8 @@ type State =
 export class Lead {
   readonly #lengthMs: number;
   readonly #lease: Lease;
+  #wasFast = false;
+  #slowTicks = 0;
   #state: State = { type: 'no' };
   #nextRenewal: number;
   /** When each unanswered renewal was sent. */
@@ -42,24 +43,35 @@ export class Lead {
     return this.#state.type === 'yes' ? this.#state.term : undefined;
   }
 
-  /** The time from which any earlier leader's lease has definitely expired; 0 on a member that is not the leader. */
-  get serveFromMs(): number {
-    return this.#state.type === 'yes' ? this.#state.serveFromMs : 0;
-  }
-
   /** Whether another member was told to take over, which it may do at any later time of this term. */
   get isHandedOver(): boolean {
     return this.#state.type === 'yes' && this.#state.handedOver;
   }
 
-  /** Begins a leadership. @param isAlone whether this member is the only one that can have been the leader */
-  begin(term: number, nowMs: number, isAlone: boolean): void {
+  /** The number of consecutive ticks at which this leader was slow. */
+  get slowTicks(): number {
+    return this.#slowTicks;
+  }
+
+  /**
+   * A leader is slow if it has no lease, or if its renewals were fast and now take half of the lease. One that never was fast keeps
+   * the leadership while it can serve, so that members that are all far apart do not pass it around.
+   */
+  tick(nowMs: number): void {
+    const share = this.#lease.remaining(nowMs) / this.#lengthMs;
+    this.#wasFast ||= share >= 3 / 4;
+    const isSlow = this.#state.type === 'yes' && (share === 0 || (this.#wasFast && share < 1 / 2));
+    this.#slowTicks = isSlow ? this.#slowTicks + 1 : 0;
+  }
+
+  begin(term: number): void {
+    this.#wasFast = false;
+    this.#slowTicks = 0;
     this.#lease.expire();
     this.#renewals.clear();
     this.#state = {
       type: 'yes',
       term,
-      serveFromMs: nowMs + (isAlone ? 0 : this.#lengthMs),
       announced: false,
       handedOver: false,
     };
@@ -100,7 +112,7 @@ export class Lead {
     if (state.type === 'no' || state.term !== term || !state.announced || state.handedOver) {
       return false;
     }
-    return nowMs >= state.serveFromMs && (isAlone || this.#lease.isValid(nowMs));
+    return isAlone || this.#lease.isValid(nowMs);
   }
 
   /** Renews the lease without asking, because no other member could be the leader until now. */

@@ -5,6 +5,8 @@
 import type { ProgressView } from '../../raft/ready.ts';
 import { ConfChangeTransition, ConfChangeType, type ConfChangeV2 } from '../../raft/types.ts';
 import { EMPTY_BYTES } from '../../base/bytes.ts';
+import { LEADER_PRIORITY_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
+import { LEADER_PRIORITY_MAX } from '../../meta/leader-priority.ts';
 import { type Author, auditOf } from '../cluster/events.ts';
 import { type Refusal, type Result, ok, refuse, refused, versionConflict } from '../schedule/verdict.ts';
 import type { AuditInput } from '../state/audit-log.ts';
@@ -18,6 +20,7 @@ import {
   findMember,
   isVoter,
   memberNamed,
+  priorityOf,
 } from './membership.ts';
 
 /** The leader's view of its Raft group. */
@@ -233,7 +236,32 @@ export function planRemoval(
   return ok({ member: found.value, ...removal(id, removedAudit(found.value, options.author, wallMs)) });
 }
 
-/** Chooses the next leader. @param which name or id; undefined chooses the most up-to-date voter */
+/** Returns the member whose leader priority may be set. @param which name or id */
+export function planPriority(
+  view: GroupView,
+  which: string,
+  { priority, featureLevel }: { readonly priority: number; readonly featureLevel: number },
+  options: MemberChangeOptions = {},
+): Result<Member> {
+  if (priority > LEADER_PRIORITY_MAX) {
+    return refused(
+      refuse('InvalidArgument', `${priority} is not a valid leader priority`, `use 0 to ${LEADER_PRIORITY_MAX}`),
+    );
+  }
+  if (featureLevel < LEADER_PRIORITY_LEVEL) {
+    return refused(
+      refuse(
+        'ProgramTooOld',
+        `leader priorities need braid ${versionOfLevel(LEADER_PRIORITY_LEVEL)} on every store and PD member`,
+        'start a store, or finish the upgrade: braid ctl check config',
+      ),
+    );
+  }
+  const conflict = membershipConflict(view, options.expectVersion);
+  return conflict === undefined ? findWhich(view.membership, which) : refused(conflict);
+}
+
+/** Chooses the next leader. @param which name or id; undefined chooses by priority, and then the most up-to-date voter */
 export function planTransfer(
   view: GroupView,
   which: string | undefined,
@@ -265,13 +293,14 @@ export function planTransfer(
     }
     return found;
   }
+  const priority = ({ id }: ProgressView): number => priorityOf(findMember(membership, id));
   let best: ProgressView | undefined;
   for (const candidate of view.progress) {
     if (
       candidate.id !== view.self &&
       isVoter(membership, candidate.id) &&
       isCaughtUp(view, candidate.id) &&
-      (best === undefined || candidate.match > best.match)
+      (best === undefined || (priority(candidate) - priority(best) || candidate.match - best.match) > 0)
     ) {
       best = candidate;
     }

@@ -19,7 +19,11 @@ export interface Member {
   readonly name: string;
   /** `host:port` for clients, stores and the other members. */
   readonly address: string;
+  /** Leadership moves to the healthy voter with the highest priority. Absent means 0. */
+  readonly leaderPriority?: number;
 }
+
+export const priorityOf = (member: Member | undefined): number => member?.leaderPriority ?? 0;
 
 export interface Membership {
   /** The members, sorted by id. */
@@ -102,10 +106,10 @@ export function changedMembership(before: Membership, change: ConfChangeV2, conf
   return { members, confState, lastId, version: before.version + 1 };
 }
 
-/** The membership after a member announced another name or address. Unknown ids change nothing. */
-export const updatedMembership = (before: Membership, updated: Member): Membership => ({
+/** The membership after a member got another name, address or priority. Unknown ids change nothing. */
+export const updatedMembership = (before: Membership, updated: Partial<Member> & Pick<Member, 'id'>): Membership => ({
   ...before,
-  members: before.members.map((member) => (member.id === updated.id ? updated : member)),
+  members: before.members.map((member) => (member.id === updated.id ? { ...member, ...updated } : member)),
   version: before.version + 1,
 });
 
@@ -154,7 +158,10 @@ export const decodeMember = (bytes: Uint8Array): Member =>
 export function encodeMembership({ members, confState, lastId, version }: Membership): Uint8Array {
   const { voters, votersOutgoing, learners, learnersNext, autoLeave } = confState;
   return encodeRecord(VERSION, [
-    members.map(packMember),
+    members.map((member) => [
+      ...packMember(member),
+      ...(member.leaderPriority === undefined ? [] : [member.leaderPriority]),
+    ]),
     voters,
     votersOutgoing,
     learners,
@@ -170,7 +177,13 @@ export function decodeMembership(bytes: Uint8Array): Membership {
   const { fields } = decodeRecord(bytes, 'membership', VERSION, 7);
   const ids = (value: unknown, what: string): number[] => fieldArray(value, what).map((id) => fieldInt(id, what));
   return {
-    members: fieldArray(fields[0], 'members').map((member) => unpackMember(fieldArray(member, 'member'))),
+    members: fieldArray(fields[0], 'members').map((packed) => {
+      const member = fieldArray(packed, 'member');
+      return {
+        ...unpackMember(member),
+        ...(member[3] !== undefined && { leaderPriority: fieldInt(member[3], 'leader priority') }),
+      };
+    }),
     confState: {
       voters: ids(fields[1], 'voters'),
       votersOutgoing: ids(fields[2], 'outgoing voters'),

@@ -208,6 +208,9 @@ function replay(
       case 'member':
         membership = updatedMembership(membership, command.member);
         break;
+      case 'priority':
+        membership = updatedMembership(membership, { id: command.id, leaderPriority: command.leaderPriority });
+        break;
     }
   }
   return membership;

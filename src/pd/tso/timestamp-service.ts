@@ -81,7 +81,11 @@ export class TimestampService {
       if (this.#extendingTso === undefined) {
         await sleep(this.#ctx.env.clock, this.#config.tsoUpdateMs, 'pd-tso-wait');
       } else {
-        await this.#extendingTso;
+        await this.#extendingTso.catch((cause: unknown) => {
+          // The outcome of the extension is unknown, but this caller has certainly got no timestamp.
+          this.#ctx.requireLead();
+          throw cause;
+        });
       }
     }
     this.#ctx.requireLead();

@@ -157,6 +157,7 @@ export function problemsOf(context: ServiceContext): Problem[] {
     ...findProblems(placement.cluster, nowMs).map((problem) => withWaitReason(placement, problem, nowMs)),
     ...documentProblems(placement.resources.store),
     ...memberProblems(context.members()),
+    ...node.distances.problems(context.members().members, nowMs),
     ...(node.isBootstrapped ? processProblems(node.processes.status()) : []),
     ...groupSummaries(node).flatMap(({ problems }) => problems),
     ...node.archives.problems(lagTimeOf(node)),

@@ -1,6 +1,6 @@
 /** What every member of the placement service answers, in any state: who is who. */
 import { type Member as WireMember, type RequestHeader, ServiceMode } from '../../gen/pdpb.ts';
-import type { Member } from '../../pd/replication/membership.ts';
+import { type Member, priorityOf } from '../../pd/replication/membership.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { pdMethods } from '../../rpc/services/pd.ts';
 import type { Scheme } from './config.ts';
@@ -22,7 +22,7 @@ const memberToWire = (member: Member, scheme: Scheme): WireMember => ({
   memberId: String(member.id),
   peerUrls: [urlOf(member, scheme)],
   clientUrls: [urlOf(member, scheme)],
-  leaderPriority: 0,
+  leaderPriority: priorityOf(member),
   deployPath: '',
   binaryVersion: '',
   gitHash: '',

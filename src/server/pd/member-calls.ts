@@ -23,6 +23,7 @@ export const memberToWire = (member: MemberStatus, scheme: Scheme): WireMember =
   isVoter: member.isVoter,
   isAnswering: member.isAnswering ?? false,
   lag: member.lag ?? 0,
+  leaderPriority: member.leaderPriority,
 });
 
 /** Members that do not answer: one more, and the service may stop. */
@@ -77,6 +78,16 @@ export function addMemberCalls(builder: ServiceBuilder, context: ServiceContext)
       const result = await group.removeMember(request.member, request.dryRun, optionsOf(request, call));
       if (result.type === 'ok' && result.value.audit !== undefined) {
         node.placement.kept(result.value.audit);
+      }
+      return reply(result);
+    })
+    .unary(adminMethods.setMemberPriority, async (request, call) => {
+      context.check(request.header, call);
+      const options = optionsOf(request, call);
+      const result = await group.setPriority(request.member, request.priority, options);
+      if (result.type === 'ok') {
+        const message = `the leader priority of the PD member ${result.value.name} was set to ${request.priority}`;
+        await node.auditor.change(undefined, [{ type: 'member-leader', message, ...options.author }]);
       }
       return reply(result);
     })

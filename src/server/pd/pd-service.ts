@@ -136,6 +136,9 @@ function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
       context.check(report.heartbeat?.header, call);
       const stats = storeReportOf(report);
       const heartbeat = onStoreHeartbeat(context, stats);
+      if (heartbeat.header?.error === undefined && report.memberRoundTrips !== undefined) {
+        node.distances.note(stats.storeId, report.memberRoundTrips.members, context.clock.monoMs());
+      }
       const cluster = await node.processes.report();
       const walk = heartbeat.header?.error === undefined ? await node.walks.orderFor(stats) : undefined;
       node.requireLead();

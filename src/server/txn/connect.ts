@@ -24,6 +24,7 @@ export function connectTransactions(
   clusterId: bigint,
 ): TxnConnection {
   const core = storeClient(env, pdEndpoints, clusterId);
+  pd.watchMembers((members) => core.pd.addMembers(members));
   const calls = new TxnCalls(core);
   const limits = (): CallLimits => limitsOf(core, COLLECT_TIMEOUT_MS);
   const times = new TimelineCache(() => pd.timeline());

@@ -350,10 +350,10 @@ describe('members of the placement service', () => {
     const { stdout } = await new FakeAdmin().run(['ctl', 'pd', 'member', 'list']);
     expect(stdout).toBe(
       [
-        'NAME     ID   URL            STATE      VOTER   LAG',
-        'pd        1   http://adm:1   leader     yes       0',
-        'pd2       2   http://adm:2   follower   yes       0',
-        'silent    3   http://adm:3   silent     yes       0',
+        'NAME     ID   URL            STATE      VOTER   LAG   PRIORITY',
+        'pd        1   http://adm:1   leader     yes       0          0',
+        'pd2       2   http://adm:2   follower   yes       0          0',
+        'silent    3   http://adm:3   silent     yes       0          0',
         '',
       ].join('\n'),
     );

@@ -171,6 +171,7 @@ const TABLE: Readonly<Record<string, Row>> = {
   'ctl rule delete': row('admin', ['r1', '--yes']),
   'ctl pd member list': row('admin'),
   'ctl pd member remove': row('admin', ['silent', '--yes']),
+  'ctl pd member set-priority': row('admin', ['pd2', '5']),
   'ctl pd member transfer-leader': row('admin', ['pd2']),
   'ctl context list': row('nothing'),
   'ctl context show': row('nothing'),

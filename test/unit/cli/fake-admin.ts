@@ -312,6 +312,12 @@ export class FakeAdmin {
         this.memberChanges.push(request);
         return this.refuse === undefined ? { member: member('silent', 3, false) } : { refusal: refusal(this.refuse) };
       })
+      .unary(adminMethods.setMemberPriority, (request) => {
+        this.memberChanges.push(request);
+        return this.refuse === undefined
+          ? { member: { ...member(request.member, 2, false), leaderPriority: request.priority } }
+          : { refusal: refusal(this.refuse) };
+      })
       .unary(adminMethods.transferMemberLeader, (request) => {
         this.memberChanges.push(request);
         if (this.refuse !== undefined) {

@@ -1,7 +1,11 @@
 /** Members of a placement service on a virtual network: who leads, what survives, who may answer. */
 import { describe, expect, test } from 'vitest';
+import type { PdMember } from '../../../src/pd/pd-member.ts';
+import { DEFAULT_GROUP_CONFIG } from '../../../src/pd/replication/config.ts';
 import { LeadershipLostError, NotLeaderError } from '../../../src/pd/replication/errors.ts';
 import { composeTimestamp } from '../../../src/pd/tso/timestamp-oracle.ts';
+import { newMessage } from '../../../src/raft/message.ts';
+import { MsgType } from '../../../src/raft/types.ts';
 import { PdGroupWorld } from '../../support/pd-group-world.ts';
 import { S, makeRegion } from './world.ts';
 
@@ -364,6 +368,25 @@ describe('members', () => {
     await alone.settle(alone.boot('pd1'));
     await alone.settle((await alone.leader()).member.handOver(1_000));
     expect(alone.serving()).toHaveLength(1);
+  });
+
+  test('a member that supports a lease does not vote, even if a delayed response has raised its term', async () => {
+    const world = await three(20);
+    await world.run(1_000);
+    const leader = await world.leader();
+    const [voter, candidate] = NAMES.filter((name) => name !== leader.name).map(
+      (name) => world.machine(name).member as PdMember,
+    ) as [PdMember, PdMember];
+    const from = { id: candidate.id, name: candidate.name, address: candidate.name };
+    const { term } = voter.group;
+    const vote = { ...newMessage(MsgType.Vote, voter.id, from.id, term + 2), index: 1_000, logTerm: term };
+    world.isolate(voter.name);
+    voter.group.receive({ ...newMessage(MsgType.PreVoteResp, voter.id, from.id, term + 1), reject: true }, from);
+    voter.group.receive(vote, from);
+    expect(voter.group.term).toBe(term + 1);
+    await world.run(DEFAULT_GROUP_CONFIG.leaderLeaseMs + 10);
+    voter.group.receive(vote, from);
+    expect(voter.group.term).toBe(term + 2);
   });
 
   test('a leader whose disk hangs hands over, and does not lead again before the disk works', async () => {

@@ -59,6 +59,11 @@ export const STATUS_CODES: readonly CodeEntry[] = entriesOf('ctl status', 'none 
   ],
   ['MemberSilent', 'A PD member is unreachable.', 'Start it, or remove it permanently.'],
   [
+    'PdLeaderFar',
+    'Another PD member is at least 50 ms nearer to most stores than the leader.',
+    'braid ctl pd member set-priority.',
+  ],
+  [
     'CertificateExpiring',
     'A certificate or its CA expires soon. Only "ctl check" reports this.',
     'Renew the files. Servers and clients reload them without a restart.',

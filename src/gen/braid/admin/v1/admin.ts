@@ -266,6 +266,8 @@ export interface Member {
   isAnswering: boolean;
   /** Log entries it is behind. */
   lag: number;
+  /** Leadership moves to the healthy member with the highest priority. Absent means 0. */
+  leaderPriority?: number | undefined;
 }
 
 export interface ListMembersRequest {
@@ -297,6 +299,18 @@ export interface TransferMemberLeaderRequest {
     | undefined;
   /** Name or id; empty lets the service choose. */
   member: string;
+  /** Refused unless the membership has this version. */
+  expectVersion?: number | undefined;
+}
+
+export interface SetMemberPriorityRequest {
+  header?:
+    | RequestHeader
+    | undefined;
+  /** Name or id. */
+  member: string;
+  /** From 0 to 100. */
+  priority: number;
   /** Refused unless the membership has this version. */
   expectVersion?: number | undefined;
 }
@@ -2239,7 +2253,16 @@ export const ProcessInfo: MessageFns<ProcessInfo> = {
 };
 
 function createBaseMember(): Member {
-  return { name: "", id: 0, clientUrls: [], isLeader: false, isVoter: false, isAnswering: false, lag: 0 };
+  return {
+    name: "",
+    id: 0,
+    clientUrls: [],
+    isLeader: false,
+    isVoter: false,
+    isAnswering: false,
+    lag: 0,
+    leaderPriority: undefined,
+  };
 }
 
 export const Member: MessageFns<Member> = {
@@ -2264,6 +2287,9 @@ export const Member: MessageFns<Member> = {
     }
     if (message.lag !== 0) {
       writer.uint32(56).uint64(message.lag);
+    }
+    if (message.leaderPriority !== undefined) {
+      writer.uint32(64).uint32(message.leaderPriority);
     }
     return writer;
   },
@@ -2335,6 +2361,14 @@ export const Member: MessageFns<Member> = {
             }
 
             message.lag = longToNumber(reader.uint64());
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.leaderPriority = reader.uint32();
             continue;
           }
         }
@@ -2592,6 +2626,85 @@ export const TransferMemberLeaderRequest: MessageFns<TransferMemberLeaderRequest
           }
           case 3: {
             if (tag !== 24) {
+              break;
+            }
+
+            message.expectVersion = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseSetMemberPriorityRequest(): SetMemberPriorityRequest {
+  return { header: undefined, member: "", priority: 0, expectVersion: undefined };
+}
+
+export const SetMemberPriorityRequest: MessageFns<SetMemberPriorityRequest> = {
+  encode(message: SetMemberPriorityRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.header !== undefined) {
+      RequestHeader.encode(message.header, writer.uint32(10).fork()).join();
+    }
+    if (message.member !== "") {
+      writer.uint32(18).string(message.member);
+    }
+    if (message.priority !== 0) {
+      writer.uint32(24).uint32(message.priority);
+    }
+    if (message.expectVersion !== undefined) {
+      writer.uint32(32).uint64(message.expectVersion);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SetMemberPriorityRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSetMemberPriorityRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.header = RequestHeader.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.member = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.priority = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
               break;
             }
 
@@ -14387,6 +14500,15 @@ export const AdminDefinition = {
     transferMemberLeader: {
       name: "TransferMemberLeader",
       requestType: TransferMemberLeaderRequest as typeof TransferMemberLeaderRequest,
+      requestStream: false,
+      responseType: ChangeMemberResponse as typeof ChangeMemberResponse,
+      responseStream: false,
+      options: {},
+    },
+    /** Sets the leader priority of a member. */
+    setMemberPriority: {
+      name: "SetMemberPriority",
+      requestType: SetMemberPriorityRequest as typeof SetMemberPriorityRequest,
       requestStream: false,
       responseType: ChangeMemberResponse as typeof ChangeMemberResponse,
       responseStream: false,

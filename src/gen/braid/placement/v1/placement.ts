@@ -184,7 +184,11 @@ export interface StoreReport {
     | number
     | undefined;
   /** Absent from stores below feature level 9. */
-  health?: HealthReport | undefined;
+  health?:
+    | HealthReport
+    | undefined;
+  /** Absent from stores before 0.11.0. */
+  memberRoundTrips?: MemberRoundTrips | undefined;
 }
 
 export interface HealthReport {
@@ -211,6 +215,16 @@ export interface StoreObservation {
   outages: number;
   /** The time since its last outage, which is 0 during one. Absent if it has had none. */
   stableMs?: number | undefined;
+}
+
+/** The shortest recent round trips from a store to the PD members. */
+export interface MemberRoundTrips {
+  members: MemberRoundTrip[];
+}
+
+export interface MemberRoundTrip {
+  address: string;
+  micros: number;
 }
 
 export interface StorageError {
@@ -1312,6 +1326,7 @@ function createBaseStoreReport(): StoreReport {
     storesWithoutPd: [],
     allowance: undefined,
     health: undefined,
+    memberRoundTrips: undefined,
   };
 }
 
@@ -1356,6 +1371,9 @@ export const StoreReport: MessageFns<StoreReport> = {
     }
     if (message.health !== undefined) {
       HealthReport.encode(message.health, writer.uint32(322).fork()).join();
+    }
+    if (message.memberRoundTrips !== undefined) {
+      MemberRoundTrips.encode(message.memberRoundTrips, writer.uint32(330).fork()).join();
     }
     return writer;
   },
@@ -1477,6 +1495,14 @@ export const StoreReport: MessageFns<StoreReport> = {
             }
 
             message.health = HealthReport.decode(reader, reader.uint32());
+            continue;
+          }
+          case 41: {
+            if (tag !== 330) {
+              break;
+            }
+
+            message.memberRoundTrips = MemberRoundTrips.decode(reader, reader.uint32());
             continue;
           }
         }
@@ -1665,6 +1691,109 @@ export const StoreObservation: MessageFns<StoreObservation> = {
             }
 
             message.stableMs = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseMemberRoundTrips(): MemberRoundTrips {
+  return { members: [] };
+}
+
+export const MemberRoundTrips: MessageFns<MemberRoundTrips> = {
+  encode(message: MemberRoundTrips, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.members) {
+      MemberRoundTrip.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): MemberRoundTrips {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMemberRoundTrips();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.members.push(MemberRoundTrip.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseMemberRoundTrip(): MemberRoundTrip {
+  return { address: "", micros: 0 };
+}
+
+export const MemberRoundTrip: MessageFns<MemberRoundTrip> = {
+  encode(message: MemberRoundTrip, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.address !== "") {
+      writer.uint32(10).string(message.address);
+    }
+    if (message.micros !== 0) {
+      writer.uint32(16).uint64(message.micros);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): MemberRoundTrip {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMemberRoundTrip();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.address = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.micros = longToNumber(reader.uint64());
             continue;
           }
         }

@@ -87,7 +87,8 @@ class LockedRun {
         if (report.type === 'started') {
           this.#pid = report.pid;
         } else if (report.type === 'outlived') {
-          void printer.note(`the command has exited; keeping the lock while its process ${report.pid} is running`);
+          const action = this.#lock.signal.aborted ? 'waiting' : 'keeping the lock';
+          void printer.note(`the command has exited; ${action} while its process ${report.pid} is running`);
         } else {
           resolve(report);
         }

@@ -232,7 +232,8 @@ function storeProblems(cluster: Cluster, nowMs: number): Problem[] {
     });
   }
   for (const store of cluster.stores()) {
-    found.push(...problemsOfStore(store, cluster, nowMs));
+    const impaired = healthProblem(store, cluster.health.of(store.record.store.id));
+    found.push(...(impaired === undefined ? [] : [impaired]), ...problemsOfStore(store, cluster, nowMs));
   }
   return found;
 }
@@ -282,13 +283,14 @@ function problemsOfStore(store: StoreInfo, cluster: Cluster, nowMs: number): Pro
       },
     ];
   }
-  const lowOnSpace: Problem | undefined = isLowOnSpace(store, cluster.config)
-    ? {
-        code: 'StoreLowOnSpace',
-        message: `store ${storeId} is low on space`,
-        hint: 'add a store or free space',
-        storeId,
-      }
-    : undefined;
-  return [healthProblem(store, cluster.health.of(storeId)), lowOnSpace].filter((problem) => problem !== undefined);
+  return isLowOnSpace(store, cluster.config)
+    ? [
+        {
+          code: 'StoreLowOnSpace',
+          message: `store ${storeId} is low on space`,
+          hint: 'add a store or free space',
+          storeId,
+        },
+      ]
+    : [];
 }

@@ -56,6 +56,8 @@ interface Subject {
   readonly networkMs: number | undefined;
   /** How much longer than that a typical round trip takes, which shows how long the process lets messages wait. */
   readonly waitMs: number | undefined;
+  /** Undefined while it does not report. */
+  readonly cpuPercent: number | undefined;
 }
 
 interface SlowRecord {
@@ -173,30 +175,35 @@ export class StoreHealth {
   }
 }
 
-/** Only running stores judge and are judged. What was seen before a store restarted does not count against it. */
+/**
+ * A store is judged while it runs: it reports to PD, or it answers probes, which a starved store can do long after its heartbeats
+ * have stopped. What was seen before a store restarted does not count against it.
+ */
 function subjectsOf(cluster: Cluster, nowMs: number): Subject[] {
-  const running = cluster
-    .stores()
-    .filter((info) => info.record.store.state !== 'tombstone' && livenessOf(info, cluster.config, nowMs) === 'up');
-  const byStore = new Map<number, Observation[]>(running.map(({ record }) => [record.store.id, []]));
-  for (const { stats, seenAtMs } of running) {
+  const stores = cluster.stores().filter(({ record }) => record.store.state !== 'tombstone');
+  const isReporting = (info: StoreInfo): boolean => livenessOf(info, cluster.config, nowMs) === 'up';
+  const byStore = new Map<number, Observation[]>(stores.map(({ record }) => [record.store.id, []]));
+  for (const { stats, seenAtMs } of stores.filter(isReporting)) {
     for (const observation of stats?.health?.observations ?? []) {
       byStore.get(observation.storeId)?.push({ ...observation, atMs: seenAtMs });
     }
   }
-  return running.map((info) => {
+  return stores.flatMap((info) => {
     const { id } = info.record.store;
-    const observations = (byStore.get(id) ?? []).filter((one) => one.incarnation === info.stats?.health?.incarnation);
+    const health = info.stats?.health;
+    const observations = (byStore.get(id) ?? []).filter(({ incarnation }) => incarnation === health?.incarnation);
     const timed = observations.flatMap(({ fastestMs, typicalMs }) =>
       fastestMs === undefined || typicalMs === undefined ? [] : [{ fastestMs, typicalMs }],
     );
-    return {
+    const subject: Subject = {
       id,
       info,
       observations,
       networkMs: least(timed.map(({ fastestMs }) => fastestMs)),
       waitMs: least(timed.map(({ fastestMs, typicalMs }) => typicalMs - fastestMs)),
+      cpuPercent: isReporting(info) ? health?.cpuPercent : undefined,
     };
+    return isReporting(info) || timed.length > 0 ? [subject] : [];
   });
 }
 
@@ -244,12 +251,13 @@ function evidenceOfSlowness(
       ? `${ownMs} ms, compared with ${usualMs} ms for the other stores`
       : undefined;
   };
-  const cpuPercent = subject.info.stats?.health?.cpuPercent ?? 0;
+  const { cpuPercent } = subject;
   // Waits vary widely, so one report just below the minimum does not clear a suspicion.
   const waitMinMs = isSuspected ? SLOW_MIN_MS / 2 : SLOW_MIN_MS;
-  const wait = cpuPercent < BUSY_CPU_PERCENT ? compared('waitMs', waitMinMs) : undefined;
+  const wait = (cpuPercent ?? 0) < BUSY_CPU_PERCENT ? compared('waitMs', waitMinMs) : undefined;
   if (wait !== undefined) {
-    return `its answers are often late by ${wait}, while it uses ${cpuPercent}% of a CPU core`;
+    const cpu = cpuPercent === undefined ? '' : `, while it uses ${cpuPercent}% of a CPU core`;
+    return `its answers are often late by ${wait}${cpu}`;
   }
   const network = compared('networkMs', SLOW_MIN_MS);
   return network === undefined || isFarOnPurpose(cluster, subject, all)

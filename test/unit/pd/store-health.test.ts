@@ -257,6 +257,14 @@ test('a transfer that balancing has begun is canceled when its target turns out 
   expect(world.placement.controller.history().map(({ status }) => status)).toContain('canceled');
 });
 
+test('a store that is too starved to report to PD is still named as slow', () => {
+  const site = new Site();
+  site.isRunning = starved(1);
+  site.delayMs = (from, to) => (from === 1 && to === 0 ? Infinity : 0);
+  site.run(30);
+  expect(site.problems().map(({ code }) => code)).toEqual(['StoreSlow', 'StoreDisconnected']);
+});
+
 test('restarts do not count against a store', () => {
   const site = new Site();
   for (const id of [1, 1, 2, 3, 1]) {

@@ -1,4 +1,6 @@
-/** Planted defects in the handling of writes whose answer was lost. The profile `lost-writes` finds them. */
+/** Planted defects in the handling of writes whose answer was lost. The profile `lost-writes` finds those that name no test. */
+
+const SCRIPTS = 'test/sim/lost-writes.test.ts';
 
 const LIST = [
   // These apply a write twice: its first attempt enters the log after the client was rightly told that it had not.
@@ -11,6 +13,7 @@ const LIST = [
   },
   {
     name: 'write-is-valid-in-later-terms',
+    test: SCRIPTS,
     room: 'region',
     file: 'src/region/role.ts',
     find: 'replica.electionToken = replica.ctx.writeTokens.advance();',
@@ -26,6 +29,7 @@ const LIST = [
   },
   {
     name: 'restarted-store-claims-to-remember',
+    test: SCRIPTS,
     room: 'region',
     file: 'src/region/write/recent-writes.ts',
     find: 'this.#completeSinceMs = clock.monoMs();',
@@ -33,6 +37,7 @@ const LIST = [
   },
   {
     name: 'snapshot-leaves-no-gap-in-the-memory',
+    test: SCRIPTS,
     room: 'region',
     file: 'src/region/snapshot/accept.ts',
     find: 'replica.ctx.recentWrites.noteSnapshot(replica.region.range);',

@@ -190,6 +190,31 @@ test('the outcome is found after a split and after a merge', () =>
     }
   }));
 
+test('a follower tells the outcome if the new leader got the write in a snapshot', () =>
+  scenario(
+    async (setup) => {
+      const { calm, db, other, leader, holdNextWrite } = setup;
+      const first = await leader();
+      const lagging = [...calm.cluster.machines.values()].find((machine) => machine !== first)!;
+      const reconnect = calm.cutOff(lagging);
+      const holding = holdNextWrite();
+      const call = db.increment('k', 1, { timeoutMs: 60_000 });
+      const held = await holding;
+      held.deliver();
+      for (let i = 0; i < 100; i++) {
+        await other.put('l', i);
+        await calm.sleep(50);
+      }
+      reconnect();
+      await calm.until(async () => (await calm.region('k')).pendingPeers.length === 0);
+      await transferTo(setup, lagging);
+      expect(lagging.store!.recentWrites.completeForMs(Buffer.from('k'))).toBeLessThan(5_000);
+      held.breakStream();
+      expect([await call, await other.get('k')]).toEqual([1, 1]);
+    },
+    { logGcCountLimit: 20, mergeMaxLogGap: 5 },
+  ));
+
 test('the outcome stays unknown if every replica has restarted, and the write is not repeated', () =>
   scenario(async ({ calm, db, other, holdNextWrite }) => {
     const holding = holdNextWrite();

@@ -24,6 +24,7 @@ import { changesPart } from './changes.ts';
 import { type Context, type Part, type TableFlags, dataSet } from './context.ts';
 import { deletePart } from './delete.ts';
 import { devPart, devSet } from './dev.ts';
+import { growthPart, logCopiesPart } from './growth.ts';
 import { largeLevelPart, largePart, largeSet } from './large.ts';
 import { loadPart } from './load.ts';
 import { cachePart, peersPart } from './peers.ts';
@@ -53,6 +54,8 @@ const PARTS: Readonly<Record<string, Part>> = {
   dev: devPart,
   changes: changesPart,
   bulk: bulkPart,
+  'log-copies': logCopiesPart,
+  growth: growthPart,
   large: largePart,
   'large-level': largeLevelPart,
   delete: deletePart,

@@ -164,6 +164,8 @@ export interface Engine {
   verifyBeside?(): AsyncIterable<number>;
   /** Undefined if the engine reuses the space of deleted records automatically. */
   readonly garbage?: GarbageReports;
+  /** Returns the regions whose oldest log entries the engine will soon have to copy, unless they are deleted. It tells of each entry once. */
+  takeOldLogs?(): Iterable<RegionId>;
   /** Undefined without a real disk. */
   space?(): Promise<EngineSpace>;
   /**

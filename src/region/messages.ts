@@ -295,7 +295,8 @@ export type ReplicaMsg =
   | { readonly type: 'read-index'; readonly message: Message }
   | { readonly type: 'timestamps-failed'; readonly fetch: object; readonly failure: string }
   | { readonly type: 'raft-tick'; readonly ticks: number }
-  | { readonly type: 'maintenance-tick' }
+  /** With `isLogOld`, it is not periodic: the log has entries in one of the oldest segments of the store. */
+  | { readonly type: 'maintenance-tick'; readonly isLogOld?: true }
   /** The hash job of a consistency check has read more pages. */
   | { readonly type: 'hash-progress' }
   | { readonly type: 'pd-heartbeat-tick' }

@@ -88,7 +88,11 @@ export class PeerFsm {
         checkMerge(peer);
         return;
       case 'maintenance-tick':
-        maintain(peer);
+        if (msg.isLogOld === true) {
+          maybeCompactLog(peer, true);
+        } else {
+          maintain(peer);
+        }
         return;
       case 'pd-heartbeat-tick':
         onReportTick(peer);

@@ -187,7 +187,10 @@ export class RaftStore {
       liveness,
       cluster: this.cluster,
       onStoreMsg: (msg) => this.#onStoreMsg(msg),
-      onTick: (nowMs) => this.#fitness.tick(nowMs),
+      onTick: (nowMs) => {
+        this.#fitness.tick(nowMs);
+        this.#truncateOldLogs();
+      },
       onMaintenance: (nowMs) => {
         this.#maintainRedirects(nowMs);
         this.#workers.completeIndex();
@@ -386,6 +389,15 @@ export class RaftStore {
 
   read(request: ReadRequest): void {
     this.#accept({ type: 'read', request });
+  }
+
+  /** With many regions, each log stays below its own limits while together they fill the store's log files. */
+  #truncateOldLogs(): void {
+    for (const region of this.#engine.takeOldLogs?.() ?? []) {
+      if (this.mailboxes.replicas.get(region)?.fsm.replica.isLeader === true) {
+        this.mailboxes.toReplica(region, { type: 'maintenance-tick', isLogOld: true });
+      }
+    }
   }
 
   #accept(msg: Extract<ReplicaMsg, { type: 'write' | 'read' }>): void {

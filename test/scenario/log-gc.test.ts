@@ -208,3 +208,37 @@ scenario(
     expect(lastIndex()).toBe(before);
   },
 );
+
+scenario(
+  'logs in the oldest segments of a store are truncated early, except for the entries that a follower lacks',
+  {
+    storage: {
+      limits: { segmentBytes: 128 * KIB, segmentsMax: 4, zerosAheadBytes: 4 * KIB },
+      cacheBytes: 100_000,
+      delays: { log: [0, 0], database: [0, 0] },
+    },
+    config: { logGcThreshold: 512, logGcCountLimit: 65_536, consistencyCheckMs: 0 },
+  },
+  async (s) => {
+    const { cluster } = s;
+    const leader = cluster.leaderStore(1)!;
+    const follower = [1, 2, 3].find((store) => store !== leader)!;
+    const write = async (): Promise<void> => {
+      for (let i = 0; i < 40; i++) {
+        await s.put(`k${i}`, 'v'.repeat(16 * KIB));
+        await cluster.advance(20);
+      }
+    };
+    const { lastIndex: before } = s.status(leader, 1)!;
+    await write();
+    expect(s.status(leader, 1)!.firstIndex).toBeGreaterThan(before + 20);
+
+    await cluster.settle();
+    const { lastIndex } = s.status(follower, 1)!;
+    cluster.crash(follower);
+    await write();
+    expect(s.status(leader, 1)!.firstIndex).toBeLessThanOrEqual(lastIndex + 1);
+    await cluster.restart(follower);
+    await cluster.settle();
+  },
+);

@@ -7,6 +7,7 @@
  * process should start with `UV_THREADPOOL_SIZE` at {@link THREAD_POOL_SIZE_RECOMMENDED} or set the variable before
  * the first asynchronous call; otherwise readers queue behind synced writes.
  */
+import type { RegionId } from '../../base/ids.ts';
 import { statfs } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { AppError } from '../../base/app-error.ts';
@@ -356,6 +357,10 @@ export class LevelEngine implements Engine {
       };
       return spaceOf(this.#limits, stored);
     });
+  }
+
+  takeOldLogs(): Iterable<RegionId> {
+    return this.#writer.journal?.takeOldLogs() ?? [];
   }
 
   noteFreeSpace(freeBytes: number, reserveBytes: number, capacityBytes?: number): void {

@@ -1,4 +1,5 @@
 /** Compaction of the Raft log: the leader proposes it, every replica deletes after applying it. */
+import { KIB } from '../../base/units.ts';
 import { deleteEntries } from '../../storage/raft-log.ts';
 import { isBiased } from '../bias.ts';
 import { checkAdmin, proposeAdmin } from '../admin-proposal.ts';
@@ -13,14 +14,19 @@ const DELETE_BATCH_MAX = 4096;
 
 /** What is replicated everywhere goes once it takes this part of the size limit, or of a region, however few entries it is. */
 const REPLICATED_SHARE = 1 / 16;
+/** Fewer bytes of old entries cost less to copy into the database than to truncate with an entry of their own. */
+const OLD_BYTES_MIN: number = 64 * KIB;
 /** What a cut at the size limit leaves, so that not every entry behind it needs another one. */
 const LEFT_SHARE = 3 / 4;
 
 /** For a snapshot or a merge, the log may grow to this multiple of its limit or of the largest region, whichever is more. */
 const GRACE_FACTOR = 3;
 
-/** Looks whether the log can be cut and proposes it. */
-export function maybeCompactLog(replica: Replica): void {
+/**
+ * Proposes to truncate the log if that is due.
+ * @param isLogOld the store will soon copy the oldest entries into its database, so those that all replicas have are truncated early
+ */
+export function maybeCompactLog(replica: Replica, isLogOld: boolean = false): void {
   if (!replica.isLeader || !replica.isActive || checkAdmin(replica, 'compact-log') !== undefined) {
     return;
   }
@@ -46,6 +52,10 @@ export function maybeCompactLog(replica: Replica): void {
   if (replica.ctx.clock.monoMs() < replica.merge.keepsLogUntilMs && logSize.bytes <= graceBytes) {
     return;
   }
+  const replicatedBytesMax = Math.min(
+    Math.min(limitBytes, config.regionSplitSizeBytes) * REPLICATED_SHARE,
+    isLogOld ? OLD_BYTES_MIN : Infinity,
+  );
   const isEager = total > 2 && isBiased(replica.ctx.failpoints, 'bias::eager-log-gc', replica.regionId);
   // In both cases slow followers lose their place and will need a snapshot. An unavailable region gives none: only the size bounds its log.
   if (isEager || (total > config.logGcCountLimit && !isTakenAway(replica.region))) {
@@ -54,7 +64,7 @@ export function maybeCompactLog(replica: Replica): void {
     target = Math.min(appliedIndex, logSize.indexLeaving(limitBytes * LEFT_SHARE) + 1);
   } else if (
     replicated < first + config.logGcThreshold &&
-    logSize.bytes - logSize.behind(replicated) <= Math.min(limitBytes, config.regionSplitSizeBytes) * REPLICATED_SHARE
+    logSize.bytes - logSize.behind(replicated) <= replicatedBytesMax
   ) {
     return;
   }

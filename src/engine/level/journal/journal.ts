@@ -9,6 +9,7 @@
  * the oldest segment ─► what still counts goes to the database ─► the head moves ─► the file is used again
  * ```
  */
+import type { RegionId } from '../../../base/ids.ts';
 import type { KeyRange } from '../../../base/key-range.ts';
 import { MIB } from '../../../base/units.ts';
 import type { Clock, TimerId } from '../../../env/clock.ts';
@@ -58,6 +59,8 @@ export class Journal {
   /** The bytes appended since the quiet timer was set. */
   #recentBytes = 0;
   #tidying: Promise<void> | undefined;
+  /** The first record of the newest segment whose regions {@link takeOldLogs} has returned. */
+  #reportedFirst = 0;
 
   constructor(options: JournalOptions) {
     this.#options = options;
@@ -79,6 +82,20 @@ export class Journal {
   /** Segments come faster than they go. */
   get isFull(): boolean {
     return this.#segments.inUse.length > 2 * this.#options.limits.segmentsMax;
+  }
+
+  /** Returns the regions with live records in the segments that have passed half of their way to retirement since the last call. */
+  takeOldLogs(): ReadonlySet<RegionId> {
+    const regions = new Set<RegionId>();
+    for (const segment of this.#segments.inUse.slice(0, -Math.ceil(this.#options.limits.segmentsMax / 2))) {
+      if (segment.first > this.#reportedFirst) {
+        this.#reportedFirst = segment.first;
+        for (const { region } of this.#places.of(segment)) {
+          regions.add(region);
+        }
+      }
+    }
+    return regions;
   }
 
   /** One call at a time. */

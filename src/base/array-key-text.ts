@@ -2,7 +2,7 @@
  * Array keys as text: `["orders","ann",1700000000000]`. It is JSON, with three differences: an integer can have any length, a double
  * always has a point or an exponent (or is `NaN` or `Infinity`), and bytes are written as `0x00ff`.
  */
-import { decodeTuple, encodeTuple, INTEGER_LIMIT, type TupleElement } from './tuple-encoding.ts';
+import { decodeTuple, encodeTuple, INTEGER_LIMIT, STRING_CODE, type TupleElement } from './tuple-encoding.ts';
 
 const escapedUnits = (text: string): string =>
   text
@@ -34,6 +34,16 @@ export function formatArrayKey(bytes: Uint8Array): string | undefined {
   const again = encodeTuple(elements);
   const isCanonical = again.length === bytes.length && again.every((byte, i) => byte === bytes[i]);
   return isCanonical ? `[${elements.map(elementText).join(',')}]` : undefined;
+}
+
+/**
+ * Returns a key as `\["orders",1]`, or as `shop/\["orders",1]` after a prefix of printable ASCII, which is how `unescapeKey` reads it. Returns
+ * undefined for other keys. Text can resemble an encoded number or boolean, so the array must start with a control character.
+ */
+export function arrayKeyText(key: Uint8Array): string | undefined {
+  const at = key.findIndex((byte) => byte < 0x20 || byte > 0x7e);
+  const array = at === 0 || key[at] === STRING_CODE ? formatArrayKey(key.subarray(at)) : undefined;
+  return array && `${String.fromCharCode(...key.subarray(0, at)).replaceAll('\\', '\\\\')}\\${array}`;
 }
 
 function parseElement(text: string): TupleElement | undefined {

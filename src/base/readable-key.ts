@@ -2,6 +2,7 @@
  * Keys as people read them: text in any script as it is, everything that a reader would not see, or not see where it
  * stands, as `\xNN`. `unescapeKey` gives the bytes back.
  */
+import { arrayKeyText } from './array-key-text.ts';
 import { escapeKey, utf8 } from './bytes.ts';
 
 /** Keeps a byte order mark. */
@@ -17,6 +18,9 @@ const PIECES =
  */
 const HIDDEN =
   /\\|(?! )[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}\u2800\ufffd]|(?<![\p{L}\p{N}\p{P}\p{S}\p{M}])\p{M}/gu;
+
+/** Like {@link readableKey}, but an array key is shown as an array. */
+export const keyLabel = (key: Uint8Array): string => arrayKeyText(key) ?? readableKey(key);
 
 export function readableKey(bytes: Uint8Array): string {
   if (bytes.every((byte) => byte >= 0x20 && byte < 0x7f)) {

@@ -2,6 +2,7 @@
  * The frame of every command: flags, help with two examples, a session, the three lines of an error and the exit code.
  * Commands themselves only say what they do.
  */
+import { arrayKeyNotes } from './array-key-notes.ts';
 import { type Command, Option } from 'commander';
 import { BraidError } from '../client/core/errors.ts';
 import { type CommonOptions, addCommonOptions, flag, listFlags } from './common-options.ts';
@@ -87,12 +88,16 @@ export function addCommand<Options extends object>(parent: Command, app: App, sp
     const typed = command.opts<Options & CommonOptions & { readonly keyFormat?: KeyFormat }>();
     // What is raw unless told otherwise has no keys in its output, only in remarks for people.
     const isData = typed.output === 'raw' && spec.mode === 'raw';
-    const options = { ...typed, keyFormat: typed.keyFormat ?? (isData ? 'text' : defaultKeyFormat(typed.output)) };
+    const options = { ...typed, keyFormat: typed.keyFormat ?? (isData ? 'auto' : defaultKeyFormat(typed.output)) };
     const sources: OptionSources = {
       timeout: sourceOf(command, 'timeout'),
       pd: sourceOf(command, 'pd'),
       context: sourceOf(command, 'context'),
     };
+    const notes = options.quiet ? '' : arrayKeyNotes(command);
+    if (notes !== '') {
+      await app.io.stderr.write(notes);
+    }
     const isTimeoutGiven = sources.timeout !== 'default';
     const task = spec.task(args);
     const look = (looking: App): Promise<ExitCode> =>

@@ -204,7 +204,7 @@ export function addCommonOptions(command: Command, modes: readonly OutputMode[],
       .argParser(choice(modes)),
     flag('--timeout <duration>', 'timeout of the command').default(TIMEOUT_MS_DEFAULT, '10s').argParser(duration),
     flag('--key-format <format>', `format of keys in arguments and output: ${KEY_FORMATS.join(', ')}`)
-      .default(undefined, 'text; escaped in jsonl, raw and name')
+      .default(undefined, 'auto in tables; escaped in jsonl, raw and name; otherwise text')
       .argParser(choice(KEY_FORMATS)),
     flag('--value-format <format>', `format of printed values: ${VALUE_FORMATS.join(', ')}`)
       .default('auto')

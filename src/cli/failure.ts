@@ -4,6 +4,7 @@
  */
 import { inspect } from 'node:util';
 import { AppError, type AppErrorOptions } from '../base/app-error.ts';
+import { withFlags } from './option-flags.ts';
 
 /** The command as typed makes no sense; nothing was sent. */
 export class UsageError extends AppError {
@@ -57,7 +58,7 @@ export function formatFailure(task: string, error: unknown, debug: boolean): str
     'run the command again with --debug and report the output as a bug';
   let text = `error: cannot ${shorten(oneLine(task))}\n`;
   text += `why:   ${oneLine(message)} (${words})\n`;
-  text += `next:  ${oneLine(hint)}\n`;
+  text += `next:  ${oneLine(withFlags(hint))}\n`;
   if (debug) {
     text += stacks(error);
   }

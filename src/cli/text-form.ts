@@ -1,16 +1,17 @@
 /**
- * Keys, values, durations and sizes as the user writes and reads them. Keys have four reversible forms; values are
+ * Keys, values, durations and sizes as the user writes and reads them. Keys have five reversible forms; values are
  * shown as text only when that loses nothing.
  */
-import { escapeKey, fromHex, fromUtf8, toHex, unescapeKey } from '../base/bytes.ts';
-import { readableKey } from '../base/readable-key.ts';
+import { escapeKey, fromHex, fromUtf8, prefixEnd, toHex, unescapeKey } from '../base/bytes.ts';
+import { keyLabel, readableKey } from '../base/readable-key.ts';
+import { tuplePrefixEnd } from '../base/tuple-encoding.ts';
 import { UsageError } from './failure.ts';
 import type { OutputMode } from './output/mode.ts';
 
 export { formatAge, formatCount, formatNumberOf } from '../base/units.ts';
 
-/** `text` and `escaped` are typed alike; printed, the second one has ASCII alone. */
-export const KEY_FORMATS = ['text', 'escaped', 'hex', 'base64'] as const;
+/** `auto`, `text` and `escaped` are typed alike. `auto` prints array keys as arrays, and `escaped` prints only ASCII. */
+export const KEY_FORMATS = ['auto', 'text', 'escaped', 'hex', 'base64'] as const;
 export type KeyFormat = (typeof KEY_FORMATS)[number];
 
 /**
@@ -18,7 +19,11 @@ export type KeyFormat = (typeof KEY_FORMATS)[number];
  * whatever read them once still finds the same text.
  */
 export const defaultKeyFormat = (mode: OutputMode): KeyFormat =>
-  mode === 'jsonl' || mode === 'raw' || mode === 'name' ? 'escaped' : 'text';
+  mode === 'jsonl' || mode === 'raw' || mode === 'name'
+    ? 'escaped'
+    : mode === 'table' || mode === 'wide'
+      ? 'auto'
+      : 'text';
 
 export const VALUE_FORMATS = ['auto', 'utf8', 'escaped', 'hex', 'base64'] as const;
 export type ValueFormat = (typeof VALUE_FORMATS)[number];
@@ -34,6 +39,8 @@ const toBase64 = (bytes: Uint8Array): string =>
 
 export function formatKey(key: Uint8Array, format: KeyFormat): string {
   switch (format) {
+    case 'auto':
+      return keyLabel(key);
     case 'text':
       return readableKey(key);
     case 'escaped':
@@ -56,13 +63,14 @@ export const formatEnd = (key: Uint8Array, format: KeyFormat): string =>
 /** Reverse of {@link formatKey}. Refuses broken escapes with the way out. */
 export function parseKey(text: string, format: KeyFormat): Uint8Array {
   switch (format) {
+    case 'auto':
     case 'text':
     case 'escaped': {
       const key = unescapeKey(text);
       if (key === undefined) {
         throw new UsageError(
           `the key ${JSON.stringify(text)} contains an invalid backslash escape`,
-          String.raw`write a backslash as \\ and other bytes as \xNN, or use --key-format hex`,
+          String.raw`write a backslash as \\, other bytes as \xNN and an array as \["orders",1], or use --key-format hex`,
         );
       }
       return key;
@@ -88,6 +96,10 @@ export function parseKey(text: string, format: KeyFormat): Uint8Array {
       return new Uint8Array(Buffer.from(text, 'base64'));
   }
 }
+
+/** Returns the end of the keys that start with a typed prefix. An array matches whole elements. */
+export const endOfPrefix = (text: string, prefix: Uint8Array): Uint8Array =>
+  text.replaceAll('\\\\', '').includes('\\[') && !text.endsWith('\\[]') ? tuplePrefixEnd(prefix) : prefixEnd(prefix);
 
 export interface ShownValue {
   readonly text: string;

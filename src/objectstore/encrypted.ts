@@ -44,7 +44,7 @@ export async function encryptedStore(store: ObjectStore, keyFile: string): Promi
         ? corrupt()
         : new WrongKeyError(
             `${path} is not encrypted, but a key was given`,
-            'omit --key-file, or use a new location for encrypted data',
+            'omit the option keyFile, or use a new location for encrypted data',
           );
     }
     const fileKey = await keys.fileKeyOf((await sealed.take(headerLength(start))).bytes);
@@ -82,7 +82,7 @@ export function plainStore(store: ObjectStore): ObjectStore {
       if (equalBytes(await content.peek(FIRST_LINE.length), FIRST_LINE)) {
         throw new WrongKeyError(
           `${store.describe(name)} is encrypted, but no key was given`,
-          'give its key with --key-file',
+          'give its key with the option keyFile',
         );
       }
       yield* content.rest();

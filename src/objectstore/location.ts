@@ -38,7 +38,7 @@ async function openStore(location: string, { endpoint, region, singleWriter }: L
   if (scheme === 's3') {
     return S3Store.open(location, { endpoint, region, singleWriter });
   }
-  const hint = 'give a directory, or s3://BUCKET/PATH with --endpoint for a server other than Amazon S3';
+  const hint = 'give a directory, or s3://BUCKET/PATH with the option endpoint for a server other than Amazon S3';
   if (scheme !== undefined) {
     throw new AppError('InvalidArgument', `locations that begin with ${scheme}:// are not supported`, { hint });
   }

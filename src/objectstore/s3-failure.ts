@@ -78,15 +78,15 @@ function explain({ name, code, message }: SdkError, status: number | undefined):
     return [`the server rejected the credentials (${name})`, CREDENTIALS_HINT];
   }
   if (name === 'NoSuchBucket') {
-    return ['the bucket does not exist', 'create the bucket, or check its name and --endpoint'];
+    return ['the bucket does not exist', 'create the bucket, or check its name and the option endpoint'];
   }
   if (WRONG_REGION.has(name) || status === 301) {
-    return ['the bucket is in another region', "give the bucket's region with --region"];
+    return ['the bucket is in another region', "give the bucket's region with the option region"];
   }
   if (message === 'Region is missing') {
     return [
       'no region is set',
-      "give the bucket's region with --region, or another provider's address with --endpoint",
+      "give the bucket's region with the option region, or another provider's address with the option endpoint",
     ];
   }
   if (name === 'RequestTimeTooSkewed') {
@@ -99,9 +99,12 @@ function explain({ name, code, message }: SdkError, status: number | undefined):
     ];
   }
   return status === undefined || NETWORK_CODE.test(code ?? '')
-    ? [`the connection failed: ${message === '' ? code : message}`, 'check --endpoint, the network and the server']
+    ? [
+        `the connection failed: ${message === '' ? code : message}`,
+        'check the option endpoint, the network and the server',
+      ]
     : [
         `the server answered with status ${status} (${name})`,
-        'check --endpoint and the log of the server, then try again',
+        'check the option endpoint and the log of the server, then try again',
       ];
 }

@@ -178,7 +178,7 @@ export class S3Store implements ObjectStore {
     const create = (): Promise<boolean> => upload(this.#connection, this.#addressOf(name), utf8('probe'), true);
     const unsupported = new S3Failure(
       'the server does not support conditional writes, which keep two writers apart',
-      'add --single-writer, and make sure that only one process writes to this location',
+      'add the option singleWriter, and make sure that only one process writes to this location',
     );
     await create().catch((error: unknown) => {
       throw error instanceof S3Failure && error.status === 501 ? unsupported : error;
@@ -197,7 +197,7 @@ function parseUrl(url: string): { readonly bucket: string; readonly root: string
   const [, bucket, path = ''] = /^s3:\/\/([\w.-]+)(?:\/([^?]*?)\/*)?$/i.exec(url) ?? [];
   if (bucket === undefined) {
     throw new AppError('InvalidArgument', 'an S3 location has the form s3://BUCKET/PATH', {
-      hint: 'give the server with --endpoint, and the credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY',
+      hint: 'give the server with the option endpoint, and the credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY',
     });
   }
   if (path !== '') {

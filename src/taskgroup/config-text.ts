@@ -16,7 +16,7 @@ function requireNoSecret(sink: string, flag: string, variable: string): void {
   if (secret !== undefined) {
     throw badAddress(
       'a sink that contains a password, token or key cannot be stored in the cluster',
-      `give it to each task with ${flag} or ${variable}`,
+      `give it to each task: "braid group run ${flag}", or the variable ${variable}`,
     );
   }
 }

@@ -10,6 +10,7 @@ import { delimiterText } from './delimiter.ts';
 import type { DumpedRowMapper } from './dumped-row.ts';
 import { DuplicateKeys, type Duplicates } from './duplicate-keys.ts';
 import { UTF8, toUtf8 } from './encoding.ts';
+import { EtcdReader, type ForeignDumpMapper, withLinePerObject } from './foreign-dumps.ts';
 import { KeySample } from './key-sample.ts';
 import { otherEncoding } from './legacy-encoding.ts';
 import { readLines } from './line-reader.ts';
@@ -18,7 +19,7 @@ import { type RecordReader, readRecords } from './record-reader.ts';
 import type { MappedRow, RowMapper } from './row-mapper.ts';
 import type { ImportSource } from './source.ts';
 
-export type Mapper = RowMapper | DumpedRowMapper;
+export type Mapper = RowMapper | DumpedRowMapper | ForeignDumpMapper;
 
 export interface CheckedFile {
   readonly reading: Reading;
@@ -33,6 +34,8 @@ export interface CheckedFile {
   readonly rejected: number;
   /** Keys that begin or end with a space, which is hardly ever meant. */
   readonly spacedKeys: number;
+  /** The file says that it has only some of the entries that were asked for. */
+  readonly isPartial: boolean;
 }
 
 export interface CheckOptions extends ReadingOptions {
@@ -56,7 +59,9 @@ async function* mapRows(
   lineBytesMax: number,
   reader: RecordReader,
 ): AsyncGenerator<readonly MappedRow[], void, undefined> {
-  const lines = readLines(toUtf8(source.content(), reading.encoding), lineBytesMax, reading.lineEnd);
+  const { format, encoding, lineEnd } = reading;
+  const text = toUtf8(source.content(), encoding);
+  const lines = readLines(format === 'etcd' ? withLinePerObject(text, lineEnd) : text, lineBytesMax, lineEnd);
   for await (const records of readRecords(lines, reader)) {
     const rows: MappedRow[] = [];
     for (const record of records) {
@@ -150,6 +155,7 @@ async function readOnce(source: ImportSource, reading: Reading, options: CheckOp
       rows,
       rejected,
       spacedKeys,
+      isPartial: reader instanceof EtcdReader && reader.isPartial,
       notUtf8,
       wrongColumns,
       wrongColumnsLine,

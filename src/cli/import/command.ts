@@ -9,12 +9,13 @@ import { COMMON_MODES } from '../output/mode.ts';
 import type { Session } from '../session.ts';
 import { delimiterNamed } from './delimiter.ts';
 import { encodingNamed } from './encoding.ts';
+import type { FormatFlags } from './format-flags.ts';
 import { LINE_BYTES_MAX } from './limits.ts';
 import type { LineEnd } from './line-reader.ts';
 import { IMPORT_FORMATS, type ImportFormat } from './record-reader.ts';
 import { requireOneRawColumn } from './row-mapper.ts';
 import { type DuplicatePolicy, runImport } from './run.ts';
-import { refuseTableOptions } from './recognise.ts';
+import { noKeyColumn, refuseTableOptions } from './recognise.ts';
 
 export interface ImportFlags {
   readonly format?: ImportFormat;
@@ -45,7 +46,7 @@ const CONCURRENCY_DEFAULT = 8;
 const CONCURRENCY_MAX = 256;
 
 export function registerImportCommand(program: Command, app: App): void {
-  addCommand<ImportFlags>(program, app, {
+  const command: Command = addCommand<ImportFlags>(program, app, {
     usage: 'import <file>',
     summary: 'Import the rows of a CSV, TSV or JSON file, or of a dump',
     details: [
@@ -53,6 +54,8 @@ export function registerImportCommand(program: Command, app: App): void {
       'The encoding, line endings, delimiter, quotes and header are detected and reported on stderr; flags override each of them.',
       'The whole file is checked before anything is stored. An ambiguous file is refused, and the error names the flag that resolves it.',
       'With --format rows, the command reads the output of "braid offline dump" and "braid scan" with -o jsonl or -o csv, and restores keys, values and times to live.',
+      'The output of "etcdctl get --prefix \'\' -w json" and "consul kv export" is recognized, and its base64 is decoded.',
+      '--key-format hex, base64 or auto decodes the key column.',
       'FILE may be - for stdin and may be compressed with gzip.',
       'A row with the wrong number of columns, an empty key, or an oversized key or value is refused with its line number. The other rows are stored, and the exit code is 2.',
       'If several rows have the same key, the last one wins, unless --on-duplicate is given.',
@@ -66,6 +69,7 @@ export function registerImportCommand(program: Command, app: App): void {
       'braid import users.csv --key-column 1 --header --value-columns name,email',
       'braid import old.csv --key-column id --encoding windows-1250 --delimiter semicolon --header-row 4',
       'braid import events.jsonl --key-column id --concurrency 16',
+      'consul kv export | braid import -',
       'braid scan -o jsonl | braid import - --format rows --pd other:2379',
     ],
     modes: COMMON_MODES,
@@ -77,7 +81,7 @@ export function registerImportCommand(program: Command, app: App): void {
       ).argParser(choice(IMPORT_FORMATS)),
       flag(
         '--key-column <column>',
-        'name or number (from 1) of the key column, or the key field of a JSON object; not used with --format rows',
+        'name or number (from 1) of the key column, or the key field of a JSON object, which may be nested, as in Item.id.S; not used with dumps',
       ),
       flag('--key-prefix <text>', 'prefix added to every key').default(''),
       flag('--value-columns <columns>', 'columns of the value, separated by commas; by default all').argParser(words),
@@ -126,8 +130,21 @@ export function registerImportCommand(program: Command, app: App): void {
     ],
     isExport: (_, flags) => flags.print === true,
     task: ([file]) => `import ${file}`,
-    run: (session, [file], flags) => importFile(session, file as string, flags),
+    run: (session, [file], flags) => importFile(session, file as string, flags, formatsOf(command, session, flags)),
   }).helpGroup('Data:');
+}
+
+function formatsOf(command: Command, { options }: Session, flags: ImportFlags): FormatFlags {
+  const keySource = command.getOptionValueSource('keyFormat');
+  return {
+    key:
+      keySource === 'cli' || keySource === 'env'
+        ? { format: options.keyFormat, isFlag: keySource === 'cli' }
+        : undefined,
+    value: command.getOptionValueSource('valueFormat') === 'cli' ? options.valueFormat : undefined,
+    isDryRun: flags.dryRun === true,
+    isPrinting: flags.print === true,
+  };
 }
 
 /** One character, or none. */
@@ -141,33 +158,41 @@ function quote(text: string): string {
   return text;
 }
 
+const isForeign = (format: ImportFormat | undefined): boolean => format === 'etcd' || format === 'consul';
+
 /** The format a file name ends in, `.gz` aside; undefined when it says none. */
 export function formatOfName(file: string): ImportFormat | undefined {
   const ending = extname(file.replace(/\.gz$/i, '')).replace('.', '').toLowerCase();
   if (ending === 'ndjson') {
     return 'jsonl';
   }
-  return ending === 'tab' ? 'tsv' : IMPORT_FORMATS.find((format) => format === ending);
+  return ending === 'tab' ? 'tsv' : IMPORT_FORMATS.find((format) => format === ending && !isForeign(format));
 }
 
-function importFile(session: Session, file: string, flags: ImportFlags): Promise<ExitCode> {
+function importFile(session: Session, file: string, flags: ImportFlags, formats: FormatFlags): Promise<ExitCode> {
   const { keyColumn, keyPrefix, valueColumns, valueAs, columns, header, headerRow, delimiter, trim } = flags;
   const named = formatOfName(file);
   const format = flags.format ?? named;
-  if (format === 'jsonl' || format === 'json') {
+  if (format === 'jsonl' || format === 'json' || isForeign(format)) {
     refuseTableOptions(flags);
   }
-  if (format === 'rows' && (keyColumn !== undefined || valueColumns !== undefined || valueAs !== 'json')) {
+  if (
+    (format === 'rows' || isForeign(format)) &&
+    (keyColumn !== undefined || valueColumns !== undefined || valueAs !== 'json')
+  ) {
     throw new UsageError(
-      'the rows format already defines the key and the value',
+      `the ${format} format already defines the key and the value`,
       'omit --key-column, --value-columns and --value-as',
     );
   }
-  if (format !== 'rows' && keyColumn === undefined) {
-    throw new UsageError(
-      'no key column was given',
-      'specify it with --key-column; only --format rows does not need one',
-    );
+  const wantsValue = valueColumns === undefined ? valueAs === 'json' : valueAs === 'raw' && valueColumns[0] === 'value';
+  const mayBeDump =
+    flags.format === undefined &&
+    !['csv', 'tsv', 'rows'].includes(named ?? '') &&
+    (keyColumn ?? 'key') === 'key' &&
+    wantsValue;
+  if (format !== 'rows' && !isForeign(format) && !mayBeDump && keyColumn === undefined) {
+    throw noKeyColumn();
   }
   if (header === false && headerRow !== undefined) {
     throw new UsageError('--no-header and --header-row cannot be used together', 'omit one of them');
@@ -181,6 +206,7 @@ function importFile(session: Session, file: string, flags: ImportFlags): Promise
     reading: {
       format: flags.format,
       formatOfName: named,
+      mayBeDump,
       keyColumn,
       valueColumns,
       columns,
@@ -194,6 +220,7 @@ function importFile(session: Session, file: string, flags: ImportFlags): Promise
       recordCharsMax: LINE_BYTES_MAX,
     },
     mapping: { keyColumn: keyColumn ?? '', keyPrefix, valueColumns, valueAs },
+    formats,
     onDuplicate: flags.onDuplicate,
     batch: flags.batch,
     concurrency: flags.concurrency,

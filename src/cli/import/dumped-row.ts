@@ -14,7 +14,9 @@ import type { RejectCode, SourceRecord } from './source-record.ts';
 
 export interface DumpedRowOptions {
   /** The form of the keys in JSON. In CSV they are always escaped text. */
-  readonly keyFormat: KeyFormat;
+  readonly keyFormat: KeyFormat | 'utf8';
+  /** The file's format decides `keyFormat`. */
+  readonly isKeyFormatFixed?: boolean;
   /** Put before every key. */
   readonly keyPrefix: string;
   readonly keyBytesMax: number;
@@ -99,11 +101,15 @@ export class DumpedRowMapper {
       );
     }
     const { layout, keyBytesMax, entryBytesMax, nowMs } = this.#options;
-    const keyFormat = layout === undefined ? this.#options.keyFormat : 'text';
+    const keyFormat = layout === undefined && this.#options.keyFormat !== 'auto' ? this.#options.keyFormat : 'text';
     const own = bytesOf(keyText, keyFormat);
     const value = bytesOf(valueText, encoding);
     if (own === undefined) {
-      return rejected(line, 'NotARow', `the key is not in the format ${keyFormat}; pass --key-format`);
+      return rejected(
+        line,
+        'NotARow',
+        `the key is not in the format ${keyFormat}${this.#options.isKeyFormatFixed === true ? '' : '; pass --key-format'}`,
+      );
     }
     if (value === undefined) {
       return rejected(line, 'NotARow', `the value is not in the format ${JSON.stringify(encoding)}`);
@@ -128,7 +134,7 @@ export class DumpedRowMapper {
 }
 
 /** Bytes of a text form; undefined when it is not in that form. */
-function bytesOf(text: string, form: unknown): Uint8Array | undefined {
+export function bytesOf(text: string, form: unknown): Uint8Array | undefined {
   switch (form) {
     case 'utf8':
       return hasHalfPair(text) ? undefined : utf8(text);

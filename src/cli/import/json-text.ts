@@ -115,6 +115,16 @@ export function fieldsOf(text: string): JsonFields {
   return { texts, twice };
 }
 
+/** Returns the text of a field. If no field has that name, it is a path through nested objects, such as `Item.id.S`. */
+export function fieldAt(texts: ReadonlyMap<string, string>, path: string): string | undefined {
+  let found = texts.get(path);
+  for (let dot = path.indexOf('.'); found === undefined && dot >= 0; dot = path.indexOf('.', dot + 1)) {
+    const inner = texts.get(path.substring(0, dot));
+    found = inner?.startsWith('{') === true ? fieldAt(fieldsOf(inner).texts, path.substring(dot + 1)) : undefined;
+  }
+  return found;
+}
+
 /** Valid JSON without spaces and line breaks between its parts. Numbers stay as they are spelled. */
 export function compactJson(text: string): string {
   const out = new TextBuilder();

@@ -7,6 +7,7 @@ import { UsageError } from '../failure.ts';
 import { DelimitedReader, type Dialect, QUOTE } from './delimited-reader.ts';
 import { DIALECT, delimiterText, findDelimiter, toldDelimiter } from './delimiter.ts';
 import { UTF8, encodingOfHead, toUtf8 } from './encoding.ts';
+import { areConsulEntries, type DumpFormat, EtcdReader, startsLikeEtcd } from './foreign-dumps.ts';
 import { type JsonForm, JsonLinesReader, JsonValuesReader } from './json-reader.ts';
 import { firstValueEnd } from './json-text.ts';
 import { asHeadRow, HEADER_ROWS_MAX, type Layout, type LayoutOptions, hasName, resolveLayout } from './layout.ts';
@@ -23,6 +24,8 @@ export interface ReadingOptions extends Omit<LayoutOptions, 'keyColumn'> {
   /** Undefined for rows, which say it themselves. */
   readonly keyColumn: string | undefined;
   readonly format: ImportFormat | undefined;
+  /** No flag asks for anything but the keys and values of a dump of etcd or Consul, so the file is tested for being one. */
+  readonly mayBeDump?: boolean;
   /** The format that the name of the file ends in. */
   readonly formatOfName: ImportFormat | undefined;
   readonly encoding: string | undefined;
@@ -57,7 +60,13 @@ export interface Reading {
   readonly remark: string;
 }
 
-export function readerOf(reading: Reading, recordCharsMax: number): RecordReader {
+export function readerOf(
+  reading: Pick<Reading, 'format' | 'dialect' | 'jsonForm'>,
+  recordCharsMax: number,
+): RecordReader {
+  if (reading.format === 'etcd') {
+    return new EtcdReader(recordCharsMax);
+  }
   if (reading.dialect !== undefined) {
     return new DelimitedReader(reading.dialect);
   }
@@ -70,6 +79,16 @@ export function readerOf(reading: Reading, recordCharsMax: number): RecordReader
 export async function recognise(source: ImportSource, options: ReadingOptions, found: Findings): Promise<Reading> {
   const encoding = options.encoding ?? found.encoding ?? encodingOfHead(await headOf(source));
   const lineEnd = options.lineEnd ?? (await lineEndOf(toUtf8(source.content(), encoding)));
+  const asDump = (format: DumpFormat, jsonForm: JsonForm): Reading => {
+    refuseTableOptions(options);
+    const what = format === 'etcd' ? 'the output of etcdctl, with each entry counted as a line' : 'an export of Consul';
+    const remark = remarkOf([what, 'base64 is decoded'], options.format === undefined ? ['--format'] : []);
+    const columns = { dialect: undefined, layout: undefined, isDelimiterGuessed: false };
+    return { format, encoding, lineEnd, jsonForm, remark, ...columns };
+  };
+  if (options.format === 'etcd' || (options.mayBeDump === true && startsLikeEtcd(await headText(source, encoding)))) {
+    return asDump('etcd', 'array');
+  }
   const lines = await headLines(source, encoding, lineEnd, options.recordCharsMax);
   if (
     options.encoding === undefined &&
@@ -92,6 +111,12 @@ export async function recognise(source: ImportSource, options: ReadingOptions, f
       refuseTableOptions(options);
     }
     const jsonForm = jsonFormOf(texts, options.format);
+    if (format === 'consul' || (options.mayBeDump === true && startsLikeConsul(lines, jsonForm, options))) {
+      return asDump('consul', jsonForm);
+    }
+    if (format !== 'rows' && options.keyColumn === undefined) {
+      throw noKeyColumn();
+    }
     const shape = { lines: 'one object per line', array: 'an array', values: 'objects over several lines' }[jsonForm];
     const remark = remarkOf([`JSON, ${shape}`, spelled], options.encoding === undefined ? ['--encoding'] : []);
     return {
@@ -150,6 +175,21 @@ export async function recognise(source: ImportSource, options: ReadingOptions, f
   };
 }
 
+export const noKeyColumn = (): UsageError =>
+  new UsageError(
+    'no key column was given',
+    'specify it with --key-column; only the formats rows, etcd and consul do not need one',
+  );
+
+function startsLikeConsul(
+  lines: readonly SourceLine[],
+  jsonForm: JsonForm,
+  { recordCharsMax }: ReadingOptions,
+): boolean {
+  const [records = []] = readerOf({ format: 'json', dialect: undefined, jsonForm }, recordCharsMax).blocks(lines);
+  return areConsulEntries(records);
+}
+
 type TableOptions = Partial<Pick<ReadingOptions, 'delimiter' | 'quote' | 'trim' | 'columns' | 'header' | 'headerRow'>>;
 
 /** Call for JSON input. @throws UsageError */
@@ -186,10 +226,7 @@ function tableOf(
   const first = lines.find((line) => line.type === 'line' && line.text.trim() !== '');
   const isFenced = first?.type === 'line' && isFence(first.text);
   if (keyColumn === undefined) {
-    throw new UsageError(
-      'no key column was given',
-      'specify it with --key-column; only --format rows does not need one',
-    );
+    throw noKeyColumn();
   }
   const own = { csv: ',', tsv: '\t' }[
     options.format === undefined && options.formatOfName === undefined ? 'csv' : format
@@ -282,6 +319,19 @@ async function headOf(source: ImportSource): Promise<Uint8Array> {
     return part;
   }
   return new Uint8Array(0);
+}
+
+const HEAD_TEXT_BYTES = 256;
+
+async function headText(source: ImportSource, encoding: string): Promise<string> {
+  let head = Buffer.alloc(0);
+  for await (const part of toUtf8(source.content(), encoding)) {
+    head = Buffer.concat([head, part.subarray(0, HEAD_TEXT_BYTES)]);
+    if (head.length >= HEAD_TEXT_BYTES) {
+      break;
+    }
+  }
+  return head.toString();
 }
 
 const LF = 0x0a;

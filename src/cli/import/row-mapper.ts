@@ -1,7 +1,9 @@
 /** Turns records into keys and values. Pure: no I/O, no order between rows but that the names stand above them. */
-import { hasHalfPair } from '../../base/bytes.ts';
+import { concatBytes, hasHalfPair } from '../../base/bytes.ts';
 import { UsageError } from '../failure.ts';
-import { compactJson } from './json-text.ts';
+import type { KeyFormat } from '../text-form.ts';
+import { bytesOf as decoded } from './dumped-row.ts';
+import { compactJson, fieldAt } from './json-text.ts';
 import { type Layout, plainName } from './layout.ts';
 import type { Reject, RejectCode, SourceRecord } from './source-record.ts';
 
@@ -14,6 +16,8 @@ export interface MapperOptions {
   readonly valueAs: 'json' | 'raw';
   /** Put before every key. */
   readonly keyPrefix: string;
+  /** The format that the key is decoded from. Without it, the text is the key. */
+  readonly keyFormat?: KeyFormat | undefined;
   readonly keyBytesMax: number;
   readonly entryBytesMax: number;
 }
@@ -140,7 +144,7 @@ export class RowMapper {
 
   #mapObject({ line, texts, raw }: SourceRecord & { readonly type: 'object' }): MappedRow {
     const { keyColumn, valueColumns, valueAs } = this.#options;
-    const keyText = texts.get(keyColumn);
+    const keyText = fieldAt(texts, keyColumn);
     if (keyText === undefined || !/^["\d-]/.test(keyText)) {
       const found =
         keyText === undefined ? `is missing${insteadOf(keyColumn, texts)}` : 'is neither a string nor a number';
@@ -153,26 +157,33 @@ export class RowMapper {
     if (valueColumns === undefined) {
       return this.#row(line, key, raw);
     }
-    const absent = valueColumns.find((column) => !texts.has(column));
+    const absent = valueColumns.find((column) => fieldAt(texts, column) === undefined);
     if (absent !== undefined) {
       return rejected(line, 'WrongColumnCount', `the field ${JSON.stringify(absent)} is missing`);
     }
     if (valueAs === 'raw') {
-      const value = textOf(texts.get(valueColumns[0] as string) as string);
+      const value = textOf(fieldAt(texts, valueColumns[0] as string) as string);
       return hasHalfPair(value) ? halfPair(line, valueColumns[0] as string) : this.#row(line, key, value);
     }
     const fields = [...new Set(valueColumns)].map(
-      (name) => `${JSON.stringify(name)}:${compactJson(texts.get(name) as string)}`,
+      (name) => `${JSON.stringify(name)}:${compactJson(fieldAt(texts, name) as string)}`,
     );
     return this.#row(line, key, `{${fields.join(',')}}`);
   }
 
   #row(line: number, keyText: string, valueText: string): MappedRow {
-    const { keyPrefix, keyBytesMax, entryBytesMax } = this.#options;
+    const { keyPrefix, keyFormat, keyBytesMax, entryBytesMax } = this.#options;
     if (keyText === '') {
       return rejected(line, 'EmptyKey', 'the key is empty');
     }
-    const key = bytesOf(keyPrefix + keyText);
+    let key = bytesOf(keyPrefix + keyText);
+    if (keyFormat !== undefined) {
+      const own = decoded(keyText, keyFormat === 'auto' ? 'text' : keyFormat);
+      if (own === undefined || own.length === 0) {
+        return rejected(line, 'NoKeyField', `the key is not in the format ${keyFormat}, which --key-format has chosen`);
+      }
+      key = concatBytes(bytesOf(keyPrefix), own);
+    }
     if (key.length > keyBytesMax) {
       return rejected(line, 'KeyTooLarge', `the key has ${key.length} bytes, the limit is ${keyBytesMax}`);
     }

@@ -13,6 +13,8 @@ import { regionLimitsOf, splitRegions } from '../../client/admin/split-ahead.ts'
 import { formatCount, formatNumberOf } from '../text-form.ts';
 import { type CheckedFile, type Mapper, checkFile } from './check.ts';
 import { DumpedRowMapper } from './dumped-row.ts';
+import { ForeignDumpMapper } from './foreign-dumps.ts';
+import { type FormatFlags, formatRemarks, keyColumnFormat } from './format-flags.ts';
 import { LINE_BYTES_MAX } from './limits.ts';
 import { LoadStoppedError, Loader } from './loader.ts';
 import type { Reading, ReadingOptions } from './recognise.ts';
@@ -29,7 +31,8 @@ export type DuplicatePolicy = 'last' | 'refuse' | 'fail';
 export interface ImportJob {
   readonly file: string;
   readonly reading: ReadingOptions;
-  readonly mapping: Omit<MapperOptions, 'keyBytesMax' | 'entryBytesMax'>;
+  readonly mapping: Omit<MapperOptions, 'keyBytesMax' | 'entryBytesMax' | 'keyFormat'>;
+  readonly formats: FormatFlags;
   readonly onDuplicate: DuplicatePolicy;
   readonly batch: number;
   readonly concurrency: number;
@@ -86,7 +89,9 @@ function mappersOf(session: Session, job: ImportJob, nowMs: number): (reading: R
   return ({ format, layout }) =>
     format === 'rows'
       ? new DumpedRowMapper({ ...limits, keyPrefix, keyFormat, nowMs, layout })
-      : new RowMapper({ ...job.mapping, ...limits }, layout);
+      : format === 'etcd' || format === 'consul'
+        ? new ForeignDumpMapper(format, { ...limits, keyPrefix, nowMs })
+        : new RowMapper({ ...job.mapping, ...limits, keyFormat: keyColumnFormat(job.formats) }, layout);
 }
 
 async function check(
@@ -122,6 +127,14 @@ async function check(
   }
   if (reading.layout?.remark !== undefined) {
     await session.printer.note(reading.layout.remark);
+  }
+  const remarks = [
+    ...formatRemarks(job.formats, reading),
+    checked.mapper instanceof ForeignDumpMapper ? checked.mapper.remark : undefined,
+    checked.isPartial ? 'the file has only some of the keys, because etcdctl was run with --limit' : undefined,
+  ];
+  for (const remark of remarks.filter((text) => text !== undefined)) {
+    await session.printer.note(remark);
   }
   if (spacedKeys > 0) {
     await session.printer.note(

@@ -3,12 +3,12 @@
  * parts are introduced by the lines `if`, `then` and `else`, or separated by one empty line each, as for `etcdctl txn`.
  */
 import { AppError } from '../../base/app-error.ts';
-import { prefixEnd, unescapeKey } from '../../base/bytes.ts';
+import { unescapeKey } from '../../base/bytes.ts';
 import { isEmptyRange, type KeyRange } from '../../base/key-range.ts';
 import { ENTRY_BYTES_MAX, KEY_BYTES_MAX } from '../../client/core/defaults.ts';
 import { span } from '../common-options.ts';
 import { InputFileError, UsageError } from '../failure.ts';
-import { type KeyFormat, parseKey } from '../text-form.ts';
+import { endOfPrefix, type KeyFormat, parseKey } from '../text-form.ts';
 
 export type Comparison = '=' | '!=' | '<' | '<=' | '>' | '>=';
 
@@ -180,7 +180,9 @@ function parseOperation(words: Words): Operation {
   }
   const key = words.key(first);
   if (type !== 'put') {
-    const range = isPrefix ? { start: key, end: prefixEnd(key) } : second && { start: key, end: words.key(second) };
+    const range = isPrefix
+      ? { start: key, end: endOfPrefix(first?.text ?? '', key) }
+      : second && { start: key, end: words.key(second) };
     if (range !== undefined && isEmptyRange(range)) {
       throw new UsageError(
         'the range is empty, because END does not sort after START',
@@ -224,6 +226,9 @@ function bytesOf({ text }: Word): Uint8Array {
   return bytes;
 }
 
+/** An array key is one word, although it can contain spaces and quotes. */
+const ARRAY_KEY = /^[^\s"\\]*\\\[(?:"(?:[^"\\]|\\.)*"|[^"\]])*\]/;
+
 /** Reads the words of one line. */
 class Words {
   readonly #line: string;
@@ -251,6 +256,11 @@ class Words {
   /** Returns undefined at the end of the line. @param stop a character that ends the word like a space does */
   next(stop?: string): Word | undefined {
     const line = this.#line;
+    const array = ARRAY_KEY.exec(this.rest)?.[0];
+    if (array !== undefined) {
+      this.#at += array.length;
+      return { text: array, isQuoted: false };
+    }
     const isQuoted = this.skip('"');
     const start = this.#at;
     const isBoundary = (char: string | undefined): boolean => char === undefined || isSpace(char) || char === stop;
@@ -272,7 +282,7 @@ class Words {
   }
 
   key(word: Word | undefined): Uint8Array {
-    const isText = this.#keyFormat === 'text' || this.#keyFormat === 'escaped';
+    const isText = this.#keyFormat !== 'hex' && this.#keyFormat !== 'base64';
     const key = word === undefined ? undefined : isText ? bytesOf(word) : parseKey(word.text, this.#keyFormat);
     if (key === undefined || key.length === 0 || key.length > KEY_BYTES_MAX) {
       throw new UsageError(

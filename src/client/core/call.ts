@@ -2,6 +2,7 @@
  * One call in progress: its route, its phase and its deadline. The request router owns its lifecycle. A store connection only
  * moves it from `queued` to `in-flight`.
  */
+import { arrayKeyText } from '../../base/array-key-text.ts';
 import { escapeKey } from '../../base/bytes.ts';
 import type { Peer } from '../../meta/region.ts';
 import type { CallKind } from './call-kind.ts';
@@ -137,6 +138,10 @@ export class Call implements WheelItem {
 export function keyText(key: Uint8Array): string {
   if (key.length === 0) {
     return 'the empty key';
+  }
+  const array = key.length <= 2 * KEY_TEXT_MAX ? arrayKeyText(key) : undefined;
+  if (array !== undefined) {
+    return array;
   }
   const text = escapeKey(key.subarray(0, KEY_TEXT_MAX));
   return key.length > KEY_TEXT_MAX ? `"${text}…" (${key.length} bytes)` : `"${text}"`;

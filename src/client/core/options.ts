@@ -188,7 +188,7 @@ export function requireScheme(endpoint: string, hasTls: boolean): void {
   const scheme = /^https?(?=:\/\/)/.exec(endpoint.trim())?.[0];
   if (scheme === 'https' && !hasTls) {
     throw new InvalidArgumentError(`${endpoint} requires TLS, but no certificates were given`, {
-      hint: 'give the option tls (on the command line --tls-ca, --tls-cert and --tls-key), or write host:port',
+      hint: 'give the option tls, or write host:port',
     });
   }
   if (scheme === 'http' && hasTls) {

@@ -121,7 +121,7 @@ const error: HistoryAccess['error'] = (kind, cause) => {
   switch (kind) {
     case 'gap':
       return new GapError('the changes after the requested position are no longer retained', {
-        hint: 'read the range again with { initial: true } or --initial; create a stream to retain changes for longer',
+        hint: 'read the range again with the option initial; create a stream to retain changes for longer',
       });
     case 'aborted':
       return new AbortError('the watch was aborted', { cause });
@@ -131,7 +131,7 @@ const error: HistoryAccess['error'] = (kind, cause) => {
       return new UnavailableError('the regions of the watched range kept changing', { hint: 'try again' });
     case 'no-position':
       return new InvalidArgumentError('this is not a valid watch position', {
-        hint: 'pass the position property of a change that you received; a revision must be a bigint, or given with --revision',
+        hint: 'pass the position property of a change that you received; a revision must be a bigint',
       });
     case 'other-range':
       return new InvalidArgumentError('this position belongs to a watch of a different range', {

@@ -1,6 +1,6 @@
 /** Regions and operators cut down to what the page draws. */
 import { toHex } from '../../base/bytes.ts';
-import { readableKey } from '../../base/readable-key.ts';
+import { keyLabel } from '../../base/readable-key.ts';
 import type { AdminPeer, OperatorInfo, RegionDetails } from '../../client/admin/admin-wire.ts';
 import { type ChangeKind, END_OF_KEYS, type OperatorRow, type RegionRow, type ReplicaRole } from '../model.ts';
 
@@ -27,7 +27,7 @@ export function regionRow(region: RegionDetails): RegionRow {
     id: region.id,
     start: toHex(start),
     end: end.length === 0 ? END_OF_KEYS : toHex(end),
-    label: start.length === 0 ? '-inf' : readableKey(start),
+    label: start.length === 0 ? '-inf' : keyLabel(start),
     replicas: region.peers.map((peer) => [peer.storeId, roleOf(region, peer)]),
     sizeBytes: region.sizeBytes,
     keys: region.keys,

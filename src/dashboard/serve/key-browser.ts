@@ -1,6 +1,6 @@
 /** Reads keys and values for the page. It runs in a PD member, so it lists keys without their values and limits concurrent reads. */
 import { unescapeKey } from '../../base/bytes.ts';
-import { readableKey } from '../../base/readable-key.ts';
+import { keyLabel, readableKey } from '../../base/readable-key.ts';
 import { KIB } from '../../base/units.ts';
 import { briefOf, InvalidArgumentError } from '../../client/core/errors.ts';
 import type { Braid } from '../../client/kv/kv.ts';
@@ -51,7 +51,10 @@ export class KeyBrowser {
   async page(prefixText: string, afterId: string): Promise<KeyPage> {
     const start = unescapeKey(prefixText);
     if (start === undefined) {
-      throw new Refusal(400, 'In a prefix, write a backslash as \\\\ and any other byte as \\xNN.');
+      throw new Refusal(
+        400,
+        'In a prefix, write a backslash as \\\\, any other byte as \\xNN, and an array as \\["orders",1].',
+      );
     }
     const resume = afterId === '' ? {} : { resume: keyOf(afterId) };
     const entries = await this.#read(() =>
@@ -60,7 +63,7 @@ export class KeyBrowser {
         .toArray(),
     );
     return {
-      keys: entries.slice(0, PAGE_KEYS).map(({ key }) => ({ id: idOf(key), label: readableKey(key) })),
+      keys: entries.slice(0, PAGE_KEYS).map(({ key }) => ({ id: idOf(key), label: keyLabel(key) })),
       hasMore: entries.length > PAGE_KEYS,
     };
   }
@@ -73,7 +76,7 @@ export class KeyBrowser {
       throw new Refusal(404, 'This key does not exist. It may have expired or been deleted.');
     }
     const { value, revision, expireAtMs } = entry;
-    return { label: readableKey(key), revision: revision?.toString(), expireAtMs, ...shownValue(value) };
+    return { label: keyLabel(key), revision: revision?.toString(), expireAtMs, ...shownValue(value) };
   }
 
   async #read<T>(read: () => Promise<T>): Promise<T> {

@@ -152,8 +152,8 @@ function quorumRefusal(cluster: Cluster, id: StoreId, nowMs: number): Refusal | 
     'WouldLoseQuorum',
     `without store ${id} ${named} would have no majority${away === '' ? '' : `: replicas on store ${away} are paused, unreachable or lagging`}`,
     away === ''
-      ? 'clients of these regions would wait until the store is resumed: use --force if that is acceptable'
-      : 'wait until they are back and have caught up, or use --force',
+      ? 'clients of these regions would wait until the store is resumed: use the option force if that is acceptable'
+      : 'wait until they are back and have caught up, or use the option force',
     // Replicas that only lag catch up within moments, so `passing` tells a caller that can wait to try again.
     { store_id: id, regions: ids.slice(0, NAMED_MAX).join(','), ...(isPassing ? { passing: 'true' } : {}) },
   );

@@ -34,7 +34,7 @@ const WORDS: Readonly<Record<Part, string>> = {
   cert: 'certificate',
   key: 'private key',
 };
-const flagOf = (part: Part): string => `--tls-${part} (tls.${part})`;
+const optionOf = (part: Part): string => `the option tls.${part}`;
 
 interface Loaded {
   readonly bytes: Buffer;
@@ -54,7 +54,7 @@ function load(part: Part, source: string | Uint8Array): Loaded {
     throw new TlsFailure(
       'file-missing',
       `the file of the ${WORDS[part]}, ${source}, ${why}`,
-      `pass a readable file to ${flagOf(part)}`,
+      `pass a readable file to ${optionOf(part)}`,
       cause,
     );
   }
@@ -71,7 +71,7 @@ function readCertificates(part: 'ca' | 'cert', { bytes, where }: Loaded): readon
     throw new TlsFailure(
       'not-a-certificate',
       `${where} holds no certificate: ${cause instanceof Error ? cause.message : String(cause)}`,
-      `pass a certificate in PEM format to ${flagOf(part)}`,
+      `pass a certificate in PEM format to ${optionOf(part)}`,
       cause,
     );
   }
@@ -84,7 +84,7 @@ function readKey({ bytes, where }: Loaded): KeyObject {
     throw new TlsFailure(
       'not-a-key',
       `${where} holds no private key that can be read without a password`,
-      `pass the key of the certificate in PEM format to ${flagOf('key')}`,
+      `pass the key of the certificate in PEM format to ${optionOf('key')}`,
       cause,
     );
   }
@@ -128,7 +128,7 @@ export function loadTls(sources: TlsSources, nowMs: number = Date.now()): TlsCre
     throw new TlsFailure(
       'incomplete',
       `there is a ${WORDS[given]}, but no ${WORDS[missing]}`,
-      `also pass ${flagOf(missing)}: a certificate and its key must be given together`,
+      `also pass ${optionOf(missing)}: a certificate and its key must be given together`,
     );
   }
   const cert = load('cert', sources.cert);
@@ -138,7 +138,7 @@ export function loadTls(sources: TlsSources, nowMs: number = Date.now()): TlsCre
     throw new TlsFailure(
       'key-mismatch',
       `the private key in ${key.where} does not belong to the certificate in ${cert.where}`,
-      `pass the matching key to ${flagOf('key')}`,
+      `pass the matching key to ${optionOf('key')}`,
     );
   }
   requireInTime(own, cert.where, nowMs);
@@ -159,14 +159,14 @@ export function loadServerTls(sources: TlsSources & { readonly requireRole?: boo
   if (isRoleMissing && sources.requireRole === true) {
     throw new TlsFailure(
       'client-role',
-      `the certificate of ${flagOf('cert')} has no role, which tls.require-role forbids`,
+      `the certificate of --tls-cert (tls.cert) has no role, which tls.require-role forbids`,
       `issue one with OU=${ROLE_MARK}admin in its subject, or turn the setting off`,
     );
   }
   if (role !== 'admin') {
     throw new TlsFailure(
       'client-role',
-      `the certificate of ${flagOf('cert')} has the role ${role}; stores and PD members need admin`,
+      `the certificate of --tls-cert (tls.cert) has the role ${role}; stores and PD members need admin`,
       'create one with "braid cert create NAME --host HOST"',
     );
   }

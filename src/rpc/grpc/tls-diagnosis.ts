@@ -68,13 +68,13 @@ function aboutServer(address: string, code: string, socket: TLSSocket): TlsFailu
     return new TlsFailure(
       'unknown-authority',
       `the certificate of ${address} is signed by a different CA: ${(certificate?.issuer ?? 'unknown').replaceAll('\n', ', ')}`,
-      'pass the CA certificate of this cluster to --tls-ca (tls.ca)',
+      'pass the CA certificate of this cluster to the option tls.ca',
     );
   }
   return new TlsFailure(
     'unknown-authority',
     `the certificate of ${address} cannot be trusted: ${code}`,
-    'check the certificate of the server and --tls-ca (tls.ca)',
+    'check the certificate of the server and the option tls.ca',
   );
 }
 
@@ -101,13 +101,12 @@ function aboutOwn(address: string, word: RefusalWord): TlsFailure {
     ? new TlsFailure(
         'certificate-required',
         `${address} requires a client certificate, and none was given`,
-        'give a certificate and its key with --tls-cert and --tls-key (tls.cert, tls.key)',
+        'give a certificate and its key with the options tls.cert and tls.key',
       )
     : new TlsFailure(
         'certificate-refused',
         `${address} rejected the client certificate: ${REFUSED_BECAUSE[word]}`,
-        REMEDIES[word] ??
-          'pass a certificate signed by the CA of this cluster to --tls-cert and --tls-key (tls.cert, tls.key)',
+        REMEDIES[word] ?? 'pass a certificate signed by the CA of this cluster to the options tls.cert and tls.key',
       );
 }
 
@@ -115,16 +114,12 @@ const plainServer = (address: string, cause: unknown): TlsFailure =>
   new TlsFailure(
     'server-is-plain',
     `${address} uses plain text, not TLS`,
-    'omit --tls-ca, --tls-cert and --tls-key (tls), or start the server with them',
+    'omit the option tls, or start the server with TLS',
     cause,
   );
 
 const tlsServer = (address: string): TlsFailure =>
-  new TlsFailure(
-    'server-is-tls',
-    `${address} uses TLS, but no TLS options were given`,
-    'give --tls-ca, --tls-cert and --tls-key (tls)',
-  );
+  new TlsFailure('server-is-tls', `${address} uses TLS, but no TLS options were given`, 'give the option tls');
 
 const refusalIn = (text: string): RefusalWord | undefined => {
   const at = text.indexOf(REFUSAL_MARK);

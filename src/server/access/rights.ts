@@ -1,4 +1,5 @@
 /** Compares the keys of a request with the rights of a user. */
+import { arrayKeyText } from '../../base/array-key-text.ts';
 import { escapeKey } from '../../base/bytes.ts';
 import {
   formatRange,
@@ -48,7 +49,9 @@ function missingOf(
 ): string | undefined {
   const granted = rights[right];
   if (target instanceof Uint8Array) {
-    return hasKey(granted, target) ? undefined : `${right} the key ${escapeKey(short(target))}`;
+    return hasKey(granted, target)
+      ? undefined
+      : `${right} the key ${arrayKeyText(short(target)) ?? escapeKey(short(target))}`;
   }
   if (target === 'region') {
     return region === undefined || hasPartOf(granted, region)

@@ -1,0 +1,163 @@
+/** The output of `etcdctl get -w json` and of `consul kv export`. Values are base64, as are etcd's keys, and an empty value may be absent. */
+import { InputFileError } from '../failure.ts';
+import { formatNumberOf } from '../text-form.ts';
+import { DumpedRowMapper, type DumpedRowOptions } from './dumped-row.ts';
+import { JsonValuesReader } from './json-reader.ts';
+import { LINE_END_TEXT, type LineEnd, type SourceLine } from './line-reader.ts';
+import type { MappedRow } from './row-mapper.ts';
+import { badLine, type SourceRecord } from './source-record.ts';
+
+export type DumpFormat = 'etcd' | 'consul';
+
+const FIELDS: Readonly<Record<DumpFormat, readonly string[]>> = {
+  etcd: ['key', 'value', 'create_revision', 'mod_revision', 'version', 'lease'],
+  consul: ['key', 'value', 'flags', 'namespace', 'partition'],
+};
+
+const unknownField = (format: DumpFormat, object: object): string | undefined =>
+  Object.keys(object).find((name) => !FIELDS[format].includes(name));
+
+export const startsLikeEtcd = (head: string): boolean =>
+  /^\s*(```\w*\s*)?\{\s*("count"\s*:\s*\d+\s*,\s*)?"header"\s*:\s*\{\s*"cluster_id"/.test(head);
+
+/** Other files can have fields with these names, so each of the first objects must also have a base64 value. */
+export function areConsulEntries(records: readonly SourceRecord[]): boolean {
+  const objects = records.flatMap((record) => (record.type === 'object' ? [record.object] : []));
+  const isEntry = (object: Readonly<Record<string, unknown>>): boolean => {
+    const value = object['value'] ?? '';
+    return (
+      unknownField('consul', object) === undefined &&
+      typeof object['key'] === 'string' &&
+      typeof object['flags'] === 'number' &&
+      typeof value === 'string' &&
+      value.length % 4 === 0 &&
+      /^[A-Za-z0-9+/]*={0,2}$/.test(value)
+    );
+  };
+  return objects.length > 0 && objects.every(isEntry);
+}
+
+/** etcdctl prints everything in one line, which could exceed any limit. None of its strings can contain a brace. */
+export async function* withLinePerObject(
+  content: AsyncIterable<Uint8Array>,
+  lineEnd: LineEnd,
+): AsyncGenerator<Uint8Array, void, undefined> {
+  for await (const part of content) {
+    yield Buffer.from(Buffer.from(part).toString('latin1').replaceAll('}', `}${LINE_END_TEXT[lineEnd]}`), 'latin1');
+  }
+}
+
+/** Reads the array `kvs` of each response in the file. The number of an entry takes the place of its line. */
+export class EtcdReader {
+  /** A response says that `--limit` has left entries out. */
+  isPartial = false;
+  readonly #valueCharsMax: number;
+  /** Defined within an array. */
+  #inner: JsonValuesReader | undefined;
+  /** The latest text outside the arrays. */
+  #outside = '';
+  #hasHeader = false;
+  #entries = 0;
+
+  constructor(valueCharsMax: number) {
+    this.#valueCharsMax = valueCharsMax;
+  }
+
+  *blocks(lines: readonly SourceLine[]): Generator<SourceRecord[], void, undefined> {
+    yield lines.flatMap((line) =>
+      line.type === 'bad' ? [badLine(++this.#entries, line.problem)] : this.#take(line.text),
+    );
+  }
+
+  lastBlocks(): SourceRecord[][] {
+    if (!this.#hasHeader) {
+      throw new InputFileError(
+        'the file is not the JSON output of etcdctl',
+        "create it with etcdctl get --prefix '' -w json",
+      );
+    }
+    if (this.#inner !== undefined || !/[}\]][^{]*\}[\s`]*$/.test(this.#outside)) {
+      throw new InputFileError('the output of etcdctl is truncated', 'create or copy the file again');
+    }
+    return [];
+  }
+
+  #take(line: string): SourceRecord[] {
+    const records: SourceRecord[] = [];
+    for (let rest = line; rest !== ''; ) {
+      const inner = this.#inner;
+      const end = rest.indexOf(inner === undefined ? '[' : ']') + 1 || rest.length;
+      const text = rest.substring(0, end);
+      rest = rest.substring(end);
+      if (inner === undefined) {
+        this.#takeOutside(text);
+        continue;
+      }
+      for (const record of [...inner.blocks([{ type: 'line', line: this.#entries + 1, text }])].flat()) {
+        this.#entries++;
+        records.push(record);
+      }
+      if (text.endsWith(']')) {
+        this.#inner = undefined;
+        this.#outside = ']';
+      }
+    }
+    return records;
+  }
+
+  #takeOutside(text: string): void {
+    const outside = this.#outside + text.trim();
+    this.#outside = outside.substring(outside.length - OUTSIDE_CHARS_MAX);
+    this.#hasHeader ||= /"header"\s*:\s*\{/.test(outside);
+    this.isPartial ||= /"more"\s*:\s*true/.test(outside);
+    if (/"kvs"\s*:\s*\[$/.test(this.#outside)) {
+      this.#inner = new JsonValuesReader(true, this.#valueCharsMax);
+      this.#inner.blocks([{ type: 'line', line: 1, text: '[' }]).next();
+    }
+  }
+}
+
+const OUTSIDE_CHARS_MAX = 1_000;
+
+/** Maps the entries of a dump to rows, and counts what braid cannot keep of them. */
+export class ForeignDumpMapper {
+  readonly repeatedHeaders = 0;
+  readonly #format: DumpFormat;
+  readonly #rows: DumpedRowMapper;
+  /** Entries with a lease of etcd or with flags of Consul. */
+  #reduced = 0;
+
+  constructor(format: DumpFormat, options: Omit<DumpedRowOptions, 'keyFormat'>) {
+    this.#format = format;
+    this.#rows = new DumpedRowMapper({
+      ...options,
+      isKeyFormatFixed: true,
+      keyFormat: format === 'etcd' ? 'base64' : 'utf8',
+    });
+  }
+
+  get remark(): string | undefined {
+    const keys = formatNumberOf(this.#reduced, 'key');
+    const remarks = {
+      etcd: `${keys} with a lease will not expire, because the dump does not say when a lease ends`,
+      consul: `the flags of ${keys} are not imported`,
+    };
+    return this.#reduced === 0 ? undefined : remarks[this.#format];
+  }
+
+  map(record: SourceRecord): MappedRow | undefined {
+    if (record.type !== 'object') {
+      return this.#rows.map(record);
+    }
+    const { line, object } = record;
+    const unknown = unknownField(this.#format, object);
+    if (unknown !== undefined) {
+      const reason = `the field ${JSON.stringify(unknown)} is not part of the ${this.#format} format`;
+      return { type: 'reject', reject: { line, code: 'NotARow', reason } };
+    }
+    this.#reduced += Number(object['lease'] ?? object['flags'] ?? 0) === 0 ? 0 : 1;
+    // The reader drops nested values of long rows, so only the text tells null from them.
+    const value = (record.texts.get('value') ?? 'null') === 'null' ? '' : object['value'];
+    return this.#rows.map({ ...record, object: { key: object['key'], value, encoding: 'base64' } });
+  }
+}

@@ -1,0 +1,127 @@
+/** Imports from other stores, keys in nested fields, and format flags that must not be ignored silently. */
+import { describe, expect, test } from 'vitest';
+import { formatRemarks, keyColumnFormat } from '../../../src/cli/import/format-flags.ts';
+import type { Reading } from '../../../src/cli/import/recognise.ts';
+import { FakeCluster } from '../client/fake-cluster.ts';
+import { runAlone, runOn } from './harness.ts';
+
+const base64 = (text: string): string => Buffer.from(text, 'latin1').toString('base64');
+const ENTRIES = [
+  ['a/empty', ''],
+  ['a/raw', '\x00\xff'],
+  ['a\\b', 'text'],
+] as const;
+const HEX = ENTRIES.map(
+  ([key, value]) => `${key.replace('\\', '\\\\')}=${Buffer.from(value, 'latin1').toString('hex')}`,
+);
+
+const etcd = (more: object = {}, entry: object = {}) => ({
+  header: { cluster_id: 1, member_id: 2, revision: 4, raft_term: 2 },
+  kvs: ENTRIES.map(([key, value]) => ({
+    key: base64(key),
+    create_revision: 2,
+    version: 1,
+    value: base64(value) || undefined,
+    ...entry,
+  })),
+  ...more,
+  count: 3,
+});
+const consul = (flags = 0) => ENTRIES.map(([key, value]) => ({ key, flags, value: base64(value) || undefined }));
+
+async function printed(input: unknown, ...flags: string[]) {
+  const stdin = typeof input === 'string' || input instanceof Uint8Array ? input : JSON.stringify(input);
+  const outcome = await runAlone(['import', '-', '--dry-run', '--print', '--value-format', 'hex', ...flags], { stdin });
+  const rows = outcome.stdout
+    .split('\n')
+    .filter(Boolean)
+    .map((line) => JSON.parse(line) as { key: string; value: string });
+  return { ...outcome, entries: rows.map(({ key, value }) => `${key}=${value}`) };
+}
+
+describe.each([
+  ['etcd', etcd()],
+  ['consul', consul()],
+])('a dump of %s', (format, dump) => {
+  const pretty = JSON.stringify(dump, undefined, '\t');
+
+  test.each<[string, unknown, string[]]>([
+    ['as it is', dump, []],
+    ['with its format', dump, ['--format', format]],
+    ['indented, with CRLF', pretty.replaceAll('\n', '\r\n'), []],
+    ['in UTF-16', Buffer.from(`\uFEFF${pretty}`, 'utf16le'), []],
+    ['with the flags of a table', dump, ['--key-column', 'key', '--value-columns', 'value', '--value-as', 'raw']],
+  ])('is decoded %s', async (_, input, flags) => {
+    expect(await printed(input, ...flags)).toMatchObject({ code: 0, entries: HEX });
+  });
+
+  test('is refused as a whole wherever it is truncated', async () => {
+    const text = JSON.stringify(dump);
+    for (const length of [20, text.indexOf('}') + 1, text.indexOf('[') + 1, text.length - 12, text.length - 1]) {
+      expect(await printed(text.substring(0, length), '--format', format), `${length}`).toMatchObject({
+        code: 1,
+        entries: [],
+      });
+    }
+  });
+
+  test('loses only the entry that is not base64', async () => {
+    const outcome = await printed(JSON.stringify(dump).replace(base64('text'), '*'), '--format', format);
+    expect(outcome).toMatchObject({ code: 2, entries: HEX.slice(0, 2) });
+  });
+});
+
+test('what a dump loses is reported', async () => {
+  const { stderr } = await printed(etcd({ more: true }, { lease: 7 }));
+  expect(stderr).toMatch(/3 keys with a lease will not expire[^]*--limit/);
+  expect((await printed(consul(42))).stderr).toContain('the flags of 3 keys are not imported');
+});
+
+test('an empty etcd has no rows, and several responses are one file', async () => {
+  expect(await printed({ header: etcd().header })).toMatchObject({ code: 0, entries: [] });
+  expect(await printed(`${JSON.stringify(etcd())}\n`.repeat(2))).toMatchObject({ code: 0, entries: HEX });
+});
+
+test('other JSON with such fields keeps its rows', async () => {
+  const row = { key: 'k', flags: 0, value: 'not base64' };
+  const whole = (object: object): string => `k=${Buffer.from(JSON.stringify(object)).toString('hex')}`;
+  expect((await printed([row], '--key-column', 'key')).entries).toEqual([whole(row)]);
+  const encoded = { ...row, value: 'AP8=' };
+  expect((await printed([encoded], '--key-column', 'key', '--format', 'json')).entries).toEqual([whole(encoded)]);
+  expect(await printed([row])).toMatchObject({ code: 1, stderr: expect.stringContaining('no key column') });
+});
+
+test('a key and a value can come from nested fields, and a field with that very name wins', async () => {
+  const lines = [
+    '{"Item":{"id":{"S":"a"},"n":{"N":"1"}}}',
+    '{"Item.id.S":"b","Item":{"id":{"S":"x"},"n.N":2}}',
+    '{"Item":{"id":3}}',
+  ];
+  const outcome = await printed(
+    lines.join('\n'),
+    '--key-column',
+    'Item.id.S',
+    '--value-columns',
+    'Item.n.N',
+    '--value-as',
+    'raw',
+  );
+  expect(outcome).toMatchObject({ code: 2, entries: ['a=31', 'b=32'] });
+});
+
+test.each<[string[], string, string]>([
+  [['--key-format', 'base64'], 'p:abc', ''],
+  [['--key-format', 'text'], 'p:YWJj', 'the key format text is not used'],
+  [['--value-format', 'hex'], 'p:YWJj', '--value-format has no effect'],
+])('%j has an effect, or a note', async (flags, key, note) => {
+  const cluster = new FakeCluster();
+  const args = ['import', '-', '--key-column', 'id', '--key-prefix', 'p:', ...flags];
+  const { code, stderr } = await runOn(cluster, args, { stdin: '{"id":"YWJj"}' });
+  expect([code, cluster.keys(), stderr]).toEqual([0, [key], expect.stringContaining(note)]);
+});
+
+test('BRAID_KEY_FORMAT does not change which keys a file has', () => {
+  const flags = { key: { format: 'hex', isFlag: false }, value: undefined, isDryRun: false, isPrinting: false } as const;
+  expect(keyColumnFormat(flags)).toBeUndefined();
+  expect(formatRemarks(flags, { format: 'csv' } as Reading)).toEqual([expect.stringContaining('hex is not used')]);
+});

@@ -12,7 +12,7 @@ if (process.argv[2] === 'set-up') {
   const billing = shop.startBilling();
   await billing.ready;
   const server = serve(shop).listen(Number(process.env['PORT'] ?? 8080), '127.0.0.1');
-  server.on('listening', () => console.log(`listening on http://127.0.0.1:${(server.address() as AddressInfo).port}`));
+  server.on('listening', () => console.log(`ready on http://127.0.0.1:${(server.address() as AddressInfo).port}`));
   for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => void billing.close());
   await billing.done;
   server.close().closeAllConnections();

@@ -3,10 +3,10 @@
  * in the docs and on the command line.
  */
 
-/** How a caller may try again: never, after refreshing its route, or after waiting. */
+/** Whether a retry can help: never, after the client has refreshed its route, or after a pause. */
 export type RetryKind = 'never' | 'route' | 'backoff';
 
-/** What is known about the effect of the failed call. */
+/** Whether the failed call may have taken effect. With `unknown`, read the key before writing it again. */
 export type Outcome = 'not-applied' | 'unknown';
 
 export interface AppErrorOptions {
@@ -19,10 +19,13 @@ export interface AppErrorOptions {
 }
 
 export class AppError extends Error {
+  /** A stable identifier of the kind of error. Branch on this, not on the message. */
   readonly code: string;
   readonly retry: RetryKind;
   readonly outcome: Outcome;
+  /** Related numbers and names, such as `key`. */
   readonly details: Readonly<Record<string, unknown>>;
+  /** What to do next. */
   readonly hint: string | undefined;
 
   constructor(code: string, message: string, options: AppErrorOptions = {}) {
@@ -35,6 +38,7 @@ export class AppError extends Error {
     this.hint = options.hint;
   }
 
+  /** Whether repeating the call can help. */
   get retryable(): boolean {
     return this.retry !== 'never';
   }

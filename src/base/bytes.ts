@@ -101,10 +101,7 @@ export function fromHex(text: string): Uint8Array | undefined {
   return text.length % 2 === 0 && !/[^0-9a-fA-F]/.test(text) ? new Uint8Array(Buffer.from(text, 'hex')) : undefined;
 }
 
-/**
- * Printable form that can be pasted back (see {@link unescapeKey}): printable ASCII as it is, backslash doubled, every
- * other byte as `\xNN`.
- */
+/** Returns a key as printable ASCII, which {@link unescapeKey} reverses. A backslash is doubled, and any other byte becomes `\xNN`. */
 export function escapeKey(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
     .toString('latin1')

@@ -67,7 +67,7 @@ export async function connect(options: ConnectOptions = {}): Promise<Braid> {
 }
 
 /**
- * Connects to the administration service of a cluster; takes the options of `connect`.
+ * Connects to a cluster for administration only. It takes the options of `connect`.
  * @example
  * await using admin = await connectAdmin({ pd, timeoutMs: 30_000 });
  * console.log((await admin.regions()).regions.length); // → 1

@@ -5,18 +5,14 @@
 import type { StepRefusalCode } from './step-refusal.ts';
 
 /**
- * | mode | reads | deletes | values are stored |
- * |---|---|---|---|
- * | available | yes | yes | yes |
- * | draining | yes | yes | no |
- * | paused | no | no | no |
- * | unavailable | no, and nobody but a reload touches the data | no | no |
+ * What clients may do in a region. `available` allows everything, and `draining` only reads and deletes. `paused` allows nothing.
+ * `unavailable` also keeps everything but a reload away from the data.
  */
 export type MaintenanceMode = 'available' | 'draining' | 'paused' | 'unavailable';
 
 export const MAINTENANCE_MODES: readonly MaintenanceMode[] = ['available', 'draining', 'paused', 'unavailable'];
 
-/** What follows when a region that drains has no key left. Its leader resumes or pauses it, the placement service merges it. */
+/** What happens when a draining region has no key left: it is resumed, paused, or merged into a neighbor. */
 export type AfterDrain = 'resume' | 'pause' | 'merge';
 
 export const AFTER_DRAIN: readonly AfterDrain[] = ['resume', 'pause', 'merge'];

@@ -24,17 +24,17 @@ export interface RefusalSettings {
 }
 
 export interface GroupConfig extends GroupSettings, RefusalSettings {
-  /** Where `braid group run` delivers. Everybody who may read sees it, so it may hold no password and name no secret. */
+  /** Where `braid group run` delivers. Every client that may read can see it, so it must contain no password and name no secret. */
   readonly sink: string;
   readonly format: Format;
   readonly encoding: Encoding;
   /** A key prefix under which `braid group run` lists the delivered keys, to deliver a deleted range key by key. */
   readonly keyIndex: string;
-  /** The first task of an empty group waits so long for others. On Kafka the broker decides. */
+  /** How long the first task of an empty group waits for others before it starts. On Kafka, the broker decides. */
   readonly rebalanceDelayMs: number;
   /** PD reports a group that lags by more than this as a problem. */
   readonly maxLagMs: number;
-  /** These three shape `recommendedTasks`. Nothing starts or refuses a task because of them. */
+  /** `tasksMin`, `tasksMax` and `desiredPartitionsPerTask` only determine `recommendedTasks`. They start or refuse no task. */
   readonly tasksMin: number;
   readonly tasksMax: number;
   readonly desiredPartitionsPerTask: number;

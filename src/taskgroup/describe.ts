@@ -23,9 +23,9 @@ export interface PartitionView {
   readonly owner: string | null;
   /** Its stored watermark. */
   readonly ts: string;
-  /** Age of that; 0 once it is finished. */
+  /** The age of that watermark, or 0 once the partition is finished. */
   readonly lagMs: number;
-  /** Its part in the load of a task: 1, or more where tasks weigh bytes. */
+  /** Its share in the load of a task: 1, or more if the group balances bytes. */
   readonly weight: number;
   readonly parents: readonly string[];
   /** Why its position does not move. */
@@ -41,10 +41,10 @@ export interface GroupView {
   readonly tasks: readonly { readonly taskID: string; readonly memberId: string; readonly load: number }[];
   /** In the order of their keys. */
   readonly partitions: readonly PartitionView[];
-  /** Not picked yet. */
+  /** The offers that no task has accepted yet. */
   readonly offers: readonly { readonly token: string; readonly from: string; readonly to: string }[];
   readonly watermark: string | null;
-  /** By the number of partitions alone. */
+  /** The number of tasks that suits the number of partitions. It does not consider their load. */
   readonly recommendedTasks: number;
   /** The settings that the group was given. */
   readonly config: Partial<GroupConfig>;

@@ -5,28 +5,28 @@ import { KIB } from '../base/units.ts';
 import { SESSION_TIMEOUT_MAX_MS, SESSION_TIMEOUT_MIN_MS } from '../meta/task-group.ts';
 
 export interface GroupSettings {
-  /** A task that is silent for so long is replaced. */
+  /** A task that sends no heartbeat for this long is replaced. */
   readonly sessionTimeoutMs: number;
   readonly heartbeatMs: number;
-  /** The leader evicts members that do not answer a rebalance for so long. */
+  /** The leader evicts a task that does not answer a rebalance within this time. */
   readonly answerTimeoutMs: number;
-  /** The leader evicts a member that leaves an offer lying for so long. */
+  /** The leader evicts a task that does not accept an offered partition within this time. */
   readonly shareStuckMs: number;
-  /** How often positions are stored. What was delivered since comes again after a crash. */
+  /** How often positions are stored. After a crash, the changes since then are delivered again. */
   readonly checkpointMs: number;
-  /** A partition waits for its checkpoint when so many changes were delivered since the last. */
+  /** A partition pauses when this many changes were delivered since its position was last stored. */
   readonly maxUncommitted: number;
-  /** A message passes on the states of the other tasks while it stays within this size. */
+  /** The size up to which a coordination message also carries the states of the other tasks. */
   readonly syncFullStateMaxBytes: number;
-  /** A finished partition is kept at least so long. */
+  /** The minimum time for which the position of a finished partition is kept. */
   readonly finishedRetentionMs: number;
-  /** `onChild` shares new partitions only; `active` also hands over running ones. */
+  /** `onChild` balances only new partitions, and `active` also moves running ones. */
   readonly balance: 'active' | 'onChild';
-  /** What tasks make even: how many partitions each has, or also how many `bytes` a second those bring. */
+  /** What is balanced: the number of `partitions` of each task, or also their `bytes` per second. */
   readonly load: 'partitions' | 'bytes';
   /** What a task does while it cannot tell whether it is still a member. */
   readonly onMembershipLoss: 'stop' | 'continue';
-  /** What becomes of a partition whose history is gone. */
+  /** What happens after changes were discarded unread: the partition fails, delivers its current entries again, or skips the gap. */
   readonly onExpired: 'fail' | 'backfill' | 'skip';
 }
 

@@ -7,14 +7,14 @@ import type { GroupSettings } from './settings.ts';
 import type { Sink } from './sink.ts';
 
 export interface TaskStatus {
-  /** A task that was fenced joins again under a new one. */
+  /** A task that has lost its session joins again with a new id. */
   readonly taskID: string;
   readonly phase: TaskPhase;
   readonly generation: number;
   readonly isLeader: boolean;
   /** Tokens of the partitions that it reads. */
   readonly reading: readonly string[];
-  /** Tokens of those that it cannot read, because their history is gone. */
+  /** The tokens of the partitions that it cannot read, because their changes were discarded. */
   readonly failed: readonly string[];
 }
 

@@ -40,19 +40,19 @@ import { requireUser, type TestUser, userDocument } from './users.ts';
 export interface StartClusterOptions {
   /** Number of stores, 1 to 9. Default 3. */
   readonly stores?: number | undefined;
-  /** Members of the placement service, 1 to 5. Default 1. */
+  /** The number of PD members, 1 to 5. Default: 1. */
   readonly pdMembers?: number | undefined;
   /** Replicas of each region. Default: one per store, at most 3. */
   readonly replicas?: number | undefined;
-  /** Where the servers' log lines of this level and worse go: standard error. Default `error`, so that a store that stops the process says why. */
+  /** The servers write log lines of this level and above to standard error. Default: `error`. */
   readonly logLevel?: LogLevel | undefined;
   /** How long the start may take until every region has its replicas, ms. Default 60000. */
   readonly startTimeoutMs?: number | undefined;
-  /** Changes of the placement service's settings, for tests of what it does. */
+  /** Overrides settings of PD, for tests of its scheduling. */
   readonly placement?: Optional<PlacementConfig> | undefined;
   /** The setting `transactions.history`: how long old values stay readable. Default 10 minutes. */
   readonly transactions?: TransactionsConfig | undefined;
-  /** Changes of the stores' settings. */
+  /** Overrides settings of the stores. */
   readonly raftstore?: Optional<StoreProcessConfig['raftstore']> | undefined;
   /** Uses mutual TLS, with a CA that exists only for this cluster. Default: true if `users` is given. */
   readonly tls?: boolean | undefined;
@@ -66,7 +66,7 @@ export interface TestPdMember {
   readonly name: string;
   readonly address: string;
   readonly isRunning: boolean;
-  /** Whether it serves at this moment. */
+  /** Whether it is the PD leader. */
   readonly isLeader: boolean;
 }
 
@@ -126,13 +126,13 @@ export class TestCluster implements AsyncDisposable {
   #certificates: TestCertificates | undefined;
   #closing: Promise<void> | undefined;
 
-  /** For `startCluster`. `root` is taken over and removed in the end. */
+  /** @internal `startCluster` calls it. */
   constructor(root: string, options: StartClusterOptions) {
     this.#root = root;
     this.#options = options;
   }
 
-  /** For the option `pd` of `connect`. */
+  /** The PD endpoints, for the option `pd` of `connect`. */
   get pd(): string[] {
     assert(this.#pds.length > 0, 'the cluster runs');
     return this.#pds.map(({ address }) => address);
@@ -143,7 +143,7 @@ export class TestCluster implements AsyncDisposable {
     return this.#pds.map(({ txnAddress }) => txnAddress);
   }
 
-  /** Members of the placement service in the order of their start; `pd1` is the first. */
+  /** The PD members in the order of their start. `pd1` is the first. */
   get pdMembers(): readonly TestPdMember[] {
     return this.#pds.map(({ number, address, running }) => ({
       number,
@@ -154,7 +154,7 @@ export class TestCluster implements AsyncDisposable {
     }));
   }
 
-  /** Stops a member of the placement service; with three of them the others go on. */
+  /** Stops a PD member. PD keeps working while a majority is running. */
   stopPdMember(number: number): Promise<void> {
     return this.#changes.runExclusive(() => this.#stopPd(this.#pdSlot(number)));
   }
@@ -178,14 +178,14 @@ export class TestCluster implements AsyncDisposable {
     }));
   }
 
-  /** A connection that `close` closes, too. With TLS, it has the role `admin`. */
+  /** Opens a connection, which is closed with the cluster. With TLS, it has the role `admin`. */
   async connect(options: Omit<ConnectOptions, 'pd'> = {}): Promise<Braid> {
     const db = await connect({ ...this.#adminOptions, ...definedOf<ConnectOptions>(options), pd: this.pd });
     this.#clients.push(db);
     return db;
   }
 
-  /** A connection with the rights of a user, which `close` closes, too. */
+  /** Opens a connection with the rights of a user, which is closed with the cluster. */
   async connectAs(user: string, options: Omit<ConnectOptions, 'pd' | 'tls'> = {}): Promise<Braid> {
     return this.connect({ ...options, tls: this.tlsFiles(user) });
   }
@@ -202,14 +202,14 @@ export class TestCluster implements AsyncDisposable {
     await this.#applyUsers({ [name]: user });
   }
 
-  /** An administration client that `close` closes, too. */
+  /** Opens an administration client, which is closed with the cluster. */
   async admin(): Promise<AdminClient> {
     const admin = await connectAdmin({ ...this.#adminOptions, name: 'test-cluster' });
     this.#clients.push(admin);
     return admin;
   }
 
-  /** Stops a store. Graceful lets its leaders move away first; otherwise it is gone as after a crash, but closes its files. */
+  /** Stops a store. With `graceful`, its leaders move to other stores first. Otherwise the others see a crash. */
   stopStore(number: number, options: { readonly graceful?: boolean | undefined } = {}): Promise<void> {
     return this.#changes.runExclusive(async () => {
       const slot = this.#slot(number);
@@ -249,7 +249,7 @@ export class TestCluster implements AsyncDisposable {
     });
   }
 
-  /** Closes clients, stores and placement service and removes the data. Idempotent. */
+  /** Closes all connections, stops the servers and removes their data. It is idempotent. */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;

@@ -1,4 +1,5 @@
 /** Task groups with the embedded backend, on real processes: its contract, the commands, and programs as tasks. */
+import { readdirSync, readFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { COMMON_MODES } from '../../src/cli/output/mode.ts';
 import { REAL_CONNECTOR } from '../../src/cli/session.ts';
@@ -179,6 +180,25 @@ describe('a program as a task', { timeout: LIMIT_MS }, () => {
     );
     await expect(done).rejects.toThrow('cannot bill');
     expect(await take({ group: 'calls' }, [true])).toEqual([2]);
+  });
+
+  test('as a subscription with a dead-letter sink, continues after a change that keeps failing', async () => {
+    const out = cluster.directory.join('refused');
+    await db.admin().groups.create('letters', { ...patient, rebalanceDelayMs: 0 });
+    const calls: unknown[] = [];
+    const subscription = orders().subscribe({ group: 'letters', retries: 1, deadLetter: `jsonl:${out}` }, (change) => {
+      calls.push(change.type === 'put' && change.value);
+      expect(change, 'cannot bill').toMatchObject({ value: 2 });
+    });
+    await subscription.ready;
+    await orders().put('015', 1);
+    await orders().put('015', 2);
+    await waitFor('the second change', () => calls.includes(2));
+    await subscription.close();
+    await subscription.done;
+    expect(calls).toEqual([1, 1, 2]);
+    const letters = readdirSync(out).map((name): unknown => JSON.parse(readFileSync(`${out}/${name}`, 'utf8')));
+    expect(letters).toMatchObject([{ op: 'put', key: expect.stringContaining('015'), value: '1' }]);
   });
 
   test('throws what has ended its task', async () => {

@@ -12,6 +12,7 @@ const PAGES = listFiles('docs').filter((path) => path.endsWith('.md') && /^<!-- 
 
 /** Each page starts a cluster of its own, so CI runs the pages that most users follow. */
 const PAGES_IN_CI = [
+  'docs/getting-started/tutorial.md',
   'docs/getting-started/administration.md',
   'docs/developing/sdk.md',
   'docs/developing/transactions.md',

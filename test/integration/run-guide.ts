@@ -3,7 +3,7 @@ import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { stepsOf } from '../support/manual-page.ts';
 import { ROOT } from '../tidy/source-tree.ts';
-import { TemporaryDirectory } from './cluster.ts';
+import { freePortBase, TemporaryDirectory } from './cluster.ts';
 import { userEnvironment } from './packages/installation.ts';
 import { PageRunner } from './page-runner.ts';
 
@@ -18,14 +18,18 @@ export async function runGuide(page: string, kafkaPort?: number): Promise<void> 
   symlinkSync(join(ROOT, 'dist/cli/main.js'), join(bin, 'braid'));
   symlinkSync(join(ROOT, 'examples'), join(project, 'examples'));
   symlinkSync(join(ROOT, 'node_modules/age-encryption'), join(project, 'node_modules/age-encryption'));
+  symlinkSync(join(ROOT, 'node_modules/.bin/tsx'), join(bin, 'tsx'));
+  const shopPort = await freePortBase(1);
   const env = userEnvironment(directory.join('global'));
   await using runner = await PageRunner.open(project, {
     ...env,
     PATH: `${bin}${delimiter}${env['PATH']}`,
     BRAID_CONTEXTS: directory.join('contexts.yaml'),
+    PORT: String(shopPort),
     // npx must use the linked command and never download a package of the same name.
     npm_config_offline: 'true',
   });
+  runner.standIn('127.0.0.1:8080', shopPort);
   if (kafkaPort !== undefined) {
     symlinkSync(join(ROOT, 'node_modules/@platformatic'), join(project, 'node_modules/@platformatic'));
     runner.standIn('127.0.0.1:9092', kafkaPort);

@@ -158,7 +158,7 @@ describe.runIf(hasS3Server('the tests of the S3 store'))('with a server', () => 
   ])('a server that %s conditions needs --single-writer', async (_, fault) => {
     await expect((await openThrough(fault)).create('object', utf8('x'))).rejects.toMatchObject({
       message: expect.stringContaining('does not support conditional writes'),
-      hint: expect.stringContaining('--single-writer'),
+      hint: expect.stringContaining('singleWriter'),
     });
     const store = await openThrough(fault, { singleWriter: true });
     expect([await store.create('object', utf8('1')), await store.create('object', utf8('2'))]).toEqual([true, false]);

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { promisify } from 'node:util';
 import { beforeAll, expect, onTestFinished, test } from 'vitest';
 import { startCluster } from '../../src/testing/index.ts';
-import { ROOT } from '../tidy/source-tree.ts';
+import { ROOT, readText } from '../tidy/source-tree.ts';
 import { ensureBuilt, waitFor } from './cluster.ts';
 
 const run = (program: string, args: readonly string[], env = process.env) =>
@@ -13,6 +13,14 @@ const run = (program: string, args: readonly string[], env = process.env) =>
   });
 
 beforeAll(ensureBuilt);
+
+test('the tutorial has at most 1,200 words, and its code is that of the example', () => {
+  const tutorial = readText('docs/getting-started/tutorial.md');
+  expect(tutorial.split(/\s+/).length).toBeLessThanOrEqual(1_200);
+  const source = readText('examples/shop/shop.ts') + readText('examples/shop/shop.test.ts');
+  const lines = tutorial.match(/(?<=^```ts\n)[^]*?(?=^```)/gm)!.flatMap((code) => code.split('\n'));
+  expect(lines.filter((line) => !source.includes(line.trim()))).toEqual([]);
+});
 
 test('it compiles strictly, and its own tests pass', async () => {
   await run('node_modules/.bin/tsc', ['-p', 'examples/shop']);

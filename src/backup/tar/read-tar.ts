@@ -9,7 +9,7 @@ export interface TarSource {
   /** The bytes of the archive, for example a readable stream. */
   readonly tar: AsyncIterable<Uint8Array>;
   /** What messages call the archive. */
-  readonly name?: string;
+  readonly name?: string | undefined;
 }
 
 export interface TarFile {

@@ -48,7 +48,7 @@ export class Lease<K, V> implements AsyncDisposable {
     this.#keys = new LeasedKeys(core, this.#tenure, keyAfter(view.prefix));
   }
 
-  /** Applications get one from `db.lease`. */
+  /** @internal Applications get one from `db.lease`. */
   static async open<K, V>(
     core: ClientCore,
     view: EntryCodecs<K, V>,
@@ -91,7 +91,7 @@ export class Lease<K, V> implements AsyncDisposable {
     return this.revoke();
   }
 
-  /** Used by `db.transaction`. The guard throws unless the lease still has all of its keys. */
+  /** @internal Used by `db.transaction`. The guard throws unless the lease still has all of its keys. */
   static guardOf(lease: Lease<unknown, unknown>): Guard {
     lease.signal.throwIfAborted();
     return (written, limits) => lease.#keys.guard(written, limits);

@@ -59,7 +59,7 @@ export class Lock implements AsyncDisposable {
     return this.release();
   }
 
-  /** Used by `db.lock`. Runs `work`, and then releases the lock. */
+  /** @internal Used by `db.lock`. Runs `work`, and then releases the lock. */
   static async run<R>(lock: Lock, work: LockedWork<R>): Promise<R> {
     let result: R;
     try {
@@ -79,12 +79,12 @@ export class Lock implements AsyncDisposable {
     return result;
   }
 
-  /** Used by `braid lock`. Returns the time until the signal aborts, unless the lock is renewed. */
+  /** @internal Used by `braid lock`. Returns the time until the signal aborts, unless the lock is renewed. */
   static leftMs(lock: Lock): number {
     return lock.#contender.tenure.leftMs;
   }
 
-  /** Used by `db.transaction`. Returns a check that asks the cluster, and throws unless the lock has had no other holder since. */
+  /** @internal Used by `db.transaction`. Returns a check that asks the cluster, and throws unless the lock has had no other holder since. */
   static checkOf(lock: Lock): (limits: CallLimits) => Promise<void> {
     lock.signal.throwIfAborted();
     return async (limits) => {

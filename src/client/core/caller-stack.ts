@@ -16,7 +16,9 @@ export function withCaller<E>(error: E): E {
     Error.captureStackTrace(here, withCaller);
     const frames = String(here.stack)
       .split('\n')
-      .filter((line) => line.startsWith('    at ') && !line.includes('(node:') && !known.includes(line));
+      .filter(
+        (line) => line.startsWith('    at ') && !/\(node:|at rethrowWithCaller /.test(line) && !known.includes(line),
+      );
     Reflect.set(error, 'stack', [known, ...frames].join('\n'));
   }
   return error;
@@ -25,4 +27,15 @@ export function withCaller<E>(error: E): E {
 /** A rejection handler. */
 export function rethrowWithCaller(error: unknown): never {
   throw withCaller(error);
+}
+
+/** Returns a promise for the application that names its caller if it rejects, and that may be left unawaited. */
+export function forCaller<T>(promise: Promise<T>): Promise<T> {
+  const result: Promise<T> = promise.catch((error: unknown) => {
+    // The second handler is added last, because it hides the caller.
+    withCaller(error);
+    result.catch(() => {});
+    throw error;
+  });
+  return result;
 }

@@ -4,7 +4,7 @@ import type { StreamInfo } from '../../changestream/index.ts';
 import type { TimerId } from '../../env/clock.ts';
 import type { SinkRecord, SinkReset } from '../../taskgroup/sink.ts';
 import type { RunningTask } from '../../taskgroup/task-options.ts';
-import { withCaller } from '../core/caller-stack.ts';
+import { forCaller, withCaller } from '../core/caller-stack.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import type { EntryCodecs } from '../kv/entry-codec.ts';
 import { DeadlineExceededError } from '../core/errors.ts';
@@ -20,13 +20,13 @@ import { requireFlag } from '../core/stray-fields.ts';
 const ACK_TIMEOUT_MS = 300_000;
 
 export interface ChangesOptions extends JoinOptions {
-  /** A change, or a batch, is acknowledged when the loop asks for the next one. */
+  /** Acknowledges each change, or batch, when the loop asks for the next one. */
   readonly autoAck?: boolean | undefined;
-  /** A program that holds changes and acknowledges none of them for so long leaves the group with an error. Default 5 min. */
+  /** If the program holds changes and acknowledges none for this long, it leaves the group with an error. Default: 5 minutes. */
   readonly ackTimeoutMs?: number | undefined;
-  /** Gets changes that the codecs cannot read, which then count as acknowledged. Without it they end the loop. */
+  /** Receives each change that the codecs cannot decode, which then counts as acknowledged. Without it, such a change ends the loop. */
   readonly onBadEntry?: ((entry: BadEntry) => void) | undefined;
-  /** Told when changes were gone before they were read. The partition waits for it; a failure ends the loop. */
+  /** Called when changes were discarded before the group read them. The partition waits for the call, and a failure ends the loop. */
   readonly onReset?: ((reset: GroupReset) => unknown) | undefined;
   /**
    * Called in the task that leads the group, when the tasks have acknowledged every change with a `commitTs` up to `resolvedTs`. A
@@ -35,33 +35,33 @@ export interface ChangesOptions extends JoinOptions {
   readonly onResolved?: ((resolvedTs: bigint) => unknown) | undefined;
 }
 
-/** Changes of `range`, whose keys are raw, are lost behind `revision`. */
+/** Reports that the changes after `revision` are lost for `range`. Its keys are raw: they include the prefix of the view. */
 export interface GroupReset extends Pick<SinkReset, 'range' | 'action'> {
   readonly partition: string;
   readonly revision: bigint;
 }
 
 export interface Acknowledged {
-  /** Says that it was processed. In any order: a position moves as far as everything before it is acknowledged. */
+  /** Reports that the change was processed. Any order is allowed: the position advances to just before the first unacknowledged change. */
   readonly ack: () => void;
 }
 
 export type GroupChange<K, V> = ChangeContent<K, V> &
   Acknowledged & {
-    /** Whether it is past acknowledging: if that was not done, it comes again, here or in another task. */
+    /** Whether `ack` has no effect any more. If the change was not acknowledged, it is delivered again, here or to another task. */
     readonly isStale: () => boolean;
   };
 
-/** Changes of one partition in order. Its next batch comes when all of them are acknowledged. */
+/** Consecutive changes of one partition. The partition delivers its next batch after all of them are acknowledged. */
 export interface ChangeBatch<K, V> extends Acknowledged {
   readonly partition: string;
   readonly changes: readonly GroupChange<K, V>[];
 }
 
 export class GroupChanges<K, V> implements AsyncIterable<GroupChange<K, V>>, AsyncDisposable {
-  /** Resolves when the task is part of the group: whatever is written from then on reaches one of its tasks. */
+  /** Resolves when the task has joined the group. Every later write reaches one of its tasks. */
   readonly ready: Promise<void>;
-  /** Resolves when the task has left the group, for whatever reason; loops throw the failure. */
+  /** Resolves when the task has left the group for any reason. It never rejects: the loop throws the failure. */
   readonly ended: Promise<void>;
   readonly #core: ClientCore;
   readonly #options: ChangesOptions;
@@ -105,9 +105,7 @@ export class GroupChanges<K, V> implements AsyncIterable<GroupChange<K, V>>, Asy
       openSink: ({ stream, onSkipped }) => this.#openSink(stream, onSkipped),
     });
     this.ended = this.#live(started);
-    this.ready = started.then(({ ready }) => ready);
-    // Loops throw the same, and nobody has to look at both.
-    this.ready.catch(() => undefined);
+    this.ready = forCaller(started.then(({ ready }) => ready));
   }
 
   /** @internal Which values the changes have. It is known after `ready`. */
@@ -139,7 +137,7 @@ export class GroupChanges<K, V> implements AsyncIterable<GroupChange<K, V>>, Asy
     }
   }
 
-  /** For programs that process many changes at once. */
+  /** Yields the changes in batches, each with one `ack`. Loop over this instead of over the object itself. */
   async *batches(): AsyncGenerator<ChangeBatch<K, V>, void, undefined> {
     for await (const page of this.#pages()) {
       const changes = [...this.#changesOf(page)];

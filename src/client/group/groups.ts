@@ -37,7 +37,7 @@ export interface CreateGroupOptions
     Optional<GroupConfig>,
     Pick<RunOptions, 'stream' | 'from' | 'kafka'> {}
 
-/** Null gives a setting its default back. */
+/** The settings to change. Null resets a setting to its default. */
 export type GroupConfigChange = { readonly [Name in keyof GroupConfig]?: GroupConfig[Name] | null | undefined };
 
 const KNOWN = ['kafka', 'follow', 'keepTopics'];
@@ -88,7 +88,7 @@ export class Groups {
   }
 
   /**
-   * Keeps settings for all tasks of a group, and fixes where it begins before any task runs. May be repeated.
+   * Creates a group, stores the settings of its tasks, and fixes its starting point before any task runs. The call is idempotent.
    * @throws RefusedError `GroupDiffers` if it exists with another stream, backend or settings
    */
   async create(name: string, options: CreateGroupOptions = {}): Promise<GroupSummary> {
@@ -125,7 +125,7 @@ export class Groups {
     return summaryOf({ ...group, config });
   }
 
-  /** In the order of their names. */
+  /** Returns all groups, sorted by name. */
   async list(options: CallOptions = {}): Promise<readonly GroupSummary[]> {
     return (await this.#call(methods.list, {}, options)).groups.map(summaryOf);
   }
@@ -135,7 +135,7 @@ export class Groups {
     return (await this.#find(name, options)).group;
   }
 
-  /** Epoch, tasks, partitions and offers, from the sync topic and the checkpoints. */
+  /** Returns the state of a group: its tasks, the partitions that each of them reads, and their lag. */
   async describe(name: string, options: GroupCallOptions = {}): Promise<GroupDescription> {
     const { describeGroup } = await import('../../taskgroup/describe.ts');
     const group = await this.get(name, options);
@@ -146,7 +146,7 @@ export class Groups {
     }));
   }
 
-  /** Descriptions as the group changes, and one each second, until the signal aborts. No rebalance is left out. */
+  /** Yields a description whenever the group changes, and at least once a second, until the signal aborts. It shows every rebalance. */
   async *follow(name: string, options: GroupCallOptions = {}): AsyncGenerator<GroupDescription, void, undefined> {
     const { followGroup } = await import('../../taskgroup/describe.ts');
     const group = await this.get(name, options);
@@ -158,7 +158,7 @@ export class Groups {
     }
   }
 
-  /** What the sync topic keeps, page by page; with `follow` also what comes, until the signal aborts. */
+  /** Yields the messages with which the tasks coordinate, page by page. With `follow`, it also yields new ones until the signal aborts. */
   async *messages(
     name: string,
     options: GroupCallOptions & { readonly follow?: boolean | undefined } = {},
@@ -188,7 +188,7 @@ export class Groups {
   }
 
   /**
-   * Replaces all positions, or none.
+   * Atomically moves all positions of a group to a new starting point. It is refused while the group has tasks.
    * @throws RefusedError `GroupActive` while tasks run, `Conflict` if one joins meanwhile; code `Gap` if that history is gone
    */
   async reset(name: string, to: GroupStart, options: GroupCallOptions = {}): Promise<void> {
@@ -225,7 +225,10 @@ export class Groups {
     });
   }
 
-  /** Removes positions, topics and the hold on the stream's history. @throws RefusedError `GroupActive` while tasks run */
+  /**
+   * Deletes a group with its positions and topics. The stream no longer retains history for it.
+   * @throws RefusedError `GroupActive` while tasks run
+   */
   async drop(
     name: string,
     options: GroupCallOptions & { readonly keepTopics?: boolean | undefined } = {},
@@ -238,7 +241,7 @@ export class Groups {
     });
   }
 
-  /** Every group with its settings and positions, for a backup. Brokers are not contacted. */
+  /** Returns every group with its settings and positions, for a backup. It does not contact Kafka. */
   async save(options: CallOptions = {}): Promise<readonly SavedGroup[]> {
     const { savedPartitions } = await import('../../taskgroup/saved.ts');
     const saved: SavedGroup[] = [];

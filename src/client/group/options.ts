@@ -18,28 +18,28 @@ export interface GroupSummary extends Omit<KeptSummary, 'config'> {
   readonly config: Partial<GroupConfig>;
 }
 
-/** `initial`: every entry that is there, then what changes. A bigint is a revision. */
+/** Where a group starts. `initial` delivers all existing entries and then the changes. A bigint is a revision. */
 export type GroupStart = 'now' | 'earliest' | 'initial' | Date | bigint;
 
-/** Settings that are left out are those of the group. */
+/** An omitted setting has the value that is stored with the group, or else its default. */
 export interface JoinOptions extends Optional<GroupSettings> {
   /** Tasks with the same name share the partitions. The first one creates the group. */
   readonly group: string;
-  /** Default: what the group reads, and for a new group the stream of its name. */
+  /** The name of the stream. Default: the stream of the group. For a new group, it is the stream with the same name as the group. */
   readonly stream?: string | undefined;
-  /** Where a new group begins; default `now`. One that has begun goes on where it was. */
+  /** Where a new group starts. Default: `now`. An existing group resumes at its stored positions. */
   readonly from?: GroupStart | undefined;
-  /** Brokers to coordinate through, such as `kafka://host:9092`, instead of the placement service. Default: those of the group. */
+  /** The Kafka brokers through which the tasks coordinate instead of PD, such as `kafka://host:9092`. Default: those of the group. */
   readonly kafka?: string | undefined;
-  /** Stores the positions and leaves the group. */
+  /** When it aborts, the task stores its positions and leaves the group. */
   readonly signal?: AbortSignal | undefined;
   readonly onStatus?: ((status: TaskStatus) => void) | undefined;
-  /** Default: that of the connection. */
+  /** The logger of the task. Default: that of the connection. */
   readonly log?: Logger | undefined;
 }
 
 export interface RunOptions extends JoinOptions {
-  /** Tells several tasks of one process apart in their ids. */
+  /** A number that becomes part of the task id, to distinguish several tasks in one process. */
   readonly ordinal?: number | undefined;
   /** Called once, before the task joins. The task closes the sink. */
   readonly openSink: (opening: {

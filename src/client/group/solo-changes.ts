@@ -3,6 +3,7 @@ import type { KeyRange } from '../../base/key-range.ts';
 import type { StreamInfo } from '../../changestream/index.ts';
 import type { PartialKey } from '../kv/array-key.ts';
 import type { EntryCodecs } from '../kv/entry-codec.ts';
+import { forCaller, withCaller } from '../core/caller-stack.ts';
 import { InvalidArgumentError } from '../core/errors.ts';
 import { requireKnownOptions } from '../core/options.ts';
 import { prefix as prefixRange } from '../kv/ranges.ts';
@@ -15,20 +16,23 @@ import { requireFlag } from '../core/stray-fields.ts';
 
 const UNACKNOWLEDGED_MAX = 100_000;
 
-/** One of `stream`, `prefix` and `range` says what is read. */
+/** The options for reading changes without a group. Exactly one of `stream`, `prefix` and `range` selects the keys. */
 export interface SoloOptions {
   readonly group?: undefined;
   readonly stream?: string | undefined;
   readonly prefix?: string | Uint8Array | PartialKey | undefined;
   readonly range?: KeyRange | undefined;
-  /** `now` (default), `earliest`, `initial` (every entry that is there, then what changes), a moment, a revision or a `position`. */
+  /**
+   * Where to start: `now` (default), `earliest`, `initial` (all existing entries, then the changes), a Date, a revision or a saved
+   * `position`.
+   */
   readonly from?: string | Date | bigint | undefined;
   readonly onBadEntry?: WatchOptions['onBadEntry'] | undefined;
   /** Called when every change with a `commitTs` up to `resolvedTs` has been acknowledged. The loop waits for it, and ends if it fails. */
   readonly onResolved?: ((resolvedTs: bigint) => unknown) | undefined;
-  /** A change is acknowledged when the loop asks for the next one. */
+  /** Acknowledges each change when the loop asks for the next one. */
   readonly autoAck?: boolean | undefined;
-  /** Ends the loop. */
+  /** Ends the loop, without an error, when it aborts. */
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -46,10 +50,11 @@ export type SoloChange<K, V> = Change<K, V> & Acknowledged;
 type Place = Pick<Change<unknown, unknown>, 'position'>;
 
 export class SoloChanges<K, V> implements AsyncIterable<SoloChange<K, V>>, AsyncDisposable {
-  /** Resolves when whatever is written from then on is seen. */
+  /** Resolves when every later write will be delivered. An earlier write may be missed. */
   readonly ready: Promise<void>;
   readonly #options: SoloOptions;
   readonly #opened: Promise<Watch<K, V>>;
+  readonly #started: Promise<void>;
   /** The place before each change that was not acknowledged, oldest first, with the timestamp that was resolved there. */
   readonly #pending = new Map<Place, bigint>();
   #values: StreamInfo['values'] = 'new';
@@ -76,17 +81,16 @@ export class SoloChanges<K, V> implements AsyncIterable<SoloChange<K, V>>, Async
     requireFlag(options.autoAck, 'autoAck');
     this.#options = options;
     this.#opened = this.#open(host);
-    this.ready = this.#opened.then(async (watch) => {
+    this.#started = this.#opened.then(async (watch) => {
       await watch.ready;
       this.#latest = { position: options.from === 'initial' ? undefined : watch.position };
     });
-    // Loops throw the same, and nobody has to look at both.
-    this.ready.catch(() => undefined);
+    this.ready = forCaller(this.#started);
   }
 
   /**
-   * Pass it back as `from` to go on behind all that was acknowledged without a gap. Undefined before `ready`, and from
-   * `initial` until all entries are acknowledged. It also advances while the range is quiet.
+   * The position just before the first unacknowledged change. Pass it as `from` to resume. It is undefined before `ready`, and with
+   * `initial` until all entries are acknowledged. It also advances while the range has no changes.
    */
   get position(): string | undefined {
     const [oldest = this.#latest] = this.#pending.keys();
@@ -114,7 +118,7 @@ export class SoloChanges<K, V> implements AsyncIterable<SoloChange<K, V>>, Async
     const { autoAck, signal } = this.#options;
     try {
       // Nothing is read before the first position is noted. The watch itself tells whether it has failed or was closed.
-      await Promise.allSettled([this.ready]);
+      await Promise.allSettled([this.#started]);
       for await (const change of (await this.#opened).events()) {
         if (change.type === 'synced' || change.type === 'progress') {
           this.#latest = change;
@@ -129,7 +133,7 @@ export class SoloChanges<K, V> implements AsyncIterable<SoloChange<K, V>>, Async
       }
     } catch (error) {
       if (signal?.aborted !== true) {
-        throw error;
+        throw withCaller(error);
       }
     }
   }

@@ -6,6 +6,7 @@ import { ALLOWED_CONFIG, deadLetterOf } from '../../taskgroup/config.ts';
 import { Latch, persist, STOPPED, settlesWithin, type TaskEnv } from '../../taskgroup/run/patience.ts';
 import { allowedOf } from '../../taskgroup/settings.ts';
 import type { SinkChange } from '../../taskgroup/sink.ts';
+import { withCaller } from '../core/caller-stack.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { InvalidArgumentError } from '../core/errors.ts';
 import { requireCount } from '../core/options.ts';
@@ -116,7 +117,7 @@ export class Subscription<K, V> implements AsyncDisposable {
     this.#over = this.#live(signal);
     this.done = this.#over.then(() => {
       if (this.#failure !== undefined) {
-        throw this.#failure.error;
+        throw withCaller(this.#failure.error);
       }
     });
   }
@@ -128,7 +129,7 @@ export class Subscription<K, V> implements AsyncDisposable {
       (error: unknown) => {
         // Whoever hears of a failed start here need not look at `done` as well.
         this.done.catch(() => undefined);
-        throw error;
+        throw withCaller(error);
       },
     );
   }

@@ -4,6 +4,7 @@
  */
 import { concatBytes, copyBytes, EMPTY_BYTES, equalBytes, keyAfter } from '../../base/bytes.ts';
 import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
+import type { Optional } from '../../base/optional.ts';
 import type { Peer, Region } from '../../meta/region.ts';
 import { tsAt } from '../../meta/timestamp.ts';
 import { AdminClient } from '../admin/admin.ts';
@@ -207,7 +208,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
    */
   get(key: Input<K>, options: ReadOptions & WithDetails): Promise<DetailedEntry<K, V> | undefined>;
   get(key: Input<K>, options?: ReadOptions): Promise<V | undefined>;
-  get(key: Input<K>, options?: ReadOptions & Partial<WithDetails>): Promise<DetailedEntry<K, V> | V | undefined> {
+  get(key: Input<K>, options?: ReadOptions & Optional<WithDetails>): Promise<DetailedEntry<K, V> | V | undefined> {
     const read = this.#attempt<DetailedEntry<K, V> | V | undefined>('get', () => {
       const rawKey = entryKey(this.#view, key);
       const limits = this.#limits(options, 'get', GET_OPTIONS);
@@ -257,6 +258,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   }
 
   /**
+   * Writes a value. Without `ttlMs`, it never expires, even if the previous value had a time to live.
    * @example
    * const lock = () => db.put('lock', 'mine', { ifAbsent: true, ttlMs: 60_000 });
    * console.log((await lock()).written, (await lock()).written); // → true false
@@ -288,7 +290,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   }
 
   /** Deletes a key. Deleting a key that has no value succeeds. With `ifRevision`, the key is deleted only if it has that revision. */
-  delete(key: Input<K>, options: DeleteByRevisionOptions & Partial<WithDetails>): Promise<DeleteByRevisionResult>;
+  delete(key: Input<K>, options: DeleteByRevisionOptions & Optional<WithDetails>): Promise<DeleteByRevisionResult>;
   delete(key: Input<K>, options: CallOptions & WithDetails): Promise<WriteRevision>;
   delete(key: Input<K>, options?: CallOptions): Promise<void>;
   delete(key: Input<K>, options?: CallOptions): Promise<DeleteByRevisionResult | WriteRevision | void> {
@@ -320,7 +322,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
    */
   compareAndSwap(
     key: Input<K>,
-    options: SwapByRevisionOptions<V> & Partial<WithDetails>,
+    options: SwapByRevisionOptions<V> & Optional<WithDetails>,
   ): Promise<SwapByRevisionResult<V>>;
   compareAndSwap(
     key: Input<K>,
@@ -379,7 +381,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   update(
     key: Input<K>,
     change: (current: V | undefined) => Input<V> | undefined | Promise<Input<V> | undefined>,
-    options?: UpdateOptions & Partial<WithDetails>,
+    options?: UpdateOptions & Optional<WithDetails>,
   ): Promise<UpdateResult<V>> {
     return this.#inSteps('update', async () => {
       const limits = this.#limits(options, 'update', UPDATE_OPTIONS);
@@ -448,7 +450,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
    */
   writeMany(
     ops: readonly WriteOp<K, V>[],
-    options?: WriteManyOptions & Partial<WithDetails>,
+    options?: WriteManyOptions & Optional<WithDetails>,
   ): Promise<readonly WriteResult[]> {
     return this.#inSteps('writeMany', async () => {
       const limits = this.#limits(options, 'writeMany', WRITE_MANY_OPTIONS);
@@ -665,7 +667,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   scan(range: KeyRange, options: ScanOptions<K> & WithDetails): Scan<DetailedEntry<K, V>, K>;
   scan(range: KeyRange, options: ScanOptions<K> & { readonly keysOnly: true }): Scan<KeyValue<K, undefined>, K>;
   scan(range: KeyRange, options?: ScanOptions<K>): Scan<KeyValue<K, V>, K>;
-  scan(range: KeyRange, options: ScanOptions<K> & Partial<WithDetails> = {}): Scan<KeyValue<K, V | undefined>, K> {
+  scan(range: KeyRange, options: ScanOptions<K> & Optional<WithDetails> = {}): Scan<KeyValue<K, V | undefined>, K> {
     const whole = rawRange(this.#view, range, 'scan');
     requireKnownOptions('scan', options, SCAN_OPTIONS);
     const reverse = options.reverse ?? false;
@@ -1017,7 +1019,7 @@ export function rootView(core: ClientCore): Braid {
   });
 }
 
-const wantsDetails = (options: (CallOptions & Partial<WithDetails>) | undefined): boolean =>
+const wantsDetails = (options: (CallOptions & Optional<WithDetails>) | undefined): boolean =>
   requireFlag(options?.details, 'details');
 
 function nextPart(reached: Uint8Array, end: Uint8Array): KeyRange | undefined {

@@ -7,11 +7,11 @@ export interface PutEntry {
   readonly ttlSeconds: number;
 }
 
-/** An entry with what TiKV's messages have no fields for. */
+/** A raw entry with its expiry and revision. */
 export interface StoredEntry {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
-  /** Unix milliseconds of cluster time; undefined = never. */
+  /** When the entry expires, in Unix milliseconds of cluster time, or undefined if it never expires. */
   readonly expireAtMs: number | undefined;
   /** Undefined for a value that was written before values had revisions. */
   readonly revision: bigint | undefined;

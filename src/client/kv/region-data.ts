@@ -5,6 +5,7 @@
 import type { RegionId } from '../../base/ids.ts';
 import { type KeyRange, compareEnds } from '../../base/key-range.ts';
 import { type Item, itemsOf, runGroups } from './batch.ts';
+import { rethrowWithCaller, withCaller } from '../core/caller-stack.ts';
 import type { CallLimits } from '../core/call.ts';
 import { stillHolds } from './compare.ts';
 import { DATA_GET, DATA_READ, DATA_WRITE } from './data-calls.ts';
@@ -130,19 +131,21 @@ export class RegionData {
     const { signal, timeoutMs } = this.#limits;
     this.#core.requireOpen('reading a region', signal);
     // Thousands of watches may begin their initial scans together.
-    const { stream, first, regionId } = await this.#core.watchStarts.run({
-      queue: `scan ${this.#core.router.cache.locate(range.start)?.region.id} ${timeoutMs}`,
-      timeoutMs,
-      dueMs: Infinity,
-      signal,
-      run: (progressMs) =>
-        this.#core.run(
-          DATA_READ,
-          { range, keysOnly: options.keysOnly ?? false },
-          { ...this.#callLimits(), dueMs: progressMs + timeoutMs },
-          (answer, { region }) => ({ ...answer, regionId: region.id }),
-        ),
-    });
+    const { stream, first, regionId } = await this.#core.watchStarts
+      .run({
+        queue: `scan ${this.#core.router.cache.locate(range.start)?.region.id} ${timeoutMs}`,
+        timeoutMs,
+        dueMs: Infinity,
+        signal,
+        run: (progressMs) =>
+          this.#core.run(
+            DATA_READ,
+            { range, keysOnly: options.keysOnly ?? false },
+            { ...this.#callLimits(), dueMs: progressMs + timeoutMs },
+            (answer, { region }) => ({ ...answer, regionId: region.id }),
+          ),
+      })
+      .catch(rethrowWithCaller);
     return {
       regionId,
       range: { start: first.startKey, end: first.endKey },
@@ -174,7 +177,7 @@ export class RegionData {
     return safePointOf(this.#core, this.#limits.timeoutMs, this.#limits.signal);
   }
 
-  /** Keeps the history of transactions from now on. It switches no region on. */
+  /** Keeps the old values of versioned regions from now on, until the hold is closed. It makes no region versioned. */
   holdHistory(): Promise<HistoryHold> {
     return SafePointHold.open(this.#core, this.#callLimits());
   }
@@ -184,7 +187,10 @@ export class RegionData {
     this.#core.timestamps.readers.abandon();
   }
 
-  /** Switches on all regions of the ranges, and opens them as of one timestamp. Closing it switches off those that nobody else has used. */
+  /**
+   * Opens the ranges as of one timestamp, which makes their regions versioned. Closing the snapshot undoes that for regions that nothing
+   * else has used.
+   */
   async snapshot(ranges: readonly KeyRange[]): Promise<RangesSnapshot> {
     const core = this.#core;
     const reader = { type: 'backup', id: await core.timestamps.take(this.#callLimits()) } as const;
@@ -309,7 +315,7 @@ export class RegionData {
       ),
     );
     if (failures.length > 0) {
-      throw failures[0];
+      throw withCaller(failures[0]);
     }
   }
 

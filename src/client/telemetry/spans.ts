@@ -20,7 +20,7 @@ interface SpanOptions {
   startTime?: number;
 }
 
-/** As much as the SDK uses of what `trace.getTracer()` of `@opentelemetry/api` returns. */
+/** The part of an OpenTelemetry tracer that the SDK uses. Pass the result of `trace.getTracer()` from `@opentelemetry/api`. */
 export interface SpanTracer {
   startSpan(name: string, options: SpanOptions): Span;
   startActiveSpan(name: string, options: SpanOptions, run: (span: Span) => unknown): unknown;

@@ -4,7 +4,7 @@ import { channel, tracingChannel } from 'node:diagnostics_channel';
 import type { Scope, Telemetry, TraceEvent } from '../core/trace.ts';
 import { addToSpan, inSpan, type Span, type SpanTracer } from './spans.ts';
 
-/** Message of the tracing channel `braid:request`: the same object from its start to its end. */
+/** A message of the tracing channel `braid:request`. All events of one request receive the same object. */
 export interface RequestMessage {
   /** `get`, `scan`, `connect`, `admin.GetStatus` and so on. */
   readonly operation: string;

@@ -1,7 +1,8 @@
 /** The reads that transactions and snapshots have in common. They apply a view's prefix and codecs to a {@link Source}. */
 import { copyBytes, keyAfter } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
-import { rethrowWithCaller, withCaller } from '../core/caller-stack.ts';
+import type { Optional } from '../../base/optional.ts';
+import { forCaller, rethrowWithCaller } from '../core/caller-stack.ts';
 import { SCAN_ASK_MAX, SCAN_PAGE_DEFAULT } from '../core/defaults.ts';
 import { CodecError } from '../core/errors.ts';
 import { requireCount, requireKnownOptions } from '../core/options.ts';
@@ -59,15 +60,7 @@ const GET_OPTIONS = ['details'] as const;
 const SCAN_OPTIONS = ['reverse', 'keysOnly', 'limit', 'details', 'onBadEntry'] as const;
 
 /** A read that is awaited later than another one, or never, must not end the process when its transaction begins again. */
-function guarded<T>(read: Promise<T>): Promise<T> {
-  const result: Promise<T> = read.catch((error: unknown) => {
-    // The second handler is added last, because it hides the caller.
-    withCaller(error);
-    result.catch(() => {});
-    throw error;
-  });
-  return unconvertible(result);
-}
+const guarded = <T>(read: Promise<T>): Promise<T> => unconvertible(forCaller(read));
 
 /** The entries of a range as of one moment. They are fetched page by page during iteration. */
 export class ScanAt<T> implements AsyncIterable<T> {
@@ -164,7 +157,7 @@ export class Reader<K, V> {
     return hasDetails ? detailed(decodeKey(view, copyBytes(found.key)), value, found) : value;
   }
 
-  #wantsDetails(options: Partial<WithDetails> | undefined): boolean {
+  #wantsDetails(options: Optional<WithDetails> | undefined): boolean {
     const hasDetails = requireFlag(options?.details, 'details');
     if (hasDetails) {
       this.#source.noteDetails?.();
@@ -227,7 +220,7 @@ export class Reader<K, V> {
   scan(range: KeyRange, options: ScanAtOptions & WithDetails): ScanAt<DetailedEntry<K, V>>;
   scan(range: KeyRange, options: ScanAtOptions & { readonly keysOnly: true }): ScanAt<KeyValue<K, undefined>>;
   scan(range: KeyRange, options?: ScanAtOptions): ScanAt<KeyValue<K, V>>;
-  scan(range: KeyRange, options: ScanAtOptions & Partial<WithDetails> = {}): ScanAt<KeyValue<K, V | undefined>> {
+  scan(range: KeyRange, options: ScanAtOptions & Optional<WithDetails> = {}): ScanAt<KeyValue<K, V | undefined>> {
     const raw = rawRange(this.#view, range, 'scan');
     requireKnownOptions('scan', options, SCAN_OPTIONS);
     const view = this.#view;

@@ -9,11 +9,11 @@ import type { BadEntry } from '../kv/kv-types.ts';
 
 interface ChangeBase<K> {
   readonly key: K;
-  /** Grows with every change of the key. All changes of one commit share it. */
+  /** A number that increases with every change of the key. All changes of one commit share it. */
   readonly revision: bigint;
-  /** Its number within the commit. */
+  /** The number of the change within its commit. */
   readonly sequence: number;
-  /** Token of the partition that recorded it; empty for what was there at the beginning. */
+  /** The token of the partition that recorded the change. It is empty for the entries of an initial scan. */
   readonly partition: string;
   /** The timestamp that all changes of a transaction share. Plain writes have one only while their region is used by transactions. */
   readonly commitTs?: bigint;
@@ -28,19 +28,19 @@ export type ChangeContent<K, V> =
   | (ChangeBase<K> & {
       readonly type: 'put';
       readonly value: V;
-      /** Unix milliseconds of cluster time; undefined = never. */
+      /** When the entry expires, in Unix milliseconds of cluster time, or undefined if it never expires. */
       readonly expiresAt: number | undefined;
-      /** With the option `previous`, or in a stream that keeps them, the value before, if there was one. */
+      /** The replaced value, if there was one. It needs the option `previous`, or a stream that keeps old values. */
       readonly previous: V | undefined;
-      /** The key had a value before. */
+      /** Whether the key had a value before. */
       readonly existed: boolean;
-      /** It was there when the watch began. */
+      /** Whether this is an entry of the initial scan, and not a write. */
       readonly isInitial: boolean;
     })
   | (ChangeBase<K> & {
       readonly type: 'delete';
       readonly previous: V | undefined;
-      /** `ttl`: its time was over. */
+      /** `ttl` means that the entry has expired. */
       readonly cause: 'client' | 'ttl';
     })
   /** All keys from `key` up to, but not including, `end`. An empty `end` is the end of the view. */

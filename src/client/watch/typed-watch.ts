@@ -12,23 +12,23 @@ import { AbortError, DeadlineExceededError, InvalidArgumentError } from '../core
 import type { CallOptions } from '../core/options.ts';
 import type { EntryCodecs } from '../kv/entry-codec.ts';
 import type { BadEntry, Input } from '../kv/kv-types.ts';
-import { withCaller } from '../core/caller-stack.ts';
+import { forCaller, rethrowWithCaller, withCaller } from '../core/caller-stack.ts';
 import { type Change, type ChangeContent, decodeOrReport } from './decode-change.ts';
 import { entryAsPut, initialPages, type ReadInitial } from './initial-scan.ts';
 
 export interface WatchOptions extends CallOptions {
   /**
-   * Where to begin: `now` (default), after a `position` that was read before, after a revision, at a moment, or as early as
-   * history is kept. If a change since then may be lost, the watch fails with a `GapError`.
+   * Where to start: `now` (default), `earliest` (the oldest retained change), after a saved `position`, after a revision, or at a Date.
+   * If a change since then may be lost, the watch fails with a `GapError`.
    */
   readonly from?: 'now' | 'earliest' | Date | string | bigint | undefined;
   /** Delivers the existing entries first, as puts with `isInitial`, and then the changes. */
   readonly initial?: boolean | undefined;
-  /** Changes tell the value that was replaced or deleted, from now on. */
+  /** Adds the replaced or deleted value to each change that is written after the watch has started. */
   readonly previous?: boolean | undefined;
   /** The `progress` events of {@link Watch.events} have a `resolvedTs`, and come whenever it moves. */
   readonly resolved?: boolean | undefined;
-  /** `follower` takes the changes from another replica than the leader when one can serve; they come a little later. */
+  /** `follower` reads the changes from a replica other than the leader if one can serve them. They then arrive slightly later. */
   readonly read?: ReadMode | undefined;
   /**
    * Called for each entry or change that the codecs cannot read, which the watch then leaves out. Without it, such an entry ends
@@ -100,7 +100,7 @@ class Positioned extends Existing {
 }
 
 /**
- * Changes of a key range in the order of their commits for each key, for as long as somebody reads them.
+ * The changes of a key range, in commit order for each key. Read them with `for await`; leaving the loop closes the watch.
  * @example
  * const watch = db.withCodec({ key: utf8 }).watch(prefix('user/'));
  * await watch.ready;
@@ -116,16 +116,16 @@ export class Watch<K, V> implements AsyncIterable<Change<K, V>>, AsyncDisposable
   readonly #resolved = new ResolvedTs();
   #synced: Promise<void> | undefined;
   #isSynced = false;
-  /** Resolves when every region of the range records its changes: whatever is written from then on is seen. */
+  /** Resolves when every later write will be delivered. An earlier write may be missed. */
   readonly ready: Promise<void>;
 
   constructor(options: TypedWatchOptions<K, V>) {
     this.#options = options;
     this.#raw = new RawWatch(options);
-    this.ready = this.#raw.ready;
+    this.ready = forCaller(this.#raw.ready);
   }
 
-  /** Where to resume after everything that was delivered. It also advances while the range is quiet. */
+  /** Pass it as `from` to resume after the changes that were delivered. It also advances while the range has no changes. */
   get position(): string {
     return this.#raw.moment.encode();
   }
@@ -141,7 +141,9 @@ export class Watch<K, V> implements AsyncIterable<Change<K, V>>, AsyncDisposable
 
   /** Resolves when the loop over the watch has handled the last entry of the initial scan. Rejects if the watch ends first. */
   get synced(): Promise<void> {
-    this.#synced ??= this.#isSynced ? Promise.resolve() : this.#raw.reached({ ts: 0n, key: undefined }, undefined);
+    this.#synced ??= this.#isSynced
+      ? Promise.resolve()
+      : this.#raw.reached({ ts: 0n, key: undefined }, undefined).catch(rethrowWithCaller);
     return this.#synced;
   }
 
@@ -196,7 +198,7 @@ export class Watch<K, V> implements AsyncIterable<Change<K, V>>, AsyncDisposable
     return this.#events(false) as AsyncGenerator<Change<K, V>, void, undefined>;
   }
 
-  /** The changes, and between them the events `synced` and `progress`. Loop over this instead of over the watch itself. */
+  /** Yields the changes, and between them the events `synced` and `progress`. Loop over this instead of over the watch itself. */
   events(): AsyncGenerator<WatchEvent<K, V>, void, undefined> {
     return this.#events(true);
   }
@@ -205,7 +207,7 @@ export class Watch<K, V> implements AsyncIterable<Change<K, V>>, AsyncDisposable
     const raw = this.#raw;
     try {
       try {
-        await this.ready;
+        await raw.ready;
         yield* this.#scan();
       } catch (cause) {
         // The watch knows best why it has ended, and whether that is a failure.

@@ -1,5 +1,6 @@
 /** What happens to a record that its destination refuses, and how messages name that record. */
 import { AppError } from '../../base/app-error.ts';
+import { arrayKeyText } from '../../base/array-key-text.ts';
 import { escapeKey, toHex } from '../../base/bytes.ts';
 import { hash64 } from '../../base/hash.ts';
 import { formatCount } from '../../base/units.ts';
@@ -32,7 +33,8 @@ export function nameOf({ record, json }: Formatted): string {
     return `the ${record.type} record (revision ${record.ts}, ${size})`;
   }
   const { key, ts } = record.change;
-  const shown = escapeKey(key.subarray(0, SHOWN_KEY_BYTES)) + (key.length > SHOWN_KEY_BYTES ? '...' : '');
+  const head = key.subarray(0, SHOWN_KEY_BYTES);
+  const shown = (arrayKeyText(head) ?? escapeKey(head)) + (key.length > SHOWN_KEY_BYTES ? '...' : '');
   return `the record of key ${shown} (revision ${ts}, ${size})`;
 }
 

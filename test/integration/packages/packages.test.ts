@@ -1,10 +1,12 @@
 /** braid installed into empty directories in each way that there is, and used as a newcomer would. Needs what `npm ci` needs. */
-import { spawnSync } from 'node:child_process';
+import { exec, spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import * as backup from '../../../src/backup/index.ts';
 import * as sdk from '../../../src/index.ts';
+import { startCluster } from '../../../src/testing/index.ts';
 import { skippedLines, stepsOf } from '../../support/manual-page.ts';
 import { ROOT, readText } from '../../tidy/source-tree.ts';
 import { ensureBuilt, freePortBase, Program, TemporaryDirectory } from '../cluster.ts';
@@ -82,6 +84,25 @@ const backupProgram = (pd: string): string => `
   const { written } = await restoreBackup(db, 'monday');
   console.log(loadsYaml, problems.length, written, await db.get('saved/a'), await snapshot.get('typed'));`;
 
+const MAIN_JOB = `
+  import { arrayKey, connect, json, prefix } from 'braidkv';
+  import { msgpack } from 'braidkv/msgpack';
+  const db = await connect({ timeoutMs: 60_000, connectTimeoutMs: 60_000 });
+  const orders = db.withCodec({ key: arrayKey('string', 'date'), value: msgpack() });
+  const watch = orders.watch(prefix(['ann']));
+  await watch.ready;
+  await orders.put(['ann', new Date(1)], new Set(['tea']));
+  await orders.transaction(async (tx) => tx.put(['ann', new Date(2)], (await tx.get(['ann', new Date(1)])).add('cake')));
+  const { value: count } = await db.withCodec({ value: json() }).update('count', (n = 1) => n + 1);
+  const first = await orders.page(prefix(['ann']), { limit: 1 });
+  const second = await orders.page(prefix(['ann']), { limit: 1, cursor: first.cursor });
+  const scanned = await orders.scan(prefix(['ann'])).toArray();
+  let last;
+  for await (const change of watch) if ((last = [...change.value].at(-1)) === 'cake') break;
+  const refusal = await db.put('', '').catch((error) => error.code);
+  console.log([[...first.entries[0].value], count, [...second.entries[0].value], scanned.length, last, refusal].join(' '));
+  await db.close();`;
+
 const localCommand = (cwd: string): string => join(cwd, 'node_modules/.bin/braid');
 
 async function firstSteps(cwd: string, command: string): Promise<void> {
@@ -158,6 +179,31 @@ test.for(bySoak([24], [22, 24]))(
     await runner.run(stepsOf(readText('README.md').replace('npm ci && npm start', 'npx braid dev'), false));
   },
 );
+
+test.for([
+  { runtime: 'bun', version: '1.5.0', command: 'bun --no-install' },
+  { runtime: 'deno', version: '2.9.6', command: 'deno run --allow-all' },
+])('the client does its main job under $runtime', async ({ runtime, version, command }, { skip }) => {
+  const home = project(runtime, 'true');
+  const install = `npm install ${runtime}@${version} && node_modules/.bin/${runtime} --version`;
+  const quiet = { ...env, DENO_DIR: home, DENO_NO_UPDATE_CHECK: '1', DO_NOT_TRACK: '1', NO_COLOR: '1' };
+  if (spawnSync('bash', ['-ec', install], { cwd: home, env: quiet, timeout: 180_000 }).status !== 0) {
+    process.stderr.write(`${runtime} is not tested, because npm could not install it\n`);
+    skip();
+  }
+  await using cluster = await startCluster({ stores: 1 });
+  writeFileSync(join(fromTarball, 'main-job.mjs'), MAIN_JOB);
+  const line = `"${home}"/node_modules/.bin/${command} main-job.mjs`;
+  // The cluster runs in this process, so the call must not block it.
+  const options = { cwd: fromTarball, env: { ...quiet, BRAID_PD: cluster.pd.join() }, timeout: 300_000 };
+  expect((await promisify(exec)(line, options)).stdout).toBe('tea 2 tea,cake 2 cake InvalidArgument\n');
+});
+
+test('an uncaught error shows a readable line of the library', () => {
+  const program = "require('braidkv').prefix(1)";
+  const { stderr } = spawnSync(process.execPath, ['-e', program], { cwd: fromTarball, encoding: 'utf8' });
+  expect(stderr.split('\n')[1]).toMatch(/^ +throw new \S*InvalidArgumentError\(`prefix takes [^;]*;$/);
+});
 
 test('the lock file is complete, and no package in it refuses this Node', () => {
   run('node scripts/complete-lock.js --check', ROOT);

@@ -121,7 +121,12 @@ test.each<[string[], string, string]>([
 });
 
 test('BRAID_KEY_FORMAT does not change which keys a file has', () => {
-  const flags = { key: { format: 'hex', isFlag: false }, value: undefined, isDryRun: false, isPrinting: false } as const;
+  const flags = {
+    key: { format: 'hex', isFlag: false },
+    value: undefined,
+    isDryRun: false,
+    isPrinting: false,
+  } as const;
   expect(keyColumnFormat(flags)).toBeUndefined();
   expect(formatRemarks(flags, { format: 'csv' } as Reading)).toEqual([expect.stringContaining('hex is not used')]);
 });

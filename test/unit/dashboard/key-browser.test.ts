@@ -1,7 +1,10 @@
 /** How the key browser shows values, and how it limits its reads. */
 import { expect, test } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
+import { connectWith } from '../../../src/client/connect.ts';
 import { KeyBrowser, type KeySource, shownValue } from '../../../src/dashboard/serve/key-browser.ts';
+import { arrayKey } from '../../../src/index.ts';
+import { FakeCluster } from '../client/fake-cluster.ts';
 
 test.each(['', '{"a":"\\"ü\\""}\r\n\t', '<b>日本語</b>'])('the text %j is unchanged', (text) => {
   expect(shownValue(utf8(text))).toMatchObject({ text, isEscaped: false });
@@ -22,6 +25,15 @@ test('a long text is truncated between two characters', () => {
     sizeBytes: 90_000,
     shownBytes: 65_536,
   });
+});
+
+test('an array key is found by its first elements, and shown as an array', async () => {
+  const cluster = new FakeCluster();
+  const db = await cluster.clock.drive(connectWith(cluster.env, { pd: 'pd:1' }));
+  const orders = db.withCodec({ key: arrayKey() });
+  await cluster.clock.drive(Promise.all([orders.put(['ann', 1], ''), orders.put(['anna', 1], '')]));
+  const { keys } = await cluster.clock.drive(new KeyBrowser(db).page('\\["ann"]', ''));
+  expect(keys.map(({ label }) => label)).toEqual(['\\["ann",1]']);
 });
 
 test('concurrent reads are limited, and a failed read frees its place', async () => {

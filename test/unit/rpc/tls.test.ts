@@ -76,7 +76,7 @@ describe('certificates of a process', () => {
     const failure = refused({ ...files, key: join(directory, 'nothing.pem') });
     expect(failure.reason).toBe('file-missing');
     expect(failure.message).toContain(join(directory, 'nothing.pem'));
-    expect(failure.hint).toContain('--tls-key');
+    expect(failure.hint).toContain('tls.key');
   });
 
   test('a key of another certificate is refused with both files', () => {
@@ -193,7 +193,7 @@ describe('GrpcNet with TLS', () => {
     const client = netOf(sourcesOf(ours));
     const failure = await tlsFailureOf(client, address);
     expect(failure.reason).toBe('certificate-required');
-    expect(failure.hint).toContain('--tls-cert');
+    expect(failure.hint).toContain('tls.cert');
     expect(refusals).toContain('certificate-required');
     const end = deferred<StreamEnd>();
     const stream = client.dial(address).stream('/t.T/Flow');

@@ -4,29 +4,44 @@ import { toLatin1 } from '../../base/bytes.ts';
 import { keyText } from '../core/call.ts';
 import { InvalidArgumentError } from '../core/errors.ts';
 
+/** A value can contain itself. Finding that out costs more than the rest, so it starts only when the list is this long. */
+const UNCHECKED_LENGTH = 1_024;
+
 /** Lists everything that can be reached from a value, so that two lists differ if the value was changed in between. */
 export function contentOf(value: unknown): readonly unknown[] {
   const content = [value];
-  const seen = new Set<object>();
+  let seen: Set<object> | undefined;
   for (const item of content) {
-    if (typeof item !== 'object' || item === null || seen.has(item)) {
+    if (typeof item !== 'object' || item === null || seen?.has(item) === true) {
       continue;
     }
-    seen.add(item);
-    if (ArrayBuffer.isView(item)) {
-      content.push(toLatin1(new Uint8Array(item.buffer, item.byteOffset, item.byteLength)));
-    } else if (Array.isArray(item)) {
+    if (content.length > UNCHECKED_LENGTH) {
+      (seen ??= new Set()).add(item);
+    }
+    if (Array.isArray(item)) {
       content.push(item.length);
       item.forEach((element) => content.push(element));
-    } else if (types.isDate(item)) {
-      content.push(item.getTime());
-    } else if (types.isMap(item) || types.isSet(item)) {
-      item.forEach((element: unknown, key: unknown) => content.push(key, element));
-    } else {
-      Object.entries(item).forEach(([name, field]) => content.push(name, field));
+    } else if (item.constructor === Object || !addBuiltIn(item, content)) {
+      for (const name in item) {
+        content.push(name, (item as Readonly<Record<string, unknown>>)[name]);
+      }
     }
   }
   return content;
+}
+
+/** Adds what bytes, a Date, a Map or a Set hold. Returns false for any other object. */
+function addBuiltIn(item: object, content: unknown[]): boolean {
+  if (ArrayBuffer.isView(item)) {
+    content.push(toLatin1(new Uint8Array(item.buffer, item.byteOffset, item.byteLength)));
+  } else if (types.isDate(item)) {
+    content.push(item.getTime());
+  } else if (types.isMap(item) || types.isSet(item)) {
+    item.forEach((element: unknown, key: unknown) => content.push(key, element));
+  } else {
+    return false;
+  }
+  return true;
 }
 
 const CHOOSES_UNDEFINED = /\?\s*(undefined|void 0)\s*:|\?[^;]*:\s*(undefined|void 0)\b/;

@@ -58,10 +58,13 @@ export function json<T>(how: ((value: unknown) => T) | JsonOptions<T> = {}): Cod
         });
       }
       // A promise is written as an empty object, so other values need no search.
-      if (text.includes('{}')) {
+      const hasEmptyObject = text.includes('{}');
+      if (hasEmptyObject) {
         refuseNestedPromise(value);
       }
-      if (!hasWarned(LOSS_WARNING) && MAY_HAVE_LOST.test(text)) {
+      // JSON writes a Map or a Set as {}, a number that is not finite as null, and bytes as {"0":…}.
+      const hasTrace = hasEmptyObject || text.includes('null') || text.includes('{"0":');
+      if (hasTrace && mayLose(value) && !hasWarned(LOSS_WARNING)) {
         warnOfLoss(value);
       }
       return utf8(text);
@@ -104,8 +107,28 @@ export function json<T>(how: ((value: unknown) => T) | JsonOptions<T> = {}): Cod
     : withSchema(codec, schema);
 }
 
-/** Matches what JSON makes of a Map or a Set, of a number that is not finite, and of bytes. */
-const MAY_HAVE_LOST = /\{\}|null|\{"0":/;
+/** A quick test before the search. It returns false for plain objects and arrays whose numbers are finite. */
+function mayLose(value: unknown): boolean {
+  if (typeof value !== 'object' || value === null) {
+    return typeof value === 'number' && !Number.isFinite(value);
+  }
+  const fields = value as Readonly<Record<string, unknown>>;
+  if (fields['toJSON'] !== undefined) {
+    return false;
+  }
+  if (Array.isArray(value)) {
+    return value.some(mayLose);
+  }
+  if (Object.getPrototypeOf(value) !== Object.prototype) {
+    return true;
+  }
+  for (const name in fields) {
+    if (mayLose(fields[name])) {
+      return true;
+    }
+  }
+  return false;
+}
 
 function lossOf(value: unknown): string | undefined {
   if (typeof value === 'number') {

@@ -4,6 +4,7 @@ import * as v from 'valibot';
 import { describe, expect, expectTypeOf, test } from 'vitest';
 import { z } from 'zod';
 import { connectWith } from '../../../src/client/connect.ts';
+import { contentOf, refuseForgottenReturn } from '../../../src/client/kv/forgotten-return.ts';
 import { msgpack } from '../../../src/client/kv/msgpack-codec.ts';
 import { all, BraidError, type Codec, json, type Schema } from '../../../src/index.ts';
 import { FakeCluster } from './fake-cluster.ts';
@@ -174,6 +175,23 @@ describe('an update that changes its argument', () => {
     const unsteady = json({ validate: (row) => ({ ...(row as Row), read: reads++ }) });
     expect(await update(change, unsteady)).toEqual([{ value: undefined, revision: undefined }, undefined]);
   });
+});
+
+test('a change is noticed in a Map, a Set, a Date, bytes and a value that contains itself', () => {
+  const value = { map: new Map([[1, { n: 1 }]]), set: new Set([1]), date: new Date(0), bytes: Uint8Array.of(1) };
+  Object.assign(value, { self: value });
+  const key = Uint8Array.of(1);
+  for (const change of [
+    () => value.map.get(1)!.n++,
+    () => value.set.clear(),
+    () => value.date.setTime(1),
+    () => value.bytes.fill(2),
+  ]) {
+    const before = contentOf(value);
+    refuseForgottenReturn(key, change, before);
+    change();
+    expect(() => refuseForgottenReturn(key, change, before)).toThrow('returned nothing');
+  }
 });
 
 test('withCodec says what is missing', async () => {

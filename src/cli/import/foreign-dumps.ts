@@ -17,8 +17,12 @@ const FIELDS: Readonly<Record<DumpFormat, readonly string[]>> = {
 const unknownField = (format: DumpFormat, object: object): string | undefined =>
   Object.keys(object).find((name) => !FIELDS[format].includes(name));
 
+const ETCD_START = /^\s*(```\w*\s*)?\{\s*("count"\s*:\s*\d+\s*,\s*)?/;
+const ETCD_PART = /^("header"\s*:\s*\{[^}]*"cluster_id"|"kvs"\s*:\s*\[\s*\{[^}]*"create_revision")/;
+
+/** A formatter may have changed the order of the fields. */
 export const startsLikeEtcd = (head: string): boolean =>
-  /^\s*(```\w*\s*)?\{\s*("count"\s*:\s*\d+\s*,\s*)?"header"\s*:\s*\{\s*"cluster_id"/.test(head);
+  ETCD_START.test(head) && ETCD_PART.test(head.replace(ETCD_START, ''));
 
 /** Other files can have fields with these names, so each of the first objects must also have a base64 value. */
 export function areConsulEntries(records: readonly SourceRecord[]): boolean {

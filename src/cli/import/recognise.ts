@@ -321,7 +321,7 @@ async function headOf(source: ImportSource): Promise<Uint8Array> {
   return new Uint8Array(0);
 }
 
-const HEAD_TEXT_BYTES = 256;
+const HEAD_TEXT_BYTES = 16_384;
 
 async function headText(source: ImportSource, encoding: string): Promise<string> {
   let head = Buffer.alloc(0);

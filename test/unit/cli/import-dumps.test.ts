@@ -49,6 +49,11 @@ describe.each([
     ['as it is', dump, []],
     ['with its format', dump, ['--format', format]],
     ['indented, with CRLF', pretty.replaceAll('\n', '\r\n'), []],
+    [
+      'with its fields in another order',
+      Array.isArray(dump) ? dump : Object.fromEntries(Object.entries(dump).toReversed()),
+      [],
+    ],
     ['in UTF-16', Buffer.from(`\uFEFF${pretty}`, 'utf16le'), []],
     ['with the flags of a table', dump, ['--key-column', 'key', '--value-columns', 'value', '--value-as', 'raw']],
   ])('is decoded %s', async (_, input, flags) => {

@@ -69,7 +69,10 @@ export function callerLimits(budgetBytes: number): CallerLimits {
   };
 }
 
-/** An open table takes up to about 256 KiB. A large budget has room for that, because the queues stop growing with it. */
+/**
+ * A get is several times slower if LevelDB must open its table first. An open table takes up to about 256 KiB. A large budget
+ * has room for that, because the queues stop growing with it.
+ */
 export const openTablesFor = (budgetBytes: number): number =>
   Math.max(OPEN_TABLES_DEFAULT, Math.floor(budgetBytes / MIB));
 

@@ -19,7 +19,7 @@ export interface Limits {
   readonly placesMax: number;
   /** Retired segments that are kept for reuse. */
   readonly sparesMax: number;
-  /** After so long with few writes, all segments but the last one are retired. */
+  /** After so long with few writes, all segments but the last one are retired. A log in use is left alone, because copying it would fill the memtable. */
   readonly quietMs: number;
   /** The last one is retired too if more keys are live: thousands of regions would each keep one in memory. */
   readonly quietPlacesMax: number;

@@ -1,4 +1,7 @@
-/** `braidkv/keyv`: a storage adapter for Keyv. */
+/**
+ * `braidkv/keyv`: a storage adapter for Keyv 5 and 6. Keyv 5 puts the namespace in front of each key, and Keyv 6 leaves that
+ * to the adapter. The adapter then does it as Keyv 5 would, so that both versions read each other's entries.
+ */
 import { EventEmitter } from 'node:events';
 import { setImmediate } from 'node:timers/promises';
 import { concatBytes, fromUtf8 } from '../base/bytes.ts';
@@ -13,7 +16,19 @@ import { deleteEach, queuePut } from './writes.ts';
 export interface KeyvBraidOptions {
   /** The start of every stored key. Default: `keyv/`. */
   readonly prefix?: string | undefined;
+  /** With Keyv 6, `false` shares the entries of a Keyv 5 that has `useKeyPrefix: false`. Keyv 5 ignores this option. */
+  readonly useKeyPrefix?: boolean | undefined;
 }
+
+/** An entry of Keyv 6's `setMany`. `expires` is in Unix milliseconds. */
+interface KeyvEntry {
+  readonly key: string;
+  readonly value: string;
+  readonly expires?: number | undefined;
+}
+
+/** The namespace of a Keyv 5 without the option `namespace`. */
+const DEFAULT_NAMESPACE = 'keyv';
 
 /** Keyv's types let the caller choose the type of a result, although an adapter only ever sees serialized text. */
 const serialized = <Value>(bytes: Uint8Array | undefined): Value | undefined =>
@@ -25,11 +40,22 @@ export class KeyvBraid extends EventEmitter {
   readonly opts: Record<string, unknown> = { dialect: 'etcd' };
   namespace: string | undefined;
   readonly #calls: CallQueue;
+  readonly #useKeyPrefix: boolean;
+  #isKeyv6 = false;
 
   constructor(connection: Connection, options: KeyvBraidOptions = {}) {
     super();
-    requireKnownOptions('KeyvBraid', options, ['prefix']);
+    requireKnownOptions('KeyvBraid', options, ['prefix', 'useKeyPrefix']);
+    this.#useKeyPrefix = options.useKeyPrefix ?? true;
     this.#calls = openQueue('KeyvBraid', connection, options.prefix ?? 'keyv/');
+  }
+
+  /** Keyv 6 reads this when it receives the adapter, and Keyv 5 never does. Nothing else tells the adapter which version calls it. */
+  get capabilities(): { readonly expires: true } {
+    this.#isKeyv6 = true;
+    // Only Keyv 6 gets setMany, which it requires. Keyv 5 would call it so late that a following set could overtake it.
+    Object.assign(this, { setMany: this.#setMany.bind(this) });
+    return { expires: true };
   }
 
   async get<Value>(key: string): Promise<Value | undefined> {
@@ -38,7 +64,9 @@ export class KeyvBraid extends EventEmitter {
       return serialized<Value>(await this.#calls.read([stored], (view) => view.get(stored)));
     } catch (error) {
       // Keyv 5 turns a failed read into a miss without an event, which would hide an outage.
-      this.emit('error', error);
+      if (!this.#isKeyv6) {
+        this.emit('error', error);
+      }
       throw error;
     }
   }
@@ -58,10 +86,15 @@ export class KeyvBraid extends EventEmitter {
     return this.#calls.read(stored, (view) => hasEach(view, stored));
   }
 
-  // There is no setMany, because Keyv would call it so late that a following set could overtake it. Keyv calls set instead.
-  /** An entry without `ttlMs`, or with 0, never expires. */
-  async set(key: string, value: string, ttlMs?: number): Promise<void> {
-    await queuePut(this.#calls, this.#key(key), utf8Codec.encode(value), ttlMs === 0 ? Infinity : (ttlMs ?? Infinity));
+  /** @param expiry a TTL in milliseconds, or from Keyv 6 a time in Unix milliseconds. Without it, or with 0, the entry never expires. */
+  async set<Result extends boolean | void = void>(key: string, value: string, expiry?: number): Promise<Result> {
+    const ttlMs = expiry === undefined || expiry === 0 ? Infinity : expiry - (this.#isKeyv6 ? Date.now() : 0);
+    await queuePut(this.#calls, this.#key(key), utf8Codec.encode(value), ttlMs);
+    return (this.#isKeyv6 ? true : undefined) as Result;
+  }
+
+  #setMany(entries: readonly KeyvEntry[]): Promise<boolean[]> {
+    return Promise.all(entries.map(({ key, value, expires }) => this.set<boolean>(key, value, expires)));
   }
 
   /** Returns whether the key had a value. Of several concurrent calls for one value, exactly one returns true. */
@@ -77,20 +110,28 @@ export class KeyvBraid extends EventEmitter {
     });
   }
 
-  /** Returns whether every key had a value. With more than 256 keys, concurrent calls of several clients may all return true. */
-  async deleteMany(keys: string[]): Promise<boolean> {
-    if (keys.length <= FEW_KEYS) {
-      return (await Promise.all(keys.map((key) => this.delete(key)))).every(Boolean);
-    }
+  /**
+   * Returns whether every key had a value, or to Keyv 6 whether each one had. With more than 256 keys, concurrent calls of several
+   * clients may all find the same value.
+   */
+  async deleteMany<Result extends boolean | boolean[] = boolean>(keys: string[]): Promise<Result> {
+    const existed = await (keys.length <= FEW_KEYS
+      ? Promise.all(keys.map((key) => this.delete(key)))
+      : this.#deleteInBulk(keys));
+    return (this.#isKeyv6 ? existed : existed.every(Boolean)) as Result;
+  }
+
+  #deleteInBulk(keys: readonly string[]): Promise<boolean[]> {
     const stored = keys.map((key) => this.#key(key));
-    const areDistinct = new Set(keys).size === keys.length;
     return this.#calls.write(stored, async (view) => {
-      const existed = areDistinct && (await hasEach(view, stored)).every(Boolean);
+      const found = await hasEach(view, stored);
       await deleteEach(
         view,
         stored.map((key) => ({ key })),
       );
-      return existed;
+      // A repeated key had a value only the first time.
+      const seen = new Set<string>();
+      return keys.map((key, i) => seen.size < seen.add(key).size && found[i] === true);
     });
   }
 
@@ -102,7 +143,7 @@ export class KeyvBraid extends EventEmitter {
 
   /** The iterator sees all earlier writes. It does not delay later ones, so the loop over it may write. */
   async *iterator<Value>(): AsyncGenerator<[string, Awaited<Value> | undefined], void> {
-    const start = this.#prefix();
+    const start = concatBytes(this.#prefix(), utf8Codec.encode(this.#keyPrefix()));
     const entries = await this.#calls.read(prefix(start), async (view) => view.sub(start).scan(all()));
     for await (const { key, value } of entries) {
       yield [utf8Codec.decode(key), serialized(value)];
@@ -118,10 +159,21 @@ export class KeyvBraid extends EventEmitter {
 
   /** Keyv's own key prefix is optional and does not separate `a` from `a:b`, so each namespace has its own range. */
   #prefix(): Uint8Array {
-    return keyOf(`${encodeURIComponent(this.namespace ?? '')}/`);
+    return keyOf(`${encodeURIComponent(this.#namespace())}/`);
   }
 
+  #namespace(): string {
+    return this.namespace ?? (this.#isKeyv6 ? DEFAULT_NAMESPACE : '');
+  }
+
+  /** What Keyv 5 would have put in front of the keys that Keyv 6 passes. */
+  #keyPrefix(): string {
+    return this.#isKeyv6 && this.#useKeyPrefix && this.#namespace() !== '' ? `${this.#namespace()}:` : '';
+  }
+
+  /** Keyv 5 does not repeat a prefix that the key already has. */
   #key(key: string): Uint8Array {
-    return concatBytes(this.#prefix(), keyOf(key));
+    const start = this.#keyPrefix();
+    return concatBytes(this.#prefix(), keyOf(start === '' || key.startsWith(start) ? key : start + key));
   }
 }

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Restarts the PD members and then the stores, one at a time, with the current image and settings.
-# It stops a process only while all are ready, and a store only if every region keeps its majority without it.
+# It stops a process only while all others are ready, and a ready store only if every region keeps its majority without it.
+# A single process that is not ready goes first, so the same command rolls back a bad image or setting.
 set -euo pipefail
 
 namespace=${NAMESPACE:-braid}
@@ -44,7 +45,7 @@ await_ready() {
     until answer=$(inside "$name" node -e "$probe" 2>&1); do
       if ((SECONDS >= deadline)); then
         echo "$name is not ready: $answer" >&2
-        echo "No further process was stopped. Repair $name, resume it if it is paused, and run this script again." >&2
+        echo "No further process was stopped. Repair $name or restore the previous image and settings, and run this script again." >&2
         exit 1
       fi
       sleep 1
@@ -66,14 +67,30 @@ if [[ -z $members || -z $stores ]]; then
   exit 1
 fi
 
+resume() { inside "$1" braid ctl maintenance resume --store "$1" > /dev/null; }
+
+unready=()
+for name in $members $stores; do
+  inside "$name" node -e "$probe" > /dev/null 2>&1 || unready+=("$name")
+done
+broken=
+if ((${#unready[@]} == 1)); then
+  broken=${unready[0]}
+  restart "$broken"
+  # The run that broke a store has left it paused.
+  if grep -qxF "$broken" <<< "$stores"; then resume "$broken"; fi
+fi
+
 for member in $members; do
+  [[ $member != "$broken" ]] || continue
   await_ready $members $stores
   restart "$member"
 done
 for store in $stores; do
+  [[ $store != "$broken" ]] || continue
   await_ready $members $stores
   inside "$store" braid ctl maintenance pause --store "$store" --reason restart > /dev/null
   restart "$store"
-  inside "$store" braid ctl maintenance resume --store "$store" > /dev/null
+  resume "$store"
 done
 echo 'All processes were restarted.'

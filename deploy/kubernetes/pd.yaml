@@ -19,6 +19,8 @@ metadata:
   name: braid-pd
 spec:
   maxUnavailable: 1
+  # Otherwise pods that never become ready could block the drain of their nodes.
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels: { app: braid-pd }
 ---

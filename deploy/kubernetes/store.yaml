@@ -17,6 +17,8 @@ metadata:
   name: braid-store
 spec:
   maxUnavailable: 1
+  # Otherwise pods that never become ready could block the drain of their nodes.
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels: { app: braid-store }
 ---

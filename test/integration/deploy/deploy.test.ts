@@ -55,7 +55,9 @@ test.each(ROLES)('service and disruption budget of %s select its pods', (role) =
   const { labels } = StatefulSet.spec.template.metadata;
   expect(StatefulSet.spec).toMatchObject({ selector: { matchLabels: labels }, updateStrategy: { type: 'OnDelete' } });
   expect(Service).toMatchObject({ metadata: { name: StatefulSet.spec.serviceName }, spec: { selector: labels } });
-  expect(PodDisruptionBudget).toMatchObject({ spec: { selector: { matchLabels: labels } } });
+  expect(PodDisruptionBudget).toMatchObject({
+    spec: { selector: { matchLabels: labels }, unhealthyPodEvictionPolicy: 'AlwaysAllow' },
+  });
 });
 
 test('each archiver reaches PD where the stores of its platform do', () => {
@@ -97,7 +99,12 @@ async function deploy(all: readonly Described[]): Promise<Deployed> {
   return { containers, store, pd };
 }
 
-async function restartUnderLoad(platform: string, { containers, store, pd }: Deployed): Promise<void> {
+/** @param broken a store that is paused and stopped first, which is how a run with a bad image leaves it */
+async function restartUnderLoad(
+  platform: string,
+  { containers, store, pd }: Deployed,
+  broken?: Container,
+): Promise<void> {
   const clients = await Promise.all([1, 2].map(() => connect({ pd, timeoutMs: 30_000 })));
   onTestFinished(async () => void (await Promise.all(clients.map((client) => client.close()))));
   await waitFor('three voters', async () => {
@@ -110,9 +117,16 @@ async function restartUnderLoad(platform: string, { containers, store, pd }: Dep
   await clients[0]?.transaction(async (tx) => tx.put('x', (await tx.get('hello')) ?? ''));
   const load = new CheckedLoad(clients);
   onTestFinished(() => load.stop());
+  if (broken !== undefined) {
+    const paused = await broken.braid(`ctl maintenance pause --store ${broken.name}`);
+    expect(paused.code, paused.stderr).toBe(0);
+    await broken.program.kill('SIGTERM');
+  }
   const outcome = await runRestartScript(platform, containers, 120);
   await load.stop();
-  expect(outcome).toEqual({ failure: undefined, restarted: containers.map(({ name }) => name) });
+  const order = broken === undefined ? containers : [broken, ...containers.filter((one) => one !== broken)];
+  expect(outcome).toEqual({ failure: undefined, restarted: order.map(({ name }) => name) });
+  expect((await store.braid('ctl maintenance status -o json')).stdout).not.toContain('paused');
   load.expectRight();
 }
 
@@ -140,28 +154,32 @@ soakTest(
   300_000,
 );
 
-test('pods restart without a failed request, but not while one is down or replaces a lost store', async () => {
+test('pods restart without a failed request, a broken one first, and no other while one is not ready', async () => {
   const deployed = await deploy(byKubernetes().map(withShortHeartbeats));
-  await restartUnderLoad('kubernetes', deployed);
   const { containers, store } = deployed;
+  await restartUnderLoad('kubernetes', deployed, store);
   const ctl = async (line: string): Promise<void> => {
     const ended = await store.braid(`ctl ${line}`);
     expect(ended.code, ended.stderr).toBe(0);
   };
-  const expectRefusal = async (reason: RegExp): Promise<void> =>
+  const expectRefusal = async (reason: RegExp, restarted: readonly string[]): Promise<void> =>
     expect(await runRestartScript('kubernetes', containers, 0)).toEqual({
       failure: expect.stringMatching(reason),
-      restarted: [],
+      restarted,
     });
 
-  await store.program.kill();
-  await expectRefusal(/braid-store-2 is not ready: .*ECONNREFUSED/);
+  const member = containers[0] as Container;
+  await Promise.all([member.program.kill(), store.program.kill()]);
+  await expectRefusal(/braid-pd-0 is not ready: .*ECONNREFUSED/, []);
+  member.start();
+  await Promise.all(containers.filter((one) => one !== store).map((one) => one.waitReady()));
 
   await ctl('switch off replica-checker');
   await ctl(`store drain ${store.name} --destroyed --yes`);
   rmSync(join(store.cwd, 'volume/store'), { recursive: true });
   await store.start().line(/^ready: /m);
-  await expectRefusal(/braid-store-2 is not ready: .*replacing a lost store/s);
+  expect(await (await store.get('20180/readyz')).text()).toContain('replacing a lost store');
+  await expectRefusal(/braid-store-2 is not ready/, [store.name]);
   await ctl('switch on replica-checker');
   await store.waitReady();
   expect(await (await store.get('20180/metrics')).text()).toContain('braid_raftstore_regions{type="region"} 1\n');

@@ -3,7 +3,6 @@
  * Adds the entries that package-lock.json lacks for optional packages of other platforms. A registry mirror that does
  * not carry them makes `npm install` leave them out, and `npm ci` refuses such a file anywhere. The entries name version
  * and platform, which is all that npm needs to skip a package that does not fit; it fetches one that fits.
- * It also removes the `engines` of the packages in `RUN_ON_NODE_20`, about which `npm ci` would warn.
  *
  *   node scripts/complete-lock.js           write package-lock.json
  *   node scripts/complete-lock.js --check   only say what is missing, exit code 1 if anything is
@@ -15,8 +14,6 @@ import { fileURLToPath } from 'node:url';
 const LOCK = join(dirname(dirname(fileURLToPath(import.meta.url))), 'package-lock.json');
 const SYSTEMS = ['aix', 'android', 'darwin', 'freebsd', 'linux', 'netbsd', 'openbsd', 'openharmony', 'sunos', 'win32'];
 const PROCESSORS = ['arm64', 'ia32', 'loong64', 'mips64el', 'ppc64', 'riscv64', 's390x', 'wasm32', 'x64'];
-/** All versions of these ask for Node 22. The Kafka library that uses them supports Node 20, and the Kafka tests run on it. */
-const RUN_ON_NODE_20 = ['@platformatic/dynamic-buffer', '@platformatic/wasm-utils'];
 
 /** What npm calls the platform that a package like `@scope/binding-linux-arm-gnueabihf` is for. */
 function platformOf(name) {
@@ -54,9 +51,6 @@ if (process.argv.includes('--check')) {
   }
   process.exitCode = missing.length > 0 ? 1 : 0;
 } else {
-  for (const name of RUN_ON_NODE_20) {
-    delete lock.packages[`node_modules/${name}`].engines;
-  }
   const [[rootPath, root], ...rest] = Object.entries(lock.packages);
   const sorted = [...rest, ...missing.map(({ path, entry }) => [path, entry])].sort(([a], [b]) =>
     a.localeCompare(b, 'en'),

@@ -205,10 +205,11 @@ test('an uncaught error shows a readable line of the library', () => {
   expect(stderr.split('\n')[1]).toMatch(/^ +throw new \S*InvalidArgumentError\(`prefix takes [^;]*;$/);
 });
 
-test('the lock file is complete, and no package in it refuses this Node', () => {
+test('the lock file is complete, and only two packages of the Kafka library may ask for a newer Node', () => {
   run('node scripts/complete-lock.js --check', ROOT);
   const cwd = project('locked', 'cp "$SOURCES"/package*.json .');
-  expect(run('npm ci --dry-run --ignore-scripts 2>&1', cwd)).not.toContain('EBADENGINE');
+  const warned = run('npm ci --dry-run --ignore-scripts 2>&1', cwd).match(/(?<=EBADENGINE +package: ')\S+(?=@)/g) ?? [];
+  expect(['@platformatic/dynamic-buffer', '@platformatic/wasm-utils']).toEqual(expect.arrayContaining(warned));
 });
 
 test('the package unpacks to at most 17 MB', () => {
@@ -290,6 +291,13 @@ test('the command of the manual installs a Kafka client that the package accepts
   run('npm ls @platformatic/kafka', cwd);
   const load = `node -e "import('@platformatic/kafka').then(({ Producer }) => console.log(typeof Producer))"`;
   expect(run(load, join(cwd, 'node_modules/braidkv'))).toBe('function\n');
+});
+
+test('Keyv 5 and Keyv 6 work on the same entries', () => {
+  const cwd = project('keyv', 'npm install keyv5@npm:keyv@5.6.0 keyv6@npm:keyv@6.2.0');
+  symlinkSync(join(fromTarball, 'node_modules/braidkv'), join(cwd, 'node_modules/braidkv'), 'junction');
+  writeFileSync(join(cwd, 'both.mjs'), readText('test/integration/packages/both-keyvs.mjs.txt'));
+  expect(run('node both.mjs', cwd)).toBe('5 configurations agree\n');
 });
 
 soakTest('from a git URL', async () => {

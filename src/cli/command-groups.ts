@@ -1,5 +1,5 @@
 /**
- * Commands of the first level, as `braid --help` lists them. The code of a group is loaded when one of its commands is
+ * Commands of the first level. The code of a group is loaded when one of its commands is
  * typed; the others only have their place in the help.
  */
 import type { Command } from 'commander';
@@ -17,14 +17,12 @@ interface Listed {
 
 export interface CommandGroup {
   readonly commands: readonly Listed[];
-  /** Head above them in the help; undefined for the usual one. */
-  readonly title?: string;
+
   readonly load: () => Promise<RegisterCommands>;
 }
 
 export const COMMAND_GROUPS: readonly CommandGroup[] = [
   {
-    title: 'Data:',
     commands: [
       { usage: 'get [options] <key>', summary: 'Print the value of a key' },
       { usage: 'put [options] <key> <value>', summary: 'Store a value under a key' },
@@ -45,17 +43,14 @@ export const COMMAND_GROUPS: readonly CommandGroup[] = [
     load: async () => (await import('./kv/commands.ts')).registerKvCommands,
   },
   {
-    title: 'Data:',
     commands: [{ usage: 'stream', summary: 'Manage streams, which retain the changes of a range for later reading' }],
     load: async () => (await import('./stream/commands.ts')).registerStreamCommands,
   },
   {
-    title: 'Data:',
     commands: [{ usage: 'group', summary: 'Consume a stream with a group of tasks that share its partitions' }],
     load: async () => (await import('./group/commands.ts')).registerGroupCommands,
   },
   {
-    title: 'Data:',
     commands: [
       {
         usage: 'import [options] <file>',
@@ -65,7 +60,6 @@ export const COMMAND_GROUPS: readonly CommandGroup[] = [
     load: async () => (await import('./import/command.ts')).registerImportCommand,
   },
   {
-    title: 'Data:',
     commands: [
       {
         usage: 'backup [options] <dir>',
@@ -76,19 +70,16 @@ export const COMMAND_GROUPS: readonly CommandGroup[] = [
     load: async () => (await import('./backup/index.ts')).registerBackupCommands,
   },
   {
-    title: 'Data:',
     commands: [
       { usage: 'archive', summary: 'Back up a cluster continuously, so that it can be restored to a point in time' },
     ],
     load: async () => (await import('./archive/index.ts')).registerArchiveCommands,
   },
   {
-    title: 'Cluster:',
     commands: [{ usage: 'ctl', summary: 'Inspect and administer the cluster: stores, regions, operators' }],
     load: async () => (await import('./ctl/commands.ts')).registerCtlCommands,
   },
   {
-    title: 'Measuring:',
     commands: [{ usage: 'bench', summary: 'Benchmark a cluster' }],
     load: async () => (await import('./bench/command.ts')).registerBenchCommands,
   },
@@ -144,15 +135,12 @@ export async function commandsFor(args: readonly string[]): Promise<readonly Reg
 }
 
 const listOnly =
-  ({ commands, title }: CommandGroup): RegisterCommands =>
+  ({ commands }: CommandGroup): RegisterCommands =>
   (program) => {
     for (const { usage, summary } of commands) {
       const command = program.command(usage.replace(' [options]', '')).summary(summary);
       if (usage.includes('[options]')) {
         command.option('-h, --help');
-      }
-      if (title !== undefined) {
-        command.helpGroup(title);
       }
     }
   };

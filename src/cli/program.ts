@@ -9,6 +9,7 @@ import { hoistLeadingFlags } from './common-options.ts';
 import { endOf } from './ending.ts';
 import { type ExitCode, EXIT_DONE, EXIT_FAILURE } from './exit-code.ts';
 import { formatUsageFailure } from './failure.ts';
+import { arrangeHelp, type HelpSections } from './help-sections.ts';
 import type { CliIo } from './io.ts';
 import { packageVersion } from './package-version.ts';
 import { refuseRepeatedTargets } from './repeated-flags.ts';
@@ -32,6 +33,22 @@ interface HelpText {
   asked: string;
   missing: string;
 }
+
+const HELP_SECTIONS: HelpSections = {
+  'Get started:': ['dev'],
+  'Read and write:': ['get', 'put', 'del', 'scan', 'count', 'cas', 'txn', 'incr', 'ttl', 'touch', 'lock', 'import'],
+  'Follow changes:': ['watch', 'stream', 'group'],
+  'Back up and restore:': ['backup', 'archive', 'restore'],
+  'Run a cluster:': ['pd', 'server', 'ctl', 'cert', 'config', 'offline', 'bench'],
+  'Other:': ['version'],
+};
+
+const EXAMPLES: readonly string[] = [
+  'braid dev                  # start a local cluster, and run the rest in another terminal',
+  'braid put greeting hello',
+  'braid get greeting',
+  'braid ctl status',
+];
 
 /** The command tree. Nothing runs before it is told to parse. */
 export function buildProgram(
@@ -65,6 +82,7 @@ export function buildProgram(
   for (const register of commands) {
     register(program, app);
   }
+  arrangeHelp(program, HELP_SECTIONS, EXAMPLES);
   catchExits(program);
   refuseRepeatedTargets(program);
   program.hook('preAction', (_, command) => warnAboutVariables(command, io));

@@ -7,7 +7,7 @@ import { registerStatusCommands } from './status-commands.ts';
 
 export function registerArchiveCommands(program: Command, app: App): void {
   const summary = 'Back up a cluster continuously, so that it can be restored to a point in time';
-  const archive = program.command('archive').summary(summary).description(`${summary}.`).helpGroup('Data:');
+  const archive = program.command('archive').summary(summary).description(`${summary}.`);
   registerRunCommands(archive, app);
   registerStatusCommands(archive, app);
   registerChangesCommand(archive, app);

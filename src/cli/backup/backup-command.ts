@@ -63,7 +63,7 @@ export function registerBackupCommand(program: Command, app: App): Command {
     isExport: ([dir]) => dir === '-',
     task: ([dir]) => `back up the cluster into ${dir === '-' ? 'stdout' : dir}`,
     run: (session, [dir], flags) => backup(session, dir as string, flags),
-  }).helpGroup('Data:');
+  });
 }
 
 async function backup(session: Session, dir: string, flags: BackupFlags): Promise<ExitCode> {

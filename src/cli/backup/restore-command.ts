@@ -90,7 +90,7 @@ export function registerRestoreCommand(program: Command, app: App): void {
     ],
     task: ([dir]) => `restore ${dir === '-' ? 'the backup from stdin' : dir}`,
     run: (session, [dir], flags) => restore(session, dir as string, flags),
-  }).helpGroup('Data:');
+  });
 }
 
 type Restored = RestoreResult & { readonly point?: TimeSpan };

@@ -92,8 +92,7 @@ export function registerBenchCommands(program: Command, app: App): void {
   const bench = program
     .command('bench')
     .summary('Benchmark a cluster')
-    .description('Run named workloads against a running cluster and compare the results.')
-    .helpGroup('Measuring:');
+    .description('Run named workloads against a running cluster and compare the results.');
   addCommand<PlanFlags & { save?: string }>(bench, app, {
     usage: 'run [workloads...]',
     summary: 'Measure throughput and latency of a running cluster',

@@ -143,7 +143,7 @@ export function mergeSuggestion(regions: readonly RegionDetails[], sourceMaxByte
   );
   return length < SMALL_REGIONS_MIN
     ? undefined
-    : `${length} of ${regions.length} regions hold at most ${formatBytes(sourceMaxBytes)}, and automatic merging is off; turn it on with "braid ctl switch on merge-checker"`;
+    : `${length} of ${regions.length} regions hold at most ${formatBytes(sourceMaxBytes)}, and automatic merging is off; turn it on with "braid ctl scheduler resume merge-checker"`;
 }
 
 // ---------------------------------------------------------------------------------------------------- configuration

@@ -18,6 +18,7 @@ import {
 import { registerCompletion } from '../completion.ts';
 import { EXIT_DONE, EXIT_NO } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
+import { arrangeHelp, type HelpSections } from '../help-sections.ts';
 import { rangeArgument } from '../kv/arguments.ts';
 import { COMMON_MODES, LIST_MODES } from '../output/mode.ts';
 import { section } from '../output/printer.ts';
@@ -58,21 +59,39 @@ import {
 import { resolveStore } from './store-name.ts';
 import { userCommands } from './user-commands.ts';
 
+const HELP_SECTIONS: HelpSections = {
+  'Find out what is happening:': ['status', 'check', 'explain', 'events', 'heat', 'txn'],
+  'Manage the processes:': ['store', 'pd', 'maintenance'],
+  'Split, merge and place regions:': ['region', 'operator', 'rule', 'scheduler'],
+  'Declare a desired state in YAML:': ['apply', 'diff', 'get', 'describe', 'export', 'delete', 'move', 'retry'],
+  'Control access:': ['user'],
+  'Set up this command line:': ['context', 'completion'],
+};
+
+const EXAMPLES: readonly string[] = [
+  'braid ctl status',
+  'braid ctl region merge 7 9 --wait',
+  'braid ctl maintenance pause --store pod3 --reason upgrade',
+  'braid ctl maintenance log --since 24h',
+];
+
 export function registerCtlCommands(program: Command, app: App): void {
   const ctl = program
     .command('ctl')
     .summary('Inspect and administer the cluster: stores, regions, operators')
-    .description('Inspect and administer the cluster through PD.')
-    .helpGroup('Cluster:');
+    .description('Inspect and administer the cluster through PD.');
   registerCompletion(ctl, app);
   statusCommand(ctl, app);
   checkCommand(ctl, app);
-  const store = ctl.command('store').summary('stores').description('Manage stores, the processes that hold replicas.');
+  const store = ctl
+    .command('store')
+    .summary('List, label, drain and remove stores')
+    .description('Manage stores, the processes that hold replicas.');
   storeCommands(store, app);
   storeChangeCommands(store, app);
   const region = ctl
     .command('region')
-    .summary('regions')
+    .summary('List, split, merge and move regions')
     .description('Manage regions, the key ranges that the data is divided into.');
   regionCommands(region, app);
   regionViewCommands(region, app);
@@ -80,7 +99,7 @@ export function registerCtlCommands(program: Command, app: App): void {
   operatorCommands(
     ctl
       .command('operator')
-      .summary('operators')
+      .summary('Follow or cancel the splits, merges and moves that PD executes')
       .description('Manage operators, which execute changes to regions step by step.'),
     app,
   );
@@ -89,7 +108,7 @@ export function registerCtlCommands(program: Command, app: App): void {
   ruleCommands(
     ctl
       .command('rule')
-      .summary('placement rules')
+      .summary('Set how many replicas a key range has, and which stores hold them')
       .description('Manage placement rules, which set how many replicas a key range has and which stores hold them.'),
     app,
   );
@@ -99,15 +118,17 @@ export function registerCtlCommands(program: Command, app: App): void {
   eventsCommand(ctl, app);
   heatCommand(ctl, app);
   maintenanceCommands(ctl, app);
-  switchCommands(
-    ctl.command('switch').summary('checkers and schedulers').description('Turn checkers and schedulers on or off.'),
-    app,
-  );
+  // The help shows only `scheduler`, which covers the same tasks.
+  switchCommands(ctl.command('switch', { hidden: true }).description('Turn checkers and schedulers on or off.'), app);
   schedulerCommands(ctl, app);
   explainCommands(
-    ctl.command('explain').summary('reasons').description('Explain why a request is refused, or what a code means.'),
+    ctl
+      .command('explain')
+      .summary('Explain why a region is not merged or moved, or what a code means')
+      .description('Explain why a request is refused, or what a code means.'),
     app,
   );
+  arrangeHelp(ctl, HELP_SECTIONS, EXAMPLES);
 }
 
 // ---------------------------------------------------------------------------------------------------------- status

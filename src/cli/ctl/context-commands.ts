@@ -55,7 +55,7 @@ async function requireReadable(file: string): Promise<void> {
 export function contextCommands(ctl: Command, app: App): void {
   const group = ctl
     .command('context')
-    .summary('named clusters')
+    .summary('Name clusters, and choose the one that commands use')
     .description(
       'Manage contexts: names for clusters, stored in a local file. Commands use the current context by default.',
     );

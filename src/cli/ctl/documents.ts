@@ -93,7 +93,7 @@ export function registerDocumentCommands(ctl: Command, app: App): void {
   exportCommand(ctl, app);
   const retry = ctl
     .command('retry')
-    .summary('retry a failed Assignment')
+    .summary('Retry an Assignment that has stalled')
     .description('Retry a document whose operators failed too often.');
   retryCommand(retry, app);
 }

@@ -57,7 +57,8 @@ export function eventsCommand(ctl: Command, app: App): void {
       flag('--after <sequence>', 'only events of the current PD leader with a greater sequence number').argParser(
         positive,
       ),
-      flag('--audit', 'only events that are in the audit log'),
+      // The help shows only "ctl maintenance log" as the way to the audit log.
+      flag('--audit', 'only events that are in the audit log').hideHelp(),
       flag('--limit <count>', 'maximum number of past events; the latest are shown')
         .default(LIMIT_DEFAULT)
         .argParser(positive),

@@ -52,10 +52,10 @@ interface RemoveFlags extends ExpectVersionFlag {
 export function memberCommands(ctl: Command, app: App): void {
   const member = ctl
     .command('pd')
-    .summary('manage PD')
+    .summary('Manage the members of PD and their leadership')
     .description('Manage PD, the placement driver.')
     .command('member')
-    .summary('manage PD members')
+    .summary('List and remove PD members, and choose their leader')
     .description('Manage the members of PD. One member is the leader.');
   addCommand<object>(member, app, {
     usage: 'list',

@@ -136,14 +136,14 @@ async function noteOutcome(
 export function schedulerCommands(ctl: Command, app: App): void {
   const scheduler = ctl
     .command('scheduler')
-    .summary('pause, add, remove and configure checkers and schedulers')
+    .summary('Pause, resume and configure automatic repairs, merges and balancing')
     .description('Manage the checkers and schedulers that PD runs automatically. Each can be paused and configured.');
   switchedCommands(scheduler, app, 'scheduler');
   presenceCommands(scheduler, app);
   configCommand(scheduler, app, 'scheduler');
+  // The help shows only `scheduler`, which accepts checkers too.
   const checker = ctl
-    .command('checker')
-    .summary('pause and configure checkers')
+    .command('checker', { hidden: true })
     .description('Manage checkers, the parts of PD that scan regions and repair them.');
   switchedCommands(checker, app, 'checker');
   configCommand(checker, app, 'checker');

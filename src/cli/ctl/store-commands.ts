@@ -25,7 +25,7 @@ interface DrainFlags extends ExpectVersionFlag {
   readonly destroyed?: true;
 }
 
-const expectStore = (): Option => expectVersionFlag('the settings record of the store');
+const expectStore = (): Option => expectVersionFlag('the settings record of the store (see "braid ctl store show")');
 
 const planFlags = (): Option[] => [
   flag('--dry-run', 'show what would happen without changing anything'),

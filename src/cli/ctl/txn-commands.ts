@@ -69,7 +69,7 @@ async function showSafePoints(session: Session): Promise<ExitCode> {
 export function txnCommands(ctl: Command, app: App): void {
   const txn = ctl
     .command('txn')
-    .summary('locks, waiters and safe points of transactions')
+    .summary('Show the locks, waiters and safe points of transactions')
     .description('Show the locks of transactions, who waits for them, and what holds back the garbage collection.');
   addCommand<{ readonly olderThan?: number; readonly limit: number }>(txn, app, {
     ...LIST,

@@ -245,7 +245,7 @@ async function revokeCertificate(session: Session, text: string, { yes, force }:
 export function userCommands(ctl: Command, app: App): void {
   const parent = ctl
     .command('user')
-    .summary('users, their rights to key prefixes, and revocation')
+    .summary('Manage users, their rights and their certificates')
     .description('Give applications rights to key prefixes, and revoke certificates.');
   addCommand<RightFlags & IssueFlags>(parent, app, {
     ...NAMED,

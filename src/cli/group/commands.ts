@@ -46,8 +46,7 @@ export function registerGroupCommands(program: Command, app: App): void {
     .summary('Consume a stream with a group of tasks that share its partitions')
     .description(
       'Run and manage task groups. The tasks of a group share the partitions of a stream and take over when one fails.',
-    )
-    .helpGroup('Data:');
+    );
   for (const add of [
     runCommand,
     createCommand,

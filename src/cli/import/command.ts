@@ -131,7 +131,7 @@ export function registerImportCommand(program: Command, app: App): void {
     isExport: (_, flags) => flags.print === true,
     task: ([file]) => `import ${file}`,
     run: (session, [file], flags) => importFile(session, file as string, flags, formatsOf(command, session, flags)),
-  }).helpGroup('Data:');
+  });
 }
 
 function formatsOf(command: Command, { options }: Session, flags: ImportFlags): FormatFlags {

@@ -21,8 +21,6 @@ import { watchCommand } from './watch-command.ts';
 import { txnCommand } from '../txn/command.ts';
 import { countCommand } from './count-command.ts';
 
-const HELP_GROUP = 'Data:';
-
 export function registerKvCommands(program: Command, app: App): void {
   const groups = [
     getCommand,
@@ -39,7 +37,7 @@ export function registerKvCommands(program: Command, app: App): void {
     lockCommand,
   ];
   for (const register of groups) {
-    register(program, app).helpGroup(HELP_GROUP);
+    register(program, app);
   }
 }
 

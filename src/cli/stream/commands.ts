@@ -31,7 +31,7 @@ function onePrefix(text: string, before: string | undefined): string {
 
 export function registerStreamCommands(program: Command, app: App): void {
   const summary = 'Manage streams, which retain the changes of a range for later reading';
-  const stream = program.command('stream').summary(summary).description(`${summary}.`).helpGroup('Data:');
+  const stream = program.command('stream').summary(summary).description(`${summary}.`);
   addCreate(stream, app);
   addCommand(stream, app, {
     usage: 'list',

@@ -55,7 +55,9 @@ function switchFinding(context: ExplainContext, name: SwitchName): Finding {
     return {
       name: 'switched-on',
       detail: '',
-      refusal: refuse('SwitchedOff', `${name} is switched off`, `switch it on: braid ctl switch on ${name}`, { name }),
+      refusal: refuse('SwitchedOff', `${name} is switched off`, `switch it on: braid ctl scheduler resume ${name}`, {
+        name,
+      }),
     };
   }
   const idle = context.coordinator.idleReason(name);

@@ -22,7 +22,7 @@ const EXAMINED_MAX = 256;
 
 function inactivity({ switches, coordinator }: Scheduling, name: SwitchName): string | undefined {
   if (!switches.isOn(name)) {
-    return `switch ${name} on: braid ctl switch on ${name}`;
+    return `switch ${name} on: braid ctl scheduler resume ${name}`;
   }
   const idle = coordinator.idleReason(name);
   return idle === undefined ? undefined : `${name} is idle: ${idle}`;

@@ -22,7 +22,7 @@ describe('ctl check', () => {
     expect((await admin.run(['ctl', 'check'])).stderr).not.toContain('suggestion');
     admin.regions = Array.from({ length: 20 }, (_, i) => ({ ...region(i + 1, `k${i}`, `k${i}~`), sizeBytes: 1 }));
     const { code, stderr } = await admin.run(['ctl', 'check']);
-    expect([code, stderr]).toEqual([0, expect.stringMatching(/20 of 20 regions .* switch on merge-checker/)]);
+    expect([code, stderr]).toEqual([0, expect.stringMatching(/20 of 20 regions .* scheduler resume merge-checker/)]);
     expect((await found(admin)).found).toMatchObject({ healthy: true, suggestions: [expect.any(String)] });
     admin.regions = admin.regions.map((one) => ({ ...one, pinned: true }));
     expect((await admin.run(['ctl', 'check'])).stderr).not.toContain('suggestion');

@@ -31,6 +31,18 @@ test('commands are listed as they are', async () => {
   expect(listed).toBe(buildProgram({ ...app }, all).helpInformation());
 });
 
+test('the help has every command in a section with a description, and shows one of those that overlap', async () => {
+  const program = buildProgram({ ...app }, await Promise.all(COMMAND_GROUPS.map(({ load }) => load())));
+  const ctl = program.commands.find((one) => one.name() === 'ctl') as Command;
+  const shownIn = (parent: Command): Command[] => parent.createHelp().visibleCommands(parent);
+  const shown = [...shownIn(program), ...shownIn(ctl)];
+  const isUnexplained = (one: Command): boolean =>
+    one.helpGroup() === '' || !/^[A-Z]\S+ \S+/.test(one.summary() || one.description());
+  expect(shown.filter(isUnexplained).map((one) => one.name())).toEqual([]);
+  expect(shown[0]?.name()).toBe('dev');
+  expect(ctl.commands.filter((one) => !shown.includes(one)).map((one) => one.name())).toEqual(['switch', 'checker']);
+});
+
 test.each(COMMAND_GROUPS)('a group has the commands it lists: $commands.0.usage', async ({ commands, load }) => {
   const program = new Command();
   (await load())(program, { ...app });

@@ -76,7 +76,7 @@ const commonFlags = (): Option[] => [
 export function maintenanceCommands(ctl: Command, app: App): void {
   const maintenance = ctl
     .command('maintenance')
-    .summary('pause, drain and resume regions; show the audit log')
+    .summary('Pause, drain, reload or migrate stores and regions, and show the audit log')
     .description('Control client access to regions and stores during maintenance, and show the audit log.');
   statusCommand(maintenance, app);
   addCommand<ChangeFlags>(maintenance, app, {

@@ -258,7 +258,7 @@ function checkMergeLimit(context: MergeCheckContext): Refusal | undefined {
     : refuse(
         'MergeLimit',
         'the limit of running merges has been reached',
-        'wait, or allow more: braid ctl checker config merge-checker limit=N',
+        'wait, or allow more: braid ctl scheduler config merge-checker limit=N',
       );
 }
 
@@ -269,7 +269,7 @@ function checkStarted(context: MergeCheckContext): Refusal | undefined {
     : refuse(
         'RecentlyStarted',
         'PD has just started and does not know which regions were split recently',
-        'wait for split-merge-interval (braid ctl checker config merge-checker), or merge manually',
+        'wait for split-merge-interval (braid ctl scheduler config merge-checker), or merge manually',
         { interval_ms: interval },
       );
 }
@@ -282,7 +282,7 @@ function checkRecentlySplit(context: MergeCheckContext, info: RegionInfo): Refus
     : refuse(
         'RecentlySplit',
         `region ${info.region.id} was split ${Math.floor((context.nowMs - at) / 1000)} s ago`,
-        'wait for split-merge-interval (braid ctl checker config merge-checker), or merge manually',
+        'wait for split-merge-interval (braid ctl scheduler config merge-checker), or merge manually',
         { ...about(info), interval_ms: interval },
       );
 }

@@ -46,6 +46,14 @@ export function formatSetting(setting: Setting, value: unknown): string {
   }
 }
 
+/** The default of each of these settings is a share of the memory budget. A value in a file would replace that share. */
+export const BUDGET_SHARES: Readonly<Record<string, string>> = {
+  'storage.block-cache': '1/8',
+  'raftstore.entry-cache-max': '1/16',
+  'raftstore.max-uncommitted': '1/16',
+  'raftstore.max-inflight': '1/32',
+};
+
 /** Every key of a role with its meaning, default and environment variable. Loading it changes nothing. */
 export function configSample(role: Role): string {
   const out: string[] = [];
@@ -59,9 +67,13 @@ export function configSample(role: Role): string {
     if (setting.words !== undefined) {
       out.push(`# One of ${setting.words.join(', ')}.`);
     }
+    const share = BUDGET_SHARES[settingName(setting)];
+    if (share !== undefined) {
+      out.push(`# The default is ${share} of server.memory-budget, within limits.`);
+    }
     out.push(
       `# Environment: ${settingVariable(setting)}`,
-      `${setting.key} = ${formatSetting(setting, setting.initial)}`,
+      `${share === undefined ? '' : '# '}${setting.key} = ${formatSetting(setting, setting.initial)}`,
     );
   }
   return `${out.join('\n')}\n`;

@@ -336,7 +336,7 @@ const SERVER: readonly Setting[] = sectionOf('server', DEFAULT_STORE_CONFIG.serv
   startTimeoutMs: 'How long a starting store tries to reach PD before it exits.',
   gracefulStopMs: 'How long a stopping store waits for its leaders to move to other stores. 0 means no wait.',
   memoryBudgetBytes:
-    'Memory for the whole store, at least 256MiB. It sets block-cache, entry-cache-max, max-uncommitted and max-inflight unless you set them. 0 means the memory limit of the container, or else half of the machine but at most 512MiB.',
+    'Memory for the whole store, at least 256MiB. 0 means the memory limit of the container, or else half of the machine but at most 512MiB.',
 });
 
 const STORAGE: readonly Setting[] = sectionOf(

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { loadPdConfig, loadStoreConfig, stripScheme } from '../../../src/server/config.ts';
 import { configFile, configSample } from '../../../src/server/config-sample.ts';
+import { withMemoryBudget } from '../../../src/server/memory-budget.ts';
 import {
   ConfigError,
   DEFAULT_PD_PROCESS_CONFIG,
@@ -268,10 +269,16 @@ describe('samples', () => {
       expect(load({ file: file(sample) }).config).toEqual(load({}).config);
       for (const setting of SETTINGS[role]) {
         expect(setting.description, settingName(setting)).toMatch(/^\S.{8,}[.]$/);
-        expect(sample).toContain(`# Environment: ${settingVariable(setting)}\n${setting.key} = `);
+        expect(sample).toMatch(new RegExp(`# Environment: ${settingVariable(setting)}\n(# )?${setting.key} = `));
       }
       expect(new Set(SETTINGS[role].map(settingVariable)).size).toBe(SETTINGS[role].length);
     }
+  });
+
+  test('the sample of a store leaves the shares of the memory budget in effect', () => {
+    const system = { totalBytes: 2 ** 34, limitBytes: 2 ** 28 };
+    const fromSample = withMemoryBudget(loadStoreConfig({ file: file(configSample('store')) }), system);
+    expect(fromSample).toEqual(withMemoryBudget(loadStoreConfig({}), system));
   });
 
   test('every property of the configuration has a key', () => {

@@ -22,6 +22,9 @@ test.each([
   'CONTRIBUTING.md',
   'observability/runbook.md',
   'src/region/merge/races.md',
+  'src/region/README.md',
+  'jepsen-lite/README.md',
+  'test/README.md',
   'test/sim/README.md',
   ...DOCS,
 ])('links of %s lead somewhere', (path) => {

@@ -1,4 +1,4 @@
-/** The subjects of `src/region`: each has a file to read first, with a drawing, and the page on the architecture names it. */
+/** The subjects of `src/region`: each has a file to read first, with a drawing, and the README there names it. */
 import { readdirSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { readText } from './source-tree.ts';
@@ -7,7 +7,7 @@ const folders = readdirSync('src/region', { withFileTypes: true }).flatMap((entr
   entry.isDirectory() ? [entry.name] : [],
 );
 const firstFiles = new Map(
-  [...readText('docs/internals/architecture.md').matchAll(/^\| [^|]+ \| `([\w-]+)\/([\w-]+\.ts)` \|$/gm)].map(
+  [...readText('src/region/README.md').matchAll(/^\| [^|]+ \| `([\w-]+)\/([\w-]+\.ts)` \|$/gm)].map(
     ([, folder, file]) => [folder, `src/region/${folder}/${file}`],
   ),
 );

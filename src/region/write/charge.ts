@@ -7,6 +7,13 @@
  *            └─ no ─► cost.ts, with the sizes of the old values ─► fits? ─ yes: charged ─► the same
  *                                                                    └─ no: marked, and refused by admit.ts
  * ```
+ *
+ * Stores that lead versioned or watched regions admit copies without knowing of each other. The copies of an overwrite must
+ * therefore fit once for each of these stores, up to the number of voters. Those of a deletion must fit only once, if the same
+ * deletion by each of these stores would still leave a quarter of the reserve free. Followers do not report their reserve, so a
+ * leader with much more space than they have requires the full multiple of them. Records below 512 bytes on `level` are charged
+ * three times their size, for their compaction and for the ballast. An entry that replaces more than 2 MiB writes its copies in
+ * pages, before the batch that makes it visible.
  */
 import type { RegionId } from '../../base/ids.ts';
 import { type KeyRange, rangeCovers } from '../../base/key-range.ts';

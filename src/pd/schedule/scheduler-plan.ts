@@ -153,14 +153,13 @@ function refusalOfGrant(cluster: Cluster, id: StoreId): Refusal | undefined {
 
 function notAScheduler(name: SwitchName, type: 'add' | 'remove'): Refusal {
   const isChecker = switchInfo(name).kind === 'checker';
-  const noun = isChecker ? 'checker' : 'scheduler';
   const verb = type === 'add' ? 'resume' : 'pause';
   return refuse(
     'NotAScheduler',
     isChecker
       ? `${name} is a checker, and checkers cannot be added or removed`
       : `${name} controls all automatic scheduling and cannot be added or removed`,
-    `${type === 'add' ? 'resume it' : 'pause it'}: braid ctl ${noun} ${verb} ${name}`,
+    `${type === 'add' ? 'resume it' : 'pause it'}: braid ctl scheduler ${verb} ${name}`,
     { name },
   );
 }

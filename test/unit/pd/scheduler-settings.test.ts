@@ -324,7 +324,7 @@ describe('schedulers that are added and removed', () => {
         refusal: {
           code: 'NotAScheduler',
           hint: expect.stringContaining(
-            `braid ctl checker ${type === 'add' ? 'resume' : 'pause'} merge-checker`,
+            `braid ctl scheduler ${type === 'add' ? 'resume' : 'pause'} merge-checker`,
           ) as unknown,
         },
       });

@@ -32,6 +32,7 @@ export interface ProbeBody {
   readonly incarnation: number;
   readonly sentAtMs: number;
   readonly isAnswer: boolean;
+  readonly isPunctual: boolean;
 }
 
 /** A store-to-store heartbeat, which belongs to no region. `Pulse` in `peer.proto` describes the fields. */

@@ -26,3 +26,6 @@ export interface HealthReport {
   readonly cpuPercent: number;
   readonly observations: StoreObservation[];
 }
+
+/** A store that uses this much of a core is busy and not starved. Its load would slow down any other store as well. */
+export const BUSY_CPU_PERCENT = 25;

@@ -7,6 +7,7 @@
  * | a write or a read of the disk hangs | transfers all leaders, and does not campaign |
  * | the disk is full | transfers the leaders of regions that continue without it |
  * | PD does not answer | asks the other stores, and transfers leaders only to those that PD answers |
+ * | it is starved of CPU, and most other stores are not | transfers leaders to those |
  * | it is slow, flaps or is unreachable | cannot know that; the others report it, and PD moves the leaders within its rules |
  *
  * So no leadership moves while PD is down for all stores.
@@ -18,6 +19,7 @@ import type { StoreContext } from '../region/context.ts';
 import { storeMessage } from '../region/hibernation/liveness.ts';
 import type { Replica } from '../region/replica.ts';
 import { isFullMinority } from '../region/maintenance/room.ts';
+import { StarvationWatch } from './starvation.ts';
 import { StoreProbes } from './store-probes.ts';
 
 /** The other stores are asked when PD has not answered for this long, and then again at this interval. */
@@ -41,6 +43,7 @@ export class LeaderFitness {
   readonly #ctx: StoreContext;
   readonly #leaders: Leaders;
   readonly #disk: DiskWatch;
+  readonly #starvation: StarvationWatch;
   /** When each store has first and last said that it reaches PD. */
   readonly #answers = new Map<StoreId, { readonly firstMs: number; readonly lastMs: number }>();
   /** When each store has last said that it does not reach PD. */
@@ -51,10 +54,12 @@ export class LeaderFitness {
     this.#ctx = ctx;
     this.#leaders = leaders;
     this.#disk = new DiskWatch(ctx.log);
+    this.#starvation = new StarvationWatch(ctx.clock, ctx.config.tickMs);
     this.probes = new StoreProbes({
       clock: ctx.clock,
       rng: ctx.rng.fork('probes'),
       incarnation: ctx.liveness.incarnation,
+      isPunctual: () => this.#starvation.isPunctual,
       send: (stores, body) => this.#tell(stores, body),
     });
   }
@@ -71,7 +76,11 @@ export class LeaderFitness {
 
   tick(nowMs: number): void {
     const { engine, pd, cluster, storeId } = this.#ctx;
+    this.#starvation.tick(nowMs);
     this.probes.tick(nowMs);
+    if (this.#starvation.isStarved) {
+      this.#whileStarved();
+    }
     const hasChanged = this.#disk.tick(nowMs, engine.writes, engine.oldestRead);
     const isStalled = this.#disk.stall !== undefined;
     if (hasChanged || isStalled) {
@@ -102,6 +111,13 @@ export class LeaderFitness {
     } else if (this.#disk.stall === undefined) {
       this.#questions.set(store, clock.monoMs());
       void pd.probe?.().then((isReached) => isReached && this.#tell([store], { type: 'pd-reach', reachesPd: true }));
+    }
+  }
+
+  #whileStarved(): void {
+    const punctual = this.probes.punctualStores();
+    if (2 * punctual.length > this.probes.storeCount) {
+      this.#leaders.transfer((_, store) => punctual.includes(store));
     }
   }
 

@@ -23,6 +23,8 @@ const STEP_MAX_MS = 500;
 
 class ProbedStore {
   incarnation = 0;
+  /** What its last probe or answer has said. */
+  isPunctual = false;
   samples: { readonly atMs: number; readonly roundTripMs: number }[] = [];
   /** The running time of this store since the last answer, and since the last probe from there. */
   unansweredMs = 0;
@@ -42,6 +44,7 @@ export interface StoreProbesOptions {
   readonly clock: Pick<Clock, 'monoMs' | 'cpuMs'>;
   readonly rng: Rng;
   readonly incarnation: number;
+  readonly isPunctual?: () => boolean;
   readonly send: (stores: Iterable<number>, body: ProbeBody) => void;
 }
 
@@ -79,14 +82,21 @@ export class StoreProbes {
       const { clock, rng, incarnation, send } = this.#options;
       this.#dueMs = nowMs + INTERVAL_MIN_MS * (1 + rng.float());
       this.#cpu = [...recent(this.#cpu, nowMs), { atMs: nowMs, usedMs: clock.cpuMs?.() ?? 0 }];
-      send(this.#stores.keys(), { type: 'probe', incarnation, sentAtMs: Math.floor(clock.monoMs()), isAnswer: false });
+      const sentAtMs = Math.floor(clock.monoMs());
+      send(this.#stores.keys(), {
+        type: 'probe',
+        incarnation,
+        sentAtMs,
+        isAnswer: false,
+        isPunctual: this.#isPunctual,
+      });
     }
   }
 
   hear(from: number, probe: ProbeBody): void {
     const { clock, incarnation, send } = this.#options;
     if (!probe.isAnswer) {
-      send([from], { ...probe, incarnation, isAnswer: true });
+      send([from], { ...probe, incarnation, isAnswer: true, isPunctual: this.#isPunctual });
     }
     let store = this.#stores.get(from);
     if (store === undefined) {
@@ -98,6 +108,7 @@ export class StoreProbes {
       store.incarnation = probe.incarnation;
       this.#stores.set(from, store);
     }
+    store.isPunctual = probe.isPunctual;
     if (!probe.isAnswer) {
       store.unheardMs = 0;
       return;
@@ -115,6 +126,21 @@ export class StoreProbes {
     store.unreachableMs = 0;
     const sample = { atMs: nowMs, roundTripMs: Math.max(0, Math.floor(nowMs) - probe.sentAtMs) };
     store.samples = [...recent(store.samples, nowMs), sample].slice(-SAMPLES_MAX);
+  }
+
+  get #isPunctual(): boolean {
+    return this.#options.isPunctual?.() ?? true;
+  }
+
+  /** Returns the probed stores that answer, and that have enough CPU time. */
+  punctualStores(): number[] {
+    return [...this.#stores].flatMap(([id, store]) =>
+      store.isPunctual && store.unansweredMs < PRESENT_MS ? [id] : [],
+    );
+  }
+
+  get storeCount(): number {
+    return this.#stores.size;
   }
 
   report(): HealthReport {

@@ -26,3 +26,23 @@ test('leaders leave a store with slow connections, and it is healthy again after
     },
     { stores: 3, probesStores: true },
   ));
+
+test.each([
+  ['one starved store gives up its leaders before a call can time out', 1, true],
+  ['stores that are all starved keep their leaders', 3, false],
+])('%s', (_, count, doLeadersMove) =>
+  CalmCluster.run(
+    ['m'],
+    async (calm) => {
+      const leader = calm.machineOf((await calm.region('a')).leader);
+      const starved = [...new Set([leader, ...calm.cluster.machines.values()])].slice(0, count);
+      await calm.sleep(5_000);
+      for (let i = 0; i < 10; i++) {
+        starved.forEach(({ clock }) => clock.stall(290));
+        await calm.sleep(300);
+      }
+      expect(leader.store!.leaderCount() === 0).toBe(doLeadersMove);
+    },
+    { stores: 3, probesStores: true },
+  ),
+);

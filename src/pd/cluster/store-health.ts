@@ -13,7 +13,7 @@
  */
 import { exponentialMs } from '../../base/backoff.ts';
 import type { StoreId } from '../../base/ids.ts';
-import { HEALTH_MEMORY_MS, type StoreObservation } from '../../meta/store-health.ts';
+import { BUSY_CPU_PERCENT, HEALTH_MEMORY_MS, type StoreObservation } from '../../meta/store-health.ts';
 import { wantsLeadOn } from '../schedule/placement/fit.ts';
 import type { Cluster } from './cluster.ts';
 import { labelOf, livenessOf, settingsOf, type StoreInfo } from './store-info.ts';
@@ -27,8 +27,6 @@ const SLOW_MIN_MS = 100;
 const SLOW_FACTOR = 4;
 /** All observers must confirm slowness this long after it was first seen, which a single stall cannot cause. */
 const SLOW_CONFIRM_MS = 6_000;
-/** A store that uses this much of a core is busy and not starved. Its load would slow down any other store as well. */
-const BUSY_CPU_PERCENT = 25;
 const PROBATION_MIN_MS = 20_000;
 const PROBATION_MAX_MS = 600_000;
 

@@ -158,6 +158,8 @@ export interface Probe {
   /** The time on the clock of the store that asks. The answer repeats it. */
   sentAtMs: number;
   isAnswer: boolean;
+  /** The recent ticks of the sender were on time. */
+  isPunctual: boolean;
 }
 
 export interface PromiseChange {
@@ -1328,7 +1330,7 @@ export const PdReach: MessageFns<PdReach> = {
 };
 
 function createBaseProbe(): Probe {
-  return { incarnation: 0, sentAtMs: 0, isAnswer: false };
+  return { incarnation: 0, sentAtMs: 0, isAnswer: false, isPunctual: false };
 }
 
 export const Probe: MessageFns<Probe> = {
@@ -1341,6 +1343,9 @@ export const Probe: MessageFns<Probe> = {
     }
     if (message.isAnswer !== false) {
       writer.uint32(24).bool(message.isAnswer);
+    }
+    if (message.isPunctual !== false) {
+      writer.uint32(32).bool(message.isPunctual);
     }
     return writer;
   },
@@ -1380,6 +1385,14 @@ export const Probe: MessageFns<Probe> = {
             }
 
             message.isAnswer = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.isPunctual = reader.bool();
             continue;
           }
         }

@@ -56,6 +56,11 @@ export const BENCHMARKS: ReadonlyMap<string, Benchmark> = new Map(
       load: () => import('./placement.ts'),
       nodeFlags: ['--expose-gc', '--max-old-space-size=4096'],
     },
+    'large-cluster': {
+      summary: 'how PD repairs, balances and merges 500,000 simulated regions',
+      load: () => import('./large-cluster.ts'),
+      nodeFlags: ['--expose-gc', '--max-old-space-size=4096'],
+    },
     timestamps: { summary: 'the CPU time of a request for timestamps', load: () => import('./timestamps.ts') },
     raft: {
       summary: 'the throughput and memory of the Raft core alone',

@@ -303,6 +303,7 @@ export class Coordinator {
     this.#round('shuffle-leader', () => scheduleLeaderShuffle(context, this.#rng));
     this.#round('shuffle-region', () => scheduleRegionShuffle(context, this.#rng));
     this.#round('random-merge', () => scheduleRandomMerge(context, this.mergeContext(), this.#rng));
+    this.#cursors.endRound();
   }
 
   /** A transfer to an impaired store tends to fail, and would be retried long after the store's other leaders have left. */

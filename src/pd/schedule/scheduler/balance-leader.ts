@@ -46,7 +46,9 @@ export function scheduleLeaderBalance(context: SchedulerContext): OperatorGroup 
       if (!isWorthIt(source, target, context.cluster.config.leaderTolerance)) {
         break;
       }
-      const group = moveOneLeader(context, source.storeId, target.storeId);
+      // A new store that leads all of its few replicas would be searched for in vain, once for every other store.
+      const group =
+        target.regions > target.leaders ? moveOneLeader(context, source.storeId, target.storeId) : undefined;
       if (group !== undefined) {
         return group;
       }
@@ -64,12 +66,13 @@ function moveOneLeader(context: SchedulerContext, from: StoreId, to: StoreId): O
   if (checkOptionalLeaderTarget(cluster, to, context.nowMs) !== undefined) {
     return undefined;
   }
+  const candidates = cluster.tree.ofStore(to).peers;
   let seen = 0;
   for (const id of context.cursors.resume(`balance-leader ${from} ${to}`, cluster.tree.ofStore(from).leaders)) {
     if (++seen > CANDIDATES_MAX) {
       return undefined;
     }
-    const info = cluster.tree.get(id);
+    const info = candidates.has(id) ? cluster.tree.get(id) : undefined;
     if (info === undefined || !isHealthy(info) || info.merging || controller.runningOn(id) !== undefined) {
       continue;
     }

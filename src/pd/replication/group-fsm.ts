@@ -182,6 +182,8 @@ export class GroupFsm {
   #supportsUntilMs = 0;
   /** The core's number for the latest lease renewal. It grows by one at each tick, and members echo it. */
   #lastRenewal = 0;
+  #preCandidateTicks = 0;
+  #isBarred = false;
   /**
    * Senders that this member does not know yet. A joining member knows no others before its first snapshot, and a member that was
    * down for a long time may have a leader that joined in the meantime.
@@ -322,11 +324,21 @@ export class GroupFsm {
 
   tick(): void {
     this.#node.tick();
+    this.#repeatPreVote();
     this.#settleTransfer();
     if (this.#node.appliedInTerm() && !isSoleVoter(this.#membership, this.id)) {
       this.#lead.tick(this.#monoMs());
     }
     this.#renewLease();
+  }
+
+  /** A pre-vote changes no term and ends no lease, so one that was lost or came too early need not wait for another election timeout. */
+  #repeatPreVote(): void {
+    this.#preCandidateTicks = this.#node.role === 'pre-candidate' && !this.#isBarred ? this.#preCandidateTicks + 1 : 0;
+    if (this.#preCandidateTicks > this.#config.heartbeatTicks) {
+      this.#preCandidateTicks = 1;
+      this.#node.campaign();
+    }
   }
 
   /** Handles a message from another member. Invalid messages are dropped. */
@@ -406,6 +418,7 @@ export class GroupFsm {
 
   /** A barred member does not campaign. */
   bar(isBarred: boolean): void {
+    this.#isBarred = isBarred;
     this.#node.barred = isBarred;
   }
 

@@ -166,7 +166,8 @@ export class GroupLink {
       limitMs * (0.5 + env.rng.float() / 2),
       () => {
         if (this.#state.type === 'pausing') {
-          this.#state = { type: 'idle' };
+          // Two followers exchange nothing until their leader fails. A message that is lost then would cost a whole election round.
+          this.#open();
         }
       },
       'pd-link-pause',

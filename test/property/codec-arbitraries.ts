@@ -140,6 +140,7 @@ const body: fc.Arbitrary<PeerMessageBody> = fc.oneof(
     incarnation: fc.maxSafeNat(),
     sentAtMs: fc.maxSafeNat(),
     isAnswer: fc.boolean(),
+    isPunctual: fc.boolean(),
   }),
   fc.record({
     type: fc.constant('size-report' as const),

@@ -9,6 +9,7 @@
  */
 import { AppError } from '../../base/app-error.ts';
 import { compareBytes, prefixEnd } from '../../base/bytes.ts';
+import { isoTime } from '../../base/iso-time.ts';
 import {
   formatRange,
   intersectRanges,
@@ -50,6 +51,8 @@ const BLOCK_BYTES: number = MIB;
 export interface ArchiveRestoreOptions extends RestoreOptions {
   /** A time of the cluster's clock, as a date or in Unix milliseconds. No write that began after it is restored. */
   readonly to: Date | number | 'latest';
+  /** Range deletions that the restore point of this time lacks are left out. All other changes through `to` are restored. */
+  readonly undeleteSince?: Date | number | undefined;
 }
 
 export interface ArchiveRestoreResult extends RestoreResult {
@@ -71,16 +74,21 @@ export interface Workspace {
 export async function restoreArchive(
   client: BackupClient,
   location: ArchiveLocation,
-  { to, ...options }: ArchiveRestoreOptions,
+  { to, undeleteSince, ...options }: ArchiveRestoreOptions,
   workspace?: Workspace,
 ): Promise<ArchiveRestoreResult> {
-  checkRestoreOptions('restoreArchive', options, ['to']);
+  checkRestoreOptions('restoreArchive', options, ['to', 'undeleteSince']);
   const time = to === 'latest' ? to : Number(to?.valueOf());
   if (typeof time === 'number' && !Number.isFinite(time)) {
     throw new InvalidArgumentError(`to must be a date, Unix milliseconds or "latest", got ${String(to)}`);
   }
+  const sinceMs = undeleteSince === undefined ? undefined : Number(undeleteSince?.valueOf());
+  if (sinceMs !== undefined && !Number.isFinite(sinceMs)) {
+    throw new InvalidArgumentError(`undeleteSince must be a date or Unix milliseconds, got ${String(undeleteSince)}`);
+  }
   const archive = await ArchiveReader.open(await storeOf(location));
-  const found = await findPoint(archive, time);
+  const chosen = await findPoint(archive, time);
+  const found = sinceMs === undefined ? chosen : await undeleting(archive, chosen.point, sinceMs);
   const range = selectedRange(archive, options);
   const point = { fromMs: found.point.fromMs, untilMs: found.point.untilMs };
   const cluster = await openCluster(client, options);
@@ -94,6 +102,31 @@ export async function restoreArchive(
     options,
   );
   return { ...(await restoreFrom(cluster, source, options)), point };
+}
+
+/** What a restore is built from. */
+interface Ingredients {
+  readonly point: RestorePoint;
+  readonly base: Base;
+  /** Only the range deletions that this point contains are applied. Default: `point`. */
+  readonly deletionsUntil?: RestorePoint;
+}
+
+/** Uses the base of the earlier point, because a later base may already lack the deleted keys. */
+async function undeleting(archive: ArchiveReader, point: RestorePoint, sinceMs: number): Promise<Ingredients> {
+  const { point: earlier, base } = await findPoint(archive, sinceMs);
+  if (earlier.untilMs > point.untilMs) {
+    throw new InvalidArgumentError(`${isoTime(sinceMs)} is after the restore point, ${isoTime(point.untilMs)}`, {
+      hint: 'undelete since an earlier time, or restore to a later one',
+    });
+  }
+  const hole = archive.manifest.holes.find(({ fromMs }) => fromMs >= earlier.untilMs && fromMs < point.untilMs);
+  if (hole !== undefined) {
+    throw new AppError('NotRestorable', `the archive has a hole after ${isoTime(sinceMs)}, because ${hole.reason}`, {
+      hint: `restore to ${isoTime(hole.fromMs)}`,
+    });
+  }
+  return { point, base, deletionsUntil: earlier };
 }
 
 function selectedRange({ manifest, store }: ArchiveReader, { prefix = '' }: RestoreOptions): KeyRange {
@@ -110,7 +143,7 @@ function selectedRange({ manifest, store }: ArchiveReader, { prefix = '' }: Rest
 /** Builds the content of a restore point within a range. */
 export async function assemble(
   archive: ArchiveReader,
-  { point, base }: { readonly point: RestorePoint; readonly base: Base },
+  { point, base, deletionsUntil }: Ingredients,
   range: KeyRange,
   { store, memoryBytes }: Workspace,
   options: RunOptions,
@@ -119,11 +152,14 @@ export async function assemble(
   const metadata = await metadataAt(archive, point);
   const baseFiles = (await readBaseFiles(archive.store, base)).filter((file) => rangesOverlap(file.range, range));
   const [fold, deletions, cut] = [new Fold(store, memoryBytes), new Deletions(), new Cut(point)];
+  const earlierCut = deletionsUntil && new Cut(deletionsUntil);
   await inPhase('replay', options, async (report) => {
     let entries = 0;
     for await (const { changes, sequence } of archive.batches(base.firstSequence, point.sequence)) {
       const kept = changes.filter((change) => cut.keeps(change) && concerns(change, range));
-      kept.filter(({ type }) => type === 'delete-range').forEach((deletion) => deletions.add(deletion));
+      const earlier =
+        earlierCut === undefined ? kept : changes.filter((one) => earlierCut.keeps(one) && concerns(one, range));
+      earlier.filter(({ type }) => type === 'delete-range').forEach((deletion) => deletions.add(deletion));
       await fold.add(kept.filter(({ type }) => type !== 'delete-range'));
       entries += changes.length;
       const done = (sequence + 1 - base.firstSequence) / (point.sequence + 1 - base.firstSequence);

@@ -14,7 +14,7 @@ import { isoTime } from '../../base/iso-time.ts';
 import { formatBytes } from '../../base/units.ts';
 import type { ObjectStore } from '../../objectstore/index.ts';
 import { openLocation } from '../../objectstore/location.ts';
-import { restoreTime } from '../archive/time.ts';
+import { exactTime, restoreTime } from '../archive/time.ts';
 import { type App, addCommand } from '../command.ts';
 import { choice, count, flag } from '../common-options.ts';
 import { confirmByName } from '../confirm.ts';
@@ -31,6 +31,7 @@ import { planText, reporting } from './report.ts';
 interface RestoreFlags extends LocationFlags {
   readonly dryRun?: true;
   readonly to?: number | 'latest';
+  readonly undeleteSince?: number;
   readonly exact?: true;
   readonly yes?: true;
   readonly onConflict?: ConflictPolicy;
@@ -62,6 +63,7 @@ export function registerRestoreCommand(program: Command, app: App): void {
       'braid restore monday.tar',
       'braid restore /mnt/backup/braid --to latest',
       'braid restore /mnt/backup/braid --to 2030-01-31T12:00:00Z --prefix shop/ --exact',
+      'braid restore /mnt/backup/braid --to latest --undelete-since 1h --prefix shop/ --on-conflict keep',
       'ssh archive "cat monday.tar" | braid restore -',
     ],
     modes: COMMON_MODES,
@@ -76,6 +78,10 @@ export function registerRestoreCommand(program: Command, app: App): void {
         '--to <time>',
         'for an archive: an ISO 8601 time with a zone, a duration before now such as 10m, or latest',
       ).argParser(restoreTime),
+      flag(
+        '--undelete-since <time>',
+        'with --to: leave out the range deletions after this time, and restore all other changes',
+      ).argParser(exactTime),
       flag('--exact', 'also replace other values, and delete the selected keys that the backup lacks'),
       flag('-y, --yes', 'do not ask before --exact replaces or deletes keys'),
       flag('--prefix <key>', 'only keys with this prefix'),
@@ -102,6 +108,7 @@ async function restore(session: Session, dir: string, flags: RestoreFlags): Prom
   );
   const {
     to,
+    undeleteSince,
     dryRun,
     exact,
     onConflict = exact === true ? 'replace' : 'refuse',
@@ -114,6 +121,9 @@ async function restore(session: Session, dir: string, flags: RestoreFlags): Prom
       `--exact replaces values, so it cannot be used with --on-conflict ${onConflict}`,
       'omit one of them',
     );
+  }
+  if (undeleteSince !== undefined && to === undefined) {
+    throw new UsageError('--undelete-since needs an archive and --to', 'add --to latest');
   }
   const settings = {
     prefix,
@@ -138,7 +148,7 @@ async function restore(session: Session, dir: string, flags: RestoreFlags): Prom
     };
     return to === undefined
       ? restoreBackup(admin, source, { ...settings, signal, onEvent })
-      : restoreArchive(admin, source as ObjectStore, { ...settings, to, signal, onEvent });
+      : restoreArchive(admin, source as ObjectStore, { ...settings, to, undeleteSince, signal, onEvent });
   }).catch((error: unknown) => {
     throw error instanceof RestoreConflictError ? conflictError(session, error) : error;
   });

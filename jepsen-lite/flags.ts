@@ -61,7 +61,12 @@ export const namesIn =
     return [...new Set(words(text).flatMap((word) => (word === 'all' ? all : word)))];
   };
 
-const path = (text: string): string => resolve(text);
+export const path = (text: string): string => resolve(text);
+
+export const dirFlag = (): Option =>
+  new Option('--dir <directory>', 'where runs are kept; must be on a disk')
+    .argParser(path)
+    .default(join(ROOT, '.tmp', 'jepsen'), '.tmp/jepsen');
 
 export const addClusterFlags = (command: Command, defaults: Plan = LIGHT_PLAN): Command =>
   command
@@ -100,11 +105,7 @@ export const addClusterFlags = (command: Command, defaults: Plan = LIGHT_PLAN): 
     ])
     .option('--program <file>', 'judge this package (.tgz) or main.js instead of the build', path)
     .option('--old <file>', 'the package or main.js that the fault "upgrade" begins with', path)
-    .addOption(
-      new Option('--dir <directory>', 'where runs are kept; must be on a disk')
-        .argParser(path)
-        .default(join(ROOT, '.tmp', 'jepsen'), '.tmp/jepsen'),
-    );
+    .addOption(dirFlag());
 
 export const addRunFlags = (command: Command): Command =>
   addClusterFlags(

@@ -9,6 +9,7 @@ import { Campaign } from './campaigns/campaign.ts';
 import { runDefects, TRIALS } from './campaigns/defects.ts';
 import { pairsOf, runMatrix } from './campaigns/matrix.ts';
 import { REPEATS, runRepeats } from './campaigns/repeat.ts';
+import { addDrillCommand } from './drill/command.ts';
 import { FAULTS } from './faults/catalogue.ts';
 import {
   addClusterFlags,
@@ -34,6 +35,7 @@ const HELP = `
 Examples:
   npm run jepsen -- --duration 10m --workload all --fault all --every 5m
   npm run jepsen -- --workload set,lease --fault power-all,cut --times 5
+  npm run jepsen -- drill --duration 1h
   npm run jepsen -- --recheck .tmp/jepsen/seed-1-AbCdEf
 
 Exit codes:
@@ -47,7 +49,11 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) {
   process.on(signal, () => interruption.abort(new Error('interrupted')));
 }
 const say = (line: string): void => console.error(line);
-const surroundingsOf = ({ dir }: ClusterFlags): Surroundings => ({ parent: dir, signal: interruption.signal, say });
+const surroundingsOf = ({ dir }: Pick<ClusterFlags, 'dir'>): Surroundings => ({
+  parent: dir,
+  signal: interruption.signal,
+  say,
+});
 
 async function runOne(flags: RunFlags): Promise<void> {
   const run =
@@ -157,6 +163,8 @@ huntCommand(
   FAMOUS_FAULTS,
   visitZoo,
 );
+
+addDrillCommand(program, surroundingsOf);
 
 program
   .command('stories')

@@ -4,7 +4,7 @@ import { connect } from 'braidkv';
 import { serve } from './server.ts';
 import { openShop, setUp } from './shop.ts';
 
-const db = await connect();
+const db = await connect({ timeoutMs: Number(process.env['TIMEOUT_MS'] ?? 5000), connectTimeoutMs: 60_000 });
 if (process.argv[2] === 'set-up') {
   await setUp(db.admin());
 } else {

@@ -53,6 +53,10 @@ export abstract class Service {
     return this.#child !== undefined;
   }
 
+  get pid(): number | undefined {
+    return this.#child?.pid;
+  }
+
   abstract start(): Promise<void>;
 
   protected launch({ command, env, logFile, onLine, onMessage }: Launch): void {

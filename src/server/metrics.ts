@@ -12,6 +12,9 @@ export type Samples<T = number> = readonly (readonly [Labels, T])[];
 /** Names of release 0.1 that `promtool` refuses, by the name they have now. */
 const RELEASED_NAMES: Readonly<Record<string, string>> = { braid_raftstore_regions: 'braid_raftstore_region_count' };
 
+/** Prometheus treats older samples as missing. */
+const SCRAPE_INTERVAL_MAX_MS = 300_000;
+
 interface Family {
   readonly help: string;
   readonly type: 'counter' | 'gauge' | 'histogram';
@@ -49,6 +52,7 @@ export class Counter {
 }
 
 export class Metrics {
+  #lastPageMs = -Infinity;
   readonly #families = new Map<string, Family>();
   readonly #shared = new Map<() => unknown, unknown>();
 
@@ -154,7 +158,8 @@ export class Metrics {
     }
   }
 
-  page(query: URLSearchParams): StatusPage {
+  page(query: URLSearchParams, monoMs: number): StatusPage {
+    this.#lastPageMs = monoMs;
     const names = query.get('names');
     return names === null || names === '0.1'
       ? {
@@ -162,5 +167,10 @@ export class Metrics {
           body: this.text(names === null ? {} : RELEASED_NAMES),
         }
       : jsonPage({ error: 'names=0.1 adds the metric names of that version; no other value is supported' }, 400);
+  }
+
+  /** Whether a monitoring system seems to read the page. */
+  isScraped(monoMs: number): boolean {
+    return monoMs - this.#lastPageMs <= SCRAPE_INTERVAL_MAX_MS;
   }
 }

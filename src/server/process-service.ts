@@ -1,10 +1,11 @@
 /** braid.process.v1.Process: the settings a process runs with, for whoever compares those of a cluster. */
-import type { Net } from '../env/net.ts';
+import type { Env } from '../env/env.ts';
 import type { GetSettingsResponse } from '../gen/braid/process/v1/process.ts';
 import type { ServiceBuilder } from '../rpc/service-builder.ts';
 import { processMethods } from '../rpc/services/process.ts';
 import { formatSetting } from './config-sample.ts';
 import type { LoadedConfig } from './config.ts';
+import type { Metrics } from './metrics.ts';
 import { type Role, settingName, SETTINGS } from './settings.ts';
 
 /** What a process says about itself; it does not change while it runs. */
@@ -42,7 +43,12 @@ export function processFacts(
   };
 }
 
-export function addProcessService(builder: ServiceBuilder, facts: ProcessFacts, net: Net): void {
+export function addProcessService(
+  builder: ServiceBuilder,
+  facts: ProcessFacts,
+  { net, clock }: Pick<Env, 'net' | 'clock'>,
+  metrics: Metrics,
+): void {
   builder.unary(processMethods.getSettings, () => {
     const { own = 0, authority = 0 } = net.certificateExpiry?.() ?? {};
     const identity = net.identity?.();
@@ -53,6 +59,7 @@ export function addProcessService(builder: ServiceBuilder, facts: ProcessFacts, 
       caExpirySeconds: authority,
       certificate: identity,
       isRoleMissing: identity?.isRoleMissing ?? false,
+      isScraped: metrics.isScraped(clock.monoMs()),
     };
   });
 }

@@ -443,7 +443,7 @@ const PD: readonly Setting[] = sectionOf('pd', DEFAULT_PD_PROCESS_CONFIG.pd, {
   dataDir: 'Data directory of this member.',
   join: 'Members of the cluster to join. Used only when the data directory is empty.',
   initialCluster:
-    'All members of a new cluster, such as "pd1=http://10.0.0.1:2379". Every member needs the same list in the same order. Used only when the data directory is empty.',
+    'All members of a new cluster, such as "pd1=10.0.0.1:2379". Every member needs the same list in the same order. Used only when the data directory is empty.',
   waitForStores:
     'With TLS, accept no changes after a start until the stores have reported their users and revocations. Turn it off only if no store is left.',
   startTimeoutMs: 'How long a new member tries to reach the others before it exits.',

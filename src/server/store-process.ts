@@ -364,7 +364,8 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     addProcessService(
       services,
       processFacts('store', { version: options.version ?? '', config, origins: options.origins }),
-      env.net,
+      env,
+      metrics,
     );
     services.unary(processMethods.getInventory, async () => {
       const known = { stores: stores.all, featureLevel: cluster.featureLevel };

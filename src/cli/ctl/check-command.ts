@@ -2,7 +2,7 @@
 import type { Command } from 'commander';
 import { formatNumberOf } from '../../base/units.ts';
 import type { AdminClient } from '../../client/admin/admin.ts';
-import type { PlacementMember, ProcessInfo, StoreInfo } from '../../client/admin/admin-wire.ts';
+import type { AuditEntry, PlacementMember, ProcessInfo, StoreInfo } from '../../client/admin/admin-wire.ts';
 import { ServerRefusedError, briefOf } from '../../client/core/errors.ts';
 import { closestName } from '../../client/core/options.ts';
 import { type App, addCommand } from '../command.ts';
@@ -28,11 +28,12 @@ import {
   mergeSuggestion,
   regionFindings,
 } from './check-findings.ts';
+import { type ProductionFinding, productionFindings } from './production-findings.ts';
 import { consistencyShape, differenceText, PROBLEM_SHAPE, rangeObject, rangeText, timeText } from './shapes.ts';
 import { checkTransactions } from './txn-commands.ts';
 import { expiryOf, userOf } from './user-changes.ts';
 
-const WORDS = ['health', 'regions', 'consistency', 'config', 'clocks', 'transactions'] as const;
+const WORDS = ['health', 'regions', 'consistency', 'config', 'clocks', 'transactions', 'production'] as const;
 type What = (typeof WORDS)[number];
 
 /** Six times the interval in which regions report by default. */
@@ -51,6 +52,7 @@ const TASKS: Readonly<Record<What, string>> = {
   config: 'compare the configuration',
   clocks: 'compare the clocks',
   transactions: 'check the transactions',
+  production: 'check the setup for production',
 };
 
 interface CheckFlags {
@@ -67,9 +69,14 @@ export function checkCommand(ctl: Command, app: App): void {
     isList: true,
     summary: 'Check the cluster for problems, for use in monitoring',
     details:
-      'The exit code is 0 if there are no findings and 5 otherwise. "regions" finds holes in the key space, regions without a leader, replicas that are down, lagging, missing or surplus, and regions that are too large or have stopped reporting. "consistency" shows when the replicas of each region were compared, and which ones differ. "config" checks the settings, versions and labels of all stores and PD members, and the numbers of replicas and members. "clocks" shows how far the clock of each process is from cluster time, which determines when entries expire. "transactions" searches all regions for locks that are older than a minute, and reports a stuck safe point.',
-    arguments: { what: 'health (default), regions, consistency, config, clocks or transactions' },
-    examples: ['braid ctl check', 'braid ctl check regions -o json', 'braid ctl check config', 'braid ctl check -q'],
+      'The exit code is 0 if there are no findings and 5 otherwise. "regions" finds holes in the key space, regions without a leader, replicas that are down, lagging, missing or surplus, and regions that are too large or have stopped reporting. "consistency" shows when the replicas of each region were compared, and which ones differ. "config" checks the settings, versions and labels of all stores and PD members, and the numbers of replicas and members. "clocks" shows how far the clock of each process is from cluster time, which determines when entries expire. "transactions" searches all regions for locks that are older than a minute, and reports a stuck safe point. "production" lists what the cluster lacks of three PD members, three zones, TLS with required roles, a limited user, an archive, monitoring and a rehearsed restore.',
+    arguments: { what: 'health (default), regions, consistency, config, clocks, transactions or production' },
+    examples: [
+      'braid ctl check',
+      'braid ctl check regions -o json',
+      'braid ctl check production',
+      'braid ctl check -q',
+    ],
     modes: COMMON_MODES,
     mode: 'table',
     isWatchable: true,
@@ -105,6 +112,8 @@ export function checkCommand(ctl: Command, app: App): void {
           return checkClocks(session, admin);
         case 'transactions':
           return checkTransactions(session, admin);
+        case 'production':
+          return checkProduction(session, admin);
       }
     },
   });
@@ -298,7 +307,7 @@ async function splitSizeOf(session: Session, admin: AdminClient): Promise<number
 
 // -------------------------------------------------------------------------------------------------- configuration
 
-const CONFIG_FINDING_SHAPE: ListShape<ConfigFinding> = {
+const CONFIG_FINDING_SHAPE: ListShape<ConfigFinding | ProductionFinding> = {
   kind: 'ConfigFindingList',
   columns: [
     { head: 'code', cell: (finding) => finding.code },
@@ -375,6 +384,53 @@ async function checkConfig(session: Session, admin: AdminClient): Promise<ExitCo
     findings.length === 0
       ? `${told.length} processes agree`
       : `${findings.length} findings in ${told.length} processes`,
+  );
+  return findings.length === 0 ? EXIT_DONE : EXIT_NO;
+}
+
+// ------------------------------------------------------------------------------------------------------ production
+
+async function auditedRestores(session: Session, admin: AdminClient): Promise<readonly AuditEntry[]> {
+  const restores: AuditEntry[] = [];
+  for (let afterSequence = 0; ; ) {
+    const { entries, lastSequence } = await admin.audit({ ...session.limits(), afterSequence });
+    restores.push(...entries.filter(({ type }) => type === 'restore'));
+    afterSequence = entries.at(-1)?.sequence ?? lastSequence;
+    if (afterSequence >= lastSequence) {
+      return restores;
+    }
+  }
+}
+
+async function checkProduction(session: Session, admin: AdminClient): Promise<ExitCode> {
+  const [status, members, stores, { documents }, streams, restores, { tls }] = await Promise.all([
+    admin.status(session.limits()),
+    admin.placementMembers(session.limits()),
+    admin.stores(session.limits()),
+    admin.documents.list(session.limits()),
+    admin.streams.list(session.limits()),
+    auditedRestores(session, admin),
+    session.target(),
+  ]);
+  const findings = productionFindings({
+    hasTls: tls !== undefined,
+    members,
+    stores,
+    maxReplicas: status.maxReplicas,
+    problems: status.problems,
+    told: await askAll(session, admin, stores, members),
+    users: documents.filter(({ kind }) => kind === 'User').map(userOf),
+    archives: streams.flatMap(({ archive }) => archive ?? []),
+    restores,
+    nowMs: Date.now(),
+  });
+  await session.printer.list({ ...CONFIG_FINDING_SHAPE, kind: 'ProductionFindingList' }, findings, {
+    healthy: findings.length === 0,
+  });
+  await session.printer.note(
+    findings.length === 0
+      ? 'the cluster is set up for production'
+      : `${formatNumberOf(findings.length, 'finding')}; docs/operating/production.md has the full steps`,
   );
   return findings.length === 0 ? EXIT_DONE : EXIT_NO;
 }

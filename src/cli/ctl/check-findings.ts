@@ -208,7 +208,7 @@ export function configFindings(facts: ConfigFacts): readonly ConfigFinding[] {
     .filter(({ settings }) => settings?.role === 'pd')
     .map((member) => withRunTime(member, facts.runTime));
   return [
-    ...silent(facts.told),
+    ...unanswered(facts.told),
     ...versions(facts.told),
     ...differences(stores, EQUAL_ON_STORES),
     ...differences(members, EQUAL_ON_MEMBERS),
@@ -234,7 +234,7 @@ function withRunTime(member: Told, runTime: ConfigFacts['runTime']): Told {
   return { ...member, settings: { ...settings, settings: new Map([...settings.settings, ...set]) } };
 }
 
-const silent = (told: readonly Told[]): readonly ConfigFinding[] =>
+export const unanswered = (told: readonly Told[]): readonly ConfigFinding[] =>
   told.flatMap(({ subject, failure }) =>
     failure === undefined
       ? []

@@ -61,13 +61,13 @@ export function registerPd(program: Command, app: App): void {
     .addOption(flag('--data-dir <directory>', 'data directory of this member (braid-pd)'))
     .addOption(flag('--dashboard-addr <address>', 'listen address of the dashboard, such as 127.0.0.1:2390 (off)'))
     .addOption(flag('--join <endpoints>', 'members of the cluster to join, separated by commas'))
-    .addOption(flag('--initial-cluster <list>', 'all members of a new cluster: pd1=http://host:port,pd2=...'));
+    .addOption(flag('--initial-cluster <list>', 'all members of a new cluster: pd1=host:port,pd2=...'));
   for (const option of [...TLS_FLAGS(), ...LOG_FLAGS()]) {
     command.addOption(option);
   }
   addExamples(command, [
     'braid pd --addr 127.0.0.1:2379 --data-dir pd',
-    'braid pd --name pd4 --addr 10.0.0.4:2379 --data-dir pd --join http://10.0.0.1:2379,http://10.0.0.2:2379',
+    'braid pd --name pd4 --addr 10.0.0.4:2379 --data-dir pd --join 10.0.0.1:2379,10.0.0.2:2379',
     'braid pd --config pd.toml --set placement.max-replicas=5',
   ]);
   registerPdRecover(command, app);

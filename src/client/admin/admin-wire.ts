@@ -61,6 +61,8 @@ export interface ProcessSettings {
   readonly certificateExpiryUnixMs?: number;
   /** When the CA that issued its certificate expires. */
   readonly caExpiryUnixMs?: number;
+  /** Whether its `/metrics` was read in the last five minutes. It is absent for versions that do not report it. */
+  readonly isScraped?: boolean;
 }
 
 export interface ProcessSetting {
@@ -78,7 +80,9 @@ export const processSettingsFromWire = ({
   settings,
   certificateExpirySeconds,
   caExpirySeconds,
+  isScraped,
 }: WireSettings): ProcessSettings => ({
+  ...(isScraped === undefined ? {} : { isScraped }),
   ...(certificateExpirySeconds === 0 ? {} : { certificateExpiryUnixMs: certificateExpirySeconds * 1000 }),
   ...(caExpirySeconds === 0 ? {} : { caExpiryUnixMs: caExpirySeconds * 1000 }),
   version,

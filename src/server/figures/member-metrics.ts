@@ -13,6 +13,7 @@ import { addCollectionMetrics } from './collection-metrics.ts';
 import { addStreamMetrics } from './stream-metrics.ts';
 
 export interface MemberSource {
+  readonly clock: Clock;
   readonly engine: Engine;
   readonly dataDir: string;
   /** Undefined while it starts or stops. */
@@ -48,7 +49,7 @@ export function monitorMember(metrics: Metrics, source: MemberSource): StatusRou
   addStreamMetrics(metrics, leading);
   addCollectionMetrics(metrics, leading);
   return {
-    '/metrics': (_, query) => metrics.page(query),
+    '/metrics': (_, query) => metrics.page(query, source.clock.monoMs()),
     '/livez': () => jsonPage({ live: true }),
     '/readyz': () =>
       member()?.leader === undefined

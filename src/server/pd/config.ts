@@ -51,7 +51,7 @@ export interface PdConfig {
   /** Any members of the cluster to join, `host:port` or URLs; only looked at by a member with an empty directory. */
   readonly join: readonly string[];
   /**
-   * All members of a cluster that is to be founded, as `name=http://host:port`, the same list in the same order for each
+   * All members of a cluster that is to be founded, as `name=host:port`, the same list in the same order for each
    * of them, this member included. Only looked at by a member with an empty directory.
    */
   readonly initialCluster: readonly string[];

@@ -181,6 +181,7 @@ class StartingPd {
     });
     this.#metrics = metrics;
     this.#monitoring = monitorMember(metrics, {
+      clock: env.clock,
       engine,
       dataDir: config.dataDir,
       member: () => (this.#closing === undefined ? this.#member : undefined),
@@ -220,7 +221,7 @@ class StartingPd {
     });
     addMembershipCalls(always, () => this.#member);
     this.#txnPort.addToMainPort(always);
-    addProcessService(always, this.#facts, this.#env.net);
+    addProcessService(always, this.#facts, this.#env, this.#metrics);
     const table = timedCalls(this.#metrics, this.#env.clock, this.#guard.guard(this.#front.table(always.build())));
     this.#health.announce(table);
     this.#health.isServing = true;

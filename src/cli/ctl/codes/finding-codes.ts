@@ -159,6 +159,16 @@ export const CHECK_CODES: readonly CodeEntry[] = entriesOf('ctl check', 'none as
   ['TooFewStores', 'There are fewer stores than required replicas.', 'Add stores.'],
   ['RegionSizeDiffers', 'The stores split regions at a different size than PD assumes.', READ],
   ['MergeSizeTooLarge', 'Merged regions can be large enough to be split again.', READ],
+  ['TooFewMembers', 'PD has fewer than three voting members.', READ],
+  ['TooFewReplicas', 'Regions have fewer than three replicas.', READ],
+  ['TooFewZones', 'The stores are in fewer than three zones.', READ],
+  ['NoTls', 'The cluster does not use TLS.', READ],
+  ['RoleNotRequired', 'A certificate without a role has full access.', READ],
+  ['StatusPagesOpen', 'Status pages show settings and keys without authentication.', READ],
+  ['NoUser', 'No user is limited to its own keys.', READ],
+  ['NoArchive', 'No archive has a restore point.', READ],
+  ['NotMonitored', 'Metrics have not been read for five minutes.', READ],
+  ['RestoreNotRehearsed', 'No archive has been restored for 100 days.', READ],
 ]);
 
 export const DOCUMENT_CODES: readonly CodeEntry[] = entriesOf('ctl describe', 'none asked for', [

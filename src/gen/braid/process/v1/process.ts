@@ -27,6 +27,8 @@ export interface GetSettingsResponse {
   /** The certificate that new connections use. Absent without TLS. */
   certificate?: Certificate | undefined;
   isRoleMissing: boolean;
+  /** Whether `/metrics` was read in the last five minutes. Absent up to version 0.10.0. */
+  isScraped?: boolean | undefined;
 }
 
 export interface Setting {
@@ -163,6 +165,7 @@ function createBaseGetSettingsResponse(): GetSettingsResponse {
     caExpirySeconds: 0,
     certificate: undefined,
     isRoleMissing: false,
+    isScraped: undefined,
   };
 }
 
@@ -188,6 +191,9 @@ export const GetSettingsResponse: MessageFns<GetSettingsResponse> = {
     }
     if (message.isRoleMissing !== false) {
       writer.uint32(56).bool(message.isRoleMissing);
+    }
+    if (message.isScraped !== undefined) {
+      writer.uint32(64).bool(message.isScraped);
     }
     return writer;
   },
@@ -259,6 +265,14 @@ export const GetSettingsResponse: MessageFns<GetSettingsResponse> = {
             }
 
             message.isRoleMissing = reader.bool();
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.isScraped = reader.bool();
             continue;
           }
         }

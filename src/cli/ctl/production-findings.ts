@@ -1,0 +1,174 @@
+/** Finds what a cluster lacks of `docs/operating/production.md`, for `braid ctl check production`. */
+import { shellWord } from '../../base/shell-word.ts';
+import { formatAge, formatNumberOf } from '../../base/units.ts';
+import type { AuditEntry, PlacementMember, Problem, StoreInfo } from '../../client/admin/admin-wire.ts';
+import type { ArchiveStatus } from '../../meta/archive.ts';
+import { type ConfigFinding, type Told, unanswered } from './check-findings.ts';
+import type { User } from './user-changes.ts';
+
+/** Three members, replicas and zones keep a majority after the loss of one. */
+const COPIES_MIN = 3;
+/** A rehearsal is due every three months. */
+const REHEARSAL_AGE_MAX_MS: number = 100 * 24 * 3_600_000;
+const SUBJECTS_SHOWN = 6;
+
+export interface ProductionFinding extends Omit<ConfigFinding, 'code'> {
+  readonly code: string;
+}
+
+export interface ProductionFacts {
+  readonly hasTls: boolean;
+  readonly members: readonly Pick<PlacementMember, 'isVoter' | 'clientUrls'>[];
+  readonly stores: readonly Pick<StoreInfo, 'id' | 'state' | 'labels'>[];
+  readonly maxReplicas: number;
+  readonly problems: readonly Pick<Problem, 'code' | 'message' | 'hint'>[];
+  readonly told: readonly Told[];
+  readonly users: readonly Pick<User, 'read' | 'write' | 'fingerprints' | 'acceptByName'>[];
+  readonly archives: readonly Pick<ArchiveStatus, 'location' | 'newestPointUnixMs'>[];
+  /** The entries of the audit log that record a restore, oldest first. */
+  readonly restores: readonly Pick<AuditEntry, 'unixMs' | 'message'>[];
+  readonly nowMs: number;
+}
+
+export const productionFindings = (facts: ProductionFacts): readonly ProductionFinding[] => [
+  ...unanswered(facts.told),
+  ...redundancy(facts),
+  ...security(facts),
+  ...archiving(facts),
+  ...monitoring(facts),
+  ...rehearsal(facts),
+];
+
+function ofCluster(isLacking: boolean, code: string, message: string, hint: string): ProductionFinding[] {
+  return isLacking ? [{ code, subject: 'cluster', setting: undefined, message, hint }] : [];
+}
+
+/** Returns one finding for all the processes, so that a large cluster does not repeat it. */
+function ofProcesses(
+  processes: readonly Pick<Told, 'subject'>[],
+  finding: Omit<ProductionFinding, 'subject'>,
+): ProductionFinding[] {
+  const shown = processes.slice(0, SUBJECTS_SHOWN).map(({ subject }) => subject);
+  const more = processes.length > shown.length ? ` and ${processes.length - shown.length} more` : '';
+  return processes.length === 0 ? [] : [{ ...finding, subject: shown.join(', ') + more }];
+}
+
+const valueOf = ({ settings }: Told, name: string): unknown => settings?.settings.get(name)?.value;
+
+function redundancy({ members, stores, maxReplicas }: ProductionFacts): ProductionFinding[] {
+  const voters = members.filter(({ isVoter }) => isVoter);
+  const pd = voters.flatMap(({ clientUrls }) => clientUrls.slice(0, 1)).join(',');
+  const staying = stores.filter(({ state }) => state !== 'removed' && state !== 'removing');
+  const unlabeled = staying.filter(({ labels }) => labels['zone'] === undefined);
+  const zones = new Set(staying.flatMap(({ labels }) => labels['zone'] ?? []));
+  return [
+    ...ofCluster(
+      voters.length < COPIES_MIN,
+      'TooFewMembers',
+      `PD has ${formatNumberOf(voters.length, 'voting member')}, and needs three to survive the loss of one`,
+      `on a machine in another zone: braid pd --name NAME --addr HOST:2379 --data-dir DIR --join ${pd}`,
+    ),
+    ...ofCluster(
+      maxReplicas < COPIES_MIN,
+      'TooFewReplicas',
+      `regions have ${formatNumberOf(maxReplicas, 'replica')}, and need three to survive the loss of one`,
+      `echo '{kind: Config, metadata: {name: placement}, spec: {max-replicas: 3}}' | braid ctl apply -f -`,
+    ),
+    ...ofProcesses(
+      unlabeled.map(({ id }) => ({ subject: `store ${id}` })),
+      {
+        code: 'LabelMissing',
+        setting: 'server.labels',
+        message: 'the zone is unknown',
+        hint: `braid ctl store label ${unlabeled.length === 1 ? unlabeled[0]?.id : 'ID'} zone=ZONE`,
+      },
+    ),
+    ...ofCluster(
+      zones.size + unlabeled.length < COPIES_MIN,
+      'TooFewZones',
+      'the stores are in fewer than three zones, so the loss of one can stop the cluster',
+      `in another zone: braid server --pd ${pd} --addr HOST:20160 --data-dir DIR --labels zone=ZONE`,
+    ),
+  ];
+}
+
+function security({ hasTls, told, users }: ProductionFacts): ProductionFinding[] {
+  // The empty prefix gives a right to all keys.
+  const hasLimitedUser = users.some(
+    ({ read, write, fingerprints, acceptByName }) =>
+      (fingerprints.length > 0 || acceptByName) && ![...read, ...write].includes(''),
+  );
+  return [
+    ...ofCluster(
+      !hasTls,
+      'NoTls',
+      'connections are neither encrypted nor authenticated',
+      'braid cert create NAME --host HOST for each machine; then stop all processes, and start them with --tls-ca, --tls-cert and --tls-key',
+    ),
+    ...ofProcesses(
+      told.filter((one) => one.settings !== undefined && valueOf(one, 'tls.require-role') !== true),
+      {
+        code: 'RoleNotRequired',
+        setting: 'tls.require-role',
+        message: 'a caller without a role has full access',
+        hint: 'restart each with --set tls.require-role=true',
+      },
+    ),
+    ...ofProcesses(
+      told.filter(
+        (one) => Boolean(valueOf(one, 'server.status-addr')) && valueOf(one, 'server.status-probes-only') !== true,
+      ),
+      {
+        code: 'StatusPagesOpen',
+        setting: 'server.status-probes-only',
+        message: 'the status pages show settings and region boundaries without authentication',
+        hint: 'restart each with --set server.status-probes-only=true',
+      },
+    ),
+    ...ofCluster(
+      !hasLimitedUser,
+      'NoUser',
+      'no application has a user that is limited to its keys',
+      'braid ctl user add NAME --write PREFIX',
+    ),
+  ];
+}
+
+function archiving({ archives, problems }: ProductionFacts): ProductionFinding[] {
+  const reported = problems.filter(({ code }) => code === 'ArchiveStale' || code === 'ArchiveHole');
+  return [
+    ...reported.flatMap(({ code, message, hint }) => ofCluster(true, code, message, hint)),
+    ...ofCluster(
+      reported.length === 0 && archives.every(({ newestPointUnixMs }) => newestPointUnixMs === undefined),
+      'NoArchive',
+      'no archive has a restore point',
+      archives.length === 0
+        ? 'braid archive run ARCHIVE --keep 7d'
+        : 'keep "braid archive run" running until its first base is complete',
+    ),
+  ];
+}
+
+const monitoring = ({ told }: ProductionFacts): ProductionFinding[] =>
+  ofProcesses(
+    told.filter(({ settings }) => settings?.isScraped === false),
+    {
+      code: 'NotMonitored',
+      setting: undefined,
+      message: 'nothing has read /metrics in the last five minutes, so no alert can fire',
+      hint: 'list the status addresses in observability/prometheus.yml, and run: prometheus --config.file=observability/prometheus.yml',
+    },
+  );
+
+function rehearsal({ restores, archives, nowMs }: ProductionFacts): ProductionFinding[] {
+  const last = restores.findLast(({ message }) => message.includes(' of the archive of cluster '));
+  const location = archives.find((archive) => archive.location !== undefined)?.location;
+  return ofCluster(
+    last === undefined || nowMs - last.unixMs > REHEARSAL_AGE_MAX_MS,
+    'RestoreNotRehearsed',
+    last === undefined
+      ? 'the audit log records no restore of an archive'
+      : `the last restore of an archive was ${formatAge(nowMs - last.unixMs)} ago`,
+    `braid restore ${shellWord(location ?? 'ARCHIVE')} --to latest --prefix PREFIX --to-prefix rehearsal/`,
+  );
+}

@@ -104,6 +104,46 @@ test('a shop returns exactly after its prefix was deleted', { timeout: 180_000 }
   expect(await db.admin().streams.list()).toEqual([]);
 });
 
+test('a range deletion is undone without the loss of other writes, across a new base', {
+  timeout: 180_000,
+}, async () => {
+  const path = directory.join('undelete');
+  const put = (...keys: string[]): Promise<unknown> => Promise.all(keys.map((key) => db.put(`u/${key}`, key)));
+  await put('in-base', 'old/1', 'unwanted');
+  const first = startArchiver(cluster, path, ['--prefix', 'u']);
+  await nextPoint(db, path, 'u');
+  await db.deleteRange(prefix('u/old/'));
+  const since = await nextPoint(db, path, 'u');
+  // Without an archiver, no restore point lies between these writes and the deletion.
+  await first.kill('SIGTERM');
+  await put('last', 'rewritten');
+  await db.delete('u/unwanted');
+  await db.deleteRange(prefix('u/'));
+  await db.put('u/rewritten', 'newer');
+  startArchiver(cluster, path, ['--prefix', 'u', '--base-every', '1s']);
+  await nextPoint(db, path, 'u');
+  const { length } = (await archiveStatus(path)).bases;
+  await waitFor(
+    'a later base',
+    () => db.put('u', 'x').then(async () => (await archiveStatus(path)).bases.length > length),
+    60_000,
+  );
+  const latest = await nextPoint(db, path, 'u');
+
+  await json('restore', path, '--to', 'latest', '--undelete-since', since, '--prefix', 'u/');
+  expect(await content('u/')).toEqual(['in-base=in-base', 'last=last', 'rewritten=newer']);
+  for (const [flags, message] of [
+    [['--to', since, '--undelete-since', latest], 'is after the restore point'],
+    [['--undelete-since', since], 'needs an archive and --to'],
+  ] as const) {
+    expect(await run('restore', path, ...flags)).toMatchObject({
+      code: 1,
+      stderr: expect.stringContaining(message) as string,
+    });
+  }
+  await run('archive', 'stop', path);
+});
+
 test('a new cluster gets the keys and documents, but cannot continue the archive', { timeout: 180_000 }, async () => {
   const path = directory.join('whole');
   await db.put('expiring', 'x', { ttlMs: 3_600_000 });
@@ -140,6 +180,7 @@ test('wrong times, holes and corrupt objects are named', { timeout: 180_000 }, a
   const before = await content('');
   for (const [flags, message] of [
     [['--to', new Date(hole.fromMs + 1).toISOString()], 'is in a hole of the archive'],
+    [['--to', 'latest', '--undelete-since', new Date(hole.fromMs).toISOString()], 'has a hole after'],
     [['--to', '1d'], 'is before the oldest restore point'],
     [['--to', '2999-01-01T00:00+01:00'], 'is after the newest restore point'],
     [['--to', '2030-01-31T12:00:00'], 'It is ambiguous'],

@@ -116,6 +116,7 @@ export const CALLS: Readonly<Record<string, Call>> = {
       .toArray();
     return scanned(keys.slice(Number('resume' in resume)), rows, options.limit);
   }),
+  page: plainRead('page', (user, db) => READS.page(user, db)),
   count: plainRead('count', async (user, db) => {
     const { keys, range } = user.span();
     const counted = (await db.count(range)).keys;

@@ -63,6 +63,19 @@ export const READS = {
     const { keys, range, options } = drawScan(user);
     return scanned(keys, await source.scan(range, options).toArray(), options.limit);
   },
+  /** Reads the first page, and the second if there is one. */
+  async page(user: User, source: Pick<Source, 'page'>): Promise<Read[]> {
+    const { keys: ascending, range } = user.span();
+    const options = { limit: 1 + user.rng.below(2), ...user.option('reverse', true) };
+    const keys = options.reverse === true ? ascending.toReversed() : ascending;
+    const first = await source.page(range, options);
+    if (first.cursor === undefined) {
+      return scanned(keys, first.entries);
+    }
+    const second = await source.page(range, { ...options, cursor: first.cursor });
+    const entries = [...first.entries, ...second.entries];
+    return scanned(keys, entries, second.cursor === undefined ? Infinity : 2 * options.limit);
+  },
 };
 
 export const anyRead = (user: User, source: Source): Promise<Read[]> =>

@@ -138,3 +138,6 @@ export const isHealthy = (info: RegionInfo): boolean =>
 export function leaderPeer(info: RegionInfo): Peer | undefined {
   return info.leader === undefined ? undefined : findPeer(info.region, info.leader.id);
 }
+
+/** Returns the bytes that are read and written per second. */
+export const trafficOf = (info: RegionInfo): number => info.bytesReadPerSecond + info.bytesWrittenPerSecond;

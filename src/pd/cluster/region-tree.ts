@@ -17,7 +17,7 @@ import {
   rangesOverlap,
 } from '../../base/key-range.ts';
 import type { Region } from '../../meta/region.ts';
-import type { RegionInfo } from './region-info.ts';
+import { type RegionInfo, trafficOf } from './region-info.ts';
 
 /** Why a report was not accepted. */
 export type StaleReason = 'overlap-version' | 'own-version' | 'own-conf-ver' | 'own-term';
@@ -46,6 +46,7 @@ interface MutableSets {
   readonly learners: Set<RegionId>;
   readonly pending: Set<RegionId>;
   sizeBytes: number;
+  traffic: number;
 }
 
 const NO_SETS: StoreRegionSets = {
@@ -165,6 +166,11 @@ export class RegionTree {
     return this.#byStore.get(store)?.sizeBytes ?? 0;
   }
 
+  /** Returns the bytes per second of all regions that a store leads. */
+  ledTraffic(store: StoreId): number {
+    return this.#byStore.get(store)?.traffic ?? 0;
+  }
+
   /**
    * Accepts a report unless it is older than anything it would displace. Accepting removes every other region that
    * overlaps: this is how the source of a merge, and the parent's old range after a split, leave the map.
@@ -225,6 +231,7 @@ export class RegionTree {
     assert(!this.#byStart.has(region.range.start), 'two regions start at one key', { region: region.id });
     this.#byStart.set(region.range.start, info);
     this.#byId.set(region.id, info);
+    this.#addTraffic(info, 1);
     if (info.reportedAtMs !== undefined) {
       this.#reportedCount++;
     }
@@ -251,6 +258,7 @@ export class RegionTree {
     });
     this.#byStart.delete(region.range.start);
     this.#byId.delete(region.id);
+    this.#addTraffic(info, -1);
     if (info.reportedAtMs !== undefined) {
       this.#reportedCount--;
     }
@@ -272,6 +280,8 @@ export class RegionTree {
     this.#byStart.set(region.range.start, info);
     this.#byId.set(region.id, info);
     this.#reportedCount += Number(info.reportedAtMs !== undefined) - Number(previous.reportedAtMs !== undefined);
+    this.#addTraffic(previous, -1);
+    this.#addTraffic(info, 1);
     const grownBytes = info.sizeBytes - previous.sizeBytes;
     for (const peer of region.peers) {
       const sets = this.#setsOf(peer.storeId);
@@ -294,10 +304,24 @@ export class RegionTree {
     }
   }
 
+  /** The rates are rounded, so that the sum returns to exactly zero. */
+  #addTraffic(info: RegionInfo, sign: 1 | -1): void {
+    if (info.leader !== undefined) {
+      this.#setsOf(info.leader.storeId).traffic += sign * Math.round(trafficOf(info));
+    }
+  }
+
   #setsOf(store: StoreId): MutableSets {
     let sets = this.#byStore.get(store);
     if (sets === undefined) {
-      sets = { peers: new Set(), leaders: new Set(), learners: new Set(), pending: new Set(), sizeBytes: 0 };
+      sets = {
+        peers: new Set(),
+        leaders: new Set(),
+        learners: new Set(),
+        pending: new Set(),
+        sizeBytes: 0,
+        traffic: 0,
+      };
       this.#byStore.set(store, sets);
     }
     return sets;

@@ -4,7 +4,7 @@ import { escapeKey } from '../../base/bytes.ts';
 import { formatBytes, formatDurationMs, formatNumberOf } from '../../base/units.ts';
 import { maintenanceOf } from '../../meta/maintenance.ts';
 import type { Cluster } from '../cluster/cluster.ts';
-import { type RegionInfo, isHealthy, votersOf } from '../cluster/region-info.ts';
+import { type RegionInfo, isHealthy, trafficOf, votersOf } from '../cluster/region-info.ts';
 import { settingsOf } from '../cluster/store-info.ts';
 import { CHECKERS, type CheckerContext } from './checker/checkers.ts';
 import { firstRefusal, mergeChecks } from './checker/merge-checks.ts';
@@ -16,7 +16,6 @@ import { hasRole } from './placement/fit.ts';
 import { leftAsItIs, lockedByPeople } from './maintenance-rules.ts';
 import { type ParameterUnit, parametersOf } from './parameters.ts';
 import { formatConstraint, ruleName } from './placement/rule.ts';
-import { ledTraffic, trafficOf } from './scheduler/hot-region.ts';
 import { leaderScore, projectedLoads, regionScore } from './scheduler/load.ts';
 import { notAdded } from './scheduler-plan.ts';
 import { SWITCHES, type SwitchName, type Switches } from './switches.ts';
@@ -249,7 +248,7 @@ export function explainStore(context: ExplainContext, id: StoreId, blockers: rea
     finding('may-lead', leadersEvicted ? '' : 'leaders may move there', leads),
     fine(
       'limits',
-      `${limit === 0 ? 'no limit' : `${limit} large peers per minute`}, ${controller.canTakePeer(id, LARGE_BYTES) ? 'available now' : 'currently exhausted'}`,
+      `${limit === 0 ? 'no limit' : `${limit} large peers per minute`}, ${controller.isWithinLimit(id, 'add', LARGE_BYTES) ? 'available now' : 'currently exhausted'}`,
     ),
     fine(
       'leaders',
@@ -259,7 +258,7 @@ export function explainStore(context: ExplainContext, id: StoreId, blockers: rea
       'data',
       `${formatNumberOf(load?.regions ?? 0, 'replica')}, ${formatBytes(load?.sizeBytes ?? 0)}, weight ${round(load?.regionWeight ?? regionWeight)}, score ${load === undefined ? 0 : formatBytes(regionScore(load))}`,
     ),
-    fine('traffic', `${formatBytes(ledTraffic(cluster, id))} per second through its leaders`),
+    fine('traffic', `${formatBytes(cluster.tree.ledTraffic(id))} per second through its leaders`),
     ...blockers.map((refusal) => ({ name: 'keeps-it-from-being-removed', detail: '', refusal })),
   ];
 }
@@ -305,7 +304,7 @@ export function explainScheduler(context: ExplainContext, name: string): Finding
       `${formatNumberOf(load.regions, 'replica')}, ${formatBytes(load.sizeBytes)}, score ${formatBytes(regionScore(load))}`,
     'evict-leader': (load) =>
       `${settingsOf(cluster.store(load.storeId)).leadersEvicted ? 'leaders are evicted' : 'can hold leaders'}, ${formatNumberOf(load.leaders, 'leader')}`,
-    'hot-region': (load) => `${formatBytes(ledTraffic(cluster, load.storeId))} a second`,
+    'hot-region': (load) => `${formatBytes(cluster.tree.ledTraffic(load.storeId))} a second`,
     'grant-leader': (load) =>
       `${cluster.schedulers.record('grant-leader').stores.includes(load.storeId) ? 'receives all leaders that it can' : 'holds the remaining leaders'}, leader of ${load.leaders} of ${load.regions} regions`,
     'shuffle-leader': (load) => `leader of ${load.leaders} of ${load.regions} regions`,

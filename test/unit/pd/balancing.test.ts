@@ -75,6 +75,21 @@ test('stores hold data in proportion to their capacity', () => {
   expect(counts(world, 'peers')[3]).toBeLessThanOrEqual(30);
 });
 
+test('a store at its limit of moves does not hold up the others, and hardly any replica is copied twice', () => {
+  const world = new World({ warmupMaxMs: 0 }, [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12]);
+  for (let id = 1; id <= 60; id++) {
+    const [start, end] = [id === 1 ? '' : bound(id - 1), id === 60 ? '' : bound(id)];
+    world.region({ id, start, end, on: id % 2 === 0 ? ['1', '2', '3'] : ['1', '4', '5'], sizeBytes: 50 * MIB });
+  }
+  // The fullest store alone can give up only one replica a second.
+  run(world, 12);
+  expect(copies(world)).toBeGreaterThanOrEqual(36);
+  run(world, 120);
+  expect(counts(world, 'peers').filter((count) => Math.abs(count - 15) > 2)).toEqual([]);
+  const received = counts(world, 'peers').slice(5);
+  expect(copies(world)).toBeLessThanOrEqual(1.02 * received.reduce((sum, count) => sum + count));
+});
+
 test('balancing does not fill a store until it is low on space', () => {
   const world = filled(20);
   world.addStore(4);

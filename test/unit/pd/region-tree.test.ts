@@ -163,6 +163,18 @@ describe('staleness', () => {
 });
 
 describe('sets per store', () => {
+  test('the traffic of a region counts for the store of its present leader', () => {
+    const first = { ...info({ id: 1, start: '', end: 'm', on: ['1', '2'] }), bytesReadPerSecond: 10.3 };
+    const tree = treeOf();
+    const traffic = () => [1, 2].map((store) => tree.ledTraffic(storeId(store)));
+    tree.offer(first);
+    expect(traffic()).toEqual([10, 0]);
+    tree.offer({ ...first, leader: first.region.peers[1], bytesWrittenPerSecond: 5.4 });
+    expect(traffic()).toEqual([0, 16]);
+    tree.remove(regionId(1));
+    expect(traffic()).toEqual([0, 0]);
+  });
+
   test('they follow every change of peers, leader, pending peers and size', () => {
     const tree = treeOf({ id: 1, start: '', end: 'm', on: ['1', '2', '3L'] });
     const sets = (store: number) => tree.ofStore(storeId(store));

@@ -150,7 +150,7 @@ const replicaChecker: Checker = {
 const tokens =
   (info: RegionInfo, { merge }: CheckerContext) =>
   (store: StoreId): boolean =>
-    merge.controller.canTakePeer(store, info.sizeBytes);
+    merge.controller.isWithinLimit(store, 'add', info.sizeBytes);
 
 /** Whether the peer's store is gone: down for long, being emptied, removed or unknown. One that rests comes back. */
 function isLost(info: RegionInfo, peer: Peer, { cluster, nowMs }: CheckerContext): boolean {

@@ -7,12 +7,11 @@ import { areSiblings, isInJointState } from '../../../meta/region.ts';
 import { compareBytes, escapeKey } from '../../../base/bytes.ts';
 import { formatBytes } from '../../../base/units.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
-import type { RegionInfo } from '../../cluster/region-info.ts';
+import { type RegionInfo, trafficOf } from '../../cluster/region-info.ts';
 import { checkUsable } from '../filter/store-filter.ts';
 import type { OperatorController } from '../operator/controller.ts';
 import { isAligned } from '../operator/merge-pair.ts';
 import { ruleName } from '../placement/rule.ts';
-import { trafficOf } from '../scheduler/hot-region.ts';
 import { leftAsItIs, refusedMerge } from '../maintenance-rules.ts';
 import { type Refusal, refuse, regionNotFound } from '../verdict.ts';
 

@@ -21,7 +21,7 @@ import { Operator, type OperatorKind, type OperatorPlan, PRIORITY_ORDER, type Ti
 import type { EndReason, EndStatus } from './status.ts';
 import { quorumRisk } from './quorum-guard.ts';
 import { type Step, type StepView, checkStep, commandOf, isQuick } from './step.ts';
-import { type LimitUse, StoreLimits, limitUses, peerUse } from './store-limit.ts';
+import { type LimitDirection, type LimitUse, StoreLimits, limitUses, peerUse } from './store-limit.ts';
 import { type OperatorGroup, WaitingQueue } from './waiting-queue.ts';
 
 /** A command for the leader of a region, addressed to the store it is on. */
@@ -397,9 +397,9 @@ export class OperatorController {
         );
   }
 
-  /** Whether the limits of a store let it take another replica of this size now. */
-  canTakePeer(storeId: StoreId, sizeBytes: number): boolean {
-    return this.#limits.lacking([peerUse(storeId, 'add', sizeBytes)], this.#clock.monoMs()) === undefined;
+  /** Whether the limits of a store let it add or remove another replica of this size now. */
+  isWithinLimit(storeId: StoreId, direction: LimitDirection, sizeBytes: number): boolean {
+    return this.#limits.lacking([peerUse(storeId, direction, sizeBytes)], this.#clock.monoMs()) === undefined;
   }
 
   /** Nothing is spared by leaving a store slowly that is lost or being emptied: the stores that take its replicas set the pace. */

@@ -6,6 +6,7 @@ import { type RegionInfo, isHealthy, peerOn } from '../../cluster/region-info.ts
 import { type StoreInfo, isPaused, isolationScore, spareBytes } from '../../cluster/store-info.ts';
 import { scoreOf, stayingStores } from '../checker/placement-choice.ts';
 import { checkHealthy, checkPeerTarget, checkRoom } from '../filter/store-filter.ts';
+import type { LimitDirection } from '../operator/store-limit.ts';
 import type { OperatorGroup } from '../operator/waiting-queue.ts';
 import type { SchedulerContext } from './balance-leader.ts';
 import { REPLICA_COST_BYTES, type StoreLoad, projectedLoads, regionScore } from './load.ts';
@@ -40,8 +41,9 @@ export function scheduleRegionBalance(context: SchedulerContext): OperatorGroup 
     }
   }
   const tolerance = averageSizeBytes(loads) * cluster.config.regionToleranceRatio;
-  for (const source of sources.reverse()) {
-    for (const target of targets) {
+  const readyTargets = withinLimit(context, targets, 'add');
+  for (const source of withinLimit(context, sources.reverse(), 'remove')) {
+    for (const target of readyTargets) {
       if (regionScore(source) - regionScore(target) <= tolerance) {
         break;
       }
@@ -52,6 +54,25 @@ export function scheduleRegionBalance(context: SchedulerContext): OperatorGroup 
     }
   }
   return undefined;
+}
+
+/**
+ * A store that has reached its limit of moves must not hold up the others. Only stores on its side of the average take its place,
+ * because any other would have to undo the move.
+ */
+function withinLimit(
+  { controller }: SchedulerContext,
+  loads: readonly StoreLoad[],
+  direction: LimitDirection,
+): readonly StoreLoad[] {
+  const sizeBytes = averageSizeBytes(loads) - REPLICA_COST_BYTES;
+  const ready = loads.filter(({ storeId }) => controller.isWithinLimit(storeId, direction, sizeBytes));
+  if (ready.length === loads.length) {
+    return loads;
+  }
+  const weights = loads.reduce((sum, load) => sum + load.regionWeight, 0);
+  const average = loads.reduce((sum, load) => sum + regionScore(load) * load.regionWeight, 0) / weights;
+  return ready.filter((load) => (direction === 'add' ? regionScore(load) < average : regionScore(load) > average));
 }
 
 function averageSizeBytes(loads: readonly StoreLoad[]): number {

@@ -3,24 +3,10 @@
  * carries least, if that makes the busiest store less busy. The simple form of tikv/pd's hot-region scheduler: leaders
  * only, one dimension (bytes read and written per second, as leaders report them).
  */
-import type { StoreId } from '../../../base/ids.ts';
-import type { Cluster } from '../../cluster/cluster.ts';
-import { type RegionInfo, isHealthy, isPending, peerOn } from '../../cluster/region-info.ts';
+import { type RegionInfo, isHealthy, isPending, peerOn, trafficOf } from '../../cluster/region-info.ts';
 import { checkOptionalLeaderTarget } from '../filter/store-filter.ts';
 import type { OperatorGroup } from '../operator/waiting-queue.ts';
 import type { SchedulerContext } from './balance-leader.ts';
-
-export const trafficOf = (info: RegionInfo): number => info.bytesReadPerSecond + info.bytesWrittenPerSecond;
-
-/** Bytes per second of everything a store leads. */
-export function ledTraffic(cluster: Cluster, store: StoreId): number {
-  let sum = 0;
-  for (const id of cluster.tree.ofStore(store).leaders) {
-    const info = cluster.tree.get(id);
-    sum += info === undefined ? 0 : trafficOf(info);
-  }
-  return sum;
-}
 
 /** At most one transfer. `isResting` answers for regions that were moved a short time ago. */
 export function scheduleHotRegion(
@@ -36,7 +22,7 @@ export function scheduleHotRegion(
   const loads = cluster
     .stores()
     .filter(({ record }) => cluster.isUsable(record.store.id, nowMs))
-    .map(({ record }) => ({ id: record.store.id, traffic: ledTraffic(cluster, record.store.id) }))
+    .map(({ record }) => ({ id: record.store.id, traffic: cluster.tree.ledTraffic(record.store.id) }))
     .sort((a, b) => b.traffic - a.traffic || a.id - b.id);
   // The busiest store may have nothing that can move, so the others are examined too.
   const hot = loads

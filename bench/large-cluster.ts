@@ -9,6 +9,7 @@ import { formatBytes, GIB, MIB } from '../src/base/units.ts';
 import { count } from '../src/cli/common-options.ts';
 import { createRng } from '../src/env/rng.ts';
 import type { RegionHeartbeatReply } from '../src/meta/heartbeat.ts';
+import { DEFAULT_PLACEMENT_CONFIG } from '../src/pd/defaults.ts';
 import { type TrueRegion, World } from '../test/unit/pd/world.ts';
 import { note, print } from './report.ts';
 
@@ -16,6 +17,7 @@ interface Flags {
   readonly regions: number;
   readonly stores: number;
   readonly minutes: number;
+  readonly limits: number;
 }
 
 const ZONES = 5;
@@ -28,26 +30,40 @@ const CHECK_MS = 10_000;
 const MINUTE_MS = 60_000;
 
 class LargeCluster {
-  readonly world = new World({}, []);
+  readonly world: World;
   readonly alive = new Set<number>();
   copiedBytes = 0;
+  copiedForMergesBytes = 0;
   readonly #capacityBytes: number;
   /** What the stores will have done, by the virtual time. */
   readonly #due = new Map<number, (() => void)[]>();
 
-  constructor({ stores, regions }: Flags) {
+  constructor({ stores, regions, limits }: Flags) {
+    const { replicaScheduleLimit, mergeScheduleLimit } = DEFAULT_PLACEMENT_CONFIG;
+    this.world = new World(
+      { replicaScheduleLimit: limits * replicaScheduleLimit, mergeScheduleLimit: limits * mergeScheduleLimit },
+      [],
+    );
+    const { schedulers } = this.world.placement.cluster;
+    const batch = limits * schedulers.value('balance-region', 'batch');
+    schedulers.load([{ ...schedulers.record('balance-region'), parameters: [['batch', batch]] }]);
     this.#capacityBytes = Math.max(100 * GIB, (4 * 3 * regions * REGION_BYTES) / stores);
     for (let id = 1; id <= stores; id++) {
       this.addStore(id, id % ZONES);
     }
     const rng = createRng(7);
     const keyOf = (i: number): string => (i % regions === 0 ? '' : `k${String(i).padStart(8, '0')}`);
+    // The stores start out evenly filled, so that all copies are caused by the event.
+    const decks = Array.from({ length: ZONES }, (): number[] => []);
     for (let i = 0; i < regions; i++) {
-      const on: number[] = [];
-      while (on.length < 3) {
-        const id = 1 + rng.below(stores);
-        on.push(...(on.some((other) => other % ZONES === id % ZONES) ? [] : [id]));
-      }
+      const on = [0, 1, 2].map((n) => {
+        const zone = (i + n * (1 + (Math.floor(i / ZONES) % (ZONES - 1)))) % ZONES;
+        const deck = decks[zone] as number[];
+        if (deck.length === 0) {
+          deck.push(...[...this.alive].filter((id) => id % ZONES === zone));
+        }
+        return deck.splice(rng.below(deck.length), 1)[0] as number;
+      });
       const spec = { start: keyOf(i), end: keyOf(i + 1), on: on.map(String), sizeBytes: REGION_BYTES, keys: 60_000 };
       // The ids of new peers must differ from these, which are derived from that of the region.
       this.world.region({ id: 10 * (i + 10_000_000), ...spec });
@@ -152,6 +168,7 @@ class LargeCluster {
     for (const { storeId } of truth.region.peers.filter((peer) => before.every(({ id }) => id !== peer.id))) {
       truth.pending.add(storeId);
       this.copiedBytes += truth.sizeBytes;
+      this.copiedForMergesBytes += world.placement.controller.runningOn(regionId)?.isMergeSource ? truth.sizeBytes : 0;
       this.#after(truth.sizeBytes / COPY_BYTES_PER_MS, () => {
         truth.pending.delete(storeId);
         this.#report(regionId);
@@ -209,13 +226,15 @@ function addStores(cluster: LargeCluster, { stores, regions, minutes }: Flags): 
 function emptyRegions(cluster: LargeCluster, { regions, minutes }: Flags): string {
   const { world } = cluster;
   world.placement.switches.set('merge-checker', true);
-  const emptied = [...world.regions.values()].filter((_, i) => i % 10 !== 0);
+  const rng = createRng(8);
+  const emptied = [...world.regions.values()].filter(() => rng.chance(0.9));
   for (const truth of emptied) {
     [truth.sizeBytes, truth.keys] = [1, 0];
     world.report(truth.region.id);
   }
   const text = cluster.run(minutes, () => world.regions.size - (regions - emptied.length));
-  return `Merging ${emptied.length} empty regions: ${text}, ${formatBytes(cluster.copiedBytes)} copied.`;
+  const [all, own] = [cluster.copiedBytes, cluster.copiedForMergesBytes];
+  return `Merging ${emptied.length} empty regions: ${text}, ${formatBytes(own)} copied for merges and ${formatBytes(all - own)} for balance.`;
 }
 
 function measureReports({ world }: LargeCluster): string {
@@ -235,6 +254,11 @@ export function define(command: Command): void {
     .addOption(new Option('--regions <count>', 'of 64 MiB').default(500_000).argParser(count(100, 1_000_000)))
     .addOption(new Option('--stores <count>', 'in five zones').default(200).argParser(count(10, 1000)))
     .addOption(new Option('--minutes <count>', 'of virtual time for each event').default(5).argParser(count(1, 1e6)))
+    .addOption(
+      new Option('--limits <factor>', 'multiplies the limits of repairs, moves and merges')
+        .default(1)
+        .argParser(count(1, 16)),
+    )
     .action((parts: readonly Part[], flags: Flags) => {
       for (const part of parts.length > 0 ? parts : (Object.keys(PARTS) as Part[])) {
         print(PARTS[part](new LargeCluster(flags), flags));

@@ -16,6 +16,7 @@ export interface BraidCluster extends AsyncDisposable {
   readonly pd: string;
   /** The placement service, then the stores. */
   readonly children: readonly BenchChild[];
+  addressOf(storeName: string): string;
   /** Ends a store, and returns the seconds that its successor, the last of the children, takes to become ready. */
   restart(store: BenchChild, signal?: NodeJS.Signals, whileDown?: () => Promise<void>): Promise<number>;
   /** Starts another store with an empty directory. */
@@ -95,13 +96,14 @@ export async function startBraid(options: BraidClusterOptions): Promise<BraidClu
       ]);
     const names = Array.from({ length: stores }, (_, i) => `store-${i + 1}`);
     const addresses = await Promise.all(names.map((name) => startStore(name, '127.0.0.1:0')));
+    const addressOf = (name: string): string => addresses[names.indexOf(name)] as string;
     const restart: BraidCluster['restart'] = async (store, signal = 'SIGKILL', whileDown?) => {
       store.process.kill(signal);
       await store.exited;
       await whileDown?.();
       const startMs = performance.now();
       children.splice(children.indexOf(store), 1);
-      await startStore(store.name, addresses[names.indexOf(store.name)] as string);
+      await startStore(store.name, addressOf(store.name));
       return (performance.now() - startMs) / 1000;
     };
     const addStore = async (): Promise<void> => {
@@ -122,7 +124,7 @@ export async function startBraid(options: BraidClusterOptions): Promise<BraidClu
       );
       return isFull && regions.length > 0 ? true : undefined;
     });
-    return { pd, children, restart, addStore, stop, [Symbol.asyncDispose]: stop };
+    return { pd, children, addressOf, restart, addStore, stop, [Symbol.asyncDispose]: stop };
   } catch (error) {
     await stop();
     throw error;

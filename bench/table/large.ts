@@ -1,11 +1,15 @@
-/** Ten times the data against the main data set: throughput, memory and the time of a restart. */
+/** Ten times the data against the main data set: throughput, memory, and the time of a restart and of replacing a store. */
+import { renameSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
 import { formatBytes } from '../../src/base/units.ts';
+import type { StoreInfo } from '../../src/client/admin/admin-wire.ts';
+import type { BenchChild } from '../child-process.ts';
 import { findPeers } from '../contenders.ts';
 import { note } from '../report.ts';
 import { anonymousBytes } from '../usage.ts';
 import { type Cluster, mainSet, regionCount, storesOf } from './braid.ts';
 import { measure, ratioRow, textOf } from './compare.ts';
-import { type Context, dataSet, untilQuiet } from './context.ts';
+import { type Context, dataSet, secondsOf, untilQuiet } from './context.ts';
 import type { Row } from './rows.ts';
 import { openStored, peerSet, prepare, type StoredSet } from './stored.ts';
 
@@ -32,17 +36,32 @@ export async function* largePart(context: Context): AsyncIterable<Row> {
   }
   yield* memoryRows(large.target, small.target);
 
-  const seconds: number[] = [];
-  for (const store of storesOf(large.target)) {
-    seconds.push(await large.target.cluster.restart(store));
+  for (const { target, data } of [small, large]) {
+    const keys = `${data.settings.keys} keys`;
+    const seconds: number[] = [];
+    for (const store of storesOf(target)) {
+      seconds.push(await target.cluster.restart(store));
+    }
+    const detail = `${await regionCount(target)} regions`;
+    yield { text: `restart after SIGKILL, ${keys}`, values: seconds, unit: 's', goal: { atMost: 10 }, detail };
+    yield { text: `replacing a store, ${keys}`, values: [await replaceStore(context, target)], unit: 's', detail };
   }
-  yield {
-    text: 'restart of each store with the large data set',
-    values: seconds,
-    unit: 's',
-    goal: { atMost: 10 },
-    detail: `from SIGKILL until ready, ${large.data.settings.keys} keys in ${await regionCount(large.target)} regions`,
-  };
+}
+
+/** Drains a store onto a new one, and returns the seconds. It then stops the cluster, and leaves its directory ready for the next run. */
+async function replaceStore({ signal }: Context, target: Cluster): Promise<number> {
+  const { admin, cluster, directory } = target;
+  const { name } = storesOf(target)[0] as BenchChild;
+  const old = (await admin.stores()).find(({ address }) => address === cluster.addressOf(name)) as StoreInfo;
+  const seconds = await secondsOf(async () => {
+    await cluster.addStore();
+    await admin.wait.storeRemoved(await admin.setStoreState(old.id, 'removing'), { signal });
+  });
+  const added = storesOf(target).at(-1) as BenchChild;
+  await target.close();
+  rmSync(join(directory, name), { recursive: true });
+  renameSync(join(directory, added.name), join(directory, name));
+  return seconds;
 }
 
 /** The large data set is loaded in key order, because bare LevelDB would need hours for a random one. */

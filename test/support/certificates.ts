@@ -119,6 +119,7 @@ export interface Authority {
     readonly hosts?: readonly string[];
     readonly fromDays?: number;
     readonly toDays?: number;
+    readonly isClientOnly?: boolean;
   }): Issued;
   /** Writes the authority's certificate and an issued pair into a directory. */
   write(directory: string, issued: Issued, prefix?: string): CertificateFiles;
@@ -154,7 +155,11 @@ export function createAuthority(name = 'test authority'): Authority {
           notAfterMs: Date.now() + (options.toDays ?? 5) * DAY_MS,
           extensions: [
             extension(OID_KEY_USAGE, true, bits(Buffer.from([0x80]), 7)),
-            extension(OID_EXTENDED_KEY_USAGE, false, sequence(oid(OID_SERVER_AUTH), oid(OID_CLIENT_AUTH))),
+            extension(
+              OID_EXTENDED_KEY_USAGE,
+              false,
+              sequence(...(options.isClientOnly ? [] : [oid(OID_SERVER_AUTH)]), oid(OID_CLIENT_AUTH)),
+            ),
             extension(OID_SUBJECT_ALT_NAME, false, subjectNames(options.hosts ?? ['127.0.0.1', 'localhost'])),
           ],
         },

@@ -156,7 +156,7 @@ const monitoring = ({ told }: ProductionFacts): ProductionFinding[] =>
       code: 'NotMonitored',
       setting: undefined,
       message: 'nothing has read /metrics in the last five minutes, so no alert can fire',
-      hint: 'list the status addresses in observability/prometheus.yml, and run: prometheus --config.file=observability/prometheus.yml',
+      hint: 'list the status addresses in prometheus.yml, as docs/operating/production.md shows, and run: prometheus --config.file=prometheus.yml',
     },
   );
 
@@ -169,6 +169,6 @@ function rehearsal({ restores, archives, nowMs }: ProductionFacts): ProductionFi
     last === undefined
       ? 'the audit log records no restore of an archive'
       : `the last restore of an archive was ${formatAge(nowMs - last.unixMs)} ago`,
-    `braid restore ${shellWord(location ?? 'ARCHIVE')} --to latest --prefix PREFIX --to-prefix rehearsal/`,
+    `braid restore ${shellWord(location ?? 'ARCHIVE')} --to latest --prefix PREFIX --to-prefix '\\["rehearsal"]'`,
   );
 }

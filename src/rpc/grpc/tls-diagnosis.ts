@@ -64,6 +64,13 @@ function aboutServer(address: string, code: string, socket: TLSSocket): TlsFailu
       'connect with a name that the certificate lists, or issue a certificate for this name or address',
     );
   }
+  if (code === 'INVALID_PURPOSE') {
+    return new TlsFailure(
+      'unknown-authority',
+      `${address} has a client's certificate, which a server cannot use: ${(certificate?.subject ?? 'unknown').replaceAll('\n', ', ')}`,
+      'give the server one from "braid cert create NAME --host HOST"; BRAID_TLS_CERT in its environment overrides its configuration file',
+    );
+  }
   if (UNKNOWN_AUTHORITY.has(code)) {
     return new TlsFailure(
       'unknown-authority',
@@ -91,7 +98,7 @@ const REFUSED_BECAUSE: Readonly<Record<Exclude<RefusalWord, 'certificate-require
 const NEW_CERTIFICATE = 'ask the administrator for a new certificate; "braid ctl user list" shows the users';
 const REMEDIES: Readonly<Partial<Record<RefusalWord, string>>> = {
   revoked: NEW_CERTIFICATE,
-  'unknown-user': NEW_CERTIFICATE,
+  'unknown-user': `if the cluster is being restored, wait for that; otherwise ${NEW_CERTIFICATE}`,
   'role-required': 'issue a certificate with OU=braid-role:user, read, write or admin in its subject',
 };
 

@@ -264,6 +264,12 @@ describe('GrpcNet with TLS', () => {
     expect(elsewhere.message).toContain('store-1.example');
   });
 
+  test("a server with a client's certificate is named as that", async () => {
+    const address = await serve(sourcesOf(ours, ours.issue({ name: 'ada', isClientOnly: true })));
+    const failure = await tlsFailureOf(netOf(sourcesOf(ours, good)), address);
+    expect(failure.message).toBe(`${address} has a client's certificate, which a server cannot use: CN=ada`);
+  });
+
   test('one side that speaks TLS and one that does not find out', async () => {
     const secret = await serve(sourcesOf(ours, good));
     const open = await serve(undefined);

@@ -254,7 +254,7 @@ export const FLOODS: {
   // A new TTL makes the store write the whole value again.
   BraidAdjust: { ...POINT, ...CHANGES, request: (data, n) => ({ key: pick(data, n), ttlMs: LOCK_TTL_MS }) },
   BraidDeleteRange: { ...CHANGES, request: (data) => ({ ...bounds(data), keysMax: ALL }) },
-  BraidWriteOutcome: { ...POINT, request: (data, n) => ({ key: pick(data, n), writeId: n + 1 }) },
+  BraidWriteOutcome: { ...POINT, request: (data, n) => ({ key: pick(data, n), writeId: n + 1, sentVersion: 1 }) },
   BraidCount: { request: (data) => ({ ...bounds(data), ts: String(data.snapshotTs) }) },
   // The requests fill the queues of a few locks, and each change writes the whole queue.
   BraidLock: {

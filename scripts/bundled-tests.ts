@@ -65,9 +65,11 @@ async function bundle(files: readonly string[], outdir: string): Promise<string[
   return paths;
 }
 
-/** A test that replaces or resolves modules needs Vitest's loader. */
+/** A test that replaces or resolves modules, or that finds source files in its own stack, needs Vitest's loader. */
 const canBundle = (path: string): boolean =>
-  !/\bvi\.(mock|doMock|resetModules)\b|import\.meta\.(?!url)/.test(readFileSync(resolve(ROOT, path), 'utf8'));
+  !/\bvi\.(mock|doMock|resetModules)\b|import\.meta\.(?!url)|new Error\(\)\s*\.stack/.test(
+    readFileSync(resolve(ROOT, path), 'utf8'),
+  );
 
 /** @param files the test files of the project, relative to the root */
 export function bundledTests(project: string, files: readonly string[]): Plugin {

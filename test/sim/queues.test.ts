@@ -2,7 +2,8 @@
  * While a fault lasts and calls keep arriving, no queue of a store, of PD or of the SDK grows with the number of calls. The test
  * finds the queues by watching every array, map and set, so a new one needs no entry here.
  */
-import { expect } from 'vitest';
+import { expect, test } from 'vitest';
+import { LoadWindow } from '../../src/pd/schedule/scheduler/load-window.ts';
 import { prefix } from '../../src/index.ts';
 import { firstInCi, longTest } from '../support/depth.ts';
 import { CalmCluster } from './calm-cluster.ts';
@@ -19,6 +20,7 @@ const SLOW_MS = 1_000;
 const BOUNDED: Readonly<Record<string, string>> = {
   'raft/memory-storage': "the truncation of PD's log",
   'client/core/outside-writes': 'NOTES_MAX',
+  'storage/state-index': 'CHANGES_KIB_MAX',
 };
 
 /** Returns the places in the product that made a collection too long, slowly, while the work ran. */
@@ -55,6 +57,16 @@ async function growingDuring(nowMs: () => number, work: () => Promise<void>): Pr
   await work().finally(() => undo.forEach((restore) => restore()));
   return Object.values(places);
 }
+
+test('a collection of the product that grows slowly is found', async () => {
+  const window = new LoadWindow();
+  let nowMs = 0;
+  const found = await growingDuring(
+    () => (nowMs += 2 * SLOW_MS),
+    async () => window.note(Array.from({ length: ROUNDS }, (_, storeId) => ({ storeId })) as never, 0),
+  );
+  expect(found).toEqual([expect.stringContaining('pd/schedule/scheduler/load-window')]);
+});
 
 const cut = ({ cluster }: CalmCluster, sender: string, receiver: string) =>
   cluster.network.blocks.add((from, to) => from.startsWith(sender) && to.startsWith(receiver));

@@ -57,8 +57,7 @@ export function eventsCommand(ctl: Command, app: App): void {
       flag('--after <sequence>', 'only events of the current PD leader with a greater sequence number').argParser(
         positive,
       ),
-      // The help shows only "ctl maintenance log" as the way to the audit log.
-      flag('--audit', 'only events that are in the audit log').hideHelp(),
+      flag('--audit', 'for older scripts; read the audit log with "braid ctl maintenance log"'),
       flag('--limit <count>', 'maximum number of past events; the latest are shown')
         .default(LIMIT_DEFAULT)
         .argParser(positive),

@@ -1,10 +1,11 @@
-/** Real processes: three stores become six and three again, with some two hundred regions, under load. */
+/** Real processes: three stores become six and three again, with many regions, under load. */
 import { afterEach, expect, test } from 'vitest';
 import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
 import { type Braid, all } from '../../src/index.ts';
+import { bySoak } from '../support/depth.ts';
 import { TestCluster, braid, waitFor } from './cluster.ts';
 
-const REGIONS = 210;
+const REGIONS = bySoak(72, 210);
 const KEYS_PER_REGION = 4;
 const LIMIT_MS = 150_000;
 const REPLICAS = 3;

@@ -5,6 +5,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { readIdentity } from '../../src/cli/cert/directory.ts';
 import { filesOf, flagsOf } from '../../src/cli/cert/files.ts';
 import { prefix } from '../../src/index.ts';
+import { bySoak } from '../support/depth.ts';
 import { hasOpenSsl, OpenSslIssuer } from '../support/openssl.ts';
 import { braid, waitFor } from './cluster.ts';
 import { startUserCluster, type UserCluster } from './user-cluster.ts';
@@ -169,7 +170,7 @@ describe.skipIf(!hasOpenSsl)('under an intermediate CA', () => {
       () => cart.transaction(async (tx) => tx.put('cart/copy', (await tx.get('cart/copy')) ?? 'v')),
     ].map(repeat);
     try {
-      for (const [i, keepsKey] of [true, false, true].entries()) {
+      for (const [i, keepsKey] of bySoak([true, false], [true, false, true]).entries()) {
         const renewal = issuer.issue(`cart-${i}`, {
           subject: '/OU=braid-role:user/CN=cart',
           ...(keepsKey && { keyOf: 'cart' }),

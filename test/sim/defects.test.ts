@@ -34,7 +34,7 @@ describe('planted defects', () => {
 
   // A checker that has died lets all histories pass: each of these defects is found by the one it is here for.
   longTest.each(
-    firstInCi<[string, string, number, string]>(3, [
+    firstInCi<[string, string, number, string]>(2, [
       ['leader-commits-alone', 'lite', 1, 'R4'],
       ['pre-votes-count-as-votes', 'lite', 1, 'E1'],
       ['lease-never-expires', 'clock', 1, 'L2'],

@@ -140,7 +140,7 @@ const CASES = (['large', 'small'] as const).flatMap((size) =>
 longTest.each(
   bySoak(
     CASES.filter(([size, kind, disk]) =>
-      size === 'large' ? kind === 'versioned' : kind === 'plain' && disk === 'an empty',
+      size === 'large' ? kind === 'versioned' && disk === 'a nearly full' : kind === 'plain' && disk === 'an empty',
     ),
     CASES,
   ),

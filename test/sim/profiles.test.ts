@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { afterAll, describe, expect, test } from 'vitest';
 import { checkHistory } from '../../jepsen-lite/checkers.ts';
 import { HistoryFormatError, parseJsonl } from '../../jepsen-lite/history.ts';
-import { firstInCi, longTest, soakTest } from '../support/depth.ts';
+import { bySoak, firstInCi, longTest, soakTest } from '../support/depth.ts';
 import { runFrontEnd } from './front-end.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'sim-'));
@@ -158,7 +158,7 @@ describe('placement rules', () => {
 describe('determinism', () => {
   longTest.each(
     firstInCi<[string, number]>(1, [
-      ['transactions', 4],
+      ['transactions', bySoak(2, 4)],
       ['full', 2],
       ['swarm', 2],
       ['pd', 60],

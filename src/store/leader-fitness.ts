@@ -49,6 +49,7 @@ export class LeaderFitness {
   /** When each store has last said that it does not reach PD. */
   readonly #questions = new Map<StoreId, number>();
   #askedMs = -Infinity;
+  #isShedding = false;
 
   constructor(ctx: StoreContext, leaders: Leaders) {
     this.#ctx = ctx;
@@ -78,9 +79,7 @@ export class LeaderFitness {
     const { engine, pd, cluster, storeId } = this.#ctx;
     this.#starvation.tick(nowMs);
     this.probes.tick(nowMs);
-    if (this.#starvation.isStarved) {
-      this.#whileStarved();
-    }
+    this.#shedIfStarved();
     const hasChanged = this.#disk.tick(nowMs, engine.writes, engine.oldestRead);
     const isStalled = this.#disk.stall !== undefined;
     if (hasChanged || isStalled) {
@@ -114,9 +113,17 @@ export class LeaderFitness {
     }
   }
 
-  #whileStarved(): void {
+  #shedIfStarved(): void {
+    if (!this.#starvation.isStarved) {
+      this.#isShedding = false;
+      return;
+    }
     const punctual = this.probes.punctualStores();
     if (2 * punctual.length > this.probes.storeCount) {
+      if (!this.#isShedding) {
+        this.#ctx.log.warn({ toStores: punctual }, 'the store is starved of CPU, and transfers its leaders');
+      }
+      this.#isShedding = true;
       this.#leaders.transfer((_, store) => punctual.includes(store));
     }
   }

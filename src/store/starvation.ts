@@ -10,11 +10,17 @@ const WINDOW_MS = 3_000;
 const LATE_FACTOR = 2.5;
 /** A single stall, such as a long garbage collection, is not starvation. */
 const LATE_TICKS_MIN = 4;
+/**
+ * In an overloaded cluster, the store that leads is the one that falls behind. Without this memory, the stores would pass the leaders
+ * around, and each transfer would cancel the snapshots that are being sent.
+ */
+const RECOVERY_MS = 60_000;
 
 export class StarvationWatch {
   readonly #clock: Pick<Clock, 'cpuMs'>;
   readonly #tickMs: number;
   #lastTickMs: number | undefined;
+  #starvedAtMs = -Infinity;
   /** The times of the late ticks in the window, each with the CPU time of the process by then. */
   #lateTicks: { readonly atMs: number; readonly cpuMs: number }[] = [];
 
@@ -23,9 +29,9 @@ export class StarvationWatch {
     this.#tickMs = tickMs;
   }
 
-  /** Whether all recent ticks were on time, so that a starved store may give this one its leaders. */
+  /** Whether all recent ticks were on time and any starvation is long past, so that a starved store may give this one its leaders. */
   get isPunctual(): boolean {
-    return this.#lateTicks.length === 0;
+    return this.#lateTicks.length === 0 && (this.#lastTickMs ?? 0) - this.#starvedAtMs >= RECOVERY_MS;
   }
 
   get isStarved(): boolean {
@@ -45,6 +51,9 @@ export class StarvationWatch {
     this.#lastTickMs = nowMs;
     if (this.#lateTicks.length > 0) {
       this.#lateTicks = this.#lateTicks.filter(({ atMs }) => nowMs - atMs <= WINDOW_MS);
+    }
+    if (this.isStarved) {
+      this.#starvedAtMs = nowMs;
     }
   }
 }

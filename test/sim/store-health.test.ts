@@ -1,5 +1,6 @@
 /** The whole stack notices a slow store, moves its leaders under writes, and takes it back. */
 import { expect, test } from 'vitest';
+import { regionId } from '../../src/base/ids.ts';
 import { CalmCluster } from './calm-cluster.ts';
 
 test('leaders leave a store with slow connections, and it is healthy again after they recover', () =>
@@ -46,3 +47,25 @@ test.each([
     { stores: 3, probesStores: true },
   ),
 );
+
+test('stores that are starved whenever they lead do not pass the leaders around', () =>
+  CalmCluster.run(
+    ['m'],
+    async (calm) => {
+      const machines = [...calm.cluster.machines.values()];
+      const id = regionId((await calm.region('a')).id);
+      const leader = () => machines.find(({ store }) => store!.mailboxes.replicaOf(id)?.isLeader);
+      await calm.admin.setSwitch('balance-leader', false);
+      await calm.sleep(5_000);
+      const leaders = [leader()];
+      for (let i = 0; i < 45; i++) {
+        leader()?.clock.stall(290);
+        await calm.sleep(300);
+        if (leader() !== undefined && leader() !== leaders.at(-1)) {
+          leaders.push(leader());
+        }
+      }
+      expect(leaders.map((one) => one?.id)).toHaveLength(2);
+    },
+    { stores: 3, probesStores: true },
+  ));

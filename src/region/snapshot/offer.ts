@@ -61,7 +61,7 @@ export function sendSnapshot(replica: Replica, message: Message): void {
     !replica.isLeader ||
     index + 1 < replica.node.firstIndex ||
     !replica.node.progress().some(({ id, pendingSnapshot }) => id === to.id && pendingSnapshot === index);
-  replica.log.info({ to: to.id, toStore: to.storeId, index }, 'sending a snapshot');
+  replica.log.debug({ to: to.id, toStore: to.storeId, index }, 'offering a snapshot');
   ctx.transport.sendSnapshot(replica.envelope(to, { type: 'raft', message }, true), { ...source, isOutdated }, done);
 }
 

@@ -33,6 +33,8 @@ const CHUNK_OVERHEAD_BYTES: number = 64 * KIB;
 /** Transfers may make up for this much idle time, so that a small snapshot is never delayed. */
 const BURST_MS = 100;
 
+export const RECEIVER_IS_BUSY = 'too many snapshots are being received';
+
 export type ChunkVerdict =
   /** Staged; send the next one. */
   | { readonly type: 'staged' }
@@ -246,7 +248,7 @@ export class SnapshotInbox implements ReceiverOwner {
       }
     }
     if (this.#receivers.size >= this.ctx.config.snapshotReceivesMax) {
-      return refuse('too many snapshots are being received');
+      return refuse(RECEIVER_IS_BUSY);
     }
     if (isBiased(this.ctx.failpoints, 'bias::refuse-snapshot-transfer', regionId)) {
       return refuse('refused by a failpoint');

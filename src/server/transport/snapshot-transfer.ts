@@ -13,7 +13,7 @@ import { type Net, RpcStatus } from '../../env/net.ts';
 import type { SnapshotReply } from '../../gen/braid/peer/v1/peer.ts';
 import type { SnapshotSource } from '../../region/context.ts';
 import type { StagedSnapshot } from '../../region/messages.ts';
-import type { SnapshotReceiver } from '../../region/snapshot/receive.ts';
+import { RECEIVER_IS_BUSY, type SnapshotReceiver } from '../../region/snapshot/receive.ts';
 import { SnapshotSender } from '../../region/snapshot/send.ts';
 import { openStream, type TypedStream } from '../../rpc/call.ts';
 import { peerMethods } from '../../rpc/services/peer.ts';
@@ -32,6 +32,9 @@ const CHUNK_OVERHEAD_BYTES = 1024;
 const REFUSED = 'refused: ';
 /** Transfers waiting for their turn; each pins a view of the engine. */
 const TRANSFERS_WAITING_MAX = 32;
+
+/** While a store is filled, dozens of snapshots wait for their turn, and each asks again twice a second. */
+const levelOf = (problem: string): 'debug' | 'warn' => (problem.endsWith(RECEIVER_IS_BUSY) ? 'debug' : 'warn');
 
 const bytesOf = (chunk: SnapshotChunk): number =>
   (chunk.type === 'data' ? chunk.payload.length : 0) + CHUNK_OVERHEAD_BYTES;
@@ -108,13 +111,13 @@ export class SnapshotSends {
     const sender = new SnapshotSender({ engine, source, chunkBytes });
     const startMs = env.clock.monoMs();
     try {
-      env.log.info(fields, 'sending a region snapshot');
+      env.log.debug(fields, 'sending a region snapshot');
       const address = await this.#options.resolve(toStore);
       const problem = await this.#transfer(address, message, sender, source);
       if (problem === undefined) {
         env.log.info({ ...fields, tookMs: Math.round(env.clock.monoMs() - startMs) }, 'a region snapshot was sent');
       } else {
-        env.log.warn({ ...fields, reason: problem }, 'a region snapshot was not sent');
+        env.log[levelOf(problem)]({ ...fields, reason: problem }, 'a region snapshot was not sent');
       }
       return problem;
     } catch (cause) {
@@ -263,7 +266,10 @@ export function receiveTransfer(
   const answer = (accepted: boolean, reason: string): void => {
     if (!isOver) {
       if (!accepted) {
-        env.log.warn({ region: transfer?.message.regionId, fromStore, reason }, 'a region snapshot was refused');
+        env.log[levelOf(reason)](
+          { region: transfer?.message.regionId, fromStore, reason },
+          'a region snapshot was refused',
+        );
       }
       stream.send({ reply: { $case: 'done', value: { accepted, reason } } });
       stream.end();

@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { parse } from 'yaml';
 import { compareBytes, utf8 } from '../../src/base/bytes.ts';
 import { KIB, MIB } from '../../src/base/units.ts';
-import { prefix } from '../../src/index.ts';
+import { type KeyRange, prefix } from '../../src/index.ts';
 import { RunFailure } from '../run/verdict.ts';
 import { demand } from '../run/waiting.ts';
 import type { Drill } from './drill.ts';
@@ -14,7 +14,6 @@ import { CommandFailure, type Daemon } from './site.ts';
 export const FIRST_MACHINES: readonly number[] = [1, 2, 3];
 export const SERVERS = 'Start the servers';
 export const LOGS = 'neighbor/log/';
-/** Each region of the neighbor's logs is too large to be merged until its keys are deleted. */
 const LOG_REGION_BYTES: number = 5 * MIB;
 const LOG_VALUE_BYTES: number = 32 * KIB;
 /** With these boundaries, each transaction of the shop spans regions. */
@@ -78,10 +77,10 @@ export async function splitAt({ admin }: Drill, keys: readonly Uint8Array[]): Pr
   }
 }
 
-export async function pinShop({ admin }: Drill, isPinned: boolean): Promise<void> {
+export async function pinRegions({ admin }: Drill, range: KeyRange, isPinned: boolean): Promise<void> {
   // A merge that is in flight can remove a listed region.
-  await demand('the pins of the shop', async () => {
-    const { regions } = await admin.regions(prefix(['shop']));
+  await demand('the pins of the regions', async () => {
+    const { regions } = await admin.regions(range);
     return Promise.all(regions.map(({ id }) => admin.pinRegion(id, isPinned)));
   });
 }
@@ -92,7 +91,7 @@ export async function divideShop(drill: Drill): Promise<void> {
     drill,
     SHOP_BOUNDARIES.map((parts) => prefix(parts).start),
   );
-  await pinShop(drill, true);
+  await pinRegions(drill, prefix(['shop']), true);
 }
 
 async function addNeighbor(drill: Drill): Promise<void> {
@@ -104,6 +103,8 @@ async function addNeighbor(drill: Drill): Promise<void> {
     drill,
     parts.map((part) => utf8(part)),
   );
+  // A store does not measure a region again after so few bytes, so PD would merge these before their keys are deleted.
+  await pinRegions(drill, prefix(LOGS), true);
   await using neighbor = await drill.connectAs('neighbor');
   for (const part of parts) {
     const keys = Array.from({ length: LOG_REGION_BYTES / LOG_VALUE_BYTES }, (_, i) => `${part}${i}`);

@@ -16,7 +16,7 @@ import {
   divideShop,
   FIRST_MACHINES,
   LOGS,
-  pinShop,
+  pinRegions,
   scrapeTargets,
   startArchiver,
   startCluster,
@@ -202,11 +202,15 @@ async function massDeletes(drill: Drill): Promise<string> {
   const count = async (range: KeyRange): Promise<number> => (await admin.regions(range)).regions.length;
   const [logs, shop] = [prefix(LOGS), prefix(['shop'])];
   const [logsBefore, shopBefore] = [await count(logs), await count(shop)];
+  if (logsBefore === 1) {
+    throw new RunFailure('vacuous', 'the regions of the logs were merged before their keys were deleted');
+  }
   await using neighbor = await drill.connectAs('neighbor');
   const entries = await neighbor.scan(logs, { keysOnly: true }).toArray();
   await neighbor.writeMany(entries.slice(0, entries.length / 2).map(({ key }) => ({ type: 'delete', key })));
   await neighbor.deleteRange(logs);
-  await pinShop(drill, false);
+  await pinRegions(drill, logs, false);
+  await pinRegions(drill, shop, false);
   // The default applies in a drill of an hour.
   const intervalMs = drill.share(1 / 12, 1000, SPLIT_MERGE_INTERVAL_MS);
   await site.run(`braid ctl scheduler config merge-checker split-merge-interval=${intervalMs}ms`);

@@ -6,8 +6,8 @@ import { fileURLToPath } from 'node:url';
 
 export const ROOT: string = fileURLToPath(new URL('../..', import.meta.url));
 const MINUTE_MS = 60_000;
-/** The commit of version 0.10.0. */
-const LAST_RELEASE = '47e13f53';
+/** The commit of version 0.11.0. */
+const LAST_RELEASE = '452b5f80';
 
 export type Depth = 'quick' | 'long' | 'soak';
 

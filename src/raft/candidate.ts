@@ -1,5 +1,5 @@
 /** What a candidate or pre-candidate does with a message of its own term. */
-import { handleAppend, handleHeartbeat, handleSnapshot } from './follower.ts';
+import { stepFollower } from './follower.ts';
 import { bcastAppend } from './leader.ts';
 import { hexId, roleText } from './log-text.ts';
 import type { Raft } from './raft.ts';
@@ -16,17 +16,10 @@ export function stepCandidate(r: Raft, m: Message): StepResult {
     case MsgType.ReadIndex:
       return dropped('no-leader');
     case MsgType.App:
-      r.becomeFollower(m.term, m.from);
-      handleAppend(r, m);
-      return OK;
     case MsgType.Heartbeat:
-      r.becomeFollower(m.term, m.from);
-      handleHeartbeat(r, m);
-      return OK;
     case MsgType.Snap:
       r.becomeFollower(m.term, m.from);
-      handleSnapshot(r, m);
-      return OK;
+      return stepFollower(r, m);
     case MsgType.VoteResp:
     case MsgType.PreVoteResp:
       // A late answer of the pre-election says nothing about the election.

@@ -1,4 +1,4 @@
-/** Configuration of one group member and its checks. Deviations from etcd-io/raft (D1 to D15) are explained in docs/internals/raft.md. */
+/** Configuration of one group member and its checks. Deviations from etcd-io/raft (D1 to D16) are explained in docs/internals/raft.md. */
 import { UNLIMITED } from './entry.ts';
 import { POSITION_MAX } from './message.ts';
 import type { LogStorage, RaftLogger } from './types.ts';
@@ -13,7 +13,7 @@ export interface MemberConfig {
   /** Last index the state machine has applied durably; 0 takes the position before the first entry. */
   readonly applied: number;
   readonly logger: RaftLogger;
-  /** D13: after construction no votes and no own campaigns for this many ticks. Election timeout after a restart, else 0. */
+  /** D13: after construction no votes and no own campaigns for this many ticks. They cover the promises of its predecessor. */
   readonly voteGraceTicks: number;
 }
 
@@ -49,6 +49,8 @@ export interface RaftSettings {
   readonly reportCommit: boolean;
   /** D15: a probe carries at most this many bytes of entries, and may be empty. Default: as many as any append. */
   readonly maxProbeBytes?: number;
+  /** D16: a member neither votes nor campaigns for an election timeout after it has heard from a leader. Default false. */
+  readonly keepsLeasePromises?: boolean;
   /** D11: vote traffic carries commit positions, and a non-leader learns from them. */
   readonly commitByVote: boolean;
   /** Followers learn a new commit index with the next append or heartbeat instead of by a message of its own. */

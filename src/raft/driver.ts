@@ -279,6 +279,7 @@ export const drivenSettings = (options: GroupOptions): RaftSettings => ({
   asyncStorageWrites: true,
   preVote: true,
   checkQuorum: true,
+  keepsLeasePromises: true,
   stepDownOnRemoval: true,
   disableProposalForwarding: true,
   disableConfChangeValidation: false,

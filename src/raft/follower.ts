@@ -1,4 +1,4 @@
-/** What a follower does with a message of its own term, and the handlers a candidate shares once it has conceded. */
+/** What a follower does with a message of its own term. */
 import { hexId } from './log-text.ts';
 import { copyMessage } from './message.ts';
 import type { Raft } from './raft.ts';
@@ -10,17 +10,17 @@ export function stepFollower(r: Raft, m: Message): StepResult {
     case MsgType.Prop:
       return forwardProposal(r, m);
     case MsgType.App:
-      r.electionElapsed = 0;
+      r.supportLeader();
       r.lead = m.from;
       handleAppend(r, m);
       return OK;
     case MsgType.Heartbeat:
-      r.electionElapsed = 0;
+      r.supportLeader();
       r.lead = m.from;
       handleHeartbeat(r, m);
       return OK;
     case MsgType.Snap:
-      r.electionElapsed = 0;
+      r.supportLeader();
       r.lead = m.from;
       handleSnapshot(r, m);
       return OK;
@@ -101,7 +101,7 @@ export function forgetLeader(r: Raft): void {
   }
 }
 
-export function handleAppend(r: Raft, m: Message): void {
+function handleAppend(r: Raft, m: Message): void {
   const { log } = r;
   if (m.index < log.committed) {
     // A short probe may have committed the first of these entries. If the others were ignored, all appends after them would be rejected.
@@ -131,7 +131,7 @@ export function handleAppend(r: Raft, m: Message): void {
   r.sendAfterAppend(answer);
 }
 
-export function handleHeartbeat(r: Raft, m: Message): void {
+function handleHeartbeat(r: Raft, m: Message): void {
   r.log.commitTo(m.commit);
   const answer = r.message(MsgType.HeartbeatResp, m.from);
   answer.context = m.context;
@@ -141,7 +141,7 @@ export function handleHeartbeat(r: Raft, m: Message): void {
   r.send(answer);
 }
 
-export function handleSnapshot(r: Raft, m: Message): void {
+function handleSnapshot(r: Raft, m: Message): void {
   const { snapshot } = m;
   if (snapshot === null) {
     return;

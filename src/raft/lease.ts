@@ -3,7 +3,7 @@
  *
  * Bound = time *before* the message that a quorum acknowledged was sent, plus the lease length, all on this process's
  * {@link LeaseClock} (TiKV components/raftstore/src/store/util.rs Lease). The lease length stays below the election
- * timeout, and voters that heard from a leader refuse others for an election timeout (CheckQuorum + PreVote), so no
+ * timeout, and voters that heard from a leader refuse others for an election timeout (`Raft.promiseTicks`), so no
  * other leader can exist inside the bound. After asking another peer to take over that argument is void for the rest
  * of the term (TimeoutNow may arrive late), hence `forbid`.
  */

@@ -49,7 +49,7 @@ export const TRANSFER_CONTEXT: Uint8Array = new TextEncoder().encode('CampaignTr
 
 const NO_READ_STATES: readonly ReadState[] = NO_ITEMS;
 
-export function isTransfer(context: Uint8Array): boolean {
+function isTransfer(context: Uint8Array): boolean {
   return context.length === TRANSFER_CONTEXT.length && context.every((byte, i) => byte === TRANSFER_CONTEXT[i]);
 }
 
@@ -78,8 +78,11 @@ export class Raft {
   electionElapsed = 0;
   heartbeatElapsed = 0;
   randomizedElectionTimeout = 0;
-  /** Ticks for which a restarted node still honors leases it may have supported (D13). */
-  graceTicks: number;
+  /**
+   * The ticks for which this member neither votes nor campaigns, because a leader's lease may rest on its answer (D13, D16).
+   * A change of term or role does not reset them: the leader may never hear of that change.
+   */
+  promiseTicks: number;
 
   /** Reads waiting for a quorum, and reads waiting for the first commit of the term. Null while there are none. */
   reads: ReadQueue | null = null;
@@ -93,7 +96,7 @@ export class Raft {
     this.id = id;
     this.config = config;
     this.logger = logger;
-    this.graceTicks = voteGraceTicks;
+    this.promiseTicks = voteGraceTicks;
     this.log = new RaftLog({
       storage,
       logger,
@@ -259,14 +262,22 @@ export class Raft {
     return true;
   }
 
+  /** Call this whenever a follower hears from its leader, who may base a lease on the answer. */
+  supportLeader(): void {
+    this.electionElapsed = 0;
+    if (this.config.keepsLeasePromises === true) {
+      this.promiseTicks = this.config.electionTick;
+    }
+  }
+
   /** Whether a vote request meets a lease this node supports, or may have supported before it restarted. */
   #holdsLease(m: Message): boolean {
     const inLease = this.config.checkQuorum && this.lead !== 0 && this.electionElapsed < this.config.electionTick;
-    if ((!inLease && this.graceTicks === 0) || isTransfer(m.context)) {
+    if ((!inLease && this.promiseTicks === 0) || isTransfer(m.context)) {
       return false;
     }
     if (this.infoOn) {
-      const remaining = inLease ? this.config.electionTick - this.electionElapsed : this.graceTicks;
+      const remaining = inLease ? this.config.electionTick - this.electionElapsed : this.promiseTicks;
       this.logger.info(
         `${this.#voteHead()} ignored ${this.#voteTail(m)}: lease is not expired (remaining ticks: ${remaining})`,
       );
@@ -314,14 +325,13 @@ export class Raft {
   // ---------------------------------------------------------------------------------------------- elections
 
   #answerVote(m: Message): void {
-    if (this.graceTicks > 0 && !isTransfer(m.context)) {
-      // Same term as ours: also a vote, so the lease this node may have supported before its restart forbids it.
-      return;
-    }
+    // A request of the current term can meet a promise too, if another message has raised the term since.
+    const isBound = this.promiseTicks > 0 && !isTransfer(m.context);
     const canVote =
-      this.vote === m.from ||
-      (this.vote === 0 && this.lead === 0) ||
-      (m.type === MsgType.PreVote && m.term > this.term);
+      !isBound &&
+      (this.vote === m.from ||
+        (this.vote === 0 && this.lead === 0) ||
+        (m.type === MsgType.PreVote && m.term > this.term));
     if (canVote && this.log.isUpToDate(m.index, m.logTerm)) {
       if (this.infoOn) {
         this.logger.info(`${this.#voteHead()} cast ${this.#voteTail(m, 'for')}`);
@@ -394,10 +404,12 @@ export class Raft {
       );
       return;
     }
-    if (this.graceTicks > 0 && kind !== 'transfer' && !this.tracker.isOnlyVoter(this.id)) {
-      // The own vote counts like any other: not while a lease supported before the restart may hold (D13).
+    if (this.promiseTicks > 0 && kind !== 'transfer' && !this.tracker.isOnlyVoter(this.id)) {
+      // A candidate votes for itself, which its promise forbids like any other vote.
       if (this.infoOn) {
-        this.logger.info(`${hexId(this.id)} does not campaign within ${this.graceTicks} ticks after its restart`);
+        this.logger.info(
+          `${hexId(this.id)} does not campaign for ${this.promiseTicks} ticks, because a lease may hold`,
+        );
       }
       return;
     }
@@ -572,6 +584,8 @@ export class Raft {
     this.#reset(this.term);
     this.lead = this.id;
     this.role = 'leader';
+    // The election proves that every earlier lease has ended.
+    this.promiseTicks = 0;
     const own = this.tracker.get(this.id);
     if (own !== undefined) {
       own.becomeReplicate();
@@ -594,8 +608,8 @@ export class Raft {
   // ---------------------------------------------------------------------------------------------- time
 
   tick(): void {
-    if (this.graceTicks > 0) {
-      this.graceTicks--;
+    if (this.promiseTicks > 0) {
+      this.promiseTicks--;
     }
     if (this.role === 'leader') {
       this.#tickLeader();
@@ -647,7 +661,7 @@ export class Raft {
         if (this.role === 'leader') {
           this.heartbeatElapsed += idle;
         }
-        this.graceTicks = Math.max(0, this.graceTicks - idle);
+        this.promiseTicks = Math.max(0, this.promiseTicks - idle);
         left -= idle;
       }
       this.tick();

@@ -263,7 +263,7 @@ export class RawNode {
 
   /** A follower that knows from elsewhere that its leader is running protects it for another election timeout. */
   restartElectionTimer(): void {
-    this.#raft.electionElapsed = 0;
+    this.#raft.supportLeader();
   }
 
   /** A follower that knows from elsewhere that its leader is gone stops protecting it. */
@@ -487,6 +487,11 @@ export class RawNode {
   /** Id of the known leader, 0 if none. */
   get lead(): number {
     return this.#raft.lead;
+  }
+
+  /** The ticks for which this member still refuses to vote. A member that replaces it must inherit them. */
+  get promiseTicks(): number {
+    return this.#raft.promiseTicks;
   }
 
   get committed(): number {

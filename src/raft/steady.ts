@@ -41,7 +41,7 @@ export interface OwnerState {
 /** Returns whether a member may enter the steady state. It must also have no Ready that was not taken. */
 export function isSteady(r: Raft): boolean {
   const { log } = r;
-  if (log.unstable.snapshot !== null || log.lastTerm !== r.term || r.tracker.isJoint || r.graceTicks > 0) {
+  if (log.unstable.snapshot !== null || log.lastTerm !== r.term || r.tracker.isJoint) {
     return false;
   }
   if (r.role !== 'leader') {
@@ -229,7 +229,9 @@ export class SteadyState {
     log.appliedTo(applied, log.applyingBytes);
     r.uncommittedBytes = 0;
     if (r.role !== 'leader') {
-      r.electionElapsed = last > before ? 0 : r.electionElapsed;
+      if (last > before) {
+        r.supportLeader();
+      }
       return;
     }
     r.quietFrom = Math.min(r.quietFrom, before + 1);

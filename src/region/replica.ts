@@ -47,8 +47,8 @@ export interface ReplicaOptions {
   readonly raftState: RaftLocalState;
   readonly applyState: ApplyState;
   readonly mergeState: MergeState | undefined;
-  /** The process restarted (as opposed to a brand-new replica): promises of a lease may be forgotten. */
-  readonly restarted: boolean;
+  /** The ticks for which the replica must not vote, because a lease may rest on an answer that was given under its id. */
+  readonly promiseTicks: number;
 }
 
 export class Replica {
@@ -116,7 +116,7 @@ export class Replica {
   consistency: ConsistencyView = NO_CHECKS;
 
   constructor(options: ReplicaOptions) {
-    const { ctx, peer, region, raftState, applyState, mergeState, restarted } = options;
+    const { ctx, peer, region, raftState, applyState, mergeState, promiseTicks } = options;
     const { config } = ctx;
     this.ctx = ctx;
     this.regionId = region.id;
@@ -138,7 +138,7 @@ export class Replica {
       storage: this.storage,
       applied: applyState.appliedIndex,
       log: this.log,
-      voteGraceTicks: restarted ? config.electionTicks : 0,
+      voteGraceTicks: promiseTicks,
     });
     this.driver = new Driver(peer.id, this.node);
     this.progress.commit(this.node.committed);

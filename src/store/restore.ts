@@ -17,7 +17,7 @@ export function restoreReplica(ctx: StoreContext, loaded: LoadedPeer): void {
     raftState,
     applyState,
     mergeState: state === 'merging' ? mergeState : undefined,
-    restarted: true,
+    promiseTicks: ctx.config.electionTicks,
   });
   restoreFence(replica);
   router.addReplica(replica);

@@ -163,7 +163,7 @@ function createEmpty(ctx: StoreContext, message: PeerMessage, raftState: RaftLoc
     raftState,
     applyState: EMPTY_APPLY_STATE,
     mergeState: undefined,
-    restarted: raftState.term > 0,
+    promiseTicks: raftState.term > 0 ? ctx.config.electionTicks : 0,
   });
   replica.contacts.hear(message);
   ctx.meta.regions.set(region.id, region);

@@ -64,7 +64,7 @@ const LIST = [
     name: 'deputy-forgets-the-promise',
     test: SCRIPTS,
     file: STEADY,
-    find: 'r.electionElapsed = last > before ? 0 : r.electionElapsed;',
+    find: 'r.supportLeader();',
     replace: '',
   },
   {

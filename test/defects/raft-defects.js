@@ -217,7 +217,7 @@ export const RAFT_DEFECTS = [
     '  confirmReads(r);\n  if (r.leadTransferee !== 0',
     '  if (r.leadTransferee !== 0',
   ),
-  one('raft.ts', 'restart-votes-inside-lease', 'this.graceTicks = voteGraceTicks;', 'this.graceTicks = 0;'),
+  one('raft.ts', 'restart-votes-inside-lease', 'this.promiseTicks = voteGraceTicks;', 'this.promiseTicks = 0;'),
 ];
 
 /** The texts of one of them, for lists that plant it in larger worlds. */

@@ -85,7 +85,12 @@ const STORE_LEASES = foundBy('test/scenario/store-lease.test.ts', 'hibernation',
   ['withdrawn-promise-ends-immediately', SLEEP, 'node.restartElectionTimer();', ''],
   ['leaders-hibernate-in-a-split', SLEEP, '!replica.isSplitting &&', ''],
   ['leaders-hibernate-in-a-membership-change', SLEEP, 'node.pendingConfIndex <= replica.appliedIndex &&', ''],
-  ['restart-forgets-store-promises', 'src/store/restore.ts', 'restarted: true', 'restarted: false'],
+  [
+    'restart-forgets-store-promises',
+    'src/store/restore.ts',
+    'promiseTicks: ctx.config.electionTicks',
+    'promiseTicks: 0',
+  ],
 ]);
 
 const STORE_HEARTBEATS = foundBy('test/unit/region/store-liveness.test.ts', 'hibernation', [

@@ -468,11 +468,11 @@ export class Adversary {
         if (raw === null) {
           return `${id}: down`;
         }
-        const { log, graceTicks, electionElapsed, tracker } = raw.internals;
+        const { log, promiseTicks, electionElapsed, tracker } = raw.internals;
         const lines = [
           `${id}: ${raw.role} term ${raw.term} vote ${raw.vote} lead ${raw.lead} ${configText(tracker.config)} ` +
             `log ${raw.firstIndex}-${raw.lastIndex} (${log.describe()}) machine ${machine.applied} elapsed ${electionElapsed} ` +
-            `grace ${graceTicks} reads ${reads.map((r) => r.context).join()}`,
+            `promise ${promiseTicks} reads ${reads.map((r) => r.context).join()}`,
         ];
         if (raw.role === 'leader') {
           lines.push(...tracker.progress.map((p) => `   ${p.id}: ${progressText(p)}`));
@@ -1774,7 +1774,7 @@ export class Adversary {
         // may be needed once more when the lease it supports, or its grace after a restart, is over.
         const { raw } = member;
         const knowsRemoval = raw?.promotable() === false && raw.role !== 'leader';
-        if (inConf(member.id) || knowsRemoval || (raw?.internals.graceTicks ?? 0) > 0) {
+        if (inConf(member.id) || knowsRemoval || (raw?.promiseTicks ?? 0) > 0) {
           // Unequal clocks, or two candidates could go on in lockstep.
           if (this.#chance.percent(85)) {
             raw?.tick();

@@ -60,6 +60,7 @@ class Member {
       asyncStorageWrites: true,
       preVote: false,
       checkQuorum: false,
+      keepsLeasePromises: true,
       stepDownOnRemoval: true,
       maxSizePerMsg: UNLIMITED,
       maxInflightMsgs: 256,
@@ -179,7 +180,13 @@ function stateOf(member: Member) {
   member.run(ignore);
   const { raw } = member;
   const log = raw.slice(raw.firstIndex, raw.lastIndex + 1, UNLIMITED);
-  return { ...raw.status(), log, stable: raw.stableIndex, electionElapsed: raw.internals.electionElapsed };
+  return {
+    ...raw.status(),
+    log,
+    stable: raw.stableIndex,
+    electionElapsed: raw.internals.electionElapsed,
+    promiseTicks: raw.promiseTicks,
+  };
 }
 
 type Input = (member: Member) => void;

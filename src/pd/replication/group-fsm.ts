@@ -17,7 +17,6 @@ import type { WriteBatch } from '../../env/engine.ts';
 import type { Logger } from '../../env/log.ts';
 import { decodeConfChangeV2 } from '../../raft/conf-change.ts';
 import { createMember, drivenSettings, Driver, type Effects } from '../../raft/driver.ts';
-import { isTransfer } from '../../raft/raft.ts';
 import type { RawNode } from '../../raft/raw-node.ts';
 import { contextToPosition } from '../../raft/read-index.ts';
 import type { ProgressView } from '../../raft/ready.ts';
@@ -178,8 +177,6 @@ export class GroupFsm {
   readonly #heardMs = new Map<number, number>();
   /** The time at which each member last answered a lease renewal within half of the lease. */
   readonly #promptMs = new Map<number, number>();
-  /** The time until which a lease that this member has supported may be valid. */
-  #supportsUntilMs = 0;
   /** The core's number for the latest lease renewal. It grows by one at each tick, and members echo it. */
   #lastRenewal = 0;
   #preCandidateTicks = 0;
@@ -346,16 +343,10 @@ export class GroupFsm {
     const { from, type, context } = message;
     const { leaderLeaseMs, tickMs } = this.#config;
     const nowMs = this.#monoMs();
-    // The core has the same rule, but forgets its leader when a delayed response tells it of a higher term.
-    if (type === MsgType.Vote && nowMs < this.#supportsUntilMs && !isTransfer(context)) {
-      return;
-    }
     const result = this.#node.step(message);
     if (result.type === 'ok') {
       this.#heardMs.set(from, nowMs);
-      if (type === MsgType.Heartbeat && message.term === this.term) {
-        this.#supportsUntilMs = nowMs + leaderLeaseMs;
-      } else if (
+      if (
         type === MsgType.HeartbeatResp &&
         context.length > 0 &&
         (this.#lastRenewal - contextToPosition(context)) * tickMs < leaderLeaseMs / 2

@@ -23,24 +23,31 @@ export interface Birth extends MeasuredPart {
   readonly writtenBytes: number;
 }
 
-/** What a replica without data promised under the child's name; it ends, if it still lives. */
-function takePromises({ router, engine }: StoreContext, child: RegionId): RaftLocalState | undefined {
+/** What a child inherits from an empty replica that has answered messages under its id. */
+interface Inheritance {
+  readonly raftState: RaftLocalState | undefined;
+  readonly promiseTicks: number;
+}
+
+/** Closes the child's empty replica, if there is one. After a restart, only its hard state is left. */
+function replaceEmptyReplica({ router, engine, config }: StoreContext, child: RegionId): Inheritance {
   const waiting = router.replicaOf(child);
   if (waiting === undefined) {
-    return raftStates.read(engine, child);
+    const raftState = raftStates.read(engine, child);
+    return { raftState, promiseTicks: raftState === undefined ? 0 : config.electionTicks };
   }
   assert(!waiting.isInitialized, 'a split child exists already', { region: child });
   const { raftState } = waiting.storage;
   endReplaced(waiting);
   router.closeReplica(child, waiting.peer.id);
-  return raftState;
+  return { raftState, promiseTicks: waiting.node.promiseTicks };
 }
 
 export function createChild(ctx: StoreContext, region: Region, birth: Birth): void {
   const { engine, failpoints, meta, router } = ctx;
   const self = findPeerOnStore(region, ctx.storeId as StoreId);
   assert(self !== undefined, 'a split child has no peer on this store', { region: region.id });
-  const promised = takePromises(ctx, region.id);
+  const inherited = replaceEmptyReplica(ctx, region.id);
   failpoints.hit('split::before-create', region.id);
   const applyState = applyStates.read(engine, region.id);
   assert(applyState !== undefined, 'a split left no apply state of its child', { region: region.id });
@@ -48,10 +55,10 @@ export function createChild(ctx: StoreContext, region: Region, birth: Birth): vo
     ctx,
     peer: self,
     region,
-    raftState: initialRaftState(self.id, promised),
+    raftState: initialRaftState(self.id, inherited.raftState),
     applyState,
     mergeState: undefined,
-    restarted: false,
+    promiseTicks: inherited.promiseTicks,
   });
   replica.size.set(birth.sizeBytes, birth.keys, birth.writtenBytes);
   const batch = engine.createBatch();

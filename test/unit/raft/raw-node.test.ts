@@ -569,7 +569,7 @@ describe('time', () => {
   test('advancing many ticks equals as many single ticks', () => {
     const make = (): Lab => {
       const lab = Lab.of(3, { checkQuorum: true, preVote: true, heartbeatTick: 2, voteGraceTicks: 7 });
-      lab.node(1).raft.graceTicks = 0;
+      lab.node(1).raft.promiseTicks = 0;
       return lab;
     };
     for (const steps of [[1], [2, 3, 5], [7, 1, 40, 3], [100, 1000]]) {
@@ -686,6 +686,25 @@ describe('deviations', () => {
     const target = new LabNode(2, { ...TRIO, voteGraceTicks: 10 });
     target.step(MsgType.TimeoutNow, { from: 1, term: 1 });
     expect(target.raw.role).toBe('candidate');
+  });
+
+  test.each([
+    ['a refused pre-vote', MsgType.PreVoteResp],
+    ['a refused vote', MsgType.VoteResp],
+    ['a refused append', MsgType.AppResp],
+  ])('a follower keeps its promise when %s arrives late with a higher term (D16)', (_, type) => {
+    const node = new LabNode(2, { ...TRIO, checkQuorum: true, preVote: true, keepsLeasePromises: true });
+    const grants = (term: number): boolean => {
+      node.step(MsgType.Vote, { from: 3, term, index: 9, logTerm: 1 });
+      return ofType(node.take(), MsgType.VoteResp).some(({ reject }) => !reject);
+    };
+    node.step(MsgType.Heartbeat, { from: 1, term: 1 });
+    node.step(type, { from: 3, term: 2, reject: true });
+    node.raw.advanceTicks(9);
+    node.raw.campaign();
+    expect([node.raw.term, node.raw.role, grants(2), grants(3)]).toEqual([2, 'follower', false, false]);
+    node.raw.tick();
+    expect(grants(3)).toBe(true);
   });
 
   test('a lower-term heartbeat or append is answered only where quorum checks or pre-votes need it', () => {

@@ -118,6 +118,7 @@ export function configOf(id: number, storage: RaftConfig['storage'], options: No
     disableConfChangeValidation: options.disableConfChangeValidation ?? false,
     reportCommit: options.reportCommit ?? false,
     commitByVote: options.commitByVote ?? false,
+    keepsLeasePromises: options.keepsLeasePromises ?? false,
     voteGraceTicks: options.voteGraceTicks ?? 0,
     skipBcastCommit: options.skipBcastCommit ?? false,
     leaseReads: options.leaseReads ?? false,

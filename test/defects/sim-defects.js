@@ -11,6 +11,7 @@
  */
 import { BACKUP_DEFECTS } from './backup-defects.js';
 import { FAST_PATH_DEFECTS } from './fast-path-defects.js';
+import { LEASE_DEFECTS } from './lease-defects.js';
 import { LOST_WRITE_DEFECTS } from './lost-write-defects.js';
 import { GROUP_DEFECTS } from './group-defects.js';
 import { HISTORY_DEFECTS } from './history-defects.js';
@@ -767,6 +768,7 @@ const LIST = [
 
 export const DEFECTS = [
   ...LIST,
+  ...LEASE_DEFECTS,
   ...MAINTENANCE_DEFECTS,
   ...HISTORY_DEFECTS,
   ...FAST_PATH_DEFECTS,

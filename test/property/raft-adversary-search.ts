@@ -1,7 +1,7 @@
 /**
  * Runs the adversary of the consensus core over many seeds, or shows which seed finds each planted defect:
  *
- *   npx tsx test/property/raft-adversary-search.ts [--from SEED] [--seeds COUNT] [--defect NAME | --defects]
+ *   npx tsx test/property/raft-adversary-search.ts [--from SEED] [--seeds COUNT] [--leases] [--defect NAME | --defects]
  *
  * Without a defect every violation is printed with its seed, and the exit code tells whether there was one. With a
  * defect (or all of them) the search ends at the first seed that notices; not noticing is the failure then.
@@ -16,12 +16,14 @@ const { values } = parseArgs({
   options: {
     from: { type: 'string', default: '1' },
     seeds: { type: 'string', default: '10000' },
+    leases: { type: 'boolean', default: false },
     defect: { type: 'string' },
     defects: { type: 'boolean', default: false },
   },
 });
 const from = Number(values.from);
 const count = Number(values.seeds);
+const options = { hasLeases: values.leases };
 
 const print = (line: string): boolean => process.stdout.write(`${line}\n`);
 
@@ -32,7 +34,7 @@ function hunt(): number {
   const sum = { committed: 0, elections: 0, reads: 0, changes: 0, snapshots: 0, crashes: 0 };
   let violations = 0;
   for (let seed = from; seed < from + count; seed++) {
-    const report = runSeed(seed);
+    const report = runSeed(seed, options);
     for (const key of Object.keys(sum) as (keyof typeof sum)[]) {
       sum[key] += report[key];
     }
@@ -49,7 +51,7 @@ async function search(defect: string): Promise<boolean> {
   const planted = await importPlanted<{ runSeed: typeof runSeed }>('test/property/raft-adversary.ts', defect);
   const start = performance.now();
   for (let seed = from; seed < from + count; seed++) {
-    const report = planted.runSeed(seed);
+    const report = planted.runSeed(seed, options);
     if (report.rule !== undefined) {
       print(`| ${defect} | ${report.rule} | ${seed - from + 1} | ${secondsSince(start)} |`);
       return true;
@@ -60,7 +62,9 @@ async function search(defect: string): Promise<boolean> {
 }
 
 async function main(): Promise<number> {
-  const names = RAFT_DEFECTS.map(({ name }) => name);
+  const names = values.leases
+    ? ['late-response-ends-a-promise', 'restart-votes-inside-lease']
+    : RAFT_DEFECTS.map(({ name }) => name);
   const named = names.find((name) => name === values.defect);
   if (values.defect !== undefined && named === undefined) {
     print(`unknown defect; there are ${names.join(', ')}`);

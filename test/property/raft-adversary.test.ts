@@ -135,6 +135,30 @@ describe('a planted defect of the steady state is noticed', () => {
   });
 });
 
+describe('leases under stalled links', () => {
+  test('hold', async () => {
+    const count = bySoak(200, 6_000);
+    const seeds = seedsOf(count, { first: 1 });
+    const sum = { leases: 0, elections: 0 };
+    await forSeeds(seeds, (seed) => {
+      const report = runSeed(seed, { hasLeases: true });
+      expect(report.violation, `seed ${seed}`).toBeUndefined();
+      sum.leases += report.leases;
+      sum.elections += report.elections;
+    });
+    expect(Math.min(sum.leases / 20, sum.elections)).toBeGreaterThan(seeds.isChosen ? -1 : 2 * count);
+  });
+
+  test('the search finds a follower that forgets its promise after a late response', async () => {
+    const planted = await importPlanted<{ runSeed: typeof runSeed }>(ADVERSARY, 'late-response-ends-a-promise');
+    let rule: string | undefined;
+    for (let seed = 1; seed <= SEARCH_SEEDS && rule === undefined; seed++) {
+      ({ rule } = planted.runSeed(seed, { hasLeases: true }));
+    }
+    expect(rule).toBe('a voter keeps its promise');
+  });
+});
+
 describe('planted defects', () => {
   test('that stay unnoticed here have a reason', () => {
     for (const reason of Object.values(NOT_NOTICED)) {

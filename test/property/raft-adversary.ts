@@ -33,10 +33,12 @@ import {
   UNAVAILABLE,
   UNLIMITED,
 } from '../../src/raft/index.ts';
+import { drivenSettings } from '../../src/raft/driver.ts';
 import { limitSize } from '../../src/raft/entry.ts';
 import { configText, progressText } from '../../src/raft/log-text.ts';
 import { Ballot, jointVote, majorityOf } from '../../src/raft/quorum.ts';
 import { TRANSFER_CONTEXT, type Raft } from '../../src/raft/raft.ts';
+import { Leases } from './raft-leases.ts';
 import { SteadyOwner } from './raft-steady-owner.ts';
 
 /** A broken promise. */
@@ -234,6 +236,8 @@ interface WaitingRead {
   readonly context: string;
   /** Everything committed anywhere when the read began. */
   readonly atLeast: number;
+  /** Set if the read renews a leader's lease. */
+  readonly renews?: { readonly term: number; readonly from: number };
 }
 
 interface Member {
@@ -287,6 +291,8 @@ export interface AdversaryOptions {
   readonly isQuiet?: boolean;
   /** Members enter the steady state whenever they may, and leave it for every input that it does not handle. */
   readonly usesSteadyState?: boolean;
+  /** Members have the product's settings and share a clock, leaders hold leases, and links stall instead of losing messages. */
+  readonly hasLeases?: boolean;
   /** Hostile steps of one run. */
   readonly steps?: number;
 }
@@ -306,9 +312,13 @@ export interface RunReport {
   /** Entries that leaders and followers appended in the steady state. */
   readonly steadyLeaderEntries: number;
   readonly steadyFollowerEntries: number;
+  /** How often a leader was seen with a valid lease. */
+  readonly leases: number;
 }
 
 const STEPS_DEFAULT = 800;
+/** With leases, each step is a tick of all members. */
+const LEASE_STEPS = 150;
 /** Rounds in which a healed group must come to work again. */
 const HEAL_ROUNDS = 600;
 /** Messages on the network; older ones are lost beyond that. */
@@ -331,6 +341,9 @@ export class Adversary {
   #network: Message[] = [];
   /** Pairs `from * 16 + to` that nothing passes. */
   readonly #cut = new Set<number>();
+  /** Pairs `from * 16 + to` whose messages wait, in order. */
+  readonly #stalled = new Set<number>();
+  readonly #leases: Leases | undefined;
   readonly #lossPercent: number;
   /** While not 0: appends reach this member only, and it reads what its disk reports very late. */
   #focus = 0;
@@ -364,21 +377,13 @@ export class Adversary {
 
   constructor(seed: number, options: AdversaryOptions = {}) {
     const chance = new Chance(seed);
+    const { hasLeases = false } = options;
     this.#chance = chance;
-    this.#stepsMax = options.steps ?? STEPS_DEFAULT;
-    const opening = chance.pick([
-      'none',
-      'none',
-      'none',
-      'none',
-      'none',
-      'none',
-      'none',
-      'none',
-      'late-reports',
-      'split-votes',
-    ]);
-    const size = opening === 'none' ? 3 + chance.below(5) : 5 + chance.below(3);
+    this.#stepsMax = options.steps ?? (hasLeases ? LEASE_STEPS : STEPS_DEFAULT);
+    const opening = hasLeases
+      ? 'none'
+      : chance.pick(['none', 'none', 'none', 'none', 'none', 'none', 'none', 'none', 'late-reports', 'split-votes']);
+    const size = hasLeases ? chance.pick([3, 3, 4, 5]) : opening === 'none' ? 3 + chance.below(5) : 5 + chance.below(3);
     const founders = opening === 'none' ? Math.min(size, chance.pick([1, 2, 3, 3, 3, 4, 5])) : 5;
     const voters = Array.from({ length: founders }, (_, i) => i + 1);
     this.#openingSteps = opening === 'none' ? 0 : 500;
@@ -387,7 +392,7 @@ export class Adversary {
     const electionTick = 4 + chance.below(6);
     const checkQuorum = opening === 'none' && chance.percent(60);
     this.#lossPercent = chance.pick([0, 2, 10, 25]);
-    this.#graceTicks = checkQuorum && chance.percent(50) ? electionTick : 0;
+    this.#graceTicks = hasLeases || (checkQuorum && chance.percent(50)) ? electionTick : 0;
     this.#isEager = chance.percent(35);
     this.#writePercent = chance.pick([50, 50, 50, 15, 4]);
     this.#mailPercent = chance.pick([60, 60, 60, 10, 3]);
@@ -417,6 +422,10 @@ export class Adversary {
     if (this.#usesSteadyState) {
       // The steady state needs asynchronous writes, and leaves flow control to its owner.
       this.#config = { ...this.#config, asyncStorageWrites: true, maxUncommittedBytes: 0 };
+    }
+    if (hasLeases) {
+      this.#leases = new Leases(electionTick);
+      this.#config = { ...this.#config, ...drivenSettings(this.#config) };
     }
     const conf: ConfState = { voters, votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
     const none: ConfState = { voters: [], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
@@ -489,7 +498,11 @@ export class Adversary {
     try {
       while (this.#steps < this.#stepsMax) {
         this.#steps++;
-        this.#hostileStep();
+        if (this.#leases === undefined) {
+          this.#hostileStep();
+        } else {
+          this.#leaseStep(this.#leases);
+        }
       }
       this.#heal();
     } catch (error) {
@@ -515,6 +528,7 @@ export class Adversary {
       crashes: this.#crashes,
       steadyLeaderEntries: this.#steadyEntries.leader,
       steadyFollowerEntries: this.#steadyEntries.follower,
+      leases: this.#leases?.held ?? 0,
     };
   }
 
@@ -616,6 +630,58 @@ export class Adversary {
         this.#deliverSome();
         this.#work(chance.pick(this.#members));
       }
+    }
+  }
+
+  /** One tick of the true clock. Writes are rare, because a candidate that lacks an entry cannot win. */
+  #leaseStep(leases: Leases): void {
+    const chance = this.#chance;
+    leases.now++;
+    for (const member of this.#members.filter(({ isStalled }) => !isStalled)) {
+      member.ticks++;
+      this.#act(member, (raw) => {
+        raw.tick();
+        if (raw.role === 'leader') {
+          this.#readWith(member, raw, `lease ${++this.#payloads}`, { term: raw.term, from: leases.now });
+        }
+      });
+    }
+    for (let turn = 0; turn < 3; turn++) {
+      const member = chance.pick(this.#members);
+      const dice = chance.below(1000);
+      if (dice < 200) {
+        const link = member.id * 16 + chance.pick(this.#members).id;
+        if (!this.#stalled.delete(link) && chance.percent(70)) {
+          this.#stalled.add(link);
+        }
+      } else if (dice < 280) {
+        member.isStalled = !member.isStalled && chance.percent(member.raw?.role === 'leader' ? 80 : 10);
+      } else if (dice < 290) {
+        this.#propose(this.#leaderOr(member));
+      } else if (dice < 296) {
+        this.#changeMembers(this.#leaderOr(member));
+      } else if (dice < 300) {
+        this.#transfer(this.#leaderOr(member));
+      } else if (dice < 305) {
+        this.#crashOrRestart(member);
+      } else if (dice < 400) {
+        this.#restartSome();
+      }
+      this.#peacefulTurn();
+    }
+  }
+
+  /** With leases, the messages of a stalled link and those for a paused member stay on the network. */
+  #isHeld({ from, to }: Message): boolean {
+    return (
+      this.#leases !== undefined && (this.#stalled.has(from * 16 + to) || this.#members[to - 1]?.isStalled === true)
+    );
+  }
+
+  #checkLeases(): void {
+    const broken = this.#isHostile ? this.#leases?.violation(this.#members.flatMap(({ raw }) => raw ?? [])) : undefined;
+    if (broken !== undefined) {
+      throw new Violation(...broken);
     }
   }
 
@@ -1025,6 +1091,7 @@ export class Adversary {
 
   #send(member: Member, m: Message): void {
     this.#checkPromise(member, m);
+    this.#leases?.onSend(m);
     if (
       m.type === MsgType.Snap &&
       (this.#network.length >= NETWORK_MAX || (this.#isHostile && this.#chance.percent(30)))
@@ -1095,6 +1162,8 @@ export class Adversary {
     }
     this.#leaveSteadyState(member, member.raw);
     this.#step(member, member.raw, m);
+    this.#leases?.onHandled(member.raw, m);
+    this.#checkLeases();
   }
 
   /** Steps a message and checks the rules that speak about one step. */
@@ -1258,10 +1327,10 @@ export class Adversary {
     this.#readWith(member, raw, `same ${raw.term}`);
   }
 
-  #readWith(member: Member, raw: RawNode, context: string): void {
+  #readWith(member: Member, raw: RawNode, context: string, renews?: WaitingRead['renews']): void {
     const atLeast = FIRST_INDEX + this.#committed.length;
     if (raw.readIndex(Buffer.from(context)).type === 'ok') {
-      member.reads.push({ context, atLeast });
+      member.reads.push({ context, atLeast, ...(renews && { renews }) });
     }
   }
 
@@ -1487,6 +1556,9 @@ export class Adversary {
       if (read !== undefined) {
         member.reads.splice(at, 1);
         this.#readsDone++;
+        if (read.renews?.term === raw.term) {
+          this.#leases?.onReadConfirmed(raw.term, read.renews.from);
+        }
         if (index < read.atLeast) {
           throw new Violation(
             'reads are linearizable',
@@ -1754,6 +1826,7 @@ export class Adversary {
     this.#isHostile = false;
     this.#focus = 0;
     this.#cut.clear();
+    this.#stalled.clear();
     for (const member of this.#members) {
       member.isStalled = false;
       if (member.raw === null) {
@@ -1850,7 +1923,7 @@ export class Adversary {
   #peacefulTurn(): void {
     for (const member of this.#members) {
       const { raw } = member;
-      if (raw === null) {
+      if (raw === null || (this.#leases !== undefined && member.isStalled)) {
         continue;
       }
       this.#leaveSteadyState(member, raw);
@@ -1876,8 +1949,8 @@ export class Adversary {
         }
       }
     }
-    const arriving = this.#network;
-    this.#network = [];
+    const arriving = this.#network.filter((m) => !this.#isHeld(m));
+    this.#network = this.#network.filter((m) => this.#isHeld(m));
     for (const m of arriving) {
       this.#deliver(m, false);
     }

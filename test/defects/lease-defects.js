@@ -1,0 +1,19 @@
+/** Planted defects by which a follower forgets that a lease rests on it. Random histories find them. */
+export const LEASE_DEFECTS = [
+  {
+    name: 'late-response-ends-a-promise',
+    room: 'raft',
+    profile: 'stalls',
+    file: 'src/raft/raft.ts',
+    find: 'this.becomeFollower(m.term, fromLeader ? m.from : 0);',
+    replace: 'if (this.lead !== 0) { this.promiseTicks = 0; } this.becomeFollower(m.term, fromLeader ? m.from : 0);',
+  },
+  {
+    name: 'split-forgets-a-promise',
+    room: 'split',
+    profile: 'stalls',
+    file: 'src/region/split/birth.ts',
+    find: 'promiseTicks: inherited.promiseTicks',
+    replace: 'promiseTicks: 0',
+  },
+];

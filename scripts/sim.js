@@ -81,6 +81,7 @@ const PROFILES = [
   'history',
   'idle',
   'leases',
+  'stalls',
   'deputies',
   'storage',
   'sweep',

@@ -29,6 +29,7 @@ export const PROFILES = [
   'history',
   'idle',
   'leases',
+  'stalls',
   'deputies',
   'storage',
   'sweep',
@@ -122,6 +123,8 @@ export const NEMESIS_KINDS = [
   'slow-handover',
   'slow-reader',
   'crash-starting',
+  // `nemesis/stalled-links.ts` adds these to every profile.
+  'stall-link',
 ] as const;
 export type NemesisKind = (typeof NEMESIS_KINDS)[number];
 
@@ -569,6 +572,14 @@ const SPECS: Readonly<Record<Exclude<ProfileName, 'sweep'>, ProfileSpec>> = {
     stores: [3, 3, 4, 5],
     always: ['one-way', 'stall', 'clock-rate', 'transfer', 'merge'],
   },
+  // Few requests and many stalled links, so that late messages meet elections, and replicas that are still empty.
+  stalls: {
+    weights: { split: 8, merge: 2, learner: 8, move: 2, transfer: 2, stall: 1.5, 'capture-snapshots': 2, crash: 0.5 },
+    meanActionMs: [60, 250],
+    durationMs: 6_000,
+    stores: [3, 4, 4],
+    always: ['split', 'learner', 'stall'],
+  },
   // Mostly plain puts, for sleepers and for regions that are awake: faults meet deputies with entries under way.
   deputies: {
     weights: { ...REGION_WORK, ...MACHINE_FAULTS, ...NETWORK_FAULTS, ...SCHEDULING, depose: 3, lag: 1, 'disk-slow': 2 },
@@ -681,6 +692,8 @@ export function drawCase(profile: Exclude<ProfileName, 'sweep'>, seed: number): 
       const reading = { ...simCase, config: withStoreLeases(config, rng.fork('leases')) };
       return seed % 5 === 0 ? withUpkeep(reading, rng.fork('upkeep')) : reading;
     }
+    case 'stalls':
+      return withManyStalls({ ...simCase, schedule }, rng.fork('stalls'));
     case 'deputies':
       return { ...simCase, config: withDeputies(config, rng.fork('deputies')) };
     case 'storage':
@@ -852,6 +865,21 @@ function withStoreLeases(config: SimConfig, rng: Rng): SimConfig {
   };
 }
 
+function withManyStalls(simCase: SimCase, rng: Rng): SimCase {
+  const config: SimConfig = {
+    ...withStoreLeases(simCase.config, rng),
+    hibernates: rng.chance(0.5),
+    clients: 2,
+    thinkMs: 150,
+    keys: 20,
+    splitAtStart: 0,
+    lossChance: 0,
+    liveness: 'heal',
+  };
+  const stalls = drawActions([['stall-link', 1]], [150, 600], config.durationMs, rng);
+  return { ...simCase, config, schedule: [...simCase.schedule, ...stalls].toSorted((x, y) => x.atMs - y.atMs) };
+}
+
 function withDeputies(config: SimConfig, rng: Rng): SimConfig {
   return {
     ...config,
@@ -973,6 +1001,7 @@ export function drawMessageLimits(
 
 /** Not among the kinds that a profile weighs, so that its seeds draw as they did without them. */
 const DRAWN_APART: ReadonlySet<NemesisKind> = new Set<NemesisKind>([
+  'stall-link',
   'outlive',
   'crowd',
   'capture',

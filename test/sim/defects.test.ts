@@ -66,7 +66,8 @@ describe('planted defects', () => {
   });
 
   // The search stops at the first finding. It begins at a seed that is likely to have one, but any change of timing may move that.
-  for (const [name, firstSeed, checker, profile = 'swarm'] of firstInCi(9, [
+  for (const [name, firstSeed, checker, profile = 'swarm'] of firstInCi(10, [
+    ['split-forgets-a-promise', 16, 'L4', 'stalls'],
     ['barred-write-is-admitted', 1, 'X1|X2', 'lost-writes'],
     ['outcome-ignores-own-proposals', 1, 'X1|X2', 'lost-writes'],
     ['backup-checks-versioning-once', 4, 'B3', 'backup'],

@@ -66,6 +66,7 @@ export const FULL_KINDS = [
   'swap-addresses',
   'maintain',
   'transfer-pd',
+  'stall-link',
   'cut-pair',
   'slow-link',
 ] as const;

@@ -7,6 +7,7 @@ import type { Region } from '../../src/meta/region.ts';
 import type { FullAction, FullKind } from './full-case.ts';
 import { errorCode, splitPoints, toBytes } from './full-clients.ts';
 import { type FullCluster, type Machine, PD_NODE } from './full-cluster.ts';
+import { pickLink } from './nemesis/stalled-links.ts';
 import { FullPeople } from './full-people.ts';
 
 const HOLD_POINTS = [
@@ -523,6 +524,19 @@ export class FullNemesis {
     const host = hostOf(machine);
     const pd = cluster.pdLeader.name;
     switch (kind) {
+      case 'stall-link': {
+        const others = [
+          ...cluster.pdMembers.map(({ name }) => name),
+          ...[...cluster.clients]
+            .map(({ name }) => name)
+            .filter(isClient)
+            .slice(0, 1),
+        ];
+        const [from, to] = pickLink([...machines.map(hostOf), ...(c % 2 === 0 ? others : [])], action);
+        this.#note(kind, `the link from ${from} to ${to} stalls`, 0, forMs);
+        this.#later(forMs, network.stalls.stall(from, to));
+        return true;
+      }
       case 'cut-pair':
       case 'slow-link': {
         const servers = [...machines.map(hostOf), ...cluster.pdMembers.map(({ name }) => name)];

@@ -62,7 +62,7 @@ export type PdKind =
 
 export interface PdAction {
   readonly atMs: number;
-  readonly kind: PdKind;
+  readonly kind: PdKind | 'stall-link';
   readonly a: number;
   readonly b: number;
   readonly c: number;

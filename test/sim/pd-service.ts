@@ -18,6 +18,7 @@ import { copyMessage } from '../../src/raft/message.ts';
 import type { Message } from '../../src/raft/types.ts';
 import { MemoryDisk } from './memory/crash-model.ts';
 import { createMemoryEngineFactory } from './memory/memory-engine.ts';
+import { StalledLinks } from './nemesis/stalled-links.ts';
 import { type Scheduler, SimClock } from './scheduler.ts';
 import { FailStop } from './store-cluster.ts';
 
@@ -52,6 +53,7 @@ const SNAPSHOT_REFUSED_MS = 5;
 
 export class PdService {
   readonly machines: PdMachine[] = [];
+  readonly stalls: StalledLinks = new StalledLinks();
   readonly #options: PdServiceOptions;
   /** Links that carry nothing at present, as `from>to`. */
   readonly #cuts = new Map<string, number>();
@@ -199,18 +201,17 @@ export class PdService {
       const [min, max] = delayMs;
       const report = ownReport(from.clock);
       const sender = { id: message.from, name: from.name, address: from.name };
-      scheduler.at(
-        min + dice.float() * (max - min),
-        () => {
-          if (target.incarnation === life && target.member?.id === message.to) {
-            target.clock.deliver(() => {
-              target.member?.group.receive(copy, sender);
-              target.member?.group.heard(sender.id, report);
-            }, 'message');
-          }
-        },
-        { node: 1, kind: 'message' },
-      );
+      const arrive = (): void => {
+        if (target.incarnation === life && target.member?.id === message.to) {
+          target.clock.deliver(() => {
+            target.member?.group.receive(copy, sender);
+            target.member?.group.heard(sender.id, report);
+          }, 'message');
+        }
+      };
+      if (!this.stalls.holds(from.name, to.name, arrive)) {
+        scheduler.at(min + dice.float() * (max - min), arrive, { node: 1, kind: 'message' });
+      }
       scheduler.at(max * 2, () => isAlive() && then(true), { node: 1, kind: 'sent' });
     };
     return {

@@ -22,6 +22,7 @@ import type { Refusal } from '../../src/pd/schedule/verdict.ts';
 import type { SwitchName } from '../../src/pd/schedule/switches.ts';
 import { InvariantError } from './invariants.ts';
 import type { PdAction, PdCase, PdWorldConfig } from './pd-case.ts';
+import { pickLink } from './nemesis/stalled-links.ts';
 import { PdChecks } from './pd-checks.ts';
 import { PdDocumentChecks } from './pd-document-checks.ts';
 import { brokenRule, drawRule, type RuleView, unmeetable, zoneOf } from './pd-rules.ts';
@@ -299,7 +300,10 @@ class PdWorld {
   }
 
   /** Carries something over a link: perhaps not at all, perhaps twice, perhaps late. */
-  #carry(kind: string, arrive: () => void): void {
+  #carry(kind: string, arrive: () => void, link?: readonly [from: StoreId | 'pd', to: StoreId | 'pd']): void {
+    if (link !== undefined && this.#service.stalls.holds(...link, arrive)) {
+      return;
+    }
     const { lossChance, duplicateChance, lateChance, delayMs } = this.#case.config;
     const rng = this.#netRng;
     const [min, max] = delayMs;
@@ -327,7 +331,10 @@ class PdWorld {
     } else {
       this.#oldReports[this.#netRng.below(KEPT_MAX)] = report;
     }
-    this.#carry('report', () => this.#onPd('report', (node) => void node.onRegionHeartbeat(report)));
+    this.#carry('report', () => this.#onPd('report', (node) => void node.onRegionHeartbeat(report)), [
+      leader.storeId,
+      'pd',
+    ]);
   }
 
   #bind(id: StoreId): void {
@@ -341,7 +348,7 @@ class PdWorld {
       } else {
         this.#oldCommands[this.#netRng.below(KEPT_MAX)] = reply;
       }
-      this.#carry('command', () => this.#obey(id, reply));
+      this.#carry('command', () => this.#obey(id, reply), ['pd', id]);
       return true;
     });
   }
@@ -530,26 +537,29 @@ class PdWorld {
         const startedSeconds = 1;
         const level = this.#levelOf(id);
         const report = { wallMs: this.#wallOf(id), featureLevel: level, version: '' };
-        this.#carry('store-heartbeat', () =>
-          this.#onPd('store-heartbeat', (node) => {
-            const refusal = node.stores.onStoreHeartbeat({
-              ...(level === FIRST_FEATURE_LEVEL ? {} : { process: report }),
-              storeId: id,
-              capacityBytes: 2 ** 40,
-              availableBytes: 2 ** 39,
-              usedBytes: 2 ** 30,
-              regionCount: 1,
-              sendingSnapshots: 0,
-              receivingSnapshots: 0,
-              applyingSnapshots: 0,
-              startTimeSeconds: startedSeconds,
-              isBusy: false,
-              isStopping: false,
-            });
-            if (refusal === undefined) {
-              this.#askCluster(node, id, this.#levelOf(id));
-            }
-          }),
+        this.#carry(
+          'store-heartbeat',
+          () =>
+            this.#onPd('store-heartbeat', (node) => {
+              const refusal = node.stores.onStoreHeartbeat({
+                ...(level === FIRST_FEATURE_LEVEL ? {} : { process: report }),
+                storeId: id,
+                capacityBytes: 2 ** 40,
+                availableBytes: 2 ** 39,
+                usedBytes: 2 ** 30,
+                regionCount: 1,
+                sendingSnapshots: 0,
+                receivingSnapshots: 0,
+                applyingSnapshots: 0,
+                startTimeSeconds: startedSeconds,
+                isBusy: false,
+                isStopping: false,
+              });
+              if (refusal === undefined) {
+                this.#askCluster(node, id, this.#levelOf(id));
+              }
+            }),
+          [id, 'pd'],
         );
       }
       for (const truth of this.#model.regions.values()) {
@@ -940,6 +950,13 @@ class PdWorld {
       case 'slow-store':
         this.#moody(store.id, forMs, kind, { slowByMs: 500 + (c % 8_000) });
         return;
+      case 'stall-link': {
+        const members = this.#service.active.map(({ name }) => name);
+        const ends = members.length > 1 && c % 3 > 0 ? members : [store.id, 'pd'];
+        this.#count(kind);
+        this.#later(forMs, this.#service.stalls.stall(...pickLink<number | string>(ends, { a: b, b: c })));
+        return;
+      }
       case 'cut-store':
         this.#moody(store.id, forMs, kind, { isCut: true });
         return;

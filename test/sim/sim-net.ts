@@ -19,6 +19,7 @@ import {
 } from '../../src/env/net.ts';
 import type { Rng } from '../../src/env/rng.ts';
 import { denialOfMethod } from '../../src/rpc/roles.ts';
+import { StalledLinks } from './nemesis/stalled-links.ts';
 import type { Scheduler, SimClock } from './scheduler.ts';
 import { Line } from '../../jepsen-lite/network/line.ts';
 
@@ -92,6 +93,8 @@ export class SimNetwork {
   readonly blocks: Set<(from: string, to: string) => boolean> = new Set();
   /** Returning true breaks the connection when a server answers: what was asked for has happened, nobody hears of it. */
   readonly lostReplies: Set<(from: string, to: string) => boolean> = new Set();
+  /** Unlike a block, a stall never breaks a connection, so everything that it has held arrives. */
+  readonly stalls: StalledLinks = new StalledLinks();
   readonly #lines: Map<string, Line> = new Map();
   delivered = 0;
   /** Told of everything a process is about to send; it may kill the process. True: the connection breaks instead. */
@@ -255,6 +258,11 @@ class Pipe {
           connection.breakBoth('keep-alive timed out');
           return;
         }
+        this.#arm(BLOCKED_RETRY_MS);
+        return;
+      }
+      const [client, host] = [connection.client.name, server?.name ?? ''];
+      if (this.#toServer ? network.stalls.isStalled(client, host) : network.stalls.isStalled(host, client)) {
         this.#arm(BLOCKED_RETRY_MS);
         return;
       }

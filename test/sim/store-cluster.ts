@@ -60,6 +60,7 @@ import { type CrashKind, MemoryDisk } from './memory/crash-model.ts';
 import { createMemoryEngineFactory } from './memory/memory-engine.ts';
 import type { Bias } from './nemesis/bias.ts';
 import { LinkFaults } from './nemesis/links.ts';
+import { StalledLinks } from './nemesis/stalled-links.ts';
 import { changesSince, OldMailbox } from './old-mail.ts';
 import { Scheduler } from './scheduler.ts';
 import { SimClock, WALL_START_MS, type WallShape } from './sim-clock.ts';
@@ -235,6 +236,7 @@ export class StoreCluster {
   travelMs: (from: StoreId, to: StoreId, bytes: number) => number = () => 0;
   /** State of single links: clogs, limits. */
   readonly links: LinkFaults = new LinkFaults();
+  readonly stalls: StalledLinks = new StalledLinks();
   /** Messages of these are late by so many milliseconds. */
   readonly delays: Set<(message: PeerMessage) => number> = new Set();
   /** Received snapshots wait in this list while it exists. */
@@ -774,6 +776,9 @@ export class StoreCluster {
         if (body.type === 'raft') {
           this.scheduler.trace.add(kind, message.regionId, body.message.term, body.message.index, body.message.commit);
         }
+        if (this.stalls.holds(id, message.to.storeId, () => this.#deliver(message, bytes))) {
+          return;
+        }
         for (let i = 0; i < copies; i++) {
           if (!this.#netRng.chance(this.#network.lossChance)) {
             const late =
@@ -840,6 +845,9 @@ export class StoreCluster {
       const chunks = new SnapshotSender({ engine, source, chunkBytes: this.config.snapshotChunkBytes });
       for await (const chunk of chunks) {
         await this.sleep(this.#delay() + this.travelMs(id, target.id, encodeSnapshotChunk(chunk).length));
+        if (this.stalls.isStalled(id, target.id)) {
+          await new Promise<void>((resolve) => void this.stalls.holds(id, target.id, resolve));
+        }
         if (target.store !== store || sender.incarnation !== incarnation || sender.store === undefined) {
           // A broken connection: the receiving process, if it still runs, sees the stream end.
           receiver.abort();

@@ -5,6 +5,7 @@ import { runFull } from './full-world.ts';
 import { drawGroupCase, GROUP_PROFILES, type GroupCase, type GroupProfile } from './group/case.ts';
 import { runGroup } from './group/history.ts';
 import { runLite } from './lite-world.ts';
+import { withStalls } from './nemesis/stalled-links.ts';
 import { drawPdCase, PD_PROFILES, type PdCase, type PdProfile } from './pd-case.ts';
 import { runPd } from './pd-world.ts';
 import type { RunResult } from './run-result.ts';
@@ -40,7 +41,11 @@ const isGroupCase = (simCase: WorldCase): simCase is GroupCase => simCase.config
 export const isFullCase = (simCase: WorldCase): simCase is FullCase => simCase.config.world === 'full';
 export const isPdCase = (simCase: WorldCase): simCase is PdCase => simCase.config.world === 'pd';
 
+/** Task groups have no links between stores, and draw the stalls of their own connections. */
 export const draw = (profile: Exclude<AnyProfile, 'sweep'>, seed: number): WorldCase =>
+  isGroup(profile) ? drawOwn(profile, seed) : withStalls(drawOwn(profile, seed));
+
+const drawOwn = (profile: Exclude<AnyProfile, 'sweep'>, seed: number): WorldCase =>
   profile === 'transactions' ||
   profile === 'locks' ||
   profile === 'backup' ||

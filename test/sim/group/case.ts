@@ -26,7 +26,7 @@ const FAULTS = [
 
 export interface GroupAction {
   readonly atMs: number;
-  readonly kind: (typeof FAULTS)[number] | 'write' | 'split' | 'merge';
+  readonly kind: (typeof FAULTS)[number] | 'write' | 'split' | 'merge' | 'stall-link';
   /** Decides whom it strikes, and for how long. */
   readonly seed: number;
 }
@@ -74,6 +74,7 @@ export function drawGroupCase(profile: GroupProfile, seed: number): GroupCase {
     onMembershipLoss: rng.chance(0.8) ? 'stop' : 'continue',
     load: rng.chance(0.85) ? 'partitions' : 'bytes',
   };
+  schedule.push(...some(rng.chance(0.5) ? 0 : 1 + rng.below(4), ['stall-link']));
   return {
     seed,
     profile,

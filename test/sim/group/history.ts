@@ -82,6 +82,8 @@ class Nemesis {
         return world.kill(victim);
       case 'pause':
         return victim.wire.clock.stall(forMs);
+      case 'stall-link':
+        return victim.wire.stall(rng.pick(SERVICES), rng.pick(['requests', 'replies']), forMs);
       case 'jump':
         return victim.wire.clock.jumpWall(rng.pick([-3_600_000, 3_600_000]));
       case 'zombie':

@@ -1,10 +1,12 @@
 /** Calls of one simulated process to the services round it: late, failed, or failed and yet carried out. */
 import { onAbort } from '../../../src/base/abort.ts';
 import type { Rng } from '../../../src/env/rng.ts';
+import { StalledLinks } from '../nemesis/stalled-links.ts';
 import { type Scheduler, SimClock } from '../scheduler.ts';
 
 export const SERVICES = ['membership', 'log', 'checkpoints', 'stream', 'sink'] as const;
 export type Service = (typeof SERVICES)[number];
+type Direction = 'requests' | 'replies';
 
 const FAILED = new Error('the call has failed');
 
@@ -12,6 +14,7 @@ export class Wire {
   readonly clock: SimClock;
   readonly #scheduler: Scheduler;
   readonly #rng: Rng;
+  readonly #stalls = new StalledLinks();
   readonly #troubles = new Map<Service, { readonly untilMs: number; readonly kind: 'cut' | 'flaky' | 'slow' }>();
 
   constructor(scheduler: Scheduler, node: number, rng: Rng) {
@@ -22,6 +25,16 @@ export class Wire {
 
   trouble(service: Service, kind: 'cut' | 'flaky' | 'slow', forMs: number): void {
     this.#troubles.set(service, { kind, untilMs: this.#scheduler.nowMs + forMs });
+  }
+
+  stall(service: Service, direction: Direction, forMs: number): void {
+    this.#scheduler.at(forMs, this.#stalls.stall(service, direction));
+  }
+
+  #carry(service: Service, direction: Direction, arrive: () => void): void {
+    if (!this.#stalls.holds(service, direction, arrive)) {
+      this.#scheduler.at(this.delayMs(service), arrive);
+    }
   }
 
   troubleOf(service: Service): string | undefined {
@@ -43,7 +56,7 @@ export class Wire {
         }
         return;
       }
-      this.#scheduler.at(this.delayMs(service), () => {
+      this.#carry(service, 'requests', () => {
         const answer = serve();
         this.#reply(service, () => resolve(answer));
       });
@@ -69,7 +82,7 @@ export class Wire {
   }
 
   #reply(service: Service, arrive: () => void): void {
-    this.#scheduler.at(this.delayMs(service), () => this.clock.deliver(arrive, service));
+    this.#carry(service, 'replies', () => this.clock.deliver(arrive, service));
   }
 }
 

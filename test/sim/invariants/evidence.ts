@@ -9,6 +9,7 @@ import type { PeerMessage } from '../../../src/codec/peer-message.ts';
 import { TRANSFER_CONTEXT } from '../../../src/raft/raft.ts';
 import { type ConfState, type Message, MsgType } from '../../../src/raft/types.ts';
 import type { Replica } from '../../../src/region/replica.ts';
+import { refusesVotes } from '../../support/vote-state.ts';
 import { DurableState, raftStateOn } from './durable.ts';
 import { hasQuorum, type ObservedMachine, type Tally, textOf, violated } from './observed.ts';
 import { type ExtendedPromise, StorePromises } from './store-promises.ts';
@@ -344,6 +345,29 @@ export class Evidence {
       );
     }
     this.#tally.add('lease quorums');
+  }
+
+  /** L4: for a lease after it has answered its leader, a member is in a state that refuses votes. No candidate has to ask. */
+  checkPromise(replica: Replica): void {
+    const { node, regionId, peer, ctx } = replica;
+    // A hibernating follower sets its timer when it wakes, before it handles a request.
+    if (refusesVotes(node) || !this.checksTimes || !replica.isActive || replica.hibernation.isHibernating) {
+      return;
+    }
+    const { supports, handedOver } = this.#of(regionId);
+    const support = supports.get(peer.id);
+    const now = this.#machine(ctx.storeId)?.times;
+    if (support === undefined || now === undefined || handedOver.has(support.term)) {
+      return;
+    }
+    const sinceMs = now.nowMs - support.heardMs;
+    if (sinceMs < ctx.config.leaderLeaseMs && this.#leaderOf(regionId, support) !== undefined) {
+      violated(
+        'L4',
+        `peer ${peer.id} of region ${regionId} on store ${ctx.storeId} would vote ${sinceMs.toFixed(1)} ms after it heard from ${support.leader}, which still leads in term ${support.term}`,
+      );
+    }
+    this.#tally.add('promises that have ended');
   }
 
   /** L2: a voter helps nobody to replace the leader it heard from less than a lease ago, unless that one wishes so. */

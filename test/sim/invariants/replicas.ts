@@ -260,6 +260,7 @@ export class ReplicaChecks {
     const key = seenKey(machine.id, regionId);
     const peerId = replica.peer.id;
     leases.observe(machine, replica);
+    this.#options.evidence.checkPromise(replica);
     const known = this.#seen.get(key);
     if (
       known !== undefined &&

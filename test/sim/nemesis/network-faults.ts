@@ -4,6 +4,7 @@ import { MsgType } from '../../../src/raft/types.ts';
 import { messageName, type NemesisAction } from '../case.ts';
 import type { MessageFilter } from '../store-cluster.ts';
 import { pick, type NemesisHost } from './host.ts';
+import { pickLink } from './stalled-links.ts';
 
 /** Types a filter may take out, alone or together. */
 const CLASSES: readonly (readonly MsgType[])[] = [
@@ -52,6 +53,12 @@ export class NetworkFaults {
         say(`store ${store} is ${b % 2 === 0 ? 'mute' : 'deaf'}`, store);
         cut((m) => (b % 2 === 0 ? m.from.storeId : m.to.storeId) === store);
         return true;
+      case 'stall-link': {
+        const [from, to] = pickLink(ids, action);
+        say(`the link from store ${from} to store ${to} stalls`, from);
+        this.#host.later(forMs, kind, cluster.stalls.stall(from, to));
+        return true;
+      }
       case 'bisect': {
         const side = (id: number): boolean => ((b >>> (id % 16)) & 1) === 1;
         const isOneWay = c % 3 === 0;

@@ -27,11 +27,15 @@ const OUTCOMES: readonly CrashKind[] = ['keep-all', 'power-loss', 'lose-unsynced
 const DOWN_MS = 700;
 /** Time for an operation to end that met a fault which nobody has to restart for. */
 const MESSAGE_FAULT_MS = 500;
+/** This is longer than the longest election timeout, so that the other stores act on the silence. */
+export const STALL_MS = 2_500;
 
 export type SweepFault =
   /** The store that is about to perform the k-th effect dies instead, alone or with all others. */
   | { readonly type: 'effect'; readonly k: number; readonly dies: 'one' | 'all'; readonly kind: CrashKind }
   | { readonly type: 'event'; readonly k: number; readonly victims: readonly number[]; readonly kind: CrashKind }
+  /** From the k-th message on, the link of that message stalls. */
+  | { readonly type: 'stall-link'; readonly k: number }
   | { readonly type: MessageFault; readonly k: number };
 
 /** What an operation takes when nothing goes wrong. */
@@ -41,7 +45,7 @@ export interface SweepSize {
   readonly messages: number;
 }
 
-async function start(
+export async function start(
   scenario: SweepScenario,
   seed: number,
 ): Promise<{ cluster: StoreCluster; invariants: Invariants }> {
@@ -54,7 +58,13 @@ async function start(
     const machine = cluster.machines.get(storeId(id));
     return machine === undefined
       ? undefined
-      : { id, store: machine.store, incarnation: machine.incarnation, database: machine.disk.database('db') };
+      : {
+          id,
+          store: machine.store,
+          incarnation: machine.incarnation,
+          database: machine.disk.database('db'),
+          times: machine.clock.times,
+        };
   };
   const invariants = new Invariants(
     () => [...cluster.machines.keys()].map((id) => observed(id) as NonNullable<ReturnType<typeof observed>>),
@@ -106,6 +116,18 @@ async function strike(cluster: StoreCluster, scenario: SweepScenario, fault: Swe
       }
       break;
     }
+    case 'stall-link': {
+      const target = cluster.sent + fault.k;
+      cluster.messageFault = (number, { from, to }) => {
+        if (number === target) {
+          cluster.scheduler.at(STALL_MS, cluster.stalls.stall(from.storeId, to.storeId));
+        }
+        return undefined;
+      };
+      scenario.act(cluster);
+      await cluster.advance(scenario.windowMs + STALL_MS + MESSAGE_FAULT_MS);
+      return;
+    }
     default: {
       const target = cluster.sent + fault.k;
       cluster.messageFault = (number) => (number === target ? fault.type : undefined);
@@ -128,6 +150,16 @@ export async function runWithFault(
 ): Promise<{ readonly events: number }> {
   const { cluster, invariants } = await start(scenario, seed);
   await strike(cluster, scenario, fault);
+  await checkAtRest(scenario, cluster, invariants);
+  return { events: cluster.scheduler.steps };
+}
+
+/** Lets the cluster come to rest after a fault, and checks its data. */
+export async function checkAtRest(
+  scenario: SweepScenario,
+  cluster: StoreCluster,
+  invariants: Invariants,
+): Promise<void> {
   await scenario.afterwards?.(cluster);
   for (const [key, value] of scenario.hasRows ? ROWS : []) {
     const found = await cluster.mustGet(key);
@@ -143,7 +175,6 @@ export async function runWithFault(
   await cluster.settle();
   await cluster.checkConsistent();
   invariants.checkDisks();
-  return { events: cluster.scheduler.steps };
 }
 
 /** The faults of a complete sweep, in a fixed order. */
@@ -162,7 +193,7 @@ export function faultsOf(scenario: SweepScenario, { effects, events, messages }:
     }
   }
   for (let k = 1; k <= messages; k++) {
-    for (const type of ['drop', 'duplicate', 'delay'] as const) {
+    for (const type of ['drop', 'duplicate', 'delay', 'stall-link'] as const) {
       faults.push({ type, k });
     }
   }

@@ -3,6 +3,7 @@ import { assert } from '../../src/base/assert.ts';
 import { utf8 } from '../../src/base/bytes.ts';
 import { peerId, storeId } from '../../src/base/ids.ts';
 import { findPeerOnStore, isInJointState, type Peer, type Region } from '../../src/meta/region.ts';
+import type { AdminRequestBody } from '../../src/region/messages.ts';
 import type { RegionStatus } from '../../src/store/raft-store.ts';
 import type { StoreCluster } from './store-cluster.ts';
 
@@ -313,5 +314,64 @@ export const SWEEP_SCENARIOS: readonly SweepScenario[] = [
     windowMs: 2_500,
     prepare: async () => {},
     act: () => {},
+  },
+];
+
+/** Moves the replica of the first region from one store to store 4. It repeats each step until it has happened, as PD does. */
+async function moveToStore4(cluster: StoreCluster, from: number): Promise<void> {
+  const learner = learnerOn(cluster, 4);
+  const nextStep = (region: Region, old: Peer): AdminRequestBody => {
+    const added = findPeerOnStore(region, learner.storeId);
+    if (added === undefined) {
+      return { type: 'change-peer', changes: [{ type: 'add-learner', peer: learner }] };
+    }
+    if (added.role === 'learner') {
+      const promote = { type: 'add-voter', peer: { ...added, role: 'voter' } } as const;
+      return { type: 'change-peer', changes: [promote, { type: 'add-learner', peer: { ...old, role: 'learner' } }] };
+    }
+    if (cluster.leaderStore(region.id) === from) {
+      return { type: 'transfer-leader', peer: added };
+    }
+    return { type: 'change-peer', changes: isInJointState(region) ? [] : [{ type: 'remove', peer: old }] };
+  };
+  for (let i = 0; i < 1_000; i++) {
+    const region = cluster.region(1) as Region;
+    const old = findPeerOnStore(region, storeId(from));
+    if (old === undefined) {
+      return;
+    }
+    void cluster.admin(region.id, nextStep(region, old));
+    await cluster.sleep(40);
+  }
+}
+
+const oneRegion = async (cluster: StoreCluster): Promise<void> => {
+  await putRows(cluster);
+  await cluster.mustTransferLeader(1, 1);
+  await cluster.settle();
+};
+
+/** The operations that `stall-sweep.ts` sweeps. */
+export const STALL_SCENARIOS: readonly SweepScenario[] = [
+  ...SWEEP_SCENARIOS.filter(({ name }) => name === 'merge' || name === 'split'),
+  {
+    name: 'move of the leader',
+    hasRows: true,
+    isDone: (cluster) => hasReplicas(cluster, 0, 1, 1, 1),
+    stores: 4,
+    windowMs: 2_000,
+    prepare: oneRegion,
+    act: (cluster) => void moveToStore4(cluster, 1),
+    afterwards: (cluster) => cluster.until('the move has ended', () => hasReplicas(cluster, 0, 1, 1, 1)),
+  },
+  {
+    // The old leader returns during the stalls, and still believes that it leads.
+    name: 'election while the leader is paused',
+    hasRows: true,
+    isDone: (cluster) => statusOn(cluster, 1).every(({ leaderPeerId }) => leaderPeerId > 1),
+    stores: 3,
+    windowMs: 3_000,
+    prepare: oneRegion,
+    act: (cluster) => cluster.machine(1).clock.stall(2_200),
   },
 ];

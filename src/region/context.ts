@@ -40,6 +40,7 @@ export interface LocalReplica {
   readonly peer: Peer;
   readonly isInitialized: boolean;
   readonly storage: Pick<ReplicaStorage, 'raftState'>;
+  readonly node: { readonly promiseTicks: number };
   readonly ending: EndingView;
 }
 

@@ -10,7 +10,7 @@ import { raftPanic } from './errors.ts';
 import { configText, confChangeText, hexId, progressText } from './log-text.ts';
 import type { Progress } from './progress.ts';
 import type { Raft } from './raft.ts';
-import { contextToPosition, ReadQueue } from './read-index.ts';
+import { contextToPosition, positionToContext, ReadQueue } from './read-index.ts';
 import { type DropReason, dropped, OK, type StepResult } from './ready.ts';
 import { COMPACTED, EntryType, MsgType, type ConfChangeV2, type Entry, type Message } from './types.ts';
 
@@ -401,7 +401,18 @@ export function reportSnapshot(r: Raft, id: number, ok: boolean): void {
 
 /** A heartbeat to every other member; repeats the newest read position while reads wait. */
 export function bcastHeartbeat(r: Raft): void {
-  const context = r.reads === null ? EMPTY_BYTES : r.reads.heartbeatContext();
+  sendHeartbeats(r, r.reads === null ? EMPTY_BYTES : r.reads.heartbeatContext());
+}
+
+/** Sends heartbeats with a new read position and returns it. A member that echoes it was running after this call. */
+export function pollMembers(r: Raft): number {
+  r.reads ??= new ReadQueue();
+  const position = r.reads.skip();
+  sendHeartbeats(r, positionToContext(position));
+  return position;
+}
+
+function sendHeartbeats(r: Raft, context: Uint8Array): void {
   const { progress } = r.tracker;
   for (let i = 0; i < progress.length; i++) {
     const p = progress[i] as Progress;

@@ -11,6 +11,7 @@ import { raftPanic } from './errors.ts';
 import { forgetLeader } from './follower.ts';
 import {
   bcastHeartbeat,
+  pollMembers,
   confChangeRefusal,
   proposalRefusal,
   reportSnapshot,
@@ -279,6 +280,19 @@ export class RawNode {
       bcastHeartbeat(r);
     }
     this.#busy = false;
+  }
+
+  /** A leader sends a numbered round of heartbeats. Pass the result to {@link hasAnswered} within the same term. */
+  pollMembers(): number {
+    const r = this.#enter();
+    const round = r.role === 'leader' ? pollMembers(r) : Infinity;
+    this.#busy = false;
+    return round;
+  }
+
+  /** Whether the member has answered this round of heartbeats or a later one. */
+  hasAnswered(id: number, round: number): boolean {
+    return id === this.id || (this.#raft.tracker.get(id)?.readAck ?? 0) >= round;
   }
 
   /** Sending to this member failed. For real failures only: it slows replication down. */

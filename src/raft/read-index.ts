@@ -58,6 +58,11 @@ export class ReadQueue {
     return this.#lastPosition;
   }
 
+  /** Takes a position that no read waits for. */
+  skip(): number {
+    return ++this.#lastPosition;
+  }
+
   /** What regular heartbeats carry: the newest position while something waits, so that a lost round is repeated. */
   heartbeatContext(): Uint8Array {
     return this.#waiting.length === 0 ? EMPTY_BYTES : positionToContext(this.#lastPosition);

@@ -169,6 +169,8 @@ export interface AdminRequest {
   readonly body: AdminRequestBody;
   /** The leader sets this when the request waits for a lagging replica. */
   readonly lag?: Lag;
+  /** The leader sets this when a membership change waits for the answers to a round of heartbeats. */
+  readonly poll?: { readonly term: number; readonly round: number; readonly atMs: number };
   readonly respond: (outcome: AdminOutcome) => void;
 }
 

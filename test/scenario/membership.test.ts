@@ -167,6 +167,14 @@ describe('membership', () => {
     await scene.gone(1, deaf);
   });
 
+  scenario('C-05 a voter that died just before the request does not count for the new majority', async (scene) => {
+    const cluster = await scene.start({ stores: 3 });
+    await cluster.settle();
+    cluster.crash(3);
+    expect(await scene.attempt(1, change({ type: 'remove', peer: scene.peerOn(1, 2) }))).toBe('WouldLoseQuorum');
+    await cluster.restart(3);
+  });
+
   scenario('C-05 a quorum of replicas that lack the compacted log is not made', async (scene) => {
     const cluster = await scene.start({ stores: 4, config: EARLY_GC });
     const deaf = cluster.drop(

@@ -4,7 +4,7 @@
  */
 import { RecordError } from '../../codec/record.ts';
 import { DiskWatch } from '../../engine/disk-watch.ts';
-import type { Clock, TimerId } from '../../env/clock.ts';
+import { type Clock, type TimerId, sleep } from '../../env/clock.ts';
 import { type Engine, EngineClosedError, type WriteBatch } from '../../env/engine.ts';
 import type { Env } from '../../env/env.ts';
 import type { Logger } from '../../env/log.ts';
@@ -348,7 +348,26 @@ export class PdGroup {
     options: MemberChangeOptions = {},
   ): Promise<Result<ChangedMember>> {
     const term = this.#requireLead();
-    const plan = planRemoval(this.#view(), which, options, this.#env.clock.wallMs());
+    const { clock } = this.#env;
+    // Only answers to this poll count, because a member may have died since its last message.
+    const isAnswering = this.#fsm.pollMembers();
+    const planNow = (): ReturnType<typeof planRemoval> =>
+      planRemoval({ ...this.#view(), isAnswering }, which, options, clock.wallMs());
+    let plan = planNow();
+    for (
+      let tick = 0;
+      tick < this.#config.electionTicks && plan.type === 'refused' && plan.refusal.code === 'WouldLoseQuorum';
+      tick++
+    ) {
+      this.#schedule();
+      await sleep(clock, this.#config.tickMs, 'poll-members');
+      if (this.#requireLead() !== term) {
+        throw this.notLeader();
+      }
+      plan = planNow();
+      // A heartbeat may have been lost. The answer to a later round counts too.
+      this.#fsm.pollMembers();
+    }
     if (plan.type === 'refused' || dryRun) {
       return plan.type === 'refused' ? plan : ok(plan.value.member);
     }

@@ -3,7 +3,7 @@
  * configuration, in which majorities of the old and of the new voters must agree, and an empty change leaves it.
  *
  * ```text
- * leader   'admin' change-peer ─► checks ─► ConfChange entry ─► log, committed by the voters as they were
+ * leader   'admin' change-peer ─► checks, quorum-check.ts ─► ConfChange entry ─► log, committed by the voters as they were
  * every    'apply' ─► execute.ts: the new descriptor, or the tombstone of a replica that is removed ─► disk
  * replica     └─► 'applied' ─► the Raft core takes the new configuration; who was removed destroys itself
  * leader                   ─► answer; who was removed is told so ('gc'), as it hears nothing from the log any more
@@ -11,7 +11,7 @@
  */
 import { encodeRaftCommand } from '../../codec/raft-records.ts';
 import type { PeerChange } from '../../meta/heartbeat.ts';
-import { findPeerOnStore, isInJointState, isVoterRole, type Peer, type Region } from '../../meta/region.ts';
+import { isInJointState, isVoterRole, type Peer, type Region } from '../../meta/region.ts';
 import { ConfChangeTransition, ConfChangeType, type ConfChangeV2 } from '../../raft/types.ts';
 import { epochChecks } from '../apply/admin-commands.ts';
 import type { AdminRefusal, AdminRequest } from '../messages.ts';
@@ -25,6 +25,7 @@ import type { Replica } from '../replica.ts';
 import { adminRefused } from '../refusal.ts';
 import { EpochChecker } from '../epoch.ts';
 import { changePeers } from './change-peers.ts';
+import { confirmQuorum } from './quorum-check.ts';
 
 const RAFT_TYPES: Readonly<Record<PeerChange['type'], ConfChangeV2['changes'][number]['type']>> = {
   'add-voter': ConfChangeType.AddNode,
@@ -41,12 +42,8 @@ export function toConfChange(region: Region, changes: readonly PeerChange[]): Co
   };
 }
 
-function checkChange(replica: Replica, changes: readonly PeerChange[]): AdminRefusal | undefined {
+function checkChange(replica: Replica, changes: readonly PeerChange[], after: Region): AdminRefusal | undefined {
   const { region, node } = replica;
-  const result = changePeers(region, changes);
-  if (result.type === 'refused') {
-    return result.refusal;
-  }
   if (changes.length <= 1 && changes.some((c) => c.type !== 'add-voter' && c.peer.id === replica.peer.id)) {
     return {
       code: 'RemovesLeader',
@@ -65,22 +62,7 @@ function checkChange(replica: Replica, changes: readonly PeerChange[]): AdminRef
       message: `region ${region.id} has a membership change at ${node.pendingConfIndex} and has applied ${replica.appliedIndex}`,
     };
   }
-  // After the change a quorum of healthy voters must still exist, or the group would stop.
-  const nowMs = replica.ctx.clock.monoMs();
-  const silentMs = 2 * replica.ctx.config.electionTicks * replica.ctx.config.tickMs;
-  const voters = result.region.peers.filter((p) => p.role === 'voter' || p.role === 'incoming-voter');
-  const healthy = voters.filter((p) => {
-    const heard = replica.contacts.heardMs(p.id);
-    const joins = findPeerOnStore(region, p.storeId) === undefined;
-    return p.id === replica.peer.id || joins || (heard !== undefined && nowMs - heard <= silentMs);
-  });
-  if (healthy.length * 2 <= voters.length) {
-    return {
-      code: 'WouldLoseQuorum',
-      message: `only ${healthy.length} of the ${voters.length} voters of region ${region.id} are reachable; the change could make it unavailable`,
-    };
-  }
-  if (changes.length > 0 && stopsBehindLog(replica, result.region)) {
+  if (changes.length > 0 && stopsBehindLog(replica, after)) {
     return {
       code: 'WouldLackLog',
       message: `too many voters of region ${region.id} would need a snapshot after the change; wait until they have caught up`,
@@ -116,7 +98,12 @@ export function proposeChangePeer(replica: Replica, request: AdminRequest, chang
     request.respond(refusal);
     return;
   }
-  const rejected = checkChange(replica, changes);
+  const changed = changePeers(replica.region, changes);
+  if (changed.type === 'refused') {
+    request.respond({ type: 'rejected', refusal: changed.refusal });
+    return;
+  }
+  const rejected = checkChange(replica, changes, changed.region);
   if (rejected !== undefined) {
     request.respond({ type: 'rejected', refusal: rejected });
     return;
@@ -127,6 +114,9 @@ export function proposeChangePeer(replica: Replica, request: AdminRequest, chang
     request.respond(
       adminRefused('Refused', `the membership change of region ${replica.regionId} is refused: ${problem}`),
     );
+    return;
+  }
+  if (!confirmQuorum(replica, request, changed.region)) {
     return;
   }
   const result = propose(replica, confChange, (outcome) => answerAdmin(request, outcome, 'the membership change'));

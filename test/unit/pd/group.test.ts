@@ -303,6 +303,7 @@ describe('members', () => {
     expect(await refusalOf(name)).toBe('MemberIsLeader');
     expect(await refusalOf('pd9')).toBe('MemberNotFound');
     world.crash(dead);
+    expect(await refusalOf(alive)).toBe('WouldLoseQuorum');
     await world.run(4_000);
     expect(await refusalOf(alive)).toBe('WouldLoseQuorum');
     expect(await refusalOf(dead)).toBe('done');

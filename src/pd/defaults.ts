@@ -124,7 +124,8 @@ export const PLACEMENT_SETTINGS: SettingRows<PlacementConfig> = {
   stepStoreSilentMs: {
     initial: 60_000,
     range: [100, DAY],
-    description: 'An operator step is abandoned when a store that it needs is unreachable for this long.',
+    description:
+      'A requested operator is canceled when a store that it needs is unreachable for this long. Automatic operators wait only for store-disconnected.',
   },
   storeCheckMs: {
     initial: 10_000,

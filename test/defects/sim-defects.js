@@ -737,7 +737,7 @@ const LIST = [
     room: 'placement',
     profile: 'pd-rules',
     file: 'src/pd/schedule/operator/quorum-guard.ts',
-    find: 'if (!holds(sidesOf(peers), storeDownMs) || holds(after, stepStoreSilentMs)) {',
+    find: 'if (!holds(sidesOf(peers), storeDownMs) || holds(after, view.silentMaxMs)) {',
     replace: 'if (!holds(sidesOf(peers), storeDownMs) || after.length > 0) {',
   },
   {

@@ -90,6 +90,8 @@ export class Cluster {
   #config: PlacementConfig;
   #rules: RuleSet;
   readonly #stores = new Map<StoreId, StoreInfo>();
+  /** The rules that were in force at each store's last heartbeat. */
+  readonly #rulesAtHeartbeat = new WeakMap<StoreHeartbeat, RuleSet>();
   readonly #vacated = new VacatedRanges();
   #bootstrapped = false;
   /** Undefined until asked for, and after stores changed. */
@@ -134,8 +136,10 @@ export class Cluster {
   #reconfigure(): string | undefined {
     const { config, problem } = effectiveSettings(this.#base, this.#settings);
     this.schedulers.configure(config);
+    if (config.maxReplicas !== this.#config.maxReplicas) {
+      this.#rules = new RuleSet(this.#rules.rules, config.maxReplicas);
+    }
     this.#config = { ...config, ...this.schedulers.overrides() };
-    this.#rules = new RuleSet(this.#rules.rules, config.maxReplicas);
     // It depends on the location labels.
     this.#bestIsolation = undefined;
     return problem;
@@ -273,7 +277,14 @@ export class Cluster {
       return false;
     }
     this.#stores.set(stats.storeId, { record: known.record, stats, seenAtMs: nowMs });
+    this.#rulesAtHeartbeat.set(stats, this.#rules);
     return true;
+  }
+
+  /** Whether the store has sent a heartbeat since the placement rules or the number of replicas last changed. */
+  hasReportedSinceRules(id: StoreId): boolean {
+    const stats = this.#stores.get(id)?.stats;
+    return stats !== undefined && this.#rulesAtHeartbeat.get(stats) === this.#rules;
   }
 
   /** Takes a leader's report about its region. */

@@ -26,6 +26,7 @@ const info = (on: readonly string[], extra: Partial<RegionInfo> = {}): RegionInf
 const ref = (store: number) => ({ storeId: storeId(store), peerId: peerId(100 + store) });
 const view = (silent: Readonly<Record<number, number>> = {}): StepView => ({
   config: DEFAULT_PLACEMENT_CONFIG,
+  silentMaxMs: DEFAULT_PLACEMENT_CONFIG.stepStoreSilentMs,
   silentMs: (store) => (store > 9 ? undefined : (silent[store] ?? 0)),
 });
 

@@ -8,7 +8,6 @@ import type { Peer } from '../../../meta/region.ts';
 import { isInJointState } from '../../../meta/region.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
 import { type RegionInfo, isPending, learnersOf, votersOf } from '../../cluster/region-info.ts';
-import { isPaused, livenessOf } from '../../cluster/store-info.ts';
 import type { Made, Maker, OperatorFactory } from '../operator/create.ts';
 import type { OperatorKind } from '../operator/operator.ts';
 import type { OperatorGroup } from '../operator/waiting-queue.ts';
@@ -16,6 +15,7 @@ import { leftAsItIs } from '../maintenance-rules.ts';
 import type { SwitchName } from '../switches.ts';
 import type { Refusal, Result } from '../verdict.ts';
 import { type MergeCheckContext, firstRefusal, mergeChecks, sourceRefusal } from './merge-checks.ts';
+import { checkVotersKnown, isLost, isSilent, removalPriority } from './peer-condition.ts';
 import { chooseSurplus, chooseTarget, findBetterPlace } from './placement-choice.ts';
 import { checkRules } from './rule-checker.ts';
 import { standIn } from './stand-in.ts';
@@ -116,6 +116,10 @@ const replicaChecker: Checker = {
   kind: 'replica',
   check: (info, context) => {
     const maker: Maker = { name: 'replica-checker', kind: 'replica', priority: 'high' };
+    const unknown = checkVotersKnown(info, context);
+    if (unknown !== undefined) {
+      return { type: 'blocked', refusal: unknown };
+    }
     const damaged = info.region.peers.find(
       (peer) => context.cluster.damageOf(info.region.id, peer)?.reason === 'divergent',
     );
@@ -125,7 +129,7 @@ const replicaChecker: Checker = {
     if (damaged !== undefined) {
       return replaceDamaged(info, damaged, context, maker);
     }
-    const bad = info.region.peers.find((peer) => isLost(info, peer, context));
+    const bad = worstPeer(info, context);
     if (bad !== undefined) {
       return replace(info, bad, context, maker);
     }
@@ -152,17 +156,14 @@ const tokens =
   (store: StoreId): boolean =>
     merge.controller.isWithinLimit(store, 'add', info.sizeBytes);
 
-/** Whether the peer's store is gone: down for long, being emptied, removed or unknown. One that rests comes back. */
-function isLost(info: RegionInfo, peer: Peer, { cluster, nowMs }: CheckerContext): boolean {
-  const store = cluster.store(peer.storeId);
-  if (isPaused(store)) {
-    return false;
-  }
-  if (store === undefined || livenessOf(store, cluster.config, nowMs) === 'down') {
-    return true;
-  }
-  const { state } = store.record.store;
-  return state !== 'up' && !(state === 'offline' && cluster.claims.isHandingOver(info, peer.storeId));
+/** The replica that must leave most urgently. A voter that is only silent leaves if the region has more voters than it needs. */
+function worstPeer(info: RegionInfo, context: CheckerContext): Peer | undefined {
+  const { config, claims } = context.cluster;
+  const hasSurplus = votersOf(info.region).length > config.maxReplicas;
+  const isSpare = (peer: Peer): boolean => hasSurplus && peer.role === 'voter' && !claims.protects(info, peer.storeId);
+  return info.region.peers
+    .filter((peer) => isLost(info, peer, context) || (isSpare(peer) && isSilent(info, peer, context)))
+    .sort((a, b) => removalPriority(info, b, context) - removalPriority(info, a, context))[0];
 }
 
 /** A surplus or non-voting replica is simply removed; any other one only together with its replacement. */

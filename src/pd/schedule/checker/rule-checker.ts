@@ -10,10 +10,11 @@ import { isolationScore } from '../../cluster/store-info.ts';
 import { checkOptionalLeaderTarget } from '../filter/store-filter.ts';
 import type { WantedRole } from '../operator/builder.ts';
 import type { Made, Maker } from '../operator/create.ts';
-import { type Fit, type Slot, hasRole, roleOf, targetOf } from '../placement/fit.ts';
+import { type Fit, type Slot, fitRegion, hasRole, roleOf, targetOf } from '../placement/fit.ts';
 import { isVoting, meetsConstraints, ruleName } from '../placement/rule.ts';
 import { type Refusal, type Result, ok, refuse, refused } from '../verdict.ts';
 import type { CheckerContext } from './checkers.ts';
+import { isSilent, removalPriority } from './peer-condition.ts';
 import { chooseTarget, stayingStores } from './placement-choice.ts';
 import { standIn } from './stand-in.ts';
 
@@ -25,9 +26,16 @@ export interface RuleCheckerView {
 }
 
 export function checkRules(info: RegionInfo, context: CheckerContext, view: RuleCheckerView): Result<Made> {
-  const fit = context.cluster.fit(info);
+  const { cluster } = context;
+  const fit = fitRegion(info, cluster.rulesOf(info), cluster.fitView(), (peer) => removalPriority(info, peer, context));
+  const isDead = (peer: Peer): boolean =>
+    isSilent(info, peer, context) && (view.isLost(peer) || !cluster.claims.protects(info, peer.storeId));
   const repairs: readonly (() => Result<Made>)[] = [
-    () => replaceLost(info, fit, context, view),
+    () => removeSpare(info, fit, fit.orphans.find(isDead), context, view),
+    // A rule that no store can meet must not hold up the repairs for the other rules.
+    ...fit.slots.map((slot) => () => replaceLost(info, fit, slot, context, view)),
+    // A draining voter may be needed for the majority until the dead ones are replaced.
+    () => removeSpare(info, fit, fit.orphans.find(view.isLost), context, view),
     () => fillSlots(info, fit, context, view),
   ];
   let refusal: Refusal | undefined;
@@ -86,15 +94,28 @@ const lacking = (info: RegionInfo, { rule }: Slot): Refusal =>
     { region_id: info.region.id, rule: ruleName(rule) },
   );
 
-/** A lost replica that no rule asks for, or that does not vote, goes; any other one only together with another. */
-function replaceLost(info: RegionInfo, fit: Fit, context: CheckerContext, view: RuleCheckerView): Result<Made> {
-  const orphan = fit.orphans.find((peer) => view.isLost(peer));
-  const isComplete = fit.slots.every((slot) => slot.peer !== undefined);
-  if (orphan !== undefined && (isComplete || orphan.role === 'learner')) {
-    return context.factory.removePeer(info, orphan.storeId, view.maker);
-  }
-  const slot = fit.slots.find(({ peer }) => peer !== undefined && view.isLost(peer));
-  if (slot?.peer === undefined) {
+/** Removes a replica that no rule asks for, unless it votes and a rule still lacks a replica. */
+function removeSpare(
+  info: RegionInfo,
+  fit: Fit,
+  orphan: Peer | undefined,
+  context: CheckerContext,
+  view: RuleCheckerView,
+): Result<Made> {
+  return orphan !== undefined && (orphan.role === 'learner' || fit.slots.every((slot) => slot.peer !== undefined))
+    ? context.factory.removePeer(info, orphan.storeId, view.maker)
+    : NOTHING;
+}
+
+/** A lost learner is removed. A lost voter leaves only together with its replacement. */
+function replaceLost(
+  info: RegionInfo,
+  fit: Fit,
+  slot: Slot,
+  context: CheckerContext,
+  view: RuleCheckerView,
+): Result<Made> {
+  if (slot.peer === undefined || !view.isLost(slot.peer)) {
     return NOTHING;
   }
   if (slot.peer.role === 'learner') {

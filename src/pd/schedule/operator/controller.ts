@@ -19,7 +19,7 @@ import { type Refusal, refuse, regionNotFound } from '../verdict.ts';
 import { checkPairHealth, checkReadiness, readSourceReport, targetChanged } from './merge-pair.ts';
 import { Operator, type OperatorKind, type OperatorPlan, PRIORITY_ORDER, type Times } from './operator.ts';
 import type { EndReason, EndStatus } from './status.ts';
-import { quorumRisk } from './quorum-guard.ts';
+import { checkMajorityConnected, quorumRisk } from './quorum-guard.ts';
 import { type Step, type StepView, checkStep, commandOf, isQuick } from './step.ts';
 import { type LimitDirection, type LimitUse, StoreLimits, limitUses, peerUse } from './store-limit.ts';
 import { type OperatorGroup, WaitingQueue } from './waiting-queue.ts';
@@ -66,7 +66,6 @@ export class OperatorController {
   /** Ended operators by id, oldest first. */
   readonly #history = new Map<number, Operator>();
   #outbox: OutgoingCommand[] = [];
-  readonly #view: StepView;
 
   constructor(options: ControllerOptions) {
     this.#cluster = options.cluster;
@@ -78,11 +77,16 @@ export class OperatorController {
       (store) => settingsOf(this.#cluster.store(store)).limitPerMinute ?? this.#config.storeLimitPerMinute,
     );
     this.#waiting = new WaitingQueue(options.rng);
-    const { cluster } = options;
-    this.#view = {
-      get config() {
-        return cluster.config;
-      },
+  }
+
+  #viewOf(operator: Operator): StepView {
+    const cluster = this.#cluster;
+    const { config } = cluster;
+    // PD can plan its own operators again without a disconnected store, but a joint configuration has only one way out.
+    const waits = operator.kinds.includes('admin') || operator.maker === 'joint-state-checker';
+    return {
+      config,
+      silentMaxMs: waits ? config.stepStoreSilentMs : config.storeDisconnectedMs,
       silentMs: (id) => {
         const store = this.#cluster.store(id);
         if (store !== undefined && (isFenced(store) || cluster.health.isUnreachable(id))) {
@@ -185,6 +189,7 @@ export class OperatorController {
       this.#admit(group) ??
       this.#admitTotal(group.length) ??
       this.#admitStores(group) ??
+      this.#admitConnected(group[0]) ??
       this.#admitWaiting(group[0].maker);
     if (refusal === undefined) {
       this.#waiting.push(group);
@@ -362,6 +367,15 @@ export class OperatorController {
     return PRIORITY_ORDER[running.priority] < PRIORITY_ORDER[operator.priority] && running.isCancelable;
   }
 
+  /** A checker would otherwise start an operator in every round, only for it to be canceled. */
+  #admitConnected(operator: Operator): Refusal | undefined {
+    const info = this.#cluster.tree.get(operator.regionId);
+    const reason = info && this.#staleReason(operator, info);
+    return reason?.code === 'StoreDisconnected' || reason?.code === 'RegionUnhealthy'
+      ? refuse('StoreDisconnected', reason.text, reason.hint, { region_id: operator.regionId })
+      : undefined;
+  }
+
   #admitTotal(count: number): Refusal | undefined {
     return this.#running.size + count <= this.#config.runningOperatorsMax
       ? undefined
@@ -500,7 +514,10 @@ export class OperatorController {
   #staleReason(operator: Operator, info: RegionInfo): EndReason | undefined {
     const step = operator.currentStep;
     assert(step !== undefined, 'an unfinished operator has a current step', { operator: operator.id });
-    const reason = checkStep(step, info, this.#view);
+    const view = this.#viewOf(operator);
+    // A store that has lost only its link to PD still votes, so the leader decides about an administrator's change.
+    const isUpToLeader = operator.kinds.includes('admin') && operator.lastRefusal?.code !== 'WouldLoseQuorum';
+    const reason = checkStep(step, info, view) ?? (isUpToLeader ? undefined : checkMajorityConnected(step, info, view));
     if (reason !== undefined) {
       return reason;
     }
@@ -528,7 +545,7 @@ export class OperatorController {
     assert(target !== undefined, 'half a merge', { operator: operator.id });
     return sourceInfo === undefined
       ? undefined
-      : checkPairHealth(sourceInfo, this.#cluster.tree.get(target.regionId), this.#plannedTarget(source), this.#view);
+      : checkPairHealth(sourceInfo, this.#cluster.tree.get(target.regionId), this.#plannedTarget(source), view);
   }
 
   #plannedTarget(source: Operator): Extract<Step, { type: 'merge-region' }>['target'] {
@@ -549,7 +566,7 @@ export class OperatorController {
       this.#sendMerge(operator, step, info);
       return;
     }
-    const risk = operator.kinds.includes('admin') ? undefined : quorumRisk(step, info, this.#view);
+    const risk = operator.kinds.includes('admin') ? undefined : quorumRisk(step, info, this.#viewOf(operator));
     if (risk !== undefined) {
       times.detail = risk;
       return;
@@ -565,7 +582,7 @@ export class OperatorController {
     const times = operator.stepTimes[operator.currentIndex];
     assert(times !== undefined, 'the merge step exists');
     const target = this.#cluster.tree.get(step.target.id);
-    const readiness = checkReadiness(info, target, step.target, this.#view);
+    const readiness = checkReadiness(info, target, step.target, this.#viewOf(operator));
     if (readiness.type === 'give-up') {
       this.#endGroup(operator, 'canceled', readiness.reason);
       return;
@@ -644,6 +661,17 @@ export class OperatorController {
   #resendMerge(operator: Operator, step: Extract<Step, { type: 'merge-region' }>, info: RegionInfo): void {
     const now = this.#clock.monoMs();
     if (now < (this.#nextPushMs.get(operator) ?? 0)) {
+      return;
+    }
+    const unhealthy = checkPairHealth(
+      info,
+      this.#cluster.tree.get(step.target.id),
+      step.target,
+      this.#viewOf(operator),
+    );
+    if (unhealthy !== undefined) {
+      const hint = `check both regions, because the stores finish a merge that they have just prepared; otherwise ${unhealthy.hint}`;
+      this.#endGroup(operator, 'canceled', { ...unhealthy, hint });
       return;
     }
     this.#nextPushMs.set(operator, now + this.#config.pushQuickMs);

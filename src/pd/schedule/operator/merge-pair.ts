@@ -85,7 +85,7 @@ export function checkReadiness(
   return { type: 'ready' };
 }
 
-/** Why a pair whose merge command was not sent yet must make room for repair; undefined while it need not. */
+/** Why a pair whose merge is not prepared must make room for repair; undefined while it need not. */
 export function checkPairHealth(
   source: RegionInfo,
   target: RegionInfo | undefined,
@@ -102,7 +102,7 @@ export function checkPairHealth(
     }
     for (const peer of info.region.peers) {
       const silentMs = view.silentMs(peer.storeId);
-      if (silentMs === undefined || silentMs > view.config.stepStoreSilentMs) {
+      if (silentMs === undefined || silentMs > view.silentMaxMs) {
         return unhealthy(info, peer.storeId);
       }
     }

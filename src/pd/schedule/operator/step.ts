@@ -137,6 +137,8 @@ const jointCount = (region: Region): number =>
 export interface StepView {
   /** Milliseconds since the store was heard from; undefined for an unknown store. */
   silentMs(store: StoreId): number | undefined;
+  /** The operator ends if a store that it needs is silent for longer. */
+  readonly silentMaxMs: number;
   readonly config: PlacementConfig;
 }
 
@@ -201,12 +203,12 @@ function checkPromotes(
   return undefined;
 }
 
-function checkStoreAlive(store: StoreId, view: StepView): EndReason | undefined {
+export function checkStoreAlive(store: StoreId, view: StepView): EndReason | undefined {
   const silentMs = view.silentMs(store);
   if (silentMs === undefined) {
     return stale(`store ${store} is not known`);
   }
-  return silentMs <= view.config.stepStoreSilentMs
+  return silentMs <= view.silentMaxMs
     ? undefined
     : {
         code: 'StoreDisconnected',

@@ -36,7 +36,13 @@ const votes = (peer: Peer): boolean => peer.role === 'voter' || peer.role === 'i
 
 export const hasRole = (peer: Peer, rule: PlacementRule): boolean => votes(peer) === isVoting(rule.role);
 
-export function fitRegion(info: RegionInfo, segment: RuleSegment, view: FitView): Fit {
+/** @param removalPriority peers with a higher value get only the slots that the others cannot fill, and come first among the orphans */
+export function fitRegion(
+  info: RegionInfo,
+  segment: RuleSegment,
+  view: FitView,
+  removalPriority: (peer: Peer) => number = () => 0,
+): Fit {
   const slots: { rule: PlacementRule; peer: Peer | undefined }[] = segment.rules.flatMap((rule) =>
     Array.from({ length: rule.count }, () => ({ rule, peer: undefined })),
   );
@@ -47,7 +53,7 @@ export function fitRegion(info: RegionInfo, segment: RuleSegment, view: FitView)
     return store !== undefined && meetsConstraints(store, rule.constraints) && (!isStrict || hasRole(peer, rule));
   };
   /** Better peers first: those that need no change and lose nothing when they stay. */
-  const ranked = (rule: PlacementRule): Peer[] => {
+  const ranked = (rule: PlacementRule, candidates: readonly Peer[]): Peer[] => {
     const rank = (peer: Peer): number => {
       const leads = peer.id === info.leader?.id;
       return (
@@ -57,17 +63,17 @@ export function fitRegion(info: RegionInfo, segment: RuleSegment, view: FitView)
         ((rule.role === 'leader' && !leads) || (rule.role === 'follower' && leads) ? 1 : 0)
       );
     };
-    return [...peers].sort((a, b) => rank(a) - rank(b));
+    return [...candidates].sort((a, b) => rank(a) - rank(b));
   };
-  const place = (index: number, isStrict: boolean, seen: Set<PeerId>): boolean => {
+  const place = (index: number, candidates: readonly Peer[], isStrict: boolean, seen: Set<PeerId>): boolean => {
     const slot = slots[index];
-    for (const peer of slot === undefined ? [] : ranked(slot.rule)) {
+    for (const peer of slot === undefined ? [] : ranked(slot.rule, candidates)) {
       if (slot === undefined || seen.has(peer.id) || !allows(slot.rule, peer, isStrict)) {
         continue;
       }
       seen.add(peer.id);
       const before = owner.get(peer.id);
-      if (before === undefined || place(before, isStrict, seen)) {
+      if (before === undefined || place(before, candidates, isStrict, seen)) {
         owner.set(peer.id, index);
         slot.peer = peer;
         return true;
@@ -75,14 +81,19 @@ export function fitRegion(info: RegionInfo, segment: RuleSegment, view: FitView)
     }
     return false;
   };
+  const priorities = [...new Set(peers.map(removalPriority))].sort((a, b) => a - b);
+  const tiers = priorities.map((limit) => peers.filter((peer) => removalPriority(peer) <= limit));
   for (const isStrict of [true, false]) {
-    for (const [index, slot] of slots.entries()) {
-      if (slot.peer === undefined) {
-        place(index, isStrict, new Set());
+    for (const candidates of tiers) {
+      for (const [index, slot] of slots.entries()) {
+        if (slot.peer === undefined) {
+          place(index, candidates, isStrict, new Set());
+        }
       }
     }
   }
-  return { slots, orphans: info.region.peers.filter((peer) => !owner.has(peer.id)) };
+  const orphans = info.region.peers.filter((peer) => !owner.has(peer.id));
+  return { slots, orphans: orphans.sort((a, b) => removalPriority(b) - removalPriority(a)) };
 }
 
 /** Every slot filled by a peer of its role, and nothing besides. */

@@ -1,0 +1,49 @@
+import { expect, test } from 'vitest';
+import { R, World, accepted } from './world.ts';
+
+function pass(world: World, ms: number, dead: readonly number[]): void {
+  world.advance(ms);
+  world.beatAll(dead);
+  world.placement.tickOperators();
+  world.placement.tickPatrol();
+}
+
+test.each([
+  [2, 3],
+  [4, 5],
+])('a surplus waits for the stores to report, and the dead stores %i and %i lose it', (...dead) => {
+  const world = new World({ warmupMaxMs: 0, maxReplicas: 5 }, [1, 2, 3, 4, 5]);
+  world.region({ id: 1, on: ['1', '2', '3', '4', '5'] });
+  world.placement.cluster.setMaxReplicas(3);
+  pass(world, 5_000, dead);
+  expect(world.take()).toEqual([]);
+  for (let round = 0; round < 3; round++) {
+    pass(world, 10_000, dead);
+    world.settle();
+  }
+  expect(world.shape(1)).toBe([1, 2, 3, 4, 5].filter((store) => !dead.includes(store)).join(' '));
+});
+
+function pair(): World {
+  const world = new World({ warmupMaxMs: 0, splitMergeIntervalMs: 0 }, [1, 2, 3]);
+  world.region({ id: 1, start: '', end: 'm', on: ['1', '2', '3'] });
+  world.region({ id: 2, start: 'm', end: '', on: ['1', '2', '3'] });
+  return world;
+}
+
+test('a requested merge that was sent ends after step-store-silent', () => {
+  const world = pair();
+  const operator = accepted(world.placement.mergeRegions(R(1), R(2)));
+  pass(world, 59_000, [3]);
+  expect([operator.status, operator.mergeProgress.type]).toEqual(['started', 'sent']);
+  pass(world, 2_000, [3]);
+  expect([operator.reason?.code, operator.related?.status]).toEqual(['RegionUnhealthy', 'canceled']);
+});
+
+test('a prepared merge outlasts a dead store', () => {
+  const world = pair();
+  const operator = accepted(world.placement.mergeRegions(R(1), R(2)));
+  world.placement.onRegionHeartbeat({ ...world.heartbeatOf(1), merging: true });
+  pass(world, 70_000, [3]);
+  expect([operator.status, operator.mergeProgress.type]).toEqual(['started', 'prepared']);
+});

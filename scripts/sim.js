@@ -98,6 +98,7 @@ const PROFILES = [
   'archive',
   'lost-writes',
   'swarm',
+  'unhealed',
 ];
 
 function number(name) {

@@ -12,6 +12,7 @@
 import { BACKUP_DEFECTS } from './backup-defects.js';
 import { FAST_PATH_DEFECTS } from './fast-path-defects.js';
 import { LEASE_DEFECTS } from './lease-defects.js';
+import { UNHEALED_DEFECTS } from './unhealed-defects.js';
 import { LOST_WRITE_DEFECTS } from './lost-write-defects.js';
 import { GROUP_DEFECTS } from './group-defects.js';
 import { HISTORY_DEFECTS } from './history-defects.js';
@@ -779,6 +780,7 @@ export const DEFECTS = [
   ...LOCK_DEFECTS,
   ...SWARM_DEFECTS,
   ...BACKUP_DEFECTS,
+  ...UNHEALED_DEFECTS,
   ...LOST_WRITE_DEFECTS,
 ].map(({ name, room, profile, test, edits, file, find, replace }) => ({
   name,

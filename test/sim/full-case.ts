@@ -69,6 +69,11 @@ export const FULL_KINDS = [
   'stall-link',
   'cut-pair',
   'slow-link',
+  // Only the profile `unhealed` has these.
+  'set-replicas',
+  'set-rule',
+  'label',
+  'drain',
 ] as const;
 export type FullKind = (typeof FULL_KINDS)[number];
 
@@ -104,6 +109,8 @@ export interface FullConfig extends SimConfig {
   readonly pdWriteDelayMs: readonly [number, number];
   /** Silence after which the placement service replaces a store's replicas. */
   readonly storeDownMs: number;
+  /** Silence after which a leader reports a replica as down. Default: `storeDownMs`. */
+  readonly peerDownMs?: number;
   /** How often leaders look for values that have expired; default: as the product. */
   readonly expiryCheckMs?: number;
   /** Where the nemesis splits regions, if the clients are not those of `full-clients.ts`. */
@@ -120,7 +127,15 @@ export interface FullConfig extends SimConfig {
 
 export interface FullCase {
   readonly seed: number;
-  readonly profile: FullProfile | 'transactions' | 'locks' | 'backup' | 'archive' | 'lost-writes' | 'swarm';
+  readonly profile:
+    | FullProfile
+    | 'transactions'
+    | 'locks'
+    | 'backup'
+    | 'archive'
+    | 'lost-writes'
+    | 'swarm'
+    | 'unhealed';
   readonly config: FullConfig;
   readonly schedule: readonly FullAction[];
 }

@@ -152,6 +152,10 @@ export class FullCluster {
   /** Told of the k-th effect before it takes place; may crash processes. True breaks the connection of a packet. */
   onEffect: ((number: number, host: SimHost) => boolean) | undefined;
   observer: ClusterObserver | undefined;
+  /** Is told each command of PD when it reaches a store. */
+  onCommand: ((command: RegionHeartbeatReply) => void) | undefined;
+  /** The stores that an administrator has drained, and that PD may therefore remove while they run. */
+  readonly drainedStores: Set<number> = new Set();
   interceptTxn: TxnInterceptor | undefined;
   /** Tells all stores the rights of the users for whom calls are forwarded. */
   gate: AccessGate | undefined;
@@ -634,6 +638,7 @@ export class FullCluster {
     transport.onUnreachable = (storeId) => store.storeUnreachable(storeId);
     pd.onStep = (step) => {
       this.#keepCommand(machine, step);
+      this.onCommand?.(step);
       store.onStep(step);
     };
     pd.onCluster = (answer) => {
@@ -643,8 +648,10 @@ export class FullCluster {
         store.cluster.observe(level === featureLevel ? answer.report : { timeMs, featureLevel: level }, answer.tookMs);
       }
     };
-    // Only wiped machines are reported as gone: nothing that lives may hear that it was removed.
-    pd.onRemoved = () => env.abort('bug', 'the placement service says that this store was removed');
+    pd.onRemoved = () =>
+      this.drainedStores.has(machine.storeId)
+        ? this.crashStore(id, 'kill')
+        : env.abort('bug', 'the placement service says that this store was removed');
     const redirector = new Redirector({
       clock,
       redirects: store,
@@ -924,7 +931,7 @@ function raftstoreConfig(config: FullConfig): RaftstoreConfig {
     splitCheckMs: 5_000,
     abnormalLeaderMissingMs: 4_000,
     maxLeaderMissingMs: 8_000,
-    maxPeerDownMs: config.storeDownMs,
+    maxPeerDownMs: config.peerDownMs ?? config.storeDownMs,
     logGcThreshold: config.logGcThreshold,
     logGcCountLimit: config.logGcCountLimit,
     mergeMaxLogGap: config.mergeMaxLogGap,

@@ -38,6 +38,7 @@ const RUNS: readonly (readonly [profile: string, seeds: number])[] = [
   ['full-maintenance', 3],
   ['full-history', 2],
   ['swarm', 24],
+  ['unhealed', 24],
   ['transactions', 24],
   ['locks', 8],
   ['backup', 12],
@@ -81,7 +82,7 @@ describe('random histories', () => {
         ...(profile === 'disaster' ? [] : ['entries']),
         'log records',
         // In so few histories nobody may restart who has promised something.
-        ...(profile === 'unsafe-clock' ? [] : ['promises']),
+        ...(profile === 'unsafe-clock' || profile === 'unhealed' ? [] : ['promises']),
         ...(profile === 'swarm'
           ? ['transfer-pd', 'pd-commands', 'budgets', 'converged']
           : profile === 'unsafe-clock'

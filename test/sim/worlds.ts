@@ -17,6 +17,8 @@ import { drawTxnCase } from './transactions/case.ts';
 import { drawLockCase, runLocks } from './transactions/locks.ts';
 import { drawLostWritesCase, runLostWrites } from './transactions/lost-writes.ts';
 import { runTransactions } from './transactions/world.ts';
+import { drawUnhealedCase } from './unhealed/case.ts';
+import { runUnhealed } from './unhealed/world.ts';
 
 export type AnyProfile = ProfileName | PdProfile | GroupProfile | FullCase['profile'];
 export type WorldCase = SimCase | FullCase | PdCase | GroupCase;
@@ -32,6 +34,7 @@ export const ALL_PROFILES: readonly AnyProfile[] = [
   'archive',
   'lost-writes',
   'swarm',
+  'unhealed',
 ];
 
 const isFull = (profile: string): profile is FullProfile => (FULL_PROFILES as readonly string[]).includes(profile);
@@ -51,6 +54,7 @@ const drawOwn = (profile: Exclude<AnyProfile, 'sweep'>, seed: number): WorldCase
   profile === 'backup' ||
   profile === 'archive' ||
   profile === 'lost-writes' ||
+  profile === 'unhealed' ||
   profile === 'swarm'
     ? {
         transactions: drawTxnCase,
@@ -59,6 +63,7 @@ const drawOwn = (profile: Exclude<AnyProfile, 'sweep'>, seed: number): WorldCase
         archive: drawArchiveCase,
         'lost-writes': drawLostWritesCase,
         swarm: drawSwarmCase,
+        unhealed: drawUnhealedCase,
       }[profile](seed)
     : isGroup(profile)
       ? drawGroupCase(profile, seed)
@@ -86,6 +91,7 @@ export function runCase(simCase: WorldCase, options: { readonly trace?: boolean 
           archive: runArchives,
           'lost-writes': runLostWrites,
           swarm: runSwarm,
+          unhealed: runUnhealed,
         }[profile];
     return run(simCase, options);
   }

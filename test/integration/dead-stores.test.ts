@@ -18,7 +18,9 @@ async function splitInto(admin: AdminClient, count: number): Promise<readonly st
 }
 
 soakTest('lowering max-replicas right after two stores died removes their replicas', OPTIONS, async () => {
-  await using cluster = await TestCluster.start({ stores: 5, pdSettings: ['placement.max-replicas=5'] });
+  await using cluster = await TestCluster.start({ stores: 3, pdSettings: ['placement.max-replicas=5'] });
+  await cluster.addStore();
+  await cluster.addStore();
   await cluster.waitReplicated(5);
   const client = await cluster.client({ timeoutMs: 20_000 });
   const admin = client.admin();

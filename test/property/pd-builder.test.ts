@@ -85,7 +85,11 @@ function execute(info: RegionInfo, command: RegionStep): RegionInfo {
   }
 }
 
-const VIEW = { config: DEFAULT_PLACEMENT_CONFIG, silentMs: () => 0 };
+const VIEW = {
+  config: DEFAULT_PLACEMENT_CONFIG,
+  silentMaxMs: DEFAULT_PLACEMENT_CONFIG.stepStoreSilentMs,
+  silentMs: () => 0,
+};
 
 /**
  * Joint plans keep a quorum of the old or of the new voters. Plans one by one do so, too, unless the sets have an even

@@ -33,7 +33,6 @@ class UnhealedWorld extends FullWorld {
   readonly #written: string[] = [];
   readonly #requests: Promise<void>[] = [];
   #replicas = 3;
-  #isWriting = true;
 
   override async run(): Promise<void> {
     const { cluster } = this;
@@ -54,7 +53,6 @@ class UnhealedWorld extends FullWorld {
     }
     const writer = this.#write(braid);
     await this.#checkUntil(() => false, config.durationMs);
-    this.#isWriting = false;
     const voters = await this.pump(this.#makeFeasible(admin), SETUP_MS, 'the last changes');
     if (!(await this.#checkUntil(() => this.#isRepaired(voters), config.storeDownMs + REPAIR_MS))) {
       throw new WorldError('K4', `there is no single region with ${voters} live voters\n${this.#describe()}`);
@@ -237,7 +235,8 @@ class UnhealedWorld extends FullWorld {
   async #write(braid: Braid): Promise<void> {
     const { config } = this.simCase;
     const rng = this.cluster.rng.fork('writer');
-    for (let n = 0; this.#isWriting; n++) {
+    const endMs = this.cluster.scheduler.nowMs + config.durationMs;
+    for (let n = 0; this.cluster.scheduler.nowMs < endMs; n++) {
       const key = `${rng.pick(registerKeys(config))}/${n}`;
       try {
         await braid.put(key, key);

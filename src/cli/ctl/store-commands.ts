@@ -103,7 +103,7 @@ export function storeChangeCommands(store: Command, app: App): void {
     usage: 'label <id> [labels...]',
     summary: 'Add labels to a store, or replace them',
     details:
-      'Write labels as key=value; key= removes a label. Location labels define which stores share a failure domain.',
+      'Write labels as key=value; key= removes a label. The change lasts until the store starts with a new value for that key. Location labels define which stores share a failure domain.',
     arguments: { id: 'store id or name', labels: 'labels as key=value' },
     examples: ['braid ctl store label 1 zone=a host=h1', 'braid ctl store label 1 zone=b --replace'],
     options: [flag('--replace', 'replace all existing labels')],

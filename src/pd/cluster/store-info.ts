@@ -17,6 +17,8 @@ export interface StoreRecord {
   readonly starts?: number;
   /** Absent = the defaults. */
   readonly settings?: StoreSettings;
+  /** The labels that the store has announced. Absent until an administrator changes a label, because `store.labels` are the same. */
+  readonly ownLabels?: readonly StoreLabel[];
 }
 
 /** What administrators have set for one store. It outlives restarts of the store and of the placement service. */

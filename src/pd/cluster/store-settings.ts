@@ -67,6 +67,7 @@ export function changedRecord(record: StoreRecord, change: StoreSettingsChange):
       : mergeLabels(change.replaceLabels === true ? [] : record.store.labels, labels);
   return {
     ...record,
+    ...(labels !== undefined && { ownLabels: record.ownLabels ?? record.store.labels }),
     store: { ...record.store, labels: merged.filter((label) => label.value !== '') },
     settings: changedSettings(record, {
       leadersEvicted: change.leadersEvicted ?? old.leadersEvicted,

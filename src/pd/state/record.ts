@@ -106,15 +106,25 @@ export function encodeStore(record: StoreRecord): Uint8Array {
     store.address,
     store.statusAddress,
     STORE_STATES.indexOf(store.state),
-    store.labels.map((label) => [label.key, label.value]),
+    encodeLabels(store.labels),
     store.version,
     store.startTimestamp,
     record.physicallyDestroyed,
     record.lastHeartbeatWallMs,
     ...(record.starts === undefined && record.settings === undefined ? [] : [record.starts ?? null]),
     ...(record.settings === undefined ? [] : [encodeSettings(record.settings)]),
+    // Only a record with settings has this field. Older versions ignore it.
+    ...(record.ownLabels === undefined ? [] : [encodeLabels(record.ownLabels)]),
   ]);
 }
+
+const encodeLabels = (labels: readonly StoreLabel[]): string[][] => labels.map(({ key, value }) => [key, value]);
+
+const decodeLabels = (value: unknown): StoreLabel[] =>
+  fieldArray(value, 'labels').map((item) => {
+    const pair = fieldArray(item, 'label');
+    return { key: fieldText(pair[0], 'label key'), value: fieldText(pair[1], 'label value') };
+  });
 
 const encodeSettings = ({
   leadersEvicted,
@@ -183,10 +193,7 @@ export function decodeStore(bytes: Uint8Array): StoreRecord {
   if (state === undefined) {
     throw new RecordError(`store state has the unknown value ${String(fields[3])}`);
   }
-  const labels: StoreLabel[] = fieldArray(fields[4], 'labels').map((item) => {
-    const pair = fieldArray(item, 'label');
-    return { key: fieldText(pair[0], 'label key'), value: fieldText(pair[1], 'label value') };
-  });
+  const labels = decodeLabels(fields[4]);
   return {
     store: {
       id: storeId(fieldInt(fields[0], 'store id')),
@@ -201,6 +208,7 @@ export function decodeStore(bytes: Uint8Array): StoreRecord {
     lastHeartbeatWallMs: fieldInt(fields[8], 'last heartbeat'),
     ...(typeof fields[9] === 'number' ? { starts: fieldInt(fields[9], 'starts') } : {}),
     ...(fields[10] === undefined ? {} : { settings: decodeSettings(fields[10]) }),
+    ...(fields[11] === undefined ? {} : { ownLabels: decodeLabels(fields[11]) }),
   };
 }
 

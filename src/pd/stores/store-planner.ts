@@ -12,6 +12,7 @@ import {
   type StoreRecord,
   changedSettings,
   isUp,
+  labelOf,
   labelsEqual,
   livenessOf,
   mergeLabels,
@@ -67,6 +68,8 @@ export class StorePlanner {
       return refused(storeRolledBack(store.id, starts, known.starts ?? 0));
     }
     const nowMs = this.#view.clock.monoMs();
+    // A label that the store merely repeats must not undo an administrator's correction.
+    const newLabels = store.labels.filter(({ key, value }) => labelOf(known?.ownLabels ?? [], key) !== value);
     const isProven = known?.starts !== undefined && starts !== undefined;
     for (const other of this.#view.cluster.stores()) {
       const { record } = other;
@@ -85,7 +88,7 @@ export class StorePlanner {
           ),
         );
       }
-      const pod = podNameOf(store.labels);
+      const pod = podNameOf(newLabels);
       if (pod !== undefined && this.#podOf(record.store, nowMs) === pod) {
         if (isProven) {
           this.#claims.set(store.id, { pod, atMs: nowMs });
@@ -102,7 +105,7 @@ export class StorePlanner {
     }
     this.#claims.delete(store.id);
     const latestStarts = starts ?? known?.starts;
-    const labels = known === undefined ? store.labels : mergeLabels(known.store.labels, store.labels);
+    const labels = known === undefined ? store.labels : mergeLabels(known.store.labels, newLabels);
     const settings =
       known === undefined || labelsEqual(known.store.labels, labels) ? known?.settings : changedSettings(known, {});
     return ok({
@@ -111,6 +114,7 @@ export class StorePlanner {
       lastHeartbeatWallMs: known?.lastHeartbeatWallMs ?? 0,
       ...(latestStarts === undefined ? {} : { starts: latestStarts }),
       ...(settings === undefined ? {} : { settings }),
+      ...(known?.ownLabels !== undefined && { ownLabels: mergeLabels(known.ownLabels, newLabels) }),
     });
   }
 

@@ -19,6 +19,7 @@ import { YamlError, parseYaml } from '../documents/yaml-reader.ts';
 import { yamlText } from '../documents/yaml-text.ts';
 import { makeDirectories } from '../env/real/directories.ts';
 import { decodeTextFile, TextEncodingError } from '../base/text-file.ts';
+import { isPemText } from '../base/credentials.ts';
 
 /** Names of contexts: what shells leave alone. */
 const NAME = /^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$/;
@@ -288,7 +289,10 @@ export async function targetOf(wanted: Wanted, env: Variables): Promise<Target> 
 function tlsFiles(given: Partial<TlsFiles> | undefined, known: TlsFiles | undefined): TlsFiles | undefined {
   const path = (name: keyof TlsFiles): string | undefined => {
     const file = given?.[name];
-    return file === undefined || file === '' ? known?.[name] : resolve(file);
+    if (file === undefined || file === '') {
+      return known?.[name];
+    }
+    return isPemText(file) ? file : resolve(file);
   };
   const [ca, cert, key] = [path('ca'), path('cert'), path('key')];
   if (ca === undefined) {

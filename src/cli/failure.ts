@@ -5,6 +5,7 @@
 import { inspect } from 'node:util';
 import { AppError, type AppErrorOptions } from '../base/app-error.ts';
 import { withFlags } from './option-flags.ts';
+import { withoutKeys } from '../base/credentials.ts';
 
 /** The command as typed makes no sense; nothing was sent. */
 export class UsageError extends AppError {
@@ -60,7 +61,7 @@ export function formatFailure(task: string, error: unknown, debug: boolean): str
   text += `why:   ${oneLine(message)} (${words})\n`;
   text += `next:  ${oneLine(withFlags(hint))}\n`;
   if (debug) {
-    text += stacks(error);
+    text += withoutKeys(stacks(error));
   }
   return text;
 }
@@ -81,7 +82,9 @@ function stacks(error: unknown): string {
 }
 
 function oneLine(text: string): string {
-  return text.replace(/\s*[\r\n]+\s*/g, '; ').trim();
+  return withoutKeys(text)
+    .replace(/\s*[\r\n]+\s*/g, '; ')
+    .trim();
 }
 
 function shorten(text: string): string {

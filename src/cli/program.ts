@@ -1,7 +1,7 @@
 /** The command tree, and how words that are not understood are answered. */
 import { Command, type CommanderError } from 'commander';
 import { AppError } from '../base/app-error.ts';
-import { withoutCredentials } from '../base/credentials.ts';
+import { withoutCredentials, withoutKeys } from '../base/credentials.ts';
 import { argumentBytes, requireText, requireTextInEnvironment } from './argument-text.ts';
 import type { App } from './command.ts';
 import type { RegisterCommands } from './command-groups.ts';
@@ -124,7 +124,7 @@ async function explain(error: unknown, io: CliIo, help: HelpText): Promise<ExitC
     return EXIT_FAILURE;
   }
   // Commander repeats the word that it did not understand, which may be a misspelled flag with a URL.
-  const message = error.error.message.replace(/[a-z]+:\/\/.*/i, withoutCredentials);
+  const message = withoutKeys(error.error.message).replace(/[a-z]+:\/\/.*/i, withoutCredentials);
   const [first = '', ...rest] = message.replace(/^error: /, '').split('\n');
   const suggestion = rest
     .join(' ')

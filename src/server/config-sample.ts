@@ -1,6 +1,7 @@
 /** Prints configurations as TOML: the commented sample of a role, and files with given values. */
 import { MIB, GIB, KIB } from '../base/units.ts';
 import { type Role, type Setting, settingName, SETTINGS, settingVariable } from './settings.ts';
+import { withoutPemText } from '../base/credentials.ts';
 
 const DURATION_UNITS: readonly (readonly [string, number])[] = [
   ['h', 3_600_000],
@@ -42,7 +43,7 @@ export function formatSetting(setting: Setting, value: unknown): string {
     case 'boolean':
       return String(value);
     default:
-      return JSON.stringify(value);
+      return JSON.stringify(withoutPemText(value));
   }
 }
 

@@ -196,7 +196,8 @@ function readFile(role: Role, path: string, values: Map<string, Value>): void {
   } catch (cause) {
     const where = cause instanceof TomlError ? `${path}:${cause.line}:${cause.column}` : path;
     const [what = ''] = (cause instanceof Error ? cause.message : String(cause)).split('\n');
-    throw new ConfigError(`${where}: ${what}`, 'the file must be TOML: sections in brackets, then key = value', cause);
+    // The cause is left out, because it quotes lines that may hold a key.
+    throw new ConfigError(`${where}: ${what}`, 'the file must be TOML: sections in brackets, then key = value');
   }
   const lines = new LineFinder(path, text);
   const bySection = groupSettings(role);

@@ -7,6 +7,7 @@ import { formatSetting } from './config-sample.ts';
 import type { LoadedConfig } from './config.ts';
 import type { Metrics } from './metrics.ts';
 import { type Role, settingName, SETTINGS } from './settings.ts';
+import { withoutPemText } from '../base/credentials.ts';
 
 /** What a process says about itself; it does not change while it runs. */
 export interface ProcessFacts {
@@ -32,7 +33,7 @@ export function processFacts(
     role,
     settings: SETTINGS[role].map((setting) => {
       const name = settingName(setting);
-      const value = sections[setting.section]?.[setting.property];
+      const value = withoutPemText(sections[setting.section]?.[setting.property]);
       return {
         name,
         value: JSON.stringify(value),

@@ -13,6 +13,7 @@ import type { CallService } from './service/call-service.ts';
 import { SETTINGS, settingName, type StoreProcessConfig } from './settings.ts';
 import { isProbe, jsonPage, type StatusRoutes } from './status-server.ts';
 import type { StorePart } from './store-part.ts';
+import { withoutPemText } from '../base/credentials.ts';
 
 export interface StatusSource {
   readonly clock: Clock;
@@ -171,7 +172,10 @@ function settingsJson(config: StoreProcessConfig, origins: StatusSource['origins
   return Object.fromEntries(
     SETTINGS.store.map((setting) => [
       settingName(setting),
-      { value: sections[setting.section]?.[setting.property], origin: origins?.get(settingName(setting)) ?? 'default' },
+      {
+        value: withoutPemText(sections[setting.section]?.[setting.property]),
+        origin: origins?.get(settingName(setting)) ?? 'default',
+      },
     ]),
   );
 }

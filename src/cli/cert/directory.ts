@@ -6,6 +6,8 @@ import { InputFileError } from '../failure.ts';
 import { AUTHORITY, filesOf } from './files.ts';
 import { type Holder, issue, type KeyedCertificate, newAuthority } from './issue.ts';
 import { identityOf } from '../../rpc/grpc/certificate-role.ts';
+import { readPem } from '../../env/real/secret-file.ts';
+import { withoutPemText } from '../../base/credentials.ts';
 
 const AUTHORITY_VALID_MS: number = 10 * 365 * 86_400_000;
 const OTHER_DIRECTORY = 'use --dir with an empty directory to create a new CA';
@@ -107,14 +109,14 @@ export function createCertificate(
 /** @throws InputFileError */
 export function readIdentity(path: string): ReturnType<typeof identityOf> {
   try {
-    const certificate = new X509Certificate(readFileSync(path));
+    const certificate = new X509Certificate(readPem(path));
     if (certificate.ca) {
       throw new Error('it belongs to a CA');
     }
     return identityOf(certificate);
   } catch (cause) {
     throw new InputFileError(
-      `the certificate ${path} cannot be used: ${messageOf(cause)}`,
+      `the certificate ${withoutPemText(path)} cannot be used: ${messageOf(cause)}`,
       'name the PEM file of a client or server certificate',
       { cause },
     );
@@ -135,8 +137,8 @@ export function prepareUserCertificate(
   const hint = "use --dir with the directory of the cluster's CA, or --certificate with one that it has issued";
   const authority = readAuthority(directory, hint);
   const bare = (pem: string): string => pem.replaceAll(/\s/g, '');
-  if (!bare(readFileSync(trusted, 'latin1')).includes(bare(authority.certificate.toString()))) {
-    throw new InputFileError(`the CA in ${directory} is not listed in ${trusted}`, hint);
+  if (!bare(readPem(trusted).toString('latin1')).includes(bare(authority.certificate.toString()))) {
+    throw new InputFileError(`the CA in ${directory} is not listed in ${withoutPemText(trusted)}`, hint);
   }
   const present = presentFile(directory, name);
   if (present !== undefined && readIdentity(present).role !== 'user') {

@@ -1,7 +1,7 @@
 /** Finds the certificates of a cluster that expire soon, for `braid ctl check`. */
-import { readFile } from 'node:fs/promises';
 import type { Problem } from '../../client/admin/admin-wire.ts';
 import { formatAge } from '../text-form.ts';
+import { readPem } from '../../env/real/secret-file.ts';
 
 /** The same notice that the alert on `braid_tls_expiry_time_seconds` gives. */
 export const CERTIFICATE_NOTICE_MS: number = 14 * 24 * 3_600_000;
@@ -16,9 +16,9 @@ export interface CertificateOwner {
 }
 
 /** The connection has already loaded the file, so it holds a valid certificate. */
-export async function expiryOfFile(path: string): Promise<number> {
+export function expiryOfFile(path: string): number {
   const { X509Certificate } = process.getBuiltinModule('node:crypto');
-  return Date.parse(new X509Certificate(await readFile(path)).validTo);
+  return Date.parse(new X509Certificate(readPem(path)).validTo);
 }
 
 /** A CA that several processes share is reported once. */

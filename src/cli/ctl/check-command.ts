@@ -32,6 +32,7 @@ import { type ProductionFinding, productionFindings } from './production-finding
 import { consistencyShape, differenceText, PROBLEM_SHAPE, rangeObject, rangeText, timeText } from './shapes.ts';
 import { checkTransactions } from './txn-commands.ts';
 import { expiryOf, userOf } from './user-changes.ts';
+import { withoutPemText } from '../../base/credentials.ts';
 
 const WORDS = ['health', 'regions', 'consistency', 'config', 'clocks', 'transactions', 'production'] as const;
 type What = (typeof WORDS)[number];
@@ -167,7 +168,7 @@ async function certificateOwners(session: Session, admin: AdminClient): Promise<
   const own =
     tls.cert === undefined
       ? []
-      : [{ subject: `this client (${tls.cert})`, certificateExpiryUnixMs: await expiryOfFile(tls.cert) }];
+      : [{ subject: `this client (${withoutPemText(tls.cert)})`, certificateExpiryUnixMs: expiryOfFile(tls.cert) }];
   return [
     ...told.map(({ subject, settings }) => ({ subject, ...settings })),
     ...own,

@@ -17,6 +17,7 @@ import { EXIT_DONE } from '../exit-code.ts';
 import { InputFileError, UsageError } from '../failure.ts';
 import { LIST_MODES } from '../output/mode.ts';
 import type { ListShape } from '../output/printer.ts';
+import { isPemText, secretPathText, withoutPemText } from '../../base/credentials.ts';
 
 interface ContextRow {
   readonly name: string;
@@ -85,7 +86,11 @@ export function contextCommands(ctl: Command, app: App): void {
         name === undefined
           ? await session.target()
           : { ...clusterOf(await loadContexts(session.io.env), name), from: `context ${name}`, context: name };
-      const { tls } = target;
+      const tls =
+        target.tls &&
+        Object.fromEntries(
+          Object.entries(target.tls).map(([part, source]) => [part, withoutPemText(source as string)]),
+        );
       await session.printer.single({
         document: { kind: 'Context', name: target.context ?? null, pd: target.pd, tls: tls ?? null, from: target.from },
         name: target.context ?? '',
@@ -126,6 +131,9 @@ export function contextCommands(ctl: Command, app: App): void {
       }
       const cluster = { pd: parseEndpoints(pd, tls), tls };
       for (const file of Object.values(tls ?? {})) {
+        if (isPemText(file as string)) {
+          throw new UsageError('a context stores paths, not PEM text', 'save the text in a file, and give its path');
+        }
         await requireReadable(file as string);
       }
       const contexts: Contexts = {

@@ -8,6 +8,7 @@ import { CertificateFiles } from '../../rpc/grpc/certificate-files.ts';
 import type { GrpcNet } from '../../rpc/grpc/grpc-net.ts';
 import { loadServerTls } from '../../rpc/grpc/tls-credentials.ts';
 import type { TlsSettings } from '../../server/settings.ts';
+import { withoutPemText } from '../../base/credentials.ts';
 
 /** Time between two looks at the files. */
 export const CERTIFICATE_CHECK_MS = 5_000;
@@ -23,13 +24,14 @@ export interface CertificateWatchOptions {
 /** Looks until the function that comes back is called. Does not keep the process alive. */
 export function watchCertificates({ tls, net, log, intervalMs }: CertificateWatchOptions): () => void {
   const files = new CertificateFiles(tls, loadServerTls);
+  const shown = { ca: withoutPemText(tls.ca), cert: withoutPemText(tls.cert), key: withoutPemText(tls.key) };
   const look = (): void => {
     const change = files.poll();
     if (change.type === 'unreadable') {
-      log.warn({ ...tls }, 'cannot read the certificate files; keeping the current certificates');
+      log.warn(shown, 'cannot read the certificate files; keeping the current certificates');
     } else if (change.type === 'renewed') {
       net.renewTls(change.credentials);
-      log.info({ cert: tls.cert }, 'the certificates were renewed');
+      log.info({ cert: shown.cert }, 'the certificates were renewed');
     } else if (change.type === 'invalid') {
       const why = change.cause instanceof Error ? change.cause.message : String(change.cause);
       log.warn({ why }, 'the certificate files changed but are invalid; keeping the current certificates');

@@ -29,6 +29,7 @@ import { watchCertificates } from './certificate-watch.ts';
 import { credentialsOf } from './credentials.ts';
 import type { Gate } from '../../env/net.ts';
 import type { AccessRules } from '../../dashboard/serve/access.ts';
+import { secretPathText } from '../../base/credentials.ts';
 
 const TOKEN_PATTERN = /^[!-~]{16,512}$/;
 /** Commands that wait for something to be in force have no deadline of their own. */
@@ -38,12 +39,13 @@ const RIGHTS = { none: 'none', user: 'none', read: 'look', write: 'look', admin:
 
 /** @throws ConfigError */
 function readToken(file: string): string {
-  const hint = `write a token to the file, for example: openssl rand -hex 16 > ${file}`;
+  const hint = 'write a token to the file, for example: openssl rand -hex 16 > FILE';
   let token: string;
   try {
     token = decodeTextFile(readFileSync(file)).trim();
   } catch (cause) {
-    throw new ConfigError(`cannot read a token from dashboard.token-file: ${briefOf(cause)}`, hint);
+    const why = (cause as NodeJS.ErrnoException).code ?? briefOf(cause);
+    throw new ConfigError(`cannot read a token from dashboard.token-file, ${secretPathText(file)}: ${why}`, hint);
   }
   if (!TOKEN_PATTERN.test(token)) {
     throw new ConfigError('dashboard.token-file must hold a token of 16 to 512 ASCII characters without spaces', hint);

@@ -16,7 +16,7 @@ import type { TraceHook } from './trace.ts';
 import type { SpanTracer } from '../telemetry/spans.ts';
 import { type MaintenanceHook, type MaintenancePolicy, POLICY_OPTIONS, requirePolicy } from './maintenance-policy.ts';
 
-/** The certificates for a cluster that uses TLS. Each field is either the path of a PEM file or the content of one as bytes. */
+/** The certificates for a cluster that uses TLS. Each field is either the path of a PEM file or the content of one, as text or bytes. */
 export interface TlsOptions {
   /** The certificates of the CAs that sign the cluster's certificates. */
   readonly ca: string | Uint8Array;

@@ -1,6 +1,7 @@
 /** Notices when certificate files change. Servers poll on a timer, and clients poll before they open a connection. */
 import { readFileSync } from 'node:fs';
 import type { TlsCredentials, TlsSources } from './tls-credentials.ts';
+import { isPemText } from '../../base/credentials.ts';
 
 export type CertificateChange =
   | { readonly type: 'unchanged' | 'unreadable' }
@@ -44,7 +45,7 @@ export class CertificateFiles {
     const { ca, cert, key } = this.#sources;
     try {
       return [ca, cert, key]
-        .map((source) => (typeof source === 'string' ? readFileSync(source, 'latin1') : ''))
+        .map((source) => (typeof source === 'string' && !isPemText(source) ? readFileSync(source, 'latin1') : ''))
         .join('\n');
     } catch {
       return undefined;

@@ -8,6 +8,7 @@ import { type SecureContext, createSecureContext } from 'node:tls';
 import type { CertificateExpiry, Identity } from '../../env/net.ts';
 import { TlsFailure } from '../tls-failure.ts';
 import { identityOf, ROLE_MARK } from './certificate-role.ts';
+import { isPemText, secretPathText } from '../../base/credentials.ts';
 
 /** Where certificates come from: each a path of a PEM file, or its content. */
 export interface TlsSources {
@@ -43,7 +44,7 @@ interface Loaded {
 }
 
 function load(part: Part, source: string | Uint8Array): Loaded {
-  if (typeof source !== 'string') {
+  if (typeof source !== 'string' || isPemText(source)) {
     return { bytes: Buffer.from(source), where: `the given ${WORDS[part]}` };
   }
   try {
@@ -51,11 +52,11 @@ function load(part: Part, source: string | Uint8Array): Loaded {
   } catch (cause) {
     const { code } = cause as { readonly code?: unknown };
     const why = code === 'ENOENT' ? 'does not exist' : `cannot be read (${String(code)})`;
+    // The cause is left out, because it quotes the path.
     throw new TlsFailure(
       'file-missing',
-      `the file of the ${WORDS[part]}, ${source}, ${why}`,
-      `pass a readable file to ${optionOf(part)}`,
-      cause,
+      `the file of the ${WORDS[part]}, ${secretPathText(source)}, ${why}`,
+      `pass a readable file or PEM text to ${optionOf(part)}`,
     );
   }
 }

@@ -118,6 +118,8 @@ export interface Identity {
   readonly keyFingerprint: string;
   /** Unix time in milliseconds. */
   readonly expiryMs: number;
+  /** When the validity of the certificate began. */
+  readonly issuedMs?: number | undefined;
   /** The subject names no role. `role` is then `admin`, unless the gate finds a user with this name. */
   readonly isRoleMissing: boolean;
 }

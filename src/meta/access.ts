@@ -4,6 +4,7 @@
  */
 import { utf8 } from '../base/bytes.ts';
 import { fingerprint64 } from '../base/farmhash.ts';
+import { type Cutoff, parseCutoff } from './revocation-cutoff.ts';
 
 /** Fingerprints are SHA-256 hashes in hexadecimal. */
 export interface Certificate {
@@ -13,12 +14,14 @@ export interface Certificate {
   readonly keyFingerprint: string;
   /** Unix time in milliseconds. */
   readonly expiryMs: number;
+  /** When its validity began. This is known only from connections, and is not stored. */
+  readonly issuedMs?: number | undefined;
 }
 
 export interface AccessEntry {
   /** `User` or `Revocation`. */
   readonly kind: string;
-  /** The name of a revocation is the fingerprint of its certificate. */
+  /** The name of a revocation is the fingerprint of its certificate, or describes a {@link Cutoff}. */
   readonly name: string;
   /** It is at least the Unix time of the change in milliseconds, so that it also grows across a recovery. */
   readonly version: number;
@@ -66,6 +69,7 @@ const hashOf = (entry: AccessEntry | undefined): bigint =>
 export class AccessTable {
   readonly #entries = new Map<string, AccessEntry>();
   readonly #revoked = new Set<string>();
+  readonly #cutoffs = new Map<string, readonly Cutoff[]>();
   #digest = 0n;
   #version = 0;
 
@@ -98,6 +102,15 @@ export class AccessTable {
     return this.#revoked.has(fingerprint);
   }
 
+  hasCutoff(user: string): boolean {
+    return this.#cutoffs.has(user);
+  }
+
+  /** Whether the certificate was issued too early to be accepted by name. */
+  isBeforeCutoff({ name, fingerprint, issuedMs = 0 }: Certificate): boolean {
+    return (this.#cutoffs.get(name) ?? []).some(({ untilMs, except }) => issuedMs <= untilMs && fingerprint !== except);
+  }
+
   isNews(entry: AccessEntry): boolean {
     const known = this.#entries.get(`${entry.kind}/${entry.name}`);
     return entry.version === known?.version
@@ -117,6 +130,10 @@ export class AccessTable {
       this.#entries.set(id, entry);
       if (entry.kind === 'Revocation') {
         [entry.name, ...entry.fingerprints].forEach((fingerprint) => this.#revoked.add(fingerprint));
+        const cutoff = parseCutoff(entry.name);
+        if (cutoff !== undefined) {
+          this.#cutoffs.set(cutoff.user, [...(this.#cutoffs.get(cutoff.user) ?? []), cutoff]);
+        }
       }
       return true;
     });

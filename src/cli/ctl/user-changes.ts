@@ -44,6 +44,15 @@ export function userOf({ metadata: { name, resourceVersion }, spec, observed }: 
 export const seenFingerprintsOf = ({ observed }: DocumentInfo): readonly string[] =>
   (observed?.['seenFingerprints'] as string[] | undefined) ?? [];
 
+interface SeenCertificate {
+  readonly fingerprint: string;
+  readonly issuedUnixMs: number;
+}
+
+/** Returns null if no valid certificate has connected, and undefined unless the user is accepted by name and PD supports cutoffs. */
+export const newestSeenOf = ({ observed }: DocumentInfo): SeenCertificate | null | undefined =>
+  observed?.['newestSeen'] as SeenCertificate | null | undefined;
+
 /** Returns when the last certificate of a user expires, if PD knows that. */
 export const expiryOf = ({ observed }: DocumentInfo): number | undefined =>
   observed?.['certificateExpiryUnixMs'] as number | undefined;
@@ -92,7 +101,7 @@ export async function exitCodeFor(session: Session, document: DocumentInfo): Pro
   const stores = unconfirmedOf(document);
   if (stores.length > 0) {
     await session.io.stderr.write(
-      `PD has made the change, but these stores have not confirmed it: ${stores.join(', ')}\nnext: each applies it when it reaches PD; stop any that runs without PD (see "braid ctl store list")\n`,
+      `PD has made the change, but these stores have not confirmed it: ${stores.join(', ')}\nnext: each applies it when it reaches PD; upgrade any that is outdated, and stop any that runs without PD (see "braid ctl store list")\n`,
     );
   }
   return stores.length === 0 ? EXIT_DONE : EXIT_PARTLY;

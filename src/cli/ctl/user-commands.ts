@@ -1,4 +1,5 @@
 /** `braid ctl user`. */
+import { setTimeout as pause } from 'node:timers/promises';
 import { type Command, Option } from 'commander';
 import { AppError } from '../../base/app-error.ts';
 import { toHex } from '../../base/bytes.ts';
@@ -10,7 +11,7 @@ import { type App, addCommand } from '../command.ts';
 import { flag, reasonFlag, span, type ExpectVersionFlag, expectVersionFlag } from '../common-options.ts';
 import { confirmByName } from '../confirm.ts';
 import type { TlsFiles } from '../contexts.ts';
-import { EXIT_DONE, type ExitCode } from '../exit-code.ts';
+import { EXIT_DONE, type ExitCode, EXIT_PARTLY } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { COMMON_MODES } from '../output/mode.ts';
 import type { Session } from '../session.ts';
@@ -18,6 +19,7 @@ import { parseKey } from '../text-form.ts';
 import {
   applyConfirmed,
   exitCodeFor,
+  newestSeenOf,
   readUser,
   revocation,
   seenFingerprintsOf,
@@ -28,6 +30,7 @@ import {
   userDocument,
   userOf,
 } from './user-changes.ts';
+import { CUTOFF_NOW, cutoffName } from '../../meta/revocation-cutoff.ts';
 
 interface RightFlags {
   readonly read?: readonly string[];
@@ -49,6 +52,8 @@ interface RevokeFlags extends ExpectVersionFlag {
   readonly force?: true;
 }
 
+/** Certificates state their time of issue in whole seconds. */
+const ISSUE_TIME_STEP_MS = 1_000;
 const OUTPUT = { modes: COMMON_MODES, mode: 'table' } as const;
 const NAMED = { ...OUTPUT, arguments: { name: 'name of the user' } } as const;
 const WAITS =
@@ -242,6 +247,56 @@ async function revokeCertificate(session: Session, text: string, { yes, force }:
   return exitCodeFor(session, document);
 }
 
+async function revokeUser(session: Session, document: DocumentInfo, flags: RevokeFlags): Promise<ExitCode> {
+  const user = withVersion(userOf(document), flags);
+  const cutoffs = newestSeenOf(document) === undefined ? [] : [`${user.name}@${CUTOFF_NOW}`];
+  const revoked = [...user.fingerprints, ...seenFingerprintsOf(document), ...cutoffs];
+  const code = await change(session, { ...user, fingerprints: [], acceptByName: false }, revoked, {
+    force: flags.force === true,
+  });
+  if (cutoffs.length > 0) {
+    // A certificate that is issued right after this command must not fall into the revoked second.
+    await pause(ISSUE_TIME_STEP_MS);
+  } else if (user.acceptByName) {
+    await session.printer.note(
+      'this version of PD revokes only the certificates that it remembers, so do not accept this user by name again',
+    );
+  }
+  return code;
+}
+
+async function revokeOld(session: Session, document: DocumentInfo, flags: RevokeFlags): Promise<ExitCode> {
+  const user = withVersion(userOf(document), flags);
+  const kept = { ...user, fingerprints: user.fingerprints.slice(-1) };
+  const revoked = user.fingerprints.slice(0, -1);
+  const options = { force: flags.force === true };
+  if (!user.acceptByName) {
+    return change(session, kept, revoked, options);
+  }
+  const newest = newestSeenOf(document);
+  if (newest === undefined || newest === null) {
+    await change(session, kept, revoked, options);
+    await session.io.stderr.write(
+      `the certificates that are accepted by name were not revoked, because PD does not know the newest one\nnext: ${newest === null ? 'connect with the newest certificate' : 'upgrade PD'}, and repeat the command\n`,
+    );
+    return EXIT_PARTLY;
+  }
+  const { fingerprint, issuedUnixMs } = newest;
+  const cutoff = cutoffName({ user: user.name, untilMs: issuedUnixMs, except: fingerprint });
+  // The user's document may not change, so the stores must confirm the cutoff.
+  const confirmed = await applyConfirmed(
+    session,
+    [revocation(cutoff), userDocument(kept), ...revoked.map((one) => revocation(one))],
+    options,
+  );
+  session.restartTimeout();
+  await printUser(session, await readUser(session, user.name));
+  await session.printer.note(
+    `the newest certificate that has connected is ${fingerprint}, issued at ${new Date(issuedUnixMs).toISOString()}; earlier ones are no longer accepted by name`,
+  );
+  return exitCodeFor(session, confirmed);
+}
+
 export function userCommands(ctl: Command, app: App): void {
   const parent = ctl
     .command('user')
@@ -376,20 +431,14 @@ export function userCommands(ctl: Command, app: App): void {
     ],
     task: ([name]) => `revoke ${name ?? 'the certificate'}`,
     run: async (session, [name], flags) => {
-      const { old, certificate = [], force } = flags;
+      const { old, certificate = [] } = flags;
       if (certificate.length + Number(name !== undefined) !== 1) {
         throw new UsageError('the command takes one user or one certificate', 'give either a name or --certificate');
       }
       if (name === undefined) {
         return revokeCertificate(session, certificate[0] as string, flags);
       }
-      const document = await readUser(session, name);
-      const user = withVersion(userOf(document), flags);
-      const kept =
-        old === true ? { fingerprints: user.fingerprints.slice(-1) } : { fingerprints: [], acceptByName: false };
-      const all = [...user.fingerprints, ...(old === true ? [] : seenFingerprintsOf(document))];
-      const revoked = all.filter((one) => !kept.fingerprints.some((other) => other === one));
-      return change(session, { ...user, ...kept }, revoked, { force: force === true });
+      return (old === true ? revokeOld : revokeUser)(session, await readUser(session, name), flags);
     },
   });
 }

@@ -17,8 +17,11 @@ import {
 } from './fields.ts';
 import { isPlainText } from './range-field.ts';
 import { groupNameOf } from './user-groups.ts';
+import { cutoffName, parseCutoff } from '../../meta/revocation-cutoff.ts';
 
 const CERTIFICATES_MAX = 8;
+/** A restored cutoff may come from a cluster whose clock was ahead. */
+const CUTOFF_AHEAD_MS_MAX = 86_400_000;
 
 export interface AccessDocument {
   readonly kind: AccessKind;
@@ -82,8 +85,19 @@ interface ParsedAccess extends AccessDocument {
   readonly omitted?: Readonly<Record<'fingerprints' | 'acceptByName' | 'groups', boolean>>;
 }
 
+function revocationNameOf(name: unknown, nowMs: number): string {
+  const cutoff = parseCutoff(textOf(name, 'metadata.name'), nowMs);
+  if (cutoff === undefined) {
+    return fingerprintOf(name, 'metadata.name');
+  }
+  if (cutoff.untilMs > nowMs + CUTOFF_AHEAD_MS_MAX) {
+    fail('metadata.name', 'has a time in the future', 'a revocation is permanent, so write a past time or USER@now');
+  }
+  return cutoffName({ ...cutoff, user: nameOf(cutoff.user, 'metadata.name') });
+}
+
 /** @throws DocumentError */
-export function parseAccess(document: unknown, version: number, warnings: string[]): ParsedAccess {
+export function parseAccess(document: unknown, version: number, nowMs: number, warnings: string[]): ParsedAccess {
   const fields = envelopeOf(document);
   const { name, resourceVersion } = headOf(fields, warnings);
   if (fields['kind'] === 'User') {
@@ -98,7 +112,7 @@ export function parseAccess(document: unknown, version: number, warnings: string
   }
   const { publicKey } = fieldsOf(fields['spec'] ?? {}, 'spec', ['publicKey']);
   const fingerprints = isAbsent(publicKey) ? [] : [fingerprintOf(publicKey, 'spec.publicKey')];
-  const entry = { ...emptyEntry('Revocation', fingerprintOf(name, 'metadata.name'), version), fingerprints };
+  const entry = { ...emptyEntry('Revocation', revocationNameOf(name, nowMs), version), fingerprints };
   return { kind: 'Revocation', entry, resourceVersion };
 }
 

@@ -18,6 +18,7 @@ import {
   NO_CERTIFICATES,
 } from './user-certificates.ts';
 import { checkGrants } from './user-groups.ts';
+import { cutoffName } from '../../meta/revocation-cutoff.ts';
 
 /** Every store gets the whole table after a change. Revocations have no limit, because they must never be refused. */
 const USERS_MAX = 4_096;
@@ -137,7 +138,7 @@ export function planAccess(view: AccessView, documents: readonly unknown[]): Acc
   let bytes = users.reduce((sum, { entry }) => sum + prefixBytes(entry), 0);
   const plan = (document: unknown): DocumentResult<AccessDocument> => {
     const warnings: string[] = [];
-    const parsed = parseAccess(document, nextVersion(view), warnings);
+    const parsed = parseAccess(document, nextVersion(view), view.wallMs, warnings);
     const { kind } = parsed;
     const { name } = parsed.entry;
     requireLevel(view, USER_LEVEL, 'kind', kind);
@@ -215,8 +216,11 @@ export function planAccessDelete(
   const version = nextVersion(view);
   const known = view.certificates ?? NO_CERTIFICATES;
   const deleted = { ...emptyEntry(kind, name, version), isDeleted: true };
-  const seen = entry.isAcceptedByName === true ? known.seenOf(name).map(({ fingerprint }) => fingerprint) : [];
-  const revocations = [...new Set([...entry.fingerprints, ...seen])]
+  const unlisted =
+    entry.isAcceptedByName === true
+      ? [...known.seenOf(name).map(({ fingerprint }) => fingerprint), cutoffName({ user: name, untilMs: view.wallMs })]
+      : [];
+  const revocations = [...new Set([...entry.fingerprints, ...unlisted])]
     .filter((one) => !view.access.isRevoked(one))
     .map((one) => withKey(view, emptyEntry('Revocation', one, version), [deleted]));
   return (

@@ -12,7 +12,7 @@ export interface CertificateInUse {
 export interface KnownCertificates {
   /** The certificates that the request describes. */
   readonly shown: readonly Certificate[];
-  /** Returns those with which a user has connected, in the order of their expiry. */
+  /** Returns those with which a user has connected, in the order of their issue. */
   readonly seenOf: (user: string) => readonly Certificate[];
   /** The certificates that the change must leave working. */
   readonly inUse: readonly CertificateInUse[];

@@ -30,6 +30,7 @@ export const identityOf = (certificate: X509Certificate): Identity => ({
   fingerprint: sha256(certificate.raw),
   keyFingerprint: sha256(certificate.publicKey.export({ type: 'spki', format: 'der' })),
   expiryMs: Date.parse(certificate.validTo),
+  issuedMs: Math.max(0, Date.parse(certificate.validFrom)),
   isRoleMissing: roleWordsIn(certificate.subject ?? '').length === 0,
 });
 

@@ -162,8 +162,13 @@ export class AccessGate implements Gate {
       return { role, rights: undefined };
     }
     const user = table.get('User', name);
-    return user !== undefined && (user.isAcceptedByName === true || user.fingerprints.includes(fingerprint))
-      ? { role, rights: rightsOf(user) }
-      : 'unknown-user';
+    // Issuers backdate certificates, so a cutoff does not apply to one that an administrator has registered.
+    if (user?.fingerprints.includes(fingerprint) === true) {
+      return { role, rights: rightsOf(user) };
+    }
+    if (user?.isAcceptedByName !== true) {
+      return 'unknown-user';
+    }
+    return table.isBeforeCutoff(identity) ? 'revoked' : { role, rights: rightsOf(user) };
   }
 }

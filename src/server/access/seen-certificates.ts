@@ -4,7 +4,7 @@
  */
 import { type Certificate, certificateOf } from '../../meta/access.ts';
 
-/** Those that expire first are forgotten. */
+/** The oldest are forgotten. */
 const CERTIFICATES_PER_USER_MAX = 8;
 
 export class SeenCertificates {
@@ -14,7 +14,7 @@ export class SeenCertificates {
     return [...this.#byUser.values()].flat();
   }
 
-  /** Returns them in the order of their expiry. */
+  /** Returns them in the order of their issue. */
   of(user: string): readonly Certificate[] {
     return this.#byUser.get(user) ?? [];
   }
@@ -22,7 +22,9 @@ export class SeenCertificates {
   add(certificate: Certificate): void {
     const known = this.of(certificate.name);
     if (!known.some(({ fingerprint }) => fingerprint === certificate.fingerprint)) {
-      const sorted = [...known, certificateOf(certificate)].sort((a, b) => a.expiryMs - b.expiryMs);
+      const sorted = [...known, { ...certificateOf(certificate), issuedMs: certificate.issuedMs }].sort(
+        (a, b) => (a.issuedMs ?? 0) - (b.issuedMs ?? 0) || a.expiryMs - b.expiryMs,
+      );
       this.#byUser.set(certificate.name, sorted.slice(-CERTIFICATES_PER_USER_MAX));
     }
   }

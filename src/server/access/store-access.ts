@@ -83,7 +83,7 @@ export class StoreAccess {
     const seen = this.gate.seen.all.filter((one) => !this.#reported.certificates.has(one));
     const isSaved = digest === this.#savedDigest && !this.gate.isDraining;
     const { entries, term } = await pd
-      .reportAccess({ storeId, digest, isSaved, lost: this.#lost, denials, seen, deletions })
+      .reportAccess({ storeId, digest, isSaved, lost: this.#lost, denials, seen, deletions, enforcesCutoffs: true })
       .catch((cause: unknown) => {
         deletions.forEach(({ caller, ranges }) => this.deletions.add(caller, ranges));
         throw cause;

@@ -13,6 +13,7 @@ import { CallerAudit } from './caller-audit.ts';
 import type { ChangeGuard } from './change-guard.ts';
 import { suspendedGroups } from '../../pd/taskgroup/grants.ts';
 import type { ServiceContext } from './context.ts';
+import { parseCutoff } from '../../meta/revocation-cutoff.ts';
 
 export class AccessReports {
   readonly audit: CallerAudit;
@@ -22,6 +23,8 @@ export class AccessReports {
   readonly #guard: Pick<ChangeGuard, 'noteReport'>;
   /** The version of the table that each store enforces and has saved. */
   readonly #confirmed = new Map<number, number>();
+  /** The stores whose version saves cutoffs without enforcing them. */
+  readonly #ignoringCutoffs = new Set<number>();
 
   constructor(context: ServiceContext, seen: SeenCertificates, guard: Pick<ChangeGuard, 'noteReport'>) {
     this.#context = context;
@@ -62,6 +65,11 @@ export class AccessReports {
     if (report.digest !== access.digest) {
       return { entries: access.entries };
     }
+    if (report.enforcesCutoffs === true) {
+      this.#ignoringCutoffs.delete(report.storeId);
+    } else {
+      this.#ignoringCutoffs.add(report.storeId);
+    }
     if (report.isSaved) {
       this.#confirmed.set(report.storeId, access.version);
     }
@@ -70,9 +78,13 @@ export class AccessReports {
 
   /** Returns what a document shows besides its spec. */
   observed(entry: AccessEntry): object {
-    const { stores } = this.#context.node.log.state;
+    const { stores, access } = this.#context.node.log.state;
+    const needsCutoffs =
+      entry.isAcceptedByName === true ? access.hasCutoff(entry.name) : parseCutoff(entry.name) !== undefined;
+    const isConfirmed = (id: number): boolean =>
+      (this.#confirmed.get(id) ?? 0) >= entry.version && !(needsCutoffs && this.#ignoringCutoffs.has(id));
     const unconfirmedStores = [...stores.values()]
-      .filter(({ store }) => store.state !== 'tombstone' && (this.#confirmed.get(store.id) ?? 0) < entry.version)
+      .filter(({ store }) => store.state !== 'tombstone' && !isConfirmed(store.id))
       .map(({ store }) => store.id);
     return { unconfirmedStores, ...(entry.kind === 'User' && this.#certificatesOf(entry)), ...this.#groupsOf(entry) };
   }
@@ -88,9 +100,18 @@ export class AccessReports {
     const valid = (list: readonly string[]): string[] => list.filter((one) => !isRevoked(access, described, one));
     const unlisted = this.seen
       .of(name)
-      .flatMap(({ fingerprint }) => (fingerprints.includes(fingerprint) ? [] : fingerprint));
+      .filter(
+        (one) => !fingerprints.includes(one.fingerprint) && (one.issuedMs === undefined || !access.isBeforeCutoff(one)),
+      )
+      .map(({ fingerprint }) => fingerprint);
     const validFingerprints = valid(fingerprints);
     const seenFingerprints = isAcceptedByName === true ? valid(unlisted) : [];
+    const newest = this.seen
+      .of(name)
+      .findLast(
+        ({ fingerprint, issuedMs }) =>
+          issuedMs !== undefined && [...validFingerprints, ...seenFingerprints].includes(fingerprint),
+      );
     // A certificate that PD cannot describe may last longer than the others.
     const expiryMs = Math.max(
       ...[...validFingerprints, ...seenFingerprints].map((one) => describe(described, one)?.expiryMs ?? Infinity),
@@ -98,6 +119,9 @@ export class AccessReports {
     return {
       validFingerprints,
       seenFingerprints,
+      ...(isAcceptedByName === true && {
+        newestSeen: newest === undefined ? null : { fingerprint: newest.fingerprint, issuedUnixMs: newest.issuedMs },
+      }),
       ...(Number.isFinite(expiryMs) && { certificateExpiryUnixMs: expiryMs }),
     };
   }

@@ -28,6 +28,7 @@ export interface Certificate {
   fingerprint: string;
   keyFingerprint: string;
   expiryMs: number;
+  issuedMs?: number | undefined;
 }
 
 /** The key ranges that one caller has deleted. */
@@ -207,7 +208,7 @@ export const AccessEntry: MessageFns<AccessEntry> = {
 };
 
 function createBaseCertificate(): Certificate {
-  return { name: "", fingerprint: "", keyFingerprint: "", expiryMs: 0 };
+  return { name: "", fingerprint: "", keyFingerprint: "", expiryMs: 0, issuedMs: undefined };
 }
 
 export const Certificate: MessageFns<Certificate> = {
@@ -223,6 +224,9 @@ export const Certificate: MessageFns<Certificate> = {
     }
     if (message.expiryMs !== 0) {
       writer.uint32(32).uint64(message.expiryMs);
+    }
+    if (message.issuedMs !== undefined) {
+      writer.uint32(40).uint64(message.issuedMs);
     }
     return writer;
   },
@@ -270,6 +274,14 @@ export const Certificate: MessageFns<Certificate> = {
             }
 
             message.expiryMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.issuedMs = longToNumber(reader.uint64());
             continue;
           }
         }

@@ -448,6 +448,8 @@ export interface AccessReport {
   /** The certificates with which users have connected, unless this leader has been told of them. */
   seen: Certificate[];
   deletions: Deletions[];
+  /** Whether the store enforces revocations by time of issue. Absent up to version 0.11.0. */
+  enforcesCutoffs?: boolean | undefined;
 }
 
 export interface AccessReportReply {
@@ -3466,7 +3468,17 @@ export const StepRefusal: MessageFns<StepRefusal> = {
 };
 
 function createBaseAccessReport(): AccessReport {
-  return { header: undefined, storeId: 0, digest: "", isSaved: false, lost: [], denials: [], seen: [], deletions: [] };
+  return {
+    header: undefined,
+    storeId: 0,
+    digest: "",
+    isSaved: false,
+    lost: [],
+    denials: [],
+    seen: [],
+    deletions: [],
+    enforcesCutoffs: undefined,
+  };
 }
 
 export const AccessReport: MessageFns<AccessReport> = {
@@ -3494,6 +3506,9 @@ export const AccessReport: MessageFns<AccessReport> = {
     }
     for (const v of message.deletions) {
       Deletions.encode(v!, writer.uint32(66).fork()).join();
+    }
+    if (message.enforcesCutoffs !== undefined) {
+      writer.uint32(240).bool(message.enforcesCutoffs);
     }
     return writer;
   },
@@ -3573,6 +3588,14 @@ export const AccessReport: MessageFns<AccessReport> = {
             }
 
             message.deletions.push(Deletions.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 30: {
+            if (tag !== 240) {
+              break;
+            }
+
+            message.enforcesCutoffs = reader.bool();
             continue;
           }
         }

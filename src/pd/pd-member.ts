@@ -55,6 +55,8 @@ export interface PdMemberOptions {
   /** Whether the directory existed when this process started. */
   readonly restarted: boolean;
   readonly events?: Partial<PdMemberEvents>;
+  /** Finds out whether the directory is a copy of a running member's, before any message is sent. It may refuse the start. */
+  readonly checkCopy?: (members: readonly Member[]) => Promise<boolean>;
 }
 
 /** Interval of looks whether the lead was taken over. */
@@ -84,6 +86,8 @@ export async function openDirectory(engine: Engine, clusterId: bigint | undefine
 }
 
 export class PdMember {
+  /** Whether the member started on a copy of a running member's directory. */
+  readonly isCopy: boolean;
   readonly #env: Env;
   readonly #engine: Engine;
   readonly #ident: GroupIdent;
@@ -95,7 +99,8 @@ export class PdMember {
   readonly #waiters = new Set<(node: PdNode | undefined) => void>();
   #isClosed = false;
 
-  private constructor(options: PdMemberOptions, saved: Awaited<ReturnType<typeof loadGroup>>) {
+  private constructor(options: PdMemberOptions, saved: Awaited<ReturnType<typeof loadGroup>>, isCopy: boolean) {
+    this.isCopy = isCopy;
     this.#env = options.env;
     this.#engine = options.engine;
     this.#ident = options.ident;
@@ -128,8 +133,9 @@ export class PdMember {
     if (saved.membership.members.length > 0 && findMember(saved.membership, ident.memberId) === undefined) {
       throw new MemberRemovedError(ident.name);
     }
+    const isCopy = (await options.checkCopy?.(saved.membership.members)) ?? false;
     engine.onPoisoned((reason) => env.abort('storage', `the PD database failed: ${reason}`));
-    const member = new PdMember(options, saved);
+    const member = new PdMember(options, saved, isCopy);
     member.#group.start();
     return member;
   }

@@ -18,6 +18,7 @@ import { FEATURE_LEVEL, FIRST_FEATURE_LEVEL } from '../meta/feature-level.ts';
 import { type Store, unlistedStore } from '../meta/region.ts';
 import type { StorePd } from './pd-client.ts';
 import type { Introduction } from './transport/identity.ts';
+import { type StoreClaim, storeTwinError } from './twins.ts';
 
 export const STORES_FILE = 'STORES';
 const FORMAT = 1;
@@ -29,6 +30,23 @@ export interface SavedStores {
   readonly starts: Readonly<Record<string, number>>;
   /** Absent in the files of versions before 0.11.0. */
   readonly pdMembers?: readonly string[];
+  /** The value of `--pd` through which those members were found. Absent up to version 0.11.0. */
+  readonly pdEndpoints?: readonly string[];
+}
+
+/** Returns the saved PD members, or none if `--pd` has changed: a copy of a cluster has the same id as the original. */
+export function rememberedMembers(
+  { pdMembers = [], pdEndpoints, stores }: SavedStores,
+  endpoints: readonly string[],
+  self: StoreClaim,
+): readonly string[] {
+  // An older file does not record `--pd`. A store that has kept its address or names a known member is in its own cluster.
+  const isUnchanged =
+    pdEndpoints === undefined
+      ? stores.some(({ id, address }) => id === self.id && address === self.address) ||
+        endpoints.some((endpoint) => pdMembers.includes(endpoint))
+      : pdEndpoints.toSorted().join() === endpoints.toSorted().join();
+  return isUnchanged ? pdMembers : [];
 }
 
 /** Returns undefined if the file is missing, corrupt, of another store, or written for a newer version. */
@@ -44,6 +62,7 @@ export async function readSavedStores(dataDir: string, ident: StoreIdent): Promi
       saved.featureLevel <= FEATURE_LEVEL &&
       Object.values(saved.starts).every((starts) => Number.isSafeInteger(starts)) &&
       (saved.pdMembers ?? []).every((address) => typeof address === 'string') &&
+      (saved.pdEndpoints ?? []).every((address) => typeof address === 'string') &&
       saved.stores.every(
         ({ id, address, labels }) => isSafeId(id) && typeof address === 'string' && Array.isArray(labels),
       );
@@ -58,6 +77,10 @@ export interface KnownStoresOptions {
   readonly ident: StoreIdent;
   readonly saved: SavedStores | undefined;
   readonly pd: Pick<StorePd, 'getStore' | 'getAllStores' | 'members' | 'watchMembers'>;
+  readonly pdEndpoints: readonly string[];
+  readonly hasTwin: (claim: StoreClaim, previousAddress: string) => Promise<boolean>;
+  /** Called with PD's record of this store after each refresh. */
+  readonly onOwnRecord: (record: Store) => void;
   readonly featureLevel: () => number;
   /** False while the store has not joined its cluster, or cannot use its disk. */
   readonly maySave: () => boolean;
@@ -96,6 +119,7 @@ export class KnownStores {
       (stores) => {
         this.#refreshing = undefined;
         stores.forEach((store) => this.#stores.set(store.id, store));
+        stores.filter(({ id }) => id === this.#options.ident.storeId).forEach(this.#options.onOwnRecord);
         return this.#save();
       },
       () => {
@@ -110,7 +134,11 @@ export class KnownStores {
    * has forgotten votes and writes. For a store that started without PD, the other stores make this check.
    * @throws RpcError FAILED_PRECONDITION
    */
-  admit(id: number, { address, starts, isAnnounced }: Introduction): void {
+  async admit(id: number, { address, starts, isAnnounced }: Introduction): Promise<void> {
+    const previous = this.#stores.get(id)?.address ?? address;
+    if (previous !== address && (await this.#options.hasTwin({ id, address }, previous))) {
+      throw new RpcError(RpcStatus.FAILED_PRECONDITION, storeTwinError(id, previous).message);
+    }
     const knownStarts = this.#starts[id] ?? 0;
     if (!isAnnounced && starts < knownStarts) {
       throw new RpcError(
@@ -149,6 +177,7 @@ export class KnownStores {
         stores: this.all,
         starts: this.#starts,
         pdMembers: pd.members,
+        pdEndpoints: this.#options.pdEndpoints,
       };
       const text = JSON.stringify({
         format: FORMAT,

@@ -313,6 +313,12 @@ export class StorePd implements PdClient {
     return fromWireStore(store);
   }
 
+  /** Like {@link getAllStores}, but a starting store waits for the answer through an election. */
+  async listStores(): Promise<readonly Store[]> {
+    const request = { header: this.#header(), excludeTombstoneStores: false };
+    return (await this.#ask(pdMethods.getAllStores, request)).stores.map(fromWireStore);
+  }
+
   getAllStores(): Promise<readonly Store[]> {
     return this.#client.getAllStores(CALL_TIMEOUT_MS);
   }

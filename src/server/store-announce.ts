@@ -11,6 +11,7 @@ import type { Store } from '../meta/region.ts';
 import { countStart, readStarts, StoreRolledBackError } from '../store/bootstrap.ts';
 import { isUnreachable, PlacementRefusedError, type StorePd, StoreRemovedError } from './pd-client.ts';
 import type { Introduction } from './transport/identity.ts';
+import { storeTwinError, TwinError } from './twins.ts';
 
 const LIMIT_MS = 30_000;
 const PAUSE_MS = 500;
@@ -45,7 +46,10 @@ export async function announceStore(
 
 export interface AnnouncerOptions {
   readonly env: { readonly clock: Clock; readonly log: Logger };
-  readonly pd: Pick<StorePd, 'putStore' | 'isBootstrapped'>;
+  readonly pd: Pick<StorePd, 'putStore' | 'isBootstrapped' | 'listStores'>;
+  /** The stores that the data directory lists. */
+  readonly savedStores: readonly Store[];
+  readonly hasTwinAt: (address: string) => Promise<boolean>;
   readonly store: Store;
   /** Whether the placement service accepted this store at an earlier start. */
   readonly hasJoined: boolean;
@@ -57,6 +61,8 @@ export interface AnnouncerOptions {
 export class Announcer {
   readonly #options: AnnouncerOptions;
   #retrying = new AbortController();
+  /** Whether PD has listed this process as the store. */
+  #wasListed = false;
   introduction: Introduction;
   hasJoined: boolean;
 
@@ -79,7 +85,9 @@ export class Announcer {
     let starts: number | undefined;
     const attempt = async (): Promise<void> => {
       // A start is counted only if the service can check it. Otherwise an older copy of the disk would catch up by restarts.
-      await pd.isBootstrapped();
+      if (await pd.isBootstrapped()) {
+        await this.#refuseTwin(await pd.listStores());
+      }
       starts ??= await countStart(engine);
       await announceStore(env, pd, store, starts);
       this.introduction = { address: store.address, starts, isAnnounced: true };
@@ -96,6 +104,7 @@ export class Announcer {
         throw cause;
       }
     }
+    await this.#refuseTwin(this.#options.savedStores);
     env.log.warn({}, 'PD is unreachable; the store serves with the addresses it has saved');
     this.#retrying = new AbortController();
     void this.#retry(attempt, this.#retrying.signal);
@@ -104,6 +113,24 @@ export class Announcer {
 
   stop(): void {
     this.#retrying.abort();
+  }
+
+  /** Stops a store that a copy has replaced while it was frozen or unreachable, so that the two do not both serve. */
+  checkRecord({ address, startTimestamp }: Store): void {
+    const { store, onRefused } = this.#options;
+    if (address === store.address) {
+      this.#wasListed = true;
+    } else if (this.#wasListed && startTimestamp > store.startTimestamp) {
+      onRefused(storeTwinError(store.id, address));
+    }
+  }
+
+  async #refuseTwin(stores: readonly Store[]): Promise<void> {
+    const { store, hasTwinAt } = this.#options;
+    const previous = stores.find(({ id }) => id === store.id);
+    if (previous !== undefined && (await hasTwinAt(previous.address))) {
+      throw storeTwinError(store.id, previous.address);
+    }
   }
 
   async #retry(attempt: () => Promise<void>, signal: AbortSignal): Promise<void> {
@@ -125,4 +152,7 @@ export class Announcer {
 }
 
 const isRefusal = (cause: unknown): boolean =>
-  cause instanceof StoreRemovedError || cause instanceof StoreRolledBackError || cause instanceof PlacementRefusedError;
+  cause instanceof TwinError ||
+  cause instanceof StoreRemovedError ||
+  cause instanceof StoreRolledBackError ||
+  cause instanceof PlacementRefusedError;

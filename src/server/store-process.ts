@@ -43,7 +43,7 @@ import { addMaintenanceMetrics } from './figures/maintenance-metrics.ts';
 import { handOver } from './hand-over.ts';
 import { Metrics } from './metrics.ts';
 import { readInventory, toWireInventory } from './inventory.ts';
-import { KnownStores, readSavedStores, type SavedStores } from './known-stores.ts';
+import { KnownStores, readSavedStores, type SavedStores, rememberedMembers } from './known-stores.ts';
 import { isUnreachable, StorePd, StoreRemovedError } from './pd-client.ts';
 import { Announcer } from './store-announce.ts';
 import { DeferredServices } from './service/deferred-services.ts';
@@ -64,6 +64,7 @@ import { readSavedAccess, StoreAccess } from './access/store-access.ts';
 import type { AccessTable } from '../meta/access.ts';
 import { USER_LEVEL } from '../meta/feature-level.ts';
 import { Ballast } from './ballast.ts';
+import { hasStoreTwin, TwinError } from './twins.ts';
 
 /** Version told to clients; they only compare it with old releases of TiKV. */
 const PROTOCOL_VERSION = '8.5.0';
@@ -181,7 +182,8 @@ async function connectIfPossible(
   // Without its list of revoked certificates, the store would accept them.
   const needsPd = saved === undefined || (tls.cert !== '' && saved.featureLevel >= USER_LEVEL && access === undefined);
   if (ident !== undefined && saved?.pdMembers !== undefined) {
-    pd.remember(ident.clusterId, saved.pdMembers);
+    const self = { id: ident.storeId, address: server.advertiseAddr || server.addr };
+    pd.remember(ident.clusterId, rememberedMembers(saved, server.pd.map(stripScheme), self));
   }
   try {
     await pd.connect(needsPd ? server.startTimeoutMs : Math.min(server.startTimeoutMs, PD_WAIT_MS), signal);
@@ -293,6 +295,8 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     env: storeEnv,
     pd,
     store: self,
+    savedStores: saved?.stores ?? [],
+    hasTwinAt: (previous) => hasStoreTwin(env.net, pd, self, previous),
     hasJoined: saved !== undefined,
     onAnnounced: async () => {
       await stores.refresh();
@@ -305,6 +309,9 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     ident,
     saved,
     pd,
+    pdEndpoints: server.pd.map(stripScheme),
+    hasTwin: (claim, previous) => hasStoreTwin(env.net, pd, claim, previous),
+    onOwnRecord: (record) => announcer.checkRecord(record),
     featureLevel: () => cluster.featureLevel,
     maySave: () => announcer.hasJoined && living.life?.isServing !== false,
     log,
@@ -378,6 +385,13 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
       storeLoad(metrics, { storeId: ident.storeId, startUnixMs, monotonicMs: clock.monoMs() }),
     );
     services.unary(processMethods.getCallers, () => reportCallers(callers));
+    services.unary(processMethods.getIdentity, () => ({
+      ...identity,
+      memberId: 0,
+      address,
+      startTimestamp: startSeconds,
+      pdMembers: [...pd.members],
+    }));
     addPeerService(services, {
       admit: (id, introduction) => stores.admit(id, introduction),
       env: storeEnv,
@@ -499,6 +513,7 @@ const mayPass = (error: unknown): boolean =>
   !(
     isDamage(error) ||
     error instanceof InvariantError ||
+    error instanceof TwinError ||
     error instanceof StoreRemovedError ||
     error instanceof StoreRolledBackError ||
     error instanceof DirectoryClusterMismatchError ||

@@ -48,8 +48,8 @@ const oneRow = (contexts: Contexts, name: string): readonly ContextRow[] =>
 async function requireReadable(file: string): Promise<void> {
   try {
     await access(file, constants.R_OK);
-  } catch (cause) {
-    throw new InputFileError(`${file} cannot be read`, 'check the path and its permissions', { cause });
+  } catch {
+    throw new InputFileError(`${secretPathText(file)} cannot be read`, 'check the path and its permissions');
   }
 }
 

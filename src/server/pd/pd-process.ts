@@ -54,6 +54,8 @@ import { TxnPort } from './txn-port/txn-port.ts';
 import { AccessGate } from '../access/access-gate.ts';
 import { AccessReports } from './access-reports.ts';
 import { ChangeGuard } from './change-guard.ts';
+import { checkMemberTwin } from '../twins.ts';
+import { processMethods } from '../../rpc/services/process.ts';
 
 export { MemberRemovedError };
 
@@ -222,6 +224,17 @@ class StartingPd {
     addMembershipCalls(always, () => this.#member);
     this.#txnPort.addToMainPort(always);
     addProcessService(always, this.#facts, this.#env, this.#metrics);
+    always.unary(processMethods.getIdentity, () => {
+      const { clusterId, self } = this.#identity();
+      return {
+        clusterId: String(clusterId),
+        storeId: 0,
+        memberId: self.id,
+        address: self.address,
+        startTimestamp: 0,
+        pdMembers: [],
+      };
+    });
     const table = timedCalls(this.#metrics, this.#env.clock, this.#guard.guard(this.#front.table(always.build())));
     this.#health.announce(table);
     this.#health.isServing = true;
@@ -309,6 +322,9 @@ class StartingPd {
       address: this.#address,
       transport,
       restarted: content.type !== 'empty',
+      checkCopy: async (members) =>
+        content.type !== 'empty' &&
+        checkMemberTwin(this.#env.net, content.clusterId, { id: ident.memberId, address: this.#address }, members),
       config: {
         placement: config.cluster,
         allocation: config.allocation,

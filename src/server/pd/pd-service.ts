@@ -29,6 +29,7 @@ import { PROBE_LEVEL } from '../../meta/feature-level.ts';
 import { storesToProbe } from '../../pd/cluster/store-health.ts';
 import { awaitedReplicas } from '../../pd/stores/replacement.ts';
 import { isToBeClosed } from '../../pd/stores/store-pause.ts';
+import { type StoreInfo } from '../../pd/cluster/store-info.ts';
 
 const SPLIT_CAUSES: ReadonlyMap<SplitReason, SplitCause> = new Map([
   [SplitReason.ADMIN, 'admin'],
@@ -75,6 +76,12 @@ function addLookups(builder: ServiceBuilder, context: ServiceContext): void {
         // Old clients ignore the header's error and retry an answer without a store for 20 s, so the call itself fails.
         throw new RpcError(RpcStatus.UNKNOWN, `invalid store ID ${request.storeId}, not found`);
       }
+      if (isOfOriginal(context, info)) {
+        throw new RpcError(
+          RpcStatus.UNAVAILABLE,
+          `store ${request.storeId} has not started in this copy of the cluster`,
+        );
+      }
       return {
         header: context.header(),
         store: storeToWire(info),
@@ -85,10 +92,15 @@ function addLookups(builder: ServiceBuilder, context: ServiceContext): void {
       context.check(request.header, call);
       const stores = node.placement.cluster
         .stores()
+        .filter((info) => !isOfOriginal(context, info))
         .filter((info) => !request.excludeTombstoneStores || info.record.store.state !== 'tombstone');
       return { header: context.notBootstrapped() ?? context.header(), stores: stores.map(storeToWire) };
     });
 }
+
+/** Until a store reports to a copy of PD, its recorded address would lead clients into the original cluster. */
+const isOfOriginal = ({ member }: ServiceContext, { record, stats }: StoreInfo): boolean =>
+  member.isCopy && stats === undefined && record.store.state !== 'tombstone';
 
 function addClusterCalls(builder: ServiceBuilder, context: ServiceContext): void {
   const { node } = context;

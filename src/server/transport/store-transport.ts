@@ -7,7 +7,7 @@ import type { Engine } from '../../env/engine.ts';
 import { RpcStatus } from '../../env/net.ts';
 import { FIRST_FEATURE_LEVEL } from '../../meta/feature-level.ts';
 import type { PeerTransport, SnapshotSource } from '../../region/context.ts';
-import type { ServiceBuilder } from '../../rpc/service-builder.ts';
+import { type ServiceBuilder, toRpcError } from '../../rpc/service-builder.ts';
 import { peerMethods } from '../../rpc/services/peer.ts';
 import type { StoreIdentity } from '../service/request-context.ts';
 import { ACK_EVERY_FRAMES } from './ack-watch.ts';
@@ -139,21 +139,16 @@ export function addPeerService(
     readonly env: Pick<LinkEnv, 'clock' | 'log'>;
     readonly self: StoreIdentity;
     readonly target: PeerTarget;
-    /** Called for each store that connects. It refuses the store by throwing an RpcError. */
-    readonly admit?: (storeId: number, introduction: Introduction) => void;
+    /** Called for each store that connects. It refuses the store by rejecting with an RpcError. */
+    readonly admit?: (storeId: number, introduction: Introduction) => Promise<void>;
   },
 ): void {
   const { env, self, target } = options;
   builder.stream(peerMethods.raftStream, (stream, call) => {
     const fromStore = checkCaller(call, self);
     const introduction = introductionOf(call);
-    if (introduction !== undefined) {
-      options.admit?.(fromStore, introduction);
-    }
     let frames = 0;
-    // Tells the sender that somebody is there, long before there is something to acknowledge.
-    stream.send({ frames });
-    stream.onMessage = (messages) => {
+    const receive = (messages: readonly PeerMessage[]): void => {
       for (const message of messages) {
         if (message.to.storeId !== self.storeId) {
           stream.cancel(
@@ -169,6 +164,28 @@ export function addPeerService(
         stream.send({ frames });
       }
     };
+    const open = (): void => {
+      // Tells the sender that somebody is there, long before there is something to acknowledge.
+      stream.send({ frames });
+      stream.onMessage = receive;
+    };
+    const admission = introduction && options.admit?.(fromStore, introduction);
+    if (admission === undefined) {
+      open();
+    } else {
+      const early: (readonly PeerMessage[])[] = [];
+      stream.onMessage = (messages) => void early.push(messages);
+      void admission.then(
+        () => {
+          open();
+          early.splice(0).forEach(receive);
+        },
+        (cause: unknown) => {
+          const { status, message } = toRpcError(cause);
+          stream.cancel(status, message);
+        },
+      );
+    }
     stream.onHalfClose = () => stream.end();
     stream.onEnd = (end) => {
       env.log.debug({ fromStore, status: end.status, reason: end.message }, 'the stream of another store ended');

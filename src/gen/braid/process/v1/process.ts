@@ -11,6 +11,22 @@ export const protobufFileName = "braid/process/v1/process.proto";
 
 /** What a process of a cluster says about itself, in any state: a store on its port, a placement member on its own. */
 
+export interface GetIdentityRequest {
+}
+
+export interface GetIdentityResponse {
+  clusterId: string;
+  /** One of these two is 0. */
+  storeId: number;
+  memberId: number;
+  /** The advertised address. */
+  address: string;
+  /** When a store started, in Unix seconds. */
+  startTimestamp: number;
+  /** The addresses of the PD members that a store follows. */
+  pdMembers: string[];
+}
+
 export interface GetSettingsRequest {
 }
 
@@ -120,6 +136,142 @@ export interface Durations {
   /** For each bound, the number of durations up to it. */
   counts: number[];
 }
+
+function createBaseGetIdentityRequest(): GetIdentityRequest {
+  return {};
+}
+
+export const GetIdentityRequest: MessageFns<GetIdentityRequest> = {
+  encode(_: GetIdentityRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetIdentityRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetIdentityRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseGetIdentityResponse(): GetIdentityResponse {
+  return { clusterId: "0", storeId: 0, memberId: 0, address: "", startTimestamp: 0, pdMembers: [] };
+}
+
+export const GetIdentityResponse: MessageFns<GetIdentityResponse> = {
+  encode(message: GetIdentityResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.clusterId !== "0") {
+      writer.uint32(8).uint64(message.clusterId);
+    }
+    if (message.storeId !== 0) {
+      writer.uint32(16).uint64(message.storeId);
+    }
+    if (message.memberId !== 0) {
+      writer.uint32(24).uint64(message.memberId);
+    }
+    if (message.address !== "") {
+      writer.uint32(34).string(message.address);
+    }
+    if (message.startTimestamp !== 0) {
+      writer.uint32(40).uint64(message.startTimestamp);
+    }
+    for (const v of message.pdMembers) {
+      writer.uint32(50).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetIdentityResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetIdentityResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.clusterId = reader.uint64().toString();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.storeId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.memberId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.address = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.startTimestamp = longToNumber(reader.uint64());
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.pdMembers.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
 
 function createBaseGetSettingsRequest(): GetSettingsRequest {
   return {};
@@ -1112,6 +1264,15 @@ export const ProcessDefinition = {
       requestType: GetCallersRequest as typeof GetCallersRequest,
       requestStream: false,
       responseType: GetCallersResponse as typeof GetCallersResponse,
+      responseStream: false,
+      options: {},
+    },
+    /** Only versions newer than 0.11.0 serve it. It tells a process that has moved from a copy of one that still runs. */
+    getIdentity: {
+      name: "GetIdentity",
+      requestType: GetIdentityRequest as typeof GetIdentityRequest,
+      requestStream: false,
+      responseType: GetIdentityResponse as typeof GetIdentityResponse,
       responseStream: false,
       options: {},
     },

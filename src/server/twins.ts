@@ -1,0 +1,91 @@
+/**
+ * A copy of a data directory has the ids of the original, and looks like a process that has moved. The difference is that its twin, the
+ * process on the original directory, still answers at the previous address.
+ */
+import { AppError } from '../base/app-error.ts';
+import { type Net, RpcError } from '../env/net.ts';
+import type { GetIdentityResponse } from '../gen/braid/process/v1/process.ts';
+import type { Member } from '../pd/replication/membership.ts';
+import { unaryCall } from '../rpc/call.ts';
+import { processMethods } from '../rpc/services/process.ts';
+
+/** A process whose previous machine is gone is delayed by this long. */
+const PROBE_TIMEOUT_MS = 2_000;
+
+export class TwinError extends AppError {
+  constructor(subject: string, address: string, hint: string) {
+    super('DataDir', `${subject} is already running at ${address}, on another copy of this data directory`, { hint });
+  }
+}
+
+export const storeTwinError = (id: number, address: string): TwinError =>
+  new TwinError(
+    `store ${id}`,
+    address,
+    'to add a store, use an empty --data-dir; to run a copy of the cluster, name only the PD of the copy in --pd',
+  );
+
+async function identityAt(net: Net, address: string, clusterId: bigint): Promise<GetIdentityResponse | undefined> {
+  const channel = net.dial(address);
+  try {
+    const identity = await unaryCall(channel, processMethods.getIdentity, {}, { timeoutMs: PROBE_TIMEOUT_MS });
+    return identity.clusterId === String(clusterId) ? identity : undefined;
+  } catch (error) {
+    if (error instanceof RpcError) {
+      return undefined;
+    }
+    throw error;
+  } finally {
+    channel.close();
+  }
+}
+
+/** A process that claims the id of a store. */
+export interface StoreClaim {
+  readonly id: number;
+  readonly address: string;
+  readonly startTimestamp?: number;
+}
+
+/** Whether another process serves as this store for the same PD. A twin that follows another PD belongs to a separate cluster. */
+export async function hasStoreTwin(
+  net: Net,
+  pd: { readonly clusterId: bigint; readonly members: readonly string[] },
+  claim: StoreClaim,
+  previousAddress: string,
+): Promise<boolean> {
+  const other = await identityAt(net, previousAddress, pd.clusterId);
+  if (other?.storeId !== claim.id) {
+    return false;
+  }
+  // The previous address may be another name of the present one.
+  const isSameProcess =
+    other.address === claim.address && other.startTimestamp === (claim.startTimestamp ?? other.startTimestamp);
+  return !isSameProcess && other.pdMembers.some((member) => pd.members.includes(member));
+}
+
+/**
+ * Returns whether a PD member that starts is a copy of one that still runs.
+ * @throws TwinError if the copy has other members, because it would take its twin's place among them
+ */
+export async function checkMemberTwin(
+  net: Net,
+  clusterId: bigint,
+  self: Pick<Member, 'id' | 'address'>,
+  members: readonly Member[],
+): Promise<boolean> {
+  const previous = members.find(({ id }) => id === self.id);
+  if (previous === undefined || previous.address === self.address) {
+    return false;
+  }
+  const other = await identityAt(net, previous.address, clusterId);
+  const isCopy = other?.memberId === self.id && other.address !== self.address;
+  if (isCopy && members.length > 1) {
+    throw new TwinError(
+      `the PD member ${previous.name}`,
+      previous.address,
+      'to add a member, use an empty --data-dir; to copy a cluster, restore a backup into a new one',
+    );
+  }
+  return isCopy;
+}

@@ -44,13 +44,16 @@ export function processFacts(
   };
 }
 
+/** @param admit refuses a call by throwing an RpcError */
 export function addProcessService(
   builder: ServiceBuilder,
   facts: ProcessFacts,
   { net, clock }: Pick<Env, 'net' | 'clock'>,
   metrics: Metrics,
+  admit?: () => void,
 ): void {
   builder.unary(processMethods.getSettings, () => {
+    admit?.();
     const { own = 0, authority = 0 } = net.certificateExpiry?.() ?? {};
     const identity = net.identity?.();
     return {

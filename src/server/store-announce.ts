@@ -120,7 +120,7 @@ export class Announcer {
     const { store, onRefused } = this.#options;
     if (address === store.address) {
       this.#wasListed = true;
-    } else if (this.#wasListed && startTimestamp > store.startTimestamp) {
+    } else if (this.#wasListed && startTimestamp >= store.startTimestamp) {
       onRefused(storeTwinError(store.id, address));
     }
   }

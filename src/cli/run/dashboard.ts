@@ -134,7 +134,9 @@ export async function serveDashboard(
   const verdicts = new WeakMap<TLSSocket, ReturnType<Gate['admit']>>();
   const rightsOf: AccessRules['rightsOf'] = (socket) => {
     const verdict = verdicts.get(socket) ?? (roleOf(socket) === 'none' ? 'unknown-user' : admitTo(gate, socket));
-    verdicts.set(socket, verdict);
+    if (verdict !== 'starting') {
+      verdicts.set(socket, verdict);
+    }
     return typeof verdict === 'string' ? 'none' : RIGHTS[verdict.role];
   };
   const dashboard = await startDashboard({

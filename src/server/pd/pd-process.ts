@@ -5,7 +5,7 @@ import { unlessDiskHangs } from '../../engine/disk-watch.ts';
 import type { Engine } from '../../env/engine.ts';
 import type { Env } from '../../env/env.ts';
 import type { Logger } from '../../env/log.ts';
-import type { Listener, Gate } from '../../env/net.ts';
+import { type Listener, type Gate, type PageHandler, RpcError, RpcStatus, textPage } from '../../env/net.ts';
 import type { DiskContent } from '../../pd/replication/group-disk.ts';
 import { foundGroup, joinGroup, renameMember } from '../../pd/replication/group-disk.ts';
 import type { GroupIdent } from '../../pd/replication/group-record.ts';
@@ -128,6 +128,8 @@ const ANNOUNCE_PAUSE_MS = 1_000;
 /** How often open connections are compared with the users and revocations. */
 const ENFORCE_MS = 250;
 
+const STARTING = 'this member is starting, and does not know the revoked certificates yet';
+
 const NO_FACTS: ProcessFacts = { version: '', role: 'pd', settings: [] };
 
 const WILDCARD_HOSTS = ['0.0.0.0', '[::]', '::'] as const;
@@ -146,6 +148,10 @@ class StartingPd {
   readonly #metrics: Metrics;
   readonly #monitoring: StatusRoutes;
   readonly #gate: AccessGate;
+  /** Other members need only the main port, so further ports admit nobody until the revocations are known. */
+  readonly #clientGate: Gate = {
+    admit: (identity, connection) => (this.#checkRevocations() ? this.#gate.admit(identity, connection) : 'starting'),
+  };
   readonly #guard: ChangeGuard;
   #access: AccessReports | undefined;
   #enforcing: TimerId | undefined;
@@ -204,7 +210,7 @@ class StartingPd {
       member: () => this.#member,
       view: () => this.#view(),
       refusal,
-      gate: this.#gate,
+      gate: this.#clientGate,
       guard: this.#guard,
       pages: this.#pages.answer,
     });
@@ -223,7 +229,13 @@ class StartingPd {
     });
     addMembershipCalls(always, () => this.#member);
     this.#txnPort.addToMainPort(always);
-    addProcessService(always, this.#facts, this.#env, this.#metrics);
+    addProcessService(always, this.#facts, this.#env, this.#metrics, () => {
+      if (!this.#checkRevocations()) {
+        throw new RpcError(RpcStatus.UNAVAILABLE, STARTING);
+      }
+    });
+    const pages: PageHandler = (request) =>
+      this.#checkRevocations() || request.target === '/livez' ? this.#pages.answer(request) : textPage(STARTING, 503);
     always.unary(processMethods.getIdentity, () => {
       const { clusterId, self } = this.#identity();
       return {
@@ -242,7 +254,7 @@ class StartingPd {
       this.#listener = await this.#env.net.listen(listenAddress, {
         ...table,
         gate: this.#gate,
-        pages: this.#pages.answer,
+        pages,
       });
     } catch (cause) {
       throw new PdListenError(listenAddress, cause);
@@ -363,7 +375,7 @@ class StartingPd {
       clientUrl: `${config.scheme}://${this.#address}`,
       clusterId,
       member,
-      gate: this.#gate,
+      gate: this.#clientGate,
       removed: this.#removed,
       get node(): PdNode {
         const { node } = member;
@@ -447,6 +459,18 @@ class StartingPd {
       this.#log.debug({ cause }, 'the new address of this member has not been accepted yet');
       again();
     });
+  }
+
+  /**
+   * Closes the connections of revoked certificates. Returns false if the member cannot tell yet, because it has not loaded its state, or
+   * has not received the log up to its own admission.
+   */
+  #checkRevocations(): boolean {
+    const member = this.#member;
+    this.#gate.enforce();
+    return (
+      this.#config.scheme !== 'https' || member?.group.membership.members.some(({ id }) => id === member.id) === true
+    );
   }
 
   #enforceAccess(): void {

@@ -1,13 +1,16 @@
 /** The life of certificates from another issuer on real processes: renewal, revocation, expiry and missing roles. */
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { readIdentity } from '../../src/cli/cert/directory.ts';
 import { filesOf, flagsOf } from '../../src/cli/cert/files.ts';
-import { prefix } from '../../src/index.ts';
+import { connect, prefix } from '../../src/index.ts';
+import { createGrpcNet } from '../../src/rpc/grpc/grpc-net.ts';
+import { loadTls } from '../../src/rpc/grpc/tls-credentials.ts';
+import { processMethods } from '../../src/rpc/services/process.ts';
 import { bySoak } from '../support/depth.ts';
 import { hasOpenSsl, OpenSslIssuer } from '../support/openssl.ts';
-import { braid, waitFor } from './cluster.ts';
+import { braid, freePort, Program, TestCluster, waitFor } from './cluster.ts';
 import { startUserCluster, type UserCluster } from './user-cluster.ts';
 
 const SERVER = '/OU=braid-role:admin/CN=server';
@@ -121,6 +124,92 @@ describe.skipIf(!hasOpenSsl)('under an intermediate CA', () => {
       expect.stringContaining(REVOKED),
       'accepted',
     ]);
+  });
+
+  test.each([
+    ['revoked', 'ctl user revoke revoked', 'ctl user rotate revoked --by-name'],
+    ['deleted', 'ctl delete user deleted --yes', 'ctl user add deleted --write d/ --by-name'],
+  ])('no earlier certificate works when a %s user is accepted by name again', async (user, revoke, accept) => {
+    await users.must(`ctl user add ${user} --write d/ --by-name`);
+    const names = Array.from({ length: 13 }, (_, i) => `${user}-${i}`);
+    names.forEach((name) => issuer.issue(name, { subject: `/OU=braid-role:user/CN=${user}` }));
+    for (const name of names.slice(1)) {
+      expect(await verdictOf(name)).toBe('accepted');
+    }
+    await users.must(revoke);
+    await users.must(accept);
+    for (const name of names) {
+      expect(await verdictOf(name)).toContain(REVOKED);
+    }
+  });
+
+  test('--old keeps only the newest certificate of a user that is accepted by name', async () => {
+    await users.must('ctl user add ship --write ship/ --by-name');
+    expect(await users.run('ctl user revoke ship --old')).toMatchObject({
+      code: 2,
+      stderr: expect.stringContaining('were not revoked'),
+    });
+    const names = ['ship-unseen', 'ship-old', 'ship-new'];
+    names.forEach((name) => issuer.issue(name, { subject: '/OU=braid-role:user/CN=ship' }));
+    await (await users.connect('ship-old')).put('ship/1', 'v');
+    await (await users.connect('ship-new')).put('ship/1', 'v');
+    await users.must('ctl user revoke ship --old');
+    writeFileSync(users.cluster.directory.join('export.yaml'), await users.must('ctl export'));
+    expect(await users.must('ctl apply -f export.yaml')).toMatch(/ship@.*unchanged/);
+    expect(await Promise.all(names.map((name) => verdictOf(name)))).toEqual([
+      expect.stringContaining(REVOKED),
+      expect.stringContaining(REVOKED),
+      'accepted',
+    ]);
+  });
+
+  test('a PD member shows no settings before it knows the revocations', async () => {
+    const [address, nobody] = [`127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`];
+    const { directory, tlsFlags } = users.cluster;
+    const member = new Program([
+      'pd',
+      '--addr',
+      address,
+      '--join',
+      nobody,
+      '--name',
+      'late',
+      '--data-dir',
+      directory.join('late'),
+      ...tlsFlags,
+    ]);
+    const channel = createGrpcNet({ tls: loadTls(users.filesOf('ada')) }).dial(address);
+    try {
+      await waitFor('the port', async () => (await users.verdictOf('ada', address)) === 'accepted');
+      await expect(
+        channel.unary(processMethods.getSettings.path, new Uint8Array(), { timeoutMs: 30_000 }),
+      ).rejects.toThrow('does not know the revoked certificates');
+    } finally {
+      channel.close();
+      await member.kill();
+    }
+  });
+
+  test('a key may be PEM text, and is shown nowhere', async () => {
+    const files = users.filesOf('server');
+    const key = readFileSync(files.key, 'utf8');
+    const { cluster } = users;
+    await using db = await connect({ pd: cluster.pdAddress.split(','), tls: { ...files, key } });
+    await db.put('pem', 'text');
+    const env = { BRAID_PD: cluster.pdAddress, BRAID_TLS_CA: files.ca, BRAID_TLS_CERT: files.cert, BRAID_TLS_KEY: key };
+    expect(await braid(['get', 'pem'], { env })).toMatchObject({ code: 0, stdout: expect.stringContaining('text') });
+
+    await using other = await TestCluster.start({ stores: 1, tls: () => ({ ...files, key }) });
+    const shown = JSON.stringify([
+      await other.store(1).page('/config'),
+      await (await other.client()).admin().settings(other.pdAddress),
+      other.logs(),
+      await braid(['ctl', 'context', 'show'], { env }),
+      await braid(['get', 'pem', `--tls-kye=${key}`], { env }),
+      await braid(['get', 'pem', '--debug'], { env: { ...env, BRAID_TLS_KEY: key.split('\n').slice(1, -2).join('') } }),
+    ]);
+    expect(shown).toContain('(PEM text)');
+    expect(shown).not.toContain(key.split('\n')[1]);
   });
 
   test('the audit log names the certificate of changes and range deletions', async () => {

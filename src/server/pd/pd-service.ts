@@ -98,9 +98,9 @@ function addLookups(builder: ServiceBuilder, context: ServiceContext): void {
     });
 }
 
-/** Until a store reports to a copy of PD, its recorded address would lead clients into the original cluster. */
+/** Until the recorded process reports to a copy of PD, its address would lead clients into the original cluster. */
 const isOfOriginal = ({ member }: ServiceContext, { record, stats }: StoreInfo): boolean =>
-  member.isCopy && stats === undefined && record.store.state !== 'tombstone';
+  member.isCopy && stats?.startTimeSeconds !== record.store.startTimestamp && record.store.state !== 'tombstone';
 
 function addClusterCalls(builder: ServiceBuilder, context: ServiceContext): void {
   const { node } = context;

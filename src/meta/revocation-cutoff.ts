@@ -1,7 +1,7 @@
 /**
  * Nobody has a list of the certificates of a user that is accepted by name, so they are revoked by their time of issue. A cutoff is a
- * revocation with the name `USER@TIME` or `USER@TIME,except=FINGERPRINT`. The name holds all of it, so that versions which do not know
- * cutoffs still store, merge and export them.
+ * revocation with the name `USER@UNIX_SECONDS`, which `,except=FINGERPRINT` may follow. The name holds all of it, so that versions
+ * which do not know cutoffs still store, merge and export them.
  */
 export interface Cutoff {
   readonly user: string;
@@ -15,12 +15,11 @@ export interface Cutoff {
 export const CUTOFF_NOW = 'now';
 
 export const cutoffName = ({ user, untilMs, except }: Cutoff): string =>
-  `${user}@${new Date(untilMs).toISOString()}${except === undefined ? '' : `,except=${except}`}`;
+  `${user}@${Math.floor(untilMs / 1000)}${except === undefined ? '' : `,except=${except}`}`;
 
 /** Returns undefined if the name is not that of a cutoff. */
 export function parseCutoff(name: string, nowMs: number = Number.NaN): Cutoff | undefined {
-  const [, user = '', time = '', except] =
-    /^([^@]+)@(now|\d{4}-\d\d-\d\dT[\d:.]+Z)(?:,except=([0-9a-f]{64}))?$/.exec(name) ?? [];
-  const untilMs = time === CUTOFF_NOW ? nowMs : Date.parse(time);
+  const [, user = '', time, except] = /^([^@]+)@(now|\d{1,15})(?:,except=([0-9a-f]{64}))?$/.exec(name) ?? [];
+  const untilMs = time === CUTOFF_NOW ? nowMs : Number(time) * 1000;
   return Number.isNaN(untilMs) ? undefined : { user, untilMs, except };
 }

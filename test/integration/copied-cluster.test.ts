@@ -2,6 +2,7 @@
 import { cpSync, rmSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { fromUtf8 } from '../../src/base/bytes.ts';
+import { bySoak } from '../support/depth.ts';
 import { braid, freePort, type Program, TestCluster, TestStore, waitFor } from './cluster.ts';
 
 function copyDirectory(owner: Program, from: string, to: string): void {
@@ -21,34 +22,33 @@ async function read(cluster: TestCluster): Promise<string> {
   return fromUtf8((await (await cluster.client({ timeoutMs: 30_000 })).get('k')) as Uint8Array);
 }
 
-test.each([
-  [1, 'before'],
-  [3, 'before'],
-  [3, 'after'],
-])('a copy stays apart if its %i stores start %s its PD', async (stores, order) => {
-  await using original = await TestCluster.start({ stores });
-  const db = await original.client({ timeoutMs: 30_000 });
-  await db.put('k', 'both');
-  await using copy = await TestCluster.start({ stores: 0 });
-  await copy.pd.kill();
-  rmSync(copy.directory.join('pd'), { recursive: true });
-  copyDirectory(original.pd, original.directory.join('pd'), copy.directory.join('pd'));
-  original.stores.forEach((store) => copyStore(store, copy));
-  await db.put('k', 'original');
-  if (order === 'before') {
-    await copy.startAll();
-    await copy.startPd();
-  } else {
-    await copy.startPd();
-    await expect((await copy.client()).put('k', 'early', { timeoutMs: 500 })).rejects.toMatchObject({
-      outcome: 'not-applied',
-    });
-    await copy.startAll();
-  }
-  expect(await read(copy)).toBe('both');
-  await (await copy.client({ timeoutMs: 30_000 })).put('k', 'copy');
-  expect([await read(original), await read(copy)]).toEqual(['original', 'copy']);
-});
+test.each<[number, string]>([...bySoak<[number, string][]>([], [[1, 'before']]), [3, 'before'], [3, 'after']])(
+  'a copy stays apart if its %i stores start %s its PD',
+  async (stores, order) => {
+    await using original = await TestCluster.start({ stores });
+    const db = await original.client({ timeoutMs: 30_000 });
+    await db.put('k', 'both');
+    await using copy = await TestCluster.start({ stores: 0 });
+    await copy.pd.kill();
+    rmSync(copy.directory.join('pd'), { recursive: true });
+    copyDirectory(original.pd, original.directory.join('pd'), copy.directory.join('pd'));
+    original.stores.forEach((store) => copyStore(store, copy));
+    await db.put('k', 'original');
+    if (order === 'before') {
+      await copy.startAll();
+      await copy.startPd();
+    } else {
+      await copy.startPd();
+      await expect((await copy.client()).put('k', 'early', { timeoutMs: 500 })).rejects.toMatchObject({
+        outcome: 'not-applied',
+      });
+      await copy.startAll();
+    }
+    expect(await read(copy)).toBe('both');
+    await (await copy.client({ timeoutMs: 30_000 })).put('k', 'copy');
+    expect([await read(original), await read(copy)]).toEqual(['original', 'copy']);
+  },
+);
 
 test('a store may move, but no two processes keep its id', async () => {
   await using cluster = await TestCluster.start({ stores: 1, storeSettings: ['raftstore.store-heartbeat=1s'] });

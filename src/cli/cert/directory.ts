@@ -6,7 +6,7 @@ import { InputFileError } from '../failure.ts';
 import { AUTHORITY, filesOf } from './files.ts';
 import { type Holder, issue, type KeyedCertificate, newAuthority } from './issue.ts';
 import { identityOf } from '../../rpc/grpc/certificate-role.ts';
-import { readPem } from '../../env/real/secret-file.ts';
+import { readPem } from './read-pem.ts';
 import { withoutPemText } from '../../base/credentials.ts';
 
 const AUTHORITY_VALID_MS: number = 10 * 365 * 86_400_000;
@@ -137,7 +137,7 @@ export function prepareUserCertificate(
   const hint = "use --dir with the directory of the cluster's CA, or --certificate with one that it has issued";
   const authority = readAuthority(directory, hint);
   const bare = (pem: string): string => pem.replaceAll(/\s/g, '');
-  if (!bare(readPem(trusted).toString('latin1')).includes(bare(authority.certificate.toString()))) {
+  if (!bare(Buffer.from(readPem(trusted)).toString('latin1')).includes(bare(authority.certificate.toString()))) {
     throw new InputFileError(`the CA in ${directory} is not listed in ${withoutPemText(trusted)}`, hint);
   }
   const present = presentFile(directory, name);

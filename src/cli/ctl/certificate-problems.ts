@@ -1,7 +1,7 @@
 /** Finds the certificates of a cluster that expire soon, for `braid ctl check`. */
 import type { Problem } from '../../client/admin/admin-wire.ts';
 import { formatAge } from '../text-form.ts';
-import { readPem } from '../../env/real/secret-file.ts';
+import { readPem } from '../cert/read-pem.ts';
 
 /** The same notice that the alert on `braid_tls_expiry_time_seconds` gives. */
 export const CERTIFICATE_NOTICE_MS: number = 14 * 24 * 3_600_000;

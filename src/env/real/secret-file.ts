@@ -1,8 +1,7 @@
 /** Passwords, tokens and keys that a setting names by their file. */
-import { readFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { AppError } from '../../base/app-error.ts';
-import { isPemText, secretPathText } from '../../base/credentials.ts';
+import { secretPathText } from '../../base/credentials.ts';
 
 /** The text of the file without the byte order mark and the line end that editors add. */
 export async function readSecretFile(path: string): Promise<string> {
@@ -18,6 +17,3 @@ export async function readSecretFile(path: string): Promise<string> {
     );
   }
 }
-
-/** Returns the content of a TLS option, which is a path or PEM text. */
-export const readPem = (source: string): Buffer => (isPemText(source) ? Buffer.from(source) : readFileSync(source));

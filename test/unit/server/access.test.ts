@@ -163,3 +163,15 @@ test('the parts of a range deletion are joined, and many ranges become one', () 
   ]);
   expect(deleted.isEmpty).toBe(true);
 });
+
+test('a cutoff revokes the certificates of its user up to its second, apart from its exception', () => {
+  const access = new AccessTable();
+  const revoke = (name: string) => applierOf(access)([{ kind: 'Revocation', metadata: { name } }]);
+  const isRevoked = (digit: string, issuedMs: number, name = 'u') =>
+    access.isBeforeCutoff({ ...certificate(digit, 'key'), name, issuedMs });
+  revoke(`u@5,except=${'1'.repeat(64)}`);
+  expect([isRevoked('1', 5000), isRevoked('2', 5000), isRevoked('2', 6000)]).toEqual([false, true, false]);
+  expect(revoke('u@now')?.name).toBe('u@1000000000');
+  expect([isRevoked('1', 5000), isRevoked('1', 5000, 'v')]).toEqual([true, false]);
+  expect(revoke('u@2000000000')?.refusal?.message).toContain('in the future');
+});

@@ -8,6 +8,7 @@ import { DAMAGE_FAULTS } from './damage.ts';
 import { DEGRADED_FAULTS } from './degraded.ts';
 import { DISK_FAULTS } from './disks.ts';
 import type { Fault, Need } from './fault.ts';
+import { LATE_VOTES } from './late-votes.ts';
 import { LINK_FAULTS } from './links.ts';
 import { MAINTENANCE_FAULTS } from './maintenance.ts';
 import { MERGE_ROLLBACK } from './merge-rollback.ts';
@@ -18,6 +19,7 @@ import { PROCESS_FAULTS } from './processes.ts';
 export const FAULTS: readonly Fault[] = [
   ...PROCESS_FAULTS,
   ...LINK_FAULTS,
+  LATE_VOTES,
   ...DEGRADED_FAULTS,
   ...DISK_FAULTS,
   ...DAMAGE_FAULTS,

@@ -65,6 +65,10 @@ export class RawClient {
     return route;
   }
 
+  close(): void {
+    this.#connections.close();
+  }
+
   forget(route: Route): void {
     this.#routes.delete(route);
   }

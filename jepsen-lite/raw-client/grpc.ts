@@ -45,6 +45,10 @@ export class Connections {
     throw new RawError('NoAnswer', false);
   }
 
+  close(): void {
+    this.#sessions.forEach((session) => session.destroy());
+  }
+
   async #session(address: string, signal: AbortSignal): Promise<ClientHttp2Session> {
     let session = this.#sessions.get(address);
     if (session === undefined || session.closed || session.destroyed) {

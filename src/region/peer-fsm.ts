@@ -77,7 +77,6 @@ export class PeerFsm {
       case 'raft-tick':
         if (peer.isActive && !onTicks(peer, msg.ticks)) {
           peer.node.advanceTicks(msg.ticks);
-          answerForgotten(peer);
           expireFetch(peer);
           retryHeld(peer);
           repeatReadIndex(peer);
@@ -209,6 +208,7 @@ export class PeerFsm {
     sendReadIndex(peer);
     afterMessages(peer);
     const written = collectReady(peer, batch);
+    answerForgotten(peer);
     serveReads(peer);
     reportIfDue(peer);
     peer.checkInvariants();

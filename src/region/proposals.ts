@@ -65,7 +65,7 @@ const DECISION_MS = 1_000;
 export function answerForgotten(replica: Replica): void {
   const { lostLeadAtMs, proposals } = replica;
   if (proposals.count > 0 && !replica.isLeader && lostLeadAtMs !== undefined) {
-    if (replica.ctx.clock.monoMs() - lostLeadAtMs >= DECISION_MS) {
+    if (replica.ctx.liveness.hearsNoPeer || replica.ctx.clock.monoMs() - lostLeadAtMs >= DECISION_MS) {
       for (const proposal of proposals.takeAll()) {
         proposal.complete({ type: 'lead-lost' });
       }

@@ -488,6 +488,7 @@ export class RaftStore {
     if (this.#isStopped) {
       return;
     }
+    this.#ctx.liveness.noteMessage();
     if (message.body.type === 'pd-reach') {
       this.#fitness.hear(message.from.storeId, message.body.reachesPd);
       return;
@@ -636,6 +637,11 @@ export class RaftStore {
       return { type: 'none' };
     }
     return decideRedirect(this.#ctx, (region) => this.mailboxes.replicaOf(region), header, span);
+  }
+
+  /** Whether this store hears no other, although it shares a region with one and therefore expects heartbeats. */
+  get isCutOff(): boolean {
+    return this.#ctx.liveness.hearsNoPeer && this.regionsByKey().some(({ peers }) => peers.length > 1);
   }
 
   /** Regions whose earlier selves this store still answers for. */

@@ -2,7 +2,14 @@
 import { expect } from 'vitest';
 import { assert } from '../../src/base/assert.ts';
 import { utf8 } from '../../src/base/bytes.ts';
+import { DEFAULT_RAFTSTORE_CONFIG } from '../../src/region/config.ts';
+import { prewrite } from '../support/txn-requests.ts';
 import { scenario } from './support/scenario.ts';
+import { Transactions } from './support/transactions.ts';
+
+const { electionTicks, tickMs } = DEFAULT_RAFTSTORE_CONFIG;
+/** Two election timeouts, and the tick that notices their end. */
+const SENT_AWAY_MS = (2 * electionTicks + 1) * tickMs;
 
 scenario('a write proposed before the lead was lost is answered soon, with an unknown outcome', {}, async (s) => {
   const { cluster } = s;
@@ -12,7 +19,6 @@ scenario('a write proposed before the lead was lost is answered soon, with an un
   const write = s.askWrite(1, region, 'b', 'perhaps');
   await cluster.advance(500);
   expect(write.answers).toEqual([]);
-  // Two election timeouts until it knows that nobody follows, and a second for the next leader to say what holds.
   await cluster.advance(4_000);
   expect(write.answers).toEqual(['undetermined-result']);
   heal();
@@ -56,3 +62,88 @@ scenario('a merge that was proposed before the lead was lost has an unknown outc
   heal();
   await cluster.settle();
 });
+
+const REGIONS = {
+  awake: { hibernateFromRegions: 0, deputyFromRegions: 0 },
+  'on the fast path': { hibernateFromRegions: 0, deputyFromRegions: 1 },
+  hibernating: {
+    hibernateFromRegions: 1,
+    deputyFromRegions: 1,
+    consistencyCheckMs: 0,
+    abnormalLeaderMissingMs: 60_000,
+    maxLeaderMissingMs: 120_000,
+  },
+};
+
+for (const [state, config] of Object.entries(REGIONS)) {
+  const options = { isExact: true, stores: 4, config };
+  scenario(
+    `no call waits longer than two election timeouts at a store that hears no peer: ${state}`,
+    options,
+    async (s) => {
+      const { cluster } = s;
+      await s.addLearner(1, 4);
+      // Store 1 leads, store 2 follows, and store 4 has the learner.
+      for (const [store, call] of [
+        [1, 'read'],
+        [1, 'write'],
+        [2, 'read'],
+        [4, 'read'],
+      ] as const) {
+        await s.lead(s.region(1), 1);
+        await cluster.advance(3_000 + s.rng.below(1_000));
+        const region = s.region(1);
+        expect(await s.answer(s.askWrite(1, region, 'b', 'before'))).toBe('ok');
+        expect(s.status(1, 1)?.isAsleep).toBe(state === 'hibernating');
+        const heal = cluster.drop((m) => m.to.storeId === store);
+        const tickets = [];
+        for (let tick = 0; tick < 5 * electionTicks; tick++) {
+          tickets.push(
+            call === 'read' ? s.askRead(store, region, 'a', store !== 1) : s.askWrite(store, region, 'b', 'v'),
+          );
+          await cluster.advance(tickMs);
+          expect(tickets.at(-SENT_AWAY_MS / tickMs)?.answers, `${call} at store ${store}, tick ${tick}`).not.toEqual(
+            [],
+          );
+        }
+        expect(tickets.at(-SENT_AWAY_MS / tickMs)?.answers).toEqual(['not-leader']);
+        heal();
+        await cluster.advance(SENT_AWAY_MS);
+        await cluster.settle();
+      }
+    },
+  );
+}
+
+scenario(
+  'a follower that hears its leader but cannot reach it sends its readers away',
+  { isExact: true },
+  async (s) => {
+    await s.cluster.settle();
+    s.cluster.drop((m) => m.from.storeId === 2);
+    const read = s.askRead(2, s.region(1), 'a', true);
+    await s.cluster.advance(SENT_AWAY_MS);
+    expect(read.answers).toEqual(['not-leader']);
+  },
+);
+
+scenario(
+  'a leader that hears no peer refuses a commit, and the reads that wait for it',
+  { isExact: true },
+  async (s) => {
+    const txn = new Transactions(s);
+    await txn.enable('a');
+    const { cluster } = s;
+    cluster.isolate(cluster.leaderStore(s.region(1).id)!);
+    const answers: string[] = [];
+    for (const call of [
+      txn.ask('b', prewrite(txn.ts(), { b: 'v' }, { isOnePhase: true })),
+      txn.ask('b', { type: 'get', keys: [utf8('b')], ts: txn.ts() }),
+    ]) {
+      void call.then(({ type }) => answers.push(type));
+    }
+    // The read is admitted again after the commit, and then waits one tick for a new leader.
+    await cluster.advance(SENT_AWAY_MS + tickMs);
+    expect(answers).toEqual(['refused', 'refused']);
+  },
+);

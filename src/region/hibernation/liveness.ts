@@ -62,6 +62,7 @@ export class StoreLiveness {
   readonly #others: Map<number, OtherStore> = new Map();
   #now = 0;
   #changes = 0;
+  #lastMessageAt = 0;
 
   constructor(options: StoreLivenessOptions) {
     this.#options = options;
@@ -83,6 +84,16 @@ export class StoreLiveness {
     const { config, regions } = this.#options;
     const growth = Math.min(GROWTH_MAX, Math.max(1, regions() / REGIONS_OF_SHORTEST_HIBERNATION));
     return Math.ceil((growth * config.abnormalLeaderMissingMs) / config.tickMs);
+  }
+
+  /** Whether no message of any other store has arrived for two election timeouts. */
+  get hearsNoPeer(): boolean {
+    return this.#now - this.#lastMessageAt >= 2 * this.#options.config.electionTicks;
+  }
+
+  /** Call this for every message of another store. */
+  noteMessage(): void {
+    this.#lastMessageAt = this.#now;
   }
 
   /** Returns 0 for a silent store. */

@@ -270,6 +270,20 @@ export function onReadState(replica: Replica, context: Uint8Array, index: number
   }
 }
 
+/**
+ * Returns whether a read waits for messages of a leader that this replica does not hear. The term does not show this, because
+ * it stays the same when a leader steps down without a majority, and when a follower asks for pre-votes.
+ */
+function isStranded(replica: Replica, read: PendingRead, leaseNowMs: number): boolean {
+  const needsLeader = read.index === 0 || read.index > replica.node.committed || replica.isMerging;
+  if (replica.isLeader || !needsLeader) {
+    return false;
+  }
+  // A learner never forgets its leader, and neither does a follower whose link fails only towards the leader.
+  const { electionTicks, tickMs } = replica.ctx.config;
+  return replica.lead === 0 || leaseNowMs - read.sentAtMs >= (2 * electionTicks - 1) * tickMs;
+}
+
 /** Answers confirmed reads whose index is applied, and gives up on those that lost their leader. */
 export function serveReads(replica: Replica): void {
   const { pending } = replica.reads;
@@ -294,6 +308,10 @@ export function serveReads(replica: Replica): void {
       // While a snapshot is installed the applied index is already the snapshot's, the data is not.
       for (const request of read.requests) {
         serve(replica, request);
+      }
+    } else if (isStranded(replica, read, leaseNowMs)) {
+      for (const request of read.requests) {
+        request.respond({ type: 'refused', error: notLeader(replica.regionId, replica.leaderPeer()) });
       }
     } else {
       const waiting = read.requests.filter((request) => {

@@ -35,6 +35,8 @@ export const SELF_ROUTING_SOURCE = 'braid';
 
 /** Time between two looks at a region in the middle of a change. */
 const LOOK_AGAIN_MS = 10;
+/** How often a forwarded request checks whether its answer can still arrive. */
+const CUT_OFF_CHECK_MS = 100;
 /** Regions one request may be sent to after another: each step follows a change that happened meanwhile. */
 const STEPS_MAX = 8;
 
@@ -42,6 +44,8 @@ const STEPS_MAX = 8;
 export interface RedirectSource {
   redirect(header: Pick<RequestHeader, 'regionId' | 'epoch'>, span: RequestSpan): RedirectDecision;
   readonly counters: StoreCounters;
+  /** Whether the store hears no other store. */
+  readonly isCutOff?: boolean;
 }
 
 export interface RedirectorOptions {
@@ -187,6 +191,11 @@ export class Redirector {
           respond(refusal);
           return;
         }
+        if (redirects.isCutOff === true) {
+          counts.refused++;
+          respond(refusal);
+          return;
+        }
         counts.forwarded++;
         this.#forward(plan, work, decision, header.deadlineMonoMs - nowMs).then(
           // Without memory for the values, the client is sent to the other store itself.
@@ -221,10 +230,22 @@ export class Redirector {
   ): Promise<Reply> {
     const channel = await this.#channelTo(decision.peer.storeId);
     const { role, caller } = work.call;
+    const { clock, redirects } = this.#options;
+    // The connection's own keep-alive would notice a stalled link only after many election timeouts.
+    const cutOff = new AbortController();
+    const check = (): void => {
+      if (redirects.isCutOff === true) {
+        cutOff.abort();
+      } else {
+        timer = clock.setTimer(CUT_OFF_CHECK_MS, check, 'redirect-check');
+      }
+    };
+    let timer = clock.setTimer(CUT_OFF_CHECK_MS, check, 'redirect-check');
     return unaryCall(checkedCalls(channel), plan.method, rewritten(plan, work, decision), {
       timeoutMs,
+      signal: cutOff.signal,
       metadata: { [FORWARDED]: '1', ...(role === 'user' && { [FORWARDED_USER]: caller?.name ?? '' }) },
-    });
+    }).finally(() => clock.clearTimer(timer));
   }
 
   /** No answer came. A read may be asked again; what became of a write nobody knows. */

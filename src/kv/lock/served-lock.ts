@@ -29,6 +29,8 @@ export interface LockRequest extends ClaimChange {
   readonly owner: string;
   /** How long the answer waits while the lock has another holder. */
   readonly waitMs: number;
+  /** The wait ends early if the client has gone, so that its call is no longer charged. */
+  readonly client?: { readonly isGone: boolean };
   /** The revision of the last answer that the caller got. */
   readonly revision: bigint;
 }
@@ -173,7 +175,7 @@ export class ServedLock {
     const { claims, revision } = this.#record;
     const isOwn = ({ id }: Claim): boolean => id.startsWith(caller.request.owner);
     const [holder] = claims;
-    if (holder !== undefined && !isOwn(holder) && nowMs < caller.untilMs) {
+    if (holder !== undefined && !isOwn(holder) && nowMs < caller.untilMs && caller.request.client?.isGone !== true) {
       this.#waiting.push(caller);
     } else {
       const ids = claims.filter(isOwn).map(({ id }) => id);

@@ -45,6 +45,14 @@ export class Client {
     return this.#isGone;
   }
 
+  /** Why no more work may start for this client, if none may. Check it again after a wait. */
+  get stopReason(): string | undefined {
+    if (this.#isGone) {
+      return 'the client has disconnected';
+    }
+    return this.caller?.isEvicted === true ? 'the rights of this connection have changed' : undefined;
+  }
+
   setPaused(isPaused: boolean): void {
     if (isPaused !== this.#isPaused) {
       this.#isPaused = isPaused;

@@ -73,6 +73,11 @@ export class Ticket implements Meter, Share, Task {
     return this.client.caller;
   }
 
+  /** Whether the call has waited for its caller's turn until after its deadline. */
+  get isOverdue(): boolean {
+    return this.#isQueued && this.#callers.clock.monoMs() >= this.#deadlineMs;
+  }
+
   /** The only way in which a handler can read. */
   get engine(): MeteredEngine {
     return (this.#engine ??= new MeteredEngine(this.#batcher, this));

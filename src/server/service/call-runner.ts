@@ -9,6 +9,7 @@
  */
 import { regionId } from '../../base/ids.ts';
 import { LockService } from '../../kv/lock/lock-service.ts';
+import { DEADLINE_EXCEEDED } from '../../region/admission.ts';
 import { denialOf, nameOfMethod } from '../../rpc/roles.ts';
 import type { Call, CallName, CallStore, Replies, Requests } from './call.ts';
 import { CALLS } from './calls.ts';
@@ -18,7 +19,7 @@ import { type Redirector, SELF_ROUTING_SOURCE } from './redirector.ts';
 import { NO_CONTEXT } from './request-context.ts';
 import { WRITE_ID_LEVEL } from '../../meta/feature-level.ts';
 import type { RequestMetrics } from './request-metrics.ts';
-import { type Fail, type KvOptions, type Respond, WireAccess } from './wire-access.ts';
+import { type Fail, failWith, type KvOptions, type Respond, WireAccess } from './wire-access.ts';
 import { CommandPri, type Context } from '../../gen/kvrpcpb.ts';
 import type { Engine } from '../../env/engine.ts';
 import { ReadBatcher } from '../../storage/read-batcher.ts';
@@ -148,8 +149,11 @@ export class CallRunner {
       if (context !== undefined && store.backend.regionById(regionId(context.regionId))?.versioning !== undefined) {
         call.addLocalCost(VERSIONED_CALL_US);
       }
-      if (call.client.isGone) {
-        store.access.refuseForNow('the client has disconnected', fail);
+      if (store.access.refuseForNow(call.client.stopReason, fail)) {
+        return;
+      }
+      if (call.isOverdue) {
+        failWith(DEADLINE_EXCEEDED.error, fail);
       } else if (isWrite) {
         this.#startWrite(call, targets, variant?.storedValues ?? row.storedValues, serve, fail);
       } else {

@@ -89,6 +89,9 @@ export class ChangeReads {
     const fail: Fail = (regionError, error) => answer({ ...NO_PAGE, regionError, error });
     // Recent changes come from memory, so the engine has not charged them.
     const answerPage = (page: HistoryPage, quietTs: bigint): void => {
+      if (this.#access.refuseForNow(call.client.stopReason, fail)) {
+        return;
+      }
       const bytes = page.type === 'page' && page.changes.length > 0 ? page.bytesRead : 0;
       const hasMemory = engine.tryTake(bytes - engine.heldBytes);
       answer(hasMemory ? replyOf(page, quietTs) : busyReply('the client has not read the earlier pages yet'));

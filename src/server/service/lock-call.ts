@@ -17,6 +17,7 @@ export const serveLock: Handler<'BraidLock'> = ({ access, locks, clock }, wire, 
     renewed,
     removed,
     waitMs,
+    client: call.client,
     revision: BigInt(wire.revision),
   };
   const problem =

@@ -35,8 +35,8 @@ export const SELF_ROUTING_SOURCE = 'braid';
 
 /** Time between two looks at a region in the middle of a change. */
 const LOOK_AGAIN_MS = 10;
-/** How often a forwarded request checks whether its answer can still arrive. */
-const CUT_OFF_CHECK_MS = 100;
+/** How often a forwarded request checks whether its answer can still arrive, and is still wanted. */
+const FORWARD_CHECK_MS = 100;
 /** Regions one request may be sent to after another: each step follows a change that happened meanwhile. */
 const STEPS_MAX = 8;
 
@@ -158,7 +158,8 @@ export class Redirector {
     const decision = redirects.redirect(header, plan.route.span(request));
     const { redirects: counts } = redirects.counters;
     const nowMs = clock.monoMs();
-    if (++work.steps > STEPS_MAX + holdMs / LOOK_AGAIN_MS || nowMs >= header.deadlineMonoMs) {
+    const isWanted = nowMs < header.deadlineMonoMs && call.client.stopReason === undefined;
+    if (++work.steps > STEPS_MAX + holdMs / LOOK_AGAIN_MS || !isWanted) {
       respond(refusal);
       return;
     }
@@ -197,7 +198,7 @@ export class Redirector {
           return;
         }
         counts.forwarded++;
-        this.#forward(plan, work, decision, header.deadlineMonoMs - nowMs).then(
+        this.#forward(plan, work, decision, header.deadlineMonoMs).then(
           // Without memory for the values, the client is sent to the other store itself.
           (reply) =>
             plan.route.isWrite || call.engine.tryTake(bytesIn(reply))
@@ -226,24 +227,28 @@ export class Redirector {
     plan: Plan<Request, Reply>,
     work: Work<Request, Reply>,
     decision: Extract<RedirectDecision, { type: 'forward' }>,
-    timeoutMs: number,
+    deadlineMs: number,
   ): Promise<Reply> {
     const channel = await this.#channelTo(decision.peer.storeId);
-    const { role, caller } = work.call;
+    const { role, caller, client } = work.call;
     const { clock, redirects } = this.#options;
+    const timeoutMs = deadlineMs - clock.monoMs();
+    if (timeoutMs <= 0 || client.stopReason !== undefined) {
+      throw new UnresolvedError(`the address of store ${decision.peer.storeId} came too late`);
+    }
     // The connection's own keep-alive would notice a stalled link only after many election timeouts.
-    const cutOff = new AbortController();
+    const aborter = new AbortController();
     const check = (): void => {
-      if (redirects.isCutOff === true) {
-        cutOff.abort();
+      if (redirects.isCutOff === true || client.isGone) {
+        aborter.abort();
       } else {
-        timer = clock.setTimer(CUT_OFF_CHECK_MS, check, 'redirect-check');
+        timer = clock.setTimer(FORWARD_CHECK_MS, check, 'redirect-check');
       }
     };
-    let timer = clock.setTimer(CUT_OFF_CHECK_MS, check, 'redirect-check');
+    let timer = clock.setTimer(FORWARD_CHECK_MS, check, 'redirect-check');
     return unaryCall(checkedCalls(channel), plan.method, rewritten(plan, work, decision), {
       timeoutMs,
-      signal: cutOff.signal,
+      signal: aborter.signal,
       metadata: { [FORWARDED]: '1', ...(role === 'user' && { [FORWARDED_USER]: caller?.name ?? '' }) },
     }).finally(() => clock.clearTimer(timer));
   }

@@ -3,6 +3,7 @@ import { beforeEach, describe, expect, test } from 'vitest';
 import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import { peerId, regionId, storeId } from '../../../src/base/ids.ts';
 import type { RegionError } from '../../../src/codec/region-error.ts';
+import { sleep } from '../../../src/env/clock.ts';
 import { SILENT_LOGGER } from '../../../src/env/log.ts';
 import type { Context, RawGetRequest, RawPutRequest, RawScanRequest } from '../../../src/gen/kvrpcpb.ts';
 import type { Region } from '../../../src/meta/region.ts';
@@ -12,7 +13,7 @@ import type { RedirectDecision, RequestSpan } from '../../../src/region/redirect
 import { ServiceBuilder } from '../../../src/rpc/service-builder.ts';
 import { tikvMethods } from '../../../src/rpc/services/tikv.ts';
 import type { CallName, Replies, Requests } from '../../../src/server/service/call.ts';
-import { Redirector, SELF_ROUTING_SOURCE } from '../../../src/server/service/redirector.ts';
+import { Redirector, type RedirectSource, SELF_ROUTING_SOURCE } from '../../../src/server/service/redirector.ts';
 import type { Arrival } from '../../../src/server/callers/ticket.ts';
 import { FakeNet } from '../client/fake-net.ts';
 import { CLUSTER, KvFixture, REGION, STORE, context } from './kv-fixture.ts';
@@ -48,6 +49,9 @@ class Bench {
   /** Region errors the other store answers with, one after the other. */
   otherRefusals: ('not-leader' | 'epoch')[] = [];
   addressKnown = true;
+  /** The address of the other store is known when this resolves. */
+  lookup: Promise<void> = Promise.resolve();
+  readonly source: RedirectSource & { isCutOff: boolean };
   /** What region {@link OLD} answers. */
   refusal: RegionError = { type: 'epoch-not-match', currentRegions: [REGION] };
 
@@ -98,20 +102,24 @@ class Bench {
       keySizeMaxBytes: 16,
       onDamage: () => {},
     });
+    this.source = {
+      isCutOff: false,
+      redirect: (_header, span) => {
+        this.spans.push(span);
+        const decision = this.decisions.length > 1 ? this.decisions.shift() : this.decisions[0];
+        return decision ?? { type: 'none' };
+      },
+      counters: this.counters,
+    };
     this.redirector = new Redirector({
       clock: fixture.clock,
-      redirects: {
-        redirect: (_header, span) => {
-          this.spans.push(span);
-          const decision = this.decisions.length > 1 ? this.decisions.shift() : this.decisions[0];
-          return decision ?? { type: 'none' };
-        },
-        counters: this.counters,
-      },
+      redirects: this.source,
       net: this.net,
       log: SILENT_LOGGER,
       resolve: (id) =>
-        this.addressKnown && id === OTHER_STORE ? Promise.resolve('store-5:1') : Promise.reject(new Error('unknown')),
+        this.addressKnown && id === OTHER_STORE
+          ? this.lookup.then(() => 'store-5:1')
+          : Promise.reject(new Error('unknown')),
       holdMs: HOLD_MS,
     });
     this.kv = new CallRunner({ ...here, redirector: this.redirector });
@@ -309,6 +317,34 @@ describe('a request that is passed on', () => {
     const write = await bench.put();
     expect(write.regionError?.undeterminedResult).toBeDefined();
     expect(bench.fixture.clock.monoMs()).toBeGreaterThan(started);
+    expect(bench.passedOn).toEqual([]);
+  });
+
+  test('ends when this store hears no peer, and the next one is not sent', async () => {
+    const { clock } = bench.fixture;
+    const startMs = clock.monoMs();
+    bench.decisions = [forward()];
+    bench.net.setReach('store-5:1', 'dark');
+    clock.setTimer(HOLD_MS, () => (bench.source.isCutOff = true), 'cut-off');
+    expect((await bench.put()).regionError?.undeterminedResult).toBeDefined();
+    expect((await bench.put()).regionError?.epochNotMatch).toBeDefined();
+    expect(clock.monoMs() - startMs).toBeLessThan(2 * HOLD_MS);
+  });
+
+  test('ends when its client has gone', async () => {
+    const { clock } = bench.fixture;
+    const { client, nowMs } = arrival(bench.kv);
+    bench.decisions = [forward()];
+    bench.net.setReach('store-5:1', 'dark');
+    clock.setTimer(50, () => client.close(), 'disconnect');
+    await bench.get('k', {}, { client });
+    expect(clock.monoMs() - nowMs).toBeLessThan(HOLD_MS);
+  });
+
+  test('is not sent if its deadline passes while the address is looked up', async () => {
+    bench.decisions = [forward()];
+    bench.lookup = sleep(bench.fixture.clock, 300, 'lookup');
+    expect((await bench.get('k', {}, { timeoutMs: 200 })).regionError?.epochNotMatch).toBeDefined();
     expect(bench.passedOn).toEqual([]);
   });
 

@@ -10,6 +10,7 @@
  * `split-replaces-accepted-snapshot`.
  */
 import { BACKUP_DEFECTS } from './backup-defects.js';
+import { CALL_DEFECTS } from './call-defects.js';
 import { FAST_PATH_DEFECTS } from './fast-path-defects.js';
 import { LEASE_DEFECTS } from './lease-defects.js';
 import { UNHEALED_DEFECTS } from './unhealed-defects.js';
@@ -781,6 +782,7 @@ export const DEFECTS = [
   ...SWARM_DEFECTS,
   ...BACKUP_DEFECTS,
   ...UNHEALED_DEFECTS,
+  ...CALL_DEFECTS,
   ...LOST_WRITE_DEFECTS,
 ].map(({ name, room, profile, test, edits, file, find, replace }) => ({
   name,

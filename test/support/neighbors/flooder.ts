@@ -55,6 +55,11 @@ export class Flooder {
     this.#form = form;
   }
 
+  /** Addresses the region that {@link prepare} has filled. */
+  get context(): object {
+    return this.#context;
+  }
+
   /** Puts the region of the quiet client on the flooded store, and keeps PD from moving leaders away from it. */
   async setUp(): Promise<void> {
     for (const name of ['balance-leader', 'hot-region', 'merge-checker']) {

@@ -1,0 +1,128 @@
+/** A call of the SDK that is sent again keeps its first deadline, both in the client and in what it tells the store. */
+import { expect, test } from 'vitest';
+import { connectWith } from '../../src/client/connect.ts';
+import { BATCH_METHOD } from '../../src/client/core/wire.ts';
+import type { Braid } from '../../src/client/kv/kv.ts';
+import { decodeBatchRequest } from '../../src/codec/batch-commands.ts';
+import { type Net, RpcError, RpcStatus } from '../../src/env/net.ts';
+import type { Context } from '../../src/gen/kvrpcpb.ts';
+import { range } from '../../src/index.ts';
+import { CALLS as STORE_CALLS } from '../../src/server/service/calls.ts';
+import { CalmCluster } from '../sim/calm-cluster.ts';
+import { interceptSends } from '../sim/intercepted-net.ts';
+
+const OPTIONS = { timeoutMs: 900 };
+const BREAK_AFTER_MS = 300;
+/** The client's timers are rounded up. */
+const SLACK_MS = 50;
+const KEYS = range('j', 'l');
+
+/** These have no deadline for their whole duration, or send nothing to a store. A new method must be added here or to the table. */
+type Others =
+  | 'watch'
+  | 'watchKey'
+  | 'changes'
+  | 'subscribe'
+  | 'lock'
+  | 'election'
+  | 'lease'
+  | 'locate'
+  | 'regions'
+  | 'sub'
+  | 'with'
+  | 'withCodec'
+  | 'admin'
+  | 'close'
+  | 'destroy';
+type Method = {
+  [Name in keyof Braid & string]: Braid[Name] extends (...args: never[]) => unknown ? Name : never;
+}[keyof Braid & string];
+
+const CALLS: Record<Exclude<Method, Others>, (db: Braid) => Promise<unknown>> = {
+  get: (db) => db.get('k', OPTIONS),
+  getMany: (db) => db.getMany(['j', 'k'], OPTIONS),
+  has: (db) => db.has('k', OPTIONS),
+  ttl: (db) => db.ttl('k', OPTIONS),
+  count: (db) => db.count(KEYS, OPTIONS),
+  scan: (db) => db.scan(KEYS, OPTIONS).toArray(),
+  page: (db) => db.page(KEYS, { ...OPTIONS, limit: 2 }),
+  put: (db) => db.put('k', 'v', OPTIONS),
+  delete: (db) => db.delete('k', OPTIONS),
+  compareAndSwap: (db) => db.compareAndSwap('k', { ...OPTIONS, expected: 'v', value: 'w' }),
+  update: (db) => db.update('k', () => 'v', OPTIONS),
+  increment: (db) => db.increment('k', 1, OPTIONS),
+  touch: (db) => db.touch('k', 60_000, OPTIONS),
+  writeMany: async (db) => {
+    const [result] = await db.writeMany([{ type: 'put', key: 'k', value: 'v' }], OPTIONS);
+    if (result?.type !== 'written') {
+      throw new Error('the batch reports a failure');
+    }
+  },
+  deleteRange: (db) => db.deleteRange(KEYS, OPTIONS),
+  tryLock: (db) => db.tryLock('k', OPTIONS),
+  snapshot: async (db) => (await db.snapshot(OPTIONS)).get('k'),
+  transaction: (db) => db.transaction((tx) => tx.put('k', 'v'), OPTIONS),
+};
+
+/** @param take returns true if the attempt is not to be sent. `lose` breaks its stream, or fails its unary call. */
+function interceptAttempts(
+  net: Net,
+  take: (kind: string, context: Context | undefined, lose: () => void) => boolean,
+): Net {
+  const dial: Net['dial'] = (address) => {
+    const channel = net.dial(address);
+    const unary = channel.unary.bind(channel);
+    channel.unary = (path, request, options) =>
+      new Promise((resolve, reject) => {
+        const method = Object.values(STORE_CALLS).find((row) => row.method?.path === path)?.method;
+        const lose = () => reject(new RpcError(RpcStatus.UNAVAILABLE, 'connection reset'));
+        if (!take(path, method?.request.decode(request).context, lose)) {
+          resolve(unary(path, request, options));
+        }
+      });
+    return channel;
+  };
+  return interceptSends({ ...net, dial }, BATCH_METHOD, ({ message, breakStream }) => {
+    const { $case, value } = decodeBatchRequest(message).requests[0]!.cmd!;
+    return take($case, (value as { context?: Context }).context, breakStream);
+  });
+}
+
+test('every call ends at its deadline if its first attempt is lost and its second is not answered', () =>
+  CalmCluster.run(
+    ['b'],
+    async (calm) => {
+      const { env, options } = (await calm.cluster.connect('client-2')).core;
+      const { clock } = env;
+      for (const [name, call] of Object.entries(CALLS)) {
+        let command: string | undefined;
+        /** When the store would give up on each attempt. */
+        let deadlinesMs: number[] | undefined;
+        const net = interceptAttempts(env.net, (kind, context, lose) => {
+          if (deadlinesMs === undefined || (context?.regionId ?? 0) === 0 || kind !== (command ??= kind)) {
+            return false;
+          }
+          if (deadlinesMs.push(clock.monoMs() + context!.maxExecutionDurationMs) === 1) {
+            void calm.sleep(BREAK_AFTER_MS).then(lose);
+          }
+          return true;
+        });
+        const db = await connectWith({ ...env, net }, { pd: options.pd, ...OPTIONS });
+        await db.get('k');
+        deadlinesMs = [];
+        // The requests for a lock serve all contenders of a client, so they have their own deadlines.
+        const latestMs = name === 'tryLock' ? Infinity : clock.monoMs() + OPTIONS.timeoutMs + SLACK_MS;
+        const end = await Promise.race([
+          call(db).then(
+            () => 'answered',
+            () => 'failed',
+          ),
+          calm.sleep(OPTIONS.timeoutMs + SLACK_MS).then(() => 'still waiting'),
+        ]);
+        expect.soft(end, name).toBe('failed');
+        expect.soft(deadlinesMs[1] ?? Infinity, `the second attempt of ${name}`).toBeLessThan(latestMs);
+        db.destroy();
+      }
+    },
+    { redirectsSdk: false },
+  ));

@@ -97,9 +97,10 @@ test('every call ends at its deadline if its first attempt is lost and its secon
       for (const [name, call] of Object.entries(CALLS)) {
         let command: string | undefined;
         /** When the store would give up on each attempt. */
-        let deadlinesMs: number[] | undefined;
+        const deadlinesMs: number[] = [];
+        let isConnected = false;
         const net = interceptAttempts(env.net, (kind, context, lose) => {
-          if (deadlinesMs === undefined || (context?.regionId ?? 0) === 0 || kind !== (command ??= kind)) {
+          if (!isConnected || (context?.regionId ?? 0) === 0 || kind !== (command ??= kind)) {
             return false;
           }
           if (deadlinesMs.push(clock.monoMs() + context!.maxExecutionDurationMs) === 1) {
@@ -109,7 +110,7 @@ test('every call ends at its deadline if its first attempt is lost and its secon
         });
         const db = await connectWith({ ...env, net }, { pd: options.pd, ...OPTIONS });
         await db.get('k');
-        deadlinesMs = [];
+        isConnected = true;
         // The requests for a lock serve all contenders of a client, so they have their own deadlines.
         const latestMs = name === 'tryLock' ? Infinity : clock.monoMs() + OPTIONS.timeoutMs + SLACK_MS;
         const end = await Promise.race([

@@ -56,6 +56,7 @@ export {
   utf8Codec as utf8,
 } from './client/kv/codecs.ts';
 export { arrayKey, type KeyPart, type KeyPartTypes, type PartialKey } from './client/kv/array-key.ts';
+export { DELETE } from './client/kv/forgotten-return.ts';
 export type { Page, PageOptions } from './client/kv/page.ts';
 export type { Schema } from './client/kv/schema.ts';
 export { all, from, prefix, range } from './client/kv/ranges.ts';

@@ -1,8 +1,12 @@
-/** Finds the function of an `update` that changes its argument and returns nothing. Its result, undefined, would delete the key. */
+/** The ways in which the function of an `update` deletes its key. Returning undefined does, but so does a forgotten `return`. */
 import { types } from 'node:util';
 import { toLatin1 } from '../../base/bytes.ts';
+import { warnOnce } from '../../env/real/real-process.ts';
 import { keyText } from '../core/call.ts';
 import { InvalidArgumentError } from '../core/errors.ts';
+
+/** Return it from the function of `update` to delete the key. */
+export const DELETE: unique symbol = Symbol.for('braidkv.delete');
 
 /** A value can contain itself. Finding that out costs more than the rest, so it starts only when the list is this long. */
 const UNCHECKED_LENGTH = 1_024;
@@ -44,29 +48,31 @@ function addBuiltIn(item: object, content: unknown[]): boolean {
   return true;
 }
 
-const CHOOSES_UNDEFINED = /\?\s*(undefined|void 0)\s*:|\?[^;]*:\s*(undefined|void 0)\b/;
-const RETURNS_UNDEFINED = /\breturn\s*(undefined\b|void 0|[;}])/;
-const RETURNS_VALUE = /\breturn\b\s*(?!undefined\b|void 0)[^\s;}]/;
-
-/**
- * `(v) => (--v.users > 0 ? v : undefined)` changes its argument and deletes on purpose. JavaScript has only one undefined, so nothing but
- * the source of the function tells that from a forgotten `return`: it spells out both a result and undefined.
- */
-function deletesOnPurpose(change: object): boolean {
-  const source = Function.prototype.toString.call(change);
-  return CHOOSES_UNDEFINED.test(source) || (RETURNS_UNDEFINED.test(source) && RETURNS_VALUE.test(source));
+/** Returns whether a value has changed since {@link contentOf} listed it. */
+export function hasChanged(before: readonly unknown[]): boolean {
+  const after = contentOf(before[0]);
+  return after.length !== before.length || after.some((item, i) => !Object.is(item, before[i]));
 }
 
-/**
- * Call it when `change` has returned undefined.
- * @param before the {@link contentOf} the argument before the call
- */
-export function refuseForgottenReturn(key: Uint8Array, change: object, before: readonly unknown[]): void {
-  const after = contentOf(before[0]);
-  const isChanged = after.length !== before.length || after.some((item, i) => !Object.is(item, before[i]));
-  if (isChanged && !deletesOnPurpose(change)) {
-    throw new InvalidArgumentError(`the update of ${keyText(key)} changed its argument and returned nothing`, {
-      hint: 'return the new value; to delete the key, return undefined without changing the argument',
+/** Calls the function of an update. Returns the new value, or undefined if the key is to have none. */
+export async function callChange<V, Next>(
+  change: (current: V) => Next | typeof DELETE | undefined | Promise<Next | typeof DELETE | undefined>,
+  current: V,
+  { key, explicitDelete }: { readonly key: Uint8Array; readonly explicitDelete: boolean },
+): Promise<Next | undefined> {
+  const before = explicitDelete ? undefined : contentOf(current);
+  const next = await change(current);
+  if (next === undefined && explicitDelete && current !== undefined) {
+    throw new InvalidArgumentError(`the update of ${keyText(key)} returned nothing`, {
+      hint: 'return the new value, or DELETE to delete the key',
     });
   }
+  if (next === undefined && before !== undefined && hasChanged(before)) {
+    warnOnce(
+      'BRAID_UPDATE_DELETES',
+      'The function of an update changed its argument and returned undefined, which deletes the key. ' +
+        'Return the new value or DELETE. With the option explicitDelete, only DELETE deletes.',
+    );
+  }
+  return next === DELETE ? undefined : next;
 }

@@ -95,6 +95,8 @@ export interface DeleteByRevisionResult {
 export interface UpdateOptions extends CallOptions {
   /** The new time to live in milliseconds. If it is omitted, the entry keeps its current expiry. */
   readonly ttlMs?: number | undefined;
+  /** Only `DELETE` deletes the key. Returning undefined for a key that has a value is an error. `with` takes this option too. */
+  readonly explicitDelete?: boolean | undefined;
 }
 
 export interface UpdateResult<V> {

@@ -30,7 +30,7 @@ import { type Codec, type KeyCodec, bytesCodec, encodeKey, requireCodec } from '
 import { count } from './count.ts';
 import { HAS } from './data-calls.ts';
 import { deleteRange } from './delete-range.ts';
-import { DELETE, GET, PUT } from './raw-calls.ts';
+import { DELETE as RAW_DELETE, GET, PUT } from './raw-calls.ts';
 import type { StoredEntry } from './records.ts';
 import { readOne, reportedRevision, swapByValue, swapIf, updateEntry, writeIf } from './compare.ts';
 import { type ClientCore, requireNotAborted } from '../core/client-core.ts';
@@ -46,7 +46,7 @@ import {
 } from './entry-codec.ts';
 import { BraidError, CodecError, InvalidArgumentError, briefOf } from '../core/errors.ts';
 import { isWholeSeconds, putEntries, remainingTtl, toSeconds, ttlMsOf } from './exact-ttl.ts';
-import { contentOf, refuseForgottenReturn } from './forgotten-return.ts';
+import { callChange, type DELETE } from './forgotten-return.ts';
 import { type ChangesOptions, GroupChanges } from '../group/changes.ts';
 import { SoloChanges, type SoloHost, type SoloOptions } from '../group/solo-changes.ts';
 import {
@@ -104,6 +104,7 @@ export interface ViewSettings<K, V> {
   readonly value: Codec<V>;
   /** See {@link EntryCodecs.keepsRaw}. */
   readonly keepsRaw?: boolean;
+  readonly explicitDelete?: boolean;
   readonly timeoutMs: number;
   readonly hasDefaultTimeout: boolean;
   readonly signal: AbortSignal | undefined;
@@ -113,12 +114,13 @@ export interface ViewSettings<K, V> {
 
 const CALL_OPTIONS = ['timeoutMs', 'signal'] as const;
 const READ_OPTIONS = [...CALL_OPTIONS, 'read'] as const;
-const VIEW_OPTIONS = [...READ_OPTIONS, ...POLICY_OPTIONS] as const;
+const VIEW_OPTIONS = [...READ_OPTIONS, ...POLICY_OPTIONS, 'explicitDelete'] as const;
 const READ_PAGE_OPTIONS = [...READ_OPTIONS, ...PAGE_OPTIONS] as const;
 const GET_OPTIONS = [...READ_OPTIONS, 'details'] as const;
 const WRITE_OPTIONS = [...CALL_OPTIONS, 'details'] as const;
 const DELETE_OPTIONS = [...WRITE_OPTIONS, 'ifRevision'] as const;
-const UPDATE_OPTIONS = [...WRITE_OPTIONS, 'ttlMs'] as const;
+const INCREMENT_OPTIONS = [...WRITE_OPTIONS, 'ttlMs'] as const;
+const UPDATE_OPTIONS = [...INCREMENT_OPTIONS, 'explicitDelete'] as const;
 const PUT_OPTIONS = [...WRITE_OPTIONS, 'ttlMs', 'ifAbsent'] as const;
 const CAS_OPTIONS = [...WRITE_OPTIONS, 'expected', 'ifRevision', 'value', 'ttlMs'] as const;
 const WRITE_MANY_OPTIONS = [...WRITE_OPTIONS, 'atomic'] as const;
@@ -303,7 +305,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
       if (ifRevision === undefined) {
         return hasDetails
           ? writeIf(this.#core, write, limits).then(({ revision }) => ({ revision }))
-          : this.#core.run(DELETE, write, limits, () => undefined);
+          : this.#core.run(RAW_DELETE, write, limits, () => undefined);
       }
       const condition = { type: 'revision', revision: ifRevision } as const;
       return writeIf(this.#core, { ...write, condition }, limits).then((outcome) => ({
@@ -372,7 +374,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   /**
    * Reads a value, calls `change` with it, and writes the result unless the key was written in between. In that case it retries with the
    * newer value until the deadline, so `change` may be called several times. `change` may modify its argument and return it. Returning
-   * undefined deletes the key, but modifying the argument and returning nothing is an error. Nothing is written if `change` returns its
+   * `DELETE` deletes the key, and so does returning undefined unless `explicitDelete` is set. Nothing is written if `change` returns its
    * argument unchanged and there is no `ttlMs`.
    * @example
    * const counters = db.withCodec({ value: json<number>() });
@@ -380,7 +382,9 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
    */
   update(
     key: Input<K>,
-    change: (current: V | undefined) => Input<V> | undefined | Promise<Input<V> | undefined>,
+    change: (
+      current: V | undefined,
+    ) => Input<V> | typeof DELETE | undefined | Promise<Input<V> | typeof DELETE | undefined>,
     options?: UpdateOptions & Optional<WithDetails>,
   ): Promise<UpdateResult<V>> {
     return this.#inSteps('update', async () => {
@@ -389,6 +393,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
       const { value: codec } = this.#view;
       const ttlMs = ttlMsOf(options?.ttlMs);
       const hasDetails = wantsDetails(options);
+      const explicitDelete = requireFlag(options?.explicitDelete ?? this.#view.explicitDelete, 'explicitDelete');
       let result: V | undefined;
       const { value, revision } = await updateEntry(
         this.#core,
@@ -396,11 +401,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
         async (found) => {
           // The function may change its argument in place, so it gets a copy of the stored bytes.
           const current = found === undefined ? undefined : decodePresent(codec, rawKey, copyBytes(found.value));
-          const before = contentOf(current);
-          const next = await change(current);
-          if (next === undefined) {
-            refuseForgottenReturn(rawKey, change, before);
-          }
+          const next = await callChange<V | undefined, Input<V>>(change, current, { key: rawKey, explicitDelete });
           const encoded = next === undefined ? undefined : rawValue(this.#view, next, rawKey);
           const isUnchanged = next === current && ttlMs === 0 && this.#encodesTo(found?.value, encoded);
           // The result is decoded first, so that a value which the codec cannot read is not written.
@@ -426,7 +427,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     return this.#attempt('increment', () => {
       requireCounterCodec(this.#view.value);
       const args = { key: entryKey(this.#view, key), by, ttlMs: ttlMsOf(options?.ttlMs) };
-      return increment(this.#core, args, this.#limits(options, 'increment', UPDATE_OPTIONS), wantsDetails(options));
+      return increment(this.#core, args, this.#limits(options, 'increment', INCREMENT_OPTIONS), wantsDetails(options));
     });
   }
 
@@ -865,7 +866,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   }
 
   /** Returns a view with other default options for its calls. */
-  with(options: ReadOptions & MaintenancePolicy): Braid<K, V> {
+  with(options: ReadOptions & MaintenancePolicy & Pick<UpdateOptions, 'explicitDelete'>): Braid<K, V> {
     requireKnownOptions('with', options, VIEW_OPTIONS);
     return new Braid(this.#core, {
       ...this.#view,
@@ -873,6 +874,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
       hasDefaultTimeout: options.timeoutMs === undefined && this.#view.hasDefaultTimeout,
       signal: options.signal ?? this.#view.signal,
       read: requireReadMode(options.read) ?? this.#view.read,
+      explicitDelete: requireFlag(options.explicitDelete ?? this.#view.explicitDelete, 'explicitDelete'),
       policy: requirePolicy(options, this.#view.policy),
     });
   }

@@ -32,6 +32,7 @@ export const OPTIONS = [
   'from',
   'range',
   'copy',
+  'explicitDelete',
 ] as const;
 type Option = (typeof OPTIONS)[number];
 

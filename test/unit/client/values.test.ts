@@ -4,9 +4,10 @@ import * as v from 'valibot';
 import { describe, expect, expectTypeOf, test } from 'vitest';
 import { z } from 'zod';
 import { connectWith } from '../../../src/client/connect.ts';
-import { contentOf, refuseForgottenReturn } from '../../../src/client/kv/forgotten-return.ts';
+import { contentOf, hasChanged } from '../../../src/client/kv/forgotten-return.ts';
 import { msgpack } from '../../../src/client/kv/msgpack-codec.ts';
-import { all, BraidError, type Codec, json, type Schema } from '../../../src/index.ts';
+import { hasWarned } from '../../../src/env/real/real-process.ts';
+import { all, BraidError, type Codec, DELETE, json, type Schema } from '../../../src/index.ts';
 import { FakeCluster } from './fake-cluster.ts';
 
 async function open<V>(value: Codec<V>, stored: string) {
@@ -138,9 +139,9 @@ describe('msgpack', () => {
 describe('an update that changes its argument', () => {
   type Row = { n: number; list: number[] };
   const stored = '{"n":1,"list":[]}';
-  const update = async (change: (row: Row) => unknown, codec = json<Row>()) => {
+  const update = async (change: (row: Row) => unknown, codec = json<Row>(), explicitDelete = false) => {
     const { cluster, db, end } = await open(codec, stored);
-    return [await end(db.update('k', change as never)), cluster.get('k')];
+    return [await end(db.update('k', change as never, { explicitDelete })), cluster.get('k')];
   };
 
   test.each<(row: Row) => unknown>([
@@ -157,12 +158,27 @@ describe('an update that changes its argument', () => {
       }
       return void row.n++;
     },
-  ])('and returns nothing is refused: %s', async (change) => {
-    expect(await update(change)).toEqual([expect.objectContaining({ code: 'InvalidArgument' }), stored]);
+  ])('and returns nothing deletes, unless deletes must be explicit: %s', async (change) => {
+    expect(await update(change)).toEqual([{ value: undefined, revision: undefined }, undefined]);
+    expect(hasWarned('BRAID_UPDATE_DELETES')).toBe(true);
+    expect(await update(change, json(), true)).toEqual([expect.objectContaining({ code: 'InvalidArgument' }), stored]);
   });
 
+  test('under the option of its view, deletes only with the marker', async () => {
+    const { cluster, db, end } = await open(json<Row>(), stored);
+    const strict = db.with({ explicitDelete: true }).with({ timeoutMs: 1_000 });
+    expect(await end(strict.update('k', () => undefined))).toMatchObject({ code: 'InvalidArgument' });
+    expect(await end(strict.update('absent', (row) => row))).toEqual({ value: undefined, revision: undefined });
+    expect(cluster.keys()).toEqual(['k']);
+    await end(strict.update('k', async (row) => (row && row.n > 1 ? row : DELETE)));
+    expect(cluster.keys()).toEqual([]);
+  });
+
+  const release = (row: Row) => (--row.n > 0 ? row : undefined);
   test.each<(row: Row) => unknown>([
     () => {},
+    () => DELETE,
+    (row) => release(row),
     (row) => (--row.n > 0 ? row : undefined),
     (row) => {
       if (--row.n === 0) {
@@ -180,7 +196,6 @@ describe('an update that changes its argument', () => {
 test('a change is noticed in a Map, a Set, a Date, bytes and a value that contains itself', () => {
   const value = { map: new Map([[1, { n: 1 }]]), set: new Set([1]), date: new Date(0), bytes: Uint8Array.of(1) };
   Object.assign(value, { self: value });
-  const key = Uint8Array.of(1);
   for (const change of [
     () => value.map.get(1)!.n++,
     () => value.set.clear(),
@@ -188,9 +203,9 @@ test('a change is noticed in a Map, a Set, a Date, bytes and a value that contai
     () => value.bytes.fill(2),
   ]) {
     const before = contentOf(value);
-    refuseForgottenReturn(key, change, before);
+    expect(hasChanged(before)).toBe(false);
     change();
-    expect(() => refuseForgottenReturn(key, change, before)).toThrow('returned nothing');
+    expect(hasChanged(before)).toBe(true);
   }
 });
 

@@ -55,11 +55,11 @@ export {
   u64be,
   utf8Codec as utf8,
 } from './client/kv/codecs.ts';
-export { arrayKey, type KeyPart, type KeyPartTypes, type PartialKey } from './client/kv/array-key.ts';
+export { arrayKey, type KeyPart, type KeyPartTypes, type PartialKey, type RawKey } from './client/kv/array-key.ts';
 export { DELETE } from './client/kv/forgotten-return.ts';
 export type { Page, PageOptions } from './client/kv/page.ts';
 export type { Schema } from './client/kv/schema.ts';
-export { all, from, prefix, range } from './client/kv/ranges.ts';
+export { all, type Bounds, from, prefix, range, within } from './client/kv/ranges.ts';
 export type { KeyRange } from './base/key-range.ts';
 export { escapeKey, unescapeKey } from './base/bytes.ts';
 export type { Outcome, RetryKind } from './base/app-error.ts';

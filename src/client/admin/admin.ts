@@ -3,6 +3,7 @@
  * the call throws `RefusedError` and nothing has changed. A request that changes something is sent only once. If its response is lost, the
  * error says that the outcome is unknown.
  */
+import { encodeRawKey, type RawKey } from '../kv/array-key.ts';
 import type { Optional } from '../../base/optional.ts';
 import { type Clock, sleep } from '../../env/clock.ts';
 import type { UnaryMethod } from '../../rpc/method.ts';
@@ -93,9 +94,9 @@ export type Submission =
 
 export interface ListRegionsOptions extends CallOptions {
   /** The list starts with the region that contains this key. */
-  readonly start?: Uint8Array | undefined;
+  readonly start?: RawKey | undefined;
   /** The exclusive end of the key range to list. */
-  readonly end?: Uint8Array | undefined;
+  readonly end?: RawKey | undefined;
   readonly storeId?: number | undefined;
   readonly filter?: RegionFilter | undefined;
   /** The maximum total number of regions. Default: no limit. */
@@ -546,7 +547,7 @@ export class AdminClient implements AsyncDisposable {
     const regions: RegionDetails[] = [];
     const holes: RegionList['holes'][number][] = [];
     const limit = options.limit ?? Infinity;
-    let start = options.start ?? new Uint8Array(0);
+    let start = encodeRawKey(options.start ?? '');
     for (let isStep = false; ; isStep = true) {
       const reply = await this.#call(
         adminMethods.listRegions,
@@ -554,7 +555,7 @@ export class AdminClient implements AsyncDisposable {
           header: this.#header(),
           limit: Math.min(REGION_PAGE, limit - regions.length),
           start,
-          end: options.end ?? new Uint8Array(0),
+          end: encodeRawKey(options.end ?? ''),
           storeId: options.storeId ?? 0,
           filter: filterToWire(options.filter ?? 'all'),
         },
@@ -572,7 +573,7 @@ export class AdminClient implements AsyncDisposable {
   }
 
   /** Returns one region and its neighbours. The region is selected by its id or by a key that it contains. */
-  async region(which: number | { readonly key: Uint8Array }, options?: CallOptions): Promise<RegionNeighbourhood> {
+  async region(which: number | { readonly key: RawKey }, options?: CallOptions): Promise<RegionNeighbourhood> {
     const reply = await this.#read(
       adminMethods.getRegion,
       {
@@ -580,7 +581,7 @@ export class AdminClient implements AsyncDisposable {
         which:
           typeof which === 'number'
             ? { $case: 'id' as const, value: which }
-            : { $case: 'key' as const, value: which.key },
+            : { $case: 'key' as const, value: encodeRawKey(which.key) },
       },
       options,
     );
@@ -659,21 +660,26 @@ export class AdminClient implements AsyncDisposable {
   }
 
   /** Splits a region at the given keys, or in the middle if no keys are given. */
-  splitRegion(
+  async splitRegion(
     regionId: number,
-    keys: readonly Uint8Array[] = [],
+    keys: readonly RawKey[] = [],
     options: OperatorRequestOptions & {
       /** Splits the region even if it is paused for maintenance. */
       readonly force?: boolean | undefined;
     } = {},
   ): Promise<Submission> {
+    if (typeof keys === 'string' || keys instanceof Uint8Array) {
+      throw new InvalidArgumentError('splitRegion takes a list of keys', {
+        hint: "for example splitRegion(id, ['m'])",
+      });
+    }
     return this.#submit(
       adminMethods.splitRegion,
       {
         header: this.#header(),
         regionId,
         policy: keys.length > 0 ? SPLIT_USE_KEYS : SPLIT_APPROXIMATE,
-        keys: [...keys],
+        keys: Array.from(keys, encodeRawKey),
         force: options.force ?? false,
         options: operatorOptions(options),
       },

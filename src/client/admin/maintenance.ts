@@ -1,4 +1,5 @@
 /** Maintenance of regions and stores: pausing, draining, making unavailable, resuming and reloading them. */
+import { encodeRawKey, type RawKey } from '../kv/array-key.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import type { AfterDrain, MaintenanceMode } from '../../meta/maintenance.ts';
 import type { UnaryMethod } from '../../rpc/method.ts';
@@ -27,7 +28,7 @@ type WireResult = ReplyOf<(typeof adminMethods)['setMaintenance']>['results'][nu
 /** Selects one region by id, the region that contains a key, or all regions that overlap a range or a Partition's range. */
 export type RegionChoice =
   | { readonly regionId: number }
-  | { readonly key: Uint8Array }
+  | { readonly key: RawKey }
   | { readonly range: KeyRange }
   | { readonly partition: string };
 
@@ -263,7 +264,7 @@ function whichToWire(which: RegionChoice): WireWhich {
     return { $case: 'regionId', value: which.regionId };
   }
   if ('key' in which) {
-    return { $case: 'key', value: which.key };
+    return { $case: 'key', value: encodeRawKey(which.key) };
   }
   return 'range' in which
     ? { $case: 'range', value: { start: which.range.start, end: which.range.end } }

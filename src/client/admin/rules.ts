@@ -1,4 +1,5 @@
 /** Lists, sets and deletes the placement rules of a cluster. PD validates each change and reports its effect. */
+import { encodeRawKey, type RawKey } from '../kv/array-key.ts';
 import type { UnaryMethod } from '../../rpc/method.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import type { DocumentCalls } from './documents.ts';
@@ -26,9 +27,9 @@ export interface RuleSettings {
   /** Whether this rule disables earlier rules within its range. Default: false. */
   readonly override?: boolean | undefined;
   /** The first key of the range. Default: the start of the key space. */
-  readonly start?: Uint8Array | undefined;
+  readonly start?: RawKey | undefined;
   /** The exclusive end of the range. Default: no upper bound. */
-  readonly end?: Uint8Array | undefined;
+  readonly end?: RawKey | undefined;
   readonly role: 'leader' | 'voter' | 'follower' | 'learner';
   readonly count: number;
   /** The constraints that a store must all meet. */
@@ -95,14 +96,14 @@ export class Rules {
     options: CallOptions & {
       readonly group?: string | undefined;
       readonly id?: string | undefined;
-      readonly key?: Uint8Array | undefined;
+      readonly key?: RawKey | undefined;
     } = {},
   ): Promise<readonly RuleInfo[]> {
     const request = {
       header: this.#calls.header(),
       group: options.group ?? '',
       id: options.id ?? '',
-      ...(options.key === undefined ? {} : { key: options.key }),
+      ...(options.key === undefined ? {} : { key: encodeRawKey(options.key) }),
     };
     const { rules } = await this.#calls.call(adminMethods.listRules, request, options, {
       once: false,
@@ -124,8 +125,8 @@ export class Rules {
         id: rule.id,
         index: rule.index ?? 0,
         override: rule.override ?? false,
-        start: rule.start ?? new Uint8Array(0),
-        end: rule.end ?? new Uint8Array(0),
+        start: encodeRawKey(rule.start ?? ''),
+        end: encodeRawKey(rule.end ?? ''),
         role: rule.role,
         count: rule.count,
         constraints: (rule.constraints ?? []).map(({ key, op, values }) => ({ key, op, values: [...(values ?? [])] })),

@@ -1,11 +1,11 @@
 /** The codec for keys that are arrays. It converts between JavaScript's values and the elements of FoundationDB's tuple encoding. */
 import { types as valueTypes } from 'node:util';
-import { hasHalfPair } from '../../base/bytes.ts';
+import { equalBytes, hasHalfPair } from '../../base/bytes.ts';
 import { decodeTuple, encodeTuple, INTEGER_LIMIT, type TupleElement } from '../../base/tuple-encoding.ts';
 import { dateAt } from '../../env/real/dates.ts';
 import { argumentText } from '../core/argument-text.ts';
 import { CodecError, InvalidArgumentError } from '../core/errors.ts';
-import type { Codec, TupleCodec } from './codecs.ts';
+import { bytesCodec, type Codec, encodeKey, type TupleCodec } from './codecs.ts';
 import { refusePromise } from './promises.ts';
 
 /** The types that {@link arrayKey} accepts, and the values that they stand for. */
@@ -27,6 +27,14 @@ export type KeyPart = string | number | bigint | boolean | Uint8Array;
 
 /** The leading elements of array keys, as `prefix`, `range`, `from` and `sub` take them. */
 export type PartialKey = readonly (KeyPart | Date)[];
+
+/** A key where no codec applies. A string stands for its UTF-8 bytes, and an array for the elements of an array key. */
+export type RawKey = string | Uint8Array | PartialKey;
+
+/** The arrays with which a key of a fixed length can begin. */
+export type Leading<K> = K extends readonly [infer First, ...infer Middle, unknown]
+  ? readonly [First, ...Partial<Middle>]
+  : never;
 
 /** Both functions return undefined for a value of another type. */
 interface PartType {
@@ -106,9 +114,40 @@ function encodeParts(parts: readonly unknown[], typeAt: (index: number) => PartT
 /** Encodes leading elements where no codec is known. */
 export const encodePartialKey = (parts: PartialKey): Uint8Array => encodeParts(parts, () => UNTYPED_OR_DATE);
 
-const IS_ARRAY_KEY: unique symbol = Symbol('is an array key');
+export const encodeRawKey = (key: RawKey): Uint8Array =>
+  Array.isArray(key) ? encodePartialKey(key) : encodeKey(bytesCodec, key as Uint8Array);
 
-export const isArrayKey = (codec: Codec<unknown>): boolean => IS_ARRAY_KEY in codec;
+/** The element types of a key. */
+type Layout = readonly PartType[];
+
+/** Holds the layouts that an array codec accepts, the shortest first. A codec without declared types has none. */
+const LAYOUTS: unique symbol = Symbol('layouts');
+
+export const isArrayKey = (codec: Codec<unknown>): boolean => LAYOUTS in codec;
+
+const beginsWith = (layout: Layout, parts: readonly unknown[]): boolean =>
+  parts.every((part, i) => layout[i]?.store(part) !== undefined);
+
+/**
+ * Returns the codec for the keys below `parts`. If these are the first elements of the codec's keys, the remaining elements are a key
+ * there. Whole keys stay valid, because a program may also use `parts` as a namespace in front of them.
+ */
+export function nestedCodec<K>(codec: Codec<K>, parts: PartialKey): Codec<K> {
+  const known = (codec as { readonly [LAYOUTS]?: readonly Layout[] })[LAYOUTS] ?? [];
+  const [shortest = []] = known;
+  const isNested =
+    parts.length > 0 &&
+    parts.length < shortest.length &&
+    beginsWith(shortest, parts) &&
+    equalBytes(
+      encodeParts(parts, (i) => shortest[i] as PartType),
+      encodePartialKey(parts),
+    );
+  return isNested && OWN_CODECS.has(codec) ? (codecOf([shortest.slice(parts.length), ...known]) as Codec<K>) : codec;
+}
+
+/** A copy of an array codec may have other methods, which a nested view must not drop. */
+const OWN_CODECS = new WeakSet<object>();
 
 /**
  * Returns a codec for keys that are arrays of any length. Elements of different types sort by type, and all fractional numbers sort
@@ -136,42 +175,53 @@ export function arrayKey(...names: readonly (keyof KeyPartTypes)[]): TupleCodec<
     }
     return TYPES[name];
   });
-  const isTyped = types.length > 0;
-  const typeAt = (index: number): PartType => types[index] ?? UNTYPED;
-  const wrongLength = (length: number): string => `the key has ${length} elements, but its codec has ${types.length}`;
+  return codecOf(types.length === 0 ? [] : [types]);
+}
+
+function codecOf(layouts: readonly Layout[]): TupleCodec<readonly unknown[]> {
+  const [shortest] = layouts;
+  const layoutOf = (length: number): Layout | undefined =>
+    shortest === undefined ? [] : layouts.find((layout) => layout.length === length);
+  const wrongLength = (length: number): string =>
+    `the key has ${length} elements, but its codec has ${shortest?.length}`;
   const codec: TupleCodec<readonly unknown[]> = {
     ordered: true,
     encode(key) {
       if (!Array.isArray(key)) {
         throw new InvalidArgumentError(`the arrayKey codec takes an array, got ${argumentText(key)}`);
       }
-      if (isTyped && key.length !== types.length) {
+      const types = layoutOf(key.length);
+      if (types === undefined) {
         throw new InvalidArgumentError(wrongLength(key.length));
       }
-      return encodeParts(key, typeAt);
+      return encodeParts(key, (i) => types[i] ?? UNTYPED);
     },
     decode(bytes) {
       const elements = decodeTuple(bytes);
       if (elements === undefined) {
         throw new CodecError('the key is not an array of strings, numbers, booleans and bytes');
       }
-      if (isTyped && elements.length !== types.length) {
+      const types = layoutOf(elements.length);
+      if (types === undefined) {
         throw new CodecError(wrongLength(elements.length));
       }
       return elements.map((element, i) => {
-        const part = typeAt(i).load(element);
+        const { load, wanted } = types[i] ?? UNTYPED;
+        const part = load(element);
         if (part === undefined) {
-          throw new CodecError(`element ${i} of the key is not ${typeAt(i).wanted}`);
+          throw new CodecError(`element ${i} of the key is not ${wanted}`);
         }
         return part;
       });
     },
     prefix(...parts) {
-      if (isTyped && parts.length > types.length) {
+      const types = layouts.find((layout) => beginsWith(layout, parts)) ?? shortest;
+      if (types !== undefined && parts.length > types.length) {
         throw new InvalidArgumentError(wrongLength(parts.length));
       }
-      return encodeParts(parts, (index) => types[index] ?? UNTYPED_OR_DATE);
+      return encodeParts(parts, (index) => types?.[index] ?? UNTYPED_OR_DATE);
     },
   };
-  return Object.assign(codec, { [IS_ARRAY_KEY]: true });
+  OWN_CODECS.add(codec);
+  return Object.assign(codec, { [LAYOUTS]: layouts });
 }

@@ -109,9 +109,6 @@ export interface TupleCodec<T extends readonly unknown[]> extends KeyCodec<T> {
   prefix(...elements: Partial<T>): Uint8Array;
 }
 
-export const isTupleCodec = (codec: Codec<unknown> | undefined): codec is TupleCodec<readonly unknown[]> =>
-  typeof (codec as Partial<TupleCodec<never>> | undefined)?.prefix === 'function';
-
 /** Explains the common ways of passing something else as a codec. A view that only reads or only writes needs only one method. */
 export function requireCodec<T>(codec: Codec<T> | undefined, option: string): Codec<T> | undefined {
   const given: unknown = codec ?? undefined;

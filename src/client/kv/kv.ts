@@ -21,7 +21,7 @@ import {
   type TouchResult,
   touch,
 } from './adjust.ts';
-import { encodePartialKey, type PartialKey } from './array-key.ts';
+import { encodeRawKey, type Leading, nestedCodec, type RawKey } from './array-key.ts';
 import { type BatchWrite, type WriteResult, getMany, writeMany } from './batch.ts';
 import { argumentText } from '../core/argument-text.ts';
 import { type CallLimits, type ReadMode, keyText } from '../core/call.ts';
@@ -837,17 +837,25 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   }
 
   /**
+   * Returns a view of the array keys that start with these elements. Its keys are the remaining elements. It also accepts whole keys,
+   * which it stores after the prefix, so its keys are checked only at run time. `withCodec` gives them a type again.
+   */
+  // oxlint-disable-next-line typescript/no-explicit-any -- No other type fits both uses.
+  sub<P extends Leading<K>>(prefix: P): Braid<any, V>;
+  /**
    * Returns a view of the keys that start with `prefix`. The view prepends the prefix to every key and strips it from every returned key.
    * An array stands for the first elements of array keys.
    * @example
    * await db.sub('users/').put('ann', 'Ann');
    * console.log(await db.has('users/ann')); // → true
    */
-  sub(prefix: string | Uint8Array | PartialKey): Braid<K, V> {
-    const bytes = Array.isArray(prefix) ? encodePartialKey(prefix) : encodeKey(bytesCodec, prefix as Uint8Array);
+  sub(prefix: RawKey): Braid<K, V>;
+  sub(prefix: RawKey): Braid<K, V> {
+    const view = this.#view;
     return new Braid(this.#core, {
-      ...this.#view,
-      prefix: concatBytes(this.#view.prefix, bytes),
+      ...view,
+      prefix: concatBytes(view.prefix, encodeRawKey(prefix)),
+      key: Array.isArray(prefix) ? nestedCodec(view.key, prefix) : view.key,
     });
   }
 

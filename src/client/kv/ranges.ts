@@ -2,41 +2,79 @@
  * Functions that create key ranges. Ranges are half-open, and strings are encoded as UTF-8. An array is encoded as `arrayKey` does it, and
  * its bound remembers the array, so that a view can encode it again with its own codec.
  */
-import { EMPTY_BYTES, prefixEnd } from '../../base/bytes.ts';
+import { isDeepStrictEqual } from 'node:util';
+import { concatBytes, copyBytes, EMPTY_BYTES, equalBytes, prefixEnd } from '../../base/bytes.ts';
 import { FULL_RANGE, type KeyRange, formatRange, isEmptyRange } from '../../base/key-range.ts';
 import { tuplePrefixEnd } from '../../base/tuple-encoding.ts';
-import { encodePartialKey, isArrayKey, type PartialKey } from './array-key.ts';
-import { type Codec, type KeyCodec, type TupleCodec, encodeKey, isTupleCodec, utf8Codec } from './codecs.ts';
+import { encodePartialKey, encodeRawKey, isArrayKey, type PartialKey, type RawKey } from './array-key.ts';
+import { type Codec, type KeyCodec, type TupleCodec, encodeKey, utf8Codec } from './codecs.ts';
 import { argumentText } from '../core/argument-text.ts';
 import { InvalidArgumentError } from '../core/errors.ts';
+import { requireKnownOptions } from '../core/options.ts';
 import { refuseStrayFields, type Shape } from '../core/stray-fields.ts';
 import { refusePromise } from './promises.ts';
 
 const ORIGIN: unique symbol = Symbol('origin');
 
-/** What a bound was made from. The end of a prefix comes after all keys with these elements, and any other bound before them. */
-type Origin = 'string' | { readonly parts: readonly unknown[]; readonly isPrefixEnd: boolean };
+/** The end of a prefix comes after all keys with its elements, and any other bound before them. */
+type Side = 'bound' | 'prefix-start' | 'prefix-end';
+
+/** What a bound was made from. */
+type Origin = 'string' | { readonly parts: readonly unknown[]; readonly side: Side };
 
 const remember = (bound: Uint8Array, origin: Origin): Uint8Array =>
   Object.defineProperty(bound, ORIGIN, { value: origin });
 
 const isArray = (value: unknown): value is readonly unknown[] => Array.isArray(value);
 
-function toBytes(value: string | Uint8Array | PartialKey): Uint8Array {
+function toBytes(value: string | Uint8Array | PartialKey, side: Side = 'bound'): Uint8Array {
   refusePromise(value, 'the boundary of the range');
   if (isArray(value)) {
-    return remember(encodePartialKey(value), { parts: [...value], isPrefixEnd: false });
+    return remember(encodePartialKey(value), { parts: [...value], side });
   }
   return typeof value === 'string' ? remember(encodeKey(utf8Codec, value), 'string') : value;
 }
 
-function encodeBound(
-  codec: TupleCodec<readonly unknown[]>,
-  parts: readonly unknown[],
-  isPrefixEnd: boolean,
-): Uint8Array {
-  const bytes = encodeKey({ ...codec, encode: (given) => codec.prefix(...given) }, parts);
-  return !isPrefixEnd ? bytes : isArrayKey(codec) ? tuplePrefixEnd(bytes) : prefixEnd(bytes);
+/**
+ * Encodes elements that are not a whole key, which only a `TupleCodec` can do. Returns undefined for any other codec.
+ * @throws InvalidArgumentError if the codec's method ignores an element, and so is not that of a `TupleCodec`
+ */
+function encodeLeading(codec: Codec<unknown>, parts: readonly unknown[], side: Side): Uint8Array | undefined {
+  const tuples = codec as TupleCodec<readonly unknown[]>;
+  if (typeof tuples.prefix !== 'function') {
+    return undefined;
+  }
+  const encode = (elements: readonly unknown[]): Uint8Array =>
+    copyBytes(encodeKey({ ...tuples, encode: (given) => tuples.prefix(...given) }, elements));
+  const bytes = encode(parts);
+  if (parts.length > 1 && equalBytes(bytes, encode(parts.slice(0, -1)))) {
+    throw new InvalidArgumentError(`the key codec cannot encode the first ${parts.length} elements of a key`, {
+      hint: 'pass whole keys to range(), or bytes to prefix()',
+    });
+  }
+  return side !== 'prefix-end' ? bytes : isArrayKey(codec) ? tuplePrefixEnd(bytes) : prefixEnd(bytes);
+}
+
+/** Whatever the codec accepts as a key is encoded as a key, regardless of the other methods that it has. */
+function encodeBound(codec: Codec<unknown>, bound: unknown): Uint8Array {
+  try {
+    return encodeKey(codec, bound);
+  } catch (error) {
+    const leading = isArray(bound) ? encodeLeading(codec, bound, 'bound') : undefined;
+    if (leading === undefined) {
+      throw error;
+    }
+    return leading;
+  }
+}
+
+function isWholeKey(codec: Codec<unknown>, parts: readonly unknown[]): boolean {
+  try {
+    return isDeepStrictEqual(codec.decode(copyBytes(codec.encode(parts))), parts);
+  } catch {
+    // The codec needs more elements, or takes no arrays.
+    return false;
+  }
 }
 
 /** Returns the range of all keys that start with `p`. An array matches whole elements: `['ann']` does not include `['anna', 1]`. */
@@ -44,14 +82,17 @@ export function prefix(p: string | Uint8Array | PartialKey): KeyRange;
 /** Encodes the elements with a codec. A view does that automatically, so it is needed only elsewhere, as in `streams.create`. */
 export function prefix<K extends readonly unknown[]>(p: Partial<K>, codec: TupleCodec<K>): KeyRange;
 export function prefix(p: unknown, codec?: Codec<unknown>): KeyRange {
-  if (isArray(p) && isTupleCodec(codec)) {
-    return { start: encodeBound(codec, p, false), end: encodeBound(codec, p, true) };
+  if (isArray(p) && typeof codec === 'object') {
+    const [start, end] = [encodeLeading(codec, p, 'prefix-start'), encodeLeading(codec, p, 'prefix-end')];
+    if (start !== undefined && end !== undefined) {
+      return { start, end };
+    }
   }
-  const start = toBytes(p as PartialKey);
+  const start = toBytes(p as PartialKey, 'prefix-start');
   if (typeof start?.subarray !== 'function') {
     throw new InvalidArgumentError(`prefix takes a string, bytes or an array, got ${argumentText(p)}`);
   }
-  const end = isArray(p) ? remember(tuplePrefixEnd(start), { parts: [...p], isPrefixEnd: true }) : prefixEnd(start);
+  const end = isArray(p) ? remember(tuplePrefixEnd(start), { parts: [...p], side: 'prefix-end' }) : prefixEnd(start);
   return { start, end };
 }
 
@@ -72,11 +113,9 @@ export function range(start: unknown, end: unknown, codec?: KeyCodec<unknown>): 
   if (codec === undefined) {
     return { start: toBytes(start as PartialKey), end: toBytes(end as PartialKey) };
   }
-  const encode = (bound: unknown): Uint8Array =>
-    isArray(bound) && isTupleCodec(codec) ? encodeBound(codec, bound, false) : encodeKey(codec, bound);
   return {
-    start: start === undefined ? EMPTY_BYTES : encode(start),
-    end: end === undefined ? EMPTY_BYTES : encode(end),
+    start: start === undefined ? EMPTY_BYTES : encodeBound(codec, start),
+    end: end === undefined ? EMPTY_BYTES : encodeBound(codec, end),
   };
 }
 
@@ -85,6 +124,45 @@ export const from = (start: string | Uint8Array | PartialKey): KeyRange => ({
   start: toBytes(start),
   end: EMPTY_BYTES,
 });
+
+/** Bounds inside a prefix. Each continues the prefix, and an undefined one leaves that side open. */
+export interface Bounds<T> {
+  /** The range starts here. */
+  readonly from?: T | undefined;
+  /** The range ends before this. */
+  readonly to?: T | undefined;
+}
+
+/**
+ * Returns a part of the keys that start with `p`. Unlike {@link from}, it never includes a key with another prefix.
+ * @example
+ * const orders = db.withCodec({ key: arrayKey('string', 'integer') });
+ * await Promise.all([orders.put(['acme', 30], ''), orders.put(['acme', 31], ''), orders.put(['bolt', 1], '')]);
+ * console.log((await orders.count(within(['acme'], { from: [31] }))).keys); // → 1
+ */
+export function within(p: PartialKey, bounds: Bounds<PartialKey>): KeyRange;
+export function within(p: string | Uint8Array, bounds: Bounds<string | Uint8Array>): KeyRange;
+export function within(p: RawKey, bounds: Bounds<RawKey>): KeyRange {
+  requireKnownOptions('within', bounds, ['from', 'to']);
+  const whole = prefix(p);
+  const continued = (rest: RawKey): Uint8Array => {
+    if (isArray(p) && isArray(rest)) {
+      return toBytes([...p, ...rest]);
+    }
+    if (isArray(p) || isArray(rest)) {
+      throw new InvalidArgumentError('the prefix and the bounds of within must all be arrays, or none of them', {
+        hint: "for example within(['acme'], { from: [31] })",
+      });
+    }
+    return typeof p === 'string' && typeof rest === 'string'
+      ? toBytes(p + rest)
+      : concatBytes(whole.start, encodeRawKey(rest));
+  };
+  return {
+    start: bounds?.from === undefined ? whole.start : continued(bounds.from),
+    end: bounds?.to === undefined ? whole.end : continued(bounds.to),
+  };
+}
 
 /** Returns the range of all keys. */
 export const all = (): KeyRange => FULL_RANGE;
@@ -99,11 +177,13 @@ const RANGE: Shape = {
 /** Returns a bound as a view with this key codec means it. */
 function boundFor(codec: Codec<unknown>, bound: Uint8Array): Uint8Array {
   const origin = (bound as { readonly [ORIGIN]?: Origin } | undefined)?.[ORIGIN];
-  if (origin === undefined || !isTupleCodec(codec)) {
+  if (origin === undefined) {
     return bound;
   }
   if (origin !== 'string') {
-    return encodeBound(codec, origin.parts, origin.isPrefixEnd);
+    const { parts, side } = origin;
+    const isKey = side === 'bound' && !isArrayKey(codec) && isWholeKey(codec, parts);
+    return isKey ? copyBytes(encodeKey(codec, parts)) : (encodeLeading(codec, parts, side) ?? bound);
   }
   if (isArrayKey(codec) && bound.length > 0) {
     throw new InvalidArgumentError('the keys of this view are arrays, but its range was made from a string', {

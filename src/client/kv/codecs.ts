@@ -6,7 +6,10 @@ import { concatBytes, hasHalfPair, utf8 } from '../../base/bytes.ts';
 import { CodecError, InvalidArgumentError } from '../core/errors.ts';
 import { isPromise, refusePromise } from './promises.ts';
 
-export interface Codec<T> {
+/** `I` is a further type that writes accept: the input of a schema, if it differs from the output `T`. */
+export interface Codec<T, I = never> {
+  /** It only carries the type `I`, and does not exist at run time. */
+  '~input'?(input: I): void;
   /** Encodes a value. The client reads the result before the call that needed it returns, so the codec may keep the buffer. */
   encode(value: T): Uint8Array;
   /** Decodes a value and takes ownership of `bytes`. Throws if `bytes` is not a valid encoding for this codec. */
@@ -59,6 +62,9 @@ export const bytesCodec: KeyCodec<Uint8Array> = {
 
 /** Marks a codec that reads counters, but must not be tried on one because it calls the application's validation. */
 export const READS_COUNTERS: unique symbol = Symbol('reads counters');
+
+/** Marks a codec that passes each value which it reads through the application's schema or function. */
+export const MAY_CONVERT: unique symbol = Symbol('may convert');
 
 /** Encodes with any codec, including one that would accept a promise. */
 export function encodeWith<T>(codec: Codec<T>, input: T, what: string): Uint8Array {

@@ -6,11 +6,11 @@ import { types } from 'node:util';
 import { parse, stringify } from 'lossless-json';
 import { utf8 } from '../../base/bytes.ts';
 import { hasWarned, warnOnce } from '../../env/real/real-process.ts';
-import { type Codec, READS_COUNTERS, utf8Codec } from './codecs.ts';
+import { type Codec, MAY_CONVERT, READS_COUNTERS, utf8Codec } from './codecs.ts';
 import { CodecError, InvalidArgumentError } from '../core/errors.ts';
 import { refuseStrayFields } from '../core/stray-fields.ts';
 import { findNested, refuseNestedPromise } from './promises.ts';
-import { type Schema, withSchema } from './schema.ts';
+import { isSchema, type OtherInput, type Schema, withSchema } from './schema.ts';
 
 /**
  * How to decode a number that JavaScript's `number` cannot represent. `exact` throws an error. `bigint` returns a `bigint` for integers
@@ -18,9 +18,9 @@ import { type Schema, withSchema } from './schema.ts';
  */
 export type JsonNumbers = 'exact' | 'bigint' | 'nearest';
 
-export interface JsonOptions<T> {
+export interface JsonOptions<T, I = unknown> {
   /** Checks every value that is written or read, and gives the codec its type. */
-  readonly schema?: Schema<T> | undefined;
+  readonly schema?: Schema<T, I> | undefined;
   /** Receives each value that is read, and returns it as the desired type or throws. It does not check writes; `schema` does. */
   readonly validate?: ((value: unknown) => T) | undefined;
   /** Default: `exact`. With `bigint`, the codec can also encode bigints. */
@@ -29,6 +29,8 @@ export interface JsonOptions<T> {
 
 const LOSS_WARNING = 'BRAID_JSON_LOSS';
 
+/** The same as `json({ schema })`. */
+export function json<T, I = unknown>(schema: Schema<T, I>): Codec<T, OtherInput<T, I>>;
 /**
  * Returns a codec for JSON text. It is not suitable for keys, because property order and number formats do not preserve sort order.
  * @example
@@ -36,11 +38,13 @@ const LOSS_WARNING = 'BRAID_JSON_LOSS';
  * const users = db.withCodec({ value: json<{ id: bigint }>({ numbers: 'bigint' }) });
  * console.log(await users.get('user')); // → { id: 9007199254740993n }
  */
-export function json<T>(how: ((value: unknown) => T) | JsonOptions<T> = {}): Codec<T> {
+export function json<T, I = unknown>(how?: ((value: unknown) => T) | JsonOptions<T, I>): Codec<T, OtherInput<T, I>>;
+export function json<T>(given: Schema<T> | ((value: unknown) => T) | JsonOptions<T> = {}): Codec<T> {
+  const how = isSchema(given) ? { schema: given } : given;
   const { schema, validate, numbers = 'exact' }: JsonOptions<T> = typeof how === 'function' ? { validate: how } : how;
   refuseStrayFields('the argument of json', how, {
     fields: ['schema', 'validate', 'numbers'],
-    unsupported: /^(~standard|parse|reviver|replacer)$/,
+    unsupported: /^(parse|reviver|replacer)$/,
     hint: 'pass a schema as json({ schema }), or a function that returns the checked value as json({ validate })',
   });
   if (numbers !== 'exact' && numbers !== 'bigint' && numbers !== 'nearest') {
@@ -102,6 +106,9 @@ export function json<T>(how: ((value: unknown) => T) | JsonOptions<T> = {}): Cod
       return value;
     },
   };
+  if (validate !== undefined) {
+    Object.assign(codec, { [MAY_CONVERT]: true });
+  }
   return schema === undefined
     ? Object.defineProperty(codec, READS_COUNTERS, { value: true })
     : withSchema(codec, schema);

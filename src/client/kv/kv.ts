@@ -97,6 +97,7 @@ import { type TransactionResult, TransactionRun, writeAtomically } from '../txn/
 import { Snapshot, type SnapshotOptions, SnapshotSource } from '../txn/snapshot.ts';
 import { isSerializable, Transaction, type TransactionOptions, type ViewCodecs } from '../txn/transaction.ts';
 import { entryKey, rawKeyOf, rawRange, rawValue } from './view.ts';
+import { isConverted, ValuesRead } from './write-back.ts';
 
 export interface ViewSettings<K, V> {
   readonly prefix: Uint8Array;
@@ -163,7 +164,8 @@ const WRITE_OP: Shape = {
 const WRITTEN: PutResult = Object.freeze({ written: true });
 const NOT_WRITTEN: PutResult = Object.freeze({ written: false });
 
-export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
+/** `K` and `V` are the types of keys and values. Writes also accept `I`, the input of a schema that converts values. */
+export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDisposable {
   static {
     refuseStrayFunctions(this.prototype, {
       awaited: [
@@ -265,9 +267,9 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
    * const lock = () => db.put('lock', 'mine', { ifAbsent: true, ttlMs: 60_000 });
    * console.log((await lock()).written, (await lock()).written); // → true false
    */
-  put(key: Input<K>, value: Input<V>, options: PutOptions & WithDetails): Promise<PutResult & WriteRevision>;
-  put(key: Input<K>, value: Input<V>, options?: PutOptions): Promise<PutResult>;
-  put(key: Input<K>, value: Input<V>, options?: PutOptions): Promise<PutResult> {
+  put(key: Input<K>, value: Input<V | I>, options: PutOptions & WithDetails): Promise<PutResult & WriteRevision>;
+  put(key: Input<K>, value: Input<V | I>, options?: PutOptions): Promise<PutResult>;
+  put(key: Input<K>, value: Input<V | I>, options?: PutOptions): Promise<PutResult> {
     return this.#attempt('put', () => {
       const rawKey = entryKey(this.#view, key);
       const encoded = rawValue(this.#view, value, rawKey);
@@ -324,18 +326,18 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
    */
   compareAndSwap(
     key: Input<K>,
-    options: SwapByRevisionOptions<V> & Optional<WithDetails>,
+    options: SwapByRevisionOptions<V | I> & Optional<WithDetails>,
   ): Promise<SwapByRevisionResult<V>>;
   compareAndSwap(
     key: Input<K>,
-    options: CompareAndSwapOptions<V> & WithDetails,
+    options: CompareAndSwapOptions<V | I> & WithDetails,
   ): Promise<CompareAndSwapResult<V> & WriteRevision>;
-  compareAndSwap(key: Input<K>, options: CompareAndSwapOptions<V>): Promise<CompareAndSwapResult<V>>;
+  compareAndSwap(key: Input<K>, options: CompareAndSwapOptions<V | I>): Promise<CompareAndSwapResult<V>>;
   compareAndSwap(
     key: Input<K>,
-    options: CompareAndSwapOptions<V> | SwapByRevisionOptions<V>,
+    options: CompareAndSwapOptions<V | I> | SwapByRevisionOptions<V | I>,
   ): Promise<CompareAndSwapResult<V>> {
-    return this.#inSteps('compareAndSwap', () => {
+    return this.#inSteps('compareAndSwap', async () => {
       const limits = this.#limits(options, 'compareAndSwap', CAS_OPTIONS);
       if (!('value' in ((options as object | undefined) ?? {}))) {
         throw new InvalidArgumentError('compareAndSwap needs the option value', {
@@ -349,9 +351,18 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
       const revision = revisionOf('compareAndSwap', options);
       const previousOf = (swapped: boolean, previous: Uint8Array | undefined): V | undefined =>
         previous === undefined ? undefined : this.#previous(rawKey, previous, swapped);
+      const { expected: wanted } = options as CompareAndSwapOptions<V | I>;
+      const expected = wanted === undefined ? undefined : rawValue(this.#view, wanted, rawKey);
+      const { value: codec } = this.#view;
+      const written = value && { key: rawKey, value: options.value, encoded: value };
+      if (written !== undefined && (expected ?? revision) !== undefined && isConverted(codec, written)) {
+        // The caller has read the key, and may be writing back what the schema made of it.
+        const found = await readOne(this.#core, rawKey, limits);
+        if (found !== undefined) {
+          new ValuesRead().add(codec, found.value).requirePreserved(codec, written);
+        }
+      }
       if (revision === undefined) {
-        const { expected: wanted } = options as CompareAndSwapOptions<V>;
-        const expected = wanted === undefined ? undefined : rawValue(this.#view, wanted, rawKey);
         const swap = { key: rawKey, expected, value, ttlMs, hasDetails };
         return swapByValue(this.#core, swap, this.#speller(), limits).then((outcome) => ({
           swapped: outcome.swapped,
@@ -384,7 +395,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     key: Input<K>,
     change: (
       current: V | undefined,
-    ) => Input<V> | typeof DELETE | undefined | Promise<Input<V> | typeof DELETE | undefined>,
+    ) => Input<V | I> | typeof DELETE | undefined | Promise<Input<V | I> | typeof DELETE | undefined>,
     options?: UpdateOptions & Optional<WithDetails>,
   ): Promise<UpdateResult<V>> {
     return this.#inSteps('update', async () => {
@@ -401,9 +412,14 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
         async (found) => {
           // The function may change its argument in place, so it gets a copy of the stored bytes.
           const current = found === undefined ? undefined : decodePresent(codec, rawKey, copyBytes(found.value));
-          const next = await callChange<V | undefined, Input<V>>(change, current, { key: rawKey, explicitDelete });
+          const next = await callChange<V | undefined, Input<V | I>>(change, current, { key: rawKey, explicitDelete });
           const encoded = next === undefined ? undefined : rawValue(this.#view, next, rawKey);
           const isUnchanged = next === current && ttlMs === 0 && this.#encodesTo(found?.value, encoded);
+          if (found !== undefined && encoded !== undefined && !isUnchanged) {
+            new ValuesRead()
+              .add(codec, found.value, rawKey)
+              .requirePreserved(codec, { key: rawKey, value: next, encoded });
+          }
           // The result is decoded first, so that a value which the codec cannot read is not written.
           const kept = isUnchanged ? found?.value : encoded;
           result = kept && decodePresent(codec, rawKey, copyBytes(kept));
@@ -450,7 +466,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
    * console.log(results.map(({ type }) => type)); // → [ 'written', 'written' ]
    */
   writeMany(
-    ops: readonly WriteOp<K, V>[],
+    ops: readonly WriteOp<K, V | I>[],
     options?: WriteManyOptions & Optional<WithDetails>,
   ): Promise<readonly WriteResult[]> {
     return this.#inSteps('writeMany', async () => {
@@ -511,12 +527,12 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
    * console.log(await accounts.getMany(['ann', 'bob'])); // → [ 90, 10 ]
    */
   transaction<R>(
-    body: (tx: Transaction<K, V>) => R | Promise<R>,
+    body: (tx: Transaction<K, V, I>) => R | Promise<R>,
     options: TransactionOptions & WithDetails,
   ): Promise<TransactionResult<R>>;
-  transaction<R>(body: (tx: Transaction<K, V>) => R | Promise<R>, options?: TransactionOptions): Promise<R>;
+  transaction<R>(body: (tx: Transaction<K, V, I>) => R | Promise<R>, options?: TransactionOptions): Promise<R>;
   transaction<R>(
-    body: (tx: Transaction<K, V>) => R | Promise<R>,
+    body: (tx: Transaction<K, V, I>) => R | Promise<R>,
     options?: TransactionOptions,
   ): Promise<TransactionResult<R> | R> {
     return this.#attempt<TransactionResult<R> | R>('transaction', () => {
@@ -584,7 +600,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   }
 
   /** Returns the election that is stored under the key `name`. The values of its candidates use the codec of this view. */
-  election(name: Input<K>): Election<V> {
+  election(name: Input<K>): Election<V, I> {
     return new Election(this.#lockKey(name), this.#view.value, this.#limits.bind(this));
   }
 
@@ -596,8 +612,8 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
    * await lease.revoke();
    * console.log(await db.has('services/web/1')); // → false
    */
-  lease(options?: LeaseOptions): Promise<Lease<K, V>> {
-    return this.#attempt('lease', () => Lease.open(this.#core, this.#view, this.#limits.bind(this), options));
+  lease(options?: LeaseOptions): Promise<Lease<K, V | I>> {
+    return this.#attempt('lease', () => Lease.open<K, V | I>(this.#core, this.#view, this.#limits.bind(this), options));
   }
 
   async #lock(call: 'lock' | 'tryLock', name: Input<K>, second: unknown, third: unknown): Promise<unknown> {
@@ -841,7 +857,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
    * which it stores after the prefix, so its keys are checked only at run time. `withCodec` gives them a type again.
    */
   // oxlint-disable-next-line typescript/no-explicit-any -- No other type fits both uses.
-  sub<P extends Leading<K>>(prefix: P): Braid<any, V>;
+  sub<P extends Leading<K>>(prefix: P): Braid<any, V, I>;
   /**
    * Returns a view of the keys that start with `prefix`. The view prepends the prefix to every key and strips it from every returned key.
    * An array stands for the first elements of array keys.
@@ -849,8 +865,8 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
    * await db.sub('users/').put('ann', 'Ann');
    * console.log(await db.has('users/ann')); // → true
    */
-  sub(prefix: RawKey): Braid<K, V>;
-  sub(prefix: RawKey): Braid<K, V> {
+  sub(prefix: RawKey): Braid<K, V, I>;
+  sub(prefix: RawKey): Braid<K, V, I> {
     const view = this.#view;
     return new Braid(this.#core, {
       ...view,
@@ -860,13 +876,13 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   }
 
   /** Returns a view that uses other codecs for keys or values. */
-  withCodec<K2 = K, V2 = V>(codecs: {
+  withCodec<K2 = K, V2 = V, I2 = I>(codecs: {
     readonly key?: KeyCodec<K2> | undefined;
-    readonly value?: Codec<V2> | undefined;
-  }): Braid<K2, V2> {
+    readonly value?: Codec<V2, I2> | undefined;
+  }): Braid<K2, V2, I2> {
     requireKnownOptions('withCodec', codecs, CODEC_OPTIONS);
     const { key, value } = this.#view;
-    return new Braid<K2, V2>(this.#core, {
+    return new Braid<K2, V2, I2>(this.#core, {
       ...this.#view,
       key: requireCodec(codecs.key, 'key') ?? (key as unknown as Codec<K2>),
       value: requireCodec(codecs.value, 'value') ?? (value as unknown as Codec<V2>),
@@ -874,7 +890,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   }
 
   /** Returns a view with other default options for its calls. */
-  with(options: ReadOptions & MaintenancePolicy & Pick<UpdateOptions, 'explicitDelete'>): Braid<K, V> {
+  with(options: ReadOptions & MaintenancePolicy & Pick<UpdateOptions, 'explicitDelete'>): Braid<K, V, I> {
     requireKnownOptions('with', options, VIEW_OPTIONS);
     return new Braid(this.#core, {
       ...this.#view,

@@ -4,11 +4,11 @@ import { briefOf, CodecError, InvalidArgumentError } from '../core/errors.ts';
 import { requireKnownOptions } from '../core/options.ts';
 import type { Codec } from './codecs.ts';
 import { refuseNestedPromise } from './promises.ts';
-import { type Schema, withSchema } from './schema.ts';
+import { isSchema, type OtherInput, type Schema, withSchema } from './schema.ts';
 
-export interface MsgpackOptions<T> {
+export interface MsgpackOptions<T, I = unknown> {
   /** Checks every value that is written or read, and gives the codec its type. */
-  readonly schema?: Schema<T> | undefined;
+  readonly schema?: Schema<T, I> | undefined;
 }
 
 const plain: Codec<unknown> = {
@@ -40,7 +40,8 @@ const plain: Codec<unknown> = {
 };
 
 /** Returns a codec for values that keeps Date, Map, Set, bigint, NaN and bytes. It stores MessagePack with the extensions of msgpackr. */
-export function msgpack<T>(options: MsgpackOptions<T> = {}): Codec<T> {
+export function msgpack<T, I = unknown>(given: Schema<T, I> | MsgpackOptions<T, I> = {}): Codec<T, OtherInput<T, I>> {
+  const options = isSchema(given) ? { schema: given } : given;
   requireKnownOptions('msgpack', options, ['schema']);
   return options.schema === undefined ? (plain as Codec<T>) : withSchema(plain, options.schema);
 }

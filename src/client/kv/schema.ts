@@ -2,17 +2,24 @@
 import { copyBytes } from '../../base/bytes.ts';
 import { argumentText } from '../core/argument-text.ts';
 import { CodecError, InvalidArgumentError } from '../core/errors.ts';
-import type { Codec } from './codecs.ts';
+import { type Codec, MAY_CONVERT } from './codecs.ts';
 import { isPromise } from './promises.ts';
 
 /** A schema of any library that implements Standard Schema, such as Zod, Valibot or ArkType. It must validate synchronously. */
-export interface Schema<T> {
+export interface Schema<T, I = unknown> {
   readonly '~standard': {
     readonly version: 1;
     readonly validate: (value: unknown) => unknown;
-    readonly types?: { readonly output: T } | undefined;
+    readonly types?: { readonly input?: I; readonly output: T } | undefined;
   };
 }
+
+/** The input type of a schema, or `never` if it is unknown or adds nothing to the output type. */
+export type OtherInput<T, I> = unknown extends I ? never : [I] extends [T] ? never : I;
+
+/** The standard defines the property `~standard` for this purpose. A schema of ArkType is also a function. */
+export const isSchema = (value: unknown): value is Schema<unknown> =>
+  (value as Partial<Schema<unknown>> | undefined)?.['~standard']?.validate !== undefined;
 
 interface Issue {
   readonly message: string;
@@ -30,8 +37,8 @@ const ISSUES_SHOWN = 3;
 export class SchemaMismatch extends InvalidArgumentError {}
 
 function describe(issues: readonly Issue[]): { readonly text: string; readonly details: Record<string, unknown> } {
-  const plain = issues.map(({ message, path = [] }) => ({
-    path: path.map((step) => String(typeof step === 'object' ? step.key : step)).join('.'),
+  const plain = Array.from(issues, ({ message, path = [] }) => ({
+    path: Array.from(path, (step) => String(typeof step === 'object' ? step.key : step)).join('.'),
     message,
   }));
   const shown = plain
@@ -43,7 +50,7 @@ function describe(issues: readonly Issue[]): { readonly text: string; readonly d
 
 /** Returns a codec that checks reads and writes. A write is checked as it would be read, so every stored value can be read again. */
 export function withSchema<T>(codec: Codec<unknown>, schema: Schema<T>): Codec<T> {
-  if (typeof schema?.['~standard']?.validate !== 'function') {
+  if (!isSchema(schema)) {
     throw new InvalidArgumentError(`the option schema must be a Standard Schema, got ${argumentText(schema)}`, {
       hint: 'pass a schema of a library such as Zod or Valibot',
     });
@@ -58,7 +65,7 @@ export function withSchema<T>(codec: Codec<unknown>, schema: Schema<T>): Codec<T
     }
     return result as Result<T>;
   };
-  return {
+  const checked: Codec<T> = {
     encode(value) {
       const bytes = codec.encode(value);
       const { issues } = check(copyBytes(bytes));
@@ -83,4 +90,5 @@ export function withSchema<T>(codec: Codec<unknown>, schema: Schema<T>): Codec<T
       return value;
     },
   };
+  return Object.assign(checked, { [MAY_CONVERT]: true });
 }

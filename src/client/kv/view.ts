@@ -48,8 +48,8 @@ export function encodeValue<V>(codec: Codec<V>, value: V, key: Uint8Array): Uint
   }
 }
 
-export function rawValue<V>(view: EntryCodecs<unknown, V>, value: Input<V>, key: Uint8Array): Uint8Array {
-  const encoded = encodeValue(view.value, value as V, key);
+export function rawValue(view: EntryCodecs<unknown, unknown>, value: unknown, key: Uint8Array): Uint8Array {
+  const encoded = encodeValue(view.value, value, key);
   const sizeBytes = key.length + encoded.length;
   if (sizeBytes > ENTRY_BYTES_MAX) {
     throw new EntryTooLargeError(

@@ -13,6 +13,7 @@ import type { ClientCore } from '../core/client-core.ts';
 import { TransactionTooLargeError } from '../core/errors.ts';
 import type { Write } from '../core/outside-writes.ts';
 import type { StoredEntry } from '../kv/records.ts';
+import { ValuesRead } from '../kv/write-back.ts';
 import { TxnCalls } from './calls.ts';
 import { TooEarlyError } from './failures.ts';
 import { Lifetime } from './lifetime.ts';
@@ -52,6 +53,7 @@ export class Attempt implements Source {
   #deleted: readonly KeyRange[] = [];
   #writtenBytes = 0;
   readonly readSet: ReadSet = new ReadSet();
+  readonly valuesRead: ValuesRead = new ValuesRead();
   /** The ranges that stores have answered for, and the first expiry in them. A scan may not have shown all of that yet. */
   readonly #fetched: KeyRange[] = [];
   #fetchedExpiryMs = Infinity;

@@ -23,6 +23,7 @@ import { refusePromise, unconvertible } from '../kv/promises.ts';
 import type { StoredEntry } from '../kv/records.ts';
 import { type ScannedEntry, tooManyEntries } from '../kv/scan.ts';
 import { entryKey, rawRange } from '../kv/view.ts';
+import type { ValuesRead } from '../kv/write-back.ts';
 import type { Page as RawPage, PageRequest } from './reads.ts';
 
 export interface ScanAtOptions {
@@ -54,6 +55,8 @@ export interface Source {
   open(scan: PageRequest): Cursor;
   /** The caller is about to see revisions and expiry times. */
   noteDetails?(): void;
+  /** A source that can also be written to collects the values that the caller has seen. */
+  readonly valuesRead?: ValuesRead;
 }
 
 const GET_OPTIONS = ['details'] as const;
@@ -153,8 +156,20 @@ export class Reader<K, V> {
     if (found === undefined) {
       return undefined;
     }
+    this.#noteValue(found);
     const value = (hasDetails ? decodeValue : decodePresent)(view.value, found.key, found.value);
     return hasDetails ? detailed(decodeKey(view, copyBytes(found.key)), value, found) : value;
+  }
+
+  #noteValue(entry: StoredEntry | undefined): void {
+    if (entry !== undefined && entry.value.length > 0) {
+      this.#source.valuesRead?.add(this.#view.value, entry.value, entry.key);
+    }
+  }
+
+  #scanned(entry: StoredEntry, hasDetails: boolean): ScannedEntry {
+    this.#noteValue(entry);
+    return hasDetails ? [entry.key, entry.value, entry] : [entry.key, entry.value];
   }
 
   #wantsDetails(options: Optional<WithDetails> | undefined): boolean {
@@ -174,6 +189,7 @@ export class Reader<K, V> {
     refusePromise(keys, 'the list of keys');
     const view = this.#view;
     const entries = await this.#source.get(keys.map((key) => entryKey(view, key)));
+    entries.forEach((found) => this.#noteValue(found));
     return entries.map((found) =>
       found === undefined ? undefined : decodePresent(view.value, found.key, found.value),
     );
@@ -234,7 +250,7 @@ export class Reader<K, V> {
     };
     const { onBadEntry } = options;
     return new ScanAt(this.#source, scan, (entry) => {
-      const scanned: ScannedEntry = hasDetails ? [entry.key, entry.value, entry] : [entry.key, entry.value];
+      const scanned = this.#scanned(entry, hasDetails);
       try {
         return [decodeEntry(view, scanned, keysOnly)];
       } catch (error) {

@@ -32,7 +32,7 @@ export type ViewCodecs = <K, V>(view: Braid<K, V>) => EntryCodecs<K, V>;
 const PUT_OPTIONS = ['ttlMs'] as const;
 
 /** One run of a transaction. Its reads see one consistent state and its own writes. It is valid only until its function ends. */
-export class Transaction<K = Uint8Array, V = Uint8Array> extends Reader<K, V> {
+export class Transaction<K = Uint8Array, V = Uint8Array, I = never> extends Reader<K, V> {
   readonly #attempt: Attempt;
   readonly #view: EntryCodecs<K, V>;
   readonly #codecsOf: ViewCodecs;
@@ -46,10 +46,12 @@ export class Transaction<K = Uint8Array, V = Uint8Array> extends Reader<K, V> {
   }
 
   /** Buffers a write until the commit. The time to live counts from the commit. */
-  put(key: Input<K>, value: Input<V>, options?: { readonly ttlMs?: number | undefined }): void {
+  put(key: Input<K>, value: Input<V | I>, options?: { readonly ttlMs?: number | undefined }): void {
     requireKnownOptions('put in a transaction', options, PUT_OPTIONS);
     const raw = entryKey(this.#view, key);
-    this.#attempt.write(raw, rawValue(this.#view, value, raw), ttlMsOf(options?.ttlMs));
+    const encoded = rawValue(this.#view, value, raw);
+    this.#attempt.valuesRead.requirePreserved(this.#view.value, { key: raw, value, encoded });
+    this.#attempt.write(raw, encoded, ttlMsOf(options?.ttlMs));
   }
 
   /** Buffers a delete until the commit. Deleting a key that has no value succeeds. */
@@ -72,7 +74,7 @@ export class Transaction<K = Uint8Array, V = Uint8Array> extends Reader<K, V> {
   }
 
   /** Returns the same transaction with the prefix and codecs of another view of this connection. */
-  use<K2, V2>(view: Braid<K2, V2>): Transaction<K2, V2> {
+  use<K2, V2, I2 = never>(view: Braid<K2, V2, I2>): Transaction<K2, V2, I2> {
     return new Transaction(this.#attempt, this.#codecsOf(view), this.#codecsOf);
   }
 }

@@ -92,9 +92,6 @@ test('a schema gives the type, and refuses what could not be read again', () => 
   expect(coerced.decode(coerced.encode(new Date(5)))).toEqual(new Date(5));
   expect(() => json({ schema: z.number().refine(() => Promise.resolve(true)) }).encode(1)).toThrow('asynchronous');
   expect(() => json({ schema: {} as never })).toThrow('Standard Schema');
-  expect(() => json(v.number() as never)).toThrow(
-    expect.objectContaining({ hint: expect.stringContaining('{ schema }') }),
-  );
 });
 
 describe('msgpack', () => {

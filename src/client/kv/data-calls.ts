@@ -6,6 +6,7 @@ import type { ReplyOf, RequestOf } from '../../rpc/method.ts';
 import { type CountedPage, dataMethods } from '../../rpc/services/data.ts';
 import { keyText } from '../core/call.ts';
 import { answered, type CallKind, type Target, type WireContext } from '../core/call-kind.ts';
+import { SCAN_PAGE_BYTES_TARGET } from '../core/defaults.ts';
 import { batched, owned, ownRpc, partInRegion, refusal } from '../core/wire.ts';
 import {
   BY_SCAN,
@@ -186,8 +187,8 @@ export const DATA_DELETE_RANGE: CallKind<Range, DeletionStep> = {
   }),
 };
 
-/** Reads a stream to its end. The limit keeps it short. */
-export const DATA_SCAN: CallKind<ScanArgs, Records> = {
+/** Reads a stream to its end, or until it has the bytes of one page. `isCut` says that the region may have further entries. */
+export const DATA_SCAN: CallKind<ScanArgs, Records & { readonly isCut: boolean }> = {
   ...BY_SCAN,
   method: dataMethods.scan.path,
   isWrite: false,
@@ -197,10 +198,11 @@ export const DATA_SCAN: CallKind<ScanArgs, Records> = {
     const dueMs = clock.monoMs() + timeoutMs;
     const entries: StoredEntry[] = [];
     let nowMs: number | undefined;
+    let bytes = 0;
     for (;;) {
       const page = await stream.next(Math.max(1, dueMs - clock.monoMs()));
       if (page === undefined) {
-        return answered({ entries, nowMs });
+        return answered({ entries, nowMs, isCut: false });
       }
       const refused = refusal(page.regionError, page.error);
       if (refused !== undefined) {
@@ -209,6 +211,11 @@ export const DATA_SCAN: CallKind<ScanArgs, Records> = {
       }
       nowMs ??= known(page.nowMs);
       entries.push(...page.entries.map((entry) => storedEntryOf(entry, copy)));
+      bytes += page.entries.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
+      if (bytes > SCAN_PAGE_BYTES_TARGET && !page.done) {
+        stream.close();
+        return answered({ entries, nowMs, isCut: true });
+      }
     }
   }),
 };

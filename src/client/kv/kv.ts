@@ -82,7 +82,7 @@ import type {
   WriteRevision,
 } from './kv-types.ts';
 import { type CallOptions, requireCount, requireKnownOptions, requireTimeoutMs } from '../core/options.ts';
-import { type Page, PAGE_OPTIONS, type PageOptions, readPage } from './page.ts';
+import { type Page, type PageOptions, readPage } from './page.ts';
 import { refusePromise, unconvertible } from './promises.ts';
 import { RegionData } from './region-data.ts';
 import { Scan, rangeAfter } from './scan.ts';
@@ -116,7 +116,6 @@ export interface ViewSettings<K, V> {
 const CALL_OPTIONS = ['timeoutMs', 'signal'] as const;
 const READ_OPTIONS = [...CALL_OPTIONS, 'read'] as const;
 const VIEW_OPTIONS = [...READ_OPTIONS, ...POLICY_OPTIONS, 'explicitDelete'] as const;
-const READ_PAGE_OPTIONS = [...READ_OPTIONS, ...PAGE_OPTIONS] as const;
 const GET_OPTIONS = [...READ_OPTIONS, 'details'] as const;
 const WRITE_OPTIONS = [...CALL_OPTIONS, 'details'] as const;
 const DELETE_OPTIONS = [...WRITE_OPTIONS, 'ifRevision'] as const;
@@ -140,6 +139,7 @@ const SCAN_OPTIONS = [
   'onBadEntry',
   'copy',
 ] as const;
+const READ_PAGE_OPTIONS = [...SCAN_OPTIONS, 'cursor'] as const;
 const WATCH_OPTIONS = [
   ...CALL_OPTIONS,
   'from',
@@ -715,25 +715,38 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
    * const second = await db.page(prefix('log/'), { limit: 2, cursor: first.cursor });
    * console.log(first.entries.length, second.entries.length, second.cursor); // → 2 1 undefined
    */
-  page(range: KeyRange, options: PageOptions & ReadOptions): Promise<Page<K, V>> {
+  page(
+    range: KeyRange,
+    options: PageOptions & ScanOptions<K> & WithDetails & { readonly keysOnly: true },
+  ): Promise<Page<K, undefined, DetailedEntry<K, undefined>>>;
+  page(range: KeyRange, options: PageOptions & ScanOptions<K> & WithDetails): Promise<Page<K, V, DetailedEntry<K, V>>>;
+  page(
+    range: KeyRange,
+    options: PageOptions & ScanOptions<K> & { readonly keysOnly: true },
+  ): Promise<Page<K, undefined>>;
+  page(range: KeyRange, options: PageOptions & ScanOptions<K>): Promise<Page<K, V>>;
+  page(
+    range: KeyRange,
+    options: PageOptions & ScanOptions<K> & Optional<WithDetails>,
+  ): Promise<Page<K, V | undefined>> {
     return this.#inSteps('page', () => {
       const limits = this.#limits(options, 'page', READ_PAGE_OPTIONS);
-      return readPage(this.#view, range, options, (rest, { limit, reverse }) =>
-        new Scan<KeyValue<Uint8Array, Uint8Array>, Uint8Array>({
+      const askMax = requireCount(options?.pageSize, 'pageSize', SCAN_PAGE_MAX) ?? SCAN_ASK_MAX;
+      return readPage(this.#view, range, options, async (rest, how) => {
+        const found = await new Scan({
+          ...how,
           core: this.#core,
           range: rest,
-          reverse,
-          keysOnly: false,
-          hasDetails: false,
-          copies: true,
-          limit,
-          pageSize: Math.min(limit, SCAN_ASK_MAX),
-          askMax: SCAN_ASK_MAX,
+          hasDetails: wantsDetails(options),
+          copies: options.copy !== false,
+          pageSize: Math.min(how.limit, askMax),
+          askMax,
           limits: () => limits,
-          decode: ([key, value]) => ({ key, value }),
+          decode: (entry) => ({ key: entry[0], entry }),
           onBadEntry: undefined,
-        }).toArray(),
-      );
+        }).toArray();
+        return found.map(({ entry }) => entry);
+      });
     });
   }
 

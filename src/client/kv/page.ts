@@ -3,36 +3,46 @@ import { crc32 } from 'node:zlib';
 import { concatBytes } from '../../base/bytes.ts';
 import { isEmptyRange, type KeyRange } from '../../base/key-range.ts';
 import { KEY_BYTES_MAX, SCAN_PAGE_MAX } from '../core/defaults.ts';
-import { InvalidArgumentError } from '../core/errors.ts';
+import { type CodecError, InvalidArgumentError } from '../core/errors.ts';
 import { requireCount } from '../core/options.ts';
 import { requireFlag } from '../core/stray-fields.ts';
-import { decodeKey, decodeValue, type EntryCodecs, ownKey } from './entry-codec.ts';
-import type { KeyValue } from './kv-types.ts';
-import { rangeAfter } from './scan.ts';
-import { rawRange } from './view.ts';
+import {
+  badEntryHandler,
+  decodeEntry,
+  decodeKey,
+  decodeValue,
+  detailed,
+  type EntryCodecs,
+  ownKey,
+} from './entry-codec.ts';
+import type { BadEntry, Input, KeyValue } from './kv-types.ts';
+import { rangeAfter, type ScannedEntry } from './scan.ts';
+import { rawKeyOf, rawRange } from './view.ts';
 
 export interface PageOptions {
   /** The number of entries, from 1 to 10240. Only the last page has fewer. */
   readonly limit: number;
-  /** The `cursor` of the previous page. Omit it, or pass null, for the first page. */
+  /** The `cursor` of the previous page. Omit it, or pass null or an empty string, for the first page. */
   readonly cursor?: string | null | undefined;
   /** Returns the entries in descending key order. All pages must have the same direction. */
   readonly reverse?: boolean | undefined;
+  /** Values are not read; `value` is undefined in every entry. */
+  readonly keysOnly?: boolean | undefined;
+  /** Called for each entry that the codecs cannot decode. Such an entry is skipped, and does not count towards `limit`. */
+  readonly onBadEntry?: ((entry: BadEntry) => void) | undefined;
 }
 
-export interface Page<K, V> {
-  readonly entries: readonly KeyValue<K, V>[];
+export interface Page<K, V, Entry = KeyValue<K, V>> {
+  readonly entries: readonly Entry[];
   /** Pass it as `cursor` to read the next page. It is safe in a URL, and undefined if no entry follows. */
   readonly cursor: string | undefined;
 }
 
-export const PAGE_OPTIONS = ['limit', 'cursor', 'reverse'] as const;
-
 /** Returns the first `limit` entries of a raw range, without decoding them. */
 type ReadRaw = (
   range: KeyRange,
-  how: { readonly limit: number; readonly reverse: boolean },
-) => Promise<readonly KeyValue<Uint8Array, Uint8Array>[]>;
+  how: { readonly limit: number; readonly reverse: boolean; readonly keysOnly: boolean },
+) => Promise<readonly ScannedEntry[]>;
 
 const CHECKSUM_BYTES = 4;
 
@@ -53,28 +63,65 @@ function keyOfCursor(cursor: unknown, reverse: boolean): Uint8Array {
   return key;
 }
 
+/** Returns undefined for an entry that is skipped. */
+function decodeOrSkip<K, V>(
+  view: EntryCodecs<K, V>,
+  entry: ScannedEntry,
+  { keysOnly = false, onBadEntry }: PageOptions,
+): KeyValue<K, V | undefined> | undefined {
+  if (onBadEntry === undefined) {
+    // Like `get`, a page passes on the errors of the application's own validation unchanged.
+    const [rawKey, rawValue, stored] = entry;
+    const key = decodeKey(view, rawKey);
+    const value = keysOnly ? undefined : decodeValue(view.value, rawKey, rawValue);
+    return stored === undefined ? { key, value } : detailed(key, value, stored);
+  }
+  try {
+    return decodeEntry(view, entry, keysOnly);
+  } catch (error) {
+    badEntryHandler(view.prefix, onBadEntry)(entry, error as CodecError);
+    return undefined;
+  }
+}
+
 export async function readPage<K, V>(
   view: EntryCodecs<K, V>,
   range: KeyRange,
-  options: PageOptions,
+  options: PageOptions & { readonly resume?: Input<K> | undefined },
   read: ReadRaw,
-): Promise<Page<K, V>> {
-  const whole = rawRange(view, range, 'page');
+): Promise<Page<K, V | undefined>> {
+  let rest = rawRange(view, range, 'page');
   const limit = requireCount(options?.limit, 'limit', SCAN_PAGE_MAX);
   if (limit === undefined) {
     throw new InvalidArgumentError('page needs the option limit', { hint: 'for example page(range, { limit: 20 })' });
   }
   const reverse = requireFlag(options.reverse, 'reverse');
-  const { cursor = null } = options;
-  const rest =
-    cursor === null ? whole : rangeAfter(whole, concatBytes(view.prefix, keyOfCursor(cursor, reverse)), reverse);
-  // One further entry shows whether another page follows.
-  const found = isEmptyRange(rest) ? [] : await read(rest, { limit: limit + 1, reverse });
-  const last = found.length > limit ? found[limit - 1] : undefined;
-  return {
-    cursor: last && cursorAfter(ownKey(view.prefix, last.key), reverse),
-    entries: found
-      .slice(0, limit)
-      .map(({ key, value }) => ({ key: decodeKey(view, key), value: decodeValue(view.value, key, value) })),
-  };
+  const keysOnly = requireFlag(options.keysOnly, 'keysOnly');
+  if (options.resume !== undefined) {
+    rest = rangeAfter(rest, rawKeyOf(view, options.resume), reverse);
+  }
+  if ((options.cursor ?? '') !== '') {
+    rest = rangeAfter(rest, concatBytes(view.prefix, keyOfCursor(options.cursor, reverse)), reverse);
+  }
+  const entries: KeyValue<K, V | undefined>[] = [];
+  let cursor: string | undefined;
+  // One further entry shows whether another page follows. More reads are needed only to replace skipped entries.
+  for (let asked = limit + 1; !isEmptyRange(rest); asked = Math.min(2 * asked, SCAN_PAGE_MAX)) {
+    const found = await read(rest, { limit: asked, reverse, keysOnly });
+    for (const entry of found) {
+      if (entries.length === limit) {
+        return { cursor, entries };
+      }
+      cursor = entries.length === limit - 1 ? cursorAfter(ownKey(view.prefix, entry[0]), reverse) : undefined;
+      const decoded = decodeOrSkip(view, entry, options);
+      if (decoded !== undefined) {
+        entries.push(decoded);
+      }
+    }
+    if (found.length < asked) {
+      break;
+    }
+    rest = rangeAfter(rest, (found.at(-1) as ScannedEntry)[0], reverse);
+  }
+  return { cursor: undefined, entries };
 }

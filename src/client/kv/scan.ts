@@ -208,9 +208,9 @@ export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> 
   async #fetch(range: KeyRange, limit: number, cursor?: Cursor): Promise<RawPage> {
     const { core, reverse, keysOnly, hasDetails, limits } = this.#plan;
     const args = { range, limit, keysOnly, reverse, openedAt: cursor?.openedAt };
-    const pageOf = (entries: readonly ScannedEntry[], cached: CachedRegion): RawPage => {
+    const pageOf = (entries: readonly ScannedEntry[], cached: CachedRegion, fullAt: number): RawPage => {
       const { region } = cached;
-      const isFull = entries.length >= limit;
+      const isFull = entries.length >= fullAt;
       if (isFull && entries.length > (cached.scannedEntries ?? 0)) {
         cached.scannedEntries = undefined;
       } else if (!isFull && rangeCovers(range, region.range)) {
@@ -219,15 +219,17 @@ export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> 
       return {
         entries,
         cursor: isFull ? (cursor ?? { openedAt: region.epoch.version, isPaused: false }) : undefined,
-        rest: restOf(range, region.range, entries, limit, reverse),
+        rest: restOf(range, region.range, entries, fullAt, reverse),
       };
     };
     const scanned = (entry: StoredEntry): ScannedEntry =>
       hasDetails ? [entry.key, entry.value, entry] : [entry.key, entry.value];
     try {
       return await (hasDetails || cursor?.isPaused === true
-        ? core.run(DATA_SCAN, args, limits(), ({ entries }, region) => pageOf(entries.map(scanned), region))
-        : core.run(SCAN, args, limits(), pageOf));
+        ? core.run(DATA_SCAN, args, limits(), ({ entries, isCut }, region) =>
+            pageOf(entries.map(scanned), region, isCut ? entries.length : limit),
+          )
+        : core.run(SCAN, args, limits(), (entries, region) => pageOf(entries, region, limit)));
     } catch (error) {
       if (error instanceof MaintenanceError && cursor?.isPaused === false) {
         return this.#fetch(range, limit, { ...cursor, isPaused: true });

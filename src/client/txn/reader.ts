@@ -18,7 +18,7 @@ import {
   type EntryCodecs,
 } from '../kv/entry-codec.ts';
 import type { BadEntry, CountResult, DetailedEntry, Input, KeyValue, WithDetails } from '../kv/kv-types.ts';
-import { type Page, PAGE_OPTIONS, type PageOptions, readPage } from '../kv/page.ts';
+import { type Page, type PageOptions, readPage } from '../kv/page.ts';
 import { refusePromise, unconvertible } from '../kv/promises.ts';
 import type { StoredEntry } from '../kv/records.ts';
 import { type ScannedEntry, tooManyEntries } from '../kv/scan.ts';
@@ -61,6 +61,7 @@ export interface Source {
 
 const GET_OPTIONS = ['details'] as const;
 const SCAN_OPTIONS = ['reverse', 'keysOnly', 'limit', 'details', 'onBadEntry'] as const;
+const PAGE_OPTIONS = [...SCAN_OPTIONS, 'cursor'] as const;
 
 /** A read that is awaited later than another one, or never, must not end the process when its transaction begins again. */
 const guarded = <T>(read: Promise<T>): Promise<T> => unconvertible(forCaller(read));
@@ -217,14 +218,22 @@ export class Reader<K, V> {
   }
 
   /** Returns exactly `limit` entries of a range, or the rest, and a cursor if more follow, as `db.page` does. */
-  page(range: KeyRange, options: PageOptions): Promise<Page<K, V>> {
+  page(
+    range: KeyRange,
+    options: PageOptions & WithDetails & { readonly keysOnly: true },
+  ): Promise<Page<K, undefined, DetailedEntry<K, undefined>>>;
+  page(range: KeyRange, options: PageOptions & WithDetails): Promise<Page<K, V, DetailedEntry<K, V>>>;
+  page(range: KeyRange, options: PageOptions & { readonly keysOnly: true }): Promise<Page<K, undefined>>;
+  page(range: KeyRange, options: PageOptions): Promise<Page<K, V>>;
+  page(range: KeyRange, options: PageOptions & Optional<WithDetails>): Promise<Page<K, V | undefined>> {
     return guarded(this.#page(range, options));
   }
 
-  async #page(range: KeyRange, options: PageOptions): Promise<Page<K, V>> {
+  async #page(range: KeyRange, options: PageOptions & Optional<WithDetails>): Promise<Page<K, V | undefined>> {
     requireKnownOptions('page', options, PAGE_OPTIONS);
+    const hasDetails = this.#wantsDetails(options);
     return readPage(this.#view, range, options, (rest, how) =>
-      new ScanAt(this.#source, { ...how, range: rest, keysOnly: false }, (entry) => [entry]).toArray(),
+      new ScanAt(this.#source, { ...how, range: rest }, (entry) => [this.#scanned(entry, hasDetails)]).toArray(),
     );
   }
 

@@ -66,7 +66,7 @@ test.each([false, true])('a cursor of another range stays inside the range (reve
 test('a malformed cursor or limit is an InvalidArgument', async () => {
   const { db, drive } = await open(3);
   const { cursor = '' } = await drive(db.page(all(), { limit: 3 }));
-  const cursors = ['', 'nonsense', cursor.slice(0, -2), `${cursor}=`, ` ${cursor}`, [cursor], 7, 'A'.repeat(20_000)];
+  const cursors = ['nonsense', cursor.slice(0, -2), `${cursor}=`, ` ${cursor}`, [cursor], 7, 'A'.repeat(20_000)];
   const mistakes = [
     ...cursors.map((bad) => ({ limit: 1, cursor: bad })),
     { limit: 1, cursor, reverse: true },

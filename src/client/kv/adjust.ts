@@ -46,6 +46,22 @@ function readsBack(codec: Codec<unknown>, counter: string): boolean {
   }
 }
 
+export function requireAmount(by: number): void {
+  if (!Number.isSafeInteger(by)) {
+    const got = typeof by === 'number' ? String(by) : `a value of type ${typeof by}`;
+    throw new InvalidArgumentError(`the amount of an increment must be a safe integer, got ${got}`, {
+      hint: 'for example db.increment(key, 1, { ttlMs: 60_000 })',
+    });
+  }
+}
+
+export function notIncremented(key: Uint8Array, by: number, unchanged: string): InvalidArgumentError {
+  const reason = unchanged === 'overflow' ? 'the result would be out of range' : 'its value is not a counter';
+  return new InvalidArgumentError(`${keyText(key)} cannot be incremented by ${by}: ${reason}`, {
+    hint: `a counter is the decimal text of an integer from ${Number.MIN_SAFE_INTEGER} to ${Number.MAX_SAFE_INTEGER}`,
+  });
+}
+
 export function increment(
   core: ClientCore,
   args: { readonly key: Uint8Array; readonly by: number; readonly ttlMs: number },
@@ -53,21 +69,13 @@ export function increment(
   hasDetails: boolean,
 ): Promise<IncrementResult | number> {
   const { key, by } = args;
-  if (!Number.isSafeInteger(by)) {
-    const got = typeof by === 'number' ? String(by) : `a value of type ${typeof by}`;
-    throw new InvalidArgumentError(`the amount of an increment must be a safe integer, got ${got}`, {
-      hint: 'for example db.increment(key, 1, { ttlMs: 60_000 })',
-    });
-  }
+  requireAmount(by);
   core.outsideWrites.announce([{ key }]);
   return core.run(ADJUST, args, limits, ({ unchanged, count, revision }) => {
     if (unchanged === '') {
       return hasDetails ? { value: count, revision: BigInt(revision) } : count;
     }
-    const reason = unchanged === 'overflow' ? 'the result would be out of range' : 'its value is not a counter';
-    throw new InvalidArgumentError(`${keyText(key)} cannot be incremented by ${by}: ${reason}`, {
-      hint: `a counter is the decimal text of an integer from ${Number.MIN_SAFE_INTEGER} to ${Number.MAX_SAFE_INTEGER}`,
-    });
+    throw notIncremented(key, by, unchanged);
   });
 }
 

@@ -2,16 +2,19 @@
  * One run of a transaction's function: its start timestamp, what it has read, and the writes that it has buffered. Reads see the
  * buffer. Nothing is sent to a store for a write before the commit.
  */
-import { copyBytes, EMPTY_BYTES, keyAfter } from '../../base/bytes.ts';
+import { copyBytes, EMPTY_BYTES, keyAfter, utf8 } from '../../base/bytes.ts';
 import { KeyMap } from '../../base/key-map.ts';
 import { type KeyRange, rangeContains, rangesOverlap } from '../../base/key-range.ts';
 import type { Mutation } from '../../codec/txn-command.ts';
+import { addToCounter } from '../../meta/counter.ts';
 import { tsMs } from '../../meta/timestamp.ts';
 import { TRANSACTION_BYTES_MAX } from '../../meta/txn.ts';
 import type { CallLimits } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { TransactionTooLargeError } from '../core/errors.ts';
 import type { Write } from '../core/outside-writes.ts';
+import { notIncremented } from '../kv/adjust.ts';
+import { remainingTtl } from '../kv/exact-ttl.ts';
 import type { StoredEntry } from '../kv/records.ts';
 import { ValuesRead } from '../kv/write-back.ts';
 import { TxnCalls } from './calls.ts';
@@ -118,6 +121,38 @@ export class Attempt implements Source {
       ttlMs,
       assertion: 'none',
     });
+  }
+
+  /** `ttlMs` applies only to a counter that has no expiry yet. */
+  async increment(key: Uint8Array, by: number, ttlMs: number): Promise<number> {
+    this.lifetime.use();
+    const stored = this.#buffered(key) === undefined ? await this.#readCounter(key) : undefined;
+    // Another increment of this attempt may have finished during the read.
+    const own = this.#buffered(key);
+    const current = own?.op === 'delete' ? undefined : (own ?? stored);
+    const sum = addToCounter(current?.value, by);
+    if (typeof sum === 'string') {
+      // If the caller does not await this, its function returns first, and the transaction fails instead of dropping the error.
+      this.lifetime.beginRead();
+      await this.#core.endOfTurn();
+      this.lifetime.endRead();
+      return this.#failRead(notIncremented(key, by, sum));
+    }
+    this.write(key, utf8(String(sum)), current === undefined || current.ttlMs === 0 ? ttlMs : current.ttlMs);
+    return sum;
+  }
+
+  /** A transaction cannot write an expiry time, so a counter keeps its remaining time to live. Only its store knows that time. */
+  async #readCounter(key: Uint8Array): Promise<Pick<Mutation, 'value' | 'ttlMs'> | undefined> {
+    let ttlMs = 0;
+    const [found] = await this.#readKeys([key], true, async (reads) => {
+      const entries = await reads.get([key], this.#limits);
+      const leftMs =
+        entries[0]?.expireAtMs === undefined ? Infinity : await remainingTtl(this.#core, key, this.#limits);
+      ttlMs = leftMs === Infinity ? 0 : Math.max(1, Math.floor(leftMs ?? 0));
+      return entries;
+    });
+    return found && { value: found.value, ttlMs };
   }
 
   deleteRange({ start, end }: KeyRange): void {

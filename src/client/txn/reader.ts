@@ -64,7 +64,7 @@ const SCAN_OPTIONS = ['reverse', 'keysOnly', 'limit', 'details', 'onBadEntry'] a
 const PAGE_OPTIONS = [...SCAN_OPTIONS, 'cursor'] as const;
 
 /** A read that is awaited later than another one, or never, must not end the process when its transaction begins again. */
-const guarded = <T>(read: Promise<T>): Promise<T> => unconvertible(forCaller(read));
+export const guarded = <T>(read: Promise<T>): Promise<T> => unconvertible(forCaller(read));
 
 /** The entries of a range as of one moment. They are fetched page by page during iteration. */
 export class ScanAt<T> implements AsyncIterable<T> {

@@ -3,13 +3,14 @@ import type { Lease } from '../coordination/lease.ts';
 import type { Lock } from '../coordination/lock.ts';
 import { InvalidArgumentError } from '../core/errors.ts';
 import { type CallOptions, requireKnownOptions } from '../core/options.ts';
+import { requireAmount, requireCounterCodec } from '../kv/adjust.ts';
 import type { EntryCodecs } from '../kv/entry-codec.ts';
 import { ttlMsOf } from '../kv/exact-ttl.ts';
 import type { Input } from '../kv/kv-types.ts';
 import type { Braid } from '../kv/kv.ts';
 import { entryKey, rawRange, rawValue } from '../kv/view.ts';
 import type { Attempt } from './attempt.ts';
-import { Reader } from './reader.ts';
+import { guarded, Reader } from './reader.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 
 export interface TransactionOptions extends CallOptions {
@@ -52,6 +53,17 @@ export class Transaction<K = Uint8Array, V = Uint8Array, I = never> extends Read
     const encoded = rawValue(this.#view, value, raw);
     this.#attempt.valuesRead.requirePreserved(this.#view.value, { key: raw, value, encoded });
     this.#attempt.write(raw, encoded, ttlMsOf(options?.ttlMs));
+  }
+
+  /**
+   * Adds to a counter, and returns its new value. Await it, because it reads the key. Unlike `db.increment`, it conflicts with other
+   * writers of the counter. A counter that expires keeps its remaining time to live, which counts again from the commit.
+   */
+  increment(key: Input<K>, by: number = 1, options?: { readonly ttlMs?: number | undefined }): Promise<number> {
+    requireKnownOptions('increment in a transaction', options, PUT_OPTIONS);
+    requireCounterCodec(this.#view.value);
+    requireAmount(by);
+    return guarded(this.#attempt.increment(entryKey(this.#view, key), by, ttlMsOf(options?.ttlMs)));
   }
 
   /** Buffers a delete until the commit. Deleting a key that has no value succeeds. */

@@ -72,7 +72,10 @@ async function transaction(user: User, guard: TransactionOptions = {}): Promise<
     // Snapshot isolation checks only for writes, so a value that was read may have expired by the commit.
     attempt.reads.push(...(options.isolation === 'snapshot' ? [] : reads));
     for (const write of writes) {
-      if (write.type === 'put') {
+      if (write.type === 'put' && Number(textOf(write)) % 3 === 0) {
+        tx.delete(write.key);
+        await tx.increment(write.key, Number(textOf(write)), ttl);
+      } else if (write.type === 'put') {
         tx.put(write.key, textOf(write)!, ttl);
       } else {
         tx.delete(write.key);

@@ -92,11 +92,11 @@ export type Submission =
   | { readonly type: 'planned'; readonly operator: OperatorInfo }
   | { readonly type: 'nothing-to-do' };
 
-export interface ListRegionsOptions extends CallOptions {
+export interface ListRegionsOptions<Key = Uint8Array> extends CallOptions {
   /** The list starts with the region that contains this key. */
-  readonly start?: RawKey | undefined;
+  readonly start?: Key | undefined;
   /** The exclusive end of the key range to list. */
-  readonly end?: RawKey | undefined;
+  readonly end?: Key | undefined;
   readonly storeId?: number | undefined;
   readonly filter?: RegionFilter | undefined;
   /** The maximum total number of regions. Default: no limit. */
@@ -542,7 +542,7 @@ export class AdminClient implements AsyncDisposable {
   }
 
   /** Returns regions in key order, and the gaps between them. */
-  async regions(options: ListRegionsOptions = {}): Promise<RegionList> {
+  async regions(options: ListRegionsOptions<RawKey> = {}): Promise<RegionList> {
     requireKnownOptions('regions', options, [...CALL_OPTIONS, 'start', 'end', 'storeId', 'filter', 'limit']);
     const regions: RegionDetails[] = [];
     const holes: RegionList['holes'][number][] = [];

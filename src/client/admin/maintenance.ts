@@ -26,9 +26,9 @@ type WireWhich = NonNullable<RequestOf<(typeof adminMethods)['setMaintenance']>[
 type WireResult = ReplyOf<(typeof adminMethods)['setMaintenance']>['results'][number];
 
 /** Selects one region by id, the region that contains a key, or all regions that overlap a range or a Partition's range. */
-export type RegionChoice =
+export type RegionChoice<Key = Uint8Array> =
   | { readonly regionId: number }
-  | { readonly key: RawKey }
+  | { readonly key: Key }
   | { readonly range: KeyRange }
   | { readonly partition: string };
 
@@ -122,7 +122,7 @@ export class Maintenance {
    * @throws RefusedError if the whole request is refused, or if it selects a single region and that region is refused
    */
   async set(
-    which: RegionChoice,
+    which: RegionChoice<RawKey>,
     to: MaintenanceMode | 'resume' | 'reload' | 'lock' | 'unlock',
     options: SetMaintenanceOptions = {},
   ): Promise<readonly MaintenanceResult[]> {
@@ -255,7 +255,7 @@ const reloadFromWire = ({ reload }: ReplyOf<(typeof adminMethods)['getReload']>)
         })),
       };
 
-function whichToWire(which: RegionChoice): WireWhich {
+function whichToWire(which: RegionChoice<RawKey>): WireWhich {
   const fields = ['regionId', 'key', 'range', 'partition'];
   const misplaced = ['forMs', 'expectVersion', 'dryRun', 'force', 'keepPaused', 'afterDrain'];
   refuseStrayFields('the target of maintenance.set', which, { fields, misplaced });

@@ -19,7 +19,7 @@ export interface RuleConstraint {
   readonly values?: readonly string[];
 }
 
-export interface RuleSettings {
+export interface RuleSettings<Key = Uint8Array> {
   readonly group: string;
   readonly id: string;
   /** Rules apply in the order of index, group, id. Default 0. */
@@ -27,9 +27,9 @@ export interface RuleSettings {
   /** Whether this rule disables earlier rules within its range. Default: false. */
   readonly override?: boolean | undefined;
   /** The first key of the range. Default: the start of the key space. */
-  readonly start?: RawKey | undefined;
+  readonly start?: Key | undefined;
   /** The exclusive end of the range. Default: no upper bound. */
-  readonly end?: RawKey | undefined;
+  readonly end?: Key | undefined;
   readonly role: 'leader' | 'voter' | 'follower' | 'learner';
   readonly count: number;
   /** The constraints that a store must all meet. */
@@ -113,7 +113,7 @@ export class Rules {
   }
 
   /** Creates a rule, or replaces the rule that has the same group and id. */
-  async set(rule: RuleSettings, options: RuleChangeOptions = {}): Promise<RuleChange> {
+  async set(rule: RuleSettings<RawKey>, options: RuleChangeOptions = {}): Promise<RuleChange> {
     requireKnownOptions('set', rule, SETTINGS);
     for (const constraint of rule.constraints ?? []) {
       refuseStrayFields('a constraint', constraint, { fields: ['key', 'op', 'values'] });

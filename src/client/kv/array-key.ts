@@ -143,7 +143,9 @@ export function nestedCodec<K>(codec: Codec<K>, parts: PartialKey): Codec<K> {
       encodeParts(parts, (i) => shortest[i] as PartType),
       encodePartialKey(parts),
     );
-  return isNested && OWN_CODECS.has(codec) ? (codecOf([shortest.slice(parts.length), ...known]) as Codec<K>) : codec;
+  return isNested && OWN_CODECS.has(codec)
+    ? (codecOf([shortest.slice(parts.length), ...known]) as unknown as Codec<K>)
+    : codec;
 }
 
 /** A copy of an array codec may have other methods, which a nested view must not drop. */

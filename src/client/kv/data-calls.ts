@@ -187,12 +187,17 @@ export const DATA_DELETE_RANGE: CallKind<Range, DeletionStep> = {
   }),
 };
 
-/** Reads a stream to its end, or until it has the bytes of one page. `isCut` says that the region may have further entries. */
-export const DATA_SCAN: CallKind<ScanArgs, Records & { readonly isCut: boolean }> = {
+interface ScannedRecords extends Records {
+  /** The region may have further entries, although there are fewer than the limit. */
+  readonly isCut: boolean;
+}
+
+/** Reads a stream to its end, or until it has the bytes of one page. */
+export const DATA_SCAN: CallKind<ScanArgs, ScannedRecords> = {
   ...BY_SCAN,
   method: dataMethods.scan.path,
   isWrite: false,
-  transport: ownRpc(async (args, target) => {
+  transport: ownRpc<ScanArgs, ScannedRecords>(async (args, target) => {
     const { clock, timeoutMs } = target;
     const stream = openScan(args, target);
     const dueMs = clock.monoMs() + timeoutMs;

@@ -50,14 +50,14 @@ export interface PutResult {
   readonly written: boolean;
 }
 
-export interface CompareAndSwapOptions<V> extends CallOptions {
+export interface CompareAndSwapOptions<V, I = never> extends CallOptions {
   /**
    * The value that the key must have. Undefined means that the key must have no value. Two values are equal if the view's codec encodes
    * them to the same bytes, even if another program stored the value in a different encoding.
    */
-  readonly expected: Input<V> | undefined;
+  readonly expected: Input<V> | I | undefined;
   /** The value to write; undefined deletes the key. */
-  readonly value: Input<V> | undefined;
+  readonly value: Input<V> | I | undefined;
   readonly ttlMs?: number | undefined;
 }
 
@@ -67,11 +67,11 @@ export interface CompareAndSwapResult<V> {
   readonly previous: V | undefined;
 }
 
-export interface SwapByRevisionOptions<V> extends CallOptions {
+export interface SwapByRevisionOptions<V, I = never> extends CallOptions {
   /** The revision the key's value must have. */
   readonly ifRevision: bigint;
   /** The value to write; undefined deletes the key. */
-  readonly value: Input<V> | undefined;
+  readonly value: Input<V> | I | undefined;
   readonly ttlMs?: number | undefined;
 }
 
@@ -105,8 +105,8 @@ export interface UpdateResult<V> {
   readonly revision: bigint | undefined;
 }
 
-export type WriteOp<K, V> =
-  | { readonly type: 'put'; readonly key: Input<K>; readonly value: Input<V>; readonly ttlMs?: number | undefined }
+export type WriteOp<K, V, I = never> =
+  | { readonly type: 'put'; readonly key: Input<K>; readonly value: Input<V> | I; readonly ttlMs?: number | undefined }
   | { readonly type: 'delete'; readonly key: Input<K> };
 
 export interface WriteManyOptions extends CallOptions {

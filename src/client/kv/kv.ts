@@ -267,9 +267,9 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
    * const lock = () => db.put('lock', 'mine', { ifAbsent: true, ttlMs: 60_000 });
    * console.log((await lock()).written, (await lock()).written); // → true false
    */
-  put(key: Input<K>, value: Input<V | I>, options: PutOptions & WithDetails): Promise<PutResult & WriteRevision>;
-  put(key: Input<K>, value: Input<V | I>, options?: PutOptions): Promise<PutResult>;
-  put(key: Input<K>, value: Input<V | I>, options?: PutOptions): Promise<PutResult> {
+  put(key: Input<K>, value: Input<V> | I, options: PutOptions & WithDetails): Promise<PutResult & WriteRevision>;
+  put(key: Input<K>, value: Input<V> | I, options?: PutOptions): Promise<PutResult>;
+  put(key: Input<K>, value: Input<V> | I, options?: PutOptions): Promise<PutResult> {
     return this.#attempt('put', () => {
       const rawKey = entryKey(this.#view, key);
       const encoded = rawValue(this.#view, value, rawKey);
@@ -326,16 +326,16 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
    */
   compareAndSwap(
     key: Input<K>,
-    options: SwapByRevisionOptions<V | I> & Optional<WithDetails>,
+    options: SwapByRevisionOptions<V, I> & Optional<WithDetails>,
   ): Promise<SwapByRevisionResult<V>>;
   compareAndSwap(
     key: Input<K>,
-    options: CompareAndSwapOptions<V | I> & WithDetails,
+    options: CompareAndSwapOptions<V, I> & WithDetails,
   ): Promise<CompareAndSwapResult<V> & WriteRevision>;
-  compareAndSwap(key: Input<K>, options: CompareAndSwapOptions<V | I>): Promise<CompareAndSwapResult<V>>;
+  compareAndSwap(key: Input<K>, options: CompareAndSwapOptions<V, I>): Promise<CompareAndSwapResult<V>>;
   compareAndSwap(
     key: Input<K>,
-    options: CompareAndSwapOptions<V | I> | SwapByRevisionOptions<V | I>,
+    options: CompareAndSwapOptions<V, I> | SwapByRevisionOptions<V, I>,
   ): Promise<CompareAndSwapResult<V>> {
     return this.#inSteps('compareAndSwap', async () => {
       const limits = this.#limits(options, 'compareAndSwap', CAS_OPTIONS);
@@ -351,7 +351,7 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
       const revision = revisionOf('compareAndSwap', options);
       const previousOf = (swapped: boolean, previous: Uint8Array | undefined): V | undefined =>
         previous === undefined ? undefined : this.#previous(rawKey, previous, swapped);
-      const { expected: wanted } = options as CompareAndSwapOptions<V | I>;
+      const { expected: wanted } = options as CompareAndSwapOptions<V, I>;
       const expected = wanted === undefined ? undefined : rawValue(this.#view, wanted, rawKey);
       const { value: codec } = this.#view;
       const written = value && { key: rawKey, value: options.value, encoded: value };
@@ -395,7 +395,7 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
     key: Input<K>,
     change: (
       current: V | undefined,
-    ) => Input<V | I> | typeof DELETE | undefined | Promise<Input<V | I> | typeof DELETE | undefined>,
+    ) => Input<V> | I | typeof DELETE | undefined | Promise<Input<V> | I | typeof DELETE | undefined>,
     options?: UpdateOptions & Optional<WithDetails>,
   ): Promise<UpdateResult<V>> {
     return this.#inSteps('update', async () => {
@@ -412,7 +412,7 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
         async (found) => {
           // The function may change its argument in place, so it gets a copy of the stored bytes.
           const current = found === undefined ? undefined : decodePresent(codec, rawKey, copyBytes(found.value));
-          const next = await callChange<V | undefined, Input<V | I>>(change, current, { key: rawKey, explicitDelete });
+          const next = await callChange<V | undefined, Input<V> | I>(change, current, { key: rawKey, explicitDelete });
           const encoded = next === undefined ? undefined : rawValue(this.#view, next, rawKey);
           const isUnchanged = next === current && ttlMs === 0 && this.#encodesTo(found?.value, encoded);
           if (found !== undefined && encoded !== undefined && !isUnchanged) {
@@ -466,7 +466,7 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
    * console.log(results.map(({ type }) => type)); // → [ 'written', 'written' ]
    */
   writeMany(
-    ops: readonly WriteOp<K, V | I>[],
+    ops: readonly WriteOp<K, V, I>[],
     options?: WriteManyOptions & Optional<WithDetails>,
   ): Promise<readonly WriteResult[]> {
     return this.#inSteps('writeMany', async () => {
@@ -612,8 +612,8 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
    * await lease.revoke();
    * console.log(await db.has('services/web/1')); // → false
    */
-  lease(options?: LeaseOptions): Promise<Lease<K, V | I>> {
-    return this.#attempt('lease', () => Lease.open<K, V | I>(this.#core, this.#view, this.#limits.bind(this), options));
+  lease(options?: LeaseOptions): Promise<Lease<K, V, I>> {
+    return this.#attempt('lease', () => Lease.open<K, V, I>(this.#core, this.#view, this.#limits.bind(this), options));
   }
 
   async #lock(call: 'lock' | 'tryLock', name: Input<K>, second: unknown, third: unknown): Promise<unknown> {

@@ -47,7 +47,7 @@ export class Transaction<K = Uint8Array, V = Uint8Array, I = never> extends Read
   }
 
   /** Buffers a write until the commit. The time to live counts from the commit. */
-  put(key: Input<K>, value: Input<V | I>, options?: { readonly ttlMs?: number | undefined }): void {
+  put(key: Input<K>, value: Input<V> | I, options?: { readonly ttlMs?: number | undefined }): void {
     requireKnownOptions('put in a transaction', options, PUT_OPTIONS);
     const raw = entryKey(this.#view, key);
     const encoded = rawValue(this.#view, value, raw);

@@ -22,9 +22,9 @@ async function route(shop: Shop, request: IncomingMessage, response: ServerRespo
   const [, user = '', part = '', id = ''] = /^\/users\/([\w-]+)(\/orders\/?|\/live)?([\w-]*)$/.exec(url.pathname) ?? [];
   switch (user && `${request.method} ${part}${id && 'ID'}`) {
     case 'PUT ':
-      return (await shop.saveUser(user, User.parse(await bodyOf(request)))) ? [200, { id: user }] : [409];
+      return (await shop.saveUser(user, User.strip().parse(await bodyOf(request)))) ? [200, { id: user }] : [409];
     case 'PUT /orders/ID': {
-      const date = await shop.placeOrder(user, id, Order.parse(await bodyOf(request)));
+      const date = await shop.placeOrder(user, id, Order.strip().parse(await bodyOf(request)));
       return date ? [200, { id, date }] : [404];
     }
     case 'GET /orders':

@@ -25,6 +25,12 @@ const put = async (path: string, body: object) =>
 const addUser = (id: string, email = `${id}@example.com`) => put(id, { name: id, email });
 const tea = { item: 'tea', cents: 350 };
 
+test('an update changes only a user that exists', async () => {
+  await addUser('rob');
+  assert.deepEqual((await shop.renameUser('rob', 'Robert')).value, { name: 'Robert', email: 'rob@example.com' });
+  assert.equal((await shop.renameUser('absent', 'Al')).value, undefined);
+});
+
 test('an email address belongs to one user', async () => {
   const statuses = await Promise.all(['eve', 'eva'].map((id) => addUser(id, 'e@example.com')));
   assert.deepEqual(statuses.toSorted(), [200, 409]);

@@ -1,9 +1,10 @@
 /** The logic of a small shop: users, their orders, a billing job and a live view. `server.ts` serves it over HTTP. */
-import { type AdminClient, arrayKey, type Braid, json, prefix, range } from 'braidkv';
+import { type AdminClient, arrayKey, type Braid, json, within } from 'braidkv';
 import { z } from 'zod';
 
-export const User = z.object({ name: z.string().min(1), email: z.email() });
-export const Order = z.object({ item: z.string().min(1), cents: z.int().positive() });
+// Loose objects keep the fields that a newer version of the shop has stored.
+export const User = z.looseObject({ name: z.string().min(1), email: z.email() });
+export const Order = z.looseObject({ item: z.string().min(1), cents: z.int().positive() });
 export type User = z.infer<typeof User>;
 export type Order = z.infer<typeof Order>;
 
@@ -17,7 +18,7 @@ export async function setUp(admin: AdminClient) {
 }
 
 export function openShop(db: Braid) {
-  const table = (name: string) => db.sub(['shop', name]);
+  const table = (name: string) => db.sub(['shop', name]).with({ explicitDelete: true });
   const byName = arrayKey('string');
   const byOrder = arrayKey('string', 'string'); // The customer and the id of the order.
   const byDate = arrayKey('string', 'date', 'string'); // The customer, the date and the id.
@@ -36,9 +37,12 @@ export function openShop(db: Braid) {
       if (owner !== id) return false;
       if (old) tx.use(emails).delete([old.email]);
       tx.use(emails).put([user.email], id);
-      tx.put([id], user);
+      tx.put([id], { ...old, ...user });
       return true;
     });
+
+  /** Changes the name of a user, if there is one. */
+  const renameUser = (id: string, name: string) => users.update([id], (user) => user && { ...user, name });
 
   /** The caller chooses the id, so a repeated call places nothing. Returns the order's date, or undefined for an unknown customer. */
   const placeOrder = (customer: string, id: string, order: Order, now = new Date()) =>
@@ -54,9 +58,9 @@ export function openShop(db: Braid) {
   /** Returns a page of a customer's orders, newest first. */
   async function listOrders(customer: string, query: { limit: number; cursor?: string | undefined; since?: Date | undefined }) {
     const { limit, cursor, since } = query;
-    const wanted = since ? range([customer, since], [customer, new Date(8.64e15)]) : prefix([customer]);
+    const wanted = within([customer], { from: since && [since] });
     const page = await orders.page(wanted, { limit, cursor, reverse: true });
-    return { orders: page.entries.map(({ key: [, date, id], value }) => ({ id, date, ...value })), cursor: page.cursor };
+    return { orders: page.entries.map(({ key: [, date, id], value }) => ({ id, date, item: value.item, cents: value.cents })), cursor: page.cursor };
   }
 
   /** A change can be delivered twice, so the invoice records that the order was billed. */
@@ -78,7 +82,7 @@ export function openShop(db: Braid) {
   /** Yields a customer's balance, if there is one, and then each new balance. */
   const watchBalance = (customer: string, signal?: AbortSignal) => balances.watchKey([customer], { initial: true, signal });
 
-  return { saveUser, placeOrder, listOrders, bill, startBilling, watchBalance, orders, invoices, balances, unbilled };
+  return { saveUser, renameUser, placeOrder, listOrders, bill, startBilling, watchBalance, orders, invoices, balances, unbilled };
 }
 
 export type Shop = ReturnType<typeof openShop>;

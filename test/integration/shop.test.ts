@@ -30,7 +30,7 @@ test('it compiles strictly, and its own tests pass', async () => {
     '--test-reporter=tap',
     'examples/shop/shop.test.ts',
   ]);
-  expect(stdout).toMatch(/^# pass 6\n# fail 0$/m);
+  expect(stdout).toMatch(/^# pass 7\n# fail 0$/m);
 });
 
 test('it takes its cluster and its certificate from the environment, and stops on SIGTERM', async () => {

@@ -65,6 +65,7 @@ const METHODS: { readonly [Name in keyof Tx]: (tx: Tx, rng: Rng, db: Numbers) =>
       .toArray(),
   page: (tx, rng) => tx.page(rangeOf(rng), { reverse: rng.chance(0.5), limit: rng.pick([1, 5, 99]) }),
   put: (tx, rng) => tx.put(rng.pick(KEYS), 2, rng.chance(0.3) ? { ttlMs: 600_000 } : {}),
+  increment: (tx, rng) => tx.increment(rng.pick(KEYS), 1, rng.chance(0.3) ? { ttlMs: 600_000 } : {}),
   delete: (tx, rng) => tx.delete(rng.pick(KEYS)),
   deleteRange: (tx, rng) => tx.deleteRange(rangeOf(rng)),
   use: (tx, _, db) => tx.use(db.sub('other/')).put('result', 1),

@@ -9,6 +9,7 @@ const QUICK_INTEGRATION = files(
   'integration/pd-failover',
   'integration/readme',
   'integration/sdk-cluster',
+  'integration/sdk-views',
   'integration/watch',
 );
 

@@ -1,0 +1,259 @@
+/** Schemas, array keys, pages and counters of typed views, against a real store. */
+import { type } from 'arktype';
+import * as v from 'valibot';
+import { afterAll, beforeAll, describe, expect, expectTypeOf, test, vi } from 'vitest';
+import { z } from 'zod';
+import { msgpack } from '../../src/client/kv/msgpack-codec.ts';
+import {
+  all,
+  arrayKey,
+  type Braid,
+  type Codec,
+  json,
+  type KeyCodec,
+  prefix,
+  range,
+  type Schema,
+  tuple,
+  type TupleCodec,
+  u64be,
+  utf8,
+  within,
+} from '../../src/index.ts';
+import { startCluster, type TestCluster } from '../../src/testing/index.ts';
+
+let cluster: TestCluster;
+let root: Braid;
+let views = 0;
+const fresh = () => root.sub(`${++views}/`);
+const viewOf = <V, I>(value: Codec<V, I>) => fresh().withCodec({ key: utf8, value });
+const keysOf = <K>(entries: readonly { key: K }[]) => entries.map(({ key }) => key);
+
+beforeAll(async () => {
+  cluster = await startCluster({ stores: 1 });
+  root = await cluster.connect({ timeoutMs: 60_000 });
+});
+afterAll(() => cluster.close());
+
+type Item = { price: number; stock: number };
+const cents = (euros: number) => euros * 100;
+const zodItem = z.object({ price: z.number().transform(cents), stock: z.number() });
+const SCHEMAS: [string, Schema<Item>][] = [
+  ['Zod', zodItem],
+  ['Valibot', v.object({ price: v.pipe(v.number(), v.transform(cents)), stock: v.number() })],
+  ['ArkType', type({ price: type('number').pipe(cents), stock: 'number' })],
+];
+
+test.each(SCHEMAS)('a schema of %s needs no braces', async (_, schema) => {
+  for (const db of [viewOf(json(schema)), viewOf(msgpack(schema))]) {
+    await db.put('k', { price: 3, stock: 1 });
+    expect(await db.get('k')).toEqual({ price: 300, stock: 1 });
+    await expect(db.put('k', { price: 3 } as never)).rejects.toMatchObject({
+      details: { issues: [{ path: 'stock' }] },
+    });
+  }
+});
+
+describe.each<[string, Codec<Item>]>([
+  ...SCHEMAS.map(([name, schema]): [string, Codec<Item>] => [name, json({ schema })]),
+  ['MessagePack', msgpack({ schema: zodItem })],
+  ['a function', json((value) => zodItem.parse(value))],
+])('a price that %s converts', (_, codec) => {
+  test('is never converted twice', async () => {
+    const db = viewOf(codec);
+    await db.put('k', { price: 3, stock: 1 });
+    const { value, revision } = (await db.get('k', { details: true }))!;
+    for (const call of [
+      () => db.update('k', (item) => ({ ...item!, stock: 2 })),
+      () => db.update('k', (item) => Object.assign(item!, { price: 301 })),
+      () => db.update('k', (item) => item, { ttlMs: 60_000 }),
+      () => db.compareAndSwap('k', { expected: value, value: { ...value, stock: 2 } }),
+      () => db.compareAndSwap('k', { ifRevision: revision!, value: { ...value, stock: 2 } }),
+      () => db.transaction(async (tx) => tx.put('k', { ...(await tx.get('k'))!, price: 301 })),
+      () => db.transaction(async (tx) => tx.put('copy', { ...(await tx.getMany(['k']))[0]! })),
+      () => db.transaction(async (tx) => tx.put('copy', (await tx.scan(all()).toArray())[0]!.value)),
+      () => db.transaction(async (tx) => tx.put('k', (await tx.page(all(), { limit: 1 })).entries[0]!.value)),
+    ]) {
+      await expect(call()).rejects.toMatchObject({
+        code: 'InvalidArgument',
+        message: expect.stringContaining('field price'),
+      });
+    }
+    expect(await db.getMany(['k', 'copy'])).toEqual([{ price: 300, stock: 1 }, undefined]);
+  });
+
+  test('can be written as an input', async () => {
+    const db = viewOf(codec);
+    await db.update('k', () => ({ price: 3, stock: 1 }));
+    await db.update('k', (item) => item);
+    await db.update('k', (item) => ({ price: item!.price / 100, stock: 2 }));
+    await db.transaction(async (tx) => tx.put('new', { price: 4, stock: (await tx.get('k'))!.stock }));
+    expect(await db.getMany(['k', 'new'])).toEqual([
+      { price: 300, stock: 2 },
+      { price: 400, stock: 2 },
+    ]);
+  });
+});
+
+test('conversions that can be repeated are written back', async () => {
+  let reads = 0;
+  const row = z.looseObject({ name: z.string().trim(), n: z.number().default(1), at: z.coerce.date() });
+  const db = viewOf(json(row.transform((value) => ({ ...value, twice: 2 * value.n, read: reads++ }))));
+  await db.put('k', { name: ' a ', at: 5, unknown: true });
+  await db.update('k', (value) => ({ ...value!, name: ' b ', n: 2 }));
+  await db.transaction(async (tx) => tx.put('k', { ...(await tx.get('k'))!, n: 3 }));
+  expect(await db.get('k')).toMatchObject({ name: 'b', n: 3, twice: 6, at: new Date(5), unknown: true });
+});
+
+test("a put takes the schema's input, also in its type", async () => {
+  const db = viewOf(json(z.object({ n: z.string().transform(Number) }))).sub('s/');
+  await db.put('k', { n: '1' });
+  await root.transaction((tx) => tx.use(db).put('k', { n: '2' }));
+  // @ts-expect-error This is neither the input nor the output.
+  await expect(db.put('k', { n: true })).rejects.toThrow('does not match the schema');
+  await expect(db.update('k', (value) => ({ ...value! }))).rejects.toThrow('n: ');
+  expectTypeOf(await db.get('k')).toEqualTypeOf<{ n: number } | undefined>();
+  expect(await db.get('k')).toEqual({ n: 2 });
+  expectTypeOf(db).toExtend<Braid<string, { n: number }>>();
+  expectTypeOf(json(type({ n: 'number' }))).toEqualTypeOf<Codec<{ n: number }>>();
+});
+
+describe('ranges', () => {
+  type Key = readonly [string, bigint];
+  const pair = tuple<Key>(utf8, u64be);
+  const own: KeyCodec<Key> = {
+    ordered: true,
+    encode: (key) => pair.encode(key),
+    decode: (bytes) => pair.decode(bytes),
+  };
+  const keys: Key[] = [
+    ['ann', 1n],
+    ['ann', 3n],
+    ['bob', 1n],
+    ['bob', 3n],
+  ];
+  async function filled(key: KeyCodec<Key>) {
+    const db = fresh().withCodec({ key });
+    await Promise.all(keys.map((one) => db.put(one, '')));
+    return db;
+  }
+
+  test("ignore a codec's helper that is named prefix", async () => {
+    const codec = { ...own, prefix: (name: string) => pair.prefix(name) };
+    for (const wanted of [range<Key>(['ann', 3n], ['bob', 3n], codec), range(['ann', 3n], ['bob', 3n])]) {
+      const db = await filled(codec);
+      await db.deleteRange(wanted);
+      await expect(db.deleteRange(prefix(['ann', 2n]))).rejects.toThrow('cannot encode the first 2');
+      expect(keysOf(await db.scan(all()).toArray())).toEqual([keys[0], keys[3]]);
+    }
+  });
+
+  test("take leading elements with a program's own TupleCodec", async () => {
+    const codec: TupleCodec<Key> = { ...own, prefix: (...parts) => pair.prefix(...parts) };
+    const db = await filled(codec);
+    for (const wanted of [prefix(['ann']), range(['ann'], ['bob']), range<Key>(['ann'], ['bob'], codec)]) {
+      expect(keysOf(await db.scan(wanted).toArray())).toEqual(keys.slice(0, 2));
+    }
+  });
+
+  test('stay within a prefix', async () => {
+    for (const db of [await filled(pair), await filled(arrayKey('string', 'bigint'))]) {
+      expect(keysOf(await db.scan(within(['ann'], { from: [2n] })).toArray())).toEqual([keys[1]]);
+      expect(keysOf(await db.scan(within(['bob'], { from: undefined, to: [3n] })).toArray())).toEqual([keys[2]]);
+    }
+    expect(within('a/', { from: '3' })).toEqual(range('a/3', 'a0'));
+    expect(() => within(['ann'], { from: 2 } as never)).toThrow('must all be arrays');
+    expect(() => within('a', { start: 'b' } as never)).toThrow('start');
+  });
+});
+
+test('views with array keys nest, and still serve as a namespace for whole keys', async () => {
+  const db = fresh().withCodec({ key: arrayKey('string', 'date', 'float'), value: utf8 });
+  const day = new Date(5);
+  await Promise.all([db.put(['acme', day, 1], 'a'), db.put(['acme', day, 2], 'b'), db.put(['acme2', day, 1], 'c')]);
+  const acme = db.sub(['acme']);
+  expect(await acme.get([day, 1])).toBe('a');
+  expect(keysOf(await acme.scan(within([day], { from: [2] })).toArray())).toEqual([[day, 2]]);
+  expect(keysOf(await acme.sub([day]).scan(all()).toArray())).toEqual([[1], [2]]);
+  await db.sub(['space']).put(['acme', day, 1], 'd');
+  expect(
+    keysOf(
+      await db
+        .sub(['space'])
+        .scan(prefix(['acme']))
+        .toArray(),
+    ),
+  ).toEqual([['acme', day, 1]]);
+});
+
+test('pages skip bad entries and stay full', async () => {
+  const db = viewOf(json(z.number()));
+  const raw = db.withCodec({ value: utf8 });
+  await Promise.all(['1', 'x', 'x', 'x', 'x', '2', '3'].map((value, i) => raw.put(String(i), value)));
+  await using snapshot = await db.snapshot();
+  for (const reader of [db, snapshot] as Pick<typeof snapshot, 'page'>[]) {
+    const onBadEntry = vi.fn<() => void>();
+    await expect(reader.page(all(), { limit: 2 })).rejects.toMatchObject({ code: 'Codec' });
+    const { entries, cursor } = await reader.page(all(), { limit: 2, cursor: '', onBadEntry });
+    expect([keysOf(entries), onBadEntry.mock.calls.length]).toEqual([['0', '5'], 4]);
+    expect(await reader.page(all(), { limit: 2, cursor, details: true })).toEqual({
+      entries: [{ key: '6', value: 3, revision: expect.any(BigInt) }],
+    });
+    expect((await reader.page(all(), { limit: 2, keysOnly: true })).entries).toEqual([{ key: '0' }, { key: '1' }]);
+  }
+});
+
+test.each([false, true])('the pages of a scan with details are bounded in bytes (reverse: %s)', async (reverse) => {
+  const db = fresh();
+  for (let i = 0; i < 16; i++) {
+    await db.put(String(i), new Uint8Array(500_000));
+  }
+  const sizes: number[] = [];
+  for await (const { entries } of db.scan(all(), { details: true, reverse }).pages()) {
+    sizes.push(entries.length);
+  }
+  expect(Math.max(...sizes)).toBeLessThanOrEqual(8);
+  expect(sizes.reduce((sum, size) => sum + size)).toBe(16);
+});
+
+describe('an increment in a transaction', () => {
+  test('loses no concurrent increment, and keeps an expiry', async () => {
+    const db = viewOf(json<number>());
+    expect(await db.transaction((tx) => tx.increment('n', 5, { ttlMs: 600_000 }))).toBe(5);
+    const twice = () => db.transaction((tx) => Promise.all([tx.increment('n'), tx.increment('n', 1, { ttlMs: 1 })]));
+    await Promise.all([db.increment('n'), ...Array.from({ length: 8 }, twice)]);
+    expect(await db.get('n')).toBe(22);
+    expect(await db.ttl('n')).toBeLessThanOrEqual(600_000);
+  });
+
+  test('writes nothing if it fails or is not awaited', async () => {
+    const db = viewOf(utf8);
+    await db.put('text', 'x');
+    await expect(db.transaction((tx) => Promise.all([tx.increment('n'), tx.increment('text')]))).rejects.toThrow(
+      'not a counter',
+    );
+    await expect(db.transaction((tx) => void tx.increment('n'))).rejects.toThrow('await');
+    await expect(db.transaction((tx) => void tx.increment('text'))).rejects.toThrow('not a counter');
+    const unawaited = db.transaction((tx) => {
+      tx.put('n', 'x');
+      void tx.increment('n');
+    });
+    await expect(unawaited).rejects.toThrow('not a counter');
+    expect(await db.has('n')).toBe(false);
+  });
+});
+
+test('the admin client takes strings and arrays as keys', async () => {
+  const admin = root.admin();
+  const { id } = await root.locate('m');
+  await expect(admin.splitRegion(id, 'mn' as never)).rejects.toThrow('a list of keys');
+  await vi.waitFor(() => admin.splitRegion(id, [['acme', 1], 'm']), 30_000);
+  await expect.poll(async () => (await root.regions(all())).length, { timeout: 30_000 }).toBe(3);
+  expect((await root.regions(all())).map(({ range: { start } }) => Buffer.from(start).toString())).toEqual([
+    '',
+    '\x02acme\0\x15\x01',
+    'm',
+  ]);
+  expect(await admin.region({ key: 'n' })).toHaveProperty('next', undefined);
+  expect(await admin.region({ key: ['acme'] })).toHaveProperty('previous', undefined);
+});

@@ -133,7 +133,9 @@ const beginsWith = (layout: Layout, parts: readonly unknown[]): boolean =>
  * there. Whole keys stay valid, because a program may also use `parts` as a namespace in front of them.
  */
 export function nestedCodec<K>(codec: Codec<K>, parts: PartialKey): Codec<K> {
-  const known = (codec as { readonly [LAYOUTS]?: readonly Layout[] })[LAYOUTS] ?? [];
+  const declared = (codec as { readonly [LAYOUTS]?: { layouts: readonly Layout[]; owner: unknown } })[LAYOUTS];
+  // A copy of an array codec may have other methods, which a nested view must not drop.
+  const known = declared?.owner === codec ? declared.layouts : [];
   const [shortest = []] = known;
   const isNested =
     parts.length > 0 &&
@@ -143,13 +145,8 @@ export function nestedCodec<K>(codec: Codec<K>, parts: PartialKey): Codec<K> {
       encodeParts(parts, (i) => shortest[i] as PartType),
       encodePartialKey(parts),
     );
-  return isNested && OWN_CODECS.has(codec)
-    ? (codecOf([shortest.slice(parts.length), ...known]) as unknown as Codec<K>)
-    : codec;
+  return isNested ? (codecOf([shortest.slice(parts.length), ...known]) as unknown as Codec<K>) : codec;
 }
-
-/** A copy of an array codec may have other methods, which a nested view must not drop. */
-const OWN_CODECS = new WeakSet<object>();
 
 /**
  * Returns a codec for keys that are arrays of any length. Elements of different types sort by type, and all fractional numbers sort
@@ -224,6 +221,5 @@ function codecOf(layouts: readonly Layout[]): TupleCodec<readonly unknown[]> {
       return encodeParts(parts, (index) => types?.[index] ?? UNTYPED_OR_DATE);
     },
   };
-  OWN_CODECS.add(codec);
-  return Object.assign(codec, { [LAYOUTS]: layouts });
+  return Object.assign(codec, { [LAYOUTS]: { layouts, owner: codec } });
 }

@@ -59,7 +59,7 @@ class KeySpace implements RegionSource {
 
   regions: RegionSource['regions'] = (options) => {
     const { start = key(), limit = 0 } = options ?? {};
-    const rest = this.all.slice(this.all.findIndex(({ range }) => isBeforeEnd(start, range.end)));
+    const rest = this.all.slice(this.all.findIndex(({ range }) => isBeforeEnd(start as Uint8Array, range.end)));
     this.regionsRead += Math.min(limit, rest.length);
     return Promise.resolve({ regions: rest.slice(0, limit), holes: [], more: rest.length > limit });
   };

@@ -88,7 +88,7 @@ describe('planted defects', () => {
     ['lock-shows-a-foreign-primary', 3, 'A1'],
     ['forwarded-call-forgets-its-user', 9, 'A1'],
     ['leader-trusts-old-answers', 3, 'K1', 'unhealed'],
-    ['surplus-ignores-silence', 1, 'K2', 'unhealed'],
+    ['surplus-is-removed-before-stores-report', 7, 'K2', 'unhealed'],
     ['sent-merge-waits-for-a-dead-store', 5, 'K3', 'unhealed'],
   ] as const)) {
     longTest(`the profile ${profile} finds ${name}`, { concurrent: true }, async () => {

@@ -73,5 +73,12 @@ export function drawUnhealedCase(seed: number): FullCase {
     config.durationMs,
     rng.fork('reactions'),
   );
-  return { seed, profile: 'unhealed', config, schedule };
+  // Regions without rules have their own checker, which a single rule would hide for the rest of the history.
+  const hasRules = seed % 16 < 8;
+  return {
+    seed,
+    profile: 'unhealed',
+    config,
+    schedule: schedule.filter(({ kind }) => hasRules || kind !== 'set-rule'),
+  };
 }

@@ -1,4 +1,5 @@
 /** Kills stores permanently where every region can survive it, and checks what PD and the leaders do afterwards (K1 to K3). */
+import type { StoreId } from '../../../src/base/ids.ts';
 import type { PeerChange, RegionHeartbeatReply } from '../../../src/meta/heartbeat.ts';
 import { formatRegion, type Region } from '../../../src/meta/region.ts';
 import type { Operator } from '../../../src/pd/schedule/operator/operator.ts';
@@ -9,6 +10,8 @@ import { WorldError } from '../world-error.ts';
 
 /** The simulated PD's `step-store-silent`, plus the time for an election and a report. */
 const NOTICE_MS = 5_000 + 4_000;
+/** The simulated PD's `store-disconnected`. */
+const DISCONNECTED_MS = 3_000;
 
 const hasMajority = ({ peers }: Region, isAlive: (store: number) => boolean): boolean =>
   ['incoming-voter', 'demoting-voter']
@@ -109,8 +112,10 @@ export class Deaths {
     }
     // A constraint may ask for the very store that is dead.
     const isFree = map?.rulesOf(info).rules.every(({ constraints }) => constraints.length === 0) === true;
+    const wasDisconnected = (store: StoreId): boolean =>
+      !this.isAlive(store) && operator.created.monoMs - (map?.store(store)?.seenAtMs ?? 0) > DISCONNECTED_MS;
     const dead = info.region.peers.find(
-      ({ role, storeId }) => role === 'voter' && (this.#deadAtChange.includes(storeId) || this.#isLongDead(storeId)),
+      ({ role, storeId }) => role === 'voter' && (this.#deadAtChange.includes(storeId) || wasDisconnected(storeId)),
     );
     if (isFree && dead !== undefined && this.isAlive(change.peer.storeId)) {
       this.#wrongRemoval ??= `"${operator.brief}" keeps the voter on the dead store ${dead.storeId}`;

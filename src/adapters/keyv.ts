@@ -7,9 +7,12 @@ import { setImmediate } from 'node:timers/promises';
 import { concatBytes, fromUtf8 } from '../base/bytes.ts';
 import { requireKnownOptions } from '../client/core/options.ts';
 import { utf8Codec } from '../client/kv/codecs.ts';
+import { DELETE } from '../client/kv/forgotten-return.ts';
+import type { Braid } from '../client/kv/kv.ts';
 import { all, prefix } from '../client/kv/ranges.ts';
 import type { CallQueue } from './call-queue.ts';
 import { type Connection, keyOf, openQueue } from './connection.ts';
+import { BridgedEntries } from './keyv-bridged.ts';
 import { FEW_KEYS, getEach, hasEach } from './reads.ts';
 import { deleteEach, queuePut } from './writes.ts';
 
@@ -34,6 +37,29 @@ const DEFAULT_NAMESPACE = 'keyv';
 const serialized = <Value>(bytes: Uint8Array | undefined): Value | undefined =>
   bytes === undefined ? undefined : (fromUtf8(bytes) as Value);
 
+async function deleteOne(view: Braid, key: Uint8Array): Promise<boolean> {
+  let existed = false;
+  await view.update(key, (current) => {
+    existed = current !== undefined;
+    return DELETE;
+  });
+  return existed;
+}
+
+async function deleteAll(view: Braid, keys: readonly Uint8Array[]): Promise<boolean[]> {
+  const found = await hasEach(view, keys);
+  await deleteEach(
+    view,
+    keys.map((key) => ({ key })),
+  );
+  return found;
+}
+
+const each =
+  <T>(call: (view: Braid, key: Uint8Array) => Promise<T>) =>
+  (view: Braid, keys: readonly Uint8Array[]): Promise<T[]> =>
+    Promise.all(keys.map((key) => call(view, key)));
+
 /** Use it as `new Keyv({ store: new KeyvBraid(db, options) })`. Each Keyv needs its own adapter, because it sets `namespace`. */
 export class KeyvBraid extends EventEmitter {
   /** Keyv 5 offers `iterator()` only for a fixed list of dialects, so the adapter names the closest one. */
@@ -41,6 +67,7 @@ export class KeyvBraid extends EventEmitter {
   namespace: string | undefined;
   readonly #calls: CallQueue;
   readonly #useKeyPrefix: boolean;
+  readonly #bridgedEntries = new BridgedEntries();
   #isKeyv6 = false;
 
   constructor(connection: Connection, options: KeyvBraidOptions = {}) {
@@ -60,8 +87,12 @@ export class KeyvBraid extends EventEmitter {
 
   async get<Value>(key: string): Promise<Value | undefined> {
     try {
-      const stored = this.#key(key);
-      return serialized<Value>(await this.#calls.read([stored], (view) => view.get(stored)));
+      const [value] = await this.#run(
+        'read',
+        [key],
+        each((view, stored) => view.get(stored)),
+      );
+      return serialized<Value>(value);
     } catch (error) {
       // Keyv 5 turns a failed read into a miss without an event, which would hide an outage.
       if (!this.#isKeyv6) {
@@ -72,25 +103,27 @@ export class KeyvBraid extends EventEmitter {
   }
 
   async getMany<Value>(keys: string[]): Promise<(Value | undefined)[]> {
-    const stored = keys.map((key) => this.#key(key));
-    return (await this.#calls.read(stored, (view) => getEach(view, stored))).map(serialized<Value>);
+    return (await this.#run('read', keys, getEach)).map(serialized<Value>);
   }
 
   async has(key: string): Promise<boolean> {
-    const stored = this.#key(key);
-    return this.#calls.read([stored], (view) => view.has(stored));
+    return (await this.#run('read', [key], hasEach))[0] === true;
   }
 
   async hasMany(keys: string[]): Promise<boolean[]> {
-    const stored = keys.map((key) => this.#key(key));
-    return this.#calls.read(stored, (view) => hasEach(view, stored));
+    return this.#run('read', keys, hasEach);
   }
 
   /** @param expiry a TTL in milliseconds, or from Keyv 6 a time in Unix milliseconds. Without it, or with 0, the entry never expires. */
-  async set<Result extends boolean | void = void>(key: string, value: string, expiry?: number): Promise<Result> {
+  set<Result extends boolean | void = void>(key: string, value: string, expiry?: number): Promise<Result>;
+  // The second signature lets a subclass override the method without a type parameter.
+  set(key: string, value: string, expiry?: number): Promise<void>;
+  async set(key: string, value: string, expiry?: number): Promise<boolean | void> {
     const ttlMs = expiry === undefined || expiry === 0 ? Infinity : expiry - (this.#isKeyv6 ? Date.now() : 0);
-    await queuePut(this.#calls, this.#key(key), utf8Codec.encode(value), ttlMs);
-    return (this.#isKeyv6 ? true : undefined) as Result;
+    await queuePut(this.#calls, this.#key(key), utf8Codec.encode(value), ttlMs, async (view) =>
+      (await this.#bridged(view))?.delete(key),
+    );
+    return this.#isKeyv6 ? true : undefined;
   }
 
   #setMany(entries: readonly KeyvEntry[]): Promise<boolean[]> {
@@ -99,46 +132,36 @@ export class KeyvBraid extends EventEmitter {
 
   /** Returns whether the key had a value. Of several concurrent calls for one value, exactly one returns true. */
   async delete(key: string): Promise<boolean> {
-    const stored = this.#key(key);
-    return this.#calls.write([stored], async (view) => {
-      let existed = false;
-      await view.update(stored, (current) => {
-        existed = current !== undefined;
-        return undefined;
-      });
-      return existed;
-    });
+    return (await this.#run('write', [key], each(deleteOne)))[0] === true;
   }
 
   /**
    * Returns whether every key had a value, or to Keyv 6 whether each one had. With more than 256 keys, concurrent calls of several
    * clients may all find the same value.
    */
-  async deleteMany<Result extends boolean | boolean[] = boolean>(keys: string[]): Promise<Result> {
+  deleteMany<Result extends boolean | boolean[] = boolean>(keys: string[]): Promise<Result>;
+  deleteMany(keys: string[]): Promise<boolean>;
+  async deleteMany(keys: string[]): Promise<boolean | boolean[]> {
     const existed = await (keys.length <= FEW_KEYS
       ? Promise.all(keys.map((key) => this.delete(key)))
       : this.#deleteInBulk(keys));
-    return (this.#isKeyv6 ? existed : existed.every(Boolean)) as Result;
+    return this.#isKeyv6 ? existed : existed.every(Boolean);
   }
 
-  #deleteInBulk(keys: readonly string[]): Promise<boolean[]> {
-    const stored = keys.map((key) => this.#key(key));
-    return this.#calls.write(stored, async (view) => {
-      const found = await hasEach(view, stored);
-      await deleteEach(
-        view,
-        stored.map((key) => ({ key })),
-      );
-      // A repeated key had a value only the first time.
-      const seen = new Set<string>();
-      return keys.map((key, i) => seen.size < seen.add(key).size && found[i] === true);
-    });
+  async #deleteInBulk(keys: readonly string[]): Promise<boolean[]> {
+    const found = await this.#run('write', keys, deleteAll);
+    // A repeated key had a value only the first time.
+    const seen = new Set<string>();
+    return keys.map((key, i) => seen.size < seen.add(key).size && found[i] === true);
   }
 
   /** Deletes the entries of this namespace. */
   async clear(): Promise<void> {
     const range = prefix(this.#prefix());
-    await this.#calls.write(range, (view) => view.deleteRange(range));
+    await this.#calls.write(range, async (view) => {
+      await (await this.#bridged(view))?.deleteRange(all());
+      await view.deleteRange(range);
+    });
   }
 
   /** The iterator sees all earlier writes. It does not delay later ones, so the loop over it may write. */
@@ -148,6 +171,16 @@ export class KeyvBraid extends EventEmitter {
     for await (const { key, value } of entries) {
       yield [utf8Codec.decode(key), serialized(value)];
     }
+    const view = await this.#calls.view;
+    for await (const page of (await this.#bridged(view))?.withCodec({ key: utf8Codec }).scan(all()).pages() ?? []) {
+      const isReplaced = await hasEach(
+        view,
+        page.entries.map(({ key }) => this.#key(key)),
+      );
+      for (const { key, value } of page.entries.filter((_, i) => isReplaced[i] !== true)) {
+        yield [key, serialized(value)];
+      }
+    }
   }
 
   /** Waits for the calls in flight. The connection stays open. */
@@ -155,6 +188,28 @@ export class KeyvBraid extends EventEmitter {
     // Keyv may still be serializing the value of an earlier set.
     await setImmediate();
     await this.#calls.settled();
+  }
+
+  /** Without a namespace, bridged entries cannot be told from those of other programs, so they need `namespace: ''`. */
+  #bridged(view: Braid): Promise<Braid | undefined> | undefined {
+    const { namespace = '' } = this;
+    return this.#isKeyv6 && namespace !== '' ? this.#bridgedEntries.of(view, namespace) : undefined;
+  }
+
+  /** Runs a call on the bridged entries and then on the present ones, whose results win. In this order, a concurrent `set` hides no key. */
+  #run<T extends Uint8Array | boolean | undefined>(
+    access: 'read' | 'write',
+    keys: readonly string[],
+    call: (view: Braid, stored: readonly Uint8Array[]) => Promise<T[]>,
+  ): Promise<T[]> {
+    const stored = keys.map((key) => this.#key(key));
+    return this.#calls[access](stored, async (view) => {
+      const bridged = await this.#bridged(view);
+      const older = bridged === undefined ? [] : await call(bridged, keys.map(keyOf));
+      return (await call(view, stored)).map((result, i) =>
+        result === undefined || result === false ? (older[i] ?? result) : result,
+      );
+    });
   }
 
   /** Keyv's own key prefix is optional and does not separate `a` from `a:b`, so each namespace has its own range. */

@@ -40,9 +40,10 @@ export function queuePut(
   key: Uint8Array,
   value: Uint8Array | undefined,
   ttlMs: number,
+  after?: (view: Braid) => Promise<void>,
 ): Promise<void> {
   const validMs = ttlMs <= 0 || ttlMs === Infinity ? ttlMs : ttlMsOf(ttlMs);
-  const put = (view: Braid): Promise<void> => putFor(view, key, value, validMs);
+  const put = (view: Braid): Promise<void> => putFor(view, key, value, validMs).then(() => after?.(view));
   const fits = (value?.length ?? 0) <= ENTRY_BYTES_MAX - KEY_BYTES_MAX;
   return fits ? calls.overwrite('value', key, put) : calls.write([key], put);
 }

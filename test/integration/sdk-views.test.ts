@@ -3,6 +3,7 @@ import { type } from 'arktype';
 import * as v from 'valibot';
 import { afterAll, beforeAll, describe, expect, expectTypeOf, test, vi } from 'vitest';
 import { z } from 'zod';
+import { KeyvBraid } from '../../src/adapters/keyv.ts';
 import { msgpack } from '../../src/client/kv/msgpack-codec.ts';
 import {
   all,
@@ -256,4 +257,25 @@ test('the admin client takes strings and arrays as keys', async () => {
   ]);
   expect(await admin.region({ key: 'n' })).toHaveProperty('next', undefined);
   expect(await admin.region({ key: ['acme'] })).toHaveProperty('previous', undefined);
+});
+
+test('subclasses of KeyvBraid override its methods with the signatures of either release', async () => {
+  class Plain extends KeyvBraid {
+    override async set(key: string, value: string, ttlMs?: number): Promise<void> {
+      await super.set(key, value.toUpperCase(), ttlMs);
+    }
+    override deleteMany(keys: string[]): Promise<boolean> {
+      return super.deleteMany(keys);
+    }
+  }
+  class Generic extends KeyvBraid {
+    override set<Result extends boolean | void = void>(key: string, value: string, expiry?: number): Promise<Result> {
+      return super.set<Result>(key, value.toUpperCase(), expiry);
+    }
+  }
+  for (const Adapter of [Plain, Generic]) {
+    const store: KeyvBraid = new Adapter(fresh().with({ explicitDelete: true }));
+    await store.set('k', 'v');
+    expect([await store.get('k'), await store.deleteMany(['k'])]).toEqual(['V', true]);
+  }
 });

@@ -279,3 +279,32 @@ test('subclasses of KeyvBraid override its methods with the signatures of either
     expect([await store.get('k'), await store.deleteMany(['k'])]).toEqual(['V', true]);
   }
 });
+
+describe.each(['group', 'solo'])('a change that fails its schema (%s)', (kind) => {
+  async function job() {
+    const name = `job${++views}`;
+    const db = root.sub(`${name}/`).withCodec({ key: utf8, value: json(z.number()) });
+    await root.admin().streams.create(name, { prefix: `${name}/` });
+    await root.admin().groups.create(name, { stream: name, rebalanceDelayMs: 0, sessionTimeoutMs: 60_000 });
+    await root.put(`${name}/a`, '"text"');
+    await db.put('b', 1);
+    return { db, source: kind === 'group' ? { group: name } : { stream: name, from: 'initial' } };
+  }
+
+  test('is not acknowledged if onBadEntry rejects, and then goes to deadLetter', async () => {
+    const { db, source } = await job();
+    const handled: unknown[] = [];
+    const onBadEntry = () => db.has('a').then(() => Promise.reject(new Error('cannot keep it')));
+    await expect(db.subscribe({ ...source, onBadEntry }, () => {}).done).rejects.toThrow('cannot keep it');
+    await using _job = db.subscribe(
+      {
+        ...source,
+        retries: Infinity,
+        deadLetter: ({ key }, error, bad) => handled.push([key, error, utf8.decode(bad!.value)]),
+      },
+      ({ key }) => handled.push(key),
+    );
+    await expect.poll(() => handled.length, { timeout: 60_000 }).toBe(2);
+    expect(handled).toEqual(expect.arrayContaining(['b', ['a', expect.objectContaining({ code: 'Codec' }), '"text"']]));
+  });
+});

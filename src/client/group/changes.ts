@@ -24,8 +24,8 @@ export interface ChangesOptions extends JoinOptions {
   readonly autoAck?: boolean | undefined;
   /** If the program holds changes and acknowledges none for this long, it leaves the group with an error. Default: 5 minutes. */
   readonly ackTimeoutMs?: number | undefined;
-  /** Receives each change that the codecs cannot decode, which then counts as acknowledged. Without it, such a change ends the loop. */
-  readonly onBadEntry?: ((entry: BadEntry) => void) | undefined;
+  /** Receives each change that the codecs cannot decode, which is acknowledged after the call has succeeded. Without it, such a change ends the loop. */
+  readonly onBadEntry?: ((entry: BadEntry) => unknown) | undefined;
   /** Called when changes were discarded before the group read them. The partition waits for the call, and a failure ends the loop. */
   readonly onReset?: ((reset: GroupReset) => unknown) | undefined;
   /**
@@ -131,6 +131,10 @@ export class GroupChanges<K, V> implements AsyncIterable<GroupChange<K, V>>, Asy
   async *[Symbol.asyncIterator](): AsyncGenerator<GroupChange<K, V>, void, undefined> {
     for await (const page of this.#pages()) {
       for (const change of this.#changesOf(page)) {
+        if (change instanceof Promise) {
+          await change;
+          continue;
+        }
         yield change;
         this.#ackIfAutomatic(change);
       }
@@ -140,7 +144,14 @@ export class GroupChanges<K, V> implements AsyncIterable<GroupChange<K, V>>, Asy
   /** Yields the changes in batches, each with one `ack`. Loop over this instead of over the object itself. */
   async *batches(): AsyncGenerator<ChangeBatch<K, V>, void, undefined> {
     for await (const page of this.#pages()) {
-      const changes = [...this.#changesOf(page)];
+      const changes: GroupChange<K, V>[] = [];
+      for (const change of this.#changesOf(page)) {
+        if (change instanceof Promise) {
+          await change;
+        } else {
+          changes.push(change);
+        }
+      }
       if (changes.length > 0) {
         const batch = { partition: page.token, changes, ack: (): void => changes.forEach(({ ack }) => ack()) };
         yield batch;
@@ -220,7 +231,8 @@ export class GroupChanges<K, V> implements AsyncIterable<GroupChange<K, V>>, Asy
     }
   }
 
-  *#changesOf(page: Page): Generator<GroupChange<K, V>, void, undefined> {
+  /** A promise stands for a change that `onBadEntry` is handling. */
+  *#changesOf(page: Page): Generator<GroupChange<K, V> | Promise<void>, void, undefined> {
     const { onBadEntry } = this.#options;
     const isStale = (): boolean => page.isOver();
     for (const [index, raw] of page.changes.entries()) {
@@ -232,11 +244,7 @@ export class GroupChanges<K, V> implements AsyncIterable<GroupChange<K, V>>, Asy
         this.#touch(page);
       };
       const content = decodeOrReport(this.#view, raw, page.token, onBadEntry);
-      if (content === undefined) {
-        ack();
-        continue;
-      }
-      yield { ...content, ack, isStale };
+      yield content instanceof Promise ? content.then(ack) : { ...content, ack, isStale };
     }
   }
 

@@ -10,7 +10,8 @@ import { withCaller } from '../core/caller-stack.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { InvalidArgumentError } from '../core/errors.ts';
 import { requireCount } from '../core/options.ts';
-import { type ChangeContent, RAW_CHANGE } from '../watch/decode-change.ts';
+import type { BadEntry } from '../kv/kv-types.ts';
+import { BAD_ENTRY, type ChangeContent, RAW_CHANGE } from '../watch/decode-change.ts';
 import type { Acknowledged, ChangesOptions } from './changes.ts';
 import type { DeadLetters } from './dead-letters.ts';
 import type { SoloOptions } from './solo-changes.ts';
@@ -33,9 +34,10 @@ export interface HandlerOptions<K, V> {
   readonly retries?: number | undefined;
   /**
    * Receives each change that still fails after the retries, and the subscription continues. It is a function, or a sink such as
-   * `jsonl:./refused`. If it fails too, the subscription ends.
+   * `jsonl:./refused`. If it fails too, the subscription ends. Without `onBadEntry`, it also receives each change that the codecs cannot
+   * decode. The unreadable key or value is then undefined, and `bad` has the stored bytes.
    */
-  readonly deadLetter?: string | ((change: ChangeContent<K, V>, error: unknown) => unknown) | undefined;
+  readonly deadLetter?: string | ((change: ChangeContent<K, V>, error: unknown, bad?: BadEntry) => unknown) | undefined;
   /** What happens to a change that still fails after the retries. Default: `dead-letter` if `deadLetter` is set, and otherwise `stop`. */
   readonly onRefused?: 'stop' | 'skip' | 'dead-letter' | undefined;
 }
@@ -49,7 +51,8 @@ export type SubscribeOptions<K = unknown, V = unknown> = (
 /** Handles one change. The change is acknowledged when the function has returned, or when its promise has resolved. */
 export type ChangeHandler<K, V> = (change: ChangeContent<K, V>) => unknown;
 
-type Fed<K, V> = ChangeContent<K, V> & Acknowledged & { readonly isStale?: () => boolean; [RAW_CHANGE]?: SinkChange };
+type Fed<K, V> = ChangeContent<K, V> &
+  Acknowledged & { readonly isStale?: () => boolean; [RAW_CHANGE]?: SinkChange; [BAD_ENTRY]?: BadEntry };
 
 export interface Feed<K, V> extends AsyncIterable<Fed<K, V>> {
   readonly ready: Promise<void>;
@@ -182,7 +185,14 @@ export class Subscription<K, V> implements AsyncDisposable {
     );
     await this.#ending.opened;
     await settlesWithin(env.clock, CLOSE_MS, Promise.all(this.#running));
-    await Promise.all([this.#feed.close(), reading.then(() => changes.return?.())]);
+    await Promise.all([
+      this.#feed.close(),
+      settlesWithin(
+        env.clock,
+        CLOSE_MS,
+        reading.then(() => changes.return?.()),
+      ),
+    ]);
     await this.#deadLetters?.then((letters) => letters.close()).catch(() => {});
     consumers.delete(this);
     forget?.();
@@ -209,7 +219,7 @@ export class Subscription<K, V> implements AsyncDisposable {
         this.#queue('range', change);
         await this.#untilHolding(0);
       } else {
-        this.#queue(toHex(this.#host.rawKey(change.key)), change);
+        this.#queue(toHex(change[RAW_CHANGE]?.key ?? this.#host.rawKey(change.key)), change);
         await this.#untilHolding(AHEAD * this.#concurrency);
       }
     }
@@ -253,16 +263,18 @@ export class Subscription<K, V> implements AsyncDisposable {
   }
 
   async #handle(change: Fed<K, V>): Promise<void> {
-    const raw = change[RAW_CHANGE];
+    const { [RAW_CHANGE]: raw, [BAD_ENTRY]: bad } = change;
+    delete change[BAD_ENTRY];
     delete change[RAW_CHANGE];
     try {
-      const failure = await this.#call(change);
+      // Decoding would fail again, so it is not retried.
+      const failure = bad !== undefined && change.isStale?.() !== true ? bad : await this.#call(change);
       if (failure !== undefined) {
         if (this.#deadLetters === undefined) {
           throw failure.error;
         }
         const record = { type: 'change', token: change.partition, change: raw as SinkChange } as const;
-        const take = this.#deadLetter?.bind(undefined, change, failure.error);
+        const take = this.#deadLetter?.bind(undefined, change, failure.error, bad);
         await (await this.#deadLetters).refuse(record, failure.error, this.#stop.signal, take);
         change.ack();
       }

@@ -4,7 +4,7 @@ import type { KeyRange } from '../../base/key-range.ts';
 import type { RawChange } from '../../changestream/change.ts';
 import { briefOf, CodecError } from '../core/errors.ts';
 import type { Codec } from '../kv/codecs.ts';
-import { badEntryHandler, decodeKey, decodeValue, type EntryCodecs, ownKey } from '../kv/entry-codec.ts';
+import { decodeKey, decodeValue, type EntryCodecs, ownKey } from '../kv/entry-codec.ts';
 import type { BadEntry } from '../kv/kv-types.ts';
 
 interface ChangeBase<K> {
@@ -109,25 +109,36 @@ function decodeChange<K, V>(
 /** The property with the stored form of a change, in a view that has `keepsRaw`. */
 export const RAW_CHANGE: unique symbol = Symbol('raw change');
 
-/** Returns undefined for a change that the codecs cannot read and that `onBadEntry` has taken. */
+/** The property that marks a change which the codecs cannot read, in a view that has `keepsRaw`. It holds a {@link BadEntry}. */
+export const BAD_ENTRY: unique symbol = Symbol('bad entry');
+
+/** Returns a codec that reads as undefined what `codec` refuses. */
+const lenient = <T>(codec: Codec<T>): Codec<T> => ({ ...codec, decode: (bytes) => decodeBound(codec, bytes) as T });
+
+/** Returns a promise if the codecs cannot read the change. Once `onBadEntry` has fulfilled it, the change counts as handled. */
 export function decodeOrReport<K, V>(
   view: EntryCodecs<K, V>,
   raw: RawChange & { readonly isInitial?: boolean },
   partition: string,
-  onBadEntry: ((entry: BadEntry) => void) | undefined,
-): ChangeContent<K, V> | undefined {
+  onBadEntry: ((entry: BadEntry) => unknown) | undefined,
+): ChangeContent<K, V> | Promise<unknown> {
+  let content: ChangeContent<K, V>;
   try {
-    const content = decodeChange(view, raw, partition);
-    if (view.keepsRaw === true) {
-      Object.assign(content, { [RAW_CHANGE]: raw });
-    }
-    return raw.commitTs === undefined ? content : Object.assign(content, { commitTs: raw.commitTs });
+    content = decodeChange(view, raw, partition);
   } catch (cause) {
-    if (onBadEntry === undefined) {
+    const error = cause instanceof CodecError ? cause : new CodecError(briefOf(cause), { cause });
+    const entry: BadEntry = { key: ownKey(view.prefix, copyBytes(raw.key)), value: copyBytes(raw.value), error };
+    if (onBadEntry !== undefined) {
+      return Promise.resolve(onBadEntry(entry));
+    }
+    if (view.keepsRaw !== true) {
       throw cause;
     }
-    const error = cause instanceof CodecError ? cause : new CodecError(briefOf(cause), { cause });
-    badEntryHandler(view.prefix, onBadEntry)([copyBytes(raw.key), copyBytes(raw.value)], error);
-    return undefined;
+    const readable = decodeChange({ ...view, key: lenient(view.key), value: lenient(view.value) }, raw, partition);
+    content = Object.assign(readable, { [BAD_ENTRY]: entry });
   }
+  if (view.keepsRaw === true) {
+    Object.assign(content, { [RAW_CHANGE]: raw });
+  }
+  return raw.commitTs === undefined ? content : Object.assign(content, { commitTs: raw.commitTs });
 }

@@ -32,9 +32,9 @@ export interface WatchOptions extends CallOptions {
   readonly read?: ReadMode | undefined;
   /**
    * Called for each entry or change that the codecs cannot read, which the watch then leaves out. Without it, such an entry ends
-   * the watch with a CodecError.
+   * the watch with a CodecError. The watch waits for the call, and ends if it fails.
    */
-  readonly onBadEntry?: ((entry: BadEntry) => void) | undefined;
+  readonly onBadEntry?: ((entry: BadEntry) => unknown) | undefined;
   /** Called whenever `state` changes. `cause` says why the watch is reconnecting or has failed. If it throws, the watch fails. */
   readonly onState?: ((state: WatchState, cause: unknown) => void) | undefined;
 }
@@ -230,7 +230,9 @@ export class Watch<K, V> implements AsyncIterable<Change<K, V>>, AsyncDisposable
           yield this.#progress('progress');
         } else {
           const content = this.#decode(next.change, next.token);
-          if (content !== undefined) {
+          if (content instanceof Promise) {
+            await content;
+          } else {
             yield Positioned.at(raw.moment, content);
           }
         }
@@ -249,7 +251,9 @@ export class Watch<K, V> implements AsyncIterable<Change<K, V>>, AsyncDisposable
       for (const entry of entries) {
         this.#raw.ended.throwIfAborted();
         const content = this.#decode({ ...entryAsPut(entry), isInitial: true }, '');
-        if (content !== undefined) {
+        if (content instanceof Promise) {
+          await content;
+        } else {
           yield Object.assign(content, { position: undefined });
         }
       }
@@ -265,7 +269,7 @@ export class Watch<K, V> implements AsyncIterable<Change<K, V>>, AsyncDisposable
     });
   }
 
-  #decode(change: RawChange & { readonly isInitial?: boolean }, token: string): ChangeContent<K, V> | undefined {
+  #decode(change: RawChange & { readonly isInitial?: boolean }, token: string): ChangeContent<K, V> | Promise<unknown> {
     return decodeOrReport(this.#options.view, change, token, this.#options.onBadEntry);
   }
 }

@@ -13,7 +13,7 @@ import type { FormatFlags } from './format-flags.ts';
 import { LINE_BYTES_MAX } from './limits.ts';
 import type { LineEnd } from './line-reader.ts';
 import { IMPORT_FORMATS, type ImportFormat } from './record-reader.ts';
-import { requireOneRawColumn } from './row-mapper.ts';
+import { requireOneRawColumn, VALUE_FORMS, type ValueForm } from './row-mapper.ts';
 import { type DuplicatePolicy, runImport } from './run.ts';
 import { noKeyColumn, refuseTableOptions } from './recognise.ts';
 
@@ -22,7 +22,7 @@ export interface ImportFlags {
   readonly keyColumn?: string;
   readonly keyPrefix: string;
   readonly valueColumns?: readonly string[];
-  readonly valueAs: 'json' | 'raw';
+  readonly valueAs: ValueForm;
   readonly encoding?: string;
   readonly lineEnd?: LineEnd;
   readonly delimiter?: string;
@@ -54,7 +54,7 @@ export function registerImportCommand(program: Command, app: App): void {
       'The encoding, line endings, delimiter, quotes and header are detected and reported on stderr; flags override each of them.',
       'The whole file is checked before anything is stored. An ambiguous file is refused, and the error names the flag that resolves it.',
       'With --format rows, the command reads the output of "braid offline dump" and "braid scan" with -o jsonl or -o csv, and restores keys, values and times to live.',
-      'The output of "etcdctl get --prefix \'\' -w json" and "consul kv export" is recognized, and its base64 is decoded.',
+      'The output of "etcdctl get --prefix \'\' -w json" and "consul kv export" is recognized, and its base64 is decoded. A response of Consul\'s HTTP API needs --format consul.',
       '--key-format hex, base64 or auto decodes the key column.',
       'FILE may be - for stdin and may be compressed with gzip.',
       'A row with the wrong number of columns, an empty key, or an oversized key or value is refused with its line number. The other rows are stored, and the exit code is 2.',
@@ -87,10 +87,10 @@ export function registerImportCommand(program: Command, app: App): void {
       flag('--value-columns <columns>', 'columns of the value, separated by commas; by default all').argParser(words),
       flag(
         '--value-as <form>',
-        'json: an object with the columns; raw: the text of the only value column, or the unchanged row',
+        'json: an object with the columns; raw: the text of the only value column, or the unchanged row; base64, hex: the bytes that the only value column encodes',
       )
         .default('json')
-        .argParser(choice(['json', 'raw'] as const)),
+        .argParser(choice(VALUE_FORMS)),
       flag('--encoding <name>', 'for example utf-8, utf-16le, windows-1252 or shift_jis; detected by default'),
       flag('--line-end <end>', 'lf (includes Windows CRLF) or cr (classic Mac OS); detected by default').argParser(
         choice(['lf', 'cr'] as const),
@@ -143,7 +143,6 @@ function formatsOf(command: Command, { options }: Session, flags: ImportFlags): 
         : undefined,
     value: command.getOptionValueSource('valueFormat') === 'cli' ? options.valueFormat : undefined,
     isDryRun: flags.dryRun === true,
-    isPrinting: flags.print === true,
   };
 }
 

@@ -14,8 +14,21 @@ const FIELDS: Readonly<Record<DumpFormat, readonly string[]>> = {
   consul: ['key', 'value', 'flags', 'namespace', 'partition'],
 };
 
-const unknownField = (format: DumpFormat, object: object): string | undefined =>
-  Object.keys(object).find((name) => !FIELDS[format].includes(name));
+/** Consul's HTTP API has other fields than its export. Other tools print them with plain values, so they are never recognized automatically. */
+const CONSUL_API_FIELDS = [
+  'Key',
+  'Value',
+  'Flags',
+  'Namespace',
+  'Partition',
+  'Session',
+  'LockIndex',
+  'CreateIndex',
+  'ModifyIndex',
+] as const;
+
+const unknownField = (known: readonly string[], object: object): string | undefined =>
+  Object.keys(object).find((name) => !known.includes(name));
 
 const ETCD_START = /^\s*(```\w*\s*)?\{\s*("count"\s*:\s*\d+\s*,\s*)?/;
 const ETCD_PART = /^("header"\s*:\s*\{[^}]*"cluster_id"|"kvs"\s*:\s*\[\s*\{[^}]*"create_revision")/;
@@ -30,7 +43,7 @@ export function areConsulEntries(records: readonly SourceRecord[]): boolean {
   const isEntry = (object: Readonly<Record<string, unknown>>): boolean => {
     const value = object['value'] ?? '';
     return (
-      unknownField('consul', object) === undefined &&
+      unknownField(FIELDS.consul, object) === undefined &&
       typeof object['key'] === 'string' &&
       typeof object['flags'] === 'number' &&
       typeof value === 'string' &&
@@ -154,14 +167,17 @@ export class ForeignDumpMapper {
       return this.#rows.map(record);
     }
     const { line, object } = record;
-    const unknown = unknownField(this.#format, object);
+    const isApi = this.#format === 'consul' && 'Key' in object;
+    const fields = isApi ? CONSUL_API_FIELDS : FIELDS[this.#format];
+    const [keyField, valueField] = isApi ? CONSUL_API_FIELDS : (['key', 'value'] as const);
+    const unknown = unknownField(fields, object);
     if (unknown !== undefined) {
       const reason = `the field ${JSON.stringify(unknown)} is not part of the ${this.#format} format`;
       return { type: 'reject', reject: { line, code: 'NotARow', reason } };
     }
-    this.#reduced += Number(object['lease'] ?? object['flags'] ?? 0) === 0 ? 0 : 1;
+    this.#reduced += Number(object['lease'] ?? object['flags'] ?? object['Flags'] ?? 0) === 0 ? 0 : 1;
     // The reader drops nested values of long rows, so only the text tells null from them.
-    const value = (record.texts.get('value') ?? 'null') === 'null' ? '' : object['value'];
-    return this.#rows.map({ ...record, object: { key: object['key'], value, encoding: 'base64' } });
+    const value = (record.texts.get(valueField) ?? 'null') === 'null' ? '' : object[valueField];
+    return this.#rows.map({ ...record, object: { key: object[keyField], value, encoding: 'base64' } });
   }
 }

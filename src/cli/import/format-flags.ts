@@ -8,27 +8,26 @@ export interface FormatFlags {
   /** It is undefined unless the flag was given. */
   readonly value: ValueFormat | undefined;
   readonly isDryRun: boolean;
-  readonly isPrinting: boolean;
 }
 
 /**
  * Returns the format that the key column is decoded from, or undefined if its text is the key. The variable is usually set for all
- * commands, and with `--print` the flag describes the output, so neither changes which keys a file has.
+ * commands, so it does not change which keys a file has.
  */
-export const keyColumnFormat = ({ key, isPrinting }: FormatFlags): KeyFormat | undefined =>
-  key?.isFlag === true && !isPrinting && key.format !== 'text' && key.format !== 'escaped' ? key.format : undefined;
+export const keyColumnFormat = ({ key }: FormatFlags): KeyFormat | undefined =>
+  key?.isFlag === true && key.format !== 'text' && key.format !== 'escaped' ? key.format : undefined;
 
 export function formatRemarks(flags: FormatFlags, { format, layout }: Reading): readonly string[] {
-  const { key, value, isDryRun, isPrinting } = flags;
+  const { key, value, isDryRun } = flags;
   const hasKeyColumn = format !== 'rows' && format !== 'etcd' && format !== 'consul';
   const isApplied = hasKeyColumn ? keyColumnFormat(flags) !== undefined : format === 'rows' && layout === undefined;
   const why = !hasKeyColumn
     ? 'this format defines how its keys are written'
-    : isPrinting
-      ? 'with --print, it applies to the printed keys'
-      : 'only the flag --key-format with hex, base64 or auto decodes the key column';
+    : 'only the flag --key-format with hex, base64 or auto decodes the key column';
   return [
     ...(key === undefined || isApplied ? [] : [`the key format ${key.format} is not used to read the file: ${why}`]),
-    ...(value === undefined || isDryRun ? [] : ['--value-format has no effect: it applies to what a dry run prints']),
+    ...(value === undefined || isDryRun
+      ? []
+      : ['--value-format has no effect: it applies to what a dry run prints, and --value-as decodes a column']),
   ];
 }

@@ -7,13 +7,16 @@ import { compactJson, fieldAt } from './json-text.ts';
 import { type Layout, plainName } from './layout.ts';
 import type { Reject, RejectCode, SourceRecord } from './source-record.ts';
 
+export const VALUE_FORMS = ['json', 'raw', 'base64', 'hex'] as const;
+export type ValueForm = (typeof VALUE_FORMS)[number];
+
 export interface MapperOptions {
   /** The field of a JSON object; of columns the layout says where the key is. */
   readonly keyColumn: string;
   /** Fields that make up the value; undefined means all of them. */
   readonly valueColumns: readonly string[] | undefined;
-  /** `json`: an object of the columns. `raw`: the text of the only value column, or the whole row as it stands. */
-  readonly valueAs: 'json' | 'raw';
+  /** `json`: an object of the columns. `raw`: the text of the only value column, or the whole row as it stands. The others decode that column. */
+  readonly valueAs: ValueForm;
   /** Put before every key. */
   readonly keyPrefix: string;
   /** The format that the key is decoded from. Without it, the text is the key. */
@@ -35,6 +38,9 @@ export type MappedRow =
   | { readonly type: 'reject'; readonly reject: Reject };
 
 export function requireOneRawColumn({ valueAs, valueColumns }: Pick<MapperOptions, 'valueAs' | 'valueColumns'>): void {
+  if (valueAs !== 'json' && valueAs !== 'raw' && valueColumns?.length !== 1) {
+    throw new UsageError(`--value-as ${valueAs} decodes one column`, 'name that column with --value-columns');
+  }
   if (valueAs === 'raw' && valueColumns !== undefined && valueColumns.length !== 1) {
     throw new UsageError(
       '--value-as raw takes one value column or the whole row',
@@ -122,7 +128,7 @@ export class RowMapper {
     }
     this.#last = { line, empty };
     let value: string;
-    if (this.#options.valueAs === 'raw') {
+    if (this.#options.valueAs !== 'json') {
       value = valueAt === undefined ? raw : (fields[valueAt[0] as number] as string);
     } else {
       const { entryBytesMax } = this.#options;
@@ -161,8 +167,13 @@ export class RowMapper {
     if (absent !== undefined) {
       return rejected(line, 'WrongColumnCount', `the field ${JSON.stringify(absent)} is missing`);
     }
-    if (valueAs === 'raw') {
-      const value = textOf(fieldAt(texts, valueColumns[0] as string) as string);
+    if (valueAs !== 'json') {
+      const text = fieldAt(texts, valueColumns[0] as string) as string;
+      if (valueAs !== 'raw' && !text.startsWith('"')) {
+        // Dumps write null for an empty value. The literals null and true would also be valid base64.
+        return text === 'null' ? this.#row(line, key, '') : rejected(line, 'NotARow', 'the value is not a string');
+      }
+      const value = textOf(text);
       return hasHalfPair(value) ? halfPair(line, valueColumns[0] as string) : this.#row(line, key, value);
     }
     const fields = [...new Set(valueColumns)].map(
@@ -172,7 +183,7 @@ export class RowMapper {
   }
 
   #row(line: number, keyText: string, valueText: string): MappedRow {
-    const { keyPrefix, keyFormat, keyBytesMax, entryBytesMax } = this.#options;
+    const { keyPrefix, keyFormat, valueAs, keyBytesMax, entryBytesMax } = this.#options;
     if (keyText === '') {
       return rejected(line, 'EmptyKey', 'the key is empty');
     }
@@ -187,7 +198,10 @@ export class RowMapper {
     if (key.length > keyBytesMax) {
       return rejected(line, 'KeyTooLarge', `the key has ${key.length} bytes, the limit is ${keyBytesMax}`);
     }
-    const value = bytesOf(valueText);
+    const value = valueAs === 'json' || valueAs === 'raw' ? bytesOf(valueText) : decoded(valueText, valueAs);
+    if (value === undefined) {
+      return rejected(line, 'NotARow', `the value is not in the format ${valueAs}, which --value-as has chosen`);
+    }
     if (key.length + value.length > entryBytesMax) {
       return rejected(
         line,

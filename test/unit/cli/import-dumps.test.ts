@@ -130,8 +130,23 @@ test('BRAID_KEY_FORMAT does not change which keys a file has', () => {
     key: { format: 'hex', isFlag: false },
     value: undefined,
     isDryRun: false,
-    isPrinting: false,
   } as const;
   expect(keyColumnFormat(flags)).toBeUndefined();
   expect(formatRemarks(flags, { format: 'csv' } as Reading)).toEqual([expect.stringContaining('hex is not used')]);
+});
+
+test('a dry run prints the keys that the import stores', async () => {
+  const flags = ['--key-column', 'id', '--key-format', 'hex', '--value-columns', 'v', '--value-as', 'hex'];
+  expect(await printed({ id: '6162', v: '00ff' }, ...flags)).toMatchObject({ code: 0, entries: ['6162=00ff'] });
+});
+
+test("a response of Consul's HTTP API is decoded only with a flag", async () => {
+  const response = ENTRIES.map(([Key, value]) => ({ Key, Value: base64(value) || null, Flags: 0, ModifyIndex: 7 }));
+  const columns = ['--key-column', 'Key', '--value-columns', 'Value', '--value-as', 'base64'];
+  expect(await printed(response, '--format', 'consul')).toMatchObject({ code: 0, entries: HEX });
+  expect(await printed([...response, { Key: 'x', Value: true }, { Key: 'y', Value: '?' }], ...columns)).toMatchObject({
+    code: 2,
+    entries: HEX,
+  });
+  expect(await printed(response)).toMatchObject({ code: 1, entries: [] });
 });

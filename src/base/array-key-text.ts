@@ -2,7 +2,14 @@
  * Array keys as text: `["orders","ann",1700000000000]`. It is JSON, with three differences: an integer can have any length, a double
  * always has a point or an exponent (or is `NaN` or `Infinity`), and bytes are written as `0x00ff`.
  */
-import { decodeTuple, encodeTuple, INTEGER_LIMIT, STRING_CODE, type TupleElement } from './tuple-encoding.ts';
+import {
+  decodeTuple,
+  encodeTuple,
+  INTEGER_LIMIT,
+  STRING_CODE,
+  type TupleElement,
+  tuplePrefixEnd,
+} from './tuple-encoding.ts';
 
 const escapedUnits = (text: string): string =>
   text
@@ -12,6 +19,8 @@ const escapedUnits = (text: string): string =>
 
 /** Characters that a reader would not see, or that would control a terminal. */
 const HIDDEN = /(?! )[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}\u2800\ufffd]/gu;
+
+const PREFIX_END = '\\xff';
 
 function elementText(element: TupleElement): string {
   if (typeof element === 'string') {
@@ -39,10 +48,15 @@ export function formatArrayKey(bytes: Uint8Array): string | undefined {
 /**
  * Returns a key as `\["orders",1]`, or as `shop/\["orders",1]` after a prefix of printable ASCII, which is how `unescapeKey` reads it. Returns
  * undefined for other keys. Text can resemble an encoded number or boolean, so the array must start with a control character.
+ * The end of an array prefix is `\["orders"]\xff`.
  */
 export function arrayKeyText(key: Uint8Array): string | undefined {
   const at = key.findIndex((byte) => byte < 0x20 || byte > 0x7e);
-  const array = at === 0 || key[at] === STRING_CODE ? formatArrayKey(key.subarray(at)) : undefined;
+  if (at !== 0 && key[at] !== STRING_CODE) {
+    return undefined;
+  }
+  const prefix = key.at(-1) === 0xff ? formatArrayKey(key.subarray(at, -1)) : undefined;
+  const array = formatArrayKey(key.subarray(at)) ?? (prefix && prefix + PREFIX_END);
   return array && `${String.fromCharCode(...key.subarray(0, at)).replaceAll('\\', '\\\\')}\\${array}`;
 }
 
@@ -69,6 +83,10 @@ function parseElement(text: string): TupleElement | undefined {
 
 /** Returns undefined if the text is not an array of such elements. */
 export function parseArrayKey(text: string): Uint8Array | undefined {
+  if (text.endsWith(`]${PREFIX_END}`)) {
+    const prefix = parseArrayKey(text.substring(0, text.length - PREFIX_END.length));
+    return prefix && tuplePrefixEnd(prefix);
+  }
   if (/^\[\s*\]$/.test(text)) {
     return new Uint8Array(0);
   }

@@ -34,6 +34,8 @@ test('an array may follow a text prefix, and text is never shown as an array', (
   const key = concatBytes(utf8('a\\/'), arrayKey().encode(['é', true]));
   expect(arrayKeyText(key)).toBe(String.raw`a\\/\["é",true]`);
   expect(unescapeKey(arrayKeyText(key)!)).toEqual(key);
+  const end = Uint8Array.of(...key, 0xff);
+  expect([arrayKeyText(end), unescapeKey(arrayKeyText(end)!)]).toEqual([`${arrayKeyText(key)}\\xff`, end]);
   expect(
     ['', '&', '!abcdefgh', 'a\x14', '\x02a', '\x15\x00'].map((text) => arrayKeyText(utf8(text))).filter(Boolean),
   ).toEqual([]);

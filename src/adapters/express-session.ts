@@ -61,7 +61,7 @@ async function renew(view: Braid, id: string, renewed: Pick<SessionData, 'cookie
     expected !== undefined &&
     !(await view.compareAndSwap(id, { expected, value: change(expected), ttlMs })).swapped
   ) {
-    await view.update(id, change, { ttlMs });
+    await view.update(id, change, { ttlMs, explicitDelete: false });
   }
 }
 

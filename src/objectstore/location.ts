@@ -42,6 +42,14 @@ async function openStore(location: string, { endpoint, region, singleWriter }: L
   if (scheme !== undefined) {
     throw new AppError('InvalidArgument', `locations that begin with ${scheme}:// are not supported`, { hint });
   }
+  if (location.trim() === '') {
+    throw new AppError('InvalidArgument', 'the location is empty', { hint: `${hint}; the working directory is .` });
+  }
+  if (/^\s*(s3a?|gs|https?)(:|\/\/)|^\s*[a-z][a-z\d+.-]+:[/\\]/i.test(location)) {
+    throw new AppError('InvalidArgument', `the location ${location} looks like a mistyped URL`, {
+      hint: `write s3://BUCKET/PATH, or ./${location} for a directory with this name`,
+    });
+  }
   if (endpoint !== undefined || region !== undefined) {
     throw new AppError('InvalidArgument', `${location} is a directory, but an endpoint or region was given`, { hint });
   }

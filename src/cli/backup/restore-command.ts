@@ -18,6 +18,7 @@ import { exactTime, restoreTime } from '../archive/time.ts';
 import { type App, addCommand } from '../command.ts';
 import { choice, count, flag } from '../common-options.ts';
 import { confirmByName } from '../confirm.ts';
+import { allowEmptyFlag, type BoundFlags, refuseEmptyBounds } from '../empty-bounds.ts';
 import { EXIT_DONE, EXIT_PARTLY, type ExitCode } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { COMMON_MODES } from '../output/mode.ts';
@@ -28,15 +29,13 @@ import { formatAge, formatCount, formatKey, parseKey } from '../text-form.ts';
 import { type LocationFlags, locationFlags, sourceOf } from './location-flags.ts';
 import { planText, reporting } from './report.ts';
 
-interface RestoreFlags extends LocationFlags {
+interface RestoreFlags extends LocationFlags, BoundFlags {
   readonly dryRun?: true;
   readonly to?: number | 'latest';
   readonly undeleteSince?: number;
   readonly exact?: true;
   readonly yes?: true;
   readonly onConflict?: ConflictPolicy;
-  readonly prefix?: string;
-  readonly toPrefix?: string;
   /** Undefined if neither --documents nor --no-documents is given. */
   readonly documents?: boolean;
   readonly groups: boolean;
@@ -86,6 +85,7 @@ export function registerRestoreCommand(program: Command, app: App): void {
       flag('-y, --yes', 'do not ask before --exact replaces or deletes keys'),
       flag('--prefix <key>', 'only keys with this prefix'),
       flag('--to-prefix <key>', 'replace --prefix with this prefix'),
+      allowEmptyFlag(),
       flag('--documents', 'restore documents and settings even if the cluster has its own'),
       flag('--no-documents', 'omit them and the task groups, except for revocations'),
       flag('--no-groups', 'omit the task groups'),
@@ -124,6 +124,9 @@ async function restore(session: Session, dir: string, flags: RestoreFlags): Prom
   }
   if (undeleteSince !== undefined && to === undefined) {
     throw new UsageError('--undelete-since needs an archive and --to', 'add --to latest');
+  }
+  if (dryRun !== true && (onConflict === 'replace' || onConflict === 'newer')) {
+    refuseEmptyBounds(flags);
   }
   const settings = {
     prefix,

@@ -6,6 +6,7 @@ import type { DeleteRangeProgress } from '../../client/kv/kv-types.ts';
 import { addCommand, type App } from '../command.ts';
 import { flag } from '../common-options.ts';
 import { confirmByName } from '../confirm.ts';
+import { allowEmptyFlag, type BoundFlags, refuseEmptyBounds } from '../empty-bounds.ts';
 import { EXIT_DONE, EXIT_NO, type ExitCode } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { COMMON_MODES } from '../output/mode.ts';
@@ -15,12 +16,9 @@ import { formatKey, formatNumberOf } from '../text-form.ts';
 import { EMPTY_KEY_RANGE, rangeArgument, storedKeyArgument } from './arguments.ts';
 import { emptyKeyFlag, mutation, revisionFlag, typed } from './key-command.ts';
 
-interface DelFlags {
+interface DelFlags extends BoundFlags {
   readonly ifRevision?: bigint;
   readonly emptyKey?: true;
-  readonly prefix?: string;
-  readonly start?: string;
-  readonly end?: string;
   readonly yes?: true;
   readonly dryRun?: true;
 }
@@ -46,6 +44,7 @@ export function delCommand(program: Command, app: App): Command {
       flag('--prefix <prefix>', 'delete all keys with this prefix'),
       flag('--start <key>', 'delete a range that begins with this key'),
       flag('--end <key>', 'delete a range that ends before this key'),
+      allowEmptyFlag(),
       flag('--yes', 'delete a range without confirmation; required without a terminal'),
       flag('--dry-run', 'count the keys of the range, and delete nothing'),
     ],
@@ -78,7 +77,8 @@ async function deleteKey(session: Session, text: string, flags: DelFlags): Promi
   return EXIT_DONE;
 }
 
-function rangeOf(session: Session, { ifRevision, emptyKey, prefix, start, end }: DelFlags): KeyRange {
+function rangeOf(session: Session, flags: DelFlags): KeyRange {
+  const { ifRevision, emptyKey, prefix, start, end } = flags;
   if ((prefix ?? start ?? end) === undefined) {
     throw new UsageError('the key is missing', 'give a key, or a range with --prefix, --start or --end');
   }
@@ -88,13 +88,7 @@ function rangeOf(session: Session, { ifRevision, emptyKey, prefix, start, end }:
   if (prefix !== undefined && (start ?? end) !== undefined) {
     throw new UsageError('--prefix cannot be used together with --start or --end', 'omit one of them');
   }
-  // A variable that a script has not set must not widen the range.
-  if ([prefix, start, end].includes('')) {
-    throw new UsageError(
-      'a bound of the range is empty',
-      'omit --start or --end for a range without that bound; a prefix needs at least one byte',
-    );
-  }
+  refuseEmptyBounds(flags);
   return rangeArgument(session, start, end, prefix);
 }
 

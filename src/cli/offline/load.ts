@@ -8,6 +8,7 @@ import type { Engine } from '../../offline/formats.ts';
 import { type App, addCommand } from '../command.ts';
 import { flag } from '../common-options.ts';
 import { confirmByName } from '../confirm.ts';
+import { allowEmptyFlag, type BoundFlags, refuseEmptyBounds } from '../empty-bounds.ts';
 import { EXIT_DONE, EXIT_PARTLY, type ExitCode } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { rangeArgument } from '../kv/arguments.ts';
@@ -23,11 +24,8 @@ import { rangeObject } from './region-shapes.ts';
 import { readStore } from '../../storage/store-content.ts';
 import { liveInOrder } from '../../offline/verify-store.ts';
 
-interface LoadFlags {
+interface LoadFlags extends BoundFlags {
   readonly region?: number;
-  readonly prefix?: string;
-  readonly start?: string;
-  readonly end?: string;
   readonly replace?: true;
   readonly force?: true;
   readonly dryRun?: true;
@@ -70,6 +68,7 @@ export function loadCommand(offline: Command, app: App): void {
         'first delete the selected rows of the store; for a backup of some prefixes, only within these',
       ),
       flag('--force', 'also load regions that are not unavailable; clients may read the rows before the reload'),
+      allowEmptyFlag(),
       flag('--dry-run', 'check the source and show what would be loaded'),
       flag('--yes', 'do not ask for confirmation of --replace'),
     ],
@@ -84,6 +83,9 @@ async function load(session: Session, dir: string, name: string, flags: LoadFlag
   }
   const wanted = rangeArgument(session, flags.start, flags.end, flags.prefix);
   const isDryRun = flags.dryRun === true;
+  if (!isDryRun) {
+    refuseEmptyBounds(flags);
+  }
   await using store = isDryRun ? await openCopy(dir) : await openStoreForWriting(dir);
   await using source = await openLoadSource(session, name);
   const { storeId } = store.ident;

@@ -52,6 +52,27 @@ describe('put, get, del', () => {
   });
 
   test.each([
+    [['del', '--prefix', '\\[]']],
+    [['restore', 'absent', '--prefix', 'shop/', '--to-prefix', '', '--exact']],
+    [['restore', 'absent', '--prefix', '', '--on-conflict', 'replace']],
+    [['offline', 'load', 'absent', 'absent', '--end', '', '--replace']],
+  ])('%j needs --allow-empty', async (args) => {
+    const run = (...more: string[]) => runOn(new FakeCluster(), [...args, '--yes', ...more]);
+    expect(await run()).toMatchObject({ code: 1, stderr: expect.stringContaining('--allow-empty') });
+    expect((await run('--allow-empty')).stderr).not.toContain('--allow-empty');
+  });
+
+  test.each(['', 's3:/bucket', 's3:bucket', 's3//bucket', ' s3://bucket'])(
+    'the location %j is refused',
+    async (location) => {
+      for (const command of [['backup'], ['archive', 'run']]) {
+        const { code, stderr } = await runOn(new FakeCluster(), [...command, location]);
+        expect([code, stderr]).toEqual([1, expect.stringMatching(/location is empty|mistyped URL/)]);
+      }
+    },
+  );
+
+  test.each([
     [[], 'the key is missing'],
     [['--prefix', ''], 'a bound of the range is empty'],
     [['--start', 'a', '--end', ''], 'a bound of the range is empty'],

@@ -25,9 +25,11 @@ export interface Mark {
 
 /** A mark takes a call to each region, so marks get rarer as regions get more. */
 const PAUSE_MS_PER_REGION = 10;
+/** An archive's newest point must stay less than five seconds old, however many regions there are. */
+const PAUSE_MS_MAX = 2_000;
 
 export const pauseAfter = ({ ranges }: Mark, leastMs: number): number =>
-  Math.max(leastMs, ranges.length * PAUSE_MS_PER_REGION);
+  Math.max(leastMs, Math.min(PAUSE_MS_MAX, ranges.length * PAUSE_MS_PER_REGION));
 
 /** Returns the revision up to which a partition must be read. */
 export function revisionFor({ ranges }: Pick<Mark, 'ranges'>, keys: KeyRange): bigint {

@@ -121,7 +121,12 @@ export class StateIndex implements WriteObserver {
    * and in no order. Returns undefined if the index cannot tell.
    * @param snapshot undefined stands for all writes so far, including those in flight
    */
-  unsettled(snapshot: EngineSnapshot | undefined, range: KeyRange, ts: bigint): Set<string> | undefined {
+  unsettled(
+    snapshot: EngineSnapshot | undefined,
+    range: KeyRange,
+    ts: bigint,
+    keysMax: number = ANSWER_KEYS_MAX,
+  ): Set<string> | undefined {
     const firstUnseen = snapshot === undefined ? Infinity : (this.#visibleIn.get(snapshot) ?? -1) - this.#dropped;
     if (this.#status !== 'complete' || firstUnseen < 0 || ts < this.#floorTs) {
       return undefined;
@@ -130,11 +135,11 @@ export class StateIndex implements WriteObserver {
     const found = new Set<string>();
     const add = (key: string): unknown => key >= start && (end === '' || key < end) && found.add(key);
     for (const key of this.#lockOrder.keys(start)) {
-      if (add(key) === false || found.size > ANSWER_KEYS_MAX) {
+      if (add(key) === false || found.size > keysMax) {
         break;
       }
     }
-    for (let at = this.#changes.length - 1; at >= 0 && found.size <= ANSWER_KEYS_MAX; at--) {
+    for (let at = this.#changes.length - 1; at >= 0 && found.size <= keysMax; at--) {
       const change = this.#changes[at] as StateChange;
       // A change that the snapshot does not show may have removed a lock that it does show.
       if (at >= firstUnseen || change.ts > ts) {
@@ -143,7 +148,7 @@ export class StateIndex implements WriteObserver {
         break;
       }
     }
-    return found.size <= ANSWER_KEYS_MAX ? found : undefined;
+    return found.size <= keysMax ? found : undefined;
   }
 
   /** Whether the newest state that was written under this stored key is known to have no lock, and no commit at or after a timestamp. */

@@ -37,6 +37,8 @@ import { readValuePage, type ValuePage, type WriteBuffer, type WriteTarget } fro
 
 const PAGE_KEYS = 1024;
 const KEYS_PER_READ = 256;
+/** A search without the index reads every state of its range, and steady inserts leave millions of those. So it accepts a long list. */
+const SEARCH_KEYS_MAX = 32_768;
 /** The states of more rows than this are cheaper to scan than to read one by one. */
 const POINT_READS_MAX = 32;
 const PAGE_BYTES: number = MIB;
@@ -328,7 +330,7 @@ export async function* unsettledStates(
   range: KeyRange,
   ts: bigint = LATEST_TS,
 ): AsyncGenerator<KeyedState[]> {
-  const found = StateIndex.of(view.engine)?.unsettled(view.snapshot, range, ts);
+  const found = StateIndex.of(view.engine)?.unsettled(view.snapshot, range, ts, SEARCH_KEYS_MAX);
   if (found === undefined) {
     yield* scanStates(view, range);
     return;

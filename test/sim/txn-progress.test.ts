@@ -106,3 +106,24 @@ test.each(numbered(bySoak(2, 40), (i) => i + 1))(
       expect(conflicts).toBeGreaterThan(0);
     }),
 );
+
+test('a count ends beside a stream of transactions that each hold their locks for longer than a second', () =>
+  CalmCluster.run(['m'], async (calm) => {
+    const { network, machines } = calm.cluster;
+    const writer = (await calm.cluster.connect('client-2')).braid.with({ timeoutMs: 60_000 });
+    for (const id of machines.keys()) {
+      network.line('client-2', `store-${id}`).shape = { delayMs: 900, bytesPerSecond: 10_000_000 };
+    }
+    let written = 0;
+    const stop = new AbortController();
+    const writers = numbered(8, async (caller) => {
+      await calm.sleep(230 * caller);
+      for (let n = 0; n < 100 && !stop.signal.aborted; n++, written++) {
+        await writer.transaction((tx) => ['a', 'z'].forEach((region) => tx.put(`${region}${n}/${caller}`, '')));
+      }
+    });
+    await calm.until(() => Promise.resolve(written >= 16));
+    expect((await calm.db.count(range('a', 'b'), { timeoutMs: 20_000 })).keys).toBeGreaterThanOrEqual(16);
+    stop.abort();
+    await Promise.all(writers);
+  }));

@@ -40,6 +40,9 @@ type Stored = Uint8Array | undefined;
 /** Old values are kept for this long after a read has missed one. A scan may need them for longer than a get. */
 const CLAIM_MS = { get: 2_000, scan: 30_000 } as const;
 
+/** A repeated read takes a new timestamp and waits for newer locks, so a read must be held for longer than busy transactions last. */
+const READ_HOLD_MS = 10_000;
+
 /** The value was dropped or collected, or the region has left this store after the read was allowed. */
 export class MissingValueError extends NotNowError {
   readonly readableTs: bigint;
@@ -175,7 +178,7 @@ export class PlainReads {
         return result;
       }
       this.#engine.release(this.#engine.heldBytes - heldBytes);
-      if (!(await backend.locks.wait(result.locks, sinceMs, holdUntilMs(permit.header, sinceMs)))) {
+      if (!(await backend.locks.wait(result.locks, sinceMs, holdUntilMs(permit.header, sinceMs, READ_HOLD_MS)))) {
         throw new NotNowError(serverIsBusy(describeLock(result.locks[0] as LockInfo)));
       }
     }

@@ -33,8 +33,8 @@ interface Placed {
 }
 
 /** Returns until when a plain call may wait at the store. */
-export const holdUntilMs = ({ deadlineMonoMs }: RequestHeader, sinceMs: number): number =>
-  Math.min(sinceMs + HOLD_MS_MAX, deadlineMonoMs - DEADLINE_MARGIN_MS);
+export const holdUntilMs = ({ deadlineMonoMs }: RequestHeader, sinceMs: number, holdMs: number = HOLD_MS_MAX): number =>
+  Math.min(sinceMs + holdMs, deadlineMonoMs - DEADLINE_MARGIN_MS);
 
 export const describeLock = ({ key, startTs }: LockInfo): string =>
   `key ${escapeKey(key)} is locked by transaction ${startTs}`;

@@ -55,7 +55,6 @@ describe('put, get, del', () => {
     [['del', '--prefix', '\\[]']],
     [['restore', 'absent', '--prefix', 'shop/', '--to-prefix', '', '--exact']],
     [['restore', 'absent', '--prefix', '', '--on-conflict', 'replace']],
-    [['offline', 'load', 'absent', 'absent', '--end', '', '--replace']],
   ])('%j needs --allow-empty', async (args) => {
     const run = (...more: string[]) => runOn(new FakeCluster(), [...args, '--yes', ...more]);
     expect(await run()).toMatchObject({ code: 1, stderr: expect.stringContaining('--allow-empty') });

@@ -5,7 +5,7 @@ import { encodeKeyState, NO_STATE } from '../../../src/codec/txn-records.ts';
 import { dataKey, keyStateKey } from '../../../src/engine/keyspace.ts';
 import { withSnapshot } from '../../../src/storage/pages.ts';
 import { StateIndex } from '../../../src/storage/state-index.ts';
-import { scanRows } from '../../../src/storage/versions.ts';
+import { scanRows, unsettledStates } from '../../../src/storage/versions.ts';
 import { inBatch, instantEngine } from '../../support/instant-engine.ts';
 import { EMPTY_BYTES, fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 
@@ -100,4 +100,17 @@ test('calls a key quiet only if it has no lock and no commit from the timestamp 
   ]);
   await restarted.load(() => {});
   expect(quiet(restarted)).toEqual(quiet(index));
+});
+
+test('a search for thousands of locks does not read the states of committed keys', async () => {
+  const { engine, write } = await open();
+  await write(keysOf(5_000, 5), 8n);
+  await write(keysOf(2_000), 'lock');
+  let read = 0;
+  await withSnapshot(engine, async (view) => {
+    for await (const page of unsettledStates(view, FULL_RANGE)) {
+      read += page.length;
+    }
+  });
+  expect(read).toBe(2_001);
 });

@@ -634,12 +634,12 @@ describe('a plain read', () => {
       ),
     );
 
-  test('waits up to a second for an older transaction, and needs PD only then', async () => {
+  test('waits up to ten seconds for an older transaction, and needs PD only then', async () => {
     await put(10n, 'ab');
     await run(prewrite(20n, { b: '2' }));
     expect([await w.clock.drive(plainGet()), w.clock.monoMs()]).toMatchObject([
       { reason: expect.stringContaining('locked by transaction 20') },
-      2_000,
+      11_000,
     ]);
     const waiting = observed(plainGet());
     await w.clock.advance(5);

@@ -144,6 +144,21 @@ test('a range deletion is undone without the loss of other writes, across a new 
   await run('archive', 'stop', path);
 });
 
+test('an undeletion names the command that returns the keys which a transaction has deleted', async () => {
+  const path = directory.join('transactional');
+  await Promise.all([db.put('t/1', 'a'), db.put('t/2', 'b')]);
+  startArchiver(cluster, path, ['--prefix', 't']);
+  const since = await nextPoint(db, path, 't');
+  await db.transaction((tx) => tx.deleteRange(prefix('t/')));
+  await nextPoint(db, path, 't');
+  const { stderr } = await run('restore', path, '--prefix', 't/', '--to', 'latest', '--undelete-since', since);
+  expect(stderr).toContain('does not undo 2 deletions');
+  expect(stderr).not.toContain('no key of the backup');
+  await json('restore', path, '--prefix', 't/', .../again with (.*), and/.exec(stderr)![1]!.split(' '));
+  expect(await content('t/')).toEqual(['1=a', '2=b']);
+  await run('archive', 'stop', path);
+});
+
 test('a new cluster gets the keys and documents, but cannot continue the archive', { timeout: 180_000 }, async () => {
   const path = directory.join('whole');
   await db.put('expiring', 'x', { ttlMs: 3_600_000 });

@@ -58,6 +58,8 @@ export interface ArchiveRestoreOptions extends RestoreOptions {
 export interface ArchiveRestoreResult extends RestoreResult {
   /** Writes that were acknowledged before `fromMs` are present, and those that began after `untilMs` are absent. */
   readonly point: TimeSpan;
+  /** With `undeleteSince`: the deletions of single keys since then, which stay in effect. A transaction deletes a range key by key. */
+  readonly deletionsKept?: number;
 }
 
 /** Where a restore keeps what does not fit into memory. */
@@ -101,7 +103,11 @@ export async function restoreArchive(
     workspace ?? { store: temporary as ObjectStore, memoryBytes: FOLD_BYTES },
     options,
   );
-  return { ...(await restoreFrom(cluster, source, options)), point };
+  return {
+    ...(await restoreFrom(cluster, source, options)),
+    point,
+    ...(sinceMs !== undefined && { deletionsKept: source.deletionsKept }),
+  };
 }
 
 /** What a restore is built from. */
@@ -147,12 +153,13 @@ export async function assemble(
   range: KeyRange,
   { store, memoryBytes }: Workspace,
   options: RunOptions,
-): Promise<RestoreSource> {
+): Promise<RestoreSource & { readonly deletionsKept: number }> {
   const { clusterId, featureLevel } = archive.manifest;
   const metadata = await metadataAt(archive, point);
   const baseFiles = (await readBaseFiles(archive.store, base)).filter((file) => rangesOverlap(file.range, range));
   const [fold, deletions, cut] = [new Fold(store, memoryBytes), new Deletions(), new Cut(point)];
   const earlierCut = deletionsUntil && new Cut(deletionsUntil);
+  let deletionsKept = 0;
   await inPhase('replay', options, async (report) => {
     let entries = 0;
     for await (const { changes, sequence } of archive.batches(base.firstSequence, point.sequence)) {
@@ -160,6 +167,7 @@ export async function assemble(
       const earlier =
         earlierCut === undefined ? kept : changes.filter((one) => earlierCut.keeps(one) && concerns(one, range));
       earlier.filter(({ type }) => type === 'delete-range').forEach((deletion) => deletions.add(deletion));
+      deletionsKept += countDeletes(kept) - countDeletes(earlier);
       await fold.add(kept.filter(({ type }) => type !== 'delete-range'));
       entries += changes.length;
       const done = (sequence + 1 - base.firstSequence) / (point.sequence + 1 - base.firstSequence);
@@ -198,11 +206,15 @@ export async function assemble(
       documents: undefined,
     },
     isPointInTime: true,
+    deletionsKept,
     blocks: (file) => readRangeFile(store, file),
     documents: () => Promise.resolve(metadata.documents),
     groups: () => Promise.resolve(metadata.groups),
   };
 }
+
+const countDeletes = (changes: readonly ArchivedChange[]): number =>
+  changes.filter(({ type }) => type === 'delete').length;
 
 export const concerns = (change: ArchivedChange, range: KeyRange): boolean =>
   change.type === 'delete-range' ? rangesOverlap(keysOf(change), range) : rangeContains(range, change.key);

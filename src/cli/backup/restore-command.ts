@@ -25,7 +25,7 @@ import { COMMON_MODES } from '../output/mode.ts';
 import { section, type Single } from '../output/printer.ts';
 import type { Column } from '../output/table.ts';
 import type { Session } from '../session.ts';
-import { formatAge, formatCount, formatKey, parseKey } from '../text-form.ts';
+import { formatAge, formatCount, formatKey, formatNumberOf, parseKey } from '../text-form.ts';
 import { type LocationFlags, locationFlags, sourceOf } from './location-flags.ts';
 import { planText, reporting } from './report.ts';
 
@@ -99,7 +99,7 @@ export function registerRestoreCommand(program: Command, app: App): void {
   });
 }
 
-type Restored = RestoreResult & { readonly point?: TimeSpan };
+type Restored = RestoreResult & { readonly point?: TimeSpan; readonly deletionsKept?: number };
 
 async function restore(session: Session, dir: string, flags: RestoreFlags): Promise<ExitCode> {
   const { io, options, printer } = session;
@@ -156,7 +156,13 @@ async function restore(session: Session, dir: string, flags: RestoreFlags): Prom
     throw error instanceof RestoreConflictError ? conflictError(session, error) : error;
   });
   await printer.single(summarySingle(session, result, flags));
-  if (result.similarPrefixes !== undefined) {
+  if (undeleteSince !== undefined && (result.deletionsKept ?? 0) > 0) {
+    const kept = formatNumberOf(result.deletionsKept ?? 0, 'deletion');
+    await io.stderr.write(
+      `warning: --undelete-since does not undo ${kept} of single keys; a range that a transaction deletes is recorded in that way\n` +
+        `next: to return those keys, run "braid restore" again with --to ${isoTime(undeleteSince)} --on-conflict keep, and without --undelete-since\n`,
+    );
+  } else if (result.similarPrefixes !== undefined) {
     const similar = keyTexts(session, result.similarPrefixes).join(', ');
     const known = similar === '' ? '' : `; it has keys that start with ${similar}`;
     await io.stderr.write(`warning: no key of the backup starts with ${flags.prefix}${known}\n`);
@@ -218,6 +224,7 @@ function summarySingle(session: Session, result: Restored, { dryRun, exact }: Re
       conflicts: result.conflicts,
       kept: result.kept,
       deleted: exact && result.deleted,
+      deletionsKept: result.deletionsKept,
       point: point && { from: isoTime(point.fromMs), until: isoTime(point.untilMs) },
       conflictKeys: keyTexts(session, result.conflictKeys),
       documents,

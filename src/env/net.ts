@@ -165,7 +165,9 @@ export interface ServerCall {
   onClose?(listener: () => void): void;
   /** Returns what a unary handler answers to send the concatenation of the parts without copying them. */
   replyOf?(parts: readonly Uint8Array[]): Uint8Array;
-  /** Breaks a unary call, even if its reply is being sent. */
+  /** Returns a number that changes when the connection makes progress, or undefined while this call has nothing to send. */
+  sendProgress?(): number | undefined;
+  /** Breaks a gRPC call with its connection, even if a reply is being sent. */
   abort?(): void;
 }
 

@@ -36,6 +36,7 @@ import { servePages } from './pages.ts';
 import { Port, type CallerSocket } from './port.ts';
 import type { TlsCredentials } from './tls-credentials.ts';
 import { fromBuffer, toBuffer } from './raw-message.ts';
+import { progressOf } from './socket-progress.ts';
 import { fromMetadata, toMetadata } from './status.ts';
 import { denialOfMethod } from '../roles.ts';
 
@@ -80,6 +81,13 @@ class GrpcServerCall implements ServerCall {
 
   replyOf(parts: readonly Uint8Array[]): Uint8Array {
     return placeholderFor(this.#call, parts);
+  }
+
+  sendProgress(): number | undefined {
+    const stream = http2StreamOf(this.#call);
+    return stream?.session?.destroyed === false && stream.writableLength > 0
+      ? progressOf(stream.session.socket)
+      : undefined;
   }
 
   abort(): void {

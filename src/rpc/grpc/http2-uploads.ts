@@ -66,6 +66,8 @@ export class Http2Uploads {
   readonly #session: Http2Session;
   readonly #wideWindowBytes: number;
   #waitingStreams = 0;
+  /** The streams of a slow connection take turns, so their progress is measured together. */
+  #receivedBytes = 0;
   #isNarrow = false;
 
   constructor(limit: UploadLimit, session: Http2Session, windowBytes: number) {
@@ -105,7 +107,12 @@ export class Http2Uploads {
     };
     // After the status, grpc-js discards what arrives, and the stream closes only when it has been read.
     const stopIfWaiting = (): void => resume && stop();
+    const refuse = (): void => {
+      stop();
+      stream.removeAllListeners('data').close(constants.NGHTTP2_REFUSED_STREAM);
+    };
     const onData = (chunk: Buffer): void => {
+      this.#receivedBytes += chunk.length;
       if (boundaries.take(chunk)) {
         release();
       }
@@ -114,14 +121,19 @@ export class Http2Uploads {
         return;
       }
       const uploader = uploaderOf((session.socket as CallerSocket).caller, clientId, session);
-      upload = { uploader, bytes, onAdmitted: stopWaiting };
+      upload = {
+        uploader,
+        bytes,
+        onAdmitted: stopWaiting,
+        progress: () => (stream.isPaused() ? undefined : this.#receivedBytes),
+        drop: isUnary ? refuse : () => session.destroy(),
+      };
       stream.on('close', stop).on('finish', stopIfWaiting);
       if (this.#limit.begin(upload)) {
         return;
       }
       if (isUnary) {
-        stop();
-        stream.removeAllListeners('data').close(constants.NGHTTP2_REFUSED_STREAM);
+        refuse();
       } else if (stream.writableFinished) {
         stop();
       } else {

@@ -5,7 +5,7 @@ import { connect } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { KIB, MIB } from '../../../src/base/units.ts';
-import type { ByteStream, StreamHandler } from '../../../src/env/net.ts';
+import type { ByteStream, ServerCall, StreamHandler } from '../../../src/env/net.ts';
 import { HEADER_BYTES, Kind, writeHeader } from '../../../src/rpc/grpc/direct/frames.ts';
 import { createGrpcNet } from '../../../src/rpc/grpc/grpc-net.ts';
 import type { GrpcNetOptions } from '../../../src/rpc/grpc/options.ts';
@@ -36,8 +36,10 @@ async function serve(transport: Transport, options: GrpcNetOptions = {}) {
   const received: string[] = [];
   const served = new Map<string, ByteStream>();
   const ended: string[] = [];
-  const handler: StreamHandler = (stream, { metadata }) => {
-    const name = metadata['name'] ?? '';
+  const calls: ServerCall[] = [];
+  const handler: StreamHandler = (stream, call) => {
+    calls.push(call);
+    const name = call.metadata['name'] ?? '';
     served.set(name, stream);
     stream.onMessage = ({ length }) => received.push(`${name} ${length}`);
     stream.onEnd = () => ended.push(name);
@@ -88,7 +90,7 @@ async function serve(transport: Transport, options: GrpcNetOptions = {}) {
     return received.splice(0).filter((line) => !line.startsWith('other'));
   }
 
-  return { net, address, received, served, ended, open, send, stall, overtake, session: () => session! };
+  return { net, address, calls, received, served, ended, open, send, stall, overtake, session: () => session! };
 }
 
 describe.each<Transport>(['gRPC', 'direct'])('a %s stream', (transport) => {
@@ -116,6 +118,25 @@ describe.each<Transport>(['gRPC', 'direct'])('a %s stream', (transport) => {
     await expect.poll(() => ended.toSorted(), POLL).toEqual(['canceled', 'closed']);
     stalled.destroy(new Error('the caller has gone'));
     await expect.poll(() => received, POLL).toEqual([`last ${LARGE.length}`]);
+  });
+
+  test('shows progress in the middle of a large reply', async () => {
+    const { calls, served, open } = await serve(transport);
+    const stream = open('slow').pause();
+    await expect.poll(() => calls.length, POLL).toBe(1);
+    const progress = () => calls[0]!.sendProgress?.();
+    expect(progress()).toBeUndefined();
+    served.get('slow')!.send(LARGE);
+    await expect.poll(progress, POLL).toBeGreaterThan(32 * KIB);
+    const before = progress()!;
+    const readSome = () => {
+      stream.read();
+      if (transport === 'direct') {
+        stream.write(headerOf(transport, 0, Kind.ACK));
+      }
+      return progress();
+    };
+    await expect.poll(readSome, POLL).toBeGreaterThan(before + 64 * KIB);
   });
 
   test('continues to wait when its handler resumes it', async () => {
@@ -177,14 +198,22 @@ test('a waiting direct stream still gets replies beyond its window, and signs of
   await expect.poll(() => bytes > LARGE.length && last.at(-HEADER_BYTES), POLL).toBe(Kind.PONG);
 });
 
+const upload = (id: string, bytes: number, role: 'user' | 'admin' = 'admin'): Upload => ({
+  uploader: uploaderOf({ name: 'ann', role } as never, id, {}),
+  bytes,
+  onAdmitted: () => {},
+  progress: () => undefined,
+  drop: () => {},
+});
+
 test('a huge message takes only the share of its own caller', () => {
   const limit = new UploadLimit(64 * MIB);
-  const upload = (uploader: string, bytes: number): Upload => ({ uploader, bytes, onAdmitted: () => {} });
   expect([limit.begin(upload('a', 256 * MIB)), limit.begin(upload('a', MIB))]).toEqual([true, false]);
   expect(numbered(20, () => limit.begin(upload('b', MIB))).filter(Boolean)).toHaveLength(16);
 });
 
-test('a user cannot get further shares by renaming its clients', () => {
-  const of = (role: 'user' | 'admin', id: string) => uploaderOf({ name: 'ann', role } as never, id, {});
-  expect([of('user', 'a') === of('user', 'b'), of('admin', 'a') === of('admin', 'b')]).toEqual([true, false]);
+test('each client of a user has a share, but further names give the user no more than three quarters', () => {
+  const limit = new UploadLimit(64 * MIB);
+  const admitted = (id: string) => numbered(40, () => limit.begin(upload(id, MIB, 'user'))).filter(Boolean).length;
+  expect(['a', 'b', 'c'].map(admitted)).toEqual([32, 16, 0]);
 });

@@ -115,7 +115,13 @@ export class DirectStream implements ByteStream {
     if (bytes <= SMALL_MESSAGE_BYTES || this.#upload !== undefined || this.#state === 'ended') {
       return;
     }
-    this.#upload = { uploader: this.#share.uploader, bytes, onAdmitted: () => this.#stopWaiting() };
+    this.#upload = {
+      uploader: this.#share.uploader,
+      bytes,
+      onAdmitted: () => this.#stopWaiting(),
+      progress: () => (this.#wantsData ? this.#socket.bytesRead : undefined),
+      drop: (reason) => this.cancel(RpcStatus.UNAVAILABLE, reason),
+    };
     if (!this.#share.limit.begin(this.#upload)) {
       // The caller's pings are not read meanwhile. A write also reveals a connection that the caller has closed.
       const answer = (): void => this.#deliver(Kind.PING, Buffer.alloc(0));

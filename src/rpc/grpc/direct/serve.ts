@@ -4,6 +4,7 @@ import { type CallerRole, RpcStatus, type StreamHandler } from '../../../env/net
 import { CLIENT_ID_METADATA } from '../../client-id.ts';
 import type { ResolvedGrpcNetOptions } from '../options.ts';
 import { FIRST_BYTES_TIMEOUT_MS, peerOf, type CallerSocket } from '../port.ts';
+import { progressOf } from '../socket-progress.ts';
 import { SERVER_METHOD, type UploadLimit, uploaderOf } from '../upload-limit.ts';
 import { DirectStream } from './direct-stream.ts';
 import { Kind } from './frames.ts';
@@ -80,6 +81,7 @@ export function serveDirect(
         peer: peerOf(socket),
         metadata: opening.metadata,
         timeoutMs: undefined,
+        sendProgress: () => (stream.bufferedBytes > 0 ? progressOf(socket) : undefined),
       });
     }
   };

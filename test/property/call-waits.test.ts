@@ -37,10 +37,12 @@ const accountsOf = ({ callers }: Machine): Account[] => callers!.accounts().filt
 /** Returns the names of everything that is charged to the client. */
 const chargesOf = (machine: Machine): string[] =>
   accountsOf(machine).flatMap((account) => {
-    const { clients, scanStreams, openCalls, requestBytes, queuedBytes, encodedBytes, flow } = account;
+    const { subaccounts, longPollBytes, scanStreams, openCalls, requestBytes, queuedBytes, encodedBytes, flow } =
+      account;
     const replyBytes = machine.callers!.replies.bytesOf(account);
     const charges = {
-      clients,
+      clients: subaccounts.size,
+      longPollBytes,
       scanStreams,
       openCalls,
       requestBytes,

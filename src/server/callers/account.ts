@@ -1,4 +1,5 @@
 /** What one caller uses of a store. */
+import type { Transfer } from '../../base/stall-monitor.ts';
 import type { Flow } from './scheduler.ts';
 
 const SAMPLE_MS = 5_000;
@@ -9,21 +10,34 @@ interface Sample extends Usage {
   readonly atMs: number;
 }
 
+/** What one SDK client of a caller holds, or one connection of another client. The fields are parts of those of {@link Account}. */
+export class Subaccount {
+  /** The streams and unary calls that are open or still hold memory. */
+  readonly clients: Set<Transfer & { readonly heldBytes: number }> = new Set();
+  scanStreams = 0;
+  requestBytes = 0;
+  longPollBytes = 0;
+  replyBytes = 0;
+}
+
 export class Account {
   readonly name: string;
   readonly flow: Flow;
-  /** The open streams and unary calls. */
-  clients = 0;
+  /** The keys are the ids of the clients. */
+  readonly subaccounts: Map<string, Subaccount> = new Map();
   scanStreams = 0;
   /** The calls whose replies have not been sent. */
   openCalls = 0;
   /** The memory of the requests of those calls, and the part of it whose calls have not started. */
   requestBytes = 0;
   queuedBytes = 0;
+  /** The memory of the requests that wait for a change or a lock. It is not part of `requestBytes`. */
+  longPollBytes = 0;
   /** The messages that wait to be decoded. */
   encodedBytes = 0;
-  /** The memory of the values that were read for the caller, apart from its oversized reply. */
+  /** The memory of the values that were read for the caller, apart from its oversized replies. */
   replyBytes = 0;
+  oversizedBytes = 0;
   lastCallMs: number;
   /** The totals since the account was opened. */
   calls = 0;

@@ -1,5 +1,6 @@
 /**
  * Shares a store among its callers; the file to read first. A caller is a certificate's name with TLS, and otherwise a client.
+ * Each client of a caller has its own share of the memory and the scan streams, because a frozen process keeps what it holds.
  *
  * ```text
  * request ─► request-memory.ts ─► ticket.ts ─► scheduler.ts ──────► handler ─► reply sent ─► the ticket is closed
@@ -7,18 +8,19 @@
  *                          storage/metered-engine.ts: each page waits for scheduler.ts, and for reply-memory.ts
  * ```
  */
-import { hasShare } from '../../base/fair-share.ts';
+import { hasClientShare } from '../../base/fair-share.ts';
+import { type Holding, StallMonitor } from '../../base/stall-monitor.ts';
 import type { Clock } from '../../env/clock.ts';
 import type { ServerCall } from '../../env/net.ts';
 import { CLIENT_ID_METADATA } from '../../rpc/client-id.ts';
 import { type CallerLimits, callerLimits } from '../memory-budget.ts';
-import { Account } from './account.ts';
+import { Account, type Subaccount } from './account.ts';
 import { Client, type Transport } from './client.ts';
 import { ReplyMemory } from './reply-memory.ts';
 import { RequestMemory } from './request-memory.ts';
 import { Scheduler } from './scheduler.ts';
 
-/** Each scan stream pins what the engine would otherwise free. A lone caller can have half of them. */
+/** Each scan stream pins what the engine would otherwise free. A lone client can have half of them. */
 export const SCAN_STREAMS_MAX = 512;
 /** An unused account is kept for this long, so that administrators also see short-lived callers. */
 const KEPT_MS = 60_000;
@@ -47,8 +49,14 @@ export class Callers {
     this.clock = clock;
     this.limits = limits;
     this.scheduler = new Scheduler(clock);
-    this.requests = new RequestMemory(this.scheduler, limits.requestBytes);
-    this.replies = new ReplyMemory(clock, limits.replyBytes);
+    const stalls = new StallMonitor<Subaccount>({
+      capacityBytes: Math.min(limits.requestBytes, limits.replyBytes),
+      holdings: () => this.#holdings(),
+      waiting: () => this.replies.waiting(),
+      setTimer: (delayMs, callback) => void clock.setTimer(delayMs, callback, 'caller-stalls'),
+    });
+    this.requests = new RequestMemory(this.scheduler, limits.requestBytes, stalls);
+    this.replies = new ReplyMemory(clock, limits.replyBytes, stalls);
   }
 
   /** Returns the callers that are connected or were recently. */
@@ -73,14 +81,15 @@ export class Callers {
     return new Client(account, call, sdkId, transport);
   }
 
-  /** Takes a slot until the client goes. Returns false if its caller has no share left. */
+  /** Takes a slot until the client goes. Returns false if it has no share left. */
   takeScanStream(client: Client): boolean {
-    const { account } = client;
+    const { account, subaccount } = client;
     const count = (change: number): void => {
       account.scanStreams += change;
+      subaccount.scanStreams += change;
       this.#scanStreams += change;
     };
-    if (!hasShare(account.scanStreams, this.#scanStreams, SCAN_STREAMS_MAX)) {
+    if (!hasClientShare(subaccount.scanStreams, account.scanStreams, this.#scanStreams, SCAN_STREAMS_MAX)) {
       account.refusals++;
       return false;
     }
@@ -89,10 +98,16 @@ export class Callers {
     return true;
   }
 
+  #holdings(): Holding<Subaccount>[] {
+    return [...this.#accounts.values()]
+      .flatMap(({ subaccounts }) => [...subaccounts.values()])
+      .flatMap((owner) => [...owner.clients].map((client) => ({ transfer: client, owner, bytes: client.heldBytes })));
+  }
+
   #sweep(keptMs: number): void {
     const nowMs = this.clock.monoMs();
-    for (const { name, clients, openCalls, lastCallMs } of this.#accounts.values()) {
-      if (clients + openCalls === 0 && nowMs - lastCallMs >= keptMs) {
+    for (const { name, subaccounts, openCalls, lastCallMs } of this.#accounts.values()) {
+      if (subaccounts.size + openCalls === 0 && nowMs - lastCallMs >= keptMs) {
         this.#accounts.delete(name);
       }
     }

@@ -1,7 +1,8 @@
 /** The other end of one stream or one unary call. */
+import type { Transfer } from '../../base/stall-monitor.ts';
 import { MIB } from '../../base/units.ts';
 import type { Caller, CallerRole, ServerCall } from '../../env/net.ts';
-import type { Account } from './account.ts';
+import { type Account, Subaccount } from './account.ts';
 
 /** A client that can ask for fewer keys is told to do so above this size, so that its replies hold less memory. */
 export const SPLIT_READ_BYTES: number = 16 * MIB;
@@ -14,8 +15,9 @@ export interface Transport {
   setPaused?(isPaused: boolean): void;
 }
 
-export class Client {
+export class Client implements Transfer {
   readonly account: Account;
+  readonly subaccount: Subaccount;
   /** It is the same for all streams and calls of one SDK client, or of one connection of another client. */
   readonly id: string;
   /** Whether the client asks for fewer keys after a read was refused as too large. */
@@ -27,6 +29,10 @@ export class Client {
   queued = 0;
   /** The number of its messages that wait to be decoded. */
   undecoded = 0;
+  /** The memory of its requests and replies. */
+  heldBytes = 0;
+  readonly #call: ServerCall;
+  #openCalls = 0;
   #isPaused = false;
   #isGone = false;
   #listeners: Set<() => void> | undefined;
@@ -38,7 +44,10 @@ export class Client {
     this.role = call.role;
     this.caller = call.caller;
     this.transport = transport;
-    account.clients++;
+    this.#call = call;
+    this.subaccount = account.subaccounts.get(this.id) ?? new Subaccount();
+    this.subaccount.clients.add(this);
+    account.subaccounts.set(this.id, this.subaccount);
   }
 
   get isGone(): boolean {
@@ -60,6 +69,22 @@ export class Client {
     }
   }
 
+  progress(): number | undefined {
+    return this.#call.sendProgress?.();
+  }
+
+  drop(reason: string): void {
+    this.transport.abort(reason);
+    // The status of a gRPC stream would wait for the bytes that the client does not read.
+    this.#call.abort?.();
+  }
+
+  /** Counts a call that begins (1), or whose reply has been sent (-1). */
+  countCall(change: 1 | -1): void {
+    this.#openCalls += change;
+    this.#leaveIfDone();
+  }
+
   /** Calls the listener when the client goes, unless the returned function is called first. */
   onGone(listener: () => void): () => void {
     const listeners = (this.#listeners ??= new Set());
@@ -71,8 +96,15 @@ export class Client {
   close(): void {
     if (!this.#isGone) {
       this.#isGone = true;
-      this.account.clients--;
+      this.#leaveIfDone();
       this.#listeners?.forEach((listener) => listener());
+    }
+  }
+
+  #leaveIfDone(): void {
+    const { clients } = this.subaccount;
+    if (this.#isGone && this.#openCalls === 0 && clients.delete(this) && clients.size === 0) {
+      this.account.subaccounts.delete(this.id);
     }
   }
 }

@@ -1,15 +1,16 @@
 /**
  * Limits the memory of the values that a store has read for its callers and not yet sent. A read without a share waits for one.
  *
- * Most replies share one pool. A reply that is too large for the pool, or whose caller has used up its share, can become *oversized*.
- * Each caller has at most one such reply, and it grows only while the others are small together. So the reply that grew last can always
+ * Most replies share one pool. A reply that is too large for the pool, or whose client has used up its share, can become *oversized*.
+ * Each client has at most one such reply, and it grows only while the others are small together. So the reply that grew last can always
  * finish, and scans that each hold a part of the pool cannot block each other permanently.
  */
-import { hasShare } from '../../base/fair-share.ts';
+import { hasClientShare, hasShare } from '../../base/fair-share.ts';
+import type { StallMonitor } from '../../base/stall-monitor.ts';
 import { KIB } from '../../base/units.ts';
 import type { Clock } from '../../env/clock.ts';
 import { ReadRefusedError } from '../../env/engine.ts';
-import type { Account } from './account.ts';
+import type { Account, Subaccount } from './account.ts';
 import type { Client } from './client.ts';
 
 /** Replies up to this size share twice the capacity, so that they pass while larger ones wait. */
@@ -24,6 +25,8 @@ export interface Share {
   readonly client: Client;
   heldBytes: number;
   isOversized: boolean;
+  /** Other clients wait for this read, and its memory is released without being sent. It therefore passes its client's backlog. */
+  readonly readsForOthers: boolean;
   /** When the reply was given to the transport. */
   readonly sendingSinceMs: number | undefined;
 }
@@ -37,15 +40,17 @@ interface Waiter {
 export class ReplyMemory {
   readonly #clock: Clock;
   readonly #capacityBytes: number;
-  readonly #oversized = new Map<Account, Share>();
-  /** The waiters of each caller, oldest first. The caller that was served last is at the end. */
-  readonly #waiting = new Map<Account, Waiter[]>();
+  readonly #stalls: StallMonitor<Subaccount>;
+  readonly #oversized = new Map<Subaccount, Share>();
+  /** The waiters of each client, oldest first. The client that was served last is at the end. */
+  readonly #waiting = new Map<Subaccount, Waiter[]>();
   #pooledBytes = 0;
   #oversizedBytes = 0;
 
-  constructor(clock: Clock, capacityBytes: number) {
+  constructor(clock: Clock, capacityBytes: number, stalls: StallMonitor<Subaccount>) {
     this.#clock = clock;
     this.#capacityBytes = capacityBytes;
+    this.#stalls = stalls;
   }
 
   get usedBytes(): number {
@@ -53,11 +58,19 @@ export class ReplyMemory {
   }
 
   bytesOf(account: Account): number {
-    return account.replyBytes + (this.#oversized.get(account)?.heldBytes ?? 0);
+    return account.replyBytes + account.oversizedBytes;
   }
 
-  waitersOf(account: Account): number {
-    return this.#waiting.get(account)?.length ?? 0;
+  waitersOf({ subaccounts }: Account): number {
+    return [...subaccounts.values()].reduce((sum, one) => sum + (this.#waiting.get(one)?.length ?? 0), 0);
+  }
+
+  hasWaiters({ subaccount }: Client): boolean {
+    return this.#waiting.has(subaccount);
+  }
+
+  waiting(): Iterable<Subaccount> {
+    return this.#waiting.keys();
   }
 
   /** Returns whether the caller has used so much of its share that it should read in small steps. */
@@ -66,9 +79,9 @@ export class ReplyMemory {
   }
 
   tryTake(share: Share, bytes: number): boolean {
-    const { account } = share.client;
-    if (share.isOversized || !this.#fitsPool(account, share.heldBytes + bytes)) {
+    if (share.isOversized || !this.#fitsPool(share, share.heldBytes + bytes)) {
       if (this.#isBlocked(share)) {
+        this.#stalls.noteShortage(share.client.subaccount);
         return false;
       }
       this.#setOversized(share, true);
@@ -87,13 +100,13 @@ export class ReplyMemory {
       return Promise.resolve();
     }
     return new Promise((resolve, reject) => {
-      const waiters = this.#waiting.get(client.account) ?? [];
+      const waiters = this.#waiting.get(client.subaccount) ?? [];
       const end = (failure?: Error): void => {
         this.#clock.clearTimer(timer);
         forget();
         waiters.splice(waiters.indexOf(waiter), 1);
         if (waiters.length === 0) {
-          this.#waiting.delete(client.account);
+          this.#waiting.delete(client.subaccount);
         }
         return failure === undefined ? resolve() : reject(failure);
       };
@@ -102,18 +115,22 @@ export class ReplyMemory {
       const forget = client.onGone(giveUp);
       const waiter = { share, bytes, end };
       waiters.push(waiter);
-      this.#waiting.set(client.account, waiters);
-      this.#dropStalled(share);
+      this.#waiting.set(client.subaccount, waiters);
+      this.#dropOverdue(share);
     });
   }
 
   /** Counts memory that is in use already. */
   add(share: Share, bytes: number): void {
+    const { client } = share;
     share.heldBytes += bytes;
+    client.heldBytes += bytes;
     if (share.isOversized) {
+      client.account.oversizedBytes += bytes;
       this.#oversizedBytes += bytes;
     } else {
-      share.client.account.replyBytes += bytes;
+      client.subaccount.replyBytes += bytes;
+      client.account.replyBytes += bytes;
       this.#pooledBytes += bytes;
     }
   }
@@ -126,17 +143,23 @@ export class ReplyMemory {
     while (this.#waiting.size > 0 && this.#serveOne());
   }
 
-  #fitsPool({ replyBytes }: Account, totalBytes: number): boolean {
-    return totalBytes <= SMALL_REPLY_BYTES
-      ? hasShare(replyBytes, this.#pooledBytes, 2 * this.#capacityBytes)
-      : totalBytes <= POOLED_SHARE_MAX * this.#capacityBytes &&
-          hasShare(replyBytes, this.#pooledBytes, this.#capacityBytes);
+  #fitsPool({ client: { account, subaccount }, readsForOthers }: Share, totalBytes: number): boolean {
+    const isSmall = totalBytes <= SMALL_REPLY_BYTES;
+    const factor = readsForOthers ? 3 : isSmall ? 2 : 1;
+    return (
+      (isSmall || totalBytes <= POOLED_SHARE_MAX * this.#capacityBytes) &&
+      hasClientShare(subaccount.replyBytes, account.replyBytes, this.#pooledBytes, factor * this.#capacityBytes)
+    );
   }
 
   #isBlocked({ isOversized, heldBytes, client }: Share): boolean {
     return isOversized
       ? this.#oversizedBytes - heldBytes >= this.#capacityBytes
-      : this.#oversizedBytes >= this.#capacityBytes || this.#oversized.has(client.account);
+      : this.#oversized.has(client.subaccount) || !this.#hasOversizedShare(client.account);
+  }
+
+  #hasOversizedShare({ oversizedBytes }: Account): boolean {
+    return hasShare(oversizedBytes, this.#oversizedBytes, this.#capacityBytes);
   }
 
   #setOversized(share: Share, isOversized: boolean): void {
@@ -146,22 +169,22 @@ export class ReplyMemory {
       share.isOversized = isOversized;
       this.add(share, heldBytes);
       if (isOversized) {
-        this.#oversized.set(client.account, share);
+        this.#oversized.set(client.subaccount, share);
       } else {
-        this.#oversized.delete(client.account);
+        this.#oversized.delete(client.subaccount);
       }
     }
   }
 
   #serveOne(): boolean {
-    for (const [account, waiters] of this.#waiting) {
-      // The caller's other reads may be waiting for its oversized one, so that one cannot wait for its turn.
-      const oversized = this.#oversized.get(account);
+    for (const [subaccount, waiters] of this.#waiting) {
+      // The client's other reads may be waiting for its oversized one, so that one cannot wait for its turn.
+      const oversized = this.#oversized.get(subaccount);
       const canGrow = oversized !== undefined && oversized.sendingSinceMs === undefined && !this.#isBlocked(oversized);
       const waiter = (canGrow ? waiters.find(({ share }) => share === oversized) : undefined) ?? waiters[0];
       if (waiter !== undefined && this.tryTake(waiter.share, waiter.bytes)) {
-        this.#waiting.delete(account);
-        this.#waiting.set(account, waiters);
+        this.#waiting.delete(subaccount);
+        this.#waiting.set(subaccount, waiters);
         waiter.end();
         return true;
       }
@@ -169,10 +192,12 @@ export class ReplyMemory {
     return false;
   }
 
-  #dropStalled({ client: waiting }: Share): void {
+  #dropOverdue({ client: waiting }: Share): void {
     const isFull = this.#oversizedBytes >= this.#capacityBytes;
     for (const { client, sendingSinceMs = Infinity } of this.#oversized.values()) {
-      const isInTheWay = client.id !== waiting.id && (isFull || client.account === waiting.account);
+      const isInTheWay =
+        client.id !== waiting.id &&
+        (isFull || (client.account === waiting.account && !this.#hasOversizedShare(client.account)));
       if (isInTheWay && this.#clock.monoMs() - sendingSinceMs > SENDING_MS_MAX) {
         client.transport.abort(
           `a reply was not read within ${SENDING_MS_MAX / 1000} s, and other reads need its memory`,

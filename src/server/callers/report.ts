@@ -19,7 +19,8 @@ export function reportCallers(callers: Callers): GetCallersResponse {
       openCalls: account.openCalls,
       waitingCalls: account.flow.waiting + callers.replies.waitersOf(account),
       scanStreams: account.scanStreams,
-      memoryBytes: account.encodedBytes + account.requestBytes + callers.replies.bytesOf(account),
+      memoryBytes:
+        account.encodedBytes + account.requestBytes + account.longPollBytes + callers.replies.bytesOf(account),
     }),
   );
   usages.sort((a, b) => b.workShare - a.workShare || b.memoryBytes - a.memoryBytes);

@@ -3,9 +3,10 @@
  * running. Decoding can take far more time and memory than the message has bytes, so it waits while the caller has much queued. A stream
  * is not read meanwhile, and is therefore rarely refused. Running calls hold up nothing, because they may be waiting for a later request.
  */
-import { hasShare } from '../../base/fair-share.ts';
+import { hasClientShare, hasShare } from '../../base/fair-share.ts';
+import type { StallMonitor } from '../../base/stall-monitor.ts';
 import { KIB } from '../../base/units.ts';
-import type { Account } from './account.ts';
+import type { Account, Subaccount } from './account.ts';
 import type { Client } from './client.ts';
 import { decodingCostUs } from './costs.ts';
 import type { Grant, Scheduler } from './scheduler.ts';
@@ -17,20 +18,25 @@ const QUEUED_SHARE = 1 / 8;
 
 export const NO_REQUEST_MEMORY = 'the unanswered requests of this caller use all of its share of the memory';
 
+/** Long polls keep their memory for minutes, so they have a pool of their own. */
+export type RequestPool = 'requestBytes' | 'longPollBytes';
+
 export class RequestMemory {
   readonly #scheduler: Scheduler;
   readonly #capacityBytes: number;
+  readonly #stalls: StallMonitor<Subaccount>;
+  readonly #decoded: Record<RequestPool, number> = { requestBytes: 0, longPollBytes: 0 };
   #encodedBytes = 0;
   #queuedBytes = 0;
-  #decodedBytes = 0;
 
-  constructor(scheduler: Scheduler, capacityBytes: number) {
+  constructor(scheduler: Scheduler, capacityBytes: number, stalls: StallMonitor<Subaccount>) {
     this.#scheduler = scheduler;
     this.#capacityBytes = capacityBytes;
+    this.#stalls = stalls;
   }
 
   get usedBytes(): number {
-    return this.#encodedBytes + this.#decodedBytes;
+    return this.#encodedBytes + this.#decoded.requestBytes + this.#decoded.longPollBytes;
   }
 
   /** Returns whether a message may skip {@link decodeInTurn}. */
@@ -60,16 +66,25 @@ export class RequestMemory {
     client.setPaused(client.undecoded > 0);
   }
 
-  /** Returns whether the caller has a share for another decoded request. */
-  admits({ requestBytes }: Account, bytes: number, isKeepAlive: boolean): boolean {
+  /** Returns whether the client has a share for another decoded request. */
+  admits({ account, subaccount }: Client, pool: RequestPool, bytes: number, isKeepAlive: boolean): boolean {
     const factor = isKeepAlive ? 3 : bytes <= SMALL_REQUEST_BYTES ? 2 : 1;
-    const isOnlySmall = requestBytes + bytes <= SMALL_REQUEST_BYTES;
-    return isOnlySmall || hasShare(requestBytes, this.#decodedBytes, factor * this.#capacityBytes);
+    const isOnlySmall = account[pool] + bytes <= SMALL_REQUEST_BYTES;
+    if (
+      isOnlySmall ||
+      hasClientShare(subaccount[pool], account[pool], this.#decoded[pool], factor * this.#capacityBytes)
+    ) {
+      return true;
+    }
+    this.#stalls.noteShortage(subaccount);
+    return false;
   }
 
-  addDecoded(account: Account, bytes: number): void {
-    account.requestBytes += bytes;
-    this.#decodedBytes += bytes;
+  addDecoded(client: Client, pool: RequestPool, bytes: number): void {
+    client.heldBytes += bytes;
+    client.subaccount[pool] += bytes;
+    client.account[pool] += bytes;
+    this.#decoded[pool] += bytes;
   }
 
   /** Counts a call that begins (1) or ends (-1) to wait for its start. */

@@ -6,6 +6,7 @@ import type { Callers } from './callers.ts';
 import type { Client } from './client.ts';
 import { pageCostUs, valuesCostUs } from './costs.ts';
 import type { Share } from './reply-memory.ts';
+import type { RequestPool } from './request-memory.ts';
 import { type Grant, SLICE_US, type Task, type WorkKind } from './scheduler.ts';
 
 /** About the memory of the objects of a call, and of each of its keys. */
@@ -36,6 +37,9 @@ export class Ticket implements Meter, Share, Task {
   readonly isForwarded: boolean;
   heldBytes = 0;
   isOversized = false;
+  readsForOthers = false;
+  /** It must not change after {@link submit}. */
+  requestPool: RequestPool = 'requestBytes';
   sendingSinceMs: number | undefined;
   readBytesMax: number;
   /** The beginning of the reply, if its handler has encoded that already. */
@@ -63,6 +67,7 @@ export class Ticket implements Meter, Share, Task {
     this.#batcher = batcher;
     this.#deadlineMs = nowMs + Math.min(limitMs || Infinity, timeoutMs ?? Infinity);
     client.account.noteCall(nowMs, arrival.bytes);
+    client.countCall(1);
   }
 
   get role(): Client['role'] {
@@ -88,7 +93,7 @@ export class Ticket implements Meter, Share, Task {
     const callers = this.#callers;
     const { account } = this.client;
     const bytes = CALL_BYTES + keys * KEY_BYTES + encodedBytes;
-    if (!callers.requests.admits(account, bytes, kind === 'keepAlive')) {
+    if (!callers.requests.admits(this.client, this.requestPool, bytes, kind === 'keepAlive')) {
       account.refusals++;
       return false;
     }
@@ -146,20 +151,22 @@ export class Ticket implements Meter, Share, Task {
     if (!this.#isClosed) {
       this.#isClosed = true;
       this.client.account.openCalls--;
+      this.client.countCall(-1);
       this.#setRequestBytes(0);
       this.release(this.heldBytes);
     }
   }
 
   #setRequestBytes(bytes: number): void {
-    this.#callers.requests.addDecoded(this.client.account, bytes - this.#requestBytes);
+    this.#callers.requests.addDecoded(this.client, this.requestPool, bytes - this.#requestBytes);
     this.#requestBytes = bytes;
   }
 
   expectsLargeRead(keys: number): boolean {
     const { account } = this.client;
     return (
-      valuesCostUs(false, keys * account.bytesPerReadKey) > SLICE_US / 2 || this.#callers.replies.waitersOf(account) > 0
+      valuesCostUs(false, keys * account.bytesPerReadKey) > SLICE_US / 2 ||
+      this.#callers.replies.hasWaiters(this.client)
     );
   }
 
@@ -178,7 +185,7 @@ export class Ticket implements Meter, Share, Task {
     const grant = await new Promise<Grant>((start) => {
       scheduler.submit(
         account.flow,
-        this.#hasBegun ? 'laterPage' : 'page',
+        this.readsForOthers ? 'keepAlive' : this.#hasBegun ? 'laterPage' : 'page',
         { start },
         Math.max(costUs, account.pageCostUs),
         clock.monoMs(),

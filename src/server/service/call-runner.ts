@@ -163,6 +163,9 @@ export class CallRunner {
     const costUs = requestCostUs(isWrite, targets, arrival.bytes);
     const isUrgent = (variant?.isKeepAlive ?? row.isKeepAlive) === true || context?.priority === CommandPri.High;
     const kind = isUrgent && costUs <= KEEP_ALIVE_US_MAX ? 'keepAlive' : isWrite ? 'write' : 'read';
+    if (row.isLongPoll?.(request) === true) {
+      call.requestPool = 'longPollBytes';
+    }
     if (!call.submit(kind, costUs, targets.length, arrival.bytes, start)) {
       store.access.refuseForNow(NO_REQUEST_MEMORY, fail);
     }

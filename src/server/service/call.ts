@@ -78,6 +78,8 @@ export interface Call<Name extends CallName> {
   readonly route?: Route<Requests[Name]>;
   /** The call keeps a lock, a transaction or a connection alive, so it does not wait for the other calls of its caller. */
   readonly isKeepAlive?: true | undefined;
+  /** Whether the request may stay idle for long. Such requests do not take the memory of other calls. */
+  readonly isLongPoll?: (request: Requests[Name]) => boolean;
   /**
    * What a write does with the present records of its keys. By default it is charged for reading them. If its reply contains their
    * values, it also needs the memory for them before it starts.

@@ -476,6 +476,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
     metric: 'data_write',
     failed: withText(NO_LOCK),
     isKeepAlive: true,
+    isLongPoll: ({ waitMs }) => waitMs > 0,
     run: serveLock,
     variant: ({ waitMs }) => (waitMs > 0 ? { metric: 'lock_wait' } : undefined),
   },
@@ -504,6 +505,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
     keys: watched,
     metric: 'changes_read',
     failed: withText(NO_PAGE),
+    isLongPoll: ({ waitMs }) => waitMs > 0,
     run: ({ changes }, request, call, respond) => changes.read(request, call, respond),
   },
   ChangesListParts: {

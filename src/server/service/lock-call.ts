@@ -28,6 +28,8 @@ export const serveLock: Handler<'BraidLock'> = ({ access, locks, clock }, wire, 
   ) {
     return;
   }
+  // The record is read for all contenders at the expense of one, which may have stopped reading its replies.
+  call.readsForOthers = true;
   locks.serve(request, (outcome) => {
     if (outcome.type === 'refused') {
       failWith(outcome.error, fail);

@@ -47,6 +47,7 @@ export type CallInfo = Pick<
   | 'client'
   | 'engine'
   | 'readBytesMax'
+  | 'readsForOthers'
   | 'step'
   | 'addCost'
   | 'leaveWindow'

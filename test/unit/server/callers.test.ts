@@ -151,6 +151,61 @@ describe('the memory for replies', () => {
     ));
 });
 
+describe('the clients of one user', () => {
+  const caller = stub<Caller>({ name: 'shop', role: 'user' });
+  const clientOf = (id: string) => connect(id, { caller });
+  const countOf = (tries: number, take: () => boolean) => numbered(tries, take).filter(Boolean).length;
+
+  /** Takes all the memory that the client gets for small replies, and releases it if the client is dropped. */
+  function hold(id: string, sendProgress: () => number | undefined, replies = 2_000) {
+    const abort = vi.fn((): void => tickets.forEach((one) => one.close()));
+    const client = connect(id, { caller, sendProgress }, { abort });
+    const tickets: Ticket[] = numbered(replies, () => ticketOf(client)).filter((one) => one.tryTake(64 * KIB));
+    return abort;
+  }
+
+  /** Returns a read that waits for a minute, because its client already has an oversized reply. */
+  function waitAs(id: string) {
+    ticketOf(clientOf(id)).tryTake(20 * MIB);
+    return expect(clock.settle(ticketOf(clientOf(id)).take(20 * MIB))).rejects.toThrow('memory');
+  }
+
+  test('each have a share of the requests and scan streams, and together leave a quarter', () => {
+    const ids = ['a', 'b', 'c'];
+    const submit = (id: string) => ticketOf(clientOf(id)).submit('write', 1, 0, MIB, () => {});
+    expect(ids.map((id) => countOf(100, () => submit(id)))).toEqual([32, 16, 0]);
+    expect(ids.map((id) => countOf(600, () => callers.takeScanStream(clientOf(id))))).toEqual([256, 128, 0]);
+  });
+
+  test('read small and oversized replies while one of them is frozen', () => {
+    hold('frozen', () => 0);
+    const takes = (id: string) => [20 * MIB, 64 * KIB].map((bytes) => ticketOf(clientOf(id)).tryTake(bytes));
+    expect([...takes('frozen'), ...takes('other')]).toEqual([false, false, true, true]);
+  });
+
+  test('together leave oversized replies to other users', () => {
+    const taken = numbered(9, (i) => ticketOf(clientOf(`c${i}`)).tryTake(20 * MIB)).filter(Boolean);
+    expect([taken.length, ticketOf().tryTake(20 * MIB)]).toEqual([2, true]);
+  });
+
+  test('lose a stalled connection only when another waits, and only if it holds much', async () => {
+    const aborts = [hold('small', () => 0, 16), hold('frozen', () => 0)];
+    await waitAs('frozen');
+    expect(aborts.map(({ mock }) => mock.calls.length)).toEqual([0, 0]);
+    await waitAs('other');
+    expect(aborts.map(({ mock }) => mock.calls.length)).toEqual([0, 1]);
+  });
+
+  test.each([
+    ['is slow', () => Math.floor(clock.monoMs() / 2_900)],
+    ['has nothing to send yet', () => undefined],
+  ])('keep a connection that %s', async (_, progress) => {
+    const abort = hold('slow', progress);
+    await waitAs('other');
+    expect(abort).not.toHaveBeenCalled();
+  });
+});
+
 test('each caller has a share of the scan streams', () => {
   const open = (name: string) => numbered(600, () => connect(name)).filter((one) => callers.takeScanStream(one));
   const first = open('a');

@@ -2,6 +2,7 @@
 import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { type filesOf, flagsOf } from '../src/cli/cert/files.ts';
 import { storeEnvironment } from '../src/cli/run/thread-pool.ts';
 import { connect, connectAdmin } from '../src/client/real.ts';
 import { BenchChild, stopAll, waitFor } from './child-process.ts';
@@ -34,6 +35,8 @@ export interface BraidClusterOptions {
   /** Settings as `section.key=value` for every store. */
   readonly storeSettings?: readonly string[];
   readonly pdSettings?: readonly string[];
+  /** The certificate of all servers. */
+  readonly tls?: ReturnType<typeof filesOf> | undefined;
   readonly nodeFlags?: readonly string[];
   /** Every process leaves a CPU profile with its name in this directory when it is stopped. */
   readonly profiles?: string | undefined;
@@ -46,7 +49,7 @@ export async function startBraid(options: BraidClusterOptions): Promise<BraidClu
   }
   mkdirSync(options.directory, { recursive: true });
   const children: BenchChild[] = [];
-  const { stores = STORES_DEFAULT, replicas = REPLICAS_DEFAULT, program = PROGRAM } = options;
+  const { stores = STORES_DEFAULT, replicas = REPLICAS_DEFAULT, program = PROGRAM, tls } = options;
   const stop = async (): Promise<void> => {
     const [pd, ...stores] = children;
     await stopAll(stores);
@@ -65,6 +68,7 @@ export async function startBraid(options: BraidClusterOptions): Promise<BraidClu
         ...(options.nodeFlags ?? []),
         program,
         ...args,
+        ...(tls === undefined ? [] : flagsOf(tls)),
         '--log-file',
         join(options.directory, `${name}.log`),
       ],
@@ -111,9 +115,9 @@ export async function startBraid(options: BraidClusterOptions): Promise<BraidClu
       names.push(name);
       addresses.push(await startStore(name, '127.0.0.1:0'));
     };
-    await using db = await connect({ pd, timeoutMs: READY_LIMIT_MS, connectTimeoutMs: READY_LIMIT_MS });
+    await using db = await connect({ pd, tls, timeoutMs: READY_LIMIT_MS, connectTimeoutMs: READY_LIMIT_MS });
     await db.get('ready?');
-    await using admin = await connectAdmin({ pd, timeoutMs: READY_LIMIT_MS });
+    await using admin = await connectAdmin({ pd, tls, timeoutMs: READY_LIMIT_MS });
     await waitFor('a full set of replicas', READY_LIMIT_MS, async () => {
       const { regions } = await admin.regions({ limit: 1 });
       const isFull = regions.every(

@@ -3,12 +3,11 @@
  *
  *   npm run bench -- neighbors                                  every call in all four forms
  *   npm run bench -- neighbors --only 'Scan.*large versioned'
+ *   npm run bench -- neighbors --only frozen                    a frozen process instead of a flood
  *
  * It fails after an election, a lost lock or a failed call of the quiet client, and if a store exceeds 1.25 times its memory budget.
  */
 import { randomBytes } from 'node:crypto';
-import { once } from 'node:events';
-import { fileURLToPath } from 'node:url';
 import type { Command } from 'commander';
 import { utf8 } from '../../src/base/bytes.ts';
 import { MIB } from '../../src/base/units.ts';
@@ -18,14 +17,15 @@ import type { StoreInfo } from '../../src/client/admin/admin-wire.ts';
 import { connectCore } from '../../src/client/connect.ts';
 import { rootView } from '../../src/client/kv/kv.ts';
 import { realClientEnv } from '../../src/client/real.ts';
-import { startBraid } from '../braid-cluster.ts';
-import { BenchChild } from '../child-process.ts';
+import { type BraidCluster, startBraid } from '../braid-cluster.ts';
 import { print } from '../report.ts';
 import { scratchDirectory } from '../scratch.ts';
 import { anonymousBytes } from '../usage.ts';
 import { Flooder, type Form } from '../../test/support/neighbors/flooder.ts';
 import { floodsFor, type NamedFlood } from '../../test/support/neighbors/floods.ts';
 import { QUIET_PREFIX, type QuietResult } from '../../test/support/neighbors/quiet.ts';
+import { FROZEN_CASES, runBesideFrozen, startSharedStore } from './frozen.ts';
+import { nextMessage, startClient } from './messages.ts';
 
 const BUDGET_MIB = 512;
 const MEMORY_MIB_MAX: number = 1.25 * BUDGET_MIB;
@@ -34,6 +34,8 @@ const SAMPLE_MS = 20;
 /** A flood lasts until its first call has been served, but no longer than this. */
 const FLOOD_MS_MAX = 60_000;
 const NO_SPLITS = ['region-max-size=4GiB', 'region-max-keys=100000000', 'load-split-qps=0', 'load-split-flow=0'];
+/** A split would refuse the requests of the flood. */
+const STORE_SETTINGS = [`server.memory-budget=${BUDGET_MIB}MiB`, ...NO_SPLITS.map((setting) => `raftstore.${setting}`)];
 const BATCH_BYTES: number = 7.5 * MIB;
 
 interface Flags {
@@ -60,13 +62,16 @@ async function termsOf(admin: AdminClient, keys: readonly Uint8Array[]): Promise
   return (await Promise.all(keys.map(async (key) => (await admin.region({ key })).region.term))).join();
 }
 
-async function nextMessage(child: BenchChild, request?: string): Promise<unknown> {
-  const answered = once(child.process, 'message');
-  if (request !== undefined) {
-    child.process.send(request);
-  }
-  const message = await Promise.race([answered, child.exited]);
-  return message === undefined ? Promise.reject(new Error(`the quiet client has ended: ${child.output}`)) : message[0];
+/** Samples the memory of the stores until the result is called, which returns the peak in MiB. */
+function trackMemory({ children }: BraidCluster): () => number {
+  let peakBytes = 0;
+  const timer = setInterval(() => {
+    peakBytes = Math.max(peakBytes, ...children.slice(1).map(({ process }) => anonymousBytes(process.pid) ?? Infinity));
+  }, SAMPLE_MS).unref();
+  return () => {
+    clearInterval(timer);
+    return Math.round(peakBytes / MIB);
+  };
 }
 
 async function measure(name: string, form: Form, floods: readonly NamedFlood[], flags: Flags): Promise<Outcome[]> {
@@ -74,8 +79,7 @@ async function measure(name: string, form: Form, floods: readonly NamedFlood[], 
   await using cluster = await startBraid({
     directory: scratch.path,
     profiles: flags.profiles,
-    // A split would refuse the requests of the flood.
-    storeSettings: [`server.memory-budget=${BUDGET_MIB}MiB`, ...NO_SPLITS.map((setting) => `raftstore.${setting}`)],
+    storeSettings: STORE_SETTINGS,
   });
   const options = { pd: cluster.pd, timeoutMs: FLOOD_MS_MAX };
   const core = await connectCore(realClientEnv(options), options);
@@ -83,8 +87,7 @@ async function measure(name: string, form: Form, floods: readonly NamedFlood[], 
   const admin = db.admin();
   const flooder = new Flooder(core, (await admin.stores())[0] as StoreInfo, form);
   await flooder.setUp();
-  const script = fileURLToPath(new URL('quiet-process.ts', import.meta.url));
-  const quiet = new BenchChild('quiet', process.execPath, ['--import', 'tsx', script, cluster.pd], { ipc: true });
+  const quiet = startClient('quiet', cluster.pd);
   await using _ = { [Symbol.asyncDispose]: () => quiet.stop() };
   await nextMessage(quiet);
 
@@ -94,13 +97,7 @@ async function measure(name: string, form: Form, floods: readonly NamedFlood[], 
     await Promise.all(keys.map((key) => flooder.lead(key)));
     const terms = await termsOf(admin, keys);
     await nextMessage(quiet, 'start');
-    let peakBytes = 0;
-    const timer = setInterval(() => {
-      peakBytes = Math.max(
-        peakBytes,
-        ...cluster.children.slice(1).map(({ process }) => anonymousBytes(process.pid) ?? Infinity),
-      );
-    }, SAMPLE_MS).unref();
+    const stopTracking = trackMemory(cluster);
     const startMs = performance.now();
     const { served, refused, problem } = await flooder.flood(
       flood,
@@ -109,8 +106,7 @@ async function measure(name: string, form: Form, floods: readonly NamedFlood[], 
         (result.served > 0 || result.problem?.includes('not leader') === true ? flags.duration : FLOOD_MS_MAX),
     );
     const seen = (await nextMessage(quiet, 'stop')) as QuietResult;
-    clearInterval(timer);
-    const peakMib = Math.round(peakBytes / MIB);
+    const peakMib = stopTracking();
     const failures = [
       ...seen.failures,
       ...(served === 0 ? [`no call was served: ${problem}`] : []),
@@ -120,6 +116,30 @@ async function measure(name: string, form: Form, floods: readonly NamedFlood[], 
     line(
       `${flood.title}, ${name}`,
       [served, refused, ...[0.5, 0.99, 1].map((share) => percentile(seen, share)), peakMib],
+      failures.join('; '),
+    );
+    outcomes.push({ p99Ms: percentile(seen, 0.99), peakMib, failures });
+  }
+  return outcomes;
+}
+
+async function measureFrozen(hasTls: boolean, flags: Flags): Promise<Outcome[]> {
+  const name = hasTls ? 'same user' : 'without TLS';
+  const cases = FROZEN_CASES.filter(({ title }) => new RegExp(flags.only).test(`${title}, ${name}`));
+  if (cases.length === 0) {
+    return [];
+  }
+  using scratch = scratchDirectory();
+  await using cluster = await startSharedStore(scratch.path, hasTls, STORE_SETTINGS);
+  const outcomes: Outcome[] = [];
+  for (const frozenCase of cases) {
+    const stopTracking = trackMemory(cluster);
+    const seen = await runBesideFrozen(cluster.options, frozenCase, flags.duration);
+    const peakMib = stopTracking();
+    const failures = [...seen.failures, ...(peakMib > MEMORY_MIB_MAX ? ['too much memory'] : [])];
+    line(
+      `${frozenCase.title}, ${name}`,
+      ['', '', ...[0.5, 0.99, 1].map((share) => percentile(seen, share)), peakMib],
       failures.join('; '),
     );
     outcomes.push({ p99Ms: percentile(seen, 0.99), peakMib, failures });
@@ -142,6 +162,7 @@ async function run(flags: Flags): Promise<void> {
       outcomes.push(...(floods.length === 0 ? [] : await measure(name, form, floods, flags)));
     }
   }
+  outcomes.push(...(await measureFrozen(true, flags)), ...(await measureFrozen(false, flags)));
   const failed = outcomes.filter(({ failures }) => failures.length > 0).length;
   const quick = outcomes.filter(({ p99Ms }) => p99Ms < P99_GOAL_MS).length;
   const peakMib = Math.max(0, ...outcomes.map((outcome) => outcome.peakMib));

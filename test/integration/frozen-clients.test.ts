@@ -103,8 +103,10 @@ test('unread replies delay neither gets nor the reads of a lock, and give way wh
 });
 
 test('idle watches leave the memory for requests to other calls', async () => {
-  const keys = numbered(1_200, (i) => `shop/${i}/`.padEnd(7_000, 'k'));
-  await Promise.all(keys.map((key) => db.watchKey(key).ready));
-  await expect.poll(async () => (await usage())?.memoryBytes, POLL).toBeGreaterThan(16 * MIB);
+  const keys = numbered(6_000, (i) => `shop/${i}/`.padEnd(1_500, 'k'));
+  for (let at = 0; at < keys.length; at += 500) {
+    await Promise.all(keys.slice(at, at + 500).map((key) => db.watchKey(key).ready));
+  }
+  await expect.poll(async () => (await usage())?.memoryBytes, POLL).toBeGreaterThan(20 * MIB);
   expect(await db.getMany(keys.slice(0, 100))).toHaveLength(100);
 });

@@ -25,6 +25,7 @@ import { attendMaintenance } from './maintenance/duties.ts';
 import { maybeCompactLog } from './log/compaction.ts';
 import { answerForgotten } from './proposals.ts';
 import { retryHeld } from './retry-held.ts';
+import { stepDownIfCutOff } from './role.ts';
 import { addWrite, proposeBatch } from './write/propose.ts';
 import type { Replica } from './replica.ts';
 import { addRead, repeatReadIndex, sendReadIndex, serveReads } from './read/read.ts';
@@ -77,6 +78,7 @@ export class PeerFsm {
       case 'raft-tick':
         if (peer.isActive && !onTicks(peer, msg.ticks)) {
           peer.node.advanceTicks(msg.ticks);
+          stepDownIfCutOff(peer);
           expireFetch(peer);
           retryHeld(peer);
           repeatReadIndex(peer);

@@ -6,6 +6,7 @@ import { dropGenerated } from './snapshot/notices.ts';
 import { askForReport } from './report/heartbeat.ts';
 import type { Replica } from './replica.ts';
 import { noteUse } from './txn/use.ts';
+import { hasVoterQuorum } from './voter-quorum.ts';
 
 export function onBecomeLeader(replica: Replica): void {
   replica.log.info({ term: replica.node.term, region: replica.regionId }, 'became leader');
@@ -21,6 +22,19 @@ export function onBecomeLeader(replica: Replica): void {
   }
   askForReport(replica);
   retryHeld(replica);
+}
+
+/** Raft's own quorum check comes too late after hibernation, because it does not count the silence before the leader woke. */
+export function stepDownIfCutOff(replica: Replica): void {
+  if (!replica.isLeader || !replica.ctx.liveness.hearsNoPeer) {
+    return;
+  }
+  const { ctx, node, peer, region, contacts } = replica;
+  // A voter that was just added gets time to answer.
+  const limitMs = ctx.config.electionTicks * ctx.config.tickMs;
+  if (!hasVoterQuorum(region, ({ id }) => id === peer.id || contacts.silentMs(id, ctx.clock.monoMs()) < limitMs)) {
+    node.stepDown();
+  }
 }
 
 export function onStepDown(replica: Replica): void {

@@ -7,7 +7,7 @@ import { prewrite } from '../support/txn-requests.ts';
 import { scenario } from './support/scenario.ts';
 import { Transactions } from './support/transactions.ts';
 
-const { electionTicks, tickMs } = DEFAULT_RAFTSTORE_CONFIG;
+const { electionTicks, heartbeatTicks, tickMs } = DEFAULT_RAFTSTORE_CONFIG;
 /** Two election timeouts, and the tick that notices their end. */
 const SENT_AWAY_MS = (2 * electionTicks + 1) * tickMs;
 
@@ -116,16 +116,36 @@ for (const [state, config] of Object.entries(REGIONS)) {
 }
 
 scenario(
-  'a follower that hears its leader but cannot reach it sends its readers away',
-  { isExact: true },
+  'the silence before a hibernating leader wakes counts towards the two election timeouts',
+  { isExact: true, config: REGIONS.hibernating },
   async (s) => {
-    await s.cluster.settle();
-    s.cluster.drop((m) => m.from.storeId === 2);
-    const read = s.askRead(2, s.region(1), 'a', true);
-    await s.cluster.advance(SENT_AWAY_MS);
-    expect(read.answers).toEqual(['not-leader']);
+    const { cluster } = s;
+    // The leader's own quorum check comes at another time in each round.
+    for (let round = 0; round < 5; round++) {
+      await s.lead(s.region(1), 1);
+      await cluster.advance(3_000 + s.rng.below(1_000));
+      expect(s.status(1, 1)?.isAsleep).toBe(true);
+      const heal = cluster.drop((m) => m.to.storeId === 1);
+      await cluster.advance(electionTicks * tickMs);
+      const write = s.askWrite(1, s.region(1), 'b', 'v');
+      // A leader is given its ticks when a heartbeat is due.
+      await cluster.advance(SENT_AWAY_MS + (heartbeatTicks - electionTicks) * tickMs);
+      expect(write.answers).toHaveLength(1);
+      heal();
+      await cluster.advance(SENT_AWAY_MS);
+      await cluster.settle();
+    }
   },
 );
+
+scenario('a slow follower that hears its leader serves a read until its deadline', { isExact: true }, async (s) => {
+  await s.cluster.settle();
+  const heal = s.cluster.drop((m) => m.from.storeId === 2);
+  const read = s.askRead(2, s.region(1), 'a', true);
+  await s.cluster.advance(SENT_AWAY_MS + electionTicks * tickMs);
+  heal();
+  expect(await s.answer(read)).toBe('ok');
+});
 
 scenario(
   'a leader that hears no peer refuses a commit, and the reads that wait for it',

@@ -417,13 +417,13 @@ export class GroupFsm {
     return this.#node.leadTransferee !== 0;
   }
 
-  /** Starts transferring leadership to another voter. The lease ends when that voter is told to take over. */
   /** Sends a round of heartbeats. The result tells whether a member has answered since, and is valid within this term. */
   pollMembers(): (id: number) => boolean {
     const round = this.#node.pollMembers();
     return (id) => this.#node.hasAnswered(id, round);
   }
 
+  /** Starts transferring leadership to another voter. The lease ends when that voter is told to take over. */
   transferLeader(to: number): void {
     this.#node.transferLeader(to);
   }

@@ -279,9 +279,11 @@ function isStranded(replica: Replica, read: PendingRead, leaseNowMs: number): bo
   if (replica.isLeader || !needsLeader) {
     return false;
   }
-  // A learner never forgets its leader, and neither does a follower whose link fails only towards the leader.
-  const { electionTicks, tickMs } = replica.ctx.config;
-  return replica.lead === 0 || leaseNowMs - read.sentAtMs >= (2 * electionTicks - 1) * tickMs;
+  // A learner never forgets its leader. A replica that hears its leader may merely be slow, so its reads keep waiting.
+  const { clock, config } = replica.ctx;
+  const silentMs = clock.monoMs() - (replica.contacts.heardMs(replica.lead) ?? -Infinity);
+  const limitMs = (2 * config.electionTicks - 1) * config.tickMs;
+  return replica.lead === 0 || Math.min(silentMs, leaseNowMs - read.sentAtMs) >= limitMs;
 }
 
 /** Answers confirmed reads whose index is applied, and gives up on those that lost their leader. */

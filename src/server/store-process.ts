@@ -64,7 +64,7 @@ import { readSavedAccess, StoreAccess } from './access/store-access.ts';
 import type { AccessTable } from '../meta/access.ts';
 import { USER_LEVEL } from '../meta/feature-level.ts';
 import { Ballast } from './ballast.ts';
-import { hasStoreTwin, TwinError } from './twins.ts';
+import { hasStoreTwin, isCopiedStore, TwinError } from './twins.ts';
 
 /** Version told to clients; they only compare it with old releases of TiKV. */
 const PROTOCOL_VERSION = '8.5.0';
@@ -169,7 +169,7 @@ interface Start {
 /** A store needs the placement service to join its cluster, but not to restart. */
 async function connectIfPossible(
   pd: StorePd,
-  { config: { server, tls }, signal }: StoreOptions,
+  { config: { server, tls }, env, signal }: StoreOptions,
 ): Promise<{
   readonly saved: SavedStores | undefined;
   readonly access: AccessTable | undefined;
@@ -177,13 +177,20 @@ async function connectIfPossible(
 }> {
   // `openDataDir` reports a directory that cannot be used.
   const ident = await readIdentFile(server.dataDir).catch(() => undefined);
-  const saved = ident && (await readSavedStores(server.dataDir, ident));
+  let saved = ident && (await readSavedStores(server.dataDir, ident));
   const access = ident && (await readSavedAccess(server.dataDir, ident.clusterId));
   // Without its list of revoked certificates, the store would accept them.
   const needsPd = saved === undefined || (tls.cert !== '' && saved.featureLevel >= USER_LEVEL && access === undefined);
-  if (ident !== undefined && saved?.pdMembers !== undefined) {
+  if (ident !== undefined && saved !== undefined) {
     const self = { id: ident.storeId, address: server.advertiseAddr || server.addr };
-    pd.remember(ident.clusterId, rememberedMembers(saved, server.pd.map(stripScheme), self));
+    const members = rememberedMembers(saved, server.pd.map(stripScheme), self);
+    if (saved.pdMembers !== undefined) {
+      pd.remember(ident.clusterId, members);
+    }
+    if (members.length === 0 && (await isCopiedStore(env.net, ident.clusterId, self, saved.stores))) {
+      // The saved addresses lead to the original's stores, which accept a copy if they run an older version.
+      saved = { ...saved, stores: saved.stores.filter(({ id, state }) => id === self.id || state === 'tombstone') };
+    }
   }
   try {
     await pd.connect(needsPd ? server.startTimeoutMs : Math.min(server.startTimeoutMs, PD_WAIT_MS), signal);

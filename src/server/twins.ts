@@ -3,11 +3,13 @@
  * process on the original directory, still answers at the previous address.
  */
 import { AppError } from '../base/app-error.ts';
-import { type Net, RpcError } from '../env/net.ts';
+import { type Channel, type Net, RpcError, RpcStatus } from '../env/net.ts';
 import type { GetIdentityResponse } from '../gen/braid/process/v1/process.ts';
 import type { Member } from '../pd/replication/membership.ts';
 import { unaryCall } from '../rpc/call.ts';
+import { pdMethods } from '../rpc/services/pd.ts';
 import { processMethods } from '../rpc/services/process.ts';
+import { stripScheme } from './config.ts';
 
 /** A process whose previous machine is gone is delayed by this long. */
 const PROBE_TIMEOUT_MS = 2_000;
@@ -25,10 +27,32 @@ export const storeTwinError = (id: number, address: string): TwinError =>
     'to add a store, use an empty --data-dir; to run a copy of the cluster, name only the PD of the copy in --pd',
   );
 
+/** Versions up to 0.11.0 do not serve `GetIdentity`, but other calls give the same facts, except the time of the start. */
+async function olderIdentity(channel: Channel, dialed: string): Promise<GetIdentityResponse> {
+  const options = { timeoutMs: PROBE_TIMEOUT_MS };
+  const { role, settings } = await unaryCall(channel, processMethods.getSettings, {}, options);
+  const unknown = { storeId: 0, memberId: 0, address: dialed, startTimestamp: 0, pdMembers: [] };
+  if (role === 'store') {
+    const { clusterId, storeId } = await unaryCall(channel, processMethods.getInventory, {}, options);
+    const endpoints = JSON.parse(settings.find(({ name }) => name === 'server.pd')?.value ?? '[]') as string[];
+    return { ...unknown, clusterId, storeId, pdMembers: endpoints.map(stripScheme) };
+  }
+  const { header, members } = await unaryCall(channel, pdMethods.getMembers, { header: undefined }, options);
+  const member = members.find(({ clientUrls }) => clientUrls.map(stripScheme).includes(dialed));
+  return { ...unknown, clusterId: header?.clusterId ?? '', memberId: Number(member?.memberId ?? 0) };
+}
+
 async function identityAt(net: Net, address: string, clusterId: bigint): Promise<GetIdentityResponse | undefined> {
   const channel = net.dial(address);
   try {
-    const identity = await unaryCall(channel, processMethods.getIdentity, {}, { timeoutMs: PROBE_TIMEOUT_MS });
+    const identity = await unaryCall(channel, processMethods.getIdentity, {}, { timeoutMs: PROBE_TIMEOUT_MS }).catch(
+      (error: unknown) => {
+        if (error instanceof RpcError && error.status === RpcStatus.UNIMPLEMENTED) {
+          return olderIdentity(channel, address);
+        }
+        throw error;
+      },
+    );
     return identity.clusterId === String(clusterId) ? identity : undefined;
   } catch (error) {
     if (error instanceof RpcError) {
@@ -58,10 +82,25 @@ export async function hasStoreTwin(
   if (other?.storeId !== claim.id) {
     return false;
   }
+  if (other.startTimestamp === 0 && claim.startTimestamp === undefined) {
+    // An older version does not tell its address, so it may itself be the store that connects under a new name.
+    return false;
+  }
   // The previous address may be another name of the present one.
   const isSameProcess =
     other.address === claim.address && other.startTimestamp === (claim.startTimestamp ?? other.startTimestamp);
   return !isSameProcess && other.pdMembers.some((member) => pd.members.includes(member));
+}
+
+/** Whether the store still runs at its saved address, for any PD. Call this before the process listens, or it may find itself. */
+export async function isCopiedStore(
+  net: Net,
+  clusterId: bigint,
+  self: StoreClaim,
+  savedStores: readonly StoreClaim[],
+): Promise<boolean> {
+  const previous = savedStores.find(({ id }) => id === self.id)?.address ?? self.address;
+  return previous !== self.address && (await identityAt(net, previous, clusterId))?.storeId === self.id;
 }
 
 /**

@@ -1,5 +1,6 @@
 /** Processes that start on copies of the directories of a running cluster, and stores that restart with other flags. */
-import { cpSync, rmSync } from 'node:fs';
+import { cpSync, readFileSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { fromUtf8 } from '../../src/base/bytes.ts';
 import { bySoak } from '../support/depth.ts';
@@ -36,6 +37,12 @@ test.each<[number, string]>([...bySoak<[number, string][]>([], [[1, 'before']]),
     await db.put('k', 'original');
     if (order === 'before') {
       await copy.startAll();
+      // Stores of an older version would accept the copy, so it must not know where they are.
+      const others = original.stores.slice(1).map(({ address }) => `"${address}"`);
+      await waitFor("the copy to forget the original's stores", () => {
+        const saved = readFileSync(join(copy.store(1).dataDir, 'STORES'), 'utf8');
+        return !others.some((address) => saved.includes(address));
+      });
       await copy.startPd();
     } else {
       await copy.startPd();

@@ -136,7 +136,8 @@ describe.skipIf(!hasOpenSsl)('under an intermediate CA', () => {
     for (const name of names.slice(1)) {
       expect(await verdictOf(name)).toBe('accepted');
     }
-    await users.must(revoke);
+    const { code, stderr } = await users.run(revoke);
+    expect([code, stderr.includes('backdates')]).toEqual([0, user === 'revoked']);
     await users.must(accept);
     for (const name of names) {
       expect(await verdictOf(name)).toContain(REVOKED);

@@ -257,6 +257,9 @@ async function revokeUser(session: Session, document: DocumentInfo, flags: Revok
   if (cutoffs.length > 0) {
     // A certificate that is issued right after this command must not fall into the revoked second.
     await pause(ISSUE_TIME_STEP_MS);
+    await session.printer.note(
+      'every certificate of this user whose validity has begun is revoked; if your issuer backdates certificates, wait that long before you issue the next one',
+    );
   } else if (user.acceptByName) {
     await session.printer.note(
       'this version of PD revokes only the certificates that it remembers, so do not accept this user by name again',

@@ -14,7 +14,14 @@ import { type Engine, EngineOpenError } from '../env/engine.ts';
 import type { Env } from '../env/env.ts';
 import type { GroupConfig } from './replication/config.ts';
 import type { NotLeaderError } from './replication/errors.ts';
-import { type DiskContent, inspectDisk, loadGroup, loadGroupRegions } from './replication/group-disk.ts';
+import {
+  type DiskContent,
+  inspectDisk,
+  loadGroup,
+  loadGroupRegions,
+  loadOriginalAddress,
+  saveOriginalAddress,
+} from './replication/group-disk.ts';
 import { type GroupTransport, PdGroup } from './replication/group-loop.ts';
 import type { GroupIdent } from './replication/group-record.ts';
 import { type Member, findMember, isSoleVoter } from './replication/membership.ts';
@@ -85,6 +92,23 @@ export async function openDirectory(engine: Engine, clusterId: bigint | undefine
   return content;
 }
 
+/** A copy replaces the original's address in the membership, so it saves that address for its later starts. */
+async function isCopiedMember(
+  { engine, ident, checkCopy }: PdMemberOptions,
+  members: readonly Member[],
+): Promise<boolean> {
+  const self = members.find(({ id }) => id === ident.memberId);
+  if (checkCopy === undefined || self === undefined) {
+    return false;
+  }
+  if (await checkCopy(members)) {
+    await saveOriginalAddress(engine, self.address);
+    return true;
+  }
+  const address = await loadOriginalAddress(engine);
+  return address !== undefined && checkCopy([{ ...self, address }]);
+}
+
 export class PdMember {
   /** Whether the member started on a copy of a running member's directory. */
   readonly isCopy: boolean;
@@ -133,7 +157,7 @@ export class PdMember {
     if (saved.membership.members.length > 0 && findMember(saved.membership, ident.memberId) === undefined) {
       throw new MemberRemovedError(ident.name);
     }
-    const isCopy = (await options.checkCopy?.(saved.membership.members)) ?? false;
+    const isCopy = await isCopiedMember(options, saved.membership.members);
     engine.onPoisoned((reason) => env.abort('storage', `the PD database failed: ${reason}`));
     const member = new PdMember(options, saved, isCopy);
     member.#group.start();

@@ -45,10 +45,12 @@ test.each<[number, string]>([...bySoak<[number, string][]>([], [[1, 'before']]),
       });
       await copy.startPd();
     } else {
+      const writeEarly = async () => (await copy.client()).put('k', 'early', { timeoutMs: 500 });
       await copy.startPd();
-      await expect((await copy.client()).put('k', 'early', { timeoutMs: 500 })).rejects.toMatchObject({
-        outcome: 'not-applied',
-      });
+      await expect(writeEarly()).rejects.toMatchObject({ outcome: 'not-applied' });
+      await copy.pd.kill();
+      await copy.startPd();
+      await expect(writeEarly()).rejects.toMatchObject({ outcome: 'not-applied' });
       await copy.startAll();
     }
     expect(await read(copy)).toBe('both');

@@ -2,7 +2,7 @@
  * Operations on the whole database of one PD member: founding a Raft group, upgrading from an older version, joining, loading, and
  * creating and installing snapshots. Each operation is either one atomic batch or read-only.
  */
-import { keyAfter } from '../../base/bytes.ts';
+import { fromUtf8, keyAfter, utf8 } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { RecordError, decodeRecord, encodeRecord, fieldArray, fieldBytes } from '../../codec/record.ts';
 import { type Engine, EngineOpenError, type EngineSnapshot } from '../../env/engine.ts';
@@ -19,6 +19,7 @@ import {
   logKey,
   type LogPosition,
   MEMBERS_KEY,
+  ORIGINAL_KEY,
   RAFT_KEY,
   STATE_KEYS,
   decodeApplied,
@@ -91,6 +92,17 @@ export async function joinGroup(engine: Engine, ident: GroupIdent): Promise<void
 export async function renameMember(engine: Engine, ident: GroupIdent): Promise<void> {
   const batch = engine.createBatch();
   batch.put(IDENT_KEY, encodeIdent(ident));
+  await engine.write(batch);
+}
+
+export async function loadOriginalAddress(engine: Engine): Promise<string | undefined> {
+  const saved = await engine.get(ORIGINAL_KEY);
+  return saved === undefined ? undefined : fromUtf8(saved);
+}
+
+export async function saveOriginalAddress(engine: Engine, address: string): Promise<void> {
+  const batch = engine.createBatch();
+  batch.put(ORIGINAL_KEY, utf8(address));
   await engine.write(batch);
 }
 

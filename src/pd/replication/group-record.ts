@@ -3,6 +3,7 @@
  *
  * ```text
  * 'group/ident'        the identity of this member; written once, proves that the directory belongs to a Raft group
+ * 'group/original'     if the directory is a copy, the address of the member that ran on the original
  * 'group/raft'         term, vote and commit index
  * 'group/applied'      last applied entry, and where the log begins
  * 'group/log/' index   log entries
@@ -23,6 +24,7 @@ import { type Member, decodeMember, encodeMember } from './membership.ts';
 const VERSION = 1;
 
 export const IDENT_KEY: Uint8Array = utf8('group/ident');
+export const ORIGINAL_KEY: Uint8Array = utf8('group/original');
 export const RAFT_KEY: Uint8Array = utf8('group/raft');
 export const APPLIED_KEY: Uint8Array = utf8('group/applied');
 export const MEMBERS_KEY: Uint8Array = utf8('pd/members');

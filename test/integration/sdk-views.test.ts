@@ -96,6 +96,36 @@ describe.each<[string, Codec<Item>]>([
   });
 });
 
+class Money {
+  readonly #cents: number;
+  constructor(euros: number) {
+    this.#cents = cents(euros);
+  }
+  toJSON(): number {
+    return this.#cents;
+  }
+}
+
+test.each<[string, z.ZodType, unknown, string]>([
+  ['private fields', z.number().transform((euros) => new Money(euros)), 3, '300'],
+  ['a longer array', z.array(z.number()).transform((list) => [...list, 0]), [1], '[1,0]'],
+])('a conversion to %s is not repeated', async (_, converted, input, output) => {
+  const db = viewOf(json(z.object({ converted, stock: z.number() })));
+  await db.put('k', { converted: input, stock: 1 });
+  await expect(db.update('k', (item) => ({ ...item!, stock: 2 }))).rejects.toThrow('field converted');
+  await expect(db.transaction(async (tx) => tx.put('copy', (await tx.get('k'))!))).rejects.toThrow('field converted');
+  await db.update('k', () => ({ converted: input, stock: 3 }));
+  expect(JSON.stringify(await db.get('k'))).toBe(`{"converted":${output},"stock":3}`);
+});
+
+test('a URL and an array without duplicates are written back', async () => {
+  const tags = z.array(z.string()).transform((list) => [...new Set(list)]);
+  const db = viewOf(json(z.object({ url: z.string().transform((text) => new URL(text)), tags })));
+  await db.put('k', { url: 'file:///a', tags: ['a'] });
+  await db.update('k', (item) => ({ ...item!, tags: ['a', 'b', 'a'] }));
+  expect(JSON.stringify(await db.get('k'))).toBe('{"url":"file:///a","tags":["a","b"]}');
+});
+
 test('conversions that can be repeated are written back', async () => {
   let reads = 0;
   const row = z.looseObject({ name: z.string().trim(), n: z.number().default(1), at: z.coerce.date() });
@@ -185,6 +215,17 @@ test('views with array keys nest, and still serve as a namespace for whole keys'
         .toArray(),
     ),
   ).toEqual([['acme', day, 1]]);
+});
+
+test('a range in a namespace does not take the integer of a whole key for a float', async () => {
+  const db = fresh().withCodec({ key: arrayKey('integer', 'float') });
+  const space = db.sub([7]);
+  await Promise.all([space.put([5, 1.5], ''), space.put([6, 1.5], ''), db.put([8, 2], '')]);
+  expect(keysOf(await space.scan(prefix([5])).toArray())).toEqual([[5, 1.5]]);
+  await space.deleteRange(within([], { to: [6] }));
+  expect(keysOf(await space.scan(all()).toArray())).toEqual([[6, 1.5]]);
+  const nested = db.sub([8]).withCodec({ key: arrayKey('float') });
+  expect(await nested.has([2])).toBe(true);
 });
 
 test('pages skip bad entries and stay full', async () => {

@@ -128,6 +128,12 @@ export const isArrayKey = (codec: Codec<unknown>): boolean => LAYOUTS in codec;
 const beginsWith = (layout: Layout, parts: readonly unknown[]): boolean =>
   parts.every((part, i) => layout[i]?.store(part) !== undefined);
 
+/** Returns whether a range could mean either layout. A whole number fits both an integer and a float, but their bytes differ. */
+function areAmbiguous(rest: Layout, whole: Layout): boolean {
+  const at = rest.findIndex((type, i) => type !== whole[i]);
+  return [rest[at], whole[at]].every((type) => type === TYPES.integer || type === TYPES.float);
+}
+
 /**
  * Returns the codec for the keys below `parts`. If these are the first elements of the codec's keys, the remaining elements are a key
  * there. Whole keys stay valid, because a program may also use `parts` as a namespace in front of them.
@@ -137,15 +143,17 @@ export function nestedCodec<K>(codec: Codec<K>, parts: PartialKey): Codec<K> {
   // A copy of an array codec may have other methods, which a nested view must not drop.
   const known = declared?.owner === codec ? declared.layouts : [];
   const [shortest = []] = known;
+  const rest = shortest.slice(parts.length);
   const isNested =
     parts.length > 0 &&
     parts.length < shortest.length &&
     beginsWith(shortest, parts) &&
+    !areAmbiguous(rest, known.at(-1) ?? []) &&
     equalBytes(
       encodeParts(parts, (i) => shortest[i] as PartType),
       encodePartialKey(parts),
     );
-  return isNested ? (codecOf([shortest.slice(parts.length), ...known]) as unknown as Codec<K>) : codec;
+  return isNested ? (codecOf([rest, ...known]) as unknown as Codec<K>) : codec;
 }
 
 /**

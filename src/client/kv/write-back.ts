@@ -3,7 +3,7 @@
  * schema converts a field, for example from euros to cents, then writing the output back would convert that field a second time.
  * Conversions that can be repeated, such as defaults, trimming and computed fields, are allowed.
  */
-import { isDeepStrictEqual, types } from 'node:util';
+import { inspect, isDeepStrictEqual, types } from 'node:util';
 import { copyBytes, escapeKey, toLatin1 } from '../../base/bytes.ts';
 import { MIB } from '../../base/units.ts';
 import { keyText } from '../core/call.ts';
@@ -11,7 +11,7 @@ import { InvalidArgumentError } from '../core/errors.ts';
 import { type Codec, MAY_CONVERT } from './codecs.ts';
 import { isPromise } from './promises.ts';
 
-/** Maps the path of each primitive in a value to its type and its text. */
+/** Maps the path of each primitive and each array length in a value to its type and its text. */
 type Fields = ReadonlyMap<string, string>;
 
 /** A value that is about to be written. */
@@ -24,6 +24,17 @@ export interface Written {
 /** Reads are examined only when a write needs them, or when they hold this much memory. */
 const UNEXAMINED_BYTES_MAX = 4 * MIB;
 
+const IN_FULL = { depth: null, maxArrayLength: null, maxStringLength: null } as const;
+
+/** An object with private fields, such as a URL, shows its content only through the method that `JSON.stringify` calls. */
+const isOpaque = (item: object): item is { toJSON(): unknown } =>
+  'toJSON' in item && typeof item.toJSON === 'function' && Object.keys(item).length === 0;
+
+function childrenOf(item: object): [name: string, child: unknown][] {
+  const listed = types.isMap(item) || types.isSet(item) ? [...item] : item;
+  return Array.isArray(listed) ? [...Object.entries(listed), ['length', listed.length]] : Object.entries(listed);
+}
+
 function fieldsOf(value: unknown): Fields {
   const fields = new Map<string, string>();
   const ancestors = new Set<object>();
@@ -34,9 +45,11 @@ function fieldsOf(value: unknown): Fields {
       fields.set(path, `date ${item.getTime()}`);
     } else if (types.isUint8Array(item)) {
       fields.set(path, `bytes ${toLatin1(item)}`);
+    } else if (isOpaque(item)) {
+      fields.set(path, `opaque ${inspect(item.toJSON(), IN_FULL)}`);
     } else if (!ancestors.has(item)) {
       ancestors.add(item);
-      for (const [name, child] of Object.entries(types.isMap(item) || types.isSet(item) ? [...item] : item)) {
+      for (const [name, child] of childrenOf(item)) {
         visit(child, path === '' ? name : `${path}.${name}`);
       }
       ancestors.delete(item);
@@ -68,7 +81,7 @@ const afterRoundTrip = (codec: Codec<unknown>, value: unknown): Fields =>
 /** Returns whether a read would return something other than the value that is written. */
 export function isConverted(codec: Codec<unknown>, { value, encoded }: Written): boolean {
   const result = MAY_CONVERT in codec ? tryRead(codec, () => encoded) : undefined;
-  return result !== undefined && !isDeepStrictEqual(result, value);
+  return result !== undefined && !isDeepStrictEqual(fieldsOf(result), fieldsOf(value));
 }
 
 /** The values that one call or one attempt of a transaction has read. */

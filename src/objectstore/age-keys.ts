@@ -3,7 +3,7 @@ import type * as Age from 'age-encryption';
 import { AppError } from '../base/app-error.ts';
 import { fromUtf8 } from '../base/bytes.ts';
 import { MIB } from '../base/units.ts';
-import { readPath } from './directory.ts';
+import { isSpecialFile, readPath } from './directory.ts';
 import { ObjectReadError, readWhole } from './object-store.ts';
 import { loadOptional } from './optional-package.ts';
 
@@ -12,10 +12,13 @@ const KEY_FILE_HINT = 'give a file with one age secret key on each line; "age-ke
 const EMPTY_PAYLOAD_BYTES = 32;
 
 export class AgeKeys {
+  /** The public key that encrypts. */
+  readonly recipient: string;
   readonly #encrypter: Age.Encrypter;
   readonly #decrypter: Age.Decrypter;
 
-  private constructor(encrypter: Age.Encrypter, decrypter: Age.Decrypter) {
+  private constructor(recipient: string, encrypter: Age.Encrypter, decrypter: Age.Decrypter) {
+    this.recipient = recipient;
     this.#encrypter = encrypter;
     this.#decrypter = decrypter;
   }
@@ -48,7 +51,12 @@ export class AgeKeys {
     });
     const encrypter = new age.Encrypter();
     encrypter.addRecipient(recipient);
-    return new AgeKeys(encrypter, decrypter);
+    return new AgeKeys(recipient, encrypter, decrypter);
+  }
+
+  /** Returns the keys that the file has now. A pipe can be read only once, so its keys stay. */
+  async reloaded(path: string): Promise<AgeKeys> {
+    return (await isSpecialFile(path)) ? this : AgeKeys.fromFile(path);
   }
 
   /** Returns a header with a new, random file key. */

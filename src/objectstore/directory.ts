@@ -3,7 +3,7 @@
  * fails if that name exists. This is the only file of the backup code that uses the file system.
  */
 import { randomBytes } from 'node:crypto';
-import { createReadStream, type Dirent } from 'node:fs';
+import { createReadStream, type Dirent, type Stats } from 'node:fs';
 import { link, mkdtemp, open, readdir, readFile, rename, rm, stat, utimes, writeFile } from 'node:fs/promises';
 import { hostname, tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -90,8 +90,12 @@ export class DirectoryStore implements ObjectStore {
     return isCreated;
   }
 
-  list(prefix: string): AsyncIterable<ObjectInfo> {
-    return this.#listFolder('', prefix);
+  list(prefix: string, after = ''): AsyncIterable<ObjectInfo> {
+    return this.#listFolder('', prefix, after);
+  }
+
+  async has(name: string): Promise<boolean> {
+    return (await statOf(this.#pathOf(name))) !== undefined;
   }
 
   async remove(name: string): Promise<void> {
@@ -132,7 +136,7 @@ export class DirectoryStore implements ObjectStore {
   }
 
   /** @param folder empty, or a name that ends with `/` */
-  async *#listFolder(folder: string, prefix: string): AsyncGenerator<ObjectInfo, void, undefined> {
+  async *#listFolder(folder: string, prefix: string, after: string): AsyncGenerator<ObjectInfo, void, undefined> {
     const path = join(this.#path, folder);
     const entries = await readdir(path, { withFileTypes: true }).catch((cause: unknown): Dirent[] => {
       if (isAbsence(cause)) {
@@ -143,9 +147,9 @@ export class DirectoryStore implements ObjectStore {
     for (const name of entries.map((entry) => folder + entry.name + (entry.isDirectory() ? '/' : '')).sort()) {
       if (name.endsWith('/')) {
         if (name.startsWith(prefix) || prefix.startsWith(name)) {
-          yield* this.#listFolder(name, prefix);
+          yield* this.#listFolder(name, prefix, after);
         }
-      } else if (name.startsWith(prefix) && name !== LOCK_FILE && !name.endsWith(TEMPORARY_SUFFIX)) {
+      } else if (name.startsWith(prefix) && name > after && name !== LOCK_FILE && !name.endsWith(TEMPORARY_SUFFIX)) {
         // The file may have been removed since the directory was read.
         const found = await statOf(join(this.#path, name));
         if (found !== undefined) {
@@ -177,6 +181,8 @@ export async function kindOfPath(path: string): Promise<'directory' | 'file' | '
   return found === undefined ? 'absent' : found.isDirectory() ? 'directory' : 'file';
 }
 
+export const isSpecialFile = async (path: string): Promise<boolean> => (await statOf(path))?.isFile() === false;
+
 /** Yields the content of any file. @throws ObjectNotFoundError, ObjectReadError */
 export async function* readPath(path: string): AsyncGenerator<Uint8Array, void, undefined> {
   try {
@@ -186,7 +192,7 @@ export async function* readPath(path: string): AsyncGenerator<Uint8Array, void, 
   }
 }
 
-function statOf(path: string): Promise<{ readonly size: number; isDirectory(): boolean } | undefined> {
+function statOf(path: string): Promise<Stats | undefined> {
   return stat(path).catch((cause: unknown) => {
     if (isAbsence(cause)) {
       return undefined;

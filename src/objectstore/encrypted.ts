@@ -8,7 +8,13 @@ import { KIB } from '../base/units.ts';
 import { AgeKeys } from './age-keys.ts';
 import { decryptPayload, encryptPayload } from './age-payload.ts';
 import { ByteReader } from './byte-reader.ts';
-import { CorruptObjectError, type ObjectContent, type ObjectInfo, type ObjectStore } from './object-store.ts';
+import {
+  CorruptObjectError,
+  hasObject,
+  type ObjectContent,
+  type ObjectInfo,
+  type ObjectStore,
+} from './object-store.ts';
 
 const FIRST_LINE: Uint8Array = utf8('age-encryption.org/v1\n');
 const HEADER_BYTES_MAX: number = 64 * KIB;
@@ -22,7 +28,7 @@ export class WrongKeyError extends AppError {
 
 /** @param keyFile has one age secret key on each line. All of them decrypt, and the last one encrypts. */
 export async function encryptedStore(store: ObjectStore, keyFile: string): Promise<ObjectStore> {
-  const keys = await AgeKeys.fromFile(keyFile);
+  let keys = await AgeKeys.fromFile(keyFile);
   let isKnownAsEncrypted = false;
 
   async function* encrypt(content: ObjectContent): AsyncGenerator<Uint8Array, void, undefined> {
@@ -65,8 +71,12 @@ export async function encryptedStore(store: ObjectStore, keyFile: string): Promi
     ...delegateTo(store),
     read,
     create: (name, content) => store.create(name, encrypt(content)),
-    async *list(prefix): AsyncGenerator<ObjectInfo, void, undefined> {
-      for await (const { name } of store.list(prefix)) {
+    async reloadKeys(): Promise<string> {
+      keys = await keys.reloaded(keyFile);
+      return keys.recipient;
+    },
+    async *list(prefix, after): AsyncGenerator<ObjectInfo, void, undefined> {
+      for await (const { name } of store.list(prefix, after)) {
         yield { name, sizeBytes: undefined };
       }
     },
@@ -99,9 +109,11 @@ function headerLength(start: Uint8Array): number {
 
 const delegateTo = (store: ObjectStore): Omit<ObjectStore, 'read'> => ({
   objectBytesTarget: store.objectBytesTarget,
+  mayListPartly: store.mayListPartly,
   describe: (name) => store.describe(name),
   create: (name, content) => store.create(name, content),
-  list: (prefix) => store.list(prefix),
+  list: (prefix, after) => store.list(prefix, after),
+  has: (name) => hasObject(store, name),
   remove: (name) => store.remove(name),
   ...(store.lock === undefined ? {} : { lock: store.lock.bind(store) }),
 });

@@ -17,6 +17,8 @@ export interface ObjectInfo {
 export interface ObjectStore {
   /** The size at which a writer should begin another object. A store that holds each upload in memory keeps it small. */
   readonly objectBytesTarget: number;
+  /** A listing may end early after about 1,000 removed objects, as on a versioned bucket of SeaweedFS. */
+  readonly mayListPartly?: boolean | undefined;
   /** Returns the path or URL of an object, or of the store itself, for messages. It contains no secret. */
   describe(name?: string): string;
   /**
@@ -32,9 +34,14 @@ export interface ObjectStore {
   create(name: string, content: ObjectContent): Promise<boolean>;
   /**
    * Yields the objects whose names start with `prefix`, at any depth, in ascending order of their names.
+   * @param after the caller needs only the names after this one, so the store may omit the others
    * @throws ObjectReadError
    */
-  list(prefix: string): AsyncIterable<ObjectInfo>;
+  list(prefix: string, after?: string): AsyncIterable<ObjectInfo>;
+  /** Returns whether an object exists. A store without this method is asked for a listing. @throws ObjectReadError */
+  has?(name: string): Promise<boolean>;
+  /** If the store encrypts, reads its keys again, and returns the public key that encrypts from now on. */
+  reloadKeys?(): Promise<string>;
   /**
    * Removes an object. It is no error if there is none.
    * @throws ObjectWriteError
@@ -98,13 +105,16 @@ export const partsOf = (content: ObjectContent): Iterable<Uint8Array> | AsyncIte
   ArrayBuffer.isView(content) ? [content] : content;
 
 /** Returns the whole listing of a prefix. */
-export async function listAll(store: ObjectStore, prefix: string): Promise<ObjectInfo[]> {
+export async function listAll(store: ObjectStore, prefix: string, after?: string): Promise<ObjectInfo[]> {
   const objects: ObjectInfo[] = [];
-  for await (const object of store.list(prefix)) {
+  for await (const object of store.list(prefix, after)) {
     objects.push(object);
   }
   return objects;
 }
+
+export const hasObject = async (store: ObjectStore, name: string): Promise<boolean> =>
+  store.has?.(name) ?? (await listAll(store, name)).some((object) => object.name === name);
 
 /** Names come from manifests that anybody may have written, so none may lead out of its store. */
 export function requireObjectName(name: string): void {

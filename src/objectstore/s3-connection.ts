@@ -7,7 +7,7 @@ import type * as Sdk from '@aws-sdk/client-s3';
 import { AppError } from '../base/app-error.ts';
 import { exponentialMs } from '../base/backoff.ts';
 import { loadOptional } from './optional-package.ts';
-import { failureOf, type S3Failure, timedOut } from './s3-failure.ts';
+import { failureOf, isDenial, type S3Failure, timedOut } from './s3-failure.ts';
 
 export interface S3ConnectionOptions {
   /** The URL of an S3-compatible server. Default: `AWS_ENDPOINT_URL`, or Amazon S3. */
@@ -30,12 +30,17 @@ const BACKOFF_MAX_MS = 4_000;
 const SLOW_BYTES_PER_MS = 32;
 
 export class S3Connection {
-  readonly #client: Sdk.S3;
+  readonly #newClient: (previous?: Sdk.S3) => Sdk.S3;
+  #client: Sdk.S3;
   readonly #retryMs: number;
   readonly #answerMs: number;
 
-  private constructor(client: Sdk.S3, { retryMs = 20_000, answerMs = 20_000 }: S3ConnectionOptions) {
-    this.#client = client;
+  private constructor(
+    newClient: (previous?: Sdk.S3) => Sdk.S3,
+    { retryMs = 20_000, answerMs = 20_000 }: S3ConnectionOptions,
+  ) {
+    this.#newClient = newClient;
+    this.#client = newClient();
     this.#retryMs = retryMs;
     this.#answerMs = answerMs;
   }
@@ -50,15 +55,18 @@ export class S3Connection {
       throw new AppError('InvalidArgument', 'the region is empty', { hint: 'write it like eu-west-1' });
     }
     const { S3 } = await loadOptional('S3', '@aws-sdk/client-s3', () => import('@aws-sdk/client-s3'));
-    const client = new S3({
-      ...(endpoint === undefined ? {} : { endpoint, forcePathStyle: true }),
-      ...(region === undefined ? {} : { region }),
-      maxAttempts: 1,
-      // Some servers reject the newer checksum headers. Uploads carry Content-MD5, and readers verify SHA-256.
-      requestChecksumCalculation: 'WHEN_REQUIRED',
-      responseChecksumValidation: 'WHEN_REQUIRED',
-    });
-    return new S3Connection(client, options);
+    const newClient = (previous?: Sdk.S3): Sdk.S3 =>
+      new S3({
+        // A later client keeps the connections, but not the SDK's copy of the credentials file.
+        ...(previous === undefined ? {} : { requestHandler: previous.config.requestHandler, ignoreCache: true }),
+        ...(endpoint === undefined ? {} : { endpoint, forcePathStyle: true }),
+        ...(region === undefined ? {} : { region }),
+        maxAttempts: 1,
+        // Some servers reject the newer checksum headers. Uploads carry Content-MD5, and readers verify SHA-256.
+        requestChecksumCalculation: 'WHEN_REQUIRED',
+        responseChecksumValidation: 'WHEN_REQUIRED',
+      });
+    return new S3Connection(newClient, options);
   }
 
   /** Sends a request until it succeeds, fails permanently, or has used up the retry time. @throws S3Failure */
@@ -82,6 +90,10 @@ export class S3Connection {
       return await this.inTime(request(this.#client, { abortSignal: controller.signal }), uploadBytes);
     } catch (error) {
       controller.abort();
+      if (isDenial(failureOf(error))) {
+        // The credentials may have been rotated, and a client reads them only once.
+        this.#client = this.#newClient(this.#client);
+      }
       throw error;
     }
   }

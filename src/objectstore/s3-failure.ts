@@ -51,6 +51,12 @@ export class S3Failure extends Error {
   }
 }
 
+/** Whether other credentials might help. The reply to a HEAD request has no code, and an expired token has the status 400. */
+export const isDenial = (failure: unknown): boolean =>
+  failure instanceof S3Failure &&
+  !failure.isTemporary &&
+  ([400, 401, 403].includes(failure.status ?? 0) || failure.code === 'CredentialsProviderError');
+
 export function failureOf(error: unknown): S3Failure {
   if (error instanceof S3Failure) {
     return error;

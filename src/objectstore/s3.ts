@@ -30,6 +30,7 @@ const OPEN_RETRY_MS = 2_000;
 export class S3Store implements ObjectStore {
   /** An object of about this size needs only one request, and little memory. */
   readonly objectBytesTarget: number = 8 * MIB;
+  readonly mayListPartly: boolean = true;
   readonly #connection: S3Connection;
   readonly #bucket: string;
   /** Empty, or a path that ends with `/`. */
@@ -94,10 +95,10 @@ export class S3Store implements ObjectStore {
           yield next.value;
         }
       } catch (error) {
-        await backOff(failureOf(error)).catch(({ code, message, hint }: S3Failure) => {
-          throw code === 'NoSuchKey'
+        await backOff(failureOf(error)).catch((failure: S3Failure) => {
+          throw failure.code === 'NoSuchKey'
             ? new ObjectNotFoundError(this.describe(name))
-            : new ObjectReadError(this.describe(name), message, undefined, hint);
+            : this.#readError(failure, name);
         });
       } finally {
         body?.destroy();
@@ -121,15 +122,16 @@ export class S3Store implements ObjectStore {
   }
 
   /** The whole listing is read first, because some servers do not list in the order of the keys. */
-  async *list(prefix: string): AsyncGenerator<ObjectInfo, void, undefined> {
+  async *list(prefix: string, after?: string): AsyncGenerator<ObjectInfo, void, undefined> {
     const objects: ObjectInfo[] = [];
     let token: string | undefined;
     do {
-      const input = { Bucket: this.#bucket, Prefix: this.#root + prefix, ContinuationToken: token };
+      const start = token === undefined ? { StartAfter: after && this.#root + after } : { ContinuationToken: token };
+      const input = { Bucket: this.#bucket, Prefix: this.#root + prefix, ...start };
       const page = await this.#connection
         .send((s3, options) => s3.listObjectsV2(input, options))
-        .catch(({ message, hint }: S3Failure) => {
-          throw new ObjectReadError(this.describe(), message, undefined, hint);
+        .catch((failure: S3Failure) => {
+          throw this.#readError(failure);
         });
       for (const { Key = '', Size } of page.Contents ?? []) {
         const name = Key.substring(this.#root.length);
@@ -141,6 +143,16 @@ export class S3Store implements ObjectStore {
       token = page.IsTruncated === true ? page.NextContinuationToken : undefined;
     } while (token !== undefined);
     yield* objects.sort((a, b) => (a.name < b.name ? -1 : 1));
+  }
+
+  async has(name: string): Promise<boolean> {
+    const address = this.#addressOf(name);
+    return this.#connection
+      .send((s3, options) => s3.headObject(address, options))
+      .then(
+        () => true,
+        (failure: S3Failure) => (failure.status === 404 ? false : Promise.reject(this.#readError(failure, name))),
+      );
   }
 
   async remove(name: string): Promise<void> {
@@ -157,6 +169,10 @@ export class S3Store implements ObjectStore {
     });
   }
 
+  #readError(failure: S3Failure, name?: string): ObjectReadError {
+    return new ObjectReadError(this.describe(name), failure.message, failure, failure.hint);
+  }
+
   #addressOf(name: string): S3Address {
     requireObjectName(name);
     return { Bucket: this.#bucket, Key: this.#root + name };
@@ -167,7 +183,7 @@ export class S3Store implements ObjectStore {
       return await work();
     } catch (error) {
       throw error instanceof S3Failure
-        ? new ObjectWriteError(this.describe(name), error.message, undefined, error.hint)
+        ? new ObjectWriteError(this.describe(name), error.message, error, error.hint)
         : error;
     }
   }

@@ -239,6 +239,12 @@ groups:
         annotations:
           summary: "the archive of stream {{ $labels.stream }} has no restore point in the last five minutes"
           runbook: observability/runbook.md#braidarchivestale
+      - alert: BraidArchiveCorrupt
+        expr: max by (cluster, stream) (braid_archive_corrupt) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "the archive of stream {{ $labels.stream }} has missing or corrupt objects"
+          runbook: observability/runbook.md#braidarchivecorrupt
       - alert: BraidArchiveHole
         expr: max by (cluster, stream) (max_over_time(braid_archive_holes{state="open"}[15m])) > 0
         labels: { severity: warning }

@@ -7,6 +7,9 @@ const STREAM_NAME: RegExp = new RegExp(`^${STREAM_PREFIX}[0-9a-f]{12}$`);
 /** The holder of the pin that an archiver sets on its stream, at or before its newest restore point. */
 export const ARCHIVE_PIN = 'archive';
 
+/** The holder of a pin that an archiver raises for each restore point. PD never lowers it, so a lower one shows a rollback. */
+export const POINT_PIN = 'archive-point';
+
 export const isArchiveStream = (name: string): boolean => STREAM_NAME.test(name);
 
 /** @param id the id of the archive, which begins with at least 12 lowercase hexadecimal digits */
@@ -31,6 +34,8 @@ export interface ArchiveReport {
   readonly newestPointUnixMs: number | undefined;
   /** The holes within the archive's retention, oldest first. */
   readonly holes: readonly ArchiveHole[];
+  /** What the archiver has recently found missing or corrupt in its storage. */
+  readonly damage?: string | undefined;
 }
 
 export interface ArchiveStatus extends Omit<ArchiveReport, 'location'> {

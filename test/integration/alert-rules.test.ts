@@ -39,6 +39,7 @@ const CASES: Readonly<Record<string, readonly [series: string, sound: string, fa
   StreamPositionExpiring: ['braid_stream_pinned_seconds', '10', '90'],
   HistoryCut: ['braid_changes_history_cut', '0', '1'],
   ArchiveStale: ['braid_archive_point_age_seconds', '70', '301'],
+  ArchiveCorrupt: ['braid_archive_corrupt', '0', '1'],
   ArchiveHole: ['braid_archive_holes{state="open"}', '0', '1'],
 };
 

@@ -135,7 +135,7 @@ function security({ hasTls, told, users }: ProductionFacts): ProductionFinding[]
 }
 
 function archiving({ archives, problems }: ProductionFacts): ProductionFinding[] {
-  const reported = problems.filter(({ code }) => code === 'ArchiveStale' || code === 'ArchiveHole');
+  const reported = problems.filter(({ code }) => code.startsWith('Archive'));
   return [
     ...reported.flatMap(({ code, message, hint }) => ofCluster(true, code, message, hint)),
     ...ofCluster(

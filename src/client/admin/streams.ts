@@ -200,6 +200,7 @@ export class Streams {
       header: this.#calls.header(),
       stream,
       location: report.location,
+      damage: report.damage,
       newestPointUnixMs: wholeMs(report.newestPointUnixMs),
       holes: report.holes.map(({ fromUnixMs, untilUnixMs, reason }) => ({
         fromUnixMs: Math.floor(fromUnixMs),

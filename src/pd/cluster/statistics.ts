@@ -33,6 +33,7 @@ export interface Problem {
     | 'UpgradeUnfinished'
     | 'ArchiveStale'
     | 'ArchiveHole'
+    | 'ArchiveCorrupt'
     | HealthProblem['code']
     | GroupProblem['code'];
   readonly message: string;

@@ -34,7 +34,7 @@ export class ArchiveMonitor {
     return this.#streams().filter(({ name }) => isArchiveStream(name));
   }
 
-  report(name: string, { location, newestPointUnixMs, holes }: ArchiveReport): Refusal | undefined {
+  report(name: string, { location, newestPointUnixMs, holes, damage }: ArchiveReport): Refusal | undefined {
     const streams = new Map(this.streams.map((stream) => [stream.name, stream]));
     for (const reported of this.#reports.keys()) {
       if (!streams.has(reported)) {
@@ -49,6 +49,7 @@ export class ArchiveMonitor {
       createdWallMs: stream.createdWallMs,
       location: location.slice(0, TEXT_CHARS_MAX),
       newestPointUnixMs,
+      damage: damage?.slice(0, TEXT_CHARS_MAX),
       holes: holes.slice(-HOLES_MAX).map((hole) => ({ ...hole, reason: hole.reason.slice(0, TEXT_CHARS_MAX) })),
     });
     return undefined;
@@ -65,6 +66,7 @@ export class ArchiveMonitor {
       newestPointUnixMs,
       ageMs: Math.max(0, Math.floor(nowMs - (newestPointUnixMs ?? createdWallMs))),
       holes: report?.holes ?? [],
+      damage: report?.damage,
     };
   }
 
@@ -76,7 +78,7 @@ export class ArchiveMonitor {
 /** A closed hole is no problem, because nothing can be done about it. */
 function problemsOf(
   stream: string,
-  { location, newestPointUnixMs, ageMs, holes }: ArchiveStatus,
+  { location, newestPointUnixMs, ageMs, holes, damage }: ArchiveStatus,
   nowMs: number,
 ): Problem[] {
   const archive = location === undefined ? `the archive of stream ${stream}` : `the archive ${location}`;
@@ -97,6 +99,13 @@ function problemsOf(
       code: 'ArchiveHole',
       message: `${archive} cannot be restored to a time in the last ${formatAge(Math.max(0, nowMs - hole.fromUnixMs))}: ${hole.reason}`,
       hint: 'keep the archiver running; the hole closes when its new base is complete',
+    });
+  }
+  if (damage !== undefined) {
+    problems.push({
+      code: 'ArchiveCorrupt',
+      message: `${archive} has lost data: ${damage}`,
+      hint: 'check its storage and its key file; "braid archive verify" lists the times that are lost',
     });
   }
   return problems;

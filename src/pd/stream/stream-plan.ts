@@ -1,5 +1,6 @@
 /** What documents and pins make of the streams. Pure; nothing takes effect here. */
 import { rangesEqual } from '../../base/key-range.ts';
+import { isArchiveStream, POINT_PIN } from '../../meta/archive.ts';
 import { MAINTENANCE_LEVEL } from '../../meta/feature-level.ts';
 import { conflict, unreadable } from '../documents/document-refusals.ts';
 import type { DocumentResult } from '../documents/resources.ts';
@@ -129,7 +130,13 @@ export function planPin(
     return refused(streamNotFound(name));
   }
   const others = livePins(stream, nowMs).filter((pin) => pin.holder !== holder);
-  const pins = fromMs === undefined ? others : [...others, { holder, fromMs, setAtMs: Math.floor(nowMs) }];
+  // A delayed request must not look like a rollback of the cluster.
+  const floor =
+    holder === POINT_PIN && isArchiveStream(name) ? stream.pins.find((pin) => pin.holder === holder) : undefined;
+  const pins =
+    fromMs === undefined
+      ? others
+      : [...others, { holder, fromMs: Math.max(fromMs, floor?.fromMs ?? fromMs), setAtMs: Math.floor(nowMs) }];
   if (holder === '' || holder.length > HOLDER_CHARS_MAX || pins.length > PINS_MAX) {
     const message = `a stream has at most ${PINS_MAX} pins, named with 1 to ${HOLDER_CHARS_MAX} characters`;
     return refused(refuse('OutOfRange', message, `see its pins: braid stream show ${name}`));

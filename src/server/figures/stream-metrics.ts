@@ -31,6 +31,11 @@ export function addStreamMetrics(metrics: Metrics, leading: Leading): void {
       );
     });
   ofArchives('braid_archive_point_age_seconds', 'Age of the newest restore point.', ({ ageMs }) => only(ageMs / 1000));
+  ofArchives(
+    'braid_archive_corrupt',
+    'Whether the archiver has recently found objects missing or corrupt.',
+    ({ damage }) => only(Number(damage !== undefined)),
+  );
   ofArchives('braid_archive_holes', 'Spans of time that cannot be restored.', ({ holes }) => {
     const open = holes.filter(isOpenHole).length;
     return by('state', { open, closed: holes.length - open });

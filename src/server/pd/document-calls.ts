@@ -174,7 +174,7 @@ export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContex
       const refusal = await node.streams.pin({ stream, holder, fromMs: fromUnixMs });
       return { refusal: refusal === undefined ? undefined : refusalToWire(refusal) };
     })
-    .unary(adminMethods.reportArchive, ({ header, stream, location, newestPointUnixMs, holes }, call) => {
+    .unary(adminMethods.reportArchive, ({ header, stream, location, newestPointUnixMs, holes, damage }, call) => {
       context.check(header, call);
       const times = [newestPointUnixMs, ...holes.flatMap((hole) => [hole.fromUnixMs, hole.untilUnixMs])];
       if (times.some((unixMs = 0) => Number.isNaN(new Date(unixMs).getTime()))) {
@@ -183,6 +183,7 @@ export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContex
       const refusal = node.archives.report(stream, {
         location,
         newestPointUnixMs,
+        damage,
         holes: holes.map(({ fromUnixMs, untilUnixMs, reason }) => ({ fromUnixMs, untilUnixMs, reason })),
       });
       return { refusal: refusal === undefined ? undefined : refusalToWire(refusal) };

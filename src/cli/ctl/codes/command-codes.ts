@@ -15,7 +15,7 @@ export const COMMAND_CODES: readonly CodeEntry[] = entriesOf('command', 'not mad
   ],
   [
     'NotRestorable',
-    'The time or the prefix is outside the archive, or the time is in one of its holes.',
+    'The time or the prefix is outside the archive, or the time is in one of its holes or gaps.',
     'See the times that can be restored: braid archive status ARCHIVE.',
   ],
   [

@@ -101,6 +101,11 @@ export const STATUS_CODES: readonly CodeEntry[] = entriesOf('ctl status', 'none 
     'Keep the archiver running until its new base is complete.',
   ],
   [
+    'ArchiveCorrupt',
+    'An archiver misses its archive, or has found objects missing or corrupt in the last hour.',
+    'Check the storage, and run "braid archive verify".',
+  ],
+  [
     'GroupDegraded',
     'A task group has stopped, because changes were deleted before it read them.',
     'Reset the group, or restart its tasks with --on-expired backfill or skip.',

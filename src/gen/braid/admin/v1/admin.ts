@@ -1361,6 +1361,8 @@ export interface ReportArchiveRequest {
     | undefined;
   /** Oldest first. */
   holes: ArchiveHole[];
+  /** What the archiver has recently found missing or corrupt in its storage. */
+  damage?: string | undefined;
 }
 
 export interface ReportArchiveResponse {
@@ -11703,7 +11705,7 @@ export const ArchiveHole: MessageFns<ArchiveHole> = {
 };
 
 function createBaseReportArchiveRequest(): ReportArchiveRequest {
-  return { header: undefined, stream: "", location: "", newestPointUnixMs: undefined, holes: [] };
+  return { header: undefined, stream: "", location: "", newestPointUnixMs: undefined, holes: [], damage: undefined };
 }
 
 export const ReportArchiveRequest: MessageFns<ReportArchiveRequest> = {
@@ -11722,6 +11724,9 @@ export const ReportArchiveRequest: MessageFns<ReportArchiveRequest> = {
     }
     for (const v of message.holes) {
       ArchiveHole.encode(v!, writer.uint32(42).fork()).join();
+    }
+    if (message.damage !== undefined) {
+      writer.uint32(50).string(message.damage);
     }
     return writer;
   },
@@ -11777,6 +11782,14 @@ export const ReportArchiveRequest: MessageFns<ReportArchiveRequest> = {
             }
 
             message.holes.push(ArchiveHole.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.damage = reader.string();
             continue;
           }
         }

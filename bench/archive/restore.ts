@@ -2,7 +2,8 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { archiveStatus, restoreArchive } from '../../src/backup/index.ts';
-import { ArchiveReader, listManifests } from '../../src/backup/archive/reader.ts';
+import { listManifests } from '../../src/backup/archive/manifest-names.ts';
+import { ArchiveReader } from '../../src/backup/archive/reader.ts';
 import { formatBytes, MIB } from '../../src/base/units.ts';
 import { median } from '../../src/cli/bench/report.ts';
 import type { Braid } from '../../src/client/kv/kv.ts';

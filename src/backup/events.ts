@@ -34,7 +34,12 @@ export type BackupEvent =
   /** The restore keeps documents of the cluster that differ from those of the backup. */
   | { readonly type: 'documents-skipped'; readonly reason: string }
   /** The restore of an archive contains the writes that were acknowledged before `fromMs`, and none that began after `untilMs`. */
-  | { readonly type: 'point-chosen'; readonly fromMs: number; readonly untilMs: number }
+  | {
+      readonly type: 'point-chosen';
+      readonly fromMs: number;
+      readonly untilMs: number;
+      readonly warnings?: readonly string[];
+    }
   /** An exact restore, or that of an archive, is about to write. If the listener throws, nothing is written. */
   | { readonly type: 'planned'; readonly added: number; readonly replaced: number; readonly deleted: number }
   /** The restore is about to fail. The same call writes the remaining entries. */

@@ -16,7 +16,7 @@ const SELECTIONS = names(
 
 /** Flags that skip a question or a safety check, allow data to be overwritten, or decide whether the change is made at all. */
 const CONFIRMATIONS = names(
-  `allow-empty authoritative cancel destroyed dry-run exact force i-understand-data-loss keep on-conflict override replace reset single-writer undelete-since unset yes`,
+  `allow-empty allow-older authoritative cancel destroyed dry-run exact force i-understand-data-loss keep on-conflict override replace reset single-writer undelete-since unset yes`,
 );
 
 /** @param name a long flag without its dashes */

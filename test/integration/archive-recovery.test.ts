@@ -58,7 +58,7 @@ test('an unsafe recovery and a rebuilt PD each leave a hole and a new base', { t
     await run('ctl', 'store', 'drain', id, '--destroyed', '--yes', '--detach', ...pd);
   }
   await closedHole(path, 1);
-  expect([archiver.isRunning, (await archiveStatus(path)).restorable.length]).toEqual([true, 3]);
+  expect([archiver.isRunning, (await archiveStatus(path)).holes.length]).toEqual([true, 2]);
   await run('archive', 'verify', path);
 });
 

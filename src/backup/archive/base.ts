@@ -12,6 +12,7 @@ import { rangeFileName } from '../format/names.ts';
 import { RetryBudget } from '../retry-budget.ts';
 import type { ArchiveJob } from './job.ts';
 import { type Base, CorruptArchiveError } from './manifest.ts';
+import { pollMetadata } from './metadata.ts';
 import { readJson } from './reader.ts';
 
 /** The restore of a prefix reads whole files. */
@@ -19,8 +20,8 @@ const FILE_BYTES: number = 4 * MIB;
 
 /** The watch must be ready, so that every later write is in the log. */
 export async function takeBase(job: ArchiveJob): Promise<void> {
-  const { cluster, writer, range, signal } = job;
-  const { store } = writer;
+  const { cluster, writer, range, signal, keyId } = job;
+  const written: string[] = [];
   const firstSequence = writer.draft.sequence + 1;
   const writeRange = async (content: AsyncIterable<Uint8Array>): Promise<string> => {
     // A file is small, and in memory it can be sent again.
@@ -28,8 +29,8 @@ export async function takeBase(job: ArchiveJob): Promise<void> {
     for await (const part of content) {
       parts.push(part);
     }
-    const name = writer.newName('base');
-    await writer.attempt(() => store.create(name, Buffer.concat(parts)));
+    const name = await writer.write('base', Buffer.concat(parts));
+    written.push(name);
     return name;
   };
   await job.onEvent({ type: 'base-started' });
@@ -44,9 +45,12 @@ export async function takeBase(job: ArchiveJob): Promise<void> {
     onProgress: () => Promise.resolve(),
   });
   const files = inKeyOrder(await copier.run());
+  // A base needs no object that is older than itself, which may be lost or encrypted with a retired key.
+  await pollMetadata(job, 'always');
   const end = await job.now();
   const facts = {
     firstSequence,
+    keyId,
     endTs: String(end.ts),
     endMs: end.ms,
     firstPointMs: null,
@@ -56,6 +60,7 @@ export async function takeBase(job: ArchiveJob): Promise<void> {
   await writer.put('files', utf8(JSON.stringify(files.map(fileToJson))), (ref) =>
     writer.update({ bases: [...writer.draft.bases, { ...ref, ...facts }] }),
   );
+  written.forEach((name) => writer.inFlight.delete(name));
   await job.onEvent({ type: 'base-finished', entries: facts.entries, bytes: facts.fileBytes });
 }
 

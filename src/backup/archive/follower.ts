@@ -12,19 +12,29 @@
 import { type Mark, pauseAfter } from '../../changestream/resolved.ts';
 import type { RawWatch } from '../../changestream/watch.ts';
 import { takeMark } from '../../client/watch/take-mark.ts';
+import { asRevision, revisionMs } from '../../meta/revision.ts';
 import { timeOfTs } from '../../meta/timeline.ts';
 import { laterTs } from '../../meta/timestamp.ts';
 import type { ArchiveJob } from './job.ts';
-import { type Base, hexRangeOf, type Manifest, type RestorePoint } from './manifest.ts';
+import { type Base, hexRangeOf, type Manifest, type RestorePoint, type TimeSpan } from './manifest.ts';
+import { withGap } from './gaps.ts';
 import { type ArchivedChange, archivedChangeOf, changeBytes, encodeBatch } from './segment.ts';
-import { checkTerms } from './supervision.ts';
+import { checkTerms, raisePointPin } from './supervision.ts';
 
 const CHECK_MS_MIN = 5;
 const CHECK_MS_MAX = 200;
 /** More points than this move from the manifest into a segment. */
 const MANIFEST_POINTS_MAX = 8;
+/** A point that is late by more than this leaves a gap. */
+const LATE_MS_MAX = 3_000;
+/** Time that the archiver has not seen pass uses up at most this share of the retention, because the clocks may have jumped. */
+const UNSEEN_SHARE_MAX = 0.1;
 
-type NewPoint = Omit<RestorePoint, 'sequence'>;
+interface NewPoint {
+  readonly point: Omit<RestorePoint, 'sequence'>;
+  readonly gap: TimeSpan | undefined;
+  readonly uncountedMs: number;
+}
 
 /** Returns the bases that the present log continues without a hole. */
 export const currentBases = ({ bases, chainSequence }: Manifest): readonly Base[] =>
@@ -43,6 +53,10 @@ export class Follower {
   #hasNews = true;
   /** No change in the log has a higher commit timestamp. */
   #commitTsMax: bigint;
+  /** The times of the first and the last change that the newest point may lack. */
+  #lacking: TimeSpan | undefined;
+  /** When this follower made the newest point. */
+  #newestMonoMs: number | undefined;
 
   /** @param startTs a timestamp that was taken after the last writer has stopped */
   constructor(job: ArchiveJob, watch: RawWatch, startTs: bigint) {
@@ -50,6 +64,16 @@ export class Follower {
     this.#watch = watch;
     this.#newest = job.writer.draft.newest;
     this.#commitTsMax = startTs;
+    this.#lacking = job.writer.draft.hasLaterChanges === false ? undefined : { fromMs: 0, untilMs: 0 };
+  }
+
+  /** Resolves when a stored restore point has every write that was acknowledged before this call. */
+  async catchUp(): Promise<void> {
+    const job = this.#job;
+    const { ts } = await job.now();
+    this.#commitTsMax = laterTs(this.#commitTsMax, ts);
+    this.requestPoint();
+    await job.until(() => BigInt(job.writer.committed.newest?.ts ?? 0) >= ts, Infinity);
   }
 
   /** Asks for a restore point although no key has changed. */
@@ -69,6 +93,9 @@ export class Follower {
       this.#changes.push(change);
       this.#bytes += changeBytes(change);
       this.#commitTsMax = laterTs(this.#commitTsMax, change.commitTs);
+      const changeMs = revisionMs(asRevision(change.revision));
+      const { fromMs = changeMs, untilMs = changeMs } = this.#lacking ?? {};
+      this.#lacking = { fromMs: Math.min(fromMs, changeMs), untilMs: Math.max(untilMs, changeMs) };
       if (!this.#hasNews || this.#changes.length === 1) {
         this.requestPoint();
       }
@@ -95,9 +122,11 @@ export class Follower {
       for (let checkMs = CHECK_MS_MIN; !this.#watch.hasPassed(mark); checkMs = Math.min(2 * checkMs, CHECK_MS_MAX)) {
         await job.sleep(checkMs);
       }
-      await checkTerms(job);
+      await Promise.all([checkTerms(job), raisePointPin(job, untilMs)]);
       this.#addPoint(mark, { fromMs: timeOfTs(jumps, mark.ts), untilMs, isIdle: wasComplete && !this.#hasNews });
-      await job.sleep(startMs + pauseAfter(mark, settings.intervalMs) - clock.monoMs());
+      await (job.isEnding
+        ? job.sleep(CHECK_MS_MAX)
+        : job.until(() => job.isEnding, startMs + pauseAfter(mark, settings.intervalMs) - clock.monoMs()));
     }
   }
 
@@ -116,7 +145,7 @@ export class Follower {
   }
 
   /** An open transaction holds the timestamp of a mark back, possibly to before the end of a base, which may contain later commits. */
-  #addPoint(mark: Mark, times: Pick<NewPoint, 'fromMs' | 'untilMs' | 'isIdle'>): void {
+  #addPoint(mark: Mark, times: Pick<RestorePoint, 'fromMs' | 'untilMs' | 'isIdle'>): void {
     const bases = currentBases(this.#job.writer.draft);
     const base = bases.findLast(({ endTs }) => BigInt(endTs) <= mark.ts);
     const isNew = base !== undefined && mark.ts > BigInt(this.#newest?.ts ?? 0);
@@ -124,10 +153,28 @@ export class Follower {
     if (isNew) {
       const untilMs = Math.max(times.untilMs, (this.#newest?.untilMs ?? 0) + 1);
       const revisions = mark.ranges.map((one) => [...hexRangeOf(one), String(one.revision)] as const);
-      this.#newest = { fromMs: times.fromMs, untilMs, ts: String(mark.ts) };
-      this.#points.push({ ...times, ...this.#newest, revisions, base: base.name });
+      const newest = { fromMs: times.fromMs, untilMs, ts: String(mark.ts) };
+      const point = { ...times, ...newest, revisions, base: base.name };
+      this.#points.push({ point, ...this.#sinceNewest(mark, untilMs) });
+      this.#newest = newest;
+      this.#newestMonoMs = this.#job.clock.monoMs();
+      this.#lacking = (this.#lacking?.untilMs ?? 0) < times.fromMs ? undefined : this.#lacking;
       this.#job.wake();
     }
+  }
+
+  /** Judges the time between the newest point and the next. */
+  #sinceNewest(mark: Mark, untilMs: number): Omit<NewPoint, 'point'> {
+    const { clock, settings } = this.#job;
+    const previousMs = this.#newest?.untilMs ?? untilMs;
+    // A running archiver makes no points until a key changes, and that wait is no gap.
+    const fromMs = Math.max(previousMs, this.#newestMonoMs === undefined ? 0 : (this.#lacking?.fromMs ?? 0) - 1);
+    const isLate = untilMs - fromMs > pauseAfter(mark, settings.intervalMs) + LATE_MS_MAX;
+    const seenMs = this.#newestMonoMs === undefined ? 0 : clock.monoMs() - this.#newestMonoMs;
+    return {
+      gap: isLate && this.#lacking !== undefined ? { fromMs, untilMs } : undefined,
+      uncountedMs: Math.max(0, Math.round(untilMs - previousMs - seenMs - settings.keepMs * UNSEEN_SHARE_MAX)),
+    };
   }
 
   /** The position enters the draft together with the changes before it. */
@@ -135,6 +182,7 @@ export class Follower {
     const job = this.#job;
     const { writer } = job;
     const [changes, added] = [this.#changes, this.#points];
+    const hasLaterChanges = this.#lacking !== undefined;
     const [position, revision] = [this.#watch.moment.encode(), this.#watch.revision];
     [this.#changes, this.#points, this.#bytes] = [[], [], 0];
     job.wake();
@@ -142,9 +190,9 @@ export class Follower {
     const sequence = writer.draft.sequence + Number(hasBatch);
     // Points that repeat the same state need only their last one.
     const earlier = writer.draft.points.filter(
-      (point, i, all) => !(point.isIdle && i === all.length - 1 && added[0]?.isIdle === true),
+      (point, i, all) => !(point.isIdle && i === all.length - 1 && added[0]?.point.isIdle === true),
     );
-    const points = [...earlier, ...added.map((point) => ({ ...point, sequence }))];
+    const points = [...earlier, ...added.map(({ point }) => ({ ...point, sequence }))];
     if (hasBatch) {
       const span = { firstPointMs: points[0]?.untilMs ?? null, lastPointMs: points.at(-1)?.untilMs ?? null };
       await writer.put('segment', encodeBatch({ sequence, changes, points }), (ref) => {
@@ -154,20 +202,33 @@ export class Follower {
     } else {
       writer.update({ points });
     }
-    writer.update({ position });
-    added.forEach((point) => writer.update(withPoint(writer.draft, point)));
+    writer.update({ position, hasLaterChanges });
+    added.forEach((point) => writer.update(withPoint(writer.draft, point, writer.committed.number + 1)));
     await writer.commit();
     this.storedRevision = revision;
     job.wake();
-    for (const { fromMs, untilMs } of added) {
-      await job.onEvent({ type: 'point', fromMs, untilMs });
+    for (const { point } of added) {
+      await job.onEvent({ type: 'point', fromMs: point.fromMs, untilMs: point.untilMs });
     }
   }
 }
 
 /** A point ends a hole, and makes its base usable. */
-const withPoint = ({ bases, holes }: Manifest, { fromMs, untilMs, ts, base }: NewPoint): Partial<Manifest> => ({
-  newest: { fromMs, untilMs, ts },
-  bases: bases.map((one) => (one.name === base && one.firstPointMs === null ? { ...one, firstPointMs: untilMs } : one)),
-  holes: holes.map((hole) => (hole.untilMs === null ? { ...hole, untilMs } : hole)),
-});
+function withPoint(
+  { bases, holes, gaps = [] }: Manifest,
+  { point, gap, uncountedMs }: NewPoint,
+  firstManifest: number,
+): Partial<Manifest> {
+  const { fromMs, untilMs, ts } = point;
+  return {
+    newest: { fromMs, untilMs, ts },
+    bases: bases.map((base) => {
+      if (base.firstPointMs !== null) {
+        return { ...base, uncountedMs: (base.uncountedMs ?? 0) + uncountedMs };
+      }
+      return base.name === point.base ? { ...base, firstPointMs: untilMs, firstManifest } : base;
+    }),
+    holes: holes.map((hole) => (hole.untilMs === null ? { ...hole, untilMs } : hole)),
+    gaps: gap === undefined || holes.at(-1)?.untilMs === null ? gaps : withGap(gaps, gap),
+  };
+}

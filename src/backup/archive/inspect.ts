@@ -1,14 +1,15 @@
 /** Describes and verifies an archive without a cluster. */
 import type { KeyRange } from '../../base/key-range.ts';
 import { WrongKeyError } from '../../objectstore/encrypted.ts';
-import { ObjectNotFoundError, type ObjectStore, readWhole } from '../../objectstore/object-store.ts';
+import { ObjectNotFoundError } from '../../objectstore/object-store.ts';
 import { isFileProblem } from '../errors.ts';
 import { inPhase, type RunOptions } from '../events.ts';
 import { readRangeFile } from '../reader.ts';
-import { readBaseFiles } from './base.ts';
-import { CorruptArchiveError, decodeManifest, type Hole, keyRangeOf, type LogPart, type Manifest } from './manifest.ts';
-import { restorableSpans, type TimeSpan } from './points.ts';
-import { ArchiveReader, listManifests, MANIFEST_BYTES_MAX, manifestName, readJson, readObject } from './reader.ts';
+import { type Damage, findDamage, intactSpans, presenceProbes, type Probes } from './damage.ts';
+import { listManifests, manifestName, RECENT_MANIFESTS } from './manifest-names.ts';
+import { type Hole, keyRangeOf } from './manifest.ts';
+import { restorableSpans, type TimeSpan, withoutTimes } from './points.ts';
+import { ArchiveReader, readManifest, readObject } from './reader.ts';
 import { type ArchiveLocation, storeOf } from './run.ts';
 
 export interface ArchiveStatus {
@@ -20,6 +21,9 @@ export interface ArchiveStatus {
   readonly holes: readonly Hole[];
   readonly bases: readonly { readonly finishedMs: number; readonly entries: number; readonly bytes: number }[];
   readonly isStopped: boolean;
+  /** The times in which keys changed but no restore point was made. Both ends are exclusive. */
+  readonly gaps: readonly TimeSpan[];
+  readonly problems: readonly ArchiveProblem[];
 }
 
 export interface ArchiveProblem {
@@ -31,122 +35,91 @@ export interface ArchiveProblem {
 
 export interface ArchiveVerification extends ArchiveStatus {
   readonly objects: number;
-  readonly problems: readonly ArchiveProblem[];
 }
 
-const statusOf = (manifest: Manifest): ArchiveStatus => ({
-  clusterId: manifest.clusterId,
-  range: keyRangeOf(manifest.range),
-  stream: manifest.stream,
-  restorable: restorableSpans(manifest),
-  holes: manifest.holes,
-  bases: manifest.bases.map(({ endMs, entries, fileBytes }) => ({ finishedMs: endMs, entries, bytes: fileBytes })),
-  isStopped: manifest.isStopped,
-});
+async function inspect(archive: ArchiveReader, probes: Probes): Promise<ArchiveStatus> {
+  const { store, manifest, corruptManifests } = archive;
+  const { gaps = [] } = manifest;
+  const damage = await findDamage(archive, probes);
+  const unreadable = corruptManifests.map(
+    (object): Damage => ({
+      object,
+      message: `${store.describe(object)} is corrupt, or encrypted with another key`,
+      fromMs: (manifest.newest?.untilMs ?? 0) + 1,
+      untilMs: Infinity,
+    }),
+  );
+  const oldestMs = restorableSpans(manifest)[0]?.fromMs ?? Infinity;
+  const intact = await intactSpans(archive, damage, probes);
+  const rescued = intact
+    .filter((span) => span.archive !== archive)
+    .map(({ fromMs, untilMs }) => ({ fromMs, untilMs: untilMs + 1 }));
+  return {
+    clusterId: manifest.clusterId,
+    range: keyRangeOf(manifest.range),
+    stream: manifest.stream,
+    restorable: withoutTimes(
+      intact.map(({ fromMs, untilMs }) => ({ fromMs, untilMs })),
+      gaps.map(({ fromMs, untilMs }) => ({ fromMs: fromMs + 1, untilMs })),
+    ),
+    holes: manifest.holes,
+    gaps,
+    bases: manifest.bases.map(({ endMs, entries, fileBytes }) => ({ finishedMs: endMs, entries, bytes: fileBytes })),
+    isStopped: manifest.isStopped,
+    problems: [...unreadable, ...damage].map(({ object, message, untilMs, ...times }) => {
+      const fromMs =
+        withoutTimes([{ fromMs: Math.max(times.fromMs, oldestMs), untilMs }], rescued)[0]?.fromMs ?? Infinity;
+      return { object, message, lost: fromMs < untilMs ? { fromMs, untilMs } : undefined };
+    }),
+  };
+}
 
-export const archiveStatus = async (location: ArchiveLocation): Promise<ArchiveStatus> =>
-  statusOf((await ArchiveReader.open(await storeOf(location))).manifest);
-
-const firstOf = (times: readonly (number | null)[]): number => times.find((ms) => ms !== null) ?? Infinity;
+/** Checks that the objects exist, without reading keys or changes. */
+export async function archiveStatus(location: ArchiveLocation): Promise<ArchiveStatus> {
+  const archive = await ArchiveReader.open(await storeOf(location));
+  return inspect(archive, await presenceProbes(archive.store));
+}
 
 /** Reads every object that the newest manifest needs. */
 export async function verifyArchive(location: ArchiveLocation, options: RunOptions = {}): Promise<ArchiveVerification> {
-  const { store, manifest } = await ArchiveReader.open(await storeOf(location));
-  const { bases, metadata } = manifest;
-  const oldestMs = restorableSpans(manifest)[0]?.fromMs ?? Infinity;
-  const problems: ArchiveProblem[] = [];
-  let objects = 0;
-  await inPhase('verify', options, async (report) => {
-    const check = async <T>(
-      object: string,
-      read: () => Promise<T>,
-      fromMs: number,
-      untilMs: number,
-    ): Promise<T | undefined> => {
-      await report({ entries: ++objects });
-      try {
-        return await read();
-      } catch (error) {
-        if (!isFileProblem(error) && !(error instanceof WrongKeyError)) {
+  const archive = await ArchiveReader.open(await storeOf(location));
+  const { store, manifest } = archive;
+  // Older manifests, which are tried after damage, name mostly the same objects.
+  const reads = new Map<string, Promise<void>>();
+  const once = (name: string, read: () => Promise<unknown>): Promise<void> => {
+    const result = reads.get(name) ?? read().then(() => {});
+    reads.set(name, result);
+    return result;
+  };
+  return inPhase('verify', options, async (report) => {
+    const recent = (await listManifests(store)).filter(
+      (number) => number <= manifest.number && number > manifest.number - RECENT_MANIFESTS,
+    );
+    let objects = recent.length;
+    const probes: Probes = {
+      file: (file) => once(file.file, () => drain(readRangeFile(store, file))),
+      object: (ref) => once(ref.name, () => readObject(store, ref)),
+      isDamage: (error): error is Error => isFileProblem(error) || error instanceof WrongKeyError,
+      onObject: () => report({ entries: ++objects }),
+    };
+    const problems: ArchiveProblem[] = [];
+    for (const number of recent) {
+      await readManifest(store, number).catch((error: unknown) => {
+        if (!probes.isDamage(error)) {
           throw error;
         }
-        const lost = { fromMs: Math.max(fromMs, oldestMs), untilMs };
-        problems.push({ object, message: error.message, lost: lost.fromMs < lost.untilMs ? lost : undefined });
-        return undefined;
-      }
-    };
-    for (const number of await listManifests(store)) {
-      const name = manifestName(number);
-      const isLater = number > manifest.number;
-      await check(
-        name,
-        () => checkManifest(store, name),
-        isLater ? (manifest.newest?.untilMs ?? 0) + 1 : Infinity,
-        Infinity,
-      );
+        // A running writer removes old manifests.
+        if (!(error instanceof ObjectNotFoundError)) {
+          problems.push({ object: manifestName(number), message: error.message, lost: undefined });
+        }
+      });
     }
-    for (const [i, base] of bases.entries()) {
-      const span = [
-        base.firstPointMs ?? Infinity,
-        firstOf(bases.slice(i + 1).map(({ firstPointMs }) => firstPointMs)),
-      ] as const;
-      for (const file of (await check(base.name, () => readBaseFiles(store, base), ...span)) ?? []) {
-        await check(file.file, () => drain(readRangeFile(store, file)), ...span);
-      }
-    }
-    // The users of every restore come from the newest version.
-    for (const [i, ref] of metadata.entries()) {
-      const next = metadata[i + 1];
-      await check(
-        ref.name,
-        () => readObject(store, ref),
-        next === undefined || i === 0 ? 0 : ref.afterMs + 1,
-        (next?.afterMs ?? Infinity) + 1,
-      );
-    }
-    /** A part of the log is needed from the first point in or after it, until the first base that begins after it. */
-    const checkPart = <T>(
-      parts: readonly LogPart[],
-      i: number,
-      laterMs: number,
-      read: () => Promise<T>,
-    ): Promise<T | undefined> => {
-      const part = parts[i] as LogPart;
-      const fromMs = part.firstPointMs ?? firstOf([...parts.slice(i).map(({ firstPointMs }) => firstPointMs), laterMs]);
-      const laterBases = bases.filter(({ firstSequence }) => firstSequence > part.lastSequence);
-      return check(part.name, read, fromMs, firstOf(laterBases.map(({ firstPointMs }) => firstPointMs)));
-    };
-    const top = [...manifest.indexes, ...manifest.segments];
-    const lastMs = manifest.points[0]?.untilMs ?? Infinity;
-    for (const [i, part] of top.entries()) {
-      const isIndex = i < manifest.indexes.length;
-      const segments = await checkPart(top, i, lastMs, () =>
-        isIndex ? readJson<LogPart[]>(store, part) : readObject(store, part).then(() => []),
-      );
-      const laterMs = firstOf([...top.slice(i + 1).map(({ firstPointMs }) => firstPointMs), lastMs]);
-      for (const [j, segment] of (segments ?? []).entries()) {
-        await checkPart(segments ?? [], j, laterMs, () => readObject(store, segment));
-      }
-    }
+    const status = await inspect(archive, probes);
+    return { ...status, objects, problems: [...problems, ...status.problems] };
   });
-  return { ...statusOf(manifest), objects, problems };
 }
 
 async function drain(blocks: AsyncIterable<unknown>): Promise<void> {
   const iterator = blocks[Symbol.asyncIterator]();
   while ((await iterator.next()).done !== true);
-}
-
-async function checkManifest(store: ObjectStore, name: string): Promise<void> {
-  try {
-    const bytes = await readWhole(store.read(name), MANIFEST_BYTES_MAX);
-    if (bytes === undefined || decodeManifest(bytes, store.describe(name)) === undefined) {
-      throw new CorruptArchiveError(store.describe(name), 'corrupt');
-    }
-  } catch (error) {
-    // A running writer removes old manifests.
-    if (!(error instanceof ObjectNotFoundError)) {
-      throw error;
-    }
-  }
 }

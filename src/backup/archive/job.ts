@@ -8,11 +8,14 @@ import { limitsOf } from '../../client/txn/calls.ts';
 import { type Clock, sleep } from '../../env/clock.ts';
 import { ESTIMATE_UNTIL_MS, type Jump, timeOfTs } from '../../meta/timeline.ts';
 import { ObjectReadError, ObjectWriteError } from '../../objectstore/object-store.ts';
+import { isDenial } from '../../objectstore/s3-failure.ts';
 import type { Cluster } from '../cluster.ts';
 import { keyRangeOf } from './manifest.ts';
 import type { LogShape } from './upkeep.ts';
-import type { ArchiveWriter } from './writer.ts';
+import { ArchiveMissingError, type ArchiveWriter } from './writer.ts';
 
+/** A supervised archiver exits after its credentials were refused for this long, because a restart may bring new ones. */
+const DENIED_MS_MAX = 60_000;
 const BACKOFF_MS_MIN = 100;
 const BACKOFF_MS_MAX = 5_000;
 /** A timestamp stands for a time that is rounded down by up to this much. */
@@ -26,6 +29,8 @@ export type ArchiveEvent =
   | { readonly type: 'point'; readonly fromMs: number; readonly untilMs: number }
   /** Changes were lost. There is no restore point until a new base is complete. */
   | { readonly type: 'hole'; readonly reason: string }
+  /** The operator should know of this, but the archiver does not fail. */
+  | { readonly type: 'warning'; readonly message: string }
   /** The cluster or the object store has failed, and the archive keeps trying. */
   | { readonly type: 'retrying'; readonly error: Error };
 
@@ -38,6 +43,9 @@ export interface ArchiveSettings {
   readonly idleMs: number;
   /** The interval in which documents are read, and PD is told of the newest point. */
   readonly pollMs: number;
+  /** The interval in which the objects are checked. The default is an hour. */
+  readonly auditMs?: number;
+  readonly isSupervised?: boolean;
   readonly batchBytes: number;
   readonly log: LogShape;
 }
@@ -50,7 +58,21 @@ export const isTemporary = (error: unknown): error is AppError =>
   error instanceof ObjectReadError ||
   (error instanceof AppError && (error.retryable || error.outcome === 'unknown'));
 
+/** What an archiver has found wrong with its storage. It outlives the jobs. */
+export interface Findings {
+  /** The missing or corrupt objects that were already reported. */
+  objects: ReadonlySet<string>;
+  latest?: { readonly message: string; readonly untilMonoMs: number };
+}
+
+export type JobParts = Pick<ArchiveJob, 'cluster' | 'writer' | 'settings' | 'findings' | 'onEvent'>;
+
 export class ArchiveJob {
+  /** The archiver only takes its last restore point. */
+  isEnding = false;
+  /** See `Base.keyId`. */
+  keyId: string | undefined;
+  readonly findings: Findings;
   readonly cluster: Cluster;
   readonly writer: ArchiveWriter;
   readonly settings: ArchiveSettings;
@@ -59,9 +81,12 @@ export class ArchiveJob {
   /** Aborts when any task has failed, or the caller stops the archive. */
   readonly signal: AbortSignal;
   readonly onEvent: (event: ArchiveEvent) => void | Promise<void>;
+  /** The calls that wait for the archive to return, with their messages. */
+  readonly #absences = new Map<unknown, string>();
   readonly #waiters = new Set<() => void>();
 
-  constructor(parts: Pick<ArchiveJob, 'cluster' | 'writer' | 'settings' | 'signal' | 'onEvent'>) {
+  constructor(parts: JobParts & Pick<ArchiveJob, 'signal'>) {
+    this.findings = parts.findings;
     this.cluster = parts.cluster;
     this.writer = parts.writer;
     this.settings = parts.settings;
@@ -70,6 +95,13 @@ export class ArchiveJob {
     this.clock = parts.cluster.admin.clock;
     this.range = keyRangeOf(parts.writer.draft.range);
     onAbort(this.signal, () => this.wake());
+  }
+
+  /** What PD must be told of the storage. */
+  get damage(): string | undefined {
+    const { latest } = this.findings;
+    const [absence] = this.#absences.values();
+    return absence ?? (latest !== undefined && this.clock.monoMs() < latest.untilMonoMs ? latest.message : undefined);
   }
 
   /** Makes every waiting task check its condition again. */
@@ -104,13 +136,30 @@ export class ArchiveJob {
 
   /** Repeats a call for as long as its failure is temporary. */
   async persist<T>(call: () => Promise<T>): Promise<T> {
+    const startMs = this.clock.monoMs();
     for (let failures = 0; ; failures++) {
       this.signal.throwIfAborted();
       try {
-        return await call();
+        const result = await call();
+        if (this.#absences.delete(call)) {
+          this.wake();
+        }
+        return result;
       } catch (error) {
         if (!isTemporary(error) || this.signal.aborted) {
+          this.#absences.delete(call);
           throw error;
+        }
+        if (
+          this.settings.isSupervised === true &&
+          isDenial(error.cause) &&
+          this.clock.monoMs() > startMs + DENIED_MS_MAX
+        ) {
+          throw new AppError(error.code, error.message, { hint: 'renew the credentials for S3', cause: error });
+        }
+        if (error instanceof ArchiveMissingError) {
+          this.#absences.set(call, error.message);
+          this.wake();
         }
         await this.onEvent({ type: 'retrying', error });
         await this.sleep(exponentialMs(BACKOFF_MS_MIN, failures, BACKOFF_MS_MAX));

@@ -62,6 +62,12 @@ export interface Base extends ObjectRef {
   readonly firstPointMs: number | null;
   readonly entries: number;
   readonly fileBytes: number;
+  /** The manifest that has its first restore point. It stays, with its objects, for as long as the base does. */
+  readonly firstManifest?: number;
+  /** A hash of the public key that encrypted when the base began. */
+  readonly keyId?: string | undefined;
+  /** The part of its age that the retention ignores, because the clocks may have jumped. */
+  readonly uncountedMs?: number;
 }
 
 /** Changes were lost between two restore points. */
@@ -72,6 +78,14 @@ export interface Hole {
   readonly reason: string;
 }
 
+export interface TimeSpan {
+  readonly fromMs: number;
+  readonly untilMs: number;
+}
+
+export const STORED_SETTINGS = ['keepMs', 'baseEveryMs', 'intervalMs', 'bytesPerSecond'] as const;
+
+/** Version 0.11.0 did not write the optional fields. */
 export interface Manifest {
   readonly number: number;
   readonly previousSha256: string;
@@ -104,6 +118,14 @@ export interface Manifest {
   /** A JSON list of objects that are no longer needed. They stay until `dueMs`, so that running restores can finish. */
   readonly trash: (ObjectRef & { readonly dueMs: number }) | null;
   readonly isStopped: boolean;
+  /** The settings that were given explicitly. Null stands for Infinity. */
+  readonly settings?: Readonly<Partial<Record<(typeof STORED_SETTINGS)[number], number | null>>>;
+  /** The times in which keys changed but no restore point was made. No change is lost, and both ends are exclusive. */
+  readonly gaps?: readonly TimeSpan[];
+  /** Whether the log may have changes that the newest point lacks. */
+  readonly hasLaterChanges?: boolean;
+  /** The value to which the pin `POINT_PIN` was last raised. */
+  readonly pointPinMs?: number;
 }
 
 /** An object of an archive is missing, or does not hold what was written. */

@@ -23,8 +23,8 @@ async function textOf(
   return written;
 }
 
-/** Returns whether anything has changed. The positions of groups do not count, because a restored group starts again anyway. */
-export async function pollMetadata(job: ArchiveJob): Promise<boolean> {
+/** Returns whether it has stored a version. The positions of groups do not count, because a restored group starts again anyway. */
+export async function pollMetadata(job: ArchiveJob, stores: 'always' | 'changes' = 'changes'): Promise<boolean> {
   const { cluster, writer } = job;
   const documents = (await job.persist(() => textOf((output) => saveDocuments(cluster, output)))) ?? '';
   const listed = await job.persist(() => cluster.admin.groups.list(cluster.limits));
@@ -36,7 +36,7 @@ export async function pollMetadata(job: ArchiveJob): Promise<boolean> {
     partitions > 0,
   ]);
   const digest = sha256Of(JSON.stringify([documents, settings]));
-  if (digest === writer.draft.metadata.at(-1)?.digest) {
+  if (stores === 'changes' && digest === writer.draft.metadata.at(-1)?.digest) {
     return false;
   }
   const metadata: Metadata = {

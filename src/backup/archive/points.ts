@@ -1,13 +1,10 @@
 /** Says which times an archive can restore, and finds the restore point for one of them. */
 import { AppError } from '../../base/app-error.ts';
 import { isoTime } from '../../base/iso-time.ts';
-import type { Base, Manifest, RestorePoint } from './manifest.ts';
+import type { Base, Manifest, RestorePoint, TimeSpan } from './manifest.ts';
 import type { ArchiveReader } from './reader.ts';
 
-export interface TimeSpan {
-  readonly fromMs: number;
-  readonly untilMs: number;
-}
+export type { TimeSpan } from './manifest.ts';
 
 /** Returns the spans between the holes, from the first restore point to the newest. */
 export function restorableSpans({ bases, holes, newest }: Manifest): TimeSpan[] {
@@ -21,6 +18,19 @@ export function restorableSpans({ bases, holes, newest }: Manifest): TimeSpan[] 
     .map((fromMs, i) => ({ fromMs, untilMs: ends[i] as number }))
     .filter(({ fromMs, untilMs }) => fromMs <= untilMs);
 }
+
+/** Removes times from spans. The `untilMs` of a span is inclusive, and that of the removed times is exclusive. */
+export const withoutTimes = (spans: readonly TimeSpan[], removed: readonly TimeSpan[]): readonly TimeSpan[] =>
+  removed.reduce(
+    (rest, times) =>
+      rest
+        .flatMap(({ fromMs, untilMs }) => [
+          { fromMs, untilMs: Math.min(untilMs, times.fromMs - 1) },
+          { fromMs: Math.max(fromMs, times.untilMs), untilMs },
+        ])
+        .filter(({ fromMs, untilMs }) => fromMs <= untilMs),
+    spans,
+  );
 
 const outside = (message: string, hint: string): AppError => new AppError('NotRestorable', message, { hint });
 

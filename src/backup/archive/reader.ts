@@ -1,6 +1,7 @@
 /** Reads an archive as of its newest manifest. Every object is checked against the hash in the object that names it. */
 import { fromUtf8 } from '../../base/bytes.ts';
 import { MIB } from '../../base/units.ts';
+import { WrongKeyError } from '../../objectstore/encrypted.ts';
 import {
   CorruptObjectError,
   listAll,
@@ -17,25 +18,24 @@ import {
   type RestorePoint,
 } from './manifest.ts';
 import { BackupError } from '../errors.ts';
-import { ARCHIVE_MANIFESTS, MANIFEST_FILE } from '../format/names.ts';
+import { MANIFEST_FILE } from '../format/names.ts';
 import { sha256Of } from '../format/sha256.ts';
+import { listManifests, manifestName } from './manifest-names.ts';
 import { type Batch, batchesIn } from './segment.ts';
 
-export const MANIFEST_BYTES_MAX: number = 96 * MIB;
-const NUMBER_DIGITS = 12;
+const MANIFEST_BYTES_MAX: number = 96 * MIB;
+/** A corrupt header looks like a wrong key. If no key fits more manifests than this, the key is wrong. */
+const WRONG_KEYS_MAX = 2;
 /** A running writer removes old manifests, so a listing can be out of date. */
 const LISTINGS_MAX = 3;
 const SEGMENTS_AHEAD = 4;
 
-export const manifestName = (number: number): string => ARCHIVE_MANIFESTS + String(number).padStart(NUMBER_DIGITS, '0');
+/** Whether an object is missing, corrupt or encrypted with an unknown key, so that reading it again does not help. */
+export const isDamage = (error: unknown): error is Error =>
+  [CorruptArchiveError, ObjectNotFoundError, WrongKeyError].some((kind) => error instanceof kind);
 
-/** Returns the numbers of the manifests in ascending order. */
-export async function listManifests(store: ObjectStore): Promise<number[]> {
-  const names = (await listAll(store, ARCHIVE_MANIFESTS)).map(({ name }) => name);
-  return names
-    .map((name) => Number(name.substring(ARCHIVE_MANIFESTS.length)))
-    .filter((number, i) => manifestName(number) === names[i]);
-}
+export const ignoringDamage = (error: unknown): Promise<undefined> =>
+  isDamage(error) ? Promise.resolve(undefined) : Promise.reject(error as Error);
 
 /** Returns undefined if the object is too large or cannot be decrypted. */
 const readBytes = (store: ObjectStore, name: string, bytesMax: number): Promise<Uint8Array | undefined> =>
@@ -43,11 +43,25 @@ const readBytes = (store: ObjectStore, name: string, bytesMax: number): Promise<
     error instanceof CorruptObjectError ? undefined : Promise.reject(error as Error),
   );
 
-export interface NewestManifest {
+interface StoredManifest {
   readonly manifest: Manifest;
   readonly sha256: string;
+}
+
+export interface NewestManifest extends StoredManifest {
   /** The manifests after it, which are corrupt. */
   readonly corruptNumbers: readonly number[];
+  readonly listedNumbers: readonly number[];
+}
+
+export async function readManifest(store: ObjectStore, number: number): Promise<StoredManifest> {
+  const name = manifestName(number);
+  const bytes = await readBytes(store, name, MANIFEST_BYTES_MAX);
+  const manifest = bytes && decodeManifest(bytes, store.describe(name));
+  if (bytes === undefined || manifest?.number !== number) {
+    throw new CorruptArchiveError(store.describe(name), 'corrupt');
+  }
+  return { manifest, sha256: sha256Of(bytes) };
 }
 
 /** Returns undefined if the store holds no archive. */
@@ -56,22 +70,26 @@ export async function readNewestManifest(
   listings: number = LISTINGS_MAX,
 ): Promise<NewestManifest | undefined> {
   const corruptNumbers: number[] = [];
-  for (const number of (await listManifests(store)).toReversed()) {
-    const name = manifestName(number);
-    let bytes: Uint8Array | undefined;
+  const wrongKeys: WrongKeyError[] = [];
+  const listedNumbers = await listManifests(store);
+  for (const number of listedNumbers.toReversed()) {
     try {
-      bytes = await readBytes(store, name, MANIFEST_BYTES_MAX);
+      return { ...(await readManifest(store, number)), corruptNumbers, listedNumbers };
     } catch (error) {
       if (error instanceof ObjectNotFoundError && listings > 1) {
         return readNewestManifest(store, listings - 1);
       }
-      throw error;
+      if (!(error instanceof CorruptArchiveError || error instanceof WrongKeyError)) {
+        throw error;
+      }
+      if (error instanceof WrongKeyError && wrongKeys.push(error) > WRONG_KEYS_MAX) {
+        break;
+      }
+      corruptNumbers.push(number);
     }
-    const manifest = bytes && decodeManifest(bytes, store.describe(name));
-    if (bytes !== undefined && manifest?.number === number) {
-      return { manifest, sha256: sha256Of(bytes), corruptNumbers };
-    }
-    corruptNumbers.push(number);
+  }
+  if (wrongKeys[0] !== undefined) {
+    throw wrongKeys[0];
   }
   if (corruptNumbers[0] !== undefined) {
     throw new CorruptArchiveError(

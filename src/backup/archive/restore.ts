@@ -24,6 +24,7 @@ import { InvalidArgumentError } from '../../client/core/errors.ts';
 import { temporaryDirectory } from '../../objectstore/directory.ts';
 import type { ObjectStore } from '../../objectstore/index.ts';
 import { type BackupClient, openCluster, prefixBytes } from '../cluster.ts';
+import { isFileProblem } from '../errors.ts';
 import { inPhase, type RunOptions } from '../events.ts';
 import type { BackupEntry } from '../format/entry-block.ts';
 import { countEntries, type RangeFile } from '../format/manifest.ts';
@@ -35,12 +36,14 @@ import type { RestoreOptions, RestoreResult } from '../restore/options.ts';
 import { checkRestoreOptions, restoreFrom } from '../restore/restore.ts';
 import { readBaseFiles } from './base.ts';
 import { Cut, keysOf } from './cut.ts';
+import { findDamage, intactSpans, presenceProbes } from './damage.ts';
 import { Deletions } from './deletions.ts';
 import { type ChangeCursor, Fold, FOLD_BYTES } from './fold.ts';
+import { checkOmissions } from './gaps.ts';
 import { type Base, keyRangeOf, type RestorePoint } from './manifest.ts';
 import { metadataAt } from './metadata.ts';
 import { findPoint, type TimeSpan } from './points.ts';
-import { ArchiveReader } from './reader.ts';
+import { ArchiveReader, isDamage } from './reader.ts';
 import { type ArchiveLocation, storeOf } from './run.ts';
 import { type ArchivedChange, isLater } from './segment.ts';
 
@@ -53,6 +56,8 @@ export interface ArchiveRestoreOptions extends RestoreOptions {
   readonly to: Date | number | 'latest';
   /** Range deletions that the restore point of this time lacks are left out. All other changes through `to` are restored. */
   readonly undeleteSince?: Date | number | undefined;
+  /** Accepts an older point if `to` is in a gap, or if objects that it needs are missing. */
+  readonly allowOlder?: boolean | undefined;
 }
 
 export interface ArchiveRestoreResult extends RestoreResult {
@@ -60,6 +65,8 @@ export interface ArchiveRestoreResult extends RestoreResult {
   readonly point: TimeSpan;
   /** With `undeleteSince`: the deletions of single keys since then, which stay in effect. A transaction deletes a range key by key. */
   readonly deletionsKept?: number;
+  /** What the point lacks of the requested state. */
+  readonly warnings: readonly string[];
 }
 
 /** Where a restore keeps what does not fit into memory. */
@@ -71,15 +78,15 @@ export interface Workspace {
 /**
  * Restores the newest restore point before a time. After a failure, the same call with the `untilMs` of that point resumes the restore.
  * @param workspace by default a directory in `TMPDIR`, which needs space for the compressed entries
- * @throws AppError `NotRestorable` if the time is outside the archive or in a hole; nothing has been written then
+ * @throws AppError `NotRestorable` if the time is outside the archive or in a hole or gap; nothing has been written then
  */
 export async function restoreArchive(
   client: BackupClient,
   location: ArchiveLocation,
-  { to, undeleteSince, ...options }: ArchiveRestoreOptions,
+  { to, undeleteSince, allowOlder = false, ...options }: ArchiveRestoreOptions,
   workspace?: Workspace,
 ): Promise<ArchiveRestoreResult> {
-  checkRestoreOptions('restoreArchive', options, ['to', 'undeleteSince']);
+  checkRestoreOptions('restoreArchive', options, ['to', 'undeleteSince', 'allowOlder']);
   const time = to === 'latest' ? to : Number(to?.valueOf());
   if (typeof time === 'number' && !Number.isFinite(time)) {
     throw new InvalidArgumentError(`to must be a date, Unix milliseconds or "latest", got ${String(to)}`);
@@ -88,13 +95,16 @@ export async function restoreArchive(
   if (sinceMs !== undefined && !Number.isFinite(sinceMs)) {
     throw new InvalidArgumentError(`undeleteSince must be a date or Unix milliseconds, got ${String(undeleteSince)}`);
   }
-  const archive = await ArchiveReader.open(await storeOf(location));
-  const chosen = await findPoint(archive, time);
+  const newest = await ArchiveReader.open(await storeOf(location));
+  const { archive, usedTime, warnings, explain } = await avoidingDamage(newest, time, allowOlder);
+  const chosen = await findPoint(archive, usedTime).catch(explain);
   const found = sinceMs === undefined ? chosen : await undeleting(archive, chosen.point, sinceMs);
   const range = selectedRange(archive, options);
   const point = { fromMs: found.point.fromMs, untilMs: found.point.untilMs };
+  const omission = await checkOmissions(archive, found.point, { time: usedTime, range, allowOlder });
+  warnings.push(...(omission === undefined ? [] : [omission]));
   const cluster = await openCluster(client, options);
-  await options.onEvent?.({ type: 'point-chosen', ...point });
+  await options.onEvent?.({ type: 'point-chosen', ...point, warnings });
   await using temporary = workspace === undefined ? await temporaryDirectory('braid-restore-') : undefined;
   const source = await assemble(
     archive,
@@ -102,12 +112,56 @@ export async function restoreArchive(
     range,
     workspace ?? { store: temporary as ObjectStore, memoryBytes: FOLD_BYTES },
     options,
-  );
+  ).catch(explain);
   return {
     ...(await restoreFrom(cluster, source, options)),
     point,
+    warnings,
     ...(sinceMs !== undefined && { deletionsKept: source.deletionsKept }),
   };
+}
+
+interface Choice {
+  readonly archive: ArchiveReader;
+  readonly usedTime: number | 'latest';
+  readonly warnings: string[];
+  /** Throws the error. For a missing object, it adds the last intact point. */
+  readonly explain: (error: unknown) => Promise<never>;
+}
+
+/** Chooses the manifest that can restore a time. A time with lost objects is still tried, because a prefix may not need them. */
+async function avoidingDamage(newest: ArchiveReader, time: number | 'latest', allowOlder: boolean): Promise<Choice> {
+  const { store, manifest, corruptManifests } = newest;
+  const timeMs = time === 'latest' ? (manifest.newest?.untilMs ?? 0) : time;
+  const probes = {
+    ...(await presenceProbes(store)),
+    isDamage: (error: unknown): error is Error => isDamage(error) || isFileProblem(error),
+  };
+  const damage = await findDamage(newest, probes);
+  const loss = damage.find(({ fromMs, untilMs }) => timeMs >= fromMs && timeMs < untilMs);
+  const span = loss && (await intactSpans(newest, damage, probes)).findLast(({ fromMs }) => fromMs <= timeMs);
+  const warnings = corruptManifests.map(
+    (name) =>
+      `${store.describe(name)} is corrupt or encrypted with another key, so the newest restore points may be absent`,
+  );
+  const explain = async (error: unknown): Promise<never> => {
+    if (span === undefined || span.untilMs >= timeMs || !isFileProblem(error)) {
+      throw error;
+    }
+    const { point } = await findPoint(span.archive, span.untilMs);
+    const hint = `restore to ${isoTime(point.untilMs)}, the last point whose objects exist; --allow-older does that`;
+    throw new AppError(error.code, error.message, { hint, cause: error });
+  };
+  if (span === undefined || (span.untilMs < timeMs && !allowOlder)) {
+    return { archive: newest, usedTime: time, warnings, explain };
+  }
+  if (span.untilMs < timeMs) {
+    warnings.push(`an older point is restored, because ${loss?.message}`);
+  }
+  if (span.archive.manifest.metadata.at(-1) !== manifest.metadata.at(-1)) {
+    warnings.push('the newest users and revocations are lost, so older ones are used');
+  }
+  return { archive: span.archive, usedTime: Math.min(timeMs, span.untilMs), warnings, explain };
 }
 
 /** What a restore is built from. */

@@ -5,18 +5,19 @@
  * follower.ts     changes ─► segments, and marks ─► restore points ─┐
  * base.ts         a copy of all keys, once in a while ──────────────┤
  * metadata.ts     documents, users and task groups ─────────────────┼─► writer.ts: the next manifest
- * upkeep.ts       combining, retention and deletion ────────────────┘
+ * upkeep.ts       combining and retention ──────────────────────────┘
+ * garbage.ts      deletion
+ * audit.ts        the check that the objects still exist
  * supervision.ts  the stream, its pin, and the report to PD
  * ```
  *
+ * `tasks.ts` runs these together.
  * A *chain* is a part of the log that lacks no change. A restore applies a chain to one of its bases: see `restore.ts`.
  */
-import { onAbort } from '../../base/abort.ts';
 import { AppError } from '../../base/app-error.ts';
 import { prefixEnd, toHex } from '../../base/bytes.ts';
 import { formatRange } from '../../base/key-range.ts';
 import { MIB } from '../../base/units.ts';
-import { RawWatch } from '../../changestream/watch.ts';
 import {
   ClusterMismatchError,
   GapError,
@@ -25,23 +26,28 @@ import {
   UnsupportedError,
 } from '../../client/core/errors.ts';
 import { requireKnownOptions } from '../../client/core/options.ts';
-import { historyAccess } from '../../client/watch/access.ts';
 import { sleep } from '../../env/clock.ts';
 import { archiveStreamName } from '../../meta/archive.ts';
 import { TIMELINE_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
-import { listAll, type ObjectStore } from '../../objectstore/index.ts';
+import { listAll, type ObjectStore, ObjectWriteError } from '../../objectstore/index.ts';
 import { openLocation } from '../../objectstore/location.ts';
 import { type BackupClient, type Cluster, type ClusterOptions, openCluster, prefixBytes } from '../cluster.ts';
 import { MANIFEST_FILE, ORIGIN_FILE } from '../format/names.ts';
-import { takeBase } from './base.ts';
-import { currentBases, Follower } from './follower.ts';
-import { type ArchiveEvent, ArchiveJob, type ArchiveSettings, ChainBrokenError, isTemporary } from './job.ts';
-import { CorruptArchiveError, firstManifest, hexRangeOf, keyRangeOf, type Manifest } from './manifest.ts';
-import { pollMetadata } from './metadata.ts';
+import { reportDamage } from './audit.ts';
+import { readTrash, removeObjects } from './garbage.ts';
+import {
+  type ArchiveEvent,
+  type ArchiveSettings,
+  ChainBrokenError,
+  type Findings,
+  isTemporary,
+  type JobParts,
+} from './job.ts';
+import { firstManifest, hexRangeOf, keyRangeOf, type Manifest, STORED_SETTINGS } from './manifest.ts';
 import { ArchiveReader, readNewestManifest } from './reader.ts';
-import { checkTerms, report, requireStream } from './supervision.ts';
-import { collectGarbage, compactLog, LOG_SHAPE, withinRetention } from './upkeep.ts';
-import { ArchiveWriter } from './writer.ts';
+import { follow } from './tasks.ts';
+import { LOG_SHAPE } from './upkeep.ts';
+import { ArchiveReplacedError, ArchiveStoppedError, ArchiveWriter } from './writer.ts';
 
 const HOUR_MS = 3_600_000;
 const RESTART_MS = 1_000;
@@ -63,6 +69,7 @@ export type ArchiveLocation = string | ObjectStore;
 export const storeOf = async (location: ArchiveLocation): Promise<ObjectStore> =>
   typeof location === 'string' ? openLocation(location) : location;
 
+/** The archive stores the durations and the rate that it is given, and uses them when a later call omits them. */
 export interface ArchiveOptions extends Omit<ClusterOptions, 'onEvent'> {
   /** Archives only the keys with this prefix. An existing archive keeps the keys that it began with. */
   readonly prefix?: string | Uint8Array | undefined;
@@ -74,14 +81,14 @@ export interface ArchiveOptions extends Omit<ClusterOptions, 'onEvent'> {
   readonly intervalMs?: number | undefined;
   /** Limits the rate at which a base is read. */
   readonly bytesPerSecond?: number | undefined;
+  /** For a process that is restarted automatically: it waits while the archive is stopped, and fails if S3 keeps refusing its credentials. */
+  readonly supervised?: boolean | undefined;
   readonly onEvent?: ((event: ArchiveEvent) => void | Promise<void>) | undefined;
 }
 
-const NUMBERS = ['keepMs', 'baseEveryMs', 'intervalMs', 'bytesPerSecond'] as const;
-
 /**
  * Takes bases, follows the changes and prunes, until `signal` aborts. It waits through failures of the cluster and of the storage, and
- * continues an archive that another process has written.
+ * continues an archive that another process has written. After the abort, it tries for ten seconds to make a last restore point.
  * @param defaults replaces the intervals and sizes that are no options
  * @throws AppError `ArchiveTakenOver` when another process writes to the archive
  */
@@ -91,21 +98,86 @@ export async function runArchive(
   options: ArchiveOptions = {},
   defaults: ArchiveSettings = ARCHIVE_DEFAULTS,
 ): Promise<void> {
-  requireKnownOptions('runArchive', options, [...NUMBERS, 'prefix', 'timeoutMs', 'concurrency', 'signal', 'onEvent']);
-  const settings = { ...defaults };
-  for (const name of NUMBERS) {
-    settings[name] = options[name] ?? defaults[name];
-    if (!(settings[name] > 0)) {
-      throw new InvalidArgumentError(`${name} must be above 0, got ${settings[name]}`);
+  requireKnownOptions('runArchive', options, [
+    ...STORED_SETTINGS,
+    'prefix',
+    'supervised',
+    'timeoutMs',
+    'concurrency',
+    'signal',
+    'onEvent',
+  ]);
+  for (const name of STORED_SETTINGS) {
+    if (!((options[name] ?? defaults[name]) > 0)) {
+      throw new InvalidArgumentError(`${name} must be above 0, got ${options[name] ?? defaults[name]}`);
     }
   }
-  const { signal, onEvent = (): void => {} } = options;
+  const { signal, supervised: isSupervised = false, onEvent = (): void => {} } = options;
   const cluster = await openCluster(client, { ...options, onEvent: undefined });
-  const writer = await openWriter(cluster, await storeOf(location), options);
-  await onEvent({ type: 'started', isNew: writer.id === 1 });
-  let hole: string | undefined;
-  while (signal?.aborted !== true) {
-    const failure = await follow({ cluster, writer, settings, onEvent }, hole, signal);
+  const store = await storeOf(location);
+  const findings: Findings = { objects: new Set() };
+  let replaced: { readonly stream: string; readonly message: string } | undefined;
+  let writer: ArchiveWriter | undefined;
+  let isWaiting = false;
+  do {
+    try {
+      writer = await openWriter(cluster, store, options, { defaults, resumes: !isSupervised && writer === undefined });
+      const settings = { ...settingsOf(writer.draft, defaults), isSupervised };
+      const parts = { cluster, writer, settings, findings, onEvent };
+      await announce(parts, options);
+      if (replaced?.stream === writer.draft.stream) {
+        await reportDamage(parts, replaced.message);
+      } else if (replaced !== undefined) {
+        // The stream belongs to the archive in the mount point, which is hidden now. If it stays, PD reports it as stale.
+        await cluster.admin.streams.drop(replaced.stream, cluster.limits).catch(() => {});
+      }
+      [replaced, isWaiting] = [undefined, false];
+      await followChains(parts, signal);
+    } catch (error) {
+      if (error instanceof ArchiveReplacedError && writer !== undefined) {
+        replaced = { stream: writer.draft.stream, message: error.message };
+      } else if (error instanceof ArchiveStoppedError && isSupervised) {
+        if (!isWaiting) {
+          await onEvent({
+            type: 'warning',
+            message: 'the archive is stopped; waiting until a run without --supervised resumes it',
+          });
+        }
+        isWaiting = true;
+      } else if (isTemporary(error) && writer !== undefined) {
+        await onEvent({ type: 'retrying', error });
+      } else if (!(isWaiting && signal?.aborted === true)) {
+        throw error;
+      }
+      await sleep(cluster.admin.clock, isWaiting ? defaults.idleMs : RESTART_MS, 'archive', signal).catch(() => {});
+    }
+  } while (signal?.aborted !== true);
+}
+
+async function announce({ cluster, writer, settings, onEvent }: JobParts, { keepMs }: ArchiveOptions): Promise<void> {
+  const [isNew, location] = [writer.id === 1, writer.store.describe()];
+  const streams = isNew ? await cluster.admin.streams.list(cluster.limits) : [];
+  await onEvent({ type: 'started', isNew });
+  for (const { name } of streams.filter(({ archive }) => archive?.location === location)) {
+    const message = `${location} has held another archive; mount that again, or else run "braid stream drop ${name}"`;
+    await onEvent({ type: 'warning', message });
+  }
+  if (settings.keepMs === Infinity && keepMs === undefined) {
+    await onEvent({ type: 'warning', message: 'the archive keeps every restore point until --keep is given' });
+  }
+}
+
+/** Starts the tasks again after a temporary failure, and with a new chain after changes were lost. */
+async function followChains(parts: JobParts, end: AbortSignal | undefined): Promise<void> {
+  for (let hole: string | undefined; ; ) {
+    const failure = await follow(parts, hole, end);
+    if (failure === undefined) {
+      return;
+    }
+    if (end?.aborted === true) {
+      const message = `the last writes may be in no restore point: ${(failure as Error).message}`;
+      return parts.onEvent({ type: 'warning', message });
+    }
     hole =
       failure instanceof GapError
         ? 'the stores no longer had the changes'
@@ -113,12 +185,31 @@ export async function runArchive(
           ? failure.message
           : undefined;
     if (isTemporary(failure)) {
-      await onEvent({ type: 'retrying', error: failure });
-      await sleep(cluster.admin.clock, RESTART_MS, 'archive', signal).catch(() => {});
-    } else if (hole === undefined && failure !== undefined) {
+      await parts.onEvent({ type: 'retrying', error: failure });
+      await sleep(parts.cluster.admin.clock, RESTART_MS, 'archive', end).catch(() => {});
+    } else if (hole === undefined) {
       throw failure as Error;
     }
   }
+}
+
+const settingsOf = ({ settings = {} }: Manifest, defaults: ArchiveSettings): ArchiveSettings => ({
+  ...defaults,
+  ...Object.fromEntries(Object.entries(settings).map(([name, value]) => [name, value ?? Infinity])),
+});
+
+/** Version 0.11.0 stored no settings. If its archive reaches further back than the default allows, the retention is unknown. */
+function withSettings(manifest: Manifest, options: ArchiveOptions, defaults: ArchiveSettings): Manifest {
+  const { bases, newest } = manifest;
+  const isLong = (bases[1]?.firstPointMs ?? Infinity) < (newest?.untilMs ?? 0) - defaults.keepMs - defaults.idleMs;
+  const settings = { ...(manifest.settings ?? (isLong ? { keepMs: null } : {})) };
+  for (const name of STORED_SETTINGS) {
+    const value = options[name];
+    if (typeof value === 'number') {
+      settings[name] = value;
+    }
+  }
+  return { ...manifest, settings };
 }
 
 function requireSameCluster({ admin }: Cluster, store: ObjectStore, { clusterId }: Manifest): void {
@@ -132,7 +223,13 @@ function requireSameCluster({ admin }: Cluster, store: ObjectStore, { clusterId 
   }
 }
 
-async function openWriter(cluster: Cluster, store: ObjectStore, { prefix }: ArchiveOptions): Promise<ArchiveWriter> {
+async function openWriter(
+  cluster: Cluster,
+  store: ObjectStore,
+  options: ArchiveOptions,
+  { defaults, resumes }: { readonly defaults: ArchiveSettings; readonly resumes: boolean },
+): Promise<ArchiveWriter> {
+  const { prefix } = options;
   const { admin, featureLevel, limits } = cluster;
   const { rng } = admin.core.env;
   if (featureLevel < TIMELINE_LEVEL) {
@@ -167,146 +264,31 @@ async function openWriter(cluster: Cluster, store: ObjectStore, { prefix }: Arch
   }
   const stream = archiveStreamName(toHex(Uint8Array.from({ length: 6 }, () => rng.below(256))));
   const first = firstManifest({ clusterId: String(admin.clusterId), featureLevel, range, stream });
-  return ArchiveWriter.takeOver(store, rng.u32(), (manifest = first) => {
-    // Another cluster may have begun to use the location meanwhile.
-    requireSameCluster(cluster, store, manifest);
-    return { ...manifest, featureLevel, isStopped: false };
+  const takeOver = (): Promise<ArchiveWriter> =>
+    ArchiveWriter.takeOver(store, rng.u32(), (manifest = first) => {
+      // Another cluster may have begun to use the location meanwhile.
+      requireSameCluster(cluster, store, manifest);
+      if (manifest.isStopped && !resumes) {
+        throw new ArchiveStoppedError(store);
+      }
+      return { ...withSettings(manifest, options, defaults), featureLevel, isStopped: false };
+    });
+  return takeOver().catch(async (error: unknown) => {
+    const trash = newest?.trash ?? null;
+    if (!(error instanceof ObjectWriteError) || trash === null || admin.clock.wallMs() < trash.dueMs) {
+      throw error;
+    }
+    // The storage may be full.
+    await removeObjects(store, await readTrash(store, trash), limits.signal);
+    return takeOver();
   });
 }
 
-/** The changes after the newest point stay in the log, but no later point uses them. */
-function withHole(manifest: Manifest, reason: string): Manifest {
-  const { holes, newest, sequence, bases } = manifest;
-  const isOpen = newest === null || holes.at(-1)?.untilMs === null;
-  return {
-    ...manifest,
-    position: null,
-    // The skipped number keeps the bases of the old chain out of the new one.
-    sequence: sequence + 1,
-    chainSequence: sequence + 2,
-    bases: bases.filter(({ firstPointMs }) => firstPointMs !== null),
-    holes: isOpen ? holes : [...holes, { fromMs: newest.untilMs, untilMs: null, reason }],
-  };
-}
-
-/** Runs all tasks until one fails, and returns its failure. Returns undefined if the caller has stopped them. */
-async function follow(
-  parts: Pick<ArchiveJob, 'cluster' | 'writer' | 'settings' | 'onEvent'>,
-  hole: string | undefined,
-  signal: AbortSignal | undefined,
-): Promise<unknown> {
-  const stop = new AbortController();
-  const forgetSignal = signal && onAbort(signal, () => stop.abort(signal.reason));
-  const job = new ArchiveJob({ ...parts, signal: stop.signal });
-  const { writer } = job;
-  writer.attempt = (call) => job.persist(call);
-  writer.inFlight.clear();
-  const fail = (error: unknown): void => stop.abort(error);
-  try {
-    if (hole !== undefined) {
-      writer.draft = withHole(writer.draft, hole);
-      await writer.commit();
-      await job.onEvent({ type: 'hole', reason: hole });
-    }
-    await Promise.all((await startTasks(job)).map((task) => task.catch(fail)));
-  } catch (error) {
-    fail(error);
-  }
-  forgetSignal?.();
-  return signal?.aborted === true ? undefined : stop.signal.reason;
-}
-
-async function startTasks(job: ArchiveJob): Promise<Promise<unknown>[]> {
-  const { cluster, writer, range, signal } = job;
-  const { core } = cluster.admin;
-  await requireStream(job);
-  await checkTerms(job);
-  await pollMetadata(job);
-  const { position } = writer.draft;
-  const start = position === null ? ({ type: 'now' } as const) : ({ type: 'position', position } as const);
-  const watch = new RawWatch({
-    access: historyAccess(core, core.options.timeoutMs),
-    range,
-    start,
-    keepsPrevious: false,
-    signal,
-  });
-  await watch.ready;
-  const follower = new Follower(job, watch, (await job.now()).ts);
-  return [
-    follower.receive(),
-    follower.store(),
-    follower.makePoints(),
-    takeBases(job, follower),
-    keepLog(job),
-    supervise(job, follower),
-  ];
-}
-
-async function takeBases(job: ArchiveJob, follower: Follower): Promise<never> {
-  const { writer, settings, clock } = job;
-  const nowMs = (): number => writer.committed.newest?.untilMs ?? 0;
-  const isBaseDue = (): boolean => {
-    const last = currentBases(writer.draft).at(-1);
-    return (
-      last === undefined ||
-      (nowMs() >= last.endMs + settings.baseEveryMs && writer.draft.sequence >= last.firstSequence)
-    );
-  };
-  // A base belongs to the position from which the watch has started.
-  await job.until(() => follower.storedRevision !== undefined, Infinity);
-  for (let collectMs = 0; ; ) {
-    if (isBaseDue()) {
-      await takeBase(job);
-      follower.requestPoint();
-    }
-    if (clock.monoMs() >= collectMs) {
-      collectMs = clock.monoMs() + Math.min(HOUR_MS, settings.keepMs / 2);
-      // The archive must continue even if it can delete nothing.
-      await collectGarbage(writer, nowMs(), settings.keepMs).catch((error: unknown) =>
-        error instanceof CorruptArchiveError || isTemporary(error)
-          ? job.onEvent({ type: 'retrying', error })
-          : Promise.reject(error as Error),
-      );
-    }
-    await job.until(isBaseDue, collectMs - clock.monoMs());
-  }
-}
-
-async function keepLog(job: ArchiveJob): Promise<never> {
-  const { writer, settings } = job;
-  for (;;) {
-    const { number, newest } = writer.committed;
-    writer.draft = withinRetention(writer.draft, (newest?.untilMs ?? 0) - settings.keepMs);
-    try {
-      while (await compactLog(writer, settings.log));
-    } catch (error) {
-      throw error instanceof CorruptArchiveError ? new ChainBrokenError(error.message) : error;
-    }
-    await job.until(() => writer.committed.number !== number, Infinity);
-  }
-}
-
-async function supervise(job: ArchiveJob, follower: Follower): Promise<never> {
-  const { writer, settings } = job;
-  const hasPoint = (): boolean => writer.committed.newest !== null && writer.committed.holes.at(-1)?.untilMs !== null;
-  await job.until(() => follower.storedRevision !== undefined, Infinity);
-  for (;;) {
-    const hadPoint = hasPoint();
-    await report(job, follower.storedRevision as bigint);
-    await job.until(() => hasPoint() !== hadPoint, settings.pollMs);
-    await requireStream(job);
-    if (await pollMetadata(job)) {
-      follower.requestPoint();
-    }
-  }
-}
-
-/** Ends an archive: a running writer stops, and the stores no longer keep changes for it. Its restore points remain. */
+/** Ends an archive after a last restore point: a running writer stops, and the stores no longer keep changes for it. Its restore points remain. */
 export async function stopArchive(
   client: BackupClient,
   location: ArchiveLocation,
-  options: Pick<ClusterOptions, 'timeoutMs' | 'signal'> = {},
+  { onEvent = (): void => {}, ...options }: Pick<ArchiveOptions, 'timeoutMs' | 'signal' | 'onEvent'> = {},
 ): Promise<void> {
   const cluster = await openCluster(client, options);
   const store = await storeOf(location);
@@ -320,6 +302,13 @@ export async function stopArchive(
   };
   // A caller without the right to drop the stream must not stop the writer.
   await documents.delete('Stream', manifest.stream, { ...cluster.limits, dryRun: true }).catch(ignoringAbsence);
-  await ArchiveWriter.takeOver(store, core.env.rng.u32(), (newest = manifest) => ({ ...newest, isStopped: true }));
+  const writer = await ArchiveWriter.takeOver(store, core.env.rng.u32(), (newest = manifest) => ({
+    ...newest,
+    isStopped: true,
+  }));
+  if (!manifest.isStopped) {
+    const settings = { ...settingsOf(manifest, ARCHIVE_DEFAULTS), keepMs: Infinity };
+    await followChains({ cluster, writer, settings, findings: { objects: new Set() }, onEvent }, AbortSignal.abort());
+  }
   await streams.drop(manifest.stream, cluster.limits).catch(ignoringAbsence);
 }

@@ -1,6 +1,6 @@
 /** Keeps the archive's stream and pin, tells PD how far the archive is, and notices when the cluster has lost its past. */
 import { RefusedError } from '../../client/core/errors.ts';
-import { ARCHIVE_PIN } from '../../meta/archive.ts';
+import { ARCHIVE_PIN, POINT_PIN } from '../../meta/archive.ts';
 import { TERMS_AHEAD } from '../../meta/region.ts';
 import { earlierTs, tsAt } from '../../meta/timestamp.ts';
 import { type ArchiveJob, ChainBrokenError } from './job.ts';
@@ -12,15 +12,37 @@ const STREAM_RETENTION_MS = 600_000;
 export async function requireStream(job: ArchiveJob): Promise<void> {
   const { writer, range } = job;
   const { admin, limits } = job.cluster;
-  const { stream: name, streamCreatedMs, position } = writer.draft;
+  const { stream: name, streamCreatedMs, position, pointPinMs = 0 } = writer.draft;
   let stream = (await job.persist(() => admin.streams.list(limits))).find((one) => one.name === name);
   if (position !== null && stream?.createdUnixMs !== streamCreatedMs) {
     throw new ChainBrokenError('its stream was dropped, or PD was rebuilt');
+  }
+  if (position !== null && (stream?.pins.find(({ holder }) => holder === POINT_PIN)?.fromUnixMs ?? 0) < pointPinMs) {
+    throw new ChainBrokenError('the cluster was rolled back, or has had no restore point for a day');
   }
   stream ??= await job.persist(() =>
     admin.streams.create(name, { ...limits, range, retentionMs: STREAM_RETENTION_MS }),
   );
   writer.update({ streamCreatedMs: stream.createdUnixMs });
+}
+
+/**
+ * Leaves a trace of a restore point in PD. A cluster that was rolled back to before the point lacks the trace, whereas its
+ * changes continue without a gap.
+ */
+export async function raisePointPin(job: ArchiveJob, pointMs: number): Promise<void> {
+  const { writer } = job;
+  const { admin, limits } = job.cluster;
+  const pointPinMs = Math.max(Math.floor(pointMs), (writer.draft.pointPinMs ?? 0) + 1);
+  await job.persist(async () => {
+    await requireStream(job);
+    await admin.streams.pin(writer.draft.stream, POINT_PIN, tsAt(pointPinMs), limits).catch(async (error: unknown) => {
+      // The stream may have been dropped just now.
+      await requireStream(job);
+      throw error;
+    });
+  });
+  writer.update({ pointPinMs });
 }
 
 /** An unsafe recovery can drop writes that the archive already holds, without a gap in the changes. It raises the term far. */
@@ -48,6 +70,7 @@ export async function report(job: ArchiveJob, storedRevision: bigint): Promise<v
   const { stream, newest, holes } = committed;
   const status = {
     location: store.describe(),
+    damage: job.damage,
     newestPointUnixMs: newest?.untilMs,
     holes: holes.map(({ fromMs, untilMs, reason }) => ({
       fromUnixMs: fromMs,

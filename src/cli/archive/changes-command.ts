@@ -33,7 +33,7 @@ export function registerChangesCommand(archive: Command, app: App): void {
     summary: 'List the archived changes of a key or prefix, each with the time that restores the state before it',
     details: [
       'Pass that time to "braid restore --to". Range deletions are listed if they cover a selected key, once for each region.',
-      'A time is ISO 8601 with a zone, or a duration before now. This command does not need a cluster.',
+      'A time is ISO 8601 with a zone, or a duration before now on the clock of this machine. This command does not need a cluster.',
     ].join(' '),
     arguments: { archive: 'a directory, or s3://BUCKET/PATH' },
     examples: [

@@ -2,6 +2,7 @@
 import type { Command } from 'commander';
 import type { ArchiveEvent } from '../../backup/archive/job.ts';
 import { ARCHIVE_DEFAULTS, runArchive, stopArchive } from '../../backup/archive/run.ts';
+import { ArchiveStoppedError } from '../../backup/archive/writer.ts';
 import { isoTime } from '../../base/iso-time.ts';
 import { formatBytes } from '../../base/units.ts';
 import { openLocation } from '../../objectstore/location.ts';
@@ -23,6 +24,7 @@ interface RunFlags extends LocationFlags {
   readonly interval?: number;
   readonly rate?: number;
   readonly prefix?: string;
+  readonly supervised?: true;
 }
 
 export function registerRunCommands(archive: Command, app: App): void {
@@ -33,6 +35,7 @@ export function registerRunCommands(archive: Command, app: App): void {
     details: [
       'It takes bases, follows the changes and deletes what is older than the retention.',
       'It waits through failures of the cluster and of the storage.',
+      'The archive stores --keep, --base-every, --interval and --rate, and uses them when they are omitted.',
       'After a crash, the same command continues on any machine. A second one takes over, and the first then stops.',
     ].join(' '),
     arguments: { archive: 'a directory, or s3://BUCKET/PATH' },
@@ -54,6 +57,10 @@ export function registerRunCommands(archive: Command, app: App): void {
       ).argParser(duration),
       flag('--rate <bytes>', 'read a base at no more than this many bytes per second').argParser(sizeBytes),
       flag('--prefix <key>', 'only keys with this prefix; an existing archive keeps the prefix that it began with'),
+      flag(
+        '--supervised',
+        'for services: wait while the archive is stopped, and exit if S3 keeps refusing the credentials',
+      ),
       ...locationFlags(),
     ],
     task: ([location]) => `archive the cluster to ${location}`,
@@ -63,7 +70,7 @@ export function registerRunCommands(archive: Command, app: App): void {
     usage: 'stop <archive>',
     summary: 'End an archive, so that the cluster no longer keeps changes for it',
     details:
-      'Its restore points remain. A running "archive run" exits. Running it again takes a new base, and leaves a hole for the time in between.',
+      'It makes a last restore point, and all points remain. A running "archive run" exits, or waits if it has --supervised. Running it again without that flag takes a new base, and leaves a hole for the time in between.',
     arguments: { archive: 'a directory, or s3://BUCKET/PATH' },
     examples: ['braid archive stop /mnt/backup/braid', 'braid archive stop s3://backups/braid --key-file archive.key'],
     modes: COMMON_MODES,
@@ -72,7 +79,12 @@ export function registerRunCommands(archive: Command, app: App): void {
     task: ([location]) => `stop the archive ${location}`,
     run: async (session, [location], flags) => {
       const store = await openLocation(location as string, flags);
-      await stopArchive(await session.admin(), store, { timeoutMs: session.options.timeout, signal: session.signal });
+      const print = eventPrinter(session, store.describe());
+      await stopArchive(await session.admin(), store, {
+        timeoutMs: session.options.timeout,
+        signal: session.signal,
+        onEvent: (event) => (event.type === 'warning' ? print(event) : undefined),
+      });
       await session.printer.note(`the archive ${store.describe()} is stopped; its restore points remain`);
       return EXIT_DONE;
     },
@@ -88,11 +100,16 @@ async function run(session: Session, location: string, flags: RunFlags): Promise
       keepMs: flags.keep,
       baseEveryMs: flags.baseEvery,
       intervalMs: flags.interval,
+      supervised: flags.supervised,
       bytesPerSecond: flags.rate,
       timeoutMs: session.options.timeout,
       signal,
       onEvent: eventPrinter(session, store.describe()),
-    }),
+    }).catch((error: unknown) =>
+      error instanceof ArchiveStoppedError
+        ? session.printer.note(`the archive ${store.describe()} was stopped`)
+        : Promise.reject(error as Error),
+    ),
   );
   return EXIT_DONE;
 }
@@ -122,6 +139,8 @@ function eventPrinter({ printer, io }: Session, location: string): (event: Archi
         return;
       case 'hole':
         return warn(`the archive has a hole, because ${event.reason}; it resumes after a new base`);
+      case 'warning':
+        return warn(event.message);
       case 'retrying':
         if (Date.now() >= warnedAtMs + REPEAT_MS) {
           [warnedAtMs, isPointNews] = [Date.now(), true];

@@ -17,6 +17,10 @@ import type { Column } from '../output/table.ts';
 import type { Session } from '../session.ts';
 import { formatAge, formatCount, formatKey } from '../text-form.ts';
 
+/** A point that is further in the future than this shows a wrong clock. */
+const CLOCK_MARGIN_MS = 5_000;
+const WRONG_CLOCK = "in the future, so this machine's clock or the cluster's is wrong";
+
 interface StatusFlags extends LocationFlags {
   readonly maxLag?: number;
 }
@@ -25,7 +29,8 @@ export function registerStatusCommands(archive: Command, app: App): void {
   addCommand<StatusFlags>(archive, app, {
     usage: 'status <archive>',
     summary: 'Show the times that an archive can restore, its holes, and the age of its newest restore point',
-    details: 'This command does not need a cluster. An idle archive makes one restore point a minute.',
+    details:
+      'This command does not need a cluster. An idle archive makes one restore point a minute. The exit code is 5 if an object of the newest point is missing.',
     arguments: { archive: 'a directory, or s3://BUCKET/PATH' },
     examples: ['braid archive status /mnt/backup/braid', 'braid archive status s3://backups/braid --max-lag 5m'],
     modes: COMMON_MODES,
@@ -60,12 +65,21 @@ export function registerStatusCommands(archive: Command, app: App): void {
 async function status(session: Session, location: string, flags: StatusFlags): Promise<ExitCode> {
   const found = await archiveStatus(await openLocation(location, flags));
   await session.printer.single(statusSingle(session, found));
+  const loss = found.problems.find(({ lost }) => lost?.untilMs === Infinity);
+  if (loss !== undefined) {
+    await session.io.stderr.write(
+      `the newest restore point is lost: ${loss.message}\nnext: check the storage, and run "braid archive verify"\n`,
+    );
+    return EXIT_NO;
+  }
   const lagMs = lagOf(found);
   if (flags.maxLag === undefined || (lagMs !== null && lagMs <= flags.maxLag)) {
     return EXIT_DONE;
   }
   const problem =
-    lagMs === null ? 'the archive has no restore point' : `the newest restore point is ${formatAge(lagMs)} old`;
+    found.restorable.length === 0
+      ? 'the archive has no restore point'
+      : `the newest restore point is ${lagMs === null ? WRONG_CLOCK : `${formatAge(lagMs)} old`}`;
   await session.io.stderr.write(`${problem}\nnext: check that "braid archive run" is running, and read its output\n`);
   return EXIT_NO;
 }
@@ -75,24 +89,21 @@ async function verify(session: Session, location: string, flags: LocationFlags):
   const found = await reporting(session, location, (reported) => verifyArchive(store, reported));
   const { objects, problems } = found;
   const { document, fields, sections = [] } = statusSingle(session, found);
-  const damage = problems.map(({ object, message, lost }) => ({
-    object,
-    message,
-    lost: lost === undefined ? null : spanObject(lost),
-  }));
   const verdict =
     problems.length === 0 ? 'the archive is intact' : `${formatCount(problems.length)} missing or corrupt`;
   await session.printer.single({
-    document: { ...document, objects, sound: problems.length === 0, damage },
+    document: { ...document, objects, sound: problems.length === 0 },
     fields: [...fields, { name: 'verified', value: `${formatCount(objects)} objects; ${verdict}` }],
-    sections: [...sections, ...(problems.length === 0 ? [] : [section('Damage', PROBLEM_COLUMNS, problems)])],
+    sections,
   });
   return problems.length === 0 ? EXIT_DONE : EXIT_NO;
 }
 
 const lagOf = ({ restorable }: ArchiveStatus): number | null => {
   const newest = restorable.at(-1);
-  return newest === undefined ? null : Math.max(0, Date.now() - newest.untilMs);
+  return newest === undefined || newest.untilMs > Date.now() + CLOCK_MARGIN_MS
+    ? null
+    : Math.max(0, Date.now() - newest.untilMs);
 };
 
 const timeOrNull = (unixMs: number | null): string | null =>
@@ -117,7 +128,7 @@ const PROBLEM_COLUMNS: readonly Column<ArchiveProblem>[] = [
 ];
 
 function statusSingle(session: Session, found: ArchiveStatus): Single {
-  const { clusterId, range, stream, restorable, holes, bases, isStopped } = found;
+  const { clusterId, range, stream, restorable, holes, gaps, problems, bases, isStopped } = found;
   const prefix = formatKey(range.start, session.options.keyFormat);
   const lagMs = lagOf(found);
   const newest = timeOrNull(restorable.at(-1)?.untilMs ?? null);
@@ -133,6 +144,12 @@ function statusSingle(session: Session, found: ArchiveStatus): Single {
       lagMs,
       restorable: restorable.map(spanObject),
       holes: holes.map((hole) => ({ ...spanObject(hole), reason: hole.reason })),
+      gaps: gaps.map(spanObject),
+      damage: problems.map(({ object, message, lost }) => ({
+        object,
+        message,
+        lost: lost === undefined ? null : spanObject(lost),
+      })),
       bases: bases.map(({ finishedMs, entries, bytes }) => ({
         finished: isoTime(finishedMs),
         entries,
@@ -145,9 +162,9 @@ function statusSingle(session: Session, found: ArchiveStatus): Single {
       {
         name: 'newest point',
         value:
-          lagMs === null
+          newest === null
             ? 'none yet'
-            : `${newest}, ${formatAge(lagMs)} ago${isStopped ? '; the archive is stopped' : ''}`,
+            : `${newest}, ${lagMs === null ? WRONG_CLOCK : `${formatAge(lagMs)} ago`}${isStopped ? '; the archive is stopped' : ''}`,
       },
       {
         name: 'bases',
@@ -163,6 +180,8 @@ function statusSingle(session: Session, found: ArchiveStatus): Single {
       ...(holes.length === 0
         ? []
         : [section<Hole>('Holes', [...SPAN_COLUMNS, { head: 'reason', cell: ({ reason }) => reason }], holes)]),
+      ...(gaps.length === 0 ? [] : [section('Gaps without restore points', SPAN_COLUMNS, gaps)]),
+      ...(problems.length === 0 ? [] : [section('Damage', PROBLEM_COLUMNS, problems)]),
     ],
   };
 }

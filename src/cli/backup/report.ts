@@ -33,6 +33,9 @@ export async function reporting<T>(
     } else {
       pointMs = event.type === 'point-chosen' ? event.untilMs : pointMs;
       await session.printer.note(noteOf(event, pointMs));
+      for (const warning of event.type === 'point-chosen' ? (event.warnings ?? []) : []) {
+        await session.io.stderr.write(`warning: ${warning}\n`);
+      }
     }
   };
   try {

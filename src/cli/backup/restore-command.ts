@@ -14,7 +14,7 @@ import { isoTime } from '../../base/iso-time.ts';
 import { formatBytes } from '../../base/units.ts';
 import type { ObjectStore } from '../../objectstore/index.ts';
 import { openLocation } from '../../objectstore/location.ts';
-import { exactTime, restoreTime } from '../archive/time.ts';
+import { type GivenTime, givenTime, onClusterClock, restoreTime } from '../archive/time.ts';
 import { type App, addCommand } from '../command.ts';
 import { choice, count, flag } from '../common-options.ts';
 import { confirmByName } from '../confirm.ts';
@@ -31,8 +31,9 @@ import { planText, reporting } from './report.ts';
 
 interface RestoreFlags extends LocationFlags, BoundFlags {
   readonly dryRun?: true;
-  readonly to?: number | 'latest';
-  readonly undeleteSince?: number;
+  readonly to?: GivenTime | 'latest';
+  readonly undeleteSince?: GivenTime;
+  readonly allowOlder?: true;
   readonly exact?: true;
   readonly yes?: true;
   readonly onConflict?: ConflictPolicy;
@@ -80,7 +81,8 @@ export function registerRestoreCommand(program: Command, app: App): void {
       flag(
         '--undelete-since <time>',
         'with --to: leave out the range deletions after this time, and restore all other changes',
-      ).argParser(exactTime),
+      ).argParser(givenTime),
+      flag('--allow-older', 'with --to: accept an older point if the time is in a gap, or its objects are missing'),
       flag('--exact', 'also replace other values, and delete the selected keys that the backup lacks'),
       flag('-y, --yes', 'do not ask before --exact replaces or deletes keys'),
       flag('--prefix <key>', 'only keys with this prefix'),
@@ -151,7 +153,14 @@ async function restore(session: Session, dir: string, flags: RestoreFlags): Prom
     };
     return to === undefined
       ? restoreBackup(admin, source, { ...settings, signal, onEvent })
-      : restoreArchive(admin, source as ObjectStore, { ...settings, to, undeleteSince, signal, onEvent });
+      : restoreArchive(admin, source as ObjectStore, {
+          ...settings,
+          to: to === 'latest' ? to : await onClusterClock(session, to, toPrefix ?? prefix),
+          undeleteSince: undeleteSince && (await onClusterClock(session, undeleteSince, toPrefix ?? prefix)),
+          allowOlder: flags.allowOlder,
+          signal,
+          onEvent,
+        });
   }).catch((error: unknown) => {
     throw error instanceof RestoreConflictError ? conflictError(session, error) : error;
   });

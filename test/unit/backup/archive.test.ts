@@ -12,7 +12,9 @@ import {
   firstManifest,
   type RestorePoint,
 } from '../../../src/backup/archive/manifest.ts';
+import { removeOldManifests } from '../../../src/backup/archive/garbage.ts';
 import { verifyArchive } from '../../../src/backup/archive/inspect.ts';
+import { isManifestKept, listManifests, manifestName } from '../../../src/backup/archive/manifest-names.ts';
 import { findPoint } from '../../../src/backup/archive/points.ts';
 import { assemble } from '../../../src/backup/archive/restore.ts';
 import { ArchiveReader } from '../../../src/backup/archive/reader.ts';
@@ -222,6 +224,26 @@ test('the last deletion of a key is the latest range that covers it', () => {
   );
 });
 
+test('the newest manifest is found although a listing ends after 1,000 numbers', async () => {
+  await fc.assert(
+    fc.asyncProperty(fc.integer({ min: 1, max: 40_000 }), async (number) => {
+      const newest = { ...MANIFEST, number };
+      const store = Object.assign(new MemoryObjectStore(), {
+        mayListPartly: true,
+        async *list(prefix: string, after = prefix) {
+          const first = Number(after.slice(prefix.length)) + 1;
+          for (let one = first; one < first + 1_000 && one <= number; one++) {
+            if (isManifestKept(one, newest)) {
+              yield { name: manifestName(one), sizeBytes: 1 };
+            }
+          }
+        },
+      });
+      expect((await listManifests(store)).at(-1)).toBe(number);
+    }),
+  );
+});
+
 describe('writers', () => {
   let nonce = 0;
   const takeOver = (store: MemoryObjectStore): Promise<ArchiveWriter> =>
@@ -232,6 +254,7 @@ describe('writers', () => {
     const [paused, successor] = [await takeOver(store), await takeOver(store)];
     for (let i = 0; i < count; i++) {
       await successor.commit();
+      await removeOldManifests(successor);
     }
     paused.update({ sequence: 99 });
     await expect(paused.commit()).rejects.toThrow(ArchiveTakenOverError);

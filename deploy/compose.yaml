@@ -82,7 +82,7 @@ services:
     container_name: braid-archive
     restart: unless-stopped
     stop_grace_period: 30s
-    command: archive run s3://BUCKET/braid --keep 7d --base-every 24h
+    command: archive run s3://BUCKET/braid --keep 7d --base-every 24h --supervised
     volumes: [/tmp]
     secrets: [backup.key, credentials]
     environment:

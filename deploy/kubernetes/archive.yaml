@@ -17,6 +17,10 @@ spec:
       enableServiceLinks: false
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
+      # By default, a pod stays on a dead node for 300 s. If the old pod still runs, the new one takes the archive over.
+      tolerations:
+        - { key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 10 }
+        - { key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 10 }
       securityContext:
         runAsNonRoot: true
         fsGroup: 1000
@@ -24,7 +28,7 @@ spec:
       containers:
         - name: archive
           image: braid
-          args: [archive, run, "s3://BUCKET/braid", --keep, 7d, --base-every, 24h]
+          args: [archive, run, "s3://BUCKET/braid", --keep, 7d, --base-every, 24h, --supervised]
           envFrom:
             - configMapRef: { name: braid-settings }
           env:

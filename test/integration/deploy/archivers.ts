@@ -29,15 +29,12 @@ function ofSystemd(): Archiver {
     Object.fromEntries(
       [...text.matchAll(/(?<=^|(?<!#) )(\w+)=(\S+)/gm)].map(([, name = '', value = '']) => [name, value]),
     );
-  const secretsDirectory = '/run/credentials/braid-archive.service';
-  const settings = variablesIn(readText('deploy/systemd/archive.env'));
-  const known: Record<string, string> = { ...settings, CREDENTIALS_DIRECTORY: secretsDirectory };
-  const unit = readText('deploy/systemd/braid-archive.service')
-    .replaceAll('\\\n', '')
-    .replaceAll(/\$\{(\w+)\}/g, (_, name: string) => known[name] ?? '');
-  const [, assignments = '', command = ''] = /^ExecStart=\/usr\/bin\/env (.+) braid (.+)$/m.exec(unit) ?? [];
-  const env = { ...settings, ...variablesIn(assignments) };
-  return { platform: 'systemd', args: command.split(' '), env, secretsDirectory };
+  const unit = readText('deploy/systemd/braid-archive.service');
+  const assignments = unit.match(/(?<=^Environment=).+/gm) ?? [];
+  const env = variablesIn([...assignments, readText('deploy/systemd/archive.env')].join('\n'));
+  const [, command = ''] = /^ExecStart=\/usr\/bin\/env braid (.+)$/m.exec(unit) ?? [];
+  const args = command.replaceAll(/\$\{(\w+)\}/g, (_, name: string) => env[name] ?? '').split(' ');
+  return { platform: 'systemd', args, env, secretsDirectory: '/etc/braid' };
 }
 
 export const ARCHIVERS: readonly Archiver[] = [ofKubernetes(), ofCompose(), ofSystemd()];

@@ -60,6 +60,10 @@ test.each(ROLES)('service and disruption budget of %s select its pods', (role) =
   });
 });
 
+test.each(ARCHIVERS)('the archiver of $platform does not resume a stopped archive', ({ args }) => {
+  expect(args).toContain('--supervised');
+});
+
 test('each archiver reaches PD where the stores of its platform do', () => {
   const expected = [byKubernetes(), byCompose()].map((all) => all.at(-1)?.env['BRAID_PD']);
   const local = /^pd = \["(.+)"\]$/m.exec(readText('deploy/systemd/store.toml'))?.[1];

@@ -133,7 +133,8 @@ const CHECKS: readonly Check[] = [
     pattern: /^install .* -t (\/\S+) /,
     needs: 'install --version',
     check: async (line, target) => {
-      await run(line.replace(target, join(root, target)));
+      // The test does not create the group.
+      await run(line.replace(' -g braid', '').replace(target, join(root, target)));
       expect(readdirSync(join(root, target)).length).toBeGreaterThanOrEqual(units().length);
     },
   },

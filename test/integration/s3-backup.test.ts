@@ -1,11 +1,16 @@
 /** The built commands and the archivers of `deploy/` with S3 and encryption, against a real server and a real cluster. */
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { removeOldManifests } from '../../src/backup/archive/garbage.ts';
+import { firstManifest } from '../../src/backup/archive/manifest.ts';
+import { ArchiveReader } from '../../src/backup/archive/reader.ts';
+import { ArchiveWriter } from '../../src/backup/archive/writer.ts';
 import { fromUtf8 } from '../../src/base/bytes.ts';
 import { all, type Braid } from '../../src/index.ts';
 import { openLocation } from '../../src/objectstore/location.ts';
 import { listAll, readWhole } from '../../src/objectstore/object-store.ts';
 import { S3Store } from '../../src/objectstore/s3.ts';
+import { soakTest } from '../support/depth.ts';
 import { keyFileOf } from '../support/key-file.ts';
 import { errorReply, startS3Proxy } from '../support/s3-proxy.ts';
 import { hasS3Server, S3_ENVIRONMENT, S3Server } from '../support/s3-server.ts';
@@ -121,6 +126,65 @@ describe.runIf(hasS3Server('the tests of backups in S3'))('in S3', () => {
     const { code, stdout, stderr } = await run(['backup', server.newLocation(), '--debug'], env);
     expect([code, stderr]).toEqual([1, expect.stringMatching(/rejected the credentials|access was denied/)]);
     expect(stdout + stderr).not.toContain('mistyped');
+  });
+
+  test('an archiver reads rotated credentials', async () => {
+    const file = cluster.directory.join('rotated');
+    const { AWS_ACCESS_KEY_ID: id, AWS_SECRET_ACCESS_KEY: secret } = S3_ENVIRONMENT;
+    const writeCredentials = (keyId: string | undefined): void =>
+      writeFileSync(file, `[default]\naws_access_key_id = ${keyId}\naws_secret_access_key = ${secret}\n`);
+    let [isRevoked, hasSentNewKey] = [false, false];
+    using proxy = await startS3Proxy(server.endpoint, ({ headers }, forward) => {
+      hasSentNewKey ||= headers.authorization?.includes('Credential=rotated/') === true;
+      return isRevoked ? errorReply(403, 'InvalidAccessKeyId') : forward();
+    });
+    writeCredentials(id);
+    const env = { AWS_SHARED_CREDENTIALS_FILE: file, AWS_ACCESS_KEY_ID: undefined, AWS_SECRET_ACCESS_KEY: undefined };
+    const archiver = new Program(
+      ['archive', 'run', server.newLocation(), '--endpoint', proxy.endpoint, '--pd', cluster.pdAddress],
+      { env },
+    );
+    onTestFinished(async () => void (await archiver.kill()));
+    await waitFor('a restore point', () => archiver.stderr.includes('restore point'), 60_000);
+    writeCredentials('rotated');
+    isRevoked = true;
+    await waitFor('the new key', () => db.put('order/1', 'tea').then(() => hasSentNewKey), 60_000);
+    // The server knows only the first key.
+    writeCredentials(id);
+    isRevoked = false;
+    await waitFor('another point', () => archiver.stderr.split('restore point').length > 2, 60_000);
+    expect(await archiver.kill('SIGTERM')).toMatchObject({ code: 0 });
+  });
+
+  soakTest('a versioned bucket takes 3,000 manifests', { timeout: 900_000 }, async () => {
+    const client = await server.client();
+    onTestFinished(() => client.destroy());
+    await client.createBucket({ Bucket: 'versioned' });
+    await client.putBucketVersioning({ Bucket: 'versioned', VersioningConfiguration: { Status: 'Enabled' } });
+    const place = ['s3://versioned/braid', '--endpoint', server.endpoint] as const;
+    const store = await openLocation(place[0], { endpoint: server.endpoint });
+    const first = firstManifest({
+      clusterId: String(db.admin().clusterId),
+      featureLevel: 0,
+      range: ['', ''],
+      stream: 'braid-archive-0123456789ab',
+    });
+    const writer = await ArchiveWriter.takeOver(store, 1, () => first);
+    for (let number = 2; number <= 3_000; number++) {
+      await writer.commit();
+      await removeOldManifests(writer);
+      if (number % 250 === 0) {
+        expect((await ArchiveReader.open(store)).manifest.number).toBe(number);
+      }
+    }
+    const archiver = new Program(['archive', 'run', ...place, '--pd', cluster.pdAddress]);
+    onTestFinished(async () => void (await archiver.kill()));
+    await waitFor('a restore point', () => archiver.stderr.includes('restore point'), 60_000);
+    await db.put('versioned', 'last');
+    expect(await archiver.kill('SIGTERM')).toMatchObject({ code: 0, stderr: expect.stringContaining('continuing') });
+    await db.delete('versioned');
+    expect(await run(['restore', ...place, '--to', 'latest', '--prefix', 'versioned'])).toMatchObject({ code: 0 });
+    expect(fromUtf8((await db.get('versioned'))!)).toBe('last');
   });
 
   test.each(ARCHIVERS)('the archiver of $platform works with its secret files alone', async (archiver) => {

@@ -62,6 +62,7 @@ const ALSO_LONG = files(
 /** These files run one short program after another, which keeps one core busy, and none of them races a clock. */
 const PAIRED = files(
   'integration/archive',
+  'integration/archive-health',
   'integration/backup',
   'integration/bad-input',
   'integration/build',

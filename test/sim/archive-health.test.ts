@@ -1,0 +1,249 @@
+/** An archive that is called healthy restores, whatever its storage and its operator do. */
+import { expect, test } from 'vitest';
+import { archiveStatus, stopArchive, verifyArchive } from '../../src/backup/index.ts';
+import { isoTime } from '../../src/base/iso-time.ts';
+import { createRng, type Rng } from '../../src/env/rng.ts';
+import { bySoak } from '../support/depth.ts';
+import { MemoryObjectStore } from '../support/memory-object-store.ts';
+import { ArchiveSite, AUDIT_MS } from './archive-site.ts';
+import { PD_NODE } from './full-cluster.ts';
+
+const KEEP_MS = 20_000;
+/** A loss must reach PD within this time. */
+const NOTICE_MS = AUDIT_MS + 1_500;
+
+const namesIn = ({ disk }: ArchiveSite, start: string): string[] =>
+  [...disk.objects.keys()].filter((name) => name.startsWith(start));
+const oldestMs = async (site: ArchiveSite): Promise<number> => (await archiveStatus(site.open())).restorable[0]!.fromMs;
+
+function corrupt({ disk }: ArchiveSite, name: string, at: number): void {
+  disk.objects.set(
+    name,
+    Uint8Array.from(disk.objects.get(name)!, (byte, i) => (i === at ? byte ^ 0x80 : byte)),
+  );
+}
+
+async function expectAlarm(site: ArchiveSite): Promise<void> {
+  for (
+    const endMs = site.nowMs + NOTICE_MS;
+    !(await site.problems()).includes('ArchiveCorrupt');
+    await site.calm.sleep(100)
+  ) {
+    expect(site.nowMs, 'the time of the alarm').toBeLessThan(endMs);
+  }
+}
+
+/** Runs a script on an archive that has some restore points. */
+const withArchive = (script: (site: ArchiveSite) => Promise<void>, keepMs = KEEP_MS): Promise<void> =>
+  ArchiveSite.run(async (site) => {
+    site.start({ keepMs, baseEveryMs: 3_000, supervised: true });
+    await site.expectCaughtUp();
+    await site.writeFor(2_000);
+    await script(site);
+  });
+
+/** A fault returns the object that it has corrupted silently, which only `verify` can notice. */
+const FAULTS: Record<string, (site: ArchiveSite, rng: Rng) => Promise<string | void>> = {
+  'lose an object': async (site, rng) => {
+    const name = rng.pick(namesIn(site, 'data/').slice(-8));
+    site.disk.objects.delete(name);
+    if (
+      (await archiveStatus(site.open())).problems.some(
+        ({ object, lost }) => object === name && lost?.untilMs === Infinity,
+      )
+    ) {
+      await expectAlarm(site);
+    }
+  },
+  'corrupt an object': async (site, rng) => {
+    const name = rng.pick(namesIn(site, 'data/').slice(-8));
+    corrupt(site, name, 30);
+    return name;
+  },
+  'corrupt the newest manifest': async (site, rng) => {
+    corrupt(site, namesIn(site, 'manifests/').sort().at(-1)!, rng.pick([0, 30]));
+    expect((await archiveStatus(site.open())).problems[0]?.object).toMatch(/^manifests/);
+  },
+  'roll the storage back': async (site) => {
+    const snapshot = new MemoryObjectStore(site.disk.objects);
+    await site.writeFor(1_500);
+    site.disk = snapshot;
+    await expectAlarm(site);
+  },
+  unmount: async (site, rng) => {
+    const { disk } = site;
+    site.disk = new MemoryObjectStore();
+    await site.writeFor(rng.below(4_000));
+    await expectAlarm(site);
+    site.disk = disk;
+  },
+  'start before the mount': async (site) => {
+    const { disk } = site;
+    await site.stop();
+    site.disk = new MemoryObjectStore();
+    site.start();
+    await site.writeFor(1_500);
+    site.disk = disk;
+  },
+  'remove the manifests': async (site) => {
+    await site.stop();
+    namesIn(site, 'manifests/').forEach((name) => site.disk.objects.delete(name));
+    site.start({ keepMs: KEEP_MS, baseEveryMs: 3_000 });
+    await site.writeFor(1_000);
+  },
+  refuse: async (site, rng) => {
+    site.refused = rng.pick(['create', 'remove'] as const);
+    await site.writeFor(rng.below(5_000));
+    site.refused = undefined;
+  },
+  'restart with other flags': async (site, rng) => {
+    await site.stop();
+    await site.writeFor(rng.pick([0, 5_000]));
+    site.start(rng.pick([{}, { keepMs: 4_000 }, { intervalMs: 100 }, { baseEveryMs: 1_000 }]));
+  },
+  'rotate the key': async (site) => {
+    site.keys.push(site.keys.at(-1)! + 1);
+    await site.writeFor(2_000);
+    site.keys = site.keys.slice(-1);
+  },
+};
+
+test.each(Array.from({ length: bySoak(2, 30) }, (_, i) => i + 1))(
+  'every time that the status lists restores exactly, or a check fails in time (seed %i)',
+  (seed) =>
+    withArchive(async (site) => {
+      const rng = createRng(seed);
+      const silent = new Set<string | void>();
+      const checkListedTimes = async (): Promise<void> => {
+        const store = site.open(new MemoryObjectStore(site.disk.objects));
+        const { problems } = await verifyArchive(store);
+        const excused = problems.flatMap(({ object, lost }) => (silent.has(object) ? (lost ?? []) : []));
+        for (const { fromMs, untilMs } of (await archiveStatus(store)).restorable) {
+          for (const to of [fromMs, fromMs + rng.below(untilMs - fromMs + 1), untilMs]) {
+            if (!excused.some((lost) => to >= lost.fromMs && to < lost.untilMs)) {
+              await site.restore({ to }, store);
+            }
+          }
+        }
+      };
+      for (const faults = Object.values(FAULTS); faults.length > 0; ) {
+        await site.write();
+        await site.calm.sleep(rng.below(200));
+        silent.add(await faults.splice(rng.below(faults.length), 1)[0]!(site, rng));
+        await checkListedTimes();
+        const sinceMs = site.nowMs;
+        while (((await archiveStatus(site.open())).restorable.at(-1)?.untilMs ?? 0) < sinceMs + 300) {
+          expect(site.nowMs, 'the time of the recovery').toBeLessThan(sinceMs + 10_000);
+          await site.writeFor(400);
+        }
+      }
+      await site.writeFor(4_000);
+      await site.expectCaughtUp();
+      await checkListedTimes();
+    }),
+);
+
+test('an unmount and a start before the mount lose nothing', () =>
+  withArchive(async (site) => {
+    for (const fault of ['unmount', 'start before the mount']) {
+      await FAULTS[fault]!(site, createRng(1));
+      await site.expectCaughtUp();
+    }
+    expect(await verifyArchive(site.open())).toMatchObject({ holes: [], problems: [] });
+    expect(await site.calm.admin.streams.list()).toHaveLength(1);
+    expect(await site.problems()).toEqual([]);
+  }));
+
+test('neither an omitted flag nor a jump of the clocks shortens the retention', () =>
+  withArchive(async (site) => {
+    const firstMs = await oldestMs(site);
+    await site.stop();
+    site.start();
+    await site.writeFor(5_000);
+    expect(await oldestMs(site)).toBe(firstMs);
+    const { cluster } = site.calm;
+    [PD_NODE, ...cluster.machines.keys()].forEach((node) => cluster.jumpWall(node, 3_600_000));
+    await site.calm.until(
+      async () => (await archiveStatus(site.open())).restorable.at(-1)!.untilMs > firstMs + 3_600_000,
+    );
+    await site.writeFor(2_000);
+    expect(await oldestMs(site)).toBe(firstMs);
+    await site.stop();
+    site.start({ keepMs: 1_000 });
+    await site.writeFor(2_000);
+    expect(await oldestMs(site)).toBeGreaterThan(firstMs);
+  }, 200_000));
+
+test('an orderly end takes a last point, and a stop lasts until a plain run', () =>
+  withArchive(async (site) => {
+    await site.write();
+    await site.stop();
+    await site.expectComplete();
+    await site.write();
+    await stopArchive(site.calm.db, site.open());
+    await site.expectComplete();
+    site.start({ supervised: true });
+    await site.writeFor(2_000);
+    expect(await site.calm.admin.streams.list()).toEqual([]);
+    await site.stop();
+    site.start();
+    await site.expectCaughtUp();
+  }));
+
+test('a time in a gap is refused, and latest counts the changes that it lacks', () =>
+  withArchive(async (site) => {
+    await site.stop();
+    await site.writeFor(5_000);
+    const to = site.nowMs - 100;
+    site.start();
+    await site.expectCaughtUp();
+    const [gap] = (await archiveStatus(site.open())).gaps;
+    await expect(site.restore({ to })).rejects.toMatchObject({
+      code: 'NotRestorable',
+      hint: expect.stringContaining(`${isoTime(gap!.fromMs)} or to ${isoTime(gap!.untilMs)}`),
+    });
+    expect((await site.restore({ to, allowOlder: true })).point.untilMs).toBe(gap!.fromMs);
+
+    const { blocks } = site.calm.cluster.network;
+    await site.write();
+    await site.expectCaughtUp();
+    blocks.add((from, target) => from === 'pd' || target === 'pd');
+    for (let i = 0; i < 5; i++) {
+      await site.write();
+    }
+    await site.calm.sleep(1_000);
+    const copy = site.open(new MemoryObjectStore(site.disk.objects));
+    blocks.clear();
+    await site.expectCaughtUp();
+    expect((await site.restore({ to: 'latest' }, copy)).warnings).toEqual([
+      expect.stringContaining('lacks 5 archived changes'),
+    ]);
+  }));
+
+test.each([3_000, 15_000])('a copy that takes %i ms names its last good point', (copyMs) =>
+  withArchive(async (site) => {
+    const names = namesIn(site, 'data/');
+    await site.writeFor(copyMs);
+    const objects = [...site.disk.objects].filter(([name]) => names.includes(name) || name.startsWith('manifests/'));
+    const copy = site.open(new MemoryObjectStore(objects));
+    const { point } = await site.restore({ to: 'latest', allowOlder: true }, copy);
+    await expect(site.restore({ to: 'latest' }, copy)).rejects.toMatchObject({
+      hint: expect.stringContaining(isoTime(point.untilMs)),
+    });
+    await site.restore({ to: point.untilMs }, copy);
+  }),
+);
+
+test('refused deletions stop no base, and full storage is emptied', () =>
+  withArchive(async (site) => {
+    site.refused = 'remove';
+    await site.writeFor(8_000);
+    expect((await archiveStatus(site.open())).bases.at(-1)!.finishedMs).toBeGreaterThan(site.nowMs - 4_000);
+    const { length } = namesIn(site, 'data/');
+    site.refused = 'create';
+    await site.writeFor(3_000);
+    expect(namesIn(site, 'data/').length).toBeLessThan(length / 2);
+    expect((await verifyArchive(site.open())).problems).toEqual([]);
+    site.refused = undefined;
+    await site.expectCaughtUp();
+  }, 1_000));

@@ -72,17 +72,19 @@ test('a rollback opens a hole, a wrong clock selects no wrong point, and a stop 
   const archiver = startArchiver(cluster, path);
   await db.put('b/kept', 'x');
   await nextPoint(db, path);
-  await cluster.killAll();
+  await Promise.all([cluster.pd.kill(), cluster.killAll()]);
   const filter = (file: string): boolean => !/ballast|\.sock$/i.test(file);
   volumes.forEach((volume) => cpSync(volume, `${volume}.copy`, { recursive: true, filter }));
+  await cluster.startPd();
   await cluster.startAll();
   await waitFor('a write', () => db.put('b/lost', 'x'));
   await nextPoint(db, path);
-  await cluster.killAll();
+  await Promise.all([cluster.pd.kill(), cluster.killAll()]);
   for (const volume of volumes) {
     rmSync(volume, { recursive: true });
     renameSync(`${volume}.copy`, volume);
   }
+  await cluster.startPd();
   await cluster.startAll();
   await closedHole(path);
   expect(await entriesOfLatest(path, 'b/')).toBe(1);

@@ -20,6 +20,7 @@ const LONG_ONLY = files(
   'contract/reclaim-space',
   'property/backup',
   'property/lock-resolution',
+  'sim/archive-health',
   'sim/coordination',
   'sim/crash-sweep',
   'sim/disk-space',

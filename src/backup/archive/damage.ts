@@ -132,7 +132,10 @@ export async function intactSpans(
   const lastMs = (): number => spans.at(-1)?.untilMs ?? 0;
   const numbers = lastMs() < (manifest.newest?.untilMs ?? 0) ? await listManifests(store) : [];
   // The newest users and revocations are used if they are intact.
-  const access = manifest.metadata.slice(-1).filter(({ name }) => !damage.some(({ object }) => object === name));
+  const access = manifest.metadata.slice(-1).filter(({ name }) => !damage.some((one) => one.object === name));
+  // An older manifest does not know that a segment was found corrupt later.
+  const object: Probes['object'] = (ref) =>
+    probes.object(damage.some((one) => one.object === ref.name) ? { ...ref, isFinal: true } : ref);
   for (const number of numbers.filter((one) => one < manifest.number).toReversed()) {
     const older = (await readManifest(store, number).catch(ignoringDamage))?.manifest;
     if (older?.stream !== manifest.stream) {
@@ -142,7 +145,12 @@ export async function intactSpans(
       break;
     }
     const archive = new ArchiveReader(store, { ...older, metadata: [...older.metadata, ...access] });
-    spans.push(...spansOf(archive, [{ fromMs: 0, untilMs: lastMs() + 1 }, ...(await findDamage(archive, probes))]));
+    spans.push(
+      ...spansOf(archive, [
+        { fromMs: 0, untilMs: lastMs() + 1 },
+        ...(await findDamage(archive, { ...probes, object })),
+      ]),
+    );
   }
   return spans;
 }

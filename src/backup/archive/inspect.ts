@@ -5,11 +5,11 @@ import { ObjectNotFoundError } from '../../objectstore/object-store.ts';
 import { isFileProblem } from '../errors.ts';
 import { inPhase, type RunOptions } from '../events.ts';
 import { readRangeFile } from '../reader.ts';
-import { type Damage, findDamage, intactSpans, presenceProbes, type Probes } from './damage.ts';
+import { type Damage, findDamage, type IntactSpan, intactSpans, presenceProbes, type Probes } from './damage.ts';
 import { listManifests, manifestName, RECENT_MANIFESTS } from './manifest-names.ts';
 import { type Hole, keyRangeOf } from './manifest.ts';
 import { restorableSpans, type TimeSpan, withoutTimes } from './points.ts';
-import { ArchiveReader, readManifest, readObject } from './reader.ts';
+import { ArchiveReader, isDamage, readManifest, readObject } from './reader.ts';
 import { type ArchiveLocation, storeOf } from './run.ts';
 
 export interface ArchiveStatus {
@@ -37,10 +37,15 @@ export interface ArchiveVerification extends ArchiveStatus {
   readonly objects: number;
 }
 
-async function inspect(archive: ArchiveReader, probes: Probes): Promise<ArchiveStatus> {
+/** @param reading probes that read the content. What only they find is lost, because a restore chooses its manifest without them. */
+async function inspect(archive: ArchiveReader, reading?: Probes): Promise<ArchiveStatus> {
   const { store, manifest, corruptManifests } = archive;
   const { gaps = [] } = manifest;
-  const damage = await findDamage(archive, probes);
+  const probes = {
+    ...(await presenceProbes(store)),
+    isDamage: (error: unknown): error is Error => isDamage(error) || reading?.isDamage(error) === true,
+  };
+  const absent = await findDamage(archive, probes);
   const unreadable = corruptManifests.map(
     (object): Damage => ({
       object,
@@ -50,7 +55,18 @@ async function inspect(archive: ArchiveReader, probes: Probes): Promise<ArchiveS
     }),
   );
   const oldestMs = restorableSpans(manifest)[0]?.fromMs ?? Infinity;
-  const intact = await intactSpans(archive, damage, probes);
+  const present = await intactSpans(archive, absent, probes);
+  const damage = new Map(absent.map((one) => [one.object, one]));
+  const intact: IntactSpan[] = [];
+  for (const source of new Set([archive, ...present.map((span) => span.archive)])) {
+    const corrupt = reading === undefined ? [] : await findDamage(source, reading);
+    corrupt.filter(({ object }) => !damage.has(object)).forEach((one) => damage.set(one.object, one));
+    const spans = withoutTimes(
+      present.filter((span) => span.archive === source),
+      corrupt.filter(({ fromMs, untilMs }) => fromMs < untilMs),
+    );
+    intact.push(...spans.map((span) => ({ ...span, archive: source })));
+  }
   const rescued = intact
     .filter((span) => span.archive !== archive)
     .map(({ fromMs, untilMs }) => ({ fromMs, untilMs: untilMs + 1 }));
@@ -66,7 +82,7 @@ async function inspect(archive: ArchiveReader, probes: Probes): Promise<ArchiveS
     gaps,
     bases: manifest.bases.map(({ endMs, entries, fileBytes }) => ({ finishedMs: endMs, entries, bytes: fileBytes })),
     isStopped: manifest.isStopped,
-    problems: [...unreadable, ...damage].map(({ object, message, untilMs, ...times }) => {
+    problems: [...unreadable, ...damage.values()].map(({ object, message, untilMs, ...times }) => {
       const fromMs =
         withoutTimes([{ fromMs: Math.max(times.fromMs, oldestMs), untilMs }], rescued)[0]?.fromMs ?? Infinity;
       return { object, message, lost: fromMs < untilMs ? { fromMs, untilMs } : undefined };
@@ -77,7 +93,7 @@ async function inspect(archive: ArchiveReader, probes: Probes): Promise<ArchiveS
 /** Checks that the objects exist, without reading keys or changes. */
 export async function archiveStatus(location: ArchiveLocation): Promise<ArchiveStatus> {
   const archive = await ArchiveReader.open(await storeOf(location));
-  return inspect(archive, await presenceProbes(archive.store));
+  return inspect(archive);
 }
 
 /** Reads every object that the newest manifest needs. */

@@ -35,7 +35,7 @@ export const isDamage = (error: unknown): error is Error =>
   [CorruptArchiveError, ObjectNotFoundError, WrongKeyError].some((kind) => error instanceof kind);
 
 export const ignoringDamage = (error: unknown): Promise<undefined> =>
-  isDamage(error) ? Promise.resolve(undefined) : Promise.reject(error as Error);
+  isDamage(error) ? Promise.resolve(undefined) : Promise.reject(error);
 
 /** Returns undefined if the object is too large or cannot be decrypted. */
 const readBytes = (store: ObjectStore, name: string, bytesMax: number): Promise<Uint8Array | undefined> =>

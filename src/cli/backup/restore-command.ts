@@ -143,6 +143,7 @@ async function restore(session: Session, dir: string, flags: RestoreFlags): Prom
   };
   const source = await (to === undefined ? sourceOf(session, dir, flags) : openLocation(dir, flags));
   const admin = await session.admin();
+  const sinceMs = undeleteSince && (await onClusterClock(session, undeleteSince, toPrefix ?? prefix));
   const result = await reporting<Restored>(session, dir, async ({ signal, onEvent: print }) => {
     const onEvent = async (event: BackupEvent): Promise<void> => {
       const isAsking =
@@ -156,7 +157,7 @@ async function restore(session: Session, dir: string, flags: RestoreFlags): Prom
       : restoreArchive(admin, source as ObjectStore, {
           ...settings,
           to: to === 'latest' ? to : await onClusterClock(session, to, toPrefix ?? prefix),
-          undeleteSince: undeleteSince && (await onClusterClock(session, undeleteSince, toPrefix ?? prefix)),
+          undeleteSince: sinceMs,
           allowOlder: flags.allowOlder,
           signal,
           onEvent,
@@ -165,11 +166,11 @@ async function restore(session: Session, dir: string, flags: RestoreFlags): Prom
     throw error instanceof RestoreConflictError ? conflictError(session, error) : error;
   });
   await printer.single(summarySingle(session, result, flags));
-  if (undeleteSince !== undefined && (result.deletionsKept ?? 0) > 0) {
+  if (sinceMs !== undefined && (result.deletionsKept ?? 0) > 0) {
     const kept = formatNumberOf(result.deletionsKept ?? 0, 'deletion');
     await io.stderr.write(
       `warning: --undelete-since does not undo ${kept} of single keys; a range that a transaction deletes is recorded in that way\n` +
-        `next: to return those keys, run "braid restore" again with --to ${isoTime(undeleteSince)} --on-conflict keep, and without --undelete-since\n`,
+        `next: to return those keys, run "braid restore" again with --to ${isoTime(sinceMs)} --on-conflict keep, and without --undelete-since\n`,
     );
   } else if (result.similarPrefixes !== undefined) {
     const similar = keyTexts(session, result.similarPrefixes).join(', ');

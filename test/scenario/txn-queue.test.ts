@@ -234,12 +234,14 @@ describe('plain calls that meet a lock', () => {
     s.expectRow('a', 'plain');
   });
 
-  scenario('they are refused after a second, and succeed when the lock has expired', EXACT, async (s) => {
+  scenario('writes are refused after a second, and all succeed when the lock has expired', EXACT, async (s) => {
     const t = await versioned(s);
     await t.must('a', prewrite(t.ts(), { a: 'abandoned' }));
     const range = { type: 'delete-range', range: FULL_RANGE } as const;
-    const answers = Promise.all([t.plainWrite('a', put('a', 'plain')), t.plainWrite('a', range), t.plainGet('a')]);
-    expect(await s.cluster.run(answers, 1_500)).toEqual(['server-is-busy', 'server-is-busy', 'server-is-busy']);
+    const writes = Promise.all([t.plainWrite('a', put('a', 'plain')), t.plainWrite('a', range)]);
+    const read = t.plainGet('a');
+    expect(await s.cluster.run(writes, 1_500)).toEqual(['server-is-busy', 'server-is-busy']);
+    expect(await s.cluster.run(read, 9_000)).toBe('1');
     await s.put('a', 'plain');
   });
 

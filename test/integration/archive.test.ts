@@ -81,6 +81,9 @@ test('a shop returns exactly after its prefix was deleted', { timeout: 180_000 }
     code: 1,
     stderr: expect.stringContaining('will add 144 keys, replace 1 and delete 1') as string,
   });
+  const toRoot = [...restore, '--to-prefix', '', '--exact'];
+  expect((await run(...toRoot, '--yes')).stderr).toContain('--allow-empty');
+  expect((await run(...toRoot, '--allow-empty')).stderr).toContain('will add 145 keys');
   expect(await content('shop/')).toEqual(['order/7=wrong', 'stray=wrong']);
   expect(await json(...restore, '--exact', '--yes')).toMatchObject({ written: 145, deleted: 1 });
   expect(await content('shop/')).toEqual(shop);

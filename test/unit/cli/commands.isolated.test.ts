@@ -56,9 +56,8 @@ describe('put, get, del', () => {
     [['restore', 'absent', '--prefix', 'shop/', '--to-prefix', '', '--exact']],
     [['restore', 'absent', '--prefix', '', '--on-conflict', 'replace']],
   ])('%j needs --allow-empty', async (args) => {
-    const run = (...more: string[]) => runOn(new FakeCluster(), [...args, '--yes', ...more]);
-    expect(await run()).toMatchObject({ code: 1, stderr: expect.stringContaining('--allow-empty') });
-    expect((await run('--allow-empty')).stderr).not.toContain('--allow-empty');
+    const result = await runOn(new FakeCluster(), [...args, '--yes']);
+    expect(result).toMatchObject({ code: 1, stderr: expect.stringContaining('--allow-empty') });
   });
 
   test.each(['', 's3:/bucket', 's3:bucket', 's3//bucket', ' s3://bucket'])(

@@ -385,7 +385,7 @@ describe('members', () => {
     voter.group.receive({ ...newMessage(MsgType.PreVoteResp, voter.id, from.id, term + 1), reject: true }, from);
     voter.group.receive(vote, from);
     expect(voter.group.term).toBe(term + 1);
-    await world.run(DEFAULT_GROUP_CONFIG.leaderLeaseMs + 10);
+    await world.run((DEFAULT_GROUP_CONFIG.electionTicks + 1) * DEFAULT_GROUP_CONFIG.tickMs);
     voter.group.receive(vote, from);
     expect(voter.group.term).toBe(term + 2);
   });

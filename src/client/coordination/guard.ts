@@ -19,7 +19,7 @@ export function guardOf(held: unknown): Guard {
     return () => Promise.resolve(check);
   }
   if (held instanceof Lease) {
-    return Lease.guardOf(held);
+    return Lease.guardOf(held as Lease<unknown, unknown>);
   }
   // An undefined lock must not turn into "no condition".
   throw new InvalidArgumentError('ifHolding must come from db.lock, db.tryLock, election.campaign or db.lease', {

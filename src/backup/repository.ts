@@ -19,7 +19,7 @@
 import { utf8 } from '../base/bytes.ts';
 import { rangesEqual, rangesOverlap } from '../base/key-range.ts';
 import type { Clock } from '../env/clock.ts';
-import { listAll, type ObjectContent, type ObjectInfo, type ObjectStore } from '../objectstore/index.ts';
+import { listAll, mayHaveSize, type ObjectContent, type ObjectInfo, type ObjectStore } from '../objectstore/index.ts';
 import { BackupError } from './errors.ts';
 import {
   type BackupOrigin,
@@ -216,11 +216,12 @@ const highestNumber = (names: readonly string[]): number =>
 
 /** Returns the recorded files that still exist with their size. Of files that overlap, as those of two writers may, the first counts. */
 function usableFiles(recorded: readonly RangeFile[], objects: readonly ObjectInfo[]): RangeFile[] {
-  const sizes = new Map(objects.map(({ name, sizeBytes }) => [name, sizeBytes]));
+  const listed = new Map(objects.map((object) => [object.name, object]));
   const usable: RangeFile[] = [];
   for (const file of inKeyOrder(recorded)) {
     const previous = usable.at(-1);
-    const exists = sizes.has(file.file) && (sizes.get(file.file) ?? file.fileBytes) === file.fileBytes;
+    const object = listed.get(file.file);
+    const exists = object !== undefined && mayHaveSize(object, file.fileBytes);
     if (exists && (previous === undefined || !rangesOverlap(previous.range, file.range))) {
       usable.push(file);
     }

@@ -24,6 +24,13 @@ function chunkNonce(number: number, isLast: boolean): Uint8Array {
   return nonce;
 }
 
+/** Returns the size of the content of a payload. It is negative if no payload is that short. */
+export function plainBytesOf(payloadBytes: number): number {
+  const sealedBytes = payloadBytes - NONCE_BYTES;
+  const chunks = Math.floor(Math.max(0, sealedBytes - TAG_BYTES) / (CHUNK_BYTES + TAG_BYTES)) + 1;
+  return sealedBytes - chunks * TAG_BYTES;
+}
+
 export async function* encryptPayload(
   fileKey: Uint8Array,
   plain: ByteReader,

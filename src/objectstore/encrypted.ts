@@ -6,7 +6,7 @@ import { AppError } from '../base/app-error.ts';
 import { equalBytes, utf8 } from '../base/bytes.ts';
 import { KIB } from '../base/units.ts';
 import { AgeKeys } from './age-keys.ts';
-import { decryptPayload, encryptPayload } from './age-payload.ts';
+import { decryptPayload, encryptPayload, plainBytesOf } from './age-payload.ts';
 import { ByteReader } from './byte-reader.ts';
 import {
   CorruptObjectError,
@@ -17,6 +17,8 @@ import {
 } from './object-store.ts';
 
 const FIRST_LINE: Uint8Array = utf8('age-encryption.org/v1\n');
+/** The header for one X25519 key. Those for other keys are longer. */
+const HEADER_BYTES_MIN = 168;
 const HEADER_BYTES_MAX: number = 64 * KIB;
 
 /** The key does not belong to an object: it is another key, it is missing, or the object is not encrypted. */
@@ -76,8 +78,9 @@ export async function encryptedStore(store: ObjectStore, keyFile: string): Promi
       return keys.recipient;
     },
     async *list(prefix, after): AsyncGenerator<ObjectInfo, void, undefined> {
-      for await (const { name } of store.list(prefix, after)) {
-        yield { name, sizeBytes: undefined };
+      for await (const { name, sizeBytes } of store.list(prefix, after)) {
+        const sizeBytesMax = sizeBytes === undefined ? undefined : plainBytesOf(sizeBytes - HEADER_BYTES_MIN);
+        yield { name, sizeBytes: undefined, sizeBytesMax };
       }
     },
   };

@@ -4,6 +4,7 @@ export { WrongKeyError } from './encrypted.ts';
 export { type LocationOptions, openLocation } from './location.ts';
 export {
   listAll,
+  mayHaveSize,
   type ObjectContent,
   type ObjectInfo,
   ObjectNotFoundError,

@@ -12,7 +12,13 @@ export interface ObjectInfo {
   readonly name: string;
   /** The number of bytes that `read` yields. Undefined if the store cannot tell without reading, as when it encrypts. */
   readonly sizeBytes: number | undefined;
+  /** An upper limit for a size that is not known. It reveals a truncated object. */
+  readonly sizeBytesMax?: number | undefined;
 }
+
+/** Returns false if the listing shows that the object cannot have this size. */
+export const mayHaveSize = ({ sizeBytes, sizeBytesMax = Infinity }: ObjectInfo, bytes: number): boolean =>
+  sizeBytes === undefined ? bytes <= sizeBytesMax : bytes === sizeBytes;
 
 export interface ObjectStore {
   /** The size at which a writer should begin another object. A store that holds each upload in memory keeps it small. */

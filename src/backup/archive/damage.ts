@@ -1,5 +1,5 @@
 /** Finds the missing and corrupt objects of a manifest, and the times that can be restored without them. */
-import { hasObject, listAll, type ObjectStore } from '../../objectstore/object-store.ts';
+import { hasObject, listAll, mayHaveSize, type ObjectStore } from '../../objectstore/object-store.ts';
 import type { RangeFile } from '../format/manifest.ts';
 import { readBaseFiles } from './base.ts';
 import { listManifests } from './manifest-names.ts';
@@ -24,12 +24,13 @@ export interface Probes {
 
 /** Returns probes that test only whether objects exist, and their sizes if the store knows them. */
 export async function presenceProbes(store: ObjectStore): Promise<Probes> {
-  const sizes = new Map((await listAll(store, DATA)).map(({ name, sizeBytes }) => [name, sizeBytes]));
+  const listed = new Map((await listAll(store, DATA)).map((object) => [object.name, object]));
   const probe = async (name: string, bytes: number): Promise<void> => {
-    if (!sizes.has(name) && !(await hasObject(store, name))) {
+    const object = listed.get(name);
+    if (object === undefined && !(await hasObject(store, name))) {
       throw new CorruptArchiveError(store.describe(name), 'missing');
     }
-    if ((sizes.get(name) ?? bytes) !== bytes) {
+    if (object !== undefined && !mayHaveSize(object, bytes)) {
       throw new CorruptArchiveError(store.describe(name), 'corrupt');
     }
   };

@@ -4,6 +4,7 @@ import { brotliCompressSync } from 'node:zlib';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { Cut } from '../../../src/backup/archive/cut.ts';
+import { presenceProbes } from '../../../src/backup/archive/damage.ts';
 import { Deletions } from '../../../src/backup/archive/deletions.ts';
 import { Fold } from '../../../src/backup/archive/fold.ts';
 import {
@@ -24,6 +25,8 @@ import { sha256Of } from '../../../src/backup/format/sha256.ts';
 import { fromUtf8, toHex, utf8 } from '../../../src/base/bytes.ts';
 import { FULL_RANGE } from '../../../src/base/key-range.ts';
 import { exactTime } from '../../../src/cli/archive/time.ts';
+import { encryptedStore } from '../../../src/objectstore/encrypted.ts';
+import { keyFileOf } from '../../support/key-file.ts';
 import { MemoryObjectStore } from '../../support/memory-object-store.ts';
 
 const MANIFEST = firstManifest({
@@ -331,3 +334,18 @@ describe('times', () => {
     expect(() => exactTime(text)).toThrow('Write a time such as');
   });
 });
+
+test.each([0, 1, 65_535, 65_536, 65_537, 131_072])(
+  'the status notices that an encrypted object of %i bytes was truncated',
+  async (bytes) => {
+    const [disk, name] = [new MemoryObjectStore(), 'data/1-1.segment'];
+    const store = await encryptedStore(disk, await keyFileOf());
+    const probe = async (): Promise<unknown> => (await presenceProbes(store)).object({ name, bytes, sha256: '' });
+    await store.create(name, new Uint8Array(bytes));
+    await probe();
+    for (const end of [-1, 0]) {
+      disk.objects.set(name, disk.objects.get(name)!.subarray(0, end));
+      await expect(probe()).rejects.toThrow('corrupt');
+    }
+  },
+);

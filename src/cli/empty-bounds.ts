@@ -4,7 +4,7 @@ import { flag } from './common-options.ts';
 import { UsageError } from './failure.ts';
 
 export interface BoundFlags {
-  readonly prefix?: string;
+  readonly prefix?: string | undefined;
   readonly toPrefix?: string;
   readonly start?: string;
   readonly end?: string;

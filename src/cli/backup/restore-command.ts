@@ -128,7 +128,8 @@ async function restore(session: Session, dir: string, flags: RestoreFlags): Prom
     throw new UsageError('--undelete-since needs an archive and --to', 'add --to latest');
   }
   if (dryRun !== true && (onConflict === 'replace' || onConflict === 'newer')) {
-    refuseEmptyBounds(flags);
+    // Only the keys under --to-prefix change, so an empty --prefix beside it widens nothing.
+    refuseEmptyBounds({ ...flags, prefix: flags.toPrefix === undefined ? flags.prefix : undefined });
   }
   const settings = {
     prefix,

@@ -60,6 +60,12 @@ describe('put, get, del', () => {
     expect(result).toMatchObject({ code: 1, stderr: expect.stringContaining('--allow-empty') });
   });
 
+  test('a restore of all keys into a prefix needs no --allow-empty', async () => {
+    const restore = ['restore', 'absent', '--to-prefix', 'old/', '--exact', '--yes'];
+    const { stderr } = await runOn(new FakeCluster(), restore);
+    expect(await runOn(new FakeCluster(), [...restore, '--prefix', ''])).toMatchObject({ stderr });
+  });
+
   test.each(['', 's3:/bucket', 's3:bucket', 's3//bucket', ' s3://bucket'])(
     'the location %j is refused',
     async (location) => {

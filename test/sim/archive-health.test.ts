@@ -154,6 +154,29 @@ test('an unmount and a start before the mount lose nothing', () =>
     expect(await site.problems()).toEqual([]);
   }));
 
+test('a resumed archive is not abandoned for one that was left in its mount point', () =>
+  withArchive(async (site) => {
+    const [share, mountPoint] = [site.disk, new MemoryObjectStore()];
+    await site.stop();
+    site.disk = mountPoint;
+    site.start();
+    await site.expectCaughtUp();
+    site.disk = share;
+    await site.expectCaughtUp();
+    await site.stop();
+    await stopArchive(site.calm.db, site.open());
+    site.start();
+    await site.expectCaughtUp();
+    const { holes } = await archiveStatus(site.open());
+
+    site.disk = mountPoint;
+    await site.writeFor(2_000);
+    await expectAlarm(site);
+    site.disk = share;
+    await site.expectCaughtUp();
+    expect((await archiveStatus(site.open())).holes).toEqual(holes);
+  }));
+
 test('neither an omitted flag nor a jump of the clocks shortens the retention', () =>
   withArchive(async (site) => {
     const firstMs = await oldestMs(site);

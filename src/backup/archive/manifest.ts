@@ -118,6 +118,8 @@ export interface Manifest {
   /** A JSON list of objects that are no longer needed. They stay until `dueMs`, so that running restores can finish. */
   readonly trash: (ObjectRef & { readonly dueMs: number }) | null;
   readonly isStopped: boolean;
+  /** When its first stream was created. It stays when a later stream replaces that one. */
+  readonly createdMs?: number;
   /** The settings that were given explicitly. Null stands for Infinity. */
   readonly settings?: Readonly<Partial<Record<(typeof STORED_SETTINGS)[number], number | null>>>;
   /** The times in which keys changed but no restore point was made. No change is lost, and both ends are exclusive. */
@@ -136,6 +138,10 @@ export class CorruptArchiveError extends AppError {
     });
   }
 }
+
+/** Returns when the archive began, or Infinity if it has never had a stream. */
+export const createdMsOf = ({ createdMs, streamCreatedMs }: Manifest): number =>
+  createdMs ?? (streamCreatedMs || Infinity);
 
 export const hexRangeOf = ({ start, end }: KeyRange): HexRange => [toHex(start), toHex(end)];
 

@@ -4,6 +4,7 @@ import { ARCHIVE_PIN, POINT_PIN } from '../../meta/archive.ts';
 import { TERMS_AHEAD } from '../../meta/region.ts';
 import { earlierTs, tsAt } from '../../meta/timestamp.ts';
 import { type ArchiveJob, ChainBrokenError } from './job.ts';
+import { createdMsOf } from './manifest.ts';
 
 /** The pin keeps what the archive still needs, so the stream itself keeps little. */
 const STREAM_RETENTION_MS = 600_000;
@@ -23,7 +24,8 @@ export async function requireStream(job: ArchiveJob): Promise<void> {
   stream ??= await job.persist(() =>
     admin.streams.create(name, { ...limits, range, retentionMs: STREAM_RETENTION_MS }),
   );
-  writer.update({ streamCreatedMs: stream.createdUnixMs });
+  const createdMs = Math.min(createdMsOf(writer.draft), stream.createdUnixMs);
+  writer.update({ createdMs, streamCreatedMs: stream.createdUnixMs });
 }
 
 /**

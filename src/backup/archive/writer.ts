@@ -11,7 +11,7 @@ import { AppError } from '../../base/app-error.ts';
 import { hasObject, ObjectReadError, type ObjectStore } from '../../objectstore/object-store.ts';
 import { sha256Of } from '../format/sha256.ts';
 import { manifestName, manifestsFrom } from './manifest-names.ts';
-import { encodeManifest, type Manifest, type ObjectRef } from './manifest.ts';
+import { createdMsOf, encodeManifest, type Manifest, type ObjectRef } from './manifest.ts';
 import { ignoringDamage, readManifest, readNewestManifest } from './reader.ts';
 
 export const DATA = 'data/';
@@ -181,7 +181,7 @@ export class ArchiveWriter {
       throw found.isStopped ? new ArchiveStoppedError(store) : new ArchiveTakenOverError(store);
     }
     // Of two archives at one path, the newer was begun in the empty mount point.
-    const isOlder = found.streamCreatedMs > 0 && found.streamCreatedMs < (own.streamCreatedMs || Infinity);
+    const isOlder = createdMsOf(found) < createdMsOf(own);
     throw found.stream === own.stream || isOlder ? new ArchiveReplacedError(store) : new ArchiveMissingError(store);
   }
 

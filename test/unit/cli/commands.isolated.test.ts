@@ -53,15 +53,15 @@ describe('put, get, del', () => {
 
   test.each([
     [['del', '--prefix', '\\[]']],
-    [['restore', 'absent', '--prefix', 'shop/', '--to-prefix', '', '--exact']],
-    [['restore', 'absent', '--prefix', '', '--on-conflict', 'replace']],
+    [['restore', 'ftp://absent', '--to', 'latest', '--prefix', 'shop/', '--to-prefix', '', '--exact']],
+    [['restore', 'ftp://absent', '--to', 'latest', '--prefix', '', '--on-conflict', 'replace']],
   ])('%j needs --allow-empty', async (args) => {
     const result = await runOn(new FakeCluster(), [...args, '--yes']);
     expect(result).toMatchObject({ code: 1, stderr: expect.stringContaining('--allow-empty') });
   });
 
   test('a restore of all keys into a prefix needs no --allow-empty', async () => {
-    const restore = ['restore', 'absent', '--to-prefix', 'old/', '--exact', '--yes'];
+    const restore = ['restore', 'ftp://absent', '--to', 'latest', '--to-prefix', 'old/', '--exact', '--yes'];
     const { stderr } = await runOn(new FakeCluster(), restore);
     expect(await runOn(new FakeCluster(), [...restore, '--prefix', ''])).toMatchObject({ stderr });
   });

@@ -234,6 +234,15 @@ describe('plain calls that meet a lock', () => {
     s.expectRow('a', 'plain');
   });
 
+  scenario('a scan passes all keys that are newer than its timestamp in one page', EXACT, async (s) => {
+    const t = await versioned(s);
+    await t.write({ a0: 'old' });
+    const ts = t.ts();
+    await t.write(Object.fromEntries(Array.from({ length: 40 }, (_, i) => [`a1${i}`, 'new'])));
+    expect(await t.plainPage('a1', 'a2', ts)).toEqual({ keys: [], isLast: true });
+    expect(await t.plainPage('a0', 'a2', ts, true)).toEqual({ keys: ['a0'], isLast: true });
+  });
+
   scenario('writes are refused after a second, and all succeed when the lock has expired', EXACT, async (s) => {
     const t = await versioned(s);
     await t.must('a', prewrite(t.ts(), { a: 'abandoned' }));

@@ -18,6 +18,7 @@ import type { ValuePage } from '../../storage/values.ts';
 import {
   lockInfoOf,
   type PageShape,
+  rangeAfter,
   readOldValue,
   readRows,
   type Row,
@@ -42,6 +43,7 @@ const CLAIM_MS = { get: 2_000, scan: 30_000 } as const;
 
 /** A repeated read takes a new timestamp and waits for newer locks, so a read must be held for longer than busy transactions last. */
 const READ_HOLD_MS = 10_000;
+const SKIPPED_KEYS_MAX = 1024;
 
 /** The value was dropped or collected, or the region has left this store after the read was allowed. */
 export class MissingValueError extends NotNowError {
@@ -106,23 +108,51 @@ export class PlainReads {
     );
   }
 
-  /** Returns one page of keys and data records at a timestamp. */
+  /**
+   * Returns one page of keys and data records at a timestamp. Keys that did not exist then are skipped within one snapshot. With a
+   * new snapshot for each step, a scan would follow steady inserts for as long as they last.
+   */
   page(header: RequestHeader, range: KeyRange, shape: PageShape, ts: bigint): Promise<ValuePage> {
+    const engine = this.#engine;
     return this.#readAt({ header, keys: [] }, (region) =>
-      withSnapshot(this.#engine, async (view) => {
-        const page = await scanRows(view, range, shape, ts);
-        const versions = await this.#versionsOf(view, region, page.rows.slice(0, shape.limit), ts, shape.maxBytes);
-        if ('locks' in versions) {
-          return versions;
+      withSnapshot(engine, async (view) => {
+        const { heldBytes } = engine;
+        let skipped: ValuePage | undefined;
+        for (let rest = range, { limit } = shape; ; limit = Math.min(2 * limit, SKIPPED_KEYS_MAX)) {
+          const page = await this.#pageIn(view, region, rest, { ...shape, limit }, ts);
+          if ('locks' in page) {
+            // The lock may lie beyond what the caller wants, so only its next page waits.
+            return skipped ?? page;
+          }
+          const after = page.last && rangeAfter(rest, page.last, shape.reverse);
+          if (page.entries.length > 0 || after === undefined) {
+            return page;
+          }
+          [skipped, rest] = [page, after];
+          engine.release(engine.heldBytes - heldBytes);
         }
-        const rows = page.rows.slice(0, versions.length);
-        const isCut = page.rest !== undefined || rows.length < page.rows.length;
-        return {
-          entries: rows.flatMap(({ key }, i) => (versions[i] === undefined ? [] : [[key, versions[i]] as const])),
-          last: isCut ? rows.at(-1)?.key : undefined,
-        };
       }),
     );
+  }
+
+  async #pageIn(
+    view: Required<View>,
+    region: Region,
+    range: KeyRange,
+    shape: PageShape,
+    ts: bigint,
+  ): Promise<ValuePage | Blocked> {
+    const page = await scanRows(view, range, shape, ts);
+    const versions = await this.#versionsOf(view, region, page.rows.slice(0, shape.limit), ts, shape.maxBytes);
+    if ('locks' in versions) {
+      return versions;
+    }
+    const rows = page.rows.slice(0, versions.length);
+    const isCut = page.rest !== undefined || rows.length < page.rows.length;
+    return {
+      entries: rows.flatMap(({ key }, i) => (versions[i] === undefined ? [] : [[key, versions[i]] as const])),
+      last: isCut ? rows.at(-1)?.key : undefined,
+    };
   }
 
   async timestamp(): Promise<bigint> {

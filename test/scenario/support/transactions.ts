@@ -4,6 +4,7 @@ import { FULL_RANGE, type KeyRange } from '../../../src/base/key-range.ts';
 import type { WriteOp } from '../../../src/codec/command.ts';
 import type { TxnCallOptions, TxnRequest, TxnResponse } from '../../../src/codec/txn-request.ts';
 import { RegionAccess } from '../../../src/kv/region-access.ts';
+import { PlainReads } from '../../../src/kv/txn/plain-reads.ts';
 import { TxnAccess } from '../../../src/kv/txn/txn-access.ts';
 import type { RegionRefusal, TxnAccessOptions } from '../../../src/kv/txn/txn-backend.ts';
 import { laterTs, tsAt, tsMs } from '../../../src/meta/timestamp.ts';
@@ -199,6 +200,15 @@ export class Transactions {
         (values) => resolve(values.map((found) => (found === undefined ? 'absent' : fromUtf8(found.value))).join()),
       ),
     );
+  }
+
+  /** Reads one page of a plain scan that wants one entry and continues at a timestamp. */
+  async plainPage(start: string, end: string, ts: bigint, reverse = false) {
+    const { options, header } = this.#route(start)!;
+    const range = { start: utf8(start), end: utf8(end) };
+    const page = new PlainReads(options, options.engine).page(header, range, { limit: 1, maxBytes: 1024, reverse }, ts);
+    const { entries, last } = await this.#s.cluster.run(page);
+    return { keys: entries.map(([key]) => fromUtf8(key)), isLast: last === undefined };
   }
 
   /** Takes the safe points through the whole key space, as the collection's walk does. Returns whether no key was left out. */

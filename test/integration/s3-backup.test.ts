@@ -156,6 +156,39 @@ describe.runIf(hasS3Server('the tests of backups in S3'))('in S3', () => {
     expect(await archiver.kill('SIGTERM')).toMatchObject({ code: 0 });
   });
 
+  soakTest(
+    'an archiver outlasts refused deletions and a full bucket, but not refused credentials',
+    { timeout: 300_000 },
+    async () => {
+      let refused: 'DELETE' | 'PUT' | 'all' | undefined;
+      let deletedObjects = 0;
+      using proxy = await startS3Proxy(server.endpoint, ({ method, url }, forward) => {
+        if (refused === 'all' || refused === method) {
+          return refused === 'PUT' ? errorReply(507, 'InsufficientStorage') : errorReply(403, 'AccessDenied');
+        }
+        deletedObjects += Number(method === 'DELETE' && url?.includes('/data/') === true);
+        return forward();
+      });
+      const place = [server.newLocation(), '--endpoint', proxy.endpoint];
+      const flags = ['--keep', '4s', '--base-every', '3s', '--supervised', '--pd', cluster.pdAddress];
+      refused = 'DELETE';
+      const archiver = new Program(['archive', 'run', ...place, ...flags]);
+      onTestFinished(async () => void (await archiver.kill()));
+      const writeUntil = (what: string, isDone: () => boolean) =>
+        waitFor(what, () => db.put('order/1', 'tea').then(isDone), 100_000);
+      const bases = (): number => archiver.stderr.split('the base is complete').length - 1;
+      await writeUntil('five bases', () => bases() >= 5);
+      refused = 'PUT';
+      await writeUntil('the trash to be deleted', () => deletedObjects > 0);
+      refused = undefined;
+      await writeUntil('more bases', () => bases() >= 7);
+      expect(await run(['archive', 'status', ...place])).toMatchObject({ code: 0 });
+      refused = 'all';
+      await waitFor('the archiver to exit', () => !archiver.isRunning, 120_000);
+      expect((await archiver.ended).stderr).toContain('renew the credentials');
+    },
+  );
+
   soakTest('a versioned bucket takes 3,000 manifests', { timeout: 900_000 }, async () => {
     const client = await server.client();
     onTestFinished(() => client.destroy());

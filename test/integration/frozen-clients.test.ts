@@ -11,6 +11,7 @@ import { loadTls } from '../../src/rpc/grpc/tls-credentials.ts';
 import { withClientId } from '../../src/rpc/client-id.ts';
 import { tikvMethods } from '../../src/rpc/services/tikv.ts';
 import { NO_CONTEXT } from '../../src/server/service/request-context.ts';
+import { soakTest } from '../support/depth.ts';
 import { RawClient } from '../support/neighbors/raw-client.ts';
 import { numbered } from '../support/stubs.ts';
 import { startUserCluster, type UserCluster } from './user-cluster.ts';
@@ -102,7 +103,7 @@ test('unread replies delay neither gets nor the reads of a lock, and give way wh
   await expect.poll(readAndCount, { ...POLL, interval: 500 }).toBe(0);
 });
 
-test('idle watches leave the memory for requests to other calls', async () => {
+soakTest('idle watches leave the memory for requests to other calls', async () => {
   const keys = numbered(6_000, (i) => `shop/${i}/`.padEnd(1_500, 'k'));
   for (let at = 0; at < keys.length; at += 500) {
     await Promise.all(keys.slice(at, at + 500).map((key) => db.watchKey(key).ready));

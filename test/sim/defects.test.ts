@@ -70,7 +70,7 @@ describe('planted defects', () => {
     ['split-forgets-a-promise', 16, 'L4', 'stalls'],
     ['barred-write-is-admitted', 1, 'X1|X2', 'lost-writes'],
     ['outcome-ignores-own-proposals', 1, 'X1|X2', 'lost-writes'],
-    ['backup-checks-versioning-once', 4, 'B3', 'backup'],
+    ['backup-checks-versioning-once', 35, 'B3', 'backup'],
     ['manifest-before-its-files', 1, 'B1', 'backup'],
     ['resumed-backup-skips-a-range', 2, 'B2', 'backup'],
     ['archive-cuts-by-revision-alone', 1, 'A3', 'archive'],

@@ -203,7 +203,12 @@ export class Transactions {
   }
 
   /** Reads one page of a plain scan that wants one entry and continues at a timestamp. */
-  async plainPage(start: string, end: string, ts: bigint, reverse = false) {
+  async plainPage(
+    start: string,
+    end: string,
+    ts: bigint,
+    reverse = false,
+  ): Promise<{ keys: string[]; isLast: boolean }> {
     const { options, header } = this.#route(start)!;
     const range = { start: utf8(start), end: utf8(end) };
     const page = new PlainReads(options, options.engine).page(header, range, { limit: 1, maxBytes: 1024, reverse }, ts);

@@ -658,10 +658,8 @@ describe('a plain read', () => {
     await run(prewrite(101n, { c: '', d: '' }));
     expect(await page({ wanted: 2 })).toMatchObject({ entries: ['a', 'b'], rest: { readsAt: 'snapshot' } });
     const first = await page();
-    const second = await page({ range: first.rest! });
-    expect([first, second, await page({ range: second.rest! })]).toMatchObject([
+    expect([first, await page({ range: first.rest! })]).toMatchObject([
       { entries: ['a', 'b'], rest: { readsAt: 100n } },
-      { entries: [], rest: { readsAt: 100n } },
       { entries: ['e'], rest: undefined },
     ]);
     w.state.versioning = since(5n, 100n);

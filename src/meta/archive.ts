@@ -7,8 +7,8 @@ const STREAM_NAME: RegExp = new RegExp(`^${STREAM_PREFIX}[0-9a-f]{12}$`);
 /** The holder of the pin that an archiver sets on its stream, at or before its newest restore point. */
 export const ARCHIVE_PIN = 'archive';
 
-/** The holder of a pin that an archiver raises for each restore point. PD never lowers it, so a lower one shows a rollback. */
-export const POINT_PIN = 'archive-point';
+/** The holders of two pins that an archiver raises in turn, one for each restore point. PD never lowers them, so a lower one shows a rollback. */
+export const POINT_PINS: readonly string[] = ['archive-point-even', 'archive-point-odd'];
 
 export const isArchiveStream = (name: string): boolean => STREAM_NAME.test(name);
 

@@ -126,7 +126,7 @@ export interface Manifest {
   readonly gaps?: readonly TimeSpan[];
   /** Whether the log may have changes that the newest point lacks. */
   readonly hasLaterChanges?: boolean;
-  /** The value to which the pin `POINT_PIN` was last raised. */
+  /** The value to which one of `POINT_PINS` was last raised. Its parity says which. */
   readonly pointPinMs?: number;
 }
 

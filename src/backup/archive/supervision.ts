@@ -1,6 +1,6 @@
 /** Keeps the archive's stream and pin, tells PD how far the archive is, and notices when the cluster has lost its past. */
 import { RefusedError } from '../../client/core/errors.ts';
-import { ARCHIVE_PIN, POINT_PIN } from '../../meta/archive.ts';
+import { ARCHIVE_PIN, POINT_PINS } from '../../meta/archive.ts';
 import { TERMS_AHEAD } from '../../meta/region.ts';
 import { earlierTs, tsAt } from '../../meta/timestamp.ts';
 import { type ArchiveJob, ChainBrokenError } from './job.ts';
@@ -8,6 +8,8 @@ import { createdMsOf } from './manifest.ts';
 
 /** The pin keeps what the archive still needs, so the stream itself keeps little. */
 const STREAM_RETENTION_MS = 600_000;
+
+const pointPinOf = (pinMs: number): string => POINT_PINS[pinMs % 2] as string;
 
 /** Creates the stream for a new chain. For an existing one, checks that the stream is still the same. */
 export async function requireStream(job: ArchiveJob): Promise<void> {
@@ -18,7 +20,8 @@ export async function requireStream(job: ArchiveJob): Promise<void> {
   if (position !== null && stream?.createdUnixMs !== streamCreatedMs) {
     throw new ChainBrokenError('its stream was dropped, or PD was rebuilt');
   }
-  if (position !== null && (stream?.pins.find(({ holder }) => holder === POINT_PIN)?.fromUnixMs ?? 0) < pointPinMs) {
+  const pin = stream?.pins.find(({ holder }) => holder === pointPinOf(pointPinMs));
+  if (position !== null && (pin?.fromUnixMs ?? 0) < pointPinMs) {
     throw new ChainBrokenError('the cluster was rolled back, or has had no restore point for a day');
   }
   stream ??= await job.persist(() =>
@@ -30,19 +33,22 @@ export async function requireStream(job: ArchiveJob): Promise<void> {
 
 /**
  * Leaves a trace of a restore point in PD. A cluster that was rolled back to before the point lacks the trace, whereas its
- * changes continue without a gap.
+ * changes continue without a gap. A repeated call may reach the cluster only after its rollback, so the call leaves the previous
+ * trace alone, and that trace is checked afterward.
  */
 export async function raisePointPin(job: ArchiveJob, pointMs: number): Promise<void> {
   const { writer } = job;
   const { admin, limits } = job.cluster;
-  const pointPinMs = Math.max(Math.floor(pointMs), (writer.draft.pointPinMs ?? 0) + 1);
+  const { stream, pointPinMs: previousMs = 0 } = writer.draft;
+  const leastMs = Math.max(Math.floor(pointMs), previousMs + 1);
+  const pointPinMs = pointPinOf(leastMs) === pointPinOf(previousMs) ? leastMs + 1 : leastMs;
   await job.persist(async () => {
-    await requireStream(job);
-    await admin.streams.pin(writer.draft.stream, POINT_PIN, tsAt(pointPinMs), limits).catch(async (error: unknown) => {
-      // The stream may have been dropped just now.
+    try {
+      await admin.streams.pin(stream, pointPinOf(pointPinMs), tsAt(pointPinMs), limits);
+    } finally {
+      // This also explains a refusal, if the stream was dropped.
       await requireStream(job);
-      throw error;
-    });
+    }
   });
   writer.update({ pointPinMs });
 }

@@ -1,6 +1,6 @@
 /** What documents and pins make of the streams. Pure; nothing takes effect here. */
 import { rangesEqual } from '../../base/key-range.ts';
-import { isArchiveStream, POINT_PIN } from '../../meta/archive.ts';
+import { isArchiveStream, POINT_PINS } from '../../meta/archive.ts';
 import { MAINTENANCE_LEVEL } from '../../meta/feature-level.ts';
 import { conflict, unreadable } from '../documents/document-refusals.ts';
 import type { DocumentResult } from '../documents/resources.ts';
@@ -132,7 +132,7 @@ export function planPin(
   const others = livePins(stream, nowMs).filter((pin) => pin.holder !== holder);
   // A delayed request must not look like a rollback of the cluster.
   const floor =
-    holder === POINT_PIN && isArchiveStream(name) ? stream.pins.find((pin) => pin.holder === holder) : undefined;
+    POINT_PINS.includes(holder) && isArchiveStream(name) ? stream.pins.find((pin) => pin.holder === holder) : undefined;
   const pins =
     fromMs === undefined
       ? others

@@ -7,6 +7,7 @@ const FLAGS: readonly (readonly [option: RegExp, flag: string])[] = [
   [/\bthe option (endpoint|region|force|initial)\b/g, '--$1'],
   [/\bthe option keyFile\b/g, '--key-file'],
   [/\bthe option singleWriter\b/g, '--single-writer'],
+  [/\bthe option allowOlder\b/g, '--allow-older'],
   [/\btimeoutMs\b/g, '--timeout'],
   [/\ba revision must be a bigint$/g, 'give a revision with --revision'],
 ];

@@ -81,7 +81,7 @@ export async function checkOmissions(
       'NotRestorable',
       `${isoTime(timeMs)} is in a gap of the archive: ${lack} from before that time`,
       {
-        hint: `restore to ${isoTime(point.untilMs)} or to ${isoTime(gap.untilMs)}; --allow-older takes the former`,
+        hint: `restore to ${isoTime(point.untilMs)} or to ${isoTime(gap.untilMs)}; the option allowOlder takes the former`,
       },
     );
   }

@@ -149,7 +149,7 @@ async function avoidingDamage(newest: ArchiveReader, time: number | 'latest', al
       throw error;
     }
     const { point } = await findPoint(span.archive, span.untilMs);
-    const hint = `restore to ${isoTime(point.untilMs)}, the last point whose objects exist; --allow-older does that`;
+    const hint = `restore to ${isoTime(point.untilMs)}, the last point whose objects exist; the option allowOlder does that`;
     throw new AppError(error.code, error.message, { hint, cause: error });
   };
   if (span === undefined || (span.untilMs < timeMs && !allowOlder)) {

@@ -140,7 +140,7 @@ export async function runArchive(
         if (!isWaiting) {
           await onEvent({
             type: 'warning',
-            message: 'the archive is stopped; waiting until a run without --supervised resumes it',
+            message: 'the archive is stopped; waiting until a plain "braid archive run" resumes it',
           });
         }
         isWaiting = true;
@@ -163,7 +163,10 @@ async function announce({ cluster, writer, settings, onEvent }: JobParts, { keep
     await onEvent({ type: 'warning', message });
   }
   if (settings.keepMs === Infinity && keepMs === undefined) {
-    await onEvent({ type: 'warning', message: 'the archive keeps every restore point until --keep is given' });
+    await onEvent({
+      type: 'warning',
+      message: 'the archive keeps every restore point until "braid archive run --keep" sets a retention',
+    });
   }
 }
 

@@ -65,7 +65,10 @@ test('stores that are starved whenever they lead do not pass the leaders around'
           leaders.push(leader());
         }
       }
-      expect(leaders.map((one) => one?.id)).toHaveLength(2);
+      // Near the end, PD may move the leader once, which is not a transfer by a store.
+      const operators = await calm.admin.finishedOperators();
+      const isEvicted = operators.some((one) => one.regionId === id && one.desc === 'evict-leader');
+      expect(leaders.map((one) => one?.id)).toHaveLength(isEvicted ? 3 : 2);
     },
     { stores: 3, probesStores: true },
   ));

@@ -208,6 +208,7 @@ describe('the command', () => {
     const { code, stdout, stderr } = await worldOf('mine').run(['restore', dir, '--dry-run', '-o', 'json']);
     expect(code).toBe(3);
     expect(JSON.parse(stdout)).toMatchObject({ conflicts: count, kept: count, conflictKeys: keys.slice(0, 10) });
-    expect(stderr.match(/k\d\d/g)).toEqual(keys.slice(0, 3));
+    // The directory has a random name, which can look like a key.
+    expect(stderr.match(/(?<= )k\d\d/g)).toEqual(keys.slice(0, 3));
   });
 });

@@ -55,6 +55,17 @@ test.each(SCHEMAS)('a schema of %s needs no braces', async (_, schema) => {
   }
 });
 
+test('a changed field is input, as in earlier versions, with one warning', async () => {
+  const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {});
+  const db = viewOf(json(zodItem));
+  await db.put('k', { price: 3, stock: 1 });
+  expect((await db.update('k', (item) => ({ ...item!, price: 5 }))).value).toEqual({ price: 500, stock: 1 });
+  await db.transaction(async (tx) => tx.put('k', { price: (await tx.get('k'))!.price / 100 + 1, stock: 1 }));
+  expect(await db.get('k')).toEqual({ price: 600, stock: 1 });
+  expect(warn.mock.calls.map(([text]) => text)).toEqual([expect.stringContaining('the field price')]);
+  warn.mockRestore();
+});
+
 describe.each<[string, Codec<Item>]>([
   ...SCHEMAS.map(([name, schema]): [string, Codec<Item>] => [name, json({ schema })]),
   ['MessagePack', msgpack({ schema: zodItem })],
@@ -66,11 +77,11 @@ describe.each<[string, Codec<Item>]>([
     const { value, revision } = (await db.get('k', { details: true }))!;
     for (const call of [
       () => db.update('k', (item) => ({ ...item!, stock: 2 })),
-      () => db.update('k', (item) => Object.assign(item!, { price: 301 })),
+      () => db.update('k', (item) => Object.assign(item!, { stock: 2 })),
       () => db.update('k', (item) => item, { ttlMs: 60_000 }),
       () => db.compareAndSwap('k', { expected: value, value: { ...value, stock: 2 } }),
       () => db.compareAndSwap('k', { ifRevision: revision!, value: { ...value, stock: 2 } }),
-      () => db.transaction(async (tx) => tx.put('k', { ...(await tx.get('k'))!, price: 301 })),
+      () => db.transaction(async (tx) => tx.put('k', { ...(await tx.get('k'))!, stock: 2 })),
       () => db.transaction(async (tx) => tx.put('copy', { ...(await tx.getMany(['k']))[0]! })),
       () => db.transaction(async (tx) => tx.put('copy', (await tx.scan(all()).toArray())[0]!.value)),
       () => db.transaction(async (tx) => tx.put('k', (await tx.page(all(), { limit: 1 })).entries[0]!.value)),

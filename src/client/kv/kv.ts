@@ -359,7 +359,7 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
         // The caller has read the key, and may be writing back what the schema made of it.
         const found = await readOne(this.#core, rawKey, limits);
         if (found !== undefined) {
-          new ValuesRead().add(codec, found.value).requirePreserved(codec, written);
+          new ValuesRead().add(codec, found.value, rawKey).requirePreserved(codec, written);
         }
       }
       if (revision === undefined) {

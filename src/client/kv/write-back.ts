@@ -1,11 +1,13 @@
 /**
  * Keeps a read followed by a write from changing a value. A codec stores the input of its schema and returns the output. If the
  * schema converts a field, for example from euros to cents, then writing the output back would convert that field a second time.
- * Conversions that can be repeated, such as defaults, trimming and computed fields, are allowed.
+ * Conversions that can be repeated, such as defaults, trimming and computed fields, are allowed. A field that the caller has changed
+ * may be meant as input or as output. It counts as input, with a warning.
  */
 import { inspect, isDeepStrictEqual, types } from 'node:util';
 import { copyBytes, escapeKey, toLatin1 } from '../../base/bytes.ts';
 import { MIB } from '../../base/units.ts';
+import { warnOnce } from '../../env/real/real-process.ts';
 import { keyText } from '../core/call.ts';
 import { InvalidArgumentError } from '../core/errors.ts';
 import { type Codec, MAY_CONVERT } from './codecs.ts';
@@ -59,6 +61,8 @@ function fieldsOf(value: unknown): Fields {
   return fields;
 }
 
+const nameOf = (path: string): string => (path === '' ? 'the value' : `the field ${path}`);
+
 const typeOf = (field: string | undefined): string | undefined => field?.split(' ', 1)[0];
 
 /** Returns what a read of these bytes would return, or undefined if the codec refuses them or is asynchronous. */
@@ -93,7 +97,7 @@ export class ValuesRead {
   /** The values that have such fields, by key. */
   readonly #byKey = new Map<string, Fields>();
 
-  /** With `key`, a later write to that key counts as the schema's output even in the fields that the caller has changed. */
+  /** With `key`, a later write to that key is also compared in the fields that the caller has changed. */
   add(codec: Codec<unknown>, stored: Uint8Array, key?: Uint8Array): this {
     if (MAY_CONVERT in codec) {
       this.#unexamined.push([codec, key, stored]);
@@ -125,9 +129,8 @@ export class ValuesRead {
     const hasReads = this.#unexamined.length + this.#converted.size + this.#byKey.size > 0;
     const path = hasReads && isConverted(codec, written) ? this.#convertedAgain(codec, written) : undefined;
     if (path !== undefined) {
-      const what = path === '' ? 'the value' : `the field ${path}`;
       throw new InvalidArgumentError(
-        `${what} of ${keyText(written.key)} cannot be written back, because its schema would convert it a second time`,
+        `${nameOf(path)} of ${keyText(written.key)} cannot be written back, because its schema would convert it a second time`,
         {
           hint: 'convert the field outside the schema, or change this value through a view without the schema',
           details: { key: escapeKey(written.key), field: path },
@@ -149,8 +152,17 @@ export class ValuesRead {
       if (result === field || result !== control.get(path) || (before !== undefined && result === before.get(path))) {
         return false;
       }
-      const keepsChanging = typeOf(result) === typeOf(field) && twice.get(path) !== result;
-      return this.#converted.has(`${path} ${field}`) || (before !== undefined && keepsChanging);
+      if (this.#converted.has(`${path} ${field}`)) {
+        return true;
+      }
+      if (before !== undefined && typeOf(result) === typeOf(field) && twice.get(path) !== result) {
+        warnOnce(
+          'BRAID_SCHEMA_CONVERTS',
+          `A call read a key and changed ${nameOf(path)}, which its schema converts. The new value is stored as the schema's input. ` +
+            'If it was computed from the value that was read, it is converted twice: convert the field outside the schema.',
+        );
+      }
+      return false;
     };
     return [...fieldsOf(value)].find(isAffected)?.[0];
   }

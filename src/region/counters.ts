@@ -1,5 +1,6 @@
 /** What a store has done since its start, for metrics. Grows only. */
 import { LatencyHistogram, oneEach } from '../base/histogram.ts';
+import type { MergePath } from '../meta/merge-path.ts';
 import type { CheckResult } from './consistency/check.ts';
 import { MaintenanceCounters } from './maintenance/counters.ts';
 
@@ -22,6 +23,9 @@ export class StoreCounters {
   readonly maintenance: MaintenanceCounters = new MaintenanceCounters();
   /** Splits that leaders here proposed. */
   readonly splits: Record<SplitCause, number> = { admin: 0, size: 0, keys: 0, load: 0 };
+  /** Merges that ended on this store, by the path of their source replica. */
+  readonly merges: Record<MergePath, number> = { immediate: 0, 'catch-up': 0, snapshot: 0, rollback: 0 };
+  mergeCatchUpEntries: number = 0;
   /** Comparisons of replicas that leaders here finished. */
   readonly checks: Record<CheckResult, number> = { consistent: 0, divergent: 0, unclear: 0, incomplete: 0 };
 }

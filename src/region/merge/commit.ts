@@ -15,6 +15,7 @@ import { refusalOf } from '../refusal.ts';
 import { beforePrepare } from './descriptors.ts';
 import { checkJoinable } from './joinable.ts';
 import type { MergeResultKind } from './messages.ts';
+import { recordPath } from './path.ts';
 import { mergeOf } from './state.ts';
 import { restoreFence } from '../consistency/fence.ts';
 import { noteUse } from '../txn/use.ts';
@@ -123,6 +124,11 @@ export function onMergeResult(
       if (replica.fence !== undefined) {
         // The fence may have been raised too late for the batch of the merge.
         replica.ctx.router.toReplica(targetRegionId, { type: 'inherit-fence', reason: replica.fence.reason });
+      }
+      if (kind === 'target-log') {
+        recordPath(replica, targetRegionId, merge.backlog === undefined ? 'immediate' : 'catch-up');
+      } else {
+        recordPath(replica, targetRegionId, 'snapshot');
       }
       startDestroy(
         replica,

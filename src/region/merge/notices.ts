@@ -1,6 +1,7 @@
 /** What other subjects tell a region's merge: its log, its leadership, its snapshots and its end go on without it. */
 import { NO_ITEMS } from '../../base/short-list.ts';
 import type { Replica } from '../replica.ts';
+import { recordPath } from './path.ts';
 import { mergeOf } from './state.ts';
 
 /**
@@ -29,6 +30,7 @@ export function onSnapshotSent(replica: Replica, index: number): void {
 export function onSnapshotReplacedSource(replica: Replica): void {
   const merge = mergeOf(replica);
   if (merge.pending !== undefined) {
+    recordPath(replica, merge.pending.target.id, 'rollback');
     merge.pending = undefined;
     merge.rollbackVotes = NO_ITEMS;
   }

@@ -15,6 +15,7 @@ import type { Replica } from '../replica.ts';
 import { hasVoterQuorum } from '../voter-quorum.ts';
 import { beforePrepare } from './descriptors.ts';
 import { stopCheckingMerge } from './notices.ts';
+import { recordPath } from './path.ts';
 import { mergeOf } from './state.ts';
 
 /** This peer has seen a permanent reason. */
@@ -73,6 +74,9 @@ export function onRollbackMergeApplied(replica: Replica, region: Region): void {
   replica.region = region;
   replica.ctx.meta.regions.set(replica.regionId, region);
   const merge = mergeOf(replica);
+  if (merge.pending !== undefined) {
+    recordPath(replica, merge.pending.target.id, 'rollback');
+  }
   merge.pending = undefined;
   merge.rollbackVotes = NO_ITEMS;
   merge.committedPrepareIndex = 0;

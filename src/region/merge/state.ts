@@ -5,7 +5,10 @@
 import { NO_ITEMS } from '../../base/short-list.ts';
 import type { MergeState } from '../../codec/store-record.ts';
 import type { TimerId } from '../../env/clock.ts';
+import type { MergePathFields } from '../../meta/merge-path.ts';
 import type { CatchUpLogs } from './messages.ts';
+
+type Backlog = Pick<MergePathFields, 'entries' | 'missing'>;
 
 /** What other subjects may see. */
 export interface MergeView {
@@ -13,6 +16,8 @@ export interface MergeView {
   readonly pending: MergeState | undefined;
   /** The target on this store waits until this replica has applied up to PrepareMerge. */
   readonly catchUp: CatchUpLogs | undefined;
+  /** How far this replica lagged when CatchUpLogs arrived. It is undefined if PrepareMerge was already applied. */
+  readonly backlog: Backlog | undefined;
   /** Voters that have seen for good that the merge cannot succeed (leader only). */
   readonly rollbackVotes: readonly number[];
   /** Where this leader's latest PrepareMerge stands; committed, and perhaps not applied yet. */
@@ -29,6 +34,7 @@ export interface MergeView {
 export class Merge implements MergeView {
   pending: MergeState | undefined;
   catchUp: CatchUpLogs | undefined;
+  backlog: Backlog | undefined;
   rollbackVotes: readonly number[] = NO_ITEMS;
   committedPrepareIndex = 0;
   lastSentSnapshotIndex = 0;

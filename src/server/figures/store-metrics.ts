@@ -72,6 +72,12 @@ function addWorkMetrics({ metrics, part }: StoreMetricsSource): void {
   metrics.durations('braid_raftstore_stage_duration_seconds', 'Latency of each processing stage in a store.', () =>
     by('stage', counters().stages),
   );
+  metrics.totals('braid_raftstore_merges_total', 'Merges that ended on this store, by the path that it took.', () =>
+    by('path', counters().merges),
+  );
+  metrics.totals('braid_raftstore_merge_catch_up_entries_total', 'Entries that sources applied for CatchUpLogs.', () =>
+    only(counters().mergeCatchUpEntries),
+  );
   // These only grow, but were released as gauges and without the ending that a counter must have.
   metrics.gauge('braid_raftstore_raft_messages', 'Messages sent to other stores.', () => {
     const { sentMessages, droppedMessages, sentFrames } = part().transport.stats();

@@ -7,4 +7,5 @@ export {
   type TestStore,
 } from './test-cluster.ts';
 export type { TestTlsFiles } from './certificates.ts';
+export type { MergeHold, MergeHoldOptions, MergeHoldPhase, TestMergePath } from './merges.ts';
 export type { TestUser } from './users.ts';

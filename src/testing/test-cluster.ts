@@ -35,6 +35,13 @@ import { MIB } from '../base/units.ts';
 import { FEATURE_LEVEL } from '../meta/feature-level.ts';
 import { loadServerTls } from '../rpc/grpc/tls-credentials.ts';
 import type { TestCertificates, TestTlsFiles } from './certificates.ts';
+import {
+  type MergeHold,
+  type MergeHoldOptions,
+  type MergeHoldPhase,
+  type TestMergePath,
+  TestMerges,
+} from './merges.ts';
 import { requireUser, type TestUser, userDocument } from './users.ts';
 
 export interface StartClusterOptions {
@@ -123,6 +130,7 @@ export class TestCluster implements AsyncDisposable {
   readonly #pds: PdSlot[] = [];
   readonly #slots: Slot[] = [];
   readonly #clients: (Braid | AdminClient)[] = [];
+  readonly #merges: TestMerges = new TestMerges();
   #certificates: TestCertificates | undefined;
   #closing: Promise<void> | undefined;
 
@@ -249,6 +257,23 @@ export class TestCluster implements AsyncDisposable {
     });
   }
 
+  /** Makes every merge wait at a phase until the hold is released. The hold also applies to a store that restarts. */
+  holdMerge(phase: MergeHoldPhase, options: MergeHoldOptions = {}): MergeHold {
+    requireKnownOptions('holdMerge', options, ['store']);
+    const store = options.store === undefined ? undefined : this.#slot(options.store).number;
+    return this.#merges.hold(phase, store, (failure, holds) => this.#waitUntil(failure, holds));
+  }
+
+  /** Returns the path of each store through each merge so far, oldest first. It first waits until there are `count` of them. */
+  async mergePaths(count: number = 0): Promise<TestMergePath[]> {
+    const { paths } = this.#merges;
+    await this.#waitUntil(
+      `the stores did not report ${count} paths through merges in time`,
+      () => paths.length >= count,
+    );
+    return [...paths];
+  }
+
   /** Closes all connections, stops the servers and removes their data. It is idempotent. */
   close(): Promise<void> {
     this.#closing ??= this.#close();
@@ -310,11 +335,11 @@ export class TestCluster implements AsyncDisposable {
     return this.#options.startTimeoutMs ?? START_TIMEOUT_MS;
   }
 
-  async #waitUntil(failure: string, holds: () => Promise<boolean>): Promise<void> {
+  async #waitUntil(failure: string, holds: () => Promise<boolean> | boolean): Promise<void> {
     const clock = realClock();
     const deadlineMs = clock.monoMs() + this.#timeoutMs;
     while (!(await holds())) {
-      if (clock.monoMs() >= deadlineMs) {
+      if (clock.monoMs() >= deadlineMs || this.#closing !== undefined) {
         throw new TestClusterError(failure);
       }
       await sleep(clock, POLL_MS, 'test-cluster');
@@ -400,7 +425,7 @@ export class TestCluster implements AsyncDisposable {
     const { server, storage, raftstore, tls, log } = DEFAULT_STORE_CONFIG;
     try {
       const process = await startStore({
-        env: this.#env(net),
+        env: this.#merges.attach(this.#env(net), slot.number),
         config: {
           server: { ...server, addr: slot.address, statusAddr: '', dataDir: slot.dataDir, pd: this.pd },
           storage: { ...storage, ballastMaxBytes: MIB },

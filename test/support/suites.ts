@@ -89,6 +89,7 @@ const PAIRED = files(
   'integration/s3-store',
   'integration/shop',
   'integration/streams',
+  'integration/testing-merges',
   'integration/txn-port',
 );
 

@@ -13,7 +13,7 @@ import { watchCertificates } from './certificate-watch.ts';
 import { detourLogger, refusalLogger } from './connection-log.ts';
 import { credentialsOf } from './credentials.ts';
 
-/** Failpoints of a process under test, as `name=action;…`. */
+/** Failpoints of a process under test, as `name=action;…` or `parent`. */
 const FAILPOINTS_VARIABLE = 'BRAID_FAILPOINTS';
 
 export interface RealProcess {
@@ -53,7 +53,9 @@ export function createRealProcess(options: {
     net,
     engines: createEngineFactory(options.engine),
     log,
-    ...(failpoints === undefined ? {} : { failpoints: parseFailpoints(failpoints) }),
+    ...(failpoints === undefined
+      ? {}
+      : { failpoints: failpoints === 'parent' ? failpoints : parseFailpoints(failpoints) }),
   });
   onInvariantError = (error): never => env.abort('bug', 'a request violated an invariant', error);
   const removeHandlers = abortOnUncaught(env);

@@ -5,9 +5,10 @@
 import { EXIT_CODE_BUG, EXIT_CODE_STORAGE } from '../../base/assert.ts';
 import { type EngineFactory, isStorageFault } from '../engine.ts';
 import type { Env } from '../env.ts';
-import { NO_FAILPOINTS } from '../failpoints.ts';
+import { type Failpoints, NO_FAILPOINTS } from '../failpoints.ts';
 import type { Net } from '../net.ts';
 import { endProcess } from './end-process.ts';
+import { parentFailpoints } from './failpoint-holds.ts';
 import { createPinoLogger, type RealLogger } from './pino-logger.ts';
 import { type RealClock, realClock } from './real-clock.ts';
 import { createFailpoints, type FailpointRule } from './real-failpoints.ts';
@@ -21,8 +22,8 @@ export interface RealEnvOptions {
   readonly log?: RealLogger;
   /** Default: from the operating system; written to the log either way. */
   readonly seed?: number;
-  /** Default: none. */
-  readonly failpoints?: readonly FailpointRule[];
+  /** Default: none. With `parent`, the parent process pauses and releases them. */
+  readonly failpoints?: readonly FailpointRule[] | 'parent';
 }
 
 export interface RealEnv extends Env {
@@ -34,16 +35,22 @@ export function realEnv(options: RealEnvOptions): RealEnv {
   const log = options.log ?? createPinoLogger();
   const seed = options.seed ?? randomSeed();
   log.debug({ seed }, 'random numbers seeded');
-  const rules = options.failpoints ?? [];
   return {
     clock: realClock(),
     rng: realRng(seed),
     net: options.net,
     engines: options.engines,
-    failpoints: rules.length === 0 ? NO_FAILPOINTS : createFailpoints(rules, () => die(log)),
+    failpoints: failpointsOf(options.failpoints ?? [], log),
     log,
     abort: (kind, reason, cause) => abort(log, kind, reason, cause),
   };
+}
+
+function failpointsOf(rules: readonly FailpointRule[] | 'parent', log: RealLogger): Failpoints {
+  if (rules === 'parent') {
+    return parentFailpoints();
+  }
+  return rules.length === 0 ? NO_FAILPOINTS : createFailpoints(rules, () => die(log));
 }
 
 function abort(log: RealLogger, kind: 'bug' | 'storage', reason: string, cause: unknown): never {

@@ -263,6 +263,14 @@ test('Jest without configuration runs the test of the manual, and code that is l
   expect(JSON.parse(report)).toMatchObject({ numPassedTests: 3, success: true });
 });
 
+test('the installed example provokes a rollback and a catch-up', () => {
+  const lines = run('node node_modules/braidkv/examples/merge-paths.js', fromTarball).trim().split('\n');
+  expect(lines).toHaveLength(6);
+  expect(lines.slice(0, 3).toSorted()).toEqual(['store 1: rollback', 'store 2: rollback', 'store 3: rollback']);
+  expect(lines).toContainEqual(expect.stringMatching(/^store \d: immediate$/));
+  expect(lines).toContainEqual(expect.stringMatching(/^store \d: catch-up, entries: [1-9]/));
+});
+
 // The declarations are checked too. That excludes unstorage, whose own declarations compile only with skipLibCheck.
 test.each(bySoak(['commonjs'], ['commonjs', 'node16']))(
   'TypeScript 5 with module %s compiles a CommonJS program',

@@ -73,6 +73,15 @@ describe('the size of an emptied region', () => {
   });
 });
 
+scenario('a region that was empty is measured soon after it has received data', ALONE, async ({ cluster }) => {
+  await cluster.until('the empty region is measured', () => reported(cluster)?.approximateSizeBytes === 1);
+  for (let i = 0; i < 10; i++) {
+    await cluster.mustPut(`k${i}`, 'x'.repeat(10_000));
+  }
+  await cluster.advance(2_000);
+  expect(reported(cluster)?.approximateSizeBytes).toBeGreaterThan(60_000);
+});
+
 describe('the size of a region after a restart or a change of its leader', () => {
   const SMALL = { splitCheckMs: 500, regionSplitSizeBytes: 640_000, regionMaxSizeBytes: 960_000 };
   const SAVING: ScenarioOptions = { ...ALONE, config: SMALL };

@@ -47,6 +47,12 @@ export function growthBudget({ size, storage, isLeader, ctx }: Replica): { entri
   const bytesMax = Math.ceil(Math.min(regionSplitSizeBytes, logGcSizeLimitBytes) * UNCHECKED_SHARE);
   return {
     entries: Math.min(logGcThreshold, logGcCountLimit) - (storage.lastIndex() - storage.firstIndex()),
-    bytes: bytesMax - Math.min(bytesMax, Math.max(size.written, storage.logSize.bytes)),
+    bytes: Math.max(
+      0,
+      Math.min(
+        bytesMax - Math.max(size.written, storage.logSize.bytes),
+        Math.ceil(size.staleAfterBytes) - size.written,
+      ),
+    ),
   };
 }

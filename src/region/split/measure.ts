@@ -40,7 +40,7 @@ export function lookAtSize(replica: Replica): void {
   if (splits.isMeasuring || continuePlan(replica)) {
     return;
   }
-  const isDue = size.isDue(bytesBetweenLooks(replica));
+  const isDue = size.isDue(Math.min(bytesBetweenLooks(replica), size.staleAfterBytes));
   // A new leader waits a moment, because another replica may report the size (`known-size.ts`).
   const isUnknown = size.bytes === 0 && ctx.clock.monoMs() - replica.electedAtMs >= ctx.config.splitCheckMs / 4;
   if (isDue || isUnknown || size.isDueOnSuspicion()) {
@@ -110,7 +110,8 @@ function takeMeasure(replica: Replica, msg: Measured): void {
     splits.isMeasuring = false;
   }
   if (isCurrent) {
-    const changed = size.bytes === 0 || Math.abs(size.bytes - msg.sizeBytes) > splitLimits(replica.ctx).partBytes / 10;
+    const hasDoubled = msg.sizeBytes >= 2 * size.bytes;
+    const changed = hasDoubled || Math.abs(size.bytes - msg.sizeBytes) > splitLimits(replica.ctx).partBytes / 10;
     // PD takes zero for "unknown"; an empty region is reported as one byte.
     size.setMeasured(Math.max(1, msg.sizeBytes), msg.keys, msg.heavyKeys);
     noteCounted(replica, msg.epoch.version, msg.keys);

@@ -1,5 +1,5 @@
 /** What a region holds, as far as that is known without reading it, and when it is worth reading it again. */
-import { MIB } from '../../base/units.ts';
+import { KIB, MIB } from '../../base/units.ts';
 import type { KnownSize } from '../../codec/size-record.ts';
 import { DeletionWatch } from './deletion-watch.ts';
 import { HEAVY_SHARE } from './heavy-keys.ts';
@@ -10,6 +10,8 @@ const SHRUNK_SHARE = 1 / 8;
 const SUSPECT_BYTES_MIN: number = MIB;
 /** The longest delay of a measurement on suspicion, in size checks. It is about half an hour by default. */
 const BACKOFF_CHECKS_MAX = 1024;
+/** A small region whose size is changing is measured after this many written bytes, because PD merges by that size. */
+const STALE_BYTES_MIN: number = 64 * KIB;
 
 /** What was measured between two split keys. */
 export interface MeasuredPart {
@@ -31,6 +33,8 @@ export class RegionSize {
   #heavyKeys = 1;
   #suspectChecks = 0;
   #backoffChecks = 2;
+  /** The consecutive measurements that found about the same size. */
+  #steadyMeasurements = 0;
 
   /** 0 if unknown. */
   get bytes(): number {
@@ -44,6 +48,11 @@ export class RegionSize {
   /** Bytes written since the region was last measured. */
   get written(): number {
     return this.#written;
+  }
+
+  /** The written bytes after which the size may be far too low. They grow while writes only replace values. */
+  get staleAfterBytes(): number {
+    return Math.max(STALE_BYTES_MIN, this.#bytes / 2) * 4 ** this.#steadyMeasurements;
   }
 
   /** So much was deleted that a look may find it due. */
@@ -86,6 +95,8 @@ export class RegionSize {
     if (bytes < (1 - SHRUNK_SHARE) * this.#bytes) {
       this.#backoffChecks = 2;
     }
+    const isSteady = Math.abs(bytes - this.#bytes) < SHRUNK_SHARE * this.#bytes;
+    this.#steadyMeasurements = isSteady ? this.#steadyMeasurements + 1 : 0;
     this.set(bytes, keys);
     this.#heavyKeys = heavyKeys;
   }

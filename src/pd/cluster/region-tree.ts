@@ -187,6 +187,13 @@ export class RegionTree {
       this.#relink(verdict.previous, info);
       return verdict;
     }
+    // A move reports about ten membership changes, and each needs only one search in the index by key.
+    if (verdict.previous !== undefined && rangesEqual(verdict.previous.region.range, info.region.range)) {
+      this.#byStart.set(info.region.range.start, info);
+      this.#unindex(verdict.previous);
+      this.#index(info);
+      return verdict;
+    }
     if (verdict.previous !== undefined) {
       this.#unlink(verdict.previous);
     }
@@ -230,6 +237,12 @@ export class RegionTree {
     const { region } = info;
     assert(!this.#byStart.has(region.range.start), 'two regions start at one key', { region: region.id });
     this.#byStart.set(region.range.start, info);
+    this.#index(info);
+  }
+
+  /** Adds a region to the indexes by id and by store. */
+  #index(info: RegionInfo): void {
+    const { region } = info;
     this.#byId.set(region.id, info);
     this.#addTraffic(info, 1);
     if (info.reportedAtMs !== undefined) {
@@ -258,6 +271,11 @@ export class RegionTree {
     });
     this.#byStart.delete(region.range.start);
     this.#byId.delete(region.id);
+    this.#unindex(info);
+  }
+
+  #unindex(info: RegionInfo): void {
+    const { region } = info;
     this.#addTraffic(info, -1);
     if (info.reportedAtMs !== undefined) {
       this.#reportedCount--;

@@ -4,7 +4,7 @@
  */
 import { assert } from '../../base/assert.ts';
 import type { RegionId, StoreId } from '../../base/ids.ts';
-import { isEmptyRange } from '../../base/key-range.ts';
+import { isEmptyRange, rangeCovers } from '../../base/key-range.ts';
 import type { DamagedPeer, RegionHeartbeat, StoreHeartbeat } from '../../meta/heartbeat.ts';
 import { type Maintenance, maintenanceOf } from '../../meta/maintenance.ts';
 import { type Peer, type Region, epochsEqual, findPeer, findPeerOnStore } from '../../meta/region.ts';
@@ -23,7 +23,14 @@ import type { PlacementRule } from '../schedule/placement/rule.ts';
 import { RuleSet, type RuleSegment, wantedVoters } from '../schedule/placement/rule-set.ts';
 import { type SchedulerRecord, SchedulerSettings } from '../schedule/scheduler-settings.ts';
 import type { Refusal } from '../schedule/verdict.ts';
-import { type RegionInfo, learnersOf, regionInfoFromHeartbeat, unreportedRegion, votersOf } from './region-info.ts';
+import {
+  type RegionInfo,
+  learnersOf,
+  regionInfoFromHeartbeat,
+  unreportedRegion,
+  votersOf,
+  withAbsorbed,
+} from './region-info.ts';
 import { type OfferVerdict, RegionTree, type StaleReason } from './region-tree.ts';
 import {
   type StoreInfo,
@@ -293,12 +300,29 @@ export class Cluster {
     if (malformed !== undefined) {
       return { type: 'malformed', reason: malformed };
     }
-    const info = regionInfoFromHeartbeat(heartbeat, this.tree.get(heartbeat.region.id), nowMs);
+    const info = regionInfoFromHeartbeat(
+      heartbeat,
+      this.#knownOf(heartbeat.region),
+      nowMs,
+      this.config.splitMergeIntervalMs,
+    );
     const verdict = this.tree.offer(info);
     if (verdict.type === 'accepted') {
       this.#vacated.note(info.region.range, [verdict.previous, ...verdict.evicted]);
     }
     return toReport(info, verdict);
+  }
+
+  /** Returns what is known of a region, including the regions that it has absorbed since its last report. */
+  #knownOf({ id, epoch, range }: Region): RegionInfo | undefined {
+    const known = this.tree.get(id);
+    if (known === undefined || epoch.version <= known.region.epoch.version) {
+      return known;
+    }
+    return this.tree
+      .overlaps(range)
+      .filter(({ region }) => region.id !== id && rangeCovers(range, region.range))
+      .reduce(withAbsorbed, known);
   }
 
   /** Where to ask for a key: its region or, while it is in no known one, the region that had it last. */

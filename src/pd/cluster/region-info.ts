@@ -3,11 +3,14 @@
  * immutable. Only heartbeats and the persisted map make them; nothing here decides.
  */
 import type { StoreId } from '../../base/ids.ts';
+import { NO_ITEMS } from '../../base/short-list.ts';
 import type { ListedPart } from '../../meta/capture.ts';
 import type { ConsistencyReport, RegionHeartbeat } from '../../meta/heartbeat.ts';
 import { maintenanceOf } from '../../meta/maintenance.ts';
+import type { PlanRegion } from '../../meta/merge-plan.ts';
 import { type Peer, type Region, findPeer, findPeerOnStore, isInJointState, regionsEqual } from '../../meta/region.ts';
 import { reasonOf, type VersioningReason } from '../../meta/versioning.ts';
+import { type LoadPeak, addLoad, sumPeaks } from './peak-load.ts';
 
 export interface DownPeer {
   readonly peer: Peer;
@@ -42,6 +45,8 @@ export interface RegionInfo {
   readonly bytesReadPerSecond: number;
   /** Keys read and written. */
   readonly keysPerSecond: number;
+  /** Its highest loads during the last `split-merge-interval`. */
+  readonly loadPeaks: readonly LoadPeak[];
   /** Monotonic time of the leader's last accepted report in this process; undefined before the first. */
   readonly reportedAtMs: number | undefined;
 }
@@ -66,9 +71,14 @@ export function regionInfoFromHeartbeat(
   heartbeat: RegionHeartbeat,
   previous: RegionInfo | undefined,
   nowMs: number,
+  peakPeriodMs: number = 0,
 ): RegionInfo {
   const seconds = heartbeat.intervalEndSeconds - heartbeat.intervalStartSeconds;
   const same = previous?.region.epoch.version === heartbeat.region.epoch.version ? previous : undefined;
+  const bytesWrittenPerSecond = perSecond(heartbeat.bytesWritten, seconds, same?.bytesWrittenPerSecond);
+  const bytesReadPerSecond = perSecond(heartbeat.bytesRead, seconds, same?.bytesReadPerSecond);
+  const keysPerSecond = perSecond(heartbeat.keysRead + heartbeat.keysWritten, seconds, same?.keysPerSecond);
+  const load = { keys: keysPerSecond, bytes: bytesWrittenPerSecond + bytesReadPerSecond };
   return {
     // Unchanged descriptors are shared, so that a million reports of the same regions keep no bytes.
     region:
@@ -86,12 +96,34 @@ export function regionInfoFromHeartbeat(
     loadSplitObstacle: heartbeat.loadSplitObstacle,
     versionedFor: heartbeat.versionedFor ?? (heartbeat.region.versioning && reasonOf(heartbeat.region.versioning)),
     parts: heartbeat.parts?.length === 0 ? previous?.parts : heartbeat.parts,
-    bytesWrittenPerSecond: perSecond(heartbeat.bytesWritten, seconds, same?.bytesWrittenPerSecond),
-    bytesReadPerSecond: perSecond(heartbeat.bytesRead, seconds, same?.bytesReadPerSecond),
-    keysPerSecond: perSecond(heartbeat.keysRead + heartbeat.keysWritten, seconds, same?.keysPerSecond),
+    bytesWrittenPerSecond,
+    bytesReadPerSecond,
+    keysPerSecond,
+    loadPeaks: addLoad(previous?.loadPeaks ?? NO_ITEMS, load, nowMs, peakPeriodMs),
     reportedAtMs: nowMs,
   };
 }
+
+/** Adds the size and the load of a merged source to its target, whose leader reports no size until it has measured the result. */
+export function withAbsorbed(target: RegionInfo, source: RegionInfo): RegionInfo {
+  const isKnown = target.sizeBytes > 0 && source.sizeBytes > 0;
+  const dataBytes = ({ sizeBytes }: RegionInfo): number => (sizeBytes > 1 ? sizeBytes : 0);
+  return {
+    ...target,
+    sizeBytes: isKnown ? Math.max(1, dataBytes(target) + dataBytes(source)) : 0,
+    keys: target.keys + source.keys,
+    loadPeaks: sumPeaks(target.loadPeaks, source.loadPeaks),
+  };
+}
+
+export const toPlanRegion = ({ region, sizeBytes, keys }: RegionInfo, canAnchor: boolean): PlanRegion => ({
+  id: region.id,
+  bytes: sizeBytes,
+  keys,
+  stores: region.peers.map(({ storeId }) => storeId),
+  canAnchor,
+  joinsNext: true,
+});
 
 /** A region that is known by its descriptor only: loaded from disk, or named by a store in a split report. */
 export function unreportedRegion(region: Region): RegionInfo {
@@ -112,6 +144,7 @@ export function unreportedRegion(region: Region): RegionInfo {
     bytesWrittenPerSecond: 0,
     bytesReadPerSecond: 0,
     keysPerSecond: 0,
+    loadPeaks: NO_ITEMS,
     reportedAtMs: undefined,
   };
 }

@@ -6,8 +6,9 @@
 import type { StoreId } from '../../base/ids.ts';
 import { type KeyRange, compareEnds, formatRange, rangeCovers, rangesEqual } from '../../base/key-range.ts';
 import { compareBytes } from '../../base/bytes.ts';
+import { planGroup } from '../../meta/merge-plan.ts';
 import { isInJointState } from '../../meta/region.ts';
-import { type RegionInfo, peerOn } from '../cluster/region-info.ts';
+import { type RegionInfo, peerOn, toPlanRegion } from '../cluster/region-info.ts';
 import type { WantedRole } from '../schedule/operator/builder.ts';
 import { isAligned } from '../schedule/operator/merge-pair.ts';
 import { gapsBetween, mergedNameOf, newPartition, sortedParts } from './admission.ts';
@@ -127,26 +128,12 @@ const regionOf = (part: Partition, facts: Facts): RegionInfo | undefined => fact
 
 /** Chooses the part whose stores need the fewest bytes copied to them. Ties go to the larger part, then to the leftmost. */
 function chooseTarget(parts: readonly Partition[], regions: readonly RegionInfo[], facts: Facts): Partition {
-  const costOf = (info: RegionInfo): number =>
-    regions.reduce((sum, other) => {
-      const missing = info.region.peers.filter((peer) => peerOn(other, peer.storeId) === undefined).length;
-      return sum + missing * Math.max(1, other.sizeBytes);
-    }, 0);
-  let best: { readonly part: Partition; readonly cost: number; readonly size: number } | undefined;
-  for (const part of parts) {
-    const info = regionOf(part, facts);
-    if (info !== undefined) {
-      const candidate = { part, cost: costOf(info), size: info.sizeBytes };
-      if (
-        best === undefined ||
-        candidate.cost < best.cost ||
-        (candidate.cost === best.cost && candidate.size > best.size)
-      ) {
-        best = candidate;
-      }
-    }
-  }
-  return best?.part ?? (parts[0] as Partition);
+  const partOf = new Map<number | undefined, Partition>(parts.map((part) => [regionOf(part, facts)?.region.id, part]));
+  const own = regions.filter(({ region }) => partOf.has(region.id));
+  const usable = own.filter(({ region }) => region.peers.every(({ storeId }) => facts.isUsable(storeId)));
+  const candidates = new Set(usable.length > 0 ? usable : own);
+  const { anchor } = planGroup(regions.map((info) => toPlanRegion(info, candidates.has(info))));
+  return partOf.get(anchor?.id) ?? (parts[0] as Partition);
 }
 
 // -------------------------------------------------------------------------------------------------------- observing

@@ -39,9 +39,9 @@ class LargeCluster {
   readonly #due = new Map<number, (() => void)[]>();
 
   constructor({ stores, regions, limits }: Flags) {
-    const { replicaScheduleLimit, mergeScheduleLimit } = DEFAULT_PLACEMENT_CONFIG;
+    const { replicaScheduleLimit, storeMergeLimit } = DEFAULT_PLACEMENT_CONFIG;
     this.world = new World(
-      { replicaScheduleLimit: limits * replicaScheduleLimit, mergeScheduleLimit: limits * mergeScheduleLimit },
+      { replicaScheduleLimit: limits * replicaScheduleLimit, storeMergeLimit: limits * storeMergeLimit },
       [],
     );
     const { schedulers } = this.world.placement.cluster;
@@ -102,8 +102,9 @@ class LargeCluster {
     const activeMs = time.nowMs - firstMs;
     const perMs = (first - left()) / activeMs;
     const hours = (time.nowMs - startMs + left() / perMs) / (60 * MINUTE_MS);
+    const duration = hours < 1 ? `${(60 * hours).toFixed(1)} min` : `${hours.toFixed(1)} h`;
     const cpu = `${((user + system) / activeMs / 10).toFixed(0)} % of a core`;
-    return `${(perMs * 1000).toFixed(1)} a second, ${left() > 0 ? 'projected ' : ''}${hours.toFixed(1)} h, ${cpu}`;
+    return `${(perMs * 1000).toFixed(1)} a second, ${left() > 0 ? 'projected ' : ''}${duration}, ${cpu}`;
   }
 
   #advance(ms: number): void {
@@ -180,7 +181,8 @@ class LargeCluster {
   #finishMerge(source: TrueRegion, targetId: RegionId): void {
     if (this.world.finishMerge(source.region.id) === 'committed') {
       const target = this.world.truth(targetId);
-      target.sizeBytes += source.sizeBytes;
+      // An empty region reports one byte.
+      target.sizeBytes += source.sizeBytes - 1;
       target.keys += source.keys;
     }
     this.#report(source.region.id);

@@ -41,9 +41,9 @@ export interface PlannedMerge<R extends PlanRegion = PlanRegion> {
 const sumOf = <T>(items: readonly T[], valueOf: (item: T) => number): number =>
   items.reduce((sum, item) => sum + valueOf(item), 0);
 
-const isEmpty = (region: PlanRegion): boolean => region.bytes <= 1;
+export const isEmpty = (region: PlanRegion): boolean => region.bytes <= 1;
 
-const haveSameStores = (a: PlanRegion, b: PlanRegion): boolean =>
+export const haveSameStores = (a: PlanRegion, b: PlanRegion): boolean =>
   a.stores.length === b.stores.length && a.stores.every((store) => b.stores.includes(store));
 
 /** Returns the bytes that are copied to bring the source to the stores of the target. */
@@ -93,7 +93,7 @@ export function planGroup<R extends PlanRegion>(regions: readonly R[]): MergeGro
 }
 
 /** Whether a merge of two neighbors in the group copies data only to the anchor's stores, and moves nothing away from them. */
-function followsPlan({ anchor }: MergeGroup, { source, target }: PlannedMerge): boolean {
+export function followsPlan({ anchor }: MergeGroup, { source, target }: PlannedMerge): boolean {
   if (haveSameStores(source, target)) {
     return true;
   }

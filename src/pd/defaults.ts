@@ -31,6 +31,7 @@ export interface PlacementConfig {
   readonly regionScheduleLimit: number;
   readonly replicaScheduleLimit: number;
   readonly mergeScheduleLimit: number;
+  readonly storeMergeLimit: number;
   readonly runningOperatorsMax: number;
   readonly waitingPerMakerMax: number;
   readonly storeLimitPerMinute: number;
@@ -158,9 +159,14 @@ export const PLACEMENT_SETTINGS: SettingRows<PlacementConfig> = {
     description: 'Maximum number of running operators that repair replicas, across all checkers. 0 disables repairs.',
   },
   mergeScheduleLimit: {
-    initial: 8,
+    initial: 2048,
     range: [0, 100_000],
     description: 'Maximum number of running operators that merge regions; one merge counts as two. 0 disables them.',
+  },
+  storeMergeLimit: {
+    initial: 10,
+    range: [1, 100_000],
+    description: 'Maximum number of running automatic merges that involve one store.',
   },
   runningOperatorsMax: {
     initial: 4096,
@@ -270,17 +276,20 @@ export const PLACEMENT_SETTINGS: SettingRows<PlacementConfig> = {
   splitMergeIntervalMs: {
     initial: 300_000,
     range: [0, 7 * DAY],
-    description: 'A region is not merged automatically for this long after a split or after PD starts.',
+    description:
+      'A region is not merged automatically for this long after a split, after high load or after PD starts.',
   },
   mergeSourceSizeMaxBytes: {
-    initial: 4 * MIB,
+    initial: 16 * MIB,
     range: [0, TIB],
-    description: 'Larger regions are never the source of an automatic merge.',
+    description:
+      'Larger regions are never the source of an automatic merge. By default, a sixth of region-max-size, and at least 4 MiB.',
   },
   mergeSourceKeysMax: {
-    initial: 40_000,
+    initial: 160_000,
     range: [0, 1_000_000_000],
-    description: 'Regions with more keys are never the source of an automatic merge.',
+    description:
+      'Regions with more keys are never the source of an automatic merge. By default, a sixth of region-max-keys, and at least 40,000.',
   },
   mergeQpsMax: {
     initial: 5_000,
@@ -310,6 +319,21 @@ export const PLACEMENT_SETTINGS: SettingRows<PlacementConfig> = {
 };
 
 export const DEFAULT_PLACEMENT_CONFIG: PlacementConfig = defaultsOf(PLACEMENT_SETTINGS);
+
+/** PD assumes that the split size is this share of the size at which stores split, as it is by default. */
+export const SPLIT_SIZE_SHARE: number = 2 / 3;
+
+/** Completes the given settings. Unless they say otherwise, regions of up to a quarter of the split size are merged. */
+export function withPlacementDefaults(given: Partial<PlacementConfig> = {}): PlacementConfig {
+  const { regionMaxSizeBytes, regionMaxKeys } = { ...DEFAULT_PLACEMENT_CONFIG, ...given };
+  const quarterOfSplit = (max: number): number => Math.round((SPLIT_SIZE_SHARE * max) / 4);
+  return {
+    ...DEFAULT_PLACEMENT_CONFIG,
+    mergeSourceSizeMaxBytes: Math.max(4 * MIB, quarterOfSplit(regionMaxSizeBytes)),
+    mergeSourceKeysMax: Math.max(40_000, quarterOfSplit(regionMaxKeys)),
+    ...given,
+  };
+}
 
 export const ALLOCATION_SETTINGS: SettingRows<AllocationConfig> = {
   idWindow: { initial: 1_000, description: 'Number of ids reserved with each disk write.' },

@@ -25,6 +25,7 @@ import { isFenced, type StoreRecord } from './cluster/store-info.ts';
 import type { StoreSettingsChange } from './cluster/store-settings.ts';
 import type { PlacementConfig } from './defaults.ts';
 import { type Check, firstRefusal, mergeChecks } from './schedule/checker/merge-checks.ts';
+import { mergeCheckerChecks } from './schedule/checker/merge-choice.ts';
 import { proposeMerge } from './documents/assigner.ts';
 import { proposeEvacuation } from './documents/evacuation.ts';
 import { ClusterRedirects } from './documents/redirects.ts';
@@ -552,7 +553,8 @@ export class Placement {
 
   /** All checks of a merge with their outcome. */
   explainMerge(source: RegionId, target: RegionId, automatic: boolean): readonly Check[] {
-    return mergeChecks(this.coordinator.mergeContext(), source, target, automatic);
+    const context = this.coordinator.mergeContext();
+    return automatic ? mergeCheckerChecks(context, source, target) : mergeChecks(context, source, target, false);
   }
 
   explainRegion(id: RegionId): Finding[] | undefined {

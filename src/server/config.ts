@@ -8,7 +8,8 @@ import { withoutCredentials } from '../base/credentials.ts';
 import { decodeTextFile, TextEncodingError } from '../base/text-file.ts';
 import { MIB } from '../base/units.ts';
 import { closestName } from '../client/core/options.ts';
-import { checkPlacementConfig } from '../pd/defaults.ts';
+import { checkPlacementConfig, withPlacementDefaults } from '../pd/defaults.ts';
+import { keyOf } from '../pd/setting-row.ts';
 import { checkGroupConfig } from '../pd/replication/config.ts';
 import { checkRaftstoreConfig } from '../region/config.ts';
 import { MEMORY_BUDGET_BYTES_MIN } from './memory-budget.ts';
@@ -59,7 +60,10 @@ export function loadStoreConfig(sources: ConfigSources): LoadedConfig<StoreProce
 /** @throws ConfigError */
 export function loadPdConfig(sources: ConfigSources): LoadedConfig<PdProcessConfig> {
   const loaded = load<PdProcessConfig>('pd', sources);
-  const { config } = loaded;
+  const given = Object.entries(loaded.config.placement).filter(
+    ([property]) => loaded.origins.get(`placement.${keyOf(property)}`) !== 'default',
+  );
+  const config = { ...loaded.config, placement: withPlacementDefaults(Object.fromEntries(given)) };
   refuseProblem(checkPlacementConfig(config.placement));
   refuseProblem(checkGroupConfig(config.group));
   refuseWildcard('pd', config.pd.addr, config.pd.advertiseAddr);
@@ -70,7 +74,7 @@ export function loadPdConfig(sources: ConfigSources): LoadedConfig<PdProcessConf
     config.pd.initialCluster.map((member) => member.slice(member.indexOf('=') + 1)),
     config.tls,
   );
-  return loaded;
+  return { ...loaded, config };
 }
 
 function checkStoreConfig(config: StoreProcessConfig): void {

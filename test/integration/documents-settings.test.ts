@@ -65,7 +65,7 @@ test('documents of rules, schedulers and settings hold at once, over a change of
       expect(same.code, same.stdout + same.stderr).toBe(0);
       const { stdout } = await ctl(['describe', 'config', 'placement']);
       expect(stdout).toMatch(/\nmax-replicas +2 +run-time +3 /);
-      expect(stdout).toMatch(/\nmerge-schedule-limit +3 +scheduler +8 /);
+      expect(stdout).toMatch(/\nmerge-schedule-limit +3 +scheduler +2048 /);
       expect(stdout).toMatch(/last change +by .*: a test/);
     };
     await holds();

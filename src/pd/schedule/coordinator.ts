@@ -8,7 +8,8 @@ import type { Rng } from '../../env/rng.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import type { RegionInfo } from '../cluster/region-info.ts';
 import { CHECKERS, type Checker, type CheckerContext } from './checker/checkers.ts';
-import type { MergeCheckContext } from './checker/merge-checks.ts';
+import type { MergeCheckerContext } from './checker/merge-choice.ts';
+import { MergeRuns } from './checker/merge-runs.ts';
 import { checkHealthy } from './filter/store-filter.ts';
 import type { OperatorController } from './operator/controller.ts';
 import type { OperatorFactory } from './operator/create.ts';
@@ -27,8 +28,9 @@ import { SearchCursors } from './scheduler/search-cursors.ts';
 import { scheduleLeaderShuffle } from './scheduler/shuffle-leader.ts';
 import { scheduleRegionShuffle } from './scheduler/shuffle-region.ts';
 import type { BatchOwner, RoundOwner } from './parameters.ts';
+import { notAdded } from './scheduler-plan.ts';
 import { type SwitchName, type Switches, switchInfo } from './switches.ts';
-import type { Refusal } from './verdict.ts';
+import { type Refusal, refuse } from './verdict.ts';
 
 export interface WarmupState {
   readonly done: boolean;
@@ -89,6 +91,9 @@ export class Coordinator {
   readonly #window = new LoadWindow();
   readonly #moves = new RecentMoves();
   readonly #cursors = new SearchCursors();
+  readonly #runs = new MergeRuns();
+  /** The target operators of the merges that the patrol has started. */
+  readonly #merges = new Set<Operator>();
   readonly #rng: Rng;
   /** When a scheduler had its latest round. */
   readonly #roundAtMs = new Map<RoundOwner, number>();
@@ -134,13 +139,16 @@ export class Coordinator {
     return this.#splits.get(id)?.cause;
   }
 
-  mergeContext(): MergeCheckContext {
+  mergeContext(): MergeCheckerContext {
     return {
       cluster: this.#cluster,
       controller: this.#controller,
       nowMs: this.#nowMs(),
       startedMs: this.#startedMs,
       splitAtMs: (id) => this.#splits.get(id)?.atMs,
+      runs: this.#runs,
+      stopped: this.stoppedReason('merge-checker'),
+      blockedRepair: (id) => (this.#blocked.get(id)?.checker === undefined ? undefined : this.misplacedReason(id)),
     };
   }
 
@@ -169,8 +177,25 @@ export class Coordinator {
     return this.warmup().done ? undefined : 'waiting for the regions to report';
   }
 
+  /** Why a checker or scheduler does not run; undefined if it does. */
+  stoppedReason(name: SwitchName): Refusal | undefined {
+    const absent = notAdded(this.#cluster, name);
+    if (absent !== undefined) {
+      return absent;
+    }
+    if (!this.#switches.isOn(name)) {
+      return refuse('SwitchedOff', `${name} is switched off`, `switch it on: braid ctl scheduler resume ${name}`, {
+        name,
+      });
+    }
+    const idle = this.idleReason(name);
+    return idle === undefined
+      ? undefined
+      : refuse('Idle', `${name} is idle: ${idle}`, 'wait, or check the switches', { name });
+  }
+
   #isActive(name: SwitchName): boolean {
-    return this.#switches.isOn(name) && this.idleReason(name) === undefined;
+    return this.stoppedReason(name) === undefined;
   }
 
   #enoughReports(): boolean {
@@ -205,7 +230,8 @@ export class Coordinator {
       nowMs: this.#nowMs(),
       merge: this.mergeContext(),
     };
-    for (const info of batch) {
+    this.#runs.dropExpired(context.nowMs);
+    for (const info of [...this.#aroundFinishedMerges(), ...batch]) {
       const isBusy =
         info.leader === undefined || info.merging || this.#controller.runningOn(info.region.id) !== undefined;
       if (isBusy) {
@@ -220,10 +246,27 @@ export class Coordinator {
     }
   }
 
+  /** A run continues to merge immediately, because the patrol of a large cluster takes minutes to return. */
+  #aroundFinishedMerges(): RegionInfo[] {
+    const { tree } = this.#cluster;
+    const regions: RegionInfo[] = [];
+    for (const operator of this.#merges) {
+      const merged = operator.status === 'success' ? tree.get(operator.regionId) : undefined;
+      if (merged !== undefined) {
+        const { previous, next } = tree.neighbours(merged);
+        regions.push(...[previous, next, merged].filter((info) => info !== undefined));
+      }
+      if (operator.hasEnded) {
+        this.#merges.delete(operator);
+      }
+    }
+    return regions;
+  }
+
   #checkRegion(info: RegionInfo, active: readonly Checker[], context: CheckerContext): void {
     this.#blocked.delete(info.region.id);
     for (const checker of active) {
-      if (!this.#controller.acceptsFrom(checker.name, checker.kind)) {
+      if (this.#controller.limitRefusal(checker.name, checker.kind) !== undefined) {
         continue;
       }
       const verdict = checker.check(info, context);
@@ -238,6 +281,7 @@ export class Coordinator {
           });
           return;
         case 'operator': {
+          const [operator, mergeTarget] = verdict.group;
           const refusal = this.#controller.offer(verdict.group);
           if (refusal !== undefined) {
             this.#remember(info.region.id, {
@@ -245,6 +289,9 @@ export class Coordinator {
               checker: checker.name,
               retryAtMs: context.nowMs + BLOCKED_RETRY_MS,
             });
+          } else if (mergeTarget !== undefined) {
+            this.#merges.add(mergeTarget);
+            this.#runs.noteMerge(operator.regionId, context.nowMs);
           }
           return;
         }
@@ -279,6 +326,7 @@ export class Coordinator {
       window: this.#window,
       moves: this.#moves,
       cursors: this.#cursors,
+      runs: this.#runs,
     };
     // Somebody waits for it, and schedulers may be off just because stores are restarted.
     for (const group of leavePausedStores(context)) {

@@ -17,7 +17,6 @@ import { leftAsItIs, lockedByPeople } from './maintenance-rules.ts';
 import { type ParameterUnit, parametersOf } from './parameters.ts';
 import { formatConstraint, ruleName } from './placement/rule.ts';
 import { leaderScore, projectedLoads, regionScore } from './scheduler/load.ts';
-import { notAdded } from './scheduler-plan.ts';
 import { SWITCHES, type SwitchName, type Switches } from './switches.ts';
 import { type Refusal, refuse } from './verdict.ts';
 import { describeProgress } from './operator/progress.ts';
@@ -46,27 +45,8 @@ export interface ExplainContext {
 const fine = (name: string, detail: string): Finding => ({ name, detail, refusal: undefined });
 
 function switchFinding(context: ExplainContext, name: SwitchName): Finding {
-  const absent = notAdded(context.cluster, name);
-  if (absent !== undefined) {
-    return { name: 'switched-on', detail: '', refusal: absent };
-  }
-  if (!context.switches.isOn(name)) {
-    return {
-      name: 'switched-on',
-      detail: '',
-      refusal: refuse('SwitchedOff', `${name} is switched off`, `switch it on: braid ctl scheduler resume ${name}`, {
-        name,
-      }),
-    };
-  }
-  const idle = context.coordinator.idleReason(name);
-  return idle === undefined
-    ? fine('switched-on', 'it is running')
-    : {
-        name: 'switched-on',
-        detail: '',
-        refusal: refuse('Idle', `${name} is idle: ${idle}`, 'wait, or check the switches', { name }),
-      };
+  const refusal = context.coordinator.stoppedReason(name);
+  return { name: 'switched-on', detail: refusal === undefined ? 'it is running' : '', refusal };
 }
 
 /** Health of a region, what every checker would do with it now, and merges with its neighbours. */
@@ -137,6 +117,11 @@ export function explainRegion(context: ExplainContext, info: RegionInfo): Findin
       continue;
     }
     const verdict = one.check(info, checker);
+    const limit = verdict.type === 'operator' ? controller.limitRefusal(one.name, one.kind) : undefined;
+    if (limit !== undefined) {
+      findings.push({ name: one.name, detail: '', refusal: limit });
+      continue;
+    }
     findings.push(
       verdict.type === 'blocked'
         ? { name: one.name, detail: '', refusal: verdict.refusal }
@@ -283,20 +268,12 @@ export function explainScheduler(context: ExplainContext, name: string): Finding
           ? 'replica'
           : 'leader';
   const count = controller.countOf(kind);
-  findings.push(
-    controller.hasRoomFor(kind, 1)
-      ? fine('limit', `${count} operators of kind ${kind} are running`)
-      : {
-          name: 'limit',
-          detail: '',
-          refusal: refuse(
-            'TooManyOperators',
-            `${count} operators of kind ${kind} are running, which is the limit`,
-            'wait until some have finished',
-            { kind },
-          ),
-        },
-  );
+  const limit = controller.limitRefusal(name, kind);
+  findings.push({
+    name: 'limit',
+    detail: limit === undefined ? `${count} operators of kind ${kind} are running` : '',
+    refusal: limit,
+  });
   const describe: Readonly<Partial<Record<SwitchName, (load: ReturnType<typeof projectedLoads>[number]) => string>>> = {
     'balance-leader': (load) =>
       `${formatNumberOf(load.leaders, 'leader')}, score ${round(leaderScore(load))}${boundLeaders(cluster, load.storeId)}`,

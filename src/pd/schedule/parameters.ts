@@ -179,6 +179,7 @@ const SPECS: Specs = {
     fromSetting('mergeSourceKeysMax', { name: 'max-merge-region-keys', upTo: 'regionMaxKeys' }),
     limit('mergeScheduleLimit'),
     fromSetting('splitMergeIntervalMs'),
+    fromSetting('storeMergeLimit'),
   ],
   'replica-checker': [limit('replicaScheduleLimit')],
   'split-checker': [

@@ -70,6 +70,7 @@ export const REFUSAL_CODES = [
   'TooManyWaiting',
   'StoreLimit',
   'MergeLimit',
+  'CheaperMerge',
   'NoLeaderCandidate',
   'NoTargetStore',
   'IdsExhausted',

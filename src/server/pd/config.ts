@@ -3,11 +3,11 @@ import { AppError } from '../../base/app-error.ts';
 import {
   type AllocationConfig,
   DEFAULT_ALLOCATION_CONFIG,
-  DEFAULT_PLACEMENT_CONFIG,
   DEFAULT_TRANSACTIONS_CONFIG,
   type PlacementConfig,
   type TransactionsConfig,
   checkPlacementConfig,
+  withPlacementDefaults,
 } from '../../pd/defaults.ts';
 import { DEFAULT_GROUP_CONFIG, type GroupConfig, checkGroupConfig } from '../../pd/replication/config.ts';
 import { MEMBERS_MAX, MEMBER_NAME_PATTERN } from '../../pd/replication/membership.ts';
@@ -109,7 +109,7 @@ export function pdConfig(input: PdConfigInput): PdConfig {
     join: (input.join ?? []).map(hostOf),
     initialCluster: input.initialCluster ?? [],
     startTimeoutMs: input.startTimeoutMs ?? 60_000,
-    cluster: { ...DEFAULT_PLACEMENT_CONFIG, ...input.cluster },
+    cluster: withPlacementDefaults(input.cluster),
     allocation: { ...DEFAULT_ALLOCATION_CONFIG, ...input.allocation },
     transactions: input.transactions ?? DEFAULT_TRANSACTIONS_CONFIG,
     group: { ...DEFAULT_GROUP_CONFIG, ...input.group },

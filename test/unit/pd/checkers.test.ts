@@ -333,7 +333,7 @@ describe('merge checker', () => {
 
   test('merges a small region into the smaller neighbor', () => {
     const world = small();
-    world.truth(1).keys = 50_000;
+    world.truth(1).keys = 200_000;
     world.report(1);
     world.placement.tickPatrol();
     const operator = on(world, 2) as Operator;
@@ -355,7 +355,7 @@ describe('merge checker', () => {
       'TooLarge',
       (world: World) => {
         for (const id of [1, 2, 3]) {
-          world.truth(id).sizeBytes = 5 * MIB;
+          world.truth(id).sizeBytes = 17 * MIB;
           world.report(id);
         }
       },
@@ -385,7 +385,7 @@ describe('merge checker', () => {
   test.each([
     ['keys', { keysRead: 3_000 }],
     ['bytes', { bytesWritten: 8 * MIB }],
-  ])('leaves regions apart while they serve many %s, and merges them afterwards', (_, load) => {
+  ])('leaves regions apart while they serve many %s, and merges them an interval later', (_, load) => {
     const world = small();
     for (const id of [1, 2, 3]) {
       world.placement.onRegionHeartbeat({ ...world.heartbeatOf(id), ...load });
@@ -398,6 +398,10 @@ describe('merge checker', () => {
     for (const id of [1, 2, 3]) {
       world.report(id);
     }
+    world.advance(900);
+    world.placement.tickPatrol();
+    expect(world.placement.controller.running()).toEqual([]);
+    world.advance(300);
     world.placement.tickPatrol();
     expect(world.placement.controller.running()).toHaveLength(2);
   });

@@ -204,7 +204,7 @@ describe('a Config document', () => {
     expect(of('leader-schedule-limit')).toMatchObject({ value: 7, source: 'file' });
     expect(of('max-replicas')).toMatchObject({ value: 5, source: 'cluster' });
     expect(of('region-schedule-limit')).toMatchObject({ value: 9, source: 'scheduler', otherwise: 2048 });
-    expect(of('merge-schedule-limit')).toMatchObject({ value: 8, source: 'default' });
+    expect(of('merge-schedule-limit')).toMatchObject({ value: 2048, source: 'default' });
   });
 
   test('values that do not fit the file of a later leader have no effect, and that is said', async () => {
@@ -426,7 +426,7 @@ describe('a Scheduler document', () => {
     expect(outcomes(await world.apply([scheduler('merge-checker', { parameters: { limit: 2 } })]))).toEqual([
       'changed',
     ]);
-    expect(world.config).toMatchObject({ mergeSourceSizeMaxBytes: 4 * 2 ** 20, mergeScheduleLimit: 2 });
+    expect(world.config).toMatchObject({ mergeSourceSizeMaxBytes: 16 * 2 ** 20, mergeScheduleLimit: 2 });
     expect(world.node.placement.switches.isOn('merge-checker')).toBe(true);
     expect(outcomes(await world.delete('Scheduler', 'merge-checker'))).toEqual(['deleted']);
     expect(world.config).toEqual(DEFAULT_PLACEMENT_CONFIG);

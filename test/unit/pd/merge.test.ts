@@ -380,6 +380,7 @@ describe('refusals change nothing', () => {
 
   test('the merge of an administrator ignores young splits, an automatic one does not', () => {
     const world = mergeWorld(['1', '2', '3'], ['1', '2', '3'], { splitMergeIntervalMs: 10_000 });
+    world.placement.switches.set('merge-checker', true);
     world.advance(10_000);
     world.beatAll();
     world.placement.coordinator.noteSplit([R(1)]);

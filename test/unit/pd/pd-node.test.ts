@@ -412,7 +412,7 @@ describe('checkers and schedulers', () => {
       value: { record: { version: 1 } },
     });
     expect(refusedWith(await change('merge-checker', set(-2)))).toBe('OutOfRange');
-    expect(node.placement.cluster.config.mergeScheduleLimit).toBe(8);
+    expect(node.placement.cluster.config.mergeScheduleLimit).toBe(2048);
     const both = await Promise.all([change('merge-checker', set(2)), change('merge-checker', set(4))]);
     expect(both).toMatchObject([{ value: { record: { version: 1 } } }, { value: { record: { version: 2 } } }]);
     await change('grant-leader', { type: 'add', storeId: S(1) });

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { MIB } from '../../../src/base/units.ts';
-import { DEFAULT_PLACEMENT_CONFIG } from '../../../src/pd/defaults.ts';
+import { DEFAULT_PLACEMENT_CONFIG, withPlacementDefaults } from '../../../src/pd/defaults.ts';
 import { parametersOf } from '../../../src/pd/schedule/parameters.ts';
 import { type SchedulerChange, planSchedulerChange } from '../../../src/pd/schedule/scheduler-plan.ts';
 import { type SchedulerRecord, SchedulerSettings } from '../../../src/pd/schedule/scheduler-settings.ts';
@@ -174,7 +174,7 @@ describe('parameters', () => {
   });
 
   test('that a service with narrower limits finds count as the nearest allowed value', () => {
-    const settings = new SchedulerSettings({ ...DEFAULT_PLACEMENT_CONFIG, regionMaxSizeBytes: 8 * MIB });
+    const settings = new SchedulerSettings(withPlacementDefaults({ regionMaxSizeBytes: 8 * MIB }));
     settings.load([
       {
         name: 'merge-checker',
@@ -474,8 +474,8 @@ describe('the explanation of a scheduler', () => {
     const findings = world.placement.explainScheduler('merge-checker') ?? [];
     const detailOf = (name: string): string | undefined =>
       findings.find((one) => one.name === `parameter ${name}`)?.detail;
-    expect(detailOf('max-merge-region-size')).toMatch(/^2\.0 MiB, by default 4\.0 MiB: /);
-    expect(detailOf('limit')).toMatch(/^8, the default: /);
+    expect(detailOf('max-merge-region-size')).toMatch(/^2\.0 MiB, by default 16\.0 MiB: /);
+    expect(detailOf('limit')).toMatch(/^2048, the default: /);
     expect(detailOf('split-merge-interval')).toMatch(/^5m0s, the default: /);
   });
 });

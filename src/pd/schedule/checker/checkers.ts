@@ -14,7 +14,7 @@ import type { OperatorGroup } from '../operator/waiting-queue.ts';
 import { leftAsItIs } from '../maintenance-rules.ts';
 import type { SwitchName } from '../switches.ts';
 import type { Refusal, Result } from '../verdict.ts';
-import { type MergeCheckContext, firstRefusal, mergeChecks, sourceRefusal } from './merge-checks.ts';
+import { type MergeCheckerContext, chooseMerge } from './merge-choice.ts';
 import { checkVotersKnown, isLost, isSilent, removalPriority } from './peer-condition.ts';
 import { chooseSurplus, chooseTarget, findBetterPlace } from './placement-choice.ts';
 import { checkRules } from './rule-checker.ts';
@@ -24,7 +24,7 @@ export interface CheckerContext {
   readonly cluster: Cluster;
   readonly factory: OperatorFactory;
   readonly nowMs: number;
-  readonly merge: MergeCheckContext;
+  readonly merge: MergeCheckerContext;
 }
 
 export type CheckerVerdict =
@@ -154,7 +154,7 @@ const replicaChecker: Checker = {
 const tokens =
   (info: RegionInfo, { merge }: CheckerContext) =>
   (store: StoreId): boolean =>
-    merge.controller.isWithinLimit(store, 'add', info.sizeBytes);
+    merge.controller.isWithinLimit(store, 'add', info.sizeBytes, 'replica');
 
 /** The replica that must leave most urgently. A voter that is only silent leaves if the region has more voters than it needs. */
 function worstPeer(info: RegionInfo, context: CheckerContext): Peer | undefined {
@@ -214,39 +214,17 @@ function checkByRules(
     : verdict;
 }
 
-/** Merges a small region into the smaller of its neighbors. */
+/** Merges a small region with a neighbor. */
 const mergeChecker: Checker = {
   name: 'merge-checker',
   kind: 'merge',
-  check: (info, { cluster, factory, merge }) => {
-    const { previous, next } = cluster.tree.neighbours(info);
-    if (previous === undefined && next === undefined) {
+  check: (info, { factory, merge }) => {
+    const chosen = chooseMerge(merge, info);
+    if (chosen === undefined) {
       return NOTHING;
     }
-    const unfit = sourceRefusal(merge, info);
-    if (unfit !== undefined) {
-      return { type: 'blocked', refusal: unfit };
-    }
-    const refusals: Refusal[] = [];
-    const allowed: RegionInfo[] = [];
-    for (const target of [next, previous]) {
-      if (target !== undefined) {
-        const refusal = firstRefusal(mergeChecks(merge, info.region.id, target.region.id, true));
-        if (refusal === undefined) {
-          allowed.push(target);
-        } else {
-          refusals.push(refusal);
-        }
-      }
-    }
-    // The next neighbor wins unless the previous one is strictly smaller.
-    const [first, second] = allowed;
-    const target = first !== undefined && second !== undefined && second.sizeBytes < first.sizeBytes ? second : first;
-    if (target === undefined) {
-      const [refusal] = refusals;
-      return refusal === undefined ? NOTHING : { type: 'blocked', refusal };
-    }
-    return verdictOf(factory.merge(info, target, { name: 'merge-checker', kind: 'merge', priority: 'medium' }));
+    const maker: Maker = { name: 'merge-checker', kind: 'merge', priority: 'medium' };
+    return verdictOf(chosen.type === 'refused' ? chosen : factory.merge(...chosen.value, maker));
   },
 };
 

@@ -3,17 +3,18 @@
  * by the automatic merge checker and by the explanation of both (tikv/pd pkg/schedule/checker/merge_checker.go).
  */
 import type { RegionId } from '../../../base/ids.ts';
-import { areSiblings, isInJointState } from '../../../meta/region.ts';
+import { type Peer, areSiblings, isInJointState } from '../../../meta/region.ts';
 import { compareBytes, escapeKey } from '../../../base/bytes.ts';
 import { formatBytes } from '../../../base/units.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
-import { type RegionInfo, trafficOf } from '../../cluster/region-info.ts';
-import { checkUsable } from '../filter/store-filter.ts';
+import type { RegionInfo } from '../../cluster/region-info.ts';
+import { checkRoom, checkUsable } from '../filter/store-filter.ts';
 import type { OperatorController } from '../operator/controller.ts';
 import { isAligned } from '../operator/merge-pair.ts';
 import { ruleName } from '../placement/rule.ts';
 import { leftAsItIs, refusedMerge } from '../maintenance-rules.ts';
 import { type Refusal, refuse, regionNotFound } from '../verdict.ts';
+import { addUsage, isQuiet, leavesRoom, usageOf } from './merge-usage.ts';
 
 export interface MergeCheckContext {
   readonly cluster: Cluster;
@@ -92,6 +93,7 @@ function automaticChecks(context: MergeCheckContext, source: RegionInfo, target:
     { name: 'source-not-recently-split', refusal: checkRecentlySplit(context, source) },
     { name: 'target-not-recently-split', refusal: checkRecentlySplit(context, target) },
     { name: 'source-small', refusal: checkSmall(context, source) },
+    { name: 'target-size-known', refusal: target.sizeBytes === 0 ? checkSmall(context, target) : undefined },
     { name: 'source-fully-replicated', refusal: checkReplicated(context, source) },
     { name: 'target-fully-replicated', refusal: checkReplicated(context, target) },
     { name: 'not-split-again', refusal: checkSplitAgain(context, source, target) },
@@ -106,6 +108,31 @@ export const sourceRefusal = (context: MergeCheckContext, source: RegionInfo): R
   checkSmall(context, source) ??
   checkStarted(context) ??
   checkRecentlySplit(context, source);
+
+/** Whether no lasting reason keeps a neighbor out of a region's run. An operator or a recent split only delays its merge. */
+export function mayJoin(context: MergeCheckContext, info: RegionInfo, neighbor: RegionInfo): boolean {
+  const { cluster, controller } = context;
+  const isChanging = controller.runningOn(neighbor.region.id) !== undefined;
+  const refusal =
+    cluster.claims.pinnedReason(neighbor) ??
+    cluster.claims.pausedReason(neighbor) ??
+    leftAsItIs(neighbor) ??
+    checkDown(neighbor) ??
+    checkDamage(context, neighbor) ??
+    (isChanging ? undefined : checkReplicated(context, neighbor)) ??
+    checkRuleBorder(context, info, neighbor) ??
+    checkVersioning(info, neighbor);
+  return refusal === undefined && neighbor.sizeBytes > 0;
+}
+
+/** Whether the data of other regions may be copied to the stores of this one. */
+export const canReceive = (context: MergeCheckContext, info: RegionInfo): boolean =>
+  context.cluster.isFullyReplicated(info) &&
+  checkSpace(context, info.region.peers) === undefined &&
+  info.region.peers.every(({ storeId }) => checkUsable(context.cluster, storeId, context.nowMs) === undefined);
+
+export const checkSpace = ({ cluster }: MergeCheckContext, peers: readonly Peer[]): Refusal | undefined =>
+  peers.map(({ storeId }) => checkRoom(cluster, storeId)).find((refusal) => refusal?.code === 'StoreLowOnSpace');
 
 const about = (info: RegionInfo): Record<string, number> => ({ region_id: info.region.id });
 
@@ -253,7 +280,7 @@ function checkMergedSize(context: MergeCheckContext, source: RegionInfo, target:
 
 function checkMergeLimit(context: MergeCheckContext): Refusal | undefined {
   return context.controller.hasRoomFor('merge', 2)
-    ? undefined
+    ? context.controller.limitRefusal('merge-checker', 'merge')
     : refuse(
         'MergeLimit',
         'the limit of running merges has been reached',
@@ -286,14 +313,18 @@ function checkRecentlySplit(context: MergeCheckContext, info: RegionInfo): Refus
       );
 }
 
-function checkSmall({ cluster: { config } }: MergeCheckContext, info: RegionInfo): Refusal | undefined {
+export const isSmall = ({ cluster: { config } }: MergeCheckContext, { sizeBytes, keys }: RegionInfo): boolean =>
+  sizeBytes > 0 && sizeBytes <= config.mergeSourceSizeMaxBytes && keys <= config.mergeSourceKeysMax;
+
+function checkSmall(context: MergeCheckContext, info: RegionInfo): Refusal | undefined {
+  const { config } = context.cluster;
   const { sizeBytes, keys } = info;
-  return sizeBytes > 0 && sizeBytes <= config.mergeSourceSizeMaxBytes && keys <= config.mergeSourceKeysMax
+  return isSmall(context, info)
     ? undefined
     : refuse(
         'TooLarge',
-        `region ${info.region.id} has ${sizeBytes === 0 ? 'an unknown size' : formatBytes(sizeBytes)}`,
-        `only regions up to ${formatBytes(config.mergeSourceSizeMaxBytes)} are merged automatically`,
+        `region ${info.region.id} has ${sizeBytes === 0 ? 'an unknown size' : `${formatBytes(sizeBytes)} in ${keys} keys`}`,
+        `only regions up to ${formatBytes(config.mergeSourceSizeMaxBytes)} and ${config.mergeSourceKeysMax} keys are merged automatically`,
         about(info),
       );
 }
@@ -314,28 +345,25 @@ function checkReplicated(context: MergeCheckContext, info: RegionInfo): Refusal 
 
 /** The sum must stay clear of the size at which stores split, or merging and splitting would alternate for ever. */
 function checkSplitAgain(context: MergeCheckContext, source: RegionInfo, target: RegionInfo): Refusal | undefined {
-  const { regionMaxSizeBytes, regionMaxKeys } = context.cluster.config;
-  const size = source.sizeBytes + target.sizeBytes;
-  return size < regionMaxSizeBytes && source.keys + target.keys < regionMaxKeys
+  return leavesRoom(context.cluster.config, usageOf(source, context.nowMs), usageOf(target, context.nowMs))
     ? undefined
     : refuse(
         'WouldSplitAgain',
-        `regions ${source.region.id} and ${target.region.id} together would be split again`,
+        `regions ${source.region.id} and ${target.region.id} together would have too little room to grow`,
         'nothing to do: they are large enough',
         { source_id: source.region.id, target_id: target.region.id },
       );
 }
 
 /** The parts of a split by load are often small. They stay apart for as long as the load lasts. */
-function checkLoad({ cluster }: MergeCheckContext, source: RegionInfo, target: RegionInfo): Refusal | undefined {
-  const keys = source.keysPerSecond + target.keysPerSecond;
-  const bytes = trafficOf(source) + trafficOf(target);
-  return keys <= cluster.config.mergeQpsMax && bytes <= cluster.config.mergeFlowMaxBytes
+function checkLoad({ cluster, nowMs }: MergeCheckContext, source: RegionInfo, target: RegionInfo): Refusal | undefined {
+  const sum = addUsage(usageOf(source, nowMs), usageOf(target, nowMs));
+  return isQuiet(cluster.config, sum)
     ? undefined
     : refuse(
         'WouldSplitAgain',
-        `regions ${source.region.id} and ${target.region.id} together serve ${keys} keys and ${formatBytes(bytes)} per second`,
-        'nothing to do: they are merged when the load falls below merge-qps-max and merge-flow-max',
+        `regions ${source.region.id} and ${target.region.id} together recently served up to ${sum.keysPerSecond} keys and ${formatBytes(sum.bytesPerSecond)} per second`,
+        'nothing to do: they are merged when the load stays below merge-qps-max and merge-flow-max for split-merge-interval',
         { source_id: source.region.id, target_id: target.region.id },
       );
 }

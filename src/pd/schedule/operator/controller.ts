@@ -13,13 +13,14 @@ import { epochsEqual } from '../../../meta/region.ts';
 import type { StepRefusal } from '../../../meta/step-refusal.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
 import { absentMs, isFenced, livenessOf, settingsOf } from '../../cluster/store-info.ts';
-import type { RegionInfo } from '../../cluster/region-info.ts';
+import { type RegionInfo, peerOn } from '../../cluster/region-info.ts';
 import type { PlacementConfig } from '../../defaults.ts';
 import { type Refusal, refuse, regionNotFound } from '../verdict.ts';
 import { checkPairHealth, checkReadiness, readSourceReport, targetChanged } from './merge-pair.ts';
 import { Operator, type OperatorKind, type OperatorPlan, PRIORITY_ORDER, type Times } from './operator.ts';
 import type { EndReason, EndStatus } from './status.ts';
 import { checkMajorityConnected, quorumRisk } from './quorum-guard.ts';
+import { RunningCounts, storesOfMerge } from './running-counts.ts';
 import { type Step, type StepView, checkStep, commandOf, isQuick } from './step.ts';
 import { type LimitDirection, type LimitUse, StoreLimits, limitUses, peerUse } from './store-limit.ts';
 import { type OperatorGroup, WaitingQueue } from './waiting-queue.ts';
@@ -60,6 +61,9 @@ export class OperatorController {
   readonly #onRefused: (operator: Operator) => void;
   readonly #guard: NonNullable<ControllerOptions['guard']>;
   readonly #limits: StoreLimits;
+  /** The same limits without what merges have taken. A repair needs only these, and later merges wait until its debt is paid. */
+  readonly #repairLimits: StoreLimits;
+  readonly #counts = new RunningCounts();
   readonly #waiting: WaitingQueue;
   readonly #running = new Map<RegionId, Operator>();
   readonly #nextPushMs = new Map<Operator, number>();
@@ -73,9 +77,10 @@ export class OperatorController {
     this.#onEnd = options.onEnd;
     this.#onRefused = options.onRefused;
     this.#guard = options.guard ?? (() => undefined);
-    this.#limits = new StoreLimits(
-      (store) => settingsOf(this.#cluster.store(store)).limitPerMinute ?? this.#config.storeLimitPerMinute,
-    );
+    const perMinuteOf = (store: StoreId): number =>
+      settingsOf(this.#cluster.store(store)).limitPerMinute ?? this.#config.storeLimitPerMinute;
+    this.#limits = new StoreLimits(perMinuteOf);
+    this.#repairLimits = new StoreLimits(perMinuteOf);
     this.#waiting = new WaitingQueue(options.rng);
   }
 
@@ -134,11 +139,7 @@ export class OperatorController {
 
   /** Running operators that count against the limit of a kind. */
   countOf(kind: OperatorKind): number {
-    let count = 0;
-    for (const operator of this.#running.values()) {
-      count += operator.limitKind === kind ? 1 : 0;
-    }
-    return count;
+    return this.#counts.ofKind(kind);
   }
 
   hasRoomFor(kind: OperatorKind, count: number): boolean {
@@ -151,9 +152,35 @@ export class OperatorController {
     return this.countOf(kind) + count <= (limit[kind] ?? this.#config.runningOperatorsMax);
   }
 
-  /** Whether an offer by this maker can be taken at the moment, so that planning it is worth while. */
-  acceptsFrom(maker: string, kind: OperatorKind): boolean {
-    return this.hasRoomFor(kind, kind === 'merge' ? 2 : 1) && this.#admitWaiting(maker) === undefined;
+  /** Returns the limit of the whole cluster that keeps this maker from starting an operator now. */
+  limitRefusal(maker: string, kind: OperatorKind): Refusal | undefined {
+    const count = kind === 'merge' ? 2 : 1;
+    if (!this.hasRoomFor(kind, count)) {
+      return refuse(
+        'TooManyOperators',
+        `${this.countOf(kind)} operators of kind ${kind} are running, which is the limit`,
+        'wait until some have finished',
+        { kind },
+      );
+    }
+    // Further merges leave a part of the total to repairs.
+    const { replicaScheduleLimit, runningOperatorsMax } = this.#config;
+    const reserved =
+      kind === 'merge' && this.countOf(kind) > 0 ? Math.min(replicaScheduleLimit, runningOperatorsMax / 2) : 0;
+    return this.#admitTotal(count + reserved) ?? this.#admitWaiting(maker);
+  }
+
+  /** Returns the limit of a store for which `offer` would refuse this merge. */
+  storeRefusalOfMerge(source: RegionInfo, target: RegionInfo): Refusal | undefined {
+    const stores = [...source.region.peers, ...target.region.peers].map(({ storeId }) => storeId);
+    const uses = (lacking: RegionInfo, direction: LimitDirection): LimitUse[] =>
+      stores
+        .filter((store) => peerOn(lacking, store) === undefined)
+        .map((store) => peerUse(store, direction, source.sizeBytes));
+    return (
+      this.mergeLimitRefusal(stores) ??
+      this.#admitUses(this.#charged([...uses(source, 'add'), ...uses(target, 'remove')]), 'merge')
+    );
   }
 
   make(id: number, plan: OperatorPlan): Operator {
@@ -390,7 +417,27 @@ export class OperatorController {
   }
 
   #admitStores(group: OperatorGroup): Refusal | undefined {
-    const lacking = this.#limits.lacking(this.#uses(group), this.#clock.monoMs());
+    return this.mergeLimitRefusal(storesOfMerge(group[0])) ?? this.#admitUses(this.#uses(group), group[0].limitKind);
+  }
+
+  mergeLimitRefusal(stores: readonly StoreId[]): Refusal | undefined {
+    const full = stores.find((store) => this.#counts.mergesOn(store) >= this.#config.storeMergeLimit);
+    return full === undefined
+      ? undefined
+      : refuse(
+          'MergeLimit',
+          `store ${full} has reached its limit of running merges`,
+          'wait, or allow more: braid ctl scheduler config merge-checker store-merge-limit=N',
+          { store_id: full },
+        );
+  }
+
+  #limitsOf(kind: OperatorKind): StoreLimits {
+    return kind === 'replica' ? this.#repairLimits : this.#limits;
+  }
+
+  #admitUses(uses: readonly LimitUse[], kind: OperatorKind): Refusal | undefined {
+    const lacking = this.#limitsOf(kind).lacking(uses, this.#clock.monoMs());
     return lacking === undefined
       ? undefined
       : refuse(
@@ -412,8 +459,13 @@ export class OperatorController {
   }
 
   /** Whether the limits of a store let it add or remove another replica of this size now. */
-  isWithinLimit(storeId: StoreId, direction: LimitDirection, sizeBytes: number): boolean {
-    return this.#limits.lacking([peerUse(storeId, direction, sizeBytes)], this.#clock.monoMs()) === undefined;
+  isWithinLimit(
+    storeId: StoreId,
+    direction: LimitDirection,
+    sizeBytes: number,
+    kind: OperatorKind = 'region',
+  ): boolean {
+    return this.#limitsOf(kind).lacking([peerUse(storeId, direction, sizeBytes)], this.#clock.monoMs()) === undefined;
   }
 
   /** Nothing is spared by leaving a store slowly that is lost or being emptied: the stores that take its replicas set the pace. */
@@ -427,9 +479,11 @@ export class OperatorController {
   }
 
   #uses(group: OperatorGroup): LimitUse[] {
-    return group
-      .flatMap((operator) => limitUses(operator.steps, operator.sizeBytes))
-      .filter((use) => use.direction === 'add' || !this.#isBeingLeft(use.storeId));
+    return this.#charged(group.flatMap((operator) => limitUses(operator.steps, operator.sizeBytes)));
+  }
+
+  #charged(uses: readonly LimitUse[]): LimitUse[] {
+    return uses.filter((use) => use.direction === 'add' || !this.#isBeingLeft(use.storeId));
   }
 
   /** Puts all operators of an admitted group into their slots. Nothing in here can fail half way. */
@@ -449,8 +503,13 @@ export class OperatorController {
       assert(!this.#running.has(operator.regionId), 'a region slot is taken', { region: operator.regionId });
       assert(operator.start(now), 'an admitted operator must start', { operator: operator.id });
       this.#running.set(operator.regionId, operator);
+      this.#counts.add(operator, 1);
     }
-    this.#limits.take(this.#uses(group), now.monoMs);
+    const uses = this.#uses(group);
+    this.#limits.take(uses, now.monoMs);
+    if (group[0].limitKind !== 'merge') {
+      this.#repairLimits.take(uses, now.monoMs);
+    }
     for (const operator of group) {
       const info = this.#cluster.tree.get(operator.regionId);
       if (info !== undefined && !operator.hasEnded) {
@@ -770,6 +829,7 @@ export class OperatorController {
     });
     if (this.#running.get(operator.regionId) === operator) {
       this.#running.delete(operator.regionId);
+      this.#counts.add(operator, -1);
     }
     this.#nextPushMs.delete(operator);
     this.#history.delete(operator.id);

@@ -2,6 +2,7 @@
 import type { StoreId } from '../../../base/ids.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
 import { isHealthy, isPending, peerOn } from '../../cluster/region-info.ts';
+import type { MergeRuns } from '../checker/merge-runs.ts';
 import { checkOptionalLeaderTarget } from '../filter/store-filter.ts';
 import type { OperatorController } from '../operator/controller.ts';
 import type { OperatorFactory } from '../operator/create.ts';
@@ -22,6 +23,7 @@ export interface SchedulerContext {
   readonly window: LoadWindow;
   readonly moves: RecentMoves;
   readonly cursors: SearchCursors;
+  readonly runs: MergeRuns;
 }
 
 /** Regions looked at per pair of stores. */

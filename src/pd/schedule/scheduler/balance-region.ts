@@ -133,6 +133,7 @@ function moveOneReplica(
     }
     if (
       info.sizeBytes > sizeBytesMax ||
+      context.runs.isMerging(info, nowMs) ||
       moves.hasLeft('replica', id, to, nowMs) ||
       moveObstacle(cluster, info, from, to) !== undefined
     ) {

@@ -1,0 +1,114 @@
+/**
+ * Finds the runs of small regions that automatic merges combine, and the stores on which each run ends up. The patrol visits one
+ * region at a time, so the plan of a run is kept while its merges make progress.
+ */
+import type { RegionId } from '../../../base/ids.ts';
+import { type MergeGroup, planGroup } from '../../../meta/merge-plan.ts';
+import { type RegionInfo, toPlanRegion } from '../../cluster/region-info.ts';
+import { type MergeCheckContext, canReceive, isSmall, mayJoin } from './merge-checks.ts';
+import { type Usage, addUsage, isQuiet, leavesRoom, usageOf } from './merge-usage.ts';
+
+/** A run is planned again if none of its merges has started for this long. */
+const PLAN_MS = 10_000;
+/** This bounds the time for which planning blocks the event loop. */
+const RUN_REGIONS_MAX = 4_096;
+
+interface Run {
+  readonly group: MergeGroup;
+  untilMs: number;
+  hasStarted: boolean;
+}
+
+export class MergeRuns {
+  readonly #runs = new Map<RegionId, Run>();
+  #sweepAtMs = 0;
+
+  /** Returns the group of a region. A large region is never moved for a merge, so it is its own anchor. */
+  groupOf(context: MergeCheckContext, info: RegionInfo): MergeGroup {
+    return isSmall(context, info)
+      ? (this.#runOf(info, context.nowMs)?.group ?? this.#plan(context, info))
+      : planGroup([toPlanRegion(info, true)]);
+  }
+
+  noteMerge(source: RegionId, nowMs: number): void {
+    const run = this.#runs.get(source);
+    if (run !== undefined && nowMs < run.untilMs) {
+      run.untilMs = nowMs + PLAN_MS;
+      run.hasStarted = true;
+    }
+  }
+
+  /** Whether the region's run is being merged. Balancing it now would copy its data twice. */
+  isMerging(info: RegionInfo, nowMs: number): boolean {
+    return this.#runOf(info, nowMs)?.hasStarted === true;
+  }
+
+  dropExpired(nowMs: number): void {
+    if (nowMs < this.#sweepAtMs) {
+      return;
+    }
+    this.#sweepAtMs = nowMs + PLAN_MS;
+    for (const [id, { untilMs }] of this.#runs) {
+      if (untilMs <= nowMs) {
+        this.#runs.delete(id);
+      }
+    }
+  }
+
+  #runOf({ region }: RegionInfo, nowMs: number): Run | undefined {
+    const run = this.#runs.get(region.id);
+    return run !== undefined && nowMs < run.untilMs ? run : undefined;
+  }
+
+  #plan(context: MergeCheckContext, start: RegionInfo): MergeGroup {
+    const { cluster, nowMs } = context;
+    const members = [start];
+    const largeNeighbors: RegionInfo[] = [];
+    let total: Usage = usageOf(start, nowMs);
+    const fits = (info: RegionInfo): boolean => {
+      const usage = usageOf(info, nowMs);
+      return leavesRoom(cluster.config, total, usage) && isQuiet(cluster.config, addUsage(total, usage));
+    };
+    for (const side of ['previous', 'next'] as const) {
+      for (let last = start; members.length < RUN_REGIONS_MAX; ) {
+        const info = cluster.tree.neighbours(last)[side];
+        if (info === undefined || !mayJoin(context, last, info) || !fits(info)) {
+          break;
+        }
+        if (!isSmall(context, info)) {
+          largeNeighbors.push(info);
+          break;
+        }
+        if (this.#runOf(info, nowMs) !== undefined) {
+          break;
+        }
+        members.push(info);
+        total = addUsage(total, usageOf(info, nowMs));
+        last = info;
+      }
+    }
+    const group = chooseAnchor(context, members, largeNeighbors.filter(fits));
+    // A single region stays free to join the next plan of a neighbor.
+    if (members.length > 1) {
+      const run: Run = { group, untilMs: nowMs + PLAN_MS, hasStarted: false };
+      members.forEach(({ region }) => this.#runs.set(region.id, run));
+    }
+    return group;
+  }
+}
+
+/** A run that fits into a large neighbor goes directly to that neighbor's stores. An empty region is no anchor, because it merges anywhere. */
+function chooseAnchor(
+  context: MergeCheckContext,
+  members: readonly RegionInfo[],
+  largeNeighbors: readonly RegionInfo[],
+): MergeGroup {
+  const [intoNeighbor] = largeNeighbors
+    .filter((large) => canReceive(context, large))
+    .map((large) => planGroup([...members, large].map((info) => toPlanRegion(info, info === large))))
+    .sort((a, b) => a.bytesToCopy - b.bytesToCopy);
+  return (
+    intoNeighbor ??
+    planGroup(members.map((info) => toPlanRegion(info, info.sizeBytes > 1 && canReceive(context, info))))
+  );
+}

@@ -1,0 +1,47 @@
+/** How large and how busy the result of automatic merges may be, so that the stores do not split it again soon. */
+import { peakAt } from '../../cluster/peak-load.ts';
+import { type RegionInfo, trafficOf } from '../../cluster/region-info.ts';
+import { type PlacementConfig, SPLIT_SIZE_SHARE } from '../../defaults.ts';
+
+/** The size and the peak load of one or more regions. */
+export interface Usage {
+  readonly bytes: number;
+  readonly keys: number;
+  readonly keysPerSecond: number;
+  readonly bytesPerSecond: number;
+}
+
+/** A region above the split size still absorbs a neighbor that takes at most this share of the room that it has left. */
+const NEGLIGIBLE_SHARE = 1 / 8;
+
+export function usageOf(info: RegionInfo, nowMs: number): Usage {
+  const peak = peakAt(info.loadPeaks, nowMs);
+  return {
+    bytes: info.sizeBytes,
+    keys: info.keys,
+    keysPerSecond: Math.max(peak.keys, info.keysPerSecond),
+    bytesPerSecond: Math.max(peak.bytes, trafficOf(info)),
+  };
+}
+
+export const addUsage = (a: Usage, b: Usage): Usage => ({
+  bytes: a.bytes + b.bytes,
+  keys: a.keys + b.keys,
+  keysPerSecond: a.keysPerSecond + b.keysPerSecond,
+  bytesPerSecond: a.bytesPerSecond + b.bytesPerSecond,
+});
+
+export const isQuiet = (config: PlacementConfig, usage: Usage): boolean =>
+  usage.keysPerSecond <= config.mergeQpsMax && usage.bytesPerSecond <= config.mergeFlowMaxBytes;
+
+export const leavesRoom = (config: PlacementConfig, source: Usage, target: Usage): boolean =>
+  source.bytes + target.bytes <= config.mergedSizeMaxBytes &&
+  fits(source.bytes, target.bytes, config.mergeSourceSizeMaxBytes, config.regionMaxSizeBytes) &&
+  fits(source.keys, target.keys, config.mergeSourceKeysMax, config.regionMaxKeys);
+
+/** The result may reach the split size, or two sources if the administrator allows larger ones. */
+function fits(source: number, target: number, sourceMax: number, regionMax: number): boolean {
+  const sum = source + target;
+  const sumMax = Math.max(SPLIT_SIZE_SHARE * regionMax, 2 * sourceMax);
+  return sum < regionMax && (sum <= sumMax || source <= NEGLIGIBLE_SHARE * (regionMax - target));
+}

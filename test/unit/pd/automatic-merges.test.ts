@@ -1,0 +1,171 @@
+import { describe, expect, test } from 'vitest';
+import { KIB, MIB } from '../../../src/base/units.ts';
+import { createRng } from '../../../src/env/rng.ts';
+import { DEFAULT_PLACEMENT_CONFIG, type PlacementConfig } from '../../../src/pd/defaults.ts';
+import { firstRefusal } from '../../../src/pd/schedule/checker/merge-checks.ts';
+import { loadPdConfig } from '../../../src/server/config.ts';
+import { MergingWorld, type Shape, keyAt } from './merging-world.ts';
+import { R } from './world.ts';
+
+const HERE = [1, 2, 3];
+const THERE = [4, 5, 6];
+const repeated = (length: number, shape: Shape): Shape[] => Array.from({ length }, () => shape);
+
+function scattered(length: number, sizeBytes: number): Shape[] {
+  const rng = createRng(3);
+  return Array.from({ length }, () => {
+    const stores = [...HERE, ...THERE];
+    return [sizeBytes, HERE.flatMap(() => stores.splice(rng.below(stores.length), 1))];
+  });
+}
+
+/** Returns the sizes in MiB that remain. */
+function mergeAll(world: MergingWorld): number[] {
+  for (let round = 0; round < 100; round++) {
+    world.step(1_000);
+  }
+  return [...world.placement.cluster.tree.values()].map(({ sizeBytes }) => sizeBytes / MIB);
+}
+
+describe('sizes', () => {
+  test.each([
+    { before: [4, 10, 6, 7, 5, 6, 8, 4, 10], after: [38, 22] },
+    { before: [16, 48], after: [64] },
+    { before: [16, 60], after: [16, 60] },
+    { before: [1, 80], after: [81] },
+    { before: [17, 17], after: [17, 17] },
+  ])('regions of $before MiB become $after', ({ before, after }) => {
+    expect(mergeAll(new MergingWorld(before.map((mib) => [mib * MIB, HERE])))).toEqual(after);
+  });
+
+  test('an explicit size holds, whether it is lower or higher than the default', () => {
+    const merged = (mib: number, maxMib: number): number[] =>
+      mergeAll(new MergingWorld(repeated(2, [mib * MIB, HERE]), { mergeSourceSizeMaxBytes: maxMib * MIB }));
+    expect([merged(5, 4), merged(40, 40)]).toEqual([[5, 5], [80]]);
+  });
+
+  test('the default follows the region size', () => {
+    const mibWith = (max: string, source?: string): number =>
+      loadPdConfig({ flags: { 'placement.region-max-size': max, 'placement.merge-source-size-max': source } }).config
+        .placement.mergeSourceSizeMaxBytes / MIB;
+    expect([mibWith('384MiB'), mibWith('8MiB'), mibWith('384MiB', '16MiB')]).toEqual([64, 4, 16]);
+    expect(loadPdConfig({}).config.placement).toEqual(DEFAULT_PLACEMENT_CONFIG);
+  });
+
+  test('a merged region keeps the peak load of both parts', () => {
+    const world = new MergingWorld(repeated(4, [MIB, HERE]), { splitMergeIntervalMs: 300_000 });
+    world.advance(300_000);
+    for (const id of [1, 2, 3, 4]) {
+      world.placement.onRegionHeartbeat({ ...world.heartbeatOf(id), keysRead: 2_000 });
+    }
+    expect(mergeAll(world)).toEqual([2, 2]);
+    world.advance(300_000);
+    expect(mergeAll(world)).toEqual([4]);
+  });
+});
+
+describe('copies', () => {
+  test('the smaller region moves', () => {
+    const world = new MergingWorld([
+      [10 * MIB, HERE],
+      [MIB, THERE],
+    ]);
+    expect(firstRefusal(world.placement.explainMerge(R(1), R(2), true))?.code).toBe('CheaperMerge');
+    expect([mergeAll(world), world.copiedBytes]).toEqual([[11], 3 * MIB]);
+  });
+
+  test('a run goes directly to the large neighbor that lacks the fewest bytes', () => {
+    const world = new MergingWorld([
+      [20 * MIB, THERE],
+      [MIB, [1, 2, 4]],
+      [MIB, [1, 2, 5]],
+      [40 * MIB, HERE],
+    ]);
+    expect([mergeAll(world), world.copiedBytes]).toEqual([[20, 42], 2 * MIB]);
+  });
+
+  test('scattered regions are copied only to their final stores, while balancing runs', () => {
+    const shapes = scattered(300, 16 * KIB);
+    const world = new MergingWorld(shapes);
+    for (let round = 0; round < 200 && world.regions.size > 1; round++) {
+      world.step(2_000);
+      world.placement.tickSchedulers();
+    }
+    const final = [...world.regions.values()].flatMap(({ region }) => region.peers.map(({ storeId }) => storeId));
+    expect(final).toHaveLength(3);
+    const missing = shapes.flatMap(([, stores]) => final.filter((store) => !stores.includes(store)));
+    expect(world.copiedBytes).toBe(missing.length * 16 * KIB);
+  });
+
+  test('a long run becomes several regions, and none stays small', () => {
+    const world = new MergingWorld(scattered(100, 3 * MIB));
+    const sizes = mergeAll(world);
+    expect(sizes.filter((mib) => mib <= 16 || mib > 72)).toEqual([]);
+    expect(world.copiedBytes).toBeLessThan(1.5 * 300 * MIB);
+  });
+
+  test('a region that cannot merge does not hold up its run', () => {
+    const world = new MergingWorld([
+      [10 * MIB, HERE],
+      [MIB, THERE],
+      [MIB, [3, 4, 5]],
+    ]);
+    world.placement.onRegionHeartbeat({ ...world.heartbeatOf(1), keysRead: 9_000 });
+    expect(mergeAll(world)).toEqual([10, 2]);
+  });
+});
+
+describe('limits', () => {
+  test.each<[Partial<PlacementConfig>, number]>([
+    [{}, 20],
+    [{ storeMergeLimit: 3 }, 6],
+    [{ mergeScheduleLimit: 8 }, 4],
+    [{ runningOperatorsMax: 20 }, 5],
+  ])('with %o, two sets of stores run %i merges', (config, count) => {
+    const world = new MergingWorld([...repeated(40, [1, HERE]), ...repeated(40, [1, THERE])], config);
+    expect(world.patrol()).toHaveLength(count);
+  });
+
+  test('a repair does not wait for the store limit that a merge has used', () => {
+    const world = new MergingWorld([
+      [2 * MIB, HERE],
+      [30 * MIB, THERE],
+      [90 * MIB, HERE],
+    ]);
+    expect(world.patrol()).toHaveLength(1);
+    world.region({ id: 3, start: keyAt(2), on: ['1', '2'], confVer: 2, sizeBytes: 90 * MIB });
+    // Only the stores that receive the merge have space for the missing replica.
+    world.beat(3, { availableBytes: MIB });
+    world.patrol();
+    expect(world.placement.controller.runningOn(R(3))?.maker).toBe('replica-checker');
+  });
+});
+
+test.each<[string | undefined, Partial<PlacementConfig>, (world: MergingWorld) => void]>([
+  [undefined, {}, () => {}],
+  ['SwitchedOff', {}, ({ placement }) => placement.switches.set('merge-checker', false)],
+  ['Idle', {}, ({ placement }) => placement.switches.set('scheduling', false)],
+  ['MergeLimit', { mergeScheduleLimit: 1 }, () => {}],
+  ['TooManyOperators', { runningOperatorsMax: 1 }, () => {}],
+  ['StoreLowOnSpace', {}, (world) => world.beat(4, { availableBytes: MIB })],
+  [
+    'StoreDisconnected',
+    {},
+    (world) => {
+      world.advance(30_000);
+      world.beatAll([2]);
+    },
+  ],
+])('the checker and its explanations agree on the obstacle %s', (code, config, prepare) => {
+  const world = new MergingWorld(
+    [
+      [MIB, HERE],
+      [30 * MIB, THERE],
+    ],
+    config,
+  );
+  prepare(world);
+  expect(firstRefusal(world.placement.explainMerge(R(1), R(2), true))?.code).toBe(code);
+  expect(world.placement.explainRegion(R(1))?.find(({ name }) => name === 'merge-checker')?.refusal?.code).toBe(code);
+  expect(world.patrol()).toHaveLength(code === undefined ? 1 : 0);
+});

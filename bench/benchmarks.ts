@@ -22,6 +22,10 @@ export const BENCHMARKS: ReadonlyMap<string, Benchmark> = new Map(
     },
     watch: { summary: 'the latency of watches, and their cost to puts', load: () => import('./watch.ts') },
     distance: { summary: 'the cost of merges and moves across slow links', load: () => import('./distance/main.ts') },
+    merges: {
+      summary: 'the regions that automatic merges leave, and what they cost',
+      load: () => import('./merges.ts'),
+    },
     memory: { summary: 'the peak memory of stores', load: () => import('./memory.ts') },
     cost: { summary: 'the CPU time of an operation in each process', load: () => import('./cost.ts') },
     regions: {

@@ -18,13 +18,13 @@ export class SteadyLoad implements AsyncDisposable {
   readonly #timer: NodeJS.Timeout;
   #window: { readonly latency: Histogram; errors: number } | undefined;
 
-  constructor({ target, data }: Omit<Side, 'label'>, perSecond: number) {
+  constructor({ target, data, operation }: Omit<Side, 'label'>, perSecond: number) {
     const [get, put] = [operationOf('get', target, data), operationOf('put', target, data)];
     const random = seededRandom(2);
     let dueMs = performance.now();
     this.#timer = setInterval(() => {
       for (const nowMs = performance.now(); dueMs <= nowMs; dueMs += 1000 / perSecond) {
-        this.#follow((random() < 0.5 ? get : put)(random), dueMs);
+        this.#follow((operation ?? (random() < 0.5 ? get : put))(random), dueMs);
       }
     }, 1);
   }

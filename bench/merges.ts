@@ -101,7 +101,7 @@ async function duringMerges(
   settleMs: number,
   signal: AbortSignal,
 ): Promise<Window> {
-  const regionCount = async (): Promise<number> => (await admin.status()).regions;
+  const regionCount = async (): Promise<number> => (await admin.status()).regions.total;
   let regions = await regionCount();
   await admin.setSwitch('merge-checker', true);
   const windows: Promise<Window>[] = [];

@@ -160,6 +160,7 @@ export {
   type SetMaintenanceOptions,
   type SetStoreMaintenanceOptions,
 } from './client/admin/maintenance.ts';
+export type { WaitOperatorOptions } from './client/admin/operator-wait.ts';
 export type { WaitOptions } from './client/admin/poll.ts';
 export type { AwaitedRegion, DrainStatus, ReloadStatus, ReplicaStatus, Waits } from './client/admin/wait.ts';
 export type { MaintenanceEvent, MaintenanceHook, MaintenancePolicy } from './client/core/maintenance-policy.ts';
@@ -170,7 +171,6 @@ export {
   type ListRegionsOptions,
   type OperatorRequestOptions,
   type Submission,
-  type WaitOperatorOptions,
 } from './client/admin/admin.ts';
 export {
   type ChangeBatch,

@@ -35,6 +35,9 @@ export function exitCodeOf(error: unknown): ExitCode {
   if (error.code === 'OperatorFailed' && error.details['status'] === 'timeout') {
     return EXIT_DEADLINE;
   }
+  if (error.code === 'OperatorFailed' && error.outcome === 'unknown') {
+    return error.details['outcome'] === 'partial' ? EXIT_PARTLY : EXIT_DEADLINE;
+  }
   if (REFUSED_CODES.has(error.code)) {
     return EXIT_REFUSED;
   }

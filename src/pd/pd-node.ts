@@ -188,6 +188,7 @@ export class PdNode implements LeaderContext {
     placement.switches.load(state.switches);
     this.schedulers.load();
     placement.load([...state.stores.values()], regions, state.meta.bootstrapped);
+    placement.inherited.load(state.audit.entries, this.env.clock.wallMs());
     placement.resources.store.load(state.resources.values(), state.resourceVersion);
     placement.resources.setPins(new Set(state.pins));
     placement.resources.pauses.set(state.pauses);

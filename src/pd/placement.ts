@@ -49,6 +49,9 @@ import { type MigrationGoal, planMigration } from './schedule/operator/migrate.t
 import type { Operator } from './schedule/operator/operator.ts';
 import { refusedByPause } from './schedule/operator/store-guard.ts';
 import type { OperatorGroup } from './schedule/operator/waiting-queue.ts';
+import { type Goal, goalOf } from './schedule/outcome/goal.ts';
+import { type InheritedOperator, InheritedOperators } from './schedule/outcome/inherited.ts';
+import { LateOutcomes } from './schedule/outcome/late-outcomes.ts';
 import type { PlacementRule } from './schedule/placement/rule.ts';
 import { notAdded } from './schedule/scheduler-plan.ts';
 import { type RulePlan, type RulePlanView, planDeleteRule, planSetRule } from './schedule/placement/rule-plan.ts';
@@ -63,7 +66,7 @@ import {
   storeNotFound,
   unknownSwitch,
 } from './schedule/verdict.ts';
-import type { AuditEntry, AuditInput } from './state/audit-log.ts';
+import { AUDIT_TEXT_CHARS_MAX, type AuditEntry, type AuditInput } from './state/audit-log.ts';
 import { StorePlanner, type StoreTarget, storeRemoved } from './stores/store-planner.ts';
 import { OperatorTally } from './schedule/operator/tally.ts';
 import { DrainedRegions } from './schedule/drained-regions.ts';
@@ -106,6 +109,8 @@ export interface RequestOptions {
   /** Who asks; what a person asks for is kept in the audit log. */
   readonly actor?: string;
   readonly certificate?: string | undefined;
+  /** The request continues this operator, under the same id. */
+  readonly resumes?: InheritedOperator | undefined;
 }
 
 /** Undefined operator: the wish is fulfilled already. */
@@ -122,6 +127,8 @@ export class Placement {
   readonly tally: OperatorTally = new OperatorTally();
   readonly resources: Resources;
   readonly redirects: ClusterRedirects;
+  readonly inherited: InheritedOperators;
+  readonly #outcomes: LateOutcomes;
   readonly #reconciler: Reconciler;
   readonly #drained: DrainedRegions = new DrainedRegions();
   readonly #factory: OperatorFactory;
@@ -137,6 +144,8 @@ export class Placement {
     this.switches = new Switches(clock);
     this.cluster = new Cluster(options.config);
     this.events = new EventList(options.config.eventHistoryMax);
+    this.inherited = new InheritedOperators(this.cluster.tree);
+    this.#outcomes = new LateOutcomes(this.cluster, () => ({ monoMs: clock.monoMs(), wallMs: clock.wallMs() }));
     this.controller = new OperatorController({
       cluster: this.cluster,
       clock,
@@ -287,7 +296,9 @@ export class Placement {
     }
     this.#deletes.push(...verdict.evicted.map((info) => info.region.id));
     for (const event of eventsOfReport(verdict.info, verdict.previous, verdict.evicted)) {
-      const cause = event.type === 'split' ? this.coordinator.splitCause(verdict.info.region.id) : undefined;
+      this.tally.noteEvent(event);
+      const cause =
+        event.type === 'split' ? this.coordinator.splitCause(event.regionId ?? verdict.info.region.id) : undefined;
       this.event(cause === undefined ? event : { ...event, message: `${event.message}: ${SPLIT_CAUSES[cause]}` });
     }
     const isTold = this.controller.runningOn(verdict.info.region.id)?.maker === MAINTENANCE_MAKER;
@@ -297,11 +308,22 @@ export class Placement {
     if (changed !== undefined) {
       this.auditedEvent(changed);
     }
+    if (verdict.save) {
+      this.#updateOutcomes();
+    }
+  }
+
+  #updateOutcomes(): void {
+    for (const { id, brief, regionId, maker } of this.#outcomes.update()) {
+      const message = `operator ${id} (${brief}) had been stopped too late, and ended with success`;
+      this.event({ type: 'operator-ended', message, regionId, operatorId: id, actor: maker });
+    }
   }
 
   /** Sends again, times out, starts waiting operators. Call it every `pushIntervalMs`. */
   tickOperators(): void {
     this.controller.tick();
+    this.#updateOutcomes();
   }
 
   /** Looks for regions to repair. Call it every `patrolIntervalMs`. */
@@ -370,9 +392,14 @@ export class Placement {
   }
 
   /** An event that is to be kept in the audit log, although what it tells of changes nothing that is durable. */
-  auditedEvent(event: EventInput): void {
+  auditedEvent(event: EventInput, goal?: Goal): void {
     const wallMs = this.#clock.wallMs();
-    this.#audits.push({ sequence: this.events.add(event, wallMs, 'pending'), audit: auditOf(event, wallMs) });
+    const text = goal && JSON.stringify(goal);
+    const audit = {
+      ...auditOf(event, wallMs),
+      ...(text !== undefined && text.length <= AUDIT_TEXT_CHARS_MAX && { goal: text }),
+    };
+    this.#audits.push({ sequence: this.events.add(event, wallMs, 'pending'), audit });
   }
 
   /** An Assignment that is under way says itself when the redirects of its regions end. */
@@ -397,6 +424,7 @@ export class Placement {
   }
 
   #onOperatorEnd(operator: Operator): void {
+    this.#outcomes.follow(operator);
     this.tally.add(operator, this.cluster.config);
     const end = operator.reason === undefined ? operator.status : `${operator.status}: ${operator.reason.text}`;
     this.event({
@@ -727,7 +755,12 @@ export class Placement {
     if (obstacle !== undefined) {
       return refused(obstacle);
     }
-    const made = make(info);
+    const { resumes } = options;
+    // The original request no longer fits a region whose replicas have partly moved.
+    const made =
+      resumes?.goal.type === 'peers'
+        ? this.#factory.changeRoles(info, resumes.goal.changes, resumes.brief, admin('move-region', options))
+        : make(info);
     if (made.type === 'refused') {
       return made;
     }
@@ -744,6 +777,7 @@ export class Placement {
     if (refusal !== undefined) {
       return refused(refusal);
     }
+    this.inherited.forget(operator.id);
     this.coordinator.noteMove(operator);
     const event: EventInput = {
       type: 'operator-started',
@@ -757,7 +791,7 @@ export class Placement {
     if (options.actor === undefined) {
       this.event(event);
     } else {
-      this.auditedEvent(event);
+      this.auditedEvent(event, goalOf(operator.steps));
     }
     return ok({ operator });
   }
@@ -802,5 +836,6 @@ const admin = (what: string, options: RequestOptions): Maker => ({
   name: `admin-${what}`,
   kind: 'admin',
   priority: 'urgent',
+  operatorId: options.resumes?.id,
   ...(options.note === undefined ? {} : { note: options.note }),
 });

@@ -240,9 +240,9 @@ ${Object.entries(WISHES)
       const admin = await session.admin();
       const ended = await admin.cancelOperator(operatorId, session.limits());
       await showOperator(session, ended);
-      if (!ended.cancelable && ended.isMergeSource) {
+      if (ended.outcome === 'pending') {
         await session.printer.note(
-          'the merge was already prepared: the stores will finish it or roll it back automatically',
+          `the stores already have the command, and may complete it; see the outcome with: braid ctl operator show ${ended.id} --watch`,
         );
       }
       return EXIT_DONE;

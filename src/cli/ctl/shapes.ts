@@ -596,6 +596,7 @@ export function operatorSingle(operator: OperatorInfo, nowUnixMs: number): Singl
       },
       { name: 'created by', value: operator.desc },
       { name: 'status', value: operator.status },
+      ...(operator.outcome === undefined ? [] : [{ name: 'outcome', value: operator.outcome }]),
       { name: 'reason', value: reasonText(operator) },
       { name: 'next step', value: operator.hint },
       ...refusalFields(operator),

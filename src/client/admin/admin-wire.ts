@@ -451,6 +451,11 @@ export interface OperatorInfo {
   readonly kinds: readonly string[];
   readonly priority: OperatorPriority;
   readonly status: OperatorStatus;
+  /**
+   * What the regions show of a merge or a requested change whose operator ended early. While it is `pending` or `unknown`, the stores
+   * may still complete the change. It then becomes `applied`, and the status becomes `success`.
+   */
+  readonly outcome?: 'pending' | 'applied' | 'partial' | 'not-applied' | 'unknown' | undefined;
   /** A stable code for why the operator finished without success. It is empty otherwise. */
   readonly reasonCode: string;
   readonly reason: string;
@@ -828,6 +833,7 @@ export const operatorFromWire = (operator: WireOperator): OperatorInfo => ({
   kinds: operator.kinds,
   priority: PRIORITIES[operator.priority] ?? 'medium',
   status: OPERATOR_STATUSES[operator.status] ?? 'unknown',
+  ...(operator.outcome !== undefined && { outcome: operator.outcome as OperatorInfo['outcome'] }),
   reasonCode: operator.reasonCode,
   reason: operator.reason,
   hint: operator.hint,

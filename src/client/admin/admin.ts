@@ -5,7 +5,7 @@
  */
 import { encodeRawKey, type RawKey } from '../kv/array-key.ts';
 import type { Optional } from '../../base/optional.ts';
-import { type Clock, sleep } from '../../env/clock.ts';
+import type { Clock } from '../../env/clock.ts';
 import type { UnaryMethod } from '../../rpc/method.ts';
 import { RpcError, RpcStatus } from '../../env/net.ts';
 import { unaryCall } from '../../rpc/call.ts';
@@ -38,7 +38,6 @@ import {
   explanationFromWire,
   filterToWire,
   findingFromWire,
-  isEnded,
   memberFromWire,
   pauseAnswerFromWire,
   processSettingsFromWire,
@@ -55,6 +54,7 @@ import { rethrowWithCaller } from '../core/caller-stack.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { type DocumentCalls, Documents } from './documents.ts';
 import { Maintenance } from './maintenance.ts';
+import { rememberRequest, waitForOperator, type WaitOperatorOptions } from './operator-wait.ts';
 import { RegionData, type RegionDataLimits } from '../kv/region-data.ts';
 import { Rules } from './rules.ts';
 import { Transactions } from './transactions.ts';
@@ -62,10 +62,8 @@ import { Streams } from './streams.ts';
 import { Schedulers } from './schedulers.ts';
 import { Waits } from './wait.ts';
 import { LEADER_PRIORITY_MAX } from '../../meta/leader-priority.ts';
-import { ACTOR_CHARS_MAX, OPERATOR_WAIT_MS_MAX, ADMIN_TRY_TIMEOUT_MS, PD_TRY_TIMEOUT_MS } from '../core/defaults.ts';
+import { ACTOR_CHARS_MAX, ADMIN_TRY_TIMEOUT_MS, PD_TRY_TIMEOUT_MS } from '../core/defaults.ts';
 import {
-  DeadlineExceededError,
-  OperatorFailedError,
   refusedError,
   ServerRefusedError,
   InvalidArgumentError,
@@ -103,14 +101,6 @@ export interface ListRegionsOptions<Key = Uint8Array> extends CallOptions {
   readonly limit?: number | undefined;
 }
 
-export interface WaitOperatorOptions {
-  /** How long to wait, in milliseconds. Default: the operator's own timeout plus a small margin. */
-  readonly timeoutMs?: number | undefined;
-  readonly signal?: AbortSignal | undefined;
-  /** Called with the first state and after every change of a step or phase. */
-  readonly onProgress?: ((operator: OperatorInfo) => void) | undefined;
-}
-
 /** The change is refused with `Conflict` unless its target has this version. This prevents overwriting a concurrent change. */
 export interface ExpectVersion {
   readonly expectVersion?: number | undefined;
@@ -142,10 +132,6 @@ const OPERATOR_OPTIONS = [...CALL_OPTIONS, 'dryRun', 'expectEpoch', 'reason'] as
 const REGION_PAGE = 512;
 /** The extra time allowed for a long-poll response, beyond the time that PD was asked to wait. */
 const HOLD_MARGIN_MS = 2000;
-/** How long the client waits for an operator beyond the operator's own timeout. */
-const OPERATOR_MARGIN_MS = 10_000;
-/** The delay between two polls when the client does not ask PD to hold the response for at least this long. */
-const OPERATOR_POLL_MS = 50;
 
 /** braid.admin.v1.SplitPolicy */
 const SPLIT_USE_KEYS = 0;
@@ -173,33 +159,6 @@ function present<T>(value: T | undefined, what: string): T {
     throw new ServerRefusedError(`the response from PD lacks the ${what}`);
   }
   return value;
-}
-
-/** Returns a string that changes only when the operator makes progress that `onProgress` should report. */
-const progressKey = (operator: OperatorInfo): string =>
-  JSON.stringify([
-    operator.status,
-    operator.steps.map((step) => [step.state, step.current, step.detail]),
-    operator.phases.map((phase) => [phase.state, phase.detail]),
-  ]);
-
-function requireSuccess(operator: OperatorInfo): OperatorInfo {
-  if (operator.status === 'success') {
-    return operator;
-  }
-  const why = operator.reason === '' ? operator.reasonCode : operator.reason;
-  throw new OperatorFailedError(
-    `operator ${operator.id} (${operator.brief}) ended as ${operator.status}${why === '' ? '' : `: ${why}`}`,
-    {
-      ...(operator.hint === '' ? {} : { hint: operator.hint }),
-      details: {
-        operatorId: operator.id,
-        regionId: operator.regionId,
-        status: operator.status,
-        reasonCode: operator.reasonCode,
-      },
-    },
-  );
 }
 
 function directFailure(endpoint: string, subject: string, cause: unknown): unknown {
@@ -765,8 +724,8 @@ export class AdminClient implements AsyncDisposable {
   }
 
   /**
-   * Cancels an operator and returns its final state. If the operator is not `cancelable`, PD only stops tracking it, and the stores finish
-   * the merge.
+   * Cancels an operator and returns it. If its `outcome` is `pending`, the stores have a command that PD cannot recall, and
+   * `waitOperator` tells what becomes of it.
    */
   async cancelOperator(which: number | { readonly regionId: number }, options?: CallOptions): Promise<OperatorInfo> {
     const reply = await this.#change(
@@ -779,44 +738,11 @@ export class AdminClient implements AsyncDisposable {
 
   /**
    * Waits until an operator has finished and returns it. Throws `OperatorFailedError` if the operator did not succeed, and
-   * `DeadlineExceededError` if it is still running at the deadline. Ending the wait early never stops the operator.
+   * `DeadlineExceededError` if it is still running at the deadline. Ending the wait early never stops the operator. If PD's
+   * leader changes, the wait resumes an operator that was started through this connection.
    */
-  async waitOperator(id: number, options: WaitOperatorOptions = {}): Promise<OperatorInfo> {
-    requireKnownOptions('waitOperator', options, ['timeoutMs', 'signal', 'onProgress']);
-    requireTimeoutMs(options.timeoutMs, 'timeoutMs');
-    const { clock } = this.#core.env;
-    const startMs = clock.monoMs();
-    const { signal, onProgress } = options;
-    const callOptions = signal === undefined ? {} : { signal };
-    let latest = await this.#operator(id, 0, callOptions);
-    const deadlineMs = startMs + (options.timeoutMs ?? latest.timeoutMs + OPERATOR_MARGIN_MS);
-    let seen = '';
-    for (;;) {
-      const now = progressKey(latest);
-      if (now !== seen) {
-        seen = now;
-        onProgress?.(latest);
-      }
-      if (isEnded(latest.status)) {
-        return requireSuccess(latest);
-      }
-      const leftMs = deadlineMs - clock.monoMs();
-      if (leftMs <= 0) {
-        throw new DeadlineExceededError(
-          `operator ${id} (${latest.brief}) is still running after ${Math.round(clock.monoMs() - startMs)} ms`,
-          {
-            hint: `it continues in the cluster; check it later by its id ${id}`,
-            details: { operatorId: id, status: latest.status },
-          },
-        );
-      }
-      // With `onProgress`, poll often enough to report the steps. Otherwise use a long poll, in which PD holds the response.
-      const holdMs = onProgress === undefined ? Math.min(leftMs, OPERATOR_WAIT_MS_MAX) : 0;
-      if (holdMs < OPERATOR_POLL_MS) {
-        await sleep(clock, Math.min(leftMs, OPERATOR_POLL_MS), 'client-operator-poll', signal);
-      }
-      latest = await this.#operator(id, Math.floor(holdMs), callOptions);
-    }
+  waitOperator(id: number, options: WaitOperatorOptions = {}): Promise<OperatorInfo> {
+    return waitForOperator(this.#core, (holdMs, limits) => this.#operator(id, holdMs, limits), options);
   }
 
   /** Returns the outcome of every check that a merge must pass. It changes nothing. */
@@ -967,7 +893,7 @@ export class AdminClient implements AsyncDisposable {
     return operatorFromWire(present(reply.operator, 'operator'));
   }
 
-  async #submit<Request>(
+  async #submit<Request extends { readonly options?: WireOperatorOptions | undefined }>(
     method: UnaryMethod<Request, WireSubmission>,
     request: Request,
     options: OperatorRequestOptions,
@@ -978,6 +904,11 @@ export class AdminClient implements AsyncDisposable {
       return { type: 'nothing-to-do' };
     }
     const operator = operatorFromWire(present(reply.operator, 'operator'));
+    if (options.dryRun !== true) {
+      // The operator's own steps change the epoch. PD starts an id only once, so this request may be retried.
+      const again = { ...request, options: { ...request.options, expectEpoch: undefined, resumes: operator.id } };
+      rememberRequest(this.#core, operator.id, (limits) => this.#read(method, again, limits));
+    }
     return { type: options.dryRun === true ? 'planned' : 'started', operator };
   }
 

@@ -31,7 +31,7 @@ export interface Poll<State> {
 }
 
 /** How long one check keeps trying to reach PD. This outlasts an election of PD, as the awaited changes do. */
-const CHECK_TIMEOUT_MS = 60_000;
+export const CHECK_TIMEOUT_MS = 60_000;
 /** The time that the last check gets beyond the deadline, so that the error can say what is missing. */
 const LAST_CHECK_MS = 1_000;
 

@@ -8,7 +8,7 @@ import { NAME_DEFAULT, RUNNING_RENEWALS, RUNNING_WATCH_STARTS } from './defaults
 import { AbortError, ClientClosedError } from './errors.ts';
 import { KeySetTurns } from './key-set-turns.ts';
 import { KeyTurns } from './key-turns.ts';
-import type { ResolvedOptions } from './options.ts';
+import type { CallOptions, ResolvedOptions } from './options.ts';
 import { OutsideWrites } from './outside-writes.ts';
 import { PdClient } from './pd-client.ts';
 import type { CachedRegion } from './region-cache.ts';
@@ -46,6 +46,8 @@ export class ClientCore {
   /** Transactions that have conflicted wait for each other here. */
   readonly turns: KeySetTurns;
   readonly outsideWrites: OutsideWrites;
+  /** Repeats the request that started an operator, by the operator's id. All admin clients of the connection share it. */
+  readonly operatorRequests: Map<number, (limits: CallOptions) => Promise<unknown>> = new Map();
   /** The renewals of leases and locks wait here. */
   readonly tenureRenewals: RegionQueues;
   /** The calls with which watches start wait here. */

@@ -2,9 +2,11 @@
  * What happened lately, for people: a bounded list in order. Lost at a restart; those that the audit log keeps, too,
  * carry their number there.
  */
+import { equalBytes } from '../../base/bytes.ts';
 import type { RegionId, StoreId } from '../../base/ids.ts';
-import { isLeftNeighbour, rangeCovers, rangesEqual } from '../../base/key-range.ts';
+import { rangeCovers, rangesEqual } from '../../base/key-range.ts';
 import { isByItself, maintenanceOf } from '../../meta/maintenance.ts';
+import { findPeer, type Region } from '../../meta/region.ts';
 import { AUDIT_NAME_CHARS_MAX, AUDIT_TEXT_CHARS_MAX, type AuditInput } from '../state/audit-log.ts';
 import type { RegionInfo } from './region-info.ts';
 
@@ -13,6 +15,8 @@ export type EventType =
   | 'region-created'
   | 'split'
   | 'merge'
+  | 'merge-prepared'
+  | 'merge-rolled-back'
   | 'leader-changed'
   | 'peers-changed'
   | 'store-joined'
@@ -172,6 +176,34 @@ export const drainedEvent = (
       }
     : undefined;
 
+const haveSamePeers = (a: Region, b: Region): boolean =>
+  a.peers.length === b.peers.length && a.peers.every(({ id, role }) => findPeer(b, id)?.role === role);
+
+/**
+ * PrepareMerge adds one to both counters of the epoch, and RollbackMerge one to the version. Both can happen between two reports.
+ */
+function mergeEvents({ region, merging }: RegionInfo, previous: RegionInfo): EventInput[] {
+  const { region: before } = previous;
+  if (region.epoch.version === before.epoch.version) {
+    return [];
+  }
+  const maintained = maintenanceOf(region).version - maintenanceOf(before).version;
+  const versions = rangesEqual(region.range, before.range)
+    ? region.epoch.version - before.epoch.version - maintained
+    : 0;
+  const isNewAttempt =
+    region.epoch.confVer > before.epoch.confVer && (merging || (versions > 1 && haveSamePeers(before, region)));
+  const about = (type: EventType, text: string): EventInput[] => [
+    { type, message: `region ${region.id} ${text}`, regionId: region.id },
+  ];
+  const rolledBack = about('merge-rolled-back', 'rolled back its merge, and serves again');
+  return [
+    ...(previous.merging && (isNewAttempt || !merging) ? rolledBack : []),
+    ...(isNewAttempt ? about('merge-prepared', 'prepared its merge into a neighbor') : []),
+    ...(isNewAttempt && !merging ? rolledBack : []),
+  ];
+}
+
 /** Events that follow from an accepted report. */
 export function eventsOfReport(
   info: RegionInfo,
@@ -187,6 +219,10 @@ export function eventsOfReport(
         message: `region ${gone.region.id} was merged into region ${region.id}`,
         regionId: region.id,
       });
+    } else if (previous === undefined && rangeCovers(gone.region.range, region.range)) {
+      // The new part has reported before the region that it comes from.
+      const { id } = gone.region;
+      events.push({ type: 'split', message: `region ${id} split off region ${region.id}`, regionId: id });
     }
   }
   if (previous === undefined) {
@@ -195,10 +231,11 @@ export function eventsOfReport(
   }
   const before = previous.region;
   if (!rangesEqual(before.range, region.range) && rangeCovers(before.range, region.range)) {
-    const side = isLeftNeighbour(region.range, { start: region.range.end, end: before.range.end }) ? 'right' : 'left';
+    const side = equalBytes(region.range.start, before.range.start) ? 'right' : 'left';
     events.push({ type: 'split', message: `region ${region.id} split off its ${side} part`, regionId: region.id });
   }
-  if (before.epoch.confVer !== region.epoch.confVer) {
+  events.push(...mergeEvents(info, previous));
+  if (!haveSamePeers(before, region)) {
     const stores = region.peers
       .map((peer) => peer.storeId + (peer.role === 'voter' ? '' : ` (${peer.role})`))
       .join(', ');

@@ -30,6 +30,8 @@ export interface AuditInput {
   readonly reason: string;
   /** The name in the actor's certificate. Older members drop it, so it does not count towards the size of the log. */
   readonly certificate?: string;
+  /** The goal of the operator that was started, as JSON. Older members drop it too. */
+  readonly goal?: string;
   /** 0 = none is concerned. */
   readonly regionId: number;
   readonly storeId: number;
@@ -132,7 +134,8 @@ export const packAudit = (input: AuditInput): readonly unknown[] => [
   input.regionId,
   input.storeId,
   input.operatorId,
-  ...(input.certificate === undefined ? [] : [input.certificate]),
+  ...((input.certificate ?? input.goal) === undefined ? [] : [input.certificate ?? '']),
+  ...(input.goal === undefined ? [] : [input.goal]),
 ];
 
 function text(value: unknown): string {
@@ -154,7 +157,8 @@ export function unpackAudit(value: unknown): AuditInput {
     regionId: fieldInt(f[5], 'region of an audit entry'),
     storeId: fieldInt(f[6], 'store of an audit entry'),
     operatorId: fieldInt(f[7], 'operator of an audit entry'),
-    ...(f[8] !== undefined && { certificate: text(f[8]) }),
+    ...(f[8] !== undefined && (f[8] !== '' || f[9] === undefined) && { certificate: text(f[8]) }),
+    ...(f[9] !== undefined && { goal: text(f[9]) }),
   };
 }
 

@@ -64,6 +64,7 @@ import {
 import type { ServiceContext } from './context.ts';
 import { runningStoreRefusal } from './destroyed-store.ts';
 import { groupSummaries, lagTimeOf } from './group-summary.ts';
+import { inheritedToWire } from './inherited-wire.ts';
 import { memberProblems, memberToWire } from './member-calls.ts';
 import { withWaitReason } from '../../pd/schedule/wait-reasons.ts';
 
@@ -374,7 +375,12 @@ function addChangeCalls(builder: ServiceBuilder, context: ServiceContext): void 
     start: (placement: Placement, options: RequestOptions) => Result<Submitted>,
   ): Promise<SubmitOperatorResponse> => {
     context.check(request.header, call);
-    const options = optionsOf(authorOf(request.header, call), request.options);
+    const resumedId = request.options?.resumes;
+    const resumes = resumedId === undefined ? undefined : context.node.placement.inherited.find(resumedId);
+    if (resumedId !== undefined && (resumes?.state !== 'missed' || resumes.canceledBy !== undefined)) {
+      return { refusal: undefined, operator: undefined, nothingToDo: true };
+    }
+    const options = { ...optionsOf(authorOf(request.header, call), request.options), resumes };
     const result = context.node.isBootstrapped
       ? context.node.act((placement) => start(placement, options))
       : ({
@@ -496,7 +502,7 @@ const operatorMissing = (which: WhichOperator): Refusal =>
     : refuse(
         'OperatorNotFound',
         `operator ${which?.value ?? 0} is not known`,
-        'only the latest operators are retained',
+        'check the region itself: PD retains only its latest operators, and forgets most when it restarts or changes its leader',
         {
           operator_id: which?.value ?? 0,
         },
@@ -521,21 +527,25 @@ function addOperatorCalls(builder: ServiceBuilder, context: ServiceContext): voi
       context.check(request.header, call);
       const operator = findOperator(placement, request.which);
       if (operator === undefined) {
-        return { refusal: refusalToWire(operatorMissing(request.which)), operator: undefined };
+        const inherited = request.which?.$case === 'id' ? placement.inherited.find(request.which.value) : undefined;
+        return inherited === undefined
+          ? { refusal: refusalToWire(operatorMissing(request.which)), operator: undefined }
+          : { refusal: undefined, operator: inheritedToWire(inherited, cluster.config) };
       }
       await node.operatorWaits.wait(operator, Math.min(request.waitMs, OPERATOR_WAIT_MAX_MS));
       return { refusal: undefined, operator: toWire(operator) };
     })
     .unary(adminMethods.finishedOperators, (request, call) => {
       context.check(request.header, call);
-      const found = controller
-        .history()
-        .filter(
-          (operator) =>
-            (request.regionId === 0 || operator.regionId === request.regionId) &&
-            operator.finishedWallMs >= request.sinceUnixMs,
-        );
-      return { operators: (request.limit === 0 ? found : found.slice(0, request.limit)).map(toWire) };
+      const isWanted = (region: RegionId, finishedMs: number): boolean =>
+        (request.regionId === 0 || region === request.regionId) && finishedMs >= request.sinceUnixMs;
+      const limit = request.limit || Infinity;
+      const own = controller.history().filter((operator) => isWanted(operator.regionId, operator.finishedWallMs));
+      const inherited = placement.inherited
+        .unfinished()
+        .filter((operator) => isWanted(operator.regionId, operator.endedWallMs))
+        .map((operator) => inheritedToWire(operator, cluster.config));
+      return { operators: [...own.slice(0, limit).map(toWire), ...inherited].slice(0, limit) };
     })
     .unary(adminMethods.cancelOperator, async (request, call) => {
       context.check(request.header, call);

@@ -364,6 +364,7 @@ export function operatorToWire(operator: Operator, config: PlacementConfig, plan
     kinds: [...operator.kinds],
     priority: PRIORITIES[operator.priority],
     status: STATUSES[operator.status],
+    outcome: (operator.isMergeTarget ? operator.related : operator)?.outcome,
     reasonCode: operator.reason?.code ?? '',
     reason: operator.reason?.text ?? '',
     hint: operator.reason?.hint ?? '',

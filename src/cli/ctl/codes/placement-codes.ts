@@ -248,6 +248,11 @@ export const OPERATOR_CODES: readonly CodeEntry[] = entriesOf('operator', 'see t
     'The target of the merge was split, merged, or changed its peers.',
     'Retry if you still need the merge.',
   ],
+  [
+    'PdLeaderChanged',
+    'PD restarted or changed its leader, which ends all operators.',
+    'Repeat the request. A command that waits does so automatically.',
+  ],
   ['RolledBack', 'The stores rolled the merge back.', 'braid ctl explain merge SOURCE TARGET.'],
   ['Replaced', 'An operator with a higher priority replaced it.', 'Retry when that operator has finished.'],
   [

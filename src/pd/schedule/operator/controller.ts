@@ -16,7 +16,7 @@ import { absentMs, isFenced, livenessOf, settingsOf } from '../../cluster/store-
 import { type RegionInfo, peerOn } from '../../cluster/region-info.ts';
 import type { PlacementConfig } from '../../defaults.ts';
 import { type Refusal, refuse, regionNotFound } from '../verdict.ts';
-import { checkPairHealth, checkReadiness, readSourceReport, targetChanged } from './merge-pair.ts';
+import { checkPairHealth, checkReadiness, readSourceReport, ROLLED_BACK_HINT, targetChanged } from './merge-pair.ts';
 import { Operator, type OperatorKind, type OperatorPlan, PRIORITY_ORDER, type Times } from './operator.ts';
 import type { EndReason, EndStatus } from './status.ts';
 import { checkMajorityConnected, quorumRisk } from './quorum-guard.ts';
@@ -682,29 +682,23 @@ export class OperatorController {
       this.#endOverdue(operator);
       return;
     }
-    switch (readSourceReport(progress.epoch, step.source.range, info)) {
+    const report = readSourceReport(progress.epoch, step.source.range, info);
+    operator.noteMerge(report, now.wallMs);
+    switch (report) {
       case 'unchanged':
         if (progress.type === 'sent') {
           this.#resendMerge(operator, step, info);
         }
         return;
       case 'prepared':
-        if (progress.type === 'sent') {
-          operator.mergeProgress = { type: 'prepared', epoch: progress.epoch, wallMs: now.wallMs };
-        }
         times.detail = 'prepared; the stores are catching up the source and committing';
         this.#nextPushMs.set(operator, now.monoMs + this.#config.pushSlowMs);
         return;
       case 'rolled-back':
-        operator.mergeProgress = {
-          type: 'rolled-back',
-          preparedWallMs: progress.type === 'prepared' ? progress.wallMs : now.wallMs,
-          wallMs: now.wallMs,
-        };
         this.#endGroup(operator, 'canceled', {
           code: 'RolledBack',
           text: `region ${step.target.id} changed before the merge was committed, so the stores rolled it back`,
-          hint: 'no data was lost: request the merge again if you still need it',
+          hint: ROLLED_BACK_HINT,
         });
         return;
       case 'changed':
@@ -750,12 +744,7 @@ export class OperatorController {
     );
     const now = this.#now();
     if (operator.advance(info, now)) {
-      const progress = source.mergeProgress;
-      source.mergeProgress = {
-        type: 'committed',
-        preparedWallMs: progress.type === 'prepared' ? progress.wallMs : now.wallMs,
-        wallMs: now.wallMs,
-      };
+      source.noteMerge('committed', now.wallMs);
       this.#endGroup(operator, 'success', undefined);
       return true;
     }

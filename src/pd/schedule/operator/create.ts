@@ -19,6 +19,7 @@ import { type RegionInfo, isDown, isPending, votersOf } from '../../cluster/regi
 import { distance } from '../../cluster/store-info.ts';
 import { checkLeaderTarget, checkPeerTarget } from '../filter/store-filter.ts';
 import { maintenanceRefusal, refusedMerge, refusedSteps } from '../maintenance-rules.ts';
+import type { RoleChange } from '../outcome/goal.ts';
 import { type Refusal, type Result, ok, refuse, refused } from '../verdict.ts';
 import { type WantedRole, buildSteps } from './builder.ts';
 import type { OperatorController } from './controller.ts';
@@ -34,6 +35,8 @@ export interface Maker {
   readonly priority: Priority;
   /** Given by whoever asked. */
   readonly note?: string;
+  /** The id of the operator that is resumed. */
+  readonly operatorId?: number | undefined;
 }
 
 export interface FactoryOptions {
@@ -197,6 +200,19 @@ export class OperatorFactory {
     return this.#reshape(info, wanted, brief, maker);
   }
 
+  /** Gives the replicas on these stores their roles, and leaves the others as they are. */
+  changeRoles(info: RegionInfo, changes: readonly RoleChange[], brief: string, maker: Maker): Result<Made> {
+    const wanted = rolesOf(info.region);
+    for (const [store, role] of changes) {
+      if (role === 'none') {
+        wanted.delete(store);
+      } else {
+        wanted.set(store, role);
+      }
+    }
+    return this.#reshape(info, wanted, brief, maker);
+  }
+
   /** Lets people rest, drain, take away, lock or reload a region, or have it serve again. */
   maintain(info: RegionInfo, wish: MaintenanceWish, maker: Maker): Result<Made> {
     const { region } = info;
@@ -286,10 +302,13 @@ export class OperatorFactory {
     }
     const brief = `merge region ${source.region.id} into region ${target.region.id}`;
     const ends = { source: source.region, target: target.region };
-    const sourceOperator = this.#make({
-      ...plan(source, maker, brief, [...kinds]),
-      steps: [...align, { type: 'merge-region', ...ends }],
-    });
+    const sourceOperator = this.#make(
+      {
+        ...plan(source, maker, brief, [...kinds]),
+        steps: [...align, { type: 'merge-region', ...ends }],
+      },
+      maker.operatorId,
+    );
     const targetOperator = this.#make({
       ...plan(target, maker, brief, [...kinds]),
       steps: [{ type: 'merge-region-passive', ...ends }],
@@ -349,12 +368,15 @@ export class OperatorFactory {
     if (untouchable !== undefined) {
       return refused(untouchable);
     }
-    const operator = this.#make({ ...plan(info, maker, brief, [...new Set([maker.kind, ...kinds])]), steps });
+    const operator = this.#make(
+      { ...plan(info, maker, brief, [...new Set([maker.kind, ...kinds])]), steps },
+      maker.operatorId,
+    );
     return operator === undefined ? refused(noIds()) : ok([operator]);
   }
 
-  #make(operatorPlan: OperatorPlan): Operator | undefined {
-    const id = this.#takeId();
+  #make(operatorPlan: OperatorPlan, resumedId?: number): Operator | undefined {
+    const id = resumedId ?? this.#takeId();
     return id === undefined ? undefined : this.#controller.make(id, operatorPlan);
   }
 }

@@ -19,6 +19,8 @@ export function isAligned(source: Region, target: Region): boolean {
   );
 }
 
+export const ROLLED_BACK_HINT = 'no data was lost: request the merge again if you still need it';
+
 export type SourceReport = 'unchanged' | 'prepared' | 'rolled-back' | 'changed';
 
 /**

@@ -8,7 +8,8 @@ import type { RegionEpoch } from '../../../meta/region.ts';
 import type { StepRefusal } from '../../../meta/step-refusal.ts';
 import type { RegionInfo } from '../../cluster/region-info.ts';
 import type { PlacementConfig } from '../../defaults.ts';
-import { type EndReason, type EndStatus, type OperatorStatus, isEnd, mayBecome } from './status.ts';
+import { ROLLED_BACK_HINT, type SourceReport } from './merge-pair.ts';
+import { type EndReason, type EndStatus, type OperatorStatus, type Outcome, isEnd, mayBecome } from './status.ts';
 import { type Step, confVerChanged, isFinished, timeoutMsOf } from './step.ts';
 
 /** What an operator is about; the first of this list that it has decides which limit it counts against. */
@@ -85,6 +86,7 @@ export class Operator {
   related: Operator | undefined;
   mergeProgress: MergeProgress = { type: 'aligning' };
   lastRefusal: OperatorRefusal | undefined;
+  outcome: Outcome | undefined;
   readonly stepTimes: readonly StepTimes[];
   #status: OperatorStatus = 'created';
   #reason: EndReason | undefined;
@@ -188,6 +190,34 @@ export class Operator {
     this.#reason = reason;
     this.#finishedWallMs = now.wallMs;
     return true;
+  }
+
+  /** The regions show the change, although the operator had ended without success. */
+  succeedLate(now: Times): void {
+    while (this.currentStep !== undefined) {
+      this.#leave(now);
+    }
+    if (this.isMergeSource) {
+      this.noteMerge('committed', now.wallMs);
+    }
+    this.#status = 'success';
+    this.#reason = undefined;
+    this.#finishedWallMs = now.wallMs;
+  }
+
+  /** Records what a report shows of the merge of which this operator is the source. */
+  noteMerge(report: SourceReport | 'committed', wallMs: number): void {
+    const progress = this.mergeProgress;
+    if (report === 'prepared' && progress.type === 'sent') {
+      this.mergeProgress = { type: report, epoch: progress.epoch, wallMs };
+    } else if (report === 'committed' || report === 'rolled-back') {
+      const preparedWallMs = progress.type === 'prepared' ? progress.wallMs : wallMs;
+      this.mergeProgress = { type: report, preparedWallMs, wallMs };
+    }
+    if (report === 'rolled-back' && this.#reason !== undefined) {
+      const text = `${this.#reason.text}, and the stores rolled the merge back`;
+      this.#reason = { code: this.#reason.code, text, hint: ROLLED_BACK_HINT };
+    }
   }
 
   /** Passes over all steps that the report shows as finished. True when none is left. */

@@ -56,6 +56,9 @@ function stateOfStep(operator: Operator, index: number): ProgressState {
   if (index < operator.currentIndex) {
     return 'done';
   }
+  if (operator.outcome === 'pending') {
+    return index === operator.currentIndex ? 'running' : 'waiting';
+  }
   if (operator.hasEnded) {
     return index === operator.currentIndex && operator.startedWallMs > 0 ? 'failed' : 'skipped';
   }
@@ -109,7 +112,7 @@ function mergePhases(operator: Operator, config: PlacementConfig): PhaseProgress
           detail: '',
         };
   const started = merge?.startedWallMs ?? 0;
-  const ended = operator.hasEnded;
+  const ended = operator.hasEnded && operator.outcome !== 'pending';
   const detail = merge?.detail ?? '';
   const phase = (name: string, state: ProgressState, from: number, to: number, text = ''): PhaseProgress => ({
     name,

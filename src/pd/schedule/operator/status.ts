@@ -1,8 +1,11 @@
-/** Life of an operator. Every transition that is not listed is refused and changes nothing; end states are final. */
+/** Life of an operator. Every transition that is not listed is refused and changes nothing. Only the regions can revise an end state. */
 
 export type OperatorStatus = 'created' | 'started' | 'success' | 'canceled' | 'replaced' | 'expired' | 'timeout';
 
 export type EndStatus = Exclude<OperatorStatus, 'created' | 'started'>;
+
+/** What the regions show of an operator that ended early. `partial` means that only some replicas have moved. */
+export type Outcome = 'pending' | 'applied' | 'partial' | 'not-applied' | 'unknown';
 
 const NEXT: Readonly<Record<OperatorStatus, readonly OperatorStatus[]>> = {
   created: ['started', 'canceled', 'expired'],
@@ -35,6 +38,7 @@ export const END_REASON_CODES = [
   'StoreLimit',
   'NotAdmitted',
   'StoreRefused',
+  'PdLeaderChanged',
 ] as const;
 
 export type EndReasonCode = (typeof END_REASON_CODES)[number];

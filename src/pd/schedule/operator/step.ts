@@ -4,7 +4,7 @@
  * changes it accounts for, which command to send, and how long it may take. A report is the only proof of anything.
  */
 import { unreachable } from '../../../base/assert.ts';
-import { escapeKey } from '../../../base/bytes.ts';
+import { equalBytes, escapeKey } from '../../../base/bytes.ts';
 import type { PeerId, StoreId } from '../../../base/ids.ts';
 import { type KeyRange, rangeCovers, rangesEqual } from '../../../base/key-range.ts';
 import { MIB } from '../../../base/units.ts';
@@ -72,8 +72,12 @@ export function isFinished(step: Step, info: RegionInfo): boolean {
         step.demotes.every((ref) => goneOrMatches(info.region, ref, (p) => p.role === 'learner')) &&
         jointCount(info.region) === 0
       );
-    case 'split-region':
-      return !rangesEqual(info.region.range, step.range);
+    case 'split-region': {
+      // The store may have split the region elsewhere because of its size, and then it refuses these keys.
+      const { range } = info.region;
+      const isAtKey = step.keys.some((key) => equalBytes(key, range.start) || equalBytes(key, range.end));
+      return !rangesEqual(range, step.range) && (isAtKey || step.keys.length === 0);
+    }
     case 'merge-region':
       return false;
     case 'merge-region-passive':
@@ -175,10 +179,10 @@ export function checkStep(step: Step, info: RegionInfo, view: StepView): EndReas
       return checkJoint(step, info) ?? checkPromotes(step, info, view);
     case 'leave-joint':
       return checkJoint(step, info);
-    case 'split-region':
     case 'merge-region':
     case 'merge-region-passive':
       return undefined;
+    case 'split-region':
     case 'set-maintenance':
       return rangesEqual(info.region.range, step.range)
         ? undefined

@@ -1,5 +1,6 @@
 /** How the operators of one leadership have ended, for metrics. A merge counts once, as its source. */
 import { LatencyHistogram, oneEach } from '../../../base/histogram.ts';
+import type { EventInput } from '../../cluster/events.ts';
 import type { PlacementConfig } from '../../defaults.ts';
 import type { Operator } from './operator.ts';
 import { phaseProgress } from './progress.ts';
@@ -10,6 +11,8 @@ type OperatorType = (typeof OPERATOR_TYPES)[number];
 
 /** Phases in which a merge spends time; its last one, commit or rollback, is a moment. */
 export const LASTING_PHASES: readonly string[] = ['align', 'prepare', 'catch-up'];
+
+const LAST_PHASES: Readonly<Record<string, string>> = { merge: 'commit', 'merge-rolled-back': 'rollback' };
 
 /** What it does, whoever asked for it. */
 export const typeOf = ({ kinds }: Operator): OperatorType =>
@@ -36,6 +39,14 @@ export class OperatorTally {
   );
   readonly mergeDurations: Record<string, LatencyHistogram> = oneEach(LASTING_PHASES, slow);
 
+  /** Commits and rollbacks are counted from the reports of the regions, because they also happen without an operator. */
+  noteEvent({ type }: EventInput): void {
+    const counts = this.mergePhases[LAST_PHASES[type] ?? ''];
+    if (counts !== undefined) {
+      counts.done++;
+    }
+  }
+
   add(operator: Operator, config: PlacementConfig): void {
     const { status } = operator;
     if (operator.isMergeTarget || !isEnd(status)) {
@@ -46,7 +57,7 @@ export class OperatorTally {
       this.durations[typeOf(operator)].observe(tookMs(operator));
     }
     for (const phase of operator.isMergeSource && operator.startedWallMs > 0 ? phaseProgress(operator, config) : []) {
-      const counts = this.mergePhases[phase.name];
+      const counts = LASTING_PHASES.includes(phase.name) ? this.mergePhases[phase.name] : undefined;
       if (counts !== undefined && (phase.state === 'done' || phase.state === 'failed')) {
         counts[phase.state]++;
       }

@@ -696,6 +696,8 @@ export interface OperatorOptions {
     | undefined;
   /** Kept with the operator. */
   reason: string;
+  /** The operator that this request started under an earlier PD leader. It runs again, unless the regions show its change. */
+  resumes?: number | undefined;
 }
 
 export interface MoveRegionRequest {
@@ -841,7 +843,11 @@ export interface Operator {
   /** Given by the one who asked. */
   note: string;
   /** The last step that a store refused; absent when none was. */
-  lastRefusal?: StepRefusal | undefined;
+  lastRefusal?:
+    | StepRefusal
+    | undefined;
+  /** What the regions show of an operator that ended early: `pending`, `applied`, `partial`, `not-applied` or `unknown`. */
+  outcome?: string | undefined;
 }
 
 /** A store did not carry out a step; nothing was changed by it. */
@@ -5933,7 +5939,7 @@ export const GetRegionResponse: MessageFns<GetRegionResponse> = {
 };
 
 function createBaseOperatorOptions(): OperatorOptions {
-  return { dryRun: false, expectEpoch: undefined, reason: "" };
+  return { dryRun: false, expectEpoch: undefined, reason: "", resumes: undefined };
 }
 
 export const OperatorOptions: MessageFns<OperatorOptions> = {
@@ -5946,6 +5952,9 @@ export const OperatorOptions: MessageFns<OperatorOptions> = {
     }
     if (message.reason !== "") {
       writer.uint32(26).string(message.reason);
+    }
+    if (message.resumes !== undefined) {
+      writer.uint32(32).uint64(message.resumes);
     }
     return writer;
   },
@@ -5985,6 +5994,14 @@ export const OperatorOptions: MessageFns<OperatorOptions> = {
             }
 
             message.reason = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.resumes = longToNumber(reader.uint64());
             continue;
           }
         }
@@ -6989,6 +7006,7 @@ function createBaseOperator(): Operator {
     isMergeTarget: false,
     note: "",
     lastRefusal: undefined,
+    outcome: undefined,
   };
 }
 
@@ -7065,6 +7083,9 @@ export const Operator: MessageFns<Operator> = {
     }
     if (message.lastRefusal !== undefined) {
       StepRefusal.encode(message.lastRefusal, writer.uint32(194).fork()).join();
+    }
+    if (message.outcome !== undefined) {
+      writer.uint32(202).string(message.outcome);
     }
     return writer;
   },
@@ -7272,6 +7293,14 @@ export const Operator: MessageFns<Operator> = {
             }
 
             message.lastRefusal = StepRefusal.decode(reader, reader.uint32());
+            continue;
+          }
+          case 25: {
+            if (tag !== 202) {
+              break;
+            }
+
+            message.outcome = reader.string();
             continue;
           }
         }

@@ -1,0 +1,164 @@
+/** The outcome of an operator that ends early, and the events of its regions. */
+import { describe, expect, test } from 'vitest';
+import { decodeAudit, encodeAudit } from '../../../src/pd/state/audit-log.ts';
+import { accepted, key, R, S, World } from './world.ts';
+
+function twoRegions(target = ['1', '2', '3']) {
+  const world = new World({}, [1, 2, 3, 4]);
+  world.region({ id: 1, end: 'm', on: ['1', '2', '3'] });
+  world.region({ id: 2, start: 'm', on: target });
+  return world;
+}
+
+const regionEvents = ({ placement }: World) =>
+  placement.events
+    .after(0, 100)
+    .map(({ type }) => type)
+    .filter((type) => !/^operator|created/.test(type));
+
+function wait(world: World, ms: number, except: number[] = []) {
+  world.advance(ms);
+  world.beatAll(except);
+  world.placement.tickOperators();
+}
+
+function step(world: World) {
+  world.take().forEach((command) => world.execute(command));
+  world.report(1);
+}
+
+const REQUESTS = {
+  split: ({ placement }: World, options = {}) => placement.splitRegion(R(1), [key('c')], options),
+  transfer: ({ placement }: World, options = {}) => placement.transferLeader(R(1), S(2), options),
+  removal: ({ placement }: World, options = {}) => placement.removePeer(R(1), S(3), options),
+};
+
+describe('a canceled operator', () => {
+  function canceledMerge() {
+    const world = twoRegions();
+    const operator = accepted(world.placement.mergeRegions(R(1), R(2)));
+    world.placement.cancelOperator(operator, 'ann');
+    world.settle();
+    return { world, operator };
+  }
+
+  test('succeeds if its merge is committed, however late', () => {
+    const { world, operator } = canceledMerge();
+    world.report(1);
+    wait(world, 3_600_000);
+    expect([operator.status, operator.outcome]).toEqual(['canceled', 'pending']);
+    world.commitMerge(1, 2);
+    world.report(2);
+    expect([operator.status, operator.related?.status, operator.outcome]).toEqual(['success', 'success', 'applied']);
+    expect(regionEvents(world)).toEqual(['merge-prepared', 'merge']);
+    expect(world.placement.tally.mergePhases['commit']?.done).toBe(1);
+  });
+
+  test.each([true, false])('reports a rollback (PrepareMerge was reported: %s)', (isReported) => {
+    const { world, operator } = canceledMerge();
+    if (isReported) {
+      world.report(1);
+    }
+    world.rollbackMerge(1);
+    world.report(1);
+    expect(operator.outcome).toBe('not-applied');
+    expect(operator.reason?.text).toBe('stopped by ann, and the stores rolled the merge back');
+    expect(regionEvents(world)).toEqual(['merge-prepared', 'merge-rolled-back']);
+    expect(world.placement.tally.mergePhases['rollback']?.done).toBe(1);
+  });
+
+  test.each([
+    [0, 'not-applied'],
+    [2, 'partial'],
+  ])('after %i steps of an alignment is %s', (steps, outcome) => {
+    const world = twoRegions(['1', '2', '4']);
+    const operator = accepted(world.placement.mergeRegions(R(1), R(2)));
+    Array.from({ length: steps }, () => step(world));
+    world.placement.cancelOperator(operator, 'ann');
+    expect(operator.outcome).toBe(outcome);
+  });
+
+  test.each(Object.entries(REQUESTS))(
+    'of a %s is unknown while its leader is silent, and then succeeds',
+    (_, request) => {
+      const world = twoRegions();
+      const operator = accepted(request(world));
+      world.placement.cancelOperator(operator, 'ann');
+      expect(operator.outcome).toBe('pending');
+      wait(world, 11_000, [1]);
+      expect(operator.outcome).toBe('unknown');
+      world.settle();
+      wait(world, 1);
+      expect(operator.status).toBe('success');
+    },
+  );
+
+  test('of a transfer that its running leader has dropped is not applied', () => {
+    const world = twoRegions();
+    const operator = accepted(REQUESTS.transfer(world));
+    world.placement.cancelOperator(operator, 'ann');
+    wait(world, 11_000);
+    expect([operator.status, operator.outcome]).toEqual(['canceled', 'not-applied']);
+  });
+});
+
+test('a split at another key is no success, and its event names the right side', () => {
+  const world = twoRegions();
+  const operator = accepted(REQUESTS.split(world));
+  const parts = world.splitTruth(1, [key('f')]);
+  [1, ...parts].forEach((id) => world.report(id));
+  wait(world, 1);
+  expect([operator.status, operator.outcome]).toEqual(['canceled', 'not-applied']);
+  expect(world.truth(1).region.range.start).toEqual(key('f'));
+  expect(world.placement.events.after(0, 100).find(({ type }) => type === 'split')?.message).toContain('its left part');
+});
+
+describe('a new PD leader', () => {
+  /** Returns a function that restarts PD with the audit entries so far. */
+  function recordAudit(world: World, executes: boolean) {
+    const { audits, commands } = world.placement.takeEffects();
+    if (executes) {
+      commands.forEach(({ reply }) => world.execute(reply));
+    }
+    const entries = audits.map(({ audit }, i) => decodeAudit(encodeAudit({ ...audit, sequence: i + 1 })));
+    return () => {
+      world.restart();
+      world.placement.inherited.load(entries, world.time.wallMs());
+      world.beatAll();
+    };
+  }
+
+  describe.each(Object.entries(REQUESTS))('judges a %s', (_, request) => {
+    test.each(['reached', 'missed'])('as %s, after the region has reported', (state) => {
+      const world = twoRegions();
+      const { id } = accepted(request(world, { actor: 'ann' }));
+      recordAudit(world, state === 'reached')();
+      expect(world.placement.inherited.find(id)?.state).toBe('undecided');
+      world.report(1);
+      expect(world.placement.inherited.find(id)?.state).toBe(state);
+    });
+  });
+
+  test('resumes a move whose new replica already votes', () => {
+    const world = twoRegions();
+    const { id } = accepted(world.placement.moveRegion(R(1), S(3), S(4), { actor: 'ann' }));
+    const restart = recordAudit(world, true);
+    Array.from({ length: 3 }, () => step(world));
+    restart();
+    world.report(1);
+    const resumes = world.placement.inherited.find(id);
+    expect(resumes?.state).toBe('missed');
+    const operator = accepted(world.placement.moveRegion(R(1), S(3), S(4), { resumes }));
+    world.settle();
+    expect([operator.id, operator.status]).toEqual([id, 'success']);
+    expect(world.truth(1).region.peers.map(({ storeId }) => storeId)).toEqual([1, 2, 4]);
+  });
+
+  test('knows that the target of a merge was canceled', () => {
+    const world = twoRegions(['1', '2', '4']);
+    const { id, related } = accepted(world.placement.mergeRegions(R(1), R(2), { actor: 'ann' }));
+    world.placement.cancelOperator(related!, 'bob', '');
+    recordAudit(world, false)();
+    expect(world.placement.inherited.find(id)?.canceledBy).toBe('bob');
+  });
+});

@@ -3,6 +3,7 @@ import type { PeerId, RegionId, StoreId, Term } from '../base/ids.ts';
 import type { MaintenanceChange } from './maintenance.ts';
 import type { Peer, Region, RegionEpoch } from './region.ts';
 import type { HealthReport } from './store-health.ts';
+import type { SplitSettings } from './split-phases.ts';
 import type { StepRefusal } from './step-refusal.ts';
 import type { HistoryOrders, ListedPart } from './capture.ts';
 import type { VersioningReason } from './versioning.ts';
@@ -59,6 +60,13 @@ export interface ConsistencyReport {
   readonly result: 'consistent' | 'divergent' | 'unclear' | 'incomplete';
 }
 
+/** How much of a snapshot has arrived, and in which time. */
+export interface IncomingSnapshot {
+  readonly regionId: number;
+  readonly bytes: number;
+  readonly elapsedMs: number;
+}
+
 export interface StoreHeartbeat {
   readonly storeId: StoreId;
   readonly capacityBytes: number;
@@ -68,6 +76,9 @@ export interface StoreHeartbeat {
   readonly sendingSnapshots: number;
   readonly receivingSnapshots: number;
   readonly applyingSnapshots: number;
+  readonly incomingSnapshots?: readonly IncomingSnapshot[];
+  /** Undefined from older stores. */
+  readonly splitSettings?: SplitSettings;
   readonly startTimeSeconds: number;
   readonly isBusy: boolean;
   readonly isStopping: boolean;

@@ -1,6 +1,6 @@
 /**
  * Shows an operator's progress on stderr while it runs: its real phases with their state and time, redrawn on a
- * terminal, one line per change elsewhere. There is no percentage, because nobody knows one.
+ * terminal, one line per change elsewhere.
  */
 import type { AdminClient } from '../../client/admin/admin.ts';
 import type { OperatorInfo, StepRefusal } from '../../client/admin/admin-wire.ts';
@@ -11,6 +11,8 @@ import { formatAge } from '../text-form.ts';
 import { refusalText } from './shapes.ts';
 
 const REDRAW_MS = 200;
+/** Without a terminal, a stage whose detail changes is printed again after this time. */
+const DETAIL_MS = 1_000;
 
 const MARKS: Readonly<Record<string, string>> = { waiting: ' ', running: '>', done: '+', failed: '!', skipped: '-' };
 
@@ -54,6 +56,7 @@ export class OperatorDisplay {
   readonly #sink: Sink;
   readonly #nowUnixMs: () => number;
   #drawnLines = 0;
+  #printedUnixMs = 0;
   #refusalCode: string | undefined;
   #states = new Map<string, string>();
   #latest: OperatorInfo | undefined;
@@ -73,7 +76,14 @@ export class OperatorDisplay {
     }
     const nowUnixMs = this.#nowUnixMs();
     const stages = stagesOf(operator);
-    const changed = stages.filter((stage) => stage.state !== 'waiting' && this.#states.get(stage.name) !== stage.state);
+    const isDetailDue = nowUnixMs - this.#printedUnixMs >= DETAIL_MS;
+    const changed = stages.filter(
+      ({ name, state }) =>
+        state !== 'waiting' && (this.#states.get(name) !== state || (state === 'running' && isDetailDue)),
+    );
+    if (changed.length > 0) {
+      this.#printedUnixMs = nowUnixMs;
+    }
     if (this.#states.size === 0) {
       this.#write(`operator ${operator.id}: ${operator.brief}\n`);
     }

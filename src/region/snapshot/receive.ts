@@ -20,6 +20,7 @@ import {
 } from '../../codec/snapshot-record.ts';
 import { familyOf, storedRanges } from '../../engine/families.ts';
 import { sleep } from '../../env/clock.ts';
+import type { IncomingSnapshot } from '../../meta/heartbeat.ts';
 import type { Region } from '../../meta/region.ts';
 import { stagedChunks, stagingRecords } from '../../storage/region-records.ts';
 import { isBiased } from '../bias.ts';
@@ -62,6 +63,7 @@ export class SnapshotReceiver {
   readonly region: Region;
   readonly #owner: ReceiverOwner;
   readonly #storeId: number;
+  readonly #startMs: number;
   readonly #ranges: readonly KeyRange[];
   readonly #hash: TransferHash = new TransferHash();
   #state: 'open' | 'writing' | 'closed' = 'open';
@@ -73,9 +75,15 @@ export class SnapshotReceiver {
   constructor(owner: ReceiverOwner, stagingId: number, region: Region, storeId: number) {
     this.#owner = owner;
     this.#storeId = storeId;
+    this.#startMs = owner.ctx.clock.monoMs();
     this.stagingId = stagingId;
     this.region = region;
     this.#ranges = storedRanges(region.range);
+  }
+
+  get progress(): IncomingSnapshot {
+    const elapsedMs = Math.round(this.#owner.ctx.clock.monoMs() - this.#startMs);
+    return { regionId: this.region.id, bytes: this.#sizeBytes, elapsedMs };
   }
 
   /** Verifies and stages a chunk; resolves when it is durable. */
@@ -211,6 +219,10 @@ export class SnapshotInbox implements ReceiverOwner {
   /** Transfers under way. */
   get receiving(): number {
     return this.#receivers.size;
+  }
+
+  get incoming(): IncomingSnapshot[] {
+    return [...this.#receivers].map(({ progress }) => progress);
   }
 
   /** Opens the inbox; `firstStagingId` is above every id on disk. */

@@ -2,13 +2,8 @@
  * The sizes at which a store splits its regions. They are fixed, unless `region-initial-size` is set. Then they grow in
  * phases with the number of regions on the store, so that a little data shows splits and much data makes few regions.
  */
+import { earlyPhaseOf } from '../../meta/split-phases.ts';
 import type { StoreContext } from '../context.ts';
-
-/** A phase lasts until the store has `regions` regions. It splits at `factor` times the initial size. */
-const EARLY_PHASES: readonly { readonly regions: number; readonly factor: number }[] = [
-  { regions: 8, factor: 1 },
-  { regions: 16, factor: 8 },
-];
 
 /** An early split creates no part below this share of the initial size, because PD would merge it again. */
 const PART_MIN_SHARE = 1 / 4;
@@ -31,11 +26,11 @@ export interface EarlyPhase {
 export function splitLimits({ config, meta }: Pick<StoreContext, 'config' | 'meta'>): SplitLimits {
   const { regionInitialSizeBytes: initial, regionMaxSizeBytes, regionSplitSizeBytes } = config;
   const count = meta.regions.size;
-  const phase = initial === 0 ? undefined : EARLY_PHASES.find(({ regions }) => count < regions);
-  if (phase === undefined || initial * phase.factor >= regionMaxSizeBytes) {
+  const phase = earlyPhaseOf(config, count);
+  if (phase === undefined) {
     return { maxBytes: regionMaxSizeBytes, partBytes: regionSplitSizeBytes, early: undefined };
   }
-  const maxBytes = initial * phase.factor;
+  const { maxBytes } = phase;
   return {
     maxBytes,
     partBytes: maxBytes / 2,

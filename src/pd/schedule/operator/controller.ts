@@ -16,6 +16,7 @@ import { absentMs, isFenced, livenessOf, settingsOf } from '../../cluster/store-
 import { type RegionInfo, peerOn } from '../../cluster/region-info.ts';
 import type { PlacementConfig } from '../../defaults.ts';
 import { type Refusal, refuse, regionNotFound } from '../verdict.ts';
+import { copyProgress } from './copy-progress.ts';
 import { checkPairHealth, checkReadiness, readSourceReport, ROLLED_BACK_HINT, targetChanged } from './merge-pair.ts';
 import { Operator, type OperatorKind, type OperatorPlan, PRIORITY_ORDER, type Times } from './operator.ts';
 import type { EndReason, EndStatus } from './status.ts';
@@ -300,6 +301,10 @@ export class OperatorController {
         now.monoMs,
         this.#isCopying(operator.related ?? operator, now.monoMs) || this.#isCopying(operator, now.monoMs),
       );
+      const times = operator.stepTimes[operator.currentIndex];
+      if (times !== undefined) {
+        times.detail = copyProgress(this.#cluster, operator) ?? times.detail;
+      }
       const info = this.#cluster.tree.get(operator.regionId);
       if (info === undefined) {
         this.#onRegionGone(operator);
@@ -631,7 +636,7 @@ export class OperatorController {
       return;
     }
     const command = commandOf(step, info);
-    times.detail = detailOf(operator, step, info, command);
+    times.detail = copyProgress(this.#cluster, operator) ?? detailOf(operator, step, info, command);
     if (command !== undefined && this.#send(info, command)) {
       times.sends++;
     }

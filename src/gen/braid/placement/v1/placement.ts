@@ -188,7 +188,25 @@ export interface StoreReport {
     | HealthReport
     | undefined;
   /** Absent from stores before 0.11.0. */
-  memberRoundTrips?: MemberRoundTrips | undefined;
+  memberRoundTrips?:
+    | MemberRoundTrips
+    | undefined;
+  /** Both are absent from stores before 0.12.0. */
+  splitSettings?: SplitSettings | undefined;
+  incomingSnapshots: IncomingSnapshot[];
+}
+
+export interface SplitSettings {
+  regionInitialSizeBytes: number;
+  regionMaxSizeBytes: number;
+  regionMaxKeys: number;
+}
+
+export interface IncomingSnapshot {
+  regionId: number;
+  /** What has arrived, and in which time. */
+  bytes: number;
+  elapsedMs: number;
 }
 
 export interface HealthReport {
@@ -1329,6 +1347,8 @@ function createBaseStoreReport(): StoreReport {
     allowance: undefined,
     health: undefined,
     memberRoundTrips: undefined,
+    splitSettings: undefined,
+    incomingSnapshots: [],
   };
 }
 
@@ -1376,6 +1396,12 @@ export const StoreReport: MessageFns<StoreReport> = {
     }
     if (message.memberRoundTrips !== undefined) {
       MemberRoundTrips.encode(message.memberRoundTrips, writer.uint32(330).fork()).join();
+    }
+    if (message.splitSettings !== undefined) {
+      SplitSettings.encode(message.splitSettings, writer.uint32(338).fork()).join();
+    }
+    for (const v of message.incomingSnapshots) {
+      IncomingSnapshot.encode(v!, writer.uint32(346).fork()).join();
     }
     return writer;
   },
@@ -1505,6 +1531,158 @@ export const StoreReport: MessageFns<StoreReport> = {
             }
 
             message.memberRoundTrips = MemberRoundTrips.decode(reader, reader.uint32());
+            continue;
+          }
+          case 42: {
+            if (tag !== 338) {
+              break;
+            }
+
+            message.splitSettings = SplitSettings.decode(reader, reader.uint32());
+            continue;
+          }
+          case 43: {
+            if (tag !== 346) {
+              break;
+            }
+
+            message.incomingSnapshots.push(IncomingSnapshot.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseSplitSettings(): SplitSettings {
+  return { regionInitialSizeBytes: 0, regionMaxSizeBytes: 0, regionMaxKeys: 0 };
+}
+
+export const SplitSettings: MessageFns<SplitSettings> = {
+  encode(message: SplitSettings, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.regionInitialSizeBytes !== 0) {
+      writer.uint32(8).uint64(message.regionInitialSizeBytes);
+    }
+    if (message.regionMaxSizeBytes !== 0) {
+      writer.uint32(16).uint64(message.regionMaxSizeBytes);
+    }
+    if (message.regionMaxKeys !== 0) {
+      writer.uint32(24).uint64(message.regionMaxKeys);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SplitSettings {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSplitSettings();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.regionInitialSizeBytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.regionMaxSizeBytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.regionMaxKeys = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseIncomingSnapshot(): IncomingSnapshot {
+  return { regionId: 0, bytes: 0, elapsedMs: 0 };
+}
+
+export const IncomingSnapshot: MessageFns<IncomingSnapshot> = {
+  encode(message: IncomingSnapshot, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.regionId !== 0) {
+      writer.uint32(8).uint64(message.regionId);
+    }
+    if (message.bytes !== 0) {
+      writer.uint32(16).uint64(message.bytes);
+    }
+    if (message.elapsedMs !== 0) {
+      writer.uint32(24).uint64(message.elapsedMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): IncomingSnapshot {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseIncomingSnapshot();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.regionId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.bytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.elapsedMs = longToNumber(reader.uint64());
             continue;
           }
         }

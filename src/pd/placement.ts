@@ -116,6 +116,7 @@ export interface RequestOptions {
 /** Undefined operator: the wish is fulfilled already. */
 export interface Submitted {
   readonly operator: Operator | undefined;
+  readonly warnings?: readonly string[];
 }
 
 export class Placement {

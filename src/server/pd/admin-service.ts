@@ -30,12 +30,14 @@ import type { Placement, RequestOptions, Submitted } from '../../pd/placement.ts
 import type { StoreTarget } from '../../pd/stores/store-planner.ts';
 import type { StoreSettingsChange } from '../../pd/cluster/store-settings.ts';
 import type { Finding } from '../../pd/schedule/explain.ts';
+import { mergeWarnings } from '../../pd/schedule/merge-warnings.ts';
 import { processProblems } from '../../pd/time/process-problems.ts';
 import type { Operator } from '../../pd/schedule/operator/operator.ts';
 import { SWITCHES, type SwitchInfo } from '../../pd/schedule/switches.ts';
 import {
   type Refusal,
   type Result,
+  ok,
   refuse,
   refused,
   regionNotFound,
@@ -66,6 +68,7 @@ import { runningStoreRefusal } from './destroyed-store.ts';
 import { groupSummaries, lagTimeOf } from './group-summary.ts';
 import { inheritedToWire } from './inherited-wire.ts';
 import { memberProblems, memberToWire } from './member-calls.ts';
+import { addRangeMergeCall } from './range-merge-call.ts';
 import { withWaitReason } from '../../pd/schedule/wait-reasons.ts';
 
 /** Regions, events and operators in one answer at most. */
@@ -81,6 +84,7 @@ export function addAdminService(builder: ServiceBuilder, context: ServiceContext
   addStoreCalls(builder, context);
   addRegionCalls(builder, context);
   addChangeCalls(builder, context);
+  addRangeMergeCall(builder, context);
   addOperatorCalls(builder, context);
   addSettingCalls(builder, context);
 }
@@ -418,9 +422,12 @@ function addChangeCalls(builder: ServiceBuilder, context: ServiceContext): void 
       }),
     )
     .unary(adminMethods.mergeRegion, (request, call) =>
-      submit(request, call, (placement, options) =>
-        placement.mergeRegions(id(regionId, request.sourceId), id(regionId, request.targetId), options),
-      ),
+      submit(request, call, (placement, options) => {
+        const [source, target] = [id(regionId, request.sourceId), id(regionId, request.targetId)];
+        const warnings = mergeWarnings(placement.coordinator.mergeContext(), source, target);
+        const result = placement.mergeRegions(source, target, options);
+        return result.type === 'ok' ? ok({ ...result.value, warnings }) : result;
+      }),
     )
     .unary(adminMethods.splitRegion, (request, call) =>
       submit(request, call, (placement, options) => {
@@ -466,12 +473,13 @@ function submitted(context: ServiceContext, result: Result<Submitted>, planned: 
   if (result.type === 'refused') {
     return { refusal: refusalToWire(result.refusal), operator: undefined, nothingToDo: false };
   }
-  const { operator } = result.value;
+  const { operator, warnings = [] } = result.value;
   return {
     refusal: undefined,
     operator:
       operator === undefined ? undefined : operatorToWire(operator, context.node.placement.cluster.config, planned),
     nothingToDo: operator === undefined,
+    warnings: warnings.length === 0 ? undefined : { texts: [...warnings] },
   };
 }
 

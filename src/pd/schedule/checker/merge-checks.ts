@@ -125,6 +125,14 @@ export function mayJoin(context: MergeCheckContext, info: RegionInfo, neighbor: 
   return refusal === undefined && neighbor.sizeBytes > 0;
 }
 
+/** Returns why the merge of a range leaves the boundary between two neighbors. Waiting does not change these reasons. */
+export function keptApart(context: MergeCheckContext, left: RegionInfo, right: RegionInfo): Refusal | undefined {
+  const { claims } = context.cluster;
+  const claimOf = (info: RegionInfo): Refusal | undefined =>
+    claims.pinnedReason(info) ?? claims.pausedReason(info) ?? claims.heldReason(info) ?? leftAsItIs(info);
+  return claimOf(left) ?? claimOf(right) ?? checkRuleBorder(context, left, right);
+}
+
 /** Whether the data of other regions may be copied to the stores of this one. */
 export const canReceive = (context: MergeCheckContext, info: RegionInfo): boolean =>
   context.cluster.isFullyReplicated(info) &&

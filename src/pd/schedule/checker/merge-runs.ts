@@ -2,7 +2,7 @@
  * Finds the runs of small regions that automatic merges combine, and the stores on which each run ends up. The patrol visits one
  * region at a time, so the plan of a run is kept while its merges make progress.
  */
-import type { RegionId } from '../../../base/ids.ts';
+import { type RegionId, regionId } from '../../../base/ids.ts';
 import { type MergeGroup, planGroup } from '../../../meta/merge-plan.ts';
 import { type RegionInfo, toPlanRegion } from '../../cluster/region-info.ts';
 import { type MergeCheckContext, canReceive, isSmall, mayJoin } from './merge-checks.ts';
@@ -36,6 +36,12 @@ export class MergeRuns {
       run.untilMs = nowMs + PLAN_MS;
       run.hasStarted = true;
     }
+  }
+
+  /** Takes over a group of a requested merge, so that the checker and the balancers do not work against it. */
+  adopt(group: MergeGroup, nowMs: number): void {
+    const run: Run = { group, untilMs: nowMs + PLAN_MS, hasStarted: true };
+    group.regions.forEach(({ id }) => this.#runs.set(regionId(id), run));
   }
 
   /** Whether the region's run is being merged. Balancing it now would copy its data twice. */

@@ -803,6 +803,41 @@ export interface SubmitOperatorResponse {
     | undefined;
   /** True when the wish is already fulfilled and there is nothing to do. */
   nothingToDo: boolean;
+  warnings?: Warnings | undefined;
+}
+
+/** What the caller should know about a request that was accepted. */
+export interface Warnings {
+  texts: string[];
+}
+
+/** Plans the fewest regions for a range, and starts the next merges unless some are running. Repeat it until `merges` is 0. */
+export interface MergeRangeRequest {
+  header?: RequestHeader | undefined;
+  start: Uint8Array;
+  /** Exclusive; empty = no end. */
+  end: Uint8Array;
+  dryRun: boolean;
+}
+
+export interface MergeRangeResponse {
+  /** The merges that are left, and the bytes of the new replicas that they need. */
+  merges: number;
+  bytesToCopy: number;
+  kept: KeptBoundary[];
+  /** Present if the response covers only a part of the range. It is the start of the last region in that part. */
+  nextStart?:
+    | Uint8Array
+    | undefined;
+  /** The merges that are running. */
+  operatorIds: number[];
+  /** Why another merge cannot start now. */
+  obstacle?: Refusal | undefined;
+}
+
+export interface KeptBoundary {
+  key: Uint8Array;
+  reason?: Refusal | undefined;
 }
 
 export interface Operator {
@@ -6913,7 +6948,7 @@ export const Finding: MessageFns<Finding> = {
 };
 
 function createBaseSubmitOperatorResponse(): SubmitOperatorResponse {
-  return { refusal: undefined, operator: undefined, nothingToDo: false };
+  return { refusal: undefined, operator: undefined, nothingToDo: false, warnings: undefined };
 }
 
 export const SubmitOperatorResponse: MessageFns<SubmitOperatorResponse> = {
@@ -6926,6 +6961,9 @@ export const SubmitOperatorResponse: MessageFns<SubmitOperatorResponse> = {
     }
     if (message.nothingToDo !== false) {
       writer.uint32(24).bool(message.nothingToDo);
+    }
+    if (message.warnings !== undefined) {
+      Warnings.encode(message.warnings, writer.uint32(34).fork()).join();
     }
     return writer;
   },
@@ -6965,6 +7003,311 @@ export const SubmitOperatorResponse: MessageFns<SubmitOperatorResponse> = {
             }
 
             message.nothingToDo = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.warnings = Warnings.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseWarnings(): Warnings {
+  return { texts: [] };
+}
+
+export const Warnings: MessageFns<Warnings> = {
+  encode(message: Warnings, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.texts) {
+      writer.uint32(10).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Warnings {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWarnings();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.texts.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseMergeRangeRequest(): MergeRangeRequest {
+  return { header: undefined, start: new Uint8Array(0), end: new Uint8Array(0), dryRun: false };
+}
+
+export const MergeRangeRequest: MessageFns<MergeRangeRequest> = {
+  encode(message: MergeRangeRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.header !== undefined) {
+      RequestHeader.encode(message.header, writer.uint32(10).fork()).join();
+    }
+    if (message.start.length !== 0) {
+      writer.uint32(18).bytes(message.start);
+    }
+    if (message.end.length !== 0) {
+      writer.uint32(26).bytes(message.end);
+    }
+    if (message.dryRun !== false) {
+      writer.uint32(32).bool(message.dryRun);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): MergeRangeRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMergeRangeRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.header = RequestHeader.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.start = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.end = reader.bytes();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.dryRun = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseMergeRangeResponse(): MergeRangeResponse {
+  return { merges: 0, bytesToCopy: 0, kept: [], nextStart: undefined, operatorIds: [], obstacle: undefined };
+}
+
+export const MergeRangeResponse: MessageFns<MergeRangeResponse> = {
+  encode(message: MergeRangeResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.merges !== 0) {
+      writer.uint32(8).uint32(message.merges);
+    }
+    if (message.bytesToCopy !== 0) {
+      writer.uint32(16).uint64(message.bytesToCopy);
+    }
+    for (const v of message.kept) {
+      KeptBoundary.encode(v!, writer.uint32(26).fork()).join();
+    }
+    if (message.nextStart !== undefined) {
+      writer.uint32(34).bytes(message.nextStart);
+    }
+    if (message.operatorIds.length !== 0) {
+      writer.uint32(42).fork();
+      for (const v of message.operatorIds) {
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    if (message.obstacle !== undefined) {
+      Refusal.encode(message.obstacle, writer.uint32(50).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): MergeRangeResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMergeRangeResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.merges = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.bytesToCopy = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.kept.push(KeptBoundary.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.nextStart = reader.bytes();
+            continue;
+          }
+          case 5: {
+            if (tag === 40) {
+              message.operatorIds.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 42) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.operatorIds.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.obstacle = Refusal.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseKeptBoundary(): KeptBoundary {
+  return { key: new Uint8Array(0), reason: undefined };
+}
+
+export const KeptBoundary: MessageFns<KeptBoundary> = {
+  encode(message: KeptBoundary, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key.length !== 0) {
+      writer.uint32(10).bytes(message.key);
+    }
+    if (message.reason !== undefined) {
+      Refusal.encode(message.reason, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): KeptBoundary {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseKeptBoundary();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.reason = Refusal.decode(reader, reader.uint32());
             continue;
           }
         }
@@ -14424,6 +14767,14 @@ export const AdminDefinition = {
       options: {},
     },
     /** Moves a region's replicas to the least used stores that separate them as well. */
+    mergeRange: {
+      name: "MergeRange",
+      requestType: MergeRangeRequest as typeof MergeRangeRequest,
+      requestStream: false,
+      responseType: MergeRangeResponse as typeof MergeRangeResponse,
+      responseStream: false,
+      options: {},
+    },
     scatterRegion: {
       name: "ScatterRegion",
       requestType: ScatterRegionRequest as typeof ScatterRegionRequest,

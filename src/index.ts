@@ -160,6 +160,12 @@ export {
   type SetMaintenanceOptions,
   type SetStoreMaintenanceOptions,
 } from './client/admin/maintenance.ts';
+export type {
+  MergeRangeOptions,
+  MergeRangeProgress,
+  MergeRangeResult,
+  MergeRangeTarget,
+} from './client/admin/merge-range.ts';
 export type { WaitOperatorOptions } from './client/admin/operator-wait.ts';
 export type { WaitOptions } from './client/admin/poll.ts';
 export type { AwaitedRegion, DrainStatus, ReloadStatus, ReplicaStatus, Waits } from './client/admin/wait.ts';

@@ -33,6 +33,7 @@ import { explainObjectCommands } from './explain-commands.ts';
 import { callersCommand } from './callers-command.ts';
 import { heatCommand } from './heat-command.ts';
 import { memberCommands } from './member-commands.ts';
+import { mergeCommand } from './merge-command.ts';
 import { txnCommands } from './txn-commands.ts';
 import { ruleCommands } from './rule-commands.ts';
 import { operatorCommands } from './operator-commands.ts';
@@ -403,27 +404,7 @@ function regionCommands(region: Command, app: App): void {
       return finishOperator(session, admin, await admin.splitRegion(regionId, keys, request), options);
     },
   });
-  addCommand<OperatorFlags>(region, app, {
-    usage: 'merge <source> <target>',
-    summary: 'Merge a region into an adjacent region',
-    details:
-      'The target keeps its id and takes over the range of the source. Phases: align, prepare, catch-up, commit or rollback.',
-    arguments: { source: 'id of the region that is absorbed', target: 'id of the adjacent region that absorbs it' },
-    examples: ['braid ctl region merge 4 2', 'braid ctl region merge 4 2 --dry-run'],
-    modes: LIST_MODES,
-    mode: 'table',
-    options: operatorFlags(),
-    task: ([source, target]) => `merge region ${source} into ${target}`,
-    run: async (session, [sourceText, targetText], options) => {
-      const merge = {
-        source: parseId(sourceText as string, 'region'),
-        target: parseId(targetText as string, 'region'),
-      };
-      const request = requestOptions(session, options);
-      const admin = await session.admin();
-      return finishOperator(session, admin, await admin.mergeRegions(merge, request), options);
-    },
-  });
+  mergeCommand(region, app);
   addCommand<OperatorFlags & { from: string; to: string }>(region, app, {
     usage: 'move <id>',
     summary: 'Move a replica from one store to another',
@@ -558,12 +539,19 @@ interface CheckRow {
   readonly refusal: { readonly code: string; readonly message: string; readonly hint: string } | undefined;
 }
 
+function foldPassed(checks: readonly CheckRow[]): CheckRow[] {
+  const failed = checks.filter(({ passed }) => !passed);
+  const name = formatNumberOf(checks.length - failed.length, failed.length === 0 ? 'check' : 'other check');
+  return [...failed, { name, passed: true, refusal: undefined }];
+}
+
 function explainCommands(group: Command, app: App): void {
   addCommand<{ automatic?: true }>(group, app, {
     usage: 'merge <source> <target>',
     isList: true,
-    summary: 'List every check of a merge with its outcome',
-    details: 'This command changes nothing. The exit code is 5 if the merge would be refused.',
+    summary: 'Show which checks keep two regions from merging',
+    details:
+      'The table folds the checks that passed, and -o wide lists them all. This command changes nothing. The exit code is 5 if the merge would be refused.',
     arguments: { source: 'id of the region that would be absorbed', target: 'id of the region that would absorb it' },
     examples: ['braid ctl explain merge 4 2', 'braid ctl explain merge 4 2 --automatic -o json'],
     modes: COMMON_MODES,
@@ -593,7 +581,7 @@ function explainCommands(group: Command, app: App): void {
           ],
           toObject: (check) => ({ ...check }),
         },
-        checks,
+        session.printer.mode === 'table' && !session.printer.isChoosy ? foldPassed(checks) : checks,
         { ...merge, allowed, steps, lastRefusal: lastRefusal === undefined ? null : refusalObject(lastRefusal) },
       );
       await session.printer.note(

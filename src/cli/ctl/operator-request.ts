@@ -61,6 +61,9 @@ export async function finishOperator(
     }
     return EXIT_DONE;
   }
+  for (const warning of submission.warnings ?? []) {
+    await session.printer.note(`warning: ${warning}`);
+  }
   if (submission.type === 'planned') {
     await session.printer.note('dry run: nothing was started');
     await session.printer.single(operatorSingle(submission.operator, Date.now()));

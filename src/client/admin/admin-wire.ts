@@ -21,6 +21,7 @@ type WireRegion = NonNullable<ReplyOf<Admin['getRegion']>['region']>;
 type WirePeer = WireRegion['peers'][number];
 type WireRegionList = ReplyOf<Admin['listRegions']>;
 export type WireSubmission = ReplyOf<Admin['moveRegion']>;
+export type WireRangeRound = ReplyOf<Admin['mergeRange']>;
 type WireOperator = NonNullable<WireSubmission['operator']>;
 type WireStep = WireOperator['steps'][number];
 type WirePhase = WireOperator['phases'][number];

@@ -54,6 +54,7 @@ import { rethrowWithCaller } from '../core/caller-stack.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { type DocumentCalls, Documents } from './documents.ts';
 import { Maintenance } from './maintenance.ts';
+import { type MergeRangeOptions, type MergeRangeResult, type MergeRangeTarget, RangeMerge } from './merge-range.ts';
 import { rememberRequest, waitForOperator, type WaitOperatorOptions } from './operator-wait.ts';
 import { RegionData, type RegionDataLimits } from '../kv/region-data.ts';
 import { Rules } from './rules.ts';
@@ -83,11 +84,11 @@ export interface OperatorRequestOptions extends CallOptions {
   readonly reason?: string | undefined;
 }
 
-/** The result of a request to start an operator. */
+/** The result of a request to start an operator. A merge has `warnings` if it will split again, or if the other direction is cheaper. */
 export type Submission =
-  | { readonly type: 'started'; readonly operator: OperatorInfo }
+  | { readonly type: 'started'; readonly operator: OperatorInfo; readonly warnings?: readonly string[] }
   /** The result of a dry run. */
-  | { readonly type: 'planned'; readonly operator: OperatorInfo }
+  | { readonly type: 'planned'; readonly operator: OperatorInfo; readonly warnings?: readonly string[] }
   | { readonly type: 'nothing-to-do' };
 
 export interface ListRegionsOptions<Key = Uint8Array> extends CallOptions {
@@ -181,6 +182,7 @@ export class AdminClient implements AsyncDisposable {
   readonly #actor: string;
   readonly #reason: string;
   readonly #ownsCore: boolean;
+  readonly #calls: DocumentCalls;
   /** Partition and Assignment documents. */
   readonly documents: Documents;
   /** Placement rules. */
@@ -212,6 +214,7 @@ export class AdminClient implements AsyncDisposable {
       header: () => this.#header(),
       call: (method, request, callOptions, how) => this.#call(method, request, callOptions, how),
     };
+    this.#calls = calls;
     this.documents = new Documents(calls);
     this.rules = new Rules(calls);
     this.groups = new Groups(calls, () => this.streams.source());
@@ -618,6 +621,16 @@ export class AdminClient implements AsyncDisposable {
     );
   }
 
+  /**
+   * Reduces a key range to the fewest regions that its size and rules allow, and copies as little as possible. Pinned and paused
+   * regions and Partitions stay. There is no default timeout. After an interruption, the same call continues.
+   * @throws OperatorFailedError if no merge has succeeded for a minute, or if an administrator cancels one
+   */
+  async mergeRange(target: MergeRangeTarget, options: MergeRangeOptions = {}): Promise<MergeRangeResult> {
+    const admin = this.withReason(options.reason ?? this.#reason);
+    return new RangeMerge(admin, admin.#calls, target).run(options);
+  }
+
   /** Splits a region at the given keys, or in the middle if no keys are given. */
   async splitRegion(
     regionId: number,
@@ -909,7 +922,11 @@ export class AdminClient implements AsyncDisposable {
       const again = { ...request, options: { ...request.options, expectEpoch: undefined, resumes: operator.id } };
       rememberRequest(this.#core, operator.id, (limits) => this.#read(method, again, limits));
     }
-    return { type: options.dryRun === true ? 'planned' : 'started', operator };
+    return {
+      type: options.dryRun === true ? 'planned' : 'started',
+      operator,
+      ...(reply.warnings && { warnings: reply.warnings.texts }),
+    };
   }
 
   #read<Request, Reply>(

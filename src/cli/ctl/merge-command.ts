@@ -1,0 +1,121 @@
+/** `braid ctl region merge`: two regions, or all regions of a key range. */
+import type { Command } from 'commander';
+import { formatBytes } from '../../base/units.ts';
+import type { MergeRangeResult } from '../../client/admin/merge-range.ts';
+import { type App, addCommand } from '../command.ts';
+import { flag } from '../common-options.ts';
+import { EXIT_DONE, type ExitCode } from '../exit-code.ts';
+import { UsageError } from '../failure.ts';
+import { rangeArgument } from '../kv/arguments.ts';
+import { LIST_MODES } from '../output/mode.ts';
+import { section, type Single } from '../output/printer.ts';
+import type { Session } from '../session.ts';
+import { formatKey, parseId } from '../text-form.ts';
+import { finishOperator, type OperatorFlags, operatorFlags, requestOptions } from './operator-request.ts';
+import { progressPrinter, runWait } from './waiting.ts';
+
+interface MergeFlags extends OperatorFlags {
+  readonly prefix?: string;
+  readonly start?: string;
+  readonly end?: string;
+}
+
+const PROGRESS_MS = 1_000;
+const SHOWN_BOUNDARIES_MAX = 20;
+
+export function mergeCommand(region: Command, app: App): void {
+  addCommand<MergeFlags>(region, app, {
+    usage: 'merge [source] [target]',
+    summary: 'Merge two adjacent regions, or all regions of a key range',
+    details: `The target keeps its id and takes over the range of the source. Phases: align, prepare, catch-up, commit or rollback.
+
+With --prefix, --start or --end, the range becomes the fewest regions that its size and rules allow. The command then always waits,
+and you can repeat it after an interruption. --dry-run shows the bytes to copy.`,
+    arguments: { source: 'id of the region that is absorbed', target: 'id of the adjacent region that absorbs it' },
+    examples: [
+      'braid ctl region merge 4 2',
+      'braid ctl region merge --prefix logs/ --dry-run',
+      'braid ctl region merge --start a --end m',
+    ],
+    modes: LIST_MODES,
+    mode: 'table',
+    options: [
+      flag('--prefix <prefix>', 'merge the regions that hold keys with this prefix'),
+      flag('--start <key>', 'merge the regions from this key on'),
+      flag('--end <key>', 'merge the regions before this key'),
+      ...operatorFlags(),
+    ],
+    task: ([source, target]) => (target === undefined ? 'merge regions' : `merge region ${source} into ${target}`),
+    run: async (session, [source, target], options) => {
+      const hasRange = (options.prefix ?? options.start ?? options.end) !== undefined;
+      if (hasRange && source === undefined) {
+        return mergeRange(session, options);
+      }
+      if (hasRange || source === undefined || target === undefined) {
+        throw new UsageError(
+          'a merge takes either two region ids or a key range',
+          'write: braid ctl region merge SOURCE TARGET, or braid ctl region merge --prefix PREFIX',
+        );
+      }
+      const merge = { source: parseId(source, 'region'), target: parseId(target, 'region') };
+      const request = requestOptions(session, options);
+      const admin = await session.admin();
+      return finishOperator(session, admin, await admin.mergeRegions(merge, request), options);
+    },
+  });
+}
+
+async function mergeRange(session: Session, flags: MergeFlags): Promise<ExitCode> {
+  const { prefix, start, end, reason, dryRun = false } = flags;
+  if ((flags.detach ?? flags.expectEpoch ?? flags.expectVersion) !== undefined) {
+    throw new UsageError('--detach and --expect-version apply only to a merge of two regions', 'omit the flag');
+  }
+  if (prefix !== undefined && (start ?? end) !== undefined) {
+    throw new UsageError('--prefix cannot be used together with --start or --end', 'omit one of them');
+  }
+  const range = rangeArgument(session, start, end, prefix);
+  const admin = await session.admin();
+  const print = progressPrinter(session, { redraws: true });
+  let printedMs = -Infinity;
+  const onProgress = async (_: unknown, message: string): Promise<void> => {
+    if (session.elapsedMs - printedMs >= PROGRESS_MS) {
+      printedMs = session.elapsedMs;
+      await print(message);
+    }
+  };
+  const result = await runWait(session, 'stopped; running merges finish, and the same command continues', (limits) =>
+    admin.mergeRange(range, { ...limits, dryRun, reason, onProgress }),
+  );
+  if (dryRun) {
+    await session.printer.note('dry run: nothing was started');
+  }
+  await session.printer.single(resultOf(session, result, dryRun));
+  return EXIT_DONE;
+}
+
+function resultOf(session: Session, result: MergeRangeResult, dryRun: boolean): Single {
+  const kept = result.kept.map((boundary) => ({
+    ...boundary,
+    key: formatKey(boundary.key, session.options.keyFormat),
+  }));
+  const shown = kept.slice(0, SHOWN_BOUNDARIES_MAX);
+  const title = `Boundaries that stay${shown.length < kept.length ? ` (the first ${shown.length})` : ''}`;
+  const boundaries = section<(typeof kept)[number]>(
+    title,
+    [
+      { head: 'key', cell: ({ key }) => key },
+      { head: 'code', cell: ({ code }) => code },
+      { head: 'reason', cell: ({ message }) => message },
+    ],
+    shown,
+  );
+  return {
+    document: { kind: 'RangeMerge', dryRun, ...result, kept },
+    fields: [
+      { name: 'regions before', value: result.regionsBefore },
+      { name: 'regions after', value: result.regionsAfter },
+      { name: 'planned to copy', value: formatBytes(result.bytesToCopy) },
+    ],
+    sections: kept.length === 0 ? [] : [boundaries],
+  };
+}

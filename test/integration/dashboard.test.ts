@@ -205,6 +205,9 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     await button('Run').click();
     await page.getByRole('heading', { name: /Accepted|Failed/ }).waitFor();
     expect(await page.getByRole('dialog').innerText()).toContain('Accepted');
+    if (name === 'Split') {
+      await page.getByRole('dialog').getByText('success').waitFor();
+    }
     await close();
     return command.replace(` --pd ${cluster.pdAddress}`, '');
   }

@@ -2,7 +2,7 @@
 import { type ComponentChildren, createContext, type VNode } from 'preact';
 import { useContext, useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { ACTIONS, type ActionForm, type ActionName, actionWords, commandLine, type Values } from '../../commands.ts';
-import type { Output } from '../../model.ts';
+import type { OperatorRow, Output } from '../../model.ts';
 import { LiveContext } from '../live.ts';
 import { ask, messageOf } from '../requests.ts';
 import { Empty } from './layout.tsx';
@@ -38,6 +38,18 @@ function asPlan(output: Output): Output {
   return rows === undefined ? output : { ...output, tables: [{ title: '', heads: ['step'], rows }] };
 }
 
+/** A command prints its operator as it was at the start. This replaces that table by the operator's current state. */
+function withLiveOperator(output: Output, operators: readonly OperatorRow[]): Output {
+  const table = output.tables.find(({ heads }) => heads.includes('status') && heads.includes('phase'));
+  if (table === undefined) {
+    return output;
+  }
+  const [id = '', what = ''] = ['id', 'what'].map((head) => table.rows[0]?.[table.heads.indexOf(head)]);
+  const { status = '', currentStep = '', trouble = '' } = operators.find((one) => String(one.id) === id) ?? {};
+  const rows = [[id, what, status, trouble || currentStep]];
+  return { ...output, tables: [{ title: '', heads: ['operator', 'what', 'status', 'detail'], rows }] };
+}
+
 function usePlan(name: ActionName, values: Values, isWanted: boolean): Output | undefined {
   const about = JSON.stringify({ ...values, reason: '', confirmed: '' });
   const [plan, setPlan] = useState<{ readonly about: string; readonly output: Output }>();
@@ -58,7 +70,8 @@ function usePlan(name: ActionName, values: Values, isWanted: boolean): Output | 
 function Dialog({ wish, onClose }: { readonly wish: Wish; readonly onClose: () => void }): VNode {
   const { name, fields = [] } = wish;
   const form: ActionForm = ACTIONS[name];
-  const { mayAct = false, pd = '' } = useContext(LiveContext).visitor ?? {};
+  const { visitor, cluster } = useContext(LiveContext);
+  const { mayAct = false, pd = '' } = visitor ?? {};
   const dialog = useRef<HTMLDialogElement>(null);
   const [values, setValues] = useState<Values>({
     ...Object.fromEntries(fields.map((field) => [field.name, field.choices?.[0] ?? ''])),
@@ -87,7 +100,7 @@ function Dialog({ wish, onClose }: { readonly wish: Wish; readonly onClose: () =
     const input = event.target as HTMLInputElement;
     setValues({ ...values, [input.name]: input.value });
   };
-  const output = isSent ? result : plan;
+  const output = isSent ? result && withLiveOperator(result, cluster?.operators ?? []) : plan;
   const stage = !isSent ? 'Plan' : result === undefined ? 'Running' : result.exitCode === 0 ? 'Accepted' : 'Failed';
   return (
     <dialog ref={dialog} onClose={onClose} aria-labelledby="wish">

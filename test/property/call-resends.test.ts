@@ -1,15 +1,18 @@
-/** A call of the SDK that is sent again keeps its first deadline, both in the client and in what it tells the store. */
+/** A call of the SDK that is sent again keeps its first deadline, both in the client and in what it tells the server. */
 import { expect, test } from 'vitest';
 import { connectWith } from '../../src/client/connect.ts';
+import { TIMEOUT_MS_DEFAULT } from '../../src/client/core/defaults.ts';
 import { BATCH_METHOD } from '../../src/client/core/wire.ts';
 import type { Braid } from '../../src/client/kv/kv.ts';
 import { decodeBatchRequest } from '../../src/codec/batch-commands.ts';
 import { type Net, RpcError, RpcStatus } from '../../src/env/net.ts';
 import type { Context } from '../../src/gen/kvrpcpb.ts';
-import { range } from '../../src/index.ts';
+import { BraidError, range } from '../../src/index.ts';
+import { pdMethods } from '../../src/rpc/services/pd.ts';
 import { CALLS as STORE_CALLS } from '../../src/server/service/calls.ts';
 import { CalmCluster } from '../sim/calm-cluster.ts';
 import { interceptSends } from '../sim/intercepted-net.ts';
+import { type AdminCall, adminCalls, loadLazyModules } from '../support/admin-calls.ts';
 
 const OPTIONS = { timeoutMs: 900 };
 const BREAK_AFTER_MS = 300;
@@ -127,3 +130,65 @@ test('every call ends at its deadline if its first attempt is lost and its secon
     },
     { redirectsSdk: false },
   ));
+
+/** The last check of a wait may take this much longer, so that its error can say what is missing. */
+const LAST_CHECK_MS = 1_000;
+
+function limitMsOf(name: string): number {
+  // The timeout of this wait is that of the operator. Each of its requests has at least the timeout of the client.
+  if (name === 'waitOperator') {
+    return TIMEOUT_MS_DEFAULT;
+  }
+  return OPTIONS.timeoutMs + (name.startsWith('wait.') ? LAST_CHECK_MS : 0);
+}
+
+test.each([
+  { when: 'the new leader is found late and does not answer', discoveryMs: 300, abortMs: undefined },
+  { when: 'the new leader is found after the deadline', discoveryMs: 1_900, abortMs: undefined },
+  { when: 'it is aborted during the search for the leader', discoveryMs: 500, abortMs: 400 },
+])('every call of the admin client ends in time if $when', async ({ discoveryMs, abortMs }) => {
+  await loadLazyModules();
+  await CalmCluster.run(['b'], async (calm) => {
+    const { env, options } = (await calm.cluster.connect('client-2')).core;
+    const { clock } = env;
+    const check = async (name: string, call: AdminCall) => {
+      const deadlinesMs: number[] = [];
+      const abort = new AbortController();
+      let isConnected = false;
+      let startMs = 0;
+      const dial: Net['dial'] = (address) => {
+        const channel = env.net.dial(address);
+        const unary = channel.unary.bind(channel);
+        channel.unary = async (path, request, limits) => {
+          if (path === pdMethods.getMembers.path || !isConnected) {
+            await calm.sleep(isConnected ? discoveryMs : 0);
+            return unary(path, request, limits);
+          }
+          if (deadlinesMs.push(clock.monoMs() + limits.timeoutMs) > 1) {
+            await calm.sleep(limits.timeoutMs);
+            throw new RpcError(RpcStatus.DEADLINE_EXCEEDED, 'no answer');
+          }
+          startMs = clock.monoMs();
+          if (abortMs !== undefined) {
+            void calm.sleep(abortMs).then(() => abort.abort());
+          }
+          await calm.sleep(BREAK_AFTER_MS);
+          // After this refusal, changes are sent again too.
+          throw new RpcError(RpcStatus.UNAVAILABLE, 'not leader');
+        };
+        return channel;
+      };
+      const db = await connectWith({ ...env, net: { ...env.net, dial } }, { pd: options.pd });
+      isConnected = true;
+      const error = await call(db.admin(), { ...OPTIONS, signal: abort.signal }).catch((cause: unknown) => cause);
+      const endMs = clock.monoMs();
+      await calm.sleep(discoveryMs);
+      db.destroy();
+      expect.soft(deadlinesMs, `${name} needs arguments in admin-calls.ts: ${String(error)}`).not.toEqual([]);
+      expect.soft(error, name).toBeInstanceOf(BraidError);
+      const limitMs = abortMs ?? limitMsOf(name);
+      expect.soft(Math.max(endMs, ...deadlinesMs.slice(1)) - startMs, name).toBeLessThan(limitMs + SLACK_MS);
+    };
+    await Promise.all([...(await adminCalls(calm.admin))].map(([name, call]) => check(name, call)));
+  });
+});

@@ -901,7 +901,7 @@ export class AdminClient implements AsyncDisposable {
     const reply = await this.#call(adminMethods.getOperator, request, options, {
       once: false,
       known: [],
-      tryTimeoutMs: waitMs + HOLD_MARGIN_MS,
+      tryTimeoutMs: waitMs + Math.min(HOLD_MARGIN_MS, options.timeoutMs ?? Infinity),
     });
     return operatorFromWire(present(reply.operator, 'operator'));
   }

@@ -5,6 +5,7 @@
 import type { RegionId, StoreId } from '../../base/ids.ts';
 import { type Clock, sleep } from '../../env/clock.ts';
 import { type CallOptions as ChannelCallOptions, type Channel, RpcError, RpcStatus } from '../../env/net.ts';
+import { TimeLimitError, withinTime } from '../../env/time-limit.ts';
 import { fromWireStore } from '../../codec/meta-wire.ts';
 import { fromWireRoute } from '../../codec/pd-wire.ts';
 import type { RegionRoute } from '../../meta/heartbeat.ts';
@@ -273,9 +274,10 @@ export class PdClient {
     },
   ): Promise<Reply> {
     const deadlineMs = this.#env.clock.monoMs() + options.timeoutMs;
-    return this.#retrying(method.path, deadlineMs, options.signal, async (leftMs) => {
-      const address = this.#leader ?? (await this.#findLeader());
+    return this.#retrying(method.path, deadlineMs, options.signal, async () => {
+      const address = this.#leader ?? (await this.#findLeaderBefore(deadlineMs, method.path, options.signal));
       try {
+        const leftMs = Math.max(1, Math.round(deadlineMs - this.#env.clock.monoMs()));
         const timeoutMs = Math.min(leftMs, options.tryTimeoutMs ?? PD_TRY_TIMEOUT_MS);
         const current = request instanceof Function ? request() : request;
         const response = this.#unary(address, method, current, {
@@ -530,6 +532,20 @@ export class PdClient {
           await sleep(this.#env.clock, delayMs, 'client-pd-backoff', signal);
         }
       }
+    }
+  }
+
+  /** Stops waiting at the deadline or the abort of one call. The discovery continues for the others. */
+  async #findLeaderBefore(deadlineMs: number, what: string, signal: AbortSignal | undefined): Promise<string> {
+    const { clock } = this.#env;
+    const leftMs = Math.max(1, Math.ceil(deadlineMs - clock.monoMs()));
+    try {
+      return await withinTime(clock, leftMs, [signal], () => this.#findLeader());
+    } catch (cause) {
+      if (signal?.aborted === true) {
+        throw new AbortError(`${what} was aborted`, { cause: signal.reason });
+      }
+      throw cause instanceof TimeLimitError ? new RpcError(RpcStatus.DEADLINE_EXCEEDED, cause.message) : cause;
     }
   }
 

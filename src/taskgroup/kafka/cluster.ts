@@ -4,7 +4,7 @@
  */
 import { AppError } from '../../base/app-error.ts';
 import { type Clock, sleep } from '../../env/clock.ts';
-import { withinTime } from '../time-limit.ts';
+import { withinTime } from '../../env/time-limit.ts';
 import { type BrokerAddress, brokerText, type KafkaAddress } from './address.ts';
 import { Connections, type Request } from './connections.ts';
 import { isHangUp, KafkaError, kafkaErrorOf, reasonOf, tolerating } from './failure.ts';

@@ -3,7 +3,7 @@ import { AppError } from '../../base/app-error.ts';
 import { MIB } from '../../base/units.ts';
 import type { Clock } from '../../env/clock.ts';
 import { readSecretFile } from '../../env/real/secret-file.ts';
-import { withinTime } from '../time-limit.ts';
+import { withinTime } from '../../env/time-limit.ts';
 import type { FormatOptions } from './format.ts';
 import { type HttpAnswer, HttpClient } from './http-client.ts';
 import { BatchFailure, type Formatted, type Outlet, SinkError } from './outlet.ts';

@@ -1,7 +1,9 @@
 /** Work with a foreign system that ends in time, whether or not that system answers. */
 import { onAbort } from '../base/abort.ts';
 import { formatDurationMs } from '../base/units.ts';
-import type { Clock } from '../env/clock.ts';
+import type { Clock } from './clock.ts';
+
+export class TimeLimitError extends Error {}
 
 /** Rejects after `limitMs` or when one of `signals` aborts, and then aborts the signal that `work` was given. */
 export async function withinTime<T>(
@@ -17,7 +19,7 @@ export async function withinTime<T>(
   const forgets = given.map((signal) => onAbort(signal, () => end.abort(signal.reason)));
   const timer = clock.setTimer(
     limitMs,
-    () => end.abort(new Error(`no response within ${formatDurationMs(limitMs)}`)),
+    () => end.abort(new TimeLimitError(`no response within ${formatDurationMs(limitMs)}`)),
     'time-limit',
   );
   try {

@@ -2,6 +2,7 @@
 
 const RESENDS = 'test/property/call-resends.test.ts';
 const WAITS = 'test/property/call-waits.test.ts';
+const PD_WAITS = 'test/property/pd-call-waits.test.ts';
 const CUT_OFF = 'test/scenario/cut-off.test.ts';
 
 const LIST = [
@@ -94,6 +95,27 @@ const LIST = [
     test: WAITS,
     file: 'src/server/callers/callers.ts',
     find: 'client.onGone(() => count(-1));',
+    replace: '',
+  },
+  {
+    name: 'search-for-pd-outlives-the-deadline',
+    test: RESENDS,
+    file: 'src/client/core/pd-client.ts',
+    find: 'withinTime(clock, leftMs, [signal], () => this.#findLeader())',
+    replace: 'this.#findLeader()',
+  },
+  {
+    name: 'pd-change-outlives-its-client',
+    test: PD_WAITS,
+    file: 'src/server/pd/waiting-call.ts',
+    find: 'if (isClosed) {',
+    replace: 'if (false) {',
+  },
+  {
+    name: 'pd-change-is-unchecked-after-a-probe',
+    test: PD_WAITS,
+    file: 'src/server/pd/context.ts',
+    find: 'requireCaller();',
     replace: '',
   },
   {

@@ -593,11 +593,11 @@ class SimChannel implements Channel {
       connection.clientEnds.add(end);
       const bytes = new Uint8Array(request);
       connection.up((services) => {
-        let onClose: (() => void) | undefined;
+        const closeListeners: (() => void)[] = [];
         const close = (): void => {
           connection.serverEnds.delete(serverEnd);
-          if (onClose !== undefined) {
-            connection.port?.host.run(onClose, 'net-sent');
+          for (const listener of closeListeners) {
+            connection.port?.host.run(listener, 'net-sent');
           }
         };
         const serverEnd: End = { broken: close };
@@ -608,7 +608,7 @@ class SimChannel implements Channel {
           metadata: call.metadata ?? {},
           timeoutMs: call.timeoutMs,
           onClose: (listener) => {
-            onClose = listener;
+            closeListeners.push(listener);
             connection.serverEnds.add(serverEnd);
           },
           abort: () => connection.breakBoth('connection reset'),

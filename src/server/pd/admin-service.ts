@@ -223,7 +223,7 @@ function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
       }
       const store = id(storeId, request.storeId);
       const isDestroyed = request.physicallyDestroyed && target !== 'up';
-      const running = isDestroyed ? await runningStoreRefusal(node, store) : undefined;
+      const running = isDestroyed ? await context.waitFor(call, runningStoreRefusal(node, store)) : undefined;
       const refusal =
         running ??
         (await node.stores.setStoreState(store, target, {

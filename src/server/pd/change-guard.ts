@@ -7,12 +7,12 @@ import { type Clock, sleep } from '../../env/clock.ts';
 import { RpcError, RpcStatus, type ServerCall, type ServiceTable, type UnaryHandler } from '../../env/net.ts';
 import { USER_LEVEL } from '../../meta/feature-level.ts';
 import type { PdNode } from '../../pd/pd-node.ts';
-import { DENIED, roleNeededFor } from '../../rpc/roles.ts';
+import { roleNeededFor } from '../../rpc/roles.ts';
 import { groupMethods } from '../../rpc/services/group.ts';
 import { pdMethods } from '../../rpc/services/pd.ts';
 import { placementMethods } from '../../rpc/services/placement.ts';
 import { taskGroupMethods } from '../../rpc/services/task-groups.ts';
-import type { AccessGate } from '../access/access-gate.ts';
+import { type EnforcedGate, watchCaller } from './waiting-call.ts';
 
 /** A running store reports every second. Those that have not done so this long after another one count as down. */
 const STRAGGLERS_MS = 2_500;
@@ -43,7 +43,7 @@ const EXEMPT: ReadonlySet<string> = new Set(
 
 export interface ChangeGuardOptions {
   readonly clock: Clock;
-  readonly gate: Pick<AccessGate, 'enforce'>;
+  readonly gate: EnforcedGate;
   /** Returns undefined unless this member leads. */
   readonly node: () => Pick<PdNode, 'log' | 'processes'> | undefined;
   readonly waitsForStores: boolean;
@@ -83,21 +83,20 @@ export class ChangeGuard {
     return { ...table, unary: new Map(guarded) };
   }
 
-  async #admit({ caller, timeoutMs = Infinity }: ServerCall): Promise<void> {
+  async #admit(call: ServerCall): Promise<void> {
     const { clock, gate, node } = this.#options;
-    const untilMs = clock.monoMs() + Math.min(WAIT_MS_MAX, timeoutMs - REPLY_MS);
+    const untilMs = clock.monoMs() + Math.min(WAIT_MS_MAX, (call.timeoutMs ?? Infinity) - REPLY_MS);
+    const requireCaller = watchCaller(clock, gate, call);
     while (!this.#mayChange()) {
       if (clock.monoMs() >= untilMs) {
         // Clients know by the words "is not served" that nothing was done, and try again until their deadline.
         throw new RpcError(RpcStatus.UNAVAILABLE, `the call is not served yet. ${NO_STORE_HAS_REPORTED}`);
       }
       await sleep(clock, POLL_MS, 'pd-wait-for-stores');
-    }
-    gate.enforce();
-    if (caller?.isEvicted === true) {
-      throw new RpcError(RpcStatus.PERMISSION_DENIED, `${DENIED}the certificate has lost its rights`);
+      requireCaller();
     }
     await node()?.processes.raiseFirstLevel();
+    requireCaller();
   }
 
   #mayChange(): boolean {

@@ -9,6 +9,7 @@ import type { PdNode } from '../../pd/pd-node.ts';
 import type { Scheme } from './config.ts';
 import { type KeyFormat, PLAIN_KEYS } from './key-format.ts';
 import type { Refusal, RefusalCode } from '../../pd/schedule/verdict.ts';
+import { type EnforcedGate, watchCaller } from './waiting-call.ts';
 
 /** Metadata key with which clients ask for a call to be answered by a certain member. */
 export const FORWARDED_HOST = 'pd-forwarded-host';
@@ -38,6 +39,7 @@ export class ServiceContext {
   readonly scheme: Scheme;
   /** How keys are written on the port that this context serves. */
   readonly keys: KeyFormat;
+  readonly #gate: EnforcedGate | undefined;
   readonly #clusterId: string;
   /** All `host:port` under which this member knows itself. */
   readonly #ownHosts: ReadonlySet<string>;
@@ -51,7 +53,9 @@ export class ServiceContext {
     readonly hosts: readonly string[];
     readonly scheme: Scheme;
     readonly keys?: KeyFormat;
+    readonly gate?: EnforcedGate;
   }) {
+    this.#gate = options.gate;
     this.keys = options.keys ?? PLAIN_KEYS;
     this.node = options.node;
     this.member = options.member;
@@ -95,6 +99,14 @@ export class ServiceContext {
   check(header: { readonly clusterId: string; readonly reason?: string } | undefined, call: ServerCall): void {
     this.checkCaller(header, call);
     this.node.requireLead();
+  }
+
+  /** Waits for other processes before a change, and then checks the caller again. @throws RpcError */
+  async waitFor<T>(call: ServerCall, pending: Promise<T>): Promise<T> {
+    const requireCaller = watchCaller(this.clock, this.#gate, call);
+    const result = await pending;
+    requireCaller();
+    return result;
   }
 
   /** As `check`, for calls that look at the lead themselves. */

@@ -494,6 +494,7 @@ class StartingPd {
     const context = new ServiceContext({
       node,
       member,
+      gate: this.#gate,
       clock: this.#env.clock,
       log: this.#log,
       hosts: [this.#address, listener.address],

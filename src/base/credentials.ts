@@ -14,6 +14,10 @@ export const withoutPemText = <T>(value: T): T | string =>
 export const withoutKeys = (text: string): string =>
   text.replaceAll(/-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(-----END [A-Z ]*-----|$)|AGE-SECRET-KEY-[\w-]+/gs, '***');
 
+/** Hides the passwords of URLs in a message, and the queries of S3 URLs. Other tools take credentials there, so users try that too. */
+export const withoutUrlCredentials = (text: string): string =>
+  text.replaceAll(/(:\/+)[^\s/:]+:(?!\d+[/,])\S*@/gi, '$1***@').replaceAll(/(s3a?:[^\s?]*\?)\S+/gi, '$1***');
+
 /** Names an unreadable file that should hold a secret. The secret itself may have been given, so only an obvious path is quoted. */
 export function secretPathText(path: string): string {
   const hasExtension = /\.(pem|key|crt|txt)$/.test(path);

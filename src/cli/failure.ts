@@ -5,7 +5,7 @@
 import { inspect } from 'node:util';
 import { AppError, type AppErrorOptions } from '../base/app-error.ts';
 import { withFlags } from './option-flags.ts';
-import { withoutKeys } from '../base/credentials.ts';
+import { withoutKeys, withoutUrlCredentials } from '../base/credentials.ts';
 
 /** The command as typed makes no sense; nothing was sent. */
 export class UsageError extends AppError {
@@ -61,7 +61,7 @@ export function formatFailure(task: string, error: unknown, debug: boolean): str
   text += `why:   ${oneLine(message)} (${words})\n`;
   text += `next:  ${oneLine(withFlags(hint))}\n`;
   if (debug) {
-    text += withoutKeys(stacks(error));
+    text += withoutUrlCredentials(withoutKeys(stacks(error)));
   }
   return text;
 }
@@ -82,7 +82,7 @@ function stacks(error: unknown): string {
 }
 
 function oneLine(text: string): string {
-  return withoutKeys(text)
+  return withoutUrlCredentials(withoutKeys(text))
     .replace(/\s*[\r\n]+\s*/g, '; ')
     .trim();
 }

@@ -1,5 +1,6 @@
 /** Turns the location that a user gives into an object store. */
 import { AppError } from '../base/app-error.ts';
+import { withoutUrlCredentials } from '../base/credentials.ts';
 import { DirectoryStore } from './directory.ts';
 import { encryptedStore, plainStore } from './encrypted.ts';
 import type { ObjectStore } from './object-store.ts';
@@ -46,8 +47,9 @@ async function openStore(location: string, { endpoint, region, singleWriter }: L
     throw new AppError('InvalidArgument', 'the location is empty', { hint: `${hint}; the working directory is .` });
   }
   if (/^\s*(s3a?|gs|https?)(:|\/\/)|^\s*[a-z][a-z\d+.-]+:[/\\]/i.test(location)) {
-    throw new AppError('InvalidArgument', `the location ${location} looks like a mistyped URL`, {
-      hint: `write s3://BUCKET/PATH, or ./${location} for a directory with this name`,
+    const shown = withoutUrlCredentials(location);
+    throw new AppError('InvalidArgument', `the location ${shown} looks like a mistyped URL`, {
+      hint: `write s3://BUCKET/PATH, or ./${shown} for a directory with this name`,
     });
   }
   if (endpoint !== undefined || region !== undefined) {

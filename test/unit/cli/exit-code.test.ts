@@ -45,6 +45,16 @@ describe('formatFailure', () => {
     expect(text).toBe('error: cannot get a; b\nwhy:   one; two (X)\nnext:  three; four\n');
   });
 
+  test.each([
+    ['s3://id:se/cr+et@bucket/a', 's3://***@bucket/a'],
+    ['s3:/id:secret@bucket/a', 's3:/***@bucket/a'],
+    ['s3://bucket/a?secret-access-key=secret', 's3://bucket/a?***'],
+    ['s3://bucket/ada@example.com', 's3://bucket/ada@example.com'],
+  ])('shows the location %s as %s', (location, shown) => {
+    const format = (text: string) => formatFailure(`read ${text}`, new AppError('X', text, { hint: text }), false);
+    expect(format(location)).toBe(`error: cannot read ${shown}\nwhy:   ${shown} (X)\nnext:  ${shown}\n`);
+  });
+
   test('always has a next step', () => {
     for (const error of [new Error('boom'), new UnavailableError('m'), new AppError('Strange', 'm')]) {
       expect(formatFailure('x', error, false)).toMatch(/\nnext: {2}\S.+\n$/);

@@ -1,5 +1,6 @@
 /** An archive that is called healthy restores, whatever its storage and its operator do. */
 import { expect, test } from 'vitest';
+import { ARCHIVE_DEFAULTS } from '../../src/backup/archive/run.ts';
 import { archiveStatus, stopArchive, verifyArchive } from '../../src/backup/index.ts';
 import { isoTime } from '../../src/base/iso-time.ts';
 import { createRng, type Rng } from '../../src/env/rng.ts';
@@ -211,6 +212,46 @@ test('an orderly end takes a last point, and a stop lasts until a plain run', ()
     await site.stop();
     site.start();
     await site.expectCaughtUp();
+  }));
+
+test('an archiver that ends just after a stop warns of no loss', () =>
+  withArchive(async (site) => {
+    const warnings: string[] = [];
+    await site.stop();
+    // With the default intervals, an idle archiver notices the stop only when it tries to make its last point.
+    site.start(
+      { onEvent: (event) => void (event.type === 'warning' && warnings.push(event.message)) },
+      ARCHIVE_DEFAULTS,
+    );
+    await site.calm.sleep(5_000);
+    await stopArchive(site.calm.db, site.open());
+    await site.stop();
+    expect(warnings).toEqual([]);
+    await site.expectComplete();
+  }));
+
+test('an archiver whose storage hangs ends after ten seconds with a warning', () =>
+  withArchive(async (site) => {
+    const warnings: string[] = [];
+    await site.stop();
+    site.start({ onEvent: (event) => void (event.type === 'warning' && warnings.push(event.message)) });
+    await site.expectCaughtUp();
+    site.disk.create = () => new Promise(() => {});
+    await site.write();
+    await Promise.race([site.stop(), site.calm.sleep(10_500)]);
+    expect(warnings).toEqual([expect.stringContaining('none could be made within 10 s')]);
+  }));
+
+test('a fresh start after the manifests were removed leaves no alarm and no stream of the old archive', () =>
+  withArchive(async (site) => {
+    await Promise.all(namesIn(site, 'manifests/').map((name) => site.disk.remove(name)));
+    await site.writeFor(1_000);
+    await expectAlarm(site);
+    await site.stop();
+    site.start();
+    await site.expectCaughtUp();
+    expect(await site.calm.admin.streams.list()).toHaveLength(1);
+    expect(await site.problems()).toEqual([]);
   }));
 
 test('a time in a gap is refused, and latest counts the changes that it lacks', () =>

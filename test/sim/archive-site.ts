@@ -1,5 +1,6 @@
 /** An archiver under a service manager, with storage that a test can break, and a model of every state that the keys have had. */
 import { expect } from 'vitest';
+import type { ArchiveSettings } from '../../src/backup/archive/job.ts';
 import { ARCHIVE_DEFAULTS } from '../../src/backup/archive/run.ts';
 import {
   type ArchiveOptions,
@@ -97,11 +98,11 @@ export class ArchiveSite {
     };
   }
 
-  start(options: ArchiveOptions = {}): void {
+  start(options: ArchiveOptions = {}, defaults: ArchiveSettings = SETTINGS): void {
     const stop = new AbortController();
     const serve = async (): Promise<void> => {
       while (!stop.signal.aborted) {
-        await runArchive(this.calm.db, this.open(), { prefix: 'k/', signal: stop.signal, ...options }, SETTINGS).catch(
+        await runArchive(this.calm.db, this.open(), { prefix: 'k/', signal: stop.signal, ...options }, defaults).catch(
           (error: unknown) => (error instanceof AppError ? this.calm.sleep(300) : Promise.reject(error as Error)),
         );
       }

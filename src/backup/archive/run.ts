@@ -47,7 +47,7 @@ import { firstManifest, hexRangeOf, keyRangeOf, type Manifest, STORED_SETTINGS }
 import { ArchiveReader, readNewestManifest } from './reader.ts';
 import { follow } from './tasks.ts';
 import { LOG_SHAPE } from './upkeep.ts';
-import { ArchiveReplacedError, ArchiveStoppedError, ArchiveWriter } from './writer.ts';
+import { ArchiveReplacedError, ArchiveStoppedError, ArchiveWriter, DATA } from './writer.ts';
 
 const HOUR_MS = 3_600_000;
 const RESTART_MS = 1_000;
@@ -129,7 +129,7 @@ export async function runArchive(
         await reportDamage(parts, replaced.message);
       } else if (replaced !== undefined) {
         // The stream belongs to the archive in the mount point, which is hidden now. If it stays, PD reports it as stale.
-        await cluster.admin.streams.drop(replaced.stream, cluster.limits).catch(() => {});
+        await dropStream(cluster, replaced.stream);
       }
       [replaced, isWaiting] = [undefined, false];
       await followChains(parts, signal);
@@ -154,12 +154,30 @@ export async function runArchive(
   } while (signal?.aborted !== true);
 }
 
+const dropStream = ({ admin, limits }: Cluster, name: string): Promise<boolean> =>
+  admin.streams.drop(name, limits).then(
+    () => true,
+    () => false,
+  );
+
+/** Tells an archive without manifests from a mount point, in which an interrupted write may have left a single object. */
+async function hasEarlierObjects(store: ObjectStore): Promise<boolean> {
+  const objects = await listAll(store, DATA);
+  return ['.files', '.metadata'].every((extension) => objects.some(({ name }) => name.endsWith(extension)));
+}
+
 async function announce({ cluster, writer, settings, onEvent }: JobParts, { keepMs }: ArchiveOptions): Promise<void> {
   const [isNew, location] = [writer.id === 1, writer.store.describe()];
   const streams = isNew ? await cluster.admin.streams.list(cluster.limits) : [];
   await onEvent({ type: 'started', isNew });
-  for (const { name } of streams.filter(({ archive }) => archive?.location === location)) {
-    const message = `${location} has held another archive; mount that again, or else run "braid stream drop ${name}"`;
+  const earlier = streams.filter(({ archive }) => archive?.location === location);
+  // Two machines may have an archive at the same path, and then the objects do not tell which stream is theirs.
+  const isAbandoned = earlier.length === 1 && (await hasEarlierObjects(writer.store));
+  for (const { name } of earlier) {
+    const isDropped = isAbandoned && (await dropStream(cluster, name));
+    const message = isDropped
+      ? `the earlier archive in ${location} has no manifests and cannot be restored, so its stream ${name} was dropped`
+      : `${location} has held another archive; mount that again, or else run "braid stream drop ${name}"`;
     await onEvent({ type: 'warning', message });
   }
   if (settings.keepMs === Infinity && keepMs === undefined) {
@@ -179,7 +197,7 @@ async function followChains(parts: JobParts, end: AbortSignal | undefined): Prom
     }
     if (end?.aborted === true) {
       const message = `the last writes may be in no restore point: ${(failure as Error).message}`;
-      return parts.onEvent({ type: 'warning', message });
+      return (await wasStopped(parts.writer, failure)) ? undefined : parts.onEvent({ type: 'warning', message });
     }
     hole =
       failure instanceof GapError
@@ -194,6 +212,18 @@ async function followChains(parts: JobParts, end: AbortSignal | undefined): Prom
       throw failure as Error;
     }
   }
+}
+
+/** Whether `stopArchive` in another process has caused the failure. It takes the last point itself, and then drops the stream. */
+async function wasStopped(writer: ArchiveWriter, failure: unknown): Promise<boolean> {
+  if (writer.draft.isStopped) {
+    return false;
+  }
+  if (failure instanceof ChainBrokenError || failure instanceof GapError) {
+    const newest = await readNewestManifest(writer.store).catch(() => undefined);
+    return newest?.manifest.isStopped === true;
+  }
+  return failure instanceof ArchiveStoppedError;
 }
 
 const settingsOf = ({ settings = {} }: Manifest, defaults: ArchiveSettings): ArchiveSettings => ({

@@ -20,6 +20,9 @@ const LAST_POINT_MS = 10_000;
 /** Stops the tasks after the last restore point. */
 class Finished extends Error {}
 
+/** Stops the tasks when the time for the last restore point is over. */
+class Overdue extends Error {}
+
 /** The changes after the newest point stay in the log, but no later point uses them. */
 function withHole(manifest: Manifest, reason: string): Manifest {
   const { holes, newest, sequence, bases } = manifest;
@@ -64,11 +67,23 @@ export async function follow(
   if (hole !== undefined) {
     writer.draft = withHole(writer.draft, hole);
   }
+  const ending = limitEnding(job).catch(fail);
+  const tasks = runTasks(job, hole, fail);
+  await ending;
+  // A call of the storage may hang. If it completes later, it is as harmless as that of a writer that was paused.
+  if (!(signal.reason instanceof Overdue)) {
+    await tasks;
+  }
+  forgetEnd?.();
+  return signal.reason instanceof Finished ? undefined : signal.reason;
+}
+
+async function runTasks(job: ArchiveJob, hole: string | undefined, fail: (error: unknown) => void): Promise<void> {
   // These begin first, because full storage keeps the others from starting.
-  const early = [limitEnding(job), pruneManifests(job), collectGarbage(job)].map((task) => task.catch(fail));
+  const early = [pruneManifests(job), collectGarbage(job)].map((task) => task.catch(fail));
   try {
     if (hole !== undefined) {
-      await writer.commit();
+      await job.writer.commit();
       await job.onEvent({ type: 'hole', reason: hole });
     }
     await Promise.all((await startTasks(job)).map((task) => task.catch(fail)));
@@ -76,8 +91,6 @@ export async function follow(
     fail(error);
   }
   await Promise.all(early);
-  forgetEnd?.();
-  return signal.reason instanceof Finished ? undefined : signal.reason;
 }
 
 async function limitEnding(job: ArchiveJob): Promise<never> {
@@ -86,7 +99,7 @@ async function limitEnding(job: ArchiveJob): Promise<never> {
     throw new Error('the base is not complete');
   }
   await job.sleep(LAST_POINT_MS);
-  throw new Error(`none could be made within ${LAST_POINT_MS / 1000} s`);
+  throw new Overdue(`none could be made within ${LAST_POINT_MS / 1000} s`);
 }
 
 async function takeLastPoint(job: ArchiveJob, follower: Follower): Promise<never> {

@@ -105,7 +105,7 @@ function problemsOf(
     problems.push({
       code: 'ArchiveCorrupt',
       message: `${archive} has lost data: ${damage}`,
-      hint: 'check its storage and its key file; "braid archive verify" lists the times that are lost',
+      hint: `check its storage and its key file; "braid archive verify" lists the times that are lost; if the archive is no longer wanted: braid stream drop ${stream}`,
     });
   }
   return problems;

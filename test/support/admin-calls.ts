@@ -4,6 +4,7 @@ import type { CallOptions } from '../../src/client/core/options.ts';
 import { prefix } from '../../src/index.ts';
 
 export type AdminCall = (admin: AdminClient, options: CallOptions) => Promise<unknown>;
+type Methods = Record<string, (...args: unknown[]) => Promise<unknown>>;
 
 /** These send nothing, or run until they are stopped. */
 const WITHOUT_DEADLINE = new Set([
@@ -94,14 +95,13 @@ export async function adminCalls(sample: AdminClient): Promise<Map<string, Admin
   const table = argumentsOf((await sample.stores())[0]!);
   const calls = new Map<string, AdminCall>();
   for (const part of [undefined, ...Object.keys(sample)]) {
-    const ownerIn = (admin: AdminClient): object => (part === undefined ? admin : Reflect.get(admin, part));
+    const ownerIn = (admin: AdminClient): Methods => (part === undefined ? admin : Reflect.get(admin, part)) as Methods;
     for (const method of methodsOf(ownerIn(sample))) {
       const name = part === undefined ? method : `${part}.${method}`;
       if (!WITHOUT_DEADLINE.has(name)) {
-        calls.set(name, async (admin, options) => {
-          const owner = ownerIn(admin);
-          return Reflect.get(owner, method).call(owner, ...(table[name] ?? []), { ...options, ...MORE_OPTIONS[name] });
-        });
+        calls.set(name, async (admin, options) =>
+          ownerIn(admin)[method]!(...(table[name] ?? []), { ...options, ...MORE_OPTIONS[name] }),
+        );
       }
     }
   }

@@ -73,7 +73,9 @@ async function scatter(admin: AdminClient, signal: AbortSignal): Promise<void> {
       });
     }
   };
+  await admin.setSwitch('balance-region', false);
   await Promise.all(Array.from({ length: PARALLEL_MOVES }, work));
+  await admin.setSwitch('balance-region', true);
 }
 
 /** Counts the rows of all snapshots that the stores have installed, whether for merges or for balance. */
@@ -101,19 +103,20 @@ async function duringMerges(
   settleMs: number,
   signal: AbortSignal,
 ): Promise<Window> {
-  const regionCount = async (): Promise<number> => (await admin.status()).regions.total;
-  let regions = await regionCount();
+  let regions = (await admin.status()).regions.total;
   await admin.setSwitch('merge-checker', true);
   const windows: Promise<Window>[] = [];
   let merging = 1;
   for (let changedMs = performance.now(); performance.now() - changedMs < settleMs; ) {
-    const counted = sleep(1_000, undefined, { signal }).then(regionCount);
+    const counted = sleep(1_000, undefined, { signal }).then(() =>
+      Promise.all([admin.status(), admin.operators({ kind: 'merge' })]),
+    );
     // The next window starts without waiting for the last puts of this one, so that every put is counted.
     windows.push(load.during(() => counted));
-    const now = await counted;
-    if (now !== regions) {
-      [regions, changedMs, merging] = [now, performance.now(), windows.length];
-      note(`${regions} regions`);
+    const [status, running] = await counted;
+    if (status.regions.total !== regions || running.length > 0) {
+      [regions, changedMs, merging] = [status.regions.total, performance.now(), windows.length];
+      note(`${regions} regions, ${running.length / 2} merges are running`);
     }
   }
   const all = await Promise.all(windows);

@@ -92,7 +92,7 @@ export class Coordinator {
   readonly #moves = new RecentMoves();
   readonly #cursors = new SearchCursors();
   readonly #runs = new MergeRuns();
-  /** The target operators of the merges that the patrol has started. */
+  /** The source operators of the merges that the patrol has started. */
   readonly #merges = new Set<Operator>();
   readonly #rng: Rng;
   /** When a scheduler had its latest round. */
@@ -230,6 +230,7 @@ export class Coordinator {
       nowMs: this.#nowMs(),
       merge: this.mergeContext(),
     };
+    this.#merges.forEach(({ regionId }) => this.#runs.noteMerge(regionId, context.nowMs));
     this.#runs.dropExpired(context.nowMs);
     for (const info of [...this.#aroundFinishedMerges(), ...batch]) {
       const isBusy =
@@ -251,7 +252,8 @@ export class Coordinator {
     const { tree } = this.#cluster;
     const regions: RegionInfo[] = [];
     for (const operator of this.#merges) {
-      const merged = operator.status === 'success' ? tree.get(operator.regionId) : undefined;
+      const merged =
+        operator.status === 'success' ? operator.related && tree.get(operator.related.regionId) : undefined;
       if (merged !== undefined) {
         const { previous, next } = tree.neighbours(merged);
         regions.push(...[previous, next, merged].filter((info) => info !== undefined));
@@ -281,7 +283,7 @@ export class Coordinator {
           });
           return;
         case 'operator': {
-          const [operator, mergeTarget] = verdict.group;
+          const [operator] = verdict.group;
           const refusal = this.#controller.offer(verdict.group);
           if (refusal !== undefined) {
             this.#remember(info.region.id, {
@@ -289,8 +291,8 @@ export class Coordinator {
               checker: checker.name,
               retryAtMs: context.nowMs + BLOCKED_RETRY_MS,
             });
-          } else if (mergeTarget !== undefined) {
-            this.#merges.add(mergeTarget);
+          } else if (operator.isMergeSource) {
+            this.#merges.add(operator);
             this.#runs.noteMerge(operator.regionId, context.nowMs);
           }
           return;

@@ -97,6 +97,21 @@ describe('copies', () => {
     expect(world.copiedBytes).toBe(missing.length * 16 * KIB);
   });
 
+  test('a run keeps its plan during a slow copy', () => {
+    const world = new MergingWorld([
+      [MIB, THERE],
+      [10 * MIB, HERE],
+      [MIB, THERE],
+    ]);
+    for (let round = 0; round < 6; round++) {
+      world.advance(5_000);
+      world.beatAll();
+      expect(world.patrol()).toHaveLength(1);
+    }
+    const { runs, cluster, nowMs } = world.placement.coordinator.mergeContext();
+    expect([...cluster.tree.values()].map((info) => runs.isMerging(info, nowMs))).toEqual([true, true, true]);
+  });
+
   test('a long run becomes several regions, and none stays small', () => {
     const world = new MergingWorld(scattered(100, 3 * MIB));
     const sizes = mergeAll(world);

@@ -8,7 +8,7 @@ import { type RegionInfo, toPlanRegion } from '../../cluster/region-info.ts';
 import { type MergeCheckContext, canReceive, isSmall, mayJoin } from './merge-checks.ts';
 import { type Usage, addUsage, isQuiet, leavesRoom, usageOf } from './merge-usage.ts';
 
-/** A run is planned again if none of its merges has started for this long. */
+/** A run is planned again if none of its merges has been running for this long. */
 const PLAN_MS = 10_000;
 /** This bounds the time for which planning blocks the event loop. */
 const RUN_REGIONS_MAX = 4_096;

@@ -37,7 +37,7 @@ test('parameters, added and removed schedulers hold under the next leader', asyn
   const wide = await ctl('checker', 'config', 'merge-checker', 'limit=4', 'max-merge-region-size=1TiB');
   expect([wide.code, wide.stderr]).toEqual([3, expect.stringContaining('above the largest value')]);
   const shown = await ctl('scheduler', 'config', 'merge-checker');
-  expect(shown.stdout).toMatch(/limit +3 +8 +0 to 4096 +count/);
+  expect(shown.stdout).toMatch(/limit +3 +2048 +0 to 4096 +count/);
   await done('checker', 'config', 'merge-checker', '--reset');
-  expect((await ctl('scheduler', 'config', 'merge-checker')).stdout).toMatch(/limit +8 +8 +0 to 4096/);
+  expect((await ctl('scheduler', 'config', 'merge-checker')).stdout).toMatch(/limit +2048 +2048 +0 to 4096/);
 });

@@ -86,10 +86,13 @@ class LargeCluster {
   /**
    * Runs until the work is done, or has progressed for `minutes`, and describes its duration and PD's share of a core.
    * @param left returns how much work is left
+   * @param waitMs is a time in which PD does not begin the work. It counts, but is not simulated.
    */
-  run(minutes: number, left: () => number): string {
+  run(minutes: number, left: () => number, waitMs: number = 0): string {
     const { time } = this.world;
     const [total, startMs] = [left(), time.nowMs];
+    this.world.advance(waitMs);
+    this.alive.forEach((id) => this.#beat(id));
     while (left() >= total && time.nowMs - startMs < 6 * minutes * MINUTE_MS) {
       this.#advance(CHECK_MS);
     }
@@ -234,7 +237,11 @@ function emptyRegions(cluster: LargeCluster, { regions, minutes }: Flags): strin
     [truth.sizeBytes, truth.keys] = [1, 0];
     world.report(truth.region.id);
   }
-  const text = cluster.run(minutes, () => world.regions.size - (regions - emptied.length));
+  const text = cluster.run(
+    minutes,
+    () => world.regions.size - (regions - emptied.length),
+    DEFAULT_PLACEMENT_CONFIG.splitMergeIntervalMs,
+  );
   const [all, own] = [cluster.copiedBytes, cluster.copiedForMergesBytes];
   return `Merging ${emptied.length} empty regions: ${text}, ${formatBytes(own)} copied for merges and ${formatBytes(all - own)} for balance.`;
 }

@@ -75,6 +75,11 @@ function checkPlan(context: MergeCheckerContext, from: RegionInfo, into: RegionI
       );
 }
 
+/** A full store is the usual obstacle while many regions merge, and the quickest to check. */
+const refusalOf = (context: MergeCheckerContext, source: RegionInfo, target: RegionInfo): Refusal | undefined =>
+  context.controller.mergeLimitRefusal(target.region.peers.map(({ storeId }) => storeId)) ??
+  firstRefusal(mergeCheckerChecks(context, source.region.id, target.region.id));
+
 /** Returns the cheapest merge of a region with a neighbor, or undefined if it has no neighbor. */
 export function chooseMerge(
   context: MergeCheckerContext,
@@ -88,18 +93,16 @@ export function chooseMerge(
   }
   const { previous, next } = cluster.tree.neighbours(info);
   const neighbors = [next, previous].filter((neighbor) => neighbor !== undefined);
-  const refusalOf = (source: RegionInfo, target: RegionInfo): Refusal | undefined =>
-    firstRefusal(mergeCheckerChecks(context, source.region.id, target.region.id));
   neighbors.sort((a, b) => newReplicas(info, a).length - newReplicas(info, b).length || a.sizeBytes - b.sizeBytes);
   let first: Refusal | undefined;
   for (const neighbor of neighbors) {
-    const refusal = refusalOf(info, neighbor);
+    const refusal = refusalOf(context, info, neighbor);
     if (refusal === undefined) {
       // A source pauses its requests during the merge, so it is the smaller region if both directions are free.
       const isReversed =
         neighbor.sizeBytes < info.sizeBytes &&
         isAligned(info.region, neighbor.region) &&
-        refusalOf(neighbor, info) === undefined;
+        refusalOf(context, neighbor, info) === undefined;
       return ok(isReversed ? [neighbor, info] : [info, neighbor]);
     }
     first ??= refusal;

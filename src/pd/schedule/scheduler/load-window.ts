@@ -25,11 +25,12 @@ const KEPT_MS: number = Math.max(...STEADY_MS.values());
 
 export class LoadWindow {
   readonly #buckets = new Map<StoreId, Bucket[]>();
-  #nowMs = 0;
+  /** Each proposal of a round asks for the extremes of all stores, so they are computed once. */
+  readonly #extremes = new Map<StoreId, Omit<Bucket, 'fromMs'>>();
 
   /** Takes note of the loads of this moment. Stores that are not among them are forgotten. */
   note(loads: readonly StoreLoad[], nowMs: number): void {
-    this.#nowMs = nowMs;
+    this.#extremes.clear();
     const known = new Set(loads.map(({ storeId }) => storeId));
     for (const storeId of this.#buckets.keys()) {
       if (!known.has(storeId)) {
@@ -48,23 +49,37 @@ export class LoadWindow {
         latest.high.set(score, higher(score, latest.high.get(score), load));
       }
       this.#buckets.set(load.storeId, buckets);
+      this.#extremes.set(load.storeId, extremesOf(buckets, nowMs));
     }
   }
 
   /** The store as it was when it had least by this score, now included. */
   lowest(load: StoreLoad, score: Score): StoreLoad {
-    return this.#of(load, score).reduce((best, { low }) => lower(score, low.get(score), best), load);
+    return lower(score, this.#extremes.get(load.storeId)?.low.get(score), load);
   }
 
   /** The store as it was when it had most by this score, now included. */
   highest(load: StoreLoad, score: Score): StoreLoad {
-    return this.#of(load, score).reduce((best, { high }) => higher(score, high.get(score), best), load);
+    return higher(score, this.#extremes.get(load.storeId)?.high.get(score), load);
   }
+}
 
-  #of({ storeId }: StoreLoad, score: Score): readonly Bucket[] {
-    const sinceMs = this.#nowMs - (STEADY_MS.get(score) ?? 0);
-    return this.#buckets.get(storeId)?.filter(({ fromMs }) => fromMs >= sinceMs) ?? [];
+function extremesOf(buckets: readonly Bucket[], nowMs: number): Omit<Bucket, 'fromMs'> {
+  const [low, high] = [new Map<Score, StoreLoad>(), new Map<Score, StoreLoad>()];
+  for (const [score, steadyMs] of STEADY_MS) {
+    const recent = buckets.filter(({ fromMs }) => fromMs >= nowMs - steadyMs);
+    const lows = recent.map((bucket) => bucket.low.get(score) as StoreLoad);
+    const highs = recent.map((bucket) => bucket.high.get(score) as StoreLoad);
+    low.set(
+      score,
+      lows.reduce((best, load) => lower(score, load, best)),
+    );
+    high.set(
+      score,
+      highs.reduce((best, load) => higher(score, load, best)),
+    );
   }
+  return { low, high };
 }
 
 const lower = (score: Score, a: StoreLoad | undefined, b: StoreLoad): StoreLoad =>

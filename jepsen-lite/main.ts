@@ -1,7 +1,7 @@
 /** The command `npm run jepsen`: breaks a real cluster while clients use it, and judges what they were told. */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { Command, CommanderError } from 'commander';
+import { Command, CommanderError, Option } from 'commander';
 import { shellWord } from '../src/base/shell-word.ts';
 import { positive } from '../src/cli/common-options.ts';
 import { EXIT_INTERRUPTED } from '../src/cli/exit-code.ts';
@@ -21,11 +21,12 @@ import {
   type RunFlags,
   timeFlag,
 } from './flags.ts';
+import { MERGE_DEFAULTS, MERGE_DEFECTS, mergePlan } from './merge/plan.ts';
 import { summaryText, textTable } from './report/tables.ts';
 import type { Plan } from './run/plan.ts';
 import { readPlan } from './run/record.ts';
 import { obstacle } from './run/settle.ts';
-import { recheck, supervise, type Surroundings } from './run/supervisor.ts';
+import { type FinishedRun, recheck, supervise, type Surroundings } from './run/supervisor.ts';
 import { VERDICTS } from './run/verdict.ts';
 import { WORKLOADS } from './workloads/catalogue.ts';
 import { FAMOUS_FAULTS } from './zoo/famous-faults.ts';
@@ -35,6 +36,7 @@ const HELP = `
 Examples:
   npm run jepsen -- --duration 10m --workload all --fault all --every 5m
   npm run jepsen -- --workload set,lease --fault power-all,cut --times 5
+  npm run jepsen -- merge
   npm run jepsen -- drill --duration 1h
   npm run jepsen -- --recheck .tmp/jepsen/seed-1-AbCdEf
 
@@ -60,6 +62,10 @@ async function runOne(flags: RunFlags): Promise<void> {
     flags.recheck === undefined
       ? await supervise(flags.again === undefined ? planOf(flags, say) : readPlan(flags.again), surroundingsOf(flags))
       : recheck(flags.recheck);
+  printRun(run);
+}
+
+function printRun(run: FinishedRun): void {
   if (existsSync(join(run.directory, 'plan.json'))) {
     console.log(
       `report: ${join(run.directory, 'report.html')}\nagain: npm run jepsen -- --again ${shellWord(run.directory)}\n`,
@@ -163,6 +169,19 @@ huntCommand(
   FAMOUS_FAULTS,
   visitZoo,
 );
+
+addClusterFlags(program.command('merge'), MERGE_DEFAULTS)
+  .description('kills, pauses and stalls a store at each phase of a merge, for about three minutes')
+  .option('--times <count>', 'how often each fault must hit each phase; 3 gives the victim every role', positive, 1)
+  .addOption(
+    new Option('--defect <name>', `plant a defect, such as ${Object.values(MERGE_DEFECTS).join(', ')}`).conflicts(
+      'program',
+    ),
+  )
+  .action(async (flags: ClusterFlags & Pick<RunFlags, 'times' | 'defect'>) => {
+    const plan = mergePlan({ ...basePlan(flags), times: flags.times, defect: flags.defect });
+    printRun(await supervise(plan, surroundingsOf(flags), 'merge'));
+  });
 
 addDrillCommand(program, surroundingsOf);
 

@@ -3,6 +3,7 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { buildLedger } from '../../test/support/sync-ledger.ts';
 import { needs } from '../faults/catalogue.ts';
+import { aimsAtMerges } from '../merge/coverage.ts';
 import { Namespaces } from '../network/namespaces.ts';
 import { bothWays, CLIENTS, type Network } from '../network/network.ts';
 import { reservePorts } from '../network/ports.ts';
@@ -86,8 +87,9 @@ export class Cluster {
     if (library === undefined && needs(plan, 'ledger')) {
       throw new RunFailure('invalid', 'faults of disks need a --dir without spaces and colons in its path');
     }
+    const env = aimsAtMerges(plan) ? { BRAID_FAILPOINTS: 'parent' } : {};
     const member = (name: string, args: readonly string[]): Member =>
-      new Member({ name, args, program, network, directory, fail, disk: new Disk(join(data, name), library) });
+      new Member({ name, args, env, program, network, directory, fail, disk: new Disk(join(data, name), library) });
     // Older versions have no such port.
     const hasTxnPorts = plan.workloads.some((name) => workloadNamed(name).needsCompiler);
     const txnPorts = hasTxnPorts ? await reservePorts(placement.length) : [];

@@ -94,6 +94,14 @@ export class Layout {
     );
   }
 
+  /** Adds at least this many entries to the log of a region, without changing its data. */
+  async lengthenLog({ id, range }: RegionDetails, entries: number): Promise<void> {
+    const key = fromUtf8(range.start) + PROBE;
+    for (let i = 0; i < entries; i++) {
+      await demand(`a write to region ${id}`, () => this.#db.delete(key).then(() => true));
+    }
+  }
+
   /** Until every region has a leader and its three voters, and none of them is behind. */
   calm(): Promise<void> {
     return this.#demandOfAll('the regions to come to rest', unrest);

@@ -1,5 +1,6 @@
 /** A store or a placement member as a machine: an address, a disk, a clock and a program. */
 import { isReadyMessage } from '../../src/cli/run/control.ts';
+import type { HoldPoints, HoldRequest, HoldStatus } from '../../src/env/real/failpoint-holds.ts';
 import type { Network } from '../network/network.ts';
 import { demand } from '../run/waiting.ts';
 import type { Disk } from './disk.ts';
@@ -12,6 +13,7 @@ export interface MemberOptions {
   readonly name: string;
   readonly args: readonly string[];
   readonly program: string;
+  readonly env?: NodeJS.ProcessEnv;
   readonly disk: Disk;
   readonly network: Network;
   /** Of the run. */
@@ -30,6 +32,8 @@ export class Member extends Service {
   isDamaged = false;
   storeId = 0;
   readonly #options: MemberOptions;
+  #holdId = 0;
+  #holding: HoldStatus | undefined;
 
   constructor(options: MemberOptions) {
     super(options.name, options.fail);
@@ -60,6 +64,7 @@ export class Member extends Service {
         UV_THREADPOOL_SIZE: '8',
         JEPSEN_DETOURS: JSON.stringify(network.detoursOf(name)),
         ...this.disk.env,
+        ...this.#options.env,
         ...env,
       },
       logFile: logFileOf(directory, name, this.isDamaged),
@@ -67,10 +72,23 @@ export class Member extends Service {
         if (isReadyMessage(message)) {
           this.storeId = message.storeId;
           isReady = true;
+        } else if ((message as HoldStatus).type === 'holding') {
+          this.#holding = message as HoldStatus;
         }
       },
     });
     await demand(`${name} to start`, () => isReady || !this.isRunning);
+  }
+
+  /** Replaces the holds of this process, and resolves when they are in force. It needs `BRAID_FAILPOINTS=parent`. */
+  async hold(holds: readonly HoldPoints[]): Promise<void> {
+    const request: HoldRequest = { type: 'hold', id: ++this.#holdId, holds };
+    this.tell(request);
+    await demand(`${this.name} to confirm its holds`, () => this.#holding?.id === request.id);
+  }
+
+  hasReached({ pauseAt }: HoldPoints): boolean {
+    return this.#holding?.reached.includes(pauseAt) === true;
   }
 
   /** The wall clock of this process, until it ends. */

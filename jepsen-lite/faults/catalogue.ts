@@ -1,4 +1,5 @@
 /** All faults by name. */
+import { MERGE_FAULTS } from '../merge/faults.ts';
 import { named, type Plan } from '../run/plan.ts';
 import { ARCHIVE_FAULTS } from './archive.ts';
 import { KILL_CLIENT } from './clients.ts';
@@ -33,8 +34,8 @@ export const FAULTS: readonly Fault[] = [
   OVERLOAD,
 ];
 
-/** @throws RunFailure */
-export const faultNamed = (name: string): Fault => named('fault', FAULTS, name);
+/** The faults of the merge campaign need the regions to themselves, so `FAULTS` does not offer them. @throws RunFailure */
+export const faultNamed = (name: string): Fault => named('fault', [...FAULTS, ...MERGE_FAULTS], name);
 
 export const needs = ({ faults }: Plan, need: Need): boolean =>
   faults.some(({ name }) => faultNamed(name).needs?.includes(need));

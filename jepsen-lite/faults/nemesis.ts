@@ -61,12 +61,15 @@ export class Nemesis {
     await Promise.all(running.values());
   }
 
-  /** One after the other, until each has had its effect as often as planned. */
-  async strikeWhatIsOwed(): Promise<void> {
+  /** One after the other, until each has had its effect as often as planned, or until the run has failed. */
+  async strikeWhatIsOwed(hasFailed: () => boolean): Promise<void> {
     const { record, plan } = this.#stage;
     for (const entry of this.#entries) {
       while (effectsOf(record, entry.fault.name) < plan.times && entry.inVain < IN_VAIN_MAX && entry.dueMs < Infinity) {
         await this.#strike(entry);
+        if (hasFailed()) {
+          return;
+        }
       }
     }
   }

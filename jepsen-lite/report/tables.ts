@@ -32,6 +32,7 @@ export const tablesOf = ({
   changes,
   latencies,
   errors,
+  merges,
 }: RunSummary): Readonly<Record<string, Table>> => ({
   Faults: faults.map((fault) => ({ fault: fault.name, ...faultCells(fault) })),
   Workloads: workloads.map(({ name, answered, contended }) => ({ workload: name, answered, contended })),
@@ -50,6 +51,8 @@ export const tablesOf = ({
       'max-ms': formatUs(latency.maxUs),
     })),
   Errors: Object.entries(errors).map(([error, count]) => ({ error, count })),
+  'Phases of a merge against faults': merges?.phases ?? [],
+  'Paths of the stores through those merges': merges?.paths ?? [],
 });
 
 export const headline = ({ operations, keys, seconds, unknown, failed, undecided, outages }: RunSummary): string =>

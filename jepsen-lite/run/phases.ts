@@ -1,9 +1,11 @@
 /** The course of a run: load, faults, healing, reading everything back, the power of all machines, reading it again. */
 import { setTimeout as wait } from 'node:timers/promises';
 import { createRng } from '../../src/env/rng.ts';
+import { logFindings } from '../cluster/logs.ts';
 import { churn } from '../faults/churn.ts';
 import { Nemesis } from '../faults/nemesis.ts';
 import { operationsOf } from '../history.ts';
+import { aimsAtMerges } from '../merge/coverage.ts';
 import { workloadNamed } from '../workloads/catalogue.ts';
 import { Load } from '../workloads/load.ts';
 import { judge } from './judge.ts';
@@ -37,12 +39,19 @@ export async function playPhases(stage: Stage): Promise<void> {
 
   enter('during', 'faults begin');
   const healing = new AbortController();
-  const churning = churn(stage, rng.fork('churn'), () => load.hotKey(), healing.signal).catch(stage.fail);
+  // Faults that aim at merges arrange the regions themselves.
+  const isAimed = aimsAtMerges(plan);
+  const churning = isAimed
+    ? undefined
+    : churn(stage, rng.fork('churn'), () => load.hotKey(), healing.signal).catch(stage.fail);
   const nemesis = new Nemesis(stage, rng.fork('nemesis'));
   await nemesis.strikeFor(plan.faultsMs);
-  await nemesis.strikeWhatIsOwed();
-  // A planted defect that has shown needs no further proof.
-  if (plan.defect !== undefined && judge(record).problems.length > 0) {
+  // Judging a history blocks the clients and the proxies, so only a run that expects a wrong answer does it early.
+  const hasFailed = (): boolean =>
+    logFindings(cluster.directory).length > 0 || (plan.defect !== undefined && judge(record).problems.length > 0);
+  await nemesis.strikeWhatIsOwed(() => isAimed && hasFailed());
+  // A broken merge or a planted defect that has shown needs no further proof.
+  if ((isAimed || plan.defect !== undefined) && hasFailed()) {
     return;
   }
   const overtimeEndMs = record.nowMs() + OVERTIME_MS;

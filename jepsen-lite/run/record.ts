@@ -4,6 +4,7 @@
  */
 import { existsSync, openSync, readFileSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
+import type { MergePathFields } from '../../src/meta/merge-path.ts';
 import type { RestoredPoint } from '../checker/archive.ts';
 import type { Delivery } from '../checker/changes.ts';
 import { type HistoryEvent, HistoryRecorder, parseJsonl } from '../history.ts';
@@ -37,6 +38,7 @@ type NoteContent =
   /** Noted at once, so that a strike which ends the run is known, too. */
   | { readonly type: 'strike'; readonly what: string; readonly target: string }
   | { readonly type: 'layout'; readonly regions: readonly RegionSpan[] }
+  | ({ readonly type: 'merge-path'; readonly store: string } & MergePathFields)
   | ({ readonly type: 'finding' } & Finding)
   | ({ readonly type: 'restore-point' } & RestoredPoint)
   | ({ readonly type: 'delivery' } & Delivery);

@@ -4,6 +4,7 @@ import { Histogram } from '../../src/cli/bench/histogram.ts';
 import { groupBy } from '../checker/problem.ts';
 import { CHANGES, isChange } from '../faults/churn.ts';
 import type { Operation } from '../history.ts';
+import { type MergeCoverage, mergeCoverage } from '../merge/coverage.ts';
 import { isRead } from '../perform.ts';
 import type { Judgement } from './judge.ts';
 import { type NemesisEvent, type RunRecord, startOf } from './record.ts';
@@ -44,6 +45,7 @@ export interface RunSummary {
   readonly changes: readonly { readonly kind: string; readonly done: number; readonly other: number }[];
   readonly latencies: readonly LatencyRow[];
   readonly faults: readonly FaultRow[];
+  readonly merges?: MergeCoverage | undefined;
   readonly workloads: readonly { readonly name: string; readonly answered: number; readonly contended: number }[];
 }
 
@@ -124,6 +126,7 @@ export function summaryOf(
         firstSuccessP99Ms: quantile(times, 0.99),
       };
     }),
+    merges: mergeCoverage(record),
     workloads: (plan?.workloads ?? []).map((name) => {
       const answered = answeredOf(operations, name);
       return { name, answered: answered.length, contended: contended(answered) };

@@ -2,6 +2,7 @@
 import { inRange } from '../checker/problem.ts';
 import { changesOf } from '../faults/churn.ts';
 import type { AnyRequest, Operation } from '../history.ts';
+import { aimsAtMerges, untakenPaths } from '../merge/coverage.ts';
 import { isRead } from '../perform.ts';
 import { workloadNamed } from '../workloads/catalogue.ts';
 import { keysOf, workloadOf } from '../workloads/keys.ts';
@@ -42,8 +43,9 @@ const between = (operations: readonly Operation[], fromMs: number, toMs: number)
 /** What workloads and regions have not shown while the faults lasted. */
 export function unproven(plan: Plan, record: RunRecord, operations: readonly Operation[]): string[] {
   const during = between(operations, startOf(record, 'during'), startOf(record, 'after'));
+  const changes = aimsAtMerges(plan) ? [] : changesOf(plan);
   return [
-    ...changesOf(plan).map((kind) => effectsOf(record, kind) === 0 && `no ${kind} was executed`),
+    ...changes.map((kind) => effectsOf(record, kind) === 0 && `no ${kind} was executed`),
     ...plan.workloads.flatMap((name) => {
       const answered = answeredOf(during, name);
       const { mustMeet } = workloadNamed(name);
@@ -70,6 +72,7 @@ export function vacuities(plan: Plan, record: RunRecord, operations: readonly Op
       .filter(({ name }) => effectsOf(record, name) < plan.times)
       .map(({ name }) => `the fault ${name} had an effect ${effectsOf(record, name)} times, not ${plan.times}`),
     ...unproven(plan, record, operations),
+    ...untakenPaths(record),
     ...Object.entries(quiet).flatMap(([when, some]) =>
       plan.workloads
         .filter((name) => answeredOf(some, name).length < ANSWERS_MIN)

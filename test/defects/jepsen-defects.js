@@ -28,6 +28,18 @@ export const JEPSEN_DEFECTS = [
     'applyStates.read(engine, region);',
     '{ ...applyStates.read(engine, region), maxRevision: 0n };',
   ),
+  defect(
+    'merged-range-not-stored',
+    'src/region/merge/execute.ts',
+    'putNormal(batch, region);\n  for (const before of [target,',
+    'putNormal(batch, { ...region, range: target.range });\n  for (const before of [target,',
+  ),
+  defect(
+    'rollback-not-stored',
+    'src/region/merge/execute.ts',
+    'rollbackMergeRegion(input.region);\n  putNormal(batch, region);',
+    'rollbackMergeRegion(input.region);',
+  ),
   defect('frames-unchecked', 'src/rpc/checksummed.ts', '  return bytes;', '  return body;'),
   defect(
     'rollback-votes-outlive-their-attempt',

@@ -6,6 +6,7 @@ import { pairsOf } from '../../../jepsen-lite/campaigns/matrix.ts';
 import { defectNamed } from '../../../jepsen-lite/cluster/programs.ts';
 import { FAULTS } from '../../../jepsen-lite/faults/catalogue.ts';
 import { addRunFlags, planOf, type RunFlags } from '../../../jepsen-lite/flags.ts';
+import { MERGE_DEFECTS } from '../../../jepsen-lite/merge/plan.ts';
 import { every, LIGHT_PLAN } from '../../../jepsen-lite/run/plan.ts';
 import { settle } from '../../../jepsen-lite/run/settle.ts';
 import { WORKLOADS } from '../../../jepsen-lite/workloads/catalogue.ts';
@@ -38,7 +39,11 @@ test('the matrix has each possible pair once, and begins with every fault', () =
 });
 
 test('planted defects fit the source, and famous faults have their scripts', () => {
-  const defects = [...TRIALS.map(({ name }) => name), ...FAMOUS_FAULTS.map(({ defect }) => defect)];
+  const defects = [
+    ...Object.values(MERGE_DEFECTS),
+    ...TRIALS.map(({ name }) => name),
+    ...FAMOUS_FAULTS.map(({ defect }) => defect),
+  ];
   expect(defects.flatMap((name) => misfit(defectNamed(name)) ?? [])).toEqual([]);
   for (const { defect, scenario } of FAMOUS_FAULTS) {
     if (scenario === undefined) {

@@ -172,14 +172,15 @@ huntCommand(
 
 addClusterFlags(program.command('merge'), MERGE_DEFAULTS)
   .description('kills, pauses and stalls a store at each phase of a merge, for about three minutes')
+  .option('--workload <names>', 'separated by commas', namesIn(WORKLOADS), MERGE_DEFAULTS.workloads)
   .option('--times <count>', 'how often each fault must hit each phase; 3 gives the victim every role', positive, 1)
   .addOption(
     new Option('--defect <name>', `plant a defect, such as ${Object.values(MERGE_DEFECTS).join(', ')}`).conflicts(
       'program',
     ),
   )
-  .action(async (flags: ClusterFlags & Pick<RunFlags, 'times' | 'defect'>) => {
-    const plan = mergePlan({ ...basePlan(flags), times: flags.times, defect: flags.defect });
+  .action(async (flags: ClusterFlags & Pick<RunFlags, 'workload' | 'times' | 'defect'>) => {
+    const plan = mergePlan({ ...basePlan(flags), workloads: flags.workload, times: flags.times, defect: flags.defect });
     printRun(await supervise(plan, surroundingsOf(flags), 'merge'));
   });
 

@@ -1,4 +1,5 @@
 /** Where the regions are, as the placement service last said, and the states of the whole cluster that a run waits for. */
+import { randomBytes } from 'node:crypto';
 import { compareBytes, fromUtf8 } from '../../src/base/bytes.ts';
 import type { AdminClient } from '../../src/client/admin/admin.ts';
 import type { RegionDetails } from '../../src/client/admin/admin-wire.ts';
@@ -95,10 +96,11 @@ export class Layout {
   }
 
   /** Adds at least this many entries to the log of a region, without changing its data. */
-  async lengthenLog({ id, range }: RegionDetails, entries: number): Promise<void> {
+  async lengthenLog({ id, range }: RegionDetails, entries: number, entryBytes: number = 1): Promise<void> {
     const key = fromUtf8(range.start) + PROBE;
+    const failingSwap = { expected: 'never written', value: randomBytes(entryBytes) };
     for (let i = 0; i < entries; i++) {
-      await demand(`a write to region ${id}`, () => this.#db.delete(key).then(() => true));
+      await demand(`a write to region ${id}`, () => this.#db.compareAndSwap(key, failingSwap).then(() => true));
     }
   }
 

@@ -18,6 +18,7 @@ import { bothWays, CLIENTS } from '../network/network.ts';
 import { demand, within } from '../run/waiting.ts';
 import { type Aim, AIMS, type MergePhase, type Outage, OUTAGES, PHASES } from './coverage.ts';
 import { arrangePair, type Pair, splitAt } from './pair.ts';
+import { LOG_LIMIT_KIB } from './plan.ts';
 
 const POINTS: Readonly<Record<MergePhase, HoldPoints>> = {
   ...PHASE_POINTS,
@@ -30,8 +31,9 @@ const REACH_LIMIT_MS = 20_000;
 /** A source refuses to merge without a store that lacks one of its admin entries, and waiting longer does not help. */
 const MERGE_WITHOUT_LIMIT_MS = 5000;
 const GAP_ENTRIES = 3;
-/** This is more than the run's `log-gc-count-limit`. */
-const TRUNCATING_ENTRIES = 160;
+/** Together, these entries are twice the size limit of a log. */
+const TRUNCATING_ENTRIES = 8;
+const TRUNCATING_ENTRY_BYTES: number = (2 * LOG_LIMIT_KIB * 1024) / TRUNCATING_ENTRIES;
 /** Within this time, a leader proposes the admin entries that are due, such as a truncation of its log. */
 const PERIODIC_WORK_MS = 1200;
 /** Most outages outlast an election. */
@@ -81,7 +83,7 @@ async function mergeWithout(strike: Strike, pair: Pair, victim: Member, phase: M
     const isMerged =
       (await requestMerge(strike, pair)) && (await within(MERGE_WITHOUT_LIMIT_MS, () => others.every(pathOf))) === true;
     if (isMerged && phase === 'snapshot') {
-      await layout.lengthenLog(pair.target, TRUNCATING_ENTRIES);
+      await layout.lengthenLog(pair.target, TRUNCATING_ENTRIES, TRUNCATING_ENTRY_BYTES);
       await wait(PERIODIC_WORK_MS);
     }
     return isMerged;
@@ -138,6 +140,7 @@ async function strikeAt(strike: Strike, { phase, outage }: Aim): Promise<Effect>
   const role = needsLag(phase) ? ROLES.indexOf('a follower') : turn % ROLES.length;
   const victim = pair.stores[role] as Member;
   const pathOf = watchPaths(strike, pair);
+  const atMs = record.nowMs();
   if (!(await steer(strike, pair, victim, phase))) {
     await release(pair.stores);
     await cancelMerge(strike, pair);
@@ -154,6 +157,15 @@ async function strikeAt(strike: Strike, { phase, outage }: Aim): Promise<Effect>
     () => pair.stores.every((store) => store === victim || pathOf(store)),
     plan.firstSuccessMs,
   );
+  const isMerged = pair.stores.every((store) => pathOf(store)?.path !== 'rollback');
+  record.did({
+    atMs,
+    what: 'merge',
+    target: `region ${pair.source.id} into ${pair.target.id}`,
+    result: isMerged ? 'success' : 'rolled back',
+    tookMs: record.nowMs() - atMs,
+    hadEffect: isMerged,
+  });
   // The victim logs no path if a snapshot takes it past a whole attempt, so its recovery is judged by the regions.
   await within(REACH_LIMIT_MS, () => pathOf(victim));
   await layout.calm();

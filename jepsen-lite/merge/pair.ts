@@ -60,9 +60,9 @@ async function mergeAll(strike: Strike): Promise<void> {
   await demand('all regions to merge', step, plan.firstSuccessMs);
 }
 
-/** Returns a prefix that clients are using, with other workloads on both sides of it. */
+/** Returns a prefix that clients are using, with other workloads on both sides of it if possible. */
 function hotPrefix({ plan, record, rng }: Strike): string {
-  const workload = rng.pick(plan.workloads.toSorted().slice(1, -1));
+  const workload = rng.pick(plan.workloads.length > 2 ? plan.workloads.toSorted().slice(1, -1) : plan.workloads);
   const requests = record.events.flatMap((event) => (event.type === 'invoke' ? [event.request] : []));
   const latest = requests.findLast((request) => workloadOf(request) === workload);
   return latest === undefined ? prefixOf(workload, 0) : `${generationOf(latest)}/`;

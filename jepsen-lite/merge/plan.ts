@@ -2,7 +2,15 @@
 import { every, LIGHT_PLAN, type Plan } from '../run/plan.ts';
 import { AIMS } from './coverage.ts';
 
-export const MERGE_DEFAULTS: Plan = { ...LIGHT_PLAN, stores: 3, rate: 100 };
+export const LOG_LIMIT_KIB = 1024;
+
+export const MERGE_DEFAULTS: Plan = {
+  ...LIGHT_PLAN,
+  stores: 3,
+  rate: 100,
+  // A region with transactions rewrites its record at each new safe point, which would hide a merge that stored it wrongly.
+  workloads: ['append', 'increment', 'register', 'set'],
+};
 
 /** For each command of a merge, a planted defect on which the campaign must fail. */
 export const MERGE_DEFECTS: Readonly<Record<string, string>> = {
@@ -14,13 +22,18 @@ export const MERGE_DEFECTS: Readonly<Record<string, string>> = {
 
 export const mergePlan = (base: Plan): Plan => ({
   ...base,
-  workloads: ['append', 'register', 'set', 'txn-bank'],
   // Without a duration, the faults are injected in order until each has had its effect.
   faultsMs: 0,
   faults: every(
     0,
     AIMS.map(({ name }) => name),
   ),
-  // With the default of ten entries, the load would prevent most merges that leave a store out.
-  settings: ['raftstore.merge-max-log-gap=100', ...base.settings],
+  settings: [
+    // With the default of ten entries, the load would prevent most merges that leave a store out.
+    'raftstore.merge-max-log-gap=100',
+    // A victim must recover from its own log, however slowly it restarts. Only large entries make it need a snapshot.
+    'raftstore.log-gc-count-limit=65536',
+    `raftstore.log-gc-size-limit=${LOG_LIMIT_KIB}KiB`,
+    ...base.settings,
+  ],
 });

@@ -11,6 +11,7 @@ import { Layout } from '../cluster/layout.ts';
 import { logFindings } from '../cluster/logs.ts';
 import { sdkOf } from '../cluster/programs.ts';
 import { killServices } from '../cluster/service.ts';
+import { aimsAtMerges } from '../merge/coverage.ts';
 import { gated } from '../network/gate.ts';
 import { playPhases } from './phases.ts';
 import { dataOf, readPlan, Recorder } from './record.ts';
@@ -19,6 +20,7 @@ import { findingOf } from './verdict.ts';
 import { demand, PATIENCE_MS } from './waiting.ts';
 
 const ADMIN_TIMEOUT_MS = 5000;
+const LOG_CHECK_MS = 2000;
 
 const directory = process.argv[2] as string;
 const plan = readPlan(directory);
@@ -82,6 +84,10 @@ async function setStage(): Promise<Stage> {
 }
 
 process.on('uncaughtException', fail).on('disconnect', end);
+if (aimsAtMerges(plan)) {
+  // Regions with a fenced replica do not merge, so the run would only wait for its deadlines.
+  setInterval(() => !isEnding && logFindings(directory).length > 0 && end(), LOG_CHECK_MS).unref();
+}
 if (process.connected) {
   await setStage().then(playPhases).then(end, fail);
 }

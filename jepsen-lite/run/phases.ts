@@ -1,7 +1,6 @@
 /** The course of a run: load, faults, healing, reading everything back, the power of all machines, reading it again. */
 import { setTimeout as wait } from 'node:timers/promises';
 import { createRng } from '../../src/env/rng.ts';
-import { logFindings } from '../cluster/logs.ts';
 import { churn } from '../faults/churn.ts';
 import { Nemesis } from '../faults/nemesis.ts';
 import { operationsOf } from '../history.ts';
@@ -46,12 +45,10 @@ export async function playPhases(stage: Stage): Promise<void> {
     : churn(stage, rng.fork('churn'), () => load.hotKey(), healing.signal).catch(stage.fail);
   const nemesis = new Nemesis(stage, rng.fork('nemesis'));
   await nemesis.strikeFor(plan.faultsMs);
-  // Judging a history blocks the clients and the proxies, so only a run that expects a wrong answer does it early.
-  const hasFailed = (): boolean =>
-    logFindings(cluster.directory).length > 0 || (plan.defect !== undefined && judge(record).problems.length > 0);
-  await nemesis.strikeWhatIsOwed(() => isAimed && hasFailed());
-  // A broken merge or a planted defect that has shown needs no further proof.
-  if ((isAimed || plan.defect !== undefined) && hasFailed()) {
+  // A planted defect that has shown needs no further proof.
+  const hasShown = (): boolean => plan.defect !== undefined && judge(record).problems.length > 0;
+  await nemesis.strikeWhatIsOwed(() => isAimed && hasShown());
+  if (hasShown()) {
     return;
   }
   const overtimeEndMs = record.nowMs() + OVERTIME_MS;

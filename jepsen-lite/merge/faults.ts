@@ -133,10 +133,11 @@ const INJECTIONS: Readonly<Record<Outage, Injection>> = {
 
 const release = (stores: readonly Member[]): Promise<unknown> => Promise.all(stores.map((store) => store.hold([])));
 
-async function strikeAt(strike: Strike, { phase, outage }: Aim): Promise<Effect> {
-  const { layout, plan, record, round } = strike;
+async function strikeAt(strike: Strike, { name, phase, outage }: Aim): Promise<Effect> {
+  const { layout, plan, record } = strike;
   const pair = await arrangePair(strike);
-  const turn = plan.seed + round + PHASES.indexOf(phase) + OUTAGES.indexOf(outage);
+  const hits = record.nemesis.filter(({ what, hadEffect }) => what === name && hadEffect).length;
+  const turn = plan.seed + hits + PHASES.indexOf(phase) + OUTAGES.indexOf(outage);
   const role = needsLag(phase) ? ROLES.indexOf('a follower') : turn % ROLES.length;
   const victim = pair.stores[role] as Member;
   const pathOf = watchPaths(strike, pair);

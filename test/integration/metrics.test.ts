@@ -75,6 +75,13 @@ test('splits and a merge are counted once, by the leader, and regions bring no s
   ]) {
     expect(await valuesOf(counted), counted).toEqual([1]);
   }
+  const paths = await waitFor('every store to count its path', async () => {
+    const immediate = await valuesOf('braid_raftstore_merges_total{path="immediate"}');
+    const caughtUp = await valuesOf('braid_raftstore_merges_total{path="catch-up"}');
+    const sums = immediate.map((count, i) => count + (caughtUp[i] ?? 0));
+    return sums.includes(0) ? undefined : sums;
+  });
+  expect(paths).toEqual(cluster.stores.map(() => 1));
   expect(await series()).toEqual(before);
 });
 

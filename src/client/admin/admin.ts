@@ -980,6 +980,7 @@ export class AdminClient implements AsyncDisposable {
         timeoutMs,
         tryTimeoutMs,
         once: how.once,
+        hasStrictDeadline: true,
         isLongPoll: how.tryTimeoutMs !== undefined,
         ...(options?.signal === undefined ? {} : { signal: options.signal }),
       });

@@ -269,15 +269,20 @@ export class PdClient {
       readonly isKeepAlive?: boolean;
       /** The leader may hold the request, so a late response is no sign of a failure. */
       readonly isLongPoll?: boolean;
+      /** The search for the leader counts toward the timeout. Background calls omit this, so that a slow search cannot starve them. */
+      readonly hasStrictDeadline?: boolean;
       readonly tryTimeoutMs?: number;
       readonly metadata?: Readonly<Record<string, string>>;
     },
   ): Promise<Reply> {
     const deadlineMs = this.#env.clock.monoMs() + options.timeoutMs;
-    return this.#retrying(method.path, deadlineMs, options.signal, async () => {
-      const address = this.#leader ?? (await this.#findLeaderBefore(deadlineMs, method.path, options.signal));
+    return this.#retrying(method.path, deadlineMs, options.signal, async (attemptMs) => {
+      const isStrict = options.hasStrictDeadline === true;
+      const address =
+        this.#leader ??
+        (await (isStrict ? this.#findLeaderBefore(deadlineMs, method.path, options.signal) : this.#findLeader()));
       try {
-        const leftMs = Math.max(1, Math.round(deadlineMs - this.#env.clock.monoMs()));
+        const leftMs = isStrict ? Math.max(1, Math.round(deadlineMs - this.#env.clock.monoMs())) : attemptMs;
         const timeoutMs = Math.min(leftMs, options.tryTimeoutMs ?? PD_TRY_TIMEOUT_MS);
         const current = request instanceof Function ? request() : request;
         const response = this.#unary(address, method, current, {

@@ -2,6 +2,7 @@
 import { appendFileSync, cpSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { archiveStatus } from '../../src/backup/index.ts';
 import type { Braid } from '../../src/index.ts';
 import { keyFileOf } from '../support/key-file.ts';
 import { closedHole, nextPoint, startArchiver } from './archiving.ts';
@@ -62,6 +63,29 @@ test('an unmount is reported, an appended key is used, and Ctrl-C keeps the last
     .filter((name) => name.endsWith('.base'))
     .forEach((name) => rmSync(join(path, 'data', name)));
   expect(await run('archive', 'status', path, '--key-file', keys)).toMatchObject({ code: 5 });
+});
+
+test('a restart opens no hole, but a rollback that PD does not see does', { timeout: 180_000 }, async () => {
+  const path = cluster.directory.join('stores');
+  const store = cluster.store(1);
+  startArchiver(cluster, path);
+  await db.put('c/kept', 'x');
+  await nextPoint(db, path);
+  await store.restart();
+  await nextPoint(db, path);
+  expect((await archiveStatus(path)).holes).toEqual([]);
+  store.program.child.kill('SIGSTOP');
+  cpSync(store.dataDir, `${store.dataDir}.copy`, { recursive: true, filter: (file) => !/ballast|\.sock$/i.test(file) });
+  store.program.child.kill('SIGCONT');
+  await db.put('c/lost', 'x');
+  await nextPoint(db, path);
+  await store.kill();
+  rmSync(store.dataDir, { recursive: true });
+  renameSync(`${store.dataDir}.copy`, store.dataDir);
+  await store.start();
+  await waitFor('a write', () => db.put('marker', 'y'));
+  expect((await closedHole(path)).reason).toContain('the stores were rolled back');
+  expect(await entriesOfLatest(path, 'c/')).toBe(1);
 });
 
 test('a rollback opens a hole, a wrong clock selects no wrong point, and a stop is no failure', {

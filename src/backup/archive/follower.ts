@@ -20,6 +20,7 @@ import { type Base, hexRangeOf, type Manifest, type RestorePoint, type TimeSpan 
 import { withGap } from './gaps.ts';
 import { type ArchivedChange, archivedChangeOf, changeBytes, encodeBatch } from './segment.ts';
 import { checkTerms, raisePointPin } from './supervision.ts';
+import { Witnesses } from './witnesses.ts';
 
 const CHECK_MS_MIN = 5;
 const CHECK_MS_MAX = 200;
@@ -45,6 +46,7 @@ export class Follower {
   storedRevision: bigint | undefined;
   readonly #job: ArchiveJob;
   readonly #watch: RawWatch;
+  readonly #witnesses: Witnesses;
   #changes: ArchivedChange[] = [];
   #bytes = 0;
   #points: NewPoint[] = [];
@@ -62,6 +64,7 @@ export class Follower {
   constructor(job: ArchiveJob, watch: RawWatch, startTs: bigint) {
     this.#job = job;
     this.#watch = watch;
+    this.#witnesses = new Witnesses(job);
     this.#newest = job.writer.draft.newest;
     this.#commitTsMax = startTs;
     this.#lacking = job.writer.draft.hasLaterChanges === false ? undefined : { fromMs: 0, untilMs: 0 };
@@ -91,6 +94,7 @@ export class Follower {
       }
       const change = archivedChangeOf(next.change);
       this.#changes.push(change);
+      this.#witnesses.note(change);
       this.#bytes += changeBytes(change);
       this.#commitTsMax = laterTs(this.#commitTsMax, change.commitTs);
       const changeMs = revisionMs(asRevision(change.revision));
@@ -123,6 +127,7 @@ export class Follower {
         await job.sleep(checkMs);
       }
       await Promise.all([checkTerms(job), raisePointPin(job, untilMs)]);
+      await this.#witnesses.check();
       this.#addPoint(mark, { fromMs: timeOfTs(jumps, mark.ts), untilMs, isIdle: wasComplete && !this.#hasNews });
       await (job.isEnding
         ? job.sleep(CHECK_MS_MAX)
@@ -202,7 +207,7 @@ export class Follower {
     } else {
       writer.update({ points });
     }
-    writer.update({ position, hasLaterChanges });
+    writer.update({ position, hasLaterChanges, witnesses: this.#witnesses.all });
     added.forEach((point) => writer.update(withPoint(writer.draft, point, writer.committed.number + 1)));
     await writer.commit();
     this.storedRevision = revision;

@@ -128,6 +128,14 @@ export interface Manifest {
   readonly hasLaterChanges?: boolean;
   /** The value to which one of `POINT_PINS` was last raised. Its parity says which. */
   readonly pointPinMs?: number;
+  readonly witnesses?: readonly Witness[];
+}
+
+/** A change that the stores must still have. `pauseMs` is the time until the next change. */
+export interface Witness {
+  readonly key: string;
+  readonly revision: string;
+  readonly pauseMs: number;
 }
 
 /** An object of an archive is missing, or does not hold what was written. */

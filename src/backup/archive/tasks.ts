@@ -31,6 +31,7 @@ function withHole(manifest: Manifest, reason: string): Manifest {
     ...manifest,
     position: null,
     pointPinMs: 0,
+    witnesses: [],
     // The skipped number keeps the bases of the old chain out of the new one.
     sequence: sequence + 1,
     chainSequence: sequence + 2,

@@ -112,7 +112,10 @@ async function duringMerges(
       Promise.all([admin.status(), admin.operators({ kind: 'merge' })]),
     );
     // The next window starts without waiting for the last puts of this one, so that every put is counted.
-    windows.push(load.during(() => counted));
+    const window = load.during(() => counted);
+    windows.push(window);
+    // A failure is thrown by the next line.
+    window.catch(() => undefined);
     const [status, running] = await counted;
     if (status.regions.total !== regions || running.length > 0) {
       [regions, changedMs, merging] = [status.regions.total, performance.now(), windows.length];

@@ -4,6 +4,7 @@ import { formatBytes } from '../../base/units.ts';
 import type { MergeRangeResult } from '../../client/admin/merge-range.ts';
 import { type App, addCommand } from '../command.ts';
 import { flag } from '../common-options.ts';
+import { allowEmptyFlag, type BoundFlags, refuseEmptyBounds } from '../empty-bounds.ts';
 import { EXIT_DONE, type ExitCode } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { rangeArgument } from '../kv/arguments.ts';
@@ -14,11 +15,7 @@ import { formatKey, parseId } from '../text-form.ts';
 import { finishOperator, type OperatorFlags, operatorFlags, requestOptions } from './operator-request.ts';
 import { progressPrinter, runWait } from './waiting.ts';
 
-interface MergeFlags extends OperatorFlags {
-  readonly prefix?: string;
-  readonly start?: string;
-  readonly end?: string;
-}
+type MergeFlags = OperatorFlags & BoundFlags;
 
 const PROGRESS_MS = 1_000;
 const SHOWN_BOUNDARIES_MAX = 20;
@@ -43,6 +40,7 @@ and you can repeat it after an interruption. --dry-run shows the bytes to copy.`
       flag('--prefix <prefix>', 'merge the regions that hold keys with this prefix'),
       flag('--start <key>', 'merge the regions from this key on'),
       flag('--end <key>', 'merge the regions before this key'),
+      allowEmptyFlag(),
       ...operatorFlags(),
     ],
     task: ([source, target]) => (target === undefined ? 'merge regions' : `merge region ${source} into ${target}`),
@@ -73,6 +71,7 @@ async function mergeRange(session: Session, flags: MergeFlags): Promise<ExitCode
   if (prefix !== undefined && (start ?? end) !== undefined) {
     throw new UsageError('--prefix cannot be used together with --start or --end', 'omit one of them');
   }
+  refuseEmptyBounds(flags);
   const range = rangeArgument(session, start, end, prefix);
   const admin = await session.admin();
   const print = progressPrinter(session, { redraws: true });

@@ -60,6 +60,11 @@ describe('put, get, del', () => {
     expect(result).toMatchObject({ code: 1, stderr: expect.stringContaining('--allow-empty') });
   });
 
+  test.each(['--prefix', '--start', '--end'])('a merge with an empty %s needs --allow-empty', async (bound) => {
+    const result = await runOn(new FakeCluster(), ['ctl', 'region', 'merge', bound, '']);
+    expect(result).toMatchObject({ code: 1, stderr: expect.stringContaining('--allow-empty') });
+  });
+
   test('a restore of all keys into a prefix needs no --allow-empty', async () => {
     const restore = ['restore', 'ftp://absent', '--to', 'latest', '--to-prefix', 'old/', '--exact', '--yes'];
     const { stderr } = await runOn(new FakeCluster(), restore);

@@ -138,7 +138,7 @@ export function explainRegion(context: ExplainContext, info: RegionInfo): Findin
       const refusal = firstRefusal(mergeChecks(merge, id, other.region.id, false));
       findings.push(
         refusal === undefined
-          ? fine(`merge-into-${other.region.id}`, 'possible')
+          ? fine(`merge-into-${other.region.id}`, 'possible as a manual merge')
           : { name: `merge-into-${other.region.id}`, detail: '', refusal },
       );
     }

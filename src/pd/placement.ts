@@ -130,6 +130,8 @@ export class Placement {
   readonly redirects: ClusterRedirects;
   readonly inherited: InheritedOperators;
   readonly #outcomes: LateOutcomes;
+  /** The operators whose goal is in the audit log. */
+  readonly #audited = new WeakSet<Operator>();
   readonly #reconciler: Reconciler;
   readonly #drained: DrainedRegions = new DrainedRegions();
   readonly #factory: OperatorFactory;
@@ -315,9 +317,8 @@ export class Placement {
   }
 
   #updateOutcomes(): void {
-    for (const { id, brief, regionId, maker } of this.#outcomes.update()) {
-      const message = `operator ${id} (${brief}) had been stopped too late, and ended with success`;
-      this.event({ type: 'operator-ended', message, regionId, operatorId: id, actor: maker });
+    for (const operator of this.#outcomes.update()) {
+      this.#reportEnd(operator, 'had been stopped too late, and ended with success');
     }
   }
 
@@ -428,13 +429,23 @@ export class Placement {
     this.#outcomes.follow(operator);
     this.tally.add(operator, this.cluster.config);
     const end = operator.reason === undefined ? operator.status : `${operator.status}: ${operator.reason.text}`;
-    this.event({
+    this.#reportEnd(operator, `ended with ${end}`);
+  }
+
+  /** The audit log keeps a success for later leaders, because the regions may no longer show it by then. */
+  #reportEnd(operator: Operator, text: string): void {
+    const event: EventInput = {
       type: 'operator-ended',
-      message: `operator ${operator.id} (${operator.brief}) ended with ${end}`,
+      message: `operator ${operator.id} (${operator.brief}) ${text}`,
       regionId: operator.regionId,
       operatorId: operator.id,
       actor: operator.maker,
-    });
+    };
+    if (operator.status === 'success' && this.#audited.has(operator)) {
+      this.auditedEvent(event);
+    } else {
+      this.event(event);
+    }
   }
 
   // --------------------------------------------------------------------------------------------------- stores
@@ -774,7 +785,7 @@ export class Placement {
       const problem = this.controller.refusalOf(group);
       return problem === undefined ? ok({ operator }) : refused(problem);
     }
-    const refusal = this.controller.submit(group);
+    const refusal = (options.resumes && this.#cleanupRefusal(group)) ?? this.controller.submit(group);
     if (refusal !== undefined) {
       return refused(refusal);
     }
@@ -792,9 +803,29 @@ export class Placement {
     if (options.actor === undefined) {
       this.event(event);
     } else {
-      this.auditedEvent(event, goalOf(operator.steps));
+      const goal = goalOf(operator.steps);
+      this.auditedEvent(event, goal);
+      if (goal !== undefined) {
+        this.#audited.add(operator);
+      }
     }
     return ok({ operator });
+  }
+
+  /**
+   * A new leader removes the replicas that an interrupted operator has left behind. The resumed operator must wait for that, because
+   * replacing the cleanup would not recall its command.
+   */
+  #cleanupRefusal(group: OperatorGroup): Refusal | undefined {
+    const [running] = group.flatMap(({ regionId }) => this.controller.runningOn(regionId) ?? []);
+    return (
+      running &&
+      refuse(
+        'OperatorExists',
+        `region ${running.regionId} already has operator ${running.id} (${running.brief})`,
+        'wait until it has finished, or cancel it',
+      )
+    );
   }
 
   /** For every voter the usable store with the fewest peers, its own store winning ties. */

@@ -130,7 +130,9 @@ function addStatusCalls(builder: ServiceBuilder, context: ServiceContext): void 
       uptimeMs: Math.floor(nowMs - node.startedMs),
     };
   });
-  builder.unary(adminMethods.listEvents, (request, call) => {
+  builder.unary(adminMethods.listEvents, async (request, call) => {
+    // An audited event is hidden until it is durable, but a caller that has seen an operator succeed expects its event.
+    await node.auditor.written();
     context.check(request.header, call);
     const limit = request.limit === 0 ? EVENTS_PER_ANSWER_MAX : Math.min(request.limit, EVENTS_PER_ANSWER_MAX);
     const term = context.member.group.leadTerm ?? 0;

@@ -1,5 +1,5 @@
 /** The outcome of an operator that ends early, and the events of its regions. */
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import { decodeAudit, encodeAudit } from '../../../src/pd/state/audit-log.ts';
 import { accepted, key, R, S, World } from './world.ts';
 
@@ -152,6 +152,38 @@ describe('a new PD leader', () => {
     world.settle();
     expect([operator.id, operator.status]).toEqual([id, 'success']);
     expect(world.truth(1).region.peers.map(({ storeId }) => storeId)).toEqual([1, 2, 4]);
+  });
+
+  test('resumes a move only after the removal of its old learner', () => {
+    const world = twoRegions();
+    const { id } = accepted(world.placement.moveRegion(R(1), S(3), S(4), { actor: 'ann' }));
+    recordAudit(world, true)();
+    world.report(1);
+    world.report(2);
+    world.placement.tickPatrol();
+    const resume = () => world.placement.moveRegion(R(1), S(3), S(4), { resumes: world.placement.inherited.find(id) });
+    expect(resume()).toMatchObject({ refusal: { code: 'OperatorExists' } });
+    world.settle();
+    const operator = accepted(resume());
+    world.settle();
+    expect([operator.id, operator.status]).toEqual([id, 'success']);
+  });
+
+  test('knows a success that the region no longer shows', () => {
+    const world = twoRegions();
+    const effects = vi.spyOn(world.placement, 'takeEffects');
+    const { id } = accepted(world.placement.moveRegion(R(1), S(3), S(4), { actor: 'ann' }));
+    world.settle();
+    accepted(world.placement.moveRegion(R(1), S(4), S(3)));
+    world.settle();
+    const entries = effects.mock.results
+      .flatMap((result) => (result.type === 'return' ? result.value.audits : []))
+      .map(({ audit }, i) => ({ ...audit, sequence: i + 1 }));
+    world.restart();
+    world.placement.inherited.load(entries, world.time.wallMs());
+    world.report(1);
+    expect(world.placement.inherited.find(id)?.state).toBe('reached');
+    expect(world.placement.inherited.unfinished()).toEqual([]);
   });
 
   test('knows that the target of a merge was canceled', () => {

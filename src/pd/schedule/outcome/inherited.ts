@@ -13,8 +13,8 @@ export interface InheritedOperator {
   readonly brief: string;
   readonly goal: Goal;
   readonly started: AuditEntry;
-  /** When this leader took over. */
-  readonly endedWallMs: number;
+  /** When it succeeded, or else when this leader took over. */
+  endedWallMs: number;
   canceledBy: string | undefined;
   state: GoalState;
 }
@@ -37,6 +37,10 @@ export class InheritedOperators {
       const running = last.get(entry.regionId);
       if (entry.type === 'operator-canceled' && running !== undefined) {
         running.canceledBy = entry.actor;
+      } else if (entry.type === 'operator-ended' && running?.id === entry.operatorId) {
+        // Only a success is audited.
+        running.state = 'reached';
+        running.endedWallMs = entry.wallMs;
       } else if (entry.goal !== undefined) {
         const goal = JSON.parse(entry.goal) as Goal;
         const operator: InheritedOperator = {

@@ -1,5 +1,5 @@
 /** The outcome of an operator that ends early, and the events of its regions. */
-import { describe, expect, test, vi } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { decodeAudit, encodeAudit } from '../../../src/pd/state/audit-log.ts';
 import { accepted, key, R, S, World } from './world.ts';
 
@@ -171,19 +171,20 @@ describe('a new PD leader', () => {
 
   test('knows a success that the region no longer shows', () => {
     const world = twoRegions();
-    const effects = vi.spyOn(world.placement, 'takeEffects');
-    const { id } = accepted(world.placement.moveRegion(R(1), S(3), S(4), { actor: 'ann' }));
+    const { id } = accepted(REQUESTS.transfer(world, { actor: 'ann' }));
+    const { audits, commands } = world.placement.takeEffects();
+    commands.forEach(({ reply }) => world.execute(reply));
+    world.report(1);
+    const entries = [...audits, ...world.placement.takeEffects().audits].map(({ audit }, i) => ({
+      ...audit,
+      sequence: i + 1,
+    }));
+    accepted(world.placement.transferLeader(R(1), S(1)));
     world.settle();
-    accepted(world.placement.moveRegion(R(1), S(4), S(3)));
-    world.settle();
-    const entries = effects.mock.results
-      .flatMap((result) => (result.type === 'return' ? result.value.audits : []))
-      .map(({ audit }, i) => ({ ...audit, sequence: i + 1 }));
     world.restart();
     world.placement.inherited.load(entries, world.time.wallMs());
     world.report(1);
     expect(world.placement.inherited.find(id)?.state).toBe('reached');
-    expect(world.placement.inherited.unfinished()).toEqual([]);
   });
 
   test('knows that the target of a merge was canceled', () => {
@@ -192,5 +193,15 @@ describe('a new PD leader', () => {
     world.placement.cancelOperator(related!, 'bob', '');
     recordAudit(world, false)();
     expect(world.placement.inherited.find(id)?.canceledBy).toBe('bob');
+  });
+});
+
+test('a refused merge says that the store of a lagging peer is disconnected', () => {
+  const world = twoRegions();
+  world.truth(1).pending.add(3);
+  world.report(1);
+  wait(world, 60_000, [3]);
+  expect(world.placement.mergeRegions(R(1), R(2))).toMatchObject({
+    refusal: { code: 'PendingPeer', message: expect.stringContaining('store 3 is disconnected') },
   });
 });

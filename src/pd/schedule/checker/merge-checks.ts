@@ -60,7 +60,7 @@ export function mergeChecks(
       { name: `${side}-has-leader`, refusal: checkLeader(info) },
       { name: `${side}-not-joint`, refusal: checkJoint(info) },
       { name: `${side}-no-down-peer`, refusal: checkDown(info) },
-      { name: `${side}-no-pending-peer`, refusal: checkPending(info) },
+      { name: `${side}-no-pending-peer`, refusal: checkPending(context, info) },
       { name: `${side}-not-damaged`, refusal: checkDamage(context, info) },
       { name: `${side}-not-merging`, refusal: checkMerging(info) },
       { name: `${side}-no-operator`, refusal: checkOperator(context, info, automatic) },
@@ -197,16 +197,22 @@ function checkDown(info: RegionInfo): Refusal | undefined {
       );
 }
 
-function checkPending(info: RegionInfo): Refusal | undefined {
+/** A peer on a dead store counts as pending for minutes before it counts as down, and waiting does not help it. */
+function checkPending({ cluster, nowMs }: MergeCheckContext, info: RegionInfo): Refusal | undefined {
   const [pending] = info.pendingPeers;
-  return pending === undefined
-    ? undefined
-    : refuse(
-        'PendingPeer',
-        `peer ${pending.id} of region ${info.region.id} on store ${pending.storeId} is still catching up`,
-        'wait until it has caught up',
-        { ...about(info), store_id: pending.storeId },
-      );
+  if (pending === undefined) {
+    return undefined;
+  }
+  const { id, storeId } = pending;
+  const unusable = checkUsable(cluster, storeId, nowMs);
+  const [state, hint] =
+    unusable?.code === 'StoreDisconnected'
+      ? [`lags, and ${unusable.message}`, `check store ${storeId}, or wait until the peer has been replaced`]
+      : [`on store ${storeId} is still catching up`, 'wait until it has caught up'];
+  return refuse('PendingPeer', `peer ${id} of region ${info.region.id} ${state}`, hint, {
+    ...about(info),
+    store_id: storeId,
+  });
 }
 
 function checkDamage({ cluster }: MergeCheckContext, { region }: RegionInfo): Refusal | undefined {

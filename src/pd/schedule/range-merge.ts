@@ -77,6 +77,15 @@ export function nextRound(context: MergeCheckContext, { groups }: RangePlan): Ra
       obstacle ??= refuse('NoLeader', `region ${unreported.id} has no known leader`, 'check its stores');
       return [];
     }
+    const unmeasured = group.regions.find(({ bytes }) => bytes === 0);
+    if (unmeasured !== undefined) {
+      obstacle ??= refuse(
+        'TooLarge',
+        `region ${unmeasured.id} has an unknown size`,
+        'wait until its leader has measured it',
+      );
+      return [];
+    }
     return nextMerges(group, ({ source, target }) => {
       const stores = [...new Set([...source.stores, ...target.stores])];
       if (stores.some((store) => (counts.get(store) ?? 0) >= cluster.config.storeMergeLimit)) {

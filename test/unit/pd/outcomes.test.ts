@@ -1,5 +1,7 @@
 /** The outcome of an operator that ends early, and the events of its regions. */
 import { describe, expect, test } from 'vitest';
+import { FULL_RANGE } from '../../../src/base/key-range.ts';
+import { nextRound, planRange } from '../../../src/pd/schedule/range-merge.ts';
 import { decodeAudit, encodeAudit } from '../../../src/pd/state/audit-log.ts';
 import { accepted, key, R, S, World } from './world.ts';
 
@@ -185,6 +187,19 @@ describe('a new PD leader', () => {
     world.placement.inherited.load(entries, world.time.wallMs());
     world.report(1);
     expect(world.placement.inherited.find(id)?.state).toBe('reached');
+  });
+
+  test('merges a range only when it knows the sizes, which decide what is copied', () => {
+    const world = twoRegions(['1', '2', '4']);
+    recordAudit(world, false)();
+    world.placement.onRegionHeartbeat({ ...world.heartbeatOf(1), approximateSizeBytes: 100 });
+    const mergesAt = (approximateSizeBytes: number) => {
+      world.placement.onRegionHeartbeat({ ...world.heartbeatOf(2), approximateSizeBytes });
+      const context = world.placement.coordinator.mergeContext();
+      return nextRound(context, planRange(context, FULL_RANGE)).merges;
+    };
+    expect(mergesAt(0)).toEqual([]);
+    expect(mergesAt(500)).toEqual([[1, 2]]);
   });
 
   test('knows that the target of a merge was canceled', () => {

@@ -432,7 +432,7 @@ export class Placement {
     this.#reportEnd(operator, `ended with ${end}`);
   }
 
-  /** The audit log keeps a success for later leaders, because the regions may no longer show it by then. */
+  /** The audit log keeps the end for later leaders, because the regions may no longer show it by then. A cancel has its own entry. */
   #reportEnd(operator: Operator, text: string): void {
     const event: EventInput = {
       type: 'operator-ended',
@@ -441,7 +441,7 @@ export class Placement {
       operatorId: operator.id,
       actor: operator.maker,
     };
-    if (operator.status === 'success' && this.#audited.has(operator)) {
+    if (operator.reason?.code !== 'AdminStop' && this.#audited.has(operator)) {
       this.auditedEvent(event);
     } else {
       this.event(event);

@@ -108,7 +108,7 @@ export async function waitForOperator(
     const timeoutMs = Math.ceil(Math.max(core.options.timeoutMs, Math.min(leftMs, CHECK_TIMEOUT_MS)));
     const latest = await read(holdMs, { timeoutMs, signal });
     const { id, brief, status, outcome } = latest;
-    const isLost = latest.reasonCode === 'PdLeaderChanged' && outcome === 'not-applied';
+    const isLost = latest.reasonCode === 'PdLeaderChanged' && outcome !== 'unknown';
     const resume = isLost ? core.operatorRequests.get(id) : undefined;
     // PD extends the timeout of an operator while it copies data.
     operatorMs = Math.max(operatorMs, latest.timeoutMs + OPERATOR_MARGIN_MS);

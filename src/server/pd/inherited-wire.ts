@@ -55,5 +55,6 @@ export function inheritedToWire(operator: InheritedOperator, config: PlacementCo
     note: started.reason,
     lastRefusal: undefined,
     ...STATES[operator.state],
+    ...(operator.state === 'missed' && operator.hasMoved === true && { outcome: 'partial' }),
   };
 }

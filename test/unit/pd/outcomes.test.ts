@@ -149,7 +149,7 @@ describe('a new PD leader', () => {
     restart();
     world.report(1);
     const resumes = world.placement.inherited.find(id);
-    expect(resumes?.state).toBe('missed');
+    expect(resumes).toMatchObject({ state: 'missed', hasMoved: true });
     const operator = accepted(world.placement.moveRegion(R(1), S(3), S(4), { resumes }));
     world.settle();
     expect([operator.id, operator.status]).toEqual([id, 'success']);
@@ -200,6 +200,14 @@ describe('a new PD leader', () => {
     };
     expect(mergesAt(0)).toEqual([]);
     expect(mergesAt(500)).toEqual([[1, 2]]);
+  });
+
+  test('does not inherit an operator that had timed out', () => {
+    const world = twoRegions();
+    const operator = accepted(REQUESTS.transfer(world, { actor: 'ann' }));
+    wait(world, operator.timeoutMs + 1);
+    recordAudit(world, false)();
+    expect([operator.status, world.placement.inherited.find(operator.id)]).toEqual(['timeout', undefined]);
   });
 
   test('knows that the target of a merge was canceled', () => {

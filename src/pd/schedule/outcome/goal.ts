@@ -19,7 +19,12 @@ export type RoleChange = readonly [store: StoreId, role: WantedRole | 'none'];
 
 /** The audit log stores a goal as JSON, so its keys are hexadecimal. */
 export type Goal =
-  | { readonly type: 'merge'; readonly targetId: RegionId; readonly boundary: string }
+  | {
+      readonly type: 'merge';
+      readonly targetId: RegionId;
+      readonly boundary: string;
+      readonly changes: readonly RoleChange[];
+    }
   /** A split is atomic, so its first key stands for all of them. */
   | { readonly type: 'split-at'; readonly key: string }
   | { readonly type: 'split'; readonly start: string; readonly end: string }
@@ -32,10 +37,11 @@ export type GoalState = 'reached' | 'missed' | 'undecided' | 'unknown';
 /** Returns undefined for a change of maintenance, which has its own record in the region, and for the target of a merge. */
 export function goalOf(steps: readonly Step[]): Goal | undefined {
   const last = steps.at(-1);
+  const changes = [...new Map(steps.flatMap(roleChangesOf))];
   if (last?.type === 'merge-region') {
     const { source, target } = last;
     const right = isLeftNeighbour(source.range, target.range) ? target : source;
-    return { type: 'merge', targetId: target.id, boundary: toHex(right.range.start) };
+    return { type: 'merge', targetId: target.id, boundary: toHex(right.range.start), changes };
   }
   if (last?.type === 'split-region') {
     const [key] = last.keys;
@@ -43,7 +49,6 @@ export function goalOf(steps: readonly Step[]): Goal | undefined {
       ? { type: 'split', start: toHex(last.range.start), end: toHex(last.range.end) }
       : { type: 'split-at', key: toHex(key) };
   }
-  const changes = [...new Map(steps.flatMap(roleChangesOf))];
   if (changes.length > 0) {
     return { type: 'peers', changes };
   }
@@ -82,6 +87,12 @@ export function judgeGoal(tree: RegionTree, regionId: RegionId, goal: Goal): Goa
     return 'undecided';
   }
   return isReached ? 'reached' : 'missed';
+}
+
+/** Whether one of the new voters of a move or an alignment already votes. */
+export function hasMoved(info: RegionInfo | undefined, goal: Goal): boolean {
+  const changes = 'changes' in goal ? goal.changes : [];
+  return info !== undefined && changes.some(([store, role]) => role === 'voter' && peerOn(info, store)?.role === role);
 }
 
 /** Returns undefined if the answer is about to change. */

@@ -5,7 +5,7 @@
 import { type RegionId, regionId } from '../../../base/ids.ts';
 import type { RegionTree } from '../../cluster/region-tree.ts';
 import type { AuditEntry } from '../../state/audit-log.ts';
-import { type Goal, type GoalState, judgeGoal } from './goal.ts';
+import { type Goal, type GoalState, hasMoved, judgeGoal } from './goal.ts';
 
 export interface InheritedOperator {
   readonly id: number;
@@ -17,6 +17,7 @@ export interface InheritedOperator {
   endedWallMs: number;
   canceledBy: string | undefined;
   state: GoalState;
+  hasMoved?: boolean;
 }
 
 /** An older operator is unlikely to have been running, and the regions have changed too much to tell. */
@@ -38,9 +39,7 @@ export class InheritedOperators {
       if (entry.type === 'operator-canceled' && running !== undefined) {
         running.canceledBy = entry.actor;
       } else if (entry.type === 'operator-ended' && running?.id === entry.operatorId) {
-        // Only a success is audited.
-        running.state = 'reached';
-        running.endedWallMs = entry.wallMs;
+        this.#noteEnd(running, entry);
       } else if (entry.goal !== undefined) {
         const goal = JSON.parse(entry.goal) as Goal;
         const operator: InheritedOperator = {
@@ -62,11 +61,22 @@ export class InheritedOperators {
     }
   }
 
+  /** An operator that had failed by itself was not ended by this leader, and must not be resumed. */
+  #noteEnd(operator: InheritedOperator, { message, wallMs }: AuditEntry): void {
+    operator.endedWallMs = wallMs;
+    if (message.endsWith('ended with success')) {
+      operator.state = 'reached';
+    } else if (operator.canceledBy === undefined) {
+      this.forget(operator.id);
+    }
+  }
+
   /** A goal that was reached stays reached, whatever happens to the regions afterwards. */
   find(id: number): InheritedOperator | undefined {
     const operator = this.#byId.get(id);
     if (operator !== undefined && operator.state !== 'reached') {
       operator.state = judgeGoal(this.#tree, operator.regionId, operator.goal);
+      operator.hasMoved = hasMoved(this.#tree.get(operator.regionId), operator.goal);
     }
     return operator;
   }

@@ -1,24 +1,11 @@
 /** What an administrator should know about a merge that PD accepts. */
-import type { RegionId, StoreId } from '../../base/ids.ts';
+import type { RegionId } from '../../base/ids.ts';
 import { formatBytes, formatNumberOf } from '../../base/units.ts';
-import { bytesToAlign, type MergeLimits } from '../../meta/merge-plan.ts';
-import { earlyPhaseOf } from '../../meta/split-phases.ts';
+import { bytesToAlign } from '../../meta/merge-plan.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import { type RegionInfo, toPlanRegion } from '../cluster/region-info.ts';
 import { firstRefusal, type MergeCheckContext, mergeChecks } from './checker/merge-checks.ts';
-
-/** Returns the largest region that none of the stores splits, after this many merges. Older stores do not report their settings. */
-export function unsplitLimits(cluster: Cluster, stores: readonly StoreId[], merges: number): MergeLimits {
-  const limits = { bytes: Infinity, keys: Infinity };
-  for (const id of stores) {
-    const reported = cluster.store(id)?.stats?.splitSettings;
-    const { regionMaxSizeBytes, regionMaxKeys } = reported ?? cluster.config;
-    const phase = reported && earlyPhaseOf(reported, cluster.tree.ofStore(id).peers.size - merges);
-    limits.bytes = Math.min(limits.bytes, phase?.maxBytes ?? regionMaxSizeBytes);
-    limits.keys = Math.min(limits.keys, regionMaxKeys);
-  }
-  return limits;
-}
+import { unsplitLimits } from './checker/merge-usage.ts';
 
 /** Call before the merge starts, because its operators would refuse the other direction. */
 export function mergeWarnings(context: MergeCheckContext, sourceId: RegionId, targetId: RegionId): string[] {

@@ -8,7 +8,7 @@ import { formatBytes, formatNumberOf } from '../../base/units.ts';
 import { type MergeGroup, type MergeLimits, nextMerges, planMerges, type PlanRegion } from '../../meta/merge-plan.ts';
 import { type RegionInfo, toPlanRegion } from '../cluster/region-info.ts';
 import { canReceive, firstRefusal, type MergeCheckContext, mergeChecks, keptApart } from './checker/merge-checks.ts';
-import { unsplitLimits } from './merge-warnings.ts';
+import { unsplitLimits } from './checker/merge-usage.ts';
 import { type Refusal, refuse } from './verdict.ts';
 
 /** One request plans this many regions, which bounds the time for which it blocks the event loop. */

@@ -409,3 +409,15 @@ describe('refusals change nothing', () => {
     expect(source.status).toBe('created');
   });
 });
+
+test.each([
+  [0, undefined],
+  [MIB, 'WouldSplitAgain'],
+])('an automatic merge respects a store whose first regions split at %i bytes', (regionInitialSizeBytes, code) => {
+  const world = new World({}, [1]);
+  world.region({ id: 1, end: 'm', on: ['1'], sizeBytes: 200_000 });
+  world.region({ id: 2, start: 'm', on: ['1'], sizeBytes: 900_000 });
+  world.beat(1, { splitSettings: { regionInitialSizeBytes, regionMaxSizeBytes: 96 * MIB, regionMaxKeys: 1_000 } });
+  const checks = world.placement.explainMerge(R(1), R(2), true);
+  expect(checks.find(({ name }) => name === 'not-split-again')?.refusal?.code).toBe(code);
+});

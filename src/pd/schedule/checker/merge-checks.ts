@@ -14,7 +14,7 @@ import { isAligned } from '../operator/merge-pair.ts';
 import { ruleName } from '../placement/rule.ts';
 import { leftAsItIs, refusedMerge } from '../maintenance-rules.ts';
 import { type Refusal, refuse, regionNotFound } from '../verdict.ts';
-import { addUsage, isQuiet, leavesRoom, usageOf } from './merge-usage.ts';
+import { addUsage, isQuiet, leavesRoom, unsplitLimits, usageOf } from './merge-usage.ts';
 
 export interface MergeCheckContext {
   readonly cluster: Cluster;
@@ -359,7 +359,16 @@ function checkReplicated(context: MergeCheckContext, info: RegionInfo): Refusal 
 
 /** The sum must stay clear of the size at which stores split, or merging and splitting would alternate for ever. */
 function checkSplitAgain(context: MergeCheckContext, source: RegionInfo, target: RegionInfo): Refusal | undefined {
-  return leavesRoom(context.cluster.config, usageOf(source, context.nowMs), usageOf(target, context.nowMs))
+  // The stores may split at a smaller size than PD's setting. An empty source cannot cause a split.
+  const limits = unsplitLimits(
+    context.cluster,
+    target.region.peers.map(({ storeId }) => storeId),
+    1,
+  );
+  const fits =
+    source.sizeBytes <= 1 ||
+    (source.sizeBytes + target.sizeBytes <= limits.bytes && source.keys + target.keys <= limits.keys);
+  return fits && leavesRoom(context.cluster.config, usageOf(source, context.nowMs), usageOf(target, context.nowMs))
     ? undefined
     : refuse(
         'WouldSplitAgain',

@@ -1,4 +1,8 @@
 /** How large and how busy the result of automatic merges may be, so that the stores do not split it again soon. */
+import type { StoreId } from '../../../base/ids.ts';
+import type { MergeLimits } from '../../../meta/merge-plan.ts';
+import { earlyPhaseOf } from '../../../meta/split-phases.ts';
+import type { Cluster } from '../../cluster/cluster.ts';
 import { peakAt } from '../../cluster/peak-load.ts';
 import { type RegionInfo, trafficOf } from '../../cluster/region-info.ts';
 import { type PlacementConfig, SPLIT_SIZE_SHARE } from '../../defaults.ts';
@@ -44,4 +48,17 @@ function fits(source: number, target: number, sourceMax: number, regionMax: numb
   const sum = source + target;
   const sumMax = Math.max(SPLIT_SIZE_SHARE * regionMax, 2 * sourceMax);
   return sum < regionMax && (sum <= sumMax || source <= NEGLIGIBLE_SHARE * (regionMax - target));
+}
+
+/** Returns the largest region that none of the stores splits, after this many merges. Older stores do not report their settings. */
+export function unsplitLimits(cluster: Cluster, stores: readonly StoreId[], merges: number): MergeLimits {
+  const limits = { bytes: Infinity, keys: Infinity };
+  for (const id of stores) {
+    const reported = cluster.store(id)?.stats?.splitSettings;
+    const { regionMaxSizeBytes, regionMaxKeys } = reported ?? cluster.config;
+    const phase = reported && earlyPhaseOf(reported, cluster.tree.ofStore(id).peers.size - merges);
+    limits.bytes = Math.min(limits.bytes, phase?.maxBytes ?? regionMaxSizeBytes);
+    limits.keys = Math.min(limits.keys, regionMaxKeys);
+  }
+  return limits;
 }

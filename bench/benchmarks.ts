@@ -26,6 +26,7 @@ export const BENCHMARKS: ReadonlyMap<string, Benchmark> = new Map(
       summary: 'the regions that automatic merges leave, and what they cost',
       load: () => import('./merges.ts'),
     },
+    moves: { summary: 'the time and cost of replacing a store, beside etcd', load: () => import('./moves/main.ts') },
     memory: { summary: 'the peak memory of stores', load: () => import('./memory.ts') },
     cost: { summary: 'the CPU time of an operation in each process', load: () => import('./cost.ts') },
     regions: {

@@ -7,7 +7,7 @@ import { etcdStatus } from './etcd-target.ts';
 /** A member reads all of its keys before it serves. */
 const READY_LIMIT_MS = 300_000;
 /** Enough for every run; etcd refuses writes beyond its quota of 2 GiB otherwise. */
-const QUOTA_BYTES: number = 8 * 1024 ** 3;
+export const QUOTA_BYTES: number = 8 * 1024 ** 3;
 
 export interface EtcdCluster {
   readonly version: string;

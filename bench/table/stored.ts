@@ -11,6 +11,8 @@ import { readIntoPageCache } from './page-cache.ts';
 
 const PROGRESS_FILE = 'loaded.json';
 
+type Place = Pick<Context, 'dir' | 'signal'>;
+
 export interface StoredSet<T extends Target> extends FillOptions {
   readonly name: string;
   readonly data: DataSet;
@@ -27,7 +29,7 @@ export interface Opened<T extends Target> extends AsyncDisposable {
   readonly recache: () => Promise<void>;
 }
 
-export const directoryOf = ({ dir }: Context, { name, data }: Pick<StoredSet<Target>, 'name' | 'data'>): string =>
+export const directoryOf = ({ dir }: Place, { name, data }: Pick<StoredSet<Target>, 'name' | 'data'>): string =>
   join(dir, `${name}-${data.settings.keys}x${data.settings.valueBytes}`);
 
 interface Progress {
@@ -41,7 +43,7 @@ function progressIn(directory: string): Progress {
 }
 
 /** Starts the system on its directory, and loads whatever data is missing. */
-export async function openStored<T extends Target>(context: Context, set: StoredSet<T>): Promise<Opened<T>> {
+export async function openStored<T extends Target>(context: Place, set: StoredSet<T>): Promise<Opened<T>> {
   const { name, data } = set;
   const directory = directoryOf(context, set);
   let { keys, seconds } = progressIn(directory);
@@ -82,7 +84,7 @@ export async function openStored<T extends Target>(context: Context, set: Stored
 }
 
 /** Loads the data unless it is there, and leaves the system stopped. */
-export async function prepare(context: Context, set: StoredSet<Target>): Promise<void> {
+export async function prepare(context: Place, set: StoredSet<Target>): Promise<void> {
   if (progressIn(directoryOf(context, set)).keys < set.data.settings.keys) {
     await (await openStored(context, set)).target.close();
   }

@@ -256,6 +256,8 @@ export const stagingRangeFrom = (staging: number): KeyRange => ({
   end: Uint8Array.of(STAGING_PREFIX + 1),
 });
 
+export const isStagingKey = (key: Uint8Array): boolean => key[0] === STAGING_PREFIX;
+
 /** The staging id in a key of the staging room. */
 export function stagingIdOfKey(key: Uint8Array): number {
   assert(key.length >= LOCAL_KEY_BYTES && key[0] === STAGING_PREFIX, 'not a staging key', { first: key[0] });

@@ -101,6 +101,14 @@ export interface GarbageReports {
   logTruncated(region: RegionId, first: number, last: number, bytes: number): void;
 }
 
+/** Stages the records of a snapshot where its large values can stay. Deleting the staging key of a block discards the block. */
+export interface BlockStaging {
+  /** Returns a batch that stages the records, and takes nothing else. No read sees them. */
+  blockOf(stagingKey: Uint8Array, pairs: readonly (readonly [Uint8Array, Uint8Array])[]): WriteBatch;
+  /** Verifies a block, and returns the batches that install it. Write them before the staging key is deleted. @throws CorruptionError */
+  load(stagingKey: Uint8Array): Promise<readonly WriteBatch[] | undefined>;
+}
+
 /** Keeps something in memory that is derived from the writes. */
 export interface WriteObserver {
   /** Is called before any read can see the batch. An undefined value deletes its key. */
@@ -164,6 +172,8 @@ export interface Engine {
   verifyBeside?(): AsyncIterable<number>;
   /** Undefined if the engine reuses the space of deleted records automatically. */
   readonly garbage?: GarbageReports;
+  /** Undefined if the engine stores all values in its database. */
+  readonly staging?: BlockStaging | undefined;
   /** Returns the regions whose oldest log entries the engine will soon have to copy, unless they are deleted. It tells of each entry once. */
   takeOldLogs?(): Iterable<RegionId>;
   /** Undefined without a real disk. */

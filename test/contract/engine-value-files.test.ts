@@ -303,17 +303,17 @@ describe('the garbage collection', () => {
 
   test('skips four pauses for each new file, and runs again after a write during a round', async () => {
     const bench = await withFiles(6, { patrolRestMs: 8000 });
-    await bench.write(deletes([99]));
+    await bench.write(deletes(span(90, 99)));
     const pause = bench.pause(/^got/);
     await bench.collect();
     await bench.write(puts(span(48, 56)));
     pause.resume();
-    expect((await bench.collect()).map(Math.round)).toEqual([401, 401, 8000, ...span(0, 7).map(() => 401)]);
+    expect((await bench.collect()).map(Math.round)).toEqual([401, 401, 8000, 401, ...span(0, 5).map(() => 400), 401]);
   });
 
   test('ends with the engine, without looking at further files', async () => {
     const bench = await withFiles(3);
-    await bench.write(deletes([99]));
+    await bench.write(deletes(span(90, 99)));
     const pause = bench.pause(/^got/);
     await bench.collect();
     bench.takeCalls();
@@ -323,6 +323,18 @@ describe('the garbage collection', () => {
     pause.resume();
     await stopped;
     expect(bench.takeCalls()).toEqual(['close database']);
+  });
+
+  test('reads no list until enough writes could have made a file worth rewriting', async () => {
+    const bench = await withFiles(1);
+    const scans = [];
+    for (const key of span(0, 5)) {
+      await bench.write(deletes([key]));
+      bench.takeCalls();
+      await bench.collect();
+      scans.push(bench.takeCalls(/^scan/).length > 0);
+    }
+    expect([scans, bench.numbers('.values')]).toEqual([[false, false, false, false, true], [2]]);
   });
 
   test('can be switched off', async () => {

@@ -14,6 +14,7 @@ import { AppError } from '../../base/app-error.ts';
 import { assert } from '../../base/assert.ts';
 import { FULL_RANGE, isEmptyRange, type KeyRange, rangeCovers } from '../../base/key-range.ts';
 import {
+  type BlockStaging,
   type Engine,
   type EngineFactory,
   type EngineHealth,
@@ -53,6 +54,7 @@ import type { OpenedDatabase } from './recovery.ts';
 import { LevelSnapshot, readOptions } from './snapshot.ts';
 import { decodePointer, pointedBytes, type Pointer } from './values/pointer.ts';
 import type { ValueReaders } from './values/readers.ts';
+import { loadBlock } from './values/staged.ts';
 import { verifyValues } from './values/verify.ts';
 import { BLOCK_CACHE_BYTES_DEFAULT, BLOCK_CACHE_BYTES_MAX } from '../settings.ts';
 import type { Platform } from './platform.ts';
@@ -78,6 +80,13 @@ export interface LevelEngineConfig extends Partial<Limits> {
 export class LevelEngine implements Engine {
   readonly observers: WriteObserver[] = [];
   readonly garbage: Compactor;
+  readonly #staging: BlockStaging = {
+    blockOf: (key, pairs) => this.#writer.blockOf(key, pairs),
+    load: (key) =>
+      this.#read(() => this.#watched(loadBlock(this.#database, this.#writer.values, key))).catch((error: unknown) => {
+        throw readError(key, error);
+      }),
+  };
   readonly #database: NativeDatabase;
   readonly #limits: Limits;
   readonly #gate = new EngineGate();
@@ -123,6 +132,10 @@ export class LevelEngine implements Engine {
     return refusal === undefined
       ? batch.announce(this.observers, this.#writer.write(batch, order))
       : Promise.reject(refusal);
+  }
+
+  get staging(): BlockStaging | undefined {
+    return this.#writer.journal && this.#staging;
   }
 
   raiseFormat(): Promise<void> {

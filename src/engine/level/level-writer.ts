@@ -1,11 +1,12 @@
 /** The way of a batch to the disk: into the journal, or into the database with its large values beside it. */
 import { LatencyHistogram } from '../../base/histogram.ts';
+import type { StoredPair } from '../../codec/pair-frame.ts';
 import { sleep } from '../../env/clock.ts';
 import { EngineClosedError, type WriteFigures, type WriteOrder } from '../../env/engine.ts';
 import { addSealed } from '../checksum.ts';
 import type { EngineGate } from '../engine-gate.ts';
 import { familyOf } from '../families.ts';
-import { isRaftKey } from '../keyspace.ts';
+import { isRaftKey, isStagingKey } from '../keyspace.ts';
 import type { EngineWriteBatch } from '../write-batch.ts';
 import { type WriteGroup, WriteQueue } from '../write-queue.ts';
 import type { CachedReads } from './cache/cached-reads.ts';
@@ -20,6 +21,8 @@ import { putFormat } from './open.ts';
 import type { Platform } from './platform.ts';
 import type { OpenedDatabase } from './recovery.ts';
 import { Patrol } from './values/patrol.ts';
+import { encodePointer } from './values/pointer.ts';
+import { BlockBatch, InstallBatch } from './values/staged.ts';
 import { ValueFiles } from './values/value-files.ts';
 
 /** A larger group is copied into LevelDB's batch over several turns of the event loop. */
@@ -109,6 +112,14 @@ export class LevelWriter {
     return this.#lanes.write(batch, order);
   }
 
+  blockOf(stagingKey: Uint8Array, pairs: readonly StoredPair[]): BlockBatch {
+    return new BlockBatch(stagingKey, pairs, (key, value) => this.#isLarge(key, value));
+  }
+
+  #isLarge(key: Uint8Array, value: Uint8Array): boolean {
+    return value.length >= this.#limits.largeValueBytes && familyOf(key)?.usesValueFiles === true;
+  }
+
   noteFreeSpace(freeBytes: number, reserveBytes: number, capacityBytes?: number): void {
     this.#patrol?.noteFreeSpace(freeBytes, reserveBytes, capacityBytes);
   }
@@ -173,14 +184,20 @@ export class LevelWriter {
 
   async #commit(batches: readonly EngineWriteBatch[]): Promise<void> {
     const journal = this.#journal;
-    const largeBytes = journal === undefined ? Infinity : this.#limits.largeValueBytes;
     let hasData = false;
     let addedBytes = 0;
     let records = 0;
+    let changes = 0;
     for (const { emptied } of batches) {
       emptied.forEach((range) => this.#cached.noteEmptied(range));
     }
-    for (const { keys, values } of batches) {
+    for (const batch of batches) {
+      if (batch instanceof BlockBatch) {
+        await batch.writeTo(this.values, this.#batch);
+        continue;
+      }
+      const { keys, values } = batch;
+      const pointers = batch instanceof InstallBatch ? batch.pointers : undefined;
       for (let i = 0; i < keys.length; i++) {
         if (++records % RECORDS_PER_TURN === 0) {
           await sleep(this.#platform.clock, 0, 'large-batch');
@@ -192,7 +209,14 @@ export class LevelWriter {
           hasData = true;
           this.#cached.noteWrite(key, value === undefined);
         }
-        if (value !== undefined && value.length >= largeBytes && family?.usesValueFiles === true) {
+        // Deleting a staging key can free a value file.
+        hasData ||= isStagingKey(key);
+        // An installation writes into an empty range.
+        changes += pointers === undefined && family?.usesValueFiles === true ? 1 : 0;
+        const pointer = pointers?.[i];
+        if (pointer !== undefined) {
+          this.#batch.put(key, encodePointer(key, pointer));
+        } else if (value !== undefined && journal !== undefined && this.#isLarge(key, value)) {
           this.values.add(this.#batch, key, value);
           addedBytes += value.length;
         } else {
@@ -208,8 +232,8 @@ export class LevelWriter {
       this.#batch,
       batches.flatMap(({ keys, raftKeys }) => (raftKeys > 0 ? keys.filter(isRaftKey) : [])),
     );
-    if (hasData) {
-      this.#patrol?.noteWrite(addedBytes);
+    if (hasData || changes > 0) {
+      this.#patrol?.noteWrite(addedBytes, changes);
     }
   }
 }

@@ -5,6 +5,7 @@ import type { Exclusively } from '../numbered-writes.ts';
 import { ownKey, type OwnRecord } from '../own-records.ts';
 import { allValues, inSteps, type Listed, readLists, startOf, valuesOf } from './lists.ts';
 import { decodePointer } from './pointer.ts';
+import { stagedBlocksOf } from './staged.ts';
 import type { ValueFiles } from './value-files.ts';
 
 const SAMPLES = 64;
@@ -28,12 +29,26 @@ async function living<T extends Listed>({ database }: ValueContext, values: read
   });
 }
 
+/** Whether a snapshot is staged in the file. Its values look dead, because they have no pointers yet. */
+export async function isStagedIn(ctx: ValueContext, lists: readonly OwnRecord[]): Promise<boolean> {
+  const blocks = stagedBlocksOf(lists);
+  return blocks.length > 0 && (await living(ctx, blocks)).length > 0;
+}
+
+export interface Sample {
+  /** The length of the file that was sampled. */
+  readonly bytes: number;
+  readonly share: number;
+  /** The share of the largest value in the sample. Larger values are sampled more often. */
+  readonly valueShare: number;
+}
+
 /** Estimates from a sample which share of the bytes of a file is live. */
-export async function liveShare(ctx: ValueContext, lists: readonly OwnRecord[]): Promise<number> {
+export async function liveShare(ctx: ValueContext, lists: readonly OwnRecord[]): Promise<Sample> {
   const newest = lists.at(-1);
   const last = newest && valuesOf(newest).at(-1);
   if (last === undefined) {
-    return 1;
+    return { bytes: 0, share: 1, valueShare: 1 };
   }
   const bytes = last.offset + last.length;
   const samples: Listed[] = [];
@@ -54,7 +69,8 @@ export async function liveShare(ctx: ValueContext, lists: readonly OwnRecord[]):
       selected.forEach((value, at) => samples.push(...Array.from({ length: hits[at] as number }, () => value)));
     }
   }
-  return (await living(ctx, samples)).length / SAMPLES;
+  const valueShare = Math.max(...samples.map(({ length }) => length)) / bytes;
+  return { bytes, share: (await living(ctx, samples)).length / SAMPLES, valueShare };
 }
 
 async function move(ctx: ValueContext, values: readonly Listed[]): Promise<void> {
@@ -76,6 +92,10 @@ export async function evacuate(ctx: ValueContext, file: number): Promise<void> {
   // After this, the database has all lists of the file.
   await exclusively(() => files.finish(file));
   const lists = await readLists(ctx.database, file);
+  // This comes before any value is looked up: an installation writes all pointers before it deletes its staging keys.
+  if (await isStagedIn(ctx, lists)) {
+    return;
+  }
   let bytes = 0;
   const live: Listed[] = [];
   for (const step of inSteps(allValues(lists), Infinity)) {

@@ -31,6 +31,11 @@ export const readLists = (database: NativeDatabase, file: number): Promise<OwnRe
 
 export const startOf = (list: OwnRecord): number => numberInKey(list.key, 1);
 
+export function firstValueOf(list: OwnRecord): Listed {
+  const end = bufferOf(list.value).readUInt32LE(0) + 2 * LENGTH_BYTES + NUMBER_BYTES;
+  return valuesOf({ key: list.key, value: list.value.subarray(0, end) })[0] as Listed;
+}
+
 /**
  * Returns the values of a list, in the order of their offsets.
  * @param isWanted selects values by the offset at which they end

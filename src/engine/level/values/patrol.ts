@@ -4,7 +4,7 @@
  */
 import { KIB } from '../../../base/units.ts';
 import type { Clock } from '../../../env/clock.ts';
-import { evacuate, liveShare, type ValueContext } from './evacuate.ts';
+import { evacuate, isStagedIn, liveShare, type Sample, type ValueContext } from './evacuate.ts';
 import { readLists } from './lists.ts';
 
 /** So a value is copied less than once for each that dies. */
@@ -34,6 +34,10 @@ export class Patrol {
   #capacityBytes = Infinity;
   /** The bytes of large values that were written since a time, and whether the period before that was busy. */
   #period = { startMs: 0, bytes: 0, wasBusy: false };
+  /** Counts the writes that may have replaced or deleted a value. */
+  #changes = 0;
+  /** The last sample of each file, and the count of changes before it. */
+  readonly #samples = new Map<number, Sample & { readonly changes: number }>();
   #hasNews = false;
   #isStopped = false;
 
@@ -46,7 +50,8 @@ export class Patrol {
     this.noteWrite();
   }
 
-  noteWrite(largeBytes: number = 0): void {
+  noteWrite(largeBytes: number = 0, changes: number = 0): void {
+    this.#changes += changes;
     this.#period.bytes += largeBytes;
     if (this.#ctx.files.lengths.size > 0 && !this.#isStopped) {
       this.#hasNews = true;
@@ -98,8 +103,23 @@ export class Patrol {
 
   /** @returns the rest behind it */
   async #look(file: number): Promise<number> {
+    const changes = this.#changes;
+    const last = this.#samples.get(file);
+    // A change kills at most one value, so few writes cannot have made a file worth rewriting.
+    if (
+      last !== undefined &&
+      last.bytes === this.#ctx.files.lengths.get(file) &&
+      last.share - (changes - last.changes) * last.valueShare >= this.#liveShareMin
+    ) {
+      return REST_PER_FILE;
+    }
+    this.#samples.delete(file);
     const lists = await readLists(this.#ctx.database, file);
-    const share = await liveShare(this.#ctx, lists);
+    const sample = (await isStagedIn(this.#ctx, lists)) ? undefined : await liveShare(this.#ctx, lists);
+    const share = sample?.share ?? 1;
+    if (sample !== undefined && share >= this.#liveShareMin) {
+      this.#samples.set(file, { ...sample, changes });
+    }
     const isWorthIt = share < this.#liveShareMin;
     const waits = this.#canWait() && share >= LIVE_SHARE_MIN_WHEN_BUSY;
     if (isWorthIt && !waits && this.#mayCopy(share * (this.#ctx.files.lengths.get(file) ?? 0))) {

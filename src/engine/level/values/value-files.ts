@@ -17,7 +17,7 @@ import { numberAt, numberInKey, ownKey, packNumbers, readOwnRecords } from '../o
 import type { DatabaseBatch } from '../numbered-writes.ts';
 import { WriteMemory } from '../write-memory.ts';
 import { packValueList } from './lists.ts';
-import { encodePointer } from './pointer.ts';
+import { encodePointer, type Pointer } from './pointer.ts';
 import { VALUE_FILE_NAME, valueFileName, ValueReaders } from './readers.ts';
 
 /** The length of each file that the database knows, by its number; other files are removed. */
@@ -69,10 +69,15 @@ export class ValueFiles {
 
   /** Puts a pointer; the batch must not be committed before {@link sync}. */
   add(batch: CopyingBatch, key: Uint8Array, value: Uint8Array): void {
-    const length = SEAL_BYTES + value.length;
-    batch.put(key, encodePointer(key, { file: this.#newest, offset: this.#end, length }));
+    batch.put(key, encodePointer(key, this.append(key, value)));
+  }
+
+  /** Adds a value to the next {@link sync} without a pointer to it. */
+  append(key: Uint8Array, value: Uint8Array): Pointer {
+    const pointer = { file: this.#newest, offset: this.#end, length: SEAL_BYTES + value.length };
     this.#added.push({ key, value });
-    this.#end += length;
+    this.#end += pointer.length;
+    return pointer;
   }
 
   async sync(batch: CopyingBatch): Promise<void> {

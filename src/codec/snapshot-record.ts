@@ -2,16 +2,20 @@
  * Records around region snapshots: the descriptor inside a Raft snapshot, the chunks of a transfer, and the notes a
  * store keeps about staged snapshots and installations.
  */
-import { Hash64, hash64, HASH64_BYTES } from '../base/hash.ts';
+import { crc32 } from 'node:zlib';
+import { Hash64, hash64 } from '../base/hash.ts';
 import { equalBytes } from '../base/bytes.ts';
 import type { Region } from '../meta/region.ts';
 import { type Revision, asRevision, NO_REVISION } from '../meta/revision.ts';
+import { decodePairFrame, encodePairFrame, isPairFrame, type StoredPair } from './pair-frame.ts';
 import { decodeRegion, encodeRegion } from './raft-records.ts';
 import { RecordError, decodeRecord, encodeRecord, fieldArray, fieldBytes, fieldInt, fieldTs } from './record.ts';
 
 const VERSION = 1;
 /** Of descriptors with a revision. */
 const VERSION_TS = 2;
+/** Of staging records whose chunks are blocks of the engine. */
+const VERSION_BLOCKS = 2;
 
 /** What `Snapshot.data` says: the descriptor at the snapshot's index, and the sender's handle for the frozen data. */
 export interface SnapshotDescriptor {
@@ -37,8 +41,7 @@ export function decodeSnapshotDescriptor(bytes: Uint8Array): SnapshotDescriptor 
   };
 }
 
-/** Stored key and stored value, as the engine holds them. */
-export type StoredPair = readonly [Uint8Array, Uint8Array];
+export type { StoredPair };
 
 /** One step of a transfer. Sequence numbers start at 0 and have no gaps; the end chunk takes the last one. */
 export type SnapshotChunk =
@@ -47,7 +50,7 @@ export type SnapshotChunk =
       readonly sequence: number;
       /** Encoded pairs in key order. */
       readonly payload: Uint8Array;
-      /** {@link hash64} of the payload. */
+      /** The CRC-32 of a flat frame, or the {@link hash64} of an older payload. */
       readonly digest: Uint8Array;
     }
   | {
@@ -56,7 +59,7 @@ export type SnapshotChunk =
       readonly keys: number;
       /** Key and value bytes of all pairs. */
       readonly sizeBytes: number;
-      /** Hash over all payloads in order. */
+      /** See {@link TransferHash}. */
       readonly digest: Uint8Array;
     };
 
@@ -64,6 +67,9 @@ export const encodePairs = (pairs: readonly StoredPair[]): Uint8Array => encodeR
 
 /** @throws RecordError */
 export function decodePairs(payload: Uint8Array): StoredPair[] {
+  if (isPairFrame(payload)) {
+    return decodePairFrame(payload);
+  }
   const { fields: f } = decodeRecord(payload, 'snapshot chunk', VERSION, 1);
   const flat = fieldArray(f[0], 'pairs');
   if (flat.length % 2 !== 0) {
@@ -76,18 +82,31 @@ export function decodePairs(payload: Uint8Array): StoredPair[] {
   return pairs;
 }
 
-/** Builds the data chunk with this sequence number. */
-export function dataChunk(sequence: number, pairs: readonly StoredPair[]): Extract<SnapshotChunk, { type: 'data' }> {
-  const payload = encodePairs(pairs);
-  return { type: 'data', sequence, payload, digest: hash64(payload) };
+function digestOf(payload: Uint8Array): Uint8Array {
+  if (!isPairFrame(payload)) {
+    return hash64(payload);
+  }
+  const digest = Buffer.alloc(4);
+  digest.writeUInt32LE(crc32(payload));
+  return digest;
 }
 
-/** The running hash of a whole transfer. */
+/** Builds the data chunk with this sequence number. Stores below feature level 10 cannot read a flat frame. */
+export function dataChunk(
+  sequence: number,
+  pairs: readonly StoredPair[],
+  isFlat: boolean = false,
+): Extract<SnapshotChunk, { type: 'data' }> {
+  const payload = isFlat ? encodePairFrame(pairs) : encodePairs(pairs);
+  return { type: 'data', sequence, payload, digest: digestOf(payload) };
+}
+
+/** The running hash of a whole transfer. It covers the digest of a flat frame, and the whole of an older payload. */
 export class TransferHash {
   readonly #hash: Hash64 = new Hash64();
 
-  add(payload: Uint8Array): void {
-    this.#hash.update(payload);
+  add({ payload, digest }: Extract<SnapshotChunk, { type: 'data' }>): void {
+    this.#hash.update(isPairFrame(payload) ? digest : payload);
   }
 
   digest(): Uint8Array {
@@ -97,7 +116,7 @@ export class TransferHash {
 
 /** Whether the payload of a data chunk is what its sender hashed. */
 export const isChunkIntact = (chunk: Extract<SnapshotChunk, { type: 'data' }>): boolean =>
-  chunk.digest.length === HASH64_BYTES && equalBytes(hash64(chunk.payload), chunk.digest);
+  equalBytes(digestOf(chunk.payload), chunk.digest);
 
 const KIND_DATA = 0;
 const KIND_END = 1;
@@ -107,9 +126,9 @@ export const encodeSnapshotChunk = (chunk: SnapshotChunk): Uint8Array =>
     ? encodeRecord(VERSION, [KIND_DATA, chunk.sequence, chunk.digest, chunk.payload])
     : encodeRecord(VERSION, [KIND_END, chunk.sequence, chunk.digest, chunk.keys, chunk.sizeBytes]);
 
-/** @throws RecordError */
+/** The chunk shares the memory of `bytes`. @throws RecordError */
 export function decodeSnapshotChunk(bytes: Uint8Array): SnapshotChunk {
-  const { fields: f } = decodeRecord(bytes, 'snapshot chunk', VERSION, 4);
+  const { fields: f } = decodeRecord(bytes, 'snapshot chunk', VERSION, 4, true);
   const sequence = fieldInt(f[1], 'sequence');
   const digest = fieldBytes(f[2], 'digest');
   if (f[0] === KIND_DATA) {
@@ -125,18 +144,26 @@ export function decodeSnapshotChunk(bytes: Uint8Array): SnapshotChunk {
 export interface StagingRecord {
   readonly region: Region;
   readonly chunks: number;
+  /** The chunks are blocks of `Engine.staging`, and not records of the database. */
+  readonly hasBlocks?: boolean;
   readonly keys: number;
   readonly sizeBytes: number;
 }
 
 export const encodeStagingRecord = (record: StagingRecord): Uint8Array =>
-  encodeRecord(VERSION, [encodeRegion(record.region), record.chunks, record.keys, record.sizeBytes]);
+  encodeRecord(record.hasBlocks === true ? VERSION_BLOCKS : VERSION, [
+    encodeRegion(record.region),
+    record.chunks,
+    record.keys,
+    record.sizeBytes,
+  ]);
 
 export function decodeStagingRecord(bytes: Uint8Array): StagingRecord {
-  const { fields: f } = decodeRecord(bytes, 'staging record', VERSION, 4);
+  const { version, fields: f } = decodeRecord(bytes, 'staging record', VERSION_BLOCKS, 4);
   return {
     region: decodeRegion(fieldBytes(f[0], 'region')),
     chunks: fieldInt(f[1], 'chunks'),
+    ...(version === VERSION_BLOCKS && { hasBlocks: true }),
     keys: fieldInt(f[2], 'keys'),
     sizeBytes: fieldInt(f[3], 'size'),
   };

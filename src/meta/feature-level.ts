@@ -13,10 +13,11 @@
  * | 7 | pessimistic locks; the change history has commit timestamps |
  * | 8 | PD stores the timeline of its timestamps; transactional commands carry the cluster time of theirs; the receiver of a snapshot grants its window; users and revocations; saved region sizes |
  * | 9 | users that are accepted by name; the keys and expiry times of users' certificates; forwarded calls name their user; users' task groups; writes carry ids; leader priorities of PD members |
+ * | 10 | snapshots travel in flat frames, and are staged in value files |
  */
 export const FIRST_FEATURE_LEVEL = 1;
 /** What this program understands. */
-export const FEATURE_LEVEL = 9;
+export const FEATURE_LEVEL = 10;
 
 /** Log entries carry a timestamp, and one write may have many conditions. An older process stops at such an entry. */
 export const STAMPED_LEVEL = 2;
@@ -65,9 +66,22 @@ export const PROBE_LEVEL = 9;
 export const WRITE_ID_LEVEL = 9;
 /** PD's log and membership hold the leader priorities of its members. */
 export const LEADER_PRIORITY_LEVEL = 9;
+/** Snapshots travel in flat frames, and are staged in value files. */
+export const STAGED_BLOCK_LEVEL = 10;
 
 /** The first version of the program with each level, beginning with level 1. */
-const SINCE: readonly string[] = ['0.1.0', '0.2.0', '0.3.0', '0.4.0', '0.7.0', '0.8.0', '0.9.0', '0.10.0', '0.11.0'];
+const SINCE: readonly string[] = [
+  '0.1.0',
+  '0.2.0',
+  '0.3.0',
+  '0.4.0',
+  '0.7.0',
+  '0.8.0',
+  '0.9.0',
+  '0.10.0',
+  '0.11.0',
+  '0.12.0',
+];
 
 /** The oldest program that has a level, for people who are to install one. */
 export const versionOfLevel = (level: number): string => SINCE[level - 1] ?? `with feature level ${level}`;

@@ -11,9 +11,10 @@ import {
   encodeStagingRecord,
   type InstallRecord,
   type StagingRecord,
+  type StoredPair,
 } from '../codec/snapshot-record.ts';
 import type { ApplyState, CleanTask, Fence, Redirect, RegionLocalState, StoreIdent } from '../codec/store-record.ts';
-import type { Engine, WriteBatch } from '../env/engine.ts';
+import type { BlockStaging, Engine, WriteBatch } from '../env/engine.ts';
 import type { Region } from '../meta/region.ts';
 import { Cursor, deleteRanges, type Discard, firstKeys } from './pages.ts';
 import { recordKind, type RecordKind } from './record-kind.ts';
@@ -90,11 +91,20 @@ export const stagingRecords: RecordKind<number, StagingRecord> = recordKind(
   decodeStagingRecord,
 );
 
-export const stagedChunks: RecordKind<readonly [stagingId: number, sequence: number], Uint8Array> = recordKind(
+export type StagedId = readonly [stagingId: number, sequence: number];
+
+export const stagedChunks: RecordKind<StagedId, Uint8Array> = recordKind(
   (id) => keys.stagedChunkKey(...id),
   (payload) => payload,
   (payload) => payload,
 );
+
+/** A block takes the place of a chunk, if the engine has `staging`. */
+export const stagedBlock = (staging: BlockStaging, id: StagedId, pairs: readonly StoredPair[]): WriteBatch =>
+  staging.blockOf(keys.stagedChunkKey(...id), pairs);
+
+export const loadStagedBlock = async (engine: Engine, id: StagedId): Promise<readonly WriteBatch[] | undefined> =>
+  engine.staging?.load(keys.stagedChunkKey(...id));
 
 export const discardStagingArea = (stagingId: number, discard: Discard): void => discard(keys.stagingRange(stagingId));
 

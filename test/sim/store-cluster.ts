@@ -842,7 +842,8 @@ export class StoreCluster {
           receiver.abort();
         }
       });
-      const chunks = new SnapshotSender({ engine, source, chunkBytes: this.config.snapshotChunkBytes });
+      const featureLevel = this.scheduler.nowMs < this.#levelAtMs ? 1 : FEATURE_LEVEL;
+      const chunks = new SnapshotSender({ engine, source, chunkBytes: this.config.snapshotChunkBytes, featureLevel });
       for await (const chunk of chunks) {
         await this.sleep(this.#delay() + this.travelMs(id, target.id, encodeSnapshotChunk(chunk).length));
         if (this.stalls.isStalled(id, target.id)) {

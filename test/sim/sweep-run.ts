@@ -12,6 +12,7 @@ import { storeId } from '../../src/base/ids.ts';
 import { isInJointState } from '../../src/meta/region.ts';
 import { Invariants } from './invariants.ts';
 import type { CrashKind } from './memory/crash-model.ts';
+import type { StorageConfig } from './storage/level-machine.ts';
 import { type MessageFault, StoreCluster } from './store-cluster.ts';
 import { ROWS, type SweepScenario } from './sweep-scenarios.ts';
 
@@ -48,9 +49,11 @@ export interface SweepSize {
 export async function start(
   scenario: SweepScenario,
   seed: number,
+  storage?: StorageConfig,
 ): Promise<{ cluster: StoreCluster; invariants: Invariants }> {
   const cluster = await StoreCluster.start({
     seed,
+    storage,
     stores: scenario.stores,
     config: { ...CONFIG, ...scenario.config },
   });

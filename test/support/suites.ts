@@ -33,6 +33,7 @@ const LONG_ONLY = files(
   'sim/pd-leadership',
   'sim/profiles',
   'sim/reload-job',
+  'sim/staging-sweep',
   'sim/txn-progress',
 );
 

@@ -6,15 +6,16 @@
  */
 import { assert } from '../../base/assert.ts';
 import type { RegionId } from '../../base/ids.ts';
-import { decodePairs, type StagingRecord } from '../../codec/snapshot-record.ts';
+import type { StagingRecord } from '../../codec/snapshot-record.ts';
 import { storedRanges } from '../../engine/families.ts';
 import type { Engine, WriteBatch } from '../../env/engine.ts';
 import { regionsEqual, type Region } from '../../meta/region.ts';
-import { installs, putNormal, regionStates, stagedChunks, stagingRecords } from '../../storage/region-records.ts';
+import { installs, putNormal, regionStates, stagingRecords } from '../../storage/region-records.ts';
 import type { StoreContext } from '../context.ts';
 import type { StagedSnapshot } from '../messages.ts';
 import { deleteInJob, writeBatch } from '../jobs/engine-steps.ts';
 import type { JobQueue } from '../jobs/job-queue.ts';
+import { loadStaged } from './staging-area.ts';
 
 /** How long an installation held back by a failpoint waits before it looks again. */
 const PAUSE_RETRY_MS = 10;
@@ -97,16 +98,14 @@ async function copyChunks(
   let keys = 0;
   for (let sequence = 0; sequence < record.chunks; sequence++) {
     queue.checkpoint();
-    const payload = await stagedChunks.load(ctx.engine, [stagingId, sequence]);
-    if (payload === undefined) {
+    const batches = await loadStaged(ctx.engine, [stagingId, sequence], record);
+    if (batches === undefined) {
       return ctx.abort(`chunk ${sequence} of staging area ${stagingId} is missing`);
     }
-    const batch = ctx.engine.createBatch();
-    for (const [key, value] of decodePairs(payload)) {
-      batch.put(key, value);
-      keys++;
+    for (const batch of batches) {
+      keys += batch.count;
+      await writeBatch(ctx, batch);
     }
-    await writeBatch(ctx, batch);
     ctx.failpoints.hit('install::after-chunk', record.region.id);
   }
   return keys;

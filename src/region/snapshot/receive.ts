@@ -5,7 +5,7 @@
  */
 import { assert } from '../../base/assert.ts';
 import { compareBytes, equalBytes } from '../../base/bytes.ts';
-import { isBeforeEnd, type KeyRange, rangesOverlap } from '../../base/key-range.ts';
+import { type KeyRange, rangeContains, rangesOverlap } from '../../base/key-range.ts';
 import { RateLimiter } from '../../base/rate-limiter.ts';
 import { KIB } from '../../base/units.ts';
 import type { PeerMessage } from '../../codec/peer-message.ts';
@@ -22,12 +22,11 @@ import { familyOf, storedRanges } from '../../engine/families.ts';
 import { sleep } from '../../env/clock.ts';
 import type { IncomingSnapshot } from '../../meta/heartbeat.ts';
 import type { Region } from '../../meta/region.ts';
-import { stagedChunks, stagingRecords } from '../../storage/region-records.ts';
 import { isBiased } from '../bias.ts';
 import type { StoreContext } from '../context.ts';
-import { writeBatch } from '../jobs/engine-steps.ts';
 import type { StagedSnapshot } from '../messages.ts';
 import { isOutOfSpace } from '../maintenance/room.ts';
+import { StagingArea } from './staging-area.ts';
 
 /** Encoding overhead a chunk may have over its pairs. */
 const CHUNK_OVERHEAD_BYTES: number = 64 * KIB;
@@ -64,6 +63,7 @@ export class SnapshotReceiver {
   readonly #owner: ReceiverOwner;
   readonly #storeId: number;
   readonly #startMs: number;
+  readonly #area: StagingArea;
   readonly #ranges: readonly KeyRange[];
   readonly #hash: TransferHash = new TransferHash();
   #state: 'open' | 'writing' | 'closed' = 'open';
@@ -76,6 +76,7 @@ export class SnapshotReceiver {
     this.#owner = owner;
     this.#storeId = storeId;
     this.#startMs = owner.ctx.clock.monoMs();
+    this.#area = new StagingArea(owner.ctx, stagingId, region);
     this.stagingId = stagingId;
     this.region = region;
     this.#ranges = storedRanges(region.range);
@@ -86,31 +87,28 @@ export class SnapshotReceiver {
     return { regionId: this.region.id, bytes: this.#sizeBytes, elapsedMs };
   }
 
-  /** Verifies and stages a chunk; resolves when it is durable. */
+  /** Verifies and stages a chunk. The snapshot is durable when its end chunk has been accepted. */
   async accept(chunk: SnapshotChunk): Promise<ChunkVerdict> {
     if (this.#state === 'closed') {
       return { type: 'refused', reason: 'the transfer has ended' };
     }
     assert(this.#state === 'open', 'two chunks of one snapshot are staged simultaneously', { staging: this.stagingId });
-    const problem = this.#problemOf(chunk);
-    if (problem !== undefined) {
+    const pairs = this.#pairsOf(chunk);
+    if (typeof pairs === 'string') {
       this.abort();
-      return { type: 'refused', reason: problem };
+      return { type: 'refused', reason: pairs };
     }
     const { ctx } = this.#owner;
-    const batch = ctx.engine.createBatch();
     const { stagingId, region } = this;
     this.#sequence++;
-    if (chunk.type === 'data') {
-      this.#hash.add(chunk.payload);
-      stagedChunks.put(batch, [stagingId, chunk.sequence], chunk.payload);
-    } else {
-      const record = { region, chunks: chunk.sequence, keys: this.#keys, sizeBytes: this.#sizeBytes };
-      stagingRecords.put(batch, stagingId, record);
-    }
     this.#state = 'writing';
     ctx.failpoints.hit('snapshot::before-stage', region.id);
-    await writeBatch(ctx, batch);
+    if (chunk.type === 'data') {
+      this.#hash.add(chunk);
+      await this.#area.add(chunk.payload, pairs);
+    } else {
+      await this.#area.complete(this.#keys, this.#sizeBytes);
+    }
     ctx.failpoints.hit('snapshot::after-stage', region.id);
     const delayMs = chunk.type === 'data' ? this.#owner.limiter.delayMs(chunk.payload.length, ctx.clock.monoMs()) : 0;
     if (delayMs > 0) {
@@ -142,8 +140,8 @@ export class SnapshotReceiver {
     return this.#state === 'closed';
   }
 
-  /** Why the chunk cannot be accepted; counts its pairs if it can. */
-  #problemOf(chunk: SnapshotChunk): string | undefined {
+  /** Counts and returns the pairs of a chunk, or returns why it cannot be accepted. */
+  #pairsOf(chunk: SnapshotChunk): readonly StoredPair[] | string {
     if (chunk.sequence !== this.#sequence) {
       return `chunk ${chunk.sequence} came where ${this.#sequence} was expected`;
     }
@@ -152,10 +150,10 @@ export class SnapshotReceiver {
         chunk.keys === this.#keys &&
         chunk.sizeBytes === this.#sizeBytes &&
         equalBytes(chunk.digest, this.#hash.digest());
-      return isWhole ? undefined : 'the received data does not match what was sent';
+      return isWhole ? [] : 'the received data does not match what was sent';
     }
     const { config, cluster } = this.#owner.ctx;
-    // The installation writes all staged data once more.
+    // The installation may write all staged data once more.
     if (isOutOfSpace(this.region, cluster, this.#storeId, this.#sizeBytes)) {
       return 'the disk has no space for the snapshot';
     }
@@ -176,18 +174,18 @@ export class SnapshotReceiver {
       }
       throw error;
     }
-    return this.#problemOfPairs(pairs);
+    return this.#problemOfPairs(pairs) ?? pairs;
   }
 
   #problemOfPairs(pairs: readonly StoredPair[]): string | undefined {
     if (pairs.length === 0) {
       return 'a chunk without keys';
     }
-    for (const [key, value] of pairs) {
+    for (const { 0: key, 1: value } of pairs) {
       if (this.#lastKey !== undefined && compareBytes(key, this.#lastKey) <= 0) {
         return 'keys are out of order';
       }
-      if (!this.#ranges.some((range) => compareBytes(key, range.start) >= 0 && isBeforeEnd(key, range.end))) {
+      if (!this.#ranges.some((range) => range.start[0] === key[0] && rangeContains(range, key))) {
         return 'a key is outside the region';
       }
       if (familyOf(key)?.isValidValue(value) !== true) {

@@ -1,15 +1,18 @@
 /**
  * Cuts a frozen region into chunks for a transfer. The transport pulls: a slow receiver keeps the engine view open, but
- * no chunk is read before it is wanted.
+ * only a few chunks are read before they are wanted.
  */
 import { assert } from '../../base/assert.ts';
 import { dataChunk, TransferHash, type SnapshotChunk, type StoredPair } from '../../codec/snapshot-record.ts';
 import { familiesOf } from '../../engine/families.ts';
 import { CorruptionError, type Engine } from '../../env/engine.ts';
+import { STAGED_BLOCK_LEVEL } from '../../meta/feature-level.ts';
 import { type Cursor, familyCursor } from '../../storage/pages.ts';
 import type { SnapshotSource } from '../context.ts';
 
 const PAGE_KEYS = 4096;
+/** Each page costs several trips to the thread pool, so one page reads ahead for this many chunks. */
+const PAGE_CHUNKS = 4;
 
 const pairBytes = ([key, value]: StoredPair): number => key.length + value.length;
 
@@ -18,6 +21,8 @@ export interface SnapshotSenderOptions {
   readonly source: SnapshotSource;
   /** Most key and value bytes of a chunk; a single larger pair travels alone. */
   readonly chunkBytes: number;
+  /** The cluster's level. By default, the chunks have the form that every version reads. */
+  readonly featureLevel?: number;
 }
 
 export class SnapshotSender implements AsyncIterable<SnapshotChunk> {
@@ -65,8 +70,8 @@ export class SnapshotSender implements AsyncIterable<SnapshotChunk> {
       this.close();
       return { type: 'end', sequence, keys: this.#keys, sizeBytes: this.#sizeBytes, digest: this.#hash.digest() };
     }
-    const chunk = dataChunk(sequence, pairs);
-    this.#hash.add(chunk.payload);
+    const chunk = dataChunk(sequence, pairs, (this.#options.featureLevel ?? 0) >= STAGED_BLOCK_LEVEL);
+    this.#hash.add(chunk);
     return chunk;
   }
 
@@ -96,7 +101,7 @@ export class SnapshotSender implements AsyncIterable<SnapshotChunk> {
   async #readPage(): Promise<void> {
     const { source, chunkBytes } = this.#options;
     const page = await this.#cursor
-      .next({ limit: PAGE_KEYS, maxBytes: chunkBytes - this.#waitingBytes, snapshot: source.snapshot })
+      .next({ limit: PAGE_KEYS, maxBytes: PAGE_CHUNKS * chunkBytes - this.#waitingBytes, snapshot: source.snapshot })
       .catch((error: unknown) => {
         if (error instanceof CorruptionError) {
           source.onDamage?.(error);

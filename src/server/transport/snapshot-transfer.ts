@@ -1,6 +1,6 @@
 /**
  * Sending and receiving region snapshots, each on a call and a connection of its own so that a large copy never delays
- * heartbeats. The sender keeps a window of chunks in flight; the receiver answers each one when it is durable.
+ * heartbeats. The sender keeps a window of chunks in flight; the receiver answers each one when it has taken it.
  */
 import { Semaphore } from 'async-mutex';
 import type { PeerMessage } from '../../codec/peer-message.ts';
@@ -108,7 +108,7 @@ export class SnapshotSends {
     const { env, engine, chunkBytes } = this.#options;
     const toStore = message.to.storeId;
     const fields = { region: message.regionId, toStore, index: source.index };
-    const sender = new SnapshotSender({ engine, source, chunkBytes });
+    const sender = new SnapshotSender({ engine, source, chunkBytes, featureLevel: this.#options.featureLevel() });
     const startMs = env.clock.monoMs();
     try {
       env.log.debug(fields, 'sending a region snapshot');

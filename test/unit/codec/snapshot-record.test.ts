@@ -79,3 +79,37 @@ describe('records around snapshots', () => {
     expect(decode).toThrow(RecordError);
   });
 });
+
+describe('flat frames', () => {
+  const pairs = fc.array(fc.tuple(fc.uint8Array(), fc.uint8Array()));
+
+  it('hold their pairs, and no flipped bit passes', () => {
+    fc.assert(
+      fc.property(pairs, fc.nat(), (list, bit) => {
+        const chunk = dataChunk(0, list, true);
+        expect([decodePairs(chunk.payload), isChunkIntact(chunk)]).toEqual([list, true]);
+        chunk.payload[(bit >> 3) % chunk.payload.length]! ^= 1 << (bit & 7);
+        expect(isChunkIntact(chunk)).toBe(false);
+      }),
+      { seed: 1 },
+    );
+  });
+
+  it('are refused or decoded exactly, whatever their bytes', () => {
+    fc.assert(
+      fc.property(pairs, fc.nat(), fc.uint8Array(), (list, cut, tail) => {
+        const { payload } = dataChunk(0, list, true);
+        const bytes = Buffer.concat([payload.subarray(0, 1 + (cut % payload.length)), tail]);
+        let again: Uint8Array;
+        try {
+          again = dataChunk(0, decodePairs(bytes), true).payload;
+        } catch (error) {
+          expect(error).toBeInstanceOf(RecordError);
+          return;
+        }
+        expect(toHex(again)).toBe(toHex(bytes));
+      }),
+      { seed: 1, numRuns: 1_000 },
+    );
+  });
+});

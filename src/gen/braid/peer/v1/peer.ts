@@ -221,7 +221,7 @@ export interface SnapshotChunk {
     | //
     /**
      * Then: numbered records with stored keys and values and their digests, the last one with the totals. Stores define
-     * their content; it is the same form that they stage on disk.
+     * their content.
      */
     { $case: "record"; value: Uint8Array }
     | undefined;
@@ -230,7 +230,7 @@ export interface SnapshotChunk {
 export interface SnapshotReply {
   reply?:
     | //
-    /** So many chunks are durable on the receiver. */
+    /** The receiver has taken so many chunks. All are durable when it accepts the transfer. */
     { $case: "staged"; value: number }
     | //
     /** The end of the transfer. */

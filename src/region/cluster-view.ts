@@ -23,6 +23,8 @@ const INTERRUPTION_MS = 60_000;
 export class ClusterView {
   /** Stores whose disks are nearly full, as the placement service said last. */
   fullStores: readonly StoreId[] = [];
+  /** Whether PD is moving all replicas away from this store. */
+  isDraining = false;
   readonly space: SpaceBudget = new SpaceBudget();
   readonly #clock: Pick<Clock, 'monoMs'>;
   readonly #startedMs: number;

@@ -387,6 +387,7 @@ export class StorePd implements PdClient {
   async storeHeartbeat(heartbeat: StoreHeartbeat): Promise<
     RedirectOrders & {
       readonly closeStorage: boolean;
+      readonly isDraining?: boolean | undefined;
       readonly awaitedReplicas: number;
       readonly fullStores: readonly StoreId[];
       readonly storesToProbe: readonly number[];
@@ -420,6 +421,7 @@ export class StorePd implements PdClient {
       return {
         awaitedReplicas: reply.awaitedReplicas ?? 0,
         closeStorage: reply.closeStorage ?? false,
+        isDraining: reply.isDraining,
         fullStores: reply.fullStores.map(toStoreId),
         storesToProbe: reply.storesToProbe,
         allowances: new Map(reply.allowances.map((one) => [toStoreId(one.storeId), one.bytes])),

@@ -169,6 +169,7 @@ export class StoreHeartbeats {
       const orders = await pd.storeHeartbeat(await this.#collect());
       this.#freeSpace.noteFullStores(orders.fullStores, orders.allowances);
       this.awaitedReplicas = orders.awaitedReplicas;
+      this.#options.cluster.isDraining = orders.isDraining === true;
       life()?.setAway(orders.closeStorage);
       if (life()?.isServing === false) {
         return;

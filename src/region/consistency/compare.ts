@@ -48,6 +48,11 @@ const STILL_HASHING = 0;
 /** A replica that was silent for so many election timeouts is not waited for. */
 const SILENT_ELECTIONS = 5;
 
+const isBeingCopied = (replica: Replica): boolean =>
+  replica.snapshots.catchingUp !== undefined &&
+  replica.isLeader &&
+  replica.node.progress().some(({ pendingSnapshot }) => pendingSnapshot > 0);
+
 /** The region led here that is compared next, in turn after `last`; undefined if a check runs or nothing can be checked. */
 export function nextToCheck(peers: readonly Replica[], last: number): RegionId | undefined {
   let first: RegionId | undefined;
@@ -57,7 +62,9 @@ export function nextToCheck(peers: readonly Replica[], last: number): RegionId |
       return undefined;
     }
     const { regionId } = replica;
-    if (replica.isLeader && replica.isActive && replica.fence === undefined && !isTakenAway(replica.region)) {
+    // A region that is being copied waits for its next turn, because one of its replicas is about to leave.
+    const canCheck = replica.fence === undefined && !isTakenAway(replica.region) && !isBeingCopied(replica);
+    if (replica.isLeader && replica.isActive && canCheck) {
       first = first === undefined || regionId < first ? regionId : first;
       next = regionId > last && (next === undefined || regionId < next) ? regionId : next;
     }

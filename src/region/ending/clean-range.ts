@@ -6,6 +6,8 @@
  *
  * The peer that gave the range up may still be in the map for a moment; such a part is tried again a little later. A
  * part that stays covered has a new owner, who wiped it before moving in.
+ *
+ * A store that is being drained postpones its tasks while it has ample space, because its whole directory is about to be discarded.
  */
 import { assert } from '../../base/assert.ts';
 import { compareEnds, isEmptyRange, rangesOverlap, type KeyRange } from '../../base/key-range.ts';
@@ -20,12 +22,13 @@ import { JobQueue } from '../jobs/job-queue.ts';
 
 /** Pause before a task starts and between looks at parts that are still covered. */
 const RETRY_MS = 50;
+const POSTPONE_MS = 2_000;
 /** Looks after which a covered part counts as owned by somebody else. */
 const TRIES_MAX = 100;
 
 type CleanContext = Pick<
   StoreContext,
-  'config' | 'engine' | 'write' | 'abort' | 'log' | 'meta' | 'clock' | 'router' | 'failpoints'
+  'config' | 'engine' | 'write' | 'abort' | 'log' | 'meta' | 'clock' | 'router' | 'failpoints' | 'cluster'
 >;
 
 interface Task {
@@ -35,6 +38,8 @@ interface Task {
   remaining: KeyRange[];
   tries: number;
   isStarted: boolean;
+  /** A snapshot waits for the range. */
+  isAwaited?: boolean;
 }
 
 export class RangeCleaner {
@@ -74,9 +79,11 @@ export class RangeCleaner {
     this.#schedule(task);
   }
 
+  /** Asking also ends the postponement of the task. */
   isCleaning(range: KeyRange): boolean {
     for (const task of this.#tasks.values()) {
       if (task.remaining.some((part) => rangesOverlap(part, range))) {
+        task.isAwaited = true;
         return true;
       }
     }
@@ -147,9 +154,9 @@ export class RangeCleaner {
     return false;
   }
 
-  #schedule(task: Task): void {
+  #schedule(task: Task, delayMs: number = RETRY_MS): void {
     this.#ctx.clock.setTimer(
-      RETRY_MS,
+      delayMs,
       () => {
         if (!this.#isStopped) {
           this.#queue.push(() => this.#run(task));
@@ -160,6 +167,11 @@ export class RangeCleaner {
   }
 
   async #run(task: Task): Promise<void> {
+    const { isDraining, space } = this.#ctx.cluster;
+    if (isDraining && space.measured.isAmple && task.isAwaited !== true) {
+      this.#schedule(task, POSTPONE_MS);
+      return;
+    }
     const covered: KeyRange[] = [];
     for (const part of task.remaining) {
       covered.push(...(await this.#cleanPart(task, part)));

@@ -179,6 +179,7 @@ function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
           cluster.featureLevel < PROBE_LEVEL
             ? []
             : storesToProbe(node.placement.cluster, stats.storeId, context.clock.monoMs()),
+        isDraining: node.placement.cluster.store(stats.storeId)?.record.store.state === 'offline' || undefined,
         closeStorage: isToBeClosed(node.placement.cluster, stats.storeId),
       };
     });

@@ -72,7 +72,8 @@ export class StoreWorkers implements Workers {
       ...env,
       // A batch refused because the store is closing never completes; everything that waits for it ends with the process.
       write: (batch: WriteBatch, done: () => void): void => {
-        env.engine.write(batch).then(done, (cause: unknown) => {
+        // A job waits for its batch before anything depends on it, so the Raft log need not wait.
+        env.engine.write(batch, 'yields').then(done, (cause: unknown) => {
           if (!(cause instanceof EngineClosedError)) {
             stopFromJob(env, 'a background write failed', cause);
           }

@@ -286,6 +286,10 @@ export interface StoreReportReply {
   closeStorage?:
     | boolean
     | undefined;
+  /** All replicas are being moved away from the store. */
+  isDraining?:
+    | boolean
+    | undefined;
   /** Stores that report `is_full`. */
   fullStores: number[];
   /** The store is to walk the key space and collect the old records of transactions. Absent while no region is versioned. */
@@ -2143,6 +2147,7 @@ function createBaseStoreReportReply(): StoreReportReply {
     cluster: undefined,
     keepRedirects: undefined,
     closeStorage: undefined,
+    isDraining: undefined,
     fullStores: [],
     collection: undefined,
     awaitedReplicas: undefined,
@@ -2171,6 +2176,9 @@ export const StoreReportReply: MessageFns<StoreReportReply> = {
     }
     if (message.closeStorage !== undefined) {
       writer.uint32(40).bool(message.closeStorage);
+    }
+    if (message.isDraining !== undefined) {
+      writer.uint32(400).bool(message.isDraining);
     }
     if (message.fullStores.length !== 0) {
       writer.uint32(122).fork();
@@ -2259,6 +2267,14 @@ export const StoreReportReply: MessageFns<StoreReportReply> = {
             }
 
             message.closeStorage = reader.bool();
+            continue;
+          }
+          case 50: {
+            if (tag !== 400) {
+              break;
+            }
+
+            message.isDraining = reader.bool();
             continue;
           }
           case 15: {

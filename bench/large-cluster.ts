@@ -1,6 +1,6 @@
 /**
  * Runs PD's placement logic with its defaults on virtual time, through three events in a large cluster: a zone is lost, stores are added,
- * and most regions are emptied. Stores are simulated. They copy a replica at a fixed rate, and report a region only when it changes; the
+ * and most regions are emptied. Stores are simulated. They receive one replica after another, and report a region only when it changes; the
  * CPU time of periodic reports is measured separately. An event may last for days, so its end is projected from its first minutes.
  */
 import { Argument, type Command, Option } from 'commander';
@@ -18,11 +18,11 @@ interface Flags {
   readonly stores: number;
   readonly minutes: number;
   readonly limits: number;
+  readonly rate: number;
 }
 
 const ZONES = 5;
 const REGION_BYTES: number = 64 * MIB;
-const COPY_BYTES_PER_MS: number = (50 * MIB) / 1000;
 /** The time of any other step of an operator. */
 const STEP_MS = 50;
 const STORE_REPORT_MS = 3_000;
@@ -35,18 +35,15 @@ class LargeCluster {
   copiedBytes = 0;
   copiedForMergesBytes = 0;
   readonly #capacityBytes: number;
+  readonly #bytesPerMs: number;
+  readonly #receivingUntilMs = new Map<StoreId, number>();
   /** What the stores will have done, by the virtual time. */
   readonly #due = new Map<number, (() => void)[]>();
 
-  constructor({ stores, regions, limits }: Flags) {
-    const { replicaScheduleLimit, storeMergeLimit } = DEFAULT_PLACEMENT_CONFIG;
-    this.world = new World(
-      { replicaScheduleLimit: limits * replicaScheduleLimit, storeMergeLimit: limits * storeMergeLimit },
-      [],
-    );
-    const { schedulers } = this.world.placement.cluster;
-    const batch = limits * schedulers.value('balance-region', 'batch');
-    schedulers.load([{ ...schedulers.record('balance-region'), parameters: [['batch', batch]] }]);
+  constructor({ stores, regions, limits, rate }: Flags) {
+    const { storeMoveLimit, storeMergeLimit } = DEFAULT_PLACEMENT_CONFIG;
+    this.world = new World({ storeMoveLimit: limits * storeMoveLimit, storeMergeLimit: limits * storeMergeLimit }, []);
+    this.#bytesPerMs = (rate * MIB) / 1000;
     this.#capacityBytes = Math.max(100 * GIB, (4 * 3 * regions * REGION_BYTES) / stores);
     for (let id = 1; id <= stores; id++) {
       this.addStore(id, id % ZONES);
@@ -173,7 +170,11 @@ class LargeCluster {
       truth.pending.add(storeId);
       this.copiedBytes += truth.sizeBytes;
       this.copiedForMergesBytes += world.placement.controller.runningOn(regionId)?.isMergeSource ? truth.sizeBytes : 0;
-      this.#after(truth.sizeBytes / COPY_BYTES_PER_MS, () => {
+      // The chunks of simultaneous transfers take turns, so an empty replica does not wait.
+      const { nowMs } = world.time;
+      const untilMs = Math.max(nowMs, this.#receivingUntilMs.get(storeId) ?? 0) + truth.sizeBytes / this.#bytesPerMs;
+      this.#receivingUntilMs.set(storeId, untilMs);
+      this.#after(truth.sizeBytes > 1 ? untilMs - nowMs : 0, () => {
         truth.pending.delete(storeId);
         this.#report(regionId);
       });
@@ -201,7 +202,11 @@ function heapBytes(): number {
 const copied = ({ copiedBytes }: LargeCluster, replicas: number): string =>
   `${(copiedBytes / (replicas * REGION_BYTES)).toFixed(2)} times the minimum of bytes copied`;
 
-function loseZone(cluster: LargeCluster, { minutes }: Flags): string {
+/** The time in which these stores can receive the replicas. */
+const allowed = (replicas: number, stores: number, rate: number): string =>
+  `The rate of the stores allows ${((replicas * REGION_BYTES) / (stores * rate * MIB) / 60).toFixed(1)} min`;
+
+function loseZone(cluster: LargeCluster, { minutes, rate }: Flags): string {
   const { world, alive } = cluster;
   const lost = [...alive].filter((id) => id % ZONES === 0);
   lost.forEach((id) => alive.delete(id));
@@ -216,16 +221,16 @@ function loseZone(cluster: LargeCluster, { minutes }: Flags): string {
   }
   const left = (): number => lost.reduce((sum, id) => sum + cluster.replicasOn(id), 0);
   const replicas = left();
-  return `Repairing the ${replicas} replicas of a zone: ${cluster.run(minutes, left)}, ${copied(cluster, replicas - left())}.`;
+  return `Repairing the ${replicas} replicas of a zone: ${cluster.run(minutes, left)}, ${copied(cluster, replicas - left())}. ${allowed(replicas, alive.size, rate)}, after PD has waited for the lost ones.`;
 }
 
-function addStores(cluster: LargeCluster, { stores, regions, minutes }: Flags): string {
+function addStores(cluster: LargeCluster, { stores, regions, minutes, rate }: Flags): string {
   const added = Array.from({ length: Math.round(stores / 4) }, (_, i) => stores + 1 + i);
   added.forEach((id) => cluster.addStore(id, id % ZONES));
   const share = Math.floor((3 * regions * added.length) / cluster.alive.size);
   const received = (): number => added.reduce((sum, id) => sum + cluster.replicasOn(id), 0);
   const text = cluster.run(minutes, () => Math.max(0, share - received()));
-  return `Moving ${share} replicas to ${added.length} new stores: ${text}, ${copied(cluster, received())}.`;
+  return `Moving ${share} replicas to ${added.length} new stores: ${text}, ${copied(cluster, received())}. ${allowed(share, added.length, rate)}.`;
 }
 
 function emptyRegions(cluster: LargeCluster, { regions, minutes }: Flags): string {
@@ -267,6 +272,9 @@ export function define(command: Command): void {
       new Option('--limits <factor>', 'multiplies the limits of repairs, moves and merges')
         .default(1)
         .argParser(count(1, 16)),
+    )
+    .addOption(
+      new Option('--rate <MiB>', 'what a store receives in a second; see "moves"').default(29).argParser(count(1, 1e4)),
     )
     .action((parts: readonly Part[], flags: Flags) => {
       for (const part of parts.length > 0 ? parts : (Object.keys(PARTS) as Part[])) {

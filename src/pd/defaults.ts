@@ -32,6 +32,7 @@ export interface PlacementConfig {
   readonly replicaScheduleLimit: number;
   readonly mergeScheduleLimit: number;
   readonly storeMergeLimit: number;
+  readonly storeMoveLimit: number;
   readonly runningOperatorsMax: number;
   readonly waitingPerMakerMax: number;
   readonly storeLimitPerMinute: number;
@@ -154,7 +155,7 @@ export const PLACEMENT_SETTINGS: SettingRows<PlacementConfig> = {
     description: 'Maximum number of running operators that move regions, across all schedulers. 0 disables them.',
   },
   replicaScheduleLimit: {
-    initial: 64,
+    initial: 2048,
     range: [0, 100_000],
     description: 'Maximum number of running operators that repair replicas, across all checkers. 0 disables repairs.',
   },
@@ -168,6 +169,12 @@ export const PLACEMENT_SETTINGS: SettingRows<PlacementConfig> = {
     range: [1, 100_000],
     description: 'Maximum number of running automatic merges that involve one store.',
   },
+  storeMoveLimit: {
+    initial: 4,
+    range: [1, 100_000],
+    description:
+      'Maximum number of replicas above 20 MiB that repairs, and then balancing, copy to one store simultaneously. Smaller ones count as a fraction.',
+  },
   runningOperatorsMax: {
     initial: 4096,
     range: [1, 100_000],
@@ -179,7 +186,7 @@ export const PLACEMENT_SETTINGS: SettingRows<PlacementConfig> = {
     description: 'Maximum number of waiting operators per checker or scheduler.',
   },
   storeLimitPerMinute: {
-    initial: 60,
+    initial: 240,
     range: [1, 1_000_000],
     description: 'Maximum number of replicas above 20 MiB that are added to or removed from one store per minute.',
   },

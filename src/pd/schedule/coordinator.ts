@@ -58,6 +58,8 @@ const SPLITS_MAX = 65_536;
 const BLOCKED_MAX = 4_096;
 /** A region whose repair was not admitted is not planned again before this. */
 const BLOCKED_RETRY_MS = 1_000;
+/** Unless its batch is set, a round of balancing may start a move for every so many stores. */
+const STORES_PER_MOVE = 2;
 
 /** Schedulers that even something out; the others mean to disturb. */
 const EVENING: ReadonlySet<string> = new Set(['balance-leader', 'balance-region']);
@@ -394,7 +396,10 @@ export class Coordinator {
   /** Up to a batch of operators of one scheduler. */
   #round(name: RoundOwner & BatchOwner, propose: () => OperatorGroup | undefined): void {
     if (this.#isDue(name)) {
-      this.#offerUpTo(this.#cluster.schedulers.value(name, 'batch'), propose);
+      const { schedulers } = this.#cluster;
+      const grows = name === 'balance-region' && !schedulers.record(name).parameters.some(([key]) => key === 'batch');
+      const least = grows ? Math.floor(this.#cluster.stores().length / STORES_PER_MOVE) : 0;
+      this.#offerUpTo(Math.max(least, schedulers.value(name, 'batch')), propose);
     }
   }
 

@@ -145,7 +145,11 @@ const SPECS: Specs = {
   ],
   'balance-region': [
     fromSetting('regionToleranceRatio', { name: 'tolerance' }),
-    batch(4),
+    {
+      ...batch(4),
+      description:
+        'Maximum number of operators created per round. Unless it is set, it grows to half the number of stores.',
+    },
     limit('regionScheduleLimit'),
     interval,
   ],

@@ -441,7 +441,22 @@ export class OperatorController {
     return kind === 'replica' ? this.#repairLimits : this.#limits;
   }
 
+  /** This limit lets each store work at the rate that it really has. A limit of 0 per minute lifts it too. */
+  #isReceivingEnough({ storeId, direction }: LimitUse, kind: OperatorKind): boolean {
+    const perMinute = settingsOf(this.#cluster.store(storeId)).limitPerMinute ?? this.#config.storeLimitPerMinute;
+    return direction === 'add' && perMinute > 0 && this.#counts.copiesTo(storeId, kind) >= this.#config.storeMoveLimit;
+  }
+
   #admitUses(uses: readonly LimitUse[], kind: OperatorKind): Refusal | undefined {
+    const busy = uses.find((use) => this.#isReceivingEnough(use, kind));
+    if (busy !== undefined) {
+      return refuse(
+        'StoreLimit',
+        `store ${busy.storeId} has reached its limit of simultaneous copies`,
+        'wait until one has finished, or raise placement.store-move-limit',
+        { store_id: busy.storeId },
+      );
+    }
     const lacking = this.#limitsOf(kind).lacking(uses, this.#clock.monoMs());
     return lacking === undefined
       ? undefined
@@ -470,7 +485,10 @@ export class OperatorController {
     sizeBytes: number,
     kind: OperatorKind = 'region',
   ): boolean {
-    return this.#limitsOf(kind).lacking([peerUse(storeId, direction, sizeBytes)], this.#clock.monoMs()) === undefined;
+    const use = peerUse(storeId, direction, sizeBytes);
+    return (
+      !this.#isReceivingEnough(use, kind) && this.#limitsOf(kind).lacking([use], this.#clock.monoMs()) === undefined
+    );
   }
 
   /** Nothing is spared by leaving a store slowly that is lost or being emptied: the stores that take its replicas set the pace. */

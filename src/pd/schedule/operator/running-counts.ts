@@ -1,6 +1,10 @@
 /** Counts running operators for the limits, which the patrol checks thousands of times a second. */
 import type { StoreId } from '../../../base/ids.ts';
 import type { Operator, OperatorKind } from './operator.ts';
+import { LARGE_COST, limitUses } from './store-limit.ts';
+
+/** Even an empty replica costs a store several synced writes. */
+const COPY_COST_MIN: number = LARGE_COST / 16;
 
 /** Returns the stores of both regions for the source operator of an automatic merge, and none for any other operator. */
 export function storesOfMerge(operator: Operator): StoreId[] {
@@ -13,6 +17,10 @@ export function storesOfMerge(operator: Operator): StoreId[] {
 export class RunningCounts {
   readonly #byKind = new Map<OperatorKind, number>();
   readonly #mergesByStore = new Map<StoreId, number>();
+  readonly #copies = new Map<OperatorKind, Map<StoreId, number>>([
+    ['replica', new Map()],
+    ['region', new Map()],
+  ]);
 
   ofKind(kind: OperatorKind): number {
     return this.#byKind.get(kind) ?? 0;
@@ -22,8 +30,20 @@ export class RunningCounts {
     return this.#mergesByStore.get(store) ?? 0;
   }
 
+  /** Returns how many large replicas are being copied to the store before one of this kind. A repair waits only for repairs. */
+  copiesTo(store: StoreId, kind: OperatorKind): number {
+    const costOf = (each: OperatorKind): number => this.#copies.get(each)?.get(store) ?? 0;
+    return (costOf('replica') + (kind === 'replica' ? 0 : costOf('region'))) / LARGE_COST;
+  }
+
   add(operator: Operator, change: 1 | -1): void {
     this.#byKind.set(operator.limitKind, this.ofKind(operator.limitKind) + change);
+    const copies = this.#copies.get(operator.limitKind);
+    for (const { storeId, direction, tokens } of limitUses(operator.steps, operator.sizeBytes)) {
+      if (direction === 'add') {
+        copies?.set(storeId, (copies.get(storeId) ?? 0) + change * Math.max(COPY_COST_MIN, tokens));
+      }
+    }
     for (const store of storesOfMerge(operator)) {
       this.#mergesByStore.set(store, this.mergesOn(store) + change);
     }

@@ -7,7 +7,7 @@ import { MIB } from '../../../base/units.ts';
 import { type Step } from './step.ts';
 
 /** Tokens for one large region. */
-const LARGE_COST = 1000;
+export const LARGE_COST = 1000;
 const SMALL_COST = 200;
 const LARGE_BYTES = 20 * MIB;
 const FREE_BYTES = 1 * MIB;

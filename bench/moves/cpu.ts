@@ -5,20 +5,21 @@
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import type { Profiler } from 'node:inspector';
-import { SourceMap } from 'node:module';
+import { SourceMap, type SourceMapPayload } from 'node:module';
 import { fileURLToPath } from 'node:url';
 
-const JOB_FILES = {
+export type Job = 'sending' | 'receiving' | 'removal' | 'garbage collection' | 'scans' | 'compaction' | 'other';
+
+const JOB_FILES: Readonly<Partial<Record<Job, RegExp>>> = {
   sending: /snapshot\/send/,
   receiving: /snapshot\/(receive|install|staging)|values\/staged/,
   removal: /clean-range|engine-steps/,
   'garbage collection': /values\/(patrol|evacuate)/,
   scans: /split\/check|size-scan|consistency|verify|scrub/,
-} as const;
+};
 const SHARED_FILES =
   /src\/(engine\/level\/(?!journal)|storage\/pages|codec\/snapshot|server\/transport\/snapshot)|(classic|abstract)-level/;
 
-export type Job = keyof typeof JOB_FILES | 'compaction' | 'other';
 export const JOBS = [...Object.keys(JOB_FILES), 'compaction', 'other'] as readonly Job[];
 
 export interface Threads {
@@ -49,7 +50,10 @@ const maps = new Map<string, SourceMap | undefined>();
 function sourceOf({ url, lineNumber, columnNumber }: Profiler.ProfileNode['callFrame']): string {
   if (!maps.has(url)) {
     const path = `${url.startsWith('file:') ? fileURLToPath(url) : url}.map`;
-    maps.set(url, existsSync(path) ? new SourceMap(JSON.parse(readFileSync(path, 'utf8'))) : undefined);
+    maps.set(
+      url,
+      existsSync(path) ? new SourceMap(JSON.parse(readFileSync(path, 'utf8')) as SourceMapPayload) : undefined,
+    );
   }
   const entry = maps.get(url)?.findEntry(lineNumber, columnNumber);
   return entry !== undefined && 'originalSource' in entry ? entry.originalSource : url;

@@ -58,6 +58,8 @@ const SPLITS_MAX = 65_536;
 const BLOCKED_MAX = 4_096;
 /** A region whose repair was not admitted is not planned again before this. */
 const BLOCKED_RETRY_MS = 1_000;
+/** Planning a repair compares all stores. After so many have met a store's limit, a round of the patrol plans no more. */
+const LIMITED_REPAIRS_MAX = 4;
 /** Unless its batch is set, a round of balancing may start a move for every so many stores. */
 const STORES_PER_MOVE = 2;
 
@@ -101,6 +103,7 @@ export class Coordinator {
   readonly #roundAtMs = new Map<RoundOwner, number>();
   #cursor: Uint8Array = new Uint8Array(0);
   #warm = false;
+  #limitedRepairs = 0;
 
   constructor(options: CoordinatorOptions) {
     this.#cluster = options.cluster;
@@ -233,6 +236,7 @@ export class Coordinator {
       merge: this.mergeContext(),
     };
     this.#merges.forEach(({ regionId }) => this.#runs.noteMerge(regionId, context.nowMs));
+    this.#limitedRepairs = 0;
     this.#runs.dropExpired(context.nowMs);
     for (const info of [...this.#aroundFinishedMerges(), ...batch]) {
       const isBusy =
@@ -270,7 +274,11 @@ export class Coordinator {
   #checkRegion(info: RegionInfo, active: readonly Checker[], context: CheckerContext): void {
     this.#blocked.delete(info.region.id);
     for (const checker of active) {
-      if (this.#controller.limitRefusal(checker.name, checker.kind) !== undefined) {
+      const isRepair = checker.name === 'replica-checker';
+      if (
+        (isRepair && this.#limitedRepairs >= LIMITED_REPAIRS_MAX) ||
+        this.#controller.limitRefusal(checker.name, checker.kind) !== undefined
+      ) {
         continue;
       }
       const verdict = checker.check(info, context);
@@ -288,6 +296,7 @@ export class Coordinator {
           const [operator] = verdict.group;
           const refusal = this.#controller.offer(verdict.group);
           if (refusal !== undefined) {
+            this.#limitedRepairs += isRepair && refusal.code === 'StoreLimit' ? 1 : 0;
             this.#remember(info.region.id, {
               refusal,
               checker: checker.name,

@@ -49,6 +49,7 @@ const JOBS = [
   'src/region/snapshot/install.ts',
   'src/region/snapshot/receive.ts',
   'src/region/snapshot/send.ts',
+  'src/region/snapshot/staging-area.ts',
   'src/region/split/check.ts',
   'src/region/split/size-scan.ts',
   'src/region/txn/collect.ts',

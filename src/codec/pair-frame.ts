@@ -11,7 +11,7 @@ const LENGTH_BYTES = 4;
 export const isPairFrame = (bytes: Uint8Array): boolean => bytes[0] === TAG;
 
 export function encodePairFrame(pairs: readonly StoredPair[]): Uint8Array {
-  const out = Buffer.allocUnsafe(
+  const out = Buffer.allocUnsafeSlow(
     pairs.reduce((sum, pair) => sum + 2 * LENGTH_BYTES + pair[0].length + pair[1].length, 1),
   );
   let at = out.writeUInt8(TAG);

@@ -11,7 +11,7 @@ const BY_SERVICE: Readonly<Record<string, Partial<Record<Need, string>>>> = {
     open: 'AuditRestore GetTransactions',
     group: 'ListDocuments PinStream',
     closed: `GetStatus ListStores GetStore SetStoreState SetStoreSettings SetStoreMaintenance ListRegions
-      GetRegion MoveRegion MigrateRegion MergeRegion SplitRegion TransferLeader AddPeer RemovePeer
+      GetRegion MoveRegion MigrateRegion MergeRegion MergeRange SplitRegion TransferLeader AddPeer RemovePeer
       ScatterRegion ListOperators GetOperator FinishedOperators CancelOperator ExplainMerge Explain
       ListSwitches SetSwitch ListSchedulers ChangeScheduler ListMembers RemoveMember TransferMemberLeader SetMemberPriority
       ListEvents ListAudit ApplyDocuments DeleteDocument RetryAssignment WatchDocuments ListPartitions

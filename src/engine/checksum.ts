@@ -7,7 +7,7 @@ import type { RetryKind } from '../base/app-error.ts';
 import { toHex } from '../base/bytes.ts';
 import { MIB } from '../base/units.ts';
 import { CorruptionError } from '../env/engine.ts';
-import { crcOf } from './crc.ts';
+import { crcFrom, crcOf } from './crc.ts';
 
 /** Bytes that {@link seal} puts in front of a value. */
 export const SEAL_BYTES = 4;
@@ -17,6 +17,10 @@ const KEY_BYTES_IN_ERROR_MAX = 64;
 export function checksumOf(key: Uint8Array, payload: Uint8Array): number {
   return crcOf(payload, crcOf(key, key.length));
 }
+
+/** Returns the checksum that belongs in the first bytes of a short record. */
+export const checksumOfShort = (key: Uint8Array, record: Uint8Array): number =>
+  crcFrom(record, SEAL_BYTES, crcOf(key, key.length));
 
 /** A new buffer with the checksum in front of `value`. */
 export function seal(key: Uint8Array, value: Uint8Array): Uint8Array {

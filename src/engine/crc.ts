@@ -17,13 +17,15 @@ const SUMS: Int32Array = Int32Array.from({ length: 256 * STEP_BYTES }, (_, at) =
 
 /** Also right for no bytes, where zlib gives 0 instead of `before`, depending on where they lie in memory. */
 export function crcOf(bytes: Uint8Array, before: number): number {
+  return bytes.length > SUMMED_HERE_BYTES_MAX ? crc32(bytes, before) : crcFrom(bytes, 0, before);
+}
+
+/** Sums a short array from an offset on. A view of that part would cost more than the sum. */
+export function crcFrom(bytes: Uint8Array, offset: number, before: number): number {
   const { length } = bytes;
-  if (length > SUMMED_HERE_BYTES_MAX) {
-    return crc32(bytes, before);
-  }
   const sums = SUMS;
   let crc = ~before;
-  let i = 0;
+  let i = offset;
   for (; i + STEP_BYTES <= length; i += STEP_BYTES) {
     crc =
       (sums[0x700 | ((crc ^ (bytes[i] as number)) & 0xff)] as number) ^

@@ -310,7 +310,7 @@ export class LevelEngine implements Engine {
       gte: range.start,
       ...(range.end.length === 0 ? {} : upperBound(range.end)),
       reverse: shape.reverse,
-      values: !shape.keysOnly,
+      ...(shape.keysOnly ? { values: false, valueEncoding: 'utf8' } : { values: true }),
       highWaterMarkBytes: Math.min(shape.maxBytes, PAGE_BYTES_MAX),
       fillCache: true,
       ...view,

@@ -33,6 +33,8 @@ export interface NativeIteratorOptions extends NativeReadOptions {
   readonly lte?: Uint8Array;
   readonly reverse: boolean;
   readonly values: boolean;
+  /** Set this without `values`. The package would otherwise allocate an empty buffer for each key, which costs as much as the key. */
+  readonly valueEncoding?: 'utf8';
   /** A page of `nextv` ends after the entry that exceeds it; default 16 KiB. */
   readonly highWaterMarkBytes: number;
   readonly fillCache: boolean;

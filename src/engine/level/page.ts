@@ -27,7 +27,8 @@ export async function readPage(iterator: NativeIterator, shape: PageShape, files
   const { limit, maxBytes, keysOnly } = shape;
   const hasPointers = !keysOnly && files.lengths.size > 0;
   const entries: Entry[] = [];
-  const large: [Entry, Pointer][] = [];
+  const large: Entry[] = [];
+  const pointers: Pointer[] = [];
   let bytes = 0;
   let more = false;
   while (!more) {
@@ -39,13 +40,14 @@ export async function readPage(iterator: NativeIterator, shape: PageShape, files
       break;
     }
     for (let i = 0; i < found.length && !more; i++) {
-      const [nativeKey, stored] = found[i] as Entry;
+      const { 0: nativeKey, 1: stored } = found[i] as Entry;
       const key = new Uint8Array(nativeKey.buffer, nativeKey.byteOffset, nativeKey.length);
       const pointer = keysOnly ? undefined : decodePointer(key, stored);
       const entry: Entry = [key, keysOnly || pointer !== undefined ? EMPTY_BYTES : unseal(key, stored)];
       entries.push(entry);
       if (pointer !== undefined) {
-        large.push([entry, pointer]);
+        large.push(entry);
+        pointers.push(pointer);
       }
       bytes += key.length + (pointer === undefined ? entry[1].length : pointer.length - SEAL_BYTES);
       more = entries.length >= limit || bytes >= maxBytes;
@@ -53,24 +55,24 @@ export async function readPage(iterator: NativeIterator, shape: PageShape, files
   }
   if (large.length > 0) {
     shape.admit?.(bytes);
-    await fillIn(large, shape, files);
+    await fillIn(large, pointers, shape, files);
   }
-  const footprint = large.reduce((sum, [, { length }]) => sum - length + POINTER_BYTES, bytes);
+  const footprint = pointers.reduce((sum, { length }) => sum - length + POINTER_BYTES, bytes);
   return shape.lengthsOnly ? { entries, more, footprint } : { entries, more };
 }
 
 async function fillIn(
-  large: readonly [Entry, Pointer][],
+  large: readonly Entry[],
+  pointers: readonly Pointer[],
   { lengthsOnly }: PageShape,
   files: ValueFiles,
 ): Promise<void> {
-  const pointers = large.map(([, pointer]) => pointer);
   if (lengthsOnly) {
     const zeros = new Uint8Array(pointers.reduce((most, { length }) => Math.max(most, length), 0));
-    large.forEach(([entry, { length }]) => (entry[1] = zeros.subarray(SEAL_BYTES, length)));
+    large.forEach((entry, i) => (entry[1] = zeros.subarray(SEAL_BYTES, (pointers[i] as Pointer).length)));
   } else {
     const sealed = await files.readers.readMany(pointers);
-    large.forEach(([entry], i) => (entry[1] = unseal(entry[0], sealed[i] as Uint8Array)));
+    large.forEach((entry, i) => (entry[1] = unseal(entry[0], sealed[i] as Uint8Array)));
   }
 }
 

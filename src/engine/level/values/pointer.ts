@@ -1,6 +1,6 @@
 /** What the database holds in the place of a large value. Its checksum is inverted, so that no value can look like one. */
 import type { KeyRange } from '../../../base/key-range.ts';
-import { checksumOf, SEAL_BYTES } from '../../checksum.ts';
+import { checksumOfShort } from '../../checksum.ts';
 import { type NativeDatabase, walk } from '../native.ts';
 
 export const POINTER_BYTES = 16;
@@ -17,7 +17,7 @@ export function encodePointer(key: Uint8Array, { file, offset, length }: Pointer
   out.writeUInt32LE(file, 4);
   out.writeUInt32LE(offset, 8);
   out.writeUInt32LE(length, 12);
-  out.writeInt32LE(~checksumOf(key, out.subarray(SEAL_BYTES)), 0);
+  out.writeInt32LE(~checksumOfShort(key, out), 0);
   return out;
 }
 
@@ -26,8 +26,7 @@ export function decodePointer(key: Uint8Array, stored: Uint8Array): Pointer | un
   if (stored.length !== POINTER_BYTES) {
     return undefined;
   }
-  return wordAt(stored, 0) ===
-    ~checksumOf(key, new Uint8Array(stored.buffer, stored.byteOffset + SEAL_BYTES, POINTER_BYTES - SEAL_BYTES))
+  return wordAt(stored, 0) === ~checksumOfShort(key, stored)
     ? { file: wordAt(stored, 4) >>> 0, offset: wordAt(stored, 8) >>> 0, length: wordAt(stored, 12) >>> 0 }
     : undefined;
 }

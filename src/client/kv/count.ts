@@ -4,12 +4,19 @@ import { isEmptyRange, type KeyRange } from '../../base/key-range.ts';
 import type { CallLimits } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { SCAN_PAGE_DEFAULT } from '../core/defaults.ts';
+import type { CachedRegion } from '../core/region-cache.ts';
+import { partInRegion } from '../core/wire.ts';
 import { partAfter } from '../txn/calls.ts';
 import { COUNT } from './data-calls.ts';
 import { orRaw } from './exact-ttl.ts';
 import type { CountResult } from './kv-types.ts';
 import { SCAN } from './raw-calls.ts';
 import type { StoredEntry } from './records.ts';
+
+/** So many regions are counted simultaneously, because they usually have different leaders. */
+const CONCURRENT_REGIONS = 4;
+/** One count takes at most this share of the client's `queueMax`, or one call. */
+const QUEUE_SHARE_MAX = 1 / 256;
 
 export interface Tally extends CountResult {
   /** When the first of the counted values expires, or Infinity. */
@@ -80,11 +87,33 @@ const countByScan = (core: ClientCore, range: KeyRange, limits: CallLimits): Pro
     },
   );
 
+/** Yields the parts of a range in its regions. The parts cover the range even if the regions change meanwhile. */
+async function* regionParts(core: ClientCore, range: KeyRange, limits: () => CallLimits): AsyncGenerator<KeyRange> {
+  for (let rest: KeyRange | undefined = range; rest !== undefined && !isEmptyRange(rest); ) {
+    const { region }: CachedRegion = core.router.cache.locate(rest.start) ?? (await core.locate(rest.start, limits()));
+    yield partInRegion(rest, region.range);
+    rest = partAfter(rest, region.range);
+  }
+}
+
 /** @param limits returns the limits of one page */
 export async function count(core: ClientCore, range: KeyRange, limits: () => CallLimits): Promise<CountResult> {
-  const { keys, bytes } = await countRanges(
-    [range],
-    async (rest) => (await countAtStore(core, rest, 0n, limits())) ?? countByScan(core, rest, limits()),
-  );
-  return { keys, bytes };
+  const parts = regionParts(core, range, limits);
+  const sum = { keys: 0, bytes: 0 };
+  let hasEnded = false;
+  const step = async (rest: KeyRange): Promise<CountStep> => {
+    const page = (await countAtStore(core, rest, 0n, limits())) ?? (await countByScan(core, rest, limits()));
+    // After another part has failed, nothing waits for this one.
+    return hasEnded ? { ...page, rest: undefined } : page;
+  };
+  const countParts = async (): Promise<void> => {
+    for await (const part of parts) {
+      const { keys, bytes } = await countRanges([part], step);
+      sum.keys += keys;
+      sum.bytes += bytes;
+    }
+  };
+  const length = Math.min(CONCURRENT_REGIONS, Math.ceil(QUEUE_SHARE_MAX * core.options.queueMax));
+  await Promise.all(Array.from({ length }, countParts)).finally(() => (hasEnded = true));
+  return sum;
 }

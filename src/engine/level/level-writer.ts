@@ -185,11 +185,15 @@ export class LevelWriter {
   async #commit(batches: readonly EngineWriteBatch[]): Promise<void> {
     const journal = this.#journal;
     let hasData = false;
-    let addedBytes = 0;
+    /** The large values that are written, and an estimate of those in deleted ranges. */
+    let largeBytes = 0;
     let records = 0;
     let changes = 0;
     for (const { emptied } of batches) {
-      emptied.forEach((range) => this.#cached.noteEmptied(range));
+      for (const range of emptied) {
+        this.#cached.noteEmptied(range);
+        largeBytes += range.keys * this.#limits.largeValueBytes;
+      }
     }
     for (const batch of batches) {
       if (batch instanceof BlockBatch) {
@@ -218,7 +222,7 @@ export class LevelWriter {
           this.#batch.put(key, encodePointer(key, pointer));
         } else if (value !== undefined && journal !== undefined && this.#isLarge(key, value)) {
           this.values.add(this.#batch, key, value);
-          addedBytes += value.length;
+          largeBytes += value.length;
         } else {
           addSealed(this.#batch, key, value);
         }
@@ -233,7 +237,7 @@ export class LevelWriter {
       batches.flatMap(({ keys, raftKeys }) => (raftKeys > 0 ? keys.filter(isRaftKey) : [])),
     );
     if (hasData || changes > 0) {
-      this.#patrol?.noteWrite(addedBytes, changes);
+      this.#patrol?.noteWrite(largeBytes, changes);
     }
   }
 }

@@ -6,6 +6,8 @@
 
 /** A region is measured again when this part of its keys may be gone. */
 const SHARE = 1 / 8;
+/** So many deletions between two checks are probably steps of a range deletion. */
+const BULK_KEYS_MIN = 4096;
 
 export class DeletionWatch {
   #sinceMeasured = 0;
@@ -29,8 +31,10 @@ export class DeletionWatch {
     const deleted = this.#sinceMeasured;
     // Who has stopped deleting may have stopped for good.
     const isQuiet = deleted === this.#seen;
+    // A scan would read the keys that the next steps delete. At this rate, the region is empty after a few checks.
+    const isBeingEmptied = deleted < keys && deleted - this.#seen >= Math.max(BULK_KEYS_MIN, SHARE * keys);
     this.#seen = deleted;
-    return deleted > 0 && deleted >= SHARE * (isQuiet ? keys : keys + this.#onDisk);
+    return deleted > 0 && !isBeingEmptied && deleted >= SHARE * (isQuiet ? keys : keys + this.#onDisk);
   }
 
   isNear(keys: number): boolean {

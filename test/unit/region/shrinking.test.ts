@@ -50,3 +50,17 @@ test('collected versions add up until the region is measured', () => {
   expect(size.isDue(Infinity)).toBe(true);
   expect(measure(size, UNIFORM).isDue(Infinity)).toBe(false);
 });
+
+test.each([
+  ['ends', [16_000, 16_000, 0]],
+  ['slows down', [16_000, 16_000, 100]],
+  ['has deleted as many keys as the region had', [32_000, 32_000, 32_000]],
+])('a region is measured only when a range deletion %s', (_, steps) => {
+  const size = new RegionSize();
+  size.setMeasured(80 * MIB, 80_000);
+  const isDueAfter = (keys: number) => {
+    size.noteWritten(0, keys);
+    return size.isDue(Infinity);
+  };
+  expect(steps.map(isDueAfter)).toEqual([false, false, true]);
+});

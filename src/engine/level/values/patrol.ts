@@ -12,7 +12,7 @@ const LIVE_SHARE_MIN = 0.45;
 /** Space is worth more copying once free space is below twice the reserve, and almost any once it is below the reserve. */
 const LIVE_SHARE_MIN_NEAR_RESERVE = 0.7;
 const LIVE_SHARE_MIN_WHEN_FULL = 0.97;
-/** While large values keep arriving, more of a file soon dies. Waiting for that halves the work, and is allowed on a disk with much free space. */
+/** While large values keep arriving or a range is being deleted, more of a file soon dies. Waiting for that halves the work, and is allowed on a disk with much free space. */
 const LIVE_SHARE_MIN_WHEN_BUSY = 0.25;
 const BUSY_BYTES_PER_MS: number = KIB / 4;
 const DISK_SHARE_MAX_WHEN_BUSY = 1 / 3;
@@ -32,7 +32,7 @@ export class Patrol {
   #liveShareMin = LIVE_SHARE_MIN;
   #freeBytes = Infinity;
   #capacityBytes = Infinity;
-  /** The bytes of large values that were written since a time, and whether the period before that was busy. */
+  /** The bytes of large values that were written or deleted since a time, and whether the period before that was busy. */
   #period = { startMs: 0, bytes: 0, wasBusy: false };
   /** Counts the writes that may have replaced or deleted a value. */
   #changes = 0;

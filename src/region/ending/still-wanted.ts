@@ -39,7 +39,8 @@ export function checkStale(replica: Replica): void {
     return;
   }
   ending.lastStaleCheckMs = nowMs;
-  replica.log.warn(
+  // A new replica that hears its leader is probably still receiving its snapshot.
+  replica.log[isLed ? 'debug' : 'warn'](
     { missingMs: Math.round(missingMs) },
     'no leader for a long time, checking whether this replica is still a member',
   );

@@ -8,19 +8,20 @@ import type { Profiler } from 'node:inspector';
 import { SourceMap, type SourceMapPayload } from 'node:module';
 import { fileURLToPath } from 'node:url';
 
-export type Job = 'sending' | 'receiving' | 'removal' | 'garbage collection' | 'scans' | 'compaction' | 'other';
+export type Job = (typeof JOBS)[number];
 
-const JOB_FILES: Readonly<Partial<Record<Job, RegExp>>> = {
+const JOB_FILES: Readonly<Partial<Record<Owner, RegExp>>> = {
   sending: /snapshot\/send/,
   receiving: /snapshot\/(receive|install|staging)|values\/staged/,
   removal: /clean-range|engine-steps/,
   'garbage collection': /values\/(patrol|evacuate)/,
-  scans: /split\/check|size-scan|consistency|verify|scrub/,
+  scans: /split\/check|size-scan|consistency/,
+  scrub: /verify|scrub/,
 };
 const SHARED_FILES =
   /src\/(engine\/level\/(?!journal)|storage\/pages|codec\/snapshot|server\/transport\/snapshot)|(classic|abstract)-level/;
 
-export const JOBS = [...Object.keys(JOB_FILES), 'compaction', 'other'] as readonly Job[];
+export const JOBS = ['sending', 'receiving', 'removal', 'garbage collection', 'scans', 'compaction', 'other'] as const;
 
 export interface Threads {
   /** The clock of CPU profiles. */
@@ -59,7 +60,7 @@ function sourceOf({ url, lineNumber, columnNumber }: Profiler.ProfileNode['callF
   return entry !== undefined && 'originalSource' in entry ? entry.originalSource : url;
 }
 
-type Owner = Job | 'shared' | 'idle';
+type Owner = Job | 'scrub' | 'shared' | 'idle';
 
 /** A profile lists each node before its children. The outermost job of a stack owns it. */
 function ownersOf({ nodes }: Profiler.Profile): Map<number, Owner> {
@@ -68,7 +69,7 @@ function ownersOf({ nodes }: Profiler.Profile): Map<number, Owner> {
     const source = sourceOf(callFrame);
     let owner = callFrame.functionName === '(idle)' ? 'idle' : (owners.get(id) ?? 'other');
     if (owner === 'other' || owner === 'shared') {
-      const job = Object.entries(JOB_FILES).find(([, files]) => files.test(source))?.[0] as Job | undefined;
+      const job = Object.entries(JOB_FILES).find(([, files]) => files.test(source))?.[0] as Owner | undefined;
       owner = job ?? (SHARED_FILES.test(source) ? 'shared' : owner);
     }
     [id, ...children].forEach((each) => owners.set(each, owner));
@@ -87,8 +88,9 @@ export function secondsByJob(profileFile: string, from: Threads, to: Threads): R
     const owner = atUs < from.atUs || atUs > to.atUs ? 'idle' : (owners.get(id) ?? 'other');
     if (owner === 'shared') {
       shared++;
-    } else if (owner === 'other') {
-      samples.other++;
+    } else if (owner === 'other' || owner === 'scrub' || owner === 'garbage collection') {
+      // These do not read through the shared code, so they have not waited for it.
+      samples[owner === 'scrub' ? 'scans' : owner]++;
     } else if (owner !== 'idle') {
       samples[owner] += 1 + shared;
       shared = 0;

@@ -47,7 +47,7 @@ export function registerStatusCommands(archive: Command, app: App): void {
   });
   addCommand<LocationFlags>(archive, app, {
     usage: 'verify <archive>',
-    summary: 'Read a whole archive, and name each missing or corrupt object with the times that it costs',
+    summary: 'Read a whole archive, and name each missing or corrupt object and the affected times',
     details: 'This command does not need a cluster. The exit code is 5 if anything is corrupt or missing.',
     arguments: { archive: 'a directory, or s3://BUCKET/PATH' },
     examples: [

@@ -85,3 +85,27 @@ for (const [offset, leaderMode] of MODES.entries()) {
     },
   );
 }
+
+scenario('the fast path copies no previous value to a full disk', OPTIONS, async (s) => {
+  await watch(s);
+  await s.put('b', 'x'.repeat(500_000));
+  await s.cluster.advance(300);
+  const { cluster, engine } = contextOf(s, 1);
+  const slot = s.cluster.store(1).mailboxes.replicas.get(ID)!;
+  for (let i = 0; i < 10; i++) {
+    await s.put('w', `${i}`);
+    await s.cluster.advance(30);
+  }
+  const deleted = s.cluster.writeOnce([del('b')], 'b');
+  await s.cluster.until('the fast path has proposed the deletion', () => slot.fastPath?.pending.length === 1);
+  const { measured } = cluster.space;
+  const before = engine.bytesWritten;
+  cluster.space.measured = { ...measured, allowances: { ...measured.allowances, minority: -1 } };
+  await s.cluster.advance(500);
+  expect(engine.bytesWritten - before).toBeLessThan(10_000);
+
+  cluster.space.measured = measured;
+  expect(await s.cluster.run(deleted)).toMatchObject({ type: 'ok' });
+  s.expectRow('b', undefined);
+  await s.cluster.until('the value is copied', () => engine.bytesWritten - before > 500_000);
+});

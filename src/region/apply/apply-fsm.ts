@@ -26,7 +26,6 @@ import { MIB } from '../../base/units.ts';
 import type { AdminCommand, RaftCommand, WriteCommand } from '../../codec/command.ts';
 import type { ApplyState } from '../../codec/store-record.ts';
 import type { FailpointName } from '../../env/failpoint-names.ts';
-import { isPartial } from '../../meta/capture.ts';
 import { STAMPED_LEVEL, TRANSACTION_LEVEL } from '../../meta/feature-level.ts';
 import { type Revision, revisionMs, NO_REVISION, revisionBits } from '../../meta/revision.ts';
 import { findPeer, type Region } from '../../meta/region.ts';
@@ -41,7 +40,7 @@ import { freezeRegion } from '../snapshot/generate.ts';
 import { ApplyBatches, type Flight, type Pending } from './apply-batches.ts';
 import { decodePayload, type Payload, takeProposal } from './apply-entry.ts';
 import type { HistoryTail } from '../changes/read.ts';
-import { executeObserved, Recording } from '../changes/recorder.ts';
+import { Recording } from '../changes/recorder.ts';
 import { OwnHash } from '../consistency/own-hash.ts';
 import { advance, withCommit } from '../log/apply-state.ts';
 import type { AdminExecution, AdminInput } from './admin-execution.ts';
@@ -49,22 +48,24 @@ import { checkEpochAtApply, execAdmin, execConfChange, failpointOf } from './adm
 import type { WriteBuffer } from '../../storage/values.ts';
 import { LockSearch, RangeDeletion } from '../write/delete-range.ts';
 import type { WriteResult } from '../write/execute.ts';
-import { checkOpsInRegion, deletedRanges } from '../write/operations.ts';
+import { checkOpsInRegion } from '../write/operations.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import type { Versioning } from '../../meta/versioning.ts';
-import { areCold, cacheRecords, readAhead, uncachedRecords } from '../../storage/read-ahead.ts';
-import { isSmallTransaction, keysRead, keysReadNext } from './keys-read.ts';
+import { cacheRecords, readAhead } from '../../storage/read-ahead.ts';
+import { keysReadNext } from './keys-read.ts';
 import type { ReplacedValues } from '../../storage/replaced-values.ts';
 import { stopOnReadFailure } from '../jobs/engine-failure.ts';
 import { isOutOfSpace } from '../maintenance/room.ts';
+import { type LargeWriteResult, untilSpace, writeInSteps } from '../write/large-write.ts';
 import {
-  type LargeWriteResult,
-  readReplaced,
-  REPLACED_BYTES_MAX,
-  untilSpace,
-  writeInSteps,
-} from '../write/large-write.ts';
-import { copiesValues } from '../write/cost.ts';
+  applyWrite,
+  finishWrite,
+  reasonToWait,
+  startWrite,
+  uncachedOf,
+  type WriteExecutor,
+  writeOf,
+} from './write-entry.ts';
 
 /** A batch this large is written although more entries are waiting. */
 const BATCH_BYTES_MAX: number = 4 * MIB;
@@ -587,14 +588,18 @@ export class ApplyFsm {
     if (this.#ctx.failpoints.hit(name, this.regionId)?.type !== 'pause') {
       return false;
     }
+    this.#hold();
+    return true;
+  }
+
+  #hold(): void {
     if (!this.#flushed()) {
       // The entries before this step become durable first. The failpoint is then evaluated again.
-      return true;
+      return;
     }
     this.#state = { type: 'paused' };
     const { router, clock } = this.#ctx;
     clock.setTimer(PAUSE_RETRY_MS, () => router.toApply(this.regionId, { type: 'retry' }), 'apply-paused');
-    return true;
   }
 
   // -------------------------------------------------------------------------------------------------- entries
@@ -679,42 +684,58 @@ export class ApplyFsm {
       this.#finishEntry(entry, { type: 'refused', error });
       return true;
     }
-    if (this.#isHeld('apply::before-write')) {
-      return false;
-    }
-    // The recorder reads the recorded ranges from the engine, and an admin command of this batch may have added some.
-    if (isPartial(this.#region.capture) && this.#batches.pending.results.length > 0 && !this.#flushed()) {
-      return false;
-    }
-    if (this.#batches.readBytes > REPLACED_BYTES_MAX && !this.#flushed()) {
-      return false;
-    }
     if (this.#roundKeys >= ROUND_KEYS_MAX) {
       if (this.#pause()) {
         this.#ctx.router.toApply(this.regionId, { type: 'retry' });
       }
       return false;
     }
-    const keys = keysRead({ ctx: this.#ctx, region: this.#region, recording: this.#recording }, command);
-    if ((keys.length > 0 && this.#waitsForSpace()) || this.#waitsForKeys(entry, command, keys)) {
-      return false;
-    }
-    this.#roundKeys += keys.length;
-    const ranges = deletedRanges(command.ops);
-    if (ranges.length === 0) {
-      const replaced = readReplaced(this.#ctx, this.#region, command, keys);
-      if (replaced === 'too-large') {
-        this.#startLargeWrite(command, keys);
-        return false;
+    const write = writeOf(command);
+    const executor = this.#executor;
+    const reason = reasonToWait(executor, write, entry.index <= this.#readAheadIndex);
+    switch (reason?.type) {
+      case undefined: {
+        this.#roundKeys += write.keys.length;
+        const { results, firstRevision, maxRevision } = applyWrite(executor, write);
+        this.#finishEntry(entry, { type: 'write-applied', results, firstRevision }, maxRevision);
+        return true;
       }
-      this.#finishWrite(entry, runSteps(this.#executeOps(command, replaced)));
-      return true;
+      case 'failpoint':
+        this.#hold();
+        return false;
+      case 'earlier-entries':
+        return this.#flushed();
+      case 'disk-full':
+        this.#waitForSpace();
+        return false;
+      case 'cold-keys':
+        this.#readAhead(entry, write.keys, []);
+        return false;
+      case 'uncached-records':
+        this.#readAhead(entry, write.keys, reason.records);
+        return false;
+      case 'large-write':
+        this.#startLargeWrite(command, write.keys);
+        return false;
+      case 'range-deletion':
+        return this.#deleteRanges(entry, command, reason.ranges);
     }
-    // The keys of the ranges are deleted in separate batches, before the batch that advances the applied index. No other effect of
-    // the entry may be on disk by then, or a replay after a crash would compare against the entry's own effects.
-    if (!this.#flushed()) {
-      return false;
-    }
+  }
+
+  get #executor(): WriteExecutor {
+    const batches = this.#batches;
+    const pipeline = {
+      writes: batches.pending.writes,
+      applyState: this.#applyState,
+      readBytes: batches.readBytes,
+      hasAdminResults: batches.pending.results.length > 0,
+      isDurable: batches.isFlushed && !batches.isFlying,
+      touches: (key: Uint8Array) => batches.touches(key),
+    };
+    return { ctx: this.#ctx, region: this.#region, recording: this.#recording, pipeline };
+  }
+
+  #deleteRanges(entry: Entry, command: WriteCommand, ranges: readonly KeyRange[]): boolean {
     const { versioning } = this.#region;
     if (versioning !== undefined) {
       return this.#deleteVersioned(entry, command, ranges, versioning);
@@ -724,18 +745,14 @@ export class ApplyFsm {
     return false;
   }
 
-  #waitsForSpace(): boolean {
+  #waitForSpace(): void {
     const ctx = this.#ctx;
-    if (!isOutOfSpace(this.#region, ctx.cluster, ctx.storeId) || !copiesValues(this.#region)) {
-      return false;
-    }
     if (this.#flushed()) {
       this.#state = { type: 'paused' };
       void untilSpace(ctx, this.#region, () => this.isStopped).then(() =>
         ctx.router.toApply(this.regionId, { type: 'retry' }),
       );
     }
-    return true;
   }
 
   #startLargeWrite(command: WriteCommand, keys: readonly Uint8Array[]): void {
@@ -771,22 +788,9 @@ export class ApplyFsm {
     }
   }
 
-  /**
-   * Reads keys in the thread pool first. Many reads from a cold disk could block the store beyond an election timeout, and the records
-   * of transactions cost less in one call than one by one.
-   */
-  #waitsForKeys({ index }: Entry, command: WriteCommand, keys: readonly Uint8Array[]): boolean {
-    if (index <= this.#readAheadIndex) {
-      return false;
-    }
+  #readAhead({ index }: Entry, keys: readonly Uint8Array[], uncached: readonly Uint8Array[]): void {
     const { engine, router } = this.#ctx;
-    const uncachedOf = (some: readonly Uint8Array[]): Uint8Array[] =>
-      uncachedRecords(engine, some, (key) => this.#batches.touches(key));
-    const isCold = areCold(engine, keys);
-    const uncached = !isCold && isSmallTransaction(command, keys) ? uncachedOf(keys) : [];
-    if (!isCold && uncached.length === 0) {
-      return false;
-    }
+    const isCold = uncached.length === 0;
     if (this.#pause()) {
       const executor = { ctx: this.#ctx, region: this.#region, recording: this.#recording };
       const next = keysReadNext(
@@ -797,10 +801,9 @@ export class ApplyFsm {
       this.#readAheadIndex = index + next.count;
       const reading = isCold
         ? readAhead(engine, keys, this.#region.versioning !== undefined)
-        : cacheRecords(engine, [...uncached, ...uncachedOf(next.keys)]);
+        : cacheRecords(engine, [...uncached, ...uncachedOf(this.#executor, next.keys)]);
       void reading.then(() => router.toApply(this.regionId, { type: 'retry' }));
     }
-    return true;
   }
 
   /** Answers the earlier entries, and waits for a `retry`. Returns false if it waits for their batch instead. */
@@ -836,20 +839,15 @@ export class ApplyFsm {
     return false;
   }
 
-  *#executeOps(command: WriteCommand, replaced?: ReplacedValues): Steps<WriteResult> {
-    const executor = { ctx: this.#ctx, region: this.#region, recording: this.#recording };
-    const { writes } = this.#batches.pending;
-    writes.replaced = replaced;
-    const result = yield* executeObserved(executor, command, writes, this.#applyState.maxRevision);
-    writes.replaced = undefined;
-    return result;
+  #executeOps(command: WriteCommand, replaced?: ReplacedValues): Steps<WriteResult> {
+    return startWrite(this.#executor, { ...writeOf(command), replaced });
   }
 
   #finishWrite(entry: Entry, result: WriteResult): void {
     const { results, firstRevision, maxRevision } = result;
     const payload = this.#payload?.payload;
     assert(payload?.type === 'command' && payload.command.type === 'write', 'no write is being applied');
-    this.#ctx.recentWrites.note(payload.command, result);
+    finishWrite(this.#executor, writeOf(payload.command), result);
     this.#finishEntry(entry, { type: 'write-applied', results, firstRevision }, maxRevision);
   }
 

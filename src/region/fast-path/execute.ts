@@ -1,5 +1,4 @@
 /** The fast path executes committed entries as the apply FSM would, and writes their effects together with the apply state. */
-import { runSteps } from '../../base/steps.ts';
 import { withoutFirst } from '../../base/short-list.ts';
 import type { WriteCommand, WriteOp } from '../../codec/command.ts';
 import { decodeRaftCommand } from '../../codec/raft-records.ts';
@@ -10,15 +9,11 @@ import { revisionBits } from '../../meta/revision.ts';
 import { type Entry, EntryType } from '../../raft/types.ts';
 import { applyStates } from '../../storage/region-records.ts';
 import { checkEpochAtApply } from '../apply/admin-commands.ts';
-import { executeObserved } from '../changes/recorder.ts';
 import { advance, withCommit } from '../log/apply-state.ts';
 import { checkOpsInRegion } from '../write/operations.ts';
 import type { FastPath, PendingEntry } from './fast-path.ts';
 import { serveReads } from './reads.ts';
-import { areCold } from '../../storage/read-ahead.ts';
-import { keysRead } from '../apply/keys-read.ts';
-import type { ReplacedValues } from '../../storage/replaced-values.ts';
-import { readReplaced, REPLACED_BYTES_MAX } from '../write/large-write.ts';
+import { applyWrite, reasonToWait, type Write, type WriteExecutor, writeOf } from '../apply/write-entry.ts';
 
 /** Puts, deletes and their conditions. The buffer lets a condition see the writes that are not durable yet. */
 export const isSimple = (op: WriteOp): boolean => op.type === 'put' || op.type === 'delete' || op.type === 'check';
@@ -50,40 +45,33 @@ export function executeCommitted(path: FastPath): void {
       return;
     }
     const command = next.command ?? simpleWriteOf(next.entry, path.region);
-    const isHeld = command === undefined || ctx.failpoints.hit('apply::before-write', regionId)?.type === 'pause';
-    const replaced = isHeld ? undefined : readIfCheap(path, command);
-    if (isHeld || replaced === 'too-large') {
+    const write = command && writeOf(command);
+    const executor = executorOf(path);
+    if (write === undefined || reasonToWait(executor, write, false) !== undefined) {
       path.isStuck = true;
       ctx.router.wake(regionId);
       return;
     }
     path.pending = withoutFirst(path.pending);
-    execute(path, next, command, replaced);
+    execute(path, next, executor, write);
   }
 }
 
-function readIfCheap(path: FastPath, command: WriteCommand): ReturnType<typeof readReplaced> {
-  const keys = keysRead(path, command);
-  return (path.waiting?.writes.readBytes ?? 0) > REPLACED_BYTES_MAX || areCold(path.ctx.engine, keys)
-    ? 'too-large'
-    : readReplaced(path.ctx, path.region, command, keys);
+function executorOf(path: FastPath): WriteExecutor {
+  const { ctx, region, recording, applyState } = path;
+  const writes = path.waiting?.writes ?? path.newBuffer();
+  const touches = (key: Uint8Array): boolean => path.unwritten.some((each) => each.touches([key]));
+  const isDurable = applyState === path.durable;
+  const pipeline = { writes, applyState, readBytes: writes.readBytes, hasAdminResults: false, isDurable, touches };
+  return { ctx, region, recording, pipeline };
 }
 
-function execute(
-  path: FastPath,
-  { entry, proposal }: PendingEntry,
-  command: WriteCommand,
-  replaced: ReplacedValues | undefined,
-): void {
+function execute(path: FastPath, { entry, proposal }: PendingEntry, executor: WriteExecutor, write: Write): void {
   const { ctx, applyState: before, waiting } = path;
   const { index, term } = entry;
-  ctx.cluster.notePassed(command.stamp?.nowMs ?? 0);
-  const writes = waiting?.writes ?? path.newBuffer();
-  writes.replaced = replaced;
-  const result = runSteps(executeObserved(path, command, writes, before.maxRevision));
-  const { results, firstRevision, maxRevision } = result;
-  ctx.recentWrites.note(command, result);
-  writes.replaced = undefined;
+  ctx.cluster.notePassed(write.command.stamp?.nowMs ?? 0);
+  const { writes } = executor.pipeline;
+  const { results, firstRevision, maxRevision } = applyWrite(executor, write);
   const changes = path.recording?.takeUnpublished();
   const applyState = advance(withCommit(before, index, term), index, term, maxRevision);
   if (waiting === undefined) {

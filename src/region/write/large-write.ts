@@ -23,48 +23,12 @@ import { writeBatch } from '../jobs/engine-steps.ts';
 import { isOutOfSpace } from '../maintenance/room.ts';
 import type { WriteResult } from './execute.ts';
 import { keysOfOp } from './operations.ts';
+import { mayCopyValues } from '../apply/write-entry.ts';
 
-/** An entry that replaces more is executed in steps. A region also waits for the disk when its unwritten entries have read more. */
-export const REPLACED_BYTES_MAX: number = 2 * MIB;
-/** An entry with more keys is executed in steps. */
-const ENTRY_KEYS_MAX = 2048;
-/** Steps would gain little for so few keys. */
-const FEW_KEYS = 2;
 const PAGE_BYTES: number = MIB;
 /** A lookup takes about as long as reading this many bytes. */
 const LOOKUP_BYTES = 4096;
 const SPACE_CHECK_MS = 250;
-
-const changesValues = (op: WriteOp): boolean =>
-  op.type !== 'txn' ||
-  op.command.type === 'commit' ||
-  op.command.type === 'resolve' ||
-  (op.command.type === 'prewrite' && op.command.isOnePhase);
-
-const mayCopyValues = (region: Region, ops: readonly WriteOp[]): boolean =>
-  (region.versioning ?? region.capture) !== undefined && ops.some(changesValues);
-
-/** Reads the values that an entry replaces, for its execution in this turn. Returns undefined if they need no check. */
-export function readReplaced(
-  { engine }: StoreContext,
-  region: Region,
-  { ops }: WriteCommand,
-  keys: readonly Uint8Array[],
-): ReplacedValues | 'too-large' | undefined {
-  if (Math.max(ops.length, keys.length) > ENTRY_KEYS_MAX) {
-    return 'too-large';
-  }
-  if (keys.length <= FEW_KEYS || !mayCopyValues(region, ops)) {
-    return undefined;
-  }
-  // A prewrite that only locks its keys does not read their values.
-  const changed = ops.every(changesValues) ? keys : ops.filter(changesValues).flatMap(keysOfOp);
-  if (changed.length <= FEW_KEYS) {
-    return undefined;
-  }
-  const replaced = new ReplacedValues(engine);
-  return replaced.load(changed, REPLACED_BYTES_MAX) ? replaced : 'too-large';
-}
 
 /** The leader admits a write that fits on a majority, so the remaining replicas may have to wait in the middle of it. */
 export async function untilSpace(ctx: StoreContext, region: Region, isStopped: () => boolean): Promise<void> {

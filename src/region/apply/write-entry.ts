@@ -1,0 +1,144 @@
+/**
+ * The rules for applying a write entry, which the apply FSM and the fast path share. Both call `reasonToWait`, and then
+ * `applyWrite` in the same turn if there is no reason. Otherwise the apply FSM waits, and the fast path hands over to it.
+ * These are plain functions, because each nested generator would add about a tenth to the cost of a small entry.
+ */
+import type { KeyRange } from '../../base/key-range.ts';
+import { NO_ITEMS } from '../../base/short-list.ts';
+import { runSteps, type Steps } from '../../base/steps.ts';
+import { MIB } from '../../base/units.ts';
+import type { WriteCommand, WriteOp } from '../../codec/command.ts';
+import { isPartial } from '../../meta/capture.ts';
+import type { Region } from '../../meta/region.ts';
+import { areCold, uncachedRecords } from '../../storage/read-ahead.ts';
+import { ReplacedValues } from '../../storage/replaced-values.ts';
+import type { WriteBuffer } from '../../storage/values.ts';
+import type { ApplyState } from '../../codec/store-record.ts';
+import { type Executor, executeObserved } from '../changes/recorder.ts';
+import { isOutOfSpace } from '../maintenance/room.ts';
+import { copiesValues } from '../write/cost.ts';
+import type { WriteResult } from '../write/execute.ts';
+import { deletedRanges, keysOfOp } from '../write/operations.ts';
+import { isSmallTransaction, keysRead } from './keys-read.ts';
+
+/** An entry that replaces more is a large write. A region also waits for the disk when its unwritten entries have read more. */
+const REPLACED_BYTES_MAX: number = 2 * MIB;
+/** An entry with more keys is a large write. */
+const ENTRY_KEYS_MAX = 2048;
+/** Execution in steps would gain little for so few keys. */
+const FEW_KEYS = 2;
+
+/** The effects of executed entries that are not durable yet. */
+export interface Buffers {
+  readonly writes: WriteBuffer;
+  readonly applyState: ApplyState;
+  readonly readBytes: number;
+  readonly hasAdminResults: boolean;
+  readonly isDurable: boolean;
+  touches(key: Uint8Array): boolean;
+}
+
+export interface WriteExecutor extends Executor {
+  readonly pipeline: Buffers;
+}
+
+/** A write whose epoch and keys fit the region. {@link reasonToWait} stores here what it has read for the execution. */
+export interface Write {
+  readonly command: WriteCommand;
+  /** The keys that the execution reads. */
+  keys: readonly Uint8Array[];
+  replaced: ReplacedValues | undefined;
+}
+
+export type WaitReason =
+  | { readonly type: 'failpoint' | 'earlier-entries' | 'disk-full' | 'cold-keys' | 'large-write' }
+  | { readonly type: 'uncached-records'; readonly records: readonly Uint8Array[] }
+  | { readonly type: 'range-deletion'; readonly ranges: readonly KeyRange[] };
+
+export const writeOf = (command: WriteCommand): Write => ({ command, keys: NO_ITEMS, replaced: undefined });
+
+/** Returns why a write cannot be applied in this turn. Call it again after each wait, because any condition may have changed. */
+export function reasonToWait(executor: WriteExecutor, write: Write, isReadAhead: boolean): WaitReason | undefined {
+  const { ctx, region, pipeline } = executor;
+  if (ctx.failpoints.hit('apply::before-write', region.id)?.type === 'pause') {
+    return { type: 'failpoint' };
+  }
+  // The recorder reads the recorded ranges from the engine, and an admin command of the pending batch may have added some.
+  if ((pipeline.hasAdminResults && isPartial(region.capture)) || pipeline.readBytes > REPLACED_BYTES_MAX) {
+    return { type: 'earlier-entries' };
+  }
+  write.keys = keysRead(executor, write.command);
+  if (write.keys.length > 0 && isOutOfSpace(region, ctx.cluster, ctx.storeId) && copiesValues(region)) {
+    return { type: 'disk-full' };
+  }
+  return (isReadAhead ? undefined : reasonToReadAhead(executor, write)) ?? reasonToUsePages(executor, write);
+}
+
+/** Many cold reads could block the store beyond an election timeout, and the records of transactions cost less in one call. */
+function reasonToReadAhead(executor: WriteExecutor, { command, keys }: Write): WaitReason | undefined {
+  if (areCold(executor.ctx.engine, keys)) {
+    return { type: 'cold-keys' };
+  }
+  const records = isSmallTransaction(command, keys) ? uncachedOf(executor, keys) : NO_ITEMS;
+  return records.length > 0 ? { type: 'uncached-records', records } : undefined;
+}
+
+export const uncachedOf = ({ ctx, pipeline }: WriteExecutor, keys: readonly Uint8Array[]): Uint8Array[] =>
+  uncachedRecords(ctx.engine, keys, (key) => pipeline.touches(key));
+
+/** Range deletions and large writes read their pages from the engine, so all earlier entries must be durable. */
+function reasonToUsePages(executor: WriteExecutor, write: Write): WaitReason | undefined {
+  const ranges = deletedRanges(write.command.ops);
+  if (ranges.length === 0 && readReplaced(executor, write)) {
+    return undefined;
+  }
+  if (!executor.pipeline.isDurable) {
+    return { type: 'earlier-entries' };
+  }
+  return ranges.length > 0 ? { type: 'range-deletion', ranges } : { type: 'large-write' };
+}
+
+const changesValues = (op: WriteOp): boolean =>
+  op.type !== 'txn' ||
+  op.command.type === 'commit' ||
+  op.command.type === 'resolve' ||
+  (op.command.type === 'prewrite' && op.command.isOnePhase);
+
+export const mayCopyValues = (region: Region, ops: readonly WriteOp[]): boolean =>
+  (region.versioning ?? region.capture) !== undefined && ops.some(changesValues);
+
+/** Reads the values that a write replaces, if their size matters. Returns false if the write is too large for one turn. */
+function readReplaced({ ctx, region }: Executor, write: Write): boolean {
+  const { keys } = write;
+  const { ops } = write.command;
+  if (Math.max(ops.length, keys.length) > ENTRY_KEYS_MAX) {
+    return false;
+  }
+  if (keys.length <= FEW_KEYS || !mayCopyValues(region, ops)) {
+    return true;
+  }
+  // A prewrite that only locks its keys does not read their values.
+  const changed = ops.every(changesValues) ? keys : ops.filter(changesValues).flatMap(keysOfOp);
+  if (changed.length <= FEW_KEYS) {
+    return true;
+  }
+  const replaced = new ReplacedValues(ctx.engine);
+  write.replaced = replaced.load(changed, REPLACED_BYTES_MAX) ? replaced : undefined;
+  return write.replaced !== undefined;
+}
+
+/** Returns the steps that execute a write into the pending buffer. Call {@link finishWrite} after the last one. */
+export function startWrite(executor: WriteExecutor, { command, replaced }: Write): Steps<WriteResult> {
+  const { writes, applyState } = executor.pipeline;
+  writes.replaced = replaced;
+  return executeObserved(executor, command, writes, applyState.maxRevision);
+}
+
+export function finishWrite({ ctx, pipeline }: WriteExecutor, { command }: Write, result: WriteResult): WriteResult {
+  pipeline.writes.replaced = undefined;
+  ctx.recentWrites.note(command, result);
+  return result;
+}
+
+export const applyWrite = (executor: WriteExecutor, write: Write): WriteResult =>
+  finishWrite(executor, write, runSteps(startWrite(executor, write)));

@@ -111,8 +111,8 @@ test("the names of the merge design can be found in the code, and PD's node only
     'class ApplyFsm',
     'interface CatchUpLogs',
     'function execPrepareMerge',
-    'function execCommitMerge',
-    'function execRollbackMerge',
+    'function* execCommitMerge',
+    'function* execRollbackMerge',
   ];
   expect(names.filter((name) => !code.includes(name))).toEqual([]);
   expect(readText('src/pd/pd-node.ts').split('\n').length).toBeLessThan(350);

@@ -14,15 +14,16 @@ import { execChangePeer } from '../membership/execute.ts';
 import { execCommitMerge, execPrepareMerge, execRollbackMerge } from '../merge/execute.ts';
 import { epochNotMatch } from '../refusal.ts';
 import { execSplit } from '../split/execute.ts';
-import type { AdminExecution, AdminInput } from './admin-execution.ts';
+import type { AdminResult, AdminInput } from './admin-execution.ts';
 import { execSetSafePoints, execSetVersioning } from '../txn/versioning.ts';
+import type { Applying } from './waits.ts';
 
 type CommandOf<Type extends AdminType> = Extract<AdminCommand, { type: Type }>;
 
 interface Row<Type extends AdminType> {
   readonly epoch: EpochChecks;
   readonly failpoint: FailpointName;
-  readonly execute: (input: AdminInput, command: CommandOf<Type>) => AdminExecution;
+  readonly execute: (input: AdminInput, command: CommandOf<Type>) => AdminResult | Applying<AdminResult>;
 }
 
 const ADMIN_COMMANDS: { readonly [Type in AdminType]: Row<Type> } = {
@@ -70,12 +71,13 @@ export const epochChecks = (type: AdminType): EpochChecks => ADMIN_COMMANDS[type
 export const failpointOf = (type: AdminType): FailpointName => ADMIN_COMMANDS[type].failpoint;
 
 /** Executes an admin command whose epoch has been checked. */
-export function execAdmin<Type extends AdminType>(
+export function* execAdmin<Type extends AdminType>(
   input: AdminInput,
   command: CommandOf<Type> & { readonly type: Type },
-): AdminExecution {
+): Applying<AdminResult> {
   const row: Row<Type> = ADMIN_COMMANDS[command.type];
-  return checked(command.type, input, row.execute(input, command));
+  const execution = row.execute(input, command);
+  return checked(command.type, input, 'type' in execution ? execution : yield* execution);
 }
 
 /** A membership change is not in a normal entry. It arrives together with the change for the Raft core. */
@@ -83,9 +85,9 @@ export const execConfChange = (
   input: AdminInput,
   command: CommandOf<'change-peer'>,
   confChange: ConfChangeV2,
-): AdminExecution => checked('change-peer', input, execChangePeer(input, command, confChange));
+): AdminResult => checked('change-peer', input, execChangePeer(input, command, confChange));
 
-function checked(type: AdminType, input: AdminInput, execution: AdminExecution): AdminExecution {
+function checked(type: AdminType, input: AdminInput, execution: AdminResult): AdminResult {
   if (execution.type === 'applied') {
     assertEpochMoved(type, input.region, execution.region);
   }

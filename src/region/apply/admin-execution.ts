@@ -1,7 +1,7 @@
 /**
  * The input and the result of executing an admin command. Each folder executes its own commands: it computes the new descriptor,
  * writes region records into the apply batch and returns what the replica must know. A refused command leaves the batch untouched.
- * If continuing could corrupt data, the store stops (`ctx.abort`).
+ * A command that waits is a generator (`waits.ts`). If continuing could corrupt data, the store stops (`ctx.abort`).
  */
 import type { PeerId } from '../../base/ids.ts';
 import type { Stamp } from '../../codec/command.ts';
@@ -12,23 +12,17 @@ import type { Region, RegionEpoch } from '../../meta/region.ts';
 import type { Revision } from '../../meta/revision.ts';
 import type { Entry } from '../../raft/types.ts';
 import type { OwnHash } from '../consistency/own-hash.ts';
-import type { StoreContext } from '../context.ts';
 import type { AdminRefusal, ExecResult } from '../messages.ts';
-import type { CatchUpLogs } from '../merge/messages.ts';
 import { messageOnly } from '../refusal.ts';
+import type { Waiter } from './waits.ts';
 
 /** The state of the region right before the entry. */
-export interface AdminInput {
-  readonly ctx: StoreContext;
+export interface AdminInput extends Waiter {
   readonly peerId: PeerId;
-  readonly region: Region;
   readonly applyState: ApplyState;
   readonly isMerging: boolean;
   readonly entry: Entry;
-  /** Everything before the entry is durable in the engine and `batch` is empty. */
-  readonly isFlushed: boolean;
-  /** The source that has released this region for CommitMerge; 0 if none. */
-  readonly releasedBy: number;
+  /** The pending batch. A wait replaces it, so read this property after the last wait. */
   readonly batch: WriteBatch;
   /** The epoch with which the command was proposed. */
   readonly epoch: RegionEpoch;
@@ -38,13 +32,7 @@ export interface AdminInput {
   readonly stamp: Stamp | undefined;
 }
 
-export type AdminExecution =
-  /** The command reads the engine or needs an exact index: write what is pending, then execute the command again. */
-  | { readonly type: 'flush-first' }
-  /** CommitMerge, first pass: ask the source to complete its log, wait until it releases this region, then execute it again. */
-  | { readonly type: 'wait-for-source'; readonly request: CatchUpLogs }
-  /** VerifyHash after a reload: wait until this replica has hashed its own data, and execute the command again. */
-  | { readonly type: 'wait-for-hash' }
+export type AdminResult =
   /** The command has no effect. All replicas refuse it alike. */
   | { readonly type: 'refused'; readonly error: RegionError; readonly refusal?: AdminRefusal }
   | {
@@ -59,9 +47,9 @@ export type AdminExecution =
       readonly cleanTasks: readonly number[];
     };
 
-type Applied = Extract<AdminExecution, { type: 'applied' }>;
+type Applied = Extract<AdminResult, { type: 'applied' }>;
 
-export const refusedBy = (refusal: AdminRefusal): AdminExecution => ({
+export const refusedBy = (refusal: AdminRefusal): AdminResult => ({
   type: 'refused',
   refusal,
   error: messageOnly(`${refusal.code}: ${refusal.message}`),

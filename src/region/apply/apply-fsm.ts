@@ -33,7 +33,7 @@ import type { ConfChangeV2, Entry, Snapshot } from '../../raft/types.ts';
 import { concernsReaders } from '../changes/feeds.ts';
 import type { ApplyRegistration, StoreContext } from '../context.ts';
 import type { ApplyTask, EntryOutcome, ExecResult, PendingProposal } from '../messages.ts';
-import { askToCatchUp, releaseTarget } from '../merge/catch-up.ts';
+import { releaseTarget } from '../merge/catch-up.ts';
 import { messageOnly } from '../refusal.ts';
 import { isBiased } from '../bias.ts';
 import { freezeRegion } from '../snapshot/generate.ts';
@@ -43,7 +43,7 @@ import type { HistoryTail } from '../changes/read.ts';
 import { Recording } from '../changes/recorder.ts';
 import { OwnHash } from '../consistency/own-hash.ts';
 import { advance, withCommit } from '../log/apply-state.ts';
-import type { AdminExecution, AdminInput } from './admin-execution.ts';
+import type { AdminResult, AdminInput } from './admin-execution.ts';
 import { checkEpochAtApply, execAdmin, execConfChange, failpointOf } from './admin-commands.ts';
 import type { WriteBuffer } from '../../storage/values.ts';
 import { LockSearch, RangeDeletion } from '../write/delete-range.ts';
@@ -66,6 +66,7 @@ import {
   type WriteExecutor,
   writeOf,
 } from './write-entry.ts';
+import type { Applying, WakeUp } from './waits.ts';
 
 /** A batch this large is written although more entries are waiting. */
 const BATCH_BYTES_MAX: number = 4 * MIB;
@@ -87,10 +88,8 @@ type RunState =
   | { readonly type: 'paused' }
   /** A batch is in flight. `deletion` is the range deletion to continue when the batch is durable, if there is one. */
   | { readonly type: 'writing'; readonly flight: Flight; readonly deletion: RangeDeletion | undefined }
-  /** CommitMerge waits until the source on this store is complete and releases this region. */
-  | { readonly type: 'wait-for-source' }
-  /** VerifyHash after a reload waits until this replica has hashed its own data. */
-  | { readonly type: 'wait-for-hash' }
+  /** An admin command waits for a message. */
+  | { readonly type: 'waiting'; readonly awaited: WakeUp['type'] }
   | { readonly type: 'wait-range-page'; readonly deletion: RangeDeletion }
   | { readonly type: 'wait-lock-page'; readonly search: LockSearch }
   | { readonly type: 'stopped' };
@@ -137,8 +136,9 @@ export class ApplyFsm {
   #next = 0;
   #payload: { readonly index: number; readonly payload: Payload } | undefined;
   #proposals: readonly PendingProposal[] = NO_ITEMS;
-  /** The source of the CommitMerge that is about to run its second pass, or 0 if there is none. */
-  #releasedBy = 0;
+  /** The admin command that waits, and the message with which it resumes. */
+  #command: Applying<AdminResult> | undefined;
+  #wakeUp: WakeUp | undefined;
   readonly #hash: OwnHash;
   /** The finished search for locks of the range deletion that is about to run its second pass. */
   #lockSearch: LockSearch | undefined;
@@ -221,7 +221,7 @@ export class ApplyFsm {
       this.#tasks.length === 0 &&
       this.#proposals.length === 0 &&
       this.#batches.isFlushed;
-    const knowsMore = this.#isRemoved || this.#releasedBy !== 0 || this.#hash.hasEarlyResults;
+    const knowsMore = this.#isRemoved || this.#hash.hasEarlyResults;
     return isIdle && !knowsMore;
   }
 
@@ -249,10 +249,6 @@ export class ApplyFsm {
         }
         break;
       case 'released':
-        if (this.#state.type === 'wait-for-source') {
-          this.#releasedBy = task.sourceId;
-          this.#state = RUNNING;
-        }
         break;
       case 'apply':
       case 'gen-snapshot':
@@ -269,6 +265,10 @@ export class ApplyFsm {
         break;
       default:
         unreachable(task);
+    }
+    if (this.#state.type === 'waiting' && this.#state.awaited === task.type) {
+      this.#state = RUNNING;
+      this.#wakeUp = task as WakeUp;
     }
     this.#run();
   }
@@ -433,9 +433,6 @@ export class ApplyFsm {
     const results = this.#hash.computed(index, hash, read, this.#durable.appliedIndex);
     if (results.length > 0) {
       this.#report(results, undefined);
-    }
-    if (this.#state.type === 'wait-for-hash') {
-      this.#state = RUNNING;
     }
   }
 
@@ -893,6 +890,8 @@ export class ApplyFsm {
   // -------------------------------------------------------------------------------------------------- admin
 
   #input(entry: Entry, { epoch, stamp }: RaftCommand): AdminInput {
+    const isWriting = (): boolean => this.#state.type === 'writing';
+    const batches = this.#batches;
     return {
       ctx: this.#ctx,
       peerId: this.#peerId,
@@ -900,9 +899,15 @@ export class ApplyFsm {
       applyState: this.#applyState,
       isMerging: this.#isMerging,
       entry,
-      isFlushed: this.#batches.isFlushed && !this.#batches.isFlying,
-      releasedBy: this.#releasedBy,
-      batch: this.#batches.pending.batch,
+      pipeline: {
+        get isDurable() {
+          return batches.isFlushed && !batches.isFlying && !isWriting();
+        },
+        flush: () => void this.#flushed(),
+      },
+      get batch() {
+        return batches.pending.batch;
+      },
       epoch,
       stamp,
       hash: this.#hash,
@@ -910,7 +915,7 @@ export class ApplyFsm {
   }
 
   #executeAdmin(entry: Entry, envelope: RaftCommand, command: AdminCommand): boolean {
-    if (this.#releasedBy === 0 && this.#isHeld(failpointOf(command.type))) {
+    if (this.#command === undefined && this.#isHeld(failpointOf(command.type))) {
       return false;
     }
     const error = checkEpochAtApply(envelope, this.#region);
@@ -919,7 +924,16 @@ export class ApplyFsm {
       return true;
     }
     const input = this.#input(entry, envelope);
-    const execution = execAdmin(input, command);
+    this.#command ??= execAdmin(input, command);
+    const step = this.#command.next(this.#wakeUp as WakeUp);
+    if (step.done !== true) {
+      if (step.value !== 'batch-written') {
+        this.#state = { type: 'waiting', awaited: step.value };
+      }
+      return false;
+    }
+    this.#command = undefined;
+    const execution = step.value;
     if (execution.type === 'applied') {
       this.#ctx.meta.summaries.noteAdmin(input, command, execution);
     }
@@ -932,7 +946,7 @@ export class ApplyFsm {
     }
     const command =
       envelope?.type === 'admin' && envelope.command.type === 'change-peer' ? envelope.command : undefined;
-    const execution: AdminExecution =
+    const execution: AdminResult =
       envelope === undefined || command === undefined
         ? { type: 'refused', error: messageOnly('the conf change carries no command') }
         : this.#checkedConfChange(entry, confChange, envelope, command);
@@ -955,30 +969,19 @@ export class ApplyFsm {
     confChange: ConfChangeV2,
     envelope: RaftCommand,
     command: Extract<AdminCommand, { type: 'change-peer' }>,
-  ): AdminExecution {
+  ): AdminResult {
     const error = checkEpochAtApply(envelope, this.#region);
     return error === undefined
       ? execConfChange(this.#input(entry, envelope), command, confChange)
       : { type: 'refused', error };
   }
 
-  #conclude(entry: Entry, execution: AdminExecution): boolean {
+  #conclude(entry: Entry, execution: AdminResult): boolean {
     switch (execution.type) {
-      case 'flush-first':
-        assert(!this.#flushed(), 'an admin command asks for a flush that is done', { region: this.regionId });
-        return false;
-      case 'wait-for-source':
-        this.#state = { type: 'wait-for-source' };
-        askToCatchUp(this.#ctx, execution.request);
-        return false;
-      case 'wait-for-hash':
-        this.#state = { type: 'wait-for-hash' };
-        return false;
       case 'refused':
         this.#finishEntry(entry, execution);
         return true;
       case 'applied': {
-        this.#releasedBy = 0;
         this.#region = execution.region;
         this.#applyState = execution.applyState;
         this.#isMerging = execution.isMerging;

@@ -5,7 +5,8 @@ import { isPartial, unionOf } from '../../meta/capture.ts';
 import type { Region } from '../../meta/region.ts';
 import { nextRevision, revisionBits } from '../../meta/revision.ts';
 import { putNormal } from '../../storage/region-records.ts';
-import { type AdminExecution, type AdminInput, applied, committed } from '../apply/admin-execution.ts';
+import { type AdminResult, type AdminInput, applied, committed } from '../apply/admin-execution.ts';
+import { type Applying, durable } from '../apply/waits.ts';
 import { openPart, putOpening } from './boundary.ts';
 import { forgottenUpTo, isSamePart, openings } from '../../storage/history.ts';
 import { putRanges } from './recorded-ranges.ts';
@@ -14,7 +15,7 @@ import { putRanges } from './recorded-ranges.ts';
 export function execSetCapture(
   input: AdminInput,
   { wish, range }: Extract<AdminCommand, { type: 'set-capture' }>,
-): AdminExecution {
+): AdminResult {
   const { region: before, batch, applyState, stamp } = input;
   const revision = nextRevision(applyState.maxRevision, stamp?.nowMs);
   const { capture } = before;
@@ -44,13 +45,11 @@ export function execSetCapture(
  * Forgets history: parts that are dropped cannot be opened any more, whatever of them is still on the disk, and where only
  * the oldest changes go, a mark says so. Deleting them takes its time and is a job of its own.
  */
-export function execDropHistory(
+export function* execDropHistory(
   input: AdminInput,
   { ends, dropped, shortened }: Extract<AdminCommand, { type: 'drop-history' }>,
-): AdminExecution {
-  if (!input.isFlushed) {
-    return { type: 'flush-first' };
-  }
+): Applying<AdminResult> {
+  yield* durable(input);
   const { ctx, region: before, batch } = input;
   const { capture: _, ...unrecorded } = before;
   if (ends && !isOver(before, dropped, input.stamp?.nowMs ?? 0)) {

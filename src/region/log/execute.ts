@@ -1,12 +1,12 @@
 /** Executes CompactLog. */
 import type { AdminCommand } from '../../codec/command.ts';
-import { type AdminExecution, type AdminInput, applied, refusedBy } from '../apply/admin-execution.ts';
+import { type AdminResult, type AdminInput, applied, refusedBy } from '../apply/admin-execution.ts';
 import { truncate } from './apply-state.ts';
 
 export function execCompactLog(
   input: AdminInput,
   command: Extract<AdminCommand, { type: 'compact-log' }>,
-): AdminExecution {
+): AdminResult {
   const { applyState } = input;
   if (input.isMerging || command.index <= applyState.truncatedIndex + 1) {
     // While merging the entries from minIndex on must stay: CommitMerge may have to carry them.

@@ -2,20 +2,21 @@
 import type { AdminCommand } from '../../codec/command.ts';
 import type { Region } from '../../meta/region.ts';
 import { putNormal } from '../../storage/region-records.ts';
-import { type AdminExecution, type AdminInput, applied } from '../apply/admin-execution.ts';
+import { type AdminResult, type AdminInput, applied } from '../apply/admin-execution.ts';
+import { type Applying, durable } from '../apply/waits.ts';
 import { breakHistory } from '../changes/execute.ts';
 import { putRedirect } from '../redirect/records.ts';
 import { isReloaded } from './gate.ts';
 
-export function execSetMaintenance(
+export function* execSetMaintenance(
   input: AdminInput,
   { maintenance }: Extract<AdminCommand, { type: 'set-maintenance' }>,
-): AdminExecution {
-  const { region: before, batch } = input;
-  if (isReloaded(before) && !input.isFlushed) {
-    // Splits and merges behind this entry look for the verdict on disk.
-    return { type: 'flush-first' };
+): Applying<AdminResult> {
+  if (isReloaded(input.region)) {
+    // Splits and merges after this entry look for the verdict on disk.
+    yield* durable(input);
   }
+  const { region: before, batch } = input;
   const region: Region = {
     ...before,
     epoch: { confVer: before.epoch.confVer, version: before.epoch.version + 1 },

@@ -5,7 +5,7 @@ import type { AdminCommand } from '../../codec/command.ts';
 import { buriedRegion, findPeer } from '../../meta/region.ts';
 import type { ConfChangeV2 } from '../../raft/types.ts';
 import { putNormal, putRegion } from '../../storage/region-records.ts';
-import { type AdminExecution, type AdminInput, applied, refusedBy } from '../apply/admin-execution.ts';
+import { type AdminResult, type AdminInput, applied, refusedBy } from '../apply/admin-execution.ts';
 import { changePeers } from './change-peers.ts';
 
 /** A conf change entry: `command` came in its context. */
@@ -13,7 +13,7 @@ export function execChangePeer(
   input: AdminInput,
   command: Extract<AdminCommand, { type: 'change-peer' }>,
   confChange: ConfChangeV2,
-): AdminExecution {
+): AdminResult {
   const changed = changePeers(input.region, command.changes);
   if (changed.type === 'refused') {
     return refusedBy(changed.refusal);

@@ -6,19 +6,23 @@ import { assert } from '../../base/assert.ts';
 import type { AdminCommand } from '../../codec/command.ts';
 import type { MergeState } from '../../codec/store-record.ts';
 import { laterRevision, nextRevision, revisionBits } from '../../meta/revision.ts';
-import { regionsEqual } from '../../meta/region.ts';
+import { type Region, regionsEqual } from '../../meta/region.ts';
 import { applyStates, putNormal, putRegion, regionStates } from '../../storage/region-records.ts';
-import { type AdminExecution, type AdminInput, applied, committed, refusedBy } from '../apply/admin-execution.ts';
+import { type AdminResult, type AdminInput, applied, committed, refusedBy } from '../apply/admin-execution.ts';
+import { type Applying, durable, message } from '../apply/waits.ts';
 import { mergeHistory } from '../changes/boundary.ts';
 import { putRedirect } from '../redirect/records.ts';
+import { askToCatchUp } from './catch-up.ts';
 import { beforePrepare, extendByMerge, prepareMergeRegion, rollbackMergeRegion } from './descriptors.ts';
 import { handFenceOn } from '../consistency/fence-record.ts';
+
+type CommitMerge = Extract<AdminCommand, { type: 'commit-merge' }>;
 
 /** The source is frozen. */
 export function execPrepareMerge(
   input: AdminInput,
   command: Extract<AdminCommand, { type: 'prepare-merge' }>,
-): AdminExecution {
+): AdminResult {
   const { ctx, applyState, batch, entry } = input;
   const firstIndex = applyState.truncatedIndex + 1;
   if (command.minIndex < firstIndex) {
@@ -45,32 +49,33 @@ export function execPrepareMerge(
 }
 
 /** The target takes the source's range over, once the source on this store is complete. */
-export function execCommitMerge(
-  input: AdminInput,
-  command: Extract<AdminCommand, { type: 'commit-merge' }>,
-): AdminExecution {
-  const { ctx, batch, region: target, releasedBy } = input;
-  const { source, commit } = command;
+export function* execCommitMerge(input: AdminInput, command: CommitMerge): Applying<AdminResult> {
+  const { ctx, region: target } = input;
+  const { source, commit, entries } = command;
   const extended = extendByMerge(target, source);
   if (extended.type === 'refused') {
     return refusedBy(extended.refusal);
   }
-  if (!input.isFlushed) {
-    return { type: 'flush-first' };
+  yield* durable(input);
+  askToCatchUp(ctx, { targetId: target.id, source, commit, entries });
+  const { sourceId } = yield* message('released');
+  if (sourceId !== source.id) {
+    return ctx.abort(`region ${target.id} waits for source ${source.id}, but source ${sourceId} released it`);
   }
-  if (releasedBy === 0) {
-    return { type: 'wait-for-source', request: { targetId: target.id, source, commit, entries: command.entries } };
-  }
-  if (releasedBy !== source.id) {
-    return ctx.abort(`region ${target.id} waits for source ${source.id}, but source ${releasedBy} released it`);
-  }
+  return absorbSource(input, command, extended.region);
+}
+
+/** The applier of the source has stopped, so its records on disk are final. */
+function absorbSource(input: AdminInput, command: CommitMerge, extended: Region): AdminResult {
+  const { ctx, batch, region: target } = input;
+  const { source, commit } = command;
   const state = regionStates.read(ctx.engine, source.id);
   if (state?.state !== 'merging' || state.mergeState?.commit !== commit || !regionsEqual(state.region, source)) {
     return ctx.abort(
       `source ${source.id} of a merge into region ${target.id} is not in the state the merge was decided on`,
     );
   }
-  // Nothing behind PrepareMerge moves the source's timestamps, so they are the same wherever the merge is applied.
+  // Nothing after PrepareMerge moves the source's timestamps, so they are the same wherever the merge is applied.
   const sourceMaxRevision = applyStates.read(ctx.engine, source.id)?.maxRevision;
   if (sourceMaxRevision !== command.sourceMaxRevision) {
     return ctx.abort(
@@ -81,7 +86,7 @@ export function execCommitMerge(
   // was before: whoever asks later what became of the source compares epochs with that.
   const revision = nextRevision(laterRevision(input.applyState.maxRevision, sourceMaxRevision), input.stamp?.nowMs);
   handFenceOn(input, source, target);
-  const region = mergeHistory(input, target, source, extended.region, revisionBits(revision));
+  const region = mergeHistory(input, target, source, extended, revisionBits(revision));
   putNormal(batch, region);
   for (const before of [target, source, beforePrepare(source)]) {
     putRedirect(batch, before, target.id);
@@ -99,14 +104,12 @@ export function execCommitMerge(
 }
 
 /** The source goes on as if nothing had been. */
-export function execRollbackMerge(
+export function* execRollbackMerge(
   input: AdminInput,
   command: Extract<AdminCommand, { type: 'rollback-merge' }>,
-): AdminExecution {
+): Applying<AdminResult> {
+  yield* durable(input);
   const { ctx, batch } = input;
-  if (!input.isFlushed) {
-    return { type: 'flush-first' };
-  }
   const state = regionStates.read(ctx.engine, input.region.id);
   if (state?.state !== 'merging' || state.mergeState?.commit !== command.commit || !input.isMerging) {
     return ctx.abort(`region ${input.region.id} rolls back the merge at ${command.commit} without being in it`);

@@ -9,7 +9,8 @@ import type { Region } from '../../meta/region.ts';
 import { nextRevision, revisionBits } from '../../meta/revision.ts';
 import { raftStates } from '../../storage/raft-log.ts';
 import { applyStates, putNormal, regionStates } from '../../storage/region-records.ts';
-import { type AdminExecution, type AdminInput, applied, committed, refusedBy } from '../apply/admin-execution.ts';
+import { type AdminResult, type AdminInput, applied, committed, refusedBy } from '../apply/admin-execution.ts';
+import { type Applying, durable } from '../apply/waits.ts';
 import { splitHistory } from '../changes/boundary.ts';
 import type { StoreContext } from '../context.ts';
 import { initialApplyState } from '../log/storage.ts';
@@ -72,16 +73,19 @@ function claimChildren(ctx: StoreContext, parent: Region, myPeerId: number, chil
   return skipped;
 }
 
-export function execSplit(input: AdminInput, command: Extract<AdminCommand, { type: 'batch-split' }>): AdminExecution {
-  const { ctx, batch } = input;
+export function* execSplit(
+  input: AdminInput,
+  command: Extract<AdminCommand, { type: 'batch-split' }>,
+): Applying<AdminResult> {
   const split = splitRegion(input.region, command.children);
   if (split.type === 'refused') {
     return refusedBy(split.refusal);
   }
   // The children inherit the recorded ranges, which are read from the engine.
-  if (isPartial(input.region.capture) && !input.isFlushed) {
-    return { type: 'flush-first' };
+  if (isPartial(input.region.capture)) {
+    yield* durable(input);
   }
+  const { ctx, batch } = input;
   const sketched = split.regions.filter((region) => region.id !== input.region.id);
   const skipped = claimChildren(ctx, input.region, input.peerId, sketched);
   const revision = nextRevision(input.applyState.maxRevision, input.stamp?.nowMs);

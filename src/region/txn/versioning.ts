@@ -10,7 +10,7 @@ import {
   withFewestSegments,
 } from '../../meta/versioning.ts';
 import { putNormal } from '../../storage/region-records.ts';
-import { type AdminExecution, type AdminInput, applied } from '../apply/admin-execution.ts';
+import { type AdminResult, type AdminInput, applied } from '../apply/admin-execution.ts';
 import { putRedirect } from '../redirect/records.ts';
 
 const advanced = (versioning: Versioning, { safePoint, outcomeSafePoint }: SafePoints): Versioning =>
@@ -43,7 +43,7 @@ function changed({ range, versioning }: Region, change: VersioningChange): Versi
 export function execSetVersioning(
   input: AdminInput,
   { change }: Extract<AdminCommand, { type: 'set-versioning' }>,
-): AdminExecution {
+): AdminResult {
   const { region: before, batch } = input;
   const { versioning: _, ...rest } = before;
   const versioning = changed(before, change);
@@ -57,7 +57,7 @@ export function execSetVersioning(
 export function execSetSafePoints(
   input: AdminInput,
   { safePoints, isQuick }: Extract<AdminCommand, { type: 'set-safe-points' }>,
-): AdminExecution {
+): AdminResult {
   const { versioning } = input.region;
   if (versioning === undefined) {
     return applied(input, {});

@@ -280,21 +280,26 @@ test('what is forgotten cannot be read, and is found again for deletion', async 
   const input = stub<AdminInput>({
     ctx: { engine },
     region: REGION,
-    isFlushed: true,
+    pipeline: { isDurable: true, flush: () => {} },
     stamp: { nowMs: 80_000 },
     applyState: { maxRevision: tsAt(2_000) - 1n },
   });
   const drop = (command: object, more: object = {}) =>
-    inBatch(engine, (batch) =>
-      execDropHistory(
-        { ...input, batch, ...more },
-        { type: 'drop-history', ends: false, dropped: [], shortened: [], ...command },
-      ),
+    inBatch(
+      engine,
+      (batch) =>
+        execDropHistory(
+          { ...input, batch, ...more },
+          { type: 'drop-history', ends: false, dropped: [], shortened: [], ...command },
+        ).next().value,
     );
   const left = async (isWhole = true) => (await leftovers(engine, ALL, () => isWhole).next()).value;
   const read = (ts: bigint, newestTs = tsAt(3_000)) =>
     readHistory(engine, { changes: [], newestTs }, PART, { ts, number: WHOLE });
-  expect([await left(), await drop({}, { isFlushed: false })]).toEqual([undefined, { type: 'flush-first' }]);
+  expect([await left(), await drop({}, { pipeline: { isDurable: false, flush: () => {} } })]).toEqual([
+    undefined,
+    'batch-written',
+  ]);
   await inBatch(engine, (batch) => breakHistory({ ...input, batch }));
   expect([await left(), await read(tsAt(2_000) - 1n), await read(tsAt(2_000))]).toMatchObject([
     { openTs: PART.openTs, upToTs: tsAt(2_000) },

@@ -63,11 +63,11 @@ export interface Router {
   toStore(msg: StoreMsg): void;
   hasReplica(region: RegionId): boolean;
   hasApply(region: RegionId): boolean;
-  /** See {@link ApplyFsm.conflictIndex}; 0 without an apply FSM. */
+  /** See {@link Pipeline.conflictIndex}; 0 without an apply FSM. */
   applyConflict(region: RegionId, keys: readonly Uint8Array[] | undefined): number;
   /** Returns the answered writes of the region's applier that may not be in the engine yet, oldest first. */
   unwritten(region: RegionId): readonly WriteBuffer[];
-  /** See {@link ApplyFsm.historyTail}; undefined without an apply FSM. */
+  /** See {@link Pipeline.historyTail}; undefined without an apply FSM. */
   historyTail(region: RegionId): HistoryTail | undefined;
   /** Creates the apply FSM of a region, replacing one that is there. */
   registerApply(registration: ApplyRegistration): void;

@@ -16,7 +16,6 @@ import type { Peer, Region, RegionEpoch } from '../meta/region.ts';
 import type { Revision } from '../meta/revision.ts';
 import type { RefusedStep, StepRefusalCode } from '../meta/step-refusal.ts';
 import type { ConfChangeV2, Entry, Message, Snapshot } from '../raft/types.ts';
-import type { StoredPage } from '../storage/pages.ts';
 import type { Outdated } from './changes/outdated.ts';
 import type { MergeExecuted, MergeMsg, MergeTask } from './merge/messages.ts';
 import type { MeasuredPart } from './split/size.ts';
@@ -260,14 +259,14 @@ export type ApplyTask =
   /** Die. Answered with `apply-destroyed`. */
   | { readonly type: 'destroy'; readonly mergeFromSnapshot: boolean }
   | MergeTask
-  /** Try the step again that a failpoint held back, or whose keys have been read ahead. */
+  /** The job or the round that a command waits for has ended (`apply/waits.ts`). */
   | { readonly type: 'retry' }
   /** A batch of this FSM is durable. */
   | { readonly type: 'batch-written'; readonly batchNumber: number }
   /** The hash asked for by a compute-hash entry is ready. */
   | { readonly type: 'hash-computed'; readonly index: number; readonly hash: Uint8Array; readonly read: MeasuredPart }
-  /** A page of keys the FSM asked for (delete-range). */
-  | { readonly type: 'range-page'; readonly page: StoredPage };
+  /** A page of a range deletion has been read. */
+  | { readonly type: 'range-page' };
 
 // ---------------------------------------------------------------------------------------------------- peer side
 

@@ -4,6 +4,7 @@
  * Writes are buffered on top of the engine until the apply batch is handed over, so that later operations of the same batch
  * read them, and those of later batches while it is on its way to the disk.
  */
+import { assert } from '../base/assert.ts';
 import { EMPTY_BYTES, equalBytes, toLatin1 } from '../base/bytes.ts';
 import { type KeyRange, rangeContains } from '../base/key-range.ts';
 import { NO_ITEMS } from '../base/short-list.ts';
@@ -60,6 +61,7 @@ export class WriteBuffer implements WriteTarget {
   /** Old values, which apply never reads. */
   #unreadRecords: StoredRecord[] | undefined;
   #readBytes = 0;
+  #isSealed = false;
   /** Answers reads instead of the engine while one entry is executed. */
   replaced: ReplacedValues | undefined;
 
@@ -96,7 +98,17 @@ export class WriteBuffer implements WriteTarget {
     return this.#history ?? NO_ITEMS;
   }
 
+  /** Call this when the buffer is submitted. A later write would be lost, or be stored with the wrong applied index. */
+  seal(): void {
+    this.#isSealed = true;
+  }
+
+  #assertOpen(): void {
+    assert(!this.#isSealed, 'a write buffer changes after it was submitted');
+  }
+
   addHistory(record: StoredChange): void {
+    this.#assertOpen();
     (this.#history ??= []).push(record);
   }
 
@@ -118,6 +130,7 @@ export class WriteBuffer implements WriteTarget {
   }
 
   setRecord(storedKey: Uint8Array, value: Uint8Array | undefined): void {
+    this.#assertOpen();
     (this.#records ??= new Map()).set(toLatin1(storedKey), [storedKey, value]);
     this.#bytes += storedKey.length + (value?.length ?? 0);
     this.#deletes += Number(value === undefined);
@@ -131,17 +144,20 @@ export class WriteBuffer implements WriteTarget {
 
   /** Adds a record that `readRecord` need not find. */
   addRecord(storedKey: Uint8Array, value: Uint8Array): void {
+    this.#assertOpen();
     (this.#unreadRecords ??= []).push([storedKey, value]);
     this.#bytes += storedKey.length + value.length;
   }
 
   put(key: Uint8Array, stored: Uint8Array): void {
+    this.#assertOpen();
     this.#keys.push(key);
     this.#values.push(stored);
     this.#bytes += key.length + stored.length;
   }
 
   delete(key: Uint8Array): void {
+    this.#assertOpen();
     this.#keys.push(key);
     this.#values.push(undefined);
     this.#bytes += key.length;
@@ -233,7 +249,7 @@ export class WriteBuffer implements WriteTarget {
       this.#keys.push(later.#keys[i] as Uint8Array);
       this.#values.push(later.#values[i]);
     }
-    later.#history?.forEach((record) => this.addHistory(record));
+    later.#history?.forEach((record) => (this.#history ??= []).push(record));
     later.#records?.forEach((record, text) => (this.#records ??= new Map()).set(text, record));
     later.#unreadRecords?.forEach((record) => (this.#unreadRecords ??= []).push(record));
     this.#bytes += later.#bytes;

@@ -54,7 +54,7 @@ export const APPLY_POINTS: Readonly<Record<ApplyTask['type'], Around>> = {
   destroy: { before: 'apply-task::before-destroy', after: 'apply-task::after-destroy' },
   'release-target': { before: 'apply-task::before-release-target', after: 'apply-task::after-release-target' },
   released: { before: 'apply-task::before-released', after: 'apply-task::after-released' },
-  // It goes on with the task that a failpoint held up.
+  // It resumes an apply task.
   retry: { before: 'apply-task::before-apply', after: 'apply-task::after-apply' },
   'batch-written': { before: 'apply-task::before-batch-written', after: 'apply-task::after-batch-written' },
   'hash-computed': { before: 'apply-task::before-hash-computed', after: 'apply-task::after-hash-computed' },

@@ -113,7 +113,7 @@ export class FastPaths {
     if (applierState === undefined || path === undefined || !this.#accepts(slot, path, now)) {
       return undefined;
     }
-    applier?.giveUp(applierState);
+    applier?.pipeline.giveUp();
     install(path);
     slot.fastPath = path;
     return path;

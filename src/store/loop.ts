@@ -254,12 +254,11 @@ export class StoreLoop {
       const { fsm } = slot;
       for (const task of slot.takeTasks()) {
         const { before, after } = APPLY_POINTS[task.type];
-        failpoints.hit(before, fsm.regionId);
+        failpoints.hit(before, fsm.applier.region.id);
         fsm.handle(task);
-        failpoints.hit(after, fsm.regionId);
+        failpoints.hit(after, fsm.applier.region.id);
       }
       fsm.endRound();
-      slot.restIfIdle();
     }
     this.#options.stages.apply.observe(clock.monoMs() - startMs);
   }

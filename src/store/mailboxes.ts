@@ -106,7 +106,7 @@ export class Mailboxes implements Router {
     slot.fastPath = undefined;
     dismiss(fastPath);
     const { durable, applyState, unwritten } = fastPath;
-    this.#appliers.get(fastPath.regionId)?.resume(durable, applyState, unwritten);
+    this.#appliers.get(fastPath.regionId)?.pipeline.takeOver(durable, applyState, unwritten);
   }
 
   /** For whoever acts on a replica, or on its applier, between two rounds. */
@@ -223,15 +223,15 @@ export class Mailboxes implements Router {
   }
 
   applyConflict(region: RegionId, keys: readonly Uint8Array[] | undefined): number {
-    return this.#appliers.get(region)?.busy?.conflictIndex(keys) ?? 0;
+    return this.#appliers.get(region)?.pipeline.conflictIndex(keys) ?? 0;
   }
 
   unwritten(region: RegionId): readonly WriteBuffer[] {
-    return this.#appliers.get(region)?.busy?.writesInFlight ?? [];
+    return this.#appliers.get(region)?.pipeline.unwritten ?? [];
   }
 
   historyTail(region: RegionId): HistoryTail | undefined {
-    return (this.#replicas.get(region)?.fastPath ?? this.#appliers.get(region)?.fsm)?.historyTail();
+    return (this.#replicas.get(region)?.fastPath ?? this.#appliers.get(region)?.pipeline)?.historyTail();
   }
 
   registerApply(registration: ApplyRegistration): void {

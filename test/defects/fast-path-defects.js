@@ -50,8 +50,8 @@ const LIST = [
   },
   {
     name: 'deputy-leaves-no-unwritten-data',
-    file: 'src/region/apply/apply-fsm.ts',
-    find: 'writes.forEach((each) => pending.writes.takeOver(each));',
+    file: 'src/region/apply/pipeline.ts',
+    find: 'writes.forEach((each) => this.writes.takeOver(each));',
     replace: '',
   },
   {

@@ -18,9 +18,9 @@ export const JEPSEN_DEFECTS = [
   ),
   defect(
     'applied-index-saved-alone',
-    'src/region/apply/apply-batches.ts',
+    'src/region/apply/pipeline.ts',
     'const open = this.#open;',
-    'const early = this.#ctx.engine.createBatch(); applyStates.put(early, this.#regionId, applyState); this.#ctx.write(early, () => {}); const open = this.#open;',
+    'const early = this.#ctx.engine.createBatch(); applyStates.put(early, this.#regionId, flight.after); this.#ctx.write(early, () => {}); const open = this.#open;',
   ),
   defect(
     'restart-forgets-revisions',

@@ -153,8 +153,8 @@ const LIST = [
     name: 'epoch-unchecked-at-apply',
     room: 'split',
     profile: 'merge-storm',
-    file: 'src/region/apply/apply-fsm.ts',
-    find: 'const error = checkEpochAtApply(command, this.#region) ?? checkOpsInRegion(command.ops, this.#region);',
+    file: 'src/region/apply/entries.ts',
+    find: 'const error = checkWrite(command, applier.region);',
     replace: 'const error = undefined;',
   },
   {
@@ -434,10 +434,10 @@ const LIST = [
     name: 'applied-index-before-data',
     room: 'storage order',
     profile: 'disk',
-    file: 'src/region/apply/apply-batches.ts',
+    file: 'src/region/apply/pipeline.ts',
     find: '    const open = this.#open;',
     replace:
-      '    { const early = this.#ctx.engine.createBatch(); applyStates.put(early, this.#regionId, applyState); this.#ctx.write(early, () => {}); }\n    const open = undefined;',
+      '    { const early = this.#ctx.engine.createBatch(); applyStates.put(early, this.#regionId, flight.after); this.#ctx.write(early, () => {}); }\n    const open = undefined;',
   },
   {
     name: 'new-terms-not-persisted',
@@ -493,9 +493,9 @@ const LIST = [
     room: 'snapshot',
     profile: 'move-storm',
     file: 'src/region/apply/apply-fsm.ts',
-    find: 'freezeRegion(this.#ctx, this.#region, this.#durable)',
+    find: 'freezeRegion(ctx, region, pipeline.durable)',
     replace:
-      'freezeRegion(this.#ctx, this.#region, { ...this.#durable, appliedIndex: this.#durable.appliedIndex + (this.#durable.appliedIndex % 5 === 0 ? 1 : 0) })',
+      'freezeRegion(ctx, region, { ...pipeline.durable, appliedIndex: pipeline.durable.appliedIndex + (pipeline.durable.appliedIndex % 5 === 0 ? 1 : 0) })',
   },
   {
     name: 'read-after-split-unchecked',

@@ -28,7 +28,8 @@ import { SILENT_LOGGER } from '../../src/env/log.ts';
 import { createRng } from '../../src/env/rng.ts';
 import type { Peer, Region, RegionEpoch } from '../../src/meta/region.ts';
 import { EntryType, type Entry } from '../../src/raft/types.ts';
-import { ApplyFsm } from '../../src/region/apply/apply-fsm.ts';
+import { ApplySlot } from '../../src/store/apply-slot.ts';
+import type { ApplyFsm } from '../../src/region/apply/apply-fsm.ts';
 import { ClusterView } from '../../src/region/cluster-view.ts';
 import { DEFAULT_RAFTSTORE_CONFIG, type RaftstoreConfig } from '../../src/region/config.ts';
 import type { ApplyRegistration, Router, StoreContext } from '../../src/region/context.ts';
@@ -161,11 +162,6 @@ export function plain<T>(value: T): T {
       : each;
   };
   return convert(value) as T;
-}
-
-interface ApplySlot {
-  readonly fsm: ApplyFsm;
-  readonly mailbox: ApplyTask[];
 }
 
 class Points implements Failpoints {
@@ -337,7 +333,7 @@ export class StoreHarness implements Router {
 
   toApply(region: RegionId, task: ApplyTask): boolean {
     const slot = this.applies.get(region);
-    slot?.mailbox.push(task);
+    slot?.post(task);
     return slot !== undefined;
   }
 
@@ -350,15 +346,15 @@ export class StoreHarness implements Router {
   }
 
   applyConflict(region: RegionId, keys: readonly Uint8Array[] | undefined): number {
-    return this.applies.get(region)?.fsm.conflictIndex(keys) ?? 0;
+    return this.applies.get(region)?.pipeline.conflictIndex(keys) ?? 0;
   }
 
-  unwritten(region: RegionId): ApplyFsm['writesInFlight'] {
-    return this.applies.get(region)?.fsm.writesInFlight ?? [];
+  unwritten(region: RegionId): ReturnType<Router['unwritten']> {
+    return this.applies.get(region)?.pipeline.unwritten ?? [];
   }
 
-  historyTail(region: RegionId): ReturnType<ApplyFsm['historyTail']> | undefined {
-    return this.applies.get(region)?.fsm.historyTail();
+  historyTail(region: RegionId): ReturnType<Router['historyTail']> {
+    return this.applies.get(region)?.pipeline.historyTail();
   }
 
   hasApply(region: RegionId): boolean {
@@ -366,7 +362,7 @@ export class StoreHarness implements Router {
   }
 
   registerApply(registration: ApplyRegistration): void {
-    this.applies.set(registration.region.id, { fsm: new ApplyFsm(this.ctx, registration), mailbox: [] });
+    this.applies.set(registration.region.id, new ApplySlot(this.ctx, registration));
   }
 
   closeReplica(region: RegionId): void {
@@ -389,7 +385,7 @@ export class StoreHarness implements Router {
   round(): boolean {
     let worked = false;
     for (const slot of [...this.applies.values()]) {
-      const mail = slot.mailbox.splice(0);
+      const mail = slot.takeTasks();
       for (const task of mail) {
         slot.fsm.handle(task);
         worked = true;

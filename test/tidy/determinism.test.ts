@@ -56,7 +56,6 @@ const JOBS = [
   'src/region/txn/lock-waits.ts',
   'src/region/txn/services.ts',
   'src/region/write/charge.ts',
-  'src/region/write/large-write.ts',
 ] as const;
 
 /** These parts of PD wait for its log, so that the logic beside them can be synchronous. */

@@ -3,7 +3,7 @@ import type { WriteCommand, WriteOp } from '../../codec/command.ts';
 import type { Entry } from '../../raft/types.ts';
 import type { Executor } from '../changes/recorder.ts';
 import { keysOfOp } from '../write/operations.ts';
-import { decodePayload } from './apply-entry.ts';
+import { decodePayload } from './payload.ts';
 
 /** The transactions that are read ahead together have at most this many keys, and entries of at most this size. */
 const AHEAD_KEYS_MAX = 128;

@@ -8,18 +8,21 @@ import { NO_ITEMS } from '../../base/short-list.ts';
 import { runSteps, type Steps } from '../../base/steps.ts';
 import { MIB } from '../../base/units.ts';
 import type { WriteCommand, WriteOp } from '../../codec/command.ts';
+import type { RegionError } from '../../codec/region-error.ts';
 import { isPartial } from '../../meta/capture.ts';
 import type { Region } from '../../meta/region.ts';
+import type { Entry } from '../../raft/types.ts';
 import { areCold, uncachedRecords } from '../../storage/read-ahead.ts';
 import { ReplacedValues } from '../../storage/replaced-values.ts';
-import type { WriteBuffer } from '../../storage/values.ts';
-import type { ApplyState } from '../../codec/store-record.ts';
 import { type Executor, executeObserved } from '../changes/recorder.ts';
 import { isOutOfSpace } from '../maintenance/room.ts';
+import type { EntryOutcome } from '../messages.ts';
 import { copiesValues } from '../write/cost.ts';
 import type { WriteResult } from '../write/execute.ts';
-import { deletedRanges, keysOfOp } from '../write/operations.ts';
+import { checkOpsInRegion, deletedRanges, keysOfOp } from '../write/operations.ts';
+import { checkEpochAtApply } from './admin-commands.ts';
 import { isSmallTransaction, keysRead } from './keys-read.ts';
+import type { Pipeline } from './pipeline.ts';
 
 /** An entry that replaces more is a large write. A region also waits for the disk when its unwritten entries have read more. */
 const REPLACED_BYTES_MAX: number = 2 * MIB;
@@ -28,15 +31,10 @@ const ENTRY_KEYS_MAX = 2048;
 /** Execution in steps would gain little for so few keys. */
 const FEW_KEYS = 2;
 
-/** The effects of executed entries that are not durable yet. */
-export interface Buffers {
-  readonly writes: WriteBuffer;
-  readonly applyState: ApplyState;
-  readonly readBytes: number;
-  readonly hasAdminResults: boolean;
-  readonly isDurable: boolean;
-  touches(key: Uint8Array): boolean;
-}
+export type Buffers = Pick<
+  Pipeline,
+  'writes' | 'applyState' | 'readBytes' | 'hasAdminResults' | 'isDurable' | 'touches' | 'advance'
+>;
 
 export interface WriteExecutor extends Executor {
   readonly pipeline: Buffers;
@@ -44,6 +42,7 @@ export interface WriteExecutor extends Executor {
 
 /** A write whose epoch and keys fit the region. {@link reasonToWait} stores here what it has read for the execution. */
 export interface Write {
+  readonly entry: Entry;
   readonly command: WriteCommand;
   /** The keys that the execution reads. */
   keys: readonly Uint8Array[];
@@ -55,10 +54,16 @@ export type WaitReason =
   | { readonly type: 'uncached-records'; readonly records: readonly Uint8Array[] }
   | { readonly type: 'range-deletion'; readonly ranges: readonly KeyRange[] };
 
-export const writeOf = (command: WriteCommand): Write => ({ command, keys: NO_ITEMS, replaced: undefined });
+/** Returns the error with which all replicas refuse a write, because the region has changed since it was proposed. */
+export const checkWrite = (command: WriteCommand, region: Region): RegionError | undefined =>
+  checkEpochAtApply(command, region) ?? checkOpsInRegion(command.ops, region);
+
+export function writeOf(entry: Entry, command: WriteCommand): Write {
+  return { entry, command, keys: NO_ITEMS, replaced: undefined };
+}
 
 /** Returns why a write cannot be applied in this turn. Call it again after each wait, because any condition may have changed. */
-export function reasonToWait(executor: WriteExecutor, write: Write, isReadAhead: boolean): WaitReason | undefined {
+export function reasonToWait(executor: WriteExecutor, write: Write, readAheadIndex: number): WaitReason | undefined {
   const { ctx, region, pipeline } = executor;
   if (ctx.failpoints.hit('apply::before-write', region.id)?.type === 'pause') {
     return { type: 'failpoint' };
@@ -71,6 +76,7 @@ export function reasonToWait(executor: WriteExecutor, write: Write, isReadAhead:
   if (write.keys.length > 0 && isOutOfSpace(region, ctx.cluster, ctx.storeId) && copiesValues(region)) {
     return { type: 'disk-full' };
   }
+  const isReadAhead = write.entry.index <= readAheadIndex;
   return (isReadAhead ? undefined : reasonToReadAhead(executor, write)) ?? reasonToUsePages(executor, write);
 }
 
@@ -134,11 +140,12 @@ export function startWrite(executor: WriteExecutor, { command, replaced }: Write
   return executeObserved(executor, command, writes, applyState.maxRevision);
 }
 
-export function finishWrite({ ctx, pipeline }: WriteExecutor, { command }: Write, result: WriteResult): WriteResult {
+export function finishWrite({ ctx, pipeline }: WriteExecutor, write: Write, result: WriteResult): EntryOutcome {
   pipeline.writes.replaced = undefined;
-  ctx.recentWrites.note(command, result);
-  return result;
+  pipeline.advance(write.entry, result.maxRevision);
+  ctx.recentWrites.note(write.command, result);
+  return { type: 'write-applied', results: result.results, firstRevision: result.firstRevision };
 }
 
-export const applyWrite = (executor: WriteExecutor, write: Write): WriteResult =>
+export const applyWrite = (executor: WriteExecutor, write: Write): EntryOutcome =>
   finishWrite(executor, write, runSteps(startWrite(executor, write)));

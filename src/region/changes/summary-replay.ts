@@ -6,7 +6,7 @@ import type { Region } from '../../meta/region.ts';
 import { asRevision, nextRevision } from '../../meta/revision.ts';
 import { readEntry } from '../../storage/raft-log.ts';
 import { checkEpochAtApply } from '../apply/admin-commands.ts';
-import { decodePayload } from '../apply/apply-entry.ts';
+import { decodePayload } from '../apply/payload.ts';
 import type { WriteTarget } from '../../storage/values.ts';
 import { executeWrite } from '../write/execute.ts';
 import { checkOpsInRegion, keysOfOp } from '../write/operations.ts';

@@ -8,12 +8,18 @@ import type { Region } from '../../meta/region.ts';
 import { revisionBits } from '../../meta/revision.ts';
 import { type Entry, EntryType } from '../../raft/types.ts';
 import { applyStates } from '../../storage/region-records.ts';
-import { checkEpochAtApply } from '../apply/admin-commands.ts';
 import { advance, withCommit } from '../log/apply-state.ts';
-import { checkOpsInRegion } from '../write/operations.ts';
 import type { FastPath, PendingEntry } from './fast-path.ts';
 import { serveReads } from './reads.ts';
-import { applyWrite, reasonToWait, type Write, type WriteExecutor, writeOf } from '../apply/write-entry.ts';
+import {
+  applyWrite,
+  type Buffers,
+  checkWrite,
+  reasonToWait,
+  type Write,
+  type WriteExecutor,
+  writeOf,
+} from '../apply/write-entry.ts';
 
 /** Puts, deletes and their conditions. The buffer lets a condition see the writes that are not durable yet. */
 export const isSimple = (op: WriteOp): boolean => op.type === 'put' || op.type === 'delete' || op.type === 'check';
@@ -26,9 +32,7 @@ export function simpleWriteOf({ type, data }: Entry, region: Region): WriteComma
   try {
     const command = decodeRaftCommand(data, true);
     const isSimpleWrite = command.type === 'write' && command.ops.every(isSimple);
-    return isSimpleWrite && (checkEpochAtApply(command, region) ?? checkOpsInRegion(command.ops, region)) === undefined
-      ? command
-      : undefined;
+    return isSimpleWrite && checkWrite(command, region) === undefined ? command : undefined;
   } catch (error) {
     if (error instanceof RecordError) {
       return undefined;
@@ -45,9 +49,9 @@ export function executeCommitted(path: FastPath): void {
       return;
     }
     const command = next.command ?? simpleWriteOf(next.entry, path.region);
-    const write = command && writeOf(command);
+    const write = command && writeOf(next.entry, command);
     const executor = executorOf(path);
-    if (write === undefined || reasonToWait(executor, write, false) !== undefined) {
+    if (write === undefined || reasonToWait(executor, write, 0) !== undefined) {
       path.isStuck = true;
       ctx.router.wake(regionId);
       return;
@@ -62,18 +66,28 @@ function executorOf(path: FastPath): WriteExecutor {
   const writes = path.waiting?.writes ?? path.newBuffer();
   const touches = (key: Uint8Array): boolean => path.unwritten.some((each) => each.touches([key]));
   const isDurable = applyState === path.durable;
-  const pipeline = { writes, applyState, readBytes: writes.readBytes, hasAdminResults: false, isDurable, touches };
+  const pipeline: Buffers = {
+    writes,
+    applyState,
+    readBytes: writes.readBytes,
+    hasAdminResults: false,
+    isDurable,
+    touches,
+    advance: ({ index, term }, maxRevision = applyState.maxRevision) => {
+      pipeline.applyState = advance(withCommit(applyState, index, term), index, term, maxRevision);
+    },
+  };
   return { ctx, region, recording, pipeline };
 }
 
 function execute(path: FastPath, { entry, proposal }: PendingEntry, executor: WriteExecutor, write: Write): void {
   const { ctx, applyState: before, waiting } = path;
-  const { index, term } = entry;
+  const { index } = entry;
   ctx.cluster.notePassed(write.command.stamp?.nowMs ?? 0);
   const { writes } = executor.pipeline;
-  const { results, firstRevision, maxRevision } = applyWrite(executor, write);
+  const outcome = applyWrite(executor, write);
   const changes = path.recording?.takeUnpublished();
-  const applyState = advance(withCommit(before, index, term), index, term, maxRevision);
+  const { applyState } = executor.pipeline;
   if (waiting === undefined) {
     path.waiting = { writes, applyState };
     writeSoon(path);
@@ -85,11 +99,11 @@ function execute(path: FastPath, { entry, proposal }: PendingEntry, executor: Wr
     ctx.hurryWrites();
   }
   ctx.failpoints.hit('deputy::after-execute', path.regionId);
-  proposal?.complete({ type: 'write-applied', results, firstRevision });
+  proposal?.complete(outcome);
   if (changes !== undefined) {
     ctx.meta.feeds.publish(path.regionId, {
       sinceTs: revisionBits(before.maxRevision),
-      throughTs: revisionBits(maxRevision),
+      throughTs: revisionBits(applyState.maxRevision),
       changes,
     });
   }

@@ -29,7 +29,7 @@ import type { Lease } from '../../raft/lease.ts';
 import type { SteadyState } from '../../raft/steady.ts';
 import type { Entry, Message } from '../../raft/types.ts';
 import { putEntry, raftStates } from '../../storage/raft-log.ts';
-import type { ApplierState } from '../apply/apply-fsm.ts';
+import type { ApplierState } from '../apply/applier.ts';
 import type { HistoryTail } from '../changes/read.ts';
 import type { Recording } from '../changes/recorder.ts';
 import type { StoreContext } from '../context.ts';

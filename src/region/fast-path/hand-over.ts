@@ -1,7 +1,7 @@
 /** The hand-over from the peer FSM and the apply FSM to the fast path, and back. Neither direction waits for anything. */
 import { NO_ITEMS, withItem } from '../../base/short-list.ts';
 import { STAMPED_LEVEL } from '../../meta/feature-level.ts';
-import type { ApplierState } from '../apply/apply-fsm.ts';
+import type { ApplierState } from '../apply/applier.ts';
 import { isOwnMaster } from '../maintenance/gate.ts';
 import { serveOnceApplied } from '../read/read.ts';
 import type { Replica } from '../replica.ts';

@@ -10,32 +10,20 @@
  * stop at the applied revision. After a crash, the entry writes the same pages again.
  */
 import { toLatin1 } from '../../base/bytes.ts';
-import type { Steps } from '../../base/steps.ts';
 import { MIB } from '../../base/units.ts';
-import type { WriteCommand, WriteOp } from '../../codec/command.ts';
-import type { ApplyState } from '../../codec/store-record.ts';
-import { sleep } from '../../env/clock.ts';
-import type { Region } from '../../meta/region.ts';
+import type { WriteOp } from '../../codec/command.ts';
+import type { Engine, WriteBatch } from '../../env/engine.ts';
 import { applyStates } from '../../storage/region-records.ts';
 import { ReplacedValues } from '../../storage/replaced-values.ts';
-import type { StoreContext } from '../context.ts';
-import { writeBatch } from '../jobs/engine-steps.ts';
-import { isOutOfSpace } from '../maintenance/room.ts';
-import type { WriteResult } from './execute.ts';
+import type { Applier } from '../apply/applier.ts';
+import { type Applying, delay, freeSpace, writePage } from '../apply/waits.ts';
+import { finishWrite, mayCopyValues, startWrite, type Write } from '../apply/write-entry.ts';
+import type { EntryOutcome } from '../messages.ts';
 import { keysOfOp } from './operations.ts';
-import { mayCopyValues } from '../apply/write-entry.ts';
 
 const PAGE_BYTES: number = MIB;
 /** A lookup takes about as long as reading this many bytes. */
 const LOOKUP_BYTES = 4096;
-const SPACE_CHECK_MS = 250;
-
-/** The leader admits a write that fits on a majority, so the remaining replicas may have to wait in the middle of it. */
-export async function untilSpace(ctx: StoreContext, region: Region, isStopped: () => boolean): Promise<void> {
-  while (isOutOfSpace(region, ctx.cluster, ctx.storeId) && !isStopped()) {
-    await sleep(ctx.clock, SPACE_CHECK_MS, 'apply-without-space');
-  }
-}
 
 /** Whether the result of an operation is independent of the content of the value that it replaces. */
 const acceptsStub = (op: WriteOp): boolean =>
@@ -43,71 +31,55 @@ const acceptsStub = (op: WriteOp): boolean =>
     ? op.command.type !== 'pessimistic-lock' || !op.command.returnsValues
     : op.type === 'put' || op.type === 'delete' || op.type === 'expire';
 
-export interface LargeWrite {
-  readonly region: Region;
-  readonly command: WriteCommand;
-  readonly keys: readonly Uint8Array[];
-  /** The state before the entry. Its commit index makes a restart complete the entry before it does anything else. */
-  readonly applyState: ApplyState;
-  readonly execute: (replaced: ReplacedValues) => Steps<WriteResult>;
-  readonly isStopped: () => boolean;
+const nextStep = (applier: Applier): Applying<void> => delay(applier, 0, 'large-write');
+
+export function* applyLargeWrite(applier: Applier, write: Write): Applying<EntryOutcome> {
+  const replaced = yield* readStubs(applier, write);
+  const steps = startWrite(applier, { ...write, replaced });
+  let step: ReturnType<typeof steps.next>;
+  do {
+    yield* nextStep(applier);
+    step = steps.next();
+  } while (step.done !== true);
+  for (const batch of deferredPages(applier.ctx.engine, replaced)) {
+    yield* freeSpace(applier);
+    // This is the state before the entry. Its commit index makes a restart complete the entry before it does anything else.
+    applyStates.put(batch, applier.region.id, applier.pipeline.applyState);
+    yield* writePage(applier, batch);
+  }
+  applier.pipeline.extras.wakesReaders = replaced.hasStubs;
+  return finishWrite(applier, write, step.value);
 }
 
-export interface LargeWriteResult {
-  readonly result: WriteResult;
-  /** Whether some of its records were too large for memory, and are therefore only on the disk. */
-  readonly hasStubs: boolean;
-}
-
-/** Does everything but the last batch. Returns undefined if the applier has stopped. */
-export async function writeInSteps(ctx: StoreContext, write: LargeWrite): Promise<LargeWriteResult | undefined> {
-  const replaced = await readStubs(ctx, write);
-  const steps = write.execute(replaced);
-  let result: WriteResult | undefined;
-  while (result === undefined) {
-    await sleep(ctx.clock, 0, 'large-write');
-    if (write.isStopped()) {
-      return undefined;
-    }
-    const step = steps.next();
-    result = step.done === true ? step.value : undefined;
-  }
-  let batch = ctx.engine.createBatch();
-  const writePage = async (): Promise<void> => {
-    await untilSpace(ctx, write.region, write.isStopped);
-    applyStates.put(batch, write.region.id, write.applyState);
-    await (write.isStopped() ? undefined : writeBatch(ctx, batch));
-    batch = ctx.engine.createBatch();
-  };
-  for (const records of replaced.deferred) {
-    for (const [key, value] of records()) {
-      batch.put(key, value);
-      if (batch.bytes >= PAGE_BYTES) {
-        await writePage();
-      }
-      if (write.isStopped()) {
-        return undefined;
-      }
-    }
-  }
-  if (batch.count > 0) {
-    await writePage();
-  }
-  return { result, hasStubs: replaced.hasStubs };
-}
-
-async function readStubs(ctx: StoreContext, { region, command, keys, isStopped }: LargeWrite): Promise<ReplacedValues> {
-  const replaced = new ReplacedValues(ctx.engine);
+function* readStubs(applier: Applier, { command, keys }: Write): Applying<ReplacedValues> {
+  const replaced = new ReplacedValues(applier.ctx.engine);
   const whole = new Set(command.ops.flatMap((op) => (acceptsStub(op) ? [] : keysOfOp(op).map(toLatin1))));
   let bytes = Infinity;
-  for (const key of mayCopyValues(region, command.ops) ? keys : []) {
+  for (const key of mayCopyValues(applier.region, command.ops) ? keys : []) {
     if (bytes >= PAGE_BYTES) {
-      await sleep(ctx.clock, 0, 'large-write');
+      yield* nextStep(applier);
       bytes = 0;
     }
-    if (!whole.has(toLatin1(key)) && !isStopped()) {
+    if (!whole.has(toLatin1(key))) {
       bytes += LOOKUP_BYTES + replaced.loadStub(key);
     }
   }
   return replaced;
+}
+
+/** Builds the records that copy the values of stubs, one page at a time. */
+function* deferredPages(engine: Engine, replaced: ReplacedValues): Iterable<WriteBatch> {
+  let batch = engine.createBatch();
+  for (const records of replaced.deferred) {
+    for (const [key, value] of records()) {
+      batch.put(key, value);
+      if (batch.bytes >= PAGE_BYTES) {
+        yield batch;
+        batch = engine.createBatch();
+      }
+    }
+  }
+  if (batch.count > 0) {
+    yield batch;
+  }
 }

@@ -1,4 +1,4 @@
-/** The store crashes or stops at every step of every kind of wait. A restart must then reach the same stored bytes. */
+/** The store crashes or stops in every kind of wait. A restart must then reach the same stored bytes. */
 import { describe, expect, test } from 'vitest';
 import { toHex, utf8 } from '../../../src/base/bytes.ts';
 import { FULL_RANGE } from '../../../src/base/key-range.ts';
@@ -30,6 +30,8 @@ const FILL = [...'cdefg'].map((key) => put(key, key.repeat(600)));
 interface Case {
   readonly region?: Partial<Region>;
   readonly log: readonly (WriteOp[] | AdminCommand)[];
+  /** A case with many similar steps is interrupted at only one in so many. */
+  readonly stride?: number;
   /** Makes the applier wait, and returns the function that ends the wait. */
   readonly block?: (s: StoreHarness) => () => unknown;
 }
@@ -61,6 +63,7 @@ const CASES: Record<string, Case> = {
   'the pages of a range': { log: [FILL, [cas('h', undefined, '1'), delRange('c', 'g')]] },
   'the locks and pages of a versioned range': { region: VERSIONED, log: [FILL, [delRange('c', 'g')]] },
   'the steps of a large write': {
+    stride: 7,
     region: VERSIONED,
     log: [FILL, [del('c'), del('d'), ...numbered(2_048, () => del('h'))]],
   },
@@ -118,15 +121,14 @@ describe.each(Object.entries(CASES))('an applier that waits for %s', (_, one) =>
     const expected = await storedBytes(calm);
     expect(calm.applyStateOf(1)?.appliedIndex).toBe(entriesOf(one).at(-1)?.index);
 
-    for (let step = 0; step < steps; step += Math.ceil(steps / 30)) {
+    for (let step = 0; step < steps; step += one.stride ?? 1) {
       const s = await open(one);
       const { fsm, outcomes } = await applyRest(s, one, step);
       if (fault === 'stop') {
         const { submissions } = s;
-        fsm.abandon(s.applies.get(1)!.mailbox.splice(0));
+        fsm.abandon(s.applies.get(1)!.takeTasks());
         // The harness throws at a second answer.
         expect(Object.keys(outcomes)).toHaveLength(one.log.length + 1);
-        s.applies.clear();
         await s.run();
         expect(s.submissions).toBe(submissions);
       }

@@ -6,7 +6,7 @@ import { encodeRaftCommand } from '../../../src/codec/raft-records.ts';
 import type { WriteBatch } from '../../../src/env/engine.ts';
 import { STAMPED_LEVEL } from '../../../src/meta/feature-level.ts';
 import { type Entry, EntryType } from '../../../src/raft/types.ts';
-import type { ApplierState } from '../../../src/region/apply/apply-fsm.ts';
+import type { ApplierState } from '../../../src/region/apply/applier.ts';
 import { executeCommitted, simpleWriteOf } from '../../../src/region/fast-path/execute.ts';
 import type { FastPath } from '../../../src/region/fast-path/fast-path.ts';
 import { followerAccepts, handleOnFollower } from '../../../src/region/fast-path/follower.ts';

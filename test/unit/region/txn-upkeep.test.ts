@@ -1,6 +1,6 @@
 /** The work around the records of a versioned region: collecting garbage, deleting ranges, and changing the descriptor. */
 import { beforeEach, describe, expect, test, vi } from 'vitest';
-import { EMPTY_BYTES, fromUtf8, utf8 } from '../../../src/base/bytes.ts';
+import { EMPTY_BYTES, utf8 } from '../../../src/base/bytes.ts';
 import { encodeRegionLocalState } from '../../../src/codec/raft-records.ts';
 import type { PeerState } from '../../../src/codec/store-record.ts';
 import { decodeKeyState, encodeKeyState, NO_STATE } from '../../../src/codec/txn-records.ts';
@@ -19,14 +19,12 @@ import type { Versioning } from '../../../src/meta/versioning.ts';
 import type { StoreContext } from '../../../src/region/context.ts';
 import { VersionCollector } from '../../../src/region/txn/collect.ts';
 import { execSetSafePoints, execSetVersioning } from '../../../src/region/txn/versioning.ts';
-import { LockSearch, RangeDeletion } from '../../../src/region/write/delete-range.ts';
-import type { StoredPage } from '../../../src/storage/pages.ts';
 import { regionStates } from '../../../src/storage/region-records.ts';
-import { WriteBuffer } from '../../../src/storage/values.ts';
 import { inBatch, instantEngine } from '../../support/instant-engine.ts';
 import { drainMicrotasks } from '../../support/manual-clock.ts';
 import { numbered, someRegion, span, stub } from '../../support/stubs.ts';
 import { VirtualClock } from '../client/virtual-clock.ts';
+import { commandEntry, delRange, plain, sketchRegion, StoreHarness } from '../../support/store-harness.ts';
 
 const ALL = span('', '');
 const versioningAt = (safePoint: bigint, sinceTs = 1n): Versioning => ({
@@ -119,16 +117,32 @@ describe('a range deletion', () => {
     valueTtlMs: 0,
   } as const;
 
-  test('searches page by page until it finds locks', () => {
-    const search = new LockSearch(engine, ALL);
-    const take = (key: string, more: boolean, state = NO_STATE) =>
-      search.takePage({ covered: ALL, more, entries: [[keyStateKey(utf8(key)), encodeKeyState(state)]] });
-    expect([
-      take('a', true),
-      take('b', false),
-      take('c', true, { ...NO_STATE, lock }),
-      search.found.map(({ key }) => fromUtf8(key)),
-    ]).toEqual([true, false, false, ['c']]);
+  /** Deletes all keys of a versioned region that has these records. */
+  async function deleteAll(records: [Uint8Array, Uint8Array][], sinceTs = 1n, fetchedTs = 9n, cleanBatchKeys = 1) {
+    const s = await StoreHarness.open({ cleanBatchKeys });
+    const region = { ...sketchRegion({ id: 1 }), versioning: versioningAt(0n, sinceTs) };
+    await s.seed(region);
+    await s.wait(inBatch(s.engine, (batch) => records.forEach((record) => batch.put(...record))));
+    const { pipeline } = s.start(1).applier;
+    const { writes } = pipeline;
+    const stamp = { nowMs: 1, requests: [1], timestamps: [fetchedTs] };
+    const outcomes = s.apply(1, [
+      commandEntry(6, { type: 'write', epoch: region.epoch, ops: [delRange('', '')], stamp }, 6),
+    ]);
+    await s.run();
+    return { stored: s.engine, outcomes, writes };
+  }
+
+  test('searches page by page until it finds locks', async () => {
+    const { outcomes } = await deleteAll(
+      numbered(2_100, (i) => [
+        keyStateKey(utf8(`${10_000 + i}`)),
+        encodeKeyState([1_100, 1_200, 2_090].includes(i) ? { ...NO_STATE, lock } : NO_STATE),
+      ]),
+    );
+    expect(plain(outcomes)).toMatchObject([
+      { results: [{ type: 'locked', locks: plain([{ key: utf8('11100') }, { key: utf8('11200') }]) }] },
+    ]);
   });
 
   test.each([
@@ -136,26 +150,16 @@ describe('a range deletion', () => {
     [1n, 30n, true, 30n],
     [0n, 30n, false, 15n],
   ])('keeps the old value after the last commit of its key (%#)', async (sinceTs, fetchedTs, isShared, changedTs) => {
-    const [key, buffer] = [utf8('a'), new WriteBuffer(engine)];
-    await inBatch(engine, (batch) =>
-      batch.put(keyStateKey(key), encodeKeyState({ ...NO_STATE, changedTs: 15n, touchedTs: 20n })),
-    );
-    await inBatch(engine, (batch) => batch.put(dataKey(key), utf8('old')));
-    const deletion = new RangeDeletion(engine, [ALL], stub({}), { versioning: versioningAt(0n, sinceTs), fetchedTs });
-    const { page } = await new Promise<{ page: StoredPage }>((resolve) => {
-      const router = { toApply: (_: number, task: { page: StoredPage }) => resolve(task) };
-      const config = { cleanBatchKeys: isShared ? 1000 : 1 };
-      deletion.askForPage(stub({ router, config, failpoints: { hit: () => undefined } }), someRegion().id);
-    });
-    await inBatch(engine, (batch) => {
-      if (!deletion.takePage(engine, page, { batch, writes: buffer })) {
-        buffer.drainTo(batch);
-      }
-    });
+    const key = utf8('a');
+    const records: [Uint8Array, Uint8Array][] = [
+      [keyStateKey(key), encodeKeyState({ ...NO_STATE, changedTs: 15n, touchedTs: 20n })],
+      [dataKey(key), utf8('old')],
+    ];
+    const { stored, writes } = await deleteAll(records, sinceTs, fetchedTs, isShared ? 1000 : 1);
     expect([
-      decodeKeyState(buffer.readRecord(keyStateKey(key))).changedTs,
-      buffer.touches([key]),
-      engine.getSync(oldValueKey(key, changedTs)) !== undefined,
+      decodeKeyState(stored.getSync(keyStateKey(key))).changedTs,
+      writes.touches([key]),
+      stored.getSync(oldValueKey(key, changedTs)) !== undefined,
     ]).toEqual([changedTs, isShared, sinceTs > 0n]);
   });
 });

@@ -53,8 +53,6 @@ export class WriteBuffer implements WriteTarget {
   readonly #deletedRanges: KeyRange[] = [];
   #bytes = 0;
   #deletes = 0;
-  /** So many, from the first on, are in a batch already. */
-  #drained = 0;
   #history: StoredChange[] | undefined;
   /** The key states and outcomes of transactions, by their stored keys in Latin-1. An undefined value deletes. */
   #records: Map<string, StoredRecord> | undefined;
@@ -244,7 +242,6 @@ export class WriteBuffer implements WriteTarget {
 
   /** Adds the writes of a later buffer. */
   takeOver(later: WriteBuffer): void {
-    this.#drained += this.#drained === this.#keys.length ? later.#drained : 0;
     for (let i = 0; i < later.#keys.length; i++) {
       this.#keys.push(later.#keys[i] as Uint8Array);
       this.#values.push(later.#values[i]);
@@ -257,11 +254,9 @@ export class WriteBuffer implements WriteTarget {
     this.#deletes += later.#deletes;
   }
 
-  /** Adds to `batch`, in order, what is in no earlier one. */
+  /** Adds all writes to `batch`, in order. */
   drainTo(batch: WriteBatch): void {
-    const from = this.#drained;
-    this.#drained = this.#keys.length;
-    for (let i = from; i < this.#keys.length; i++) {
+    for (let i = 0; i < this.#keys.length; i++) {
       const key = dataKey(this.#keys[i] as Uint8Array);
       const value = this.#values[i];
       if (value === undefined) {
@@ -270,11 +265,9 @@ export class WriteBuffer implements WriteTarget {
         batch.put(key, value);
       }
     }
-    // A versioned region never uses the fast path, so its buffers are drained only once.
     const write = ([key, value]: StoredRecord): void => (value === undefined ? batch.del(key) : batch.put(key, value));
     this.#records?.forEach(write);
     this.#unreadRecords?.forEach(write);
-    // After a hand-over this repeats records of an earlier batch, which is harmless.
     this.#history?.forEach(([key, value]) => batch.put(key, value));
   }
 }

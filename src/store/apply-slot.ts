@@ -1,6 +1,6 @@
 /** The apply side of one region: its pipeline, its FSM and the FSM's mailbox. */
 import { NO_ITEMS, withItem } from '../base/short-list.ts';
-import { Applier, type ApplierState } from '../region/apply/applier.ts';
+import { Applier } from '../region/apply/applier.ts';
 import { ApplyFsm } from '../region/apply/apply-fsm.ts';
 import { Pipeline } from '../region/apply/pipeline.ts';
 import type { ApplyRegistration, StoreContext } from '../region/context.ts';
@@ -16,15 +16,9 @@ export class ApplySlot {
     this.fsm = new ApplyFsm(new Applier(ctx, registration, this.pipeline));
   }
 
-  /** Whether the fast path may take the pipeline over. */
+  /** Whether the fast path may borrow the pipeline. */
   get canLend(): boolean {
     return this.#mailbox.length === 0 && this.fsm.isIdle && this.pipeline.canLend;
-  }
-
-  get handOverState(): ApplierState | undefined {
-    const { durable, applyState, unwritten } = this.pipeline;
-    const rest = { applyState: durable, recording: this.fsm.applier.recording };
-    return this.canLend ? { rest, applyState, unwritten } : undefined;
   }
 
   /** Returns whether the mailbox was empty. */

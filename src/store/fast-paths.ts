@@ -107,13 +107,11 @@ export class FastPaths {
       return this.#accepts(slot, slot.fastPath, now) ? slot.fastPath : undefined;
     }
     const { replica } = slot.fsm;
-    const applier = this.#mailboxes.appliers.get(replica.regionId);
-    const applierState = applier?.handOverState;
-    const path = applierState && candidateFor(replica, applierState);
-    if (applierState === undefined || path === undefined || !this.#accepts(slot, path, now)) {
+    const applySlot = this.#mailboxes.appliers.get(replica.regionId);
+    const path = applySlot?.canLend === true ? candidateFor(replica, applySlot.fsm.applier) : undefined;
+    if (path === undefined || !this.#accepts(slot, path, now)) {
       return undefined;
     }
-    applier?.pipeline.giveUp();
     install(path);
     slot.fastPath = path;
     return path;

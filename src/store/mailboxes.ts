@@ -105,8 +105,6 @@ export class Mailboxes implements Router {
     }
     slot.fastPath = undefined;
     dismiss(fastPath);
-    const { durable, applyState, unwritten } = fastPath;
-    this.#appliers.get(fastPath.regionId)?.pipeline.takeOver(durable, applyState, unwritten);
   }
 
   /** For whoever acts on a replica, or on its applier, between two rounds. */
@@ -231,7 +229,7 @@ export class Mailboxes implements Router {
   }
 
   historyTail(region: RegionId): HistoryTail | undefined {
-    return (this.#replicas.get(region)?.fastPath ?? this.#appliers.get(region)?.pipeline)?.historyTail();
+    return this.#appliers.get(region)?.pipeline.historyTail();
   }
 
   registerApply(registration: ApplyRegistration): void {

@@ -20,12 +20,12 @@ function sizeToSave({ engine }: StoreContext, { fsm, fastPath }: ReplicaSlot): S
     return undefined;
   }
   const saved = { ...known, regionId, version: region.epoch.version };
-  for (const writes of fastPath?.unwritten ?? []) {
+  for (const writes of fastPath?.pipeline.unwritten ?? []) {
     saved.bytesWritten += writes.bytes;
     saved.keysWritten += writes.count;
     saved.keysDeleted += writes.deletes;
   }
-  return { ...saved, revision: (fastPath ?? storage).applyState.maxRevision };
+  return { ...saved, revision: (fastPath?.pipeline ?? storage).applyState.maxRevision };
 }
 
 /** Call this when the store has stopped its rounds, and before the fast paths hand over. */

@@ -2,6 +2,7 @@
 
 const READS = 'src/region/fast-path/reads.ts';
 const STEADY = 'src/raft/steady.ts';
+const LOSE_OPEN_BATCH = 'if (this.#open) this.#open.writes = new WriteBuffer(this.#ctx.engine);';
 
 /** For what needs an exact moment. */
 const SCRIPTS = 'test/scenario/fast-path.test.ts';
@@ -44,15 +45,15 @@ const LIST = [
   },
   {
     name: 'deputy-takes-no-unwritten-data',
-    file: 'src/region/fast-path/fast-path.ts',
-    find: 'unwritten.forEach((each) => writes.takeOver(each));',
-    replace: '',
+    file: 'src/region/apply/pipeline.ts',
+    find: 'this.#borrower = onDurable;',
+    replace: `this.#borrower = onDurable; ${LOSE_OPEN_BATCH}`,
   },
   {
     name: 'deputy-leaves-no-unwritten-data',
     file: 'src/region/apply/pipeline.ts',
-    find: 'writes.forEach((each) => this.writes.takeOver(each));',
-    replace: '',
+    find: 'this.#borrower = undefined;',
+    replace: `this.#borrower = undefined; ${LOSE_OPEN_BATCH}`,
   },
   {
     name: 'deputy-calls-unstored-entries-stable',

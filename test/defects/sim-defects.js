@@ -9,6 +9,7 @@
  * Three minutes of seeds seldom find `merge-behind-a-snapshot`, which a scripted scenario covers, and
  * `split-replaces-accepted-snapshot`.
  */
+import { APPLY_DEFECTS } from './apply-defects.js';
 import { BACKUP_DEFECTS } from './backup-defects.js';
 import { CALL_DEFECTS } from './call-defects.js';
 import { FAST_PATH_DEFECTS } from './fast-path-defects.js';
@@ -437,7 +438,7 @@ const LIST = [
     file: 'src/region/apply/pipeline.ts',
     find: '    const open = this.#open;',
     replace:
-      '    { const early = this.#ctx.engine.createBatch(); applyStates.put(early, this.#regionId, flight.after); this.#ctx.write(early, () => {}); }\n    const open = undefined;',
+      '    { const early = this.#ctx.engine.createBatch(); applyStates.put(early, this.#regionId, flight.after); this.#ctx.write(early, () => {}); }\n    const open = this.#borrower && this.#open;',
   },
   {
     name: 'new-terms-not-persisted',
@@ -773,6 +774,7 @@ export const DEFECTS = [
   ...LEASE_DEFECTS,
   ...MAINTENANCE_DEFECTS,
   ...HISTORY_DEFECTS,
+  ...APPLY_DEFECTS,
   ...FAST_PATH_DEFECTS,
   ...GROUP_DEFECTS,
   ...STORAGE_DEFECTS,

@@ -43,9 +43,9 @@ const FAST_PATH = foundBy('test/scenario/timing.test.ts', 'deputies', [
   ],
   [
     'deputy-awaits-the-older-batch',
-    'src/region/fast-path/reads.ts',
-    'isInTheWay(waiting, keys) ? waiting : isInTheWay(writing, keys) ? writing :',
-    'isInTheWay(writing, keys) ? writing : isInTheWay(waiting, keys) ? waiting :',
+    'src/region/apply/pipeline.ts',
+    'this.#flights.findLast(',
+    "this.#flights[this.#borrower ? 'find' : 'findLast'](",
   ],
   ['deputy-begins-in-a-transfer', STEADY, 'r.leadTransferee === 0 &&', ''],
   [

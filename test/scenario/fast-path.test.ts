@@ -126,7 +126,7 @@ describe('deputies', () => {
       for (const store of [1, 2, 3]) {
         const path = fastPathOn(s, store);
         if (path !== undefined) {
-          const isUnwritten = path.applyState !== path.durable;
+          const isUnwritten = !path.pipeline.isDurable;
           const state = path.raft.stored < path.raft.last ? 'unstored' : isUnwritten ? 'unwritten' : 'stored';
           met.add(`${path.raft.isLeader ? 'leader' : 'follower'} ${state}`);
         }

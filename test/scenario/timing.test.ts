@@ -126,9 +126,9 @@ describe('the fast path of a leader', () => {
       await s.cluster.advance(25);
       s.cluster.machine(1).storage!.delays.database = [40, 40];
       await s.put('k', 'first');
-      await s.cluster.until('it is being written', () => fastPathOn(s, 1)?.writing !== undefined);
+      await s.cluster.until('it is being written', () => fastPathOn(s, 1)?.pipeline.isWriting === true);
       await s.put('k', 'second');
-      expect(fastPathOn(s, 1)).toMatchObject({ writing: expect.anything(), waiting: expect.anything() });
+      expect(fastPathOn(s, 1)?.pipeline.unwritten).toHaveLength(2);
       const read = s.cluster.readAt(1, s.region(1), s.peerOn(1, 1).id, 'k', false, true);
       expect(await s.cluster.run(read)).toEqual({ value: 'second' });
     },
@@ -158,7 +158,7 @@ describe('the fast path of a follower', () => {
     await s.cluster.advance(5);
     expect(fastPathOn(s, 3)).toMatchObject({
       raft: { stored, committed: stored + 1 },
-      applyState: { appliedIndex: stored },
+      pipeline: { applyState: { appliedIndex: stored } },
     });
   });
 

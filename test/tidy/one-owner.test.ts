@@ -41,6 +41,17 @@ test('both paths share the rule for when a read waits, and hibernation counts no
   ]);
 });
 
+test('both paths apply a write with one function and one pipeline, and only waits.ts handles promises', () => {
+  const paths = ['apply', 'fast-path', 'write/large-write.ts', 'write/delete-range.ts'].map(
+    (path) => `src/region/${path}`,
+  );
+  const uses = (pattern: RegExp) => sources.flatMap(({ path, code }) => code.match(pattern)?.map(() => path) ?? []);
+  const usesInApply = (pattern: RegExp) => uses(pattern).filter((path) => isIn(path, ...paths));
+  expect(uses(/(?<!function\* )\bexecuteObserved\(/g)).toEqual(['src/region/apply/write-entry.ts']);
+  expect(usesInApply(/\bwriteLazily\(/g)).toEqual(['src/region/apply/pipeline.ts']);
+  expect(usesInApply(/\.then\(|\b(?:async|await|Promise)\b/)).toEqual(['src/region/apply/waits.ts']);
+});
+
 test('only the table of families decides which stored keys a range owns', () => {
   const wholeRanges = ['snapshot', 'ending', 'consistency', 'split'].map((subject) => `src/region/${subject}`);
   const callers = filesWith(/\b(dataRange|historyRange)\b/);

@@ -13,11 +13,6 @@ import type { ApplyRegistration, StoreContext } from '../context.ts';
 import type { ApplyTask, EntryOutcome, ExecResult, PendingProposal } from '../messages.ts';
 import type { Flight, Pipeline } from './pipeline.ts';
 
-/** The state from which the fast path continues. */
-export interface ApplierState extends Pick<Pipeline, 'applyState' | 'unwritten'> {
-  readonly rest: Pick<Pipeline, 'applyState'> & Pick<Applier, 'recording'>;
-}
-
 export class Applier {
   readonly ctx: StoreContext;
   readonly peerId: PeerId;

@@ -1,5 +1,6 @@
 /**
- * Carries the effects of executed entries to the disk, in batches that also hold the apply state.
+ * Carries the effects of executed entries to the disk, in batches that also hold the apply state. A region has one pipeline,
+ * which either the apply FSM or the fast path uses.
  *
  * ```text
  * pending ─┬─ submitPlain: answered now ─► open: later writes join it ─► being written ─┬─► durable
@@ -66,11 +67,13 @@ export class Pipeline {
   /** The plain batches in flight, oldest first. The newest is open until the store's writer takes it. */
   #flights: readonly Flight[] = NO_ITEMS;
   #open: Flight | undefined;
+  #unscheduled: Flight | undefined;
   /** The batch of a {@link flush}. It follows all plain ones, and readers ignore it because it is not answered yet. */
   #flushing: Flight | undefined;
   #lastNumber = 0;
   /** The newest batch for which `batch-written` was sent. */
   #lastReported = 0;
+  #borrower: ((writes: WriteBuffer) => void) | undefined;
 
   constructor(ctx: StoreContext, regionId: RegionId, applyState: ApplyState) {
     this.#ctx = ctx;
@@ -179,20 +182,31 @@ export class Pipeline {
 
   #enqueue(flight: Flight): void {
     const open = this.#open;
-    if (open === undefined || open.writes.bytes >= JOINED_BYTES_MAX) {
+    const isLent = this.#borrower !== undefined;
+    if (open === undefined || (!isLent && open.writes.bytes >= JOINED_BYTES_MAX)) {
       this.#flights = withItem(this.#flights, flight);
       this.#open = flight;
-      this.#ctx.writeLazily(
-        (batch) => this.#flights.includes(flight) && this.#fill(batch, flight),
-        () => this.#flights.includes(flight) && this.#onWritten(flight),
-      );
+      this.#unscheduled = flight;
+      this.#schedule();
       return;
     }
     open.writes.takeOver(flight.writes);
     open.after = flight.after;
-    if (open.after.appliedIndex - open.before.appliedIndex > this.#ctx.config.mergeMaxLogGap) {
+    if (!isLent && open.after.appliedIndex - open.before.appliedIndex > this.#ctx.config.mergeMaxLogGap) {
       // A region cannot merge while one of its replicas has twice this many entries to apply.
       this.#ctx.flushWrites();
+    }
+  }
+
+  /** Asks the store's writer to take the open batch. The fast path writes only one batch at a time. */
+  #schedule(): void {
+    const flight = this.#unscheduled;
+    if (flight !== undefined && (this.#borrower === undefined || flight === this.#flights[0])) {
+      this.#unscheduled = undefined;
+      this.#ctx.writeLazily(
+        (batch) => this.#fill(batch, flight),
+        () => this.#onWritten(flight),
+      );
     }
   }
 
@@ -204,9 +218,15 @@ export class Pipeline {
     applyStates.put(batch, this.#regionId, flight.after);
   }
 
-  #onWritten({ number }: Flight): void {
-    this.#lastReported = number;
-    this.#ctx.router.toApply(this.#regionId, { type: 'batch-written', batchNumber: number });
+  #onWritten({ number, writes }: Flight): void {
+    if (this.#borrower === undefined) {
+      this.#lastReported = number;
+      this.#ctx.router.toApply(this.#regionId, { type: 'batch-written', batchNumber: number });
+    } else {
+      this.takeWritten(number);
+      this.#schedule();
+      this.#borrower(writes);
+    }
   }
 
   /** Removes the oldest batch, which has become durable. */
@@ -229,20 +249,15 @@ export class Pipeline {
     return !this.hasPending && (this.#flights[0]?.number ?? Infinity) > this.#lastReported;
   }
 
-  /** The fast path has taken over the unwritten buffers. */
-  giveUp(): void {
-    this.#flights = NO_ITEMS;
-    this.#open = undefined;
+  /** Reports durable batches by a call from now on, because a message to the apply FSM would end the fast path. */
+  lend(onDurable: (writes: WriteBuffer) => void): void {
+    this.#borrower = onDurable;
   }
 
-  /** Continues where the fast path has stopped. */
-  takeOver(durable: ApplyState, applyState: ApplyState, writes: readonly WriteBuffer[]): void {
-    this.#durable = durable;
-    this.applyState = applyState;
-    writes.forEach((each) => this.writes.takeOver(each));
-    if (this.hasPending) {
-      this.#enqueue(this.#takePending());
-    }
+  /** Returns the pipeline to the apply FSM, with its batches in flight. */
+  reclaim(): void {
+    this.#borrower = undefined;
+    this.#schedule();
   }
 
   // -------------------------------------------------------------------------------------------- what is not durable
@@ -259,6 +274,10 @@ export class Pipeline {
     return this.#flights.length === 0 && this.#flushing === undefined && !this.hasPending;
   }
 
+  get isWriting(): boolean {
+    return this.#flights[0] !== this.#open;
+  }
+
   get hasTooManyFlights(): boolean {
     return this.#flights.length >= FLIGHTS_MAX;
   }
@@ -266,6 +285,10 @@ export class Pipeline {
   /** The answered writes that may not be in the engine yet, oldest first. */
   get unwritten(): readonly WriteBuffer[] {
     return this.#flights.length === 0 ? NO_ITEMS : this.#flights.map(({ writes }) => writes);
+  }
+
+  get unwrittenBytes(): number {
+    return this.#flights.reduce((sum, { writes }) => sum + writes.bytes, 0);
   }
 
   /** The sum of {@link WriteBuffer.readBytes} over the pending batch and those in flight. */

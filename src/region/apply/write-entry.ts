@@ -31,13 +31,8 @@ const ENTRY_KEYS_MAX = 2048;
 /** Execution in steps would gain little for so few keys. */
 const FEW_KEYS = 2;
 
-export type Buffers = Pick<
-  Pipeline,
-  'writes' | 'applyState' | 'readBytes' | 'hasAdminResults' | 'isDurable' | 'touches' | 'advance'
->;
-
 export interface WriteExecutor extends Executor {
-  readonly pipeline: Buffers;
+  readonly pipeline: Pipeline;
 }
 
 /** A write whose epoch and keys fit the region. {@link reasonToWait} stores here what it has read for the execution. */

@@ -14,23 +14,22 @@
  * ```
  *
  * The fast path has no rules of its own. Admission is in `../write/admit.ts` and `../read/admit.ts`, replication in
- * `raft/steady.ts`, and execution in `../write/execute.ts` and `../changes/recorder.ts`.
+ * `raft/steady.ts`, execution in `../apply/write-entry.ts`, and writing in `../apply/pipeline.ts`.
  * It never refuses a request; it hands the request over instead.
  * While it is active, the replica receives no messages, and its log positions and counters are stale until `syncReplica` runs.
  */
 import type { RegionId } from '../../base/ids.ts';
 import { NO_ITEMS, withItem } from '../../base/short-list.ts';
 import type { WriteCommand } from '../../codec/command.ts';
-import type { ApplyState, RaftLocalState } from '../../codec/store-record.ts';
+import type { RaftLocalState } from '../../codec/store-record.ts';
 import type { WriteBatch } from '../../env/engine.ts';
 import type { Peer, Region } from '../../meta/region.ts';
-import { revisionBits } from '../../meta/revision.ts';
 import type { Lease } from '../../raft/lease.ts';
 import type { SteadyState } from '../../raft/steady.ts';
 import type { Entry, Message } from '../../raft/types.ts';
 import { putEntry, raftStates } from '../../storage/raft-log.ts';
-import type { ApplierState } from '../apply/applier.ts';
-import type { HistoryTail } from '../changes/read.ts';
+import type { Applier } from '../apply/applier.ts';
+import type { Pipeline } from '../apply/pipeline.ts';
 import type { Recording } from '../changes/recorder.ts';
 import type { StoreContext } from '../context.ts';
 import { growthBudget } from '../hibernation/periodic-work.ts';
@@ -40,7 +39,6 @@ import type { QueuedProposal } from '../proposal-queue.ts';
 import type { Replica } from '../replica.ts';
 import { reportOverdueAtMs } from '../report/heartbeat.ts';
 import type { LoadWatch } from '../split/load-watch.ts';
-import { WriteBuffer } from '../../storage/values.ts';
 
 /** An entry that has not been executed yet. */
 export interface PendingEntry {
@@ -52,12 +50,6 @@ export interface PendingEntry {
 
 export const receivedEntry = (entry: Entry): PendingEntry => ({ entry, command: undefined, proposal: undefined });
 
-/** The effects of the executed entries up to an apply state, which are not durable yet. */
-export interface Unwritten {
-  readonly writes: WriteBuffer;
-  applyState: ApplyState;
-}
-
 export class FastPath {
   readonly ctx: StoreContext;
   readonly replica: Replica;
@@ -67,16 +59,13 @@ export class FastPath {
   readonly leader: Peer;
   readonly hibernation: HibernationView;
 
-  // --- The log: durable.appliedIndex ≤ executed ≤ raft.stored, raft.committed ≤ raft.last.
+  // --- The log: pipeline.durable.appliedIndex ≤ executed ≤ raft.stored, raft.committed ≤ raft.last.
   readonly raft: SteadyState;
   /** The entries after the last executed one. */
   pending: readonly PendingEntry[];
 
-  // --- The data.
-  durable: ApplyState;
-  /** The effects that are being written, and those that wait for the next batch. */
-  writing: Unwritten | undefined;
-  waiting: Unwritten | undefined;
+  // --- The data. Both are borrowed from the apply FSM.
+  readonly pipeline: Pipeline;
   readonly recording: Recording | undefined;
 
   // --- Only a leader uses these.
@@ -110,7 +99,7 @@ export class FastPath {
   readyNumber: number | undefined;
 
   /** The constructor does not change the replica. */
-  constructor(replica: Replica, leader: Peer, pending: readonly PendingEntry[], applier: ApplierState) {
+  constructor(replica: Replica, leader: Peer, pending: readonly PendingEntry[], applier: Applier) {
     const { node, region, peer, isLeader } = replica;
     const budget = growthBudget(replica);
     this.ctx = replica.ctx;
@@ -122,9 +111,8 @@ export class FastPath {
     this.hibernation = replica.hibernation;
     this.raft = node.steadyState();
     this.pending = pending;
-    this.waiting = this.#unwrittenOf(applier);
-    this.recording = applier.rest.recording;
-    this.durable = replica.storage.applyState;
+    this.pipeline = applier.pipeline;
+    this.recording = applier.recording;
     this.followers = isLeader
       ? this.raft.followers.flatMap(({ id }) => region.peers.filter((member) => member.id === id))
       : NO_ITEMS;
@@ -133,40 +121,6 @@ export class FastPath {
     this.reportDueMs = isLeader ? Math.floor(reportOverdueAtMs(replica)) : 0;
     this.entriesLeft = budget.entries;
     this.bytesLeft = budget.bytes;
-  }
-
-  #unwrittenOf({ rest, applyState, unwritten }: ApplierState): Unwritten | undefined {
-    if (applyState.appliedIndex === rest.applyState.appliedIndex) {
-      return undefined;
-    }
-    const writes = this.newBuffer();
-    unwritten.forEach((each) => writes.takeOver(each));
-    return { writes, applyState };
-  }
-
-  /** Returns a buffer for the next batch. It reads through the batch that is being written, as the recorder requires. */
-  newBuffer(): WriteBuffer {
-    return new WriteBuffer(this.ctx.engine, () => (this.writing === undefined ? NO_ITEMS : [this.writing.writes]));
-  }
-
-  /** Returns the part of the change history that readers may see but that is not on disk yet. */
-  historyTail(): HistoryTail {
-    const changes = [this.writing, this.waiting].flatMap((each) => each?.writes.history ?? NO_ITEMS);
-    return {
-      changes,
-      newestTs: revisionBits(this.applyState.maxRevision),
-      durableTs: revisionBits(this.durable.maxRevision),
-    };
-  }
-
-  /** The effects that are not durable yet, oldest first. */
-  get unwritten(): readonly WriteBuffer[] {
-    return [this.writing, this.waiting].filter((each) => each !== undefined).map(({ writes }) => writes);
-  }
-
-  /** The newest apply state, whether it is durable or not. */
-  get applyState(): ApplyState {
-    return (this.waiting ?? this.writing)?.applyState ?? this.durable;
   }
 
   get raftState(): RaftLocalState {

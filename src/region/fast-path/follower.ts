@@ -40,5 +40,5 @@ export function handleOnFollower(path: FastPath, messages: readonly ReplicaMsg[]
 
 /** Call this when more of the log has become durable. */
 export function acknowledge(path: FastPath): void {
-  path.send(path.leader, path.raft.appResp(path.durable.appliedIndex));
+  path.send(path.leader, path.raft.appResp(path.pipeline.durable.appliedIndex));
 }

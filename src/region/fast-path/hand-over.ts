@@ -1,18 +1,18 @@
 /** The hand-over from the peer FSM and the apply FSM to the fast path, and back. Neither direction waits for anything. */
 import { NO_ITEMS, withItem } from '../../base/short-list.ts';
 import { STAMPED_LEVEL } from '../../meta/feature-level.ts';
-import type { ApplierState } from '../apply/applier.ts';
+import type { Applier } from '../apply/applier.ts';
 import { isOwnMaster } from '../maintenance/gate.ts';
 import { serveOnceApplied } from '../read/read.ts';
 import type { Replica } from '../replica.ts';
 import { countBytesRead, countKeysRead, countWritten } from '../report/heartbeat.ts';
 import { FastPath, type PendingEntry, receivedEntry } from './fast-path.ts';
-import { simpleWriteOf, writeSoon } from './execute.ts';
+import { onDurable, simpleWriteOf } from './execute.ts';
 import { BYTES_MAX, ENTRIES_MAX } from './limits.ts';
 import { usesQueue } from '../txn/queue.ts';
 
 /** Returns whether the replica has no work other than writes that only have to be stored. Requests are admitted one by one later. */
-function isFit(replica: Replica, { rest, applyState }: ApplierState): boolean {
+function isFit(replica: Replica, { pipeline }: Applier): boolean {
   const { node, region, appliedIndex } = replica;
   return (
     replica.isActive &&
@@ -26,8 +26,8 @@ function isFit(replica: Replica, { rest, applyState }: ApplierState): boolean {
     replica.ctx.cluster.featureLevel >= STAMPED_LEVEL &&
     isOwnMaster(region) &&
     !usesQueue(replica) &&
-    rest.applyState.appliedIndex === appliedIndex &&
-    applyState.appliedIndex === replica.progress.handedTo &&
+    pipeline.durable.appliedIndex === appliedIndex &&
+    pipeline.applyState.appliedIndex === replica.progress.handedTo &&
     node.lastIndex - appliedIndex < ENTRIES_MAX &&
     replica.driver.isOnlyAppending &&
     node.isSteady
@@ -56,10 +56,10 @@ function pendingEntriesOf(replica: Replica): readonly PendingEntry[] | undefined
 }
 
 /** Returns a fast path for the replica if its state allows one. Nothing changes until {@link install} is called. */
-export function candidateFor(replica: Replica, applierState: ApplierState): FastPath | undefined {
-  const leader = isFit(replica, applierState) ? replica.leaderPeer() : undefined;
+export function candidateFor(replica: Replica, applier: Applier): FastPath | undefined {
+  const leader = isFit(replica, applier) ? replica.leaderPeer() : undefined;
   const pending = leader && pendingEntriesOf(replica);
-  return leader && pending && new FastPath(replica, leader, pending, applierState);
+  return leader && pending && new FastPath(replica, leader, pending, applier);
 }
 
 /**
@@ -69,14 +69,15 @@ export function candidateFor(replica: Replica, applierState: ApplierState): Fast
 export function install(path: FastPath): void {
   path.replica.driver.abandon();
   path.replica.proposals.takeAll();
-  writeSoon(path);
+  path.pipeline.lend((writes) => onDurable(path, writes));
 }
 
 /** Brings the replica up to date for a caller that inspects it. The fast path stays active. */
 export function syncReplica(path: FastPath): void {
-  const { replica, raft, durable } = path;
+  const { replica, raft } = path;
+  const { applyState, durable } = path.pipeline;
   const tail = path.pending.map(({ entry }) => entry);
-  const executed = path.applyState.appliedIndex;
+  const executed = applyState.appliedIndex;
   replica.storage.noteAppended(path.raftState, tail, path.logBytes);
   replica.storage.applyState = durable;
   replica.node.syncWith(raft, { tail, executed, applied: durable.appliedIndex });
@@ -96,11 +97,13 @@ export function syncReplica(path: FastPath): void {
   path.bytesRead = 0;
 }
 
-/** Makes the peer FSM wait for everything that the fast path was waiting for. The caller passes unwritten effects to the apply FSM. */
+/** Makes the peer FSM and the apply FSM wait for everything that the fast path was waiting for. */
 export function dismiss(path: FastPath): void {
-  const { replica, applyState, durable } = path;
+  const { replica, pipeline } = path;
+  const { applyState, durable } = pipeline;
   syncReplica(path);
   path.isOver = true;
+  pipeline.reclaim();
   if (path.raft.stored < path.raft.last) {
     path.readyNumber = replica.driver.afterSteadyState();
   }

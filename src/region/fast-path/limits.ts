@@ -7,10 +7,10 @@ export const BYTES_MAX: number = 512 * KIB;
 
 /** Returns how many bytes of entries the fast path may still accept. A negative result means that it may accept no entry. */
 export function bytesAvailable(path: FastPath): number {
-  const { raft, durable, writing, waiting, ctx } = path;
+  const { raft, pipeline, ctx } = path;
   const { maxInflightMsgs, maxSizePerMsgBytes, proposalBatchBytesMax, entrySizeMaxBytes } = ctx.config;
-  const inFlight = raft.last - Math.min(durable.appliedIndex, raft.matchedByAll);
-  let bytes = (writing?.writes.bytes ?? 0) + (waiting?.writes.bytes ?? 0);
+  const inFlight = raft.last - Math.min(pipeline.durable.appliedIndex, raft.matchedByAll);
+  let bytes = pipeline.unwrittenBytes;
   for (const { entry } of path.pending) {
     bytes += entry.data.length;
   }

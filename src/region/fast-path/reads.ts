@@ -4,7 +4,7 @@ import { withItem, withoutFirst } from '../../base/short-list.ts';
 import { hasStoreLease } from '../hibernation/lease.ts';
 import type { ReadRequest } from '../messages.ts';
 import { type Backlog, indexToAwait, permitOf, readsUnwritten } from '../read/read.ts';
-import type { FastPath, PendingEntry, Unwritten } from './fast-path.ts';
+import type { FastPath, PendingEntry } from './fast-path.ts';
 
 const WAITING_READS_MAX = 1024;
 /** A read of more keys waits without comparing them with those of the entries. */
@@ -16,9 +16,6 @@ export function canServeRead(path: FastPath, leaseNowMs: number): boolean {
     (path.lease.isValid(leaseNowMs) || hasStoreLease(path.replica, leaseNowMs)) && path.reads.length < WAITING_READS_MAX
   );
 }
-
-const isInTheWay = (unwritten: Unwritten | undefined, keys?: readonly Uint8Array[]): unwritten is Unwritten =>
-  unwritten !== undefined && (keys === undefined || unwritten.writes.touches(keys));
 
 const writesAnyOf = ({ command }: PendingEntry, keys: readonly Uint8Array[]): boolean =>
   command?.ops.some(
@@ -38,11 +35,8 @@ const BACKLOG: Backlog<FastPath> = {
     }
     return index;
   },
-  lastUnwritten({ waiting, writing }, keys) {
-    const unwritten = isInTheWay(waiting, keys) ? waiting : isInTheWay(writing, keys) ? writing : undefined;
-    return unwritten?.applyState.appliedIndex ?? 0;
-  },
-  unwritten: (path) => path.unwritten,
+  lastUnwritten: (path, keys) => path.pipeline.conflictIndex(keys),
+  unwritten: (path) => path.pipeline.unwritten,
 };
 
 export function addRead(path: FastPath, request: ReadRequest): void {
@@ -63,8 +57,8 @@ export function addRead(path: FastPath, request: ReadRequest): void {
 export function serveReads(path: FastPath): void {
   for (let first = path.reads[0]; first !== undefined && !path.isOver; first = path.reads[0]) {
     const needsEngine = !readsUnwritten(path, first.request);
-    if (first.index > (needsEngine ? path.durable : path.applyState).appliedIndex) {
-      if (needsEngine && path.writing === undefined) {
+    if (first.index > (needsEngine ? path.pipeline.durable : path.pipeline.applyState).appliedIndex) {
+      if (needsEngine && !path.pipeline.isWriting) {
         path.ctx.flushWrites();
       }
       return;

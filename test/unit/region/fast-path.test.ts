@@ -6,8 +6,9 @@ import { encodeRaftCommand } from '../../../src/codec/raft-records.ts';
 import type { WriteBatch } from '../../../src/env/engine.ts';
 import { STAMPED_LEVEL } from '../../../src/meta/feature-level.ts';
 import { type Entry, EntryType } from '../../../src/raft/types.ts';
-import type { ApplierState } from '../../../src/region/apply/applier.ts';
-import { executeCommitted, simpleWriteOf } from '../../../src/region/fast-path/execute.ts';
+import type { Applier } from '../../../src/region/apply/applier.ts';
+import { Pipeline } from '../../../src/region/apply/pipeline.ts';
+import { executeCommitted, onDurable, simpleWriteOf } from '../../../src/region/fast-path/execute.ts';
 import type { FastPath } from '../../../src/region/fast-path/fast-path.ts';
 import { followerAccepts, handleOnFollower } from '../../../src/region/fast-path/follower.ts';
 import { candidateFor, dismiss, install, syncReplica } from '../../../src/region/fast-path/hand-over.ts';
@@ -67,13 +68,15 @@ function open(role: 'leader' | 'follower' = 'leader', changes: ReplicaChange = {
   };
   const quiet = quietReplica(role, {
     node: { steadyState: () => raft },
-    ctx: { engine: { getSync: () => undefined }, meta: { summaries: { observe: (...args: unknown[]) => args[2] } } },
+    ctx: {
+      engine: { getSync: () => undefined },
+      meta: { feeds: { publish: () => {} }, summaries: { observe: (...args: unknown[]) => args[2] } },
+    },
   });
-  const { applyState } = quiet.replica.storage;
-  const path = candidateFor(
-    patch(quiet.replica, changes),
-    stub<ApplierState>({ rest: { applyState }, applyState }),
-  ) as FastPath;
+  const { ctx, regionId, storage } = patch(quiet.replica, changes);
+  const pipeline = new Pipeline(ctx, regionId, storage.applyState);
+  const path = candidateFor(quiet.replica, { pipeline } as Applier) as FastPath;
+  pipeline.lend((writes) => onDurable(path, writes));
   /** Proposes and commits a write. It is executed only if the leader has stored it too. */
   const replicate = (isStored: boolean, ...ops: WriteOp[]) => {
     handleOnLeader(path, [write(...ops)], NOW, batch);
@@ -139,13 +142,27 @@ describe('the hand-over', () => {
     });
   });
 
+  test('gives the batches in flight back to the apply FSM, also if an answer causes it', () => {
+    const toApply = vi.fn();
+    const { path, raft, replicate, beginBatch } = open('leader', { ctx: { router: { toApply } } });
+    replicate(true, put('a'));
+    const done = beginBatch();
+    handleOnLeader(path, [patch(write(put('b')), { request: { respond: () => dismiss(path) } })], NOW, batch);
+    raft.stored++;
+    handleOnLeader(path, [raftMessage(11)], NOW, batch);
+    [done, beginBatch()].forEach((complete) => complete());
+    expect(toApply.mock.calls).toEqual([1, 2].map((batchNumber) => [2, { type: 'batch-written', batchNumber }]));
+    expect([path.pipeline.conflictIndex([utf8('b')]), path.pipeline.canLend, path.keysWritten]).toEqual([12, false, 0]);
+    expect(() => path.pipeline.unwritten[1]?.delete(utf8('c'))).toThrow('after it was submitted');
+  });
+
   test('adds every statistic to the replica once', () => {
     const noteKey = vi.fn();
     const { path, replica, calls, replicate, beginBatch } = open('leader', { load: { noteKey, noteBytes: () => {} } });
     let bytes = 0;
     for (const key of 'ab') {
       replicate(true, put(key), { type: 'delete', key: utf8('c') });
-      bytes += path.waiting!.writes.bytes;
+      bytes += path.pipeline.unwrittenBytes;
       beginBatch()();
       addRead(path, read());
     }
@@ -248,12 +265,18 @@ describe('a round', () => {
   });
 
   test('is limited by everything that is in flight', () => {
-    const { path } = open('leader', { ctx: { config: { proposalBatchBytesMax: 1_000, maxInflightMsgs: 5 } } });
-    patch(path, {
-      writing: { writes: { bytes: 100 } },
-      waiting: { writes: { bytes: 20 } },
-      pending: [{ entry: { data: utf8('abc') } }],
+    const { path, beginBatch } = open('leader', {
+      ctx: { config: { proposalBatchBytesMax: 1_000, maxInflightMsgs: 5 } },
     });
+    for (const bytes of [100, 20]) {
+      path.pipeline.writes.delete(new Uint8Array(bytes));
+      path.pipeline.advance({ ...entry(), index: path.pipeline.applyState.appliedIndex + 1 });
+      path.pipeline.submitPlain(undefined);
+      if (!path.pipeline.isWriting) {
+        beginBatch();
+      }
+    }
+    patch(path, { pending: [{ entry: { data: utf8('abc') } }] });
     expect(
       [
         [14, 10],
@@ -310,14 +333,18 @@ describe('a read', () => {
     replicate(true, put('a'));
     const [executed, committed] = [read({ acceptsUnwritten: true }), read({ acceptsUnwritten: true })];
     addRead(path, executed);
-    expect(executed.respond).toHaveBeenCalledWith({ type: 'ok', region: path.region, unwritten: path.unwritten });
+    expect(executed.respond).toHaveBeenCalledWith({
+      type: 'ok',
+      region: path.region,
+      unwritten: path.pipeline.unwritten,
+    });
     replicate(false, { type: 'delete', key: utf8('a') });
     addRead(path, committed);
     expect(committed.respond).not.toHaveBeenCalled();
     Object.assign(path.raft, { stored: path.raft.last });
     commit(path);
     expect(committed.respond).toHaveBeenCalledOnce();
-    expect(WriteBuffer.newestIn(path.unwritten, utf8('a'))).toEqual({ value: undefined });
+    expect(WriteBuffer.newestIn(path.pipeline.unwritten, utf8('a'))).toEqual({ value: undefined });
     expect(calls['flushWrites']).toBeUndefined();
   });
 
@@ -330,7 +357,7 @@ describe('a read', () => {
     const done = beginBatch();
     replicate(true, put('a'));
     addRead(path, second);
-    expect([calls['writeLazily'], calls['hurryWrites']?.length, path.newBuffer().read(utf8('b'))]).toEqual([
+    expect([calls['writeLazily'], calls['hurryWrites']?.length, path.pipeline.writes.read(utf8('b'))]).toEqual([
       [],
       1,
       expect.any(Uint8Array),

@@ -6,19 +6,19 @@
  *   │
  *   ├─ by default: the fast path (../fast-path/leader.ts), for puts and deletes in a region that has no other work
  *   │    the writes of the round become ONE entry (raft/steady.ts) ─► the log on this disk, and App to the followers
- *   │    durable here and on a majority ─► execute.ts ─► buffer.ts ─► answerWrites ─► the client
+ *   │    durable here and on a majority ─► ../apply/write-entry.ts ─► answerWrites ─► the client
  *   │
  *   └─ otherwise: the peer FSM, for increments, transactions, splits, merges, elections and every refusal
  *        in a versioned region, the write first gets a timestamp (../txn/queue.ts)
  *        addWrite collects the writes of the round ─► proposeBatch makes ONE entry ─► Raft (../proposals.ts)
  *        collectReady (../handle-ready.ts) ─► the log on this disk, and App to the followers
- *        durable on a majority ─► the apply FSM ─► execute.ts ─► buffer.ts ─► answerWrites ─► the client
+ *        durable on a majority ─► the apply FSM ─► ../apply/write-entry.ts ─► answerWrites ─► the client
  *
- * afterwards, on both paths: the data and the applied index are written to the engine in one batch
+ * afterwards, on both paths: ../apply/pipeline.ts writes the data and the applied index to the engine in one batch
  * ```
  *
  * The answer does not wait for the data to reach this disk. The entry is in the logs of a majority, and every replica computes
- * the same result from it, also after a crash. Only reads must wait for the data: see `conflictIndex` of the apply FSM.
+ * the same result from it, also after a crash. Only reads must wait for the data: see `conflictIndex` of the pipeline.
  */
 import { NO_ITEMS, withItem } from '../../base/short-list.ts';
 import type { Stamp, WriteCommand, WriteOp } from '../../codec/command.ts';

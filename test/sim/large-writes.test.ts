@@ -52,7 +52,8 @@ test.each([
     await snapshot?.get('a');
     const watch = db.watch(prefix('a'), { previous: true });
     await watch.ready;
-    await calm.sleep(500);
+    // TX7 does not model old values that precede their entry's last batch, so no periodic disk check may fall between the pages.
+    await calm.sleep(700);
     const crashAll = () => calm.cluster.machines.forEach((_, id) => calm.cluster.crashStore(id, 'kill'));
     const sizes = await batchesOf(calm, (count) => crashes && count === 7 && void calm.sleep(0).then(crashAll));
 

@@ -130,7 +130,7 @@ export class PdNode implements LeaderContext {
     });
     const auditor = new Auditor({ clock, log, placement });
     const act: LeaderContext['act'] = (change) => this.act(change);
-    const inTurn: DocumentManager['inTurn'] = (run) => this.documents.inTurn(run);
+    const inTurn: DocumentManager['inTurn'] = (run, requireCaller) => this.documents.inTurn(run, requireCaller);
     this.placement = placement;
     this.auditor = auditor;
     this.taskGroups = new TaskGroupKeeper({

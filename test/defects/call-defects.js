@@ -119,6 +119,13 @@ const LIST = [
     replace: '',
   },
   {
+    name: 'pd-change-is-unchecked-after-its-queue',
+    test: 'test/property/pd-held-calls.test.ts',
+    file: 'src/pd/change-queue.ts',
+    find: 'requireCaller?.();',
+    replace: '',
+  },
+  {
     name: 'read-waits-for-a-lost-leader',
     test: CUT_OFF,
     file: 'src/region/read/read.ts',

@@ -110,6 +110,10 @@ export class SimNetwork {
     this.config = config;
   }
 
+  servicesAt(address: string): ServiceTable | undefined {
+    return this.#ports.get(address)?.services;
+  }
+
   isBlocked(from: SimHost, to: SimHost): boolean {
     for (const block of this.blocks) {
       if (block(from.name, to.name)) {

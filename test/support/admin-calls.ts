@@ -6,11 +6,26 @@ import { prefix } from '../../src/index.ts';
 export type AdminCall = (admin: AdminClient, options: CallOptions) => Promise<unknown>;
 type Methods = Record<string, (...args: unknown[]) => Promise<unknown>>;
 
-/** These send nothing, or run until they are stopped. */
-const WITHOUT_DEADLINE = new Set([
-  ...['withReason', 'withActor', 'regionData', 'close', 'streams.source'],
-  ...['documents.watch', 'groups.run', 'groups.follow', 'groups.messages'],
-]);
+/** The stream and the group that the endless calls use. */
+export const GROUP = 'endless';
+
+async function drain(items: AsyncIterable<unknown>): Promise<void> {
+  for await (const _ of items);
+}
+
+/** These run until their signal aborts. */
+export const ENDLESS_CALLS: Record<string, (admin: AdminClient, signal: AbortSignal) => Promise<unknown>> = {
+  'documents.watch': (admin, signal) => drain(admin.documents.watch({ afterVersion: 0, signal })),
+  'groups.follow': (admin, signal) => drain(admin.groups.follow(GROUP, { signal })),
+  'groups.messages': (admin, signal) => drain(admin.groups.messages(GROUP, { follow: true, signal })),
+  'groups.run': async (admin, signal) => {
+    const openSink = async () => ({ write: async () => {}, close: async () => {} });
+    await (await admin.groups.run({ group: GROUP, openSink, signal })).done;
+  },
+};
+
+const SENDING_NOTHING = ['withReason', 'withActor', 'regionData', 'close', 'streams.source'];
+const WITHOUT_DEADLINE = new Set([...SENDING_NOTHING, ...Object.keys(ENDLESS_CALLS)]);
 
 /** No region, store or operator has this id. */
 const ID = 9_999;
@@ -68,7 +83,7 @@ const argumentsOf = (store: { readonly id: number; readonly address: string }): 
   'streams.pin': ['none', 'none', 1n],
   'streams.unpin': ['none', 'none'],
   'streams.reportArchive': ['none', { location: 'none', holes: [] }],
-  'schedulers.add': ['none'],
+  'schedulers.add': ['balance-leader'],
   'schedulers.remove': ['none'],
   'schedulers.configure': ['none', {}],
   'maintenance.set': [{ regionId: ID }, 'paused'],
@@ -110,6 +125,8 @@ export async function adminCalls(sample: AdminClient): Promise<Map<string, Admin
 
 /** Virtual time would pass while a call loads one of these modules. */
 export async function loadLazyModules(): Promise<void> {
+  await import('../../src/client/group/start-task.ts');
+  await import('../../src/taskgroup/protocol/message-text.ts');
   await import('../../src/taskgroup/config-text.ts');
   await import('../../src/taskgroup/describe.ts');
   await import('../../src/taskgroup/reset.ts');

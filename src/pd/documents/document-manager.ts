@@ -2,7 +2,7 @@
  * Serializes changes of documents, placement rules and settings during one PD leadership. Each change is planned on the result of
  * all earlier ones, written, and then applied. Also runs the reconciler and wakes watchers.
  */
-import { Mutex } from 'async-mutex';
+import { onAbort } from '../../base/abort.ts';
 import { assert } from '../../base/assert.ts';
 import type { Clock } from '../../env/clock.ts';
 import type { Auditor } from '../auditor.ts';
@@ -26,6 +26,7 @@ import type { DocumentChanges, PlainCommand } from '../state/pd-state.ts';
 import type { RegionLog } from '../state/state-log.ts';
 import { accessSpecShown } from './access-document.ts';
 import type { KnownCertificates } from './user-certificates.ts';
+import { type CallerCheck, ChangeQueue, type Requested } from '../change-queue.ts';
 
 /** The maximum number of changes that one call of `reconcile` writes; the next call continues. */
 const RECONCILE_ROUNDS_MAX = 32;
@@ -41,7 +42,7 @@ export interface DocumentManagerOptions {
   readonly onSettings: () => void;
 }
 
-interface ChangeOptions {
+interface ChangeOptions extends Requested {
   readonly dryRun: boolean;
   readonly author: Author;
   readonly certificates?: KnownCertificates;
@@ -53,7 +54,7 @@ export class DocumentManager {
   readonly #log: DocumentManagerOptions['log'];
   readonly #watchers = new Set<() => void>();
   /** Each change is planned on the result of the previous one. */
-  readonly #changes = new Mutex();
+  readonly #changes = new ChangeQueue();
   #isReconciling = false;
   #stopped = false;
 
@@ -73,12 +74,12 @@ export class DocumentManager {
 
   /** Resolves when all changes started so far have been written or have failed. */
   get settled(): Promise<unknown> {
-    return this.#changes.runExclusive(() => undefined);
+    return this.#changes.run(() => undefined);
   }
 
   /** Runs a change after all earlier ones. Other components also use it for changes to state that documents depend on. */
-  inTurn<T>(run: () => Promise<T>): Promise<T> {
-    return this.#changes.runExclusive(run);
+  inTurn<T>(run: () => T | Promise<T>, requireCaller?: CallerCheck): Promise<T> {
+    return this.#changes.run(run, requireCaller);
   }
 
   /**
@@ -87,7 +88,7 @@ export class DocumentManager {
    */
   changeRules(
     plan: (placement: Placement, version: number) => Result<RulePlan>,
-    options: { readonly dryRun: boolean; readonly author: Author },
+    options: Requested & { readonly dryRun: boolean; readonly author: Author },
   ): Promise<Result<RulePlan>> {
     return this.inTurn(async () => {
       const planned = plan(this.#placement, this.#log.state.ruleVersion);
@@ -105,7 +106,7 @@ export class DocumentManager {
       assert(result.type === 'done', 'another member changed the placement rules', { base: change.baseVersion });
       this.#useRules();
       return planned;
-    });
+    }, options.requireCaller);
   }
 
   #useRules(): void {
@@ -152,14 +153,14 @@ export class DocumentManager {
   }
 
   /** A dry run and a refusal change nothing. A crash before the write is durable leaves everything as it was. */
-  #changeAll(plan: () => DocumentsPlan, { dryRun, author }: ChangeOptions): Promise<DocumentsPlan> {
+  #changeAll(plan: () => DocumentsPlan, { dryRun, author, requireCaller }: ChangeOptions): Promise<DocumentsPlan> {
     return this.inTurn(async () => {
       const planned = plan();
       if (planned.refusal === undefined && !dryRun) {
         await this.#write(planned.changes, eventsOf(planned.results, author));
       }
       return planned;
-    });
+    }, requireCaller);
   }
 
   async #write(changes: DocumentChanges, events: readonly EventInput[]): Promise<void> {
@@ -195,7 +196,7 @@ export class DocumentManager {
   /** Plans a change of Partitions and Assignments, writes it, then applies it. `author` is set if a user requested the change. */
   change(
     plan: () => DocumentPlan,
-    options: { readonly dryRun: boolean; readonly author?: Author },
+    options: Requested & { readonly dryRun: boolean; readonly author?: Author },
   ): Promise<DocumentPlan> {
     return this.inTurn(async () => {
       const planned = plan();
@@ -204,7 +205,7 @@ export class DocumentManager {
         await this.#writeResources(planned.change, events);
       }
       return planned;
-    });
+    }, options.requireCaller);
   }
 
   /** Runs reconciler rounds while there is something to write; the last round starts the operators. */
@@ -247,10 +248,10 @@ export class DocumentManager {
   }
 
   /** Resolves with the changes after a version, or with an empty list after `waitMs`; undefined if they are no longer retained. */
-  async wait(version: number, waitMs: number): Promise<readonly WatchedChange[] | undefined> {
+  async wait(version: number, waitMs: number, signal?: AbortSignal): Promise<readonly WatchedChange[] | undefined> {
     const { store } = this.#placement.resources;
     const known = store.changesAfter(version);
-    if (known?.length !== 0 || waitMs <= 0 || this.#stopped) {
+    if (known?.length !== 0 || waitMs <= 0 || this.#stopped || signal?.aborted === true) {
       return known;
     }
     await new Promise<void>((resolve) => {
@@ -259,10 +260,12 @@ export class DocumentManager {
       const wake = (): void => {
         clock.clearTimer(timer);
         stopListening();
+        forget?.();
         this.#watchers.delete(wake);
         resolve();
       };
       const stopListening = store.onChange(wake);
+      const forget = signal && onAbort(signal, wake);
       this.#watchers.add(wake);
     });
     return store.changesAfter(version);

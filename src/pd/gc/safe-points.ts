@@ -9,18 +9,18 @@
  *
  * A safe point is durable before anyone is told of it, so a region that becomes versioned later starts at or above it.
  */
-import { Mutex } from 'async-mutex';
 import { TRANSACTION_LEVEL } from '../../meta/feature-level.ts';
 import { earlierTs } from '../../meta/timestamp.ts';
 import type { LeaderContext } from '../leader-context.ts';
 import type { ServiceSafePoint } from '../state/pd-state.ts';
 import type { TimestampService } from '../tso/timestamp-service.ts';
+import { type CallerCheck, ChangeQueue } from '../change-queue.ts';
 
 export class SafePoints {
   readonly #ctx: LeaderContext;
   readonly #timestamps: TimestampService;
   /** Changes run one at a time, so that the safe point cannot pass a service safe point that is being written. */
-  readonly #changes = new Mutex();
+  readonly #changes = new ChangeQueue();
   #waiting = 0;
 
   constructor(ctx: LeaderContext, timestamps: TimestampService) {
@@ -64,8 +64,8 @@ export class SafePoints {
   }
 
   /** Raises the safe point, but not beyond the present or a service safe point. Returns the safe point that is then in effect. */
-  advanceGcSafePoint(wanted: bigint): Promise<bigint> {
-    return this.#changes.runExclusive(async () => {
+  advanceGcSafePoint(wanted: bigint, requireCaller?: CallerCheck): Promise<bigint> {
+    return this.#changes.run(async () => {
       await this.#dropExpired();
       const limit = earlierTs(this.#timestamps.latest, this.services[0]?.safePoint ?? wanted);
       const safePoint = earlierTs(wanted, limit);
@@ -73,7 +73,7 @@ export class SafePoints {
         await this.#ctx.log.propose({ type: 'advance-gc-safe-point', safePoint });
       }
       return this.gcSafePoint;
-    });
+    }, requireCaller);
   }
 
   /** Records that a walk has resolved every lock below `safePoint`. */
@@ -96,10 +96,14 @@ export class SafePoints {
     ttlSeconds: number,
     safePoint: bigint,
     admit?: (count: number) => void,
+    requireCaller?: CallerCheck,
   ): Promise<ServiceSafePoint | undefined> {
     this.#waiting++;
-    return this.#changes.runExclusive(async () => {
+    const onTurn = (): void => {
       this.#waiting--;
+      requireCaller?.();
+    };
+    return this.#changes.run(async () => {
       const { log } = this.#ctx;
       await this.#dropExpired();
       if (ttlSeconds > 0 && safePoint >= this.gcSafePoint) {
@@ -110,7 +114,7 @@ export class SafePoints {
         await log.propose({ type: 'drop-service-safe-point', serviceId });
       }
       return this.services[0];
-    });
+    }, onTurn);
   }
 
   /** Clients that die never drop their service safe points. */

@@ -1,5 +1,4 @@
 /** Runs the one reload of the cluster for one leadership: admits it, writes each step before it is taken, gives up on regions. */
-import { Mutex } from 'async-mutex';
 import { formatNumberOf } from '../../base/units.ts';
 import type { Clock } from '../../env/clock.ts';
 import type { KeyRange } from '../../base/key-range.ts';
@@ -12,6 +11,7 @@ import { ok, type Refusal, type Result, refuse, refused } from '../schedule/verd
 import type { RegionLog } from '../state/state-log.ts';
 import { changeIdOf, isRunning, type ReloadJob, type ReloadOrder, withResult } from './job.ts';
 import { nextStep } from './step.ts';
+import { type CallerCheck, ChangeQueue } from '../change-queue.ts';
 
 /** How long a region may be busy or without a leader before the others go on without it. */
 const LOCK_WAIT_MS = 30_000;
@@ -28,7 +28,7 @@ export interface ReloadKeeperOptions {
 export class ReloadKeeper {
   readonly #options: ReloadKeeperOptions;
   /** Each change is planned on what the one before left. */
-  readonly #changes = new Mutex();
+  readonly #changes = new ChangeQueue();
   #isAttending = false;
   #writtenMs: number;
 
@@ -65,8 +65,9 @@ export class ReloadKeeper {
     { certificate, ...order }: ReloadOrder & Author,
     left: readonly KeyRange[],
     total: number,
+    requireCaller?: CallerCheck,
   ): Promise<Result<ReloadJob>> {
-    return this.#changes.runExclusive(async () => {
+    return this.#changes.run(async () => {
       const busy = this.busy();
       if (busy !== undefined) {
         return refused(busy);
@@ -93,18 +94,18 @@ export class ReloadKeeper {
         told(job, `started: ${formatNumberOf(total, 'region')}${of}`, { ...order, certificate }),
       ]);
       return ok(job);
-    });
+    }, requireCaller);
   }
 
   /** No other region is taken away; the one whose turn it is comes back by itself. */
-  cancel(author: Author): Promise<void> {
-    return this.#changes.runExclusive(async () => {
+  cancel(author: Author, requireCaller?: CallerCheck): Promise<void> {
+    return this.#changes.run(async () => {
       const job = this.#running;
       if (job !== undefined) {
         const event = told(job, `was canceled after ${job.done} of ${job.total} regions`, author);
         await this.#write({ ...job, left: [], turn: undefined, isCanceled: true }, [event]);
       }
-    });
+    }, requireCaller);
   }
 
   /** Goes on as far as it can; undefined if there is nothing to do. To be called regularly, and when its region reports. */
@@ -114,7 +115,7 @@ export class ReloadKeeper {
     }
     this.#isAttending = true;
     return this.#changes
-      .runExclusive(async () => {
+      .run(async () => {
         for (let job = this.#running; job !== undefined; job = this.#running) {
           const next = this.#step(job);
           if (next === undefined) {

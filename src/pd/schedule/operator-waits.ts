@@ -1,4 +1,5 @@
 /** Lets callers wait until an operator has ended. */
+import { onAbort } from '../../base/abort.ts';
 import type { LeaderContext } from '../leader-context.ts';
 import type { Operator } from './operator/operator.ts';
 
@@ -11,8 +12,8 @@ export class OperatorWaits {
   }
 
   /** Resolves when the operator has ended, or after `waitMs`. */
-  async wait(operator: Operator, waitMs: number): Promise<void> {
-    if (operator.hasEnded || waitMs <= 0 || this.#ctx.isClosed) {
+  async wait(operator: Operator, waitMs: number, signal?: AbortSignal): Promise<void> {
+    if (operator.hasEnded || waitMs <= 0 || this.#ctx.isClosed || signal?.aborted === true) {
       return;
     }
     const waiters = this.#waiters.get(operator.id) ?? new Set();
@@ -23,8 +24,10 @@ export class OperatorWaits {
       const wake = (): void => {
         clock.clearTimer(timer);
         waiters.delete(wake);
+        forget?.();
         resolve();
       };
+      const forget = signal && onAbort(signal, wake);
       waiters.add(wake);
     });
     if (waiters.size === 0) {

@@ -7,8 +7,9 @@ import { type SchedulerChange, type SchedulerPlan, planSchedulerChange } from '.
 import type { SwitchName } from './switches.ts';
 import { type Result, ok } from './verdict.ts';
 import type { RegionLog } from '../state/state-log.ts';
+import type { ChangeQueue, Requested } from '../change-queue.ts';
 
-export interface SchedulerChangeOptions extends Author {
+export interface SchedulerChangeOptions extends Author, Requested {
   /** Whether to only plan the change. */
   readonly dryRun: boolean;
   /** If set, the change is refused unless the checker or scheduler has exactly this version. */
@@ -20,7 +21,7 @@ export interface SchedulerManagerOptions {
   readonly auditor: Auditor;
   readonly placement: Placement;
   /** Runs a change after all earlier changes of documents and schedulers, so that it is planned on their result. */
-  readonly inTurn: <T>(run: () => Promise<T>) => Promise<T>;
+  readonly inTurn: ChangeQueue['run'];
 }
 
 export class SchedulerManager {
@@ -45,8 +46,12 @@ export class SchedulerManager {
    * All parts of a change take effect together, or none does. A crash before it is durable leaves everything as it was.
    * @throws NotLeaderError, LeadershipLostError
    */
-  change(name: SwitchName, change: SchedulerChange, options: SchedulerChangeOptions): Promise<Result<SchedulerPlan>> {
-    return this.#inTurn(() => this.#run(name, change, options));
+  change(
+    name: SwitchName,
+    change: SchedulerChange,
+    { requireCaller, ...options }: SchedulerChangeOptions,
+  ): Promise<Result<SchedulerPlan>> {
+    return this.#inTurn(() => this.#run(name, change, options), requireCaller);
   }
 
   async #run(

@@ -1,5 +1,4 @@
 /** Changes stores during one PD leadership: plans each change on the result of all earlier ones, writes it, then applies it. */
-import { Mutex } from 'async-mutex';
 import { assert } from '../../base/assert.ts';
 import type { StoreId } from '../../base/ids.ts';
 import type { Clock } from '../../env/clock.ts';
@@ -12,9 +11,10 @@ import type { Placement } from '../placement.ts';
 import type { Refusal, Result } from '../schedule/verdict.ts';
 import { type StorePauseOrder, pausesOver, planStorePause, planStoreResume } from './store-pause.ts';
 import type { StoreTarget } from './store-planner.ts';
+import { type CallerCheck, ChangeQueue, type Requested } from '../change-queue.ts';
 
 /** The author of a store change, and the version of the store's settings on which it is based. */
-export interface StoreChangeOptions {
+export interface StoreChangeOptions extends Requested {
   readonly actor: string;
   readonly reason?: string;
   readonly certificate?: string | undefined;
@@ -41,7 +41,7 @@ export class StoreManager {
   readonly #auditor: Auditor;
   readonly #placement: Placement;
   /** Changes run in sequence, and each is planned on the result of the previous one. */
-  readonly #changes = new Mutex();
+  readonly #changes = new ChangeQueue();
 
   constructor(options: StoreManagerOptions) {
     this.#clock = options.clock;
@@ -51,11 +51,11 @@ export class StoreManager {
 
   /** Resolves when all changes so far have succeeded or failed. */
   async flush(): Promise<void> {
-    await this.#changes.runExclusive(() => undefined);
+    await this.#changes.run(() => undefined);
   }
 
   /** Registers a store that announces itself. `starts` is the number of its starts, including this one. */
-  async put(store: Store, starts: number | undefined): Promise<Refusal | undefined> {
+  async put(store: Store, starts: number | undefined, requireCaller?: CallerCheck): Promise<Refusal | undefined> {
     const eventOf = (current: StoreRecord | undefined): { readonly event?: EventInput } => {
       const event = { type: 'store-joined', storeId: store.id } as const;
       const before = current?.store.address;
@@ -65,12 +65,16 @@ export class StoreManager {
           ? {}
           : { event: { ...event, message: `store ${store.id} is now at ${store.address}; it was at ${before}` } };
     };
-    const result = await this.#plan(store.id, (current) => {
-      const planned = this.#placement.planPutStore(store, starts);
-      return planned.type === 'refused'
-        ? planned
-        : { type: 'ok', value: { record: planned.value, ...eventOf(current) } };
-    });
+    const result = await this.#plan(
+      store.id,
+      (current) => {
+        const planned = this.#placement.planPutStore(store, starts);
+        return planned.type === 'refused'
+          ? planned
+          : { type: 'ok', value: { record: planned.value, ...eventOf(current) } };
+      },
+      requireCaller,
+    );
     return result.type === 'refused' ? result.refusal : undefined;
   }
 
@@ -85,16 +89,20 @@ export class StoreManager {
       reason,
       certificate,
     };
-    const result = await this.#plan(id, () => {
-      const { physicallyDestroyed, expectVersion } = options;
-      const planned = this.#placement.planStoreState(id, target, physicallyDestroyed, expectVersion);
-      return planned.type === 'refused'
-        ? planned
-        : {
-            type: 'ok',
-            value: planned.value === undefined || options.dryRun ? undefined : { record: planned.value, event },
-          };
-    });
+    const result = await this.#plan(
+      id,
+      () => {
+        const { physicallyDestroyed, expectVersion } = options;
+        const planned = this.#placement.planStoreState(id, target, physicallyDestroyed, expectVersion);
+        return planned.type === 'refused'
+          ? planned
+          : {
+              type: 'ok',
+              value: planned.value === undefined || options.dryRun ? undefined : { record: planned.value, event },
+            };
+      },
+      options.requireCaller,
+    );
     return result.type === 'refused' ? result.refusal : undefined;
   }
 
@@ -113,12 +121,16 @@ export class StoreManager {
       reason,
       certificate,
     };
-    const result = await this.#plan(id, () => {
-      const planned = this.#placement.planStoreSettings(id, change, options.expectVersion);
-      return planned.type === 'refused'
-        ? planned
-        : { type: 'ok', value: planned.value === undefined ? undefined : { record: planned.value, event } };
-    });
+    const result = await this.#plan(
+      id,
+      () => {
+        const planned = this.#placement.planStoreSettings(id, change, options.expectVersion);
+        return planned.type === 'refused'
+          ? planned
+          : { type: 'ok', value: planned.value === undefined ? undefined : { record: planned.value, event } };
+      },
+      options.requireCaller,
+    );
     return result.type === 'refused' ? result.refusal : undefined;
   }
 
@@ -126,28 +138,39 @@ export class StoreManager {
   async setPause(
     id: StoreId,
     order: StorePauseOrder | undefined,
-    { actor, reason = '', certificate, expectVersion, dryRun }: StoreChangeOptions & { readonly dryRun: boolean },
+    {
+      actor,
+      reason = '',
+      certificate,
+      expectVersion,
+      dryRun,
+      requireCaller,
+    }: StoreChangeOptions & { readonly dryRun: boolean },
   ): Promise<Refusal | undefined> {
-    const result = await this.#plan(id, () => {
-      const { cluster } = this.#placement;
-      const planned: Result<StoreRecord | undefined> =
-        order === undefined
-          ? planStoreResume(cluster, id, expectVersion)
-          : planStorePause({ cluster, clock: this.#clock }, id, order, expectVersion);
-      if (planned.type === 'refused' || planned.value === undefined || dryRun) {
-        return planned.type === 'refused' ? planned : { type: 'ok', value: undefined };
-      }
-      const record = planned.value;
-      const { pause } = record.settings ?? {};
-      const message =
-        pause === undefined
-          ? `store ${id} was resumed`
-          : `store ${id} was ${pause.isUnavailable === true ? 'made unavailable' : 'paused'} for ${Math.ceil((pause.untilWallMs - pause.sinceWallMs) / 1_000)} s`;
-      return {
-        type: 'ok',
-        value: { record, event: { type: 'store-state', message, storeId: id, actor, reason, certificate } },
-      };
-    });
+    const result = await this.#plan(
+      id,
+      () => {
+        const { cluster } = this.#placement;
+        const planned: Result<StoreRecord | undefined> =
+          order === undefined
+            ? planStoreResume(cluster, id, expectVersion)
+            : planStorePause({ cluster, clock: this.#clock }, id, order, expectVersion);
+        if (planned.type === 'refused' || planned.value === undefined || dryRun) {
+          return planned.type === 'refused' ? planned : { type: 'ok', value: undefined };
+        }
+        const record = planned.value;
+        const { pause } = record.settings ?? {};
+        const message =
+          pause === undefined
+            ? `store ${id} was resumed`
+            : `store ${id} was ${pause.isUnavailable === true ? 'made unavailable' : 'paused'} for ${Math.ceil((pause.untilWallMs - pause.sinceWallMs) / 1_000)} s`;
+        return {
+          type: 'ok',
+          value: { record, event: { type: 'store-state', message, storeId: id, actor, reason, certificate } },
+        };
+      },
+      requireCaller,
+    );
     return result.type === 'refused' ? result.refusal : undefined;
   }
 
@@ -182,7 +205,11 @@ export class StoreManager {
   }
 
   /** Plans a store's next record after all earlier changes have been applied, writes it, then applies it. */
-  #plan(id: StoreId, plan: (current: StoreRecord | undefined) => Result<Planned>): Promise<Result<Planned>> {
+  #plan(
+    id: StoreId,
+    plan: (current: StoreRecord | undefined) => Result<Planned>,
+    requireCaller?: CallerCheck,
+  ): Promise<Result<Planned>> {
     const run = async (): Promise<Result<Planned>> => {
       const planned = plan(this.#placement.cluster.store(id)?.record);
       if (planned.type === 'refused' || planned.value === undefined) {
@@ -195,6 +222,6 @@ export class StoreManager {
       this.#placement.cluster.applyStoreRecord(record, this.#clock.monoMs());
       return planned;
     };
-    return this.#changes.runExclusive(run);
+    return this.#changes.run(run, requireCaller);
   }
 }

@@ -11,6 +11,7 @@ import { type Refusal, refuse } from '../schedule/verdict.ts';
 import { type StoreChangeOptions, StoreManager, type StoreStateOptions } from './store-manager.ts';
 import type { StorePauseOrder } from './store-pause.ts';
 import type { StoreTarget } from './store-planner.ts';
+import type { CallerCheck } from '../change-queue.ts';
 
 const notBootstrapped = (): Refusal =>
   refuse('NotBootstrapped', 'the cluster has no first store yet', 'bootstrap it with a first store');
@@ -90,11 +91,12 @@ export class StoreRequests {
     store: Store,
     starts?: number,
     featureLevel: number = FIRST_FEATURE_LEVEL,
+    requireCaller?: CallerCheck,
   ): Promise<Refusal | undefined> {
     if (!this.#ctx.placement.cluster.bootstrapped) {
       return notBootstrapped();
     }
-    return this.#processes.admit(store.id, featureLevel, () => this.#stores.put(store, starts));
+    return this.#processes.admit(store.id, featureLevel, () => this.#stores.put(store, starts, requireCaller));
   }
 
   /** An administrator wants a store emptied, gone or back. */

@@ -6,13 +6,14 @@ import type { Refusal } from '../schedule/verdict.ts';
 import type { StateLog } from '../state/state-log.ts';
 import { type PinWish, planPin } from './stream-plan.ts';
 import { orderOf, type Stream } from './stream.ts';
+import type { CallerCheck, ChangeQueue } from '../change-queue.ts';
 
 export interface StreamKeeperOptions {
   readonly log: StateLog;
   /** Cluster time, once this leader knows it. */
   readonly nowMs: () => number | undefined;
   /** Runs a change after all earlier ones of documents. */
-  readonly inTurn: <T>(run: () => Promise<T>) => Promise<T>;
+  readonly inTurn: ChangeQueue['run'];
 }
 
 export class StreamKeeper {
@@ -54,7 +55,7 @@ export class StreamKeeper {
   }
 
   /** @throws NotLeaderError, LeadershipLostError */
-  pin(wish: PinWish): Promise<Refusal | undefined> {
+  pin(wish: PinWish, requireCaller?: CallerCheck): Promise<Refusal | undefined> {
     const { log, inTurn } = this.#options;
     return inTurn(async () => {
       const planned = planPin(log.state.streams, wish, this.nowMs);
@@ -64,6 +65,6 @@ export class StreamKeeper {
       const result = await log.propose({ type: 'change-documents', streams: planned.value });
       assert(result.type === 'done', 'another member changed the streams', { stream: wish.stream });
       return undefined;
-    });
+    }, requireCaller);
   }
 }

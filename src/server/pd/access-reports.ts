@@ -4,6 +4,7 @@ import type { AccessReport, AccessReportReply } from '../../gen/braid/placement/
 import type { AccessEntry } from '../../meta/access.ts';
 import { USER_LEVEL } from '../../meta/feature-level.ts';
 import { describe, isRevoked } from '../../pd/documents/user-certificates.ts';
+import type { CallerCheck } from '../../pd/change-queue.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import { placementMethods } from '../../rpc/services/placement.ts';
@@ -38,7 +39,11 @@ export class AccessReports {
     builder
       .unary(placementMethods.reportAccess, async (report, call) => {
         context.check(report.header, call);
-        return { header: context.header(), term: context.members().term, table: await this.#answer(report) };
+        return {
+          header: context.header(),
+          term: context.members().term,
+          table: await this.#answer(report, context.watchCaller(call)),
+        };
       })
       .unary(adminMethods.auditRestore, async ({ header, description }, call) => {
         context.check(header, call);
@@ -47,7 +52,7 @@ export class AccessReports {
       });
   }
 
-  async #answer(report: AccessReport): Promise<AccessReportReply['table']> {
+  async #answer(report: AccessReport, requireCaller: CallerCheck): Promise<AccessReportReply['table']> {
     const { log, auditor, documents } = this.#context.node;
     const { access, featureLevel } = log.state;
     report.denials.forEach((denial) => this.audit.noteDenial(denial, report.storeId));
@@ -56,8 +61,9 @@ export class AccessReports {
     const lost = report.lost.filter((entry) => access.isNews(entry));
     if (lost.length > 0 && featureLevel >= USER_LEVEL) {
       const message = `store ${report.storeId} has restored users and revocations that PD had lost (${lost.length})`;
-      await documents.inTurn(() =>
-        auditor.change({ type: 'change-documents', access: lost }, [{ type: 'access-changed', message }]),
+      await documents.inTurn(
+        () => auditor.change({ type: 'change-documents', access: lost }, [{ type: 'access-changed', message }]),
+        requireCaller,
       );
       this.#confirmed.clear();
     }

@@ -203,6 +203,7 @@ function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
       context.check(request.header, call);
       const store = id(storeId, request.storeId);
       const refusal = await node.stores.setStoreSettings(store, settingsChangeOf(request), {
+        requireCaller: context.watchCaller(call),
         ...authorOf(request.header, call),
         ...expected(request.expectVersion),
       });
@@ -231,6 +232,7 @@ function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
         (await node.stores.setStoreState(store, target, {
           physicallyDestroyed: request.physicallyDestroyed,
           dryRun: request.dryRun,
+          requireCaller: context.watchCaller(call),
           ...authorOf(request.header, call),
           ...expected(request.expectVersion),
         }));
@@ -542,7 +544,9 @@ function addOperatorCalls(builder: ServiceBuilder, context: ServiceContext): voi
           ? { refusal: refusalToWire(operatorMissing(request.which)), operator: undefined }
           : { refusal: undefined, operator: inheritedToWire(inherited, cluster.config) };
       }
-      await node.operatorWaits.wait(operator, Math.min(request.waitMs, OPERATOR_WAIT_MAX_MS));
+      await context.longPoll(call, (signal) =>
+        node.operatorWaits.wait(operator, Math.min(request.waitMs, OPERATOR_WAIT_MAX_MS), signal),
+      );
       return { refusal: undefined, operator: toWire(operator) };
     })
     .unary(adminMethods.finishedOperators, (request, call) => {

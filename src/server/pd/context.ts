@@ -4,12 +4,13 @@ import type { Logger } from '../../env/log.ts';
 import { RpcError, RpcStatus, type ServerCall } from '../../env/net.ts';
 import { ErrorType, type ResponseHeader } from '../../gen/pdpb.ts';
 import type { GroupStatus } from '../../pd/replication/group-loop.ts';
+import type { CallerCheck } from '../../pd/change-queue.ts';
 import type { PdMember } from '../../pd/pd-member.ts';
 import type { PdNode } from '../../pd/pd-node.ts';
 import type { Scheme } from './config.ts';
 import { type KeyFormat, PLAIN_KEYS } from './key-format.ts';
 import type { Refusal, RefusalCode } from '../../pd/schedule/verdict.ts';
-import { type EnforcedGate, watchCaller } from './waiting-call.ts';
+import { type EnforcedGate, type WaitingCall, watchCaller } from './waiting-call.ts';
 
 /** Metadata key with which clients ask for a call to be answered by a certain member. */
 export const FORWARDED_HOST = 'pd-forwarded-host';
@@ -53,7 +54,7 @@ export class ServiceContext {
     readonly hosts: readonly string[];
     readonly scheme: Scheme;
     readonly keys?: KeyFormat;
-    readonly gate?: EnforcedGate;
+    readonly gate?: EnforcedGate | undefined;
   }) {
     this.#gate = options.gate;
     this.keys = options.keys ?? PLAIN_KEYS;
@@ -101,9 +102,21 @@ export class ServiceContext {
     this.node.requireLead();
   }
 
+  /** Returns the check for a change that may have to wait for its turn. */
+  watchCaller(call: WaitingCall): CallerCheck {
+    return watchCaller(this.clock, this.#gate, call);
+  }
+
+  /** Runs a long poll, whose signal aborts when the client disconnects, and then checks the caller again. @throws RpcError */
+  longPoll<T>(call: ServerCall, wait: (signal: AbortSignal) => Promise<T>): Promise<T> {
+    const closed = new AbortController();
+    call.onClose?.(() => closed.abort('closed'));
+    return this.waitFor(call, wait(closed.signal));
+  }
+
   /** Waits for other processes before a change, and then checks the caller again. @throws RpcError */
   async waitFor<T>(call: ServerCall, pending: Promise<T>): Promise<T> {
-    const requireCaller = watchCaller(this.clock, this.#gate, call);
+    const requireCaller = this.watchCaller(call);
     const result = await pending;
     requireCaller();
     return result;

@@ -112,7 +112,12 @@ export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContex
       return change(async () => {
         const inUse = mayCutOff && !force ? await protectedCertificates(context, call) : [];
         const certificates = { shown, inUse, seenOf: (user: string) => access.seen.of(user) };
-        return node.documents.apply(documents, { dryRun, author: authorOf(header, call), certificates });
+        return node.documents.apply(documents, {
+          dryRun,
+          author: authorOf(header, call),
+          certificates,
+          requireCaller: context.watchCaller(call),
+        });
       });
     })
     .unary(adminMethods.deleteDocument, (request, call) => {
@@ -122,7 +127,13 @@ export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContex
       return change(async () => {
         const inUse = kind === 'User' ? await protectedCertificates(context, call) : [];
         const certificates = { shown: [], inUse, seenOf: (user: string) => access.seen.of(user) };
-        return node.documents.delete(kind, name, { expectVersion, dryRun, author, certificates });
+        return node.documents.delete(kind, name, {
+          expectVersion,
+          dryRun,
+          author,
+          certificates,
+          requireCaller: context.watchCaller(call),
+        });
       });
     })
     .unary(adminMethods.retryAssignment, (request, call) => {
@@ -130,7 +141,9 @@ export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContex
       const { name, header, expectVersion } = request;
       const author = authorOf(header, call);
       const plan = (): DocumentPlan => placement.resources.planRetry(name, author, expectVersion);
-      return change(() => node.documents.change(plan, { dryRun: false, author }));
+      return change(() =>
+        node.documents.change(plan, { dryRun: false, author, requireCaller: context.watchCaller(call) }),
+      );
     })
     .unary(adminMethods.listDocuments, (request, call) => {
       context.check(request.header, call);
@@ -146,7 +159,9 @@ export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContex
     })
     .unary(adminMethods.watchDocuments, async (request, call) => {
       context.check(request.header, call);
-      const changes = await node.documents.wait(request.afterVersion, Math.min(request.waitMs, WATCH_WAIT_MAX_MS));
+      const changes = await context.longPoll(call, (signal) =>
+        node.documents.wait(request.afterVersion, Math.min(request.waitMs, WATCH_WAIT_MAX_MS), signal),
+      );
       const { store } = placement.resources;
       return changes === undefined
         ? {
@@ -171,7 +186,7 @@ export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContex
     .unary(adminMethods.pinStream, async ({ header, stream, holder, fromUnixMs }, call) => {
       context.check(header, call);
       requirePin(node, call, stream, holder);
-      const refusal = await node.streams.pin({ stream, holder, fromMs: fromUnixMs });
+      const refusal = await node.streams.pin({ stream, holder, fromMs: fromUnixMs }, context.watchCaller(call));
       return { refusal: refusal === undefined ? undefined : refusalToWire(refusal) };
     })
     .unary(adminMethods.reportArchive, ({ header, stream, location, newestPointUnixMs, holes, damage }, call) => {

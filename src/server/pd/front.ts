@@ -3,6 +3,7 @@
  * node that serves at this moment, or are refused with the name of the leader. When the node stops, its streams end.
  */
 import { assert } from '../../base/assert.ts';
+import { MIB } from '../../base/units.ts';
 import {
   type ByteStream,
   RpcError,
@@ -26,6 +27,9 @@ const LEADER_SERVICES: readonly Readonly<Record<string, Method<never, never>>>[]
   metaStorageMethods,
   taskGroupMethods,
 ] as unknown as readonly Readonly<Record<string, Method<never, never>>>[];
+
+/** PD stops reading a stream whose client leaves more replies than this unread. */
+const UNSENT_BYTES_MAX = 2 * MIB;
 
 const EMPTY_TABLE: ServiceTable = { unary: new Map(), stream: new Map() };
 
@@ -98,7 +102,14 @@ export class Front {
       }
       this.#streams.add(stream);
       handler(stream, call);
-      const { onEnd } = stream;
+      const { onMessage, onEnd } = stream;
+      stream.onMessage = (message) => {
+        onMessage(message);
+        if (stream.bufferedBytes > UNSENT_BYTES_MAX) {
+          stream.pause?.();
+          stream.whenSent?.(() => stream.resume?.());
+        }
+      };
       stream.onEnd = (end) => {
         this.#streams.delete(stream);
         onEnd(end);

@@ -78,6 +78,7 @@ export function addStoreMaintenanceCall(builder: ServiceBuilder, context: Servic
     const refusal = await node.stores.setStorePause(id, wish, {
       ...author,
       dryRun,
+      requireCaller: context.watchCaller(call),
       ...(expectVersion === undefined ? {} : { expectVersion }),
     });
     const info = node.placement.cluster.store(id);

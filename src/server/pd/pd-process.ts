@@ -211,6 +211,7 @@ class StartingPd {
       view: () => this.#view(),
       refusal,
       gate: this.#clientGate,
+      enforcedGate: this.#gate,
       guard: this.#guard,
       pages: this.#pages.answer,
     });

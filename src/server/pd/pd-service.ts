@@ -137,6 +137,7 @@ function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
         storeOf(request.store),
         startsOf(call.metadata[STORE_STARTS]),
         levelOf(call),
+        context.watchCaller(call),
       );
       return { header: refusal === undefined ? context.header() : context.refusal(refusal) };
     })
@@ -236,7 +237,12 @@ function addRequestedSplits(builder: ServiceBuilder, context: ServiceContext): v
   builder
     .unary(pdMethods.splitRegions, async (request, call) => {
       context.check(request.header, call);
-      const result = await splitRegions(context, request.splitKeys.map(context.keys.keyOf), waitBudgetMs(call));
+      const result = await splitRegions(
+        context,
+        request.splitKeys.map(context.keys.keyOf),
+        waitBudgetMs(call),
+        context.watchCaller(call),
+      );
       return { header: context.header(), finishedPercentage: result.percentage, regionsId: result.newRegions };
     })
     .unary(pdMethods.scatterRegion, (request, call) => {
@@ -252,7 +258,12 @@ function addRequestedSplits(builder: ServiceBuilder, context: ServiceContext): v
     })
     .unary(pdMethods.splitAndScatterRegions, async (request, call) => {
       context.check(request.header, call);
-      const result = await splitRegions(context, request.splitKeys.map(context.keys.keyOf), waitBudgetMs(call));
+      const result = await splitRegions(
+        context,
+        request.splitKeys.map(context.keys.keyOf),
+        waitBudgetMs(call),
+        context.watchCaller(call),
+      );
       const failed = scatterRegions(context, result.newRegions, request.group);
       return {
         header: context.header(),

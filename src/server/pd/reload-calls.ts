@@ -13,7 +13,7 @@ import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import { refusalToWire } from './admin-wire.ts';
 import type { ServiceContext } from './context.ts';
-import type { Author } from '../../pd/cluster/events.ts';
+import type { ServerCall } from '../../env/net.ts';
 import { authorOf } from './author.ts';
 import { levelRefusal } from './maintenance-calls.ts';
 
@@ -28,7 +28,7 @@ export function addReloadCalls(builder: ServiceBuilder, context: ServiceContext)
   builder
     .unary(adminMethods.startReload, async (request, call) => {
       context.check(request.header, call);
-      const started = await start(context, request, authorOf(request.header, call));
+      const started = await start(context, request, call);
       return started.type === 'refused' ? { refusal: refusalToWire(started.refusal) } : shown(started.value);
     })
     .unary(adminMethods.getReload, ({ header }, call) => {
@@ -37,12 +37,16 @@ export function addReloadCalls(builder: ServiceBuilder, context: ServiceContext)
     })
     .unary(adminMethods.cancelReload, async ({ header }, call) => {
       context.check(header, call);
-      await reloads.cancel(authorOf(header, call));
+      await reloads.cancel(authorOf(header, call), context.watchCaller(call));
       return shown(reloads.job);
     });
 }
 
-async function start(context: ServiceContext, request: StartReloadRequest, author: Author): Promise<Result<ReloadJob>> {
+async function start(
+  context: ServiceContext,
+  request: StartReloadRequest,
+  call: ServerCall,
+): Promise<Result<ReloadJob>> {
   const { node } = context;
   const { ranges, expectVersion } = request;
   const refusal = levelRefusal(node) ?? node.reloads.busy() ?? sizeRefusal(request) ?? storeRefusal(context, request);
@@ -50,7 +54,7 @@ async function start(context: ServiceContext, request: StartReloadRequest, autho
     return refused(refusal);
   }
   const order = {
-    ...author,
+    ...authorOf(request.header, call),
     storeId: request.storeId,
     isAuthoritative: request.authoritative,
     keepsPaused: request.keepPaused,
@@ -75,7 +79,7 @@ async function start(context: ServiceContext, request: StartReloadRequest, autho
   }
   const { version } = maintenanceOf(first.region);
   return expectVersion === undefined || expectVersion === version
-    ? node.reloads.start(order, left, regions.length)
+    ? node.reloads.start(order, left, regions.length, context.watchCaller(call))
     : refused(
         maintenanceRefusal(
           'MaintenanceConflict',

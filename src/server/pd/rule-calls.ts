@@ -56,6 +56,7 @@ export function addRuleCalls(builder: ServiceBuilder, context: ServiceContext): 
               {
                 dryRun,
                 author: { ...authorOf(request.header, call), reason: note },
+                requireCaller: context.watchCaller(call),
               },
             )
           : notBootstrapped(),
@@ -71,6 +72,7 @@ export function addRuleCalls(builder: ServiceBuilder, context: ServiceContext): 
           {
             dryRun,
             author: { ...authorOf(request.header, call), reason: note },
+            requireCaller: context.watchCaller(call),
           },
         ),
       );

@@ -16,7 +16,7 @@ export function addSafePointCalls(builder: ServiceBuilder, context: ServiceConte
     })
     .unary(pdMethods.updateGCSafePoint, async (request, call) => {
       context.check(request.header, call);
-      const effective = await safePoints.advanceGcSafePoint(BigInt(request.safePoint));
+      const effective = await safePoints.advanceGcSafePoint(BigInt(request.safePoint), context.watchCaller(call));
       return { header: context.header(), newSafePoint: String(effective) };
     })
     .unary(pdMethods.updateServiceGCSafePoint, async (request, call) => {

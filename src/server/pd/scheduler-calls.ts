@@ -16,6 +16,7 @@ import { SWITCHES, type SwitchName, isSwitchName, switchInfo } from '../../pd/sc
 import { type Refusal, refuse, unknownSwitch } from '../../pd/schedule/verdict.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
+import type { Requested } from '../../pd/change-queue.ts';
 import type { Author } from '../../pd/cluster/events.ts';
 import { authorOf } from './author.ts';
 import { refusalToWire } from './admin-wire.ts';
@@ -40,7 +41,7 @@ export function addSchedulerCalls(builder: ServiceBuilder, context: ServiceConte
       if (change === undefined) {
         return refusedWith(refuse('InvalidArgument', 'the request contains no change', 'add, remove or configure it'));
       }
-      const author = authorOf(request.header, call);
+      const author = { ...authorOf(request.header, call), requireCaller: context.watchCaller(call) };
       return name === 'evict-leader' && change.type !== 'configure' && change.storeId !== undefined
         ? evict(node, request, change.type, change.storeId, author)
         : changeScheduler(node, name, request, change, author);
@@ -52,7 +53,7 @@ async function changeScheduler(
   name: SwitchName,
   { dryRun, expectVersion }: ChangeSchedulerRequest,
   change: SchedulerChange,
-  author: Author,
+  author: Author & Requested,
 ): Promise<ChangeSchedulerResponse> {
   const planned = await node.schedulers.change(name, change, {
     dryRun,
@@ -79,7 +80,7 @@ async function evict(
   { dryRun, expectVersion }: ChangeSchedulerRequest,
   type: 'add' | 'remove',
   id: StoreId,
-  author: Author,
+  author: Author & Requested,
 ): Promise<ChangeSchedulerResponse> {
   const { placement } = node;
   const { cluster } = placement;

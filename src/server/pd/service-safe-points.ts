@@ -26,11 +26,12 @@ export const isVisible = (id: string, call: ServerCall): boolean =>
 
 /** Registers a service safe point, or drops it if `ttlSeconds` is not positive. Returns the lowest one. */
 export function updateService(
-  { node: { safePoints }, clock }: ServiceContext,
+  context: ServiceContext,
   call: ServerCall,
   { name, ttlSeconds, ts }: { readonly name: string; readonly ttlSeconds: number; readonly ts: bigint },
 ): Promise<ServiceSafePoint | undefined> {
-  const { role = 'admin', timeoutMs = Infinity } = call;
+  const { safePoints } = context.node;
+  const { role = 'admin' } = call;
   const nameBytes = Buffer.byteLength(name);
   if (nameBytes > NAME_BYTES_MAX && (ttlSeconds > 0 || !safePoints.has(name))) {
     throw new RpcError(
@@ -56,14 +57,7 @@ export function updateService(
     );
   }
   const id = storedName(name, call);
-  const dueMs = clock.monoMs() + timeoutMs;
-  return safePoints.updateServiceSafePoint(id, ttlSeconds, ts, (count) => {
-    if (clock.monoMs() >= dueMs) {
-      throw new RpcError(
-        RpcStatus.DEADLINE_EXCEEDED,
-        'the deadline passed while other service safe points were written',
-      );
-    }
+  const admit = (count: number): void => {
     if (
       role === 'user' &&
       count >= SERVICES_PER_USER_MAX &&
@@ -81,5 +75,8 @@ export function updateService(
         `PD has ${count} service safe points, which is its limit: close snapshots, or run "braid ctl txn release"`,
       );
     }
-  });
+  };
+  // A release is executed even if its client has gone, because the safe point would otherwise hold back garbage collection.
+  const requireCaller = context.watchCaller(ttlSeconds > 0 ? call : { caller: call.caller, timeoutMs: undefined });
+  return safePoints.updateServiceSafePoint(id, ttlSeconds, ts, admit, requireCaller);
 }

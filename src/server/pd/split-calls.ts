@@ -2,6 +2,7 @@
 import { compareBytes, copyBytes, equalBytes } from '../../base/bytes.ts';
 import { type RegionId, isSafeId, regionId } from '../../base/ids.ts';
 import type { Operator } from '../../pd/schedule/operator/operator.ts';
+import type { CallerCheck } from '../../pd/change-queue.ts';
 import type { ServiceContext } from './context.ts';
 
 /** A split that is refused because the region is busy is tried again after this, as long as there is time. */
@@ -15,6 +16,7 @@ export async function splitRegions(
   context: ServiceContext,
   splitKeys: readonly Uint8Array[],
   budgetMs: number,
+  requireCaller: CallerCheck,
 ): Promise<{ readonly percentage: number; readonly newRegions: number[] }> {
   const { node, clock } = context;
   const { tree } = node.placement.cluster;
@@ -28,6 +30,7 @@ export async function splitRegions(
   const wanted = (): Uint8Array[] => keys.filter((key) => !hopeless.has(key) && !isBorder(context, key));
   let missing = wanted();
   while (missing.length > 0 && clock.monoMs() < deadlineMs && !node.isClosed) {
+    requireCaller();
     const operators = startSplits(context, missing);
     const leftMs = deadlineMs - clock.monoMs();
     await Promise.all([...operators.keys()].map((operator) => node.operatorWaits.wait(operator, Math.max(1, leftMs))));

@@ -52,8 +52,12 @@ export function addTaskGroupService(builder: ServiceBuilder, context: ServiceCon
   }
 
   /** Waits for a reply that is held back. The leadership or the right of the caller may be lost in the meantime. */
-  async function held<Reply>(request: Headed, call: ServerCall, pending: Promise<Reply>): Promise<Reply> {
-    const reply = await pending;
+  async function held<Reply>(
+    request: Headed,
+    call: ServerCall,
+    wait: (signal: AbortSignal) => Promise<Reply>,
+  ): Promise<Reply> {
+    const reply = await context.longPoll(call, wait);
     node.requireLead();
     requireGroup(node, call, refOf(request).name);
     return reply;
@@ -80,11 +84,13 @@ export function addTaskGroupService(builder: ServiceBuilder, context: ServiceCon
     open(call.role === 'user' ? withStoredBrokers(request) : request, author),
   );
   serve(methods.join, (request) => of(request).join(request).then(nothing));
-  serve(methods.heartbeat, (request, _, call) => held(request, call, of(request).heartbeat(request)));
+  serve(methods.heartbeat, (request, _, call) =>
+    held(request, call, (signal) => of(request).heartbeat(request, signal)),
+  );
   serve(methods.leave, (request) => of(request).leave(request).then(nothing));
   serve(methods.report, (request) => of(request).report(request).then(nothing));
   serve(methods.append, (request) => of(request).append(request));
-  serve(methods.read, (request, _, call) => held(request, call, of(request).read(request)));
+  serve(methods.read, (request, _, call) => held(request, call, (signal) => of(request).read(request, signal)));
   serve(methods.truncate, (request) => of(request).truncate(request).then(nothing));
   serve(methods.readCheckpoints, (request) => of(request).readCheckpoints(request));
   serve(methods.writeCheckpoints, (request) => of(request).writeCheckpoints(request));

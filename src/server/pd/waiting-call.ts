@@ -1,13 +1,25 @@
-/** What PD has checked when a change arrived may be out of date after the change has waited for other processes. */
+/** What PD has checked when a change arrived may be out of date after the change has waited. */
 import type { Clock } from '../../env/clock.ts';
 import { RpcError, RpcStatus, type ServerCall } from '../../env/net.ts';
+import type { CallerCheck } from '../../pd/change-queue.ts';
 import { DENIED } from '../../rpc/roles.ts';
 import type { AccessGate } from '../access/access-gate.ts';
 
 export type EnforcedGate = Pick<AccessGate, 'enforce'>;
 
+export type WaitingCall = Pick<ServerCall, 'caller' | 'timeoutMs' | 'onClose'>;
+
+/** A call may wait several times, and keeps the deadline that it had before the first wait. */
+const checks = new WeakMap<WaitingCall, CallerCheck>();
+
 /** Call this before a wait. It returns a check that throws if the caller has lost its rights or no longer waits for the answer. */
-export function watchCaller(clock: Clock, gate: EnforcedGate | undefined, call: ServerCall): () => void {
+export function watchCaller(clock: Clock, gate: EnforcedGate | undefined, call: WaitingCall): CallerCheck {
+  const check = checks.get(call) ?? newCheck(clock, gate, call);
+  checks.set(call, check);
+  return check;
+}
+
+function newCheck(clock: Clock, gate: EnforcedGate | undefined, call: WaitingCall): CallerCheck {
   const deadlineMs = clock.monoMs() + (call.timeoutMs ?? Infinity);
   let isClosed = false;
   call.onClose?.(() => {

@@ -34,7 +34,7 @@ export function addGcStateCalls(builder: ServiceBuilder, context: ServiceContext
     check(request, call);
     const before = safePoints.gcSafePoint;
     const target = BigInt(request.target);
-    const after = await safePoints.advanceGcSafePoint(target);
+    const after = await safePoints.advanceGcSafePoint(target, context.watchCaller(call));
     const [lowest] = safePoints.services;
     const blocker =
       lowest?.safePoint === after ? `the barrier ${JSON.stringify(lowest.serviceId)}` : 'the present time';

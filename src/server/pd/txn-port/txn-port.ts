@@ -22,6 +22,7 @@ import type { ChangeGuard } from '../change-guard.ts';
 import { ServiceContext } from '../context.ts';
 import { addDiscovery, type MembersView } from '../discovery-service.ts';
 import { Front } from '../front.ts';
+import type { EnforcedGate } from '../waiting-call.ts';
 import { encodedKeys } from '../key-format.ts';
 import { addMetaStorageService } from '../meta-storage-service.ts';
 import { addClientCalls } from '../pd-service.ts';
@@ -49,6 +50,7 @@ export interface TxnPortOptions {
   /** Why this member does not serve. */
   readonly refusal: () => Error;
   readonly gate?: Gate;
+  readonly enforcedGate?: EnforcedGate;
   readonly guard?: Pick<ChangeGuard, 'guard'>;
   readonly pages: NonNullable<ServiceTable['pages']>;
 }
@@ -228,6 +230,7 @@ export class TxnPort {
       hosts: [this.#address, this.#listener.address],
       scheme: config.scheme,
       keys: encodedKeys(mainAddress()),
+      gate: this.#options.enforcedGate,
     });
     const builder = new ServiceBuilder();
     addClientCalls(builder, context);

@@ -5,14 +5,16 @@ import { TIMEOUT_MS_DEFAULT } from '../../src/client/core/defaults.ts';
 import { BATCH_METHOD } from '../../src/client/core/wire.ts';
 import type { Braid } from '../../src/client/kv/kv.ts';
 import { decodeBatchRequest } from '../../src/codec/batch-commands.ts';
+import { sleep } from '../../src/env/clock.ts';
 import { type Net, RpcError, RpcStatus } from '../../src/env/net.ts';
 import type { Context } from '../../src/gen/kvrpcpb.ts';
 import { BraidError, range } from '../../src/index.ts';
+import { DENIED } from '../../src/rpc/roles.ts';
 import { pdMethods } from '../../src/rpc/services/pd.ts';
 import { CALLS as STORE_CALLS } from '../../src/server/service/calls.ts';
 import { CalmCluster } from '../sim/calm-cluster.ts';
 import { interceptSends } from '../sim/intercepted-net.ts';
-import { type AdminCall, adminCalls, loadLazyModules } from '../support/admin-calls.ts';
+import { type AdminCall, adminCalls, ENDLESS_CALLS, GROUP, loadLazyModules } from '../support/admin-calls.ts';
 
 const OPTIONS = { timeoutMs: 900 };
 const BREAK_AFTER_MS = 300;
@@ -131,6 +133,26 @@ test('every call ends at its deadline if its first attempt is lost and its secon
     { redirectsSdk: false },
   ));
 
+test('a call ends at its deadline if its timestamp is lost, and the next one is not answered', () =>
+  CalmCluster.run(['b'], async (calm) => {
+    const { env, options } = (await calm.cluster.connect('client-2')).core;
+    for (const name of ['snapshot', 'transaction'] as const) {
+      let attempts = 0;
+      const net = interceptSends(env.net, pdMethods.tso.path, ({ breakStream }) => {
+        if (++attempts === 1) {
+          void calm.sleep(BREAK_AFTER_MS).then(breakStream);
+        }
+        return true;
+      });
+      const db = await connectWith({ ...env, net }, { pd: options.pd });
+      const startMs = env.clock.monoMs();
+      await expect(CALLS[name](db)).rejects.toBeInstanceOf(BraidError);
+      expect.soft(env.clock.monoMs() - startMs, name).toBeLessThan(OPTIONS.timeoutMs + SLACK_MS);
+      expect.soft(attempts, name).toBe(2);
+      db.destroy();
+    }
+  }));
+
 /** The last check of a wait may take this much longer, so that its error can say what is missing. */
 const LAST_CHECK_MS = 1_000;
 
@@ -192,3 +214,72 @@ test.each([
     await Promise.all([...(await adminCalls(calm.admin))].map(([name, call]) => check(name, call)));
   });
 });
+
+/** This covers the start of each endless call, and a round of its loop. */
+const REQUESTS_MAX = 12;
+const REQUESTS_TO_PD = /^\/braid\.(admin|groups)\./;
+/** A task tries to hand over its partitions and to leave its group. */
+const TASK_STOP_MS = 20_000;
+
+test.each(['abort', 'revocation'] as const)(
+  'every endless call ends, whichever of its requests is sent again and meets: %s',
+  async (event) => {
+    await loadLazyModules();
+    await CalmCluster.run(['b'], async (calm) => {
+      const { env, options } = (await calm.cluster.connect('client-2')).core;
+      await calm.admin.streams.create(GROUP);
+      await calm.admin.groups.create(GROUP);
+      const check = async (name: string, lost: number) => {
+        const abort = new AbortController();
+        let requests = -Infinity;
+        let hasHappened = false;
+        const dial: Net['dial'] = (address) => {
+          const channel = env.net.dial(address);
+          const unary = channel.unary.bind(channel);
+          channel.unary = async (path, request, limits) => {
+            if (!REQUESTS_TO_PD.test(path) || ++requests < lost) {
+              return unary(path, request, limits);
+            }
+            if (requests === lost) {
+              throw new RpcError(RpcStatus.UNAVAILABLE, 'not leader');
+            }
+            hasHappened = true;
+            if (event === 'revocation') {
+              throw new RpcError(RpcStatus.PERMISSION_DENIED, `${DENIED}the certificate has lost its rights`);
+            }
+            void calm.sleep(1).then(() => abort.abort());
+            await sleep(env.clock, limits.timeoutMs, 'no-answer', limits.signal).catch(() => {
+              throw new RpcError(RpcStatus.CANCELLED, 'canceled by the caller');
+            });
+            throw new RpcError(RpcStatus.DEADLINE_EXCEEDED, 'no answer');
+          };
+          return channel;
+        };
+        const db = await connectWith({ ...env, net: { ...env.net, dial } }, { pd: options.pd });
+        requests = 0;
+        let end = 'still running';
+        void ENDLESS_CALLS[name]!(db.admin(), abort.signal).then(
+          () => (end = 'returned'),
+          (error: BraidError) => (end = error.code),
+        );
+        await calm.until(async () => hasHappened || end !== 'still running');
+        await calm.sleep(name === 'groups.run' ? TASK_STOP_MS : SLACK_MS);
+        const title = `${name}, request ${lost}`;
+        // The signal of a task stops it once it has started. The requests before that end at the client's timeout.
+        const afterAbort = name === 'groups.run' ? /^(returned|Unavailable)$/ : /^(returned|Abort)/;
+        expect.soft(end, title).toMatch(event === 'abort' ? afterAbort : /^PermissionDenied$/);
+        await calm.sleep(TIMEOUT_MS_DEFAULT);
+        const sent = requests;
+        await calm.sleep(TIMEOUT_MS_DEFAULT);
+        expect.soft(requests, `${title} keeps sending`).toBe(sent);
+        db.destroy();
+      };
+      await Promise.all(
+        Object.keys(ENDLESS_CALLS).flatMap((name) =>
+          // Each request of a watch is the same, and is held for long.
+          Array.from({ length: name === 'documents.watch' ? 2 : REQUESTS_MAX }, (_, i) => check(name, i + 1)),
+        ),
+      );
+    });
+  },
+);

@@ -30,6 +30,7 @@ export async function requireBrokers(
   }
 }
 
+/** @param reading aborts the reads from PD */
 export async function openBackend(
   core: ClientCore,
   group: GroupDefinition,
@@ -38,9 +39,10 @@ export async function openBackend(
     readonly signal?: AbortSignal | undefined;
     readonly log?: Logger | undefined;
   },
+  reading?: AbortSignal,
 ): Promise<OpenBackend> {
   const env = { clock: core.env.clock, log: options.log ?? core.env.log };
-  const calls = coordinatorCalls(core, group);
+  const calls = coordinatorCalls(core, group, reading);
   const embedded = embeddedBackend(env, calls);
   if (group.brokers === '') {
     return embedded;

@@ -46,16 +46,18 @@ export async function openGroup(core: ClientCore, wish: Omit<GroupDefinition, 'c
   return { ...wish, createdMs: (await ask(core, methods.open, wish)).createdMs };
 }
 
-export const coordinatorCalls = (core: ClientCore, group: GroupRef): GroupCalls => ({
+/** @param reading aborts every read. A task has no such signal, because it still reads while it stops. */
+export const coordinatorCalls = (core: ClientCore, group: GroupRef, reading?: AbortSignal): GroupCalls => ({
   join: (request) => ask(core, methods.join, { ...request, group }),
   heartbeat: (request, signal) =>
     ask(core, methods.heartbeat, { ...request, group }, { waitMs: request.waitMs, signal }),
   leave: (request) => ask(core, methods.leave, { ...request, group }),
   report: (request) => ask(core, methods.report, { ...request, group }),
   append: (request) => ask(core, methods.append, { ...request, group }, { once: true }),
-  read: (request, signal) => ask(core, methods.read, { ...request, group }, { waitMs: request.waitMs, signal }),
+  read: (request, signal = reading) =>
+    ask(core, methods.read, { ...request, group }, { waitMs: request.waitMs, signal }),
   truncate: (request) => ask(core, methods.truncate, { ...request, group }),
-  readCheckpoints: (request) => ask(core, methods.readCheckpoints, { ...request, group }),
+  readCheckpoints: (request) => ask(core, methods.readCheckpoints, { ...request, group }, { signal: reading }),
   // Sent again, a write that took effect would be answered as one that lost.
   writeCheckpoints: (request) => ask(core, methods.writeCheckpoints, { ...request, group }, { once: true }),
 });

@@ -330,7 +330,7 @@ export class Groups {
     let backend: OpenBackend | undefined;
     try {
       signal?.throwIfAborted();
-      backend = await openBackend(core, group, options);
+      backend = await openBackend(core, group, options, over.signal);
       yield* read(backend, { env: core.env, signal: over.signal, what: 'follow the group', isFinal });
     } catch (error) {
       if (!(follow && signal?.aborted === true)) {
@@ -357,7 +357,7 @@ export class Groups {
     options: GroupCallOptions,
     use: (backend: OpenBackend) => Promise<T>,
   ): Promise<T> {
-    const backend = await openBackend(this.#calls.core, group, options);
+    const backend = await openBackend(this.#calls.core, group, options, options.signal);
     try {
       return await use(backend);
     } finally {

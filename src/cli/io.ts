@@ -32,6 +32,8 @@ export interface CliIo {
   readonly argumentBytes?: (count: number) => readonly Uint8Array[] | undefined;
   /** Aborts at Ctrl-C. */
   readonly signal: AbortSignal;
+  /** Whether a command may make the process exit. */
+  readonly ownsProcess?: boolean;
 }
 
 /** The reader of stdout went away, as in `braid scan | head`; ends the command without an error. */
@@ -227,6 +229,7 @@ export function processIo(): CliIo {
     get isStdinTerminal() {
       return process.stdin.isTTY;
     },
+    ownsProcess: true,
     get signal() {
       return interruption().signal;
     },

@@ -3,6 +3,7 @@ import type { Command } from 'commander';
 import type { ArchiveEvent } from '../../backup/archive/job.ts';
 import { ARCHIVE_DEFAULTS, runArchive, stopArchive } from '../../backup/archive/run.ts';
 import { ArchiveStoppedError } from '../../backup/archive/writer.ts';
+import { onAbort } from '../../base/abort.ts';
 import { isoTime } from '../../base/iso-time.ts';
 import { formatBytes } from '../../base/units.ts';
 import { openLocation } from '../../objectstore/location.ts';
@@ -11,12 +12,16 @@ import { type App, addCommand } from '../command.ts';
 import { duration, flag, sizeBytes, span } from '../common-options.ts';
 import { EXIT_DONE, type ExitCode } from '../exit-code.ts';
 import { COMMON_MODES } from '../output/mode.ts';
+import { exitWithin } from '../run/exit-within.ts';
 import type { Session } from '../session.ts';
 import { untilStopped } from '../stop-signal.ts';
 import { formatAge, formatNumberOf, parseKey } from '../text-form.ts';
 
 /** A failure that lasts is printed this often. */
 const REPEAT_MS = 30_000;
+/** The last restore point may take 10 s, and the deployments kill the process after 30 s. */
+const EXIT_MS = 12_000;
+const UNFINISHED = 'the last writes may be in no restore point: the storage or the cluster does not answer';
 
 interface RunFlags extends LocationFlags {
   readonly keep?: number;
@@ -92,10 +97,17 @@ export function registerRunCommands(archive: Command, app: App): void {
 }
 
 async function run(session: Session, location: string, flags: RunFlags): Promise<ExitCode> {
-  const store = await openLocation(location, flags);
-  const admin = await session.admin();
-  await untilStopped(session, ({ signal }) =>
-    runArchive(admin, store, {
+  await untilStopped(session, async ({ signal }) => {
+    if (session.io.ownsProcess === true) {
+      onAbort(signal, () => exitWithin(EXIT_MS, UNFINISHED));
+    }
+    // These may hang too, and the first process of a container ignores SIGTERM until it has a handler.
+    const store = await openLocation(location, flags);
+    const admin = await session.admin();
+    if (signal.aborted) {
+      return;
+    }
+    await runArchive(admin, store, {
       prefix: flags.prefix === undefined ? undefined : parseKey(flags.prefix, session.options.keyFormat),
       keepMs: flags.keep,
       baseEveryMs: flags.baseEvery,
@@ -109,8 +121,8 @@ async function run(session: Session, location: string, flags: RunFlags): Promise
       error instanceof ArchiveStoppedError
         ? session.printer.note(`the archive ${store.describe()} was stopped`)
         : Promise.reject(error as Error),
-    ),
-  );
+    );
+  });
   return EXIT_DONE;
 }
 

@@ -94,7 +94,7 @@ export class Follower {
       }
       const change = archivedChangeOf(next.change);
       this.#changes.push(change);
-      this.#witnesses.note(change);
+      this.#witnesses.note(change, next.token);
       this.#bytes += changeBytes(change);
       this.#commitTsMax = laterTs(this.#commitTsMax, change.commitTs);
       const changeMs = revisionMs(asRevision(change.revision));

@@ -105,7 +105,10 @@ export interface GarbageReports {
 export interface BlockStaging {
   /** Returns a batch that stages the records, and takes nothing else. No read sees them. */
   blockOf(stagingKey: Uint8Array, pairs: readonly (readonly [Uint8Array, Uint8Array])[]): WriteBatch;
-  /** Verifies a block, and returns the batches that install it. Write them before the staging key is deleted. @throws CorruptionError */
+  /**
+   * Verifies a block, and returns the batches that install it, or undefined if the key has no block. Write them before the staging key is deleted.
+   * @throws CorruptionError
+   */
   load(stagingKey: Uint8Array): Promise<readonly WriteBatch[] | undefined>;
 }
 

@@ -302,10 +302,16 @@ async function stagedFacts(engine: Engine, bad: BadRecord[]): Promise<readonly S
       const facts = found.get(id) ?? { record: undefined, rows: 0, bytes: 0 };
       found.set(id, facts);
       facts.rows++;
-      facts.bytes += walked.key.length + (walked.type === 'record' ? walked.value.length : 0);
+      facts.bytes += walked.key.length;
+      const what = `a record of staged snapshot ${id}`;
       if (walked.type !== 'record') {
-        bad.push({ what: `a record of staged snapshot ${id}`, reason: walked.reason });
-      } else if (equalBytes(walked.key, stagingRecordKey(id))) {
+        bad.push({ what, reason: walked.reason });
+        continue;
+      }
+      // The record of a block holds only its small values. Loading the block also verifies the large ones.
+      const block = await attempt(bad, what, () => engine.staging?.load(walked.key));
+      facts.bytes += block?.reduce((sum, { bytes }) => sum + bytes, 0) ?? walked.value.length;
+      if (equalBytes(walked.key, stagingRecordKey(id))) {
         facts.record = await attempt(bad, `the description of staged snapshot ${id}`, () =>
           decodeStagingRecord(walked.value),
         );

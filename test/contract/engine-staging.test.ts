@@ -3,7 +3,9 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
+import { encodePairFrame } from '../../src/codec/pair-frame.ts';
 import { dataKey, stagedChunkKey } from '../../src/engine/keyspace.ts';
+import { readStore } from '../../src/storage/store-content.ts';
 import { EngineBench } from '../support/engine-bench.ts';
 
 const STAGING_KEY = stagedChunkKey(1, 0);
@@ -14,6 +16,7 @@ const VALUES = ROWS.map(([, value]) => value);
 const stage = ({ engine }: EngineBench) => engine.write(engine.staging!.blockOf(STAGING_KEY, ROWS));
 const discard = (bench: EngineBench) => bench.write([[STAGING_KEY]]);
 const read = ({ engine }: EngineBench) => engine.getMany(ROWS.map(([key]) => key));
+const inspect = ({ engine }: EngineBench) => readStore(engine, () => Promise.resolve());
 
 async function install({ engine }: EngineBench) {
   for (const batch of (await engine.staging!.load(STAGING_KEY))!) {
@@ -41,6 +44,14 @@ test('a block is invisible, survives garbage collection and a restart, and is in
     undefined,
     [2],
   ]);
+});
+
+test('the offline commands count the large values of a block, and accept a chunk in the database', async () => {
+  const bench = await EngineBench.open();
+  await stage(bench);
+  await bench.write([[stagedChunkKey(2, 0), encodePairFrame(ROWS)]]);
+  const { staged, bad } = await inspect(bench);
+  expect([staged.map(({ bytes }) => Math.floor(bytes / 1_000)), bad]).toEqual([[8, 8], []]);
 });
 
 test('a discarded block leaves no file', async () => {
@@ -85,6 +96,7 @@ test.each([0, 30, 3_000, -1])(
     const bytes = readFileSync(path);
     bytes[(at + bytes.length) % bytes.length]! ^= 1;
     writeFileSync(path, bytes);
+    expect((await inspect(bench)).bad).toMatchObject([{ what: 'a record of staged snapshot 1' }]);
     await expect(install(bench)).rejects.toMatchObject({ code: 'Corruption' });
     expect(await read(bench)).toEqual(ROWS.map(() => undefined));
   },

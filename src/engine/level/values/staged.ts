@@ -69,10 +69,15 @@ export async function loadBlock(
     return undefined;
   }
   const start = decodePointer(stagingKey, stored);
-  const listKey = start && ownKey('value-list', start.file, start.offset);
-  const [list] = listKey === undefined ? [] : await database.getMany([listKey]);
-  if (listKey === undefined || list === undefined) {
-    throw corruption(stagingKey, 'a staged block has no valid pointer or list');
+  if (start === undefined) {
+    // This throws for a corrupt pointer, and passes for an ordinary record.
+    unseal(stagingKey, stored);
+    return undefined;
+  }
+  const listKey = ownKey('value-list', start.file, start.offset);
+  const [list] = await database.getMany([listKey]);
+  if (list === undefined) {
+    throw corruption(stagingKey, 'a staged block has no list');
   }
   const listed = valuesOf({ key: listKey, value: unseal(listKey, list) });
   const sealed = await files.readers.readMany(listed);

@@ -1,6 +1,9 @@
 /** The receiver of a snapshot fails at each write of the real storage layer, while its garbage collector runs without a pause. */
 import { describe, expect, test } from 'vitest';
-import { stagingAreas } from '../../src/storage/region-records.ts';
+import { utf8 } from '../../src/base/bytes.ts';
+import { seal } from '../../src/engine/checksum.ts';
+import { dataKey } from '../../src/engine/keyspace.ts';
+import { regionStates, stagingAreas } from '../../src/storage/region-records.ts';
 import { bySoak } from '../support/depth.ts';
 import type { StorageConfig } from './storage/level-machine.ts';
 import { checkAtRest, start } from './sweep-run.ts';
@@ -49,5 +52,23 @@ describe.each(SWEEP_SCENARIOS.filter(({ name }) => name.includes('snapshot')))('
       write += bySoak(7, 1);
     }
     expect([write > 8, write < WRITES_MAX]).toEqual([true, true]);
+  });
+
+  test('stops its receiver if a bit of a staged value flips', async () => {
+    const { cluster } = await start(scenario, 11, STORAGE);
+    const { engine, storage } = cluster.machine(receiver);
+    const { id } = cluster.regionOf('z')!;
+    cluster.failpoints.set(`${receiver}!snapshot::before-install`, { type: 'pause' });
+    scenario.act(cluster);
+    await cluster.until('the accepted snapshot', () => regionStates.read(engine!, id)?.state === 'applying');
+    const key = dataKey(utf8('z'));
+    storage!.flipBitIn(seal(key, cluster.machine(1).engine!.getSync(key)!));
+    cluster.failpoints.clear();
+    await cluster.advance(scenario.windowMs);
+    expect([cluster.isUp(receiver), cluster.failStops]).toEqual([
+      false,
+      [expect.stringContaining('installing snapshots')],
+    ]);
+    expect(await cluster.valueOn(1, 'z')).toBe('4');
   });
 });

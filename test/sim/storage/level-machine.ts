@@ -78,6 +78,10 @@ export class LevelMachine {
     this.#openViews.clear();
   }
 
+  flipBitIn(sealedValue: Uint8Array): void {
+    this.#directory.flipBitIn(sealedValue);
+  }
+
   /** @param clock of the process */
   factory(clock: Clock): EngineFactory {
     return { open: () => this.#open(clock) };

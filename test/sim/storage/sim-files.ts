@@ -126,6 +126,18 @@ export class SimDirectory {
     }
   }
 
+  /** Flips the last bit of these bytes in each value file that contains them. */
+  flipBitIn(bytes: Uint8Array): void {
+    for (const [name, file] of this.#names) {
+      const at = name.endsWith('.values') ? Buffer.from(file.read(0, Infinity)).lastIndexOf(bytes) : -1;
+      if (at >= 0) {
+        const write = { position: at + bytes.length - 1, bytes: Uint8Array.of((bytes.at(-1) as number) ^ 1) };
+        file.begin(write);
+        file.persist(write);
+      }
+    }
+  }
+
   /** The file system of one process. Only the last part of a path counts. */
   mount(device: Device): FileSystem {
     return {

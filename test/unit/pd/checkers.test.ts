@@ -526,6 +526,21 @@ describe('warm-up and switches', () => {
     expect(world.placement.controller.running().length).toBe(3);
   });
 
+  test('a store receives only so many large replicas simultaneously', () => {
+    const world = new World({ ...WARM, storeLimitPerMinute: 6_000, storeMoveLimit: 2 }, [1, 2]);
+    const bounds = ['', ...'bcde', ''];
+    for (let i = 0; i < 5; i++) {
+      world.region({ id: i + 1, start: bounds[i]!, end: bounds[i + 1]!, on: ['1'], sizeBytes: 30 * MIB });
+    }
+    for (const copies of [2, 2, 1]) {
+      world.placement.tickPatrol();
+      expect(world.placement.controller.running().length).toBe(copies);
+      world.settle();
+      world.advance(60_000);
+      world.beatAll();
+    }
+  });
+
   test('a store without tokens does not hold repairs back while another one is as good', () => {
     const world = new World({ ...WARM, storeLimitPerMinute: 60 }, [1, 2, 3]);
     const bounds = ['', ...'bcdefgh', ''];

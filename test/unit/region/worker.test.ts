@@ -144,6 +144,22 @@ describe('cleaning ranges', () => {
     expect(await tasksOnDisk(s)).toBe(0);
   });
 
+  it.each<[string, (s: StoreHarness) => unknown]>([
+    ['the drain is canceled', ({ ctx }) => (ctx.cluster.isDraining = false)],
+    ['space is short', ({ ctx }) => (ctx.cluster.space.measured = { ...ctx.cluster.space.measured, isAmple: false })],
+    ['a snapshot needs the range', ({ workers }) => workers.isCleaning(range('f', 'x'))],
+  ])('is postponed on a draining store until %s', async (_, change) => {
+    const s = await StoreHarness.open();
+    await fill(s, letters);
+    s.ctx.cluster.isDraining = true;
+    await clean(s, range('b', 'g'));
+    await rest(s);
+    expect([await s.keys(), await tasksOnDisk(s)]).toEqual([letters, 1]);
+    change(s);
+    await rest(s);
+    expect([await s.keys(), await tasksOnDisk(s)]).toEqual([['a', 'g', 'h'], 0]);
+  });
+
   it('cleans to the end of the key space and does not leave the room of user data', async () => {
     const s = await StoreHarness.open({ cleanBatchKeys: 2 });
     await s.seed(sketchRegion({ id: 1, start: 'a', end: 'c' }));

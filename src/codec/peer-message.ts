@@ -26,7 +26,7 @@ export type PeerMessageBody =
   /** Start ticking and campaign if there is no leader. */
   | { readonly type: 'wake-up' };
 
-/** Measures a round trip between two stores. `Probe` in `peer.proto` describes the fields. */
+/** Stores of version 0.11.0 measure round trips with it. `Probe` in `peer.proto` describes the fields. */
 export interface ProbeBody {
   readonly type: 'probe';
   readonly incarnation: number;
@@ -43,6 +43,7 @@ export interface StoreLivenessBody {
   readonly dozes: boolean;
   readonly sentAtMs: number;
   readonly support?: Support | undefined;
+  readonly health?: { readonly heldMs: number; readonly isLate: boolean; readonly hasShed: boolean } | undefined;
 }
 
 /** The answer to the last heartbeat of the receiver, with the promises that the sender's followers give to its leaders. */

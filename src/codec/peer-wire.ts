@@ -7,7 +7,7 @@
 import { EMPTY_BYTES } from '../base/bytes.ts';
 import { peerId, regionId, storeId } from '../base/ids.ts';
 import type { KeyRange } from '../base/key-range.ts';
-import { PdReach, Probe, Pulse, SizeReport, Sleep, Support } from '../gen/braid/peer/v1/peer.ts';
+import { PdReach, Probe, Pulse, SizeReport, Sleep } from '../gen/braid/peer/v1/peer.ts';
 import type { ProcessReport } from '../meta/heartbeat.ts';
 import type { Peer, PeerRole, Region, RegionEpoch } from '../meta/region.ts';
 import { type ConfState, type Entry, type EntryType, type Message, MsgType, type Snapshot } from '../raft/types.ts';
@@ -270,13 +270,7 @@ function writeBody(w: WireWriter, body: PeerMessageBody): void {
       w.section(ENVELOPE_SIZE_REPORT, before);
       return;
     case 'pulse':
-      if (body.support !== undefined) {
-        w.optionalBytes(FIELD_5_SECTION, Support.encode(body.support).finish());
-      }
-      w.optionalNumber(FIELD_4_VARINT, body.sentAtMs);
-      w.optionalBool(FIELD_3_VARINT, body.dozes);
-      w.optionalBool(FIELD_2_VARINT, body.asks);
-      w.optionalNumber(FIELD_1_VARINT, body.life);
+      w.raw(Pulse.encode(body).finish());
       w.section(ENVELOPE_PULSE, before);
       return;
     default:

@@ -1,31 +1,45 @@
-/** What stores measure about each other (`store/store-probes.ts`), and PD judges them by (`pd/cluster/store-health.ts`). */
+/** What stores report about health, and what PD orders in return. `placement.proto` describes the fields. */
+import { compareBytes } from '../base/bytes.ts';
+import type { Region } from './region.ts';
 
-/** A store that has been well for this long starts again with a clean record. It exceeds the longest probation. */
-export const HEALTH_MEMORY_MS = 900_000;
-
-/** What one store has seen of another. Everything refers to one incarnation of the other store. */
+/** What one store has seen of one incarnation of another. */
 export interface StoreObservation {
   readonly storeId: number;
-  /** 0 if it was never heard. */
   readonly incarnation: number;
-  /** The shortest round trip of the last seconds. Undefined if there were too few. */
   readonly fastestMs?: number | undefined;
-  /** The 75th percentile of those round trips. */
   readonly typicalMs?: number | undefined;
-  /** For how long its own probes have been arriving while it has answered none. */
+  readonly baselineMs?: number | undefined;
+  readonly silentMs: number;
   readonly unreachableMs: number;
-  /** How often it has stopped answering and come back, while other stores kept answering. */
+  readonly lapses: number;
   readonly outages: number;
-  /** The time since its last outage, which is 0 during one. Undefined if it has had none. */
   readonly stableMs?: number | undefined;
 }
 
 export interface HealthReport {
   readonly incarnation: number;
-  /** The CPU time that the reporting process has recently used, in percent of one core. */
   readonly cpuPercent: number;
   readonly observations: StoreObservation[];
+  readonly shedAgoMs?: number | undefined;
+  readonly wasStarved: boolean;
 }
 
+export interface LeaderTargets {
+  readonly segments: { readonly startKey: Uint8Array; readonly ranks: { storeId: number; rank: number }[] }[];
+  readonly pinnedRegions: number[];
+}
+
+/** A store that has been well for this long starts again with a clean record. It exceeds the longest probation. */
+export const HEALTH_MEMORY_MS = 900_000;
 /** A store that uses this much of a core is busy and not starved. Its load would slow down any other store as well. */
 export const BUSY_CPU_PERCENT = 25;
+/** A shorter delay of a tick or a round trip is never a fault. */
+export const LATE_MS = 100;
+
+/** How suitable a store is for a leader. Every evacuation chooses the lowest rank. */
+export const LeaderRank = { preferred: 0, allowed: 1, unstable: 2, unfit: 3, forbidden: 4 } as const;
+
+export function rankIn(targets: LeaderTargets | undefined, { range }: Region, store: number): number {
+  const segment = targets?.segments.findLast(({ startKey }) => compareBytes(startKey, range.start) <= 0);
+  return segment?.ranks.find(({ storeId }) => storeId === store)?.rank ?? LeaderRank.allowed;
+}

@@ -22,6 +22,7 @@ import {
 } from './cluster/events.ts';
 import type { RegionInfo } from './cluster/region-info.ts';
 import { isFenced, type StoreRecord } from './cluster/store-info.ts';
+import { IMPAIRED_CODES } from './cluster/store-health.ts';
 import type { StoreSettingsChange } from './cluster/store-settings.ts';
 import type { PlacementConfig } from './defaults.ts';
 import { type Check, firstRefusal, mergeChecks } from './schedule/checker/merge-checks.ts';
@@ -276,9 +277,13 @@ export class Placement {
       const message = `store ${storeId} ${storageError === undefined ? 'can use its disk again' : 'cannot use its disk'}`;
       this.event({ type: 'store-state', message, storeId, reason: storageError?.reason ?? '' });
     }
+    const judged = this.cluster.health;
     this.cluster.heartbeatStore(heartbeat, this.#clock.monoMs());
-    for (const change of this.cluster.health.judge(this.cluster, this.#clock.monoMs())) {
-      this.event({ type: 'store-state', ...change });
+    for (const [id, { state, code, evidence }] of this.cluster.health) {
+      const old = judged.get(id);
+      if (state !== old?.state && (IMPAIRED_CODES.has(code) || IMPAIRED_CODES.has(old?.code))) {
+        this.event({ type: 'store-state', storeId: id, message: `store ${id} ${evidence}` });
+      }
     }
     for (const { regionId, peerId, index } of heartbeat.damagedPeers ?? []) {
       if (!before.some((damaged) => damaged.regionId === regionId && damaged.peerId === peerId)) {

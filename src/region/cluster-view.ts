@@ -6,6 +6,7 @@
 import type { Clock } from '../env/clock.ts';
 import { FIRST_FEATURE_LEVEL } from '../meta/feature-level.ts';
 import type { ClusterReport } from '../meta/heartbeat.ts';
+import type { LeaderTargets } from '../meta/store-health.ts';
 import type { ToldOrders } from './changes/outdated.ts';
 import type { StoreId } from '../base/ids.ts';
 import { SpaceBudget } from './write/space-budget.ts';
@@ -25,6 +26,7 @@ export class ClusterView {
   fullStores: readonly StoreId[] = [];
   /** Whether PD is moving all replicas away from this store. */
   isDraining = false;
+  leaderTargets: LeaderTargets | undefined;
   readonly space: SpaceBudget = new SpaceBudget();
   readonly #clock: Pick<Clock, 'monoMs'>;
   readonly #startedMs: number;

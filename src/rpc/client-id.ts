@@ -2,6 +2,8 @@
 import type { Channel } from '../env/net.ts';
 
 export const CLIENT_ID_METADATA = 'braid-client';
+/** A client sets this when it asks PD for a store's address because it cannot connect to that store. */
+export const UNREACHABLE_METADATA = 'braid-unreachable';
 
 const PROGRAM_CHARS_MAX = 30;
 const HOST_CHARS_MAX = 45;

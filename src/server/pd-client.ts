@@ -27,6 +27,7 @@ import {
 import { PdClient as RoutingClient } from '../client/core/pd-client.ts';
 import { Timestamps } from '../client/core/timestamps.ts';
 import { StoreRolledBackError } from '../store/bootstrap.ts';
+import type { LeaderTargets } from '../meta/store-health.ts';
 import { STORE_LEVEL, STORE_STARTS } from './transport/identity.ts';
 import type { Clock, TimerId } from '../env/clock.ts';
 import type { Logger } from '../env/log.ts';
@@ -391,6 +392,7 @@ export class StorePd implements PdClient {
       readonly awaitedReplicas: number;
       readonly fullStores: readonly StoreId[];
       readonly storesToProbe: readonly number[];
+      readonly leaderTargets?: LeaderTargets | undefined;
       readonly allowances?: ReadonlyMap<StoreId, number>;
     }
   > {
@@ -424,6 +426,7 @@ export class StorePd implements PdClient {
         isDraining: reply.isDraining,
         fullStores: reply.fullStores.map(toStoreId),
         storesToProbe: reply.storesToProbe,
+        leaderTargets: reply.leaderTargets,
         allowances: new Map(reply.allowances.map((one) => [toStoreId(one.storeId), one.bytes])),
         retire: reply.retireRedirects.map(toRegionId),
         keep: reply.keepRedirects?.regionIds.map(toRegionId),

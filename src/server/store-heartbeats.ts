@@ -103,10 +103,10 @@ export class StoreHeartbeats {
     this.#watchStall(false);
   }
 
-  /** A regular report measures the disk first, and may hang with it. */
+  /** A regular report measures the disk first, and may hang with it. PD must also learn of shed leaders before it returns them. */
   #watchStall(wasStalled: boolean): void {
     const { env, part } = this.#options;
-    const isStalled = part().store.diskStall !== undefined;
+    const isStalled = part().store.diskStall !== undefined || part().store.fitness.isShedding;
     if (isStalled || wasStalled || this.#isProgressDue()) {
       void this.send();
     }
@@ -175,7 +175,8 @@ export class StoreHeartbeats {
         return;
       }
       part().store.orderRedirects(orders);
-      part().store.probes.watch(orders.storesToProbe);
+      part().store.fitness.links.watch(orders.storesToProbe);
+      this.#options.cluster.leaderTargets = orders.leaderTargets;
       if (orders.retire.length > 0) {
         // Whoever waits for it hears at once; what is answered now comes again with the next report.
         await pd.storeHeartbeat(await this.#collect());
@@ -246,8 +247,8 @@ export class StoreHeartbeats {
       startTimeSeconds: startSeconds,
       isBusy: false,
       isStopping: this.isStopping,
-      storesWithoutPd: store.storesWithoutPd,
-      health: store.probes.report(),
+      storesWithoutPd: store.fitness.storesWithoutPd,
+      health: store.fitness.report(),
       damagedPeers: store.damagedPeers(),
       redirectedRegions: store.redirectedRegions(),
     };

@@ -8,19 +8,18 @@
  * | the disk is full | transfers the leaders of regions that continue without it |
  * | PD does not answer | asks the other stores, and transfers leaders only to those that PD answers |
  * | it is starved of CPU, and most other stores are not | transfers leaders to those |
- * | it is slow, flaps or is unreachable | cannot know that; the others report it, and PD moves the leaders within its rules |
  *
- * So no leadership moves while PD is down for all stores.
+ * The store uses the targets that PD last allowed, and reports what it did, so that PD does not return the leaders.
  */
 import type { StoreId } from '../base/ids.ts';
 import type { PeerMessageBody } from '../codec/peer-message.ts';
 import { type DiskStall, DiskWatch } from '../engine/disk-watch.ts';
+import { BUSY_CPU_PERCENT, type HealthReport, LATE_MS, LeaderRank, rankIn } from '../meta/store-health.ts';
 import type { StoreContext } from '../region/context.ts';
 import { storeMessage } from '../region/hibernation/liveness.ts';
 import type { Replica } from '../region/replica.ts';
 import { isFullMinority } from '../region/maintenance/room.ts';
-import { StarvationWatch } from './starvation.ts';
-import { StoreProbes } from './store-probes.ts';
+import { LinkMonitor } from './link-monitor.ts';
 
 /** The other stores are asked when PD has not answered for this long, and then again at this interval. */
 const ASK_MS = 500;
@@ -31,38 +30,39 @@ const ANSWER_VALID_MS = 2_000;
  */
 const TRANSACTIONS_GRACE_MS = 300;
 const OTHERS_GRACE_MS = 5_000;
+/** A store is starved if it stands still this often within the window. A single stall is not starvation. */
+const STALLS_MIN = 4;
+const WINDOW_MS = 3_000;
+/** A store that has shed its leaders takes none from a starved one for this long, so that they are not passed around without PD. */
+const RECOVERY_MS = 60_000;
+
+type MayLead = (replica: Replica, store: StoreId) => boolean;
 
 export interface Leaders {
   replicas(): readonly Replica[];
-  /** Transfers each leadership to a voter on one of the stores that `mayLead` allows for it. */
-  transfer(mayLead?: (replica: Replica, store: StoreId) => boolean): void;
+  /** Transfers each leadership to a voter on one of the stores that `mayLead` allows for it, and returns whether any is moving. */
+  transfer(mayLead: MayLead): boolean;
 }
 
 export class LeaderFitness {
-  readonly probes: StoreProbes;
+  readonly links: LinkMonitor;
   readonly #ctx: StoreContext;
   readonly #leaders: Leaders;
   readonly #disk: DiskWatch;
-  readonly #starvation: StarvationWatch;
+  /** The ticks in the window, each with the CPU time of the process by then. */
+  #ticks: { readonly atMs: number; readonly cpuMs: number; readonly isLate: boolean; readonly isStall: boolean }[] = [];
   /** When each store has first and last said that it reaches PD. */
   readonly #answers = new Map<StoreId, { readonly firstMs: number; readonly lastMs: number }>();
   /** When each store has last said that it does not reach PD. */
   readonly #questions = new Map<StoreId, number>();
   #askedMs = -Infinity;
-  #isShedding = false;
+  #shed: { readonly atMs: number; readonly isStarved: boolean } | undefined;
 
   constructor(ctx: StoreContext, leaders: Leaders) {
     this.#ctx = ctx;
     this.#leaders = leaders;
     this.#disk = new DiskWatch(ctx.log);
-    this.#starvation = new StarvationWatch(ctx.clock, ctx.config.tickMs);
-    this.probes = new StoreProbes({
-      clock: ctx.clock,
-      rng: ctx.rng.fork('probes'),
-      incarnation: ctx.liveness.incarnation,
-      isPunctual: () => this.#starvation.isPunctual,
-      send: (stores, body) => this.#tell(stores, body),
-    });
+    this.links = new LinkMonitor(ctx);
   }
 
   get diskStall(): DiskStall | undefined {
@@ -75,11 +75,26 @@ export class LeaderFitness {
     return [...this.#questions].flatMap(([store, atMs]) => (nowMs - atMs < ANSWER_VALID_MS ? [store] : []));
   }
 
+  get isShedding(): boolean {
+    return this.#ctx.clock.monoMs() - (this.#shed?.atMs ?? -Infinity) < WINDOW_MS;
+  }
+
+  report(): HealthReport {
+    const [first, last] = [this.#ticks[0], this.#ticks.at(-1)];
+    const share = first && last ? (last.cpuMs - first.cpuMs) / Math.max(1, last.atMs - first.atMs) : 0;
+    return {
+      incarnation: this.#ctx.liveness.incarnation,
+      cpuPercent: Math.round(100 * share),
+      observations: this.links.observations(),
+      shedAgoMs: this.#shed && Math.floor(this.#ctx.clock.monoMs() - this.#shed.atMs),
+      wasStarved: this.#shed?.isStarved === true,
+    };
+  }
+
   tick(nowMs: number): void {
     const { engine, pd, cluster, storeId } = this.#ctx;
-    this.#starvation.tick(nowMs);
-    this.probes.tick(nowMs);
-    this.#shedIfStarved();
+    this.links.tick();
+    this.#shedIfStarved(nowMs);
     const hasChanged = this.#disk.tick(nowMs, engine.writes, engine.oldestRead);
     const isStalled = this.#disk.stall !== undefined;
     if (hasChanged || isStalled) {
@@ -88,21 +103,37 @@ export class LeaderFitness {
       }
     }
     if (isStalled) {
-      this.#leaders.transfer();
+      this.#transfer(() => true);
     } else if (nowMs - (pd.unansweredSinceMs ?? nowMs) >= ASK_MS) {
       this.#withoutPd(nowMs);
     } else if (this.#answers.size > 0) {
       this.#answers.clear();
     }
     if (cluster.space.measured.allowances.put < 0) {
-      this.#leaders.transfer(
+      this.#transfer(
         ({ region }, store) => !cluster.fullStores.includes(store) && isFullMinority(region, cluster, storeId),
       );
     }
   }
 
-  /** Handles what another store says about its connection to PD. */
-  hear(store: StoreId, reachesPd: boolean): void {
+  /** Handles a message between stores, and returns false for one that belongs to a region. */
+  hear(store: StoreId, body: PeerMessageBody): boolean {
+    const { liveness } = this.#ctx;
+    if (body.type === 'pulse') {
+      liveness.hear(store, body);
+      this.links.hear(store, body);
+    } else if (body.type === 'pd-reach') {
+      this.#hearOfPd(store, body.reachesPd);
+    } else if (body.type !== 'probe') {
+      return false;
+    } else if (!body.isAnswer) {
+      const isPunctual = !liveness.health.isLate && !liveness.health.hasShed;
+      this.#tell([store], { ...body, incarnation: liveness.incarnation, isAnswer: true, isPunctual });
+    }
+    return true;
+  }
+
+  #hearOfPd(store: StoreId, reachesPd: boolean): void {
     const { clock, pd } = this.#ctx;
     if (reachesPd) {
       const nowMs = clock.monoMs();
@@ -113,18 +144,37 @@ export class LeaderFitness {
     }
   }
 
-  #shedIfStarved(): void {
-    if (!this.#starvation.isStarved) {
-      this.#isShedding = false;
-      return;
-    }
-    const punctual = this.probes.punctualStores();
-    if (2 * punctual.length > this.probes.storeCount) {
-      if (!this.#isShedding) {
-        this.#ctx.log.warn({ toStores: punctual }, 'the store is starved of CPU, and transfers its leaders');
+  /** Calls to a starved store reach their deadlines sooner than PD could act. */
+  #shedIfStarved(nowMs: number): void {
+    const { clock, config, cluster, liveness, log } = this.#ctx;
+    const tick = { atMs: nowMs, cpuMs: clock.cpuMs?.() ?? 0 };
+    const last = this.#ticks.at(-1) ?? tick;
+    const tookMs = nowMs - last.atMs;
+    const isLate = tookMs >= config.tickMs + LATE_MS;
+    const isStall = isLate && 100 * (tick.cpuMs - last.cpuMs) < BUSY_CPU_PERCENT * tookMs;
+    this.#ticks = [...this.#ticks.filter(({ atMs }) => nowMs - atMs <= WINDOW_MS), { ...tick, isLate, isStall }];
+    const hasShed = nowMs - (this.#shed?.atMs ?? -Infinity) < RECOVERY_MS;
+    const stalls = this.#ticks.filter((one) => one.isStall).length;
+    liveness.health = { isLate: isLate || this.#ticks.filter((one) => one.isLate).length > 1, hasShed };
+    const isStarved = stalls >= STALLS_MIN;
+    const punctual = isStarved ? this.links.punctualStores() : undefined;
+    if (punctual !== undefined) {
+      if (!this.isShedding) {
+        log.warn({ toStores: punctual }, 'the store is starved of CPU, and transfers its leaders');
       }
-      this.#isShedding = true;
-      this.#leaders.transfer((_, store) => punctual.includes(store));
+      this.#shed = { atMs: nowMs, isStarved };
+      const targets = cluster.leaderTargets;
+      const pinned = new Set(targets?.pinnedRegions);
+      this.#leaders.transfer(
+        ({ region }, store) =>
+          punctual.includes(store) && rankIn(targets, region, store) < LeaderRank.unfit && !pinned.has(region.id),
+      );
+    }
+  }
+
+  #transfer(mayLead: MayLead): void {
+    if (this.#leaders.transfer(mayLead)) {
+      this.#shed = { atMs: this.#ctx.clock.monoMs(), isStarved: false };
     }
   }
 
@@ -136,9 +186,10 @@ export class LeaderFitness {
       this.#tell(new Set(peers.map(({ storeId }) => storeId)), { type: 'pd-reach', reachesPd: false });
     }
     if (this.#answers.size > 0) {
-      this.#leaders.transfer(({ region, txn }, store) => {
+      this.#transfer(({ region, txn }, store) => {
         const graceMs = (region.versioning ?? txn) === undefined ? OTHERS_GRACE_MS : TRANSACTIONS_GRACE_MS;
-        return nowMs - (this.#reachesSinceMs(store, nowMs) ?? nowMs) >= graceMs;
+        const isLastResort = rankIn(this.#ctx.cluster.leaderTargets, region, store) === LeaderRank.forbidden;
+        return nowMs - (this.#reachesSinceMs(store, nowMs) ?? nowMs) >= graceMs + (isLastResort ? ANSWER_VALID_MS : 0);
       });
     }
   }

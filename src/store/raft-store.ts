@@ -72,7 +72,6 @@ import { NO_TXN_SERVICES, type TxnServices } from '../region/txn/services.ts';
 import { isUnusedSince } from '../region/txn/use.ts';
 import { rangeObstacle } from '../region/snapshot/precheck.ts';
 import { LeaderFitness } from './leader-fitness.ts';
-import type { StoreProbes } from './store-probes.ts';
 import type { LoadWatch, ScannedRow } from '../region/split/load-watch.ts';
 import type { FirstTurns } from './periodic-work.ts';
 import { stopOnReadFailure } from '../region/jobs/engine-failure.ts';
@@ -119,7 +118,7 @@ export class RaftStore {
   readonly #writer: StoreWriter;
   readonly #workers: StoreWorkers;
   readonly #charger: WriteCharger;
-  readonly #fitness: LeaderFitness;
+  readonly fitness: LeaderFitness;
   readonly #backlog: ExpiryBacklog;
   readonly #abandoned: AbandonedLocks;
   readonly #sweepers: readonly (TtlSweeper | WatchedExpiry)[];
@@ -188,7 +187,7 @@ export class RaftStore {
       cluster: this.cluster,
       onStoreMsg: (msg) => this.#onStoreMsg(msg),
       onTick: (nowMs) => {
-        this.#fitness.tick(nowMs);
+        this.fitness.tick(nowMs);
         this.#truncateOldLogs();
       },
       onMaintenance: (nowMs) => {
@@ -250,7 +249,7 @@ export class RaftStore {
       leaderStoreOf: (region) => this.mailboxes.replicaOf(region)?.leaderPeer()?.storeId,
       onReadFailure: (cause) => this.#isStopped || stopOnReadFailure(this.#ctx, 'old values', cause),
     });
-    this.#fitness = new LeaderFitness(this.#ctx, {
+    this.fitness = new LeaderFitness(this.#ctx, {
       replicas: () => Array.from(this.mailboxes.replicas.values(), ({ fsm }) => fsm.replica),
       transfer: (mayLead) => this.transferAllLeaders(mayLead),
     });
@@ -489,16 +488,7 @@ export class RaftStore {
       return;
     }
     this.#ctx.liveness.noteMessage();
-    if (message.body.type === 'pd-reach') {
-      this.#fitness.hear(message.from.storeId, message.body.reachesPd);
-      return;
-    }
-    if (message.body.type === 'probe') {
-      this.#fitness.probes.hear(message.from.storeId, message.body);
-      return;
-    }
-    if (message.body.type === 'pulse') {
-      this.#ctx.liveness.hear(message.from.storeId, message.body);
+    if (this.fitness.hear(message.from.storeId, message.body)) {
       return;
     }
     const slot = this.mailboxes.replicas.get(message.regionId);
@@ -607,15 +597,7 @@ export class RaftStore {
 
   /** Set while a write or a read hangs, and for a moment after that. */
   get diskStall(): DiskStall | undefined {
-    return this.#isStopped ? undefined : this.#fitness.diskStall;
-  }
-
-  get storesWithoutPd(): StoreId[] {
-    return this.#fitness.storesWithoutPd;
-  }
-
-  get probes(): Pick<StoreProbes, 'watch' | 'report'> {
-    return this.#fitness.probes;
+    return this.#isStopped ? undefined : this.fitness.diskStall;
   }
 
   get counters(): StoreCounters {
@@ -674,9 +656,14 @@ export class RaftStore {
     return { monoMs: this.#env.clock.monoMs(), wallMs: this.#env.clock.wallMs() };
   }
 
-  /** Asks every leader here to hand over; call repeatedly until {@link movableLeaderCount} is zero. */
-  transferAllLeaders(mayLead: (replica: Replica, store: StoreId) => boolean = () => true): void {
+  /** Asks every leader here to hand over, and returns whether any does. Call it until {@link movableLeaderCount} is zero. */
+  transferAllLeaders(mayLead: (replica: Replica, store: StoreId) => boolean = () => true): boolean {
     const slots = [...this.mailboxes.replicas.values()];
+    const leaders = new Map<number, number>();
+    for (const store of slots.flatMap(({ fsm }) => fsm.replica.leaderPeer()?.storeId ?? [])) {
+      leaders.set(store, (leaders.get(store) ?? 0) + 1);
+    }
+    let isMoving = false;
     let awake = slots.filter(({ fsm: { replica } }) => replica.isLeader && !replica.hibernation.isHibernating).length;
     for (const slot of slots) {
       const { replica } = slot.fsm;
@@ -684,10 +671,12 @@ export class RaftStore {
       const unfit = replica.isLeader ? peers.filter(({ storeId }) => !mayLead(replica, storeId)) : peers;
       if (unfit.length < peers.length && (!replica.hibernation.isHibernating || awake++ < HANDOVERS_MAX)) {
         this.mailboxes.recall(slot);
-        evacuate(replica, new Set([...replica.consistency.divergent, ...unfit.map(({ id }) => id)]));
+        evacuate(replica, new Set([...replica.consistency.divergent, ...unfit.map(({ id }) => id)]), leaders);
+        isMoving ||= replica.node.leadTransferee !== 0;
         this.mailboxes.schedule(slot);
       }
     }
+    return isMoving;
   }
 
   /** See {@link StoreInside}. */

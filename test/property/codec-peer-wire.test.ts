@@ -78,7 +78,14 @@ function wireBody({ body }: PeerMessage): NonNullable<RaftEnvelope['body']> {
     case 'pulse':
       return {
         $case: 'pulse',
-        value: { life: body.life, asks: body.asks, dozes: body.dozes, sentAtMs: body.sentAtMs, support: body.support },
+        value: {
+          life: body.life,
+          asks: body.asks,
+          dozes: body.dozes,
+          sentAtMs: body.sentAtMs,
+          support: body.support,
+          health: body.health,
+        },
       };
     case 'hash-report':
       return { $case: 'hashReport', value: { index: body.index, hash: body.hash, ...body.read } };

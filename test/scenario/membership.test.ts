@@ -410,9 +410,8 @@ describe('leader transfer', () => {
     const snapshots = scene.holdSnapshots((m) => m.to.storeId === 3);
     heal();
     await cluster.until('a snapshot on its way', () => snapshots.held.length > 0);
-    // Whoever waits for a snapshot would wait longer without its leader.
-    expect(await transfer(scene.peerOn(1, 2))).toBe('SnapshotPending');
-    expect(cluster.leaderStore(1)).toBe(1);
+    expect(await transfer(scene.peerOn(1, 3))).toBe('SnapshotPending');
+    await cluster.mustTransferLeader(1, 2);
     snapshots.release();
     await cluster.settle();
     await cluster.mustTransferLeader(1, 3);

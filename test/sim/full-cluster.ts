@@ -729,7 +729,8 @@ export class FullCluster {
         });
       } else if (closing === undefined) {
         store.orderRedirects(orders);
-        store.probes.watch(this.config.probesStores === true ? orders.storesToProbe : []);
+        store.fitness.links.watch(this.config.probesStores === true ? orders.storesToProbe : []);
+        store.cluster.leaderTargets = orders.leaderTargets;
       } else if (isClosed && !orders.closeStorage) {
         // It is opened and checked as at a start.
         this.crashStore(id, 'kill');
@@ -756,8 +757,8 @@ export class FullCluster {
             : { storageError: { reason: machine.storageError, forMs: 0, attempts: 0 } }),
           // Only a name here; the contract tests hold both engines to what the simulated one does.
           engine: id + 3 > this.machines.size ? 'lmdb' : 'level',
-          storesWithoutPd: store.storesWithoutPd,
-          ...(this.config.probesStores === true && { health: store.probes.report() }),
+          storesWithoutPd: store.fitness.storesWithoutPd,
+          ...(this.config.probesStores === true && { health: store.fitness.report() }),
           damagedPeers: store.damagedPeers(),
           redirectedRegions: store.redirectedRegions(),
         })

@@ -65,10 +65,70 @@ test('stores that are starved whenever they lead do not pass the leaders around'
           leaders.push(leader());
         }
       }
-      // Near the end, PD may move the leader once, which is not a transfer by a store.
-      const operators = await calm.admin.finishedOperators();
-      const isEvicted = operators.some((one) => one.regionId === id && one.desc === 'evict-leader');
-      expect(leaders.map((one) => one?.id)).toHaveLength(isEvicted ? 3 : 2);
+      expect(leaders.length).toBeGreaterThan(1);
+      expect(new Set(leaders).size).toBe(leaders.length);
+    },
+    { stores: 3, probesStores: true },
+  ));
+
+test('a store sheds its leaders to a forbidden store only if nothing else can lead', () =>
+  CalmCluster.run(
+    ['f', 'm', 't'],
+    async (calm) => {
+      const starved = calm.machineOf((await calm.region('a')).leader);
+      const [forbidden, allowed] = [...calm.cluster.machines.values()].filter((one) => one !== starved);
+      await calm.admin.setStoreSettings(forbidden!.storeId, { leadersEvicted: true });
+      await calm.sleep(3_000);
+      await calm.admin.setSwitch('scheduling', false);
+      for (let i = 0; i < 10; i++) {
+        starved.clock.stall(290);
+        await calm.sleep(300);
+      }
+      expect(allowed!.store!.leaderCount()).toBe(4);
+      calm.cutOff(starved);
+      await calm.until(async () => {
+        allowed!.store!.transferAllLeaders();
+        return Promise.resolve(forbidden!.store!.leaderCount() === 4);
+      });
+    },
+    { stores: 3, probesStores: true },
+  ));
+
+test('a paused store gives up a leader during a slow copy, which still completes', () =>
+  CalmCluster.run(
+    ['m'],
+    async (calm) => {
+      const { admin, cluster } = calm;
+      await admin.setSwitch('scheduling', false);
+      await calm.db.put('a', new Uint8Array(50_000));
+      const { id, peers, leader } = await calm.region('a');
+      const paused = calm.machineOf(leader);
+      const spare = [...cluster.machines.values()].find((one) => peers.every((p) => p.storeId !== one.storeId))!;
+      cluster.network.line(`store-${paused.id}`, `store-${spare.id}`).shape = { delayMs: 1, bytesPerSecond: 5_000 };
+      const fromStore = peers.find(({ storeId }) => storeId !== paused.storeId)!.storeId;
+      const move = calm.carryOut(admin.moveRegion(id, { fromStore, toStore: spare.storeId }));
+      await calm.sleep(2_000);
+      await admin.maintenance.setStore(paused.storeId, 'paused');
+      await calm.sleep(2_000);
+      expect(paused.store!.leaderCount()).toBe(0);
+      await move;
+      expect((await calm.region('a')).peers.map(({ storeId }) => storeId)).not.toContain(fromStore);
+    },
+    { stores: 4, snapshotChunkBytes: 1_024 },
+  ));
+
+test('a store that only clients cannot reach is reported', () =>
+  CalmCluster.run(
+    ['m'],
+    async (calm) => {
+      const { id, storeId } = calm.machineOf((await calm.region('a')).leader);
+      calm.cluster.network.blocks.add((from, to) => from.startsWith('client') && to === `store-${id}`);
+      await calm.db.get('a', { timeoutMs: 20_000 }).catch(() => undefined);
+      expect((await calm.admin.status()).problems).toMatchObject([
+        { code: 'StoreUnreachable', storeId, message: expect.stringContaining('clients have failed to connect') },
+      ]);
+      await calm.sleep(25_000);
+      expect((await calm.admin.status()).problems).toEqual([]);
     },
     { stores: 3, probesStores: true },
   ));

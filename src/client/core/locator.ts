@@ -3,6 +3,7 @@ import { compareBytes, EMPTY_BYTES } from '../../base/bytes.ts';
 import type { RegionId, StoreId } from '../../base/ids.ts';
 import type { TimerId } from '../../env/clock.ts';
 import type { Peer, Region } from '../../meta/region.ts';
+import { UNREACHABLE_METADATA } from '../../rpc/client-id.ts';
 import { backoffMs } from './backoff.ts';
 import type { Call } from './call.ts';
 import { LOOKUP_REGIONS, LOOKUPS_MAX, PD_TRY_TIMEOUT_MS, RELOADS_MAX, STORE_BACKOFF_CAP_MS } from './defaults.ts';
@@ -274,13 +275,13 @@ export class Locator {
     }
     if (refresh) {
       // The next try uses what comes back; this one does not wait for a PD that may be down.
-      this.#askAddress(store).catch(() => {});
+      this.#askAddress(store, { [UNREACHABLE_METADATA]: 'true' }).catch(() => {});
     }
     return known;
   }
 
-  async #askAddress(store: StoreId): Promise<string> {
-    const { address, state } = await this.#pd.getStore(store, PD_TRY_TIMEOUT_MS);
+  async #askAddress(store: StoreId, metadata?: Record<string, string>): Promise<string> {
+    const { address, state } = await this.#pd.getStore(store, PD_TRY_TIMEOUT_MS, metadata);
     if (state === 'tombstone') {
       this.#addresses.delete(store);
       throw new UnavailableError(`store ${store} has been removed from the cluster`);

@@ -240,8 +240,8 @@ export class PdClient {
   }
 
   /** Rejects if PD never allocated the id. */
-  async getStore(id: StoreId, timeoutMs: number): Promise<Store> {
-    const { store } = await this.#ask(pdMethods.getStore, { header: this.header(), storeId: id }, timeoutMs);
+  async getStore(id: StoreId, timeoutMs: number, metadata?: Record<string, string>): Promise<Store> {
+    const { store } = await this.#ask(pdMethods.getStore, { header: this.header(), storeId: id }, timeoutMs, metadata);
     if (store === undefined) {
       throw new ServerRefusedError(`PD has no record of store ${id}`);
     }
@@ -406,8 +406,9 @@ export class PdClient {
     method: UnaryMethod<Request, Reply>,
     request: Request,
     timeoutMs: number,
+    metadata?: Record<string, string>,
   ): Promise<Reply> {
-    const reply = await this.call(method, request, { timeoutMs });
+    const reply = await this.call(method, request, { timeoutMs, ...(metadata && { metadata }) });
     const error = reply.header?.error;
     if (error !== undefined && error.type === NOT_BOOTSTRAPPED) {
       throw new UnavailableError('the cluster has no store yet', {

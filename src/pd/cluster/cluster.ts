@@ -40,7 +40,7 @@ import {
   isolationScore,
   livenessOf,
 } from './store-info.ts';
-import { StoreHealth } from './store-health.ts';
+import { judgeStores, type StoreHealth, withComplaint } from './store-health.ts';
 import { VacatedRanges } from './vacated.ts';
 
 /** Why a region report was dropped without asking the map. */
@@ -88,7 +88,8 @@ export class Cluster {
     heldReason: () => undefined,
   };
   readonly tree: RegionTree = new RegionTree();
-  readonly health: StoreHealth = new StoreHealth();
+  /** The states of the stores, as of the last heartbeat of any store. */
+  health: ReadonlyMap<StoreId, StoreHealth> = new Map();
   /** What administrators have set for checkers and schedulers. */
   readonly schedulers: SchedulerSettings;
   /** Without what is set at run time. */
@@ -225,14 +226,13 @@ export class Cluster {
   applyStoreRecord(record: StoreRecord, nowMs: number): void {
     const known = this.#stores.get(record.store.id);
     this.#bestIsolation = undefined;
-    this.#stores.set(record.store.id, { record, stats: known?.stats, seenAtMs: known?.seenAtMs ?? nowMs });
+    this.#stores.set(record.store.id, { ...known, record, stats: known?.stats, seenAtMs: known?.seenAtMs ?? nowMs });
   }
 
   dropStore(id: StoreId): void {
     assert(this.tree.ofStore(id).peers.size === 0, 'a store with replicas must not be forgotten', { store: id });
     this.#bestIsolation = undefined;
     this.#stores.delete(id);
-    this.health.forget(id);
   }
 
   /** The isolation score of a replica that is as far from one other replica as any two stores are. */
@@ -269,12 +269,15 @@ export class Cluster {
   /** Whether the store may be told to do something: up, heard from recently, and reachable. */
   isUsable(id: StoreId, nowMs: number): boolean {
     const info = this.#stores.get(id);
-    return (
-      info !== undefined &&
-      isUp(info) &&
-      livenessOf(info, this.config, nowMs) === 'up' &&
-      !this.health.isUnreachable(id)
-    );
+    return info !== undefined && isUp(info) && livenessOf(info, this.config, nowMs) === 'up' && !this.isUnreachable(id);
+  }
+
+  isUnreachable(id: StoreId): boolean {
+    return this.health.get(id)?.state === 'unreachable';
+  }
+
+  noteComplaint(info: StoreInfo, client: string, nowMs: number): void {
+    this.#stores.set(info.record.store.id, withComplaint(info, client, nowMs));
   }
 
   /** Takes a store's heartbeat. False if the store is unknown. */
@@ -283,7 +286,8 @@ export class Cluster {
     if (known === undefined) {
       return false;
     }
-    this.#stores.set(stats.storeId, { record: known.record, stats, seenAtMs: nowMs });
+    this.#stores.set(stats.storeId, { ...known, stats, seenAtMs: nowMs });
+    this.health = judgeStores(this.stores(), this.health, this.config, nowMs);
     this.#rulesAtHeartbeat.set(stats, this.#rules);
     return true;
   }

@@ -5,9 +5,8 @@ import { isInJointState } from '../../meta/region.ts';
 import type { GroupProblem } from '../../meta/task-group.ts';
 import type { Cluster } from './cluster.ts';
 import { type RegionInfo, learnersOf, votersOf } from './region-info.ts';
-import { absentMs, type StoreInfo, isLowOnSpace, isPaused, livenessOf } from './store-info.ts';
-import { cutOffFromPd } from './cut-off.ts';
-import { type HealthProblem, healthProblem } from './health-problems.ts';
+import { judgeStores, type StoreHealth } from './store-health.ts';
+import { isLowOnSpace } from './store-info.ts';
 
 export interface Problem {
   readonly code:
@@ -15,9 +14,6 @@ export interface Problem {
     | `${'Partition' | 'Assignment'}${'Unhealthy' | 'Blocked' | 'Stalled'}`
     | 'OldLock'
     | 'SafePointStuck'
-    | 'StorageError'
-    | 'StoreDown'
-    | 'StoreDisconnected'
     | 'StoreLowOnSpace'
     | 'RegionWithoutLeader'
     | 'RegionDownPeer'
@@ -34,7 +30,7 @@ export interface Problem {
     | 'ArchiveStale'
     | 'ArchiveHole'
     | 'ArchiveCorrupt'
-    | HealthProblem['code']
+    | NonNullable<StoreHealth['code']>
     | GroupProblem['code'];
   readonly message: string;
   readonly hint: string;
@@ -232,66 +228,19 @@ function storeProblems(cluster: Cluster, nowMs: number): Problem[] {
       hint: members.length < cluster.config.maxReplicas ? 'add stores' : 'bring the other stores back, or add stores',
     });
   }
+  // The stores are judged again, because all heartbeats may have stopped.
+  const states = judgeStores(cluster.stores(), cluster.health, cluster.config, nowMs);
   for (const store of cluster.stores()) {
-    const impaired = healthProblem(store, cluster.health.of(store.record.store.id));
-    found.push(...(impaired === undefined ? [] : [impaired]), ...problemsOfStore(store, cluster, nowMs));
+    const { id: storeId, address } = store.record.store;
+    const health = states.get(storeId);
+    if (health?.code !== undefined) {
+      const message = `store ${storeId} at ${address} ${health.evidence}`;
+      found.push({ code: health.code, message, hint: health.hint, storeId });
+    }
+    if (health !== undefined && cluster.liveness(storeId, nowMs) === 'up' && isLowOnSpace(store, cluster.config)) {
+      const message = `store ${storeId} is low on space`;
+      found.push({ code: 'StoreLowOnSpace', message, hint: 'add a store or free space', storeId });
+    }
   }
   return found;
-}
-
-function problemsOfStore(store: StoreInfo, cluster: Cluster, nowMs: number): Problem[] {
-  const storeId = store.record.store.id;
-  if (store.record.store.state === 'tombstone') {
-    return [];
-  }
-  const failed = store.stats?.storageError;
-  const silentMs = nowMs - store.seenAtMs;
-  if (failed?.isDamage === true) {
-    return [
-      {
-        code: 'StoreDown',
-        message: `store ${storeId} at ${store.record.store.address} has corrupt files and does not serve requests: ${failed.reason}`,
-        hint: `check its disk, remove it with "braid ctl store drain ${storeId} --destroyed", and start an empty store`,
-        storeId,
-      },
-    ];
-  }
-  if (failed !== undefined && silentMs < cluster.config.storeDisconnectedMs) {
-    return [
-      {
-        code: 'StorageError',
-        message: `store ${storeId} at ${store.record.store.address} has been unable to use its disk for ${Math.floor(absentMs(store, nowMs) / 1000)} s: ${failed.reason}`,
-        hint: `check the disk of store ${storeId}; the store recovers automatically when the disk works again`,
-        storeId,
-      },
-    ];
-  }
-  const liveness = livenessOf(store, cluster.config, nowMs);
-  const code = liveness === 'down' ? 'StoreDown' : 'StoreDisconnected';
-  const cutOff = cutOffFromPd(cluster, storeId, nowMs);
-  if (cutOff !== undefined) {
-    return [{ code, message: cutOff.message, hint: cutOff.hint, storeId }];
-  }
-  if (liveness !== 'up') {
-    return [
-      {
-        code,
-        message: `store ${storeId} at ${store.record.store.address} ${store.stats?.isClosed === true ? 'is unavailable: its database is closed' : `has been unreachable for ${Math.floor(silentMs / 1000)} s`}`,
-        hint: isPaused(store)
-          ? `it is paused; after it restarts, run: braid ctl maintenance resume --store ${storeId}`
-          : `check the process and the network of store ${storeId}`,
-        storeId,
-      },
-    ];
-  }
-  return isLowOnSpace(store, cluster.config)
-    ? [
-        {
-          code: 'StoreLowOnSpace',
-          message: `store ${storeId} is low on space`,
-          hint: 'add a store or free space',
-          storeId,
-        },
-      ]
-    : [];
 }

@@ -1,280 +1,310 @@
 /**
- * Judges running stores by what the other stores report about them. PD's own connections play no part, so a slow or new PD leader
- * blames no store.
+ * The only judge of a store's health. `docs/operating/troubleshooting.md` has the table of states.
  *
- * | impairment | evidence | consequence |
- * |---|---|---|
- * | unreachable | most observers get its probes, but no answers to theirs | it gets nothing |
- * | slow | it answers all observers much later than the other stores do | its leaders leave, and balancing avoids it |
- * | flapping | most observers have seen repeated outages | the same |
- * | recovering | most observers have seen one outage | balancing avoids it; this is not reported as a problem |
- *
- * Each ends after a probation that doubles with every relapse, except that a store is reachable as soon as it answers.
+ *   heartbeats, clients' complaints ──► judgeStores ──► one state for each store ──► schedulers, `ctl check`, metrics, dashboard
+ *                                        ▲       │                               └─► the targets of stores that shed leaders
+ *                                        └history┘
  */
 import { exponentialMs } from '../../base/backoff.ts';
 import type { StoreId } from '../../base/ids.ts';
-import { BUSY_CPU_PERCENT, HEALTH_MEMORY_MS, type StoreObservation } from '../../meta/store-health.ts';
-import { wantsLeadOn } from '../schedule/placement/fit.ts';
-import type { Cluster } from './cluster.ts';
-import { labelOf, livenessOf, settingsOf, type StoreInfo } from './store-info.ts';
+import {
+  BUSY_CPU_PERCENT,
+  HEALTH_MEMORY_MS,
+  LATE_MS,
+  LeaderRank,
+  type StoreObservation,
+} from '../../meta/store-health.ts';
+import type { PlacementConfig } from '../defaults.ts';
+import { absentMs, isPaused, livenessOf, type StoreInfo } from './store-info.ts';
 
-/** A store probes this many others on each side of it in a ring. */
-const NEIGHBORS = 8;
-/** It is well above the longest pause between two attempts to connect to a store that has just started. */
-const UNREACHABLE_MS = 8_000;
-/** A delay is slow if it exceeds both this minimum and this multiple of the other stores' median. */
-const SLOW_MIN_MS = 100;
+/** A symptom must last this long. It is well above a single stall, and above the longest pause between two attempts to connect. */
+const CONFIRM_MS = 8_000;
+/** A delay is slow only if it exceeds this multiple of the delay of most other stores. */
 const SLOW_FACTOR = 4;
-/** All observers must confirm slowness this long after it was first seen, which a single stall cannot cause. */
-const SLOW_CONFIRM_MS = 6_000;
 const PROBATION_MIN_MS = 20_000;
 const PROBATION_MAX_MS = 600_000;
+const CRASH_LOOP_RESTARTS = 3;
+/** A report may still say that a store lacks PD for this long after its link works again. */
+const CUT_OFF_MS = 3_000;
 
-/** Worst first. */
-const KINDS = ['unreachable', 'flapping', 'slow', 'recovering'] as const;
+type Absence = 'down' | 'disk-failed' | 'disconnected';
+type State = Absence | 'unreachable' | 'slow' | 'flapping' | 'shedding' | 'recovering' | 'partly-reachable' | 'healthy';
 
-export interface Impairment {
-  readonly kind: (typeof KINDS)[number];
-  /** Continues a sentence that begins with the store. */
-  readonly evidence: string;
-  /** False if scheduling ignores the impairment, because it never avoids half of the stores or more. */
-  readonly isAvoided: boolean;
+/** The effects of each state: the code that `ctl check` reports, and the store's rank. A store with a rank gets no optional leaders. */
+const STATES: Record<State, Pick<StoreHealth, 'code' | 'rank'>> = {
+  down: { code: 'StoreDown', rank: LeaderRank.unfit },
+  'disk-failed': { code: 'StorageError', rank: LeaderRank.unfit },
+  disconnected: { code: 'StoreDisconnected', rank: LeaderRank.unfit },
+  unreachable: { code: 'StoreUnreachable', rank: LeaderRank.unfit },
+  slow: { code: 'StoreSlow', rank: LeaderRank.unfit },
+  flapping: { code: 'StoreFlapping', rank: LeaderRank.unstable },
+  shedding: { code: undefined, rank: LeaderRank.unfit },
+  recovering: { code: undefined, rank: LeaderRank.unstable },
+  'partly-reachable': { code: 'StoreUnreachable', rank: undefined },
+  healthy: { code: undefined, rank: undefined },
+};
+
+/** The codes of stores that run and report to PD. */
+export const IMPAIRED_CODES: ReadonlySet<unknown> = new Set(['StoreSlow', 'StoreFlapping', 'StoreUnreachable']);
+
+/** The evidence continues a sentence that begins with the store. */
+type Verdict = readonly [state: State, evidence: string, hint?: string];
+
+/** What one judgment passes to the next. Only the crashes outlive a restart of the store. */
+interface History {
+  readonly incarnation: number | undefined;
+  readonly crashesAtMs: readonly number[];
+  readonly isStopExpected: boolean;
+  /** When PD first saw each symptom that is still present. */
+  delayedSinceMs?: number | undefined;
+  severedSinceMs?: number | undefined;
+  /** When the store last had a fault that explains why clients complain. */
+  absentAtMs: number;
+  /** When the store first and last was slow or shed its leaders, and how often that began again after a probation. */
+  faults?: { readonly firstMs: number; readonly lastMs: number; readonly episodes: number };
+  slowness?: string | undefined;
 }
 
-type Verdict = Omit<Impairment, 'isAvoided'>;
+export interface StoreHealth {
+  readonly state: State;
+  readonly evidence: string;
+  readonly hint: string;
+  readonly code: 'StorageError' | `Store${'Down' | 'Disconnected' | 'Unreachable' | 'Slow' | 'Flapping'}` | undefined;
+  readonly rank: number | undefined;
+  /** Whether PD moves its leaders away. */
+  readonly isEvicted: boolean;
+  readonly history: Readonly<History>;
+}
 
-/** An observation with the time at which PD received it. */
-type Observation = StoreObservation & { readonly atMs: number };
+/** What a store and one that reports to PD have seen of each other. */
+interface Link {
+  readonly other: StoreInfo;
+  readonly theirs: StoreObservation;
+  readonly ours: StoreObservation;
+}
 
 interface Subject {
   readonly id: StoreId;
   readonly info: StoreInfo;
-  readonly observations: readonly Observation[];
-  /** The shortest round trip from any observer, which shows the delay of the network. */
-  readonly networkMs: number | undefined;
-  /** How much longer than that a typical round trip takes, which shows how long the process lets messages wait. */
-  readonly waitMs: number | undefined;
-  /** Undefined while it does not report. */
-  readonly cpuPercent: number | undefined;
-}
-
-interface SlowRecord {
-  readonly incarnation: number | undefined;
-  suspectedAtMs?: number | undefined;
-  episodes: number;
-  /** When it was last confirmed to be slow, and why. */
-  slowAtMs: number;
-  evidence: string;
+  readonly links: readonly Link[];
+  /** The observations of its current incarnation. */
+  readonly seen: readonly StoreObservation[];
+  /** How much longer than at their best its round trips take, for every observer. Distance is therefore no delay. */
+  readonly delayMs: number | undefined;
+  readonly history: History;
+  readonly nowMs: number;
 }
 
 const probationMs = (episodes: number): number => exponentialMs(PROBATION_MIN_MS, episodes - 1, PROBATION_MAX_MS);
-const seconds = (ms: number): string => `${Math.ceil(ms / 1000)} s`;
+const seconds = (ms: number): string => `${Math.round(ms / 1000)} s`;
+const idOf = (info: StoreInfo): StoreId => info.record.store.id;
+const named = (links: readonly Link[]): string =>
+  `${links.length === 1 ? 'store' : 'stores'} ${links.map(({ other }) => idOf(other)).join(', ')}`;
 
 /** Returns the highest value that more than half of the values reach. */
-const ofMajority = (values: readonly number[]): number | undefined =>
-  values.toSorted((a, b) => b - a)[Math.floor(values.length / 2)];
+const ofMajority = (values: readonly number[]): number =>
+  values.toSorted((a, b) => b - a)[Math.floor(values.length / 2)] ?? 0;
 
-const least = (values: readonly number[]): number | undefined => (values.length > 0 ? Math.min(...values) : undefined);
+/** Returns the state of each store. It changes none of its arguments, and reads no clock. */
+export function judgeStores(
+  stores: readonly StoreInfo[],
+  before: ReadonlyMap<StoreId, StoreHealth>,
+  config: PlacementConfig,
+  nowMs: number,
+): Map<StoreId, StoreHealth> {
+  const members = stores.filter(({ record }) => record.store.state !== 'tombstone');
+  const observers = members.filter((info) => livenessOf(info, config, nowMs) === 'up');
+  const byId = new Map<number, StoreInfo>(observers.map((info) => [idOf(info), info]));
+  const subjects = members.map((info) => subjectOf(info, byId, before.get(idOf(info))?.history, nowMs));
+  const judge = (subject: Subject): StoreHealth => {
+    const { history } = subject;
+    const absent = absence(subject, observers, config);
+    const cut = brokenLinks(subject, before);
+    const unstable = crashLoop(subject) ?? instability(subject);
+    const slow = slowness(subject, subjects);
+    history.absentAtMs = (absent ?? unstable) === undefined ? history.absentAtMs : nowMs;
+    const verdicts = [absent, cut, slow, unstable, complaints(subject)].filter((one) => one !== undefined);
+    const [state, evidence, hint = ''] = verdicts.find(([one]) => STATES[one].code) ??
+      verdicts[0] ?? ['healthy', 'is healthy'];
+    const ranks = verdicts.flatMap(([one]) => STATES[one].rank ?? []);
+    const rank = ranks.length > 0 ? Math.max(...ranks) : undefined;
+    const isEvicted = verdicts.some(([one]) => one === 'slow' || one === 'flapping');
+    return { state, evidence, hint, code: STATES[state].code, rank, isEvicted, history };
+  };
+  return new Map(subjects.map((subject) => [subject.id, judge(subject)]));
+}
 
-/** Returns the stores that a store is to probe. They probe it in return, and include the stores closest to it. */
-export function storesToProbe(cluster: Cluster, id: StoreId, nowMs: number): StoreId[] {
-  const ring = cluster
-    .stores()
-    .filter((info) => info.record.store.state !== 'tombstone' && livenessOf(info, cluster.config, nowMs) !== 'down')
-    .map(({ record: { store } }) => ({
-      id: store.id,
-      place: cluster.config.locationLabels.map((key) => labelOf(store.labels, key)).join('/'),
-    }))
-    .sort((a, b) => Number(a.place > b.place) - Number(a.place < b.place));
-  const own = ring.findIndex((store) => store.id === id);
-  return ring.flatMap((store, i) => {
-    const steps = Math.abs(i - own);
-    return own >= 0 && steps > 0 && Math.min(steps, ring.length - steps) <= NEIGHBORS ? [store.id] : [];
+function subjectOf(
+  info: StoreInfo,
+  observers: Map<number, StoreInfo>,
+  old: History | undefined,
+  nowMs: number,
+): Subject {
+  const { health, isStopping, storageError } = info.stats ?? {};
+  const links = (health?.observations ?? []).flatMap((ours) => {
+    const other = observers.get(ours.storeId);
+    const theirs = other?.stats?.health?.observations.find(({ storeId }) => storeId === idOf(info));
+    return other === undefined || theirs === undefined ? [] : [{ other, theirs, ours }];
   });
-}
-
-export class StoreHealth {
-  readonly #slow = new Map<StoreId, SlowRecord>();
-  #impairments: ReadonlyMap<StoreId, Impairment> = new Map();
-
-  of(id: StoreId): Impairment | undefined {
-    return this.#impairments.get(id);
-  }
-
-  isUnreachable(id: StoreId): boolean {
-    return this.of(id)?.kind === 'unreachable';
-  }
-
-  /** Whether the store gets leaders only if they have no other place. */
-  isAvoided(id: StoreId): boolean {
-    return this.of(id)?.isAvoided === true;
-  }
-
-  /** Whether the leaders that the store has are moved away. */
-  isEvicted(id: StoreId): boolean {
-    return this.isAvoided(id) && this.of(id)?.kind !== 'recovering';
-  }
-
-  forget(id: StoreId): void {
-    this.#slow.delete(id);
-  }
-
-  /** Judges all stores again. Call it after each store heartbeat. @returns the changes that administrators should see */
-  judge(cluster: Cluster, nowMs: number): { readonly storeId: StoreId; readonly message: string }[] {
-    const subjects = subjectsOf(cluster, nowMs);
-    const verdicts = subjects
-      .flatMap((subject) => {
-        const slow = this.#slowness(cluster, subject, subjects, nowMs);
-        const verdict = unreachability(subject) ?? slow ?? instability(subject);
-        return verdict === undefined ? [] : [{ id: subject.id, verdict }];
-      })
-      .sort((a, b) => KINDS.indexOf(a.verdict.kind) - KINDS.indexOf(b.verdict.kind));
-    const avoidedMax = Math.floor((subjects.length - 1) / 2);
-    const before = this.#impairments;
-    this.#impairments = new Map(verdicts.map(({ id, verdict }, i) => [id, { ...verdict, isAvoided: i < avoidedMax }]));
-    return subjects.flatMap(({ id }) => {
-      const [old, now] = [before.get(id), this.of(id)].map((one) => (one?.kind === 'recovering' ? undefined : one));
-      return old?.kind === now?.kind
-        ? []
-        : [{ storeId: id, message: `store ${id} ${now?.evidence ?? `is no longer ${old?.kind}`}` }];
-    });
-  }
-
-  #slowness(cluster: Cluster, subject: Subject, all: readonly Subject[], nowMs: number): Verdict | undefined {
-    const incarnation = subject.info.stats?.health?.incarnation;
-    let record = this.#slow.get(subject.id);
-    if (record === undefined || record.incarnation !== incarnation) {
-      record = { incarnation, episodes: 0, slowAtMs: -Infinity, evidence: '' };
-      this.#slow.set(subject.id, record);
-    }
-    const isOnProbation = nowMs - record.slowAtMs < probationMs(record.episodes);
-    const evidence = evidenceOfSlowness(cluster, subject, all, record.suspectedAtMs !== undefined);
-    const suspectedAtMs = record.suspectedAtMs ?? nowMs;
-    record.suspectedAtMs = evidence === undefined ? undefined : suspectedAtMs;
-    const isConfirmed = subject.observations.every(
-      ({ atMs, fastestMs }) => fastestMs === undefined || atMs - suspectedAtMs >= SLOW_CONFIRM_MS,
-    );
-    if (evidence !== undefined && (isOnProbation || isConfirmed)) {
-      if (!isOnProbation) {
-        record.episodes = nowMs - record.slowAtMs < HEALTH_MEMORY_MS ? record.episodes + 1 : 1;
-      }
-      record.slowAtMs = nowMs;
-      record.evidence = evidence;
-      return { kind: 'slow', evidence: `is slow: ${evidence}` };
-    }
-    if (!isOnProbation) {
-      return undefined;
-    }
-    const leftMs = record.slowAtMs + probationMs(record.episodes) - nowMs;
-    return {
-      kind: 'slow',
-      evidence: `was slow, and must stay fast for another ${seconds(leftMs)}: ${record.evidence}`,
-    };
-  }
-}
-
-/**
- * A store is judged while it runs: it reports to PD, or it answers probes, which a starved store can do long after its heartbeats
- * have stopped. What was seen before a store restarted does not count against it.
- */
-function subjectsOf(cluster: Cluster, nowMs: number): Subject[] {
-  const stores = cluster.stores().filter(({ record }) => record.store.state !== 'tombstone');
-  const isReporting = (info: StoreInfo): boolean => livenessOf(info, cluster.config, nowMs) === 'up';
-  const byStore = new Map<number, Observation[]>(stores.map(({ record }) => [record.store.id, []]));
-  for (const { stats, seenAtMs } of stores.filter(isReporting)) {
-    for (const observation of stats?.health?.observations ?? []) {
-      byStore.get(observation.storeId)?.push({ ...observation, atMs: seenAtMs });
-    }
-  }
-  return stores.flatMap((info) => {
-    const { id } = info.record.store;
-    const health = info.stats?.health;
-    const observations = (byStore.get(id) ?? []).filter(({ incarnation }) => incarnation === health?.incarnation);
-    const timed = observations.flatMap(({ fastestMs, typicalMs }) =>
-      fastestMs === undefined || typicalMs === undefined ? [] : [{ fastestMs, typicalMs }],
-    );
-    const subject: Subject = {
-      id,
-      info,
-      observations,
-      networkMs: least(timed.map(({ fastestMs }) => fastestMs)),
-      waitMs: least(timed.map(({ fastestMs, typicalMs }) => typicalMs - fastestMs)),
-      cpuPercent: isReporting(info) ? health?.cpuPercent : undefined,
-    };
-    return isReporting(info) || timed.length > 0 ? [subject] : [];
-  });
-}
-
-function unreachability({ observations }: Subject): Verdict | undefined {
-  const forMs = ofMajority(observations.map(({ unreachableMs }) => unreachableMs)) ?? 0;
-  const count = observations.filter(({ unreachableMs }) => unreachableMs >= UNREACHABLE_MS).length;
-  return forMs < UNREACHABLE_MS
-    ? undefined
-    : {
-        kind: 'unreachable',
-        evidence: `is unreachable: ${count} of ${observations.length} other stores get its messages, but have been unable to reach it for ${seconds(forMs)}`,
-      };
-}
-
-function instability({ observations }: Subject): Verdict | undefined {
-  const outages = ofMajority(observations.map((one) => one.outages)) ?? 0;
-  const leftMs = ofMajority(
-    observations.map(({ stableMs = Infinity }) => probationMs(Math.max(1, outages)) - stableMs),
+  const incarnation = health?.incarnation;
+  const seen = links.map(({ theirs }) => theirs).filter((one) => one.incarnation === incarnation);
+  // A busy store lets messages wait, so only its fastest answers say something about its line.
+  const isBusy = observers.has(idOf(info)) && (health?.cpuPercent ?? 0) >= BUSY_CPU_PERCENT;
+  const delays = seen.flatMap(({ fastestMs, typicalMs = 0, baselineMs }) =>
+    fastestMs === undefined ? [] : (isBusy ? fastestMs : typicalMs) - (baselineMs ?? fastestMs),
   );
-  if (leftMs === undefined || leftMs <= 0) {
+  const isStopExpected = isStopping === true || storageError !== undefined || isPaused(info);
+  const crashesAtMs = old?.incarnation === undefined || old.isStopExpected ? [] : [...old.crashesAtMs, nowMs];
+  const history =
+    old !== undefined && old.incarnation === incarnation
+      ? { ...old, isStopExpected }
+      : { incarnation, isStopExpected, crashesAtMs: crashesAtMs.slice(-CRASH_LOOP_RESTARTS), absentAtMs: nowMs };
+  const delayMs = delays.length > 0 ? Math.min(...delays) : undefined;
+  return { id: idOf(info), info, links, seen, delayMs, history, nowMs };
+}
+
+function absence(
+  { id, info, nowMs }: Subject,
+  observers: readonly StoreInfo[],
+  config: PlacementConfig,
+): Verdict | undefined {
+  const failed = info.stats?.storageError;
+  const silentMs = nowMs - info.seenAtMs;
+  if (failed?.isDamage === true) {
+    const hint = `check its disk, remove it with "braid ctl store drain ${id} --destroyed", and start an empty store`;
+    return ['down', `has corrupt files and does not serve requests: ${failed.reason}`, hint];
+  }
+  if (failed !== undefined && silentMs < config.storeDisconnectedMs) {
+    const evidence = `has been unable to use its disk for ${seconds(absentMs(info, nowMs))}: ${failed.reason}`;
+    const hint = `check the disk of store ${id}; the store recovers automatically when the disk works again`;
+    return ['disk-failed', evidence, hint];
+  }
+  const liveness = livenessOf(info, config, nowMs);
+  const state = liveness === 'down' ? 'down' : 'disconnected';
+  if (observers.some((one) => one.seenAtMs >= info.seenAtMs + CUT_OFF_MS && one.stats?.storesWithoutPd?.includes(id))) {
+    const hint = `check the network between store ${id} and PD; its leaders move to other voters meanwhile`;
+    return [state, 'is running and reaches other stores, but cannot reach PD', hint];
+  }
+  const isClosed = info.stats?.isClosed === true;
+  const evidence = isClosed
+    ? 'is unavailable: its database is closed'
+    : `has been unreachable for ${seconds(silentMs)}`;
+  const hint = isPaused(info)
+    ? `it is paused; after it restarts, run: braid ctl maintenance resume --store ${id}`
+    : `check the process and the network of store ${id}`;
+  return liveness === 'up' ? undefined : [state, evidence, hint];
+}
+
+function brokenLinks(
+  { id, info, links, history, nowMs }: Subject,
+  before: ReadonlyMap<StoreId, StoreHealth>,
+): Verdict | undefined {
+  // Both ends must repeat that they hear nothing, because a store that returns can reach PD before it reaches the others.
+  const silent = links.filter(({ ours, theirs }) => Math.min(ours.silentMs, theirs.silentMs) >= CONFIRM_MS);
+  const sinceMs = history.severedSinceMs ?? nowMs;
+  history.severedSinceMs = silent.length > 0 ? sinceMs : undefined;
+  const severed = silent.filter(({ other }) => Math.min(info.seenAtMs, other.seenAtMs) - sinceMs >= CONFIRM_MS);
+  const fails = (one: StoreObservation, of: StoreInfo): boolean =>
+    one.unreachableMs >= CONFIRM_MS && one.incarnation === of.stats?.health?.incarnation;
+  const inbound = links.filter(({ theirs }) => fails(theirs, info));
+  const outbound = links.filter(({ ours, other }) => fails(ours, other));
+  const hint = `check the firewall, the routes and the advertised address of store ${id}`;
+  const findings = [
+    [inbound, `cannot be reached by ${named(inbound)}, although its own messages arrive`],
+    [outbound, `cannot connect to ${named(outbound)}, although messages from there arrive`],
+    [severed, `reaches PD, but has no connection to or from ${named(severed)}`],
+  ] as const;
+  const most = findings.find(([some]) => 2 * some.length > links.length && (some === inbound || some.length > 1));
+  // Single links are reported late, because further reports may show that the store at their other end is unreachable.
+  const isUnexplained = ({ other, ours, theirs }: Link): boolean =>
+    Math.max(ours.unreachableMs, theirs.unreachableMs, theirs.silentMs - CONFIRM_MS) >= 3 * CONFIRM_MS &&
+    before.get(idOf(other))?.state !== 'unreachable';
+  const few = findings.find(([some]) => some.some(isUnexplained));
+  return most === undefined ? few && ['partly-reachable', few[1], hint] : ['unreachable', most[1], hint];
+}
+
+/** A crash loop ends when the store has run for as long as its last crashes took together. */
+function crashLoop({ id, history: { crashesAtMs }, nowMs }: Subject): Verdict | undefined {
+  const lastMs = crashesAtMs[CRASH_LOOP_RESTARTS - 1] ?? Infinity;
+  const spanMs = lastMs - (crashesAtMs[0] ?? 0);
+  const evidence = `is in a crash loop: it restarted ${CRASH_LOOP_RESTARTS} times in ${seconds(spanMs)} without a shutdown`;
+  return spanMs < HEALTH_MEMORY_MS && nowMs - lastMs < Math.max(PROBATION_MIN_MS, spanMs)
+    ? ['flapping', evidence, `check the log and the memory limit of store ${id}`]
+    : undefined;
+}
+
+/** The observers count the outages, so a new PD leader knows them too. */
+function instability({ seen }: Subject): Verdict | undefined {
+  const lapses = ofMajority(seen.map((one) => Math.max(1, one.lapses, one.outages)));
+  const leftMs = ofMajority(seen.map(({ stableMs = Infinity }) => probationMs(lapses) - stableMs));
+  if (leftMs <= 0) {
     return undefined;
   }
   const probation = `must stay connected for another ${seconds(leftMs)}`;
-  return outages < 2
-    ? { kind: 'recovering', evidence: `has had an outage, and ${probation}` }
-    : {
-        kind: 'flapping',
-        evidence: `is flapping: the other stores have lost it at least ${outages} times, and it ${probation}`,
-      };
+  const evidence = `is flapping: the other stores have lost it at least ${lapses} times, and it ${probation}`;
+  return ofMajority(seen.map(({ outages }) => outages)) < 2 && lapses < 4
+    ? ['recovering', `has had an outage, and ${probation}`]
+    : ['flapping', evidence, 'check its network, and whether its machine freezes'];
 }
 
-function evidenceOfSlowness(
-  cluster: Cluster,
-  subject: Subject,
-  all: readonly Subject[],
-  isSuspected: boolean,
-): string | undefined {
-  const compared = (delay: 'networkMs' | 'waitMs', minMs: number): string | undefined => {
-    const ownMs = subject[delay] ?? 0;
-    if (ownMs <= minMs) {
-      return undefined;
-    }
-    const usualMs = ofMajority(all.flatMap((other) => (other === subject ? [] : (other[delay] ?? []))));
-    return usualMs !== undefined && ownMs > SLOW_FACTOR * usualMs
-      ? `${ownMs} ms, compared with ${usualMs} ms for the other stores`
-      : undefined;
-  };
-  const { cpuPercent } = subject;
-  // Waits vary widely, so one report just below the minimum does not clear a suspicion.
-  const waitMinMs = isSuspected ? SLOW_MIN_MS / 2 : SLOW_MIN_MS;
-  const wait = (cpuPercent ?? 0) < BUSY_CPU_PERCENT ? compared('waitMs', waitMinMs) : undefined;
-  if (wait !== undefined) {
-    const cpu = cpuPercent === undefined ? '' : `, while it uses ${cpuPercent}% of a CPU core`;
-    return `its answers are often late by ${wait}${cpu}`;
+function slowness(subject: Subject, all: readonly Subject[]): Verdict | undefined {
+  const { info, history, nowMs } = subject;
+  const delay = confirmedDelay(subject, all);
+  const { shedAgoMs = Infinity, wasStarved = false } = info.stats?.health ?? {};
+  const shedAtMs = info.seenAtMs - shedAgoMs;
+  const lastMs = delay === undefined ? shedAtMs : nowMs;
+  const old = history.faults ?? { firstMs: -Infinity, lastMs: -Infinity, episodes: 1 };
+  if (lastMs > old.lastMs) {
+    const episodes = old.episodes + Number(lastMs - old.lastMs >= probationMs(old.episodes));
+    const isFirst = lastMs - old.lastMs >= HEALTH_MEMORY_MS;
+    history.faults = isFirst ? { firstMs: lastMs, lastMs, episodes: 1 } : { ...old, lastMs, episodes };
   }
-  const network = compared('networkMs', SLOW_MIN_MS);
-  return network === undefined || isFarOnPurpose(cluster, subject, all)
-    ? undefined
-    : `a round trip to it takes at least ${network}`;
+  const faults = history.faults ?? old;
+  const leftMs = faults.lastMs + probationMs(faults.episodes) - nowMs;
+  const isStarved = wasStarved && shedAtMs - faults.firstMs >= CONFIRM_MS && nowMs - shedAtMs < PROBATION_MIN_MS;
+  const cause = isStarved ? 'it has repeatedly stood still without using the CPU' : (delay ?? history.slowness);
+  history.slowness = leftMs > 0 ? cause : undefined;
+  if (leftMs <= 0) {
+    return undefined;
+  }
+  const probation = `must stay well for another ${seconds(leftMs)}`;
+  return cause === undefined
+    ? ['shedding', `has given up its leaders, and ${probation}`]
+    : ['slow', `is slow, and ${probation}: ${cause}`, 'check its CPU quota and its network'];
 }
 
-/** Whether an administrator has decided about the leaders of a distant store, by placing them there or by keeping them away. */
-function isFarOnPurpose(cluster: Cluster, { id, info }: Subject, all: readonly Subject[]): boolean {
-  const near = all.filter(({ networkMs = 0 }) => networkMs <= SLOW_MIN_MS);
-  const wanting = cluster.rules.segments.filter((segment) => wantsLeadOn(segment, info.record.store));
-  return (
-    wanting.length === 0 ||
-    wanting.some((segment) => !near.some((other) => wantsLeadOn(segment, other.info.record.store))) ||
-    settingsOf(info).leadersEvicted ||
-    cluster.schedulers.record('grant-leader').stores.includes(id) ||
-    [...cluster.tree.ofStore(id).leaders].some((region) => {
-      const led = cluster.tree.get(region);
-      return led !== undefined && cluster.claims.protects(led, id);
-    })
-  );
+function confirmedDelay(
+  { id, info, links, delayMs = 0, history, nowMs }: Subject,
+  all: readonly Subject[],
+): string | undefined {
+  const isSlow = history.slowness !== undefined;
+  // Snapshots fill the line of a healthy store.
+  const isCopying = (info.stats?.receivingSnapshots ?? 0) + (info.stats?.sendingSnapshots ?? 0) > 0;
+  // Delays vary widely, so one report just below the limit does not clear a suspicion.
+  const limitMs = history.delayedSinceMs === undefined ? LATE_MS : LATE_MS / 2;
+  const others = delayMs > limitMs ? all.flatMap((other) => (other.id === id ? [] : (other.delayMs ?? []))) : [];
+  const isOutlier = 2 * others.filter((ms) => delayMs > SLOW_FACTOR * ms).length > others.length;
+  const isDelayed = isOutlier && (isSlow || !isCopying);
+  const sinceMs = history.delayedSinceMs ?? nowMs;
+  history.delayedSinceMs = isDelayed ? sinceMs : undefined;
+  return isDelayed && (isSlow || links.every(({ other }) => other.seenAtMs - sinceMs >= CONFIRM_MS))
+    ? `round trips to it have taken ${delayMs} ms longer than they used to`
+    : undefined;
+}
+
+/** Returns the store with one more complaint of a client that cannot connect to it. */
+export function withComplaint(info: StoreInfo, client: string, nowMs: number): StoreInfo {
+  const old = info.complaints;
+  const firstMs = old !== undefined && nowMs - old.lastMs < PROBATION_MIN_MS ? old.firstMs : nowMs;
+  return { ...info, complaints: { firstMs, lastMs: nowMs, client } };
+}
+
+/** Complaints move nothing, because the fault may be that of one client. */
+function complaints({ id, info, history, nowMs }: Subject): Verdict | undefined {
+  const { firstMs = 0, lastMs = -Infinity, client } = info.complaints ?? {};
+  const forMs = Math.min(lastMs, info.seenAtMs) - Math.max(firstMs, history.absentAtMs);
+  const evidence = `is running, but clients have failed to connect to it for ${seconds(forMs)}, most recently from ${client}`;
+  return forMs >= CONFIRM_MS && nowMs - lastMs < PROBATION_MIN_MS
+    ? ['partly-reachable', evidence, `check the network from there, or run: braid ctl store evict-leaders ${id}`]
+    : undefined;
 }

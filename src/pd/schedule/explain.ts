@@ -9,7 +9,13 @@ import { settingsOf } from '../cluster/store-info.ts';
 import { CHECKERS, type CheckerContext } from './checker/checkers.ts';
 import { firstRefusal, mergeChecks } from './checker/merge-checks.ts';
 import type { Coordinator } from './coordinator.ts';
-import { checkHealthy, checkOptionalLeaderTarget, checkPeerTarget, checkRoom } from './filter/store-filter.ts';
+import {
+  checkConnected,
+  checkOptionalLeaderTarget,
+  checkPeerTarget,
+  checkRoom,
+  checkStable,
+} from './filter/store-filter.ts';
 import type { OperatorController } from './operator/controller.ts';
 import type { OperatorFactory } from './operator/create.ts';
 import { hasRole } from './placement/fit.ts';
@@ -21,7 +27,6 @@ import { SWITCHES, type SwitchName, type Switches } from './switches.ts';
 import { type Refusal, refuse } from './verdict.ts';
 import { describeProgress } from './operator/progress.ts';
 import { lowSpaceHint, repairHint } from './wait-reasons.ts';
-import { cutOffFromPd } from '../cluster/cut-off.ts';
 import { VERSIONING_REASONS } from '../../meta/versioning.ts';
 
 export interface Finding {
@@ -70,7 +75,7 @@ export function explainRegion(context: ExplainContext, info: RegionInfo): Findin
       : {
           name: 'leader',
           detail: `peer ${info.leader.id} on store ${info.leader.storeId}`,
-          refusal: cutOffFromPd(cluster, info.leader.storeId, context.nowMs),
+          refusal: checkConnected(cluster, info.leader.storeId),
         },
     isHealthy(info)
       ? fine(
@@ -220,7 +225,7 @@ export function explainStore(context: ExplainContext, id: StoreId, blockers: rea
   const info = cluster.store(id);
   const { leadersEvicted, leaderWeight, regionWeight, limitPerMinute } = settingsOf(info);
   const load = projectedLoads(cluster, controller).find((one) => one.storeId === id);
-  const usable = checkPeerTarget(cluster, id, nowMs) ?? cutOffFromPd(cluster, id, nowMs);
+  const usable = checkPeerTarget(cluster, id, nowMs) ?? checkConnected(cluster, id);
   const lack = checkRoom(cluster, id);
   const room = lack?.code === 'StoreLowOnSpace' ? { ...lack, hint: lowSpaceHint(context, id, nowMs) } : lack;
   const leads = checkOptionalLeaderTarget(cluster, id, nowMs);
@@ -294,7 +299,7 @@ export function explainScheduler(context: ExplainContext, name: string): Finding
         kind === 'region'
           ? (checkPeerTarget(cluster, load.storeId, context.nowMs) ??
             checkRoom(cluster, load.storeId) ??
-            checkHealthy(cluster, load.storeId))
+            checkStable(cluster, load.storeId))
           : checkOptionalLeaderTarget(cluster, load.storeId, context.nowMs);
       findings.push({ name: `store-${load.storeId}`, detail: text(load), refusal });
     }

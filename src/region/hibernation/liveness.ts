@@ -1,7 +1,8 @@
 /**
  * Store-to-store heartbeats: one message replaces the Raft heartbeats of all hibernating regions that two stores share. It tells
  * that the sender is running, and extends the promises of its followers (`promises.ts`). Silence is counted in ticks, as Raft
- * counts it, so a store that was paused does not conclude that the others are down.
+ * counts it, so a store that was paused does not conclude that the others are down. `store/link-monitor.ts` measures the links
+ * with the same messages.
  */
 import { peerId, regionId, storeId } from '../../base/ids.ts';
 import type { PeerMessage, StoreLivenessBody, Support } from '../../codec/peer-message.ts';
@@ -14,6 +15,7 @@ class OtherStore {
   /** The incarnation and the send time in the heartbeat that arrived last. */
   incarnation = 0;
   sentAtMs = 0;
+  receivedAtMs = 0;
   isLive = false;
   /** {@link StoreLiveness.changes} when this incarnation was first heard, or was heard again after a silence. */
   liveSince = 0;
@@ -58,6 +60,8 @@ export const storeMessage = (from: number, to: number, body: PeerMessage['body']
 
 export class StoreLiveness {
   readonly incarnation: number;
+  /** What the heartbeats say about the health of this store. */
+  health = { isLate: false, hasShed: false };
   readonly #options: StoreLivenessOptions;
   readonly #others: Map<number, OtherStore> = new Map();
   #now = 0;
@@ -114,10 +118,10 @@ export class StoreLiveness {
     return this.#now - (other.incarnation === incarnation ? other.heardAt : other.formerHeardAt);
   }
 
-  /** Asks for the heartbeats of a store for as long as a replica may hibernate. */
-  need(store: number): void {
+  /** Asks for the heartbeats of a store, by default for as long as a replica may hibernate. */
+  need(store: number, ticks: number = this.hibernationTicksMax): void {
     const other = this.#other(store);
-    other.neededUntil = Math.max(other.neededUntil, this.#now + this.hibernationTicksMax);
+    other.neededUntil = Math.max(other.neededUntil, this.#now + ticks);
   }
 
   givenTo(store: number): GivenPromises {
@@ -141,6 +145,7 @@ export class StoreLiveness {
     other.isLive = true;
     other.heardAt = this.#now;
     other.sentAtMs = sentAtMs;
+    other.receivedAtMs = Math.floor(this.#options.leaseClock.nowMs());
     other.hibernatesThroughWrites = dozes;
     if (asks) {
       other.askedUntil = this.#now + this.#options.config.electionTicks;
@@ -173,7 +178,8 @@ export class StoreLiveness {
 
   #send(store: number, asks: boolean, support: Support | undefined): void {
     const sentAtMs = Math.floor(this.#options.leaseClock.nowMs());
-    const body = { type: 'pulse', life: this.incarnation, asks, dozes: true, sentAtMs, support } as const;
+    const health = { ...this.health, heldMs: Math.max(0, sentAtMs - this.#other(store).receivedAtMs) };
+    const body = { type: 'pulse', life: this.incarnation, asks, dozes: true, sentAtMs, support, health } as const;
     this.#options.send(storeMessage(this.#options.storeId, store, body));
   }
 

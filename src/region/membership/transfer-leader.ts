@@ -1,6 +1,7 @@
 /** Leader transfer: which target is acceptable, and the request to the core, which brings it up to date and lets it campaign. */
 import { LeadTransfers } from './lead-transfers.ts';
 import type { Peer } from '../../meta/region.ts';
+import { rankIn } from '../../meta/store-health.ts';
 import { newMessage } from '../../raft/message.ts';
 import { MsgType } from '../../raft/types.ts';
 import type { AdminRefusal, AdminRequest } from '../messages.ts';
@@ -58,7 +59,7 @@ function refusalFor(replica: Replica, target: Peer, lastIndex: number): AdminRef
     };
   }
   for (const view of replica.node.progress()) {
-    if (view.state === 'snapshot') {
+    if (view.id === target.id && view.state === 'snapshot') {
       return {
         code: 'SnapshotPending',
         message: `peer ${view.id} of region ${replica.regionId} is receiving a snapshot`,
@@ -115,42 +116,41 @@ export function transferLeader(replica: Replica, request: AdminRequest, target: 
   );
 }
 
-/** The most advanced other voter that answers. */
-function successorOf(replica: Replica, except: ReadonlySet<number>): number | undefined {
-  let best: { readonly id: number; readonly match: number } | undefined;
-  for (const view of replica.node.progress()) {
-    const member = replica.region.peers.find((p) => p.id === view.id);
-    if (
-      view.id !== replica.peer.id &&
-      !except.has(view.id) &&
-      member?.role === 'voter' &&
-      view.recentActive &&
-      !isSilent(replica, view.id) &&
-      (best === undefined || view.match > best.match)
-    ) {
-      best = view;
+/** Returns the voter that PD ranks best among those that answer. Undefined also while that voter's next answer is awaited. */
+function successorOf(replica: Replica, except: ReadonlySet<number>, leaders?: Map<number, number>): Peer | undefined {
+  const { node, region, ctx } = replica;
+  const candidates = [...node.progress()].flatMap(({ id, match, state, recentActive }) => {
+    const peer = region.peers.find((one) => one.id === id);
+    if (peer?.role !== 'voter' || id === replica.peer.id || except.has(id) || isSilent(replica, id)) {
+      return [];
     }
-  }
-  return best?.id;
+    const rank = state === 'snapshot' ? Infinity : rankIn(ctx.cluster.leaderTargets, region, peer.storeId);
+    const isReady = recentActive && match + ctx.config.leaderTransferMaxLogLag >= node.lastIndex;
+    return { peer, rank, match, recentActive, load: isReady ? (leaders?.get(peer.storeId) ?? 0) : Infinity };
+  });
+  const [best] = candidates.sort((a, b) => a.rank - b.rank || a.load - b.load || b.match - a.match);
+  return best?.recentActive === true ? best.peer : undefined;
 }
 
 /**
- * Moves the leadership to the most advanced other voter, for a store that is about to stop or whose disk is stalled, and for a
- * replica that is fenced. A voter that did not take over the last time, perhaps for the same reasons, is chosen last.
+ * Moves the leadership to another voter, for a store that is about to stop or cannot do a leader's work, and for a replica that
+ * is fenced. A voter that did not take over the last time, perhaps for the same reasons, is chosen last.
  * @param except peers that must not lead
+ * @param leaders the number of leaders on each store, which is updated, so that PD need not spread them afterwards
  */
-export function evacuate(replica: Replica, except: ReadonlySet<number> = replica.consistency.divergent): void {
+export function evacuate(replica: Replica, except: ReadonlySet<number>, leaders?: Map<number, number>): void {
   if (!replica.isLeader || !replica.isActive || replica.node.leadTransferee !== 0) {
     return;
   }
   disturb(replica);
   const { node, ctx } = replica;
   const failed = replica.transfers?.lastFailed(node.term) ?? 0;
-  const successor = successorOf(replica, new Set([...except, failed])) ?? successorOf(replica, except);
+  const successor = successorOf(replica, new Set([...except, failed]), leaders) ?? successorOf(replica, except);
   if (successor !== undefined) {
     replica.transfers ??= new LeadTransfers();
-    replica.transfers.note(successor, node.term, ctx.clock.monoMs());
-    node.transferLeader(successor);
+    replica.transfers.note(successor.id, node.term, ctx.clock.monoMs());
+    node.transferLeader(successor.id);
+    leaders?.set(successor.storeId, (leaders.get(successor.storeId) ?? 0) + 1);
   }
 }
 
@@ -164,8 +164,7 @@ export function abandonLead(replica: Replica): void {
   }
   disturb(replica);
   replica.lease.forbid(replica.node.term);
-  const successor = successorOf(replica, replica.consistency.divergent);
-  const peer = successor === undefined ? undefined : replica.findPeer(successor);
+  const peer = successorOf(replica, replica.consistency.divergent);
   if (peer !== undefined) {
     const message = newMessage(MsgType.TimeoutNow, peer.id, replica.peer.id, replica.node.term);
     replica.send(peer, { type: 'raft', message });

@@ -1,9 +1,9 @@
 /** Metrics of the cluster as a whole. Only the leader of the placement service has values for them, so sums are right. */
 import { type LatencyHistogram, oneEach } from '../../base/histogram.ts';
 import type { Cluster } from '../../pd/cluster/cluster.ts';
-import { healthProblem } from '../../pd/cluster/health-problems.ts';
 import { votersOf } from '../../pd/cluster/region-info.ts';
 import { regionTotals } from '../../pd/cluster/statistics.ts';
+import { IMPAIRED_CODES } from '../../pd/cluster/store-health.ts';
 import { isPaused, livenessOf, type StoreInfo } from '../../pd/cluster/store-info.ts';
 import { phaseProgress } from '../../pd/schedule/operator/progress.ts';
 import { LASTING_PHASES, OPERATOR_TYPES, typeOf } from '../../pd/schedule/operator/tally.ts';
@@ -84,7 +84,7 @@ export function addClusterMetrics(metrics: Metrics, leading: Leading): void {
   ofStores(
     'braid_pd_store_impaired',
     '1 for a running store that is slow, flapping or unreachable.',
-    (info, { node }) => healthProblem(info, node.placement.cluster.health.of(info.record.store.id)) !== undefined,
+    (info, { node }) => IMPAIRED_CODES.has(node.placement.cluster.health.get(info.record.store.id)?.code),
   );
   ofStores('braid_pd_store_paused', '1 for a store that is paused for maintenance.', isPaused);
   gauge('braid_pd_regions', 'Number of regions in the cluster.', () => only(totals()?.total));

@@ -26,7 +26,8 @@ import { addRoutingCalls } from './routing-calls.ts';
 import { scatterRegions, splitRegions } from './split-calls.ts';
 import { regionOf, statsOf, storeOf, storeReportOf, storeToWire } from './wire.ts';
 import { PROBE_LEVEL } from '../../meta/feature-level.ts';
-import { storesToProbe } from '../../pd/cluster/store-health.ts';
+import { leaderTargets, storesToProbe } from '../../pd/cluster/health-orders.ts';
+import { UNREACHABLE_METADATA } from '../../rpc/client-id.ts';
 import { awaitedReplicas } from '../../pd/stores/replacement.ts';
 import { isToBeClosed } from '../../pd/stores/store-pause.ts';
 import { type StoreInfo } from '../../pd/cluster/store-info.ts';
@@ -81,6 +82,9 @@ function addLookups(builder: ServiceBuilder, context: ServiceContext): void {
           RpcStatus.UNAVAILABLE,
           `store ${request.storeId} has not started in this copy of the cluster`,
         );
+      }
+      if (call.metadata[UNREACHABLE_METADATA] !== undefined) {
+        node.placement.cluster.noteComplaint(info, call.peer, context.clock.monoMs());
       }
       return {
         header: context.header(),
@@ -180,6 +184,7 @@ function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
           cluster.featureLevel < PROBE_LEVEL
             ? []
             : storesToProbe(node.placement.cluster, stats.storeId, context.clock.monoMs()),
+        leaderTargets: leaderTargets(node.placement.cluster, stats.storeId),
         isDraining: node.placement.cluster.store(stats.storeId)?.record.store.state === 'offline' || undefined,
         closeStorage: isToBeClosed(node.placement.cluster, stats.storeId),
       };

@@ -1,11 +1,16 @@
-/** The real probes of stores and PD's real scheduling, joined by a network on virtual time. */
+/** The real reports of stores and PD's real scheduling, joined by a network on virtual time. */
 import { expect, test } from 'vitest';
-import { createRng } from '../../../src/env/rng.ts';
+import { SILENT_LOGGER } from '../../../src/env/log.ts';
+import type { StoreHeartbeat } from '../../../src/meta/heartbeat.ts';
 import { findProblems } from '../../../src/pd/cluster/statistics.ts';
-import { storesToProbe } from '../../../src/pd/cluster/store-health.ts';
+import { storesToProbe } from '../../../src/pd/cluster/health-orders.ts';
 import { checkLeaderTarget, checkPeerTarget } from '../../../src/pd/schedule/filter/store-filter.ts';
 import { defaultRule, type PlacementRule } from '../../../src/pd/schedule/placement/rule.ts';
-import { StoreProbes } from '../../../src/store/store-probes.ts';
+import { ClusterView } from '../../../src/region/cluster-view.ts';
+import { DEFAULT_RAFTSTORE_CONFIG as config } from '../../../src/region/config.ts';
+import type { StoreContext } from '../../../src/region/context.ts';
+import { StoreLiveness } from '../../../src/region/hibernation/liveness.ts';
+import { LeaderFitness } from '../../../src/store/leader-fitness.ts';
 import { S, World } from './world.ts';
 
 const STEP_MS = 20;
@@ -14,7 +19,7 @@ const REGIONS = 30;
 class Site {
   readonly world: World;
   readonly #ids: readonly number[];
-  readonly #probes = new Map<number, StoreProbes>();
+  readonly #stores = new Map<number, { readonly fitness: LeaderFitness; readonly liveness: StoreLiveness }>();
   readonly #tickedMs = new Map<number, number>();
   #inFlight: { readonly to: number; readonly atMs: number; readonly deliver: () => void }[] = [];
   #starts = 0;
@@ -22,6 +27,7 @@ class Site {
   delayMs: (from: number, to: number) => number = () => 0;
   isRunning: (store: number, nowMs: number) => boolean = () => true;
   cpuShare = 0.02;
+  stats: Partial<StoreHeartbeat> = {};
   /** The codes of all problems that PD has reported about a store. */
   readonly seen = new Set<string>();
 
@@ -53,27 +59,32 @@ class Site {
 
   restart(id: number): void {
     const { time } = this.world;
-    const probes = new StoreProbes({
-      clock: { monoMs: () => time.nowMs, cpuMs: () => time.nowMs * this.cpuShare },
-      rng: createRng(id),
+    this.#inFlight = this.#inFlight.filter(({ to }) => to !== id);
+    const clock = { monoMs: () => time.nowMs, cpuMs: () => time.nowMs * this.cpuShare };
+    const leaseClock = { nowMs: clock.monoMs };
+    const liveness = new StoreLiveness({
+      storeId: id,
       incarnation: ++this.#starts,
-      send: (stores, body) => {
-        for (const to of stores) {
-          const atMs = time.nowMs + this.delayMs(id, to);
-          if (atMs < Infinity) {
-            this.#inFlight.push({ to, atMs, deliver: () => this.#probes.get(to)?.hear(id, body) });
-          }
+      config,
+      leaseClock,
+      regions: () => REGIONS,
+      send: ({ to: { storeId: to }, body }) => {
+        const atMs = time.nowMs + this.delayMs(id, to);
+        if (atMs < Infinity) {
+          this.#inFlight.push({ to, atMs, deliver: () => this.#stores.get(to)?.fitness.hear(S(id), body) });
         }
       },
     });
-    this.#probes.set(id, probes);
+    const idle = { pd: {}, engine: { writes: {} }, log: SILENT_LOGGER, cluster: new ClusterView(clock) };
+    const ctx = { ...idle, clock, leaseClock, config, liveness } as unknown as StoreContext;
+    this.#stores.set(id, { liveness, fitness: new LeaderFitness(ctx, { replicas: () => [], transfer: () => false }) });
   }
 
   run(seconds: number): void {
     const { world } = this;
     for (const endMs = world.time.nowMs + seconds * 1000; world.time.nowMs < endMs; ) {
       const nowMs = (world.time.nowMs += STEP_MS);
-      for (const [id, probes] of [...this.#probes].filter(([one]) => this.isRunning(one, nowMs))) {
+      for (const [id, { fitness, liveness }] of [...this.#stores].filter(([one]) => this.isRunning(one, nowMs))) {
         const due = this.#inFlight.filter(({ to, atMs }) => to === id && atMs <= nowMs);
         this.#inFlight = this.#inFlight.filter((one) => !due.includes(one));
         due.forEach(({ deliver }) => deliver());
@@ -82,11 +93,12 @@ class Site {
           continue;
         }
         this.#tickedMs.set(id, nowMs);
-        probes.tick(nowMs);
+        liveness.tick();
+        fitness.tick(nowMs);
         const period = (ms: number): number => Math.floor((ms + id * 1300) / 5000);
         if (period(nowMs) !== period(beforeMs) && this.delayMs(id, 0) < Infinity) {
-          world.beat(id, { health: probes.report() });
-          probes.watch(storesToProbe(this.cluster, S(id), nowMs));
+          world.beat(id, { health: fitness.report(), ...this.stats });
+          fitness.links.watch(storesToProbe(this.cluster, S(id), nowMs));
           this.problems().forEach(({ code, storeId }) => this.seen.add(`${code} ${storeId}`));
         }
       }
@@ -155,8 +167,8 @@ test('a flapping store gets no leaders, and waits longer after each relapse', ()
 });
 
 test.each([
-  ['is starved of CPU', { isRunning: starved(1) }, /often late by \d+ ms, compared with \d+ ms .* 2% of a CPU core/],
-  ['has slow connections', { delayMs: far(1) }, /round trip to it takes at least 4\d\d ms, compared with \d+ ms/],
+  ['is starved of CPU', { isRunning: starved(1) }, /stood still without using the CPU/],
+  ['has slow connections', { delayMs: far(1) }, /round trips to it have taken \d{3} ms longer/],
 ])('a store that %s loses its leaders until it has recovered, and longer after a relapse', (_, fault, evidence) => {
   const site = new Site();
   for (const probationSeconds of [20, 40]) {
@@ -180,7 +192,9 @@ test('an unreachable store is reported and gets nothing, even if it has no repli
   site.restart(4);
   site.run(19);
   expect([...site.seen]).toEqual(['StoreUnreachable 4']);
-  expect(checkPeerTarget(site.cluster, S(4), site.world.time.nowMs)?.message).toContain('3 of 3 other stores');
+  expect(checkPeerTarget(site.cluster, S(4), site.world.time.nowMs)?.message).toContain(
+    'cannot be reached by stores 1, 2, 3',
+  );
   site.delayMs = () => 0;
   site.run(6);
   expect(checkPeerTarget(site.cluster, S(4), site.world.time.nowMs)).toBeUndefined();
@@ -197,6 +211,7 @@ test('rules may put leaders on a distant store, which still loses them when it i
   const site = new Site();
   site.cluster.setRules([rule('leader', 1, ['z1']), rule('voter', 2, ['z2', 'z3'])]);
   site.delayMs = far(1);
+  site.restart(1);
   site.run(60);
   expect([site.leaders(1), site.seen.size]).toEqual([REGIONS, 0]);
   site.isRunning = starved(1);
@@ -217,13 +232,8 @@ test.each<[string, (site: Site) => void]>([
     (site) => Object.assign(site, { isRunning: (_: number, ms: number) => ms % 10_000 < 6000 }),
   ],
   ['each store is cut off once', (site) => [1, 2, 3].forEach((id) => (site.cut(id, 6), site.run(3)))],
-  [
-    'a distant store has only followers by rule',
-    (site) => {
-      site.cluster.setRules([rule('follower', 1, ['z1']), rule('voter', 2, ['z2', 'z3'])]);
-      site.delayMs = far(1);
-    },
-  ],
+  ['a store has always been distant', (site) => Object.assign(site, { delayMs: far(1) }).restart(1)],
+  ['snapshots fill a line', (site) => Object.assign(site, { delayMs: far(1), stats: { receivingSnapshots: 1 } })],
 ])('no store is blamed if %s', (_, happen) => {
   const site = new Site();
   happen(site);
@@ -257,33 +267,62 @@ test('a transfer that balancing has begun is canceled when its target turns out 
   expect(world.placement.controller.history().map(({ status }) => status)).toContain('canceled');
 });
 
-test('a store that is too starved to report to PD is still named as slow', () => {
+test('a store that is too starved to report to PD has one state', () => {
   const site = new Site();
   site.isRunning = starved(1);
   site.delayMs = (from, to) => (from === 1 && to === 0 ? Infinity : 0);
   site.run(30);
-  expect(site.problems().map(({ code }) => code)).toEqual(['StoreSlow', 'StoreDisconnected']);
+  expect(site.problems().map(({ code }) => code)).toEqual(['StoreDisconnected']);
 });
 
-test('restarts do not count against a store', () => {
+test('orderly restarts do not count against a store', () => {
   const site = new Site();
   for (const id of [1, 1, 2, 3, 1]) {
+    site.world.beat(id, { ...site.cluster.store(S(id))?.stats, isStopping: true });
     site.cut(id, 12);
     site.restart(id);
     site.run(5.2);
-    expect(site.cluster.health.of(S(id))).toBeUndefined();
+    expect(site.cluster.health.get(S(id))?.state).toBe('healthy');
   }
   expect([...site.seen].filter((code) => !code.startsWith('StoreDisconnected'))).toEqual([]);
 });
 
-test('fewer than half of the stores are avoided', () => {
+test('leaders do not move from one flapping store to another', () => {
   const site = new Site();
   for (const id of [1, 2, 1, 2]) {
     site.cut(id, 4);
     site.run(6);
   }
   expect(site.problems().map(({ code }) => code)).toEqual(['StoreFlapping', 'StoreFlapping']);
-  expect([1, 2, 3].filter((id) => site.leaders(id) === 0)).toEqual([1]);
+  expect([1, 2, 3].filter((id) => site.leaders(id) === 0)).toEqual([1, 2]);
+});
+
+test('a crash loop is reported until the store has run for as long as the crashes took', () => {
+  const site = new Site();
+  for (let crash = 1; crash <= 3; crash++) {
+    expect([...site.seen]).toEqual([]);
+    site.restart(1);
+    site.run(15);
+  }
+  expect(site.problems()).toMatchObject([{ code: 'StoreFlapping', message: expect.stringContaining('crash loop') }]);
+  expect(site.leaders(1)).toBe(0);
+  site.run(25);
+  expect(site.problems()).toEqual([]);
+});
+
+test.each<[string[], (from: number, to: number) => boolean]>([
+  [['store 1 .* cannot connect to stores 2, 3'], (from) => from === 1],
+  [['store 1 .* cannot be reached by stores 2, 3'], (_, to) => to === 1],
+  [['store 1 .* no connection to or from stores 2, 3'], (from, to) => from === 1 || to === 1],
+  [['store 1 .* cannot connect to store 2', 'store 2 .* reached by store 1'], (from, to) => from === 1 && to === 2],
+])('broken links are reported with their direction: %s', (messages, isCut) => {
+  const site = new Site();
+  site.delayMs = (from, to) => (to !== 0 && isCut(from, to) ? Infinity : 0);
+  site.run(35);
+  expect(site.problems().map(({ message }) => message)).toEqual(messages.map((one) => expect.stringMatching(one)));
+  site.delayMs = () => 0;
+  site.run(6);
+  expect(site.problems()).toEqual([]);
 });
 
 test('in a large cluster, each store probes a bounded number of stores, which probe it in return', () => {

@@ -18,11 +18,11 @@ export const STATUS_CODES: readonly CodeEntry[] = entriesOf('ctl status', 'none 
   ['StoreDisconnected', 'A store is unreachable. Its replicas are not being replaced yet.', 'Restart the store.'],
   [
     'StoreUnreachable',
-    'A store is running, but other stores cannot connect to it.',
+    'A store is running, but connections to or from it fail.',
     'Check its firewall and its advertised address.',
   ],
   ['StoreSlow', 'A store answers much later than the others.', 'Check its CPU and its network.'],
-  ['StoreFlapping', 'A store has had repeated outages without restarting.', 'Check its network and its machine.'],
+  ['StoreFlapping', 'A store has had repeated outages or crashes.', 'Check its network and its machine.'],
   [
     'StoreLowOnSpace',
     'A store is low on disk space. Its replicas move to stores that have space.',

@@ -29,7 +29,7 @@ export function isSilent(info: RegionInfo, peer: Peer, { cluster, nowMs }: Conte
   return (
     store === undefined ||
     livenessOf(store, cluster.config, nowMs) !== 'up' ||
-    cluster.health.isUnreachable(peer.storeId) ||
+    cluster.isUnreachable(peer.storeId) ||
     isDown(info, peer)
   );
 }

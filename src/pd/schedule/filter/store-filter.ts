@@ -6,7 +6,6 @@ import type { StoreId } from '../../../base/ids.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
 import { isLowOnSpace, livenessOf, settingsOf, type StoreInfo } from '../../cluster/store-info.ts';
 import { type Refusal, refuse, storeNotFound } from '../verdict.ts';
-import { cutOffFromPd } from '../../cluster/cut-off.ts';
 
 /** Present, not on its way out, and heard from recently. Holds for everything a store is asked to do. */
 export function checkUsable(cluster: Cluster, id: StoreId, nowMs: number): Refusal | undefined {
@@ -33,33 +32,30 @@ export function checkUsable(cluster: Cluster, id: StoreId, nowMs: number): Refus
     return paused;
   }
   const liveness = livenessOf(info, cluster.config, nowMs);
-  return liveness === 'up'
-    ? unreachableStore(cluster, id)
-    : (cutOffFromPd(cluster, id, nowMs) ??
-        refuse(
-          'StoreDisconnected',
-          info.stats?.storageError === undefined ? `store ${id} is ${liveness}` : `store ${id} cannot use its disk`,
-          `restart store ${id}, or choose another one`,
-          details,
-        ));
+  if (liveness === 'up') {
+    return cluster.isUnreachable(id) ? checkConnected(cluster, id) : undefined;
+  }
+  const problem = info.stats?.storageError === undefined ? `is ${liveness}` : 'cannot use its disk';
+  const hint = checkConnected(cluster, id)?.hint ?? `restart store ${id}, or choose another one`;
+  return refuse('StoreDisconnected', `store ${id} ${problem}`, hint, details);
 }
 
-function unreachableStore({ health }: Cluster, id: StoreId): Refusal | undefined {
-  return health.isUnreachable(id)
-    ? refuse(
-        'StoreDisconnected',
-        `store ${id} ${health.of(id)?.evidence}`,
-        `check the firewall and the advertised address of store ${id}`,
-        { store_id: id },
-      )
+export function checkConnected(cluster: Cluster, id: StoreId): Refusal | undefined {
+  const health = cluster.health.get(id);
+  return health?.state === 'unreachable' || health?.state === 'disconnected'
+    ? refuse('StoreDisconnected', `store ${id} ${health.evidence}`, health.hint, { store_id: id })
     : undefined;
 }
 
-/** Only optional moves respect this. A repair, a drain or an administrator may still need a store that is slow or flaps. */
+/** Balancing gives a flapping store no replicas, because the copies would fail again and again. A slow store gets its share. */
+export const checkStable = (cluster: Cluster, id: StoreId): Refusal | undefined =>
+  cluster.health.get(id)?.state === 'flapping' ? checkHealthy(cluster, id) : undefined;
+
+/** Only optional transfers of leaders respect this. */
 export function checkHealthy({ health }: Cluster, id: StoreId): Refusal | undefined {
-  return health.isAvoided(id)
-    ? refuse('StoreBusy', `store ${id} ${health.of(id)?.evidence}`, 'wait until it has recovered', { store_id: id })
-    : undefined;
+  return health.get(id)?.rank === undefined
+    ? undefined
+    : refuse('StoreBusy', `store ${id} ${health.get(id)?.evidence}`, 'wait until it has recovered', { store_id: id });
 }
 
 /** Why nothing is begun on a store that people let rest. */

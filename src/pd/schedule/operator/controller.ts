@@ -95,7 +95,7 @@ export class OperatorController {
       silentMaxMs: waits ? config.stepStoreSilentMs : config.storeDisconnectedMs,
       silentMs: (id) => {
         const store = this.#cluster.store(id);
-        if (store !== undefined && (isFenced(store) || cluster.health.isUnreachable(id))) {
+        if (store !== undefined && (isFenced(store) || cluster.isUnreachable(id))) {
           // No step waits for it, which would hold up the repair of its region.
           return cluster.config.stepStoreSilentMs + 1;
         }
@@ -677,6 +677,16 @@ export class OperatorController {
       times.sends++;
       times.detail = resendDetail(operator, step) ?? 'sent; waiting until the source has prepared the merge';
       operator.mergeProgress = { type: 'sent', epoch: info.region.epoch };
+    }
+  }
+
+  /** Transfers a leader while the region's operator waits for a snapshot. That operator continues with the new leader. */
+  transferDuringCopy(info: RegionInfo, toStore: StoreId): void {
+    const running = this.#running.get(info.region.id);
+    const isCopying = [running, running?.related].some((one) => one?.currentStep?.type === 'add-learner');
+    const command = commandOf({ type: 'transfer-leader', toStore, candidates: [] }, info);
+    if (isCopying && command !== undefined) {
+      this.#send(info, command);
     }
   }
 

@@ -342,7 +342,7 @@ export class OperatorFactory {
         },
         mayLead: (store) =>
           checkLeaderTarget(cluster, store, this.#nowMs()) === undefined && cluster.rulesLetLead(info, store),
-        isAvoided: (store) => cluster.health.isAvoided(store),
+        isAvoided: (store) => cluster.health.get(store)?.rank !== undefined,
         leaderCount: (store) => cluster.tree.ofStore(store).leaders.size,
         distance: (a, b) => {
           const [first, second] = [cluster.store(a), cluster.store(b)];

@@ -5,7 +5,7 @@ import type { Cluster } from '../../cluster/cluster.ts';
 import { type RegionInfo, isHealthy, peerOn } from '../../cluster/region-info.ts';
 import { type StoreInfo, isPaused, isolationScore, spareBytes } from '../../cluster/store-info.ts';
 import { scoreOf, stayingStores } from '../checker/placement-choice.ts';
-import { checkHealthy, checkPeerTarget, checkRoom } from '../filter/store-filter.ts';
+import { checkPeerTarget, checkRoom, checkStable } from '../filter/store-filter.ts';
 import type { LimitDirection } from '../operator/store-limit.ts';
 import type { OperatorGroup } from '../operator/waiting-queue.ts';
 import type { SchedulerContext } from './balance-leader.ts';
@@ -102,7 +102,7 @@ export const balancingSpaceBytes = (cluster: Cluster, info: StoreInfo): number =
 function intakeBytes({ cluster, window, nowMs }: SchedulerContext, load: StoreLoad): number {
   const { storeId } = load;
   if (
-    (checkPeerTarget(cluster, storeId, nowMs) ?? checkRoom(cluster, storeId) ?? checkHealthy(cluster, storeId)) !==
+    (checkPeerTarget(cluster, storeId, nowMs) ?? checkRoom(cluster, storeId) ?? checkStable(cluster, storeId)) !==
     undefined
   ) {
     return 0;

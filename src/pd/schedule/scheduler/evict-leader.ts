@@ -3,6 +3,8 @@
  * with down or pending peers are not spared: their leader goes to a voter that is neither.
  */
 import type { StoreId } from '../../../base/ids.ts';
+import { LeaderRank } from '../../../meta/store-health.ts';
+import { leaderRank } from '../../cluster/health-orders.ts';
 import { type RegionInfo, isDown, isPending } from '../../cluster/region-info.ts';
 import { type StoreInfo, isPaused, settingsOf } from '../../cluster/store-info.ts';
 import { checkLeaderTarget } from '../filter/store-filter.ts';
@@ -21,12 +23,13 @@ export function scheduleLeaderEviction(context: SchedulerContext): OperatorGroup
   return transfersFrom(context, evicted, cluster.schedulers.value('evict-leader', 'batch'), false);
 }
 
-/** Transfers away from slow and flapping stores. They go only to healthy stores, and only where rules and Partitions allow it. */
+/** Transfers away from slow and flapping stores. They go only to healthier stores, and only where rules and Partitions allow it. */
 export function leaveImpairedStores(context: SchedulerContext): OperatorGroup[] {
   const { cluster } = context;
-  const impaired = cluster.stores().filter((info) => cluster.health.isEvicted(info.record.store.id) && !isPaused(info));
+  const isEvicted = (store: StoreId): boolean => cluster.health.get(store)?.isEvicted === true;
+  const impaired = cluster.stores().filter((info) => isEvicted(info.record.store.id) && !isPaused(info));
   const mayMove = (region: RegionInfo, from: StoreId, to: StoreId): boolean =>
-    !cluster.health.isAvoided(to) && !cluster.claims.protects(region, from);
+    !isEvicted(to) && cluster.health.get(to)?.rank !== LeaderRank.unfit && !cluster.claims.protects(region, from);
   return transfersFrom(context, impaired, URGENT_MAX, false, mayMove);
 }
 
@@ -56,20 +59,21 @@ function transfersFrom(
         return groups;
       }
       const region = cluster.tree.get(id);
-      if (region === undefined || region.merging || controller.runningOn(id) !== undefined) {
-        continue;
-      }
-      if (cluster.claims.pausedReason(region) !== undefined) {
+      if (region === undefined || region.merging || cluster.claims.pausedReason(region) !== undefined) {
         continue;
       }
       const to = successor(context, region, leaders);
-      const made =
-        to === undefined || !mayMove(region, info.record.store.id, to)
-          ? undefined
-          : factory.transferLeader(region, to, maker, isUrgent);
-      if (made?.type === 'ok' && made.value !== undefined) {
-        groups.push(made.value);
-        leaders.set(to as StoreId, (leaders.get(to as StoreId) ?? 0) + 1);
+      if (to === undefined || !mayMove(region, info.record.store.id, to)) {
+        continue;
+      }
+      if (controller.runningOn(id) === undefined) {
+        const made = factory.transferLeader(region, to, maker, isUrgent);
+        if (made.type === 'ok' && made.value !== undefined) {
+          groups.push(made.value);
+          leaders.set(to, (leaders.get(to) ?? 0) + 1);
+        }
+      } else if (isUrgent || cluster.rulesLetLead(region, to)) {
+        controller.transferDuringCopy(region, to);
       }
     }
   }
@@ -78,15 +82,16 @@ function transfersFrom(
 
 /** The store that leads fewest regions among those whose voter could lead this one at once. */
 function successor(
-  { cluster, nowMs }: SchedulerContext,
+  { cluster, controller, nowMs }: SchedulerContext,
   region: RegionInfo,
   leaders: ReadonlyMap<StoreId, number>,
 ): StoreId | undefined {
-  // A store on which the rules allow no leader comes last. Only an urgent transfer accepts it. An impaired store comes before that.
+  // An operator fails if it has to remove the leader's replica, so that store comes last within its rank.
+  const steps = controller.runningOn(region.region.id)?.steps ?? [];
+  const isLeaving = (store: StoreId): boolean =>
+    steps.some((one) => one.type === 'remove-peer' && one.storeId === store);
   const rank = (store: StoreId): number =>
-    cluster.rulesLetLead(region, store)
-      ? Number(cluster.health.of(store) !== undefined) + Number(cluster.health.isAvoided(store))
-      : 3;
+    2 * leaderRank(cluster, cluster.rulesOf(region), store) + Number(isLeaving(store));
   return region.region.peers
     .filter(
       (peer) =>

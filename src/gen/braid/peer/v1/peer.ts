@@ -128,7 +128,20 @@ export interface Pulse {
   dozes: boolean;
   /** The time on the sender's lease clock. Only the sender interprets it, when it comes back in Support. */
   sentAtMs: number;
-  support?: Support | undefined;
+  support?:
+    | Support
+    | undefined;
+  /** Absent up to version 0.11.0. */
+  health?: PulseHealth | undefined;
+}
+
+export interface PulseHealth {
+  /** The time since the sender received the pulse that Support names. It is not part of the round trip. */
+  heldMs: number;
+  /** The sender has had a late tick in the last seconds. */
+  isLate: boolean;
+  /** The sender has given up its leaders in the last minute. */
+  hasShed: boolean;
 }
 
 /**
@@ -151,7 +164,10 @@ export interface PdReach {
   reachesPd: boolean;
 }
 
-/** From store to store; region and peer ids are 0. It measures a round trip, and the receiver answers it immediately. */
+/**
+ * From store to store; region and peer ids are 0. It measures a round trip, and the receiver answers it immediately.
+ * Only version 0.11.0 asks. Later versions measure with Pulse.
+ */
 export interface Probe {
   /** The same as `life` in Pulse. */
   incarnation: number;
@@ -1093,7 +1109,7 @@ export const Sleep: MessageFns<Sleep> = {
 };
 
 function createBasePulse(): Pulse {
-  return { life: 0, asks: false, dozes: false, sentAtMs: 0, support: undefined };
+  return { life: 0, asks: false, dozes: false, sentAtMs: 0, support: undefined, health: undefined };
 }
 
 export const Pulse: MessageFns<Pulse> = {
@@ -1112,6 +1128,9 @@ export const Pulse: MessageFns<Pulse> = {
     }
     if (message.support !== undefined) {
       Support.encode(message.support, writer.uint32(42).fork()).join();
+    }
+    if (message.health !== undefined) {
+      PulseHealth.encode(message.health, writer.uint32(50).fork()).join();
     }
     return writer;
   },
@@ -1167,6 +1186,82 @@ export const Pulse: MessageFns<Pulse> = {
             }
 
             message.support = Support.decode(reader, reader.uint32());
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.health = PulseHealth.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBasePulseHealth(): PulseHealth {
+  return { heldMs: 0, isLate: false, hasShed: false };
+}
+
+export const PulseHealth: MessageFns<PulseHealth> = {
+  encode(message: PulseHealth, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.heldMs !== 0) {
+      writer.uint32(8).uint64(message.heldMs);
+    }
+    if (message.isLate !== false) {
+      writer.uint32(16).bool(message.isLate);
+    }
+    if (message.hasShed !== false) {
+      writer.uint32(24).bool(message.hasShed);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PulseHealth {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePulseHealth();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.heldMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.isLate = reader.bool();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.hasShed = reader.bool();
             continue;
           }
         }

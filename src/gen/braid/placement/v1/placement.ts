@@ -210,11 +210,14 @@ export interface IncomingSnapshot {
 }
 
 export interface HealthReport {
-  /** The same as in the probes of this store. */
+  /** The same as in the pulses of this store. */
   incarnation: number;
   /** The CPU time that the process has recently used, in percent of one core. */
   cpuPercent: number;
   observations: StoreObservation[];
+  /** The time since the store last had a reason to give up its leaders, and whether that was a lack of CPU time. */
+  shedAgoMs?: number | undefined;
+  wasStarved: boolean;
 }
 
 /** What the reporting store has seen of one incarnation of another store. */
@@ -227,12 +230,22 @@ export interface StoreObservation {
   typicalMs?:
     | number
     | undefined;
-  /** For how long its own probes have been arriving while it has answered none. */
+  /** For how long its own pulses have been arriving while it has answered none. */
   unreachableMs: number;
   /** How often it has stopped answering and come back, while other stores kept answering. */
   outages: number;
-  /** The time since its last outage, which is 0 during one. Absent if it has had none. */
-  stableMs?: number | undefined;
+  /** The time since its last lapse, which is 0 during one. Absent if it has had none. */
+  stableMs?:
+    | number
+    | undefined;
+  /** The shortest round trip so far. */
+  baselineMs?:
+    | number
+    | undefined;
+  /** The time since its last pulse. */
+  silentMs: number;
+  /** Like `outages`, but it includes every silence that is long enough to cause an election. */
+  lapses: number;
 }
 
 /** The shortest recent round trips from a store to the PD members. */
@@ -304,6 +317,26 @@ export interface StoreReportReply {
   allowances: StoreAllowance[];
   /** The stores that this one is to probe. Empty below feature level 9. */
   storesToProbe: number[];
+  leaderTargets?: LeaderTargets | undefined;
+}
+
+/** Where a store transfers its leaders when it does not wait for PD. */
+export interface LeaderTargets {
+  /** In key order. Each ends where the next begins. */
+  segments: LeaderSegment[];
+  /** An administrator has pinned or paused these regions, so the store keeps their leaders while it can serve them. */
+  pinnedRegions: number[];
+}
+
+export interface LeaderSegment {
+  startKey: Uint8Array;
+  ranks: StoreRank[];
+}
+
+export interface StoreRank {
+  storeId: number;
+  /** 0 = preferred, 1 = allowed, 2 = unstable, 3 = unfit, 4 = forbidden by an administrator. */
+  rank: number;
 }
 
 export interface StoreAllowance {
@@ -1703,7 +1736,7 @@ export const IncomingSnapshot: MessageFns<IncomingSnapshot> = {
 };
 
 function createBaseHealthReport(): HealthReport {
-  return { incarnation: 0, cpuPercent: 0, observations: [] };
+  return { incarnation: 0, cpuPercent: 0, observations: [], shedAgoMs: undefined, wasStarved: false };
 }
 
 export const HealthReport: MessageFns<HealthReport> = {
@@ -1716,6 +1749,12 @@ export const HealthReport: MessageFns<HealthReport> = {
     }
     for (const v of message.observations) {
       StoreObservation.encode(v!, writer.uint32(26).fork()).join();
+    }
+    if (message.shedAgoMs !== undefined) {
+      writer.uint32(32).uint64(message.shedAgoMs);
+    }
+    if (message.wasStarved !== false) {
+      writer.uint32(40).bool(message.wasStarved);
     }
     return writer;
   },
@@ -1757,6 +1796,22 @@ export const HealthReport: MessageFns<HealthReport> = {
             message.observations.push(StoreObservation.decode(reader, reader.uint32()));
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.shedAgoMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.wasStarved = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1779,6 +1834,9 @@ function createBaseStoreObservation(): StoreObservation {
     unreachableMs: 0,
     outages: 0,
     stableMs: undefined,
+    baselineMs: undefined,
+    silentMs: 0,
+    lapses: 0,
   };
 }
 
@@ -1804,6 +1862,15 @@ export const StoreObservation: MessageFns<StoreObservation> = {
     }
     if (message.stableMs !== undefined) {
       writer.uint32(56).uint64(message.stableMs);
+    }
+    if (message.baselineMs !== undefined) {
+      writer.uint32(64).uint64(message.baselineMs);
+    }
+    if (message.silentMs !== 0) {
+      writer.uint32(72).uint64(message.silentMs);
+    }
+    if (message.lapses !== 0) {
+      writer.uint32(80).uint32(message.lapses);
     }
     return writer;
   },
@@ -1875,6 +1942,30 @@ export const StoreObservation: MessageFns<StoreObservation> = {
             }
 
             message.stableMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.baselineMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.silentMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.lapses = reader.uint32();
             continue;
           }
         }
@@ -2153,6 +2244,7 @@ function createBaseStoreReportReply(): StoreReportReply {
     awaitedReplicas: undefined,
     allowances: [],
     storesToProbe: [],
+    leaderTargets: undefined,
   };
 }
 
@@ -2202,6 +2294,9 @@ export const StoreReportReply: MessageFns<StoreReportReply> = {
         writer.uint64(v);
       }
       writer.join();
+    }
+    if (message.leaderTargets !== undefined) {
+      LeaderTargets.encode(message.leaderTargets, writer.uint32(330).fork()).join();
     }
     return writer;
   },
@@ -2336,6 +2431,199 @@ export const StoreReportReply: MessageFns<StoreReportReply> = {
             }
 
             break;
+          }
+          case 41: {
+            if (tag !== 330) {
+              break;
+            }
+
+            message.leaderTargets = LeaderTargets.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseLeaderTargets(): LeaderTargets {
+  return { segments: [], pinnedRegions: [] };
+}
+
+export const LeaderTargets: MessageFns<LeaderTargets> = {
+  encode(message: LeaderTargets, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.segments) {
+      LeaderSegment.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.pinnedRegions.length !== 0) {
+      writer.uint32(18).fork();
+      for (const v of message.pinnedRegions) {
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LeaderTargets {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLeaderTargets();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.segments.push(LeaderSegment.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag === 16) {
+              message.pinnedRegions.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 18) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.pinnedRegions.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseLeaderSegment(): LeaderSegment {
+  return { startKey: new Uint8Array(0), ranks: [] };
+}
+
+export const LeaderSegment: MessageFns<LeaderSegment> = {
+  encode(message: LeaderSegment, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.startKey.length !== 0) {
+      writer.uint32(10).bytes(message.startKey);
+    }
+    for (const v of message.ranks) {
+      StoreRank.encode(v!, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LeaderSegment {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLeaderSegment();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.startKey = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.ranks.push(StoreRank.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseStoreRank(): StoreRank {
+  return { storeId: 0, rank: 0 };
+}
+
+export const StoreRank: MessageFns<StoreRank> = {
+  encode(message: StoreRank, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.storeId !== 0) {
+      writer.uint32(8).uint64(message.storeId);
+    }
+    if (message.rank !== 0) {
+      writer.uint32(16).uint32(message.rank);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StoreRank {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStoreRank();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.storeId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.rank = reader.uint32();
+            continue;
           }
         }
         if ((tag & 7) === 4 || tag === 0) {

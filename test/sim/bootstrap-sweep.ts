@@ -77,20 +77,20 @@ export class Bootstrap {
     }
   }
 
-  async until(what: string, done: () => boolean): Promise<void> {
+  async until(what: string, done: () => boolean, limitMs: number = REST_MS): Promise<void> {
     const { cluster } = this;
-    if (!(await cluster.scheduler.pump(done, cluster.scheduler.nowMs + REST_MS))) {
-      throw new Error(`not within ${REST_MS} ms: ${what}\n${cluster.describe()}`);
+    if (!(await cluster.scheduler.pump(done, cluster.scheduler.nowMs + limitMs))) {
+      throw new Error(`not within ${limitMs} ms: ${what}\n${cluster.describe()}`);
     }
   }
 
-  async settle<T>(what: string, promise: Promise<T>): Promise<T> {
+  async settle<T>(what: string, promise: Promise<T>, limitMs?: number): Promise<T> {
     let isSettled = false;
     const settle = (): void => {
       isSettled = true;
     };
     promise.then(settle, settle);
-    await this.until(what, () => isSettled);
+    await this.until(what, () => isSettled, limitMs);
     return promise;
   }
 

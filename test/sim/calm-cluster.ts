@@ -26,8 +26,9 @@ export class CalmCluster {
     borders: readonly string[],
     script: (calm: CalmCluster) => Promise<void>,
     config: Partial<FullConfig> = {},
+    { seed = 2, limitMs }: { readonly seed?: number; readonly limitMs?: number } = {},
   ): Promise<void> {
-    const world = new Bootstrap(2, {
+    const world = new Bootstrap(seed, {
       levelAtMs: 0,
       logGcCountLimit: 500,
       mergeMaxLogGap: 10,
@@ -49,7 +50,7 @@ export class CalmCluster {
       await calm.sleep(2_000);
       await script(calm);
     };
-    await world.settle('the script', play());
+    await world.settle('the script', play(), limitMs);
     if (world.cluster.failStops.length > 0) {
       throw new Error(world.cluster.failStops.join('; '));
     }

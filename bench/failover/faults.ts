@@ -8,6 +8,7 @@ import type { System } from './system.ts';
 const OUTAGE_MS = 6_000;
 const SLOW_MS = 10_000;
 const ONE_WAY_DELAY_MS = 200;
+const CPU_QUOTA = { badMs: 200, goodMs: 400 };
 const FLAP = { badMs: 3_000, goodMs: 2_000 };
 const FLAPS = 3;
 
@@ -25,6 +26,7 @@ export const FAULTS: Readonly<Record<string, (system: System, victim: Service, r
   frozen: (_, victim) => victim.stopWhile(() => wait(OUTAGE_MS)),
   slow: (system, victim, round) =>
     lasting(SLOW_MS, round % 2 === 0 ? starve(victim) : slowLinks(system, victim, ONE_WAY_DELAY_MS)),
+  throttled: (_, victim) => lasting(SLOW_MS, starve(victim, CPU_QUOTA)),
   flapping: (system, victim) =>
     lasting(FLAPS * (FLAP.badMs + FLAP.goodMs) - FLAP.goodMs, flapLinks(system, victim, FLAP)),
 };

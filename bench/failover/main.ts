@@ -1,4 +1,4 @@
-/** How long calls pause and how many fail while one machine is killed, frozen, slow or flapping, beside etcd. */
+/** How long calls pause and how many fail while one machine is killed, frozen, slow, throttled or flapping, beside etcd. */
 import { Argument, type Command, Option } from 'commander';
 import { killServices } from '../../jepsen-lite/cluster/service.ts';
 import { positive } from '../../src/cli/common-options.ts';

@@ -173,8 +173,9 @@ export class LeaderFitness {
   }
 
   #transfer(mayLead: MayLead): void {
-    if (this.#leaders.transfer(mayLead)) {
-      this.#shed = { atMs: this.#ctx.clock.monoMs(), isStarved: false };
+    // The reason is reported while it lasts or recurs, even after the last leader has left.
+    if (this.#leaders.transfer(mayLead) || this.#ctx.liveness.health.hasShed) {
+      this.#shed = { atMs: this.#ctx.clock.monoMs(), isStarved: this.isShedding && this.#shed?.isStarved === true };
     }
   }
 

@@ -319,7 +319,9 @@ test.each<[string[], (from: number, to: number) => boolean]>([
   const site = new Site();
   site.delayMs = (from, to) => (to !== 0 && isCut(from, to) ? Infinity : 0);
   site.run(35);
-  expect(site.problems().map(({ message }) => message)).toEqual(messages.map((one) => expect.stringMatching(one)));
+  expect(site.problems().map(({ message }) => message)).toEqual(
+    messages.map((one): unknown => expect.stringMatching(one)),
+  );
   site.delayMs = () => 0;
   site.run(6);
   expect(site.problems()).toEqual([]);

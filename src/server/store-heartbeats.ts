@@ -103,10 +103,10 @@ export class StoreHeartbeats {
     this.#watchStall(false);
   }
 
-  /** A regular report measures the disk first, and may hang with it. PD must also learn of shed leaders before it returns them. */
+  /** A regular report measures the disk first, and may hang with it. */
   #watchStall(wasStalled: boolean): void {
     const { env, part } = this.#options;
-    const isStalled = part().store.diskStall !== undefined || part().store.fitness.isShedding;
+    const isStalled = part().store.diskStall !== undefined;
     if (isStalled || wasStalled || this.#isProgressDue()) {
       void this.send();
     }
@@ -176,6 +176,7 @@ export class StoreHeartbeats {
       }
       part().store.orderRedirects(orders);
       part().store.fitness.links.watch(orders.storesToProbe);
+      part().store.fitness.onShedding = () => void this.send();
       this.#options.cluster.leaderTargets = orders.leaderTargets;
       if (orders.retire.length > 0) {
         // Whoever waits for it hears at once; what is answered now comes again with the next report.

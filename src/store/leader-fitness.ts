@@ -33,6 +33,8 @@ const OTHERS_GRACE_MS = 5_000;
 /** A store is starved if it stands still this often within the window. A single stall is not starvation. */
 const STALLS_MIN = 4;
 const WINDOW_MS = 3_000;
+/** Two stalls in a row suffice if each is this long. Under load, each further tick of such a store takes twice as long as the last. */
+const LONG_STALL_MS = 250;
 /** A store that has shed its leaders takes none from a starved one for this long, so that they are not passed around without PD. */
 const RECOVERY_MS = 60_000;
 
@@ -46,11 +48,13 @@ export interface Leaders {
 
 export class LeaderFitness {
   readonly links: LinkMonitor;
+  /** Called when the store begins to shed leaders. PD must learn of that before it returns them. */
+  onShedding: (() => void) | undefined;
   readonly #ctx: StoreContext;
   readonly #leaders: Leaders;
   readonly #disk: DiskWatch;
   /** The ticks in the window, each with the CPU time of the process by then. */
-  #ticks: { readonly atMs: number; readonly cpuMs: number; readonly isLate: boolean; readonly isStall: boolean }[] = [];
+  #ticks: { readonly atMs: number; readonly cpuMs: number; readonly isLate: boolean; readonly stallMs: number }[] = [];
   /** When each store has first and last said that it reaches PD. */
   readonly #answers = new Map<StoreId, { readonly firstMs: number; readonly lastMs: number }>();
   /** When each store has last said that it does not reach PD. */
@@ -63,6 +67,7 @@ export class LeaderFitness {
     this.#leaders = leaders;
     this.#disk = new DiskWatch(ctx.log);
     this.links = new LinkMonitor(ctx);
+    ctx.liveness.health = () => this.#health();
   }
 
   get diskStall(): DiskStall | undefined {
@@ -75,7 +80,18 @@ export class LeaderFitness {
     return [...this.#questions].flatMap(([store, atMs]) => (nowMs - atMs < ANSWER_VALID_MS ? [store] : []));
   }
 
-  get isShedding(): boolean {
+  /** An overdue tick counts as late, so that the first heartbeat after a stall already says so. */
+  #health(): { isLate: boolean; hasShed: boolean } {
+    const nowMs = this.#ctx.clock.monoMs();
+    const last = this.#ticks.at(-1);
+    const isLateNow = last !== undefined && (last.isLate || nowMs - last.atMs >= this.#ctx.config.tickMs + LATE_MS);
+    return {
+      isLate: isLateNow || this.#ticks.filter((one) => one.isLate).length > 1,
+      hasShed: nowMs - (this.#shed?.atMs ?? -Infinity) < RECOVERY_MS,
+    };
+  }
+
+  get #isShedding(): boolean {
     return this.#ctx.clock.monoMs() - (this.#shed?.atMs ?? -Infinity) < WINDOW_MS;
   }
 
@@ -93,6 +109,7 @@ export class LeaderFitness {
 
   tick(nowMs: number): void {
     const { engine, pd, cluster, storeId } = this.#ctx;
+    const wasShedding = this.#isShedding;
     this.links.tick();
     this.#shedIfStarved(nowMs);
     const hasChanged = this.#disk.tick(nowMs, engine.writes, engine.oldestRead);
@@ -114,6 +131,9 @@ export class LeaderFitness {
         ({ region }, store) => !cluster.fullStores.includes(store) && isFullMinority(region, cluster, storeId),
       );
     }
+    if (this.#isShedding && !wasShedding) {
+      this.onShedding?.();
+    }
   }
 
   /** Handles a message between stores, and returns false for one that belongs to a region. */
@@ -127,7 +147,7 @@ export class LeaderFitness {
     } else if (body.type !== 'probe') {
       return false;
     } else if (!body.isAnswer) {
-      const isPunctual = !liveness.health.isLate && !liveness.health.hasShed;
+      const isPunctual = !this.#health().isLate && !this.#health().hasShed;
       this.#tell([store], { ...body, incarnation: liveness.incarnation, isAnswer: true, isPunctual });
     }
     return true;
@@ -146,20 +166,21 @@ export class LeaderFitness {
 
   /** Calls to a starved store reach their deadlines sooner than PD could act. */
   #shedIfStarved(nowMs: number): void {
-    const { clock, config, cluster, liveness, log } = this.#ctx;
-    const tick = { atMs: nowMs, cpuMs: clock.cpuMs?.() ?? 0 };
+    const { clock, config, cluster, log } = this.#ctx;
+    const tick = { atMs: nowMs, cpuMs: clock.cpuMs?.() ?? 0, stallMs: 0 };
     const last = this.#ticks.at(-1) ?? tick;
     const tookMs = nowMs - last.atMs;
     const isLate = tookMs >= config.tickMs + LATE_MS;
     const isStall = isLate && 100 * (tick.cpuMs - last.cpuMs) < BUSY_CPU_PERCENT * tookMs;
-    this.#ticks = [...this.#ticks.filter(({ atMs }) => nowMs - atMs <= WINDOW_MS), { ...tick, isLate, isStall }];
-    const hasShed = nowMs - (this.#shed?.atMs ?? -Infinity) < RECOVERY_MS;
-    const stalls = this.#ticks.filter((one) => one.isStall).length;
-    liveness.health = { isLate: isLate || this.#ticks.filter((one) => one.isLate).length > 1, hasShed };
-    const isStarved = stalls >= STALLS_MIN;
-    const punctual = isStarved ? this.links.punctualStores() : undefined;
+    const stallMs = isStall ? tookMs - config.tickMs : 0;
+    this.#ticks = [...this.#ticks.filter(({ atMs }) => nowMs - atMs <= WINDOW_MS), { ...tick, isLate, stallMs }];
+    const stalls = this.#ticks.filter((one) => one.stallMs > 0).length;
+    const isStarved = stalls >= STALLS_MIN || Math.min(stallMs, last.stallMs) >= LONG_STALL_MS;
+    // After only two stalls, an older heartbeat may predate a stall of all stores.
+    const silentMsMax = stalls >= STALLS_MIN ? Infinity : config.tickMs;
+    const punctual = isStarved ? this.links.punctualStores(silentMsMax) : undefined;
     if (punctual !== undefined) {
-      if (!this.isShedding) {
+      if (!this.#isShedding) {
         log.warn({ toStores: punctual }, 'the store is starved of CPU, and transfers its leaders');
       }
       this.#shed = { atMs: nowMs, isStarved };
@@ -174,8 +195,8 @@ export class LeaderFitness {
 
   #transfer(mayLead: MayLead): void {
     // The reason is reported while it lasts or recurs, even after the last leader has left.
-    if (this.#leaders.transfer(mayLead) || this.#ctx.liveness.health.hasShed) {
-      this.#shed = { atMs: this.#ctx.clock.monoMs(), isStarved: this.isShedding && this.#shed?.isStarved === true };
+    if (this.#leaders.transfer(mayLead) || this.#health().hasShed) {
+      this.#shed = { atMs: this.#ctx.clock.monoMs(), isStarved: this.#isShedding && this.#shed?.isStarved === true };
     }
   }
 

@@ -102,9 +102,10 @@ export class LinkMonitor {
   }
 
   /** Returns the stores that may take the leaders of a starved store, or undefined unless most stores answer and run on time. */
-  punctualStores(): number[] | undefined {
+  punctualStores(silentMsMax: number): number[] | undefined {
     const punctual = [...this.#links].filter(
-      ([, { last, unansweredMs }]) => last && last.health?.isLate !== true && unansweredMs < this.#timeoutMs,
+      ([, { last, silentMs, unansweredMs }]) =>
+        last && silentMs <= silentMsMax && last.health?.isLate !== true && unansweredMs < this.#timeoutMs,
     );
     return 2 * punctual.length > this.#links.size
       ? punctual.flatMap(([id, { last }]) => (last?.health?.hasShed === true ? [] : [id]))
@@ -117,7 +118,7 @@ export class LinkMonitor {
       const { baselineMs, silentMs, unreachableMs, lapses, outages } = link;
       const roundTrips = recentSamples(link, nowMs).map(({ roundTripMs }) => roundTripMs);
       // A store that is late itself cannot tell whose fault a wait is.
-      const typical = this.#ctx.liveness.health.isLate ? 0 : Math.ceil(0.75 * roundTrips.length) - 1;
+      const typical = this.#ctx.liveness.health().isLate ? 0 : Math.ceil(0.75 * roundTrips.length) - 1;
       const typicalMs = roundTrips.sort((a, b) => a - b)[typical];
       const times = roundTrips.length >= SAMPLES_MIN && { fastestMs: roundTrips[0], typicalMs, baselineMs };
       const stableMs = this.#isLapsing(link) ? 0 : lapses > 0 ? Math.floor(nowMs - link.recoveredAtMs) : undefined;

@@ -61,7 +61,7 @@ export const storeMessage = (from: number, to: number, body: PeerMessage['body']
 export class StoreLiveness {
   readonly incarnation: number;
   /** What the heartbeats say about the health of this store. */
-  health = { isLate: false, hasShed: false };
+  health = (): { isLate: boolean; hasShed: boolean } => ({ isLate: false, hasShed: false });
   readonly #options: StoreLivenessOptions;
   readonly #others: Map<number, OtherStore> = new Map();
   #now = 0;
@@ -178,7 +178,7 @@ export class StoreLiveness {
 
   #send(store: number, asks: boolean, support: Support | undefined): void {
     const sentAtMs = Math.floor(this.#options.leaseClock.nowMs());
-    const health = { ...this.health, heldMs: Math.max(0, sentAtMs - this.#other(store).receivedAtMs) };
+    const health = { ...this.health(), heldMs: Math.max(0, sentAtMs - this.#other(store).receivedAtMs) };
     const body = { type: 'pulse', life: this.incarnation, asks, dozes: true, sentAtMs, support, health } as const;
     this.#options.send(storeMessage(this.#options.storeId, store, body));
   }

@@ -127,6 +127,10 @@ class Site {
     }
   }
 
+  fitness(store: number): LeaderFitness {
+    return this.#stores.get(store)!.fitness;
+  }
+
   leaders(store: number): number {
     return this.cluster.tree.ofStore(S(store)).leaders.size;
   }
@@ -184,6 +188,26 @@ test.each([
     expect(site.leaders(1)).toBeGreaterThan(5);
   }
   expect([...site.seen]).toEqual(['StoreSlow 1']);
+});
+
+test.each([
+  ['sheds after two long stalls in a row, and reports that once', [1], [400, 800], 1],
+  ['sheds although its ticks become rare', [1], [400, 3_600], 1],
+  ['does not shed after one stall', [1], [2_000], 0],
+  ['does not shed if all stores stall', [1, 2, 3], [400, 800, 1_200], 0],
+])('a store %s', (_, stalled, runsAtMs, expected) => {
+  // Heartbeats are not sent in every tick.
+  for (const phaseSeconds of [0, 0.1]) {
+    const site = new Site();
+    site.run(phaseSeconds);
+    const fromMs = site.world.time.nowMs;
+    let reports = 0;
+    stalled.forEach((id) => (site.fitness(id).onShedding = () => void reports++));
+    site.isRunning = (id, nowMs) =>
+      !stalled.includes(id) || runsAtMs.includes(nowMs - fromMs) || nowMs - fromMs > Math.max(...runsAtMs);
+    site.run(5);
+    expect(reports).toBe(expected);
+  }
 });
 
 test('an unreachable store is reported and gets nothing, even if it has no replica yet', () => {

@@ -105,7 +105,7 @@ async function applyRest(s: StoreHarness, one: Case, stepsMax = Infinity) {
   }
   const outcomes = entries.length === 0 ? [] : s.apply(1, entries);
   let steps = 0;
-  await s.run(() => steps++ >= stepsMax);
+  await expect(s.run(() => steps++ >= stepsMax)).resolves.toBeUndefined();
   return { fsm, outcomes, steps };
 }
 

@@ -25,7 +25,11 @@ export interface HealthReport {
 }
 
 export interface LeaderTargets {
-  readonly segments: { readonly startKey: Uint8Array; readonly ranks: { storeId: number; rank: number }[] }[];
+  readonly segments: {
+    readonly startKey: Uint8Array;
+    readonly ranks: { storeId: number; rank: number }[];
+    readonly sameAs?: number | undefined;
+  }[];
   readonly pinnedRegions: number[];
 }
 
@@ -41,5 +45,6 @@ export const LeaderRank = { preferred: 0, allowed: 1, unstable: 2, unfit: 3, for
 
 export function rankIn(targets: LeaderTargets | undefined, { range }: Region, store: number): number {
   const segment = targets?.segments.findLast(({ startKey }) => compareBytes(startKey, range.start) <= 0);
-  return segment?.ranks.find(({ storeId }) => storeId === store)?.rank ?? LeaderRank.allowed;
+  const ranked = segment?.sameAs === undefined ? segment : targets?.segments[segment.sameAs];
+  return ranked?.ranks.find(({ storeId }) => storeId === store)?.rank ?? LeaderRank.allowed;
 }

@@ -45,11 +45,17 @@ export function leaderRank(cluster: Cluster, segment: RuleSegment, id: StoreId):
 export function leaderTargets(cluster: Cluster, from: StoreId): LeaderTargets {
   const { rules, tree, claims } = cluster;
   const stores = cluster.stores().map(({ record }) => record.store.id);
+  // Thousands of segments usually share a few policies, so the stores are ranked once for each policy.
+  const firstWith = new Map<string, number>();
   return {
-    segments: rules.segments.map((segment) => ({
-      startKey: segment.range.start,
-      ranks: stores.map((storeId) => ({ storeId, rank: leaderRank(cluster, segment, storeId) })),
-    })),
+    segments: rules.segments.map((segment, i) => {
+      const policy = JSON.stringify(segment.rules.map(({ role, constraints }) => [role, constraints]));
+      const sameAs = firstWith.get(policy);
+      firstWith.set(policy, sameAs ?? i);
+      const ranked = sameAs === undefined ? stores : [];
+      const ranks = ranked.map((storeId) => ({ storeId, rank: leaderRank(cluster, segment, storeId) }));
+      return { startKey: segment.range.start, ranks, sameAs };
+    }),
     pinnedRegions: [...tree.ofStore(from).peers].filter((id) => {
       const info = tree.get(id);
       return info !== undefined && (claims.protects(info, from) || claims.pausedReason(info) !== undefined);

@@ -3,7 +3,8 @@ import { expect, test } from 'vitest';
 import { SILENT_LOGGER } from '../../../src/env/log.ts';
 import type { StoreHeartbeat } from '../../../src/meta/heartbeat.ts';
 import { findProblems } from '../../../src/pd/cluster/statistics.ts';
-import { storesToProbe } from '../../../src/pd/cluster/health-orders.ts';
+import { LeaderRank, rankIn } from '../../../src/meta/store-health.ts';
+import { leaderTargets, storesToProbe } from '../../../src/pd/cluster/health-orders.ts';
 import { checkLeaderTarget, checkPeerTarget } from '../../../src/pd/schedule/filter/store-filter.ts';
 import { defaultRule, type PlacementRule } from '../../../src/pd/schedule/placement/rule.ts';
 import { ClusterView } from '../../../src/region/cluster-view.ts';
@@ -229,6 +230,19 @@ const rule = (role: PlacementRule['role'], count: number, zones: string[]): Plac
   id: role === 'voter' ? 'default' : role,
   role,
   constraints: [{ key: 'zone', op: 'in', values: zones }],
+});
+
+test('segments with the same policy share their ranks', () => {
+  const { cluster, world } = new Site();
+  const regions = [...world.regions.values()].map(({ region }) => region);
+  cluster.setRules(
+    regions.map(({ range }, i) => ({ ...rule('voter', 1, [`z${1 + (i % 2)}`]), id: `r${i}`, range, override: true })),
+  );
+  const targets = leaderTargets(cluster, S(1));
+  expect(targets.segments.flatMap(({ ranks }) => ranks)).toHaveLength(2 * 3);
+  expect(regions.map((region) => rankIn(targets, region, 1))).toEqual(
+    regions.map((_, i) => (i % 2 === 0 ? LeaderRank.preferred : LeaderRank.forbidden)),
+  );
 });
 
 test('rules may put leaders on a distant store, which still loses them when it is starved', () => {

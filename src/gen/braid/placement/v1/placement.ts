@@ -331,6 +331,8 @@ export interface LeaderTargets {
 export interface LeaderSegment {
   startKey: Uint8Array;
   ranks: StoreRank[];
+  /** If set, `ranks` is empty, and those of the segment with this index apply. */
+  sameAs?: number | undefined;
 }
 
 export interface StoreRank {
@@ -2525,7 +2527,7 @@ export const LeaderTargets: MessageFns<LeaderTargets> = {
 };
 
 function createBaseLeaderSegment(): LeaderSegment {
-  return { startKey: new Uint8Array(0), ranks: [] };
+  return { startKey: new Uint8Array(0), ranks: [], sameAs: undefined };
 }
 
 export const LeaderSegment: MessageFns<LeaderSegment> = {
@@ -2535,6 +2537,9 @@ export const LeaderSegment: MessageFns<LeaderSegment> = {
     }
     for (const v of message.ranks) {
       StoreRank.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.sameAs !== undefined) {
+      writer.uint32(24).uint32(message.sameAs);
     }
     return writer;
   },
@@ -2566,6 +2571,14 @@ export const LeaderSegment: MessageFns<LeaderSegment> = {
             }
 
             message.ranks.push(StoreRank.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.sameAs = reader.uint32();
             continue;
           }
         }

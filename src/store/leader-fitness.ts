@@ -190,6 +190,9 @@ export class LeaderFitness {
         ({ region }, store) =>
           punctual.includes(store) && rankIn(targets, region, store) < LeaderRank.unfit && !pinned.has(region.id),
       );
+    } else if (isStarved && this.#health().hasShed) {
+      // This store has not recovered just because others have become late too.
+      this.#shed = { atMs: nowMs, isStarved };
     }
   }
 

@@ -211,6 +211,14 @@ test.each([
   }
 });
 
+test('a starved store stays slow when the others starve too', () => {
+  const site = new Site();
+  Object.assign(site, { isRunning: starved(1) }).run(25);
+  Object.assign(site, { isRunning: starved(1, 2, 3) }).run(45);
+  expect(site.problems()).toMatchObject([{ code: 'StoreSlow', storeId: 1 }]);
+  expect(site.leaders(1)).toBe(0);
+});
+
 test('an unreachable store is reported and gets nothing, even if it has no replica yet', () => {
   const site = new Site(4);
   site.delayMs = (_, to) => (to === 4 ? Infinity : 0);

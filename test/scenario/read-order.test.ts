@@ -111,3 +111,16 @@ scenario('a leader shows the change that a follower has for a watcher', withStor
   slowDown(s, 2, 'database', 0);
   await expectNewAt(s, 1);
 });
+
+scenario('a late store sends its waiting reads to the next leader', withStorage(false), async (s) => {
+  await untilLogFiles(s);
+  await commitAheadOfOwnLog(s, 1);
+  const waiting = read(s, 1, 'k');
+  await s.cluster.advance(10);
+  s.askAdmin(1, s.region(1), { type: 'transfer-leader', peer: s.peerOn(1, 2) });
+  await s.cluster.until('store 2 leads', () => s.cluster.leaderStore(1) === 2, 50);
+  await s.cluster.advance(40);
+  s.cluster.machine(1).clock.stall(SLOW_MS);
+  expect(await s.cluster.run(waiting)).toMatchObject({ error: { type: 'not-leader', leader: s.peerOn(1, 2) } });
+  slowDown(s, 1, 'log', 0);
+});

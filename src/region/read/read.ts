@@ -297,9 +297,12 @@ export function serveReads(replica: Replica): void {
   const leaseNowMs = replica.ctx.leaseClock.nowMs();
   let rest: readonly PendingRead[] = NO_ITEMS;
   for (const read of pending) {
-    if (read.term !== replica.node.term && read.index === 0) {
+    // A starved store may need seconds to apply what its reads wait for, so it sends them to its successor.
+    const isRedirected = read.term !== replica.node.term && !replica.isLeader && replica.ctx.liveness.health().isLate;
+    if (isRedirected || (read.term !== replica.node.term && read.index === 0)) {
+      const error = isRedirected ? notLeader(replica.regionId, replica.leaderPeer()) : staleCommand();
       for (const request of read.requests) {
-        request.respond({ type: 'refused', error: staleCommand() });
+        request.respond({ type: 'refused', error });
       }
     } else if (
       read.index !== 0 &&

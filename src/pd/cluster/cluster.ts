@@ -43,6 +43,10 @@ import {
 import { judgeStores, type StoreHealth, withComplaint } from './store-health.ts';
 import { VacatedRanges } from './vacated.ts';
 
+/** A judgment visits every store, so a larger cluster is judged at intervals instead of at each heartbeat. */
+const ALWAYS_JUDGED_STORES_MAX = 16;
+const JUDGE_INTERVAL_MS = 250;
+
 /** Why a region report was dropped without asking the map. */
 export type MalformedReport =
   | 'no-peers'
@@ -88,8 +92,9 @@ export class Cluster {
     heldReason: () => undefined,
   };
   readonly tree: RegionTree = new RegionTree();
-  /** The states of the stores, as of the last heartbeat of any store. */
+  /** The states of the stores, as of a recent heartbeat. */
   health: ReadonlyMap<StoreId, StoreHealth> = new Map();
+  #judgedAtMs = -Infinity;
   /** What administrators have set for checkers and schedulers. */
   readonly schedulers: SchedulerSettings;
   /** Without what is set at run time. */
@@ -287,7 +292,10 @@ export class Cluster {
       return false;
     }
     this.#stores.set(stats.storeId, { ...known, stats, seenAtMs: nowMs });
-    this.health = judgeStores(this.stores(), this.health, this.config, nowMs);
+    if (this.#stores.size <= ALWAYS_JUDGED_STORES_MAX || nowMs - this.#judgedAtMs >= JUDGE_INTERVAL_MS) {
+      this.#judgedAtMs = nowMs;
+      this.health = judgeStores(this.stores(), this.health, this.config, nowMs);
+    }
     this.#rulesAtHeartbeat.set(stats, this.#rules);
     return true;
   }

@@ -69,7 +69,14 @@ export interface StoreHealth {
   readonly state: State;
   readonly evidence: string;
   readonly hint: string;
-  readonly code: 'StorageError' | `Store${'Down' | 'Disconnected' | 'Unreachable' | 'Slow' | 'Flapping'}` | undefined;
+  readonly code:
+    | 'StorageError'
+    | 'StoreDown'
+    | 'StoreDisconnected'
+    | 'StoreUnreachable'
+    | 'StoreSlow'
+    | 'StoreFlapping'
+    | undefined;
   readonly rank: number | undefined;
   /** Whether PD moves its leaders away. */
   readonly isEvicted: boolean;

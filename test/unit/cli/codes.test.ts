@@ -18,7 +18,7 @@ const sources = readdirSync(SRC, { recursive: true, encoding: 'utf8' })
 /** Types and fields that hold codes: a union of words, perhaps composed ones. */
 const UNIONS = [
   /\btype \w*(?:Code|Refusal|TlsProblem) =(\s*(?:\||')[^;{]+);/g,
-  /\breadonly code:((?:\s*\|?\s*(?:'\w+'|`[^`]+`|\w+\['code'\]))+);/g,
+  /\breadonly code:((?:\s*\|?\s*(?:'\w+'|`[^`]+`|[\w<]+\['code'\]>?))+);/g,
 ];
 /** Words of errors that are thrown, and codes where they are given. */
 const PLACES = [/\bsuper\(\s*'([A-Z]\w+)',/g, /\bcode: '([A-Z]\w+)'/g, /\bcode = '([A-Z]\w+)'/g];

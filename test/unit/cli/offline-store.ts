@@ -111,7 +111,12 @@ async function runStore(
     config: {
       ...DEFAULT_STORE_CONFIG,
       server: { ...server, addr: '127.0.0.1:0', statusAddr: '127.0.0.1:0', dataDir: directory, pd: [pd.address] },
-      raftstore: { ...raftstore, tickMs: 20, leaderLeaseMs: (raftstore.leaderLeaseMs * 20) / raftstore.tickMs },
+      raftstore: {
+        ...raftstore,
+        tickMs: 20,
+        consistencyCheckMs: 0,
+        leaderLeaseMs: (raftstore.leaderLeaseMs * 20) / raftstore.tickMs,
+      },
     },
     onFatal: (error) => {
       throw error;

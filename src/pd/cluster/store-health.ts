@@ -21,6 +21,8 @@ import { absentMs, isPaused, livenessOf, type StoreInfo } from './store-info.ts'
 const CONFIRM_MS = 8_000;
 /** A delay is slow only if it exceeds this multiple of the delay of most other stores. */
 const SLOW_FACTOR = 4;
+/** Starvation ends after a gap of this length, so that occasional stalls of a busy machine do not add up to a report. */
+const STARVATION_GAP_MS = 3_000;
 const PROBATION_MIN_MS = 20_000;
 const PROBATION_MAX_MS = 600_000;
 const CRASH_LOOP_RESTARTS = 3;
@@ -58,10 +60,11 @@ interface History {
   /** When PD first saw each symptom that is still present. */
   delayedSinceMs?: number | undefined;
   severedSinceMs?: number | undefined;
+  starvedSinceMs?: number | undefined;
   /** When the store last had a fault that explains why clients complain. */
   absentAtMs: number;
-  /** When the store first and last was slow or shed its leaders, and how often that began again after a probation. */
-  faults?: { readonly firstMs: number; readonly lastMs: number; readonly episodes: number };
+  /** When the store last was slow or shed its leaders, and how often that began again after a probation. */
+  faults?: { readonly lastMs: number; readonly episodes: number };
   slowness?: string | undefined;
 }
 
@@ -260,15 +263,18 @@ function slowness(subject: Subject, all: readonly Subject[]): Verdict | undefine
   const { shedAgoMs = Infinity, wasStarved = false } = info.stats?.health ?? {};
   const shedAtMs = info.seenAtMs - shedAgoMs;
   const lastMs = delay === undefined ? shedAtMs : nowMs;
-  const old = history.faults ?? { firstMs: -Infinity, lastMs: -Infinity, episodes: 1 };
+  const old = history.faults ?? { lastMs: -Infinity, episodes: 1 };
   if (lastMs > old.lastMs) {
     const episodes = old.episodes + Number(lastMs - old.lastMs >= probationMs(old.episodes));
     const isFirst = lastMs - old.lastMs >= HEALTH_MEMORY_MS;
-    history.faults = isFirst ? { firstMs: lastMs, lastMs, episodes: 1 } : { ...old, lastMs, episodes };
+    history.faults = { lastMs, episodes: isFirst ? 1 : episodes };
   }
   const faults = history.faults ?? old;
   const leftMs = faults.lastMs + probationMs(faults.episodes) - nowMs;
-  const isStarved = wasStarved && shedAtMs - faults.firstMs >= CONFIRM_MS && nowMs - shedAtMs < PROBATION_MIN_MS;
+  history.starvedSinceMs =
+    wasStarved && shedAgoMs < STARVATION_GAP_MS ? (history.starvedSinceMs ?? shedAtMs) : undefined;
+  const isStarved =
+    shedAtMs - (history.starvedSinceMs ?? Infinity) >= CONFIRM_MS && nowMs - shedAtMs < PROBATION_MIN_MS;
   const cause = isStarved ? 'it has repeatedly stood still without using the CPU' : (delay ?? history.slowness);
   history.slowness = leftMs > 0 ? cause : undefined;
   if (leftMs <= 0) {

@@ -382,3 +382,10 @@ test('in a large cluster, each store probes a bounded number of stores, which pr
     expect(probed.filter((other) => !storesToProbe(cluster, other, 0).includes(id))).toEqual([]);
   }
 });
+
+test('a store that is throttled for three seconds now and then is not reported', () => {
+  const site = new Site();
+  site.isRunning = (store, nowMs) => store !== 1 || nowMs % 15_000 >= 3_000 || nowMs % 600 >= 240;
+  site.run(60);
+  expect([site.cluster.health.get(S(1))?.state, [...site.seen]]).toEqual(['shedding', []]);
+});

@@ -9,7 +9,11 @@ import { adoptSize, sizeToPass } from '../region/split/known-size.ts';
 import { savedSizes } from '../storage/region-records.ts';
 import type { Mailboxes, ReplicaSlot } from './mailboxes.ts';
 
-function sizeToSave({ engine }: StoreContext, { fsm, fastPath }: ReplicaSlot): SavedSize | undefined {
+function sizeToSave(
+  { engine }: StoreContext,
+  { fsm, fastPath }: ReplicaSlot,
+  { appliers }: Mailboxes,
+): SavedSize | undefined {
   const { regionId, region, storage } = fsm.replica;
   const known = sizeToPass(fsm.replica);
   if (
@@ -19,19 +23,23 @@ function sizeToSave({ engine }: StoreContext, { fsm, fastPath }: ReplicaSlot): S
   ) {
     return undefined;
   }
+  // The plain writes in flight can be counted if the replica has been told of all earlier ones.
+  const applier = appliers.get(regionId);
+  const isTold = applier?.canLend === true && applier.pipeline.durable.appliedIndex === storage.applyState.appliedIndex;
+  const pipeline = isTold ? applier.pipeline : fastPath?.pipeline;
   const saved = { ...known, regionId, version: region.epoch.version };
-  for (const writes of fastPath?.pipeline.unwritten ?? []) {
+  for (const writes of pipeline?.unwritten ?? []) {
     saved.bytesWritten += writes.bytes;
     saved.keysWritten += writes.count;
     saved.keysDeleted += writes.deletes;
   }
-  return { ...saved, revision: (fastPath?.pipeline ?? storage).applyState.maxRevision };
+  return { ...saved, revision: (pipeline ?? storage).applyState.maxRevision };
 }
 
 /** Call this when the store has stopped its rounds, and before the fast paths hand over. */
 export function saveSizes(ctx: StoreContext, mailboxes: Mailboxes): void {
   mailboxes.informAll();
-  const sizes = [...mailboxes.replicas.values()].flatMap((slot) => sizeToSave(ctx, slot) ?? []);
+  const sizes = [...mailboxes.replicas.values()].flatMap((slot) => sizeToSave(ctx, slot, mailboxes) ?? []);
   if (sizes.length > 0) {
     const batch = ctx.engine.createBatch();
     savedSizes.put(batch, undefined, sizes);

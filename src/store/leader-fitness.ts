@@ -33,6 +33,7 @@ const OTHERS_GRACE_MS = 5_000;
 /** A store is starved if it stands still this often within the window. A single stall is not starvation. */
 const STALLS_MIN = 4;
 const WINDOW_MS = 3_000;
+const SHORT_STALL_MS = 150;
 /** Two stalls in a row suffice if each is this long. Under load, each further tick of such a store takes twice as long as the last. */
 const LONG_STALL_MS = 250;
 /** A store that has shed its leaders takes none from a starved one for this long, so that they are not passed around without PD. */
@@ -60,6 +61,7 @@ export class LeaderFitness {
   /** When each store has last said that it does not reach PD. */
   readonly #questions = new Map<StoreId, number>();
   #askedMs = -Infinity;
+  #stallingSinceMs: number | undefined;
   #shed: { readonly atMs: number; readonly isStarved: boolean } | undefined;
 
   constructor(ctx: StoreContext, leaders: Leaders) {
@@ -84,9 +86,9 @@ export class LeaderFitness {
   #health(): { isLate: boolean; hasShed: boolean } {
     const nowMs = this.#ctx.clock.monoMs();
     const last = this.#ticks.at(-1);
-    const isLateNow = last !== undefined && (last.isLate || nowMs - last.atMs >= this.#ctx.config.tickMs + LATE_MS);
+    const isLateNow = last !== undefined && nowMs - last.atMs >= this.#ctx.config.tickMs + LATE_MS;
     return {
-      isLate: isLateNow || this.#ticks.filter((one) => one.isLate).length > 1,
+      isLate: isLateNow || this.#ticks.some((one) => one.isLate),
       hasShed: nowMs - (this.#shed?.atMs ?? -Infinity) < RECOVERY_MS,
     };
   }
@@ -175,7 +177,11 @@ export class LeaderFitness {
     const stallMs = isStall ? tookMs - config.tickMs : 0;
     this.#ticks = [...this.#ticks.filter(({ atMs }) => nowMs - atMs <= WINDOW_MS), { ...tick, isLate, stallMs }];
     const stalls = this.#ticks.filter((one) => one.stallMs > 0).length;
-    const isStarved = stalls >= STALLS_MIN || Math.min(stallMs, last.stallMs) >= LONG_STALL_MS;
+    this.#stallingSinceMs = stalls < STALLS_MIN / 2 ? undefined : (this.#stallingSinceMs ?? nowMs);
+    // Short stalls fail no call, and a busy machine has bursts of them, so they must continue for two windows.
+    const hasLasted = this.#health().hasShed || nowMs - (this.#stallingSinceMs ?? nowMs) >= 2 * WINDOW_MS;
+    const counted = hasLasted ? stalls : this.#ticks.filter((one) => one.stallMs >= SHORT_STALL_MS).length;
+    const isStarved = counted >= STALLS_MIN || Math.min(stallMs, last.stallMs) >= LONG_STALL_MS;
     // After only two stalls, an older heartbeat may predate a stall of all stores.
     const silentMsMax = stalls >= STALLS_MIN ? Infinity : config.tickMs;
     const punctual = isStarved ? this.links.punctualStores(silentMsMax) : undefined;

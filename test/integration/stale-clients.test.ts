@@ -304,7 +304,10 @@ test(
       );
       return pages.every((page) => page.redirects.regions.length === 0);
     });
-    expect(await frozen.put('a', 'late')).toContain('epochNotMatch');
+    // Only the leader compares epochs, and the leadership may have moved.
+    const current = (await client.regions(all())).find(({ id }) => id === region.id);
+    const late = new FrozenClient({ ...region, leader: current?.leader }, cluster);
+    expect(await late.put('a', 'late')).toContain('epochNotMatch');
     expect(fromUtf8((await client.get('a')) ?? new Uint8Array())).not.toBe('late');
   },
   3 * LIMIT_MS,

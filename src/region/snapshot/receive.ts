@@ -53,6 +53,7 @@ type InboxContext = Pick<StoreContext, 'config' | 'engine' | 'write' | 'failpoin
 interface ReceiverOwner {
   readonly ctx: InboxContext;
   readonly limiter: RateLimiter;
+  readonly incoming: readonly IncomingSnapshot[];
   released(receiver: SnapshotReceiver, discard: boolean): void;
 }
 
@@ -153,8 +154,9 @@ export class SnapshotReceiver {
       return isWhole ? [] : 'the received data does not match what was sent';
     }
     const { config, cluster } = this.#owner.ctx;
-    // The installation may write all staged data once more.
-    if (isOutOfSpace(this.region, cluster, this.#storeId, this.#sizeBytes)) {
+    // The installations may write all staged data once more.
+    const stagedBytes = this.#owner.incoming.reduce((sum, { bytes }) => sum + bytes, 0);
+    if (isOutOfSpace(this.region, cluster, this.#storeId, stagedBytes)) {
       return 'the disk has no space for the snapshot';
     }
     // A recorded change may hold a value and the one before it.

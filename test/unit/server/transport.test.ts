@@ -5,7 +5,7 @@ import { peerId, regionId, storeId } from '../../../src/base/ids.ts';
 import { NO_FAILPOINTS } from '../../../src/env/failpoints.ts';
 import type { PeerMessage } from '../../../src/codec/peer-message.ts';
 import { encodeDataValue } from '../../../src/codec/data-value.ts';
-import { encodeSnapshotDescriptor } from '../../../src/codec/snapshot-record.ts';
+import { dataChunk, encodeSnapshotDescriptor } from '../../../src/codec/snapshot-record.ts';
 import { dataKey } from '../../../src/engine/keyspace.ts';
 import type { Engine } from '../../../src/env/engine.ts';
 import { SILENT_LOGGER } from '../../../src/env/log.ts';
@@ -312,6 +312,22 @@ describe('snapshots', () => {
 
   const send = (from: { source: SnapshotSource; message: PeerMessage }): Promise<boolean> =>
     new Promise((resolve) => transport.sendSnapshot(from.message, from.source, resolve));
+
+  test('are refused if the disk has space for each transfer, but not for all together', async () => {
+    const { space } = receiver.inbox.ctx.cluster;
+    space.measured = { ...space.measured, allowances: { ...space.measured.allowances, minority: 1_500 } };
+    const { message } = await source(0);
+    const stage = async (id: number, key: string) => {
+      const peers = [FROM, TO, { ...TO, id: peerId(13), storeId: storeId(3) }];
+      const region = { ...REGION, id: regionId(id), peers, range: { start: utf8(key), end: utf8(`${key}z`) } };
+      const data = encodeSnapshotDescriptor({ snapshotId: id, region, maxRevision: NO_REVISION });
+      const body = { type: 'raft', message: { snapshot: { data } } } as PeerMessage['body'];
+      const transfer = receiver.receiveSnapshot({ ...message, regionId: region.id, body });
+      return (await transfer.accept(dataChunk(0, [[dataKey(utf8(key)), encodeDataValue(new Uint8Array(1_000), 0)]])))
+        .type;
+    };
+    expect([await stage(1, 'a'), await stage(2, 'b'), await stage(3, 'c')]).toEqual(['staged', 'staged', 'refused']);
+  });
 
   test('arrive whole in many chunks, and the source is closed', async () => {
     const from = await source(200);

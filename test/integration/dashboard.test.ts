@@ -219,8 +219,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
       stores: 4,
       storeSettings: ['raftstore.store-heartbeat=1s'],
       pdSettings: [
-        // PD does not miss a store during these tests, so the dashboard has to notice it.
-        'placement.store-disconnected=20m',
+        // An operator on a killed store must stay until its test has canceled it.
         'placement.store-down=30m',
         'placement.step-store-silent=20m',
         `dashboard.addr=${address}`,
@@ -435,6 +434,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     store?.program.child.kill('SIGSTOP');
     const row = page.getByRole('row', { name: new RegExp(`^${id} .*\\b${store?.id} \\(down\\).*under-replicated`) });
     try {
+      await page.getByText(`The load of store ${store?.id} is missing because it does not answer.`).waitFor();
       await page.locator('.health').getByRole('link', { name: 'under-replicated' }).click();
       await row.waitFor();
     } finally {

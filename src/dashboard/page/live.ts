@@ -83,7 +83,7 @@ async function followConnection(tell: (news: Live) => void): Promise<void> {
       };
       const { trouble, seenUnixMs, missingLoad, unixMs: nowMs } = frame;
       const reported = summary && { ...summary, ...rows, missingLoad, nowMs };
-      const cluster = reported && { ...reported, ...withOutages(reported, missingLoad) };
+      const cluster = reported && { ...reported, regionRows: withOutages(rows.regionRows, reported.stores) };
       tell({ trouble, ...(cluster && { seenUnixMs, cluster }) });
       // A browser has six connections to a server for all of its tabs.
       if (document.hidden) {

@@ -43,7 +43,7 @@ export interface StoreLivenessBody {
   readonly dozes: boolean;
   readonly sentAtMs: number;
   readonly support?: Support | undefined;
-  readonly health?: { readonly heldMs: number; readonly isLate: boolean; readonly hasShed: boolean } | undefined;
+  readonly health?: { readonly heldMs: number; readonly lateMs: number; readonly hasShed: boolean } | undefined;
 }
 
 /** The answer to the last heartbeat of the receiver, with the promises that the sender's followers give to its leaders. */

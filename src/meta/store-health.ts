@@ -39,6 +39,8 @@ export const HEALTH_MEMORY_MS = 900_000;
 export const BUSY_CPU_PERCENT = 25;
 /** A shorter delay of a tick or a round trip is never a fault. */
 export const LATE_MS = 100;
+/** A delay is slow only if it exceeds this multiple of the delay of most other stores. */
+export const SLOW_FACTOR = 4;
 
 /** How suitable a store is for a leader. Every evacuation chooses the lowest rank. */
 export const LeaderRank = { preferred: 0, allowed: 1, unstable: 2, unfit: 3, forbidden: 4 } as const;

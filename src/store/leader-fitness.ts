@@ -30,12 +30,14 @@ const ANSWER_VALID_MS = 2_000;
  */
 const TRANSACTIONS_GRACE_MS = 300;
 const OTHERS_GRACE_MS = 5_000;
-/** A store is starved if it stands still this often within the window. A single stall is not starvation. */
-const STALLS_MIN = 4;
 const WINDOW_MS = 3_000;
-const SHORT_STALL_MS = 150;
-/** Two stalls in a row suffice if each is this long. Under load, each further tick of such a store takes twice as long as the last. */
-const LONG_STALL_MS = 250;
+/**
+ * A store is starved when its stalls add up to this time. One stall counts for little more than half, so it never suffices, and
+ * each tick forgives a tenth of its length, so occasional stalls of a busy machine do not add up.
+ */
+const STARVED_MS = 500;
+const COUNTED_STALL_MS_MAX = 275;
+const FORGIVEN_SHARE = 0.1;
 /** A store that has shed its leaders takes none from a starved one for this long, so that they are not passed around without PD. */
 const RECOVERY_MS = 60_000;
 
@@ -55,13 +57,13 @@ export class LeaderFitness {
   readonly #leaders: Leaders;
   readonly #disk: DiskWatch;
   /** The ticks in the window, each with the CPU time of the process by then. */
-  #ticks: { readonly atMs: number; readonly cpuMs: number; readonly isLate: boolean; readonly stallMs: number }[] = [];
+  #ticks: { readonly atMs: number; readonly cpuMs: number; readonly lateMs: number }[] = [];
   /** When each store has first and last said that it reaches PD. */
   readonly #answers = new Map<StoreId, { readonly firstMs: number; readonly lastMs: number }>();
   /** When each store has last said that it does not reach PD. */
   readonly #questions = new Map<StoreId, number>();
   #askedMs = -Infinity;
-  #stallingSinceMs: number | undefined;
+  #stalledMs = 0;
   #shed: { readonly atMs: number; readonly isStarved: boolean } | undefined;
 
   constructor(ctx: StoreContext, leaders: Leaders) {
@@ -83,14 +85,17 @@ export class LeaderFitness {
   }
 
   /** An overdue tick counts as late, so that the first heartbeat after a stall already says so. */
-  #health(): { isLate: boolean; hasShed: boolean } {
+  #health(): { lateMs: number; hasShed: boolean } {
     const nowMs = this.#ctx.clock.monoMs();
-    const last = this.#ticks.at(-1);
-    const isLateNow = last !== undefined && nowMs - last.atMs >= this.#ctx.config.tickMs + LATE_MS;
     return {
-      isLate: isLateNow || this.#ticks.some((one) => one.isLate),
+      lateMs: this.#ticks.reduce((sum, { lateMs }) => sum + lateMs, this.#overdueMs(nowMs)),
       hasShed: nowMs - (this.#shed?.atMs ?? -Infinity) < RECOVERY_MS,
     };
+  }
+
+  #overdueMs(nowMs: number): number {
+    const overdueMs = Math.floor(nowMs - (this.#ticks.at(-1)?.atMs ?? nowMs) - this.#ctx.config.tickMs);
+    return overdueMs >= LATE_MS ? overdueMs : 0;
   }
 
   get #isShedding(): boolean {
@@ -149,7 +154,7 @@ export class LeaderFitness {
     } else if (body.type !== 'probe') {
       return false;
     } else if (!body.isAnswer) {
-      const isPunctual = !this.#health().isLate && !this.#health().hasShed;
+      const isPunctual = this.#health().lateMs === 0 && !this.#health().hasShed;
       this.#tell([store], { ...body, incarnation: liveness.incarnation, isAnswer: true, isPunctual });
     }
     return true;
@@ -169,22 +174,14 @@ export class LeaderFitness {
   /** Calls to a starved store reach their deadlines sooner than PD could act. */
   #shedIfStarved(nowMs: number): void {
     const { clock, config, cluster, log } = this.#ctx;
-    const tick = { atMs: nowMs, cpuMs: clock.cpuMs?.() ?? 0, stallMs: 0 };
+    const tick = { atMs: nowMs, cpuMs: clock.cpuMs?.() ?? 0, lateMs: this.#overdueMs(nowMs) };
     const last = this.#ticks.at(-1) ?? tick;
-    const tookMs = nowMs - last.atMs;
-    const isLate = tookMs >= config.tickMs + LATE_MS;
-    const isStall = isLate && 100 * (tick.cpuMs - last.cpuMs) < BUSY_CPU_PERCENT * tookMs;
-    const stallMs = isStall ? tookMs - config.tickMs : 0;
-    this.#ticks = [...this.#ticks.filter(({ atMs }) => nowMs - atMs <= WINDOW_MS), { ...tick, isLate, stallMs }];
-    const stalls = this.#ticks.filter((one) => one.stallMs > 0).length;
-    this.#stallingSinceMs = stalls < STALLS_MIN / 2 ? undefined : (this.#stallingSinceMs ?? nowMs);
-    // Short stalls fail no call, and a busy machine has bursts of them, so they must continue for two windows.
-    const hasLasted = this.#health().hasShed || nowMs - (this.#stallingSinceMs ?? nowMs) >= 2 * WINDOW_MS;
-    const counted = hasLasted ? stalls : this.#ticks.filter((one) => one.stallMs >= SHORT_STALL_MS).length;
-    const isStarved = counted >= STALLS_MIN || Math.min(stallMs, last.stallMs) >= LONG_STALL_MS;
-    // After only two stalls, an older heartbeat may predate a stall of all stores.
-    const silentMsMax = stalls >= STALLS_MIN ? Infinity : config.tickMs;
-    const punctual = isStarved ? this.links.punctualStores(silentMsMax) : undefined;
+    const isBusy = 100 * (tick.cpuMs - last.cpuMs) >= BUSY_CPU_PERCENT * (nowMs - last.atMs);
+    const addedMs = (isBusy ? 0 : Math.min(tick.lateMs, COUNTED_STALL_MS_MAX)) - FORGIVEN_SHARE * config.tickMs;
+    this.#stalledMs = Math.max(0, Math.min(this.#stalledMs + addedMs, STARVED_MS + COUNTED_STALL_MS_MAX));
+    this.#ticks = [...this.#ticks.filter(({ atMs }) => nowMs - atMs <= WINDOW_MS), tick];
+    const isStarved = this.#stalledMs >= STARVED_MS;
+    const punctual = isStarved ? this.links.punctualStores(this.#health().lateMs) : undefined;
     if (punctual !== undefined) {
       if (!this.#isShedding) {
         log.warn({ toStores: punctual }, 'the store is starved of CPU, and transfers its leaders');

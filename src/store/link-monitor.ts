@@ -3,7 +3,7 @@
  * what it sees, because the fault may be its own. Silence is counted in ticks, so a pause of this store counts against no other.
  */
 import type { StoreLivenessBody } from '../codec/peer-message.ts';
-import { HEALTH_MEMORY_MS, type StoreObservation } from '../meta/store-health.ts';
+import { HEALTH_MEMORY_MS, SLOW_FACTOR, type StoreObservation } from '../meta/store-health.ts';
 import type { StoreContext } from '../region/context.ts';
 
 /** Round trips are reported for this period. */
@@ -101,11 +101,15 @@ export class LinkMonitor {
     return !isExcused && unansweredMs >= this.#timeoutMs;
   }
 
-  /** Returns the stores that may take the leaders of a starved store, or undefined unless most stores answer and run on time. */
-  punctualStores(silentMsMax: number): number[] | undefined {
+  /** Returns the stores that may take the leaders of a starved store, or undefined unless most stores answer and are far less late. */
+  punctualStores(ownLateMs: number): number[] | undefined {
+    // A heartbeat from before the last tick may predate a stall of all stores.
     const punctual = [...this.#links].filter(
       ([, { last, silentMs, unansweredMs }]) =>
-        last && silentMs <= silentMsMax && last.health?.isLate !== true && unansweredMs < this.#timeoutMs,
+        silentMs <= this.#ctx.config.tickMs &&
+        unansweredMs < this.#timeoutMs &&
+        last &&
+        SLOW_FACTOR * (last.health?.lateMs ?? 0) < ownLateMs,
     );
     return 2 * punctual.length > this.#links.size
       ? punctual.flatMap(([id, { last }]) => (last?.health?.hasShed === true ? [] : [id]))
@@ -118,7 +122,7 @@ export class LinkMonitor {
       const { baselineMs, silentMs, unreachableMs, lapses, outages } = link;
       const roundTrips = recentSamples(link, nowMs).map(({ roundTripMs }) => roundTripMs);
       // A store that is late itself cannot tell whose fault a wait is.
-      const typical = this.#ctx.liveness.health().isLate ? 0 : Math.ceil(0.75 * roundTrips.length) - 1;
+      const typical = this.#ctx.liveness.health().lateMs > 0 ? 0 : Math.ceil(0.75 * roundTrips.length) - 1;
       const typicalMs = roundTrips.sort((a, b) => a - b)[typical];
       const times = roundTrips.length >= SAMPLES_MIN && { fastestMs: roundTrips[0], typicalMs, baselineMs };
       const stableMs = this.#isLapsing(link) ? 0 : lapses > 0 ? Math.floor(nowMs - link.recoveredAtMs) : undefined;

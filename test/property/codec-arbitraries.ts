@@ -158,7 +158,7 @@ const body: fc.Arbitrary<PeerMessageBody> = fc.oneof(
     life: safeInt,
     asks: fc.boolean(),
     dozes: fc.boolean(),
-    health: fc.option(fc.record({ heldMs: safeInt, isLate: fc.boolean(), hasShed: fc.boolean() }), { nil: undefined }),
+    health: fc.option(fc.record({ heldMs: safeInt, lateMs: safeInt, hasShed: fc.boolean() }), { nil: undefined }),
     sentAtMs: safeInt,
     support: fc.option(
       fc.record({

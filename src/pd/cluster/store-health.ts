@@ -12,6 +12,7 @@ import {
   HEALTH_MEMORY_MS,
   LATE_MS,
   LeaderRank,
+  SLOW_FACTOR,
   type StoreObservation,
 } from '../../meta/store-health.ts';
 import type { PlacementConfig } from '../defaults.ts';
@@ -19,8 +20,6 @@ import { absentMs, isPaused, livenessOf, type StoreInfo } from './store-info.ts'
 
 /** A symptom must last this long. It is well above a single stall, and above the longest pause between two attempts to connect. */
 const CONFIRM_MS = 8_000;
-/** A delay is slow only if it exceeds this multiple of the delay of most other stores. */
-const SLOW_FACTOR = 4;
 /** Starvation ends after a gap of this length, so that occasional stalls of a busy machine do not add up to a report. */
 const STARVATION_GAP_MS = 3_000;
 const PROBATION_MIN_MS = 20_000;

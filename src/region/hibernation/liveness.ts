@@ -61,7 +61,7 @@ export const storeMessage = (from: number, to: number, body: PeerMessage['body']
 export class StoreLiveness {
   readonly incarnation: number;
   /** What the heartbeats say about the health of this store. */
-  health = (): { isLate: boolean; hasShed: boolean } => ({ isLate: false, hasShed: false });
+  health = (): { lateMs: number; hasShed: boolean } => ({ lateMs: 0, hasShed: false });
   readonly #options: StoreLivenessOptions;
   readonly #others: Map<number, OtherStore> = new Map();
   #now = 0;

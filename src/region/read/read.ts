@@ -298,7 +298,8 @@ export function serveReads(replica: Replica): void {
   let rest: readonly PendingRead[] = NO_ITEMS;
   for (const read of pending) {
     // A starved store may need seconds to apply what its reads wait for, so it sends them to its successor.
-    const isRedirected = read.term !== replica.node.term && !replica.isLeader && replica.ctx.liveness.health().isLate;
+    const isRedirected =
+      read.term !== replica.node.term && !replica.isLeader && replica.ctx.liveness.health().lateMs > 0;
     if (isRedirected || (read.term !== replica.node.term && read.index === 0)) {
       const error = isRedirected ? notLeader(replica.regionId, replica.leaderPeer()) : staleCommand();
       for (const request of read.requests) {

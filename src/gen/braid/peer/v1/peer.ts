@@ -138,8 +138,8 @@ export interface Pulse {
 export interface PulseHealth {
   /** The time since the sender received the pulse that Support names. It is not part of the round trip. */
   heldMs: number;
-  /** The sender has had a late tick in the last seconds. */
-  isLate: boolean;
+  /** The total delay of the sender's ticks in the last three seconds. */
+  lateMs: number;
   /** The sender has given up its leaders in the last minute. */
   hasShed: boolean;
 }
@@ -1210,7 +1210,7 @@ export const Pulse: MessageFns<Pulse> = {
 };
 
 function createBasePulseHealth(): PulseHealth {
-  return { heldMs: 0, isLate: false, hasShed: false };
+  return { heldMs: 0, lateMs: 0, hasShed: false };
 }
 
 export const PulseHealth: MessageFns<PulseHealth> = {
@@ -1218,8 +1218,8 @@ export const PulseHealth: MessageFns<PulseHealth> = {
     if (message.heldMs !== 0) {
       writer.uint32(8).uint64(message.heldMs);
     }
-    if (message.isLate !== false) {
-      writer.uint32(16).bool(message.isLate);
+    if (message.lateMs !== 0) {
+      writer.uint32(16).uint64(message.lateMs);
     }
     if (message.hasShed !== false) {
       writer.uint32(24).bool(message.hasShed);
@@ -1253,7 +1253,7 @@ export const PulseHealth: MessageFns<PulseHealth> = {
               break;
             }
 
-            message.isLate = reader.bool();
+            message.lateMs = longToNumber(reader.uint64());
             continue;
           }
           case 3: {

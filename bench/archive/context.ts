@@ -35,8 +35,12 @@ export const pointAfter = (location: Location, timeMs: number): Promise<true> =>
   waitFor('a restore point', POINT_LIMIT_MS, async () => (await newestPointMs(location)) > timeMs || undefined);
 
 /** Starts `braid archive run` with its defaults, and resolves when it has stored a restore point. */
-export async function startArchiver(pd: string, location: Location): Promise<BenchChild & AsyncDisposable> {
-  const args = [PROGRAM, 'archive', 'run', ...location.args, '--pd', pd, '--timeout', '1m'];
+export async function startArchiver(
+  pd: string,
+  location: Location,
+  program: string = PROGRAM,
+): Promise<BenchChild & AsyncDisposable> {
+  const args = [program, 'archive', 'run', ...location.args, '--pd', pd, '--timeout', '1m'];
   const child = new BenchChild('archiver', process.execPath, args, { ipc: false });
   await waitFor('the first restore point', POINT_LIMIT_MS, () =>
     Promise.resolve(child.isOver || child.output.includes('restore point') || undefined),

@@ -3,6 +3,7 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { BenchChild, freePorts, stopAll, versionOf, waitFor } from '../child-process.ts';
 import { etcdStatus } from './etcd-target.ts';
+import { type Certificate, schemeOf } from './grpc-session.ts';
 
 /** A member reads all of its keys before it serves. */
 const READY_LIMIT_MS = 300_000;
@@ -28,12 +29,20 @@ async function portsOf(directory: string, count: number): Promise<number[]> {
   return JSON.parse(readFileSync(file, 'utf8')) as number[];
 }
 
-export async function startEtcd(directory: string, count: number = 3): Promise<EtcdCluster> {
+const tlsFlags = ({ ca, cert, key }: Certificate): string[] =>
+  ['--', '--peer-'].flatMap((side) => [
+    `${side}trusted-ca-file=${ca}`,
+    `${side}cert-file=${cert}`,
+    `${side}key-file=${key}`,
+    `${side}client-cert-auth`,
+  ]);
+
+export async function startEtcd(directory: string, count: number = 3, tls?: Certificate): Promise<EtcdCluster> {
   const ports = await portsOf(directory, count * 2);
   const members = Array.from({ length: count }, (_, i) => ({
     name: `etcd${i + 1}`,
     client: `127.0.0.1:${ports[i * 2]}`,
-    peer: `http://127.0.0.1:${ports[i * 2 + 1]}`,
+    peer: `${schemeOf(tls)}://127.0.0.1:${ports[i * 2 + 1]}`,
   }));
   const initial = members.map((member) => `${member.name}=${member.peer}`).join(',');
   const children = members.map(
@@ -44,13 +53,14 @@ export async function startEtcd(directory: string, count: number = 3): Promise<E
         [
           ...['--name', member.name],
           ...['--data-dir', join(directory, member.name)],
-          ...['--listen-client-urls', `http://${member.client}`],
-          ...['--advertise-client-urls', `http://${member.client}`],
+          ...['--listen-client-urls', `${schemeOf(tls)}://${member.client}`],
+          ...['--advertise-client-urls', `${schemeOf(tls)}://${member.client}`],
           ...['--listen-peer-urls', member.peer],
           ...['--initial-advertise-peer-urls', member.peer],
           ...['--initial-cluster', initial],
           ...['--initial-cluster-token', `bench-${ports.join('-')}`],
           ...['--quota-backend-bytes', String(QUOTA_BYTES)],
+          ...(tls === undefined ? [] : tlsFlags(tls)),
           ...['--logger', 'zap', '--log-level', 'error'],
         ],
         { ipc: false },
@@ -64,7 +74,7 @@ export async function startEtcd(directory: string, count: number = 3): Promise<E
         throw new Error(`${dead.name} has ended: ${dead.output}`);
       }
       const found = await Promise.all(
-        members.map(async (member) => ({ member, status: await etcdStatus(member.client) })),
+        members.map(async (member) => ({ member, status: await etcdStatus(member.client, tls) })),
       );
       const leader = found.find(({ status }) => status.leaderId !== 0n && status.leaderId === status.memberId);
       return leader === undefined

@@ -1,7 +1,7 @@
 /** A running etcd cluster as a benchmark target. Calls go to the leader, which is the fastest way for puts and reads. */
 import type { Put } from '../bare/frames.ts';
 import type { Target } from '../target.ts';
-import { GrpcSession } from './grpc-session.ts';
+import { type Certificate, GrpcSession } from './grpc-session.ts';
 import {
   type StatusReply,
   putManyRequest,
@@ -17,8 +17,8 @@ const RANGE = '/etcdserverpb.KV/Range';
 const STATUS = '/etcdserverpb.Maintenance/Status';
 
 /** Of one member; rejects while it does not answer. */
-export async function etcdStatus(endpoint: string): Promise<StatusReply> {
-  const session = new GrpcSession(endpoint, 1);
+export async function etcdStatus(endpoint: string, tls?: Certificate): Promise<StatusReply> {
+  const session = new GrpcSession(endpoint, 1, tls);
   try {
     return readStatusReply(await session.call(STATUS, new Uint8Array(0)));
   } finally {
@@ -31,9 +31,9 @@ export class EtcdTarget implements Target {
   readonly address: string;
   readonly #session: GrpcSession;
 
-  constructor(leaderEndpoint: string, connections: number) {
+  constructor(leaderEndpoint: string, connections: number, tls?: Certificate) {
     this.address = leaderEndpoint;
-    this.#session = new GrpcSession(leaderEndpoint, connections);
+    this.#session = new GrpcSession(leaderEndpoint, connections, tls);
   }
 
   async put(key: Uint8Array, value: Uint8Array): Promise<void> {

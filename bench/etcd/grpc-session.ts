@@ -2,9 +2,15 @@
  * Unary gRPC calls straight over `node:http2`. Costs less CPU per call than the general client library, so the peer is
  * not held back by the language of the benchmark more than it must be.
  */
+import { readFileSync } from 'node:fs';
 import { type ClientHttp2Session, connect } from 'node:http2';
+import type { filesOf } from '../../src/cli/cert/files.ts';
 
 const FRAME_HEAD_BYTES = 5;
+
+export type Certificate = ReturnType<typeof filesOf>;
+
+export const schemeOf = (tls: Certificate | undefined): string => (tls === undefined ? 'http' : 'https');
 
 export class GrpcStatusError extends Error {
   readonly code: string;
@@ -20,9 +26,11 @@ export class GrpcSession {
   readonly #sessions: readonly ClientHttp2Session[];
   #next = 0;
 
-  constructor(endpoint: string, connections: number) {
+  constructor(endpoint: string, connections: number, tls?: Certificate) {
+    const pems = tls && { ca: readFileSync(tls.ca), cert: readFileSync(tls.cert), key: readFileSync(tls.key) };
     this.#sessions = Array.from({ length: connections }, () => {
-      const session = connect(`http://${endpoint}`, {
+      const session = connect(`${schemeOf(tls)}://${endpoint}`, {
+        ...pems,
         settings: { initialWindowSize: 4 * 1024 * 1024, enablePush: false },
       });
       // Failures reach the calls; without a listener they would end the process.

@@ -5,7 +5,7 @@ import { BraidTarget } from '../../src/cli/bench/braid-target.ts';
 import type { AdminClient } from '../../src/client/admin/admin.ts';
 import type { Braid } from '../../src/client/kv/kv.ts';
 import { connect } from '../../src/client/real.ts';
-import { type BraidCluster, startBraid } from '../braid-cluster.ts';
+import { type BraidCluster, type BraidClusterOptions, startBraid } from '../braid-cluster.ts';
 import type { BenchChild } from '../child-process.ts';
 import { scratchDirectory } from '../scratch.ts';
 import type { Target } from '../target.ts';
@@ -29,8 +29,12 @@ export interface Cluster extends Connected {
 }
 
 /** Connects to a cluster that `stop` ends. */
-export async function connectTo(address: string, stop: () => Promise<void>): Promise<Connected> {
-  const db = await connect({ pd: address, name: 'braid-bench' }).catch(async (error: unknown) => {
+export async function connectTo(
+  address: string,
+  stop: () => Promise<void>,
+  tls?: BraidClusterOptions['tls'],
+): Promise<Connected> {
+  const db = await connect({ pd: address, tls, name: 'braid-bench' }).catch(async (error: unknown) => {
     await stop();
     throw error;
   });
@@ -68,7 +72,7 @@ export async function connectTo(address: string, stop: () => Promise<void>): Pro
 }
 
 export async function openBraid(
-  { set, profiles, program }: Context,
+  { set, profiles, program, tls }: Context & Pick<BraidClusterOptions, 'tls'>,
   directory: string,
   onStop?: () => void,
   stores: number = 3,
@@ -77,12 +81,13 @@ export async function openBraid(
   const cluster = await startBraid({
     directory,
     stores,
+    tls,
     ...(program !== undefined && { program }),
     profiles: profiles && resolve(profiles, basename(directory)),
     pdSettings: set.filter(isOfPd),
     storeSettings: set.filter((setting) => !isOfPd(setting)),
   });
-  return { ...(await connectTo(cluster.pd, () => cluster.stop().finally(onStop))), cluster, directory };
+  return { ...(await connectTo(cluster.pd, () => cluster.stop().finally(onStop), tls)), cluster, directory };
 }
 
 export const mainSet = (context: Context): StoredSet<Cluster> => ({

@@ -28,6 +28,7 @@ import { growthPart, logCopiesPart } from './growth.ts';
 import { largeLevelPart, largePart, largeSet } from './large.ts';
 import { loadPart } from './load.ts';
 import { cachePart, peersPart } from './peers.ts';
+import { productionPart } from './production.ts';
 import { regionsPart } from './regions.ts';
 import { type Row, formatRow, isMet, withRow } from './rows.ts';
 import { type StoredSet, peerSet, prepare } from './stored.ts';
@@ -43,6 +44,7 @@ const PARTS: Readonly<Record<string, Part>> = {
   regions: regionsPart,
   versioned: versionedPart,
   transactions: transactionsPart,
+  production: productionPart,
   peers: peersPart,
   cache: cachePart,
   ycsb: ycsbPart,
@@ -129,7 +131,10 @@ export function define(command: Command): void {
       .argParser((setting: string, earlier: readonly string[]) => [...earlier, setting]),
     new Option('--profiles <directory>', 'save a CPU profile of each braid process, which slows it down a little'),
     new Option('--program <file>', 'the dist/cli/main.js of another build, except in "braid dev"'),
-    new Option('--baseline <file>', 'the dist/cli/main.js that the parts "baseline" and "transactions" compare with'),
+    new Option(
+      '--baseline <file>',
+      'the dist/cli/main.js that the parts "baseline", "production" and "transactions" compare with',
+    ),
     new Option('--store-cpu <percent>', 'of a core for each store in the part "scale-out"')
       .default(20)
       .argParser(count(1, 1_000)),

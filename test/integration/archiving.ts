@@ -9,7 +9,9 @@ export function startArchiver(
   path: string,
   flags: readonly string[] = cluster.tlsFlags,
 ): Program {
-  const program = new Program(['archive', 'run', path, '--interval', '100ms', '--pd', cluster.pdAddress, ...flags]);
+  const program = new Program(['archive', 'run', path, '--interval', '100ms', '--pd', cluster.pdAddress, ...flags], {
+    main: cluster.main,
+  });
   onTestFinished(async () => void (await program.kill()));
   return program;
 }

@@ -1,15 +1,20 @@
-/** A cluster of the last release is upgraded while its SDK and this one run transactions. Skipped with a notice without that package. */
+/**
+ * A cluster of the last release is upgraded while its archiver runs, and while its SDK and this one run transactions. The test is
+ * skipped with a notice without that package.
+ */
 import { execFileSync } from 'node:child_process';
 import { existsSync, symlinkSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { resolve } from 'node:path';
 import { expect, test } from 'vitest';
+import { archiveStatus } from '../../src/backup/index.ts';
 import * as current from '../../src/index.ts';
 import { numbered } from '../support/stubs.ts';
-import { TemporaryDirectory, TestCluster, waitFor } from './cluster.ts';
+import { nextPoint, startArchiver } from './archiving.ts';
+import { braid, TemporaryDirectory, TestCluster, waitFor } from './cluster.ts';
 import { ctl } from './ctl.ts';
 
-const PACKAGE = process.env['BRAID_TEST_LAST_RELEASE'] ?? '../shared/compat/47e13f53/braidkv-0.10.0.tgz';
+const PACKAGE = process.env['BRAID_TEST_LAST_RELEASE'] ?? '../shared/compat/452b5f80/braidkv-0.11.0.tgz';
 const LIMIT_MS = 90_000;
 
 test('no transaction of either SDK fails, is lost or is applied twice', { timeout: 600_000 }, async ({ skip }) => {
@@ -25,8 +30,11 @@ test('no transaction of either SDK fails, is lost or is applied twice', { timeou
   await using old = await open(createRequire(main)('../index.js') as typeof current);
   await using db = await open(current);
   await ctl(cluster, 'region', 'split', String((await db.regions(current.all()))[0]!.id), '--key', 'm', '--wait');
+  const [archive, raw] = [unpacked.join('archive'), await cluster.client({ timeoutMs: LIMIT_MS })];
+  const oldArchiver = startArchiver(cluster, archive);
+  await nextPoint(raw, archive);
 
-  // The first body commits its primary last. The second one commits a scan in one phase, or falls back at an older store.
+  // The first body commits its primary last. The second one commits a scan in one phase.
   const bodies = [
     async (tx: current.Transaction<string, number>) => {
       const [left = 0, right = 0] = await tx.getMany(['a', 'x']);
@@ -66,6 +74,10 @@ test('no transaction of either SDK fails, is lost or is applied twice', { timeou
       await cluster.store(number).start();
     }
     await progress();
+    await nextPoint(raw, archive);
+    expect(await oldArchiver.kill('SIGTERM')).toMatchObject({ code: 0 });
+    startArchiver(cluster, archive);
+    await progress();
   } finally {
     stop.abort();
     await workers;
@@ -73,4 +85,11 @@ test('no transaction of either SDK fails, is lost or is applied twice', { timeou
   expect(await db.getMany(['a', 'x'])).toEqual(numbered(2, () => commits[0]! + commits[2]!));
   const log = await db.scan(current.prefix('log/')).toArray();
   expect(log.map(({ value }) => value).sort((a, b) => a - b)).toEqual(numbered(commits[1]! + commits[3]!, (i) => i));
+
+  const latest = await nextPoint(raw, archive);
+  expect((await archiveStatus(archive)).holes).toEqual([]);
+  await using copy = await TestCluster.start({ stores: 1 });
+  expect(await braid(['restore', archive, '--to', latest, '--pd', copy.pdAddress])).toMatchObject({ code: 0 });
+  const content = (of: current.Braid) => of.scan(current.all()).toArray();
+  expect(await content(await copy.client())).toEqual(await content(raw));
 });

@@ -1,6 +1,6 @@
 /** With `regionInitialSizeBytes`, a little data splits early and much data ends in few regions. */
 import { expect } from 'vitest';
-import { utf8 } from '../../src/base/bytes.ts';
+import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
 import { scenario, type ScenarioOptions } from './support/scenario.ts';
 
 const ALONE: ScenarioOptions = {
@@ -39,3 +39,25 @@ scenario('an early split creates no part that is small enough to be merged again
   await cluster.mustPut('c', 'x'.repeat(3_000));
   await cluster.until('a split', () => cluster.store(1).regionCount() === 2);
 });
+
+const PHASES = {
+  'an early split': { regionInitialSizeBytes: 30_000 },
+  'a split at the full size': { regionSplitSizeBytes: 15_000, regionMaxSizeBytes: 25_000 },
+};
+
+for (const [name, sizes] of Object.entries(PHASES)) {
+  const options = { ...ALONE, config: { splitCheckMs: 500, ...sizes } };
+  scenario(`${name} keeps the keys of each tenant together`, options, async ({ cluster }) => {
+    const puts = Array.from({ length: 1_000 }, (_, i) => {
+      const key = utf8(`t${100 + Math.floor(i / 17)}/order/${i}`);
+      return { type: 'put', key, value: new Uint8Array(30), expireAtMs: 0 } as const;
+    });
+    await cluster.run(cluster.writeOnce(puts, 't'));
+    await cluster.until('a split', () => cluster.store(1).regionCount() > 2);
+    const starts = cluster
+      .store(1)
+      .status()
+      .map(({ region }) => fromUtf8(region.range.start));
+    expect(starts.filter((start) => start.includes('/'))).toEqual([]);
+  });
+}

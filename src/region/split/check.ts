@@ -3,7 +3,7 @@
  * the store; what it finds is a proposal, the split itself checks keys again. Method: TiKV
  * `components/raftstore/src/coprocessor/split_check` (size, keys and half checkers).
  */
-import { compareBytes, equalBytes, EMPTY_BYTES, shortestSeparator } from '../../base/bytes.ts';
+import { commonPrefixLength, compareBytes, equalBytes, EMPTY_BYTES, shortestSeparator } from '../../base/bytes.ts';
 import type { Region } from '../../meta/region.ts';
 import type { RaftstoreConfig } from '../config.ts';
 import type { MeasuredPart } from './size.ts';
@@ -16,8 +16,10 @@ import { HeavyKeys } from './heavy-keys.ts';
 
 /** Most keys one look finds; a larger region is looked at again afterwards. */
 export const FOUND_KEYS_MAX = 4096;
-/** Candidates for the middle kept while scanning; beyond that every second one is dropped. */
+/** Candidates for the middle kept while scanning; beyond that one of each pair is dropped. */
 const SAMPLES_MAX = 512;
+/** A boundary may move by this share of a part to where the keys have the shortest common prefix, so that related keys stay together. */
+const TOLERANCE = 0.1;
 
 export interface RegionMeasure {
   /** Stored key and value bytes. */
@@ -37,6 +39,9 @@ interface Sample {
   readonly keysBefore: number;
 }
 
+const shorterOf = (preferred: Sample, other: Sample | undefined): Sample =>
+  other !== undefined && other.key.length < preferred.key.length ? other : preferred;
+
 /** Keeps evenly spread keys of a scan, so that the middle can be named afterwards without a second scan. */
 class MiddleFinder {
   #samples: Sample[] = [];
@@ -44,22 +49,27 @@ class MiddleFinder {
   #nextAt = 0;
 
   add(previous: Uint8Array, key: Uint8Array, before: number, keysBefore: number): void {
-    if (before < this.#nextAt) {
+    if (before >= this.#nextAt) {
+      this.#nextAt = before + this.#step;
+    } else if (commonPrefixLength(previous, key) + 1 < (this.#samples.at(-1) as Sample).key.length) {
+      // Each sample is the shortest boundary of its step.
+      this.#samples.pop();
+    } else {
       return;
     }
     this.#samples.push({ key: shortestSeparator(previous, key), before, keysBefore });
     if (this.#samples.length >= SAMPLES_MAX) {
-      this.#samples = this.#samples.filter((_, i) => i % 2 === 0);
-      this.#step *= 2;
+      this.#samples = this.#samples.flatMap((one, i, all) => (i % 2 === 0 ? shorterOf(one, all[i + 1]) : []));
+      this.#step = before / this.#samples.length;
     }
-    const last = this.#samples[this.#samples.length - 1];
-    this.#nextAt = (last?.before ?? 0) + this.#step;
   }
 
-  /** The sample closest to an offset in bytes that leaves something on its left. */
-  closestTo(offset: number): Sample | undefined {
+  /** Returns the sample closest to an offset in bytes that leaves something on its left. Within the tolerance, a shorter one wins. */
+  closestTo(offset: number, toleranceBytes: number = 0): Sample | undefined {
+    const near = this.#samples.filter(({ before }) => Math.abs(before - offset) < toleranceBytes);
+    const lengthMax = Math.min(...near.map(({ key }) => key.length));
     let best: Sample | undefined;
-    for (const sample of this.#samples) {
+    for (const sample of this.#samples.filter(({ key }) => key.length <= lengthMax)) {
       if (sample.before > 0 && Math.abs(sample.before - offset) < Math.abs((best?.before ?? Infinity) - offset)) {
         best = sample;
       }
@@ -74,6 +84,8 @@ class PartFinder {
   readonly #keys: Uint8Array[] = [];
   readonly #parts: MeasuredPart[] = [];
   #border: Uint8Array;
+  /** The best boundary so far near the end of the current part. Its offsets count from the start of that part. */
+  #candidate: Sample | undefined;
   #partBytes = 0;
   #partKeys = 0;
 
@@ -86,24 +98,31 @@ class PartFinder {
   /** @param isNewKey false for a further record of the previous key, before which the region cannot be split */
   add(previous: Uint8Array, { userKey: key, bytes, keys }: RecordSize, isNewKey: boolean): void {
     const { regionSplitSizeBytes, regionSplitKeys, keySizeMaxBytes } = this.#config;
-    const isFull = this.#partBytes + bytes > regionSplitSizeBytes || this.#partKeys >= regionSplitKeys;
-    if (isNewKey && this.#partBytes > 0 && isFull && this.#keys.length < FOUND_KEYS_MAX) {
+    const fullness = Math.max((this.#partBytes + bytes) / regionSplitSizeBytes, (this.#partKeys + 1) / regionSplitKeys);
+    if (isNewKey && this.#partBytes > 0 && fullness > 1 - TOLERANCE && this.#keys.length < FOUND_KEYS_MAX) {
       // Keys may be longer than borders may be, from a time with another limit; the beginning of one does as well.
       const border = shortestSeparator(previous, key).subarray(0, keySizeMaxBytes);
       if (compareBytes(border, this.#border) > 0) {
-        this.#border = border;
-        this.#keys.push(border);
-        this.#endPart();
+        this.#candidate = shorterOf(
+          { key: border, before: this.#partBytes, keysBefore: this.#partKeys },
+          this.#candidate,
+        );
+      }
+      if (fullness > 1 && this.#candidate !== undefined) {
+        this.#endPartAt(this.#candidate);
       }
     }
     this.#partBytes += bytes;
     this.#partKeys += keys;
   }
 
-  #endPart(): void {
-    this.#parts.push({ sizeBytes: this.#partBytes, keys: this.#partKeys });
-    this.#partBytes = 0;
-    this.#partKeys = 0;
+  #endPartAt({ key, before, keysBefore }: Sample): void {
+    this.#border = key;
+    this.#candidate = undefined;
+    this.#keys.push(key);
+    this.#parts.push({ sizeBytes: before, keys: keysBefore });
+    this.#partBytes -= before;
+    this.#partKeys -= keysBefore;
   }
 
   /** A last part too small to be a region of its own stays with its neighbour. */
@@ -116,7 +135,7 @@ class PartFinder {
       this.#partBytes += neighbour?.sizeBytes ?? 0;
       this.#partKeys += neighbour?.keys ?? 0;
     }
-    this.#endPart();
+    this.#parts.push({ sizeBytes: this.#partBytes, keys: this.#partKeys });
     return { splitKeys: this.#keys, parts: this.#parts };
   }
 }
@@ -132,7 +151,7 @@ function equalParts(
   const parts: MeasuredPart[] = [];
   let last = { before: 0, keysBefore: 0 };
   for (let i = 1; i < count; i++) {
-    const cut = samples.closestTo((whole.sizeBytes * i) / count);
+    const cut = samples.closestTo((whole.sizeBytes * i) / count, (TOLERANCE * whole.sizeBytes) / count);
     if (cut !== undefined && Math.min(cut.before - last.before, whole.sizeBytes - cut.before) >= partMinBytes) {
       splitKeys.push(cut.key);
       parts.push({ sizeBytes: cut.before - last.before, keys: cut.keysBefore - last.keysBefore });

@@ -6,6 +6,7 @@ import { promisify } from 'node:util';
 import { BraidTarget } from '../../src/cli/bench/braid-target.ts';
 import { createCertificate } from '../../src/cli/cert/directory.ts';
 import { filesOf, flagsOf } from '../../src/cli/cert/files.ts';
+import type { AdminClient } from '../../src/client/admin/admin.ts';
 import type { Braid } from '../../src/client/kv/kv.ts';
 import type { connect } from '../../src/client/real.ts';
 import { directoryAt, pointAfter, startArchiver } from '../archive/context.ts';
@@ -28,8 +29,9 @@ const CERTIFICATE_MS = 7 * 86_400_000;
 export interface System {
   readonly label: string;
   readonly target: Target;
-  /** It is undefined for etcd. */
+  /** These are undefined for etcd. */
   readonly db?: Braid;
+  readonly admin?: AdminClient;
   readonly swap: (keys: readonly [Uint8Array, Uint8Array]) => Promise<void>;
   readonly recache: () => Promise<void>;
   /** Resolves when the archive has all earlier writes. */
@@ -52,7 +54,7 @@ export class Systems implements AsyncDisposable {
     const directory = join(this.#directory, label);
     const cluster = this.#own(await openBraid(this.#context, directory));
     await this.#fill(cluster);
-    return systemOf(label, directory, cluster.db);
+    return { ...systemOf(label, directory, cluster.db), admin: cluster.admin };
   }
 
   /** A cluster with TLS and an archiver. Its client is the SDK of the same build, as a user that is limited to its prefixes. */
@@ -82,7 +84,7 @@ export class Systems implements AsyncDisposable {
       await cluster.db.put('archived', '');
       await pointAfter(archive, nowMs);
     };
-    return { ...systemOf(label, directory, db), untilArchived };
+    return { ...systemOf(label, directory, db), admin: cluster.admin, untilArchived };
   }
 
   /** Members and clients authenticate each other with TLS. There are no users and no backup. */

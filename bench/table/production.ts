@@ -1,6 +1,8 @@
 /** A cluster with TLS, a limited user and an archive, beside a bare cluster, etcd with TLS and, with `--baseline`, another build. */
 import { randomUUID } from 'node:crypto';
 import type { DataSet, Operation } from '../../src/cli/bench/workload.ts';
+import { compareBytes } from '../../src/base/bytes.ts';
+import type { AdminClient } from '../../src/client/admin/admin.ts';
 import type { Braid } from '../../src/client/kv/kv.ts';
 import { findPeers } from '../contenders.ts';
 import { scratchDirectory } from '../scratch.ts';
@@ -10,8 +12,8 @@ import { type Context, secondsOf, transactionWarmupMs, untilQuiet } from './cont
 import { type System, Systems } from './production-systems.ts';
 import type { Row } from './rows.ts';
 
-/** The keys of a tenant differ only in their last two digits. */
-const TENANT_KEYS = 100;
+/** The keys of a tenant differ only in their last three digits. */
+const TENANT_KEYS = 1_000;
 const CUSTOMERS = 100;
 /** The example imports the built package, so it is loaded only at run time. */
 const SHOP = new URL('../../examples/shop/shop.ts', import.meta.url);
@@ -34,12 +36,27 @@ function swapAnyKeys(system: System, data: DataSet): Operation {
   return (random) => system.swap(twoKeys(data, random));
 }
 
-function swapInTenant(system: System, data: DataSet): Operation {
-  const tenants = Math.floor(data.settings.keys / TENANT_KEYS);
+function swapInTenants(system: System, data: DataSet, firstKeys: readonly number[] = tenantsOf(data)): Operation {
   return (random) => {
-    const first = TENANT_KEYS * Math.floor(random() * tenants);
+    const first = firstKeys[Math.floor(random() * firstKeys.length)] as number;
     return system.swap(twoKeys(data, random, { first, count: TENANT_KEYS, step: 1 }));
   };
+}
+
+/** Returns the number of each tenant's first key. */
+const tenantsOf = ({ settings }: DataSet): number[] =>
+  Array.from({ length: Math.floor(settings.keys / TENANT_KEYS) }, (_, i) => i * TENANT_KEYS);
+
+/** Uses the first tenant of each region, because the choice of a split point affects only that tenant. */
+async function swapAtBoundaries(system: System, data: DataSet): Promise<Operation> {
+  const { regions } = await (system.admin as AdminClient).regions();
+  const tenantAt = (start: Uint8Array): number | undefined =>
+    tenantsOf(data).find((first) => compareBytes(data.key(first + TENANT_KEYS - 1), start) >= 0);
+  return swapInTenants(
+    system,
+    data,
+    regions.flatMap(({ range }) => tenantAt(range.start) ?? []),
+  );
 }
 
 async function placeOrders({ db }: System): Promise<Operation> {
@@ -61,7 +78,8 @@ const CASES: readonly Case[] = [
   { text: 'puts', goals: { bare: 0.8 } },
   { text: 'transactions on any two keys', operationOn: swapAnyKeys, goals: { etcd: 1.2 }, warmsTransactions: true },
   { text: 'transactions on any two keys', operationOn: swapAnyKeys, goals: { etcd: 0.7 }, clients: 1 },
-  { text: 'transactions within one tenant', operationOn: swapInTenant },
+  { text: 'transactions within one tenant', operationOn: swapInTenants },
+  { text: 'transactions of the tenants at region boundaries', operationOn: swapAtBoundaries, needsBraid: true },
   { text: 'orders of the shop', operationOn: placeOrders, needsBraid: true },
 ];
 

@@ -10,9 +10,8 @@ import { runGuide } from './run-guide.ts';
 
 const PAGES = listFiles('docs').filter((path) => path.endsWith('.md') && /^<!-- tested -->$/m.test(readText(path)));
 
-/** Each page starts a cluster of its own, so CI runs the pages that most users follow. */
+/** Each page starts a cluster of its own, so CI runs the pages that most users follow. `packages.test.ts` runs the tutorial. */
 const PAGES_IN_CI = [
-  'docs/getting-started/tutorial.md',
   'docs/getting-started/administration.md',
   'docs/developing/sdk.md',
   'docs/developing/transactions.md',

@@ -162,6 +162,13 @@ test('from a tarball', async () => {
   await firstSteps(fromTarball, localCommand(fromTarball));
 });
 
+test('the tutorial works in a project that has installed the package', async () => {
+  const page = readText('docs/getting-started/tutorial.md');
+  const cwd = project('tutorial', [`npm install ${TARBALL}`, ...skippedLines(page)].join(' && '));
+  await using runner = await PageRunner.open(cwd, env);
+  await runner.run(stepsOf(`<!-- test: start npx braid dev --stores 1 -->\n${page}`, false));
+});
+
 test.for(bySoak([24], [22, 24]))(
   'on Node %i, the package installs and runs the tour of the README',
   async (major, { skip }) => {

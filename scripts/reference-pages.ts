@@ -191,6 +191,20 @@ const settingsPage = (): string =>
     ...settingsOf('store', isShared),
   ]);
 
+/** `braid ctl explain code` advises flags for these codes, which a program does not have. */
+const ADVICE_FOR_PROGRAMS: Readonly<Record<string, string>> = {
+  ClusterMismatch: 'List the endpoints of a single cluster in the option pd.',
+  Codec: 'Read them through a view without that codec.',
+  DeadlineExceeded: 'Retry with a larger timeoutMs. After a write, read the key first.',
+  Gap: 'Read the range again, for example with the option initial.',
+  Internal: 'Report the error with its stack and its cause.',
+  MaintenancePaused: 'Wait, or end the pause: braid ctl maintenance resume ID.',
+  PermissionDenied: 'Use a certificate with another role, or extend the rights: braid ctl user grant.',
+  Refused: 'Follow error.hint. For merges, run braid ctl explain merge.',
+  Tls: 'The message gives the cause. Check the options tls.ca, tls.cert and tls.key.',
+  Unavailable: 'Check the option pd, and check that the cluster is running: braid ctl status.',
+};
+
 /** Returns the entries for the codes that the SDK's error classes declare. */
 function sdkEntries(): CodeEntry[] {
   const source = readFileSync(new URL('../src/client/core/errors.ts', import.meta.url), 'utf8');
@@ -227,7 +241,7 @@ function codesPage(): string {
     '## Errors of the SDK',
     'An application sees these codes as [`error.code`](../developing/sdk.md#errors), and commands print them too. ' +
       'The request has changed nothing, unless the row says otherwise. Where the outcome varies, the message and `error.outcome` state it.',
-    codesTable(ofSdk),
+    codesTable(ofSdk.map((entry) => ({ ...entry, next: ADVICE_FOR_PROGRAMS[entry.code] ?? entry.next }))),
     '## Problems of a cluster',
     '`braid ctl status`, `braid ctl check` and the metric `braid_pd_problem` report these codes.',
     codesTable(from('ctl status')),

@@ -165,8 +165,11 @@ test('from a tarball', async () => {
 test('the tutorial works in a project that has installed the package', async () => {
   const page = readText('docs/getting-started/tutorial.md');
   const cwd = project('tutorial', [`npm install ${TARBALL}`, ...skippedLines(page)].join(' && '));
-  await using runner = await PageRunner.open(cwd, env);
-  await runner.run(stepsOf(`<!-- test: start npx braid dev --stores 1 -->\n${page}`, false));
+  const shopPort = await freePortBase(1);
+  await using runner = await PageRunner.open(cwd, { ...env, PORT: String(shopPort) });
+  runner.standIn('127.0.0.1:8080', shopPort);
+  await runner.startServer('npx braid dev');
+  await runner.run(stepsOf(page, false));
 });
 
 test.for(bySoak([24], [22, 24]))(

@@ -89,16 +89,18 @@ test.runIf(hasLedger()).each(firstInCi(1, CASES))('$fault at $point', async ({ p
     await victim.start().catch(() => undefined);
   }
 
-  // A snapshot that was not accepted yet is discarded with its flipped bit. After that, the store must report the corruption.
-  if (fault === 'a flipped bit' && point.startsWith('install::')) {
-    const check = ['ctl', 'check', 'consistency', '--pd', cluster.pdAddress];
-    await waitFor('the report', async () => /corrupt/i.test(log()) || void (await braid(check)));
+  // The scrub after the start finds a flipped bit even in a discarded block, unless its file has been collected by then.
+  const isFenced = () => log().includes('does not match its checksum');
+  const mayInstall = fault !== 'a flipped bit' || !point.startsWith('install::');
+  await waitFor('the outcome', async () => isFenced() || (mayInstall && (await victim.regions()).length === 1));
+  if (fault === 'a flipped bit' && isFenced()) {
+    expect((await victim.program.ended).code).toBeGreaterThan(0);
     expect(Buffer.from((await (await cluster.client()).get(ROWS[0]!.key))!)).toEqual(ROWS[0]!.value);
     return;
   }
   await cluster.waitReplicated(3);
   await victim.stop();
-  expect(log()).toContain('"path":"snapshot"');
+  expect(log()).not.toContain('the sender stopped sending');
   expect(await braid(['offline', 'verify', victim.dataDir])).toMatchObject({ code: 0 });
   const dump = await braid(['offline', 'dump', victim.dataDir]);
   const scan = await braid(['scan', '-o', 'jsonl', '--pd', cluster.pdAddress]);

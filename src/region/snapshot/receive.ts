@@ -61,6 +61,8 @@ interface ReceiverOwner {
 export class SnapshotReceiver {
   readonly stagingId: number;
   readonly region: Region;
+  /** Called if the store stops serving. A chunk whose write has failed gets no verdict, so the sender must be told here. */
+  onStopped: (() => void) | undefined;
   readonly #owner: ReceiverOwner;
   readonly #storeId: number;
   readonly #startMs: number;
@@ -282,6 +284,7 @@ export class SnapshotInbox implements ReceiverOwner {
   close(): void {
     for (const receiver of [...this.#receivers]) {
       receiver.abort();
+      receiver.onStopped?.();
     }
   }
 }

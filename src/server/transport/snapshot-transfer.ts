@@ -324,6 +324,7 @@ export function receiveTransfer(
       }
       try {
         transfer = { message: part.message, receiver: target.receiveSnapshot(part.message) };
+        transfer.receiver.onStopped = () => answer(false, 'the receiving store has stopped serving');
         const obstacle = target.snapshotObstacle?.(transfer.receiver.region, part.message.to.id);
         if (obstacle === undefined) {
           incoming.add(stream);

@@ -57,7 +57,7 @@ const HISTORY: Family = {
   isHashed: false,
   isCounted: false,
   isCached: false,
-  usesValueFiles: false,
+  usesValueFiles: true,
   needsCapture: true,
 };
 

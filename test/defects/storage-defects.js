@@ -29,8 +29,8 @@ const LIST = [
   {
     name: 'restart-truncates-a-value-file',
     file: VALUE_FILES,
-    find: '([...lengths.keys()].at(-1) ?? 0) + 1',
-    replace: 'lengths.size + 1',
+    find: '[...lengths.keys()].at(-1) ?? 0',
+    replace: 'lengths.size',
   },
   {
     name: 'collection-brings-an-old-value-back',
@@ -41,8 +41,8 @@ const LIST = [
   {
     name: 'pointer-durable-before-its-value',
     file: VALUE_FILES,
-    find: 'await this.#file.write(out, start);',
-    replace: 'this.#file.write(out.slice().map((byte) => byte), start).catch(() => {});',
+    find: 'await file.handle.write(out, start);',
+    replace: 'file.handle.write(out.slice().map((byte) => byte), start).catch(() => {});',
   },
   {
     name: 'value-file-removed-under-a-snapshot',

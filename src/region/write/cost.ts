@@ -81,7 +81,7 @@ export class WriteCost {
       this.readerBytes += bytes;
     }
     if (this.#region.capture?.keepsPrevious === true) {
-      this.copyBytes += this.#onDisk(valueBytes, false);
+      this.copyBytes += bytes;
     }
     if (this.#rewritesValues) {
       this.#addValue(valueBytes);
@@ -113,7 +113,7 @@ export class WriteCost {
   }
 
   #addValue(bytes: number): void {
-    this.baseBytes += this.#onDisk(bytes) + (this.#region.capture === undefined ? 0 : this.#onDisk(bytes, false));
+    this.baseBytes += this.#onDisk(bytes) * (this.#region.capture === undefined ? 1 : 2);
   }
 
   #addChange(key: Uint8Array, valueBytes: number): void {

@@ -2,14 +2,16 @@
  * Large values lie in files of their own; the file to read first. LevelDB would copy each of them at every compaction.
  *
  * ```text
- * write   values ─► end of the newest file, synced ─► ONE batch: pointers, the list of their keys, the length of the file
+ * write   values ─► end of an open file, synced ─► ONE batch: pointers, the list of their keys, the length of the file
  * patrol  lists ─► which pointers still lead here? ─► few: those values are written anew ─► the file ends
  * ```
  *
+ * The change history has its own open file. It expires in the order of its writes, so its files die whole and need no copying.
  * A crash leaves at most bytes or a file that the database does not know. No file is continued after a start.
  */
 import type { WritableFile } from '../../../env/files.ts';
 import { addSealed, type CopyingBatch, SEAL_BYTES, sealInto } from '../../checksum.ts';
+import { familyOf } from '../../families.ts';
 import type { Directory } from '../directory.ts';
 import type { Limits } from '../limits.ts';
 import type { NativeDatabase } from '../native.ts';
@@ -32,6 +34,17 @@ export async function findValueFiles(database: NativeDatabase, directory: Direct
   return lengths;
 }
 
+type Content = 'data' | 'history';
+
+/** A file that still takes values. It is created by its first sync. */
+interface OpenFile {
+  readonly number: number;
+  readonly added: { readonly key: Uint8Array; readonly value: Uint8Array }[];
+  handle?: WritableFile;
+  /** The length of the file, including the added values. */
+  end: number;
+}
+
 /** Whatever changes something is called by whoever has the database's turn to write. */
 export class ValueFiles {
   readonly readers: ValueReaders;
@@ -39,18 +52,15 @@ export class ValueFiles {
   readonly #fileBytes: number;
   readonly #lengths: Map<number, number>;
   readonly #memory = new WriteMemory();
-  #added: { readonly key: Uint8Array; readonly value: Uint8Array }[] = [];
+  readonly #open = new Map<Content, OpenFile>();
   #newest: number;
-  #file: WritableFile | undefined;
-  /** Of the newest file, with what was added. */
-  #end = 0;
 
   constructor(directory: Directory, lengths: Map<number, number>, limits: Limits) {
     this.#directory = directory;
     this.#lengths = lengths;
     this.#fileBytes = limits.valueFileBytes;
-    this.#newest = ([...lengths.keys()].at(-1) ?? 0) + 1;
-    this.readers = new ValueReaders(directory, this.#newest - 1, limits.openValueFilesMax);
+    this.#newest = [...lengths.keys()].at(-1) ?? 0;
+    this.readers = new ValueReaders(directory, this.#newest, limits.openValueFilesMax);
   }
 
   /** By the numbers of the files, ascending. */
@@ -58,7 +68,7 @@ export class ValueFiles {
     return this.#lengths;
   }
 
-  /** The file that takes the next value. */
+  /** The highest number that a file has had. */
   get newest(): number {
     return this.#newest;
   }
@@ -69,51 +79,63 @@ export class ValueFiles {
 
   /** Puts a pointer; the batch must not be committed before {@link sync}. */
   add(batch: CopyingBatch, key: Uint8Array, value: Uint8Array): void {
-    batch.put(key, encodePointer(key, this.append(key, value)));
+    batch.put(
+      key,
+      encodePointer(key, this.append(key, value, familyOf(key)?.needsCapture === true ? 'history' : 'data')),
+    );
   }
 
   /** Adds a value to the next {@link sync} without a pointer to it. */
-  append(key: Uint8Array, value: Uint8Array): Pointer {
-    const pointer = { file: this.#newest, offset: this.#end, length: SEAL_BYTES + value.length };
-    this.#added.push({ key, value });
-    this.#end += pointer.length;
+  append(key: Uint8Array, value: Uint8Array, content: Content = 'data'): Pointer {
+    let file = this.#open.get(content);
+    if (file === undefined) {
+      file = { number: ++this.#newest, added: [], end: 0 };
+      this.#open.set(content, file);
+    }
+    const pointer = { file: file.number, offset: file.end, length: SEAL_BYTES + value.length };
+    file.added.push({ key, value });
+    file.end += pointer.length;
     return pointer;
   }
 
   async sync(batch: CopyingBatch): Promise<void> {
-    const added = this.#added;
-    if (added.length === 0) {
-      return;
+    for (const file of this.#open.values()) {
+      if (file.added.length > 0) {
+        await this.#syncFile(batch, file);
+      }
     }
-    this.#added = [];
-    const start = this.#lengths.get(this.#newest) ?? 0;
-    const out = this.#memory.take(this.#end - start);
+  }
+
+  async #syncFile(batch: CopyingBatch, file: OpenFile): Promise<void> {
+    const { number, end } = file;
+    const added = file.added.splice(0);
+    const start = this.#lengths.get(number) ?? 0;
+    const out = this.#memory.take(end - start);
     let at = 0;
     for (const { key, value } of added) {
       sealInto(out, at, key, value);
       at += SEAL_BYTES + value.length;
     }
-    if (this.#file === undefined) {
-      this.#file = await this.#directory.openForWriting(valueFileName(this.#newest), 'empty');
+    if (file.handle === undefined) {
+      file.handle = await this.#directory.openForWriting(valueFileName(number), 'empty');
       this.readers.begin(this.#newest);
     }
-    await this.#file.write(out, start);
-    addSealed(batch, ownKey('value-list', this.#newest, start), packValueList(added));
-    addSealed(batch, ownKey('value-file', this.#newest), packNumbers(this.#end));
-    this.#lengths.set(this.#newest, this.#end);
-    if (this.#end >= this.#fileBytes) {
-      await this.finish(this.#newest);
+    await file.handle.write(out, start);
+    addSealed(batch, ownKey('value-list', number, start), packValueList(added));
+    addSealed(batch, ownKey('value-file', number), packNumbers(end));
+    this.#lengths.set(number, end);
+    if (end >= this.#fileBytes) {
+      await this.finish(number);
     }
   }
 
   /** The file takes no more values. */
-  async finish(file: number): Promise<void> {
-    const open = this.#file;
-    if (file === this.#newest && open !== undefined) {
-      this.#file = undefined;
-      this.#newest++;
-      this.#end = 0;
-      await open.close();
+  async finish(number: number): Promise<void> {
+    for (const [content, file] of this.#open) {
+      if (file.number === number) {
+        this.#open.delete(content);
+        await file.handle?.close();
+      }
     }
   }
 
@@ -128,6 +150,9 @@ export class ValueFiles {
   }
 
   async close(): Promise<void> {
-    await Promise.allSettled([this.finish(this.#newest), this.readers.close()]);
+    await Promise.allSettled([
+      ...[...this.#open.values()].map(({ number }) => this.finish(number)),
+      this.readers.close(),
+    ]);
   }
 }

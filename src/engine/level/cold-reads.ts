@@ -13,9 +13,15 @@ const EXCESS_MS_MAX: number = 5 * COUNTED_MS_MAX;
 const COLD_MS = 1_000;
 
 export class ColdReads {
+  readonly #diskBlocksRead: () => number | undefined;
+  #blocks: number | undefined;
   #excessMs = 0;
   #untilMs = -Infinity;
   #lastEndMs = -Infinity;
+
+  constructor(diskBlocksRead: () => number | undefined = () => undefined) {
+    this.#diskBlocksRead = diskBlocksRead;
+  }
 
   isCold(nowMs: number): boolean {
     return nowMs < this.#untilMs;
@@ -28,7 +34,12 @@ export class ColdReads {
     this.#excessMs = Math.max(0, this.#excessMs + ms - allowedMs);
     if (this.#excessMs > EXCESS_MS_MAX) {
       this.#excessMs = 0;
-      this.#untilMs = endMs + COLD_MS;
+      // On a busy or limited CPU, reads from memory are slow too, and reading ahead would only double their work.
+      const blocks = this.#diskBlocksRead();
+      if (blocks === undefined || blocks !== this.#blocks) {
+        this.#untilMs = endMs + COLD_MS;
+      }
+      this.#blocks = blocks;
     }
   }
 }

@@ -97,7 +97,7 @@ export class LevelEngine implements Engine {
   /** The gets and scans that wait for the disk, oldest first. */
   readonly #diskReads = new Set<object>();
   readonly #platform: Platform;
-  readonly #coldReads = new ColdReads();
+  readonly #coldReads = new ColdReads(() => this.#platform.diskBlocksRead?.());
   #running = 0;
   #onIdle: (() => void) | undefined;
   #closing: Promise<void> | undefined;

@@ -33,3 +33,10 @@ export class BlockingReads {
     }
   }
 }
+
+/** Returns how many blocks this process has read from a disk, or undefined if its system does not count them. */
+export function diskBlocksRead(): number | undefined {
+  const { fsRead, fsWrite } = process.resourceUsage();
+  // Every store writes, so a system that counts no writes counts no reads either.
+  return process.platform === 'linux' && fsWrite > 0 ? fsRead : undefined;
+}

@@ -28,3 +28,16 @@ test.each([
   }
   expect(reads.isCold(nowMs)).toBe(isCold);
 });
+
+test.each([
+  [0, false],
+  [8, true],
+])('slow reads that each take %i blocks from the disk are cold: %s', (blocksPerRead, isCold) => {
+  let blocks = 100;
+  const reads = new ColdReads(() => blocks);
+  for (let ms = 0; ms < 2_000; ms++) {
+    blocks += blocksPerRead;
+    reads.note(ms, ms + 1, 100);
+  }
+  expect(reads.isCold(2_000)).toBe(isCold);
+});

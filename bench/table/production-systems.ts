@@ -32,6 +32,8 @@ export interface System {
   /** These are undefined for etcd. */
   readonly db?: Braid;
   readonly admin?: AdminClient;
+  /** The `main.js` of its build, by default this one. */
+  readonly program?: string;
   readonly swap: (keys: readonly [Uint8Array, Uint8Array]) => Promise<void>;
   readonly recache: () => Promise<void>;
   /** Resolves when the archive has all earlier writes. */
@@ -84,7 +86,7 @@ export class Systems implements AsyncDisposable {
       await cluster.db.put('archived', '');
       await pointAfter(archive, nowMs);
     };
-    return { ...systemOf(label, directory, db), admin: cluster.admin, untilArchived };
+    return { ...systemOf(label, directory, db), admin: cluster.admin, program, untilArchived };
   }
 
   /** Members and clients authenticate each other with TLS. There are no users and no backup. */

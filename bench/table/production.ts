@@ -1,9 +1,11 @@
 /** A cluster with TLS, a limited user and an archive, beside a bare cluster, etcd with TLS and, with `--baseline`, another build. */
 import { randomUUID } from 'node:crypto';
+import { pathToFileURL } from 'node:url';
 import type { DataSet, Operation } from '../../src/cli/bench/workload.ts';
 import { compareBytes } from '../../src/base/bytes.ts';
 import type { AdminClient } from '../../src/client/admin/admin.ts';
 import type { Braid } from '../../src/client/kv/kv.ts';
+import { PROGRAM } from '../braid-cluster.ts';
 import { findPeers } from '../contenders.ts';
 import { scratchDirectory } from '../scratch.ts';
 import { twoKeys } from '../transactions/ongoing.ts';
@@ -15,8 +17,6 @@ import type { Row } from './rows.ts';
 /** The keys of a tenant differ only in their last three digits. */
 const TENANT_KEYS = 1_000;
 const CUSTOMERS = 100;
-/** The example imports the built package, so it is loaded only at run time. */
-const SHOP = new URL('../../examples/shop/shop.ts', import.meta.url);
 
 interface Shop {
   saveUser(id: string, user: { name: string; email: string }): Promise<boolean>;
@@ -59,8 +59,10 @@ async function swapAtBoundaries(system: System, data: DataSet): Promise<Operatio
   );
 }
 
-async function placeOrders({ db }: System): Promise<Operation> {
-  const { openShop } = (await import(SHOP.href)) as { openShop: (db: Braid) => Shop };
+/** Each build runs its own example, which uses that build's SDK. */
+async function placeOrders({ db, program = PROGRAM }: System): Promise<Operation> {
+  const example = new URL('../../examples/shop/shop.ts', pathToFileURL(program));
+  const { openShop } = (await import(example.href)) as { openShop: (db: Braid) => Shop };
   const shop = openShop((db as Braid).with({ timeoutMs: 60_000 }));
   const customers = Array.from({ length: CUSTOMERS }, (_, i) => `c${i}`);
   await Promise.all(customers.map((id) => shop.saveUser(id, { name: id, email: `${id}@example.com` })));

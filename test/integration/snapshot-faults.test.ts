@@ -63,6 +63,7 @@ function flipBitOfFirstRow(disk: Disk): void {
   writeFileSync(path, bytes);
 }
 
+// The faults of the disk need Linux and a C compiler.
 test.runIf(hasLedger()).each(firstInCi(1, CASES))('$fault at $point', async ({ point, skip, fault, seed }) => {
   await using cluster = await TestCluster.start({ storeSettings: SETTINGS.map((one) => `raftstore.${one}`) });
   const victim = await missMerge(cluster);

@@ -27,6 +27,7 @@ export const BENCHMARKS: ReadonlyMap<string, Benchmark> = new Map(
       load: () => import('./merges.ts'),
     },
     moves: { summary: 'the time and cost of replacing a store, beside etcd', load: () => import('./moves/main.ts') },
+    picture: { summary: 'a picture of regions that split, move and merge', load: () => import('./picture/main.ts') },
     memory: { summary: 'the peak memory of stores', load: () => import('./memory.ts') },
     cost: { summary: 'the CPU time of an operation in each process', load: () => import('./cost.ts') },
     regions: {

@@ -108,5 +108,7 @@ test.runIf(hasLedger()).each(firstInCi(1, CASES))('$fault at $point', async ({ p
   expect(dump.stdout.trim().split('\n')).toHaveLength(ROWS.length);
   expect(dump.stdout).toBe(scan.stdout);
   const engine = await createLevelEngineFactory().open({ path: join(victim.dataDir, 'db'), createIfMissing: false });
-  expect(await stagingAreas(engine).finally(() => engine.close())).toEqual([]);
+  const staged = await stagingAreas(engine);
+  await engine.close();
+  expect(staged).toEqual([]);
 });

@@ -19,7 +19,7 @@ import { formatNumberOf } from '../base/units.ts';
 import { encodeRegionLocalState } from '../codec/raft-records.ts';
 import { RecordError } from '../codec/record.ts';
 import { INIT_LOG_INDEX } from '../codec/store-record.ts';
-import { FAMILIES } from '../engine/families.ts';
+import { FAMILIES, storedRanges } from '../engine/families.ts';
 import { CorruptionError, type Engine } from '../env/engine.ts';
 import { findPeerOnStore, formatRegion, type Region } from '../meta/region.ts';
 import { loadRegions } from '../store/load.ts';
@@ -257,6 +257,23 @@ async function sumRows(
   return sums;
 }
 
+/** Reads the change history and its summary, which the consistency hash omits, and reports the first corrupt record. */
+async function checkHistory(engine: Engine, region: Region, onPage: () => Promise<void>): Promise<Finding[]> {
+  for (const range of storedRanges(region.range, ({ isHashed }) => !isHashed)) {
+    for await (const page of walkRecords(engine, range)) {
+      for (const record of page) {
+        if (record.type !== 'record') {
+          return [{ code: 'BadRecord', regionId: region.id, detail: `the change history: ${record.reason}` }];
+        }
+      }
+      if (page.length > 0) {
+        await onPage();
+      }
+    }
+  }
+  return [];
+}
+
 export interface VerifyOptions {
   readonly engine: Engine;
   readonly facts: StoreFacts;
@@ -304,6 +321,7 @@ export async function verifyStore({ engine, facts, storeId, formatKey, onRows }:
     );
     rows += sum.keys;
     rowBytes += sum.sizeBytes;
+    findings.push(...(await checkHistory(engine, region, () => onRows(done, rows))));
     const { local } = one;
     sums.push({
       id: region.id,

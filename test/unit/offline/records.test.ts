@@ -3,6 +3,7 @@ import { beforeEach, describe, expect, test, vi } from 'vitest';
 import { EMPTY_BYTES, fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import { logIndex, regionId } from '../../../src/base/ids.ts';
 import { rangeContains } from '../../../src/base/key-range.ts';
+import { changeRest } from '../../../src/codec/change-record.ts';
 import { decodeDataValue, encodeDataValue } from '../../../src/codec/data-value.ts';
 import { encodeApplyState, encodeRaftLocalState } from '../../../src/codec/put-records.ts';
 import {
@@ -17,6 +18,7 @@ import { FAMILIES } from '../../../src/engine/families.ts';
 import {
   applyStateKey,
   dataKey,
+  historyKey,
   keyStateKey,
   outcomeKey,
   pendingCleanKey,
@@ -123,6 +125,14 @@ describe('reading', () => {
     ]);
     expect(await findings()).toContain('2: log entry 13 of region 2: broken');
     await expect(readEntries(engine, ID, 13, 13).next()).rejects.toThrow('log entry 13 cannot be read');
+  });
+
+  test('reports a corrupt block of the change history', async () => {
+    const key = historyKey(utf8('b'), 1n, changeRest(10n, 0));
+    await store([key, VALUE]);
+    expect(await findings()).toEqual([]);
+    corrupt(key, 'value');
+    expect(await findings()).toEqual(['2: the change history: broken']);
   });
 
   test('keeps 16 examples of each problem', async () => {

@@ -6,7 +6,7 @@
  * patrol  lists ─► which pointers still lead here? ─► few: those values are written anew ─► the file ends
  * ```
  *
- * The change history has its own open file. It expires in the order of its writes, so its files die whole and need no copying.
+ * The change history has its own open file. It mostly expires in the order of its writes, so its files rarely need copying.
  * A crash leaves at most bytes or a file that the database does not know. No file is continued after a start.
  */
 import type { WritableFile } from '../../../env/files.ts';

@@ -1,5 +1,6 @@
-/** The systems of the part "production". Each is loaded into a new directory, so that every run begins with an empty archive. */
+/** The systems of the part "production". Their data, certificates and archives are kept for the next run. */
 import { execFile } from 'node:child_process';
+import { existsSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
@@ -11,20 +12,20 @@ import type { Braid } from '../../src/client/kv/kv.ts';
 import type { connect } from '../../src/client/real.ts';
 import { directoryAt, pointAfter, startArchiver } from '../archive/context.ts';
 import { PROGRAM } from '../braid-cluster.ts';
-import { startEtcd } from '../etcd/etcd-cluster.ts';
+import { type EtcdCluster, startEtcd } from '../etcd/etcd-cluster.ts';
 import { EtcdTarget } from '../etcd/etcd-target.ts';
 import { GrpcSession } from '../etcd/grpc-session.ts';
 import { note } from '../report.ts';
 import type { Target } from '../target.ts';
 import { updateInEtcd } from '../transactions/accounts.ts';
 import { swap } from '../transactions/ongoing.ts';
-import { openBraid } from './braid.ts';
+import { type Cluster, mainSet, openBraid } from './braid.ts';
 import type { Context } from './context.ts';
-import { fill } from './fill.ts';
 import { readIntoPageCache } from './page-cache.ts';
+import { directoryOf, openStored } from './stored.ts';
 
 const ETCD_CONNECTIONS = 4;
-const CERTIFICATE_MS = 7 * 86_400_000;
+const CERTIFICATE_MS = 365 * 86_400_000;
 
 export interface System {
   readonly label: string;
@@ -40,40 +41,39 @@ export interface System {
   readonly untilArchived?: () => Promise<unknown>;
 }
 
-/** Starts systems in one directory, and stops all their parts in reverse order. */
+/** Starts a system, and stops all its parts in reverse order. */
 export class Systems implements AsyncDisposable {
   readonly #context: Context;
-  readonly #directory: string;
   readonly #stops: (() => Promise<void>)[] = [];
 
-  constructor(context: Context, directory: string) {
+  constructor(context: Context) {
     this.#context = context;
-    this.#directory = directory;
   }
 
   /** A cluster without TLS, users or an archive. */
   async bare(label: string): Promise<System> {
-    const directory = join(this.#directory, label);
-    const cluster = this.#own(await openBraid(this.#context, directory));
-    await this.#fill(cluster);
-    return { ...systemOf(label, directory, cluster.db), admin: cluster.admin };
+    const set = { ...mainSet(this.#context), name: 'production-bare' };
+    const cluster = this.#own((await openStored(this.#context, set)).target);
+    return { ...systemOf(label, cluster.directory, cluster.db), admin: cluster.admin };
   }
 
   /** A cluster with TLS and an archiver. Its client is the SDK of the same build, as a user that is limited to its prefixes. */
-  async production(label: string, program: string = PROGRAM): Promise<System> {
-    const directory = join(this.#directory, label);
-    const certs = join(directory, 'certs');
-    const tls = serverCertificate(certs);
-    const cluster = this.#own(await openBraid({ ...this.#context, program, tls }, directory));
-    await this.#fill(cluster);
+  async production(label: string, name: string, program: string = PROGRAM): Promise<System> {
+    const context = this.#context;
+    const open = (at: string): Promise<Cluster> => openBraid({ ...context, program, tls: serverCertificate(at) }, at);
+    const cluster = this.#own((await openStored(context, { name, data: context.data, open })).target);
+    const { directory } = cluster;
+    const [certs, tls] = [certsIn(directory), serverCertificate(directory)];
 
     const rights = ['--write', this.#context.data.settings.keyPrefix, '--write', '\\["shop"]'];
     const addUser = ['ctl', 'user', 'add', 'shop', ...rights, '--dir', certs, '--pd', cluster.address];
-    await promisify(execFile)(process.execPath, [program, ...addUser, ...flagsOf(tls)]);
+    if (!existsSync(filesOf(certs, 'shop').cert)) {
+      await promisify(execFile)(process.execPath, [program, ...addUser, ...flagsOf(tls)]);
+    }
     const sdk = createRequire(resolve(program))('../index.js') as { connect: typeof connect };
     const db = this.#own(await sdk.connect({ pd: cluster.address, tls: filesOf(certs, 'shop') }));
 
-    const archive = directoryAt(`${directory}-archive`);
+    const archive = directoryAt(join(directory, 'archive'));
     const archiver = await startArchiver(
       cluster.address,
       { ...archive, args: [...archive.args, ...flagsOf(tls)] },
@@ -91,13 +91,18 @@ export class Systems implements AsyncDisposable {
 
   /** Members and clients authenticate each other with TLS. There are no users and no backup. */
   async etcd(): Promise<System> {
-    const directory = join(this.#directory, 'etcd');
-    const tls = serverCertificate(join(directory, 'certs'));
-    const etcd = await startEtcd(directory, 3, tls);
-    this.#stops.push(() => etcd.stop());
-    const target = this.#own(new EtcdTarget(etcd.leaderEndpoint, ETCD_CONNECTIONS, tls));
+    const started: EtcdCluster[] = [];
+    const open = async (at: string): Promise<Target> => {
+      const members = await startEtcd(at, 3, serverCertificate(at));
+      started.push(members);
+      this.#stops.push(() => members.stop());
+      return new EtcdTarget(members.leaderEndpoint, ETCD_CONNECTIONS, serverCertificate(at));
+    };
+    const set = { name: 'etcd-tls', data: this.#context.data, open };
+    const target = this.#own((await openStored(this.#context, set)).target);
+    const directory = directoryOf(this.#context, set);
+    const [etcd, tls] = [started[0] as EtcdCluster, serverCertificate(directory)];
     const session = this.#own(new GrpcSession(etcd.leaderEndpoint, ETCD_CONNECTIONS, tls));
-    await this.#fill(target);
     return {
       label: `etcd ${etcd.version}`,
       target,
@@ -111,12 +116,6 @@ export class Systems implements AsyncDisposable {
     return part;
   }
 
-  async #fill(target: Target): Promise<void> {
-    const { data, signal } = this.#context;
-    await fill(target, data, signal, {});
-    signal.throwIfAborted();
-  }
-
   async [Symbol.asyncDispose](): Promise<void> {
     for (const stop of this.#stops.toReversed()) {
       await stop().catch((error: unknown) => note(`a system did not stop cleanly: ${String(error)}`));
@@ -124,10 +123,15 @@ export class Systems implements AsyncDisposable {
   }
 }
 
+const certsIn = (directory: string): string => join(directory, 'certs');
+
 function serverCertificate(directory: string): ReturnType<typeof filesOf> {
   const holder = { name: 'server', role: 'admin', hosts: ['127.0.0.1'] } as const;
-  createCertificate(directory, holder, { validMs: CERTIFICATE_MS, replaces: false });
-  return filesOf(directory, holder.name);
+  const files = filesOf(certsIn(directory), holder.name);
+  if (!existsSync(files.cert)) {
+    createCertificate(certsIn(directory), holder, { validMs: CERTIFICATE_MS, replaces: false });
+  }
+  return files;
 }
 
 const systemOf = (label: string, directory: string, db: Braid): System => ({

@@ -7,12 +7,13 @@ import type { AdminClient } from '../../src/client/admin/admin.ts';
 import type { Braid } from '../../src/client/kv/kv.ts';
 import { PROGRAM } from '../braid-cluster.ts';
 import { findPeers } from '../contenders.ts';
-import { scratchDirectory } from '../scratch.ts';
+import { note } from '../report.ts';
 import { twoKeys } from '../transactions/ongoing.ts';
 import { measure, ratioRow, type Series, type Workload } from './compare.ts';
 import { type Context, secondsOf, transactionWarmupMs, untilQuiet } from './context.ts';
 import { type System, Systems } from './production-systems.ts';
 import type { Row } from './rows.ts';
+import { untilPlain } from './versioned.ts';
 
 /** The keys of a tenant differ only in their last three digits. */
 const TENANT_KEYS = 1_000;
@@ -27,9 +28,20 @@ interface Case extends Partial<Workload> {
   readonly text: string;
   /** The least ratio to each other system, by the first word of its label. */
   readonly goals?: Readonly<Record<string, number>>;
-  readonly warmsTransactions?: true;
+  /** The case runs code that V8 has not compiled yet. */
+  readonly isCold?: true;
   readonly needsBraid?: true;
   readonly operationOn?: (system: System, data: DataSet) => Operation | Promise<Operation>;
+}
+
+/** An earlier run has swapped values between keys, so only their length can be verified. */
+function getAnyKey({ target }: System, data: DataSet): Operation {
+  return async (random) => {
+    const number = Math.floor(random() * data.settings.keys);
+    if ((await target.get(data.key(number)))?.length !== data.settings.valueBytes) {
+      throw new Error(`key ${number} has no value of the right length`);
+    }
+  };
 }
 
 function swapAnyKeys(system: System, data: DataSet): Operation {
@@ -76,53 +88,58 @@ async function placeOrders({ db, program = PROGRAM }: System): Promise<Operation
 
 /** Plain calls come first, because transactions leave their regions versioned. */
 const CASES: readonly Case[] = [
-  { text: 'gets', workload: 'get', goals: { baseline: 1 } },
-  { text: 'puts', goals: { bare: 0.8 } },
-  { text: 'transactions on any two keys', operationOn: swapAnyKeys, goals: { etcd: 1.2 }, warmsTransactions: true },
+  { text: 'gets', workload: 'get', operationOn: getAnyKey, goals: { baseline: 1 }, isCold: true },
+  { text: 'puts', goals: { bare: 0.8 }, isCold: true },
+  { text: 'transactions on any two keys', operationOn: swapAnyKeys, goals: { etcd: 1.2 }, isCold: true },
   { text: 'transactions on any two keys', operationOn: swapAnyKeys, goals: { etcd: 0.7 }, clients: 1 },
   { text: 'transactions within one tenant', operationOn: swapInTenants },
   { text: 'transactions of the tenants at region boundaries', operationOn: swapAtBoundaries, needsBraid: true },
   { text: 'orders of the shop', operationOn: placeOrders, needsBraid: true },
 ];
 
-async function* compare(context: Context, one: Case, systems: readonly System[]): AsyncIterable<Row> {
+async function measureCases(context: Context, system: System): Promise<Map<Case, Series>> {
   const { data } = context;
-  const { workload = 'put', clients = 64, operationOn } = one;
-  const text = `production: ${one.text}, ${clients === 1 ? 'one caller' : `${clients} callers`}`;
-  const sides = await Promise.all(
-    systems
-      .filter(({ db }) => db !== undefined || one.needsBraid !== true)
-      .map(async (system) => ({ ...system, data, ...(operationOn && { operation: await operationOn(system, data) }) })),
-  );
-  const warmup = one.warmsTransactions === true ? transactionWarmupMs(context) : context.warmup;
-  // Ours has the last turn, so that a backlog of its archiver is still there when it is measured.
-  const [ours, ...others] = (
-    await measure({ ...context, warmup }, { workload, clients }, sides.toReversed())
-  ).toReversed();
-  const seconds = await secondsOf(async () => systems[0]?.untilArchived?.());
-  for (const other of others) {
-    const atLeast = one.goals?.[other.label.split(' ')[0] as string];
-    const row = ratioRow(
-      `${text}, against ${other.label}`,
-      [ours as Series, other],
-      atLeast === undefined ? undefined : { atLeast },
+  const { admin, label } = system;
+  const results = new Map<Case, Series>();
+  await (admin && untilPlain({ admin }));
+  await untilQuiet(context);
+  for (const one of CASES.filter(({ needsBraid }) => admin !== undefined || needsBraid !== true)) {
+    const { workload = 'put', clients = 64, operationOn } = one;
+    const warmup = one.isCold === true ? transactionWarmupMs(context) : context.warmup;
+    const side = { ...system, data, ...(operationOn && { operation: await operationOn(system, data) }) };
+    const [series] = (await measure({ ...context, warmup }, { workload, clients }, [side])) as [Series];
+    results.set(one, series);
+    // An archiver that fell behind would make the archive look cheap.
+    const lag = system.untilArchived && `, archived ${(await secondsOf(system.untilArchived)).toFixed(1)} s later`;
+    note(
+      `${label}, ${one.text}: ${series.runs.map(({ perSecond }) => Math.round(perSecond)).join(', ')}/s${lag ?? ''}`,
     );
-    yield { ...row, detail: `${row.detail}; archived ${seconds.toFixed(1)} s later` };
   }
+  return results;
 }
 
+/**
+ * Only one system runs at a time. In turns, the regions of a waiting cluster would become plain and be converted again, and the
+ * background work of four large clusters would take much of a small machine.
+ */
 export async function* productionPart(context: Context): AsyncIterable<Row> {
-  using scratch = scratchDirectory(context.dir);
-  await using start = new Systems(context, scratch.path);
-  const systems = [await start.production('production', context.program), await start.bare('bare')];
+  const run = async (open: (start: Systems) => Promise<System>): Promise<Map<Case, Series>> => {
+    await using start = new Systems(context);
+    return await measureCases(context, await open(start));
+  };
+  const others = [await run((start) => start.bare('bare'))];
+  const ours = await run((start) => start.production('production', 'production', context.program));
   if (context.baseline !== undefined) {
-    systems.push(await start.production('baseline', context.baseline));
+    others.push(await run((start) => start.production('baseline', 'production-baseline', context.baseline)));
   }
   if (findPeers(context.peers.filter((name) => name === 'etcd')).length > 0) {
-    systems.push(await start.etcd());
+    others.push(await run((start) => start.etcd()));
   }
-  await untilQuiet(context);
-  for (const one of CASES) {
-    yield* compare(context, one, systems);
+  for (const [one, series] of ours) {
+    for (const other of others.flatMap((results) => results.get(one) ?? [])) {
+      const atLeast = one.goals?.[other.label.split(' ')[0] as string];
+      const text = `production: ${one.text}, ${one.clients === 1 ? 'one caller' : '64 callers'}, against ${other.label}`;
+      yield ratioRow(text, [series, other], atLeast === undefined ? undefined : { atLeast });
+    }
   }
 }

@@ -46,7 +46,7 @@ export async function* versionedPart(context: Context): AsyncIterable<Row> {
   yield* puts('afterwards', 0.9);
 }
 
-async function untilPlain({ admin }: Cluster): Promise<void> {
+export async function untilPlain({ admin }: Pick<Cluster, 'admin'>): Promise<void> {
   for (let n = 0; n < PLAIN_AFTER_SECONDS_MAX && (await admin.transactions.status()).versionedRegions > 0; n++) {
     await wait(1_000);
   }

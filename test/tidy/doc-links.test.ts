@@ -23,6 +23,7 @@ test.each([
   'observability/runbook.md',
   'src/region/merge/races.md',
   'src/region/README.md',
+  'bench/README.md',
   'jepsen-lite/README.md',
   'test/README.md',
   'test/sim/README.md',

@@ -107,7 +107,7 @@ describe('measuring a region', () => {
 
   it('finds about the middle of many keys', async () => {
     const [middle] = (await measure({}, keys(5000), true)).splitKeys;
-    expect(Math.abs(Number(middle?.slice(1)) - 2500)).toBeLessThan(50);
+    expect(Math.abs(keys(5000).filter((one) => one < middle!).length - 2500)).toBeLessThan(50);
   });
 
   it('never names the start of the region', async () => {

@@ -98,8 +98,9 @@ class PartFinder {
   /** @param isNewKey false for a further record of the previous key, before which the region cannot be split */
   add(previous: Uint8Array, { userKey: key, bytes, keys }: RecordSize, isNewKey: boolean): void {
     const { regionSplitSizeBytes, regionSplitKeys, keySizeMaxBytes } = this.#config;
-    const fullness = Math.max((this.#partBytes + bytes) / regionSplitSizeBytes, (this.#partKeys + 1) / regionSplitKeys);
-    if (isNewKey && this.#partBytes > 0 && fullness > 1 - TOLERANCE && this.#keys.length < FOUND_KEYS_MAX) {
+    const isFull = this.#partBytes + bytes > regionSplitSizeBytes || this.#partKeys >= regionSplitKeys;
+    const share = Math.max(this.#partBytes / regionSplitSizeBytes, this.#partKeys / regionSplitKeys);
+    if (isNewKey && this.#partBytes > 0 && (isFull || share >= 1 - TOLERANCE) && this.#keys.length < FOUND_KEYS_MAX) {
       // Keys may be longer than borders may be, from a time with another limit; the beginning of one does as well.
       const border = shortestSeparator(previous, key).subarray(0, keySizeMaxBytes);
       if (compareBytes(border, this.#border) > 0) {
@@ -108,7 +109,7 @@ class PartFinder {
           this.#candidate,
         );
       }
-      if (fullness > 1 && this.#candidate !== undefined) {
+      if (isFull && this.#candidate !== undefined) {
         this.#endPartAt(this.#candidate);
       }
     }

@@ -125,7 +125,9 @@ describe('a rolling upgrade', () => {
       context.skip();
     }
     const timing = ['raftstore.store-heartbeat=1s', 'raftstore.pd-heartbeat=1s'];
-    cluster = await TestCluster.start({ main: released, pdMembers: 3, storeSettings: timing });
+    // Version 0.1.0 places no replica on a disk that is four fifths full, however much space is left.
+    const pdSettings = ['placement.low-space-ratio=1'];
+    cluster = await TestCluster.start({ main: released, pdMembers: 3, storeSettings: timing, pdSettings });
     load = new Load(await cluster.client());
     await load.progress();
     admin = await connectAdmin({ pd: cluster.pdAddress.split(',') });

@@ -167,6 +167,12 @@ test.for(skippedLines(readText(PAGE)))('%s', async (line, { skip }) => {
 
 test('no other page has commands that no test runs', () => {
   const pages = listFiles('docs').filter((path) => path.endsWith('.md') && skippedLines(readText(path)).length > 0);
-  // The test of the packages runs the command of sinks.md. Those of compatibility.md need JuiceFS, which takes too long to build.
-  expect(pages.toSorted()).toEqual(['docs/developing/compatibility.md', 'docs/developing/sinks.md', PAGE]);
+  // The test of the packages runs the commands of sinks.md and tutorial.md.
+  // Those of compatibility.md need JuiceFS, which takes too long to build.
+  expect(pages.toSorted()).toEqual([
+    'docs/developing/compatibility.md',
+    'docs/developing/sinks.md',
+    'docs/getting-started/tutorial.md',
+    PAGE,
+  ]);
 });

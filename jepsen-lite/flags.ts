@@ -32,6 +32,7 @@ export interface RunFlags extends ClusterFlags {
   readonly fault?: readonly string[];
   readonly every: number;
   readonly times: number;
+  readonly assignments?: boolean;
   readonly killEvery?: number;
   readonly pauseEvery?: number;
   readonly maintenanceEvery?: number;
@@ -119,6 +120,7 @@ export const addRunFlags = (command: Command): Command =>
       .option('--fault <names>', 'separated by commas, or all that can run here (default: kill)', namesIn(FAULTS))
       .addOption(timeFlag('--every', 'mean interval of each --fault', KILL_EVERY_MS))
       .option('--times <count>', 'continue until each fault has had an effect so often', positive, 1)
+      .option('--assignments', 'Assignments merge and move Partitions of the keys in use')
       .option('--kill-every <time>', 'mean interval of kill -9 of a store; 0s = never', time)
       .option('--pause-every <time>', 'of SIGSTOP of a store', time)
       .option('--maintenance-every <time>', 'in which a region rests, drains, goes away or is reloaded', time)
@@ -184,6 +186,7 @@ export function planOf(flags: RunFlags, say: (line: string) => void): Plan {
     faults: faultsOf(flags),
     faultsMs: flags.duration,
     times: flags.times,
+    hasAssignments: flags.assignments,
     defect: flags.defect,
   };
   const unfit =

@@ -113,7 +113,8 @@ export class Cluster {
       // Another version may not know this setting.
       ...flagsOf(plan.program === undefined && program === cluster.program ? ['storage.ballast-max=1MiB'] : []),
     ];
-    cluster.stores.push(...stores.map((name) => member(name, storeArgs)));
+    const podArgs = (name: string): string[] => (plan.hasAssignments === true ? ['--labels', `name=${name}`] : []);
+    cluster.stores.push(...stores.map((name) => member(name, [...storeArgs, ...podArgs(name)])));
     return cluster;
   }
 

@@ -1,6 +1,7 @@
 /** The course of a run: load, faults, healing, reading everything back, the power of all machines, reading it again. */
 import { setTimeout as wait } from 'node:timers/promises';
 import { createRng } from '../../src/env/rng.ts';
+import { runAssignments } from '../faults/assignments.ts';
 import { churn } from '../faults/churn.ts';
 import { Nemesis } from '../faults/nemesis.ts';
 import { operationsOf } from '../history.ts';
@@ -43,6 +44,10 @@ export async function playPhases(stage: Stage): Promise<void> {
   const churning = isAimed
     ? undefined
     : churn(stage, rng.fork('churn'), () => load.hotKey(), healing.signal).catch(stage.fail);
+  const assigning =
+    plan.hasAssignments === true
+      ? runAssignments(stage, rng.fork('assignments'), () => load.hotKey(), healing.signal).catch(stage.fail)
+      : undefined;
   const nemesis = new Nemesis(stage, rng.fork('nemesis'));
   await nemesis.strikeFor(plan.faultsMs);
   // A planted defect that has shown needs no further proof.
@@ -60,7 +65,7 @@ export async function playPhases(stage: Stage): Promise<void> {
     await (looks % (OVERTIME_GAP_MS / LOOK_MS) === 0 ? nemesis.strikeOnceIfDue() : wait(LOOK_MS));
   }
   healing.abort();
-  await churning;
+  await Promise.all([churning, assigning]);
 
   enter('after', 'everything is healed');
   await layout.writable(plan.firstSuccessMs);

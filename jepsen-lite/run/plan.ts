@@ -22,6 +22,8 @@ export interface Plan {
   /** Operations per second of all clients together, as a goal. */
   readonly rate: number;
   readonly regionsMax: number;
+  /** Assignments merge and move Partitions during the faults. */
+  readonly hasAssignments?: boolean | undefined;
   readonly network: 'auto' | 'direct' | 'proxies' | 'namespaces';
   /** The last store and the last of several PD members are up to this round trip away, on lines of at least this rate. */
   readonly distance?: { readonly roundTripMs: number; readonly bytesPerSecond: number } | undefined;

@@ -2,6 +2,7 @@
 import { type LatencySummary, summarize } from '../../src/cli/bench/driver.ts';
 import { Histogram } from '../../src/cli/bench/histogram.ts';
 import { groupBy } from '../checker/problem.ts';
+import { assignmentsOf } from '../faults/assignments.ts';
 import { CHANGES, isChange } from '../faults/churn.ts';
 import type { Operation } from '../history.ts';
 import { type MergeCoverage, mergeCoverage } from '../merge/coverage.ts';
@@ -107,7 +108,7 @@ export function summaryOf(
     keys,
     undecided,
     outages: nemesis.filter(({ what }) => !isChange(what)).length,
-    changes: [...CHANGES, 'maintenance'].map((kind) => ({
+    changes: [...CHANGES, 'maintenance', ...(plan === undefined ? [] : assignmentsOf(plan))].map((kind) => ({
       kind,
       done: effectsOf(record, kind),
       other: named(kind).length - effectsOf(record, kind),

@@ -49,6 +49,8 @@ function project(name: string, limitMs: number, more: Project = {}): ViteUserCon
   };
   return { plugins: pluginsOf(name, test), test };
 }
+/** A whole sweep is one test, and takes more than ten minutes of CPU time. */
+const sweepScale = depth === 'soak' ? 4 : 1;
 const properties = ['test/support/property-seed.ts'];
 
 const config: ViteUserConfig = defineConfig({
@@ -65,8 +67,8 @@ const config: ViteUserConfig = defineConfig({
       // The limits of tests on virtual time only catch hangs. The long suite runs these tests at low priority.
       project('property', 600 * SECOND_MS, { isolate: false, setupFiles: properties }),
       project('conformance', 60 * SECOND_MS),
-      project('scenario', 600 * SECOND_MS, { isolate: false }),
-      project('sim', 900 * SECOND_MS, { isolate: false, hookTimeout: 300 * SECOND_MS, maxConcurrency: 2 }),
+      project('scenario', sweepScale * 600 * SECOND_MS, { isolate: false }),
+      project('sim', sweepScale * 900 * SECOND_MS, { isolate: false, hookTimeout: 300 * SECOND_MS, maxConcurrency: 2 }),
       project('integration-paired', 180 * SECOND_MS, { hookTimeout: 120 * SECOND_MS }),
       // Real processes under load and faults. They wait for timers much of the time, so the long suite runs two files at a time.
       project('integration', 180 * SECOND_MS, { hookTimeout: 120 * SECOND_MS, fileParallelism: depth === 'long' }),

@@ -8,7 +8,7 @@
  *                      └──► vitals.ts    memory, descriptors and disk, for report.ts
  * ```
  */
-import { mkdirSync, mkdtempSync, realpathSync, rmSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, realpathSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { Command } from 'commander';
@@ -26,6 +26,7 @@ export interface DrillPlan {
   readonly replace: number;
   readonly timeout: number;
   readonly program?: string;
+  readonly old?: string;
 }
 
 async function drill(plan: DrillPlan, surroundings: Surroundings): Promise<number> {
@@ -49,10 +50,14 @@ export function addDrillCommand(program: Command, surroundingsOf: (flags: { dir:
     .option('--replace <count>', 'how many of the stores and of the PD members are replaced', count(1, 3), 3)
     .addOption(timeFlag('--timeout', "of the shop's calls; the disaster may lose the orders of twice this time", 5000))
     .option('--program <file>', 'use this package (.tgz) instead of the build', path)
+    .option('--old <file>', 'start with this package (.tgz), and upgrade under load', path)
     .addOption(dirFlag())
     .action(async (flags: DrillPlan & { dir: string }) => {
-      if (flags.program?.endsWith('.tgz') === false) {
-        throw new Error('--program must be a package (.tgz)');
+      for (const name of ['program', 'old'] as const) {
+        const file = flags[name];
+        if (file !== undefined && !(file.endsWith('.tgz') && existsSync(file))) {
+          throw new Error(`--${name} must be an existing package (.tgz)`);
+        }
       }
       process.exitCode = await drill(flags, surroundingsOf(flags));
     });

@@ -13,7 +13,7 @@ import { reportOf, verdictOf } from './report.ts';
 import { setUp } from './set-up.ts';
 import { Site } from './site.ts';
 import { takeSample } from './vitals.ts';
-import { YEAR } from './year.ts';
+import { yearOf } from './year.ts';
 
 const directory = process.argv[2] as string;
 const plan = JSON.parse(process.argv[3] as string) as DrillPlan;
@@ -42,13 +42,14 @@ async function end(error?: unknown): Promise<void> {
 const fail = (error: unknown): void => void end(error);
 
 async function conduct(): Promise<void> {
-  const drill = new Drill(plan, await Site.prepare(directory, plan.program, fail), journal);
+  const drill = new Drill(plan, await Site.prepare(directory, plan.old ?? plan.program, fail), journal);
   journal.finish(await setUp(drill));
   await takeSample(drill.site, journal);
   setInterval(() => void takeSample(drill.site, journal), drill.share(1 / 240, 5000, 15_000));
-  const weights = YEAR.reduce((sum, { weight }) => sum + weight, 0);
+  const year = yearOf(plan);
+  const weights = year.reduce((sum, { weight }) => sum + weight, 0);
   let dueMs = performance.now();
-  for (const { name, weight, run } of YEAR) {
+  for (const { name, weight, run } of year) {
     journal.begin(name);
     journal.finish(await run(drill));
     await drill.settle();

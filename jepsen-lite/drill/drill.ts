@@ -111,7 +111,7 @@ export class Drill {
 
   /** Returns the URL of the shop. */
   async startShop(): Promise<string> {
-    const main = this.site.path('package/examples/shop/main.ts');
+    const main = `${this.site.package}/examples/shop/main.ts`;
     const line = `${asUser('shop')} PORT=0 TIMEOUT_MS=${this.plan.timeout} ${TSX} '${main}'`;
     const { readyLine } = await this.site.start('shop', 0, line);
     return readyLine.slice(readyLine.indexOf('http:'));

@@ -75,6 +75,7 @@ export class Site {
   readonly #ports: readonly (readonly number[])[];
   /** The `export` commands that the administrator has run. */
   #exports: string[] = [];
+  #installations = 0;
 
   static async prepare(directory: string, tarball: string | undefined, fail: (error: unknown) => void): Promise<Site> {
     const ports: number[][] = [];
@@ -82,15 +83,8 @@ export class Site {
       ports.push(await reservePorts(Object.keys(PORTS).length));
     }
     const site = new Site(directory, ports, fail);
-    const main = await install(site.path('package'), tarball);
-    if (tarball === undefined) {
-      // The shop imports the library, which `install` leaves out.
-      for (const folder of ['dist', 'examples/shop']) {
-        cpSync(join(ROOT, folder), site.path('package', folder), { recursive: true });
-      }
-    }
-    ['bin', 'tmp', 'machine0'].forEach((name) => mkdirSync(site.path(name)));
-    symlinkSync(main, site.path('bin/braid'));
+    ['bin', 'tmp', 'machine0'].forEach((name) => mkdirSync(site.path(name), { recursive: true }));
+    await site.install(tarball);
     symlinkSync(process.execPath, site.path('bin/node'));
     return site;
   }
@@ -106,6 +100,25 @@ export class Site {
       BRAID_CONTEXTS: this.path('contexts.yaml'),
       BRAID_TIMEOUT: `${PATIENCE_MS}ms`,
     };
+  }
+
+  /** The directory of the package that was installed last. */
+  get package(): string {
+    return this.path(`package${this.#installations}`);
+  }
+
+  /** Installs a package, by default the build, on all machines. Running processes keep their version. */
+  async install(tarball: string | undefined): Promise<void> {
+    this.#installations++;
+    const main = await install(this.package, tarball);
+    if (tarball === undefined) {
+      // The shop imports the library, which `install` leaves out.
+      for (const folder of ['dist', 'examples/shop']) {
+        cpSync(join(ROOT, folder), join(this.package, folder), { recursive: true });
+      }
+    }
+    rmSync(this.path('bin/braid'), { force: true });
+    symlinkSync(main, this.path('bin/braid'));
   }
 
   path(...names: readonly string[]): string {

@@ -9,6 +9,7 @@ import { type KeyRange, prefix } from '../../src/index.ts';
 import { RunFailure } from '../run/verdict.ts';
 import { demand, PATIENCE_MS } from '../run/waiting.ts';
 import { readTables } from './audit.ts';
+import type { DrillPlan } from './command.ts';
 import { asUser, type Drill, TSX } from './drill.ts';
 import { call } from './http.ts';
 import { forMachine } from './page.ts';
@@ -196,6 +197,29 @@ async function rollingRestart(drill: Drill): Promise<string> {
   return `${servers.length} servers and the archiver`;
 }
 
+/** The old shop takes orders while the servers and the archiver are upgraded, and is upgraded last. */
+async function upgrade(drill: Drill): Promise<string> {
+  const { site, traffic, plan, admin } = drill;
+  const versionOf = async (): Promise<string> => {
+    const { processes } = await demand('the status', () => admin.status());
+    return `${(await site.run('braid --version')).trim()} at feature level ${processes?.featureLevel}`;
+  };
+  const before = await versionOf();
+  await site.install(plan.program);
+  await rollingRestart(drill);
+  await drill.settle();
+  await drill.awaitOrder();
+  await site.run(`braid archive verify ${ARCHIVE}`);
+  await traffic.stop();
+  await Promise.all(site.running('shop').map((shop) => shop.end()));
+  traffic.start(await drill.startShop());
+  const after = await versionOf();
+  if (after === before) {
+    throw new RunFailure('vacuous', `the cluster still has the version ${before}`);
+  }
+  return `from ${before} to ${after}; ${await drill.audit()}`;
+}
+
 /** The shop's regions are unpinned meanwhile, so that regions with traffic merge too. */
 async function massDeletes(drill: Drill): Promise<string> {
   const { site, admin } = drill;
@@ -290,8 +314,9 @@ async function finalAudit(drill: Drill): Promise<string> {
   return `${result}, and the check for production passes`;
 }
 
-export const YEAR: readonly YearStep[] = [
+export const yearOf = ({ old }: DrillPlan): readonly YearStep[] => [
   { name: 'quiet', weight: 1, run: (drill) => drill.audit() },
+  ...(old === undefined ? [] : [{ name: 'upgrade', weight: 1, run: upgrade }]),
   { name: 'flooding neighbor', weight: 1, run: flood },
   { name: 'renewed certificates', weight: 1, run: renewCertificates },
   { name: 'frozen store', weight: 1, run: freezeStore },

@@ -8,6 +8,8 @@ export const ROOT: string = fileURLToPath(new URL('../..', import.meta.url));
 const MINUTE_MS = 60_000;
 /** The commit of version 0.11.0. */
 const LAST_RELEASE = '452b5f80';
+/** An interrupted soak run loses only the shards that were running. */
+const SOAK_SHARDS = 6;
 
 export type Depth = 'quick' | 'long' | 'soak';
 
@@ -18,6 +20,8 @@ export interface Gate {
   readonly command: readonly [program: string, ...args: string[]];
   /** The Vitest projects that the gate runs. */
   readonly projects?: readonly string[];
+  /** The gate runs only a share of its projects' files. This is the name of all the shares together. */
+  readonly shardOf?: string;
   /** A gate that hangs is stopped after this time. It is several times what the gate needs on an idle machine. */
   readonly limitMs: number;
   /** The gate runs at low priority, so that it uses the processor time that the gate beside it leaves. */
@@ -41,6 +45,21 @@ function vitest(name: string, projects: readonly string[], limitMinutes: number)
   const selection = projects.flatMap((project) => ['--project', project]);
   const command = [process.execPath, binary('vitest'), 'run', ...selection] as const;
   return { name, type: 'vitest', command, projects, limitMs: limitMinutes * MINUTE_MS };
+}
+
+/** Divides a stage of Vitest gates into consecutive stages. */
+function inShards(count: number, stage: readonly Gate[]): readonly (readonly Gate[])[] {
+  if (count === 1) {
+    return [stage];
+  }
+  return Array.from({ length: count }, (_, i) =>
+    stage.map((gate) => ({
+      ...gate,
+      name: `${gate.name}-${i + 1}`,
+      shardOf: gate.name,
+      command: [...gate.command, `--shard=${i + 1}/${count}`],
+    })),
+  );
 }
 
 const build = check('build', 'scripts/build.js');
@@ -77,10 +96,10 @@ export function stagesOf(depth: Depth): readonly (readonly Gate[])[] {
     [build],
     // Tests with real processes wait for timers much of the time. Tests on virtual time use that time, and their
     // results do not depend on how much of it they get.
-    [
+    ...inShards(depth === 'soak' ? SOAK_SHARDS : 1, [
       vitest('integration', ['integration'], 40 * scale),
       { ...vitest('simulation', ['scenario', 'sim', 'property'], 45 * scale), isBackground: true },
-    ],
+    ]),
     // Compiling the Go clients and checking the releases would disturb tests that race a clock, and this stage has none.
     [
       vitest(

@@ -103,7 +103,9 @@ describe('tests', () => {
           .flat()
           .filter(({ projects }) => projects?.includes(projectOf(path))),
       );
-      return depths.length < 2 || gates.some(({ length }) => length !== 1);
+      return (
+        depths.length < 2 || gates.some((some) => new Set(some.map(({ name, shardOf }) => shardOf ?? name)).size !== 1)
+      );
     });
     expect(strays).toEqual([]);
     expect(LISTED_FILES.filter((path) => !testFiles.includes(path))).toEqual([]);

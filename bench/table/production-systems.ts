@@ -18,7 +18,7 @@ import { GrpcSession } from '../etcd/grpc-session.ts';
 import { note } from '../report.ts';
 import type { Target } from '../target.ts';
 import { updateInEtcd } from '../transactions/accounts.ts';
-import { swap } from '../transactions/ongoing.ts';
+import { rewrite } from '../transactions/ongoing.ts';
 import { type Cluster, mainSet, openBraid } from './braid.ts';
 import type { Context } from './context.ts';
 import { readIntoPageCache } from './page-cache.ts';
@@ -35,7 +35,7 @@ export interface System {
   readonly admin?: AdminClient;
   /** The `main.js` of its build, by default this one. */
   readonly program?: string;
-  readonly swap: (keys: readonly [Uint8Array, Uint8Array]) => Promise<void>;
+  readonly rewrite: (keys: readonly [Uint8Array, Uint8Array]) => Promise<void>;
   readonly recache: () => Promise<void>;
   /** Resolves when the archive has all earlier writes. */
   readonly untilArchived?: () => Promise<unknown>;
@@ -106,7 +106,7 @@ export class Systems implements AsyncDisposable {
     return {
       label: `etcd ${etcd.version}`,
       target,
-      swap: (keys) => updateInEtcd(session, keys, (values) => values.toReversed()),
+      rewrite: (keys) => updateInEtcd(session, keys, (values) => values),
       recache: () => readIntoPageCache(directory),
     };
   }
@@ -138,6 +138,6 @@ const systemOf = (label: string, directory: string, db: Braid): System => ({
   label,
   db,
   target: new BraidTarget(db),
-  swap: (keys) => swap(db, keys),
+  rewrite: (keys) => rewrite(db, keys),
   recache: () => readIntoPageCache(directory),
 });

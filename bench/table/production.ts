@@ -44,14 +44,14 @@ function getAnyKey({ target }: System, data: DataSet): Operation {
   };
 }
 
-function swapAnyKeys(system: System, data: DataSet): Operation {
-  return (random) => system.swap(twoKeys(data, random));
+function rewriteAnyKeys(system: System, data: DataSet): Operation {
+  return (random) => system.rewrite(twoKeys(data, random));
 }
 
-function swapInTenants(system: System, data: DataSet, firstKeys: readonly number[] = tenantsOf(data)): Operation {
+function rewriteInTenants(system: System, data: DataSet, firstKeys: readonly number[] = tenantsOf(data)): Operation {
   return (random) => {
     const first = firstKeys[Math.floor(random() * firstKeys.length)] as number;
-    return system.swap(twoKeys(data, random, { first, count: TENANT_KEYS, step: 1 }));
+    return system.rewrite(twoKeys(data, random, { first, count: TENANT_KEYS, step: 1 }));
   };
 }
 
@@ -60,11 +60,11 @@ const tenantsOf = ({ settings }: DataSet): number[] =>
   Array.from({ length: Math.floor(settings.keys / TENANT_KEYS) }, (_, i) => i * TENANT_KEYS);
 
 /** Uses the first tenant of each region, because the choice of a split point affects only that tenant. */
-async function swapAtBoundaries(system: System, data: DataSet): Promise<Operation> {
+async function rewriteAtBoundaries(system: System, data: DataSet): Promise<Operation> {
   const { regions } = await (system.admin as AdminClient).regions();
   const tenantAt = (start: Uint8Array): number | undefined =>
     tenantsOf(data).find((first) => compareBytes(data.key(first + TENANT_KEYS - 1), start) >= 0);
-  return swapInTenants(
+  return rewriteInTenants(
     system,
     data,
     regions.flatMap(({ range }) => tenantAt(range.start) ?? []),
@@ -90,10 +90,10 @@ async function placeOrders({ db, program = PROGRAM }: System): Promise<Operation
 const CASES: readonly Case[] = [
   { text: 'gets', workload: 'get', operationOn: getAnyKey, goals: { baseline: 1 }, isCold: true },
   { text: 'puts', goals: { bare: 0.8 }, isCold: true },
-  { text: 'transactions on any two keys', operationOn: swapAnyKeys, goals: { etcd: 1.2 }, isCold: true },
-  { text: 'transactions on any two keys', operationOn: swapAnyKeys, goals: { etcd: 0.7 }, clients: 1 },
-  { text: 'transactions within one tenant', operationOn: swapInTenants },
-  { text: 'transactions of the tenants at region boundaries', operationOn: swapAtBoundaries, needsBraid: true },
+  { text: 'transactions on any two keys', operationOn: rewriteAnyKeys, goals: { etcd: 1.2 }, isCold: true },
+  { text: 'transactions on any two keys', operationOn: rewriteAnyKeys, goals: { etcd: 0.7 }, clients: 1 },
+  { text: 'transactions within one tenant', operationOn: rewriteInTenants },
+  { text: 'transactions of the tenants at region boundaries', operationOn: rewriteAtBoundaries, needsBraid: true },
   { text: 'orders of the shop', operationOn: placeOrders, needsBraid: true },
 ];
 

@@ -4,7 +4,7 @@ import { waitFor } from '../child-process.ts';
 import { createCpuLimits } from '../cpu-limits.ts';
 import { cutIntoRegions } from '../regions.ts';
 import { note } from '../report.ts';
-import { swap, twoKeys } from '../transactions/ongoing.ts';
+import { rewrite, twoKeys } from '../transactions/ongoing.ts';
 import { type Cluster, openBraid, storesOf } from './braid.ts';
 import { type Series, measure, ratioRow } from './compare.ts';
 import { type Context, dataSet, transactionWarmupMs, untilQuiet } from './context.ts';
@@ -54,7 +54,7 @@ type Side = Opened<Cluster>;
 const GOALS: Readonly<Record<Calls, number>> = { put: 1.7, get: 1.7, transaction: 1.6 };
 
 function measureCalls(context: Context, workload: Calls, side: Side, clients: number): Promise<Series[]> {
-  const operation = (random: () => number): Promise<void> => swap(side.target.db, twoKeys(side.data, random));
+  const operation = (random: () => number): Promise<void> => rewrite(side.target.db, twoKeys(side.data, random));
   return workload === 'transaction'
     ? measure(context, { workload: 'put', clients }, [{ ...side, operation }])
     : measure(context, { workload, clients }, [side]);

@@ -1,4 +1,4 @@
-/** Transactions that swap the values of two keys, beside etcd and, with `--baseline`, beside another build and its SDK. */
+/** Transactions that rewrite the values of two keys, beside etcd and, with `--baseline`, beside another build and its SDK. */
 import { createRequire } from 'node:module';
 import type { DataSet } from '../../src/cli/bench/workload.ts';
 import type { connect } from '../../src/client/real.ts';
@@ -7,7 +7,7 @@ import { startEtcd } from '../etcd/etcd-cluster.ts';
 import { GrpcSession } from '../etcd/grpc-session.ts';
 import { cutIntoRegions } from '../regions.ts';
 import { updateInEtcd } from '../transactions/accounts.ts';
-import { swap, twoKeys } from '../transactions/ongoing.ts';
+import { rewrite, twoKeys } from '../transactions/ongoing.ts';
 import { PROGRAM } from '../braid-cluster.ts';
 import { note } from '../report.ts';
 import type { Target } from '../target.ts';
@@ -35,7 +35,7 @@ interface Case {
 
 interface System extends AsyncDisposable {
   readonly label: string;
-  readonly swap: (keys: Pair) => Promise<void>;
+  readonly rewrite: (keys: Pair) => Promise<void>;
   readonly recache: () => Promise<void>;
 }
 
@@ -71,7 +71,7 @@ async function openBuild(
       label: name,
       target,
       recache,
-      swap: (keys) => swap(db, keys),
+      rewrite: (keys) => rewrite(db, keys),
       [Symbol.asyncDispose]: () => db.close().then(() => target.close()),
     };
   } catch (error) {
@@ -94,7 +94,7 @@ async function openEtcd(context: Context): Promise<System | undefined> {
   return {
     label: `etcd ${etcd.version}`,
     recache,
-    swap: (keys) => updateInEtcd(session, keys, (values) => values.toReversed()),
+    rewrite: (keys) => updateInEtcd(session, keys, (values) => values),
     [Symbol.asyncDispose]: () => session.close().then(() => etcd.stop()),
   };
 }
@@ -121,7 +121,7 @@ async function* compare(
       ...system,
       target: ours.target,
       data,
-      operation: (random: () => number) => system.swap(keysOf(data, random)),
+      operation: (random: () => number) => system.rewrite(keysOf(data, random)),
     }));
     const [mine, ...others] = await measure({ ...context, ...times }, { workload: 'put', clients }, sides);
     for (const other of others) {

@@ -21,16 +21,19 @@ export function twoKeys(
   return [data.key(first + step * one), data.key(first + step * other)];
 }
 
-export const swap = (db: Braid, keys: readonly [Uint8Array, Uint8Array]): Promise<void> =>
+/** Reads two keys and writes their values back, so that later gets of the same data set can still be verified. */
+export const rewrite = (db: Braid, keys: readonly [Uint8Array, Uint8Array]): Promise<void> =>
   db.transaction(async (tx) => {
     const values = await tx.getMany(keys);
-    keys.forEach((key, i) => tx.put(key, values[1 - i] as Uint8Array));
+    keys.forEach((key, i) => tx.put(key, values[i] as Uint8Array));
   });
 
-/** Swaps random values at a fixed rate, which keeps all regions of the data versioned. */
+/** Rewrites random values at a fixed rate, which keeps all regions of the data versioned. */
 export function ongoingTransactions(db: Braid, data: DataSet): Disposable {
   const run = (): void =>
-    void swap(db, twoKeys(data, Math.random)).catch((error: unknown) => note(`a transaction failed: ${String(error)}`));
+    void rewrite(db, twoKeys(data, Math.random)).catch((error: unknown) =>
+      note(`a transaction failed: ${String(error)}`),
+    );
   const timer = setInterval(run, INTERVAL_MS);
   return { [Symbol.dispose]: () => clearInterval(timer) };
 }

@@ -66,17 +66,18 @@ describe('planted defects', () => {
   });
 
   // The search stops at the first finding. It begins at a seed that is likely to have one, but any change of timing may move that.
-  for (const [name, firstSeed, checker, profile = 'swarm'] of firstInCi(10, [
+  // CI takes one defect for each of six profiles.
+  for (const [name, firstSeed, checker, profile = 'swarm'] of firstInCi(6, [
     ['split-forgets-a-promise', 16, 'L4', 'stalls'],
     ['barred-write-is-admitted', 1, 'X1|X2', 'lost-writes'],
-    ['outcome-ignores-own-proposals', 1, 'X1|X2', 'lost-writes'],
-    ['backup-checks-versioning-once', 35, 'B3', 'backup'],
     ['manifest-before-its-files', 1, 'B1', 'backup'],
-    ['resumed-backup-skips-a-range', 2, 'B2', 'backup'],
     ['archive-cuts-by-revision-alone', 1, 'A3', 'archive'],
-    ['archive-point-before-its-changes', 1, 'A3|A4', 'archive'],
     ['guard-trusts-the-clock', 5, 'TX5', 'locks'],
     ['timestamp-is-taken-for-a-time', 2, 'TX3|W3'],
+    ['outcome-ignores-own-proposals', 1, 'X1|X2', 'lost-writes'],
+    ['backup-checks-versioning-once', 35, 'B3', 'backup'],
+    ['resumed-backup-skips-a-range', 2, 'B2', 'backup'],
+    ['archive-point-before-its-changes', 1, 'A3|A4', 'archive'],
     ['each-region-starts-its-own-ttl', 3, 'W2'],
     ['read-misses-a-renewal', 5, 'W3'],
     ['follower-read-passes-the-queue', 8, 'W3'],

@@ -82,7 +82,7 @@ const FAULTS: Readonly<Record<string, (calm: CalmCluster, follower: Machine) => 
   'a region is paused': (calm) => calm.set('a', 'paused'),
 };
 
-longTest.each(firstInCi(2, Object.keys(FAULTS)))('no queue grows while %s', (fault) =>
+longTest.each(firstInCi(1, Object.keys(FAULTS)))('no queue grows while %s', (fault) =>
   CalmCluster.run(
     ['m'],
     async (calm) => {

@@ -3,7 +3,6 @@ const files = (...names: string[]): ReadonlySet<string> => new Set(names.map((na
 
 /** The files with real processes that `npm test` runs. The long suite runs the others. */
 const QUICK_INTEGRATION = files(
-  'integration/backup',
   'integration/jepsen-smoke',
   'integration/merge-and-move',
   'integration/pd-failover',
@@ -19,6 +18,8 @@ const LONG_ONLY = files(
   'contract/engine-journal',
   'contract/reclaim-space',
   'property/backup',
+  'property/call-resends',
+  'property/call-waits',
   'property/lock-resolution',
   'sim/archive-health',
   'sim/coordination',
@@ -34,6 +35,7 @@ const LONG_ONLY = files(
   'sim/profiles',
   'sim/reload-job',
   'sim/staging-sweep',
+  'sim/stall-sweep',
   'sim/txn-progress',
 );
 
@@ -54,6 +56,7 @@ const ALSO_LONG = files(
   'scenario/split-phases',
   'scenario/txn-regions',
   'sim/defects',
+  'sim/each-profile',
   'sim/group',
   'sim/neighbors',
   'sim/queues',

@@ -12,8 +12,14 @@ import { dataOf } from '../../run/record.ts';
 import type { Stage } from '../../run/stage.ts';
 import { demand } from '../../run/waiting.ts';
 
-/** A short run then has several bases and many restore points. The default retention keeps all of them. */
-const RUN_FLAGS = ['--interval', '200ms', '--base-every', '8s'];
+/**
+ * Even a short run has several bases and many restore points, and the default retention keeps all of them. Checking a point reads
+ * all data, so a long run gets longer intervals.
+ */
+const runFlags = ({ plan }: Stage): string[] => [
+  ...['--interval', `${Math.max(200, Math.round(plan.faultsMs / 600))}ms`],
+  ...['--base-every', `${Math.max(8000, Math.round(plan.faultsMs / 30))}ms`],
+];
 
 export interface Storage {
   /** The location and its flags, as arguments of a command. They lead through the proxy. */
@@ -75,7 +81,7 @@ export class Command extends Service {
 
 /** A failure may end an archiver only while it starts. It is then started again, as a service manager would do. */
 export async function startArchiver(stage: Stage, storage: Storage): Promise<Service> {
-  const archiver = new Command(stage, 'archiver', ['archive', 'run', ...storage.args, ...RUN_FLAGS]);
+  const archiver = new Command(stage, 'archiver', ['archive', 'run', ...storage.args, ...runFlags(stage)]);
   archiver.mayEnd = true;
   await demand('the archiver to start', async () => {
     if (/ (created|continuing) the archive /.test(archiver.output) && archiver.isRunning) {

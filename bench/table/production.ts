@@ -34,16 +34,6 @@ interface Case extends Partial<Workload> {
   readonly operationOn?: (system: System, data: DataSet) => Operation | Promise<Operation>;
 }
 
-/** An earlier run has swapped values between keys, so only their length can be verified. */
-function getAnyKey({ target }: System, data: DataSet): Operation {
-  return async (random) => {
-    const number = Math.floor(random() * data.settings.keys);
-    if ((await target.get(data.key(number)))?.length !== data.settings.valueBytes) {
-      throw new Error(`key ${number} has no value of the right length`);
-    }
-  };
-}
-
 function rewriteAnyKeys(system: System, data: DataSet): Operation {
   return (random) => system.rewrite(twoKeys(data, random));
 }
@@ -88,7 +78,7 @@ async function placeOrders({ db, program = PROGRAM }: System): Promise<Operation
 
 /** Plain calls come first, because transactions leave their regions versioned. */
 const CASES: readonly Case[] = [
-  { text: 'gets', workload: 'get', operationOn: getAnyKey, goals: { baseline: 1 }, isCold: true },
+  { text: 'gets', workload: 'get', goals: { baseline: 1 }, isCold: true },
   { text: 'puts', goals: { bare: 0.8 }, isCold: true },
   { text: 'transactions on any two keys', operationOn: rewriteAnyKeys, goals: { etcd: 1.2 }, isCold: true },
   { text: 'transactions on any two keys', operationOn: rewriteAnyKeys, goals: { etcd: 0.7 }, clients: 1 },

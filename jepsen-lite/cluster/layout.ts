@@ -1,5 +1,6 @@
 /** Where the regions are, as the placement service last said, and the states of the whole cluster that a run waits for. */
 import { randomBytes } from 'node:crypto';
+import { Mutex } from 'async-mutex';
 import { compareBytes, fromUtf8 } from '../../src/base/bytes.ts';
 import type { AdminClient } from '../../src/client/admin/admin.ts';
 import type { RegionDetails } from '../../src/client/admin/admin-wire.ts';
@@ -27,6 +28,11 @@ export class Layout {
   /** In the order of their keys, without a hole. */
   regions: readonly RegionDetails[] = [];
   spans: readonly RegionSpan[] = [];
+  /**
+   * It is held while a region may split into more than two parts. A refusal names only a region's neighbors, so a client needs PD
+   * to find the other parts.
+   */
+  readonly multiwaySplits: Mutex = new Mutex();
   readonly #admin: AdminClient;
   readonly #db: Braid;
   readonly #record: Recorder;

@@ -112,9 +112,11 @@ async function mergeAndMove(stage: Stage, rng: Rng, name: string, prefix: string
     [`${name}-left`]: { ...range, end: plainKey(prefix, rng.pick([3, 4])) },
     [`${name}-right`]: { ...range, start: plainKey(prefix, 4) },
   };
-  await Promise.all(
-    Object.entries(parts).map(([part, itsRange]) =>
-      carryOut(stage, 'Partition', part, () => ({ range: itsRange, primary: rng.pick(pods) })),
+  await stage.layout.multiwaySplits.runExclusive(() =>
+    Promise.all(
+      Object.entries(parts).map(([part, itsRange]) =>
+        carryOut(stage, 'Partition', part, () => ({ range: itsRange, primary: rng.pick(pods) })),
+      ),
     ),
   );
   await assign('merge-partitions', () => ({

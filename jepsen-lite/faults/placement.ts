@@ -102,6 +102,6 @@ export const PLACEMENT_FAULTS: readonly Fault[] = [
   {
     name: 'kill-without-pd',
     about: 'kill -9 of all PD members, and then of a store that leads',
-    strike: killStoreWithoutPlacement,
+    strike: (strike) => strike.layout.multiwaySplits.runExclusive(() => killStoreWithoutPlacement(strike)),
   },
 ];

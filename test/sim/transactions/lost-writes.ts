@@ -101,6 +101,7 @@ class LostWritesWorld extends TxnWorld {
     const counter = this.#counters.get(key)!;
     try {
       const value = await ADDITIONS[kind]!(db, key);
+      this.counts.ok++;
       if (value !== undefined) {
         counter.returned.push(value);
         this.countCheck('acknowledged additions');
@@ -109,6 +110,7 @@ class LostWritesWorld extends TxnWorld {
       if (!(error instanceof AppError)) {
         throw error;
       }
+      this.counts[error.outcome === 'unknown' ? 'unknown' : 'failed']++;
       counter.unknown += error.outcome === 'unknown' ? 1 : 0;
       this.countCheck(`additions that failed with ${error.code}`);
     }

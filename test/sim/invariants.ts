@@ -282,6 +282,10 @@ export class Invariants {
   #lookAtAnswers(): void {
     for (const { node, look } of this.#looks.splice(0)) {
       const machine = this.#machine(node);
+      if (machine?.store !== undefined) {
+        // The fast path commits and answers between rounds.
+        this.#replicas.learnCommits(machine.store);
+      }
       if (this.#replicas.hasModel && machine !== undefined) {
         look(this.#oracle, machine);
       }

@@ -113,6 +113,11 @@ describe('random histories', () => {
     expect(code, output).toBe(0);
   });
 
+  longTest('a get sees a delete that the fast path has committed since the last round', async () => {
+    const { code, output } = await runFrontEnd(['--profile', 'maintenance', '--seed', '18']);
+    expect(code, output).toBe(0);
+  });
+
   soakTest('together they pass every failpoint of the program', () => {
     expect(
       [...(missed ?? ['no profile has run'])].filter((name) => !UNREACHABLE_POINTS.has(name) && name !== 'none'),

@@ -175,6 +175,15 @@ describe('membership', () => {
     await cluster.restart(3);
   });
 
+  scenario('C-05 a dead voter is reported as unreachable, even if it lacks the compacted log', async (scene) => {
+    const cluster = await scene.start({ stores: 3, config: EARLY_GC });
+    cluster.crash(3);
+    await scene.fill('b', 30);
+    await cluster.advance(2_000);
+    expect(await scene.attempt(1, change({ type: 'remove', peer: scene.peerOn(1, 2) }))).toBe('WouldLoseQuorum');
+    await cluster.restart(3);
+  });
+
   scenario('C-05 a quorum of replicas that lack the compacted log is not made', async (scene) => {
     const cluster = await scene.start({ stores: 4, config: EARLY_GC });
     const deaf = cluster.drop(

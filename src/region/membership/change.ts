@@ -42,7 +42,7 @@ export function toConfChange(region: Region, changes: readonly PeerChange[]): Co
   };
 }
 
-function checkChange(replica: Replica, changes: readonly PeerChange[], after: Region): AdminRefusal | undefined {
+function checkChange(replica: Replica, changes: readonly PeerChange[]): AdminRefusal | undefined {
   const { region, node } = replica;
   if (changes.length <= 1 && changes.some((c) => c.type !== 'add-voter' && c.peer.id === replica.peer.id)) {
     return {
@@ -60,12 +60,6 @@ function checkChange(replica: Replica, changes: readonly PeerChange[], after: Re
     return {
       code: 'ConfChangePending',
       message: `region ${region.id} has a membership change at ${node.pendingConfIndex} and has applied ${replica.appliedIndex}`,
-    };
-  }
-  if (changes.length > 0 && stopsBehindLog(replica, after)) {
-    return {
-      code: 'WouldLackLog',
-      message: `too many voters of region ${region.id} would need a snapshot after the change; wait until they have caught up`,
     };
   }
   return undefined;
@@ -103,7 +97,7 @@ export function proposeChangePeer(replica: Replica, request: AdminRequest, chang
     request.respond({ type: 'rejected', refusal: changed.refusal });
     return;
   }
-  const rejected = checkChange(replica, changes, changed.region);
+  const rejected = checkChange(replica, changes);
   if (rejected !== undefined) {
     request.respond({ type: 'rejected', refusal: rejected });
     return;
@@ -117,6 +111,12 @@ export function proposeChangePeer(replica: Replica, request: AdminRequest, chang
     return;
   }
   if (!confirmQuorum(replica, request, changed.region)) {
+    return;
+  }
+  // A dead voter lacks the log too. It must be reported as unreachable first, or PD would wait for it to catch up.
+  if (changes.length > 0 && stopsBehindLog(replica, changed.region)) {
+    const message = `too many voters of region ${replica.regionId} would need a snapshot after the change; wait until they have caught up`;
+    request.respond({ type: 'rejected', refusal: { code: 'WouldLackLog', message } });
     return;
   }
   const result = propose(replica, confChange, (outcome) => answerAdmin(request, outcome, 'the membership change'));

@@ -34,6 +34,7 @@ function storesNeeded({ currentStep: step, mergeProgress }: Operator): readonly 
 export class Deaths {
   readonly #cluster: FullCluster;
   readonly #diedAtMs = new Map<number, number>();
+  readonly #hopelessSinceMs = new Map<Operator, number>();
   readonly #commands: RegionHeartbeatReply[] = [];
   /** The stores that were dead when the administrator last set the number of replicas. */
   #deadAtChange: readonly number[] = [];
@@ -91,7 +92,27 @@ export class Deaths {
       if (dead !== undefined) {
         throw new WorldError('K3', `"${operator.brief}" still waits for the dead store ${dead}`);
       }
+      if (this.#isHopelessRemoval(operator)) {
+        throw new WorldError('K3', `"${operator.brief}" would leave no live majority, and has not ended`);
+      }
     }
+  }
+
+  /** The leader refuses such a step every time, and the operator keeps the region from being repaired. */
+  #isHopelessRemoval(operator: Operator): boolean {
+    const step = operator.currentStep;
+    const region = ledRegions(this.#cluster).find(({ id }) => id === operator.regionId);
+    if (step?.type !== 'remove-peer' || region === undefined) {
+      return false;
+    }
+    const peers = region.peers.filter(({ storeId }) => storeId !== step.storeId);
+    if (hasMajority({ ...region, peers }, this.isAlive)) {
+      return false;
+    }
+    const { nowMs } = this.#cluster.scheduler;
+    const sinceMs = this.#hopelessSinceMs.get(operator) ?? nowMs;
+    this.#hopelessSinceMs.set(operator, sinceMs);
+    return nowMs - sinceMs > NOTICE_MS;
   }
 
   #isLongDead(store: number): boolean {

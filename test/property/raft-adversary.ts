@@ -256,6 +256,8 @@ interface Member {
   open: OpenReady | null;
   reads: WaitingRead[];
   ticks: number;
+  /** It has won an election since its start. No lease that it supported before the start can then be valid. */
+  hasLed: boolean;
   commitSeen: number;
   roleSeen: Role;
   termSeen: number;
@@ -453,6 +455,7 @@ export class Adversary {
         open: null,
         reads: [],
         ticks: 0,
+        hasLed: false,
         commitSeen: 0,
         roleSeen: 'follower',
         termSeen: 0,
@@ -735,6 +738,7 @@ export class Adversary {
     member.open = null;
     member.reads = [];
     member.ticks = 0;
+    member.hasLed = false;
     const raw = new RawNode({
       ...this.#config,
       id: member.id,
@@ -1189,7 +1193,7 @@ export class Adversary {
       if (m.type === MsgType.Vote && m.term === term && vote === 0 && lead !== 0) {
         throw new Violation('no vote while a leader is known', `member ${member.id} follows ${lead} at term ${term}`);
       }
-      if (member.incarnation > 1 && member.ticks < this.#graceTicks && !isTransferRequest(m)) {
+      if (member.incarnation > 1 && member.ticks < this.#graceTicks && !member.hasLed && !isTransferRequest(m)) {
         throw new Violation('no vote right after a restart', `member ${member.id} after ${member.ticks} ticks`);
       }
     }
@@ -1622,6 +1626,7 @@ export class Adversary {
     }
     if (role !== member.roleSeen || term !== member.termSeen) {
       this.#roleChanged(member, raw);
+      member.hasLed ||= role === 'leader';
       member.roleSeen = role;
       member.termSeen = term;
     }

@@ -1,5 +1,6 @@
 /** An archive that is called healthy restores, whatever its storage and its operator do. */
 import { expect, test } from 'vitest';
+import type { TimeSpan } from '../../src/backup/archive/manifest.ts';
 import { ARCHIVE_DEFAULTS } from '../../src/backup/archive/run.ts';
 import { archiveStatus, stopArchive, verifyArchive } from '../../src/backup/index.ts';
 import { isoTime } from '../../src/base/iso-time.ts';
@@ -24,10 +25,22 @@ function corrupt({ disk }: ArchiveSite, name: string, at: number): void {
   );
 }
 
-async function expectAlarm(site: ArchiveSite): Promise<void> {
+/** If the status lists the whole span, both of its ends must restore correctly. */
+async function isRestorable(site: ArchiveSite, span: TimeSpan): Promise<boolean> {
+  const store = site.open(new MemoryObjectStore(site.disk.objects));
+  const { restorable } = await archiveStatus(store);
+  if (!restorable.some(({ fromMs, untilMs }) => fromMs <= span.fromMs && untilMs >= span.untilMs)) {
+    return false;
+  }
+  await site.restore({ to: span.fromMs }, store);
+  await site.restore({ to: span.untilMs }, store);
+  return true;
+}
+
+async function expectAlarm(site: ArchiveSite, isHarmless = async () => false): Promise<void> {
   for (
     const endMs = site.nowMs + NOTICE_MS;
-    !(await site.problems()).includes('ArchiveCorrupt');
+    !(await site.problems()).includes('ArchiveCorrupt') && !(await isHarmless());
     await site.calm.sleep(100)
   ) {
     expect(site.nowMs, 'the time of the alarm').toBeLessThan(endMs);
@@ -48,12 +61,11 @@ const FAULTS: Record<string, (site: ArchiveSite, rng: Rng) => Promise<string | v
   'lose an object': async (site, rng) => {
     const name = rng.pick(namesIn(site, 'data/').slice(-8));
     site.disk.objects.delete(name);
-    if (
-      (await archiveStatus(site.open())).problems.some(
-        ({ object, lost }) => object === name && lost?.untilMs === Infinity,
-      )
-    ) {
-      await expectAlarm(site);
+    const { lost } = (await archiveStatus(site.open())).problems.find(({ object }) => object === name) ?? {};
+    if (lost?.untilMs === Infinity) {
+      // Nothing is lost if the archiver had already read the segment to combine it with others.
+      const span = { fromMs: lost.fromMs, untilMs: site.nowMs };
+      await expectAlarm(site, () => isRestorable(site, span));
     }
   },
   'corrupt an object': async (site, rng) => {

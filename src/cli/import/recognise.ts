@@ -178,7 +178,7 @@ export async function recognise(source: ImportSource, options: ReadingOptions, f
 export const noKeyColumn = (): UsageError =>
   new UsageError(
     'no key column was given',
-    'specify it with --key-column; only the formats rows, etcd and consul do not need one',
+    'specify it with --key-column, or pass --format rows for the output of "braid scan" or "braid offline dump"',
   );
 
 function startsLikeConsul(

@@ -93,7 +93,10 @@ test('other JSON with such fields keeps its rows', async () => {
   expect((await printed([row], '--key-column', 'key')).entries).toEqual([whole(row)]);
   const encoded = { ...row, value: 'AP8=' };
   expect((await printed([encoded], '--key-column', 'key', '--format', 'json')).entries).toEqual([whole(encoded)]);
-  expect(await printed([row])).toMatchObject({ code: 1, stderr: expect.stringContaining('no key column') });
+  expect(await printed([row])).toMatchObject({
+    code: 1,
+    stderr: expect.stringMatching(/no key column.*--format rows for the output of "braid scan"/s),
+  });
 });
 
 test('a key and a value can come from nested fields, and a field with that very name wins', async () => {

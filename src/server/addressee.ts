@@ -14,3 +14,6 @@ export function isAddressee(name: string | undefined, id: number): boolean {
   const [own, level = FIRST_FEATURE_LEVEL] = (name ?? '').split('+');
   return own === String(id) && Number(level) <= FEATURE_LEVEL;
 }
+
+export const formatAddressee = (name: string | undefined): string =>
+  (name ?? '?').replace(/\+(\d+)$/, ' (feature level $1)');

@@ -202,7 +202,7 @@ ${Object.entries(WISHES)
     modes: LIST_MODES,
     mode: 'table',
     options: operatorFlags(),
-    task: ([what, region]) => `start ${what} of region ${region}`,
+    task: ([what, region]) => `run ${what} on region ${region}`,
     run: async (session, [what, region, ...more], options) => {
       const wish = WISHES[what as string];
       if (wish === undefined) {

@@ -1,7 +1,7 @@
 /** How stores introduce themselves to each other: metadata of every store-to-store call. */
 import { RpcError, RpcStatus, type ServerCall } from '../../env/net.ts';
 import { FIRST_FEATURE_LEVEL } from '../../meta/feature-level.ts';
-import { addressee, isAddressee } from '../addressee.ts';
+import { addressee, formatAddressee, isAddressee } from '../addressee.ts';
 import type { StoreIdentity } from '../service/request-context.ts';
 
 const CLUSTER_ID = 'braid-cluster-id';
@@ -70,7 +70,7 @@ export function checkCaller(call: ServerCall, self: StoreIdentity): number {
   if (cluster !== self.clusterId || !isAddressee(to, self.storeId)) {
     throw new RpcError(
       RpcStatus.FAILED_PRECONDITION,
-      `this is store ${self.storeId} of cluster ${self.clusterId}, not store ${to ?? '?'} of cluster ${cluster ?? '?'}`,
+      `this is store ${self.storeId} of cluster ${self.clusterId}, not store ${formatAddressee(to)} of cluster ${cluster ?? '?'}`,
     );
   }
   const store = Number(from);

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { FEATURE_LEVEL } from '../../../src/meta/feature-level.ts';
-import { addressee, isAddressee } from '../../../src/server/addressee.ts';
+import { addressee, formatAddressee, isAddressee } from '../../../src/server/addressee.ts';
 
 test('a program of the first release recognises its name until the cluster uses more than it understands', () => {
   const recognises = (name: string): boolean => name === String(5);
@@ -17,4 +17,12 @@ test('a newer program recognises its name up to the level that it understands', 
   for (const name of [undefined, '', '+2', 'x+2', '5+x']) {
     expect(isAddressee(name, 5)).toBe(false);
   }
+});
+
+test('a message separates the id from the feature level', () => {
+  expect([addressee(4, 10), addressee(4, 1), undefined].map(formatAddressee)).toEqual([
+    '4 (feature level 10)',
+    '4',
+    '?',
+  ]);
 });

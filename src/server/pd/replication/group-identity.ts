@@ -1,7 +1,7 @@
 /** The call metadata with which PD members identify themselves to each other. */
 import { RpcError, RpcStatus, type ServerCall } from '../../../env/net.ts';
 import { FEATURE_LEVEL, FIRST_FEATURE_LEVEL } from '../../../meta/feature-level.ts';
-import { addressee, isAddressee } from '../../addressee.ts';
+import { addressee, formatAddressee, isAddressee } from '../../addressee.ts';
 import { tooOld } from '../../../pd/time/process-manager.ts';
 import { type Member, type Membership, wasRemoved } from '../../../pd/replication/membership.ts';
 
@@ -45,7 +45,7 @@ export function checkMember(call: ServerCall, identity: GroupIdentity): Member {
   if (clusterId === 0n || metadata[CLUSTER_ID] !== String(clusterId) || !isAddressee(metadata[TO_ID], self.id)) {
     throw new RpcError(
       RpcStatus.FAILED_PRECONDITION,
-      `this is member ${self.id} of cluster ${clusterId}, not member ${metadata[TO_ID] ?? '?'} of cluster ${metadata[CLUSTER_ID] ?? '?'}`,
+      `this is member ${self.id} of cluster ${clusterId}, not member ${formatAddressee(metadata[TO_ID])} of cluster ${metadata[CLUSTER_ID] ?? '?'}`,
     );
   }
   const from: Member = {

@@ -1,6 +1,7 @@
 /** Space of deleted records comes back on a real disk. */
 import { randomBytes } from 'node:crypto';
-import { mkdtemp, readdir, rm, stat } from 'node:fs/promises';
+import { statSync } from 'node:fs';
+import { mkdtemp, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
@@ -63,8 +64,9 @@ async function each(key: (i: number) => Uint8Array, to: number, value: (() => Ui
 
 async function bytesOnDisk(): Promise<number> {
   const path = join(root, 'db');
-  const sizes = (await readdir(path)).map(async (name) => (await stat(join(path, name))).size);
-  return (await Promise.all(sizes)).reduce((sum, size) => sum + size, 0);
+  // LevelDB deletes a log in the background after it has written the table, also between the listing and this check.
+  const sizes = (await readdir(path)).map((name) => statSync(join(path, name), { throwIfNoEntry: false })?.size ?? 0);
+  return sizes.reduce((sum, size) => sum + size, 0);
 }
 
 const cut = (bytes: number): void => space.logTruncated(regionId(3), 1, RECORDS - 1, bytes);

@@ -37,7 +37,7 @@ export const SELF_ROUTING_SOURCE = 'braid';
 const LOOK_AGAIN_MS = 10;
 /** How often a forwarded request checks whether its answer can still arrive, and is still wanted. */
 const FORWARD_CHECK_MS = 100;
-/** Regions one request may be sent to after another: each step follows a change that happened meanwhile. */
+/** The attempts that a request gets even after the hold time. Each one follows a change that happened meanwhile. */
 const STEPS_MAX = 8;
 
 /** The part of the raftstore that knows where regions went. */
@@ -159,7 +159,7 @@ export class Redirector {
     const { redirects: counts } = redirects.counters;
     const nowMs = clock.monoMs();
     const isWanted = nowMs < header.deadlineMonoMs && call.client.stopReason === undefined;
-    if (++work.steps > STEPS_MAX + holdMs / LOOK_AGAIN_MS || !isWanted) {
+    if (!isWanted) {
       respond(refusal);
       return;
     }
@@ -215,7 +215,13 @@ export class Redirector {
     reply: Reply,
   ): void {
     const { regionError } = reply;
-    if (regionError !== undefined && (isMisrouted(regionError) || regionError.storeNotMatch !== undefined)) {
+    // A step can take a round trip. Only a refusal that arrives before its deadline makes the client look up the region again.
+    const mayRetry = ++work.steps < STEPS_MAX || this.#options.clock.monoMs() - work.call.nowMs < this.#options.holdMs;
+    if (
+      mayRetry &&
+      regionError !== undefined &&
+      (isMisrouted(regionError) || regionError.storeNotMatch !== undefined)
+    ) {
       // The region moved on in this very moment, or has no leader yet.
       this.#options.clock.setTimer(LOOK_AGAIN_MS, () => this.#redirect(plan, work, reply), 'redirect-again');
     } else {

@@ -217,6 +217,19 @@ describe('a request that is out of date', () => {
     expect((await bench.put()).regionError?.undeterminedResult).toBeDefined();
   });
 
+  test.each(['get', 'put'] as const)('is refused in time if a distant store keeps refusing the %s', async (call) => {
+    const { clock } = bench.fixture;
+    bench.otherRefusals = Array.from({ length: 100 }, () => 'not-leader');
+    bench.source.redirect = () => {
+      bench.lookup = sleep(clock, 60, 'test');
+      return forward();
+    };
+    const startMs = clock.monoMs();
+    expect((await bench[call]()).regionError?.notLeader).toBeDefined();
+    expect(clock.monoMs() - startMs).toBeGreaterThanOrEqual(HOLD_MS);
+    expect(clock.monoMs() - startMs).toBeLessThan(2 * HOLD_MS);
+  });
+
   test('is refused as it was when nothing is known, and counted when its keys went apart', async () => {
     bench.decisions = [{ type: 'none' }];
     expect((await bench.get()).regionError?.epochNotMatch).toBeDefined();

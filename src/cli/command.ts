@@ -42,7 +42,7 @@ export interface CommandSpec<Options> {
   readonly mode: OutputMode;
   readonly options?: readonly Option[];
   /** Completes "cannot …" in the first line of an error. */
-  readonly task: (args: readonly string[]) => string;
+  readonly task: (args: readonly string[], options: Options) => string;
   /** The command only asks: when the cluster refuses because the object is not there, the answer is no. */
   readonly isQuestion?: boolean;
   /** The command prints rows: it gets `--where`, `--limit` and `--fields`. A flag of its own with such a name wins. */
@@ -99,7 +99,7 @@ export function addCommand<Options extends object>(parent: Command, app: App, sp
       await app.io.stderr.write(notes);
     }
     const isTimeoutGiven = sources.timeout !== 'default';
-    const task = spec.task(args);
+    const task = spec.task(args, options);
     const look = (looking: App): Promise<ExitCode> =>
       execute(looking, options, sources, task, (session) => spec.run(session, args, options));
     const isWatched = spec.isWatchable === true && (options as { readonly watch?: true }).watch === true;

@@ -59,6 +59,7 @@ export class OperatorDisplay {
   #printedUnixMs = 0;
   #refusalCode: string | undefined;
   #states = new Map<string, string>();
+  readonly #printedDetails = new Map<string, string>();
   #latest: OperatorInfo | undefined;
   /** Writes happen one after the other; a failed one ends the drawing, not the watching. */
   #tail: Promise<void> = Promise.resolve();
@@ -78,10 +79,13 @@ export class OperatorDisplay {
     const stages = stagesOf(operator);
     const isDetailDue = nowUnixMs - this.#printedUnixMs >= DETAIL_MS;
     const changed = stages.filter(
-      ({ name, state }) =>
-        state !== 'waiting' && (this.#states.get(name) !== state || (state === 'running' && isDetailDue)),
+      ({ name, state, detail }) =>
+        state !== 'waiting' &&
+        (this.#states.get(name) !== state ||
+          (state === 'running' && isDetailDue && this.#printedDetails.get(name) !== detail)),
     );
-    if (changed.length > 0) {
+    for (const { name, detail } of changed) {
+      this.#printedDetails.set(name, detail);
       this.#printedUnixMs = nowUnixMs;
     }
     if (this.#states.size === 0) {

@@ -615,6 +615,19 @@ describe('OperatorDisplay', () => {
     ]);
   });
 
+  test('repeats a running stage only when its detail has changed', async () => {
+    const sink = new MemorySink();
+    let nowMs = 9000;
+    const display = new OperatorDisplay(sink, () => nowMs);
+    const operator = info([['a', 'running', 8000, 0]]);
+    for (const detail of ['refused', 'refused', 'copying']) {
+      display.show({ ...operator, phases: operator.phases.map((phase) => ({ ...phase, detail })) });
+      nowMs += 2000;
+    }
+    await display.flush();
+    expect(sink.text.match(/refused|copying/g)).toEqual(['refused', 'copying']);
+  });
+
   test('writes a line per change where it cannot redraw', async () => {
     const sink = new MemorySink();
     const display = new OperatorDisplay(sink, () => 9000);

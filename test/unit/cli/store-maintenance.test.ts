@@ -71,6 +71,7 @@ describe('a store', () => {
     admin.refuse = 'WouldLoseQuorum';
     const { code, stderr } = await run(admin, 'pause', '--store', '3');
     expect([code, stderr]).toEqual([3, expect.stringContaining('(Refused: WouldLoseQuorum)')]);
+    expect(stderr).toContain('error: cannot pause store 3\n');
   });
 
   test.each([

@@ -39,6 +39,8 @@ const MEANING: Readonly<Record<(typeof STATES)[number], string>> = {
 
 const LEFT_ALONE = 'This is independent of "ctl region pause", which stops scheduling but does not affect clients.';
 
+const subjectOf = ({ store }: StoreFlags): string => (store === undefined ? 'regions' : `store ${store}`);
+
 const changeFlags = (isTimed: boolean): Option[] => [
   ...choiceFlags(),
   storeFlag(),
@@ -92,7 +94,7 @@ export function maintenanceCommands(ctl: Command, app: App): void {
     modes: LIST_MODES,
     mode: 'table',
     options: [...changeFlags(true), thenFlag()],
-    task: ([state]) => `set regions to the state ${state}`,
+    task: ([state], options) => `set ${subjectOf(options)} to the state ${state}`,
     run: (session, [word, region], options) => {
       const state = STATES.find((one) => one === word?.toLowerCase());
       if (state === undefined) {
@@ -113,7 +115,7 @@ export function maintenanceCommands(ctl: Command, app: App): void {
     modes: LIST_MODES,
     mode: 'table',
     options: changeFlags(true),
-    task: () => 'pause regions',
+    task: (_, options) => `pause ${subjectOf(options)}`,
     run: (session, [region], options) => change(session, 'paused', region, options),
   });
   addCommand<ChangeFlags>(maintenance, app, {
@@ -128,7 +130,7 @@ export function maintenanceCommands(ctl: Command, app: App): void {
     modes: LIST_MODES,
     mode: 'table',
     options: [...changeFlags(false), thenFlag()],
-    task: () => 'drain regions',
+    task: (_, options) => `drain ${subjectOf(options)}`,
     run: (session, [region], options) => change(session, 'draining', region, options),
   });
   addCommand<ChangeFlags>(maintenance, app, {
@@ -140,7 +142,7 @@ export function maintenanceCommands(ctl: Command, app: App): void {
     modes: LIST_MODES,
     mode: 'table',
     options: changeFlags(false),
-    task: () => 'resume regions',
+    task: (_, options) => `resume ${subjectOf(options)}`,
     run: (session, [region], options) => change(session, 'resume', region, options),
   });
   addCommand<ChangeFlags>(maintenance, app, {

@@ -1,5 +1,5 @@
 /** Runs one gate as a child process with a time limit, and counts its tests. */
-import { spawn } from 'node:child_process';
+import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { setPriority } from 'node:os';
@@ -66,13 +66,29 @@ function lowerPriority(pid: number): void {
   }
 }
 
+/**
+ * With `NODE_EXTRA_CA_CERTS`, Node.js 20 parses all root certificates at every start, which takes longer than a short command of braid.
+ * The tests start thousands of processes, and only npm contacts other hosts. So they omit the variable if npm has its own certificates.
+ */
+function inheritedEnvironment(): NodeJS.ProcessEnv {
+  const { NODE_EXTRA_CA_CERTS: extra, ...env } = process.env;
+  if (extra === undefined) {
+    return env;
+  }
+  const cafile = spawnSync('npm', ['config', 'get', 'cafile'], { env, encoding: 'utf8' });
+  return cafile.status === 0 && cafile.stdout.trim() === extra ? env : process.env;
+}
+
+let environment: NodeJS.ProcessEnv | undefined;
+
 /** Resolves with the exit code, or with undefined if the gate was stopped at its time limit. */
 async function run(gate: Gate, depth: Depth, moreArgs: readonly string[] = []): Promise<number | undefined> {
   const [program, ...args] = gate.command;
+  environment ??= inheritedEnvironment();
   const child = spawn(program, [...args, ...moreArgs], {
     cwd: ROOT,
     stdio: ['ignore', 'inherit', 'inherit'],
-    env: { ...process.env, CI: '1', NO_COLOR: '1', TEST_DEPTH: depth },
+    env: { ...environment, CI: '1', NO_COLOR: '1', TEST_DEPTH: depth },
     // The gate gets its own process group, so that stopping it also stops the processes it started.
     detached: true,
   });

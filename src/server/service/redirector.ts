@@ -23,6 +23,7 @@ import type { RedirectDecision, RequestSpan } from '../../region/redirect/record
 import { unaryCall } from '../../rpc/call.ts';
 import { checkedCalls } from '../../rpc/checksummed.ts';
 import type { UnaryMethod } from '../../rpc/method.ts';
+import { healthMethods } from '../../rpc/services/health.ts';
 import type { CallInfo, Respond } from './wire-access.ts';
 import { headerOf, NO_CONTEXT } from './request-context.ts';
 
@@ -39,6 +40,8 @@ const LOOK_AGAIN_MS = 10;
 const FORWARD_CHECK_MS = 100;
 /** The attempts that a request gets even after the hold time. Each one follows a change that happened meanwhile. */
 const STEPS_MAX = 8;
+/** The longest time for which one unanswered health check keeps requests from being forwarded to a store. */
+const PROBE_TIMEOUT_MS = 10_000;
 
 /** The part of the raftstore that knows where regions went. */
 export interface RedirectSource {
@@ -106,6 +109,7 @@ function isMisrouted(error: WireRegionError): boolean {
 export class Redirector {
   readonly #options: RedirectorOptions;
   readonly #channels = new Map<number, Channel>();
+  readonly #probing = new Set<Channel>();
 
   constructor(options: RedirectorOptions) {
     this.#options = options;
@@ -215,18 +219,25 @@ export class Redirector {
     reply: Reply,
   ): void {
     const { regionError } = reply;
-    // A step can take a round trip. Only a refusal that arrives before its deadline makes the client look up the region again.
-    const mayRetry = ++work.steps < STEPS_MAX || this.#options.clock.monoMs() - work.call.nowMs < this.#options.holdMs;
     if (
-      mayRetry &&
       regionError !== undefined &&
-      (isMisrouted(regionError) || regionError.storeNotMatch !== undefined)
+      (isMisrouted(regionError) || regionError.storeNotMatch !== undefined) &&
+      this.#mayRetry(work, ++work.steps < STEPS_MAX ? Infinity : this.#options.holdMs)
     ) {
       // The region moved on in this very moment, or has no leader yet.
       this.#options.clock.setTimer(LOOK_AGAIN_MS, () => this.#redirect(plan, work, reply), 'redirect-again');
     } else {
       work.respond(reply);
     }
+  }
+
+  /**
+   * Only a refusal that arrives before the deadline makes the client look up the region again.
+   * Another attempt can take as long as the earlier ones, so none starts in the second half of the request's time.
+   */
+  #mayRetry<Request, Reply>({ context, call }: Work<Request, Reply>, limitMs: number): boolean {
+    const timeoutMs = headerOf(context, call.nowMs, call.timeoutMs).deadlineMonoMs - call.nowMs;
+    return this.#options.clock.monoMs() - call.nowMs < Math.min(limitMs, timeoutMs / 2);
   }
 
   async #forward<Request extends WithContext, Reply extends WithRegionError>(
@@ -240,7 +251,10 @@ export class Redirector {
     const { clock, redirects } = this.#options;
     const timeoutMs = deadlineMs - clock.monoMs();
     if (timeoutMs <= 0 || client.stopReason !== undefined) {
-      throw new UnresolvedError(`the address of store ${decision.peer.storeId} came too late`);
+      throw new NotSentError(`the address of store ${decision.peer.storeId} came too late`);
+    }
+    if (this.#probing.has(channel)) {
+      throw new NotSentError(`store ${decision.peer.storeId} has not answered its health check`);
     }
     // The connection's own keep-alive would notice a stalled link only after many election timeouts.
     const aborter = new AbortController();
@@ -256,7 +270,24 @@ export class Redirector {
       timeoutMs,
       signal: aborter.signal,
       metadata: { [FORWARDED]: '1', ...(role === 'user' && { [FORWARDED_USER]: caller?.name ?? '' }) },
-    }).finally(() => clock.clearTimer(timer));
+    })
+      .catch((cause: unknown) => {
+        this.#probe(channel);
+        throw cause;
+      })
+      .finally(() => clock.clearTimer(timer));
+  }
+
+  /**
+   * A frozen store would use up the time of every forwarded request, although its regions have other leaders by now.
+   * After one failure, the store therefore gets no request until a health check has ended.
+   */
+  #probe(channel: Channel): void {
+    if (!this.#probing.has(channel)) {
+      this.#probing.add(channel);
+      const end = (): boolean => this.#probing.delete(channel);
+      unaryCall(channel, healthMethods.check, { service: '' }, { timeoutMs: PROBE_TIMEOUT_MS }).then(end, end);
+    }
   }
 
   /** No answer came. A read may be asked again; what became of a write nobody knows. */
@@ -268,8 +299,8 @@ export class Redirector {
   ): void {
     const text = cause instanceof Error ? cause.message : String(cause);
     this.#options.log.debug({ reason: text }, 'a forwarded request was not answered');
-    const neverSent = cause instanceof UnresolvedError || (cause instanceof RpcError && !cause.sent);
-    const isLate = this.#options.clock.monoMs() - work.call.nowMs >= this.#options.holdMs;
+    const neverSent = cause instanceof NotSentError || (cause instanceof RpcError && !cause.sent);
+    const isLate = !this.#mayRetry(work, this.#options.holdMs);
     if (plan.route.isWrite && !neverSent) {
       work.respond(
         plan.failed(
@@ -293,7 +324,7 @@ export class Redirector {
     try {
       address = await this.#options.resolve(storeId);
     } catch (cause) {
-      throw new UnresolvedError(`store ${storeId} has no known address`, { cause });
+      throw new NotSentError(`store ${storeId} has no known address`, { cause });
     }
     const known = this.#channels.get(storeId);
     if (known !== undefined && known.address === address) {
@@ -306,8 +337,8 @@ export class Redirector {
   }
 }
 
-/** The other store's address is not known: nothing was sent. */
-class UnresolvedError extends Error {}
+/** The request was not sent to the other store, so it has had no effect. */
+class NotSentError extends Error {}
 
 interface Work<Request, Reply> {
   readonly request: Request;

@@ -326,11 +326,39 @@ describe('a request that is passed on', () => {
     bench.net.setReach('store-5:1', 'dark');
     const read = await bench.get('k', {}, { timeoutMs: 200 });
     expect(read.regionError?.epochNotMatch).toBeDefined();
+    // The store gets requests again when its health check has timed out.
+    await bench.fixture.clock.settle(sleep(bench.fixture.clock, 11_000, 'test'));
     const started = bench.fixture.clock.monoMs();
     const write = await bench.put();
     expect(write.regionError?.undeterminedResult).toBeDefined();
     expect(bench.fixture.clock.monoMs()).toBeGreaterThan(started);
     expect(bench.passedOn).toEqual([]);
+  });
+
+  test('is refused before its deadline if each attempt takes a quarter of its time', async () => {
+    const { clock } = bench.fixture;
+    bench.otherRefusals = Array.from({ length: 100 }, () => 'not-leader');
+    bench.source.redirect = () => {
+      bench.lookup = sleep(clock, HOLD_MS, 'test');
+      return forward();
+    };
+    const startMs = clock.monoMs();
+    expect((await bench.get('k', {}, { timeoutMs: 4 * HOLD_MS })).regionError?.notLeader).toBeDefined();
+    expect(clock.monoMs() - startMs).toBeLessThan(3 * HOLD_MS);
+  });
+
+  test('is refused in time after another one got no answer, until the frozen store answers again', async () => {
+    const { clock } = bench.fixture;
+    bench.decisions = [forward()];
+    bench.net.setReach('store-5:1', 'frozen');
+    await bench.get('k', {}, { timeoutMs: 200 });
+    const startMs = clock.monoMs();
+    expect((await bench.get('k', {}, { timeoutMs: 200 })).regionError?.epochNotMatch).toBeDefined();
+    expect(clock.monoMs() - startMs).toBeLessThan(150);
+    expect((await bench.put('refused')).regionError?.epochNotMatch).toBeDefined();
+    bench.net.setReach('store-5:1', 'up');
+    expect((await bench.put('served')).regionError).toBeUndefined();
+    expect(bench.passedOn.map(({ key }) => key).filter((key) => key !== 'k')).toEqual(['served']);
   });
 
   test('ends when this store hears no peer, and the next one is not sent', async () => {

@@ -1,6 +1,6 @@
 /** One history of every profile, all from one bundle. `profiles.test.ts` runs many seeds of each in the soak suite. */
 import { expect, test } from 'vitest';
-import { byDepth } from '../support/depth.ts';
+import { byDepth, soakTest } from '../support/depth.ts';
 import { forSeeds, seedsOf } from '../support/replay.ts';
 import { runSweep } from './sweep.ts';
 import { ALL_PROFILES, draw, runCase } from './worlds.ts';
@@ -20,3 +20,7 @@ test.each(byDepth(QUICK_PROFILES, [...ALL_PROFILES]))('a history of the profile 
     expect(stats.events).toBeGreaterThan(100);
   }),
 );
+
+soakTest('a page that a scan reads ahead is judged by the time of its own request', async () => {
+  expect((await runCase(draw('full', 9_400_003))).failure).toBeUndefined();
+});

@@ -14,10 +14,12 @@ import type {
   Value,
 } from '../../jepsen-lite/history.ts';
 import { AppError } from '../../src/base/app-error.ts';
+import type { ClientCore } from '../../src/client/core/client-core.ts';
 import { UndeterminedResultError } from '../../src/client/core/errors.ts';
 import type { Braid } from '../../src/client/kv/kv.ts';
 import type { Rng } from '../../src/env/rng.ts';
 import type { ClientRole, FullConfig, ReadMode } from './full-case.ts';
+import { recordPageRequests } from './page-requests.ts';
 
 /** Keys that are only ever written together, in one region: no split point lies between them. */
 export const TAGS = ['k003a', 'k003b', 'k003c'] as const;
@@ -185,7 +187,10 @@ export class ClientWork {
   // ------------------------------------------------------------------------------------------ doing
 
   /** Carries an operation out. Never rejects: what went wrong is a {@link Failure}. */
-  async perform(braid: Braid, request: PlainRequest): Promise<Response | Failure> {
+  async perform(
+    { braid, core }: { braid: Braid; core: ClientCore },
+    request: PlainRequest,
+  ): Promise<Response | Failure> {
     try {
       switch (request.f) {
         case 'get':
@@ -196,7 +201,7 @@ export class ClientWork {
         case 'batch-get':
         case 'delete-range':
         case 'scan':
-          return await this.#performKv(braid, request);
+          return await this.#performKv(braid, core, request);
         default:
           return await this.#performCollection(braid, request);
       }
@@ -210,7 +215,7 @@ export class ClientWork {
     return { read: readMode === 'mixed' ? rng.pick(['leader', 'follower'] as const) : readMode };
   }
 
-  async #performKv(braid: Braid, request: Request): Promise<Response | Failure> {
+  async #performKv(braid: Braid, core: ClientCore, request: Request): Promise<Response | Failure> {
     switch (request.f) {
       case 'get': {
         const value = valueOf(await braid.get(toBytes(request.key), this.#mode()));
@@ -250,11 +255,11 @@ export class ClientWork {
       case 'delete-range':
         return deleteRange(braid, request);
       case 'scan':
-        return this.#scan(braid, request);
+        return this.#scan(braid, core, request);
     }
   }
 
-  async #scan(braid: Braid, request: Extract<Request, { f: 'scan' }>): Promise<Response> {
+  async #scan(braid: Braid, core: ClientCore, request: Extract<Request, { f: 'scan' }>): Promise<Response> {
     const { rng, nowNs } = this.#options;
     const { start, end, limit } = request;
     const reverse = request.reverse === true;
@@ -273,24 +278,38 @@ export class ClientWork {
         at = to;
       }
     };
+    using requests = recordPageRequests(core, nowNs);
+    /** Returns the time of the first request that starts between the scan's position and `to`. */
+    const requestedNs = (to: string): number =>
+      Math.min(
+        ...requests.sent
+          .filter(({ range: asked }) => {
+            const from = toText(reverse ? asked.end : asked.start);
+            return reverse ? to <= from && (at === '' || from <= at) : at <= from && (to === '' || from <= to);
+          })
+          .map((sent) => sent.callNs),
+      );
     let beforeNs = nowNs();
     let callNs = beforeNs;
     for await (const { entries } of scan.pages()) {
       const returnNs = nowNs();
       const first = toText((entries[0] as { readonly key: Uint8Array }).key);
+      const edge = reverse ? `${first}\x00` : first;
+      callNs = Math.min(callNs, requestedNs(edge));
       // Which of two pages spoke for the keys between their entries, the SDK does not say.
-      cover(reverse ? `${first}\x00` : first, beforeNs, returnNs);
+      cover(edge, Math.min(beforeNs, callNs), returnNs);
       for (const { key, value } of entries) {
         rows.push([toText(key), toText(value)]);
       }
       const last = (rows.at(-1) as readonly [string, string])[0];
       cover(reverse ? last : `${last}\x00`, callNs, returnNs);
-      // The next page is asked for as soon as this one has arrived.
+      // The next page is requested at the latest when this one has arrived.
       beforeNs = callNs;
       callNs = returnNs;
     }
     if (rows.length < limit) {
-      cover(reverse ? start : end, beforeNs, nowNs());
+      const edge = reverse ? start : end;
+      cover(edge, Math.min(beforeNs, requestedNs(edge)), nowNs());
     }
     return { f: 'scan', rows, coveredTo: at, parts };
   }

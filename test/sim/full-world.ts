@@ -303,7 +303,7 @@ export class FullWorld {
 
   async #finalReads(): Promise<void> {
     const { cluster, simCase } = this;
-    const { braid } = await this.pump(cluster.connect('reader'), 60_000, 'connecting');
+    const { braid, core } = await this.pump(cluster.connect('reader'), 60_000, 'connecting');
     const work = new ClientWork({
       n: 99,
       role: 'register',
@@ -344,7 +344,7 @@ export class FullWorld {
         const mayFail = cluster.isFaultWaiting;
         this.history.invoke(process, request);
         const answer: Response | Failure = await this.pump(
-          work.perform(braid, request),
+          work.perform({ braid, core }, request),
           10_000,
           `the last ${request.f}`,
         );
@@ -469,7 +469,7 @@ export class FullWorld {
       }
       const request = work.draw();
       this.history.invoke(process, request);
-      const outcome = await Promise.race([work.perform(client.braid, request), client.died]).catch((error: unknown) => {
+      const outcome = await Promise.race([work.perform(client, request), client.died]).catch((error: unknown) => {
         if (!(error instanceof ClientDiedError)) {
           throw error;
         }

@@ -29,22 +29,26 @@ export class Catalogue {
   /**
    * The parts and all before them in the range, by name; undefined for those that are forgotten.
    * @param isFarEnough nothing before this one is of interest
+   * @param needsSizes makes each region list and measure all of its parts, which takes much longer
    */
   async lineage(
     parts: readonly HistoryPart[],
     isFarEnough: (part: KnownPart) => boolean = () => false,
+    needsSizes: boolean = false,
   ): Promise<ReadonlyMap<string, KnownPart | undefined>> {
     const found = new Map<string, KnownPart | undefined>();
+    const list = ({ start, openTs }: HistoryPart): Promise<unknown> =>
+      this.#list(start, needsSizes ? undefined : openTs);
     const open = [...parts];
     const unlisted = parts.filter((part) => !this.#listed.has(nameOf(part)));
     while (unlisted.length >= LANES) {
-      await Promise.all(unlisted.splice(-LANES).map(({ start }) => this.#list(start)));
+      await Promise.all(unlisted.splice(-LANES).map(list));
     }
     for (let part = open.pop(); part !== undefined; part = open.pop()) {
       const name = nameOf(part);
       if (!found.has(name)) {
         if (!this.#listed.has(name)) {
-          await this.#list(part.start);
+          await list(part);
         }
         const known = this.#listed.get(name);
         found.set(name, known);
@@ -68,13 +72,13 @@ export class Catalogue {
       }
       return end;
     });
-    const all = await this.lineage([...this.#listed.values()]);
+    const all = await this.lineage([...this.#listed.values()], undefined, true);
     const parts = [...all].flatMap(([name, part]) => (part === undefined ? [] : { ...part, lagMs: lags.get(name) }));
     return { parts: parts.sort((a, b) => Number(a.openTs - b.openTs) || a.regionId - b.regionId), unrecorded };
   }
 
-  async #list(key: Uint8Array): Promise<ReplyOfType<'parts'>> {
-    const reply = await this.#access.parts(key, this.#range, this.#signal);
+  async #list(key: Uint8Array, openTs?: bigint): Promise<ReplyOfType<'parts'>> {
+    const reply = await this.#access.parts(key, this.#range, this.#signal, openTs);
     const isInRange = (part: KeyRange): boolean => rangesOverlap(part, this.#range);
     for (const part of reply.parts.filter(isInRange)) {
       this.#listed.set(nameOf(part), { ...part, parents: part.parents.filter(isInRange) });

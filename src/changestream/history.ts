@@ -92,8 +92,11 @@ export interface HistoryAccess {
     throughTs: bigint,
     signal?: AbortSignal,
   ): Promise<ReplyOfType<'checked'>>;
-  /** Lists the parts of the region of a key, as a reader of the range can use them. */
-  parts(key: Uint8Array, range: KeyRange, signal?: AbortSignal): Promise<ReplyOfType<'parts'>>;
+  /**
+   * Lists the parts of the region of a key, as a reader of the range can use them.
+   * @param openTs names the part that begins at the key. The reply may then omit any other part, and all sizes.
+   */
+  parts(key: Uint8Array, range: KeyRange, signal?: AbortSignal, openTs?: bigint): Promise<ReplyOfType<'parts'>>;
   page(
     part: PartName,
     after: ChangePosition,

@@ -29,7 +29,7 @@ import { decodeSummary, encodeSummary, type SummaryRecord } from '../codec/summa
 import { historyKey, historyRange, partsOfHistoryKey, summaryKey } from '../engine/keyspace.ts';
 import type { ReadEngine, ScanPage } from '../env/engine.ts';
 import type { HistoryPart } from '../meta/capture.ts';
-import { type KeyRange, rangeContains } from '../base/key-range.ts';
+import { type KeyRange, rangeContains, rangesOverlap } from '../base/key-range.ts';
 import { laterTs } from '../meta/timestamp.ts';
 import { type Discard, firstKeys, type PageOptions, type View, withSnapshot } from './pages.ts';
 import { recordKind, type RecordKind } from './record-kind.ts';
@@ -39,6 +39,8 @@ import type { ReplacedValues } from './replaced-values.ts';
 
 /** A block ends with the change that reaches this size, because a reader decodes a whole block for any change in it. */
 const BLOCK_BYTES: number = 64 * KIB;
+/** The records of this many parts are read without a pause. */
+const LINEAGE_PARTS_MAX = 16;
 
 export interface KeptPart extends HistoryPart {
   readonly parents: readonly HistoryPart[];
@@ -238,21 +240,53 @@ export async function lastKeptTs(engine: ReadEngine, part: KeptPart, beforeTs: b
 const firstKeysOfParts = (view: View, range: KeyRange): AsyncGenerator<Uint8Array> =>
   firstKeys(view, historyRange(range), (key) => endOfPart(partsOfHistoryKey(key)));
 
+const describingKeys = (part: PartName): Uint8Array[] => [0n, 1n, LAST_TS].map((ts) => keyAt(part, ts));
+
+function decodePart(
+  { start, openTs }: PartName,
+  [opening, forgotten, closing]: readonly (Uint8Array | undefined)[],
+): KeptPart | undefined {
+  const [endTs, forgottenTs] = [closing && decodeClosing(closing).endTs, forgotten && readRest(forgotten).ts];
+  return opening && { ...decodeOpening(opening), start, openTs, endTs, forgottenTs };
+}
+
 /** Returns all parts that begin in a range, as of this turn. */
 export const listParts = (engine: ReadEngine, range: KeyRange): Promise<KeptPart[]> =>
   withSnapshot(engine, async (view) => {
     const parts: KeptPart[] = [];
     for await (const key of firstKeysOfParts(view, range)) {
       const { start, openTs } = partsOfHistoryKey(key);
-      const keys = [0n, 1n, LAST_TS].map((ts) => keyAt({ start, openTs }, ts));
-      const [opening, forgotten, closing] = await engine.getMany(keys, view.snapshot);
-      if (opening !== undefined) {
-        const [endTs, forgottenTs] = [closing && decodeClosing(closing).endTs, forgotten && readRest(forgotten).ts];
-        parts.push({ ...decodeOpening(opening), start, openTs, endTs, forgottenTs });
+      const part = decodePart(
+        { start, openTs },
+        await engine.getMany(describingKeys({ start, openTs }), view.snapshot),
+      );
+      if (part !== undefined) {
+        parts.push(part);
       }
     }
     return parts;
   });
+
+/**
+ * Returns a part and its nearest ancestors with keys in `wanted`, as far as they begin in the region.
+ * The cost does not depend on how often the region has split and merged.
+ */
+export function nearLineage(engine: ReadEngine, region: KeyRange, newest: PartName, wanted: KeyRange): KeptPart[] {
+  const names = [newest];
+  const parts: KeptPart[] = [];
+  for (let i = 0; i < Math.min(names.length, LINEAGE_PARTS_MAX); i++) {
+    const name = names[i] as PartName;
+    const records = rangeContains(region, name.start) ? describingKeys(name).map((key) => engine.getSync(key)) : [];
+    const part = decodePart(name, records);
+    if (part !== undefined) {
+      parts.push(part);
+      names.push(
+        ...part.parents.filter((one) => rangesOverlap(one, wanted) && !names.some((seen) => isSamePart(seen, one))),
+      );
+    }
+  }
+  return parts;
+}
 
 /** A whole part, or its changes up to a timestamp. */
 export type ForgottenHistory = PartName & { readonly upToTs?: bigint };

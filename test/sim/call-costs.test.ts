@@ -1,6 +1,6 @@
-/** What snapshots, counts and contended transactions cost, counted in the whole stack on virtual time. */
+/** What snapshots, counts, watches and contended transactions cost, counted in the whole stack on virtual time. */
 import { expect, test } from 'vitest';
-import { all, range, utf8 } from '../../src/index.ts';
+import { all, prefix, range, utf8 } from '../../src/index.ts';
 import { numbered } from '../support/stubs.ts';
 import { CalmCluster } from './calm-cluster.ts';
 import type { TxnConfig } from './transactions/case.ts';
@@ -114,4 +114,35 @@ test('a transaction gives up its locks if its function waits for a write to thei
       { attemptsMax: 9, timeoutMs: 20_000 },
     );
     await expect(lost).rejects.toMatchObject({ code: 'Conflict', details: { key: 'a' } });
+  }));
+
+test('a watch resumes across many splits and merges, and a recent one does not read their records', () =>
+  CalmCluster.run(['m'], async (calm) => {
+    const db = viewOf(calm);
+    await using recording = db.watch(all());
+    await recording.ready;
+    const revisions: bigint[] = [];
+    for (let round = 0; round < 20; round++) {
+      const [source, target] = [(await calm.region('x')).id, (await calm.region('a')).id];
+      await calm.carryOut(calm.admin.mergeRegions({ source, target }));
+      await calm.carryOut(calm.admin.splitRegion(target, [new TextEncoder().encode('m')]));
+      revisions.push((await db.put('a', String(round), { details: true })).revision!);
+    }
+    const revisionsAfter = async (from: bigint) => {
+      const seen = [];
+      for await (const { revision } of db.watch(prefix('a'), { from })) {
+        seen.push(revision);
+        if (revision === revisions.at(-1)) {
+          break;
+        }
+      }
+      return seen;
+    };
+    expect(await revisionsAfter(revisions[0]!)).toEqual(revisions.slice(1));
+
+    let scanned = 0;
+    calm.cluster.onScanned = () => void scanned++;
+    const resumed = await Promise.all(numbered(100, () => revisionsAfter(revisions.at(-2)!)));
+    expect(resumed).toEqual(numbered(100, () => revisions.slice(-1)));
+    expect(scanned).toBeLessThan(100 * 10);
   }));

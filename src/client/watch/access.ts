@@ -78,7 +78,7 @@ export function historyAccess(core: ClientCore, timeoutMs: number, read: ReadMod
         }
         throw cause;
       }),
-    parts: (key, range, signal) => runQueued(LIST_PARTS, { key, range }, signal),
+    parts: (key, range, signal, openTs) => runQueued(LIST_PARTS, { key, range, openTs }, signal),
     page: (part, after, askedMs, options) => {
       const { range, mayWaitLonger = false, needsLeader = false } = options;
       const from = needsLeader ? 'leader' : read;

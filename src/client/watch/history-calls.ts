@@ -121,15 +121,19 @@ function changesOf(reply: ReplyOf<typeof changesMethods.read>): ReplyOfType<'cha
 }
 
 /** Lists the parts of the history that begin in the region of the key. */
-export const LIST_PARTS: CallKind<OneKey & { readonly range: KeyRange }, ReplyOfType<'parts'>> = {
+export const LIST_PARTS: CallKind<
+  OneKey & { readonly range: KeyRange; readonly openTs: bigint | undefined },
+  ReplyOfType<'parts'>
+> = {
   ...byKey('data-parts'),
   method: changesMethods.listParts.path,
   isWrite: false,
-  transport: ownRpc(async ({ range }, { channel, context, timeoutMs }) => {
+  transport: ownRpc(async ({ key, range, openTs }, { channel, context, timeoutMs }) => {
+    const lineageOf = openTs === undefined ? undefined : { startKey: key, openTs: String(openTs) };
     const reply = await unaryCall(
       channel,
       changesMethods.listParts,
-      { context, range: toWireRange(range) },
+      { context, range: toWireRange(range), lineageOf },
       { timeoutMs },
     );
     const parts = reply.parts.flatMap(({ part, parents, endTs, forgottenTs, bytes }) =>

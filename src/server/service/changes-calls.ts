@@ -1,15 +1,15 @@
 /** The handlers that start the recording of changes and describe a region's history. `changes-read.ts` reads it. */
 import { copyBytes } from '../../base/bytes.ts';
-import { intersectRanges, type KeyRange } from '../../base/key-range.ts';
+import { intersectRanges } from '../../base/key-range.ts';
 import { toWireRegionError } from '../../codec/error-wire.ts';
-import type { CaptureRequest, ListPartsReply } from '../../gen/braid/changes/v1/changes.ts';
+import type { CaptureRequest, ListPartsReply, ListPartsRequest } from '../../gen/braid/changes/v1/changes.ts';
 import { laterTs, tsMs } from '../../meta/timestamp.ts';
 import type { Region } from '../../meta/region.ts';
 import { openPart } from '../../region/changes/boundary.ts';
 import { records } from '../../region/changes/recorded-ranges.ts';
 import type { AdminOutcome } from '../../region/messages.ts';
 import { recordedSince } from '../../region/changes/coverage.ts';
-import { keptBytes, listParts } from '../../storage/history.ts';
+import { keptBytes, listParts, nearLineage } from '../../storage/history.ts';
 import { partToWire, rangeOf } from './changes-wire.ts';
 import type { CallInfo, Fail } from './wire-access.ts';
 import { headerOf, NO_CONTEXT } from './request-context.ts';
@@ -72,10 +72,10 @@ export const checkUnchanged: Handler<'ChangesCheckUnchanged'> = ({ access, histo
   });
 };
 
-export const partsOf: Handler<'ChangesListParts'> = (store, { context, range }, call, respond, fail) => {
+export const partsOf: Handler<'ChangesListParts'> = (store, request, call, respond, fail) => {
   const { access } = store;
-  access.read(context, call, { keys: [], isHistory: true }, fail, (region: Region) => {
-    describeParts(store, call, region, rangeOf(range)).then(respond, (failure: unknown) =>
+  access.read(request.context, call, { keys: [], isHistory: true }, fail, (region: Region) => {
+    describeParts(store, call, region, request).then(respond, (failure: unknown) =>
       fail(access.readFailure(failure), ''),
     );
   });
@@ -85,13 +85,16 @@ async function describeParts(
   store: CallStore,
   { engine }: CallInfo,
   { id, range }: Region,
-  wanted: KeyRange,
+  { range: keys, lineageOf }: ListPartsRequest,
 ): Promise<ListPartsReply> {
   const { history, cluster } = store;
   const watermarkTs = laterTs(history.historyTail(id)?.newestTs ?? 0n, history.quietThroughTs(id));
   const lagMs = Math.max(0, (cluster.nowMs() ?? 0) - tsMs(watermarkTs));
   const parts: ListPartsReply['parts'][number][] = [];
-  for (const part of await listParts(engine, range)) {
+  const wanted = rangeOf(keys);
+  const newest = lineageOf && { start: lineageOf.startKey, openTs: BigInt(lineageOf.openTs) };
+  const found = newest === undefined ? await listParts(engine, range) : nearLineage(engine, range, newest, wanted);
+  for (const part of found) {
     const sinceTs = recordedSince(engine, history.coverages, part, wanted);
     if (sinceTs === undefined) {
       continue;
@@ -101,7 +104,7 @@ async function describeParts(
       parents: part.parents.map(partToWire),
       endTs: String(part.endTs ?? 0n),
       forgottenTs: String(laterTs(part.forgottenTs ?? 0n, sinceTs)),
-      bytes: await keptBytes(engine, part),
+      bytes: newest === undefined ? await keptBytes(engine, part) : 0,
     });
     engine.keepOnly(parts.length, 0);
   }

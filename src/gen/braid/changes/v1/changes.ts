@@ -168,7 +168,16 @@ export interface ListPartsRequest {
    * The keys that the caller wants to read. The default is all keys. Changes from before they were recorded count as
    * forgotten, and an open part that does not record them is left out.
    */
-  range?: Range | undefined;
+  range?:
+    | Range
+    | undefined;
+  /** Lists only this part and some of its nearest ancestors in the range, without their sizes. Stores before 0.12.0 ignore it. */
+  lineageOf?: PartName | undefined;
+}
+
+export interface PartName {
+  startKey: Uint8Array;
+  openTs: string;
 }
 
 export interface ListPartsReply {
@@ -1202,7 +1211,7 @@ export const Closing: MessageFns<Closing> = {
 };
 
 function createBaseListPartsRequest(): ListPartsRequest {
-  return { context: undefined, range: undefined };
+  return { context: undefined, range: undefined, lineageOf: undefined };
 }
 
 export const ListPartsRequest: MessageFns<ListPartsRequest> = {
@@ -1212,6 +1221,9 @@ export const ListPartsRequest: MessageFns<ListPartsRequest> = {
     }
     if (message.range !== undefined) {
       Range.encode(message.range, writer.uint32(18).fork()).join();
+    }
+    if (message.lineageOf !== undefined) {
+      PartName.encode(message.lineageOf, writer.uint32(26).fork()).join();
     }
     return writer;
   },
@@ -1243,6 +1255,71 @@ export const ListPartsRequest: MessageFns<ListPartsRequest> = {
             }
 
             message.range = Range.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.lineageOf = PartName.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBasePartName(): PartName {
+  return { startKey: new Uint8Array(0), openTs: "0" };
+}
+
+export const PartName: MessageFns<PartName> = {
+  encode(message: PartName, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.startKey.length !== 0) {
+      writer.uint32(10).bytes(message.startKey);
+    }
+    if (message.openTs !== "0") {
+      writer.uint32(16).uint64(message.openTs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PartName {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePartName();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.startKey = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.openTs = reader.uint64().toString();
             continue;
           }
         }

@@ -75,16 +75,14 @@ function checkParts(
 ): void {
   const { from, to, reverse, say } = scan;
   let at = reverse ? to : from;
-  let lastNs = op.callNs;
   for (const part of parts) {
     if ((reverse ? part.end : part.start) !== at) {
       say(`a page covers [${part.start}, ${part.end}), but the one before ended at ${at}`);
     }
-    if (part.callNs < lastNs || part.returnNs < part.callNs || part.returnNs > op.returnNs) {
-      say(`a page was read from ${part.callNs} to ${part.returnNs}, outside its turn`);
+    // The SDK reads small regions ahead, so it can request a page before the previous one.
+    if (part.callNs < op.callNs || part.returnNs < part.callNs || part.returnNs > op.returnNs) {
+      say(`a page was read from ${part.callNs} to ${part.returnNs}, outside the time of the scan`);
     }
-    // A page is asked for once the one before has arrived.
-    lastNs = part.callNs;
     at = reverse ? part.start : part.end;
   }
   if (at !== (reverse ? from : to)) {

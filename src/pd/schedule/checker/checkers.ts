@@ -18,7 +18,7 @@ import { type MergeCheckerContext, chooseMerge } from './merge-choice.ts';
 import { checkVotersKnown, isLost, isSilent, removalPriority } from './peer-condition.ts';
 import { chooseSurplus, chooseTarget, findBetterPlace } from './placement-choice.ts';
 import { checkRules } from './rule-checker.ts';
-import { standIn } from './stand-in.ts';
+import { lastStandIn, standIn } from './stand-in.ts';
 
 export interface CheckerContext {
   readonly cluster: Cluster;
@@ -174,7 +174,7 @@ function replace(info: RegionInfo, bad: Peer, context: CheckerContext, maker: Ma
   }
   const target = chooseTarget(context.cluster, info, bad, context.nowMs, tokens(info, context));
   return target.type === 'refused'
-    ? { type: 'blocked', refusal: target.refusal }
+    ? verdictOf(lastStandIn(info, info.region.peers, bad, context, maker) ?? target)
     : verdictOf(context.factory.move(info, bad.storeId, target.value, maker));
 }
 

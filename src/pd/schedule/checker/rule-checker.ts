@@ -16,7 +16,7 @@ import { type Refusal, type Result, ok, refuse, refused } from '../verdict.ts';
 import type { CheckerContext } from './checkers.ts';
 import { isSilent, removalPriority } from './peer-condition.ts';
 import { chooseTarget, stayingStores } from './placement-choice.ts';
-import { standIn } from './stand-in.ts';
+import { lastStandIn, standIn } from './stand-in.ts';
 
 /** What the rule checker needs from its caller: which peers are lost, and which stores have room for another one. */
 export interface RuleCheckerView {
@@ -135,7 +135,8 @@ function replaceLost(
   }
   const target = placeFor(info, fit, goal, slot.peer, context, view);
   if (target.type === 'refused') {
-    return target;
+    const allowed = fit.orphans.filter((peer) => isVoting(goal.rule.role) && isAllowed(goal, peer, context));
+    return lastStandIn(info, allowed, slot.peer, context, view.maker) ?? target;
   }
   const wanted = rolesNow(info);
   wanted.delete(slot.peer.storeId);

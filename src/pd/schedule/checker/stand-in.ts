@@ -29,6 +29,23 @@ export function standIn(
   return made.type === 'ok' || isFilling ? made : undefined;
 }
 
+/** Without another store for the replacement, even a learner that a document names becomes a voter, such as the proxy of a move. */
+export function lastStandIn(
+  info: RegionInfo,
+  candidates: readonly Peer[],
+  lost: Peer,
+  context: CheckerContext,
+  maker: Maker,
+): Result<Made> | undefined {
+  for (const learner of candidates.filter(({ role }) => role === 'learner')) {
+    const made = standIn(info, learner, lost, context, maker);
+    if (made !== undefined) {
+      return made;
+    }
+  }
+  return undefined;
+}
+
 /** It gets as long as the operator that added it would have given it, unless that one gave up or was canceled. */
 function hasTimeLeft(learner: Peer, { merge, nowMs }: CheckerContext): boolean {
   const adder = merge.controller

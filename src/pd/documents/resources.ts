@@ -326,7 +326,7 @@ export class Resources implements RegionClaims {
       return undefined;
     }
     const lock = this.lockOn(info);
-    if (lock !== undefined && !(operator.maker === 'replica-checker' && mayBeRepaired(lock))) {
+    if (lock !== undefined && !(this.#isRepair(operator, info) && mayBeRepaired(lock))) {
       return this.lockedReason(info);
     }
     const isSplitOrMerge = operator.steps.some(
@@ -343,6 +343,14 @@ export class Resources implements RegionClaims {
         (step.type === 'transfer-leader' && this.#movesPrimary(info, step.toStore)),
     );
     return taken === undefined ? undefined : this.pinnedReason(info);
+  }
+
+  /** A leftover learner is handled before a lost voter. In a healthy region, the Assignment may need that learner for its merge. */
+  #isRepair({ maker }: Operator, { region }: RegionInfo): boolean {
+    return (
+      maker === 'replica-checker' ||
+      (maker === 'learner-checker' && region.peers.some(({ storeId }) => !this.facts().isUsable(storeId)))
+    );
   }
 
   /** Returns the refusal for a region that an Assignment is splitting or merging, and that nothing else may change. */

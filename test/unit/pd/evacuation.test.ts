@@ -2,7 +2,6 @@
 import { expect, test } from 'vitest';
 import { documentProblems } from '../../../src/pd/documents/document-problems.ts';
 import { primaryOf } from '../../../src/pd/documents/resource.ts';
-import { defaultRule } from '../../../src/pd/schedule/placement/rule.ts';
 import { DocumentWorld } from './document-world.ts';
 import { S } from './world.ts';
 
@@ -106,50 +105,3 @@ test('a move that waits for a pod that has died says so, also while its operator
   made.held.clear();
   made.until('the end', () => made.assignment('m1').status.phase === 'completed');
 });
-
-test.each(['default', 'other'].flatMap((rules) => [1, 4].map((dead) => ({ rules, dead }))))(
-  'with $rules rules and no spare store, a region is repaired if store $dead dies at any moment of a move',
-  { timeout: 120_000 },
-  ({ rules, dead }) => {
-    for (let ticks = 0; ticks < 10; ticks++) {
-      const made = new DocumentWorld(PODS, { warmupMaxMs: 0, proxyThresholdMs: 500, storeDownMs: 30_000 });
-      made.world.region({ id: 1, on: ['1', '2', '3'] });
-      if (rules === 'other') {
-        made.world.placement.cluster.setRules([defaultRule(2), { ...defaultRule(1), id: 'third' }]);
-      }
-      made.apply({
-        kind: 'Partition',
-        metadata: { name: 'part1' },
-        spec: { range: { start: 'a', end: 'o' }, primary: 'pod1' },
-      });
-      made.until('ready', () => made.partition('part1').status.ready);
-      const moveParams = { partition: 'part1', from: 'pod1', to: 'pod4' };
-      made.apply({ kind: 'Assignment', metadata: { name: 'm1' }, spec: { type: 'InterWorkerMove', moveParams } });
-      for (let i = 0; i < ticks; i++) {
-        made.tick();
-      }
-      made.silent.add(dead);
-      const liveVoters = () =>
-        made.regionAt('a').region.peers.filter(({ storeId, role }) => storeId !== dead && role === 'voter');
-      made.until(
-        `the repair after ${ticks} ticks`,
-        () => {
-          const truth = made.regionAt('a');
-          if (truth.leader.storeId === dead) {
-            truth.leader = liveVoters()[0]!;
-            truth.term++;
-          }
-          made.world.report(truth.region.id);
-          return liveVoters().length === 3 && truth.region.peers.length === 3;
-        },
-        2_000,
-      );
-      made.silent.clear();
-      made.until(
-        `the move after ${ticks} ticks`,
-        () => made.assignment('m1').status.phase === 'completed' && made.regionAt('a').leader.storeId === 4,
-        2_000,
-      );
-    }
-  },
-);

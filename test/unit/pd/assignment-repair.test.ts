@@ -1,0 +1,85 @@
+/** A running Assignment never keeps PD from replacing a lost voter, even without a spare store. It completes when the store returns. */
+import { expect, test } from 'vitest';
+import { defaultRule } from '../../../src/pd/schedule/placement/rule.ts';
+import { DocumentWorld } from './document-world.ts';
+
+const LIMIT = { timeout: 120_000 };
+const casesOf = (stores: number[]) => ['default', 'other'].flatMap((rules) => stores.map((dead) => ({ rules, dead })));
+
+function withPartitions(rules: string, primary: string, ranges: Record<string, string>): DocumentWorld {
+  const made = new DocumentWorld(['pod1', 'pod2', 'pod3', 'pod4'], {
+    warmupMaxMs: 0,
+    proxyThresholdMs: 500,
+    storeDownMs: 21_000,
+  });
+  made.world.region({ id: 1, on: ['1', '2', '3'] });
+  if (rules === 'other') {
+    made.world.placement.cluster.setRules([defaultRule(2), { ...defaultRule(1), id: 'third' }]);
+  }
+  for (const [start, end] of Object.entries(ranges)) {
+    made.apply({ kind: 'Partition', metadata: { name: start }, spec: { range: { start, end }, primary } });
+  }
+  made.until('ready', () => Object.keys(ranges).every((name) => made.partition(name).status.ready));
+  return made;
+}
+
+function pass(made: DocumentWorld, ticks: number): void {
+  for (let i = 0; i < ticks; i++) {
+    made.tick();
+    made.world.regions.forEach(({ region }) => made.world.report(region.id));
+  }
+}
+
+function expectRepairAndCompletion(made: DocumentWorld, dead: number): void {
+  made.until(
+    'the repair',
+    () => {
+      let isRepaired = true;
+      for (const truth of made.world.regions.values()) {
+        const live = truth.region.peers.filter(({ storeId, role }) => storeId !== dead && role === 'voter');
+        if (truth.leader.storeId === dead) {
+          truth.leader = live[0]!;
+          truth.term++;
+        }
+        made.world.report(truth.region.id);
+        isRepaired &&= live.length === 3 && truth.region.peers.length === 3;
+      }
+      return isRepaired;
+    },
+    1_000,
+  );
+  made.silent.clear();
+  made.until(
+    'the end',
+    () => made.assignment('m1').status.phase === 'completed' && made.regionAt('a').leader.storeId === 4,
+    1_000,
+  );
+}
+
+test.each(casesOf([1, 4]))('with $rules rules, store $dead dies at any moment of a move', LIMIT, ({ rules, dead }) => {
+  for (let ticks = 0; ticks < 10; ticks++) {
+    const made = withPartitions(rules, 'pod1', { a: 'o' });
+    const moveParams = { partition: 'a', from: 'pod1', to: 'pod4' };
+    made.apply({ kind: 'Assignment', metadata: { name: 'm1' }, spec: { type: 'InterWorkerMove', moveParams } });
+    pass(made, ticks);
+    made.silent.add(dead);
+    expectRepairAndCompletion(made, dead);
+  }
+});
+
+test.each(casesOf([1, 2, 3, 4]))(
+  'with $rules rules, store $dead dies while a merge aligns its regions',
+  LIMIT,
+  ({ rules, dead }) => {
+    const made = withPartitions(rules, 'pod4', { a: 'f', h: 'o' });
+    const mergeParams = { partitions: ['a', 'h'] };
+    made.apply({ kind: 'Assignment', metadata: { name: 'm1' }, spec: { type: 'InWorkerMerge', mergeParams } });
+    made.held.add('change-peer-joint');
+    pass(made, 3);
+    expect(made.regionAt('g').region.peers.map(({ role }) => role)).toContain('learner');
+    made.silent.add(dead);
+    pass(made, 150);
+    made.held.clear();
+    expectRepairAndCompletion(made, dead);
+  },
+);

@@ -76,7 +76,8 @@ function inheritedEnvironment(): NodeJS.ProcessEnv {
     return env;
   }
   const cafile = spawnSync('npm', ['config', 'get', 'cafile'], { env, encoding: 'utf8' });
-  return cafile.status === 0 && cafile.stdout.trim() === extra ? env : process.env;
+  // Tests that give npm another prefix no longer read its global configuration.
+  return cafile.status === 0 && cafile.stdout.trim() === extra ? { ...env, NPM_CONFIG_CAFILE: extra } : process.env;
 }
 
 let environment: NodeJS.ProcessEnv | undefined;

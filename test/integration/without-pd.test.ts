@@ -4,6 +4,7 @@ import { get } from 'node:http';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { all, type Braid, connectAdmin } from '../../src/index.ts';
 import { braid, Program, TestCluster, type TestStore, waitFor } from './cluster.ts';
+import { carryOut } from './watching.ts';
 
 let cluster: TestCluster;
 let db: Braid;
@@ -170,4 +171,25 @@ test('a client of a replaced cluster writes nothing into the new one, and a watc
   await using admin = await connectAdmin({ pd: cluster.pdAddress });
   expect(admin.clusterId).not.toBe(db.admin().clusterId);
   expect(await (await cluster.client()).scan(all()).toArray()).toEqual([]);
+});
+
+test('without PD a client finds its region through a replica that has left its store and returned', async () => {
+  const pdSettings = ['leader', 'region'].map((kind) => `placement.${kind}-schedule-limit=0`);
+  await using own = await TestCluster.start({ stores: 4, pdSettings });
+  await own.waitReplicated(3);
+  const [client, mover] = [await own.client({ timeoutMs: 30_000 }), await own.client()];
+  await client.put('a', '1');
+  const admin = mover.admin();
+  const leader = await own.leaderOf(mover, 'a');
+  const { id, peers } = (await admin.region({ key: Buffer.from('a') })).region;
+  const [returning, leaving] = peers.map(({ storeId }) => storeId).filter((store) => store !== leader.id);
+  const spare = own.stores.find((store) => peers.every(({ storeId }) => storeId !== store.id))!.id;
+  await carryOut(mover, () => admin.moveRegion(id, { fromStore: returning!, toStore: spare }));
+  await carryOut(mover, () => admin.moveRegion(id, { fromStore: leaving!, toStore: returning! }));
+  await own.pd.kill();
+  await leader.kill();
+
+  expect(text(await client.get('a'))).toBe('1');
+  await client.put('a', '2');
+  expect(text(await client.get('a'))).toBe('2');
 });

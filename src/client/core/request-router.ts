@@ -366,7 +366,7 @@ export class RequestRouter implements StoreConnOwner {
           this.#foreignStores.delete(peer.storeId);
         }
         // An answer proves that this peer is the leader, unless any replica was allowed to serve the call.
-        if (call.read === 'leader' && peer !== undefined && entry.leader !== peer && entry.inCache) {
+        if (call.read === 'leader' && peer !== undefined && entry.leader?.id !== peer.id && entry.inCache) {
           this.cache.setLeader(entry, peer);
         }
         this.#answer(call, entry, reply.answer);
@@ -586,9 +586,16 @@ export class RequestRouter implements StoreConnOwner {
           this.#retryLater(call, cause, 0);
         }
         return;
+      case 'mismatch-peer-id':
+        this.#distrustRoute(call, entry, peer);
+        if (entry.inCache && entry.leader === undefined && error.storePeerId > peer.id) {
+          // The region has left the store and returned. Without PD, the new replica may be the only one that can name the leader.
+          entry.leader = { ...peer, id: error.storePeerId };
+        }
+        this.#retryLater(call, cause, 0);
+        return;
       case 'region-not-found':
       case 'key-not-in-region':
-      case 'mismatch-peer-id':
         this.#distrustRoute(call, entry, peer);
         this.#retryLater(call, cause, 0);
         return;

@@ -65,6 +65,8 @@ const CONNECT_TRY_MAX_MS = 10_000;
 /** For as long as an election can take, retries have a lower maximum delay, so that they find the new leader promptly. */
 const ELECTION_MS = 2_500;
 const ELECTION_BACKOFF_CAP_MS = 200;
+/** A call that must not be repeated after it has arrived is retried only while this much of its time is left, or a tenth of it. */
+const ONCE_RETRY_MIN_MS = 100;
 
 /** How long `connect` waits for slow endpoints when it compares the cluster ids of all endpoints. */
 const IDENTITY_GRACE_MS = 200;
@@ -276,6 +278,9 @@ export class PdClient {
     },
   ): Promise<Reply> {
     const deadlineMs = this.#env.clock.monoMs() + options.timeoutMs;
+    // An attempt without the time for a response would turn a clear refusal into an unknown outcome.
+    const retryMinMs = options.once === true ? Math.min(ONCE_RETRY_MIN_MS, options.timeoutMs / 10) : 0;
+    let refusal: RpcError | undefined;
     return this.#retrying(method.path, deadlineMs, options.signal, async (attemptMs) => {
       const isStrict = options.hasStrictDeadline === true;
       const address =
@@ -283,6 +288,9 @@ export class PdClient {
         (await (isStrict ? this.#findLeaderBefore(deadlineMs, method.path, options.signal) : this.#findLeader()));
       try {
         const leftMs = isStrict ? Math.max(1, Math.round(deadlineMs - this.#env.clock.monoMs())) : attemptMs;
+        if (refusal !== undefined && leftMs < retryMinMs) {
+          throw refusal;
+        }
         const timeoutMs = Math.min(leftMs, options.tryTimeoutMs ?? PD_TRY_TIMEOUT_MS);
         const current = request instanceof Function ? request() : request;
         const response = this.#unary(address, method, current, {
@@ -303,15 +311,18 @@ export class PdClient {
         }
         if (isRoutingFailure(cause)) {
           this.#noteFailure(address, cause, options.isKeepAlive);
-          if (options.once === true && !isRefusedByFollower(cause) && !(cause instanceof RpcError && !cause.sent)) {
-            throw new UnavailableError(
-              `${method.path} was sent to ${address}, then the call failed: ${briefOf(cause)}`,
-              {
-                cause,
-                outcome: 'unknown',
-                hint: 'the request may have been executed: check before you send it again',
-              },
-            );
+          if (cause instanceof RpcError && (!cause.sent || isRefusedByFollower(cause))) {
+            refusal = cause;
+            throw cause;
+          }
+          const failure = briefOf(cause) + (refusal === undefined ? '' : `; an earlier attempt: ${briefOf(refusal)}`);
+          this.#failures.set(address, failure);
+          if (options.once === true) {
+            throw new UnavailableError(`${method.path} was sent to ${address}, then the call failed: ${failure}`, {
+              cause,
+              outcome: 'unknown',
+              hint: 'the request may have been executed: check before you send it again',
+            });
           }
           throw cause;
         }

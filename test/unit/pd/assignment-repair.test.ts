@@ -83,3 +83,35 @@ test.each(casesOf([1, 2, 3, 4]))(
     expectRepairAndCompletion(made, dead);
   },
 );
+
+test.each(['default', 'other'])(
+  "with %s rules, a repair waits for a busy store and spares a Partition's follower",
+  (rules) => {
+    const made = withPartitions(rules, 'pod1', { a: 'o' });
+    const { world } = made;
+    const spec = {
+      range: { start: 'a', end: 'o' },
+      assignedPods: [
+        { name: 'pod1', type: 'primary' },
+        { name: 'pod4', type: 'follower' },
+      ],
+    };
+    made.apply({ kind: 'Partition', metadata: { name: 'a' }, spec });
+    const rolesOn = (store: number) =>
+      made
+        .regionAt('a')
+        .region.peers.filter(({ storeId }) => storeId === store)
+        .map(({ role }) => role);
+    made.until('the follower', () => rolesOn(4).length > 0);
+    world.addStore(5);
+    made.silent.add(2).add(5);
+    for (let i = 0; i < 300; i++) {
+      world.beat(5, { isBusy: true });
+      pass(made, 1);
+    }
+    expect([2, 4, 5].map(rolesOn)).toEqual([['voter'], ['learner'], []]);
+    made.silent.delete(5);
+    pass(made, 100);
+    expect([2, 4, 5].map(rolesOn)).toEqual([[], ['learner'], ['voter']]);
+  },
+);

@@ -174,7 +174,7 @@ function replace(info: RegionInfo, bad: Peer, context: CheckerContext, maker: Ma
   }
   const target = chooseTarget(context.cluster, info, bad, context.nowMs, tokens(info, context));
   return target.type === 'refused'
-    ? verdictOf(lastStandIn(info, info.region.peers, bad, context, maker) ?? target)
+    ? verdictOf(lastStandIn(target.refusal, info, info.region.peers, bad, context, maker) ?? target)
     : verdictOf(context.factory.move(info, bad.storeId, target.value, maker));
 }
 

@@ -136,7 +136,7 @@ function replaceLost(
   const target = placeFor(info, fit, goal, slot.peer, context, view);
   if (target.type === 'refused') {
     const allowed = fit.orphans.filter((peer) => isVoting(goal.rule.role) && isAllowed(goal, peer, context));
-    return lastStandIn(info, allowed, slot.peer, context, view.maker) ?? target;
+    return lastStandIn(target.refusal, info, allowed, slot.peer, context, view.maker) ?? target;
   }
   const wanted = rolesNow(info);
   wanted.delete(slot.peer.storeId);

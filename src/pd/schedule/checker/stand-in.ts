@@ -5,7 +5,7 @@
 import type { Peer } from '../../../meta/region.ts';
 import { type RegionInfo, isDown, isPending } from '../../cluster/region-info.ts';
 import type { Made, Maker } from '../operator/create.ts';
-import type { Result } from '../verdict.ts';
+import type { Refusal, Result } from '../verdict.ts';
 import type { CheckerContext } from './checkers.ts';
 
 /** The change, or the refusal that says to wait for the learner's data; undefined if it is of no use. */
@@ -31,12 +31,16 @@ export function standIn(
 
 /** Without another store for the replacement, even a learner that a document names becomes a voter, such as the proxy of a move. */
 export function lastStandIn(
+  { code }: Refusal,
   info: RegionInfo,
   candidates: readonly Peer[],
   lost: Peer,
   context: CheckerContext,
   maker: Maker,
 ): Result<Made> | undefined {
+  if (code === 'StoreBusy') {
+    return undefined;
+  }
   for (const learner of candidates.filter(({ role }) => role === 'learner')) {
     const made = standIn(info, learner, lost, context, maker);
     if (made !== undefined) {

@@ -11,7 +11,7 @@ import type { GroupAck } from '../../../gen/braid/pd/v1/pd.ts';
 import type { GroupFrame } from '../../../codec/peer-wire.ts';
 import { ownReport } from '../../../pd/replication/group-loop.ts';
 import { describeMember } from '../../../pd/replication/errors.ts';
-import type { Member } from '../../../pd/replication/membership.ts';
+import { type Member, wasRemoved } from '../../../pd/replication/membership.ts';
 import type { Message } from '../../../raft/types.ts';
 import { openStream, type TypedStream } from '../../../rpc/call.ts';
 import { groupMethods } from '../../../rpc/services/group.ts';
@@ -158,8 +158,12 @@ export class GroupLink {
   }
 
   #pause(reason: string): void {
-    const { env, to, onUnreachable } = this.#options;
+    const { env, to, identity, onUnreachable } = this.#options;
     this.#queue = [];
+    if (wasRemoved(identity().membership, to.id)) {
+      this.#state = { type: 'idle' };
+      return;
+    }
     const limitMs = exponentialMs(PAUSE_MIN_MS, this.#failures, PAUSE_MAX_MS);
     this.#failures++;
     const timer = env.clock.setTimer(

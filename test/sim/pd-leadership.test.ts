@@ -6,11 +6,14 @@ import { TIMEOUT_MS_DEFAULT } from '../../src/client/core/defaults.ts';
 import { Timestamps } from '../../src/client/core/timestamps.ts';
 import { sleep } from '../../src/env/clock.ts';
 import { SILENT_LOGGER } from '../../src/env/log.ts';
+import { RpcError, RpcStatus, type UnaryHandler } from '../../src/env/net.ts';
 import { createRng } from '../../src/env/rng.ts';
+import { GetMembersResponse, Member } from '../../src/gen/pdpb.ts';
 import { LEADER_PRIORITY_LEVEL } from '../../src/meta/feature-level.ts';
 import { MemberDistances } from '../../src/pd/cluster/member-distances.ts';
 import type { PdMember } from '../../src/pd/pd-member.ts';
 import { STABLE_MS } from '../../src/pd/replication/succession.ts';
+import { pdMethods } from '../../src/rpc/services/pd.ts';
 import { PdSimMembers } from '../support/pd-sim-members.ts';
 import { storeId } from '../../src/base/ids.ts';
 import { Scheduler, SimClock } from './scheduler.ts';
@@ -147,6 +150,62 @@ test.each([220, 450, 700])(
     expect([world.failures, world.leader.group.term, world.pd.serving() === 1]).toEqual([[], term, false]);
   },
 );
+
+test('a starved leader gives way after a few stalls, but not after one', async () => {
+  const world = await World.start(2);
+  await world.run(1_000);
+  const { term } = world.leader.group;
+  world.freeze(1, 700);
+  await world.run(3_000);
+  expect([world.pd.serving(), world.leader.group.term]).toEqual([1, term]);
+  for (let stall = 0; stall < 5; stall++) {
+    world.freeze(1, 400);
+    await world.run(420);
+  }
+  expect([2, 3]).toContain(world.pd.serving());
+});
+
+test('the members stop connecting to a removed member', async () => {
+  const world = await World.start(2);
+  world.pd.crash(3);
+  await world.run(3_000);
+  await world.settle(world.leader.group.removeMember('pd3', false));
+  await world.run(5_000);
+  const callers = new Set<string>();
+  await world.settle(
+    new SimHost(world.network, 'pd3', 9, new SimClock(world.scheduler, 9)).net.listen('pd3:2379', {
+      unary: new Map(),
+      stream: new Map(),
+    }),
+  );
+  world.network.blocks.add((from, to) => to === 'pd3' && !callers.add(from));
+  await world.run(10_000);
+  expect([...callers]).toEqual([]);
+});
+
+test('a call that PD refuses until its deadline reports the refusal, and no unknown outcome', async () => {
+  const world = await World.start(2);
+  const { host, network, scheduler } = world;
+  const leader = { name: 'waiting', clientUrls: ['http://waiting:2379'] };
+  const members = GetMembersResponse.encode({
+    ...GetMembersResponse.decode(new Uint8Array()),
+    header: { clusterId: '1', error: undefined },
+    leader: { ...Member.decode(new Uint8Array()), ...leader },
+  }).finish();
+  const unary = new Map<string, UnaryHandler>([
+    [pdMethods.getMembers.path, () => Promise.resolve(members)],
+    [pdMethods.allocID.path, () => Promise.reject(new RpcError(RpcStatus.UNAVAILABLE, 'the call is not served yet'))],
+  ]);
+  const server = new SimHost(network, 'waiting', 9, new SimClock(scheduler, 9));
+  await world.settle(server.net.listen('waiting:2379', { unary, stream: new Map() }));
+  const client = world.pd.client(host, createRng(1), ['waiting:2379']);
+  for (let timeoutMs = 100; timeoutMs < 300; timeoutMs++) {
+    const options = { timeoutMs, once: timeoutMs % 2 === 0, hasStrictDeadline: true };
+    const call = world.settle(client.call(pdMethods.allocID, { header: client.header(), count: 1 }, options));
+    await expect(call).rejects.toThrow('not served yet');
+    await expect(call).rejects.toMatchObject({ outcome: 'not-applied' });
+  }
+});
 
 test('members that all become slow transfer the leadership at most once', async () => {
   const world = await World.start(8);

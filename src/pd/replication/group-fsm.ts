@@ -307,7 +307,7 @@ export class GroupFsm {
 
   /** Whether this leader has been slow for longer than a lease. Its heartbeats still prevent an election. */
   get isTooSlow(): boolean {
-    return this.#lead.slowTicks * this.#config.tickMs > this.#config.leaderLeaseMs;
+    return this.#lead.slowMs > this.#config.leaderLeaseMs;
   }
 
   // ------------------------------------------------------------------------------------------------------ input

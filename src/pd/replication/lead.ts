@@ -22,7 +22,8 @@ export class Lead {
   readonly #lengthMs: number;
   readonly #lease: Lease;
   #wasFast = false;
-  #slowTicks = 0;
+  #slowMs = 0;
+  #tickedMs: number | undefined;
   #state: State = { type: 'no' };
   #nextRenewal: number;
   /** When each unanswered renewal was sent. */
@@ -48,9 +49,9 @@ export class Lead {
     return this.#state.type === 'yes' && this.#state.handedOver;
   }
 
-  /** The number of consecutive ticks at which this leader was slow. */
-  get slowTicks(): number {
-    return this.#slowTicks;
+  /** For how long this leader has been slow at every tick. */
+  get slowMs(): number {
+    return this.#slowMs;
   }
 
   /**
@@ -61,12 +62,16 @@ export class Lead {
     const share = this.#lease.remaining(nowMs) / this.#lengthMs;
     this.#wasFast ||= share >= 3 / 4;
     const isSlow = this.#state.type === 'yes' && (share === 0 || (this.#wasFast && share < 1 / 2));
-    this.#slowTicks = isSlow ? this.#slowTicks + 1 : 0;
+    // A starved process ticks rarely, so time is counted and not ticks. The limit keeps a single stall from ending a leadership.
+    const passedMs = Math.min(nowMs - (this.#tickedMs ?? nowMs), this.#lengthMs / 2);
+    this.#tickedMs = nowMs;
+    this.#slowMs = isSlow ? this.#slowMs + passedMs : 0;
   }
 
   begin(term: number): void {
     this.#wasFast = false;
-    this.#slowTicks = 0;
+    this.#slowMs = 0;
+    this.#tickedMs = undefined;
     this.#lease.expire();
     this.#renewals.clear();
     this.#state = {

@@ -205,6 +205,15 @@ test('a call that PD refuses until its deadline reports the refusal, and no unkn
     await expect(call).rejects.toThrow('not served yet');
     await expect(call).rejects.toMatchObject({ outcome: 'not-applied' });
   }
+
+  const concurrent = Array.from({ length: 20 }, async (_, i) => {
+    await sleep(host.clock, i / 2, 'stagger');
+    const options = { timeoutMs: 1_000, once: true, hasStrictDeadline: true };
+    return client.call(pdMethods.allocID, { header: client.header(), count: 1 }, options);
+  });
+  for (const result of await world.settle(Promise.allSettled(concurrent))) {
+    expect(result).toMatchObject({ reason: { outcome: 'not-applied' } });
+  }
 });
 
 test('members that all become slow transfer the leadership at most once', async () => {

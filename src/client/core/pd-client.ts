@@ -280,17 +280,18 @@ export class PdClient {
     const deadlineMs = this.#env.clock.monoMs() + options.timeoutMs;
     // An attempt without the time for a response would turn a clear refusal into an unknown outcome.
     const retryMinMs = options.once === true ? Math.min(ONCE_RETRY_MIN_MS, options.timeoutMs / 10) : 0;
-    let refusal: RpcError | undefined;
+    let refusal: { readonly address: string; readonly cause: RpcError } | undefined;
     return this.#retrying(method.path, deadlineMs, options.signal, async (attemptMs) => {
       const isStrict = options.hasStrictDeadline === true;
       const address =
         this.#leader ??
         (await (isStrict ? this.#findLeaderBefore(deadlineMs, method.path, options.signal) : this.#findLeader()));
+      const leftMs = isStrict ? Math.max(1, Math.round(deadlineMs - this.#env.clock.monoMs())) : attemptMs;
+      if (refusal !== undefined && leftMs < retryMinMs) {
+        this.#failures.set(refusal.address, briefOf(refusal.cause));
+        throw refusal.cause;
+      }
       try {
-        const leftMs = isStrict ? Math.max(1, Math.round(deadlineMs - this.#env.clock.monoMs())) : attemptMs;
-        if (refusal !== undefined && leftMs < retryMinMs) {
-          throw refusal;
-        }
         const timeoutMs = Math.min(leftMs, options.tryTimeoutMs ?? PD_TRY_TIMEOUT_MS);
         const current = request instanceof Function ? request() : request;
         const response = this.#unary(address, method, current, {
@@ -312,10 +313,11 @@ export class PdClient {
         if (isRoutingFailure(cause)) {
           this.#noteFailure(address, cause, options.isKeepAlive);
           if (cause instanceof RpcError && (!cause.sent || isRefusedByFollower(cause))) {
-            refusal = cause;
+            refusal = { address, cause };
             throw cause;
           }
-          const failure = briefOf(cause) + (refusal === undefined ? '' : `; an earlier attempt: ${briefOf(refusal)}`);
+          const failure =
+            briefOf(cause) + (refusal === undefined ? '' : `; an earlier attempt: ${briefOf(refusal.cause)}`);
           this.#failures.set(address, failure);
           if (options.once === true) {
             throw new UnavailableError(`${method.path} was sent to ${address}, then the call failed: ${failure}`, {
@@ -502,7 +504,9 @@ export class PdClient {
     }
     if (
       cause instanceof RpcError &&
-      (cause.status === RpcStatus.UNAVAILABLE || cause.status === RpcStatus.DEADLINE_EXCEEDED)
+      (cause.status === RpcStatus.UNAVAILABLE || cause.status === RpcStatus.DEADLINE_EXCEEDED) &&
+      // A refusal proves that the connection works, and closing it would leave the outcomes of other calls unknown.
+      !isRefusedByFollower(cause)
     ) {
       // The next attempt uses a new channel, so that the transport's own reconnect delays do not add to ours.
       this.#disconnect(address, isKeepAlive);

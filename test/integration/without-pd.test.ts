@@ -193,3 +193,28 @@ test('without PD a client finds its region through a replica that has left its s
   await client.put('a', '2');
   expect(text(await client.get('a'))).toBe('2');
 });
+
+test('without PD a client finds its region through a replica that it has cached as a learner', async () => {
+  const pdSettings = ['leader', 'region'].map((kind) => `placement.${kind}-schedule-limit=0`);
+  await using own = await TestCluster.start({ stores: 5, pdSettings });
+  await own.waitReplicated(3);
+  const mover = await own.client();
+  const admin = mover.admin();
+  const leader = await own.leaderOf(mover, 'a');
+  const { id, peers } = (await admin.region({ key: Buffer.from('a') })).region;
+  const leaving = peers.map(({ storeId }) => storeId).filter((store) => store !== leader.id);
+  const spares = own.stores.filter((store) => peers.every(({ storeId }) => storeId !== store.id));
+  await admin.setSwitch('learner-checker', false);
+  await carryOut(mover, () => admin.addPeer(id, spares[0]!.id, { learner: true }));
+  const client = await own.client({ timeoutMs: 30_000 });
+  await client.put('a', '1');
+  for (const [i, fromStore] of leaving.entries()) {
+    await carryOut(mover, () => admin.moveRegion(id, { fromStore, toStore: spares[i]!.id }));
+  }
+  await own.pd.kill();
+  await leader.kill();
+
+  expect(text(await client.get('a'))).toBe('1');
+  await client.put('a', '2');
+  expect(text(await client.get('a'))).toBe('2');
+});

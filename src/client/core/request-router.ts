@@ -273,7 +273,8 @@ export class RequestRouter implements StoreConnOwner {
     const { peers } = entry.region;
     for (let i = 0; i < peers.length; i++) {
       const peer = peers[(entry.rotation + i) % peers.length] as Peer;
-      if (peer === leader || !isVoterRole(peer.role)) {
+      // Without PD, a cached learner may be the only remaining replica that can name the leader.
+      if (peer === leader || (!isVoterRole(peer.role) && !this.locator.isPdDown)) {
         continue;
       }
       const conn = this.#poolOf(call).conn(peer.storeId);

@@ -8,6 +8,7 @@ import { type RegionInfo, isHealthy, trafficOf, votersOf } from '../cluster/regi
 import { settingsOf } from '../cluster/store-info.ts';
 import { CHECKERS, type CheckerContext } from './checker/checkers.ts';
 import { firstRefusal, mergeChecks } from './checker/merge-checks.ts';
+import { isSilent } from './checker/peer-condition.ts';
 import type { Coordinator } from './coordinator.ts';
 import {
   checkConnected,
@@ -61,6 +62,8 @@ export function explainRegion(context: ExplainContext, info: RegionInfo): Findin
   const details = { region_id: id };
   const running = controller.runningOn(id);
   const paused = cluster.claims.pausedReason(info);
+  // The region's leader reports a replica as down much later than PD misses its store.
+  const down = info.region.peers.filter((peer) => isSilent(info, peer, context));
   const findings: Finding[] = [
     paused === undefined
       ? fine('not-paused', 'operators may run')
@@ -77,7 +80,7 @@ export function explainRegion(context: ExplainContext, info: RegionInfo): Findin
           detail: `peer ${info.leader.id} on store ${info.leader.storeId}`,
           refusal: checkConnected(cluster, info.leader.storeId),
         },
-    isHealthy(info)
+    isHealthy(info) && down.length === 0
       ? fine(
           'healthy',
           `${votersOf(info.region).length} of ${cluster.wantedVotersOf(info)} voters, none down or catching up`,
@@ -86,9 +89,9 @@ export function explainRegion(context: ExplainContext, info: RegionInfo): Findin
           name: 'healthy',
           detail: '',
           refusal: refuse(
-            info.downPeers.length > 0 ? 'DownPeer' : info.pendingPeers.length > 0 ? 'PendingPeer' : 'JointState',
-            `down: ${info.downPeers.map((down) => down.peer.storeId).join(', ') || 'none'}; catching up: ${info.pendingPeers.map((peer) => peer.storeId).join(', ') || 'none'} (stores)`,
-            repairHint(context, info),
+            down.length > 0 ? 'DownPeer' : info.pendingPeers.length > 0 ? 'PendingPeer' : 'JointState',
+            `down: ${down.map((peer) => peer.storeId).join(', ') || 'none'}; catching up: ${info.pendingPeers.map((peer) => peer.storeId).join(', ') || 'none'} (stores)`,
+            repairHint(context, info, down[0]?.storeId),
             details,
           ),
         },

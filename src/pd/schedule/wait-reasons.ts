@@ -29,9 +29,12 @@ function inactivity({ switches, coordinator }: Scheduling, name: SwitchName): st
 }
 
 /** Returns the next step for a region that lacks a healthy replica. */
-export function repairHint(scheduling: Scheduling, info: RegionInfo): string {
+export function repairHint(
+  scheduling: Scheduling,
+  info: RegionInfo,
+  downStore: number | undefined = info.downPeers[0]?.peer.storeId,
+): string {
   const { cluster, controller, coordinator } = scheduling;
-  const [down] = info.downPeers;
   const [pending] = info.pendingPeers;
   const running = controller.runningOn(info.region.id);
   if (info.leader === undefined) {
@@ -40,8 +43,8 @@ export function repairHint(scheduling: Scheduling, info: RegionInfo): string {
   if (running !== undefined) {
     return `wait: ${describeProgress(running)}`;
   }
-  if (down !== undefined) {
-    return `start store ${down.peer.storeId}, or wait until its replica is replaced`;
+  if (downStore !== undefined) {
+    return `start store ${downStore}, or wait until its replica is replaced`;
   }
   const blocked = coordinator.misplacedReason(info.region.id);
   if (blocked !== undefined) {

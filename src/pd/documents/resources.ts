@@ -326,7 +326,7 @@ export class Resources implements RegionClaims {
       return undefined;
     }
     const lock = this.lockOn(info);
-    if (lock !== undefined && !(this.#isRepair(operator, info) && mayBeRepaired(lock))) {
+    if (lock !== undefined && !this.#isRepair(operator, info)) {
       return this.lockedReason(info);
     }
     const isSplitOrMerge = operator.steps.some(
@@ -412,9 +412,6 @@ export class Resources implements RegionClaims {
     });
   }
 }
-
-/** Whether replicas may be repaired, which is allowed during the `loading` and `following` phases of a merge or split. */
-const mayBeRepaired = ({ status }: Assignment): boolean => status.phase === 'loading' || status.phase === 'following';
 
 export const resourceNotFound = (kind: string, name: string): Refusal =>
   refuse(

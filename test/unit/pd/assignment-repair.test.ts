@@ -115,3 +115,17 @@ test.each(['default', 'other'])(
     expect([2, 4, 5].map(rolesOn)).toEqual([[], ['learner'], ['voter']]);
   },
 );
+
+test('a lost voter is reported and replaced while the parts of a merge are proxies', () => {
+  const made = withPartitions('default', 'pod1', { a: 'f', f: 'o' });
+  const mergeParams = { partitions: ['a', 'f'], proxyThreshold: '10m' };
+  made.apply({ kind: 'Assignment', metadata: { name: 'm1' }, spec: { type: 'InWorkerMerge', mergeParams } });
+  made.until('the merge', () => made.assignment('m1').status.phase === 'proxying');
+  const health = () =>
+    made.world.placement.explainRegion(made.regionAt('a').region.id)?.find(({ name }) => name === 'healthy');
+  made.silent.add(2);
+  made.until('the report', () => health()?.refusal?.message.startsWith('down: 2;') === true, 300);
+  pass(made, 300);
+  expect(made.regionAt('a').region.peers.map(({ storeId }) => storeId)).toEqual([1, 3, 4]);
+  expect([made.assignment('m1').status.phase, health()?.refusal]).toEqual(['proxying', undefined]);
+});

@@ -673,9 +673,15 @@ export class RequestRouter implements StoreConnOwner {
       this.#retryLater(call, cause, 0);
       return;
     }
-    if (!this.cache.setLeader(entry, leader) && this.locator.isPdDown) {
-      // The leader joined after the region was cached, and PD cannot confirm it. A store checks only the version of the epoch.
-      entry.leader = leader;
+    const { rotation } = entry;
+    const isKnown = this.cache.setLeader(entry, leader);
+    if (this.locator.isPdDown) {
+      // An isolated learner names an outdated leader forever, so a hint must not restart the search through the replicas.
+      entry.rotation = rotation;
+      if (!isKnown) {
+        // The leader joined after the region was cached, and PD cannot confirm it. A store checks only the version of the epoch.
+        entry.leader = leader;
+      }
     }
     if (entry.leader !== undefined && this.#poolOf(call).isAvailable(leader.storeId)) {
       this.#retryNow(call, cause);

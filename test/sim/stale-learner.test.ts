@@ -33,7 +33,7 @@ test.each(['unreachable', 'deposed'])('without PD a client gets past a learner w
       const { leader, learner } = await putLearnerSecond(calm);
       const { braid } = await calm.cluster.connect('client-2', { timeoutMs: 20_000 });
       await braid.put('a', '1');
-      const isGone = (host: string) => host.startsWith('pd') || (state === 'unreachable' && host === leader.host.name);
+      const isGone = (host: string) => host.startsWith('pd') || (state === 'unreachable' && host === leader.host!.name);
       calm.cluster.network.blocks.add((from, to) => isGone(from) || isGone(to));
       calm.cutOff(leader);
       calm.cutOff(learner);

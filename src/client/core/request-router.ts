@@ -674,20 +674,18 @@ export class RequestRouter implements StoreConnOwner {
       return;
     }
     const { rotation } = entry;
-    const isKnown = this.cache.setLeader(entry, leader);
-    if (this.locator.isPdDown) {
+    if (!this.cache.setLeader(entry, leader)) {
+      // The leader joined after the region was cached. The call need not wait for PD, because a store checks only the version of the epoch.
+      entry.leader = leader;
+    } else if (this.locator.isPdDown) {
       // An isolated learner names an outdated leader forever, so a hint must not restart the search through the replicas.
       entry.rotation = rotation;
-      if (!isKnown) {
-        // The leader joined after the region was cached, and PD cannot confirm it. A store checks only the version of the epoch.
-        entry.leader = leader;
-      }
     }
-    if (entry.leader !== undefined && this.#poolOf(call).isAvailable(leader.storeId)) {
+    if (this.#poolOf(call).isAvailable(leader.storeId)) {
       this.#retryNow(call, cause);
       return;
     }
-    // The named leader is down or not among the known peers; other replicas may know more.
+    // The named leader is down, and other replicas may know more.
     if (call.rotation === entry.rotation) {
       entry.rotation++;
     }

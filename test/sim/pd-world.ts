@@ -502,7 +502,8 @@ class PdWorld {
     const told = this.#checks.askCluster(id, level);
     node.processes.report().then(
       (answer) => {
-        if (node.isLeading) {
+        // An upgrade ends the process that asked, so that process receives no answer.
+        if (node.isLeading && this.#levelOf(id) === level) {
           told(answer);
         }
       },

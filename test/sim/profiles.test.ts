@@ -113,6 +113,11 @@ describe('random histories', () => {
     expect(code, output).toBe(0);
   });
 
+  longTest('a store is upgraded while its heartbeat waits for the first feature level', async () => {
+    const { code, output } = await runFrontEnd(['--profile', 'pd', '--seed', '10000392']);
+    expect(code, output).toBe(0);
+  });
+
   longTest('a get sees a delete that the fast path has committed since the last round', async () => {
     const { code, output } = await runFrontEnd(['--profile', 'maintenance', '--seed', '18']);
     expect(code, output).toBe(0);

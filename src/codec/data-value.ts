@@ -84,16 +84,8 @@ export function decodeDataValue(stored: Uint8Array): DataValue | undefined {
   if (flags === undefined || (flags & ~KNOWN) !== 0) {
     return undefined;
   }
-  let at = 1;
-  let expireAtMs = 0;
-  if ((flags & EXPIRES) !== 0) {
-    for (const end = at + EXPIRY_BYTES; at < end; at++) {
-      expireAtMs = expireAtMs * 256 + (stored[at] ?? 0);
-    }
-    if ((flags & REVISED) === 0) {
-      expireAtMs = Math.min(expireAtMs * 1000, EXPIRY_MS_MAX);
-    }
-  }
+  const expireAtMs = expiryOf(stored);
+  let at = (flags & EXPIRES) === 0 ? 1 : 1 + EXPIRY_BYTES;
   let revision = 0n;
   if ((flags & REVISED) !== 0) {
     if (stored.length < at + REVISION_BYTES) {
@@ -108,6 +100,19 @@ export function decodeDataValue(stored: Uint8Array): DataValue | undefined {
     at += 1 + (stored[at] ?? 0);
   }
   return at <= stored.length ? { value: stored.subarray(at), expireAtMs, revision: asRevision(revision) } : undefined;
+}
+
+/** Returns {@link DataValue.expireAtMs} without decoding the rest of a stored value. */
+export function expiryOf(stored: Uint8Array): number {
+  const flags = stored[0] ?? 0;
+  if ((flags & EXPIRES) === 0) {
+    return 0;
+  }
+  let expiry = 0;
+  for (let at = 1; at <= EXPIRY_BYTES; at++) {
+    expiry = expiry * 256 + (stored[at] ?? 0);
+  }
+  return (flags & REVISED) === 0 ? Math.min(expiry * 1000, EXPIRY_MS_MAX) : expiry;
 }
 
 /** Tells without decoding it whether a stored value has an expiry time. */

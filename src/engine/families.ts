@@ -3,7 +3,7 @@
  * sizes, the engine's caches and the offline tools all loop over this table, so a new kind of record needs only a new row.
  */
 import { FULL_RANGE, type KeyRange } from '../base/key-range.ts';
-import { decodeDataValue } from '../codec/data-value.ts';
+import { decodeDataValue, expiryOf } from '../codec/data-value.ts';
 import {
   decodeKeyState,
   decodeOldValue,
@@ -40,6 +40,8 @@ export interface Family {
   /** The engine caches the records, and moves large values to value files. */
   readonly isCached: boolean;
   readonly usesValueFiles: boolean;
+  /** Returns the expiry time of a record, if the records can have one. */
+  readonly expiryOf?: (value: Uint8Array) => number;
   /** The records are only valid while the region records its changes. Snapshots of other regions omit them. */
   readonly needsCapture: boolean;
   /** The records are only valid while the region is versioned. */
@@ -80,6 +82,7 @@ const DATA: Family = {
   isCounted: true,
   isCached: true,
   usesValueFiles: true,
+  expiryOf,
   needsCapture: false,
   isKey: () => true,
 };

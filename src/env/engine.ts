@@ -132,6 +132,9 @@ export class ReadRefusedError extends Error {
   }
 }
 
+/** What a caller wants to know of a record. */
+export type RecordNeed = 'value' | 'expiry' | 'length';
+
 export type EngineHealth = { readonly type: 'ok' } | { readonly type: 'poisoned'; readonly reason: string };
 
 export interface Engine {
@@ -140,8 +143,8 @@ export interface Engine {
   createBatch(): WriteBatch;
   /** Enqueues a batch behind all earlier ones; resolves when it is durable. An empty batch resolves in order, too. */
   write(batch: WriteBatch, order?: WriteOrder): Promise<void>;
-  /** Changes to the newest format, which earlier programs refuse. Undefined if the engine has only one. */
-  raiseFormat?(): Promise<void>;
+  /** Changes to a later format, by default the newest, which earlier versions refuse. Undefined if the engine has only one. */
+  raiseFormat?(format?: 2 | 3): Promise<void>;
   /** Does work now that the next start would have to do. Reads and writes continue, and `close` waits for it. */
   prepareRestart?(): Promise<void>;
   /** Waits for the compactions that are due. Call it only while nothing is written. */
@@ -150,6 +153,11 @@ export interface Engine {
   getSync(key: Uint8Array): Uint8Array | undefined;
   /** Returns the length of a record, or 0 if there is none. It blocks like `getSync`, but does not read a large value. */
   lengthSync(key: Uint8Array): number;
+  /**
+   * Returns the expiry time of a user's value, 0 if it never expires, or undefined if there is none. It blocks like `getSync`, but
+   * usually does not read a large value. An engine omits it if `getSync` costs no more.
+   */
+  expirySync?(key: Uint8Array): number | undefined;
   /** Returns the space that a record of this length needs, including its compaction. Undefined if that is its length. */
   diskBytesOf?(bytes: number, usesValueFiles: boolean): number;
   /** Whether `getSync` has recently waited for the disk. It does not wait for a key that `get` has just read. */

@@ -14,10 +14,11 @@
  * | 8 | PD stores the timeline of its timestamps; transactional commands carry the cluster time of theirs; the receiver of a snapshot grants its window; users and revocations; saved region sizes |
  * | 9 | users that are accepted by name; the keys and expiry times of users' certificates; forwarded calls name their user; users' task groups; writes carry ids; leader priorities of PD members |
  * | 10 | snapshots travel in flat frames, and are staged in value files |
+ * | 11 | the pointer to a large value holds its expiry time |
  */
 export const FIRST_FEATURE_LEVEL = 1;
 /** What this program understands. */
-export const FEATURE_LEVEL = 10;
+export const FEATURE_LEVEL = 11;
 
 /** Log entries carry a timestamp, and one write may have many conditions. An older process stops at such an entry. */
 export const STAMPED_LEVEL = 2;
@@ -68,6 +69,11 @@ export const WRITE_ID_LEVEL = 9;
 export const LEADER_PRIORITY_LEVEL = 9;
 /** Snapshots travel in flat frames, and are staged in value files. */
 export const STAGED_BLOCK_LEVEL = 10;
+/** The pointer to a large value holds its expiry time. */
+const POINTER_EXPIRY_LEVEL = 11;
+
+/** Returns the newest format of the engine that every version with this level can open. The level must have the Raft log files. */
+export const engineFormatAt = (level: number): 2 | 3 => (level >= POINTER_EXPIRY_LEVEL ? 3 : 2);
 
 /** The first version of the program with each level, beginning with level 1. */
 const SINCE: readonly string[] = [
@@ -81,6 +87,7 @@ const SINCE: readonly string[] = [
   '0.10.0',
   '0.11.0',
   '0.12.0',
+  '0.13.0',
 ];
 
 /** The oldest program that has a level, for people who are to install one. */

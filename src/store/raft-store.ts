@@ -63,7 +63,7 @@ import { restoreReplica } from './restore.ts';
 import { restoreSizes, saveSizes } from './saved-sizes.ts';
 import { regionStatus, type RegionStatus } from './region-status.ts';
 import { onMessageForUnknown } from './unknown-region.ts';
-import { JOURNAL_LEVEL } from '../meta/feature-level.ts';
+import { engineFormatAt, JOURNAL_LEVEL } from '../meta/feature-level.ts';
 import { StoreWriter } from './writer.ts';
 import { StoreMeta } from '../region/region-map.ts';
 import { Claims } from '../region/split/claims.ts';
@@ -197,7 +197,7 @@ export class RaftStore {
         this.#abandoned.tick();
         this.#backlog.tick();
         if (this.#ctx.cluster.featureLevel >= JOURNAL_LEVEL) {
-          this.#writer.raiseFormat();
+          this.#writer.raiseFormat(engineFormatAt(this.#ctx.cluster.featureLevel));
         }
       },
       onConsistencyCheck: () => this.#checkNextRegion(),

@@ -53,10 +53,17 @@ test('a new database has the first format until it is raised, and its directory 
   await create();
   expect(vi.mocked(syncDirectory).mock.calls).toEqual([[path], [join(root, 'a')]]);
   expect(await format()).toBe('braid-engine 1');
-  const engine = await open();
-  await engine.raiseFormat?.();
-  await engine.close();
-  expect(await format()).toBe('braid-engine 2');
+  // A store that has not heard from PD yet may ask for an earlier format than it has.
+  for (const [asked, stored] of [
+    [2, 2],
+    [3, 3],
+    [2, 3],
+  ] as const) {
+    const engine = await open();
+    await engine.raiseFormat?.(asked);
+    await engine.close();
+    expect(await format()).toBe(`braid-engine ${stored}`);
+  }
 });
 
 test('an engine that has prepared its restart leaves only later writes in its log', async () => {
@@ -74,7 +81,7 @@ test('an engine that has prepared its restart leaves only later writes in its lo
   await reopened.close();
 });
 
-test.each(['braid-engine 0', 'braid-engine 3', 'braid-engine 10', 'braid-engine 2 ', 'other-engine 1'])(
+test.each(['braid-engine 0', 'braid-engine 4', 'braid-engine 10', 'braid-engine 2 ', 'other-engine 1'])(
   'the format "%s" is refused, and the database is closed again',
   async (format) => {
     await create();
@@ -83,7 +90,7 @@ test.each(['braid-engine 0', 'braid-engine 3', 'braid-engine 10', 'braid-engine 
       await raw.put(FORMAT_KEY, seal(FORMAT_KEY, utf8(format)));
     }
     for (const createIfMissing of [false, true]) {
-      expect(await refusal(createIfMissing)).toMatch(new RegExp(`format "${format}".*up to "braid-engine 2"$`));
+      expect(await refusal(createIfMissing)).toMatch(new RegExp(`format "${format}".*up to "braid-engine 3"$`));
     }
   },
 );

@@ -187,7 +187,7 @@ describe('a rolling upgrade', () => {
     await cluster.store(3).stop();
     await load.progress();
     cluster.main = released;
-    await expect(cluster.store(3).start()).rejects.toThrow(/has the format "braid-engine 2"/);
+    await expect(cluster.store(3).start()).rejects.toThrow(/has the format "braid-engine 3"/);
     expect(cluster.store(3).program.child.exitCode).toBe(1);
     cluster.main = undefined;
     await cluster.store(3).start();

@@ -75,6 +75,8 @@ export class EngineBench {
   readonly clock: TaggedClock = new TaggedClock();
   /** For example `commit`, `get`, `scan`, `write 000001.values` or `remove 0000000000000001.raft`, as they begin. */
   readonly calls: string[] = [];
+  /** The name of the file, or `database`, for each read on the event loop. */
+  readonly blockingReads: string[] = [];
   /** Names of the files, iterators and snapshots that are open. */
   readonly handles: Set<{ readonly name: string }> = new Set();
   engine!: LevelEngine;
@@ -88,13 +90,13 @@ export class EngineBench {
     this.#limits = { ...DEFAULT_LIMITS, ...limits };
   }
 
-  /** In the second format, unless `format` says otherwise. It is closed and removed when the test ends. */
-  static async open(limits: Partial<Limits> = {}, { format = 2 }: { format?: number } = {}): Promise<EngineBench> {
+  /** In the newest format, unless `format` says otherwise. It is closed and removed when the test ends. */
+  static async open(limits: Partial<Limits> = {}, { format = 3 }: { format?: number } = {}): Promise<EngineBench> {
     const bench = new EngineBench(limits);
     onTestFinished(() => bench.#dispose());
     await (await createLevelEngineFactory().open({ path: bench.path, createIfMissing: true })).close();
     await bench.start();
-    await (format === 2 ? bench.engine.raiseFormat?.() : undefined);
+    await (format === 2 || format === 3 ? bench.engine.raiseFormat(format) : undefined);
     bench.calls.length = 0;
     return bench;
   }
@@ -219,7 +221,7 @@ export class EngineBench {
         const closed = this.#opened(basename(path));
         return {
           read: (offset, length) => this.#call(`read ${basename(path)}`, () => file.read(offset, length)),
-          readSync: (offset, length) => file.readSync(offset, length),
+          readSync: (offset, length) => (this.blockingReads.push(basename(path)), file.readSync(offset, length)),
           close: () => (closed(), file.close()),
         };
       },

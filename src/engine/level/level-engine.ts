@@ -13,6 +13,7 @@ import { dirname } from 'node:path';
 import { AppError } from '../../base/app-error.ts';
 import { assert } from '../../base/assert.ts';
 import { FULL_RANGE, isEmptyRange, type KeyRange, rangeCovers } from '../../base/key-range.ts';
+import { expiryOf } from '../../codec/data-value.ts';
 import {
   type BlockStaging,
   type Engine,
@@ -30,6 +31,7 @@ import {
   type WriteOrder,
   type AdmitRead,
   ReadRefusedError,
+  type RecordNeed,
 } from '../../env/engine.ts';
 import { corruption, keyForNativeCall, SEAL_BYTES, unseal } from '../checksum.ts';
 import { EngineGate } from '../engine-gate.ts';
@@ -52,7 +54,7 @@ import { openChecked } from './open.ts';
 import { journalPage, mergePages, type PageShape, readPage } from './page.ts';
 import type { OpenedDatabase } from './recovery.ts';
 import { LevelSnapshot, readOptions } from './snapshot.ts';
-import { decodePointer, pointedBytes, type Pointer } from './values/pointer.ts';
+import { answers, decodePointer, pointedBytes, type Pointer } from './values/pointer.ts';
 import type { ValueReaders } from './values/readers.ts';
 import { loadBlock } from './values/staged.ts';
 import { verifyValues } from './values/verify.ts';
@@ -138,8 +140,8 @@ export class LevelEngine implements Engine {
     return this.#writer.journal && this.#staging;
   }
 
-  raiseFormat(): Promise<void> {
-    return this.#writer.raiseFormat();
+  raiseFormat(format: 2 | 3 = 3): Promise<void> {
+    return this.#writer.raiseFormat(format);
   }
 
   async prepareRestart(): Promise<void> {
@@ -169,27 +171,17 @@ export class LevelEngine implements Engine {
   }
 
   getSync(key: Uint8Array): Uint8Array | undefined {
-    this.#gate.check();
-    const cached = this.#cached.peek(key);
-    if (cached !== UNKNOWN) {
-      return cached;
-    }
-    const startMs = this.#platform.clock.monoMs();
-    const value = this.#readSync(key);
-    this.#coldReads.note(startMs, this.#platform.clock.monoMs(), value?.length ?? 0);
-    return value;
+    return this.#readSync(key, 'value') as Uint8Array | undefined;
   }
 
   lengthSync(key: Uint8Array): number {
-    this.#gate.check();
-    const startMs = this.#platform.clock.monoMs();
-    try {
-      const stored = this.#writer.journal?.read(key) ?? this.#database.getSync(keyForNativeCall(key));
-      this.#coldReads.note(startMs, this.#platform.clock.monoMs(), stored?.length ?? 0);
-      return stored === undefined ? 0 : (decodePointer(key, stored) ?? stored).length - SEAL_BYTES;
-    } catch (error) {
-      throw readError(key, error);
-    }
+    const found = this.#readSync(key, 'length');
+    return found === undefined ? 0 : found.length - (found instanceof Uint8Array ? 0 : SEAL_BYTES);
+  }
+
+  expirySync(key: Uint8Array): number | undefined {
+    const found = this.#readSync(key, 'expiry');
+    return found instanceof Uint8Array ? expiryOf(found) : found?.expireAtMs;
   }
 
   /** A record in a table is copied by a compaction before it is deleted, and the ballast holds that space again. */
@@ -197,11 +189,21 @@ export class LevelEngine implements Engine {
     return usesValueFiles && bytes >= this.#limits.largeValueBytes ? bytes : 3 * bytes;
   }
 
-  #readSync(key: Uint8Array): Uint8Array | undefined {
+  /** Returns the value, or only its pointer if that has what is needed. */
+  #readSync(key: Uint8Array, need: RecordNeed): Uint8Array | Pointer | undefined {
+    this.#gate.check();
+    const cached = this.#cached.peek(key);
+    if (cached !== UNKNOWN) {
+      return cached;
+    }
+    const startMs = this.#platform.clock.monoMs();
     try {
       const stored = this.#writer.journal?.read(key) ?? this.#database.getSync(keyForNativeCall(key));
       const pointer = stored && decodePointer(key, stored);
-      return stored && unseal(key, pointer === undefined ? stored : this.#readers.readSync(pointer));
+      const sealed =
+        pointer === undefined ? stored : answers(pointer, need) ? undefined : this.#readers.readSync(pointer);
+      this.#coldReads.note(startMs, this.#platform.clock.monoMs(), sealed?.length ?? 0);
+      return sealed === undefined ? pointer : unseal(key, sealed);
     } catch (error) {
       throw readError(key, error);
     }

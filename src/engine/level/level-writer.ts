@@ -21,7 +21,6 @@ import { putFormat } from './open.ts';
 import type { Platform } from './platform.ts';
 import type { OpenedDatabase } from './recovery.ts';
 import { Patrol } from './values/patrol.ts';
-import { encodePointer } from './values/pointer.ts';
 import { BlockBatch, InstallBatch } from './values/staged.ts';
 import { ValueFiles } from './values/value-files.ts';
 
@@ -124,18 +123,23 @@ export class LevelWriter {
     this.#patrol?.noteFreeSpace(freeBytes, reserveBytes, capacityBytes);
   }
 
-  async raiseFormat(): Promise<void> {
-    if (this.#journal !== undefined) {
+  async raiseFormat(format: 2 | 3): Promise<void> {
+    const isReached = (): boolean => (format === 2 ? this.#journal !== undefined : this.values.storesExpiries);
+    if (isReached()) {
       return;
     }
     await this.#exclusively(async (batch) => {
-      if (this.#journal === undefined) {
-        const head = { salt: this.#platform.newSalt(), first: 1, last: 0 };
-        putFormat(batch, 2);
-        putHead(batch, head);
-        await batch.commit();
-        this.#journal = this.#openJournal(head);
+      if (isReached()) {
+        return;
       }
+      const head = this.#journal === undefined ? { salt: this.#platform.newSalt(), first: 1, last: 0 } : undefined;
+      putFormat(batch, format);
+      if (head !== undefined) {
+        putHead(batch, head);
+      }
+      await batch.commit();
+      this.#journal ??= head && this.#openJournal(head);
+      this.values.storesExpiries = format === 3;
     });
   }
 
@@ -219,7 +223,7 @@ export class LevelWriter {
         changes += pointers === undefined && family?.usesValueFiles === true ? 1 : 0;
         const pointer = pointers?.[i];
         if (pointer !== undefined) {
-          this.#batch.put(key, encodePointer(key, pointer));
+          this.values.putPointer(this.#batch, key, value as Uint8Array, pointer);
         } else if (value !== undefined && journal !== undefined && this.#isLarge(key, value)) {
           this.values.add(this.#batch, key, value);
           largeBytes += value.length;

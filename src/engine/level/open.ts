@@ -19,7 +19,8 @@ import { makeDirectories, syncDirectory } from '../../env/real/directories.ts';
  * Versions of what this room writes. 1: sealed values, the ring, the room byte 0x00. 2: a journal and files of large values,
  * too. A database begins with the first, which every release reads.
  */
-const FORMATS = [1, 2] as const;
+/** Format 2 adds the Raft log files and the value files. In format 3, pointers may hold expiry times. */
+const FORMATS = [1, 2, 3] as const;
 const FORMAT_KIND = 0x00;
 const FORMAT_MAGIC = 'braid-engine';
 const LOG_LINES_IN_ERROR_MAX = 3;
@@ -190,7 +191,7 @@ async function checkTextLog(path: string): Promise<void> {
 
 const formatKey = (): Uint8Array => Uint8Array.of(ENGINE_PREFIX, FORMAT_KIND);
 
-export const putFormat = (batch: CopyingBatch, version: 1 | 2): void =>
+export const putFormat = (batch: CopyingBatch, version: (typeof FORMATS)[number]): void =>
   addSealed(batch, formatKey(), Buffer.from(`${FORMAT_MAGIC} ${version}`, 'latin1'));
 
 async function checkFormat(database: NativeDatabase, options: EngineOptions): Promise<void> {

@@ -4,7 +4,7 @@ import type { AdmitRead, ScanPage } from '../../env/engine.ts';
 import { SEAL_BYTES, unseal } from '../checksum.ts';
 import type { Journal } from './journal/journal.ts';
 import type { NativeIterator } from './native.ts';
-import { decodePointer, type Pointer, POINTER_BYTES } from './values/pointer.ts';
+import { decodePointer, type Pointer, pointerBytes } from './values/pointer.ts';
 import type { ValueFiles } from './values/value-files.ts';
 
 /** Entries that one native call may return; keeps a call in the thread pool short. */
@@ -57,7 +57,7 @@ export async function readPage(iterator: NativeIterator, shape: PageShape, files
     shape.admit?.(bytes);
     await fillIn(large, pointers, shape, files);
   }
-  const footprint = pointers.reduce((sum, { length }) => sum - length + POINTER_BYTES, bytes);
+  const footprint = pointers.reduce((sum, pointer) => sum - pointer.length + pointerBytes(pointer), bytes);
   return shape.lengthsOnly ? { entries, more, footprint } : { entries, more };
 }
 

@@ -5,7 +5,7 @@
 import { MIB } from '../../base/units.ts';
 import { decodePairs, type StagingRecord, type StoredPair } from '../../codec/snapshot-record.ts';
 import type { BlockStaging, Engine, WriteBatch } from '../../env/engine.ts';
-import { STAGED_BLOCK_LEVEL } from '../../meta/feature-level.ts';
+import { engineFormatAt, STAGED_BLOCK_LEVEL } from '../../meta/feature-level.ts';
 import type { Region } from '../../meta/region.ts';
 import {
   loadStagedBlock,
@@ -44,7 +44,7 @@ export class StagingArea {
     const { engine, cluster } = this.#ctx;
     if (this.#written === 0 && this.#blocks === undefined && cluster.featureLevel >= STAGED_BLOCK_LEVEL) {
       // A new store receives its first snapshots before its periodic work has raised the format.
-      await engine.raiseFormat?.();
+      await engine.raiseFormat?.(engineFormatAt(cluster.featureLevel));
       this.#blocks = engine.staging;
     }
     if (this.#blocks === undefined) {

@@ -10,6 +10,7 @@
  * LevelDB itself and the checks of its files (`engine/level/open.ts`) are left to the contract tests.
  */
 import { assert } from '../../../src/base/assert.ts';
+import { encodeDataValue, expiryOf } from '../../../src/codec/data-value.ts';
 import { KeyMap } from '../../../src/base/key-map.ts';
 import { FULL_RANGE } from '../../../src/base/key-range.ts';
 import { isRaftKey } from '../../../src/engine/index.ts';
@@ -136,8 +137,8 @@ export class LevelMachine {
     };
   }
 
-  #checkReads(engine: Engine, check: Check): void {
-    const { getSync, get, getMany, scan, snapshot } = engine;
+  #checkReads(engine: LevelEngine, check: Check): void {
+    const { getSync, expirySync, get, getMany, scan, snapshot } = engine;
     const moments = new Map<EngineSnapshot, Moment>();
     const momentOf = (view: EngineSnapshot | undefined): Moment => (view && moments.get(view)) ?? this.#expected.now();
     const checkValues = (
@@ -154,6 +155,14 @@ export class LevelMachine {
       const value = getSync.call(engine, key);
       checkValues(this.#expected.current(), [key], [value], false);
       return value;
+    };
+    engine.expirySync = (key) => {
+      const expireAtMs = expirySync.call(engine, key);
+      const shown = expireAtMs === undefined ? undefined : encodeDataValue(new Uint8Array(0), expireAtMs);
+      check('engine reads', () =>
+        this.#expected.current().checkValue(key, shown, (value) => (value && expiryOf(value)) === expireAtMs),
+      );
+      return expireAtMs;
     };
     engine.get = async (key, view) => {
       const moment = momentOf(view);

@@ -64,14 +64,17 @@ test('a record may end at the last byte of its segment', () => {
   expect([28, 27].map((length) => readHeader(record().subarray(0, length), 0, 77)?.number)).toEqual([5, undefined]);
 });
 
-test('a pointer is neither a value of its length, nor valid under another key or with a flipped bit', () => {
-  const stored = encodePointer(KEY, POINTER);
-  expect(decodePointer(KEY, stored)).toEqual(POINTER);
-  expect(decodePointer(utf8('kez'), stored)).toBeUndefined();
-  expect(decodePointer(KEY, seal(KEY, stored.subarray(4)))).toBeUndefined();
-  const flipped = [...stored.keys()].map((at) => Uint8Array.from(stored).with(at, stored[at]! ^ 1));
-  expect(flipped.filter((bytes) => decodePointer(KEY, bytes) !== undefined)).toEqual([]);
-});
+test.each([undefined, 0, 1_798_000_123_456, 2 ** 48 - 1])(
+  'a pointer with the expiry %s is neither a value of its length, nor valid under another key or with a flipped bit',
+  (expireAtMs) => {
+    const stored = encodePointer(KEY, { ...POINTER, expireAtMs });
+    expect(decodePointer(KEY, stored)).toEqual({ ...POINTER, expireAtMs });
+    expect(decodePointer(utf8('kez'), stored)).toBeUndefined();
+    expect(decodePointer(KEY, seal(KEY, stored.subarray(4)))).toBeUndefined();
+    const flipped = [...stored.keys()].map((at) => Uint8Array.from(stored).with(at, stored[at]! ^ 1));
+    expect(flipped.filter((bytes) => decodePointer(KEY, bytes) !== undefined)).toEqual([]);
+  },
+);
 
 test('each batch carries its number, padded for its own operations only', async () => {
   const written: Uint8Array[][] = [];

@@ -48,6 +48,8 @@ interface OpenFile {
 /** Whatever changes something is called by whoever has the database's turn to write. */
 export class ValueFiles {
   readonly readers: ValueReaders;
+  /** Whether new pointers hold expiry times. It is false after a start, until the store asks for format 3 again. */
+  storesExpiries = false;
   readonly #directory: Directory;
   readonly #fileBytes: number;
   readonly #lengths: Map<number, number>;
@@ -79,10 +81,14 @@ export class ValueFiles {
 
   /** Puts a pointer; the batch must not be committed before {@link sync}. */
   add(batch: CopyingBatch, key: Uint8Array, value: Uint8Array): void {
-    batch.put(
-      key,
-      encodePointer(key, this.append(key, value, familyOf(key)?.needsCapture === true ? 'history' : 'data')),
-    );
+    const content = familyOf(key)?.needsCapture === true ? 'history' : 'data';
+    this.putPointer(batch, key, value, this.append(key, value, content));
+  }
+
+  /** Puts the pointer to a value that has its place in a file. */
+  putPointer(batch: CopyingBatch, key: Uint8Array, value: Uint8Array, { file, offset, length }: Pointer): void {
+    const expireAtMs = this.storesExpiries ? familyOf(key)?.expiryOf?.(value) : undefined;
+    batch.put(key, encodePointer(key, { file, offset, length, expireAtMs }));
   }
 
   /** Adds a value to the next {@link sync} without a pointer to it. */

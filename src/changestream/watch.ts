@@ -46,6 +46,8 @@ export interface WatchOptions {
   readonly keepsPrevious: boolean;
   readonly signal: AbortSignal | undefined;
   readonly onState?: StateListener | undefined;
+  /** A busy part is read only this often, in large pages, unless the reader waits for a mark or a revision. */
+  readonly pauseMs?: number;
 }
 
 export interface WatchedChange {
@@ -65,6 +67,8 @@ interface Reading extends Reached {
   /** Its page has arrived, and was not read to its end yet. */
   hasPage: boolean;
   isProbed: boolean;
+  /** When its previous page was read, if the watch pauses. */
+  readAtMs: number;
   readonly options: PageOptions;
   readonly askAgain: () => void;
 }
@@ -79,6 +83,9 @@ interface Fetched {
 /** While changes are delivered, which carry positions themselves, progress is reported at most this often. */
 const PROGRESS_MS = 1_000;
 
+/** A page from the disk costs as much as several from memory, so a pause must collect at least this many changes. */
+const PAUSE_CHANGES_MIN = 8;
+
 const completeTs = (part: Reading): bigint => laterTs(throughTs(part), part.watermarkTs);
 
 const expectedOf = ({ parents, ...part }: Child): Expected => ({ ...part, missing: parents.map(nameOf) });
@@ -86,6 +93,9 @@ const expectedOf = ({ parents, ...part }: Child): Expected => ({ ...part, missin
 export class RawWatch {
   readonly #walk: Walk;
   readonly #keepsPrevious: boolean;
+  readonly #pauseMs: number;
+  readonly #paused: Set<Reading> = new Set();
+  #hasPauseTimer = false;
   #pace: Pace = paceOf(1);
   readonly #parts: Map<string, Reading> = new Map();
   /** In the order of their turns. */
@@ -110,7 +120,7 @@ export class RawWatch {
   /** Resolves when every region of the range records its changes: whatever is written from then on is seen. */
   readonly ready: Promise<void>;
 
-  constructor({ access, range, start, keepsPrevious, signal, onState }: WatchOptions) {
+  constructor({ access, range, start, keepsPrevious, signal, onState, pauseMs = 0 }: WatchOptions) {
     this.connection = new Connection(access.clock, (state, cause) => {
       try {
         onState?.(state, cause);
@@ -120,6 +130,7 @@ export class RawWatch {
     });
     this.#walk = { access, range, signal: this.#stopped.signal };
     this.#keepsPrevious = keepsPrevious;
+    this.#pauseMs = pauseMs;
     this.#forgetSignal =
       signal === undefined ? undefined : onAbort(signal, () => this.fail(access.error('aborted', signal.reason)));
     // While one waits for the signal, those who come and go with every page cost next to nothing.
@@ -375,6 +386,7 @@ export class RawWatch {
         isActive: !this.#isEnded,
         hasPage: false,
         isProbed: false,
+        readAtMs: -Infinity,
         askAgain: () => this.#ask(reading),
         options: {
           range: this.#walk.range,
@@ -464,10 +476,39 @@ export class RawWatch {
     } else if (page.closing === undefined) {
       part.hasPage = false;
       this.#pass(part, page);
-      this.#walk.access.afterDelivery(part.askAgain);
+      if (this.#pauseMs === 0 || !this.#tryPause(part, page)) {
+        this.#walk.access.afterDelivery(part.askAgain);
+      }
     } else {
       this.#finish(part, page.closing);
     }
+  }
+
+  /** Pauses a part that is busy and has reached the present. */
+  #tryPause(part: Reading, page: ReplyOfType<'changes'>): boolean {
+    const previousMs = part.readAtMs;
+    part.readAtMs = this.#walk.access.clock.monoMs();
+    const isBusy = page.changes.length * this.#pauseMs > PAUSE_CHANGES_MIN * (part.readAtMs - previousMs);
+    if (!isBusy || page.throughTs === undefined) {
+      return false;
+    }
+    this.#paused.add(part);
+    if (!this.#hasPauseTimer) {
+      this.#hasPauseTimer = true;
+      this.#later(this.#pauseMs, () => {
+        this.#hasPauseTimer = false;
+        this.#paused.forEach((each) => this.#endPause(each));
+      });
+    }
+    return true;
+  }
+
+  #endPause(part: Reading): boolean {
+    const wasPaused = this.#paused.delete(part);
+    if (wasPaused) {
+      this.#ask(part);
+    }
+    return wasPaused;
   }
 
   /** Moves a part to the end of a page whose changes have all been read. */
@@ -541,7 +582,7 @@ export class RawWatch {
 
   /** Asks the leader how far a part is complete, without waiting for its long poll. Changes still come with that poll. */
   #probe(part: Reading): void {
-    if (part.isProbed || part.hasPage || !part.isActive) {
+    if (this.#endPause(part) || part.isProbed || part.hasPage || !part.isActive) {
       return;
     }
     const { access, range, signal } = this.#walk;

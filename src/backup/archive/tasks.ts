@@ -16,6 +16,8 @@ import { compactLog, withinRetention } from './upkeep.ts';
 
 /** Service managers usually wait 30 s for a process to exit. */
 const LAST_POINT_MS = 10_000;
+/** A call for each entry would cost the stores more than its puts. A restore point ends the pause, and waits only for what it has collected. */
+const READ_PAUSE_MS = 500;
 
 /** Stops the tasks after the last restore point. */
 class Finished extends Error {}
@@ -125,6 +127,7 @@ async function startTasks(job: ArchiveJob): Promise<Promise<unknown>[]> {
     start,
     keepsPrevious: false,
     signal,
+    pauseMs: Math.min(READ_PAUSE_MS, job.settings.intervalMs),
   });
   await watch.ready;
   const follower = new Follower(job, watch, (await job.now()).ts);

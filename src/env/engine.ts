@@ -135,6 +135,18 @@ export class ReadRefusedError extends Error {
 /** What a caller wants to know of a record. */
 export type RecordNeed = 'value' | 'expiry' | 'length';
 
+export interface NeededRecord {
+  readonly key: Uint8Array;
+  readonly need: RecordNeed;
+}
+
+export interface FoundExpiry {
+  /** It is 0 if the value never expires. */
+  readonly expireAtMs: number;
+  /** The length of the value, if it had to be read. */
+  readonly bytesRead: number;
+}
+
 export type EngineHealth = { readonly type: 'ok' } | { readonly type: 'poisoned'; readonly reason: string };
 
 export interface Engine {
@@ -153,17 +165,16 @@ export interface Engine {
   getSync(key: Uint8Array): Uint8Array | undefined;
   /** Returns the length of a record, or 0 if there is none. It blocks like `getSync`, but does not read a large value. */
   lengthSync(key: Uint8Array): number;
-  /**
-   * Returns the expiry time of a user's value, 0 if it never expires, or undefined if there is none. It blocks like `getSync`, but
-   * usually does not read a large value. An engine omits it if `getSync` costs no more.
-   */
-  expirySync?(key: Uint8Array): number | undefined;
+  /** Looks up a user's value like `getSync`, but usually does not read a large one. An engine omits it if `getSync` costs no more. */
+  expirySync?(key: Uint8Array): FoundExpiry | undefined;
   /** Returns the space that a record of this length needs, including its compaction. Undefined if that is its length. */
   diskBytesOf?(bytes: number, usesValueFiles: boolean): number;
-  /** Whether `getSync` has recently waited for the disk. It does not wait for a key that `get` has just read. */
+  /** Whether blocking reads have recently waited for the disk. */
   isCold?(): boolean;
-  /** Whether `getSync` would answer from memory. A `getMany` without a snapshot brings small records there. */
-  isCached?(key: Uint8Array): boolean;
+  /** Whether a blocking read would answer from memory. An engine has this if and only if it has `readAhead`. */
+  isCached?(key: Uint8Array, need: RecordNeed): boolean;
+  /** Reads values and key states into memory for the blocking reads that follow. It never rejects, because those meet the same failure. */
+  readAhead?(records: readonly NeededRecord[]): Promise<void>;
   get(key: Uint8Array, snapshot?: EngineSnapshot): Promise<Uint8Array | undefined>;
   /** Reads as of the moment of the call; results in the order of `keys`. Without a snapshot user data may come from memory. */
   getMany(

@@ -304,6 +304,8 @@ export type ReplicaMsg =
   /** With `collectedBytes`, the check is not periodic: the store has deleted that many bytes of old versions. */
   | { readonly type: 'split-check-tick'; readonly collectedBytes?: number }
   | { readonly type: 'persisted'; readonly peerId: number; readonly readyNumber: number }
+  /** The fast path can execute the entries that have waited for the engine's read-ahead. */
+  | { readonly type: 'records-read' }
   | { readonly type: 'applied'; readonly result: ApplyResult }
   | { readonly type: 'apply-destroyed'; readonly peerId: number; readonly mergeFromSnapshot: boolean }
   /** A snapshot of another region needs the range: find out whether this peer still belongs to anyone. */
@@ -359,3 +361,6 @@ export type StoreMsg =
   /** For a region without a replica here. */
   | { readonly type: 'peer-message'; readonly message: PeerMessage }
   | { readonly type: 'range-cleaned'; readonly range: KeyRange };
+
+/** Whether a message only reports that the disk has finished some work. Such a message does not end the fast path. */
+export const isDiskNotice = ({ type }: ReplicaMsg): boolean => type === 'persisted' || type === 'records-read';

@@ -114,6 +114,8 @@ export class PeerFsm {
           continueDestroy(peer);
         }
         return;
+      case 'records-read':
+        return;
       case 'applied':
         onApplied(peer, msg.result);
         return;

@@ -1,67 +1,71 @@
 /**
- * Brings the records of user keys into the caches, so that apply does not wait for the disk on the event loop. The values are
- * discarded and apply reads them again, so nothing here can change the result of an entry.
+ * Decides which records the engine must read ahead, so that apply does not wait for the disk on the event loop. Apply then finds
+ * them in the engine's cache, so nothing here can change the result of an entry.
  */
-import { dataKey, keyStateKey } from '../engine/keyspace.ts';
-import { type Engine, ReadRefusedError } from '../env/engine.ts';
 import { MIB } from '../base/units.ts';
-import { keyPages, type View, withSnapshot } from './pages.ts';
+import { dataKey, keyStateKey } from '../engine/keyspace.ts';
+import type { Engine, NeededRecord, RecordNeed } from '../env/engine.ts';
+import { readExpiry } from './replaced-values.ts';
 
 /** One key in so many is read as a sample, because a single large entry can block for long while the engine still seems warm. */
 const SAMPLE_STEP = 8;
 const SAMPLES_MAX = 128;
 const SAMPLE_BYTES_MAX: number = MIB;
-/** The writes of the Raft log share the thread pool with these reads. */
-const READS_IN_FLIGHT = 4;
-/** Larger values are not cached anyway. */
-const CACHED_BYTES_MAX: number = MIB / 4;
 
-export function areCold(engine: Engine, keys: readonly Uint8Array[]): boolean {
-  if (keys.length === 0 || engine.isCold === undefined) {
+/** The user keys whose whole values a write reads, and those of which it reads only whether they exist and when they expire. */
+export interface KeysRead {
+  readonly values: readonly Uint8Array[];
+  readonly expiries: readonly Uint8Array[];
+}
+
+export const countOf = ({ values, expiries }: KeysRead): number => values.length + expiries.length;
+
+export function areCold(engine: Engine, keys: KeysRead): boolean {
+  const count = countOf(keys);
+  if (count === 0 || engine.isCold === undefined) {
     return false;
   }
-  const step = Math.max(SAMPLE_STEP, Math.ceil(keys.length / SAMPLES_MAX));
-  for (let i = step, bytes = 0; i < keys.length && bytes < SAMPLE_BYTES_MAX && !engine.isCold(); i += step) {
-    bytes += engine.getSync(dataKey(keys[i] as Uint8Array))?.length ?? 0;
+  const { values, expiries } = keys;
+  const step = Math.max(SAMPLE_STEP, Math.ceil(count / SAMPLES_MAX));
+  for (let i = step, bytes = 0; i < count && bytes < SAMPLE_BYTES_MAX && !engine.isCold(); i += step) {
+    const key = values[i];
+    bytes +=
+      (key === undefined
+        ? readExpiry(engine, expiries[i - values.length] as Uint8Array)?.bytesRead
+        : engine.getSync(dataKey(key))?.length) ?? 0;
   }
   return engine.isCold();
 }
 
-/** It never rejects. Apply meets the same failure if it needs the record. */
-export async function readAhead(engine: Engine, keys: readonly Uint8Array[], isVersioned: boolean): Promise<void> {
-  const stored = [...keys.map(dataKey), ...(isVersioned ? keys.map(keyStateKey) : [])];
-  const count = Math.ceil(stored.length / READS_IN_FLIGHT);
-  const readPart = async (view: Required<View>, part: number): Promise<void> => {
-    const pages = keyPages(view, stored.slice(part * count, (part + 1) * count));
-    while ((await pages.next()).done !== true);
-  };
-  await withSnapshot(engine, (view) =>
-    Promise.allSettled(Array.from({ length: READS_IN_FLIGHT }, (_, part) => readPart(view, part))),
-  ).catch(() => {});
-}
-
-/** Returns the stored keys of the values and key states that apply would have to read from the database. */
+/** Returns the values and key states that apply would have to read from the disk. */
 export function uncachedRecords(
   engine: Engine,
-  keys: readonly Uint8Array[],
+  keys: KeysRead,
+  isVersioned: boolean,
   isBuffered: (key: Uint8Array) => boolean,
-): Uint8Array[] {
-  const uncached: Uint8Array[] = [];
-  for (const key of engine.isCached === undefined ? [] : keys) {
-    const missing = [dataKey(key), keyStateKey(key)].filter((stored) => engine.isCached?.(stored) === false);
+): NeededRecord[] {
+  const uncached: NeededRecord[] = [];
+  const add = (key: Uint8Array, need: RecordNeed): void => {
+    const records: NeededRecord[] = [{ key: dataKey(key), need }];
+    if (isVersioned) {
+      records.push({ key: keyStateKey(key), need: 'value' });
+    }
+    const missing = records.filter((record) => engine.isCached?.(record.key, record.need) === false);
     if (missing.length > 0 && !isBuffered(key)) {
       uncached.push(...missing);
     }
-  }
+  };
+  keys.values.forEach((key) => add(key, 'value'));
+  keys.expiries.forEach((key) => add(key, 'expiry'));
   return uncached;
 }
 
-/** Reads records into the engine's cache with one call. It never rejects. */
-export async function cacheRecords(engine: Engine, stored: readonly Uint8Array[]): Promise<void> {
-  const admit = (bytes: number): void => {
-    if (bytes > CACHED_BYTES_MAX) {
-      throw new ReadRefusedError();
-    }
-  };
-  await engine.getMany(stored, undefined, admit).catch(() => {});
-}
+/** It never rejects. */
+export const readAhead = (engine: Engine, records: readonly NeededRecord[]): Promise<void> =>
+  engine.readAhead?.(records) ?? Promise.resolve();
+
+export const readLengthsAhead = (engine: Engine, keys: readonly Uint8Array[]): Promise<void> =>
+  readAhead(
+    engine,
+    keys.map((key) => ({ key: dataKey(key), need: 'length' })),
+  );

@@ -3,17 +3,28 @@
  * is kept as a stub: its expiry and revision without its content. The records that copy it are then built later, one at a time.
  */
 import { EMPTY_BYTES, toLatin1 } from '../base/bytes.ts';
-import { decodeDataValue, encodeDataValue } from '../codec/data-value.ts';
+import { decodeDataValue, encodeDataValue, expiryOf } from '../codec/data-value.ts';
 import type { StoredPair } from '../codec/snapshot-record.ts';
 import { dataKey } from '../engine/keyspace.ts';
-import type { Engine } from '../env/engine.ts';
+import type { Engine, FoundExpiry } from '../env/engine.ts';
 
 /** A stub takes about half of this. */
 const STUB_FROM_BYTES = 512;
 
+/** Returns undefined if the user key has no value. It blocks like `Engine.getSync`. */
+export function readExpiry(engine: Engine, key: Uint8Array): FoundExpiry | undefined {
+  if (engine.expirySync !== undefined) {
+    return engine.expirySync(dataKey(key));
+  }
+  const stored = engine.getSync(dataKey(key));
+  return stored && { expireAtMs: expiryOf(stored), bytesRead: stored.length };
+}
+
 export class ReplacedValues {
   /** By their user keys in Latin-1. */
   readonly values: Map<string, Uint8Array | undefined> = new Map();
+  /** The keys of which the entry needs no more than this. */
+  readonly expiries: Map<string, FoundExpiry | undefined> = new Map();
   /** They must be built before the entry's data is written. */
   readonly deferred: (() => Iterable<StoredPair>)[] = [];
   readonly #engine: Engine;
@@ -36,8 +47,8 @@ export class ReplacedValues {
     return this.#engine.getSync(dataKey(key));
   }
 
-  /** Reads whole values. Returns false as soon as they exceed the limit. */
-  load(keys: readonly Uint8Array[], bytesMax: number): boolean {
+  /** Reads whole values, and the expiries of other keys. Returns false as soon as the bytes that were read exceed the limit. */
+  load(keys: readonly Uint8Array[], expiryKeys: readonly Uint8Array[], bytesMax: number): boolean {
     let bytes = 0;
     for (const key of keys) {
       const text = toLatin1(key);
@@ -50,7 +61,14 @@ export class ReplacedValues {
         }
       }
     }
-    return true;
+    return expiryKeys.every((key) => (bytes += this.loadExpiry(key)) <= bytesMax);
+  }
+
+  /** Returns the bytes that were read. */
+  loadExpiry(key: Uint8Array): number {
+    const found = readExpiry(this.#engine, key);
+    this.expiries.set(toLatin1(key), found);
+    return found?.bytesRead ?? 0;
   }
 
   /** Makes a stub if the value is large. Returns the bytes that were read. */

@@ -8,13 +8,13 @@ import { assert } from '../base/assert.ts';
 import { EMPTY_BYTES, equalBytes, toLatin1 } from '../base/bytes.ts';
 import { type KeyRange, rangeContains } from '../base/key-range.ts';
 import { NO_ITEMS } from '../base/short-list.ts';
-import { decodeDataValue, hasExpiry } from '../codec/data-value.ts';
+import { expiryOf, hasExpiry } from '../codec/data-value.ts';
 import type { StoredPair } from '../codec/snapshot-record.ts';
 import { dataKey, dataRange, keyStateKey, userKeyOf } from '../engine/keyspace.ts';
 import type { Engine, ReadEngine, ScanOptions, ScanPage, WriteBatch } from '../env/engine.ts';
 import type { Revision } from '../meta/revision.ts';
 import { Cursor, deleteRanges } from './pages.ts';
-import type { ReplacedValues } from './replaced-values.ts';
+import { readExpiry, type ReplacedValues } from './replaced-values.ts';
 
 /** Up to this number of comparisons, a search of all keys is faster than building the index. */
 const COMPARISONS_MAX = 16;
@@ -175,7 +175,21 @@ export class WriteBuffer implements WriteTarget {
 
   /** The stored form of a key as the next operation must see it. */
   read(key: Uint8Array): Uint8Array | undefined {
-    return this.#counted(this.#find(key));
+    const found = this.#find(key, toLatin1(key));
+    return this.#counted(found === null ? this.#engine.getSync(dataKey(key)) : found);
+  }
+
+  /** Returns the expiry time of what {@link read} would return, or undefined if that is nothing. It avoids reading a large value. */
+  readExpiry(key: Uint8Array): number | undefined {
+    const text = toLatin1(key);
+    const stored = this.#find(key, text);
+    if (stored !== null) {
+      return stored && expiryOf(stored);
+    }
+    const known = this.replaced?.expiries;
+    const found = known?.has(text) === true ? known.get(text) : readExpiry(this.#engine, key);
+    this.#readBytes += found?.bytesRead ?? 0;
+    return found?.expireAtMs;
   }
 
   #counted(stored: Uint8Array | undefined): Uint8Array | undefined {
@@ -183,8 +197,8 @@ export class WriteBuffer implements WriteTarget {
     return stored;
   }
 
-  #find(key: Uint8Array): Uint8Array | undefined {
-    const text = toLatin1(key);
+  /** Returns null if only the engine knows the key. */
+  #find(key: Uint8Array, text: string): Uint8Array | undefined | null {
     const at = this.#index().get(text);
     if (at !== undefined) {
       return this.#values[at];
@@ -199,9 +213,7 @@ export class WriteBuffer implements WriteTarget {
         return older.value;
       }
     }
-    return this.replaced?.values.has(text) === true
-      ? this.replaced.values.get(text)
-      : this.#engine.getSync(dataKey(key));
+    return this.replaced?.values.has(text) === true ? this.replaced.values.get(text) : null;
   }
 
   /** Returns the newest write of a key in buffers that are ordered from old to new. Its value is undefined for a deletion. */
@@ -319,7 +331,7 @@ export function sampleExpiries(
           bytes += key.length + value.length;
           if (bytes >= sampleBytes) {
             bytes %= sampleBytes;
-            onSample(userKeyOf(key), decodeDataValue(value)?.expireAtMs ?? 0);
+            onSample(userKeyOf(key), expiryOf(value));
           }
         }
       }

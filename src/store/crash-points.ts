@@ -27,6 +27,7 @@ export const PEER_POINTS: Readonly<Record<ReplicaMsg['type'], Around>> = {
   'pd-heartbeat-tick': { before: 'peer::before-pd-heartbeat-tick', after: 'peer::after-pd-heartbeat-tick' },
   'split-check-tick': { before: 'peer::before-split-check-tick', after: 'peer::after-split-check-tick' },
   persisted: { before: 'peer::before-persisted', after: 'peer::after-persisted' },
+  'records-read': { before: 'peer::before-persisted', after: 'peer::after-persisted' },
   applied: { before: 'peer::before-applied', after: 'peer::after-applied' },
   'apply-destroyed': { before: 'peer::before-apply-destroyed', after: 'peer::after-apply-destroyed' },
   'catch-up-logs': { before: 'peer::before-catch-up-logs', after: 'peer::after-catch-up-logs' },

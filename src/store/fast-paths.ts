@@ -4,7 +4,7 @@ import { MsgType } from '../raft/types.ts';
 import { isBiased } from '../region/bias.ts';
 import type { StoreContext } from '../region/context.ts';
 import type { FastPath } from '../region/fast-path/fast-path.ts';
-import { executeCommitted } from '../region/fast-path/execute.ts';
+import { executeCommitted, readPendingAhead } from '../region/fast-path/execute.ts';
 import { acknowledge, handleOnFollower, followerAccepts } from '../region/fast-path/follower.ts';
 import { candidateFor, install } from '../region/fast-path/hand-over.ts';
 import { commit, handleOnLeader, leaderAccepts, type RoundTime } from '../region/fast-path/leader.ts';
@@ -70,9 +70,13 @@ export class FastPaths {
 
   /** Call this after the batch has been submitted, so that followers execute entries while the disk is busy. */
   execute(appended: readonly Appended[]): void {
+    const isCold = appended.length > 0 && this.#ctx().engine.isCold?.() === true;
     for (const { path } of appended) {
       if (!path.raft.isLeader) {
         executeCommitted(path);
+      }
+      if (isCold && !path.isOver) {
+        readPendingAhead(path);
       }
     }
   }

@@ -14,7 +14,7 @@ import type { ApplyRegistration, Router, StoreContext } from '../region/context.
 import { replayLog } from '../region/changes/summary-replay.ts';
 import type { FastPath } from '../region/fast-path/fast-path.ts';
 import { dismiss, syncReplica } from '../region/fast-path/hand-over.ts';
-import type { ApplyTask, ReplicaMsg, StoreMsg } from '../region/messages.ts';
+import { type ApplyTask, isDiskNotice, type ReplicaMsg, type StoreMsg } from '../region/messages.ts';
 import { epochNotMatch, regionNotFound } from '../region/refusal.ts';
 import { PeerFsm } from '../region/peer-fsm.ts';
 import type { HistoryTail } from '../region/changes/read.ts';
@@ -180,8 +180,8 @@ export class Mailboxes implements Router {
       return false;
     }
     slot.mailbox.forcePush(msg);
-    // Each write of the peer FSM ends in this message. If it called the peer FSM, a busy region would rarely return to the fast path.
-    if (msg.type === 'persisted') {
+    // Each write of the peer FSM ends in such a message. If it called the peer FSM, a busy region would rarely return to the fast path.
+    if (isDiskNotice(msg)) {
       this.#enlist(slot);
     } else {
       this.schedule(slot);

@@ -242,7 +242,7 @@ export class EngineBench {
     return {
       close: () => this.#call('close database', () => database.close()),
       get: (key, options) => this.#call('get', () => database.get(key, options)),
-      getSync: (key) => database.getSync(key),
+      getSync: (key) => (this.blockingReads.push('database'), database.getSync(key)),
       getMany: async (keys, options) => {
         // The database is read at the moment of the call, so only the answer can be delayed.
         const values = await this.#call('get', () => database.getMany(keys, options));

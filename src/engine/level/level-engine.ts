@@ -23,6 +23,8 @@ import {
   EngineReadError,
   type EngineSnapshot,
   type EngineSpace,
+  type FoundExpiry,
+  type NeededRecord,
   type ScanOptions,
   type ScanPage,
   type WriteBatch,
@@ -40,6 +42,7 @@ import { EngineWriteBatch } from '../write-batch.ts';
 import { dataRange, regionLocalRoom } from '../keyspace.ts';
 import { CachedReads } from './cache/cached-reads.ts';
 import { UNKNOWN } from './cache/point-cache.ts';
+import { ReadAhead } from './cache/read-ahead.ts';
 import { Compactor } from './compaction.ts';
 import { LevelWriter } from './level-writer.ts';
 import { type Limits, limitsForDisk, spaceOf } from './limits.ts';
@@ -95,6 +98,7 @@ export class LevelEngine implements Engine {
   readonly #writer: LevelWriter;
   readonly #readers: ValueReaders;
   readonly #cached: CachedReads;
+  readonly #ahead: ReadAhead;
   readonly #snapshots = new Set<LevelSnapshot>();
   /** The gets and scans that wait for the disk, oldest first. */
   readonly #diskReads = new Set<object>();
@@ -110,6 +114,16 @@ export class LevelEngine implements Engine {
       (range, reverse) =>
         this.#read(async () => (await this.#page(range, { ...ONE_KEY, reverse }, undefined)).entries[0]?.[0]),
       blockCacheBytes,
+    );
+    this.#ahead = new ReadAhead(
+      {
+        isCold: () => this.isCold(),
+        reading: (body) => this.#read(body),
+        lookUp: async (keys) =>
+          (this.isCold() ? undefined : this.#tryBlocking(keys)) ?? this.#watched(this.#database.getMany(keys)),
+        readValues: (pointers) => this.#watched(this.#readers.readMany(pointers)),
+      },
+      this.#cached,
     );
     this.#database = opened.database;
     this.#limits = limits;
@@ -166,8 +180,12 @@ export class LevelEngine implements Engine {
     return this.#coldReads.isCold(this.#platform.clock.monoMs());
   }
 
-  isCached(key: Uint8Array): boolean {
-    return this.#cached.has(key);
+  isCached(key: Uint8Array, need: RecordNeed): boolean {
+    return this.#cached.has(key, need);
+  }
+
+  readAhead(records: readonly NeededRecord[]): Promise<void> {
+    return this.#ahead.read(records);
   }
 
   getSync(key: Uint8Array): Uint8Array | undefined {
@@ -179,9 +197,11 @@ export class LevelEngine implements Engine {
     return found === undefined ? 0 : found.length - (found instanceof Uint8Array ? 0 : SEAL_BYTES);
   }
 
-  expirySync(key: Uint8Array): number | undefined {
+  expirySync(key: Uint8Array): FoundExpiry | undefined {
     const found = this.#readSync(key, 'expiry');
-    return found instanceof Uint8Array ? expiryOf(found) : found?.expireAtMs;
+    return found instanceof Uint8Array
+      ? { expireAtMs: expiryOf(found), bytesRead: found.length }
+      : found && { expireAtMs: found.expireAtMs as number, bytesRead: 0 };
   }
 
   /** A record in a table is copied by a compaction before it is deleted, and the ballast holds that space again. */
@@ -192,7 +212,7 @@ export class LevelEngine implements Engine {
   /** Returns the value, or only its pointer if that has what is needed. */
   #readSync(key: Uint8Array, need: RecordNeed): Uint8Array | Pointer | undefined {
     this.#gate.check();
-    const cached = this.#cached.peek(key);
+    const cached = this.#cached.peek(key, need);
     if (cached !== UNKNOWN) {
       return cached;
     }

@@ -3,7 +3,7 @@ import type { AdminEnvelope, RaftCommand, WriteCommand } from '../../codec/comma
 import type { FailpointName } from '../../env/failpoint-names.ts';
 import { NO_REVISION } from '../../meta/revision.ts';
 import type { ConfChangeV2, Entry } from '../../raft/types.ts';
-import { cacheRecords, readAhead } from '../../storage/read-ahead.ts';
+import { countOf, readAhead } from '../../storage/read-ahead.ts';
 import { withCommit } from '../log/apply-state.ts';
 import type { ApplyTask, EntryOutcome } from '../messages.ts';
 import { messageOnly } from '../refusal.ts';
@@ -105,12 +105,12 @@ function tryWrite(applier: Applier, entry: Entry, command: WriteCommand, entries
     return withoutEffect(applier, entry, { type: 'refused', error });
   }
   const write = writeOf(entry, command);
-  const reason = reasonToWait(applier, write, applier.readAheadIndex);
+  const reason = reasonToWait(applier, write, entry.index <= applier.readAheadIndex);
   return reason === undefined ? writeNow(applier, write) : waitAndWrite(applier, write, reason, entries);
 }
 
 function writeNow(applier: Applier, write: Write): EntryOutcome {
-  applier.roundKeys += write.keys.length;
+  applier.roundKeys += countOf(write.keys);
   return applyWrite(applier, write);
 }
 
@@ -120,7 +120,6 @@ function* waitAndWrite(
   first: WaitReason,
   entries: readonly Entry[],
 ): Applying<EntryOutcome> {
-  const { ctx, region } = applier;
   let reason: WaitReason | undefined = first;
   while (reason !== undefined) {
     switch (reason.type) {
@@ -135,22 +134,18 @@ function* waitAndWrite(
         yield* durable(applier);
         yield* freeSpace(applier);
         break;
-      case 'cold-keys':
-        yield* submit(applier);
-        yield* job(applier, readAhead(ctx.engine, write.keys, region.versioning !== undefined));
-        applier.readAheadIndex = write.entry.index;
-        break;
       case 'uncached-records': {
         yield* submit(applier);
         const next = keysReadNext(applier, entries, entries.indexOf(write.entry) + 1);
-        yield* job(applier, cacheRecords(ctx.engine, [...reason.records, ...uncachedOf(applier, next.keys)]));
-        applier.readAheadIndex = write.entry.index + next.count;
+        const records = [...reason.records, ...next.flatMap((keys) => uncachedOf(applier, keys))];
+        yield* job(applier, readAhead(applier.ctx.engine, records));
+        applier.readAheadIndex = write.entry.index + next.length;
         break;
       }
       case 'failpoint':
         yield* passFailpoint(applier, 'apply::before-write');
     }
-    reason = reasonToWait(applier, write, applier.readAheadIndex);
+    reason = reasonToWait(applier, write, write.entry.index <= applier.readAheadIndex);
   }
   return writeNow(applier, write);
 }

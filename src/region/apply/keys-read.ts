@@ -1,56 +1,59 @@
 /** Predicts which keys the execution of an entry reads. A wrong prediction costs only time. */
 import type { WriteCommand, WriteOp } from '../../codec/command.ts';
 import type { Entry } from '../../raft/types.ts';
+import { countOf, type KeysRead } from '../../storage/read-ahead.ts';
 import type { Executor } from '../changes/recorder.ts';
 import { keysOfOp } from '../write/operations.ts';
 import { decodePayload } from './payload.ts';
 
-/** The transactions that are read ahead together have at most this many keys, and entries of at most this size. */
+/** The entries that are read ahead together have about this many keys, and each has at most this size. */
 const AHEAD_KEYS_MAX = 128;
 const AHEAD_ENTRY_BYTES_MAX = 65_536;
 
-export function keysRead({ region, recording }: Executor, { ops, stamp }: WriteCommand): readonly Uint8Array[] {
-  const keepsOldValues = region.versioning !== undefined && stamp?.dropsOldValues !== true;
-  const coverage = region.capture && recording?.coverageOf(region);
-  const reads = (op: WriteOp): boolean => {
-    switch (op.type) {
-      case 'put':
-        return keepsOldValues || (coverage !== undefined && (op.expireAtMs !== 0 || coverage.includes(op.key)));
-      case 'delete':
-        return region.versioning !== undefined || coverage !== undefined;
-      default:
-        return op.type !== 'delete-range';
+export const NO_KEYS: KeysRead = Object.freeze({ values: [], expiries: [] });
+
+export function keysRead({ region, recording }: Executor, { ops, stamp }: WriteCommand): KeysRead {
+  const { versioning, capture } = region;
+  const coverage = capture && recording?.coverageOf(region);
+  const listOf = (op: WriteOp): keyof KeysRead | undefined => {
+    if (op.type !== 'put' && op.type !== 'delete') {
+      return op.type === 'delete-range' ? undefined : 'values';
     }
+    if (versioning !== undefined && (op.type === 'delete' || stamp?.dropsOldValues !== true)) {
+      return 'values';
+    }
+    if (coverage?.includes(op.key) === true) {
+      return capture?.keepsPrevious === true ? 'values' : 'expiries';
+    }
+    return coverage !== undefined && (op.type === 'delete' || op.expireAtMs !== 0) ? 'expiries' : undefined;
   };
-  const keys: Uint8Array[] = [];
+  let keys: Record<keyof KeysRead, Uint8Array[]> | undefined;
   for (const op of ops) {
-    if (reads(op)) {
-      keysOfOp(op).forEach((key) => keys.push(key));
+    const name = listOf(op);
+    if (name !== undefined) {
+      const list = (keys ??= { values: [], expiries: [] })[name];
+      keysOfOp(op).forEach((key) => list.push(key));
     }
   }
-  return keys;
+  return keys ?? NO_KEYS;
 }
 
-export const isSmallTransaction = ({ ops }: WriteCommand, keys: readonly Uint8Array[]): boolean =>
-  keys.length <= AHEAD_KEYS_MAX && ops[0]?.type === 'txn';
+export const isSmallTransaction = ({ ops }: WriteCommand, keys: KeysRead): boolean =>
+  ops[0]?.type === 'txn' && countOf(keys) <= AHEAD_KEYS_MAX;
 
-/** Returns the keys that the small transactions from an offset on will read, and the number of their entries. */
-export function keysReadNext(
-  executor: Executor,
-  entries: readonly Entry[],
-  offset: number,
-): { readonly keys: readonly Uint8Array[]; readonly count: number } {
-  const keys: Uint8Array[] = [];
-  let count = 0;
-  for (; keys.length < AHEAD_KEYS_MAX && count < AHEAD_KEYS_MAX; count++) {
-    const command = smallWriteIn(entries[offset + count]);
-    const next = command === undefined ? [] : keysRead(executor, command);
-    if (command === undefined || !isSmallTransaction(command, next)) {
+/** Returns the keys that each of the small writes from an offset on will read. */
+export function keysReadNext(executor: Executor, entries: readonly Entry[], offset: number): KeysRead[] {
+  const found: KeysRead[] = [];
+  for (let count = 0; count < AHEAD_KEYS_MAX && found.length < AHEAD_KEYS_MAX; ) {
+    const command = smallWriteIn(entries[offset + found.length]);
+    const keys = command && keysRead(executor, command);
+    if (keys === undefined || countOf(keys) > AHEAD_KEYS_MAX) {
       break;
     }
-    keys.push(...next);
+    found.push(keys);
+    count += countOf(keys);
   }
-  return { keys, count };
+  return found;
 }
 
 function smallWriteIn(entry: Entry | undefined): WriteCommand | undefined {

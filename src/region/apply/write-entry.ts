@@ -1,6 +1,7 @@
 /**
  * The rules for applying a write entry, which the apply FSM and the fast path share. Both call `reasonToWait`, and then
- * `applyWrite` in the same turn if there is no reason. Otherwise the apply FSM waits, and the fast path hands over to it.
+ * `applyWrite` in the same turn if there is no reason. Otherwise the apply FSM waits. The fast path waits only for records,
+ * and hands over for any other reason.
  * These are plain functions, because each nested generator would add about a tenth to the cost of a small entry.
  */
 import type { KeyRange } from '../../base/key-range.ts';
@@ -9,19 +10,20 @@ import { runSteps, type Steps } from '../../base/steps.ts';
 import { MIB } from '../../base/units.ts';
 import type { WriteCommand, WriteOp } from '../../codec/command.ts';
 import type { RegionError } from '../../codec/region-error.ts';
+import type { NeededRecord } from '../../env/engine.ts';
 import { isPartial } from '../../meta/capture.ts';
 import type { Region } from '../../meta/region.ts';
 import type { Entry } from '../../raft/types.ts';
-import { areCold, uncachedRecords } from '../../storage/read-ahead.ts';
+import { areCold, countOf, type KeysRead, uncachedRecords } from '../../storage/read-ahead.ts';
 import { ReplacedValues } from '../../storage/replaced-values.ts';
 import { type Executor, executeObserved } from '../changes/recorder.ts';
 import { isOutOfSpace } from '../maintenance/room.ts';
 import type { EntryOutcome } from '../messages.ts';
 import { copiesValues } from '../write/cost.ts';
 import type { WriteResult } from '../write/execute.ts';
-import { checkOpsInRegion, deletedRanges, keysOfOp } from '../write/operations.ts';
+import { checkOpsInRegion, deletedRanges } from '../write/operations.ts';
 import { checkEpochAtApply } from './admin-commands.ts';
-import { isSmallTransaction, keysRead } from './keys-read.ts';
+import { isSmallTransaction, keysRead, NO_KEYS } from './keys-read.ts';
 import type { Pipeline } from './pipeline.ts';
 
 /** An entry that replaces more is a large write. A region also waits for the disk when its unwritten entries have read more. */
@@ -40,13 +42,13 @@ export interface Write {
   readonly entry: Entry;
   readonly command: WriteCommand;
   /** The keys that the execution reads. */
-  keys: readonly Uint8Array[];
+  keys: KeysRead;
   replaced: ReplacedValues | undefined;
 }
 
 export type WaitReason =
-  | { readonly type: 'failpoint' | 'earlier-entries' | 'disk-full' | 'cold-keys' | 'large-write' }
-  | { readonly type: 'uncached-records'; readonly records: readonly Uint8Array[] }
+  | { readonly type: 'failpoint' | 'earlier-entries' | 'disk-full' | 'large-write' }
+  | { readonly type: 'uncached-records'; readonly records: readonly NeededRecord[] }
   | { readonly type: 'range-deletion'; readonly ranges: readonly KeyRange[] };
 
 /** Returns the error with which all replicas refuse a write, because the region has changed since it was proposed. */
@@ -54,11 +56,11 @@ export const checkWrite = (command: WriteCommand, region: Region): RegionError |
   checkEpochAtApply(command, region) ?? checkOpsInRegion(command.ops, region);
 
 export function writeOf(entry: Entry, command: WriteCommand): Write {
-  return { entry, command, keys: NO_ITEMS, replaced: undefined };
+  return { entry, command, keys: NO_KEYS, replaced: undefined };
 }
 
 /** Returns why a write cannot be applied in this turn. Call it again after each wait, because any condition may have changed. */
-export function reasonToWait(executor: WriteExecutor, write: Write, readAheadIndex: number): WaitReason | undefined {
+export function reasonToWait(executor: WriteExecutor, write: Write, isReadAhead: boolean): WaitReason | undefined {
   const { ctx, region, pipeline } = executor;
   if (ctx.failpoints.hit('apply::before-write', region.id)?.type === 'pause') {
     return { type: 'failpoint' };
@@ -68,24 +70,21 @@ export function reasonToWait(executor: WriteExecutor, write: Write, readAheadInd
     return { type: 'earlier-entries' };
   }
   write.keys = keysRead(executor, write.command);
-  if (write.keys.length > 0 && isOutOfSpace(region, ctx.cluster, ctx.storeId) && copiesValues(region)) {
+  if (countOf(write.keys) > 0 && isOutOfSpace(region, ctx.cluster, ctx.storeId) && copiesValues(region)) {
     return { type: 'disk-full' };
   }
-  const isReadAhead = write.entry.index <= readAheadIndex;
   return (isReadAhead ? undefined : reasonToReadAhead(executor, write)) ?? reasonToUsePages(executor, write);
 }
 
 /** Many cold reads could block the store beyond an election timeout, and the records of transactions cost less in one call. */
 function reasonToReadAhead(executor: WriteExecutor, { command, keys }: Write): WaitReason | undefined {
-  if (areCold(executor.ctx.engine, keys)) {
-    return { type: 'cold-keys' };
-  }
-  const records = isSmallTransaction(command, keys) ? uncachedOf(executor, keys) : NO_ITEMS;
+  const isWanted = isSmallTransaction(command, keys) || areCold(executor.ctx.engine, keys);
+  const records = isWanted ? uncachedOf(executor, keys) : NO_ITEMS;
   return records.length > 0 ? { type: 'uncached-records', records } : undefined;
 }
 
-export const uncachedOf = ({ ctx, pipeline }: WriteExecutor, keys: readonly Uint8Array[]): Uint8Array[] =>
-  uncachedRecords(ctx.engine, keys, (key) => pipeline.touches(key));
+export const uncachedOf = ({ ctx, region, pipeline }: WriteExecutor, keys: KeysRead): NeededRecord[] =>
+  uncachedRecords(ctx.engine, keys, region.versioning !== undefined, (key) => pipeline.touches(key));
 
 /** Range deletions and large writes read their pages from the engine, so all earlier entries must be durable. */
 function reasonToUsePages(executor: WriteExecutor, write: Write): WaitReason | undefined {
@@ -109,22 +108,25 @@ export const mayCopyValues = (region: Region, ops: readonly WriteOp[]): boolean 
   (region.versioning ?? region.capture) !== undefined && ops.some(changesValues);
 
 /** Reads the values that a write replaces, if their size matters. Returns false if the write is too large for one turn. */
-function readReplaced({ ctx, region }: Executor, write: Write): boolean {
+function readReplaced(executor: Executor, write: Write): boolean {
+  const { ctx, region } = executor;
   const { keys } = write;
   const { ops } = write.command;
-  if (Math.max(ops.length, keys.length) > ENTRY_KEYS_MAX) {
+  if (Math.max(ops.length, countOf(keys)) > ENTRY_KEYS_MAX) {
     return false;
   }
-  if (keys.length <= FEW_KEYS || !mayCopyValues(region, ops)) {
+  if (countOf(keys) <= FEW_KEYS || !mayCopyValues(region, ops)) {
     return true;
   }
   // A prewrite that only locks its keys does not read their values.
-  const changed = ops.every(changesValues) ? keys : ops.filter(changesValues).flatMap(keysOfOp);
-  if (changed.length <= FEW_KEYS) {
+  const changed = ops.every(changesValues)
+    ? keys
+    : keysRead(executor, { ...write.command, ops: ops.filter(changesValues) });
+  if (countOf(changed) <= FEW_KEYS) {
     return true;
   }
   const replaced = new ReplacedValues(ctx.engine);
-  write.replaced = replaced.load(changed, REPLACED_BYTES_MAX) ? replaced : undefined;
+  write.replaced = replaced.load(changed.values, changed.expiries, REPLACED_BYTES_MAX) ? replaced : undefined;
   return write.replaced !== undefined;
 }
 

@@ -43,7 +43,13 @@ export function* executeObserved(
   if (capture === undefined) {
     return yield* executeIn(region, command, target, writes, maxRevision);
   }
-  const recorder = new Recorder(target, capture, (recording as Recording).coverageOf(region), ctx.meta.expiries);
+  const recorder = new Recorder(
+    target,
+    writes,
+    capture,
+    (recording as Recording).coverageOf(region),
+    ctx.meta.expiries,
+  );
   const result = yield* executeIn(region, command, recorder, writes, maxRevision);
   (recording as Recording).add(region.range.start, capture, recorder.changes, writes);
   return result;
@@ -124,10 +130,17 @@ export class Recording {
   }
 }
 
+/** What a write replaces. It has a value only if the history keeps that. */
+interface Replaced {
+  readonly value: Uint8Array | undefined;
+  readonly expireAtMs: number;
+}
+
 /** Collects the changes of one entry to the recorded keys. */
 class Recorder implements WriteTarget {
   readonly changes: FoundChange[] = [];
   readonly #buffer: WriteTarget;
+  readonly #writes: WriteBuffer;
   readonly #capture: Capture;
   readonly #coverage: Coverage;
   readonly #expiries: ExpiryQueue;
@@ -135,8 +148,9 @@ class Recorder implements WriteTarget {
   #commitTs: bigint | undefined;
   #number = 0;
 
-  constructor(buffer: WriteTarget, capture: Capture, coverage: Coverage, expiries: ExpiryQueue) {
+  constructor(buffer: WriteTarget, writes: WriteBuffer, capture: Capture, coverage: Coverage, expiries: ExpiryQueue) {
     this.#buffer = buffer;
+    this.#writes = writes;
     this.#capture = capture;
     this.#coverage = coverage;
     this.#expiries = expiries;
@@ -165,28 +179,27 @@ class Recorder implements WriteTarget {
       return;
     }
     const { value, expireAtMs } = valueOf(stored);
-    const found = this.#buffer.read(key);
-    const before = found === undefined ? undefined : valueOf(found);
+    const before = this.#replaced(key, isRecorded);
     const existed = before !== undefined && !isExpired(before.expireAtMs, tsMs(this.#revision));
-    const previous = existed && this.#capture.keepsPrevious ? before.value : undefined;
+    const previous = existed ? before.value : undefined;
     this.#buffer.put(key, stored);
     if (isRecorded) {
       this.#note({ type: 'put', key, value, expireAtMs, previous, existed });
     }
-    this.#forgetExpiry(key, found);
+    this.#forgetExpiry(key, before);
     if (expireAtMs !== 0) {
       this.#expiries.add({ key, expireAtMs });
     }
   }
 
   delete(key: Uint8Array, hasExpired: boolean = false): void {
-    // The expiry queue needs the old value of any key. An entry that stayed would make followers scan the region again.
-    const before = this.#buffer.read(key);
-    const previous = before !== undefined && this.#capture.keepsPrevious ? valueOf(before).value : undefined;
+    // The expiry queue needs the old expiry of any key. An entry that stayed would make followers scan the region again.
+    const isRecorded = this.#coverage.includes(key);
+    const before = this.#replaced(key, isRecorded);
     this.#buffer.delete(key);
     this.#forgetExpiry(key, before);
-    if (before !== undefined && this.#coverage.includes(key)) {
-      this.#note({ type: 'delete', key, previous, cause: hasExpired ? 'ttl' : 'client' });
+    if (before !== undefined && isRecorded) {
+      this.#note({ type: 'delete', key, previous: before.value, cause: hasExpired ? 'ttl' : 'client' });
     }
   }
 
@@ -195,8 +208,17 @@ class Recorder implements WriteTarget {
     this.#note({ type: 'delete-range', start: range.start, end: range.end });
   }
 
-  #forgetExpiry(key: Uint8Array, stored: Uint8Array | undefined): void {
-    const expireAtMs = stored === undefined ? 0 : valueOf(stored).expireAtMs;
+  #replaced(key: Uint8Array, isRecorded: boolean): Replaced | undefined {
+    if (isRecorded && this.#capture.keepsPrevious) {
+      const stored = this.#buffer.read(key);
+      return stored && valueOf(stored);
+    }
+    const expireAtMs = this.#writes.readExpiry(key);
+    return expireAtMs === undefined ? undefined : { value: undefined, expireAtMs };
+  }
+
+  #forgetExpiry(key: Uint8Array, before: Replaced | undefined): void {
+    const expireAtMs = before?.expireAtMs ?? 0;
     if (expireAtMs !== 0) {
       this.#expiries.remove({ key, expireAtMs });
     }

@@ -5,11 +5,13 @@ import { decodeRaftCommand } from '../../codec/raft-records.ts';
 import { RecordError } from '../../codec/record.ts';
 import type { Region } from '../../meta/region.ts';
 import { type Entry, EntryType } from '../../raft/types.ts';
+import { readAhead } from '../../storage/read-ahead.ts';
 import type { WriteBuffer } from '../../storage/values.ts';
 import { withCommit } from '../log/apply-state.ts';
 import type { FastPath, PendingEntry } from './fast-path.ts';
 import { serveReads } from './reads.ts';
-import { applyWrite, checkWrite, reasonToWait, type Write, writeOf } from '../apply/write-entry.ts';
+import { keysRead } from '../apply/keys-read.ts';
+import { applyWrite, checkWrite, reasonToWait, uncachedOf, type Write, writeOf } from '../apply/write-entry.ts';
 
 /** Puts, deletes and their conditions. The buffer lets a condition see the writes that are not durable yet. */
 export const isSimple = (op: WriteOp): boolean => op.type === 'put' || op.type === 'delete' || op.type === 'check';
@@ -31,15 +33,50 @@ export function simpleWriteOf({ type, data }: Entry, region: Region): WriteComma
   }
 }
 
-/** Executes the entries that are committed and durable here. One that is not a simple write, or must wait, causes a hand-over. */
+const commandOf = (path: FastPath, pending: PendingEntry): WriteCommand | undefined =>
+  (pending.command ??= simpleWriteOf(pending.entry, path.region));
+
+const isExecutable = ({ raft }: FastPath, { entry }: PendingEntry): boolean =>
+  entry.index <= Math.min(raft.committed, raft.stored);
+
+/** Starts to read the records of the pending entries. A read that begins at the append has usually ended at the commit. */
+export function readPendingAhead(path: FastPath): void {
+  const {
+    ctx,
+    readingIndex,
+    raft: { last },
+  } = path;
+  const records = path.pending.flatMap((pending) => {
+    const command = pending.entry.index > readingIndex ? commandOf(path, pending) : undefined;
+    return command === undefined ? [] : uncachedOf(path, keysRead(path, command));
+  });
+  if (records.length === 0) {
+    return;
+  }
+  path.readingIndex = last;
+  path.reading = Promise.all([path.reading, readAhead(ctx.engine, records)]).then(() => {
+    path.readAheadIndex = last;
+    if (!path.isOver && path.pending.some((pending) => isExecutable(path, pending))) {
+      ctx.router.toReplica(path.regionId, { type: 'records-read' });
+    }
+  });
+}
+
+/** Executes the entries that are committed and durable here. One that is not a simple write, or must wait for more than its records, causes a hand-over. */
 export function executeCommitted(path: FastPath): void {
   for (let next = path.pending[0]; next !== undefined && !path.isOver; next = path.pending[0]) {
-    if (next.entry.index > Math.min(path.raft.committed, path.raft.stored)) {
+    const isReadAhead = next.entry.index <= path.readAheadIndex;
+    if (!isExecutable(path, next) || (!isReadAhead && next.entry.index <= path.readingIndex)) {
       return;
     }
-    const command = next.command ?? simpleWriteOf(next.entry, path.region);
+    const command = commandOf(path, next);
     const write = command && writeOf(next.entry, command);
-    if (write === undefined || reasonToWait(path, write, 0) !== undefined) {
+    const reason = write && reasonToWait(path, write, isReadAhead);
+    if (reason?.type === 'uncached-records') {
+      readPendingAhead(path);
+      return;
+    }
+    if (write === undefined || reason !== undefined) {
       path.isStuck = true;
       path.ctx.router.wake(path.regionId);
       return;

@@ -43,8 +43,8 @@ import type { LoadWatch } from '../split/load-watch.ts';
 /** An entry that has not been executed yet. */
 export interface PendingEntry {
   readonly entry: Entry;
-  /** A follower has no command here. It decodes the entry when the entry is committed. */
-  readonly command: WriteCommand | undefined;
+  /** A follower decodes the entry only when it needs the command. */
+  command: WriteCommand | undefined;
   readonly proposal: QueuedProposal | undefined;
 }
 
@@ -67,6 +67,10 @@ export class FastPath {
   // --- The data. Both are borrowed from the apply FSM.
   readonly pipeline: Pipeline;
   readonly recording: Recording | undefined;
+  /** The last entry for which a read-ahead has begun, and the last one up to which all have ended. */
+  readingIndex = 0;
+  readAheadIndex = 0;
+  reading: Promise<void> | undefined;
 
   // --- Only a leader uses these.
   readonly followers: readonly Peer[];

@@ -1,7 +1,8 @@
 /** The fast path on a follower: it stores entries that continue the log, and acknowledges them when they are durable. */
 import type { WriteBatch } from '../../env/engine.ts';
 import { acceptsAppends } from '../hibernation/hibernation.ts';
-import type { ReplicaMsg } from '../messages.ts';
+import { isDiskNotice, type ReplicaMsg } from '../messages.ts';
+import { executeCommitted } from './execute.ts';
 import { type FastPath, receivedEntry } from './fast-path.ts';
 import { bytesAvailable } from './limits.ts';
 
@@ -9,7 +10,7 @@ import { bytesAvailable } from './limits.ts';
 export function followerAccepts(path: FastPath, messages: readonly ReplicaMsg[]): boolean {
   let { last } = path.raft;
   for (const msg of messages) {
-    if (msg.type === 'persisted') {
+    if (isDiskNotice(msg)) {
       continue;
     }
     const message = path.raftMessageOf(msg);
@@ -35,6 +36,8 @@ export function handleOnFollower(path: FastPath, messages: readonly ReplicaMsg[]
   }
   if (path.raft.last > before) {
     path.storeRaftState(batch);
+  } else {
+    executeCommitted(path);
   }
 }
 

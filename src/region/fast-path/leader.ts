@@ -4,7 +4,7 @@ import type { Stamp } from '../../codec/command.ts';
 import { encodeRaftCommand } from '../../codec/raft-records.ts';
 import type { WriteBatch } from '../../env/engine.ts';
 import { headerObstacle } from '../admission.ts';
-import type { EntryOutcome, ReadRequest, ReplicaMsg, WriteRequest } from '../messages.ts';
+import { type EntryOutcome, isDiskNotice, type ReadRequest, type ReplicaMsg, type WriteRequest } from '../messages.ts';
 import { readObstacle } from '../read/admit.ts';
 import { writeObstacle } from '../write/admit.ts';
 import { opsBytes } from '../write/operations.ts';
@@ -42,7 +42,7 @@ function accepts(path: FastPath, msg: ReplicaMsg, now: RoundTime): boolean {
       return message !== undefined && path.raft.acceptsAppResp(message);
     }
     default:
-      return msg.type === 'persisted';
+      return isDiskNotice(msg);
   }
 }
 

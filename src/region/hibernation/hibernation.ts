@@ -58,6 +58,7 @@ export function beforeMessage(replica: Replica, msg: ReplicaMsg): void {
     case 'split-checked':
     case 'log-measured':
     case 'history-listed':
+    case 'records-read':
     case 'unreachable':
       return;
     case 'persisted':

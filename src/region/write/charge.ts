@@ -20,7 +20,7 @@ import { type KeyRange, rangeCovers } from '../../base/key-range.ts';
 import type { RegionError } from '../../codec/region-error.ts';
 import { sleep } from '../../env/clock.ts';
 import type { Region } from '../../meta/region.ts';
-import { readAhead } from '../../storage/read-ahead.ts';
+import { readLengthsAhead } from '../../storage/read-ahead.ts';
 import { valueBytesOf } from '../../storage/sizes.ts';
 import { StateIndex } from '../../storage/state-index.ts';
 import { valueCursor } from '../../storage/values.ts';
@@ -193,10 +193,9 @@ export class WriteCharger {
       const writes = queue.splice(0, SLICE_KEYS);
       if (engine.isCold?.() === true) {
         // The keys of small writes are read together, so that each does not wait for the disk in turn.
-        await readAhead(
+        await readLengthsAhead(
           engine,
           writes.flatMap(({ cost }) => cost.replaced.slice(0, 1)),
-          false,
         );
       }
       for (const write of writes) {
@@ -216,7 +215,7 @@ export class WriteCharger {
     for (let at = 0; at < cost.replaced.length && isWanted(); at += SLICE_KEYS) {
       const keys = cost.replaced.slice(at, at + SLICE_KEYS);
       if (keys.length > 1 && engine.isCold?.() === true) {
-        await readAhead(engine, keys, false);
+        await readLengthsAhead(engine, keys);
       } else if (at > 0) {
         await sleep(clock, 0, 'measure-write');
       }

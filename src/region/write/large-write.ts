@@ -55,12 +55,15 @@ function* readStubs(applier: Applier, { command, keys }: Write): Applying<Replac
   const replaced = new ReplacedValues(applier.ctx.engine);
   const whole = new Set(command.ops.flatMap((op) => (acceptsStub(op) ? [] : keysOfOp(op).map(toLatin1))));
   let bytes = Infinity;
-  for (const key of mayCopyValues(applier.region, command.ops) ? keys : []) {
+  const all = mayCopyValues(applier.region, command.ops) ? [...keys.values, ...keys.expiries] : [];
+  for (const [i, key] of all.entries()) {
     if (bytes >= PAGE_BYTES) {
       yield* nextStep(applier);
       bytes = 0;
     }
-    if (!whole.has(toLatin1(key))) {
+    if (i >= keys.values.length) {
+      bytes += LOOKUP_BYTES + replaced.loadExpiry(key);
+    } else if (!whole.has(toLatin1(key))) {
       bytes += LOOKUP_BYTES + replaced.loadStub(key);
     }
   }

@@ -42,6 +42,7 @@ const SENDERS: Readonly<Partial<Record<ReplicaMsg['type'] | ApplyTask['type'], s
   destroy: 'peer-fsm',
   'release-target': 'peer-fsm',
   persisted: 'disk',
+  'records-read': 'disk',
   'destroyed-on-disk': 'disk',
 };
 

@@ -157,12 +157,13 @@ export class LevelMachine {
       return value;
     };
     engine.expirySync = (key) => {
-      const expireAtMs = expirySync.call(engine, key);
+      const found = expirySync.call(engine, key);
+      const expireAtMs = found?.expireAtMs;
       const shown = expireAtMs === undefined ? undefined : encodeDataValue(new Uint8Array(0), expireAtMs);
       check('engine reads', () =>
         this.#expected.current().checkValue(key, shown, (value) => (value && expiryOf(value)) === expireAtMs),
       );
-      return expireAtMs;
+      return found;
     };
     engine.get = async (key, view) => {
       const moment = momentOf(view);

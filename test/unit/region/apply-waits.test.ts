@@ -44,7 +44,7 @@ function fillDisk({ ctx }: StoreHarness): () => unknown {
 }
 
 function makeCold({ engine }: StoreHarness): () => unknown {
-  Object.assign(engine, { isCold: () => true });
+  Object.assign(engine, { isCold: () => true, isCached: () => false, readAhead: () => engine.get(utf8('slow')) });
   return () => Object.assign(engine, { isCold: undefined });
 }
 

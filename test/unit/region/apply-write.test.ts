@@ -41,16 +41,21 @@ const resultsOf = (outcome: EntryOutcome | undefined): readonly unknown[] =>
   outcome?.type === 'write-applied' ? outcome.results : [outcome];
 
 describe('applying writes', () => {
-  it('reads cold keys ahead, and answers the earlier entries meanwhile', async () => {
+  it('reads the cold keys of all waiting entries in one call, and answers the earlier entries meanwhile', async () => {
     const s = await store();
-    const [getMany, getSync] = [vi.fn(s.engine.getMany.bind(s.engine)), vi.fn(s.engine.getSync.bind(s.engine))];
-    Object.assign(s.engine, { getMany, getSync, isCold: () => true });
-    const outcomes = s.apply(1, [write(6, put('c', '1')), write(7, cas('c', '1', '2'), cas('d', '1', '2'))]);
+    const [readAhead, getSync] = [vi.fn(() => Promise.resolve()), vi.fn(s.engine.getSync.bind(s.engine))];
+    Object.assign(s.engine, { readAhead, getSync, isCold: () => true, isCached: () => false });
+    const outcomes = s.apply(1, [
+      write(6, put('c', '1')),
+      write(7, cas('c', '1', '2'), cas('d', '1', '2')),
+      write(8, put('e', '1')),
+      write(9, cas('f', '1', '2')),
+    ]);
     s.round();
     expect(resultsOf(outcomes[0])).toEqual([DONE]);
-    expect(getMany.mock.calls.flatMap(([keys]) => keys)).toEqual([dataKey(utf8('c')), dataKey(utf8('d'))]);
     expect(getSync).not.toHaveBeenCalled();
     await s.run();
+    expect(readAhead.mock.calls).toEqual([[['d', 'f'].map((key) => ({ key: dataKey(utf8(key)), need: 'value' }))]]);
     expect(resultsOf(outcomes[1])).toEqual([compared(true, '1'), compared(false)]);
   });
 
@@ -59,8 +64,8 @@ describe('applying writes', () => {
     const versioning = { segments: [{ start: utf8('b'), sinceTs: 1n }], safePoint: 0n, outcomeSafePoint: 0n };
     await s.seed({ ...region, versioning });
     s.start(1);
-    const getMany = vi.fn(s.engine.getMany.bind(s.engine));
-    Object.assign(s.engine, { getMany, isCached: (key: Uint8Array) => toHex(key) === toHex(dataKey(utf8('d'))) });
+    const readAhead = vi.fn((_: readonly { key: Uint8Array }[]) => Promise.resolve());
+    Object.assign(s.engine, { readAhead, isCached: (key: Uint8Array) => toHex(key) === toHex(dataKey(utf8('d'))) });
     const entries = ['c', 'd'].map((key, i) =>
       commandEntry(
         6 + i,
@@ -75,7 +80,7 @@ describe('applying writes', () => {
     );
     const outcomes = s.apply(1, entries);
     await s.run();
-    expect(getMany.mock.calls.map(([keys]) => keys)).toEqual([
+    expect(readAhead.mock.calls.map(([records]) => records.map(({ key }) => key))).toEqual([
       [dataKey(utf8('c')), keyStateKey(utf8('c')), keyStateKey(utf8('d'))],
     ]);
     expect(outcomes.flatMap(resultsOf)).toMatchObject([

@@ -1,11 +1,12 @@
 /** Clients' reads of user data: from memory as far as it has them, else from the database, and then kept. */
 import { FULL_RANGE, type KeyRange } from '../../../base/key-range.ts';
-import type { AdmitRead, Emptied, ScanPage } from '../../../env/engine.ts';
+import type { AdmitRead, Emptied, RecordNeed, ScanPage } from '../../../env/engine.ts';
 import { familyOf } from '../../families.ts';
 import { dataRange } from '../../keyspace.ts';
 import { EmptyRanges, type FirstKey } from './empty-ranges.ts';
 import type { PageShape } from '../page.ts';
-import { PointCache, UNKNOWN } from './point-cache.ts';
+import { answers, decodePointer, type Pointer } from '../values/pointer.ts';
+import { type KeptKind, PointCache, UNKNOWN } from './point-cache.ts';
 import { RowCache } from './row-cache.ts';
 
 /** Of the cache of blocks, on top of it. */
@@ -76,13 +77,26 @@ export class CachedReads {
     }
   }
 
-  has(key: Uint8Array): boolean {
-    return this.#points.has(key);
+  /** Keeps what a view with this mark has shown, unless the key may have been written since. */
+  keep(key: Uint8Array, value: Uint8Array | undefined, mark: number, kind?: KeptKind): void {
+    if (familyOf(key)?.isCached === true) {
+      this.#points.keep(key, value, mark, kind);
+    }
   }
 
-  /** Returns what the database has now, if memory knows it. */
-  peek(key: Uint8Array): Uint8Array | undefined | typeof UNKNOWN {
-    return this.#points.read(key);
+  has(key: Uint8Array, need: RecordNeed): boolean {
+    return this.#points.has(key) || this.#pointerFor(key, need) !== undefined;
+  }
+
+  /** Returns what the database has now, if memory knows it. A pointer must not be followed. */
+  peek(key: Uint8Array, need: RecordNeed): Uint8Array | Pointer | undefined | typeof UNKNOWN {
+    return this.#pointerFor(key, need) ?? this.#points.read(key);
+  }
+
+  #pointerFor(key: Uint8Array, need: RecordNeed): Pointer | undefined {
+    const stored = need === 'value' ? undefined : this.#points.pointerOf(key);
+    const pointer = stored && decodePointer(key, stored);
+    return pointer !== undefined && answers(pointer, need) ? pointer : undefined;
   }
 
   /** As of the moment of the call. What memory has was not written since, so it fits whatever the database shows now. */
@@ -99,9 +113,7 @@ export class CachedReads {
           const key = keys[i] as Uint8Array;
           const value = found[next++];
           values[i] = value;
-          if (familyOf(key)?.isCached === true) {
-            this.#points.keep(key, value, mark);
-          }
+          this.keep(key, value, mark);
         }
       }
     }

@@ -2,16 +2,20 @@
  * Small values of user data that were read by their keys, and keys that were found missing. From here a read needs neither a
  * thread of the pool nor a buffer of the `level` package. The collector sees none of it: records lie in a ring of bytes, where
  * new ones replace the oldest, and a table of numbers finds them by the hash of their keys.
+ * Of a large value, a record may hold only the pointer. Its length and expiry are valid, but the value may have moved since.
  *
  * A write removes the record of its key, and leaves its number in the bucket. Marks are those of `row-cache.ts`.
  */
 
-const VALUE_BYTES_MAX = 2048;
 /** A record is the lengths of key and value, 16 bits each, then both. */
 const HEAD_BYTES = 4;
-const RECORD_BYTES_MAX = 4096;
+const VALUE_BYTES_MAX = 2048;
+/** A value that was read ahead may be larger, because it is about to be used. */
+export const AHEAD_BYTES_MAX = 32_768;
 /** In the place of a value's length. */
 const MISSING = 0xffff;
+/** The length of a pointer is stored with this added. */
+const POINTER = 0xff00;
 /** A bucket is the number of its last write, then the positions of records, newest first; 0 for none. */
 const BUCKET_CELLS = 4;
 const RING_BYTES_PER_BUCKET = 256;
@@ -21,6 +25,8 @@ const FNV_PRIME = 0x0100_0193;
 
 /** The database has to be asked. */
 export const UNKNOWN = null;
+
+export type KeptKind = 'value' | 'value-ahead' | 'pointer';
 
 class Table {
   readonly ring: Uint8Array;
@@ -79,7 +85,7 @@ class Table {
     }
   }
 
-  add(bucket: number, key: Uint8Array, value: Uint8Array | undefined): void {
+  add(bucket: number, key: Uint8Array, value: Uint8Array | undefined, isPointer: boolean): void {
     const { ring, cells } = this;
     const bytes = HEAD_BYTES + key.length + (value?.length ?? 0);
     const room = ring.length - (this.end % ring.length);
@@ -87,7 +93,7 @@ class Table {
     const at = position % ring.length;
     this.end = position + bytes;
     writeLength(ring, at, key.length);
-    writeLength(ring, at + 2, value?.length ?? MISSING);
+    writeLength(ring, at + 2, value === undefined ? MISSING : value.length + (isPointer ? POINTER : 0));
     ring.set(key, at + HEAD_BYTES);
     if (value !== undefined) {
       ring.set(value, at + HEAD_BYTES + key.length);
@@ -100,6 +106,8 @@ class Table {
 }
 
 const readLength = (ring: Uint8Array, at: number): number => (ring[at] as number) | ((ring[at + 1] as number) << 8);
+
+const isPointerLength = (length: number): boolean => length >= POINTER && length !== MISSING;
 
 function writeLength(ring: Uint8Array, at: number, length: number): void {
   ring[at] = length;
@@ -135,19 +143,40 @@ export class PointCache {
     }
   }
 
+  /** Whether {@link read} knows the key. */
   has(key: Uint8Array): boolean {
-    const table = this.#table;
-    return table !== undefined && table.find(table.bucketOf(key), key) >= 0;
+    const at = this.#find(key);
+    return at >= 0 && !isPointerLength(this.#lengthAt(at));
+  }
+
+  #find(key: Uint8Array): number {
+    return this.#table?.find(this.#table.bucketOf(key), key) ?? -1;
+  }
+
+  #lengthAt(at: number): number {
+    return readLength((this.#table as Table).ring, at + 2);
+  }
+
+  /** Returns a view of the stored pointer of a key, which is valid until the next record is added. */
+  pointerOf(key: Uint8Array): Uint8Array | undefined {
+    const at = this.#find(key);
+    const start = at + HEAD_BYTES + key.length;
+    return at >= 0 && isPointerLength(this.#lengthAt(at))
+      ? this.#table?.ring.subarray(start, start + this.#lengthAt(at) - POINTER)
+      : undefined;
   }
 
   /** A copy of what the database has now; undefined if it has no such key. */
   read(key: Uint8Array): Uint8Array | undefined | typeof UNKNOWN {
     const table = this.#table;
-    const at = table === undefined ? -1 : table.find(table.bucketOf(key), key);
+    const at = this.#find(key);
     if (table === undefined || at < 0) {
       return UNKNOWN;
     }
-    const length = readLength(table.ring, at + 2);
+    const length = this.#lengthAt(at);
+    if (isPointerLength(length)) {
+      return UNKNOWN;
+    }
     if (length === MISSING) {
       return undefined;
     }
@@ -164,15 +193,24 @@ export class PointCache {
   }
 
   /** Takes a copy of what a view with this mark has shown, unless the key may have been written since. */
-  keep(key: Uint8Array, value: Uint8Array | undefined, mark: number): void {
+  keep(key: Uint8Array, value: Uint8Array | undefined, mark: number, kind: KeptKind = 'value'): void {
     const length = value?.length ?? 0;
-    if (length > VALUE_BYTES_MAX || HEAD_BYTES + key.length + length > Math.min(RECORD_BYTES_MAX, this.#bytes)) {
+    const valueBytesMax = kind === 'value' ? VALUE_BYTES_MAX : AHEAD_BYTES_MAX;
+    if (length > valueBytesMax || HEAD_BYTES + key.length + length > Math.min(2 * valueBytesMax, this.#bytes)) {
       return;
     }
     const table = (this.#table ??= new Table(this.#bytes, this.#written));
     const bucket = table.bucketOf(key);
-    if ((table.cells[bucket] as number) <= mark && table.find(bucket, key) < 0) {
-      table.add(bucket, key, value);
+    if ((table.cells[bucket] as number) > mark) {
+      return;
     }
+    const at = table.find(bucket, key);
+    if (at >= 0) {
+      if (!isPointerLength(this.#lengthAt(at))) {
+        return;
+      }
+      table.remove(bucket, key);
+    }
+    table.add(bucket, key, value, kind === 'pointer');
   }
 }

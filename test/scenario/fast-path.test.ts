@@ -7,6 +7,7 @@ import { MsgType } from '../../src/raft/types.ts';
 import { startConsistencyCheck } from '../../src/region/consistency/compare.ts';
 import type { Replica } from '../../src/region/replica.ts';
 import { type Scenario, scenario } from './support/scenario.ts';
+import { accessOf } from './support/watching.ts';
 
 /** No periodic work calls the replicas within a script. */
 const QUIET = { deputyFromRegions: 1, consistencyCheckMs: 0, maintenanceTickMs: 5_000, pdHeartbeatMs: 5_000 };
@@ -263,4 +264,48 @@ describe('deputies', () => {
     expect(s.status(1, 1)?.check?.result).toBe('consistent');
     expect(allUseFastPath(s)).toBe(true);
   });
+});
+
+describe('a recorded put on a cold disk', () => {
+  for (const isHandedOver of [false, true]) {
+    scenario(`waits for its records, ${isHandedOver ? 'also after' : 'without'} a hand-over`, AWAKE, async (s) => {
+      const terms = { keepsPrevious: false, retentionMs: 600_000, forMs: 0 };
+      await s.cluster.run(accessOf(s, 0, terms.retentionMs).capture(utf8('b'), terms));
+      await deputized(s);
+      const paths = [1, 2, 3].map((store) => fastPathOn(s, store));
+      const reads: { need: string; end: () => void }[] = [];
+      const engines = [1, 2, 3].map((store) => s.cluster.machine(store).engine as Engine);
+      for (const engine of engines) {
+        engine.isCold = () => true;
+        engine.isCached = (key) => key.at(-1) === utf8('w')[0];
+        engine.readAhead = ([first]) => new Promise((end) => void reads.push({ need: String(first?.need), end }));
+      }
+      const executed = () => paths.map((path) => path?.pipeline.applyState.appliedIndex);
+      const before = executed()[0] as number;
+      const tickets = [];
+      for (const key of ['b', 'c']) {
+        tickets.push(s.askWrite(1, s.region(1), key, 'cold'));
+        await s.cluster.advance(20);
+      }
+      // The followers do not know yet that the second entry is committed.
+      expect(reads.map(({ need }) => need)).toEqual(Array.from({ length: 6 }, () => 'expiry'));
+      reads.splice(3).forEach(({ end }) => end());
+      await s.cluster.advance(5);
+      expect(executed()).toEqual([before, before, before]);
+      if (isHandedOver) {
+        [1, 2, 3].forEach((store) => s.cluster.store(store).mailboxes.wake(regionId(1)));
+        await s.cluster.advance(5);
+        engines.forEach((engine) => (engine.isCold = () => false));
+      }
+      reads.splice(0).forEach(({ end }) => end());
+      await s.cluster.advance(5);
+      if (!isHandedOver) {
+        expect(executed()).toEqual([before + 2, before + 1, before + 1]);
+      }
+      expect(paths.map((path) => path?.isOver)).toEqual(paths.map(() => isHandedOver));
+      engines.forEach((engine) => (engine.isCold = () => false));
+      expect(await Promise.all(tickets.map((ticket) => s.answer(ticket)))).toEqual(['ok', 'ok']);
+      ['b', 'c'].forEach((key) => s.expectRow(key, 'cold'));
+    });
+  }
 });

@@ -45,9 +45,9 @@ function client() {
   };
   const access = historyAccess(core as unknown as ClientCore, 1_000);
   const states: unknown[] = [];
-  const watch = async (): Promise<RawWatch> => {
+  const watch = async (pauseMs = 0): Promise<RawWatch> => {
     const onState = (state: string, cause: unknown): number => states.push([state, cause]);
-    const options = { access, range: FULL_RANGE, keepsPrevious: false, signal: undefined, onState };
+    const options = { access, range: FULL_RANGE, keepsPrevious: false, signal: undefined, onState, pauseMs };
     const started = new RawWatch({ ...options, start: { type: 'now' } });
     await started.ready;
     states.length = 0;
@@ -122,4 +122,28 @@ test('many watches of one range share their reads and renewals, and all hear of 
   run.mockClear();
   await Promise.all(watches.map(() => access.renew(EMPTY_BYTES, { keepsPrevious: false, retentionMs: 1, forMs: 1 })));
   expect(run.mock.calls.filter(([kind]) => kind === CAPTURE)).toHaveLength(1);
+});
+
+test('a watch with a pause reads a busy part rarely, but not a quiet or lagging one, nor when a mark waits', async () => {
+  const { clock, reads, watch } = client();
+  const watching = await watch(500);
+  let ts = 10n;
+  /** Answers the open read, and returns the time until the next one. */
+  const answer = async (count: number, then?: 'more' | 'mark'): Promise<number> => {
+    const changes = Array.from({ length: count }, () => ({ type: 'put', key: Uint8Array.of(1), ts: ++ts, number: 0 }));
+    reads.pop()?.resolve({ type: 'changes', changes, throughTs: then === 'more' ? undefined : ts });
+    await settled();
+    changes.forEach((change) => expect(watching.poll(false)).toMatchObject({ change }));
+    const startMs = clock.monoMs();
+    if (then === 'mark') {
+      watching.hasPassed({ askedTs: 1n, ts: 1n, isVersioned: false, ranges: [{ ...FULL_RANGE, revision: ts + 1n }] });
+    }
+    for (let steps = 0; steps < 5 && reads.length === 0; steps++) {
+      await clock.step();
+    }
+    expect(reads).toHaveLength(1);
+    return clock.monoMs() - startMs;
+  };
+  expect([await answer(1), await answer(1), await answer(9), await answer(8)]).toEqual([0, 500, 500, 0]);
+  expect([await answer(20, 'more'), await answer(20, 'mark'), await answer(20)]).toEqual([0, 0, 500]);
 });

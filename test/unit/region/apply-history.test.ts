@@ -1,9 +1,10 @@
 /** Entries that begin, shorten and end the history of a region, executed on one replica. */
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
 import { peerId, regionId } from '../../../src/base/ids.ts';
 import { LAST_TS } from '../../../src/codec/change-record.ts';
 import type { AdminCommand, PartName } from '../../../src/codec/command.ts';
+import { dataKey } from '../../../src/engine/index.ts';
 import type { Entry } from '../../../src/raft/types.ts';
 import { forgottenUpTo, openings } from '../../../src/storage/history.ts';
 import { type HistoryTail, readHistory } from '../../../src/region/changes/read.ts';
@@ -41,6 +42,47 @@ const drop = (
   change: Partial<Omit<Extract<AdminCommand, { type: 'drop-history' }>, 'type'>>,
 ): Entry =>
   adminEntry(index, EPOCH, { type: 'drop-history', ends: false, dropped: [], shortened: [], ...change }, 6, nowMs);
+
+describe('a recording without previous values', () => {
+  const expiries: Record<string, number> = { lasting: 0, live: 61, expired: 60 };
+  async function recording(bytesRead: number) {
+    const s = await store();
+    s.apply(1, [capture(6, 50, 0)]);
+    await s.run();
+    s.engine.expirySync = (key) => {
+      const expireAtMs = expiries[Buffer.from(key.subarray(1)).toString()];
+      return expireAtMs === undefined ? undefined : { expireAtMs, bytesRead };
+    };
+    return s;
+  }
+
+  test.each([
+    [0, true],
+    [1 << 20, false],
+  ])('knows from expiries what existed; with %i bytes to read for each, in one turn: %s', async (bytes, isQuick) => {
+    const s = await recording(bytes);
+    const getSync = vi.spyOn(s.engine, 'getSync');
+    const keys = ['lasting', 'live', 'expired', 'new', 'new'];
+    const ops = [...keys.map((key) => put(key, 'v')), del('missing'), del('live'), put('live', 'v')];
+    const outcomes = s.apply(1, [stampedEntry(7, EPOCH, 60, ops)]);
+    s.round();
+    expect(outcomes[0] !== undefined).toBe(isQuick);
+    await s.run();
+    expect(getSync.mock.calls.filter(([key]) => key[0] === dataKey(key)[0])).toEqual([]);
+    const after = { ts: tsAt(50), number: 0 };
+    const page = await s.wait(readHistory(s.engine, { changes: [], newestTs: LAST_TS }, partAt(50), after));
+    const changes = page.type === 'page' ? page.changes : [];
+    expect(changes.map(({ change }) => (change.type === 'put' ? change.existed : change.type))).toEqual([
+      true,
+      true,
+      false,
+      false,
+      true,
+      'delete',
+      false,
+    ]);
+  });
+});
 
 describe('a recording', () => {
   test('ends when its time is over', async () => {

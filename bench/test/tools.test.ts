@@ -4,7 +4,7 @@ import { encodePuts, forEachPut, type Put } from '../bare/frames.ts';
 import { putRequest, rangeRequest, readRangeReply, readStatusReply } from '../etcd/messages.ts';
 import { keyOrder } from '../table/fill.ts';
 import { type Row, formatRow, isMet, withRow } from '../table/rows.ts';
-import { callsOf } from '../table/ycsb.ts';
+import { callsOf } from '../go-ycsb.ts';
 
 test('a frame of the bare pipeline gives its puts back', () => {
   const puts: Put[] = [

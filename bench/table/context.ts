@@ -23,6 +23,7 @@ export interface TableFlags {
   readonly storeCpu: number;
   readonly workloads: string;
   readonly puts: number;
+  readonly onlyPuts?: true;
   readonly profiles?: string;
 }
 

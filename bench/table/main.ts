@@ -142,6 +142,7 @@ export function define(command: Command): void {
     new Option('--puts <count>', 'puts of one round in the part "written"')
       .default(1_000_000)
       .argParser(count(1_000, 1e9)),
+    new Option('--only-puts', 'in the part "production", measure only puts, and omit the bare cluster'),
     new Option('--check', 'exit with 5 if a goal is missed'),
   ]) {
     command.addOption(option);

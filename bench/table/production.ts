@@ -76,10 +76,12 @@ async function placeOrders({ db, program = PROGRAM }: System): Promise<Operation
   };
 }
 
+const PUTS: Case = { text: 'puts', goals: { bare: 0.8, etcd: 2.5 }, isCold: true };
+
 /** Plain calls come first, because transactions leave their regions versioned. */
 const CASES: readonly Case[] = [
   { text: 'gets', workload: 'get', goals: { baseline: 1 }, isCold: true },
-  { text: 'puts', goals: { bare: 0.8 }, isCold: true },
+  PUTS,
   { text: 'transactions on any two keys', operationOn: rewriteAnyKeys, goals: { etcd: 1.2 }, isCold: true },
   { text: 'transactions on any two keys', operationOn: rewriteAnyKeys, goals: { etcd: 0.7 }, clients: 1 },
   { text: 'transactions within one tenant', operationOn: rewriteInTenants },
@@ -93,7 +95,8 @@ async function measureCases(context: Context, system: System): Promise<Map<Case,
   const results = new Map<Case, Series>();
   await (admin && untilPlain({ admin }));
   await untilQuiet(context);
-  for (const one of CASES.filter(({ needsBraid }) => admin !== undefined || needsBraid !== true)) {
+  const cases = context.onlyPuts === true ? [PUTS] : CASES;
+  for (const one of cases.filter(({ needsBraid }) => admin !== undefined || needsBraid !== true)) {
     const { workload = 'put', clients = 64, operationOn } = one;
     const warmup = one.isCold === true ? transactionWarmupMs(context) : context.warmup;
     const side = { ...system, data, ...(operationOn && { operation: await operationOn(system, data) }) };
@@ -117,7 +120,7 @@ export async function* productionPart(context: Context): AsyncIterable<Row> {
     await using start = new Systems(context);
     return await measureCases(context, await open(start));
   };
-  const others = [await run((start) => start.bare('bare'))];
+  const others = context.onlyPuts === true ? [] : [await run((start) => start.bare('bare'))];
   const ours = await run((start) => start.production('production', 'production', context.program));
   if (context.baseline !== undefined) {
     others.push(await run((start) => start.production('baseline', 'production-baseline', context.baseline)));

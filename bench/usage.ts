@@ -21,6 +21,17 @@ function numberIn(path: string, pattern: RegExp): number | undefined {
 export const writtenBytes = (pid: number | undefined): number | undefined =>
   numberIn(`/proc/${pid}/io`, /^write_bytes: (\d+)/m);
 
+/** The bytes that a process has read from disks, and not from the page cache. It is undefined on other systems. */
+export const readBytes = (pid: number | undefined): number | undefined =>
+  numberIn(`/proc/${pid}/io`, /^read_bytes: (\d+)/m);
+
+/** The CPU time of a process, including threads that have exited. Linux reports it in steps of 10 ms. */
+export function cpuUs(pid: number | undefined): number {
+  const stat = readFileSync(`/proc/${pid}/stat`, 'latin1');
+  const [user, system] = stat.slice(stat.lastIndexOf(')')).split(' ').slice(12);
+  return (Number(user) + Number(system)) * 10_000;
+}
+
 /** The resident memory of a process without mapped files. It is undefined on other systems. */
 export function anonymousBytes(pid: number | undefined): number | undefined {
   const kib = numberIn(`/proc/${pid}/status`, /^RssAnon:\s*(\d+)/m);

@@ -5,9 +5,15 @@ import { join } from 'node:path';
 import { MIB } from '../../src/base/units.ts';
 
 /** A data set that is larger than half of the memory is left on the disk. Its system may be running, and deleting files. */
-export async function readIntoPageCache(directory: string): Promise<void> {
+export async function readIntoPageCache(
+  directory: string,
+  isWanted: (path: string) => boolean = () => true,
+): Promise<void> {
   const entries = await readdir(directory, { recursive: true, withFileTypes: true });
-  const paths = entries.filter((entry) => entry.isFile()).map(({ parentPath, name }) => join(parentPath, name));
+  const paths = entries
+    .filter((entry) => entry.isFile())
+    .map(({ parentPath, name }) => join(parentPath, name))
+    .filter(isWanted);
   const sizes = await Promise.all(paths.map(async (path) => (await stat(path).catch(() => undefined))?.size ?? 0));
   if (sizes.reduce((sum, size) => sum + size, 0) > totalmem() / 2) {
     return;

@@ -1,0 +1,54 @@
+/** The clients that put load on a side. Each is a process, so that its CPU time is known. */
+import { once } from 'node:events';
+import { fileURLToPath } from 'node:url';
+import { BenchChild } from '../child-process.ts';
+import { runYcsb, tikvDriver, WORKLOADS } from '../go-ycsb.ts';
+import { cpuUs } from '../usage.ts';
+import type { Build } from './build.ts';
+import type { Request } from './client-process.ts';
+import type { Plan, SdkLoad } from './plan.ts';
+
+const CLIENT_PROCESS = fileURLToPath(new URL('client-process.ts', import.meta.url));
+
+export interface Client extends AsyncDisposable {
+  /** Returns the number of calls, and rejects if one fails. */
+  run(load: string, durationMs: number): Promise<number>;
+  cpuUs(): number;
+}
+
+export function sdkClient({ keys, callers, regions, signal }: Plan, pd: string, { sdk }: Build): Client {
+  const args = [...process.execArgv, CLIENT_PROCESS, sdk, pd, String(keys)];
+  const child = new BenchChild('client', process.execPath, args, { ipc: true });
+  return {
+    async run(load, durationMs) {
+      child.process.send({ load: load as SdkLoad, callers, regions, durationMs } satisfies Request);
+      const reply = await Promise.race([once(child.process, 'message', { signal }), child.exited]);
+      if (reply === undefined) {
+        throw new Error(`the client of ${sdk} has exited: ${child.output}`);
+      }
+      return reply[0] as number;
+    },
+    cpuUs: () => cpuUs(child.process.pid),
+    [Symbol.asyncDispose]: () => child.stop(),
+  };
+}
+
+export function ycsbClient({ keys, callers, signal }: Plan, pd: string): Client {
+  let usedUs = 0;
+  const beforeExit = (pid: number | undefined): void => {
+    usedUs += cpuUs(pid);
+  };
+  return {
+    async run(load, duration) {
+      const run = { keys, threads: callers, warmup: 0, duration, signal, beforeExit };
+      const properties = { ...WORKLOADS[load.slice(-1).toUpperCase()], ...tikvDriver(pd) };
+      const { perSecond, errors } = await runYcsb(run, 'tikv', properties);
+      if (errors > 0) {
+        throw new Error(`${errors} calls of go-ycsb failed`);
+      }
+      return (perSecond * duration) / 1000;
+    },
+    cpuUs: () => usedUs,
+    [Symbol.asyncDispose]: () => Promise.resolve(),
+  };
+}

@@ -12,6 +12,10 @@ export const BENCHMARKS: ReadonlyMap<string, Benchmark> = new Map(
   Object.entries<Benchmark>({
     run: { summary: 'the speed of plain calls, beside etcd and NATS', load: () => import('./run.ts') },
     compare: { summary: 'the differences between two results that "run" saved', load: () => import('./compare.ts') },
+    builds: {
+      summary: 'the CPU time of a call in builds that run at the same time, with or without an archive',
+      load: () => import('./builds/main.ts'),
+    },
     table: {
       summary: 'throughput and region changes with 1 GB and 10 GB of data',
       load: () => import('./table/main.ts'),

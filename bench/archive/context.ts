@@ -39,8 +39,9 @@ export async function startArchiver(
   pd: string,
   location: Location,
   program: string = PROGRAM,
+  nodeFlags: readonly string[] = [],
 ): Promise<BenchChild & AsyncDisposable> {
-  const args = [program, 'archive', 'run', ...location.args, '--pd', pd, '--timeout', '1m'];
+  const args = [...nodeFlags, program, 'archive', 'run', ...location.args, '--pd', pd, '--timeout', '1m'];
   const child = new BenchChild('archiver', process.execPath, args, { ipc: false });
   await waitFor('the first restore point', POINT_LIMIT_MS, () =>
     Promise.resolve(child.isOver || child.output.includes('restore point') || undefined),

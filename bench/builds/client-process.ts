@@ -19,7 +19,7 @@ const TOUCH_MS = 1_000;
 
 const [sdk, pd, keys] = process.argv.slice(2) as [string, string, string];
 const build = (await import(pathToFileURL(sdk).href)) as { connect: typeof connect };
-const db = await build.connect({ pd, timeoutMs: TIMEOUT_MS });
+const db = await build.connect({ pd, timeoutMs: TIMEOUT_MS, connectTimeoutMs: TIMEOUT_MS });
 const data = dataSet(Number(keys));
 
 function operationFor(load: SdkLoad): Operation {

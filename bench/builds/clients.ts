@@ -1,6 +1,8 @@
 /** The clients that put load on a side. Each is a process, so that its CPU time is known. */
 import { once } from 'node:events';
+import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { buildSync } from 'esbuild';
 import { BenchChild } from '../child-process.ts';
 import { runYcsb, tikvDriver, WORKLOADS } from '../go-ycsb.ts';
 import { cpuUs } from '../usage.ts';
@@ -16,8 +18,23 @@ export interface Client extends AsyncDisposable {
   cpuUs(): number;
 }
 
-export function sdkClient({ keys, callers, regions, signal }: Plan, pd: string, { sdk }: Build): Client {
-  const args = [...process.execArgv, CLIENT_PROCESS, sdk, pd, String(keys)];
+export function sdkClient(
+  { keys, callers, regions, signal }: Plan,
+  pd: string,
+  { sdk }: Build,
+  scratch: string,
+): Client {
+  // The client runs without tsx, which would also process the SDK that is measured.
+  const outfile = join(scratch, 'client.mjs');
+  buildSync({
+    entryPoints: [CLIENT_PROCESS],
+    outfile,
+    bundle: true,
+    platform: 'node',
+    format: 'esm',
+    target: 'node20',
+  });
+  const args = [outfile, sdk, pd, String(keys)];
   const child = new BenchChild('client', process.execPath, args, { ipc: true });
   return {
     async run(load, durationMs) {

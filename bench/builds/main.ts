@@ -12,8 +12,8 @@ import { interruption } from '../scratch.ts';
 import { watchSteal } from '../steal.ts';
 import { findBuild } from './build.ts';
 import { withCache } from './cache.ts';
-import { type Cache, CACHES, type Flags, type Plan, SDK_LOADS, YCSB_LOADS } from './plan.ts';
-import { type Side, type SideSpec, withSides } from './side.ts';
+import { type Cache, CACHES, type Flags, type Plan, SDK_LOADS, type SideSpec, YCSB_LOADS } from './plan.ts';
+import { type Side, withSides } from './side.ts';
 import { CONTROL, formatRound, formatSummary } from './summary.ts';
 
 const ROUND_MS = 15_000;

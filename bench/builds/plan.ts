@@ -1,5 +1,6 @@
 /** The flags and the loads of a comparison. */
 import { WORKLOADS } from '../go-ycsb.ts';
+import type { Build } from './build.ts';
 
 /** Loads run in this order, because the last two leave the regions versioned. */
 export const SDK_LOADS = ['get', 'scan', 'put', 'versioned-put', 'transaction'] as const;
@@ -9,6 +10,12 @@ export const YCSB_LOADS: readonly string[] = Object.keys(WORKLOADS).map((letter)
 
 export const CACHES = ['warm', 'half'] as const;
 export type Cache = (typeof CACHES)[number];
+
+export interface SideSpec {
+  readonly label: string;
+  readonly build: Build;
+  readonly hasArchive: boolean;
+}
 
 export interface Flags {
   readonly loads: readonly string[];

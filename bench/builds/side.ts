@@ -1,42 +1,18 @@
 /** One side of a comparison: a cluster on a new copy of its build's data set, a client, and possibly an archiver. */
-import { execFile } from 'node:child_process';
-import { cp } from 'node:fs/promises';
-import { join } from 'node:path';
-import { promisify } from 'node:util';
+import { connect } from '../../src/client/real.ts';
 import { directoryAt, pointAfter, startArchiver } from '../archive/context.ts';
-import { type BraidCluster, startBraid } from '../braid-cluster.ts';
 import type { BenchChild } from '../child-process.ts';
-import { KEY_PREFIX, tikvRow } from '../go-ycsb.ts';
-import { cutIntoRegions } from '../regions.ts';
 import { note } from '../report.ts';
 import { scratchDirectory } from '../scratch.ts';
-import { connectTo } from '../table/braid.ts';
-import { dataSet } from '../table/context.ts';
-import { directoryOf, prepare, type StoredSet } from '../table/stored.ts';
 import { untilPlain } from '../table/versioned.ts';
-import type { Target } from '../target.ts';
 import { cpuUs, readBytes } from '../usage.ts';
-import type { Build } from './build.ts';
 import { sdkClient, ycsbClient } from './clients.ts';
-import type { Plan } from './plan.ts';
+import { archiveIn, clusterIn, copyData, prepareData, startCluster } from './data.ts';
+import type { Plan, SideSpec } from './plan.ts';
 import { profilerFlags, startProfiles } from './profiles.ts';
 import type { Counters } from './summary.ts';
 
-/** The number of regions stays fixed. A scrub follows each start, and would count as if it always ran. */
-const STORE_SETTINGS = [
-  'raftstore.region-max-size=1GiB',
-  'raftstore.load-split-qps=0',
-  'raftstore.load-split-flow=0',
-  'storage.scrub-interval=0s',
-  'storage.ballast-max=1MiB',
-];
-const PD_SETTINGS = ['placement.region-max-size=1GiB', 'placement.merge-schedule-limit=0'];
-
-export interface SideSpec {
-  readonly label: string;
-  readonly build: Build;
-  readonly hasArchive: boolean;
-}
+const TIMEOUT_MS = 60_000;
 
 export interface Side {
   readonly label: string;
@@ -49,26 +25,6 @@ export interface Side {
   startProfiles(target: string): () => Promise<void>;
 }
 
-const startCluster = (
-  { program }: Build,
-  directory: string,
-  nodeFlags: readonly string[] = [],
-): Promise<BraidCluster> =>
-  startBraid({ directory, program, nodeFlags, storeSettings: STORE_SETTINGS, pdSettings: PD_SETTINGS });
-
-function storedSet({ client, keys, regions }: Plan, build: Build): StoredSet<Target> {
-  const data = client === 'ycsb' ? dataSet(keys, 1024, KEY_PREFIX) : dataSet(keys);
-  const open = async (directory: string): Promise<Target> => {
-    const cluster = await startCluster(build, directory);
-    await cutIntoRegions(cluster.pd, data, regions).catch(async (error: unknown) => {
-      await cluster.stop();
-      throw error;
-    });
-    return connectTo(cluster.pd, () => cluster.stop());
-  };
-  return { name: `${build.id}-${client}-${regions}`, data, open, ...(client === 'ycsb' && { encode: tikvRow }) };
-}
-
 function sumOf(read: (pid: number | undefined) => number | undefined, children: readonly BenchChild[]): number {
   const exited = children.find(({ isOver }) => isOver);
   if (exited !== undefined) {
@@ -78,21 +34,20 @@ function sumOf(read: (pid: number | undefined) => number | undefined, children: 
 }
 
 /** Yields the running side once, and stops it when the generator is closed. */
-async function* openSide(plan: Plan, { label, build, hasArchive }: SideSpec): AsyncGenerator<Side, void> {
+async function* openSide(plan: Plan, spec: SideSpec): AsyncGenerator<Side, void> {
+  const { label, build, hasArchive } = spec;
   using scratch = scratchDirectory(plan.dir);
-  const directory = join(scratch.path, 'cluster');
-  await cp(directoryOf(plan, storedSet(plan, build)), directory, { recursive: true });
-  // Unwritten pages cannot be evicted, and would delay the syncs of the stores.
-  await promisify(execFile)('sync', ['-f', directory]);
+  await copyData(plan, spec, scratch.path);
+  const directory = clusterIn(scratch.path);
   const nodeFlags = plan.profiles === undefined ? [] : profilerFlags(scratch.path);
   await using cluster = await startCluster(build, directory, nodeFlags);
-  await using connected = await connectTo(cluster.pd, () => Promise.resolve());
-  await using client = plan.client === 'ycsb' ? ycsbClient(plan, cluster.pd) : sdkClient(plan, cluster.pd, build);
-  const archive = directoryAt(join(scratch.path, 'archive'));
+  await using db = await connect({ pd: cluster.pd, timeoutMs: TIMEOUT_MS, lazy: true });
+  await using client =
+    plan.client === 'ycsb' ? ycsbClient(plan, cluster.pd) : sdkClient(plan, cluster.pd, build, scratch.path);
+  const archive = directoryAt(archiveIn(scratch.path));
   await using archiver = hasArchive ? await startArchiver(cluster.pd, archive, build.program, nodeFlags) : undefined;
   if (hasArchive) {
-    note(`${label}: the base is complete`);
-    await untilPlain(connected);
+    await untilPlain({ admin: db.admin() });
   }
   const [stores, archivers] = [cluster.children.slice(1), archiver === undefined ? [] : [archiver]];
   let calls = 0;
@@ -106,7 +61,7 @@ async function* openSide(plan: Plan, { label, build, hasArchive }: SideSpec): As
       if (hasArchive) {
         const nowMs = Date.now();
         // An idle archive stores restore points only rarely.
-        await connected.db.put('archived', '');
+        await db.put('archived', '');
         await pointAfter(archive, nowMs);
       }
     },
@@ -128,10 +83,10 @@ export async function withSides(
   specs: readonly SideSpec[],
   use: (sides: readonly Side[]) => Promise<void>,
 ): Promise<void> {
-  for (const { build } of specs) {
-    await prepare(plan, storedSet(plan, build));
+  for (const spec of specs) {
+    await prepareData(plan, spec);
   }
-  note(`starting ${specs.length} clusters`);
+  note('copying the data and starting the clusters');
   const opened = specs.map((spec) => openSide(plan, spec));
   try {
     await use(await Promise.all(opened.map(async (side) => (await side.next()).value as Side)));

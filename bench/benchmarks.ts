@@ -33,7 +33,10 @@ export const BENCHMARKS: ReadonlyMap<string, Benchmark> = new Map(
     moves: { summary: 'the time and cost of replacing a store, beside etcd', load: () => import('./moves/main.ts') },
     picture: { summary: 'a picture of regions that split, move and merge', load: () => import('./picture/main.ts') },
     memory: { summary: 'the peak memory of stores', load: () => import('./memory.ts') },
-    cost: { summary: 'the CPU time of an operation in each process', load: () => import('./cost.ts') },
+    cost: {
+      summary: 'the CPU time of each point call and option, or of idle regions',
+      load: () => import('./cost.ts'),
+    },
     regions: {
       summary: 'the cost of creating, keeping and restarting many regions',
       load: () => import('./many/main.ts'),

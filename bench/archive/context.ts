@@ -19,7 +19,6 @@ export interface Context {
   readonly newLocation: () => Promise<Location>;
   readonly disasters: number;
   readonly rounds: number;
-  readonly storeCpu: number;
   readonly entries: number;
   readonly idle: number;
   readonly data?: string;

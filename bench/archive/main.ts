@@ -1,4 +1,4 @@
-/** What an archive loses in a disaster, what it costs the cluster and the storage, and how long its restore takes. */
+/** What an archive loses in a disaster, what it costs the storage, and how long its restore takes. */
 import { join } from 'node:path';
 import { Argument, type Command, Option } from 'commander';
 import { count, duration, positive } from '../../src/cli/common-options.ts';
@@ -10,10 +10,9 @@ import { formatRow } from '../table/rows.ts';
 import { type Context, directoryAt, type Location } from './context.ts';
 import { idlePart } from './idle.ts';
 import { lossPart } from './loss.ts';
-import { putsPart } from './puts.ts';
 import { restorePart } from './restore.ts';
 
-const PARTS = { loss: lossPart, puts: putsPart, restore: restorePart, idle: idlePart } as const;
+const PARTS = { loss: lossPart, restore: restorePart, idle: idlePart } as const;
 type Part = keyof typeof PARTS;
 
 interface Flags extends Omit<Context, 'directory' | 'newLocation'> {
@@ -45,8 +44,7 @@ export function define(command: Command): void {
   command
     .addArgument(new Argument('[parts...]', 'default: all').choices(Object.keys(PARTS)))
     .option('--disasters <count>', 'in the part "loss"', positive, 10)
-    .option('--rounds <count>', 'in the parts "puts" and "restore"', positive, 3)
-    .option('--store-cpu <percent>', 'of a core for each store in the part "puts"', count(1, 1_000), 20)
+    .option('--rounds <count>', 'in the part "restore"', positive, 3)
     .option('--entries <count>', 'of 1 KiB in the part "restore", and as many changes', count(100, 1e9), 1_000_000)
     .addOption(new Option('--idle <duration>', 'of the part "idle"').argParser(duration).default(600_000, '10m'))
     .option('--s3', 'write to SeaweedFS on loopback instead of a directory')

@@ -17,7 +17,6 @@ import { note, print } from '../report.ts';
 import { interruption } from '../scratch.ts';
 import { watchSteal } from '../steal.ts';
 import type { Target } from '../target.ts';
-import { baselinePart } from './baseline.ts';
 import { mainSet } from './braid.ts';
 import { bulkPart } from './bulk.ts';
 import { changesPart } from './changes.ts';
@@ -30,6 +29,7 @@ import { loadPart } from './load.ts';
 import { cachePart, peersPart } from './peers.ts';
 import { productionPart } from './production.ts';
 import { regionsPart } from './regions.ts';
+import { restartPart } from './restart.ts';
 import { type Row, formatRow, isMet, withRow } from './rows.ts';
 import { type StoredSet, peerSet, prepare } from './stored.ts';
 import { transactionsPart } from './transactions.ts';
@@ -52,7 +52,7 @@ const PARTS: Readonly<Record<string, Part>> = {
   fresh: freshPart,
   written: writtenPart,
   'scale-out': scaleOutPart,
-  baseline: baselinePart,
+  restart: restartPart,
   dev: devPart,
   changes: changesPart,
   bulk: bulkPart,
@@ -131,10 +131,7 @@ export function define(command: Command): void {
       .argParser((setting: string, earlier: readonly string[]) => [...earlier, setting]),
     new Option('--profiles <directory>', 'save a CPU profile of each braid process, which slows it down a little'),
     new Option('--program <file>', 'the dist/cli/main.js of another build, except in "braid dev"'),
-    new Option(
-      '--baseline <file>',
-      'the dist/cli/main.js that the parts "baseline", "production" and "transactions" compare with',
-    ),
+    new Option('--baseline <file>', 'the dist/cli/main.js that the parts "restart" and "production" compare with'),
     new Option('--store-cpu <percent>', 'of a core for each store in the part "scale-out"')
       .default(20)
       .argParser(count(1, 1_000)),

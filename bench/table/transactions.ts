@@ -1,4 +1,4 @@
-/** Transactions that rewrite the values of two keys, beside etcd and, with `--baseline`, beside another build and its SDK. */
+/** Transactions that rewrite the values of two keys, beside etcd. */
 import { createRequire } from 'node:module';
 import type { DataSet } from '../../src/cli/bench/workload.ts';
 import type { connect } from '../../src/client/real.ts';
@@ -12,7 +12,7 @@ import { PROGRAM } from '../braid-cluster.ts';
 import { note } from '../report.ts';
 import type { Target } from '../target.ts';
 import { mainSet } from './braid.ts';
-import { measure, ratioRow, type Series } from './compare.ts';
+import { measure, ratioRow } from './compare.ts';
 import { type Context, dataSet, transactionWarmupMs, untilQuiet } from './context.ts';
 import { readIntoPageCache } from './page-cache.ts';
 import type { Row } from './rows.ts';
@@ -57,18 +57,17 @@ const MAIN_CASE: Case = { text: '64 callers, on the main data set', clients: 64,
 
 async function openBuild(
   context: Context,
-  name: string,
   program: string,
   regions: number,
 ): Promise<System & { readonly target: Target }> {
   const sdk = createRequire(program)('../index.js') as { connect: typeof connect };
   const set = ['placement.merge-schedule-limit=0', ...context.set];
-  const { target, recache } = await openStored(context, { ...mainSet({ ...context, program, set }), name });
+  const { target, recache } = await openStored(context, mainSet({ ...context, program, set }));
   try {
     await cutIntoRegions(target.address, context.data, regions);
     const db = await sdk.connect({ pd: target.address });
     return {
-      label: name,
+      label: 'braid',
       target,
       recache,
       rewrite: (keys) => rewrite(db, keys),
@@ -100,21 +99,15 @@ async function openEtcd(context: Context): Promise<System | undefined> {
 }
 
 /** The first case is also measured before the warm-up, during which V8 compiles the code. */
-async function* compare(
-  context: Context,
-  regions: number,
-  cases: readonly Case[],
-  baseline?: string,
-): AsyncIterable<Row> {
+async function* compare(context: Context, regions: number, cases: readonly Case[]): AsyncIterable<Row> {
   const { data, program = PROGRAM } = context;
   await using etcd = await openEtcd(context);
-  await using theirs = baseline === undefined ? undefined : await openBuild(context, 'baseline', baseline, regions);
-  if (etcd === undefined && theirs === undefined) {
-    note('transactions are not compared, because there is neither etcd nor --baseline');
+  if (etcd === undefined) {
+    note('transactions are not compared, because etcd is missing');
     return;
   }
-  await using ours = await openBuild(context, 'braid', program, regions);
-  const systems = [ours, theirs, etcd].filter((system) => system !== undefined);
+  await using ours = await openBuild(context, program, regions);
+  const systems = [ours, etcd];
   async function* rows({ text, clients, atLeast, keysOf }: Case, times: Partial<Context>): AsyncIterable<Row> {
     // The driver calls only `operation`. It takes nothing but a name from the target.
     const sides = systems.map((system) => ({
@@ -123,16 +116,13 @@ async function* compare(
       data,
       operation: (random: () => number) => system.rewrite(keysOf(data, random)),
     }));
-    const [mine, ...others] = await measure({ ...context, ...times }, { workload: 'put', clients }, sides);
-    for (const other of others) {
-      const isCold = times.warmup === 0;
-      const goal = other.label === etcd?.label && !isCold ? { atLeast } : undefined;
-      yield ratioRow(
-        `transactions, ${text}${isCold ? ', cold' : ''}, against ${other.label}`,
-        [mine as Series, other],
-        goal,
-      );
-    }
+    const series = await measure({ ...context, ...times }, { workload: 'put', clients }, sides);
+    const isCold = times.warmup === 0;
+    yield ratioRow(
+      `transactions, ${text}${isCold ? ', cold' : ''}, against ${etcd?.label}`,
+      series,
+      isCold ? undefined : { atLeast },
+    );
   }
   await untilQuiet(context);
   yield* rows(cases[0] as Case, { warmup: 0, rounds: 1 });
@@ -143,7 +133,7 @@ async function* compare(
 
 export async function* transactionsPart(context: Context): AsyncIterable<Row> {
   const data = dataSet(Math.min(SMALL_KEYS, context.keys), SMALL_VALUE_BYTES);
-  yield* compare({ ...context, data }, REGIONS, SMALL_CASES, context.baseline);
+  yield* compare({ ...context, data }, REGIONS, SMALL_CASES);
   yield* compare(context, 1, [MAIN_CASE]);
   yield* scaleOut(context, ['transaction']);
 }

@@ -1,5 +1,4 @@
 /** What the parts of the benchmark of transactions share. */
-import { join } from 'node:path';
 import type { Subject } from '../../src/cli/bench/driver.ts';
 import type { Braid } from '../../src/client/kv/kv.ts';
 import { connect } from '../../src/client/real.ts';
@@ -14,7 +13,6 @@ const CALL_TIMEOUT_MS = 10_000;
 
 export interface Flags {
   readonly dir: string;
-  readonly previous?: string;
   readonly accounts: number;
   readonly minutes: number;
   readonly rounds: number;
@@ -36,11 +34,10 @@ export interface Connected extends AsyncDisposable {
   readonly pids: readonly (number | undefined)[];
 }
 
-/** Starts a cluster of three stores. @param checkout a built checkout of another version, which then runs the servers */
-export async function startConnected({ dir, profiles }: Context, checkout?: string): Promise<Connected> {
+/** Starts a cluster of three stores. */
+export async function startConnected({ dir, profiles }: Context): Promise<Connected> {
   const directory = scratchDirectory(dir);
-  const servers = checkout === undefined ? { profiles } : { program: join(checkout, 'dist/cli/main.js') };
-  const cluster = await startBraid({ directory: directory.path, ...servers }).catch((error: unknown) => {
+  const cluster = await startBraid({ directory: directory.path, profiles }).catch((error: unknown) => {
     directory[Symbol.dispose]();
     throw error;
   });

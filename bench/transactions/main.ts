@@ -1,4 +1,4 @@
-/** Measures transactions and what they cost plain calls. Systems that are compared run side by side and take turns. */
+/** Measures transactions, locks and increments. Systems that are compared run side by side and take turns. */
 import { Argument, type Command } from 'commander';
 import { count, duration } from '../../src/cli/common-options.ts';
 import { print } from '../report.ts';
@@ -8,11 +8,10 @@ import { formatRow, isMet } from '../table/rows.ts';
 import type { Flags, Part } from './context.ts';
 import { increments, locks } from './coordination.ts';
 import { hot } from './hot.ts';
-import { plain } from './plain.ts';
 import { sustained } from './sustained.ts';
 import { transfers } from './transfers.ts';
 
-const QUICK_PARTS: Readonly<Record<string, Part>> = { plain, transfers, hot, locks, increments };
+const QUICK_PARTS: Readonly<Record<string, Part>> = { transfers, hot, locks, increments };
 const PARTS: Readonly<Record<string, Part>> = { ...QUICK_PARTS, sustained };
 
 async function run(names: readonly string[], flags: Flags): Promise<void> {
@@ -32,7 +31,6 @@ async function run(names: readonly string[], flags: Flags): Promise<void> {
 export function define(command: Command): void {
   command
     .addArgument(new Argument('[parts...]', 'all but sustained if none is named').choices(Object.keys(PARTS)))
-    .option('--previous <directory>', 'a built checkout of the version to compare plain calls with')
     .option('--accounts <count>', 'for the part transfers', count(2, 10_000_000), 100_000)
     .option('--minutes <count>', 'of load in the part sustained', count(15, 1_440), 30)
     .option('--rounds <count>', 'how often each ratio is measured', count(1, 100), 3)

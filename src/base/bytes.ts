@@ -144,3 +144,22 @@ export function unescapeKey(text: string): Uint8Array | undefined {
 /** Returns the shortest start of `key` that sorts after the smaller key `previous`. As a region boundary, it reveals the least of `key`. */
 export const shortestSeparator = (previous: Uint8Array, key: Uint8Array): Uint8Array =>
   key.subarray(0, commonPrefixLength(previous, key) + 1);
+
+/** A view of a small array would make V8 move the array out of its heap, which costs far more than copying eight bytes. */
+const bigintView = new DataView(new ArrayBuffer(8));
+
+/** Writes an unsigned big-endian number of eight bytes. */
+export function writeBigUint64(out: Uint8Array, at: number, value: bigint): void {
+  bigintView.setBigUint64(0, value);
+  for (let i = 0; i < 8; i++) {
+    out[at + i] = bigintView.getUint8(i);
+  }
+}
+
+/** The caller must have checked the length. */
+export function readBigUint64(bytes: Uint8Array, at: number): bigint {
+  for (let i = 0; i < 8; i++) {
+    bigintView.setUint8(i, bytes[at + i] as number);
+  }
+  return bigintView.getBigUint64(0);
+}

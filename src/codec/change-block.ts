@@ -12,6 +12,7 @@
  * range has its bounds in place of key and value. The readers here also accept a single change (`change-record.ts`).
  */
 import { EMPTY_BYTES } from '../base/bytes.ts';
+import { Slab } from '../base/slab.ts';
 import { type Change, type ChangePosition, decodeChange, type FoundChange, offsetOfChange } from './change-record.ts';
 
 /** A single change is a msgpack array, which never begins with this byte. */
@@ -30,6 +31,8 @@ const IS_EXPIRY = 8;
 const HAS_EXPIRY = 16;
 const HAS_PREVIOUS = 32;
 const HAS_COMMIT_TS = 64;
+
+const slab = new Slab();
 
 const keyOf = (change: Change): Uint8Array => (change.type === 'delete-range' ? change.start : change.key);
 const valueOf = (change: Change): Uint8Array =>
@@ -61,7 +64,8 @@ function sizeOf({ change, commitTs }: FoundChange): number {
 
 export function encodeBlock(changes: readonly FoundChange[], offset: number): Uint8Array {
   const lastTs = (changes.at(-1) as FoundChange).ts;
-  const out = Buffer.allocUnsafe(changes.reduce((sum, found) => sum + sizeOf(found), HEAD_BYTES));
+  const { buffer, byteOffset, length } = slab.take(changes.reduce((sum, found) => sum + sizeOf(found), HEAD_BYTES));
+  const out = Buffer.from(buffer, byteOffset, length);
   const writeBytes = (bytes: Uint8Array, start: number): number => {
     out.set(bytes, out.writeUInt32BE(bytes.length, start));
     return start + LENGTH_BYTES + bytes.length;

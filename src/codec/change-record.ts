@@ -12,6 +12,7 @@
  *
  * The number counts within the commit. Below feature level 5, each change has a record of its own instead of a block.
  */
+import { writeBigUint64 } from '../base/bytes.ts';
 import type { KeyRange } from '../base/key-range.ts';
 import { RecordError, decodeRecord, encodeRecord, fieldArray, fieldBytes, fieldInt, fieldTs } from './record.ts';
 import type { HistoryPart } from '../meta/capture.ts';
@@ -90,13 +91,12 @@ export interface AddedRanges {
 /** The rest of the key of a change. */
 export function changeRest(commitTs: bigint, number: number): Uint8Array {
   const out = new Uint8Array(TS_BYTES + 4);
-  const view = new DataView(out.buffer);
-  view.setBigUint64(0, commitTs);
-  view.setUint32(TS_BYTES, number);
+  writeBigUint64(out, 0, commitTs);
+  out.set([number >>> 24, number >>> 16, number >>> 8, number], TS_BYTES);
   return out;
 }
 
-export const tsRest = (ts: bigint): Uint8Array => changeRest(ts, 0).subarray(0, TS_BYTES);
+export const tsRest = (ts: bigint): Uint8Array => changeRest(ts, 0).slice(0, TS_BYTES);
 
 /** The rest of the key of the {@link AddedRanges} with this number. */
 export const rangesRest = (number: number): Uint8Array => changeRest(1n, number);

@@ -11,6 +11,7 @@
  * again. Other bits are never set, so that a reader stops at a form it would misunderstand.
  */
 import { assert } from '../base/assert.ts';
+import { readBigUint64, writeBigUint64 } from '../base/bytes.ts';
 import { Slab } from '../base/slab.ts';
 import { NO_REVISION, type Revision, asRevision, revisionBits } from '../meta/revision.ts';
 
@@ -22,8 +23,6 @@ const EXPIRY_BYTES = 6;
 const REVISION_BYTES = 8;
 const EXPIRY_MAX: number = 2 ** 48 - 1;
 
-/** A view of each value would cost more than copying eight bytes. */
-const revisionView = new DataView(new ArrayBuffer(REVISION_BYTES));
 const slab = new Slab();
 
 /** The last moment at which a value can end, in the year 10889. */
@@ -66,10 +65,7 @@ export function encodeDataValue(value: Uint8Array, expireAtMs: number, revision:
     }
   }
   if (isRevised) {
-    revisionView.setBigUint64(0, revisionBits(revision));
-    for (let i = 0; i < REVISION_BYTES; i++) {
-      out[revisionAt + i] = revisionView.getUint8(i);
-    }
+    writeBigUint64(out, revisionAt, revisionBits(revision));
   }
   out.set(value, valueAt);
   return out;
@@ -91,10 +87,8 @@ export function decodeDataValue(stored: Uint8Array): DataValue | undefined {
     if (stored.length < at + REVISION_BYTES) {
       return undefined;
     }
-    for (let i = 0; i < REVISION_BYTES; i++) {
-      revisionView.setUint8(i, stored[at++] as number);
-    }
-    revision = revisionView.getBigUint64(0);
+    revision = readBigUint64(stored, at);
+    at += REVISION_BYTES;
   }
   if ((flags & NOTED) !== 0) {
     at += 1 + (stored[at] ?? 0);

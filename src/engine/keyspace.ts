@@ -28,7 +28,7 @@
  * This file only builds and takes apart keys; `src/storage` joins them with the codecs of their values.
  */
 import { assert } from '../base/assert.ts';
-import { EMPTY_BYTES } from '../base/bytes.ts';
+import { EMPTY_BYTES, readBigUint64, writeBigUint64 } from '../base/bytes.ts';
 import { fromHalves, logIndex, regionId, type LogIndex, type RegionId } from '../base/ids.ts';
 import type { KeyRange } from '../base/key-range.ts';
 
@@ -304,12 +304,10 @@ function readEndedKey(bytes: Uint8Array, from: number): { readonly key: Uint8Arr
 
 /** Where the records of one part of the history begin. It belongs to the region that holds `start`, whatever becomes of that. */
 export function historyKey(start: Uint8Array, openTs: bigint, rest: Uint8Array = EMPTY_BYTES): Uint8Array {
-  const key = endedKey(start);
-  const out = new Uint8Array(1 + key.length + ID_BYTES + rest.length);
+  const out = endedKey(start, 1, ID_BYTES + rest.length);
   out[0] = HISTORY_PREFIX;
-  out.set(key, 1);
-  new DataView(out.buffer).setBigUint64(1 + key.length, openTs);
-  out.set(rest, 1 + key.length + ID_BYTES);
+  writeBigUint64(out, out.length - rest.length - ID_BYTES, openTs);
+  out.set(rest, out.length - rest.length);
   return out;
 }
 
@@ -375,15 +373,10 @@ export const keyStateRange = ({ start, end }: KeyRange): KeyRange => ({
   end: end.length === 0 ? Uint8Array.of(KEY_STATE_PREFIX + 1) : keyStateKey(end),
 });
 
-const timestampView = new DataView(new ArrayBuffer(ID_BYTES));
-
 function timedKey(prefix: number, userKey: Uint8Array, ts: bigint): Uint8Array {
   const out = endedKey(userKey, 1, ID_BYTES);
   out[0] = prefix;
-  timestampView.setBigUint64(0, ts);
-  for (let i = 0; i < ID_BYTES; i++) {
-    out[out.length - ID_BYTES + i] = timestampView.getUint8(i);
-  }
+  writeBigUint64(out, out.length - ID_BYTES, ts);
   return out;
 }
 
@@ -409,8 +402,5 @@ export function keyOfTimedKey(stored: Uint8Array): Uint8Array {
 }
 
 export function tsOfTimedKey(stored: Uint8Array): bigint {
-  for (let i = 0; i < ID_BYTES; i++) {
-    timestampView.setUint8(i, stored[stored.length - ID_BYTES + i] as number);
-  }
-  return timestampView.getBigUint64(0);
+  return readBigUint64(stored, stored.length - ID_BYTES);
 }

@@ -144,7 +144,7 @@ export class PartWriter {
         yield [key, block];
       }
     }
-    writes.addHistory([this.#sizeKey, tsRest(BigInt(this.#bytes))]);
+    writes.setHistorySize(this.#sizeKey, this.#bytes);
   }
 }
 

@@ -8,6 +8,7 @@ import { assert } from '../base/assert.ts';
 import { EMPTY_BYTES, equalBytes, toLatin1 } from '../base/bytes.ts';
 import { type KeyRange, rangeContains } from '../base/key-range.ts';
 import { NO_ITEMS } from '../base/short-list.ts';
+import { tsRest } from '../codec/change-record.ts';
 import { expiryOf, hasExpiry } from '../codec/data-value.ts';
 import type { StoredPair } from '../codec/snapshot-record.ts';
 import { dataKey, dataRange, keyStateKey, userKeyOf } from '../engine/keyspace.ts';
@@ -54,6 +55,8 @@ export class WriteBuffer implements WriteTarget {
   #bytes = 0;
   #deletes = 0;
   #history: StoredChange[] | undefined;
+  /** The size of each part of the history that has grown, by the stored key of that size. */
+  #historySizes: Map<Uint8Array, number> | undefined;
   /** The key states and outcomes of transactions, by their stored keys in Latin-1. An undefined value deletes. */
   #records: Map<string, StoredRecord> | undefined;
   /** Old values, which apply never reads. */
@@ -108,6 +111,12 @@ export class WriteBuffer implements WriteTarget {
   addHistory(record: StoredChange): void {
     this.#assertOpen();
     (this.#history ??= []).push(record);
+  }
+
+  /** A batch stores only the last size of a part. @param storedKey is the same array in each call for that part */
+  setHistorySize(storedKey: Uint8Array, bytes: number): void {
+    this.#assertOpen();
+    (this.#historySizes ??= new Map()).set(storedKey, bytes);
   }
 
   /** Reads a key state or an outcome as the next operation must see it. */
@@ -259,6 +268,7 @@ export class WriteBuffer implements WriteTarget {
       this.#values.push(later.#values[i]);
     }
     later.#history?.forEach((record) => (this.#history ??= []).push(record));
+    later.#historySizes?.forEach((bytes, key) => (this.#historySizes ??= new Map()).set(key, bytes));
     later.#records?.forEach((record, text) => (this.#records ??= new Map()).set(text, record));
     later.#unreadRecords?.forEach((record) => (this.#unreadRecords ??= []).push(record));
     this.#bytes += later.#bytes;
@@ -281,6 +291,7 @@ export class WriteBuffer implements WriteTarget {
     this.#records?.forEach(write);
     this.#unreadRecords?.forEach(write);
     this.#history?.forEach(([key, value]) => batch.put(key, value));
+    this.#historySizes?.forEach((bytes, key) => batch.put(key, tsRest(BigInt(bytes))));
   }
 }
 

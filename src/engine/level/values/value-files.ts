@@ -10,7 +10,7 @@
  * A crash leaves at most bytes or a file that the database does not know. No file is continued after a start.
  */
 import type { WritableFile } from '../../../env/files.ts';
-import { addSealed, type CopyingBatch, SEAL_BYTES, sealInto } from '../../checksum.ts';
+import { addAsItIs, addSealed, type CopyingBatch, SEAL_BYTES, sealInto } from '../../checksum.ts';
 import { familyOf } from '../../families.ts';
 import type { Directory } from '../directory.ts';
 import type { Limits } from '../limits.ts';
@@ -88,7 +88,7 @@ export class ValueFiles {
   /** Puts the pointer to a value that has its place in a file. */
   putPointer(batch: CopyingBatch, key: Uint8Array, value: Uint8Array, { file, offset, length }: Pointer): void {
     const expireAtMs = this.storesExpiries ? familyOf(key)?.expiryOf?.(value) : undefined;
-    batch.put(key, encodePointer(key, { file, offset, length, expireAtMs }));
+    addAsItIs(batch, key, encodePointer(key, { file, offset, length, expireAtMs }));
   }
 
   /** Adds a value to the next {@link sync} without a pointer to it. */

@@ -11,7 +11,7 @@
  * again. Other bits are never set, so that a reader stops at a form it would misunderstand.
  */
 import { assert } from '../base/assert.ts';
-import { readBigUint64, writeBigUint64 } from '../base/bytes.ts';
+import { EMPTY_BYTES, readBigUint64, writeBigUint64 } from '../base/bytes.ts';
 import { Slab } from '../base/slab.ts';
 import { NO_REVISION, type Revision, asRevision, revisionBits } from '../meta/revision.ts';
 
@@ -70,6 +70,10 @@ export function encodeDataValue(value: Uint8Array, expireAtMs: number, revision:
   out.set(value, valueAt);
   return out;
 }
+
+/** Returns an empty value that only carries an expiry time. Without a revision, that would be rounded to seconds. */
+export const encodeExpiry = (expireAtMs: number): Uint8Array =>
+  encodeDataValue(EMPTY_BYTES, expireAtMs, asRevision(1n));
 
 /** Undefined if the bytes are not a stored value (which only damage can cause). */
 export function decodeDataValue(stored: Uint8Array): DataValue | undefined {

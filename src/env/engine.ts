@@ -75,6 +75,8 @@ export interface ScanOptions {
   readonly keysOnly?: boolean;
   /** Values have their lengths, but may hold zeros. Default false. */
   readonly lengthsOnly?: boolean;
+  /** Users' values have their expiry times, but may lack their contents and revisions. `maxBytes` counts them whole. Default false. */
+  readonly expiriesOnly?: boolean;
   /** User data for a client: the page may come from memory, and stay there. Its bytes must not be changed. Default false. */
   readonly isCacheable?: boolean;
   readonly snapshot?: EngineSnapshot;

@@ -1,10 +1,12 @@
 /** What the engine reads from its files for the blocking reads of apply, with and without a read-ahead. */
 import { expect, test } from 'vitest';
 import { toHex, utf8 } from '../../src/base/bytes.ts';
+import { FULL_RANGE } from '../../src/base/key-range.ts';
 import { encodeDataValue } from '../../src/codec/data-value.ts';
 import { dataKey } from '../../src/engine/index.ts';
 import type { RecordNeed } from '../../src/env/engine.ts';
 import { asRevision } from '../../src/meta/revision.ts';
+import { readExpiries } from '../../src/store/jobs/ttl-sweep.ts';
 import { type Change, EngineBench } from '../support/engine-bench.ts';
 
 const EXPIRY_MS = 1_798_000_123_456;
@@ -54,6 +56,9 @@ test.each([
   expect(read(bench, 'expiry')).toEqual(EXPECTED.expiry);
   expect(bench.blockingReads.filter((name) => name.endsWith('.values'))).toHaveLength(reads);
   expect(bench.engine.expirySync(keyOf('large'))?.bytesRead).toBe(format === 2 ? EXPECTED.length[1] : 0);
+  const { expiries, keys } = await readExpiries(bench.engine, FULL_RANGE, 10);
+  expect([keys, ...expiries.map(({ expireAtMs }) => expireAtMs)]).toEqual([3, EXPIRY_MS + 1, EXPIRY_MS]);
+  expect(bench.takeCalls(/^read/).length > 0).toBe(reads > 0);
 });
 
 test('garbage collection gives old pointers their expiries', async () => {

@@ -307,19 +307,19 @@ export class LevelEngine implements Engine {
     return this.#read(async () => {
       const { limit, maxBytes = SCAN_BYTES_DEFAULT, keysOnly = false, lengthsOnly = false, reverse = false } = options;
       assert(limit >= 1, 'a scan page needs room for one entry', { limit });
-      const { snapshot } = options;
+      const { snapshot, expiriesOnly = false } = options;
       const { mark } = snapshot instanceof LevelSnapshot ? snapshot : this.#cached;
       const range = this.#cached.empty.trim(userScanRange(options.range), mark);
       if (range === undefined || isEmptyRange(range)) {
         return { entries: [], more: false };
       }
-      const shape = { limit, maxBytes, keysOnly, lengthsOnly, reverse, admit: options.admit };
+      const shape = { limit, maxBytes, keysOnly, lengthsOnly, expiriesOnly, reverse, admit: options.admit };
       const view = readOptions(snapshot);
       const read = (): Promise<ScanPage> => this.#page(range, shape, view);
       if (!rangeCovers(DATA_ROOM, range)) {
         return read();
       }
-      const isCacheable = options.isCacheable === true && !keysOnly && !lengthsOnly;
+      const isCacheable = options.isCacheable === true && !keysOnly && !lengthsOnly && !expiriesOnly;
       const load = isCacheable ? (): Promise<ScanPage> => this.#cached.page(range, shape, mark, read) : read;
       const page = await (snapshot instanceof LevelSnapshot ? snapshot.hold(load) : load());
       this.#cached.noteScan(range, reverse, page, mark);

@@ -1,5 +1,6 @@
 /** One page of a scan, from the database, the files of large values and the journal. */
 import { compareBytes, EMPTY_BYTES, equalBytes } from '../../base/bytes.ts';
+import { encodeExpiry } from '../../codec/data-value.ts';
 import type { AdmitRead, ScanPage } from '../../env/engine.ts';
 import { SEAL_BYTES, unseal } from '../checksum.ts';
 import type { Journal } from './journal/journal.ts';
@@ -19,6 +20,7 @@ export interface PageShape {
   readonly maxBytes: number;
   readonly keysOnly: boolean;
   readonly lengthsOnly: boolean;
+  readonly expiriesOnly?: boolean;
   readonly reverse: boolean;
   readonly admit?: AdmitRead | undefined;
 }
@@ -45,7 +47,9 @@ export async function readPage(iterator: NativeIterator, shape: PageShape, files
       const pointer = keysOnly ? undefined : decodePointer(key, stored);
       const entry: Entry = [key, keysOnly || pointer !== undefined ? EMPTY_BYTES : unseal(key, stored)];
       entries.push(entry);
-      if (pointer !== undefined) {
+      if (shape.expiriesOnly === true && pointer?.expireAtMs !== undefined) {
+        entry[1] = encodeExpiry(pointer.expireAtMs);
+      } else if (pointer !== undefined) {
         large.push(entry);
         pointers.push(pointer);
       }

@@ -7,7 +7,7 @@ import { keyAfter, copyBytes } from '../../base/bytes.ts';
 import type { RegionId } from '../../base/ids.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { KIB } from '../../base/units.ts';
-import { decodeDataValue, isExpired } from '../../codec/data-value.ts';
+import { expiryOf, isExpired } from '../../codec/data-value.ts';
 import type { TimerId } from '../../env/clock.ts';
 import type { Engine } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
@@ -55,11 +55,11 @@ interface ExpiryPage {
 
 /** Reads the first page of a range of user keys. */
 export async function readExpiries(engine: Engine, range: KeyRange, limit: number): Promise<ExpiryPage> {
-  const { entries, last } = await readValuePage(engine, { range, limit, maxBytes: PAGE_BYTES });
+  const { entries, last } = await readValuePage(engine, { range, limit, maxBytes: PAGE_BYTES, expiriesOnly: true });
   const expiries: Expiry[] = [];
   let bytes = 0;
   for (const [key, value] of entries) {
-    const expireAtMs = decodeDataValue(value)?.expireAtMs ?? 0;
+    const expireAtMs = expiryOf(value);
     bytes += key.length + value.length;
     if (expireAtMs !== 0) {
       expiries.push({ key: copyBytes(key), expireAtMs });

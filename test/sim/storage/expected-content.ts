@@ -6,6 +6,7 @@
  *   D3   after a crash the engine holds all acknowledged batches, and a part of the others that D2 allows
  */
 import { compareBytes, equalBytes, keyAfter, toHex } from '../../../src/base/bytes.ts';
+import { expiryOf } from '../../../src/codec/data-value.ts';
 import { KeyMap } from '../../../src/base/key-map.ts';
 import { isBeforeEnd, type KeyRange, rangeContains } from '../../../src/base/key-range.ts';
 import type { MemoryDatabase } from '../memory/crash-model.ts';
@@ -82,8 +83,14 @@ function coveredBy({ range, reverse }: ScanOptions, { entries, more }: ScanPage)
   return reverse === true ? { start: last, end: range.end } : { start: range.start, end: keyAfter(last) };
 }
 
-const showsAs = ({ keysOnly, lengthsOnly }: ScanOptions, stored: Uint8Array, shown: Uint8Array): boolean =>
-  keysOnly === true || (lengthsOnly === true ? stored.length === shown.length : equalBytes(stored, shown));
+const showsAs = (
+  { keysOnly, lengthsOnly, expiriesOnly }: ScanOptions,
+  stored: Uint8Array,
+  shown: Uint8Array,
+): boolean =>
+  keysOnly === true ||
+  (expiriesOnly === true && expiryOf(stored) === expiryOf(shown)) ||
+  (lengthsOnly === true ? stored.length === shown.length : equalBytes(stored, shown));
 
 export class ExpectedContent {
   readonly #store: number;

@@ -10,7 +10,7 @@
  * LevelDB itself and the checks of its files (`engine/level/open.ts`) are left to the contract tests.
  */
 import { assert } from '../../../src/base/assert.ts';
-import { encodeDataValue, expiryOf } from '../../../src/codec/data-value.ts';
+import { encodeExpiry, expiryOf } from '../../../src/codec/data-value.ts';
 import { KeyMap } from '../../../src/base/key-map.ts';
 import { FULL_RANGE } from '../../../src/base/key-range.ts';
 import { isRaftKey } from '../../../src/engine/index.ts';
@@ -159,7 +159,7 @@ export class LevelMachine {
     engine.expirySync = (key) => {
       const found = expirySync.call(engine, key);
       const expireAtMs = found?.expireAtMs;
-      const shown = expireAtMs === undefined ? undefined : encodeDataValue(new Uint8Array(0), expireAtMs);
+      const shown = expireAtMs === undefined ? undefined : encodeExpiry(expireAtMs);
       check('engine reads', () =>
         this.#expected.current().checkValue(key, shown, (value) => (value && expiryOf(value)) === expireAtMs),
       );

@@ -3,6 +3,10 @@
  * kinds of faults that exist where processes, connections and clients do, and with a workload drawn for each client.
  */
 import type { CallerLimits } from '../../src/server/memory-budget.ts';
+import type { Clock } from '../../src/env/clock.ts';
+import type { EngineFactory } from '../../src/env/engine.ts';
+import type { PlacementConfig, TransactionsConfig } from '../../src/pd/defaults.ts';
+import type { RaftstoreConfig } from '../../src/region/config.ts';
 import { createRng, type Rng } from '../../src/env/rng.ts';
 import { drawMessageLimits, type SimConfig } from './case.ts';
 import type { SwarmConfig } from './swarm/case.ts';
@@ -123,6 +127,18 @@ export interface FullConfig extends SimConfig {
   readonly swarm?: SwarmConfig;
   /** Stores run the product's own storage layer instead of the engine in memory. */
   readonly storage?: StorageConfig;
+  readonly measured?: MeasuredConfig;
+}
+
+/**
+ * A cluster whose costs are counted. It has the product's default settings, and simultaneous events run in a fixed order. It runs
+ * without the checkers, because they call the product's functions too.
+ */
+export interface MeasuredConfig {
+  readonly engines: (clock: Clock) => EngineFactory;
+  readonly raftstore: Partial<RaftstoreConfig>;
+  readonly placement: Partial<PlacementConfig>;
+  readonly transactions: TransactionsConfig;
 }
 
 export interface FullCase {

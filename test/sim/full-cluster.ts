@@ -185,15 +185,17 @@ export class FullCluster {
   /** In every other history stores work for clients with an outdated idea of a region, instead of telling them. */
   readonly #servesSelfRouting: boolean;
   readonly #levelAtMs: number;
+  readonly #isChecked: boolean;
 
   constructor(seed: number, config: FullConfig) {
     this.config = config;
+    this.#isChecked = config.measured === undefined;
     this.#oldMail = new OldMailbox(config.oldMail);
     this.#servesSelfRouting = config.redirectsSdk ?? seed % 2 === 1;
     this.#levelAtMs = config.levelAtMs ?? levelAtMs(seed, config.durationMs);
     this.rng = createRng(seed).fork('full');
     this.#mailRng = this.rng.fork('old-mail');
-    this.scheduler = new Scheduler(this.rng.fork('sched'));
+    this.scheduler = new Scheduler(this.#isChecked ? this.rng.fork('sched') : { u32: () => 0 });
     this.scheduler.onThrow = (error) => {
       if (!(error instanceof FailStop)) {
         throw error;
@@ -234,7 +236,9 @@ export class FullCluster {
       if (node >= PD_NODE) {
         this.#followPd(this.pdMembers[node - PD_NODE] as PdMember);
       }
-      this.invariants.afterEvent(this.machines.get(node)?.storeId ?? 0, kind);
+      if (this.#isChecked) {
+        this.invariants.afterEvent(this.machines.get(node)?.storeId ?? 0, kind);
+      }
     };
     for (let id = 1; id <= config.stores; id++) {
       this.machines.set(id, {
@@ -302,10 +306,12 @@ export class FullCluster {
       clock: host.clock,
       rng: this.rng.fork(label),
       net: host.net,
-      engines: this.#countedEngines(
-        this.#storages.get(disk)?.factory(host.clock) ?? createMemoryEngineFactory(disk, host.clock),
-        host,
-      ),
+      engines:
+        this.config.measured?.engines(host.clock) ??
+        this.#countedEngines(
+          this.#storages.get(disk)?.factory(host.clock) ?? createMemoryEngineFactory(disk, host.clock),
+          host,
+        ),
       failpoints: {
         hit: (name) => {
           this.hits.set(name, (this.hits.get(name) ?? 0) + 1);
@@ -436,6 +442,11 @@ export class FullCluster {
           slowStepMs: 30_000,
           splitMergeIntervalMs: 2_000,
         },
+        ...(config.measured && {
+          allocation: {},
+          cluster: config.measured.placement,
+          transactions: config.measured.transactions,
+        }),
       },
     });
     if (member.host !== host) {
@@ -449,6 +460,9 @@ export class FullCluster {
 
   /** The checks follow the node that serves; after each loss of the lead it is another one. */
   #followPd(member: PdMember): void {
+    if (!this.#isChecked) {
+      return;
+    }
     const node = member.process?.member.node;
     const clock = member.host?.clock;
     if (node !== member.watched) {
@@ -613,22 +627,26 @@ export class FullCluster {
       config: this.#raftstore,
       storeId: ident.storeId,
       engine,
-      transport: this.#watched(machine, transport),
+      transport: this.#isChecked ? this.#watched(machine, transport) : transport,
       pd,
       txn: {
         ...txn,
         timestamps: (count) => {
-          this.invariants.onTimestampsAsked(machine.storeId);
+          if (this.#isChecked) {
+            this.invariants.onTimestampsAsked(machine.storeId);
+          }
           return txn.timestamps(count);
         },
       },
     });
-    const isGranted = watchGrants(store, () => this.scheduler.steps);
-    watchReads(engine, (start, end) => {
-      if (end !== undefined || !isGranted(start)) {
-        this.invariants.onRead(machine.storeId, start, end);
-      }
-    });
+    if (this.#isChecked) {
+      const isGranted = watchGrants(store, () => this.scheduler.steps);
+      watchReads(engine, (start, end) => {
+        if (end !== undefined || !isGranted(start)) {
+          this.invariants.onRead(machine.storeId, start, end);
+        }
+      });
+    }
     const reportRegion = pd.regionHeartbeat.bind(pd);
     pd.regionHeartbeat = (heartbeat) => {
       if (!this.hidesRegions) {
@@ -672,7 +690,8 @@ export class FullCluster {
       onDamage: (error) => env.abort('storage', error.message, error),
     };
     const metrics = new RequestMetrics(new Metrics());
-    const backend = watchedBackend(new TxnAccess(kvOptions), this.invariants, () => this.interceptTxn);
+    const access = new TxnAccess(kvOptions);
+    const backend = this.#isChecked ? watchedBackend(access, this.invariants, () => this.interceptTxn) : access;
     const callers = new Callers(clock, this.#callerLimits);
     machine.callers = callers;
     const served = { ...kvOptions, engine, callers, txn: backend, history: store, redirector, metrics };
@@ -695,7 +714,9 @@ export class FullCluster {
         receive: (message) => {
           this.#keepMail(machine, message);
           this.observer?.onArrive(message, machine);
-          this.invariants.onReceive(message, machine.storeId);
+          if (this.#isChecked) {
+            this.invariants.onReceive(message, machine.storeId);
+          }
           store.receive(message);
         },
         receiveSnapshot: (message) => store.receiveSnapshot(message),
@@ -877,7 +898,9 @@ export class FullCluster {
         ...options,
       },
     );
-    this.invariants.watchCache(name, core.router.cache);
+    if (this.#isChecked) {
+      this.invariants.watchCache(name, core.router.cache);
+    }
     const braid = rootView(core);
     const client: ClientProcess = {
       name,
@@ -919,6 +942,9 @@ export class FullCluster {
 }
 
 function raftstoreConfig(config: FullConfig): RaftstoreConfig {
+  if (config.measured !== undefined) {
+    return { ...DEFAULT_RAFTSTORE_CONFIG, ...config.measured.raftstore };
+  }
   const splitKeys =
     config.splitKeys === 0
       ? {}

@@ -43,7 +43,7 @@ type TickCallback = () => void;
 const drainNow = (process as unknown as { readonly _tickCallback: TickCallback })._tickCallback;
 
 export class Scheduler {
-  readonly #rng: Rng;
+  readonly #rng: Pick<Rng, 'u32'>;
   readonly #heap: Event[] = [];
   #nowUs = 0;
   #seq = 0;
@@ -59,7 +59,7 @@ export class Scheduler {
   /** Called after every event and its drain. */
   afterEvent: ((node: number, kind: string) => void) | undefined;
 
-  constructor(rng: Rng) {
+  constructor(rng: Pick<Rng, 'u32'>) {
     this.#rng = rng;
   }
 

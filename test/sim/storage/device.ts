@@ -15,6 +15,8 @@ export const systemError = (code: string, what: string): Error =>
 export const never = <T>(): Promise<T> => new Promise<T>(() => {});
 
 export class Device {
+  /** A read or a write is one record of LevelDB or one access to a file. */
+  readonly counts = { syncs: 0, reads: 0, writes: 0 };
   readonly #disk: MemoryDisk;
   readonly #clock: Clock;
   readonly #rng: Rng;
@@ -41,6 +43,7 @@ export class Device {
     if (!this.#isAlive()) {
       return never();
     }
+    this.counts.syncs++;
     const persist = begin();
     const fault = this.#disk.takeWriteFault();
     if (fault === 'stuck') {

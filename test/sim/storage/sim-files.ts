@@ -198,7 +198,7 @@ export class SimDirectory {
 }
 
 /** A descriptor. After it is closed, its number may stand for any other file. */
-function descriptorOf(file: File): { use(): File; close(): void } {
+function descriptorOf(file: File, device: Device): { use(): File; read: File['read']; close(): void } {
   let isOpen = true;
   const use = (): File => {
     assert(isOpen, 'a file is used after it was closed');
@@ -206,6 +206,10 @@ function descriptorOf(file: File): { use(): File; close(): void } {
   };
   return {
     use,
+    read: (offset, length) => {
+      device.counts.reads++;
+      return use().read(offset, length);
+    },
     close: () => {
       use();
       isOpen = false;
@@ -214,27 +218,28 @@ function descriptorOf(file: File): { use(): File; close(): void } {
 }
 
 function readable(file: File, device: Device): ReadableFile {
-  const descriptor = descriptorOf(file);
+  const descriptor = descriptorOf(file, device);
   return {
-    read: (offset, length) => device.read(() => descriptor.use().read(offset, length)),
-    readSync: (offset, length) => descriptor.use().read(offset, length),
+    read: (offset, length) => device.read(() => descriptor.read(offset, length)),
+    readSync: (offset, length) => descriptor.read(offset, length),
     close: () => descriptor.close(),
   };
 }
 
 function writable(file: File, device: Device, target: Target): WritableFile {
-  const descriptor = descriptorOf(file);
+  const descriptor = descriptorOf(file, device);
   return {
     write: (bytes, position) =>
       device.write(target, () => {
         const write = { position, bytes: new Uint8Array(bytes) };
+        device.counts.writes++;
         descriptor.use().begin(write);
         return () => {
           assert(Buffer.compare(bytes, write.bytes) === 0, 'bytes changed while they were written');
           file.persist(write);
         };
       }),
-    readSync: (offset, length) => descriptor.use().read(offset, length),
+    readSync: (offset, length) => descriptor.read(offset, length),
     close: () => device.read(() => descriptor.close()),
   };
 }

@@ -57,13 +57,17 @@ export class SimLevel {
   /** The handle of one process. */
   open(device: Device): NativeDatabase {
     const getMany = (keys: readonly Uint8Array[], options?: NativeReadOptions) => {
+      device.counts.reads += keys.length;
       const values = keys.map((key) => this.#get(key, options));
       return device.read(() => values);
     };
     return {
       close: () => device.read(() => {}),
       get: async (key, options) => (await getMany([key], options))[0],
-      getSync: (key) => this.#get(key, undefined),
+      getSync: (key) => {
+        device.counts.reads++;
+        return this.#get(key, undefined);
+      },
       getMany,
       iterator: (options) => iterate(this.#rowsOf(options).clone(), options, device, this.#skipper(options)),
       snapshot: () => new Snapshot(this.#rows.clone()),
@@ -137,6 +141,7 @@ export class SimLevel {
       assert(sync, 'the simulated database has only synced writes');
       return device.write('database', () => {
         const written = [...operations];
+        device.counts.writes += written.length;
         this.#undecided.add(written);
         return () => {
           this.#undecided.delete(written);
@@ -161,6 +166,7 @@ function iterate(rows: Rows, options: NativeIteratorOptions, device: Device, ski
   const nextPage = (size: number): [Uint8Array, Uint8Array][] => {
     const page: [Uint8Array, Uint8Array][] = [];
     for (let bytes = 0; !isOver && page.length < Math.max(1, size) && bytes <= highWaterMarkBytes; ) {
+      device.counts.reads++;
       const next = cursor.next();
       isOver = next.done === true || !isInside(next.value[0]);
       if (next.done !== true && !isOver) {

@@ -42,7 +42,7 @@ export function plantedSource(defect, path) {
   return found === undefined ? undefined : plant(defect, found.file, readFileSync(path, 'utf8'));
 }
 
-const planting = (defect) => ({
+export const planting = (defect) => ({
   name: 'planted-defect',
   setup(context) {
     context.onLoad({ filter: /\.ts$/ }, ({ path }) => {

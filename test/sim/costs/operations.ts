@@ -1,0 +1,184 @@
+/** What each operation of the table does, on two regions with rows of 1 KiB. */
+import { createCipheriv } from 'node:crypto';
+import { ARCHIVE_DEFAULTS, runArchive } from '../../../src/backup/archive/run.ts';
+import { assert } from '../../../src/base/assert.ts';
+import { KIB } from '../../../src/base/units.ts';
+import { all, range } from '../../../src/index.ts';
+import { MemoryObjectStore } from '../../support/memory-object-store.ts';
+import type { CalmCluster } from '../calm-cluster.ts';
+import type { CountedEngines } from './engines.ts';
+import type { OperationName } from './table.ts';
+
+const ROWS = 256;
+const REGION_ROWS = ROWS / 2;
+const SCAN_ROWS = 50;
+const KEYS = Array.from({ length: ROWS }, (_, row) => `row/${String(row).padStart(6, '0')}`);
+export const BOUNDARY: string = KEYS[REGION_ROWS]!;
+
+/** The values are a key stream, because an archive could compress anything that repeats. */
+const noise = createCipheriv('aes-128-ctr', new Uint8Array(16), new Uint8Array(16));
+const ZEROS = new Uint8Array(KIB);
+const nextValue = (): Uint8Array => noise.update(ZEROS);
+/** The odd step visits every row before it repeats one. */
+const rowOf = (n: number): number => (n * 197) % ROWS;
+
+export interface Load {
+  /** It is undefined for the work of the cluster itself. */
+  readonly callers?: number;
+  /** The costs are divided by this number. */
+  readonly count: number;
+}
+
+export interface Operation {
+  /** The operation is the periodic work itself, so the cluster has its default settings. */
+  readonly isIdle?: boolean;
+  readonly stores?: number;
+  readonly warmUp?: Load;
+  readonly loads: readonly Load[];
+  /** The virtual time for a load and the collection of its garbage. It is a multiple of the heartbeat intervals. */
+  readonly periodMs?: number;
+  /** It may return a check of the work in the background, which gets the number of operations so far. */
+  readonly prepare?: (calm: CalmCluster, engines: CountedEngines) => Promise<((count: number) => void) | void>;
+  readonly run: (calm: CalmCluster, load: Load) => Promise<void>;
+}
+
+const loadsOf = (alone: number, together: number): Pick<Operation, 'warmUp' | 'loads'> => ({
+  warmUp: { callers: 4, count: 8 },
+  loads: [
+    { callers: 1, count: alone },
+    { callers: 64, count: together },
+  ],
+});
+
+const calling =
+  (call: (calm: CalmCluster, n: number) => Promise<unknown>): Operation['run'] =>
+  async (calm, { callers = 1, count }) => {
+    await Promise.all(
+      Array.from({ length: callers }, async (_, caller) => {
+        for (let n = caller; n < count; n += callers) {
+          await call(calm, n);
+        }
+      }),
+    );
+  };
+
+const puts = calling(({ db }, n) => db.put(KEYS[rowOf(n)]!, nextValue()));
+const PUTS: Operation = { ...loadsOf(128, 512), periodMs: 30_000, run: puts };
+
+/** Writes all rows, and gives each region a leader on a store of its own. */
+export async function fill(calm: CalmCluster): Promise<void> {
+  for (const name of ['balance-leader', 'balance-region'] as const) {
+    await calm.admin.setSwitch(name, false);
+  }
+  for (const [i, key] of ['', BOUNDARY].entries()) {
+    const { id, peers } = await calm.region(key);
+    await calm.carryOut(calm.admin.transferLeader(id, peers[i]!.storeId));
+  }
+  // Later puts use another order, so that they leave live values in each file.
+  await calling(({ db }, row) => db.put(KEYS[row]!, nextValue()))(calm, { callers: 64, count: ROWS });
+}
+
+async function archive(calm: CalmCluster): Promise<(count: number) => void> {
+  const store = new MemoryObjectStore();
+  const storedBytes = (): number => [...store.objects.values()].reduce((sum, { length }) => sum + length, 0);
+  // Restore points release the history, so an idle archive must make them more often than by default.
+  void runArchive(calm.db, store, {}, { ...ARCHIVE_DEFAULTS, idleMs: 5_000, pollMs: 5_000 });
+  await calm.sleep(10_000);
+  const baseBytes = storedBytes();
+  return (count) => assert(storedBytes() - baseBytes > count * KIB, 'the archive lacks some of the puts');
+}
+
+/** A transaction reads and writes two rows. No two callers share a row, so there are no conflicts. */
+const transactions = (distance: number): Operation => ({
+  ...loadsOf(64, 128),
+  periodMs: 40_000,
+  run: calling(({ db }, n) =>
+    db.transaction(async (tx) => {
+      const keys = [KEYS[rowOf(n)]!, KEYS[rowOf(n) ^ distance]!];
+      await Promise.all(keys.map((key) => tx.get(key)));
+      keys.forEach((key) => tx.put(key, nextValue()));
+    }),
+  ),
+});
+
+const MERGES = 8;
+const MOVES = 4;
+
+export const DEFINITIONS: Readonly<Record<OperationName, Operation>> = {
+  get: {
+    ...loadsOf(128, 512),
+    run: calling(async ({ db }, n) => assert((await db.get(KEYS[rowOf(n)]!))?.length === KIB, 'a row is missing')),
+  },
+  scan: {
+    ...loadsOf(32, 64),
+    run: calling(async ({ db }, n) => {
+      const rows = await db.scan(range(KEYS[rowOf(n) % (ROWS - SCAN_ROWS)]!, 'z'), { limit: SCAN_ROWS }).toArray();
+      assert(rows.length === SCAN_ROWS, 'a row is missing');
+    }),
+  },
+  put: PUTS,
+  'put-archived': { ...PUTS, prepare: archive },
+  'put-archived-cold': {
+    ...PUTS,
+    prepare: (calm, engines) => {
+      engines.makeCold();
+      return archive(calm);
+    },
+  },
+  'put-watched': {
+    ...PUTS,
+    prepare: async ({ db }) => {
+      const watch = db.watch(all());
+      await watch.ready;
+      let changes = 0;
+      void (async () => {
+        for await (const _ of watch) {
+          changes++;
+        }
+      })();
+      return (count) => assert(changes === count, `the watch has delivered ${changes} of ${count} puts`);
+    },
+  },
+  'put-versioned': {
+    ...PUTS,
+    periodMs: 40_000,
+    run: async (calm, load) => {
+      const snapshot = await calm.db.snapshot();
+      await Promise.all([snapshot.get(KEYS[0]!), snapshot.get(BOUNDARY)]);
+      await puts(calm, load);
+      await snapshot.close();
+    },
+  },
+  'txn-one-region': transactions(REGION_ROWS / 2),
+  'txn-two-regions': transactions(REGION_ROWS),
+  'moved-row': {
+    stores: 4,
+    warmUp: { count: REGION_ROWS },
+    loads: [{ count: MOVES * REGION_ROWS }],
+    periodMs: 30_000,
+    run: async (calm, { count }) => {
+      for (let moved = 0; moved < count; moved += REGION_ROWS) {
+        const { id, peers } = await calm.region('');
+        const free = [...calm.cluster.machines.values()].find((machine) =>
+          peers.every(({ storeId }) => storeId !== machine.storeId),
+        )!;
+        await calm.carryOut(calm.admin.moveRegion(id, { fromStore: peers.at(-1)!.storeId, toStore: free.storeId }));
+      }
+    },
+  },
+  merge: {
+    warmUp: { count: 1 },
+    loads: [{ count: MERGES }],
+    periodMs: 10_000,
+    prepare: async (calm) => {
+      const boundaries = Array.from({ length: MERGES + 1 }, (_, i) => Buffer.from(KEYS[8 * (i + 1)]!));
+      await calm.carryOut(calm.admin.splitRegion((await calm.region('')).id, boundaries));
+      await calm.sleep(2_000);
+    },
+    run: calling(async (calm) => {
+      const [target, source] = (await calm.admin.regions({ limit: 2 })).regions;
+      await calm.carryOut(calm.admin.mergeRegions({ source: source!.id, target: target!.id }));
+    }),
+  },
+  'idle-minute': { isIdle: true, loads: [{ count: 1 }], run: (calm) => calm.sleep(60_000) },
+};

@@ -23,6 +23,7 @@ const LONG_ONLY = files(
   'property/lock-resolution',
   'sim/archive-health',
   'sim/coordination',
+  'sim/costs-planted',
   'sim/crash-sweep',
   'sim/disk-space',
   'sim/distance',

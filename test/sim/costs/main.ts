@@ -31,6 +31,9 @@ if (unknown !== undefined) {
 if (!Number.isInteger(top) || top < 0) {
   command.error('--top needs a whole number.');
 }
+if (update && top > 0) {
+  command.error('--top changes the heap bytes slightly, so it cannot be combined with --update.');
+}
 const isAll = selected.length === 0;
 if (update && !isAll && recorded.runtime !== RUNTIME) {
   command.error(`The table was recorded on ${recorded.runtime}. Use that version, or update all rows.`);
@@ -64,7 +67,7 @@ if (update) {
   writeTable({ runtime: RUNTIME, rows: { ...(!isAll && recorded.rows), ...measured.rows } });
   print('The table is updated.');
 } else if (changes.length === 0) {
-  print('The counts equal those in the table.');
+  print('The counts match the table.');
 } else if (changes.some(({ fails }) => fails)) {
   process.exitCode = 1;
 }

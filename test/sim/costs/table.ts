@@ -26,6 +26,8 @@ const RUNTIME_COLUMNS: ReadonlySet<Column> = new Set(['calls', 'heapBytes', 'buf
 export const RUNTIME: string = `Node ${process.version} ${process.platform} ${process.arch}`;
 
 const RISE_PERCENT = 3;
+/** Heap bytes vary by less than this between runs. The other counts repeat exactly. */
+const NOISE_PERCENT = 0.1;
 const FILE = new URL('table.txt', import.meta.url);
 
 export interface Table {
@@ -80,7 +82,9 @@ export function differences(recorded: Table, measured: Table): Difference[] {
       const text = Number.isNaN(before)
         ? `${row} ${column}: not recorded`
         : `${row} ${column}: ${before} -> ${now} (${percent > 0 ? '+' : ''}${percent.toFixed(1)} %)`;
-      return now === before ? [] : [{ row, column, text, fails: !(percent < RISE_PERCENT) }];
+      return now === before || Math.abs(percent) < NOISE_PERCENT
+        ? []
+        : [{ row, column, text, fails: !(percent < RISE_PERCENT) }];
     }),
   );
 }

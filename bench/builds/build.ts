@@ -12,6 +12,8 @@ export interface Build {
   readonly id: string;
   readonly program: string;
   readonly sdk: string;
+  /** The default configuration of a store, which names every setting that the build knows. */
+  readonly storeConfig: string;
 }
 
 const digest = (content: string | Uint8Array): string => createHash('sha256').update(content).digest('hex').slice(0, 8);
@@ -34,5 +36,6 @@ export function findBuild(path: string, dir: string): Build {
     throw new UsageError(`${path} is not a build`, 'name ".", a .tgz file, or a directory with dist/cli/main.js');
   }
   const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { version: string };
-  return { id: `${version}-${digest(root)}`, program, sdk: join(root, 'dist/index.js') };
+  const storeConfig = execFileSync(process.execPath, [program, 'config', 'default', 'store'], { encoding: 'utf8' });
+  return { id: `${version}-${digest(root)}`, program, sdk: join(root, 'dist/index.js'), storeConfig };
 }

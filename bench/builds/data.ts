@@ -30,12 +30,15 @@ const STORE_SETTINGS = [
 ];
 const PD_SETTINGS = ['placement.region-max-size=1GiB', 'placement.merge-schedule-limit=0'];
 
-export const startCluster = (
-  { program }: Build,
+export function startCluster(
+  { program, storeConfig }: Build,
   directory: string,
   nodeFlags: readonly string[] = [],
-): Promise<BraidCluster> =>
-  startBraid({ directory, program, nodeFlags, storeSettings: STORE_SETTINGS, pdSettings: PD_SETTINGS });
+): Promise<BraidCluster> {
+  // An older release refuses settings that it does not know.
+  const storeSettings = STORE_SETTINGS.filter((setting) => storeConfig.includes(`${setting.split(/[.=]/)[1]} =`));
+  return startBraid({ directory, program, nodeFlags, storeSettings, pdSettings: PD_SETTINGS });
+}
 
 function storedSet({ client, keys, regions }: Plan, build: Build): StoredSet<Target> {
   const data = client === 'ycsb' ? dataSet(keys, 1024, KEY_PREFIX) : dataSet(keys);

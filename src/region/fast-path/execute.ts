@@ -5,8 +5,8 @@ import { decodeRaftCommand } from '../../codec/raft-records.ts';
 import { RecordError } from '../../codec/record.ts';
 import type { Region } from '../../meta/region.ts';
 import { type Entry, EntryType } from '../../raft/types.ts';
-import { readAhead } from '../../storage/read-ahead.ts';
 import type { WriteBuffer } from '../../storage/values.ts';
+import { EntryReads } from '../jobs/entry-reads.ts';
 import { withCommit } from '../log/apply-state.ts';
 import type { FastPath, PendingEntry } from './fast-path.ts';
 import { serveReads } from './reads.ts';
@@ -41,21 +41,16 @@ const isExecutable = ({ raft }: FastPath, { entry }: PendingEntry): boolean =>
 
 /** Starts to read the records of the pending entries. A read that begins at the append has usually ended at the commit. */
 export function readPendingAhead(path: FastPath): void {
-  const {
-    ctx,
-    readingIndex,
-    raft: { last },
-  } = path;
+  const { ctx } = path;
+  const startedIndex = path.entryReads?.startedIndex ?? 0;
   const records = path.pending.flatMap((pending) => {
-    const command = pending.entry.index > readingIndex ? commandOf(path, pending) : undefined;
+    const command = pending.entry.index > startedIndex ? commandOf(path, pending) : undefined;
     return command === undefined ? [] : uncachedOf(path, keysRead(path, command));
   });
   if (records.length === 0) {
     return;
   }
-  path.readingIndex = last;
-  path.reading = Promise.all([path.reading, readAhead(ctx.engine, records)]).then(() => {
-    path.readAheadIndex = last;
+  (path.entryReads ??= new EntryReads()).start(ctx.engine, records, path.raft.last, () => {
     if (!path.isOver && path.pending.some((pending) => isExecutable(path, pending))) {
       ctx.router.toReplica(path.regionId, { type: 'records-read' });
     }
@@ -65,8 +60,8 @@ export function readPendingAhead(path: FastPath): void {
 /** Executes the entries that are committed and durable here. One that is not a simple write, or must wait for more than its records, causes a hand-over. */
 export function executeCommitted(path: FastPath): void {
   for (let next = path.pending[0]; next !== undefined && !path.isOver; next = path.pending[0]) {
-    const isReadAhead = next.entry.index <= path.readAheadIndex;
-    if (!isExecutable(path, next) || (!isReadAhead && next.entry.index <= path.readingIndex)) {
+    const isReadAhead = next.entry.index <= (path.entryReads?.endedIndex ?? 0);
+    if (!isExecutable(path, next) || (!isReadAhead && next.entry.index <= (path.entryReads?.startedIndex ?? 0))) {
       return;
     }
     const command = commandOf(path, next);

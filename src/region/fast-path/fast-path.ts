@@ -34,6 +34,7 @@ import type { Recording } from '../changes/recorder.ts';
 import type { StoreContext } from '../context.ts';
 import { growthBudget } from '../hibernation/periodic-work.ts';
 import type { HibernationView } from '../hibernation/state.ts';
+import type { EntryReads } from '../jobs/entry-reads.ts';
 import type { ReadRequest, ReplicaMsg } from '../messages.ts';
 import type { QueuedProposal } from '../proposal-queue.ts';
 import type { Replica } from '../replica.ts';
@@ -67,10 +68,9 @@ export class FastPath {
   // --- The data. Both are borrowed from the apply FSM.
   readonly pipeline: Pipeline;
   readonly recording: Recording | undefined;
-  /** The last entry for which a read-ahead has begun, and the last one up to which all have ended. */
-  readingIndex = 0;
-  readAheadIndex = 0;
-  reading: Promise<void> | undefined;
+
+  /** It exists only if the disk has been cold. */
+  entryReads: EntryReads | undefined;
 
   // --- Only a leader uses these.
   readonly followers: readonly Peer[];

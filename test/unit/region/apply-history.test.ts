@@ -61,7 +61,8 @@ describe('a recording without previous values', () => {
     [1 << 20, false],
   ])('knows from expiries what existed; with %i bytes to read for each, in one turn: %s', async (bytes, isQuick) => {
     const s = await recording(bytes);
-    const getSync = vi.spyOn(s.engine, 'getSync');
+    const getSync = vi.fn(s.engine.getSync.bind(s.engine));
+    s.engine.getSync = getSync;
     const keys = ['lasting', 'live', 'expired', 'new', 'new'];
     const ops = [...keys.map((key) => put(key, 'v')), del('missing'), del('live'), put('live', 'v')];
     const outcomes = s.apply(1, [stampedEntry(7, EPOCH, 60, ops)]);

@@ -106,6 +106,7 @@ export async function runYcsb(run: YcsbRun, driver: 'tikv' | 'etcd', properties:
       }
     });
   });
+  run.signal.throwIfAborted();
   // The etcd driver reports a correct scan as an error: it compares the limit with the number of all keys that follow.
   return callsOf(output, run.duration / 1000, driver === 'etcd' ? 'SCAN' : undefined, run.threads);
 }

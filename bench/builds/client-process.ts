@@ -11,7 +11,7 @@ export interface Request {
   readonly load: SdkLoad;
   readonly callers: number;
   readonly regions: number;
-  readonly durationMs: number;
+  readonly count: number;
 }
 
 const TIMEOUT_MS = 60_000;
@@ -36,16 +36,15 @@ async function keepVersioned(regions: number): Promise<Disposable> {
   return setInterval(() => void touch(), TOUCH_MS);
 }
 
-async function run({ load, callers, regions, durationMs }: Request): Promise<void> {
-  const endMs = performance.now() + durationMs;
+async function run({ load, callers, regions, count }: Request): Promise<void> {
   const operation = operationFor(load);
   using _ = load === 'versioned-put' ? await keepVersioned(regions) : undefined;
   let calls = 0;
   const caller = async (): Promise<void> => {
-    do {
-      await operation(Math.random);
+    while (calls < count) {
       calls++;
-    } while (performance.now() < endMs);
+      await operation(Math.random);
+    }
   };
   await Promise.all(Array.from({ length: callers }, caller));
   process.send?.(calls);

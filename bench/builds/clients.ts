@@ -11,9 +11,12 @@ import type { Request } from './client-process.ts';
 import type { Plan, SdkLoad } from './plan.ts';
 
 const CLIENT_PROCESS = fileURLToPath(new URL('client-process.ts', import.meta.url));
+/** The callers of a step finish one after the other, which must be a small part of it. */
+const STEP_CALLS_PER_CALLER = 32;
+const STEP_CALLS_MIN = 256;
 
 export interface Client extends AsyncDisposable {
-  /** Returns the number of calls, and rejects if one fails. */
+  /** Runs one step, and returns its number of calls. The SDK makes a fixed number, whereas go-ycsb runs for the whole duration. */
   run(load: string, durationMs: number): Promise<number>;
   cpuUs(): number;
 }
@@ -37,8 +40,9 @@ export function sdkClient(
   const args = [outfile, sdk, pd, String(keys)];
   const child = new BenchChild('client', process.execPath, args, { ipc: true });
   return {
-    async run(load, durationMs) {
-      child.process.send({ load: load as SdkLoad, callers, regions, durationMs } satisfies Request);
+    async run(load) {
+      const count = Math.max(STEP_CALLS_MIN, STEP_CALLS_PER_CALLER * callers);
+      child.process.send({ load: load as SdkLoad, callers, regions, count } satisfies Request);
       const reply = await Promise.race([once(child.process, 'message', { signal }), child.exited]);
       if (reply === undefined) {
         throw new Error(`the client of ${sdk} has exited: ${child.output}`);

@@ -22,7 +22,13 @@ const PROFILER_START_MS = 2_000;
 const ARCHIVE_SUFFIX = '+archive';
 
 async function measure(plan: Plan, sides: readonly Side[], load: string, cache: Cache): Promise<void> {
-  const runAll = (ms: number): Promise<unknown> => Promise.all(sides.map((side) => side.run(load, ms)));
+  // The sides wait for each other after each step. A slower side would otherwise spread its fixed costs over fewer calls.
+  const runAll = async (ms: number): Promise<void> => {
+    const endMs = performance.now() + ms;
+    do {
+      await Promise.all(sides.map((side) => side.run(load, ms)));
+    } while (performance.now() < endMs);
+  };
   // An archiver that fell behind would leave some of its work outside the measurement.
   const untilArchived = (): Promise<unknown> => Promise.all(sides.map((side) => side.untilArchived()));
   note(`warming up for ${load}`);
@@ -36,6 +42,7 @@ async function measure(plan: Plan, sides: readonly Side[], load: string, cache: 
   if (profiles !== undefined) {
     await runAll(PROFILER_START_MS);
   }
+  const startMs = performance.now();
   const stolen = watchSteal();
   const series = sides.map((side) => ({ side, label: side.label, samples: [side.counters()] }));
   const rounds = Math.ceil(plan.duration / ROUND_MS);
@@ -47,7 +54,7 @@ async function measure(plan: Plan, sides: readonly Side[], load: string, cache: 
     series.forEach(({ side, samples }) => samples.push(side.counters()));
     note(`round ${round + 1} of ${rounds}, ${formatRound(series, round)}`);
   }
-  const seconds = plan.duration / 1000;
+  const seconds = Math.ceil((performance.now() - startMs) / 1000);
   const setup = `${plan.callers} callers, ${plan.keys} keys, ${cache} cache, ${seconds} s, Node ${process.versions.node}`;
   print(`\n${load}: CPU time for a call in µs (${setup}${stolen()})\n${formatSummary(series, seconds)}`);
   await Promise.all(saves.map((save) => save()));

@@ -67,6 +67,8 @@ interface Reading extends Reached {
   /** Its page has arrived, and was not read to its end yet. */
   hasPage: boolean;
   isProbed: boolean;
+  /** Its read does not wait for changes, so a probe would only fetch the same page again. */
+  isCatchingUp: boolean;
   /** When its previous page was read, if the watch pauses. */
   readAtMs: number;
   readonly options: PageOptions;
@@ -386,6 +388,7 @@ export class RawWatch {
         isActive: !this.#isEnded,
         hasPage: false,
         isProbed: false,
+        isCatchingUp: false,
         readAtMs: -Infinity,
         askAgain: () => this.#ask(reading),
         options: {
@@ -416,7 +419,7 @@ export class RawWatch {
       return;
     }
     // After a failure the answer must not wait, because it also tells that the region is back.
-    const waitMs = failures > 0 ? 0 : waitMsOf(this.#pace, this.#parts.size, part.regionId);
+    const waitMs = failures > 0 || part.isCatchingUp ? 0 : waitMsOf(this.#pace, this.#parts.size, part.regionId);
     this.#walk.access.page(part, part.after, waitMs, part.options).then(
       (page) => part.isActive && this.#onPage(part, page),
       (cause: unknown) => {
@@ -489,6 +492,7 @@ export class RawWatch {
     const previousMs = part.readAtMs;
     part.readAtMs = this.#walk.access.clock.monoMs();
     const isBusy = page.changes.length * this.#pauseMs > PAUSE_CHANGES_MIN * (part.readAtMs - previousMs);
+    part.isCatchingUp = isBusy || page.throughTs === undefined;
     if (!isBusy || page.throughTs === undefined) {
       return false;
     }
@@ -503,12 +507,10 @@ export class RawWatch {
     return true;
   }
 
-  #endPause(part: Reading): boolean {
-    const wasPaused = this.#paused.delete(part);
-    if (wasPaused) {
+  #endPause(part: Reading): void {
+    if (this.#paused.delete(part)) {
       this.#ask(part);
     }
-    return wasPaused;
   }
 
   /** Moves a part to the end of a page whose changes have all been read. */
@@ -582,7 +584,8 @@ export class RawWatch {
 
   /** Asks the leader how far a part is complete, without waiting for its long poll. Changes still come with that poll. */
   #probe(part: Reading): void {
-    if (this.#endPause(part) || part.isProbed || part.hasPage || !part.isActive) {
+    this.#endPause(part);
+    if (part.isCatchingUp || part.isProbed || part.hasPage || !part.isActive) {
       return;
     }
     const { access, range, signal } = this.#walk;

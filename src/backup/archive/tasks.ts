@@ -17,7 +17,7 @@ import { compactLog, withinRetention } from './upkeep.ts';
 /** Service managers usually wait 30 s for a process to exit. */
 const LAST_POINT_MS = 10_000;
 /** A call for each entry would cost the stores more than its puts. A restore point ends the pause, and waits only for what it has collected. */
-const READ_PAUSE_MS = 500;
+const READ_PAUSE_MS = 1_000;
 
 /** Stops the tasks after the last restore point. */
 class Finished extends Error {}

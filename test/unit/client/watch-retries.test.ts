@@ -135,7 +135,7 @@ test('a watch with a pause reads a busy part rarely, but not a quiet or lagging 
     await settled();
     changes.forEach((change) => expect(watching.poll(false)).toMatchObject({ change }));
     const startMs = clock.monoMs();
-    if (then === 'mark') {
+    for (let checks = then === 'mark' ? 2 : 0; checks > 0; checks--) {
       watching.hasPassed({ askedTs: 1n, ts: 1n, isVersioned: false, ranges: [{ ...FULL_RANGE, revision: ts + 1n }] });
     }
     for (let steps = 0; steps < 5 && reads.length === 0; steps++) {

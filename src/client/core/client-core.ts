@@ -4,7 +4,7 @@ import { formatClientId } from '../../rpc/client-id.ts';
 import type { CallKind } from './call-kind.ts';
 import { Call, type CallLimits, keyText } from './call.ts';
 import { withCaller } from './caller-stack.ts';
-import { NAME_DEFAULT, RUNNING_RENEWALS, RUNNING_WATCH_STARTS } from './defaults.ts';
+import { DRAIN_MS_DEFAULT, NAME_DEFAULT, RUNNING_RENEWALS, RUNNING_WATCH_STARTS, TIMEOUT_MS_MAX } from './defaults.ts';
 import { AbortError, ClientClosedError } from './errors.ts';
 import { KeySetTurns } from './key-set-turns.ts';
 import { KeyTurns } from './key-turns.ts';
@@ -19,6 +19,9 @@ import { Timestamps } from './timestamps.ts';
 import { Tracer } from './trace.ts';
 import { SharedPages } from '../watch/shared-pages.ts';
 import { SharedRenewals } from '../watch/shared-renewals.ts';
+
+/** After calls have used up the time for draining, this much is left to release locks and to store positions. */
+const RELEASE_MS = 500;
 
 const LOCATE: CallKind<Uint8Array, undefined> = {
   method: '',
@@ -173,13 +176,25 @@ export class ClientCore {
     requireNotAborted(what, signal);
   }
 
-  /** Stops accepting calls, waits up to `drainMs` for running calls, then cancels the rest. Only the first `drainMs` takes effect. */
-  close(drainMs: number): Promise<void> {
+  /**
+   * Stops accepting calls, waits up to `drainMs` for running calls, then cancels the rest. Only the first `drainMs` takes effect.
+   * All steps share one deadline. A short `drainMs` does not shorten it, because such a client must still release what it holds.
+   */
+  async close(drainMs: number): Promise<void> {
+    const steps = this.#closeInSteps(drainMs);
+    const limitMs = Math.min(TIMEOUT_MS_MAX, (drainMs > DRAIN_MS_DEFAULT ? drainMs : DRAIN_MS_DEFAULT) + RELEASE_MS);
+    await Promise.race([steps, this.#waitAtMost(limitMs, Promise.allSettled([steps]))]);
+    if (!this.destroyed.aborted) {
+      this.destroy();
+    }
+  }
+
+  #closeInSteps(drainMs: number): Promise<void> {
     if (this.queues.size > 0 && drainMs > 0) {
       const { clock } = this.env;
       const dueMs = clock.monoMs() + drainMs;
       const drained = [...this.queues].map((queue) => queue.drain(drainMs));
-      return Promise.all(drained).then(() => this.close(Math.max(0, dueMs - clock.monoMs())));
+      return Promise.all(drained).then(() => this.#closeInSteps(Math.max(0, dueMs - clock.monoMs())));
     }
     if (this.consumers.size > 0) {
       return this.#closeConsumers(drainMs);
@@ -209,7 +224,7 @@ export class ClientCore {
     }
     const leftMs = drainMs - (this.env.clock.monoMs() - startedMs);
     await Promise.all([...this.consumers].map((consumer) => consumer.close()));
-    return this.close(leftMs);
+    return this.#closeInSteps(leftMs);
   }
 
   get #isBusy(): boolean {

@@ -1,5 +1,6 @@
 /** The failures of backups. `code` is the one that the command line reports, and `problem` tells the failures of one code apart. */
 import { AppError } from '../base/app-error.ts';
+import { brandClasses } from '../base/brand.ts';
 
 /** The code of each problem, and what to do about it. */
 const PROBLEMS = {
@@ -64,3 +65,5 @@ export class RestoreConflictError extends BackupError {
 /** Whether the error says that a file is missing, unreadable or corrupt. The other files may still be intact. */
 export const isFileProblem = (error: unknown): error is AppError =>
   error instanceof AppError && error.code === 'InputFile';
+
+brandClasses({ BackupError, CorruptBackupError, RestoreConflictError });

@@ -2,6 +2,7 @@
  * Base of every error that reaches a user, a client or another process. `code` is the same word on the wire, in logs,
  * in the docs and on the command line.
  */
+import { brandClasses } from './brand.ts';
 
 /** Whether a retry can help: never, after the client has refreshed its route, or after a pause. */
 export type RetryKind = 'never' | 'route' | 'backoff';
@@ -43,3 +44,5 @@ export class AppError extends Error {
     return this.retry !== 'never';
   }
 }
+
+brandClasses({ AppError });

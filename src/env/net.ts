@@ -3,6 +3,7 @@
  * simulator with virtual links. Messages are always encoded bytes, so that two "machines" never share objects.
  */
 import { AppError } from '../base/app-error.ts';
+import { brandClasses } from '../base/brand.ts';
 import type { KeyRange } from '../base/key-range.ts';
 
 /** gRPC status codes in use. */
@@ -241,3 +242,5 @@ export interface Net {
   /** Rejects if the address cannot be bound. */
   listen(address: string, services: ServiceTable): Promise<Listener>;
 }
+
+brandClasses({ RpcError });

@@ -8,6 +8,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { assert } from '../base/assert.ts';
+import { brandClasses } from '../base/brand.ts';
 import { AppError } from '../base/app-error.ts';
 import type { AdminClient } from '../client/admin/admin.ts';
 import { InvalidArgumentError } from '../client/core/errors.ts';
@@ -558,3 +559,5 @@ export async function startCluster(options: StartClusterOptions = {}): Promise<T
   }
   return cluster;
 }
+
+brandClasses({ TestClusterError });

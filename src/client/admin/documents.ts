@@ -2,6 +2,7 @@
  * Applies, lists, deletes, retries and watches the documents of a cluster (Partition, Assignment, PlacementRule, Scheduler, Config,
  * Stream). Specs and statuses are plain objects with the same field names as in the documents. Only PD interprets and produces them.
  */
+import { brandClasses } from '../../base/brand.ts';
 import { sleep } from '../../env/clock.ts';
 import type { Certificate } from '../../meta/access.ts';
 import type { UnaryMethod } from '../../rpc/method.ts';
@@ -306,3 +307,5 @@ const documentFromWire = (document: WireDocument): DocumentInfo => ({
       ? undefined
       : (JSON.parse(document.writtenJson) as Readonly<Record<string, unknown>> | null),
 });
+
+brandClasses({ DocumentsRefusedError });

@@ -14,12 +14,13 @@ export type Guard = (
 ) => Promise<(limits: CallLimits) => Promise<void>>;
 
 export function guardOf(held: unknown): Guard {
+  // The object may come from another copy of the package, whose class alone can read its private fields.
   if (held instanceof Lock) {
-    const check = Lock.checkOf(held);
+    const check = (held.constructor as typeof Lock).checkOf(held);
     return () => Promise.resolve(check);
   }
   if (held instanceof Lease) {
-    return Lease.guardOf(held as Lease<unknown, unknown>);
+    return (held.constructor as typeof Lease).guardOf(held as Lease<unknown, unknown>);
   }
   // An undefined lock must not turn into "no condition".
   throw new InvalidArgumentError('ifHolding must come from db.lock, db.tryLock, election.campaign or db.lease', {

@@ -3,6 +3,7 @@
  * whether a write may have taken effect. `hint` says what to do next. Every message names the operation that failed.
  */
 import { AppError, type AppErrorOptions } from '../../base/app-error.ts';
+import { brandClasses } from '../../base/brand.ts';
 import { TlsFailure, type TlsProblem } from '../../rpc/tls-failure.ts';
 import {
   type MaintenanceCode,
@@ -413,3 +414,31 @@ export function withoutStack<T extends Error>(make: () => T): T {
     Reflect.set(Error, 'stackTraceLimit', limit);
   }
 }
+
+brandClasses({
+  BraidError,
+  DeadlineExceededError,
+  DiskFullError,
+  UndeterminedResultError,
+  UnavailableError,
+  EntryTooLargeError,
+  ConflictError,
+  LeaseLostError,
+  TransactionTooLargeError,
+  TooOldError,
+  InvalidArgumentError,
+  QueueFullError,
+  ClientClosedError,
+  AbortError,
+  ClusterMismatchError,
+  TlsError,
+  ServerRefusedError,
+  PermissionDeniedError,
+  UnsupportedError,
+  MaintenanceError,
+  GapError,
+  CodecError,
+  RefusedError,
+  OperatorFailedError,
+  RegionRefusalError,
+});

@@ -22,6 +22,7 @@ const LONG_ONLY = files(
   'property/call-waits',
   'property/lock-resolution',
   'sim/archive-health',
+  'sim/client-outage',
   'sim/coordination',
   'sim/costs-planted',
   'sim/crash-sweep',

@@ -59,6 +59,8 @@ export interface CallKind<Args = unknown, Answer = unknown> {
   readonly isWrite: boolean;
   /** The store holds the answer back until something changes, so the call does not count as load. */
   readonly isLongPoll?: boolean;
+  /** A client can have many such calls, and repeats them throughout an outage, so they share their retries. */
+  readonly waitsTogether?: boolean;
   /** The call only looks for the leader, so it never waits for a store that has stopped answering. */
   readonly isLeaderSearch?: boolean;
   readonly transport: Transport<Args, Answer>;

@@ -9,6 +9,7 @@
  *              └──── backoff ◄───┴───────────────┘
  */
 import { onAbort } from '../../base/abort.ts';
+import { brandClasses } from '../../base/brand.ts';
 import { assert, unreachable } from '../../base/assert.ts';
 import type { StoreId } from '../../base/ids.ts';
 import { type Peer, isVoterRole } from '../../meta/region.ts';
@@ -50,6 +51,7 @@ import { Locator } from './locator.ts';
 import { findOutcome } from './lost-write.ts';
 import type { PdClient } from './pd-client.ts';
 import type { CachedRegion, RegionCache } from './region-cache.ts';
+import { SHARED_RETRY_MS, SharedRetries } from './shared-retries.ts';
 import type { ClientEnv, StoreConnOwner } from './store-conn.ts';
 import { TimerWheel } from './timer-wheel.ts';
 import { type Tracer, outcomeOf } from './trace.ts';
@@ -96,6 +98,7 @@ export class RequestRouter implements StoreConnOwner {
   readonly #deadlines: TimerWheel<Call>;
   readonly #leaderSearch: CallKind<Call, undefined>;
   readonly #failures: FailureQueue;
+  readonly #sharedRetries: SharedRetries;
   #active = 0;
   /** How many of the active calls are keep-alives. */
   #keepAlives = 0;
@@ -128,6 +131,7 @@ export class RequestRouter implements StoreConnOwner {
     this.cache = this.locator.cache;
     this.#leaderSearch = options.leaderSearch;
     this.#failures = new FailureQueue(options.env.clock);
+    this.#sharedRetries = new SharedRetries(options.env.clock, (call) => this.#dispatch(call));
     this.#deadlines = new TimerWheel(options.env.clock, 'client-deadline', (call) => this.#onDeadline(call));
     const { env, tracer, pd, clientId } = options;
     const createPool = (maxInFlight: number, queueMax: number): ChannelPool =>
@@ -205,6 +209,7 @@ export class RequestRouter implements StoreConnOwner {
     this.#isDestroyed = true;
     this.#failures.flush();
     this.locator.stop();
+    this.#sharedRetries.stop();
     this.#pool.close(this.#closed);
     this.#keepAlivePool.close(this.#closed);
     // The calls that the connections did not hand back are waiting for a route, for a backoff delay or only for their deadline.
@@ -728,6 +733,11 @@ export class RequestRouter implements StoreConnOwner {
     const crowdMs = call.isKeepAlive ? 0 : crowdDelayMs(this.#env.rng, this.#retrying, call.timeoutMs);
     const delayMs = Math.max(atLeastMs, crowdMs, backoffMs(this.#env.rng, call.backoffs, REGION_BACKOFF_CAP_MS));
     call.backoffs++;
+    const outage = call.kind.waitsTogether === true ? outageOf(call) : undefined;
+    if (outage !== undefined && this.#sharedRetries.tryJoin(outage, call)) {
+      this.#traceRetry(call, cause, SHARED_RETRY_MS);
+      return;
+    }
     if (this.#env.clock.monoMs() + delayMs >= call.dueMs) {
       // The deadline comes first and ends the call.
       return;
@@ -846,5 +856,17 @@ export class RequestRouter implements StoreConnOwner {
   }
 }
 
+/** Names what a call waits for: any store of its region, or the region itself. A busy store may refuse one call and serve the next. */
+function outageOf({ kind, entry, peer, cause }: Call): string | undefined {
+  if (entry === undefined || (cause instanceof RegionRefusalError && cause.code === 'ServerIsBusy')) {
+    return undefined;
+  }
+  const { id, peers } = entry.region;
+  const stores = peers.map(({ storeId }) => storeId).sort((a, b) => a - b);
+  return `${kind.method} ${peer === undefined ? `stores ${stores.join()}` : `region ${id}`}`;
+}
+
 const isFinalFor = ({ kind, args, policy }: Call, code: MaintenanceError['code']): boolean =>
   givesUp(policy, code) || (code === 'MaintenancePaused' && kind.endsAtPause?.(args) === true);
+
+brandClasses({ RegroupSignal });

@@ -54,6 +54,7 @@ export const CAPTURE: CallKind<OneKey & CaptureTerms, ReplyOfType<'captured'>> =
   ...byKey('data-capture'),
   method: changesMethods.capture.path,
   isWrite: false,
+  waitsTogether: true,
   transport: ownRpc(async ({ range, keepsPrevious, retentionMs, forMs }, { channel, context, timeoutMs }) => {
     const request = { context, keepPrevious: keepsPrevious, retentionMs, forMs, range: range && toWireRange(range) };
     const reply = await unaryCall(channel, changesMethods.capture, request, { timeoutMs });
@@ -81,6 +82,7 @@ export const READ_CHANGES: CallKind<ChangesArgs, ReplyOfType<'changes' | 'forgot
   method: changesMethods.readMany.path,
   isWrite: false,
   isLongPoll: true,
+  waitsTogether: true,
   onRetry(args, cause) {
     // The next answer must not wait, because it also tells the reader that the region is back.
     args.waitMs = 0;

@@ -73,7 +73,7 @@ export class Call implements WheelItem {
   backoffs = 0;
   /** The number of consecutive retries without a delay. */
   immediate = 0;
-  /** The caller's asynchronous context. It is set only while telemetry has a listener. */
+  /** The caller's asynchronous context. It is set only if there is a hook or a telemetry listener. */
   scope: Scope | undefined = undefined;
   /** The reason why the last attempt failed. */
   cause: unknown = undefined;

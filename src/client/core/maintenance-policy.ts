@@ -3,6 +3,7 @@ import type { MaintenanceCode, RegionError } from '../../codec/region-error.ts';
 import type { Env } from '../../env/env.ts';
 import { argumentText } from './argument-text.ts';
 import { briefOf, InvalidArgumentError, type RefusingMode, REFUSING_MODES } from './errors.ts';
+import type { Scope } from './trace.ts';
 
 export interface MaintenancePolicy {
   /** What a call does in a paused or unavailable region: `wait` (default) until the deadline, or `fail` with a `MaintenanceError`. */
@@ -61,7 +62,12 @@ export class MaintenanceNotices {
     this.#hook = hook;
   }
 
-  tell({ regionId, code, by, reason, resumeAtMs }: Extract<RegionError, { type: 'maintenance' }>): void {
+  tell(error: Extract<RegionError, { type: 'maintenance' }>, scope?: Scope): void {
+    if (scope !== undefined) {
+      scope.runInAsyncScope(() => this.tell(error));
+      return;
+    }
+    const { regionId, code, by, reason, resumeAtMs } = error;
     const nowMs = this.#env.clock.monoMs();
     if (nowMs - this.#sinceMs >= REPEAT_MS) {
       this.#sinceMs = nowMs;

@@ -178,8 +178,8 @@ export class RequestRouter implements StoreConnOwner {
     this.#active++;
     this.#writes += call.isWrite && !call.isKeepAlive ? 1 : 0;
     this.#keepAlives += call.isKeepAlive ? 1 : 0;
-    if (this.#env.telemetry?.isHeard === true) {
-      call.scope = this.#env.telemetry.scope();
+    if (this.#tracer?.isHeard === true || this.#notices !== undefined) {
+      call.scope = this.#env.telemetry?.scope();
     }
     this.#deadlines.add(call, this.#env.clock.monoMs());
     if (call.signal !== undefined) {
@@ -351,7 +351,7 @@ export class RequestRouter implements StoreConnOwner {
         this.#onRefused(call, entry, reply.error);
         if (reply.error.type === 'maintenance') {
           // This comes last because the listener may abort the call.
-          this.#notices?.tell(reply.error);
+          this.#notices?.tell(reply.error, call.scope);
         }
         return;
       case 'failed':

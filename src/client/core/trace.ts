@@ -7,7 +7,7 @@ import type { ClientEnv } from './store-conn.ts';
 import { briefOf } from './errors.ts';
 import { RpcError, RpcStatus } from '../../env/net.ts';
 
-interface TraceEventBase {
+export interface TraceEventBase {
   /** The time at which the event ended, in ms since the client was created. */
   readonly atMs: number;
 }
@@ -60,7 +60,7 @@ export interface Scope {
 
 /** The telemetry listeners of a real process, which may subscribe and unsubscribe at any time. */
 export interface Telemetry {
-  /** Whether there is a listener. No method of this interface is called while this is false. */
+  /** Whether there is a listener. Only `scope` is called while this is false. */
   readonly isHeard: boolean;
   request<R>(operation: string, start: () => Promise<R>): Promise<R>;
   scope(): Scope;

@@ -55,15 +55,12 @@ test.each(SCHEMAS)('a schema of %s needs no braces', async (_, schema) => {
   }
 });
 
-test('a changed field is input, as in earlier versions, with one warning', async () => {
-  const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {});
+test('a changed field is input, as in earlier versions', async () => {
   const db = viewOf(json(zodItem));
   await db.put('k', { price: 3, stock: 1 });
   expect((await db.update('k', (item) => ({ ...item!, price: 5 }))).value).toEqual({ price: 500, stock: 1 });
   await db.transaction(async (tx) => tx.put('k', { price: (await tx.get('k'))!.price / 100 + 1, stock: 1 }));
   expect(await db.get('k')).toEqual({ price: 600, stock: 1 });
-  expect(warn.mock.calls.map(([text]) => text)).toEqual([expect.stringContaining('the field price')]);
-  warn.mockRestore();
 });
 
 describe.each<[string, Codec<Item>]>([
@@ -82,7 +79,7 @@ describe.each<[string, Codec<Item>]>([
       () => db.compareAndSwap('k', { expected: value, value: { ...value, stock: 2 } }),
       () => db.compareAndSwap('k', { ifRevision: revision!, value: { ...value, stock: 2 } }),
       () => db.transaction(async (tx) => tx.put('k', { ...(await tx.get('k'))!, stock: 2 })),
-      () => db.transaction(async (tx) => tx.put('copy', { ...(await tx.getMany(['k']))[0]! })),
+      () => db.transaction(async (tx) => tx.put('copy', (await tx.getMany(['k']))[0]!)),
       () => db.transaction(async (tx) => tx.put('copy', (await tx.scan(all()).toArray())[0]!.value)),
       () => db.transaction(async (tx) => tx.put('k', (await tx.page(all(), { limit: 1 })).entries[0]!.value)),
     ]) {

@@ -60,7 +60,9 @@ describe('sources', () => {
 
   test('use no any, no enum, no namespace and no suppressed type errors', () => {
     // The one exception is the key type of a nested view: with any other type, programs of 0.11.0 would not compile.
-    expect(places(/(:|<|\bas|\|)\s*any\b/)).toEqual([expect.stringMatching(/^src\/client\/kv\/kv\.ts:\d+: <any$/)]);
+    expect(places(/(:|<|\bas|\||\btype \w+ =)\s*any\b/)).toEqual([
+      expect.stringMatching(/^src\/client\/kv\/nested-view\.ts:\d+: type Unchecked = any$/),
+    ]);
     expect(places(/^\s*(export )?(declare )?(const )?(enum|namespace) \w+/m)).toEqual([]);
     const suppressions = /@ts-(ignore|nocheck|expect-error)|(eslint|oxlint)-disable(?!-next-line [\w/-]+ -- \S)/;
     expect(places(suppressions, sources, 'text')).toEqual([]);

@@ -121,7 +121,7 @@ export const encodeRawKey = (key: RawKey): Uint8Array =>
 type Layout = readonly PartType[];
 
 /** Holds the layouts that an array codec accepts, the shortest first. A codec without declared types has none. */
-const LAYOUTS: unique symbol = Symbol('layouts');
+const LAYOUTS: unique symbol = Symbol.for('braidkv.layouts');
 
 export const isArrayKey = (codec: Codec<unknown>): boolean => LAYOUTS in codec;
 
@@ -130,8 +130,11 @@ const beginsWith = (layout: Layout, parts: readonly unknown[]): boolean =>
 
 /** Returns whether a range could mean either layout. A whole number fits both an integer and a float, but their bytes differ. */
 function areAmbiguous(rest: Layout, whole: Layout): boolean {
-  const at = rest.findIndex((type, i) => type !== whole[i]);
-  return [rest[at], whole[at]].every((type) => type === TYPES.integer || type === TYPES.float);
+  // The types may come from another copy of the package, so they are compared by their descriptions.
+  const at = rest.findIndex((type, i) => type.wanted !== whole[i]?.wanted);
+  return [rest[at], whole[at]].every(
+    (type) => type?.wanted === TYPES.integer.wanted || type?.wanted === TYPES.float.wanted,
+  );
 }
 
 /**

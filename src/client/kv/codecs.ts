@@ -61,10 +61,7 @@ export const bytesCodec: KeyCodec<Uint8Array> = {
 };
 
 /** Marks a codec that reads counters, but must not be tried on one because it calls the application's validation. */
-export const READS_COUNTERS: unique symbol = Symbol('reads counters');
-
-/** Marks a codec that passes each value which it reads through the application's schema or function. */
-export const MAY_CONVERT: unique symbol = Symbol('may convert');
+export const READS_COUNTERS: unique symbol = Symbol.for('braidkv.reads-counters');
 
 /** Encodes with any codec, including one that would accept a promise. */
 export function encodeWith<T>(codec: Codec<T>, input: T, what: string): Uint8Array {

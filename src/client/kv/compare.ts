@@ -33,13 +33,13 @@ export interface SwapOutcome {
 }
 
 /**
- * Swaps if the key holds the expected value. `spell` re-encodes stored bytes with the caller's codec. If another program stored the
+ * Swaps if the key holds the expected value. `isExpected` compares stored bytes through the caller's codec. If another program stored the
  * expected value in a different encoding, the swap is retried with the stored bytes as the expected value.
  */
 export async function swapByValue(
   core: ClientCore,
   swap: ValueSwap,
-  spell: ((stored: Uint8Array) => Uint8Array | undefined) | undefined,
+  isExpected: ((stored: Uint8Array) => boolean) | undefined,
   limits: CallLimits,
 ): Promise<SwapOutcome> {
   let { expected } = swap;
@@ -49,13 +49,7 @@ export async function swapByValue(
   for (;;) {
     const outcome = await swapOnce(core, { ...swap, expected }, limits);
     const { previous } = outcome;
-    if (
-      outcome.swapped ||
-      spell === undefined ||
-      previous === undefined ||
-      swap.expected === undefined ||
-      !equalBytes(spell(previous) ?? previous, swap.expected)
-    ) {
+    if (outcome.swapped || previous === undefined || isExpected?.(previous) !== true) {
       return outcome;
     }
     expected = previous;

@@ -1,5 +1,5 @@
 /** Deletes a range in key order, in short steps. Each step has its own deadline, so only a lack of progress times out. */
-import { compareEnds, type KeyRange, rangeCovers } from '../../base/key-range.ts';
+import { compareEnds, isEmptyRange, type KeyRange, rangeCovers } from '../../base/key-range.ts';
 import { laterTs } from '../../meta/timestamp.ts';
 import type { CallLimits } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
@@ -52,6 +52,9 @@ function noteEmptied({ core, range }: DeletionPlan, key: Uint8Array): void {
 }
 
 export async function deleteRange(plan: DeletionPlan): Promise<{ regionsDone: number; revision: bigint | undefined }> {
+  if (isEmptyRange(plan.range)) {
+    return { regionsDone: 0, revision: undefined };
+  }
   const { end } = plan.range;
   plan.core.outsideWrites.announce([{ key: plan.range.start, end, condition: 'present' }]);
   let start: Uint8Array | undefined = plan.range.start;

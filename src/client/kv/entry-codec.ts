@@ -13,6 +13,7 @@ export interface EntryCodecs<K, V> {
   readonly value: Codec<V>;
   /** Each decoded change also carries its stored form, which a subscription needs for its dead letters. */
   readonly keepsRaw?: boolean;
+  readonly explicitDelete?: boolean;
 }
 
 /** @throws CodecError that names the key. Errors from the user's own validation are rethrown unchanged. */

@@ -6,11 +6,20 @@ import { types } from 'node:util';
 import { parse, stringify } from 'lossless-json';
 import { utf8 } from '../../base/bytes.ts';
 import { hasWarned, warnOnce } from '../../env/real/real-process.ts';
-import { type Codec, MAY_CONVERT, READS_COUNTERS, utf8Codec } from './codecs.ts';
+import { type Codec, READS_COUNTERS, utf8Codec } from './codecs.ts';
+import { CONVERSIONS, Conversions } from './conversions.ts';
 import { CodecError, InvalidArgumentError } from '../core/errors.ts';
 import { refuseStrayFields } from '../core/stray-fields.ts';
 import { findNested, refuseNestedPromise } from './promises.ts';
-import { isSchema, type OtherInput, type Schema, withSchema } from './schema.ts';
+import {
+  isSchema,
+  needsSchema,
+  type OtherInput,
+  type Schema,
+  type SchemaOptions,
+  type WithEncode,
+  withSchema,
+} from './schema.ts';
 
 /**
  * How to decode a number that JavaScript's `number` cannot represent. `exact` throws an error. `bigint` returns a `bigint` for integers
@@ -18,9 +27,7 @@ import { isSchema, type OtherInput, type Schema, withSchema } from './schema.ts'
  */
 export type JsonNumbers = 'exact' | 'bigint' | 'nearest';
 
-export interface JsonOptions<T, I = unknown> {
-  /** Checks every value that is written or read, and gives the codec its type. */
-  readonly schema?: Schema<T, I> | undefined;
+export interface JsonOptions<T, I = unknown> extends SchemaOptions<T, I> {
   /** Receives each value that is read, and returns it as the desired type or throws. It does not check writes; `schema` does. */
   readonly validate?: ((value: unknown) => T) | undefined;
   /** Default: `exact`. With `bigint`, the codec can also encode bigints. */
@@ -29,8 +36,12 @@ export interface JsonOptions<T, I = unknown> {
 
 const LOSS_WARNING = 'BRAID_JSON_LOSS';
 
-/** The same as `json({ schema })`. */
-export function json<T, I = unknown>(schema: Schema<T, I>): Codec<T, OtherInput<T, I>>;
+/** With `encode`, writes take only the output of the schema. */
+export function json<T, I = unknown>(how: JsonOptions<T, I> & WithEncode<T, I>): Codec<T>;
+/** A schema can be passed with or without braces. */
+export function json<T, I = unknown>(
+  schema: Schema<T, I> | { readonly schema: Schema<T, I> },
+): Codec<T, OtherInput<T, I>>;
 /**
  * Returns a codec for JSON text. It is not suitable for keys, because property order and number formats do not preserve sort order.
  * @example
@@ -41,9 +52,10 @@ export function json<T, I = unknown>(schema: Schema<T, I>): Codec<T, OtherInput<
 export function json<T, I = unknown>(how?: ((value: unknown) => T) | JsonOptions<T, I>): Codec<T, OtherInput<T, I>>;
 export function json<T>(given: Schema<T> | ((value: unknown) => T) | JsonOptions<T> = {}): Codec<T> {
   const how = isSchema(given) ? { schema: given } : given;
-  const { schema, validate, numbers = 'exact' }: JsonOptions<T> = typeof how === 'function' ? { validate: how } : how;
+  const options: JsonOptions<T> = typeof how === 'function' ? { validate: how } : how;
+  const { schema, validate, numbers = 'exact' } = options;
   refuseStrayFields('the argument of json', how, {
-    fields: ['schema', 'validate', 'numbers'],
+    fields: ['schema', 'validate', 'numbers', 'strict', 'encode'],
     unsupported: /^(parse|reviver|replacer)$/,
     hint: 'pass a schema as json({ schema }), or a function that returns the checked value as json({ validate })',
   });
@@ -53,9 +65,10 @@ export function json<T>(given: Schema<T> | ((value: unknown) => T) | JsonOptions
   if (schema !== undefined && validate !== undefined) {
     throw new InvalidArgumentError('json takes only one of schema and validate');
   }
-  const codec: Codec<T> = {
+  const textOf = numbers === 'bigint' ? stringify : stringifyNumbers;
+  const format: Codec<T> = {
     encode(value) {
-      const text = numbers === 'bigint' ? stringify(value) : stringifyNumbers(value);
+      const text = textOf(value);
       if (text === undefined) {
         throw new InvalidArgumentError(`${typeof value} has no JSON form`, {
           hint: 'delete the key instead of storing undefined',
@@ -97,21 +110,30 @@ export function json<T>(given: Schema<T> | ((value: unknown) => T) | JsonOptions
           });
         }
       }
-      const value = validate === undefined ? (parsed as T) : validate(parsed);
-      if (value === undefined) {
-        throw new CodecError('the validate function of json returned nothing, but its result is used as the value', {
-          hint: 'end validate with "return value", or use json({ schema })',
-        });
-      }
-      return value;
+      return parsed as T;
     },
   };
-  if (validate !== undefined) {
-    Object.assign(codec, { [MAY_CONVERT]: true });
+  const quiet: Codec<T> = { ...format, encode: (value) => utf8(textOf(value) ?? '') };
+  if (needsSchema(options)) {
+    return withSchema(format, options, quiet);
   }
-  return schema === undefined
-    ? Object.defineProperty(codec, READS_COUNTERS, { value: true })
-    : withSchema(codec, schema);
+  const codec = validate === undefined ? format : withValidate(format, validate, quiet);
+  return Object.defineProperty(codec, READS_COUNTERS, { value: true });
+}
+
+function withValidate<T>(format: Codec<T>, validate: (value: unknown) => T, quiet: Codec<T>): Codec<T> {
+  const convert = (input: unknown): T => {
+    const value = validate(input);
+    if (value === undefined) {
+      throw new CodecError('the validate function of json returned nothing, but its result is used as the value', {
+        hint: 'end validate with "return value", or use json({ schema })',
+      });
+    }
+    return value;
+  };
+  const conversions = new Conversions({ ...quiet, decode: (bytes) => convert(format.decode(bytes)) }, false);
+  const codec: Codec<T> = { ...format, decode: (bytes) => conversions.read(format, bytes, convert) };
+  return Object.assign(codec, { [CONVERSIONS]: conversions });
 }
 
 /** A quick test before the search. It returns false for plain objects and arrays whose numbers are finite. */

@@ -2,7 +2,7 @@
  * The data interface of the SDK. A `Braid` is a cheap, immutable view. `sub`, `withCodec` and `with` create further views that share one
  * connection. Bytes passed in are read before the call returns, and returned bytes belong to the caller.
  */
-import { concatBytes, copyBytes, EMPTY_BYTES, equalBytes, keyAfter } from '../../base/bytes.ts';
+import { concatBytes, EMPTY_BYTES, keyAfter } from '../../base/bytes.ts';
 import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
 import type { Optional } from '../../base/optional.ts';
 import type { Peer, Region } from '../../meta/region.ts';
@@ -26,7 +26,7 @@ import { type BatchWrite, type WriteResult, getMany, writeMany } from './batch.t
 import { argumentText } from '../core/argument-text.ts';
 import { type CallLimits, type ReadMode, keyText } from '../core/call.ts';
 import { rethrowWithCaller } from '../core/caller-stack.ts';
-import { type Codec, type KeyCodec, bytesCodec, encodeKey, requireCodec } from './codecs.ts';
+import { type Codec, type KeyCodec, bytesCodec, encodeKey, requireCodec, utf8Codec } from './codecs.ts';
 import { count } from './count.ts';
 import { HAS } from './data-calls.ts';
 import { deleteRange } from './delete-range.ts';
@@ -46,7 +46,7 @@ import {
 } from './entry-codec.ts';
 import { BraidError, CodecError, InvalidArgumentError, briefOf } from '../core/errors.ts';
 import { isWholeSeconds, putEntries, remainingTtl, toSeconds, ttlMsOf } from './exact-ttl.ts';
-import { callChange, type DELETE } from './forgotten-return.ts';
+import type { DELETE } from './forgotten-return.ts';
 import { type ChangesOptions, GroupChanges } from '../group/changes.ts';
 import { SoloChanges, type SoloHost, type SoloOptions } from '../group/solo-changes.ts';
 import {
@@ -82,6 +82,7 @@ import type {
   WriteRevision,
 } from './kv-types.ts';
 import { type CallOptions, requireCount, requireKnownOptions, requireTimeoutMs } from '../core/options.ts';
+import type { NestedView } from './nested-view.ts';
 import { type Page, type PageOptions, readPage } from './page.ts';
 import { refusePromise, unconvertible } from './promises.ts';
 import { RegionData } from './region-data.ts';
@@ -96,8 +97,9 @@ import { refuseStrayFunctions } from '../core/stray-functions.ts';
 import { type TransactionResult, TransactionRun, writeAtomically } from '../txn/run.ts';
 import { Snapshot, type SnapshotOptions, SnapshotSource } from '../txn/snapshot.ts';
 import { isSerializable, Transaction, type TransactionOptions, type ViewCodecs } from '../txn/transaction.ts';
+import { applyChange, encodesTo } from './update.ts';
 import { entryKey, rawKeyOf, rawRange, rawValue } from './view.ts';
-import { isConverted, ValuesRead } from './write-back.ts';
+import { convertedBy, requirePreserved } from './write-back.ts';
 
 export interface ViewSettings<K, V> {
   readonly prefix: Uint8Array;
@@ -220,9 +222,11 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
       if (requireFlag(options?.details, 'details')) {
         return readOne(this.#core, rawKey, limits).then((found) => this.#detailed(found));
       }
-      return this.#core.run(GET, { key: rawKey }, limits, (value) =>
-        value === undefined ? undefined : decodePresent(codec, rawKey, value),
-      );
+      const decode = (value: Uint8Array | undefined): V | undefined => value && decodePresent(codec, rawKey, value);
+      // An answer arrives in the asynchronous context of a shared stream. The application's code needs that of its caller.
+      return codec === (bytesCodec as unknown) || codec === (utf8Codec as unknown)
+        ? this.#core.run(GET, { key: rawKey }, limits, decode)
+        : this.#core.run(GET, { key: rawKey }, limits, (value) => value).then(decode);
     });
     return unconvertible(read);
   }
@@ -352,19 +356,17 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
       const previousOf = (swapped: boolean, previous: Uint8Array | undefined): V | undefined =>
         previous === undefined ? undefined : this.#previous(rawKey, previous, swapped);
       const { expected: wanted } = options as CompareAndSwapOptions<V, I>;
-      const expected = wanted === undefined ? undefined : rawValue(this.#view, wanted, rawKey);
+      const expected = wanted === undefined ? undefined : rawValue(this.#view, wanted, rawKey, 'compare');
       const { value: codec } = this.#view;
       const written = value && { key: rawKey, value: options.value, encoded: value };
-      if (written !== undefined && (expected ?? revision) !== undefined && isConverted(codec, written)) {
+      if (written !== undefined && (expected ?? revision) !== undefined && convertedBy(codec, written).length > 0) {
         // The caller has read the key, and may be writing back what the schema made of it.
-        const found = await readOne(this.#core, rawKey, limits);
-        if (found !== undefined) {
-          new ValuesRead().add(codec, found.value, rawKey).requirePreserved(codec, written);
-        }
+        requirePreserved(codec, written, (await readOne(this.#core, rawKey, limits))?.value);
       }
       if (revision === undefined) {
         const swap = { key: rawKey, expected, value, ttlMs, hasDetails };
-        return swapByValue(this.#core, swap, this.#speller(), limits).then((outcome) => ({
+        const isExpected = (stored: Uint8Array): boolean => encodesTo(codec, stored, expected, wanted);
+        return swapByValue(this.#core, swap, isExpected, limits).then((outcome) => ({
           swapped: outcome.swapped,
           previous: previousOf(outcome.swapped, outcome.previous),
           ...(hasDetails ? { revision: outcome.revision } : {}),
@@ -401,7 +403,6 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
     return this.#inSteps('update', async () => {
       const limits = this.#limits(options, 'update', UPDATE_OPTIONS);
       const rawKey = entryKey(this.#view, key);
-      const { value: codec } = this.#view;
       const ttlMs = ttlMsOf(options?.ttlMs);
       const hasDetails = wantsDetails(options);
       const explicitDelete = requireFlag(options?.explicitDelete ?? this.#view.explicitDelete, 'explicitDelete');
@@ -410,20 +411,9 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
         this.#core,
         rawKey,
         async (found) => {
-          // The function may change its argument in place, so it gets a copy of the stored bytes.
-          const current = found === undefined ? undefined : decodePresent(codec, rawKey, copyBytes(found.value));
-          const next = await callChange<V | undefined, Input<V> | I>(change, current, { key: rawKey, explicitDelete });
-          const encoded = next === undefined ? undefined : rawValue(this.#view, next, rawKey);
-          const isUnchanged = next === current && ttlMs === 0 && this.#encodesTo(found?.value, encoded);
-          if (found !== undefined && encoded !== undefined && !isUnchanged) {
-            new ValuesRead()
-              .add(codec, found.value, rawKey)
-              .requirePreserved(codec, { key: rawKey, value: next, encoded });
-          }
-          // The result is decoded first, so that a value which the codec cannot read is not written.
-          const kept = isUnchanged ? found?.value : encoded;
-          result = kept && decodePresent(codec, rawKey, copyBytes(kept));
-          return isUnchanged ? { type: 'keep' } : { type: 'write', value: encoded };
+          const changed = await applyChange(this.#view, found?.value, change, { key: rawKey, ttlMs, explicitDelete });
+          ({ result } = changed);
+          return changed;
         },
         { ttlMs, limits },
       );
@@ -769,6 +759,9 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
     const { timeoutMs, signal, read } = this.#limits(options, 'watch', WATCH_OPTIONS);
     this.#core.requireOpen('watch', signal);
     const core = this.#core;
+    const onState = requireCallback(options.onState, 'onState');
+    // Watches share their requests, so the state can change in the asynchronous context of another one.
+    const scope = onState && core.env.telemetry?.scope();
     return new Watch({
       access: historyAccess(core, timeoutMs, read),
       range: whole,
@@ -777,7 +770,7 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
       signal,
       view,
       onBadEntry: requireCallback(options.onBadEntry, 'onBadEntry'),
-      onState: requireCallback(options.onState, 'onState'),
+      onState: scope ? (state, cause) => scope.runInAsyncScope(() => onState?.(state, cause)) : onState,
       rawKey: (key) => rawKeyOf(this.#view, key),
       limits: (given) =>
         this.#limits({ ...given, timeoutMs: given?.timeoutMs ?? timeoutMs }, 'reached', REACHED_OPTIONS),
@@ -869,8 +862,7 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
    * Returns a view of the array keys that start with these elements. Its keys are the remaining elements. It also accepts whole keys,
    * which it stores after the prefix, so its keys are checked only at run time. `withCodec` gives them a type again.
    */
-  // oxlint-disable-next-line typescript/no-explicit-any -- No other type fits both uses.
-  sub<P extends Leading<K>>(prefix: P): Braid<any, V, I>;
+  sub<P extends Leading<K>>(prefix: P): NestedView<K, V, I>;
   /**
    * Returns a view of the keys that start with `prefix`. The view prepends the prefix to every key and strips it from every returned key.
    * An array stands for the first elements of array keys.
@@ -879,7 +871,7 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
    * console.log(await db.has('users/ann')); // → true
    */
   sub(prefix: RawKey): Braid<K, V, I>;
-  sub(prefix: RawKey): Braid<K, V, I> {
+  sub(prefix: RawKey): unknown {
     const view = this.#view;
     return new Braid(this.#core, {
       ...view,
@@ -980,36 +972,12 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
     }
   }
 
-  /** Returns a function that re-encodes a stored value with this view's codec, or undefined for raw bytes, which have only one encoding. */
-  #speller(): ((stored: Uint8Array) => Uint8Array | undefined) | undefined {
-    const codec = this.#view.value;
-    if (codec === (bytesCodec as unknown)) {
-      return undefined;
-    }
-    return (stored) => {
-      try {
-        return codec.encode(codec.decode(stored));
-      } catch {
-        // The codec cannot decode the stored value, so it is not the expected value.
-        return undefined;
-      }
-    };
-  }
-
-  /** Whether `encoded` is the stored value, either byte for byte or as this view's codec would write it. */
-  #encodesTo(stored: Uint8Array | undefined, encoded: Uint8Array | undefined): boolean {
-    if (stored === undefined || encoded === undefined) {
-      return stored === encoded;
-    }
-    return equalBytes(stored, encoded) || equalBytes(this.#speller()?.(stored) ?? stored, encoded);
-  }
-
   get #codecsOf(): ViewCodecs {
     return (view) => this.#viewOf(view);
   }
 
   #viewOf<K2, V2>(view: Braid<K2, V2>): EntryCodecs<K2, V2> {
-    if (!(view instanceof Braid) || view.#core !== this.#core) {
+    if (!(#core in Object(view)) || view.#core !== this.#core) {
       throw new InvalidArgumentError('use needs a view of the same connection', {
         hint: 'create the view with sub or withCodec from the object that connect returned',
       });

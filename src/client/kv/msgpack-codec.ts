@@ -4,12 +4,17 @@ import { briefOf, CodecError, InvalidArgumentError } from '../core/errors.ts';
 import { requireKnownOptions } from '../core/options.ts';
 import type { Codec } from './codecs.ts';
 import { refuseNestedPromise } from './promises.ts';
-import { isSchema, type OtherInput, type Schema, withSchema } from './schema.ts';
+import {
+  isSchema,
+  needsSchema,
+  type OtherInput,
+  type Schema,
+  type SchemaOptions,
+  type WithEncode,
+  withSchema,
+} from './schema.ts';
 
-export interface MsgpackOptions<T, I = unknown> {
-  /** Checks every value that is written or read, and gives the codec its type. */
-  readonly schema?: Schema<T, I> | undefined;
-}
+export interface MsgpackOptions<T, I = unknown> extends SchemaOptions<T, I> {}
 
 const plain: Codec<unknown> = {
   encode(value) {
@@ -39,9 +44,16 @@ const plain: Codec<unknown> = {
   },
 };
 
+/** With `encode`, writes take only the output of the schema. */
+export function msgpack<T, I = unknown>(given: MsgpackOptions<T, I> & WithEncode<T, I>): Codec<T>;
+/** A schema can be passed with or without braces. */
+export function msgpack<T, I = unknown>(
+  schema: Schema<T, I> | { readonly schema: Schema<T, I> },
+): Codec<T, OtherInput<T, I>>;
 /** Returns a codec for values that keeps Date, Map, Set, bigint, NaN and bytes. It stores MessagePack with the extensions of msgpackr. */
-export function msgpack<T, I = unknown>(given: Schema<T, I> | MsgpackOptions<T, I> = {}): Codec<T, OtherInput<T, I>> {
+export function msgpack<T, I = unknown>(given?: Schema<T, I> | MsgpackOptions<T, I>): Codec<T, OtherInput<T, I>>;
+export function msgpack<T>(given: Schema<T> | MsgpackOptions<T> = {}): Codec<T> {
   const options = isSchema(given) ? { schema: given } : given;
-  requireKnownOptions('msgpack', options, ['schema']);
-  return options.schema === undefined ? (plain as Codec<T>) : withSchema(plain, options.schema);
+  requireKnownOptions('msgpack', options, ['schema', 'strict', 'encode']);
+  return needsSchema(options) ? withSchema(plain, options) : (plain as Codec<T>);
 }

@@ -2,7 +2,6 @@
  * Functions that create key ranges. Ranges are half-open, and strings are encoded as UTF-8. An array is encoded as `arrayKey` does it, and
  * its bound remembers the array, so that a view can encode it again with its own codec.
  */
-import { isDeepStrictEqual } from 'node:util';
 import { concatBytes, copyBytes, EMPTY_BYTES, equalBytes, prefixEnd } from '../../base/bytes.ts';
 import { FULL_RANGE, type KeyRange, formatRange, isEmptyRange } from '../../base/key-range.ts';
 import { tuplePrefixEnd } from '../../base/tuple-encoding.ts';
@@ -14,7 +13,11 @@ import { requireKnownOptions } from '../core/options.ts';
 import { refuseStrayFields, type Shape } from '../core/stray-fields.ts';
 import { refusePromise } from './promises.ts';
 
-const ORIGIN: unique symbol = Symbol('origin');
+const ORIGIN: unique symbol = Symbol.for('braidkv.origin');
+
+/** Marks the end of a range from `within`. Its bounds have names, so an empty range does not suggest swapped arguments. */
+const MAY_BE_EMPTY = Symbol.for('braidkv.may-be-empty');
+const CALLS_ON_EMPTY: ReadonlySet<string> = new Set(['scan', 'page', 'count', 'deleteRange']);
 
 /** The end of a prefix comes after all keys with its elements, and any other bound before them. */
 type Side = 'bound' | 'prefix-start' | 'prefix-end';
@@ -55,22 +58,26 @@ function encodeLeading(codec: Codec<unknown>, parts: readonly unknown[], side: S
   return side !== 'prefix-end' ? bytes : isArrayKey(codec) ? tuplePrefixEnd(bytes) : prefixEnd(bytes);
 }
 
-/** Whatever the codec accepts as a key is encoded as a key, regardless of the other methods that it has. */
+/** A whole key is encoded as a key, regardless of the other methods that the codec has. */
 function encodeBound(codec: Codec<unknown>, bound: unknown): Uint8Array {
   try {
-    return encodeKey(codec, bound);
+    const leading = isArray(bound) && !isWholeKey(codec, bound) ? encodeLeading(codec, bound, 'bound') : undefined;
+    return leading ?? encodeKey(codec, bound);
   } catch (error) {
-    const leading = isArray(bound) ? encodeLeading(codec, bound, 'bound') : undefined;
-    if (leading === undefined) {
+    try {
+      // The method `prefix` may be an unrelated helper of a codec that cannot decode.
+      return encodeKey(codec, bound);
+    } catch {
       throw error;
     }
-    return leading;
   }
 }
 
+/** A codec may accept too few elements and write "undefined" for the others, so only decoding shows how many a key has. */
 function isWholeKey(codec: Codec<unknown>, parts: readonly unknown[]): boolean {
   try {
-    return isDeepStrictEqual(codec.decode(copyBytes(codec.encode(parts))), parts);
+    const key = codec.decode(copyBytes(codec.encode(parts)));
+    return isArray(key) && key.length === parts.length;
   } catch {
     // The codec needs more elements, or takes no arrays.
     return false;
@@ -158,9 +165,10 @@ export function within(p: RawKey, bounds: Bounds<RawKey>): KeyRange {
       ? toBytes(p + rest)
       : concatBytes(whole.start, encodeRawKey(rest));
   };
+  const end = bounds?.to === undefined ? whole.end : continued(bounds.to);
   return {
     start: bounds?.from === undefined ? whole.start : continued(bounds.from),
-    end: bounds?.to === undefined ? whole.end : continued(bounds.to),
+    end: end.length === 0 ? end : Object.defineProperty(end, MAY_BE_EMPTY, { value: true }),
   };
 }
 
@@ -197,19 +205,19 @@ function boundFor(codec: Codec<unknown>, bound: Uint8Array): Uint8Array {
 export function rangeFor(codec: Codec<unknown>, given: KeyRange, call: string): KeyRange {
   const [start, end] = [boundFor(codec, given?.start), boundFor(codec, given?.end)];
   const meant = start === given?.start && end === given?.end ? given : { ...given, start, end };
-  requireNonEmptyRange(meant, call);
+  requireNonEmptyRange(meant, call, given);
   return meant;
 }
 
 /** Rejects a range that cannot contain a key, which nearly always results from swapped arguments. */
-function requireNonEmptyRange(value: KeyRange, call: string): void {
+function requireNonEmptyRange(value: KeyRange, call: string, given: KeyRange): void {
   if (!(value?.start instanceof Uint8Array && value.end instanceof Uint8Array)) {
     throw new InvalidArgumentError(`${call} needs a key range`, {
       hint: 'create one with prefix(), range(), from() or all()',
     });
   }
   refuseStrayFields(`the range of ${call}`, value, RANGE);
-  if (isEmptyRange(value)) {
+  if (isEmptyRange(value) && !(MAY_BE_EMPTY in given.end && CALLS_ON_EMPTY.has(call))) {
     throw new InvalidArgumentError(
       `${call}: the range ${formatRange(value)} is empty because its start is not before its end`,
       {

@@ -1,8 +1,13 @@
 /** Checks the values of a codec with a Standard Schema (https://standardschema.dev). */
 import { copyBytes } from '../../base/bytes.ts';
+import type { Optional } from '../../base/optional.ts';
 import { argumentText } from '../core/argument-text.ts';
 import { CodecError, InvalidArgumentError } from '../core/errors.ts';
-import { type Codec, MAY_CONVERT } from './codecs.ts';
+import { requireFlag } from '../core/stray-fields.ts';
+import { type Codec, encodeWith } from './codecs.ts';
+import { CONVERSIONS, Conversions, tryRead } from './conversions.ts';
+import { isAdded, withDefaults } from './schema-defaults.ts';
+import { type Difference, differences, fieldText } from './differences.ts';
 import { isPromise } from './promises.ts';
 
 /** A schema of any library that implements Standard Schema, such as Zod, Valibot or ArkType. It must validate synchronously. */
@@ -12,6 +17,19 @@ export interface Schema<T, I = unknown> {
     readonly validate: (value: unknown) => unknown;
     readonly types?: { readonly input?: I; readonly output: T } | undefined;
   };
+}
+
+export interface SchemaOptions<T, I = unknown> {
+  /** Checks every value that is written or read, and gives the codec its type. */
+  readonly schema?: Schema<T, I> | undefined;
+  /** Stores the output of the schema, and refuses every write whose output would not read back unchanged. */
+  readonly strict?: boolean | undefined;
+}
+
+export interface WithEncode<T, I = unknown> {
+  readonly schema: Schema<T, I>;
+  /** Turns the output of the schema back into its input. Writes then take the output, and are checked as with `strict`. */
+  readonly encode: (output: T) => I;
 }
 
 /** The input type of a schema, or `never` if it is unknown or adds nothing to the output type. */
@@ -33,8 +51,13 @@ interface Result<T> {
 
 const ISSUES_SHOWN = 3;
 
+const MISMATCH = Symbol.for('braidkv.schema-mismatch');
+
 /** A value that is to be written does not match the schema. The view, which knows the key, adds it to the message. */
-export class SchemaMismatch extends InvalidArgumentError {}
+const mismatch = (text: string, hint: string, details: Record<string, unknown>): InvalidArgumentError =>
+  Object.defineProperty(new InvalidArgumentError(text, { hint, details }), MISMATCH, { value: true });
+
+export const isMismatch = (error: unknown): error is InvalidArgumentError => MISMATCH in Object(error);
 
 function describe(issues: readonly Issue[]): { readonly text: string; readonly details: Record<string, unknown> } {
   const plain = Array.from(issues, ({ message, path = [] }) => ({
@@ -48,47 +71,94 @@ function describe(issues: readonly Issue[]): { readonly text: string; readonly d
   return { text: `${shown.join('; ')}${more}`, details: { issues: plain } };
 }
 
-/** Returns a codec that checks reads and writes. A write is checked as it would be read, so every stored value can be read again. */
-export function withSchema<T>(codec: Codec<unknown>, schema: Schema<T>): Codec<T> {
-  if (!isSchema(schema)) {
-    throw new InvalidArgumentError(`the option schema must be a Standard Schema, got ${argumentText(schema)}`, {
-      hint: 'pass a schema of a library such as Zod or Valibot',
+function outputOf<T>(schema: Schema<T>, input: unknown, use: 'read' | 'write'): T {
+  const result = schema['~standard'].validate(input);
+  if (isPromise(result)) {
+    (result as Promise<unknown>).then(undefined, () => {});
+    throw new InvalidArgumentError('the schema is asynchronous, or one of its checks has thrown', {
+      hint: 'a codec must be synchronous: make asynchronous checks before you write',
     });
   }
-  const check = (bytes: Uint8Array): Result<T> => {
-    const result = schema['~standard'].validate(codec.decode(bytes));
-    if (isPromise(result)) {
-      (result as Promise<unknown>).then(undefined, () => {});
-      throw new InvalidArgumentError('the schema is asynchronous, or one of its checks has thrown', {
-        hint: 'a codec must be synchronous: make asynchronous checks before you write',
+  const { value, issues } = result as Result<T>;
+  if (!issues) {
+    return value;
+  }
+  const { text, details } = describe(issues);
+  throw use === 'write'
+    ? mismatch(text, 'the value is checked as it would be read; for example, JSON stores a Date as a string', details)
+    : new CodecError(`it does not match the schema: ${text}`, {
+        hint: 'make the schema accept the stored value, or replace that value',
+        details,
       });
-    }
-    return result as Result<T>;
+}
+
+/** Returns the encoding of `output`. @throws InvalidArgumentError if a read of it would return anything else */
+function encodeExactly(trial: Codec<unknown>, output: unknown): Uint8Array {
+  const again = tryRead(trial, () => trial.encode(output));
+  refuseChange(differences(output, again)[0]);
+  return trial.encode(output);
+}
+
+function refuseChange(field: Difference | undefined): void {
+  if (field !== undefined) {
+    const hint = 'give the codec an option encode that exactly reverses the conversions of its schema';
+    throw mismatch(`${fieldText(field.path)} would not read back unchanged`, hint, { field: field.path });
+  }
+}
+
+/** Returns whether the options ask for more than the plain format. */
+export const needsSchema = ({
+  schema,
+  strict,
+  encode,
+}: SchemaOptions<unknown> & { readonly encode?: unknown }): boolean =>
+  requireFlag(strict, 'strict') || schema !== undefined || encode !== undefined;
+
+/**
+ * Returns a codec that checks reads and writes. A write is checked as it would be read, so every stored value can be read again.
+ * @param quiet the same format without its warnings, for values that are only tried
+ */
+export function withSchema<T>(
+  format: Codec<unknown>,
+  { schema, strict, encode }: SchemaOptions<T> & Optional<WithEncode<T>>,
+  quiet: Codec<unknown> = format,
+): Codec<T> {
+  if (!isSchema(schema)) {
+    throw new InvalidArgumentError(`the option schema must be a Standard Schema, got ${argumentText(schema)}`, {
+      hint: 'pass a schema of a library such as Zod or Valibot; the options strict and encode need one',
+    });
+  }
+  if (encode !== undefined && typeof encode !== 'function') {
+    throw new InvalidArgumentError(`the option encode must be a function, got ${argumentText(encode)}`);
+  }
+  const isExact = strict === true || encode !== undefined;
+  const inputOf = encode ?? ((value: T): unknown => value);
+  const convert = (input: unknown): T => outputOf(schema, input, 'read');
+  const trial: Codec<T> = {
+    encode: (value) => quiet.encode(inputOf(value)),
+    decode: (bytes) => convert(format.decode(bytes)),
   };
+  const conversions = new Conversions(trial, isExact);
   const checked: Codec<T> = {
     encode(value) {
-      const bytes = codec.encode(value);
-      const { issues } = check(copyBytes(bytes));
-      if (issues) {
-        const { text, details } = describe(issues);
-        throw new SchemaMismatch(text, {
-          hint: 'the value is checked as it would be read; for example, JSON stores a Date as a string',
-          details,
-        });
+      const input = inputOf(value);
+      const bytes = encodeWith(format, input, 'the value');
+      const output = outputOf(schema, format.decode(copyBytes(bytes)), 'write');
+      const changed = differences(value, output);
+      if (changed.length === 0) {
+        return bytes;
       }
-      return bytes;
-    },
-    decode(bytes) {
-      const { value, issues } = check(bytes);
-      if (issues) {
-        const { text, details } = describe(issues);
-        throw new CodecError(`it does not match the schema: ${text}`, {
-          hint: 'make the schema accept the stored value, or replace that value',
-          details,
-        });
+      if (!isExact) {
+        conversions.note(bytes, value, output);
+        return changed.some(isAdded) ? withDefaults(format, trial, bytes, output) : bytes;
       }
-      return value;
+      // The schema may normalize a field, unless `encode` has failed to reverse it or it may come from a read that cannot be written back.
+      const encoded = new Set(differences(value, input).map(({ path, after }) => after !== undefined && path));
+      const decoded = new Set(differences(input, output).map(({ path }) => path));
+      refuseChange(changed.find(({ path }) => conversions.isUnrepeatable || (encoded.has(path) && decoded.has(path))));
+      return encodeExactly(trial, output);
     },
+    decode: (bytes) => conversions.read(format, bytes, convert),
   };
-  return Object.assign(checked, { [MAY_CONVERT]: true });
+  return isExact ? checked : Object.assign(checked, { [CONVERSIONS]: conversions });
 }

@@ -9,11 +9,12 @@ import type { Mutation } from '../../codec/txn-command.ts';
 import { addToCounter } from '../../meta/counter.ts';
 import { tsMs } from '../../meta/timestamp.ts';
 import { TRANSACTION_BYTES_MAX } from '../../meta/txn.ts';
-import type { CallLimits } from '../core/call.ts';
+import { type CallLimits, keyText } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
-import { TransactionTooLargeError } from '../core/errors.ts';
+import { InvalidArgumentError, TransactionTooLargeError } from '../core/errors.ts';
 import type { Write } from '../core/outside-writes.ts';
 import { notIncremented } from '../kv/adjust.ts';
+import type { Change } from '../kv/compare.ts';
 import { remainingTtl } from '../kv/exact-ttl.ts';
 import type { StoredEntry } from '../kv/records.ts';
 import { ValuesRead } from '../kv/write-back.ts';
@@ -55,6 +56,8 @@ export class Attempt implements Source {
   /** The keys of these ranges are deleted, unless `#writes` has them. Open scans keep an earlier array. */
   #deleted: readonly KeyRange[] = [];
   #writtenBytes = 0;
+  /** The latest update of each key, which the next one waits for. */
+  #updates: KeyMap<Promise<unknown>> | undefined;
   readonly readSet: ReadSet = new ReadSet();
   readonly valuesRead: ValuesRead = new ValuesRead();
   /** The ranges that stores have answered for, and the first expiry in them. A scan may not have shown all of that yet. */
@@ -126,7 +129,7 @@ export class Attempt implements Source {
   /** `ttlMs` applies only to a counter that has no expiry yet. */
   async increment(key: Uint8Array, by: number, ttlMs: number): Promise<number> {
     this.lifetime.use();
-    const stored = this.#buffered(key) === undefined ? await this.#readCounter(key) : undefined;
+    const stored = this.#buffered(key) === undefined ? await this.#readWithTtl(key) : undefined;
     // Another increment of this attempt may have finished during the read.
     const own = this.#buffered(key);
     const current = own?.op === 'delete' ? undefined : (own ?? stored);
@@ -142,8 +145,38 @@ export class Attempt implements Source {
     return sum;
   }
 
-  /** A transaction cannot write an expiry time, so a counter keeps its remaining time to live. Only its store knows that time. */
-  async #readCounter(key: Uint8Array): Promise<Pick<Mutation, 'value' | 'ttlMs'> | undefined> {
+  /** With a `ttlMs` of 0, the value keeps its time to live. */
+  update<C extends Change>(key: Uint8Array, ttlMs: number, change: (stored?: Uint8Array) => Promise<C>): Promise<C> {
+    this.lifetime.use();
+    const run = async (): Promise<C> => {
+      try {
+        const stored = this.#buffered(key) === undefined ? await this.#readWithTtl(key) : undefined;
+        const own = this.#buffered(key);
+        const current = own?.op === 'delete' ? undefined : (own ?? stored);
+        const changed = await change(current?.value);
+        if (changed.type === 'write') {
+          if (this.#buffered(key)?.value !== own?.value) {
+            throw new InvalidArgumentError(`the transaction wrote ${keyText(key)} during an update of that key`);
+          }
+          this.write(key, changed.value, changed.value === undefined ? 0 : ttlMs || (current?.ttlMs ?? 0));
+        }
+        return changed;
+      } catch (error) {
+        // As in `increment`, the transaction takes over the error if the caller does not await this.
+        await this.#core.endOfTurn();
+        return await this.#failRead(error);
+      } finally {
+        this.lifetime.endRead();
+      }
+    };
+    this.lifetime.beginRead();
+    const updated = this.#updates?.get(key)?.then(run, run) ?? run();
+    (this.#updates ??= new KeyMap()).set(key, updated);
+    return updated;
+  }
+
+  /** A transaction cannot write an expiry time, so a value keeps its remaining time to live. Only its store knows that time. */
+  async #readWithTtl(key: Uint8Array): Promise<Pick<Mutation, 'value' | 'ttlMs'> | undefined> {
     let ttlMs = 0;
     const [found] = await this.#readKeys([key], true, async (reads) => {
       const entries = await reads.get([key], this.#limits);
@@ -162,6 +195,10 @@ export class Attempt implements Source {
     this.#deleted = [...this.#deleted, range];
     this.#reader?.needOldValues();
     this.readSet.addRange(range);
+  }
+
+  get hasUpdates(): boolean {
+    return this.#updates !== undefined;
   }
 
   get deletesRanges(): boolean {

@@ -1,6 +1,6 @@
 /** The reads that transactions and snapshots have in common. They apply a view's prefix and codecs to a {@link Source}. */
 import { copyBytes, keyAfter } from '../../base/bytes.ts';
-import type { KeyRange } from '../../base/key-range.ts';
+import { isEmptyRange, type KeyRange } from '../../base/key-range.ts';
 import type { Optional } from '../../base/optional.ts';
 import { forCaller, rethrowWithCaller } from '../core/caller-stack.ts';
 import { SCAN_ASK_MAX, SCAN_PAGE_DEFAULT } from '../core/defaults.ts';
@@ -213,7 +213,7 @@ export class Reader<K, V> {
 
   async #count(range: KeyRange): Promise<CountResult> {
     const raw = rawRange(this.#view, range, 'count');
-    const { keys, bytes } = await this.#source.count(raw);
+    const { keys, bytes } = isEmptyRange(raw) ? { keys: 0, bytes: 0 } : await this.#source.count(raw);
     return { keys, bytes };
   }
 
@@ -253,7 +253,7 @@ export class Reader<K, V> {
     const hasDetails = this.#wantsDetails(options);
     const scan: PageRequest = {
       range: raw,
-      limit: options.limit === 0 ? 0 : (requireCount(options.limit, 'limit') ?? Infinity),
+      limit: options.limit === 0 || isEmptyRange(raw) ? 0 : (requireCount(options.limit, 'limit') ?? Infinity),
       reverse: requireFlag(options.reverse, 'reverse'),
       keysOnly,
     };

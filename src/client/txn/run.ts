@@ -137,7 +137,9 @@ export class TransactionRun<R> {
     let value: R | undefined;
     try {
       value = await this.#inTime(outsideWrites.call(run, () => this.#body(attempt)));
-      await lifetime.settle(this.#core);
+      const settled = lifetime.settle(this.#core);
+      // Reads have a deadline, but the function of an update that was not awaited has none.
+      await (attempt.hasUpdates ? this.#inTime(settled) : settled);
       if (attempt.deletesRanges) {
         await attempt.findDeletedKeys();
       }
@@ -191,14 +193,14 @@ export class TransactionRun<R> {
   }
 
   /** The function may wait for anything, so the deadline, the signal and the end of the client stop the wait for it. */
-  async #inTime(running: R | Promise<R>): Promise<R> {
+  async #inTime<T>(running: T | Promise<T>): Promise<T> {
     if (!(running instanceof Promise)) {
       return running;
     }
     const { clock } = this.#core.env;
     const { signal } = this.#limits;
     let stop = (): void => {};
-    const first = new Promise<R>((resolve, reject) => {
+    const first = new Promise<T>((resolve, reject) => {
       running.then(resolve, reject);
       stop = () => reject(this.#interruption() ?? this.#timeout());
     });

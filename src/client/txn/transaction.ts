@@ -3,15 +3,18 @@ import type { Lease } from '../coordination/lease.ts';
 import type { Lock } from '../coordination/lock.ts';
 import { InvalidArgumentError } from '../core/errors.ts';
 import { type CallOptions, requireKnownOptions } from '../core/options.ts';
+import { requireFlag } from '../core/stray-fields.ts';
 import { requireAmount, requireCounterCodec } from '../kv/adjust.ts';
 import type { EntryCodecs } from '../kv/entry-codec.ts';
 import { ttlMsOf } from '../kv/exact-ttl.ts';
-import type { Input } from '../kv/kv-types.ts';
+import type { DELETE } from '../kv/forgotten-return.ts';
+import type { Input, UpdateOptions } from '../kv/kv-types.ts';
 import type { Braid } from '../kv/kv.ts';
+import { applyChange } from '../kv/update.ts';
 import { entryKey, rawRange, rawValue } from '../kv/view.ts';
 import type { Attempt } from './attempt.ts';
 import { guarded, Reader } from './reader.ts';
-import type { KeyRange } from '../../base/key-range.ts';
+import { isEmptyRange, type KeyRange } from '../../base/key-range.ts';
 
 export interface TransactionOptions extends CallOptions {
   /** The timeout of all attempts together, in ms. Default: that of the view. */
@@ -31,6 +34,7 @@ export interface TransactionOptions extends CallOptions {
 export type ViewCodecs = <K, V>(view: Braid<K, V>) => EntryCodecs<K, V>;
 
 const PUT_OPTIONS = ['ttlMs'] as const;
+const UPDATE_OPTIONS = [...PUT_OPTIONS, 'explicitDelete'] as const;
 
 /** One run of a transaction. Its reads see one consistent state and its own writes. It is valid only until its function ends. */
 export class Transaction<K = Uint8Array, V = Uint8Array, I = never> extends Reader<K, V> {
@@ -53,6 +57,25 @@ export class Transaction<K = Uint8Array, V = Uint8Array, I = never> extends Read
     const encoded = rawValue(this.#view, value, raw);
     this.#attempt.valuesRead.requirePreserved(this.#view.value, { key: raw, value, encoded });
     this.#attempt.write(raw, encoded, ttlMsOf(options?.ttlMs));
+  }
+
+  /**
+   * Changes a value as `db.update` does. Await it, because it reads the key. Without `ttlMs`, a value that expires keeps its remaining
+   * time to live, which counts again from the commit. `change` must not write the same key itself.
+   */
+  update(
+    key: Input<K>,
+    change: (
+      current: V | undefined,
+    ) => Input<V> | I | typeof DELETE | undefined | Promise<Input<V> | I | typeof DELETE | undefined>,
+    options?: Pick<UpdateOptions, 'ttlMs' | 'explicitDelete'>,
+  ): Promise<{ readonly value: V | undefined }> {
+    requireKnownOptions('update in a transaction', options, UPDATE_OPTIONS);
+    const view = this.#view;
+    const explicitDelete = requireFlag(options?.explicitDelete ?? view.explicitDelete, 'explicitDelete');
+    const how = { key: entryKey(view, key), ttlMs: ttlMsOf(options?.ttlMs), explicitDelete };
+    const updated = this.#attempt.update(how.key, how.ttlMs, (stored) => applyChange(view, stored, change, how));
+    return guarded(updated.then(({ result }) => ({ value: result })));
   }
 
   /**
@@ -82,7 +105,9 @@ export class Transaction<K = Uint8Array, V = Uint8Array, I = never> extends Read
   /** Buffers the deletion of a range until the commit. Each of its keys then counts towards the limits of the transaction. */
   deleteRange(range: KeyRange): void {
     const raw = rawRange(this.#view, range, 'deleteRange');
-    this.#attempt.deleteRange(raw);
+    if (!isEmptyRange(raw)) {
+      this.#attempt.deleteRange(raw);
+    }
   }
 
   /** Returns the same transaction with the prefix and codecs of another view of this connection. */

@@ -14,6 +14,12 @@ export function warnOnce(code: string, message: string): void {
   }
 }
 
+/** Returns the one value of this name that all copies of the package in a process share. */
+export function processWide<T>(name: string, create: () => T): T {
+  const shared = globalThis as Record<symbol, T | undefined>;
+  return (shared[Symbol.for(`braidkv.${name}`)] ??= create());
+}
+
 /** Resolves when the system has taken the text. */
 export const standardOutput = (text: string): Promise<void> =>
   new Promise((resolve, reject) => process.stdout.write(text, (error) => (error ? reject(error) : resolve())));

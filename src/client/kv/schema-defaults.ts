@@ -1,0 +1,51 @@
+/** Stores the defaults that a schema has filled in, because the next read could generate another id or time. */
+import { copyBytes } from '../../base/bytes.ts';
+import type { Codec } from './codecs.ts';
+import { tryRead } from './conversions.ts';
+import { type Difference, differences } from './differences.ts';
+
+export const isAdded = ({ before, after }: Difference): boolean => (before ?? null) === null && after !== undefined;
+
+/** Returns `bytes` with the defaults of `output`, which `trial` has read from them. */
+export function withDefaults(
+  format: Codec<unknown>,
+  trial: Codec<unknown>,
+  bytes: Uint8Array,
+  output: unknown,
+): Uint8Array {
+  const input = format.decode(copyBytes(bytes));
+  const added = differences(input, output).filter(
+    (field) => isAdded(field) && (field.before === null || !Array.isArray(field.owner)),
+  );
+  /** Returns the encoding of the input with these fields, and leaves the input as it was. */
+  const encodeWith = (fields: readonly Difference[]): Uint8Array => {
+    fields.forEach(({ owner, name, after }) => Reflect.set(owner, name, after));
+    try {
+      return trial.encode(input);
+    } finally {
+      fields.forEach(({ owner, name, before }) =>
+        before === null ? Reflect.set(owner, name, null) : Reflect.deleteProperty(owner, name),
+      );
+    }
+  };
+  const changedWith = (fields: readonly Difference[]): string[] => {
+    const result = tryRead(trial, () => encodeWith(fields));
+    return differences(output, result).map(({ path }) => path);
+  };
+  // Fields that the schema computes do not depend on what is stored in their place.
+  if (changedWith(added.map((field) => ({ ...field, after: [[]] }))).length === 0) {
+    return bytes;
+  }
+  if (changedWith(added).length === 0) {
+    return encodeWith(added);
+  }
+  // Some field is no valid input, or would be converted again. Each name is kept if it changes nothing that is steady without it.
+  let kept: Difference[] = [];
+  for (const name of new Set(added.map((field) => field.name))) {
+    const tried = [...kept, ...added.filter((field) => field.name === name)];
+    const [changed, unsteady] = [changedWith(tried), new Set(changedWith(kept))];
+    tried.forEach(({ path }) => unsteady.delete(path));
+    kept = changed.every((path) => unsteady.has(path)) ? tried : kept;
+  }
+  return encodeWith(kept);
+}

@@ -1,0 +1,48 @@
+/** Applies the function of an update to a stored value, for `db.update` and `tx.update`. */
+import { copyBytes, equalBytes } from '../../base/bytes.ts';
+import type { Codec } from './codecs.ts';
+import type { Change } from './compare.ts';
+import { conversionsOf } from './conversions.ts';
+import { decodePresent, type EntryCodecs } from './entry-codec.ts';
+import { callChange } from './forgotten-return.ts';
+import { rawValue } from './view.ts';
+import { requirePreserved } from './write-back.ts';
+
+/**
+ * Returns whether `encoded` is the stored value, either byte for byte or as the codec would write it.
+ * @param value what was encoded, which may be stored without the defaults that a write adds
+ */
+export function encodesTo(codec: Codec<unknown>, stored?: Uint8Array, encoded?: Uint8Array, value?: unknown): boolean {
+  if (stored === undefined || encoded === undefined) {
+    return stored === encoded;
+  }
+  try {
+    const asGiven = value === undefined ? undefined : conversionsOf(codec)?.trial.encode(value);
+    return equalBytes(stored, asGiven ?? encoded) || equalBytes(codec.encode(codec.decode(stored)), encoded);
+  } catch {
+    // The codec cannot decode the stored value, so it is another value.
+    return false;
+  }
+}
+
+/** Returns what to write, and the value that a read returns afterwards. */
+export async function applyChange<V>(
+  view: EntryCodecs<unknown, V>,
+  stored: Uint8Array | undefined,
+  change: (current: V | undefined) => unknown,
+  how: { readonly key: Uint8Array; readonly ttlMs: number; readonly explicitDelete: boolean },
+): Promise<Change & { readonly result: V | undefined }> {
+  const { key } = how;
+  // The function may change its argument in place, so it gets a copy of the stored bytes.
+  const current = stored && decodePresent(view.value, key, copyBytes(stored));
+  const next = await callChange(change, current, how);
+  const encoded = next === undefined ? undefined : rawValue(view, next, key, 'compare');
+  const isUnchanged = next === current && how.ttlMs === 0 && encodesTo(view.value, stored, encoded);
+  if (encoded !== undefined && !isUnchanged) {
+    requirePreserved(view.value, { key, value: next, encoded }, stored);
+  }
+  // The result is decoded first, so that a value which the codec cannot read is not written.
+  const kept = isUnchanged ? stored : encoded;
+  const result = kept && decodePresent(view.value, key, copyBytes(kept));
+  return isUnchanged ? { type: 'keep', result } : { type: 'write', value: encoded, result };
+}

@@ -1,0 +1,33 @@
+/** Codecs and ranges from a second copy of the modules, as after a hot reload. */
+import { expect, test, vi } from 'vitest';
+import { z } from 'zod';
+import { json } from '../../../src/index.ts';
+import { withView } from './fake-view.ts';
+
+test('a client understands the codecs and ranges of another copy', async () => {
+  vi.resetModules();
+  const other = {
+    ...(await import('../../../src/client/kv/json-codec.ts')),
+    ...(await import('../../../src/client/kv/codecs.ts')),
+    ...(await import('../../../src/client/kv/array-key.ts')),
+    ...(await import('../../../src/client/kv/ranges.ts')),
+  };
+  expect(other.json).not.toBe(json);
+  await withView(async (root) => {
+    const value = other.json(z.object({ price: z.number().transform((euros) => euros * 100) }));
+    const db = root.withCodec({ key: other.tuple<[string, bigint]>(other.utf8Codec, other.u64be), value });
+    await db.put(['ann', 1n], { price: 3 });
+    const [entry] = await db.scan(other.prefix(['ann'])).toArray();
+    await expect(db.put(['ann', 2n], entry!.value)).rejects.toThrow('a second time');
+    await expect(db.update(['ann', 1n], (item) => ({ ...item! }))).rejects.toThrow('a second time');
+    await expect(db.put(['ann', 2n], {} as never)).rejects.toThrow('does not match the schema');
+    expect(await db.scan(other.within(['ann'], { from: [1n], to: [1n] })).toArray()).toEqual([]);
+    await root
+      .withCodec({ key: other.arrayKey('string', 'float') })
+      .sub(['acme'])
+      .put([1], '');
+    const space = root.withCodec({ key: other.arrayKey('integer', 'float') }).sub([7]);
+    await space.put([5, 1.5], '');
+    expect(await space.scan(other.prefix([5])).toArray()).toHaveLength(1);
+  });
+});

@@ -128,6 +128,43 @@ function sectionOf(item, titles) {
   ];
 }
 
+/** Yields the names of the types that a syntax tree refers to. */
+function* typeNames(node) {
+  const name = (node.typeName ?? (node.type === 'TSExpressionWithTypeArguments' && node.expression))?.name;
+  if (name !== undefined) {
+    yield name;
+  }
+  for (const child of Object.values(node)) {
+    if (typeof child === 'object' && child !== null) {
+      yield* typeNames(child);
+    }
+  }
+}
+
+/**
+ * Returns the types that public signatures name, directly or through each other, but that no entry exports. A program that emits
+ * declarations does not compile if it infers such a type.
+ * @param {string[]} paths the declaration files of the entries
+ */
+export function unexportedTypes(paths) {
+  const exported = new Set(paths.flatMap((path) => [...moduleOf(path).exported].map((name) => find(path, name))));
+  const users = new Map([...exported].map((item) => [item, undefined]));
+  for (const item of users.keys()) {
+    const [node] = item.nodes;
+    const signatures = node.type === 'ClassDeclaration' ? [...membersOf(item).values()] : item.nodes;
+    // The parts of an environment are the interfaces between braid and its simulator.
+    for (const name of item.name === 'ClientEnv' ? [] : typeNames(signatures)) {
+      const named = find(item.path, name);
+      if (named !== undefined && !users.has(named)) {
+        users.set(named, item);
+      }
+    }
+  }
+  return [...users]
+    .filter(([, user]) => user)
+    .map(([{ name, path }, user]) => `${name} of ${path}, named by ${user.name}`);
+}
+
 /** Those of headings would confuse `Scan.page` with `ScanPage`. */
 const anchorOf = (title) => `api-${title.toLowerCase()}`;
 const kindOf = ({ name, nodes }) => (name.endsWith('Error') ? 'Errors' : (KINDS[nodes[0].type] ?? 'Types'));

@@ -249,3 +249,4 @@ export type {
   SwitchInfo,
 } from './client/admin/admin-wire.ts';
 export type { CallerUsage } from './client/admin/callers.ts';
+export type * from './client/named-types.ts';

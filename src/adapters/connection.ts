@@ -7,7 +7,7 @@ import { CallQueue } from './call-queue.ts';
 /** A client or one of its views. A promise is accepted because CommonJS modules cannot await `connect` at their top level. */
 export type Connection = AnyView | PromiseLike<AnyView>;
 
-type AnyView = Pick<Braid, 'withCodec'>;
+export type AnyView = Pick<Braid, 'withCodec'>;
 
 export const isConnection = (value: unknown): value is Connection =>
   typeof value === 'object' && value !== null && ('withCodec' in value || 'then' in value);

@@ -18,7 +18,7 @@ export interface BraidStoreOptions {
   readonly ttlMs?: number | undefined;
 }
 
-type Callback<Result = void> = (error: Error | null, result?: Result) => void;
+export type Callback<Result = void> = (error: Error | null, result?: Result) => void;
 
 const DAY_MS = 86_400_000;
 const CODECS = { key: utf8Codec, value: json<SessionData>() };

@@ -179,3 +179,5 @@ async function forward(
     }
   }
 }
+
+export type { AnyView, Connection } from './connection.ts';

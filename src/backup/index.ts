@@ -37,3 +37,13 @@ export type { RestoreOptions, RestoreResult } from './restore/options.ts';
 export { restoreBackup } from './restore/restore.ts';
 export type { TarSource } from './tar/read-tar.ts';
 export { type Verification, verifyBackup } from './verify.ts';
+
+// The signatures above name these types, so the declarations of a program may need them.
+export type { ArchiveSettings } from './archive/job.ts';
+export type { Workspace } from './archive/restore.ts';
+export type { ArchivedChange } from './archive/segment.ts';
+export type { LogShape } from './archive/upkeep.ts';
+export type { ClusterOptions } from './cluster.ts';
+export type { EventListener as BackupEventListener } from './events.ts';
+export type { BackupOrigin, DocumentsFile, GroupsFile } from './format/manifest.ts';
+export type { RestoreCounts } from './restore/entry-restorer.ts';

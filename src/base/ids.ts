@@ -5,7 +5,7 @@
 import { assert } from './assert.ts';
 
 declare const brand: unique symbol;
-type Branded<Name extends string> = number & { readonly [brand]: Name };
+export type Branded<Name extends string> = number & { readonly [brand]: Name };
 
 export type RegionId = Branded<'RegionId'>;
 export type StoreId = Branded<'StoreId'>;

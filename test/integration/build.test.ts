@@ -1,8 +1,9 @@
 /** The built program: it is built once, and it survives corrupt bytecode. */
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { cpSync, mkdirSync, readdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { expect, test } from 'vitest';
+import { unexportedTypes } from '../../scripts/api-reference.js';
 import { braid, ensureBuilt, freePort, TemporaryDirectory } from './cluster.ts';
 
 test('a current build is left as it is', () => {
@@ -10,6 +11,34 @@ test('a current build is left as it is', () => {
   const before = statSync('dist/cli/main.js');
   execFileSync(process.execPath, ['scripts/build.js']);
   expect(statSync('dist/cli/main.js')).toMatchObject({ ino: before.ino, mtimeMs: before.mtimeMs });
+});
+
+test('every type that a public signature names is exported', () => {
+  ensureBuilt();
+  const manifest = JSON.parse(readFileSync('package.json', 'utf8')) as { exports: Record<string, { types?: string }> };
+  expect(
+    unexportedTypes(Object.values(manifest.exports).flatMap(({ types }) => (types ? resolve(types) : []))),
+  ).toEqual([]);
+});
+
+test('a program emits the declarations of its generic helpers', () => {
+  ensureBuilt();
+  using project = new TemporaryDirectory();
+  cpSync('dist', project.join('node_modules/braidkv/dist'), { recursive: true });
+  cpSync('package.json', project.join('node_modules/braidkv/package.json'));
+  writeFileSync(
+    project.join('helpers.mts'),
+    `import { arrayKey, type Braid, json, type Schema } from 'braidkv';
+    import { msgpack } from 'braidkv/msgpack';
+    export const table = <T, I>(db: Braid, schema: Schema<T, I>) => db.withCodec({ value: json({ schema }) });
+    export const packed = <T, I>(schema: Schema<T, I>) => msgpack({ schema });
+    export const tenant = (db: Braid) => db.withCodec({ key: arrayKey('string', 'date') }).sub(['acme']);
+    export const regionOf = async (db: Braid) => ({ ...(await db.locate('k')) });`,
+  );
+  const flags = '--strict --declaration --skipLibCheck --module nodenext --lib esnext helpers.mts'.split(' ');
+  const compiler = resolve('node_modules/typescript/bin/tsc');
+  const result = spawnSync(process.execPath, [compiler, ...flags], { cwd: project.join('.'), encoding: 'utf8' });
+  expect(result).toMatchObject({ stdout: '', status: 0 });
 });
 
 test.each([

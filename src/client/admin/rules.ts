@@ -40,7 +40,7 @@ export interface RuleSettings<Key = Uint8Array> {
   readonly isolationLevel?: string | undefined;
 }
 
-type CompleteRule = { readonly [Name in keyof RuleSettings]-?: Exclude<RuleSettings[Name], undefined> };
+export type CompleteRule = { readonly [Name in keyof RuleSettings]-?: Exclude<RuleSettings[Name], undefined> };
 
 /** A rule as PD stores it, with a value for every field of {@link RuleSettings}. */
 export interface RuleInfo extends CompleteRule {

@@ -5,7 +5,7 @@
 import { AppError } from '../../base/app-error.ts';
 import type { TraceEvent } from '../core/trace.ts';
 
-type Attributes = Record<string, string | number | undefined>;
+export type Attributes = Record<string, string | number | undefined>;
 
 export interface Span {
   setAttributes(attributes: Attributes): unknown;
@@ -14,7 +14,7 @@ export interface Span {
   end(at?: number): void;
 }
 
-interface SpanOptions {
+export interface SpanOptions {
   kind: number;
   attributes: Attributes;
   startTime?: number;

@@ -7,7 +7,7 @@ import type { Codec } from '../kv/codecs.ts';
 import { decodeKey, decodeValue, type EntryCodecs, ownKey } from '../kv/entry-codec.ts';
 import type { BadEntry } from '../kv/kv-types.ts';
 
-interface ChangeBase<K> {
+export interface ChangeBase<K> {
   readonly key: K;
   /** A number that increases with every change of the key. All changes of one commit share it. */
   readonly revision: bigint;

@@ -1,0 +1,2 @@
+/** The part of `api-reference.js` that tests use. */
+export function unexportedTypes(paths: readonly string[]): string[];

@@ -71,7 +71,7 @@ function describe(issues: readonly Issue[]): { readonly text: string; readonly d
   return { text: `${shown.join('; ')}${more}`, details: { issues: plain } };
 }
 
-function outputOf<T>(schema: Schema<T>, input: unknown, use: 'read' | 'write'): T {
+function outputOf<T>(schema: Schema<T>, input: unknown, use: 'read' | 'write' | 'trial'): T {
   const result = schema['~standard'].validate(input);
   if (isPromise(result)) {
     (result as Promise<unknown>).then(undefined, () => {});
@@ -82,6 +82,10 @@ function outputOf<T>(schema: Schema<T>, input: unknown, use: 'read' | 'write'): 
   const { value, issues } = result as Result<T>;
   if (!issues) {
     return value;
+  }
+  if (use === 'trial') {
+    // A trial is often refused, and creating an error would cost far more than the check.
+    return undefined as T;
   }
   const { text, details } = describe(issues);
   throw use === 'write'
@@ -136,7 +140,7 @@ export function withSchema<T>(
   const convert = (input: unknown): T => outputOf(schema, input, 'read');
   const trial: Codec<T> = {
     encode: (value) => quiet.encode(inputOf(value)),
-    decode: (bytes) => convert(format.decode(bytes)),
+    decode: (bytes) => outputOf(schema, format.decode(bytes), 'trial'),
   };
   const conversions = new Conversions(trial, isExact);
   const checked: Codec<T> = {

@@ -1,8 +1,9 @@
 /** Runs an archiver for the length of a test, and waits for its restore points and holes. */
-import { onTestFinished } from 'vitest';
+import { expect, onTestFinished } from 'vitest';
 import { archiveStatus, type Hole } from '../../src/backup/index.ts';
-import type { Braid } from '../../src/index.ts';
-import { Program, type TestCluster, waitFor } from './cluster.ts';
+import { all, type Braid } from '../../src/index.ts';
+import { braid, Program, TestCluster, waitFor } from './cluster.ts';
+import { text } from './watching.ts';
 
 export function startArchiver(
   cluster: TestCluster,
@@ -35,3 +36,16 @@ export const closedHole = (path: string, index = 0): Promise<Hole> =>
     async () => (await archiveStatus(path)).holes.filter(({ untilMs }) => untilMs !== null)[index],
     90_000,
   );
+
+/** Checks that the archive has no hole, and that it gives a new cluster the entries of `db`, which must be idle. */
+export async function expectExactRestore(db: Braid, path: string): Promise<void> {
+  const latest = await nextPoint(db, path);
+  expect((await archiveStatus(path)).holes).toEqual([]);
+  await using copy = await TestCluster.start({ stores: 1 });
+  expect(await braid(['restore', path, '--to', latest, '--pd', copy.pdAddress])).toMatchObject({ code: 0 });
+  const content = async (of: Braid): Promise<unknown[]> => {
+    const entries = await of.scan(all(), { details: true }).toArray();
+    return entries.map(({ key, value, expireAtMs }) => [text(key), text(value), expireAtMs]);
+  };
+  expect(await content(await copy.client())).toEqual(await content(db));
+}

@@ -2,27 +2,20 @@
  * A cluster of the last release is upgraded while its archiver runs, and while its SDK and this one run transactions. The test is
  * skipped with a notice without that package.
  */
-import { execFileSync } from 'node:child_process';
-import { existsSync, symlinkSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { resolve } from 'node:path';
 import { expect, test } from 'vitest';
-import { archiveStatus } from '../../src/backup/index.ts';
 import * as current from '../../src/index.ts';
 import { numbered } from '../support/stubs.ts';
-import { nextPoint, startArchiver } from './archiving.ts';
-import { braid, TemporaryDirectory, TestCluster, waitFor } from './cluster.ts';
+import { expectExactRestore, nextPoint, startArchiver } from './archiving.ts';
+import { TemporaryDirectory, TestCluster, waitFor } from './cluster.ts';
 import { ctl } from './ctl.ts';
+import { unpackLastRelease } from './last-release.ts';
 
-const PACKAGE = process.env['BRAID_TEST_LAST_RELEASE'] ?? '../shared/compat/452b5f80/braidkv-0.11.0.tgz';
 const LIMIT_MS = 90_000;
 
 test('no transaction of either SDK fails, is lost or is applied twice', { timeout: 600_000 }, async ({ skip }) => {
-  skip(!existsSync(PACKAGE), 'there is no released package; name one with BRAID_TEST_LAST_RELEASE');
   using unpacked = new TemporaryDirectory();
-  execFileSync('tar', ['-xzf', PACKAGE, '-C', unpacked.path, '--strip-components=1']);
-  symlinkSync(resolve('node_modules'), unpacked.join('node_modules'));
-  const main = unpacked.join('dist', 'cli', 'main.js');
+  const main = unpackLastRelease(unpacked, skip);
   await using cluster = await TestCluster.start({ main });
   await cluster.waitReplicated(3);
   const open = async ({ connect, json, utf8 }: typeof current) =>
@@ -86,10 +79,5 @@ test('no transaction of either SDK fails, is lost or is applied twice', { timeou
   const log = await db.scan(current.prefix('log/')).toArray();
   expect(log.map(({ value }) => value).sort((a, b) => a - b)).toEqual(numbered(commits[1]! + commits[3]!, (i) => i));
 
-  const latest = await nextPoint(raw, archive);
-  expect((await archiveStatus(archive)).holes).toEqual([]);
-  await using copy = await TestCluster.start({ stores: 1 });
-  expect(await braid(['restore', archive, '--to', latest, '--pd', copy.pdAddress])).toMatchObject({ code: 0 });
-  const content = (of: current.Braid) => of.scan(current.all()).toArray();
-  expect(await content(await copy.client())).toEqual(await content(raw));
+  await expectExactRestore(raw, archive);
 });

@@ -1,0 +1,16 @@
+/** The package of the last release, for tests that run it beside this build. */
+import { execFileSync } from 'node:child_process';
+import { existsSync, symlinkSync } from 'node:fs';
+import { resolve } from 'node:path';
+import type { TestContext } from 'vitest';
+import type { TemporaryDirectory } from './cluster.ts';
+
+const PACKAGE = process.env['BRAID_TEST_LAST_RELEASE'] ?? '../shared/compat/933a02f5/braidkv-0.12.0.tgz';
+
+/** Returns the main file of the release. Without the package, it skips the test with a notice. */
+export function unpackLastRelease(into: TemporaryDirectory, skip: TestContext['skip']): string {
+  skip(!existsSync(PACKAGE), 'there is no released package; name one with BRAID_TEST_LAST_RELEASE');
+  execFileSync('tar', ['-xzf', PACKAGE, '-C', into.path, '--strip-components=1']);
+  symlinkSync(resolve('node_modules'), into.join('node_modules'));
+  return into.join('dist', 'cli', 'main.js');
+}

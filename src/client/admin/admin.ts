@@ -3,6 +3,7 @@
  * the call throws `RefusedError` and nothing has changed. A request that changes something is sent only once. If its response is lost, the
  * error says that the outcome is unknown.
  */
+import { brandClasses } from '../../base/brand.ts';
 import { encodeRawKey, type RawKey } from '../kv/array-key.ts';
 import type { Optional } from '../../base/optional.ts';
 import type { Clock } from '../../env/clock.ts';
@@ -994,3 +995,5 @@ export class AdminClient implements AsyncDisposable {
     return how.tryTimeoutMs === undefined ? this.#core.track(call) : call.catch(rethrowWithCaller);
   }
 }
+
+brandClasses({ AdminClient });

@@ -2,6 +2,7 @@
  * A lease gives all of its keys the same expiry time, and moves that time forward while its owner lives. The cluster knows only the
  * keys. This file decides when they are renewed and deleted, and `leased-keys.ts` does it.
  */
+import { brandClasses } from '../../base/brand.ts';
 import { onAbort } from '../../base/abort.ts';
 import { keyAfter } from '../../base/bytes.ts';
 import { sleep } from '../../env/clock.ts';
@@ -131,3 +132,5 @@ export class Lease<K, V, I = never> implements AsyncDisposable {
     this.#core.consumers.delete(this.#consumer);
   }
 }
+
+brandClasses({ Lease });

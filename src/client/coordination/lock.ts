@@ -1,4 +1,5 @@
 /** A held lock, and the call that waits for it. */
+import { brandClasses } from '../../base/brand.ts';
 import { onAbort } from '../../base/abort.ts';
 import { type CallLimits, keyText } from '../core/call.ts';
 import { AbortError, briefOf, DeadlineExceededError, InvalidArgumentError, LeaseLostError } from '../core/errors.ts';
@@ -175,3 +176,5 @@ export function acquire(
     queue.join(contender);
   });
 }
+
+brandClasses({ Lock });

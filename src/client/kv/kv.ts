@@ -2,6 +2,7 @@
  * The data interface of the SDK. A `Braid` is a cheap, immutable view. `sub`, `withCodec` and `with` create further views that share one
  * connection. Bytes passed in are read before the call returns, and returned bytes belong to the caller.
  */
+import { brandClasses } from '../../base/brand.ts';
 import { concatBytes, EMPTY_BYTES, keyAfter } from '../../base/bytes.ts';
 import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
 import type { Optional } from '../../base/optional.ts';
@@ -1101,3 +1102,5 @@ function regionInfo(region: Region, leader: Peer | undefined): RegionInfo {
     leader: leader === undefined ? undefined : peerInfo(leader),
   };
 }
+
+brandClasses({ Braid });

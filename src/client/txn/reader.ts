@@ -1,4 +1,5 @@
 /** The reads that transactions and snapshots have in common. They apply a view's prefix and codecs to a {@link Source}. */
+import { brandClasses } from '../../base/brand.ts';
 import { copyBytes, keyAfter } from '../../base/bytes.ts';
 import { isEmptyRange, type KeyRange } from '../../base/key-range.ts';
 import type { Optional } from '../../base/optional.ts';
@@ -272,3 +273,5 @@ export class Reader<K, V> {
     });
   }
 }
+
+brandClasses({ Reader });

@@ -1,4 +1,5 @@
 /** Snapshots: reads of a range as of one timestamp, whose old values the cluster keeps for as long as the snapshot is open. */
+import { brandClasses } from '../../base/brand.ts';
 import { formatRange, type KeyRange, rangeContains, rangeCovers } from '../../base/key-range.ts';
 import { type CallLimits, keyText } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
@@ -164,3 +165,5 @@ export class Snapshot<K = Uint8Array, V = Uint8Array> extends Reader<K, V> imple
     return this.close();
   }
 }
+
+brandClasses({ Snapshot });

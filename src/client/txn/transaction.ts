@@ -1,4 +1,5 @@
 /** What the function of `db.transaction` works with, and the options of that call. */
+import { brandClasses } from '../../base/brand.ts';
 import type { Lease } from '../coordination/lease.ts';
 import type { Lock } from '../coordination/lock.ts';
 import { InvalidArgumentError } from '../core/errors.ts';
@@ -122,3 +123,5 @@ export function isSerializable(isolation: TransactionOptions['isolation']): bool
   }
   return isolation !== 'snapshot';
 }
+
+brandClasses({ Transaction });

@@ -347,6 +347,8 @@ test('the client alone brings neither servers nor storage engines, and runs the 
   const pd = await startDev(cwd, localCommand(fromTarball));
   expect(runTyped(typedRead('braidkv-client', pd), cwd)).toBe('text\n');
   expect(runTyped(backupProgram(pd), cwd)).toBe('false 0 2 text text\n');
+  const copies = `"${fromTarball}/node_modules/braidkv" "${cwd}/node_modules/braidkv-client"`;
+  expect(run(`node "$SOURCES/test/integration/two-copies.js" ${pd} ${copies}`, cwd)).toBe('ok\n');
 
   linkHosts(cwd, 'abstract-level');
   const examples = filesOf('docs/developing/adapters.md');

@@ -11,6 +11,7 @@ import { type ExitCode, EXIT_DONE, EXIT_FAILURE } from './exit-code.ts';
 import { formatUsageFailure } from './failure.ts';
 import { arrangeHelp, type HelpSections } from './help-sections.ts';
 import type { CliIo } from './io.ts';
+import { dropOverriddenVariables } from './overridden-variables.ts';
 import { packageVersion } from './package-version.ts';
 import { refuseRepeatedTargets } from './repeated-flags.ts';
 import type { Connector } from './session.ts';
@@ -85,6 +86,7 @@ export function buildProgram(
   arrangeHelp(program, HELP_SECTIONS, EXAMPLES);
   catchExits(program);
   refuseRepeatedTargets(program);
+  program.hook('preAction', (_, command) => dropOverriddenVariables(command, fullName(command)));
   program.hook('preAction', (_, command) => warnAboutVariables(command, io));
   return program;
 }

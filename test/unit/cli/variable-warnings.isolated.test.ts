@@ -68,8 +68,62 @@ test('a confirmation from a variable is reported with its value, which does not 
 
 test.each([
   ['the flag overrides it', 'ctl maintenance pause --prefix b -q', { BRAID_PREFIX: 'a' }],
+  ['an argument overrides it', 'ctl maintenance pause 2 -q', { BRAID_PREFIX: 'a' }],
   ['the command has no such flag', 'ctl store list -q', { BRAID_PREFIX: 'a', BRAID_YES: '1' }],
   ['it is a plain setting', 'ctl store list -q', { BRAID_OUTPUT: 'json' }],
 ])('a variable is not reported if %s', async (_, line, env) => {
   expect(await run(line, env)).toMatchObject({ code: 0, stderr: '' });
+});
+
+/** Returns the flags with which a command would run. */
+async function flagsOf(line: string): Promise<object> {
+  const words = line.split(' ');
+  const io = { stdout: new MemorySink(), stderr: new MemorySink(), env: {} };
+  const program = buildProgram({ io, isTyped: (name: string) => words.includes(name) } as unknown as App, ALL_COMMANDS);
+  let flags = {};
+  program.hook('preAction', (_, command) => {
+    flags = command.opts();
+    throw new Error('parsed');
+  });
+  await expect(program.parseAsync(words, { from: 'user' })).rejects.toThrow('parsed');
+  return flags;
+}
+
+test.each([
+  ['ctl region merge 4 2', 'PREFIX=a START=a END=b'],
+  ['ctl region merge --start a', 'PREFIX=a DETACH=1'],
+  ['ctl region list a', 'PREFIX=a'],
+  ['ctl maintenance pause 2', 'PREFIX=a KEY=a PARTITION=p STORE=1'],
+  ['ctl maintenance status --store 1', 'PREFIX=a'],
+  ['ctl maintenance reload 2 4', 'PREFIX=a CANCEL=1'],
+  ['ctl maintenance migrate 2 --to-engine lmdb', 'END=a TO_STORE=1 FROM_STORE=2'],
+  ['ctl store drain 3 --detach -v', 'WAIT=1 QUIET=1'],
+  ['ctl get users --watch', 'SORT_BY=name'],
+  ['pd --join 127.0.0.1:1', 'INITIAL_CLUSTER=a'],
+  ['scan a m', 'PREFIX=a'],
+  ['count a', 'PREFIX=a'],
+  ['del k', 'PREFIX=a START=a END=b'],
+  ['cas k v --absent', 'EXPECT=a'],
+  ['touch k --persist', 'TTL=1h'],
+  ['watch a --initial', 'KEY=k STREAM=s EARLIEST=1'],
+  ['stream create s --start a', 'PREFIX=a'],
+  ['archive changes dir --key k', 'PREFIX=a'],
+  ['import file --header-row 2', 'NO_HEADER=1'],
+  ['restore dir --on-conflict keep', 'EXACT=1'],
+])('%s overrides %s', async (line, variables) => {
+  const expected = await flagsOf(line);
+  for (const [name, value] of variables.split(' ').map((one) => one.split('='))) {
+    vi.stubEnv(`BRAID_${name}`, value);
+  }
+  expect(await flagsOf(line)).toEqual(expected);
+});
+
+test.each([
+  ['del k', 'BRAID_DRY_RUN', { dryRun: true }],
+  ['del --start 0', 'BRAID_END', { end: '1' }],
+  ['ctl maintenance reload 2', 'BRAID_STORE', { store: '1' }],
+  ['restore dir --on-conflict replace', 'BRAID_EXACT', { exact: true }],
+])('%s keeps %s', async (line, name, flags) => {
+  vi.stubEnv(name, '1');
+  expect(await flagsOf(line)).toMatchObject(flags);
 });

@@ -1,4 +1,4 @@
-/** The guard of every command that deletes, replaces or merges data: a variable that a script has not set must not widen its range. */
+/** The guard of every command that deletes keys or region boundaries: a variable that a script has not set must not widen its range. */
 import type { Option } from 'commander';
 import { flag } from './common-options.ts';
 import { UsageError } from './failure.ts';

@@ -83,7 +83,7 @@ async function load(session: Session, dir: string, name: string, flags: LoadFlag
   }
   const wanted = rangeArgument(session, flags.start, flags.end, flags.prefix);
   const isDryRun = flags.dryRun === true;
-  if (!isDryRun) {
+  if (!isDryRun && flags.replace === true) {
     refuseEmptyBounds(flags);
   }
   await using store = isDryRun ? await openCopy(dir) : await openStoreForWriting(dir);

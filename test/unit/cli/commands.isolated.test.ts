@@ -54,7 +54,7 @@ describe('put, get, del', () => {
   test.each([
     [['del', '--prefix', '\\[]']],
     [['restore', 'ftp://absent', '--to', 'latest', '--prefix', 'shop/', '--to-prefix', '', '--exact']],
-    [['restore', 'ftp://absent', '--to', 'latest', '--prefix', '', '--on-conflict', 'replace']],
+    [['restore', 'ftp://absent', '--to', 'latest', '--prefix', '', '--exact']],
   ])('%j needs --allow-empty', async (args) => {
     const result = await runOn(new FakeCluster(), [...args, '--yes']);
     expect(result).toMatchObject({ code: 1, stderr: expect.stringContaining('--allow-empty') });
@@ -63,6 +63,27 @@ describe('put, get, del', () => {
   test.each(['--prefix', '--start', '--end'])('a merge with an empty %s needs --allow-empty', async (bound) => {
     const result = await runOn(new FakeCluster(), ['ctl', 'region', 'merge', bound, '']);
     expect(result).toMatchObject({ code: 1, stderr: expect.stringContaining('--allow-empty') });
+  });
+
+  test.each([
+    [
+      [
+        'restore',
+        'ftp://absent',
+        '--to',
+        'latest',
+        '--prefix',
+        'staging/',
+        '--to-prefix',
+        '',
+        '--on-conflict',
+        'replace',
+      ],
+    ],
+    [['restore', 'ftp://absent', '--to', 'latest', '--prefix', '', '--on-conflict', 'newer']],
+  ])('%j deletes nothing, so it needs no --allow-empty', async (args) => {
+    const { stderr } = await runOn(new FakeCluster(), [...args, '--allow-empty']);
+    expect(await runOn(new FakeCluster(), args)).toMatchObject({ stderr });
   });
 
   test('a restore of all keys into a prefix needs no --allow-empty', async () => {

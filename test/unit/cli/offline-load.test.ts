@@ -105,6 +105,12 @@ test('adds and replaces rows with a new revision, skips expired ones, and names 
   expect([await rowsIn(dir), await rowsIn(twin)]).toEqual([after, after]);
 });
 
+test('an empty prefix needs --allow-empty only with --replace', async () => {
+  const args = [await storeWith(left, right), fileOf(textOf(['a1', 'new'])), '--prefix', ''];
+  expect((await load(...args, '--replace', '--yes')).stderr).toContain('--allow-empty');
+  expect((await load(...args)).summary).toMatchObject({ deleted: 0, written: 1 });
+});
+
 test('with --replace brings back exactly what a dump had, from stdin or compressed', async () => {
   const dir = await storeWith(left, right);
   const { stdout: dump } = await offline(['dump', dir]);

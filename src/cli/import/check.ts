@@ -14,7 +14,14 @@ import { EtcdReader, type ForeignDumpMapper, withLinePerObject } from './foreign
 import { KeySample } from './key-sample.ts';
 import { otherEncoding } from './legacy-encoding.ts';
 import { readLines } from './line-reader.ts';
-import { type Findings, type Reading, type ReadingOptions, readerOf, recognise } from './recognise.ts';
+import {
+  type Findings,
+  type Reading,
+  type ReadingOptions,
+  readerOf,
+  recognise,
+  withoutLongPreamble,
+} from './recognise.ts';
 import { type RecordReader, readRecords } from './record-reader.ts';
 import type { MappedRow, RowMapper } from './row-mapper.ts';
 import type { ImportSource } from './source.ts';
@@ -62,7 +69,7 @@ async function* mapRows(
   const { format, encoding, lineEnd } = reading;
   const text = toUtf8(source.content(), encoding);
   const lines = readLines(format === 'etcd' ? withLinePerObject(text, lineEnd) : text, lineBytesMax, lineEnd);
-  for await (const records of readRecords(lines, reader)) {
+  for await (const records of readRecords(withoutLongPreamble(lines, reading.layout?.headerLine), reader)) {
     const rows: MappedRow[] = [];
     for (const record of records) {
       const mapped = mapper.map(record);

@@ -97,8 +97,8 @@ export function resolveLayout(rows: readonly HeadRow[], options: LayoutOptions):
   const named = headerRow === undefined ? undefined : rows.find(({ line }) => line >= headerRow);
   if (headerRow !== undefined && named?.line !== headerRow) {
     throw new UsageError(
-      `line ${headerRow} is not the beginning of a row among the first ${HEADER_ROWS_MAX}`,
-      'pass the number of the line with the column names to --header-row',
+      `line ${headerRow} is not the beginning of a row`,
+      '--header-row counts all lines of the file from 1, including empty ones',
     );
   }
   if (columns !== undefined) {

@@ -89,7 +89,7 @@ export async function recognise(source: ImportSource, options: ReadingOptions, f
   if (options.format === 'etcd' || (options.mayBeDump === true && startsLikeEtcd(await headText(source, encoding)))) {
     return asDump('etcd', 'array');
   }
-  const lines = await headLines(source, encoding, lineEnd, options.recordCharsMax);
+  const lines = await headLines(source, encoding, lineEnd, options);
   if (
     options.encoding === undefined &&
     found.encoding === undefined &&
@@ -355,15 +355,29 @@ async function lineEndOf(content: AsyncIterable<Uint8Array>): Promise<LineEnd> {
   return returns > 0 ? 'cr' : 'lf';
 }
 
+/** Omits the lines above a header that is too far down to be among the first rows. A first line that describes the table stays. */
+export async function* withoutLongPreamble(
+  blocks: AsyncIterable<readonly SourceLine[]>,
+  headerLine: number = 0,
+): AsyncGenerator<readonly SourceLine[], void, undefined> {
+  const isKept = (one: SourceLine): boolean =>
+    one.line >= headerLine ||
+    (one.line === 1 && one.type === 'line' && (isFence(one.text) || toldDelimiter(one.text) !== undefined));
+  for await (const lines of blocks) {
+    yield headerLine > HEADER_ROWS_MAX ? lines.filter(isKept) : lines;
+  }
+}
+
 async function headLines(
   source: ImportSource,
   encoding: string,
   lineEnd: LineEnd,
-  lineBytesMax: number,
+  { recordCharsMax, headerRow }: ReadingOptions,
 ): Promise<readonly SourceLine[]> {
   const head: SourceLine[] = [];
   let chars = 0;
-  for await (const lines of readLines(toUtf8(source.content(), encoding), lineBytesMax, lineEnd)) {
+  const all = readLines(toUtf8(source.content(), encoding), recordCharsMax, lineEnd);
+  for await (const lines of withoutLongPreamble(all, headerRow)) {
     for (const line of lines) {
       chars += line.type === 'line' ? line.text.length : 0;
       if (head.push(line) >= HEAD_LINES_MAX || (chars >= HEAD_CHARS_MAX && head.length >= 2)) {

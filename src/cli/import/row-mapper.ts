@@ -2,7 +2,7 @@
 import { concatBytes, hasHalfPair } from '../../base/bytes.ts';
 import { UsageError } from '../failure.ts';
 import type { KeyFormat } from '../text-form.ts';
-import { bytesOf as decoded } from './dumped-row.ts';
+import { decodeColumn } from './binary-column.ts';
 import { compactJson, fieldAt } from './json-text.ts';
 import { type Layout, plainName } from './layout.ts';
 import type { Reject, RejectCode, SourceRecord } from './source-record.ts';
@@ -189,7 +189,7 @@ export class RowMapper {
     }
     let key = bytesOf(keyPrefix + keyText);
     if (keyFormat !== undefined) {
-      const own = decoded(keyText, keyFormat === 'auto' ? 'text' : keyFormat);
+      const own = decodeColumn(keyText, keyFormat === 'auto' ? 'text' : keyFormat);
       if (own === undefined || own.length === 0) {
         return rejected(line, 'NoKeyField', `the key is not in the format ${keyFormat}, which --key-format has chosen`);
       }
@@ -198,7 +198,7 @@ export class RowMapper {
     if (key.length > keyBytesMax) {
       return rejected(line, 'KeyTooLarge', `the key has ${key.length} bytes, the limit is ${keyBytesMax}`);
     }
-    const value = valueAs === 'json' || valueAs === 'raw' ? bytesOf(valueText) : decoded(valueText, valueAs);
+    const value = valueAs === 'json' || valueAs === 'raw' ? bytesOf(valueText) : decodeColumn(valueText, valueAs);
     if (value === undefined) {
       return rejected(line, 'NotARow', `the value is not in the format ${valueAs}, which --value-as has chosen`);
     }

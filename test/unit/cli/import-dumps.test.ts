@@ -153,3 +153,30 @@ test("a response of Consul's HTTP API is decoded only with a flag", async () => 
   });
   expect(await printed(response)).toMatchObject({ code: 1, entries: [] });
 });
+
+const RAW_COLUMN = ['--key-column', 'id', '--value-columns', 'v', '--value-as'];
+
+test.each([
+  ['hex', ['\\xfbff00fe', '\\\\xfbff00fe', '0xFBFF00FE', 'fbff\n00fe'], ['0xf', 'fb0xff', '0xzz']],
+  ['base64', ['+/8A\r\n/g==\n', '+/8A\\n/g==', '-_8A_g==', '-_8A_g'], ['hello', 'no', 'a bc', '/g=', '/g==/g==']],
+])('a column of %s is decoded in its common spellings', async (form, good, bad) => {
+  const rows = [...good, ...bad].map((v, id) => `${id},"${v}"\n`);
+  expect(await printed(`id,v\n${rows.join('')}`, ...RAW_COLUMN, form)).toMatchObject({
+    code: 2,
+    entries: good.map((_, id) => `${id}=fbff00fe`),
+  });
+});
+
+test('a key column is decoded like a value column', async () => {
+  expect((await printed('id,v\n0x6162,\\x\n', ...RAW_COLUMN, 'hex', '--key-format', 'hex')).entries).toEqual(['6162=']);
+});
+
+test.each([50, 51, 20_000])('the header may be in line %i', async (line) => {
+  const text = `${'a remark, with a comma\n'.repeat(line - 1)}id;v\nk;a\n`;
+  const from = (row: number) => printed(text, ...RAW_COLUMN, 'raw', '--header-row', String(row));
+  expect(await from(line)).toMatchObject({ code: 0, entries: ['k=61'] });
+  expect(await from(line + 2)).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining('not the beginning of a row'),
+  });
+});

@@ -67,7 +67,11 @@ function licenseOf(name, inputs) {
 const BUNDLED = ['@bufbuild/protobuf', '@grpc/grpc-js', 'commander', 'sorted-btree'];
 /** What those load only for uses that the command does not make of them. */
 const NEVER_LOADED = ['@grpc/proto-loader'];
-const PACKAGES = Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies });
+const PACKAGES = Object.keys({
+  ...manifest.dependencies,
+  ...manifest.optionalDependencies,
+  ...manifest.peerDependencies,
+});
 const EXTERNAL = [...NEVER_LOADED, ...PACKAGES.filter((name) => !BUNDLED.includes(name))];
 
 const EXPORTS = Object.entries(manifest.exports).filter(([, { types }]) => types !== undefined);

@@ -2,6 +2,7 @@
 import { readdir } from 'node:fs/promises';
 import { type Engine, type EngineFactory, EngineOpenError, type EngineOptions } from '../env/engine.ts';
 import { createLevelEngineFactory, type LevelEngineConfig } from './level/level-engine.ts';
+import type * as Lmdb from './lmdb/lmdb-engine.ts';
 import type { EngineName } from './settings.ts';
 
 /** The database file of LMDB. */
@@ -23,6 +24,21 @@ export async function engineOf(path: string): Promise<EngineName | undefined> {
     : undefined;
 }
 
+/** The package is optional, because npm must compile it where its binary does not run. @throws EngineOpenError */
+export async function loadLmdb(): Promise<typeof Lmdb> {
+  try {
+    return await import('./lmdb/lmdb-engine.ts');
+  } catch (cause) {
+    const { code, message } = cause as NodeJS.ErrnoException;
+    const why = String(code).endsWith('MODULE_NOT_FOUND') ? 'is not installed' : `cannot be loaded: ${message}`;
+    throw new EngineOpenError(
+      `the engine "lmdb" needs the optional package lmdb, which ${why}`,
+      'install braid again with --include=optional, which below glibc 2.34 needs Python, make and a C++ compiler; a new store can use storage.engine = "level" instead',
+      cause,
+    );
+  }
+}
+
 export function createEngineFactory({ engine, ...config }: EngineChoice = {}): EngineFactory {
   return {
     async open(options: EngineOptions): Promise<Engine> {
@@ -36,8 +52,7 @@ export function createEngineFactory({ engine, ...config }: EngineChoice = {}): E
       if ((found ?? engine) !== 'lmdb') {
         return createLevelEngineFactory(config).open(options);
       }
-      // Few stores need it, and loading it takes time that every command would pay.
-      const { createLmdbEngineFactory } = await import('./lmdb/lmdb-engine.ts');
+      const { createLmdbEngineFactory } = await loadLmdb();
       return createLmdbEngineFactory().open(options);
     },
   };

@@ -4,6 +4,6 @@ export {
   type LevelEngineConfig,
 } from './level/level-engine.ts';
 export { isDamage } from './damage.ts';
-export { createEngineFactory, engineOf, type EngineChoice } from './choose.ts';
+export { createEngineFactory, engineOf, loadLmdb, type EngineChoice } from './choose.ts';
 export * from './keyspace.ts';
 export * from './settings.ts';

@@ -18,7 +18,7 @@ import { constants, copyFile, mkdir, mkdtemp, readdir, readFile, rm, stat, symli
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { AppError } from '../base/app-error.ts';
-import { createLevelEngineFactory, engineOf } from '../engine/index.ts';
+import { createLevelEngineFactory, engineOf, loadLmdb } from '../engine/index.ts';
 import { nativeErrorCode } from '../engine/level/native.ts';
 import { SuspectDatabaseError } from '../engine/level/suspect.ts';
 import { scanWal, type WalFinding } from '../engine/level/wal-scan.ts';
@@ -123,7 +123,7 @@ export class FrozenCopy implements AsyncDisposable {
   }
 
   static async #openLmdb(path: string, opened: Engine[], close: () => Promise<void>): Promise<FrozenCopy> {
-    const { LMDB_FILE, openLmdbForReading } = await import('../engine/lmdb/lmdb-engine.ts');
+    const { LMDB_FILE, openLmdbForReading } = await loadLmdb();
     const files: DatabaseFiles = { tables: 1, tableBytes: (await stat(join(path, LMDB_FILE))).size, logs: [] };
     try {
       const engine = await openLmdbForReading(path);

@@ -1,7 +1,11 @@
 /** A cluster whose stores keep their data in different engines, as while an operator changes from one to the other. */
+import { spawnSync } from 'node:child_process';
+import { cpSync, mkdirSync, readdirSync, symlinkSync } from 'node:fs';
+import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { all } from '../../src/index.ts';
-import { braid, TestCluster, waitFor } from './cluster.ts';
+import { ROOT, readText } from '../tidy/source-tree.ts';
+import { braid, freePort, TestCluster, waitFor } from './cluster.ts';
 
 const ROWS = 500;
 const LIMIT_MS = 120_000;
@@ -61,3 +65,26 @@ test(
   },
   LIMIT_MS,
 );
+
+test('without the optional package lmdb, its engine says how to install it', async () => {
+  expect(JSON.parse(readText('package-lock.json')).packages['node_modules/lmdb'].optional).toBe(true);
+  await using cluster = await TestCluster.start({ stores: 1, storeSettings: ['storage.engine=lmdb'] });
+  await cluster.store(1).stop();
+  const { directory } = cluster;
+  ['dist/cli', 'package.json'].forEach((path) => cpSync(join(ROOT, path), directory.join(path), { recursive: true }));
+  mkdirSync(directory.join('node_modules'));
+  for (const name of readdirSync(join(ROOT, 'node_modules')).filter((one) => one !== 'lmdb')) {
+    symlinkSync(join(ROOT, 'node_modules', name), directory.join(`node_modules/${name}`));
+  }
+  symlinkSync(cluster.store(1).dataDir, directory.join('old'));
+  const addresses = `--pd ${cluster.pdAddress} --addr 127.0.0.1:${await freePort()} --status-addr=`;
+  for (const line of [`server ${addresses} --data-dir new --set storage.engine=lmdb`, 'offline dump old']) {
+    const { stderr } = spawnSync(process.execPath, ['dist/cli/main.js', ...line.split(' ')], {
+      cwd: directory.path,
+      env: { ...process.env, NODE_PATH: '' },
+      encoding: 'utf8',
+      timeout: LIMIT_MS,
+    });
+    expect(stderr).toMatch(/needs the optional package lmdb, which is not installed[^]*--include=optional/);
+  }
+});

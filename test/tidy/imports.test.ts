@@ -121,6 +121,7 @@ const ENTRY_POINTS: ReadonlySet<string> = new Set([
 
 interface Manifest {
   readonly dependencies: Readonly<Record<string, string>>;
+  readonly optionalDependencies: Readonly<Record<string, string>>;
   readonly peerDependencies: Readonly<Record<string, string>>;
   readonly devDependencies: Readonly<Record<string, string>>;
 }
@@ -261,7 +262,14 @@ describe('third-party packages', () => {
 
   test('are declared as dependencies', () => {
     const undeclared = uses
-      .filter(({ name }) => !(name in manifest.dependencies || name in manifest.peerDependencies))
+      .filter(
+        ({ name }) =>
+          !(
+            name in manifest.dependencies ||
+            name in manifest.optionalDependencies ||
+            name in manifest.peerDependencies
+          ),
+      )
       // What the page needs is built into it.
       .filter(({ file, name }) => !(isIn(file.path, 'src/dashboard/page') && name in manifest.devDependencies));
     expect(undeclared.map(({ file, name }) => `${file.path} imports ${name}`)).toEqual([]);
@@ -286,7 +294,11 @@ describe('third-party packages', () => {
   });
 
   test('are pinned to exact versions', () => {
-    const all = Object.entries({ ...manifest.dependencies, ...manifest.devDependencies });
+    const all = Object.entries({
+      ...manifest.dependencies,
+      ...manifest.optionalDependencies,
+      ...manifest.devDependencies,
+    });
     expect(all.filter(([, version]) => !/^\d+\.\d+\.\d+$/.test(version))).toEqual([]);
   });
 

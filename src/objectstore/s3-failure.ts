@@ -8,12 +8,7 @@ interface SdkError extends Error {
 
 const CREDENTIALS_HINT =
   'set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE, or give the machine an IAM role';
-const WRONG_CREDENTIALS: ReadonlySet<string> = new Set([
-  'InvalidAccessKeyId',
-  'SignatureDoesNotMatch',
-  'InvalidToken',
-  'ExpiredToken',
-]);
+const WRONG_CREDENTIALS: ReadonlySet<string> = new Set(['InvalidAccessKeyId', 'SignatureDoesNotMatch', 'InvalidToken']);
 const WRONG_REGION: ReadonlySet<string> = new Set([
   'PermanentRedirect',
   'AuthorizationHeaderMalformed',
@@ -79,6 +74,12 @@ export const timedOut = (): S3Failure =>
 function explain({ name, code, message }: SdkError, status: number | undefined): [why: string, hint: string] {
   if (name === 'CredentialsProviderError') {
     return ['no credentials for S3 were found', CREDENTIALS_HINT];
+  }
+  if (name === 'ExpiredToken' || name === 'TokenRefreshRequired') {
+    return [
+      `the session token of the credentials has expired (${name})`,
+      'renew the credentials file, which is read again, or restart with a new AWS_SESSION_TOKEN and its keys',
+    ];
   }
   if (WRONG_CREDENTIALS.has(name)) {
     return [`the server rejected the credentials (${name})`, CREDENTIALS_HINT];

@@ -4,7 +4,7 @@ import { MIB } from '../base/units.ts';
 import { ByteReader } from './byte-reader.ts';
 import type { ObjectContent } from './object-store.ts';
 import type { S3Connection } from './s3-connection.ts';
-import { S3Failure } from './s3-failure.ts';
+import { isDenial, S3Failure } from './s3-failure.ts';
 
 /** Each part is held in memory, so that it can be sent again. S3's limit of 10,000 parts allows objects of 156 GiB. */
 export const PART_BYTES: number = 16 * MIB;
@@ -96,13 +96,26 @@ async function uploadParts(
 }
 
 /** Returns undefined if there is no such object. */
-async function metadataOf(connection: S3Connection, address: S3Address): Promise<Record<string, string> | undefined> {
+export async function metadataOf(
+  connection: S3Connection,
+  address: S3Address,
+): Promise<Record<string, string> | undefined> {
+  const head = (): Promise<Record<string, string> | undefined> =>
+    connection
+      .send((s3, options) => s3.headObject(address, options))
+      .then(
+        ({ Metadata = {} }) => Metadata,
+        (failure: S3Failure) => (failure.status === 404 ? undefined : Promise.reject(failure)),
+      );
   try {
-    return (await connection.send((s3, options) => s3.headObject(address, options))).Metadata ?? {};
+    return await head();
   } catch (error) {
-    if (error instanceof S3Failure && error.status === 404) {
-      return undefined;
+    if (!isDenial(error)) {
+      throw error;
     }
-    throw error;
+    // The reply to HEAD has no body, and thus no reason. A listing fails with the reason, unless the credentials were renewed.
+    const input = { Bucket: address.Bucket, Prefix: address.Key, MaxKeys: 1 };
+    await connection.send((s3, options) => s3.listObjectsV2(input, options));
+    return head();
   }
 }

@@ -15,7 +15,7 @@ import {
 } from './object-store.ts';
 import { S3Connection, type S3ConnectionOptions } from './s3-connection.ts';
 import { failureOf, S3Failure } from './s3-failure.ts';
-import { type S3Address, upload } from './s3-upload.ts';
+import { metadataOf, type S3Address, upload } from './s3-upload.ts';
 
 export interface S3Options extends S3ConnectionOptions {
   /** Accepts a server without conditional writes. The caller must then ensure that only one process writes to the location. */
@@ -147,12 +147,10 @@ export class S3Store implements ObjectStore {
 
   async has(name: string): Promise<boolean> {
     const address = this.#addressOf(name);
-    return this.#connection
-      .send((s3, options) => s3.headObject(address, options))
-      .then(
-        () => true,
-        (failure: S3Failure) => (failure.status === 404 ? false : Promise.reject(this.#readError(failure, name))),
-      );
+    return metadataOf(this.#connection, address).then(
+      (metadata) => metadata !== undefined,
+      (failure: S3Failure) => Promise.reject(this.#readError(failure, name)),
+    );
   }
 
   async remove(name: string): Promise<void> {

@@ -43,6 +43,20 @@ test('a missing package is named with the command that installs it', async () =>
   });
 });
 
+test.each([
+  [400, 'ExpiredToken', 'the session token of the credentials has expired'],
+  [403, 'InvalidAccessKeyId', 'the server rejected the credentials'],
+])('a HEAD request that fails with %i is explained as %s', async (status, code, why) => {
+  let denials = 0;
+  const empty = { status: 200, headers: {}, body: utf8('<ListBucketResult></ListBucketResult>') };
+  using proxy = await startS3Proxy('', () => (denials-- > 0 ? errorReply(status, code) : empty));
+  const store = await S3Store.open('s3://bucket/path', { endpoint: proxy.endpoint });
+  denials = Infinity;
+  await expect(store.has('a')).rejects.toThrow(`${why} (${code})`);
+  denials = 1;
+  expect(await store.has('a')).toBe(true);
+});
+
 // Needs SeaweedFS.
 describe.runIf(hasS3Server('the tests of the S3 store'))('with a server', () => {
   let server: S3Server;

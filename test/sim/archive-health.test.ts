@@ -310,6 +310,18 @@ test.each([3_000, 15_000])('a copy that takes %i ms names its last good point', 
   }),
 );
 
+test('a copy that lists all names first and takes 25 s restores a point from just before it', () =>
+  ArchiveSite.run(async (site) => {
+    site.start({}, ARCHIVE_DEFAULTS);
+    await site.writeFor(14_000);
+    const [names, startMs] = [namesIn(site, ''), site.nowMs];
+    await site.stop();
+    site.start({ intervalMs: 200 }, ARCHIVE_DEFAULTS);
+    await site.writeFor(25_000);
+    const copy = site.open(new MemoryObjectStore([...site.disk.objects].filter(([name]) => names.includes(name))));
+    expect((await site.restore({ to: 'latest' }, copy)).point.untilMs).toBeGreaterThan(startMs - 11_000);
+  }));
+
 test('refused deletions stop no base, and full storage is emptied', () =>
   withArchive(async (site) => {
     site.refused = 'remove';

@@ -3,7 +3,7 @@ import { utf8 } from '../../base/bytes.ts';
 import { listAll, type ObjectStore } from '../../objectstore/object-store.ts';
 import { readBaseFiles } from './base.ts';
 import { type ArchiveJob, isTemporary } from './job.ts';
-import { isManifestKept, manifestName } from './manifest-names.ts';
+import { isKeptForCopies, isManifestKept, manifestName } from './manifest-names.ts';
 import type { LogPart, Manifest, ObjectRef } from './manifest.ts';
 import { ignoringDamage, isDamage, readJson, readManifest } from './reader.ts';
 import { type ArchiveWriter, DATA, writerOf } from './writer.ts';
@@ -20,9 +20,17 @@ async function reportFailure(job: ArchiveJob, error: unknown): Promise<void> {
 }
 
 export async function removeOldManifests(writer: ArchiveWriter, signal?: AbortSignal): Promise<void> {
-  for (const number of writer.knownManifests) {
-    if (!isManifestKept(number, writer.committed)) {
-      signal?.throwIfAborted();
+  let previousMs = 0;
+  for (const [number, knownMs] of writer.knownManifests) {
+    signal?.throwIfAborted();
+    // A manifest that cannot be read is of no use to a copy, and must not stop the removal of others.
+    const timeMs =
+      knownMs ?? (await readManifest(writer.store, number).catch(() => undefined))?.manifest.newest?.untilMs ?? 0;
+    const { committed } = writer;
+    if (isManifestKept(number, committed) || isKeptForCopies(timeMs, previousMs, committed.newest?.untilMs ?? 0)) {
+      writer.knownManifests.set(number, timeMs);
+      previousMs = timeMs;
+    } else {
       await writer.store.remove(manifestName(number));
       writer.knownManifests.delete(number);
     }

@@ -23,6 +23,19 @@ export function isManifestKept(number: number, newest: Manifest): boolean {
   );
 }
 
+/** A copy that lists all names first gets only the manifests that outlive it, however many are written meanwhile. */
+const COPY_PERIODS = [
+  { periodMs: 10_000, keptMs: 300_000 },
+  { periodMs: 300_000, keptMs: 6 * 3_600_000 },
+] as const;
+
+/** Whether a manifest stays as the first of a period. The time of a manifest is that of its newest restore point. */
+export const isKeptForCopies = (timeMs: number, previousMs: number, newestMs: number): boolean =>
+  COPY_PERIODS.some(
+    ({ periodMs, keptMs }) =>
+      newestMs - timeMs < keptMs + periodMs && Math.floor(timeMs / periodMs) > Math.floor(previousMs / periodMs),
+  );
+
 /** Returns the numbers of one listing in ascending order. */
 export async function manifestsFrom(store: ObjectStore, first: number): Promise<number[]> {
   const after = first > 1 ? manifestName(first - 1) : undefined;

@@ -67,8 +67,8 @@ export class ArchiveWriter {
   readonly inFlight: Set<string> = new Set();
   /** The objects that are known to exist, although a listing may omit them. */
   readonly knownObjects: Set<string> = new Set();
-  /** The numbers of the manifests that were not removed yet, in ascending order. */
-  readonly knownManifests: Set<number> = new Set();
+  /** The numbers of the manifests that were not removed yet, in ascending order, with the times of their newest points if known. */
+  readonly knownManifests: Map<number, number | undefined> = new Map();
   attempt: Attempt = (call) => call();
   #committed: Manifest;
   /** The manifest of a commit that was interrupted. It may exist, so its number cannot get other content. */
@@ -94,7 +94,7 @@ export class ArchiveWriter {
       const newest = await readNewestManifest(store);
       const number = newest?.corruptNumbers[0] ?? newest?.manifest.number ?? 0;
       const writer = new ArchiveWriter(store, { ...prepare(newest?.manifest), number, nonce }, newest?.sha256 ?? '');
-      newest?.listedNumbers.forEach((listed) => writer.knownManifests.add(listed));
+      newest?.listedNumbers.forEach((listed) => writer.knownManifests.set(listed, undefined));
       try {
         await writer.commit();
         return writer;
@@ -209,7 +209,7 @@ export class ArchiveWriter {
     this.#unconfirmed = undefined;
     this.#committed = manifest;
     this.#sha256 = sha256;
-    this.knownManifests.add(number);
+    this.knownManifests.set(number, manifest.newest?.untilMs ?? 0);
   }
 
   async #holds(number: number, sha256: string): Promise<boolean> {

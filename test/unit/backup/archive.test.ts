@@ -265,6 +265,31 @@ describe('writers', () => {
     expect((await ArchiveReader.open(store)).manifest).toEqual(successor.committed);
   });
 
+  test.each([
+    [25_000, 200, 10_000],
+    [6 * 3_600_000, 20_000, 300_000],
+  ])(
+    'a copy of %i ms, with a manifest every %i ms and restarts, loses at most %i ms',
+    async (copyMs, stepMs, lostMs) => {
+      const store = new MemoryObjectStore();
+      let writer = await takeOver(store);
+      const times = new Map<number, number>();
+      for (let step = 1; step <= (2 * copyMs) / stepMs; step++) {
+        const untilMs = 1e12 + step * stepMs;
+        writer = step % 100 === 0 ? await takeOver(store) : writer;
+        writer.update({ newest: { fromMs: untilMs, untilMs, ts: '1' } });
+        await writer.commit();
+        times.set(writer.committed.number, untilMs);
+        await removeOldManifests(writer);
+        if (step * stepMs > copyMs) {
+          const ages = (await listManifests(store)).map((number) => untilMs - copyMs - (times.get(number) ?? 0));
+          expect(Math.min(...ages.filter((ms) => ms >= 0))).toBeLessThanOrEqual(lostMs);
+          expect(ages.length).toBeLessThan(120);
+        }
+      }
+    },
+  );
+
   test('of two writers that start together, at most one continues', async () => {
     const store = new MemoryObjectStore();
     const writers = await Promise.all([takeOver(store), takeOver(store)]);

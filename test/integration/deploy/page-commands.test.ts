@@ -127,14 +127,18 @@ const CHECKS: readonly Check[] = [
   },
   {
     pattern: /^useradd .* (\S+)$/,
-    check: (_, user) => units().forEach((unit) => expect(unit).toContain(`\nUser=${user}\n`)),
+    check: (_, user) =>
+      expect(units().map((unit) => unit.includes(`\nUser=${user}\n`))).toEqual([
+        ...ROLES.map(() => user === 'braid'),
+        user === 'braid-archive',
+      ]),
   },
   {
     pattern: /^install .* -t (\/\S+) /,
     needs: 'install --version',
     check: async (line, target) => {
       // The test does not create the group.
-      await run(line.replace(' -g braid', '').replace(target, join(root, target)));
+      await run(line.replace(' -g braid-archive', '').replace(target, join(root, target)));
       expect(readdirSync(join(root, target)).length).toBeGreaterThanOrEqual(units().length);
     },
   },
@@ -163,6 +167,19 @@ test.for(skippedLines(readText(PAGE)))('%s', async (line, { skip }) => {
     skip();
   }
   await check(line, ...(pattern.exec(line)?.slice(1) ?? []));
+});
+
+test('only the account of the archiver can read the backup key', () => {
+  const [, group] = /^install -m 640 -g (\S+) .*backup\.key/m.exec(readText(PAGE)) ?? [];
+  expect(units().map((unit) => unit.includes(`\nUser=${group}\n`))).toEqual([false, false, true]);
+});
+
+test('without its mount, the archiver fails in a way that systemd retries', () => {
+  const unit = readText('deploy/systemd/braid-archive.service');
+  expect(unit).not.toMatch(/^(Requires|Requisite|BindsTo|Condition|Assert)/m);
+  const script = String(/^ExecStartPre=(.+)$/m.exec(unit)?.[1]).replaceAll('$$', '$');
+  const statusOf = (ARCHIVE: string) => spawnSync(script, { shell: true, env: { ARCHIVE } }).status;
+  expect([directory.join('unmounted'), directory.path, 's3://bucket/braid'].map(statusOf)).toEqual([1, 0, 0]);
 });
 
 test('no other page has commands that no test runs', () => {

@@ -14,7 +14,10 @@ export interface Certificate {
   readonly keyFingerprint: string;
   /** Unix time in milliseconds. */
   readonly expiryMs: number;
-  /** When its validity began. This is known only from connections, and is not stored. */
+  /**
+   * For the certificate of a connection, when its validity began. In the entry of a user, when it was registered, provided that the
+   * user was then accepted by name.
+   */
   readonly issuedMs?: number | undefined;
 }
 
@@ -54,7 +57,12 @@ export const certificateOf = ({ name, fingerprint, keyFingerprint, expiryMs }: C
 
 /** Returns the fields that 0.10.0 does not know, or nothing if they have their defaults. */
 export function newerFieldsOf({ isAcceptedByName = false, certificates, groups }: AccessEntry): readonly unknown[] {
-  const described = certificates.map((one) => [one.fingerprint, one.keyFingerprint, one.expiryMs]);
+  const described = certificates.map((one) => [
+    one.fingerprint,
+    one.keyFingerprint,
+    one.expiryMs,
+    ...(one.issuedMs === undefined ? [] : [one.issuedMs]),
+  ]);
   return isAcceptedByName || described.length + groups.length > 0 ? [isAcceptedByName, described, groups] : [];
 }
 

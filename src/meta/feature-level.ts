@@ -71,6 +71,8 @@ export const LEADER_PRIORITY_LEVEL = 9;
 export const STAGED_BLOCK_LEVEL = 10;
 /** The pointer to a large value holds its expiry time. */
 const POINTER_EXPIRY_LEVEL = 11;
+/** A user that is accepted by name records when each of its certificates was registered. */
+export const REGISTRATION_TIME_LEVEL = 11;
 
 /** Returns the newest format of the engine that every version with this level can open. The level must have the Raft log files. */
 export const engineFormatAt = (level: number): 2 | 3 => (level >= POINTER_EXPIRY_LEVEL ? 3 : 2);

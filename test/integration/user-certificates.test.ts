@@ -164,6 +164,26 @@ describe.skipIf(!hasOpenSsl)('under an intermediate CA', () => {
     ]);
   });
 
+  test.each([
+    ['used', true],
+    ['unused', false],
+  ])('--old revokes what another issuer made just before a rotation, whose certificate is %s', async (user, isUsed) => {
+    await users.must(`ctl user add ${user} --write r/ --by-name`);
+    const names = [`${user}-leaked`, `${user}-unseen`];
+    names.forEach((name) => issuer.issue(name, { subject: `/OU=braid-role:user/CN=${user}` }));
+    await (await users.connect(`${user}-leaked`)).put('r/1', 'v');
+    await users.must(`ctl user rotate ${user}`);
+    if (isUsed) {
+      await (await users.connect(user)).put('r/1', 'v');
+    }
+    await users.must(`ctl user revoke ${user} --old`);
+    expect(await Promise.all([...names, user].map((name) => verdictOf(name)))).toEqual([
+      expect.stringContaining(REVOKED),
+      expect.stringContaining(REVOKED),
+      'accepted',
+    ]);
+  });
+
   test('a PD member shows no settings before it knows the revocations', async () => {
     const [address, nobody] = [`127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`];
     const { directory, tlsFlags } = users.cluster;

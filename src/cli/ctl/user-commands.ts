@@ -295,8 +295,13 @@ async function revokeOld(session: Session, document: DocumentInfo, flags: Revoke
   session.restartTimeout();
   await printUser(session, await readUser(session, user.name));
   await session.printer.note(
-    `the newest certificate that has connected is ${fingerprint}, issued at ${new Date(issuedUnixMs).toISOString()}; earlier ones are no longer accepted by name`,
+    `the newest certificate is ${fingerprint}; others whose validity began by ${new Date(issuedUnixMs).toISOString()} are no longer accepted by name`,
   );
+  if (user.fingerprints.length > 0 && !user.fingerprints.includes(fingerprint)) {
+    await session.io.stderr.write(
+      `warning: the certificate ${fingerprint} stays valid, although it is not the registered one\nnext: if it has leaked, run "braid ctl user revoke ${user.name}", and then "rotate"\n`,
+    );
+  }
   return exitCodeFor(session, confirmed);
 }
 

@@ -1,7 +1,13 @@
 /** Plans changes of users and revocations. The functions are pure. */
 import { MIB } from '../../base/units.ts';
 import { type AccessEntry, type AccessKind, type AccessTable, certificateOf, contentOf } from '../../meta/access.ts';
-import { GROUP_GRANT_LEVEL, RENEWAL_LEVEL, USER_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
+import {
+  GROUP_GRANT_LEVEL,
+  REGISTRATION_TIME_LEVEL,
+  RENEWAL_LEVEL,
+  USER_LEVEL,
+  versionOfLevel,
+} from '../../meta/feature-level.ts';
 import { type Refusal, refuse } from '../schedule/verdict.ts';
 import type { GrantView } from '../taskgroup/grants.ts';
 import { type AccessDocument, accessDocument, emptyEntry, parseAccess } from './access-document.ts';
@@ -94,7 +100,12 @@ function completeUser(
   }
   // What PD has only seen in a connection does not make a user's document differ from the stored one.
   const registered = describedOf(entry.name, before, { ...NO_CERTIFICATES, shown: view.certificates?.shown ?? [] });
-  const certificates = fingerprints.flatMap((one) => describe(registered, one) ?? []).map(certificateOf);
+  // Issuers backdate by different amounts, so only the time of a rotation tells which certificates it replaces.
+  const time = isAcceptedByName &&
+    view.featureLevel >= REGISTRATION_TIME_LEVEL && { issuedMs: Math.floor(view.wallMs) };
+  const certificates = fingerprints
+    .flatMap((one) => describe(registered, one) ?? [])
+    .map((one) => describe(before?.certificates ?? [], one.fingerprint) ?? { ...certificateOf(one), ...time });
   return view.featureLevel < RENEWAL_LEVEL ? user : { ...user, certificates };
 }
 

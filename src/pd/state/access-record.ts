@@ -31,12 +31,13 @@ export function decodeAccess(bytes: Uint8Array): AccessEntry {
     isDeleted: isDeleted === true,
     ...(isAcceptedByName === true && { isAcceptedByName }),
     certificates: fieldArray(certificates ?? [], 'certificates').map((described) => {
-      const [fingerprint, keyFingerprint, expiryMs] = fieldArray(described, 'certificate');
+      const [fingerprint, keyFingerprint, expiryMs, issuedMs] = fieldArray(described, 'certificate');
       return {
         name: fieldText(name, 'name'),
         fingerprint: fieldText(fingerprint, 'fingerprint'),
         keyFingerprint: fieldText(keyFingerprint, 'key fingerprint'),
         expiryMs: fieldInt(expiryMs, 'expiry'),
+        ...(issuedMs !== undefined && { issuedMs: fieldInt(issuedMs, 'time of registration') }),
       };
     }),
   };

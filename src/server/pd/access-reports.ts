@@ -112,12 +112,14 @@ export class AccessReports {
       .map(({ fingerprint }) => fingerprint);
     const validFingerprints = valid(fingerprints);
     const seenFingerprints = isAcceptedByName === true ? valid(unlisted) : [];
-    const newest = this.seen
+    const connected = this.seen
       .of(name)
       .findLast(
         ({ fingerprint, issuedMs }) =>
           issuedMs !== undefined && [...validFingerprints, ...seenFingerprints].includes(fingerprint),
       );
+    const registered = describe(certificates, validFingerprints.at(-1) ?? '');
+    const newest = (registered?.issuedMs ?? -1) >= (connected?.issuedMs ?? Infinity) ? registered : connected;
     // A certificate that PD cannot describe may last longer than the others.
     const expiryMs = Math.max(
       ...[...validFingerprints, ...seenFingerprints].map((one) => describe(described, one)?.expiryMs ?? Infinity),

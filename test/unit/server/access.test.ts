@@ -5,7 +5,7 @@ import { utf8 } from '../../../src/base/bytes.ts';
 import { formatRange } from '../../../src/base/key-range.ts';
 import { SILENT_LOGGER } from '../../../src/env/log.ts';
 import { AccessTable } from '../../../src/meta/access.ts';
-import { RENEWAL_LEVEL, USER_LEVEL } from '../../../src/meta/feature-level.ts';
+import { REGISTRATION_TIME_LEVEL, RENEWAL_LEVEL, USER_LEVEL } from '../../../src/meta/feature-level.ts';
 import { emptyEntry } from '../../../src/pd/documents/access-document.ts';
 import { planAccess, planAccessDelete } from '../../../src/pd/documents/access-plan.ts';
 import { NO_CERTIFICATES } from '../../../src/pd/documents/user-certificates.ts';
@@ -131,6 +131,19 @@ test('the key of a certificate that 0.10.0 registered is revoked if it has conne
   expect(access.get('User', 'u')?.certificates).toEqual([]);
   applierOf(access)([user('u', { fingerprints: [] }), revocation('1')], { seenOf: () => [certificate('1', 'key')] });
   expect(access.isRevoked('key')).toBe(true);
+});
+
+test.each([
+  [REGISTRATION_TIME_LEVEL, 1e12],
+  [REGISTRATION_TIME_LEVEL - 1, undefined],
+])('at level %i, a rotation under acceptance by name is stored with the time %s', (level, timeMs) => {
+  const access = new AccessTable();
+  const apply = applierOf(access, level);
+  const fingerprints = ['1'.repeat(64), '2'.repeat(64)];
+  apply([user('u', { fingerprints: fingerprints.slice(0, 1) })], { shown: [certificate('1', 'old')] });
+  apply([user('u', { fingerprints, acceptByName: true })], { shown: [certificate('2', 'new')] });
+  apply([user('u', { read: ['a'] })]);
+  expect(access.get('User', 'u')?.certificates.map(({ issuedMs }) => issuedMs)).toEqual([undefined, timeMs]);
 });
 
 test('acceptance by name needs its level, and ends with the document by which an older command line revokes', () => {

@@ -6,7 +6,8 @@ import { LAST_TS } from '../../../src/codec/change-record.ts';
 import type { AdminCommand, PartName } from '../../../src/codec/command.ts';
 import { dataKey } from '../../../src/engine/index.ts';
 import type { Entry } from '../../../src/raft/types.ts';
-import { forgottenUpTo, openings } from '../../../src/storage/history.ts';
+import { forgottenUpTo, openings, PartWriter, recordedBytes } from '../../../src/storage/history.ts';
+import { WriteBuffer } from '../../../src/storage/values.ts';
 import { type HistoryTail, readHistory } from '../../../src/region/changes/read.ts';
 import { findOutdated, type ToldOrders } from '../../../src/region/changes/outdated.ts';
 import { HistoryRoom } from '../../../src/region/changes/room.ts';
@@ -42,6 +43,25 @@ const drop = (
   change: Partial<Omit<Extract<AdminCommand, { type: 'drop-history' }>, 'type'>>,
 ): Entry =>
   adminEntry(index, EPOCH, { type: 'drop-history', ends: false, dropped: [], shortened: [], ...change }, 6, nowMs);
+
+test('buffers that are joined store the same size of a part as one buffer with all of their changes', async () => {
+  const s = await store();
+  const change = { type: 'delete', key: utf8('c'), previous: undefined, cause: 'client' } as const;
+  const storedSize = async (part: PartName, isJoined: boolean): Promise<number> => {
+    const writer = new PartWriter(s.engine, part);
+    const [first, later] = [new WriteBuffer(s.engine), new WriteBuffer(s.engine)];
+    writer.append(first, [{ ts: tsAt(60), number: 0, change }], true);
+    writer.append(isJoined ? later : first, [{ ts: tsAt(61), number: 0, change }], true);
+    first.takeOver(later);
+    const batch = s.engine.createBatch();
+    first.drainTo(batch);
+    await s.wait(s.engine.write(batch));
+    return recordedBytes(s.engine, part);
+  };
+  const expected = await storedSize(partAt(50), false);
+  expect(expected).toBeGreaterThan(0);
+  expect(await storedSize(partAt(51), true)).toBe(expected);
+});
 
 describe('a recording without previous values', () => {
   const expiries: Record<string, number> = { lasting: 0, live: 61, expired: 60 };

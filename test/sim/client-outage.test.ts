@@ -68,3 +68,25 @@ test.each(['any store', 'a leader'])('100 watches wait together for %s, and all 
     expect(cluster.scheduler.nowMs - startMs).toBeLessThan(1_000);
   }),
 );
+
+test('watches in many regions share their attempts to reach a cluster that is down', () =>
+  CalmCluster.run(['k2', 'k4', 'k6', 'k8'], async (calm) => {
+    let attempts = 0;
+    const { braid: db, core } = await calm.cluster.connect('owner', {
+      regionCacheMax: 50,
+      onTrace: (event) => void (attempts += Number(event.type === 'rpc' && event.method.startsWith('/pdpb.'))),
+    });
+    const watches = numbered(10, (i) => db.watch(prefix(`k${i}/`)));
+    await Promise.all(watches.map(({ ready }) => ready));
+    const { net } = core.env;
+    const dial = net.dial.bind(net);
+    net.dial = () => dial('127.0.0.1:1');
+    calm.cluster.network.reset('owner');
+    await calm.sleep(20_000);
+    attempts = 0;
+    await calm.sleep(10_000);
+    expect(attempts).toBeGreaterThan(5);
+    expect(attempts).toBeLessThanOrEqual(21);
+    net.dial = dial;
+    await calm.until(async () => watches.every(({ state }) => state === 'connected'));
+  }));

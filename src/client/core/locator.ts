@@ -16,6 +16,9 @@ import type { Tracer } from './trace.ts';
 /** A region whose leader is unknown is asked for again no sooner than this. */
 const RELOAD_INTERVAL_MS = 100;
 
+/** While PD is down, all regions share one attempt at this interval, because each attempt opens a connection. */
+const PROBE_INTERVAL_MS = 500;
+
 const DROPPED_ROUTES_MAX = 1024;
 
 export interface LocatorOptions {
@@ -52,6 +55,7 @@ export class Locator {
   readonly #addresses = new Map<StoreId, string>();
   #isPrefetching = false;
   #hasReloadFailed = false;
+  #probeAtMs = 0;
   /** Routes that a store has refuted. They are better than none if PD turns out to be down. */
   readonly #dropped = new Map<RegionId, { readonly region: Region; readonly rotation: number }>();
 
@@ -232,7 +236,7 @@ export class Locator {
     const { id, range } = entry.region;
     const notBefore = this.#reloading.get(id) ?? 0;
     const nowMs = this.#env.clock.monoMs();
-    if (nowMs < notBefore) {
+    if (nowMs < notBefore || (this.#hasReloadFailed && nowMs < this.#probeAtMs)) {
       return;
     }
     if (this.#reloading.size >= RELOADS_MAX) {
@@ -246,11 +250,12 @@ export class Locator {
       }
     }
     entry.needsReload = false;
+    this.#probeAtMs = nowMs + PROBE_INTERVAL_MS;
     this.#reloading.set(id, Infinity);
     const done = (): void => {
       this.#reloading.set(id, this.#env.clock.monoMs() + RELOAD_INTERVAL_MS);
     };
-    this.#pd.getRegion(range.start, PD_TRY_TIMEOUT_MS).then(
+    this.#pd.getRegion(range.start, PD_TRY_TIMEOUT_MS, this.#hasReloadFailed).then(
       (route) => {
         done();
         this.#lookupFailures = 0;
@@ -273,7 +278,7 @@ export class Locator {
     if (known === undefined) {
       return this.#askAddress(store);
     }
-    if (refresh) {
+    if (refresh && !this.#hasReloadFailed) {
       // The next try uses what comes back; this one does not wait for a PD that may be down.
       this.#askAddress(store, { [UNREACHABLE_METADATA]: 'true' }).catch(() => {});
     }

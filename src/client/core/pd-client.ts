@@ -201,11 +201,12 @@ export class PdClient {
     });
   }
 
-  async getRegion(key: Uint8Array, timeoutMs: number): Promise<RegionRoute | undefined> {
+  async getRegion(key: Uint8Array, timeoutMs: number, isProbe: boolean = false): Promise<RegionRoute | undefined> {
     const reply = await this.#ask(
       pdMethods.getRegion,
       { header: this.header(), regionKey: key, needBuckets: false },
       timeoutMs,
+      { isProbe },
     );
     return fromWireRoute(reply);
   }
@@ -243,7 +244,12 @@ export class PdClient {
 
   /** Rejects if PD never allocated the id. */
   async getStore(id: StoreId, timeoutMs: number, metadata?: Record<string, string>): Promise<Store> {
-    const { store } = await this.#ask(pdMethods.getStore, { header: this.header(), storeId: id }, timeoutMs, metadata);
+    const { store } = await this.#ask(
+      pdMethods.getStore,
+      { header: this.header(), storeId: id },
+      timeoutMs,
+      metadata && { metadata },
+    );
     if (store === undefined) {
       throw new ServerRefusedError(`PD has no record of store ${id}`);
     }
@@ -273,6 +279,8 @@ export class PdClient {
       readonly isLongPoll?: boolean;
       /** The search for the leader counts toward the timeout. Background calls omit this, so that a slow search cannot starve them. */
       readonly hasStrictDeadline?: boolean;
+      /** The call is not retried. */
+      readonly isProbe?: boolean;
       readonly tryTimeoutMs?: number;
       readonly metadata?: Readonly<Record<string, string>>;
     },
@@ -281,7 +289,7 @@ export class PdClient {
     // An attempt without the time for a response would turn a clear refusal into an unknown outcome.
     const retryMinMs = options.once === true ? Math.min(ONCE_RETRY_MIN_MS, options.timeoutMs / 10) : 0;
     let refusal: { readonly address: string; readonly cause: RpcError } | undefined;
-    return this.#retrying(method.path, deadlineMs, options.signal, async (attemptMs) => {
+    const attempt = async (attemptMs: number): Promise<Reply> => {
       const isStrict = options.hasStrictDeadline === true;
       const address =
         this.#leader ??
@@ -330,7 +338,8 @@ export class PdClient {
         }
         throw cause instanceof RpcError ? refusalOf(method.path, cause) : cause;
       }
-    });
+    };
+    return this.#retrying(method.path, deadlineMs, options.signal, attempt, options.isProbe);
   }
 
   /** Like `call`, for an exchange on a stream. `attempt` gets the leader's channel, has its own deadline and rejects with RpcError. */
@@ -419,9 +428,9 @@ export class PdClient {
     method: UnaryMethod<Request, Reply>,
     request: Request,
     timeoutMs: number,
-    metadata?: Record<string, string>,
+    options?: { readonly metadata?: Record<string, string>; readonly isProbe?: boolean },
   ): Promise<Reply> {
-    const reply = await this.call(method, request, { timeoutMs, ...(metadata && { metadata }) });
+    const reply = await this.call(method, request, { timeoutMs, ...options });
     const error = reply.header?.error;
     if (error !== undefined && error.type === NOT_BOOTSTRAPPED) {
       throw new UnavailableError('the cluster has no store yet', {
@@ -519,6 +528,7 @@ export class PdClient {
     deadlineMs: number,
     signal: AbortSignal | undefined,
     step: (leftMs: number) => Promise<R>,
+    isProbe: boolean = false,
   ): Promise<R> {
     const electionEndMs = this.#env.clock.monoMs() + ELECTION_MS;
     for (let attempt = 0; ; attempt++) {
@@ -540,7 +550,7 @@ export class PdClient {
         const mayElect = this.#memberAddresses.length > 1 && this.#env.clock.monoMs() < electionEndMs;
         const capMs = mayElect ? ELECTION_BACKOFF_CAP_MS : STORE_BACKOFF_CAP_MS;
         const delayMs = attempt === 0 ? 0 : backoffMs(this.#env.rng, attempt, capMs);
-        if (this.#env.clock.monoMs() + delayMs >= deadlineMs) {
+        if (isProbe || this.#env.clock.monoMs() + delayMs >= deadlineMs) {
           throw (
             this.unavailableError(what) ??
             new DeadlineExceededError(`${what} got no response from PD in time: ${briefOf(cause)}`, {

@@ -136,3 +136,11 @@ test('a failed read-ahead leaves the read to its caller', async () => {
   await readAhead(bench, 'value');
   expect(read(bench, 'value')).toEqual(EXPECTED.value);
 });
+
+test('a client is charged for a large value that was read ahead', async () => {
+  const bench = await filled(3);
+  await readAhead(bench, 'value');
+  const charged: number[] = [];
+  await bench.engine.getMany([keyOf('larger')], undefined, (bytes) => void charged.push(bytes));
+  expect(charged).toEqual([30_019]);
+});

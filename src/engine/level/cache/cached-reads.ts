@@ -90,7 +90,7 @@ export class CachedReads {
 
   /** Returns what the database has now, if memory knows it. A pointer must not be followed. */
   peek(key: Uint8Array, need: RecordNeed): Uint8Array | Pointer | undefined | typeof UNKNOWN {
-    return this.#pointerFor(key, need) ?? this.#points.read(key);
+    return this.#pointerFor(key, need) ?? this.#points.read(key, Infinity);
   }
 
   #pointerFor(key: Uint8Array, need: RecordNeed): Pointer | undefined {

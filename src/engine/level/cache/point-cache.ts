@@ -166,19 +166,22 @@ export class PointCache {
       : undefined;
   }
 
-  /** A copy of what the database has now; undefined if it has no such key. */
-  read(key: Uint8Array): Uint8Array | undefined | typeof UNKNOWN {
+  /**
+   * A copy of what the database has now; undefined if it has no such key.
+   * @param bytesMax by default, it excludes the larger values that were read ahead, for which a client must first be charged
+   */
+  read(key: Uint8Array, bytesMax: number = VALUE_BYTES_MAX): Uint8Array | undefined | typeof UNKNOWN {
     const table = this.#table;
     const at = this.#find(key);
     if (table === undefined || at < 0) {
       return UNKNOWN;
     }
     const length = this.#lengthAt(at);
-    if (isPointerLength(length)) {
-      return UNKNOWN;
-    }
     if (length === MISSING) {
       return undefined;
+    }
+    if (isPointerLength(length) || length > bytesMax) {
+      return UNKNOWN;
     }
     const { buffer, byteOffset } = Buffer.allocUnsafe(length);
     const value = new Uint8Array(buffer, byteOffset, length);

@@ -36,6 +36,14 @@ test('a client that does not drain still releases its locks and leases', () =>
     expect(await calm.db.getMany(['l', 'leased'])).toEqual([undefined, undefined]);
   }));
 
+test('a second close does not shorten the time that the first one has allowed', () =>
+  CalmCluster.run(['m'], async (calm) => {
+    const { braid: db } = await calm.cluster.connect('owner', { timeoutMs: 20_000 });
+    const slow = db.update('k', () => calm.sleep(7_000).then(() => 'v'));
+    await Promise.all([slow, db.close({ drainMs: 30_000 }), db.close()]);
+    expect(await calm.db.has('k')).toBe(true);
+  }));
+
 test.each(['any store', 'a leader'])('100 watches wait together for %s, and all resume', (missing) =>
   CalmCluster.run(['k5'], async (calm) => {
     const { cluster } = calm;

@@ -71,6 +71,7 @@ export class ClientCore {
   readonly lockQueues: Map<string, object> = new Map();
   readonly #destroyed = new AbortController();
   #ended: Promise<void> | undefined;
+  #closeLimitMs: number | undefined;
   /** The number of running operations that consist of several calls. */
   #operations = 0;
   readonly #tracked = new Set<Promise<unknown>>();
@@ -183,7 +184,8 @@ export class ClientCore {
   async close(drainMs: number): Promise<void> {
     const steps = this.#closeInSteps(drainMs);
     const limitMs = Math.min(TIMEOUT_MS_MAX, (drainMs > DRAIN_MS_DEFAULT ? drainMs : DRAIN_MS_DEFAULT) + RELEASE_MS);
-    await Promise.race([steps, this.#waitAtMost(limitMs, Promise.allSettled([steps]))]);
+    this.#closeLimitMs ??= limitMs;
+    await Promise.race([steps, this.#waitAtMost(this.#closeLimitMs, Promise.allSettled([steps]))]);
     if (!this.destroyed.aborted) {
       this.destroy();
     }

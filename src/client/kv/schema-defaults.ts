@@ -2,7 +2,7 @@
 import { copyBytes } from '../../base/bytes.ts';
 import type { Codec } from './codecs.ts';
 import { tryRead } from './conversions.ts';
-import { type Difference, differences } from './differences.ts';
+import { areSame, type Difference, differences } from './differences.ts';
 
 export const isAdded = ({ before, after }: Difference): boolean => (before ?? null) === null && after !== undefined;
 
@@ -14,8 +14,12 @@ export function withDefaults(
   output: unknown,
 ): Uint8Array {
   const input = format.decode(copyBytes(bytes));
-  const added = differences(input, output).filter(
-    (field) => isAdded(field) && (field.before === null || !Array.isArray(field.owner)),
+  const filled = differences(input, output).filter(isAdded);
+  // A null is the program's own value, so it is replaced only if each read would generate something else for it.
+  const again = filled.some(({ before }) => before === null) ? tryRead(trial, () => bytes) : input;
+  const readAgain = new Map(differences(input, again).map(({ path, after }) => [path, after]));
+  const added = filled.filter(({ path, owner, before, after }) =>
+    before === null ? !areSame(after, readAgain.get(path)) : !Array.isArray(owner),
   );
   /** Returns the encoding of the input with these fields, and leaves the input as it was. */
   const encodeWith = (fields: readonly Difference[]): Uint8Array => {

@@ -5,8 +5,9 @@ import type { Change } from './compare.ts';
 import { conversionsOf } from './conversions.ts';
 import { decodePresent, type EntryCodecs } from './entry-codec.ts';
 import { callChange } from './forgotten-return.ts';
+import { isAdded } from './schema-defaults.ts';
 import { rawValue } from './view.ts';
-import { requirePreserved } from './write-back.ts';
+import { convertedBy, requirePreserved } from './write-back.ts';
 
 /**
  * Returns whether `encoded` is the stored value, either byte for byte or as the codec would write it.
@@ -17,7 +18,9 @@ export function encodesTo(codec: Codec<unknown>, stored?: Uint8Array, encoded?: 
     return stored === encoded;
   }
   try {
-    const asGiven = value === undefined ? undefined : conversionsOf(codec)?.trial.encode(value);
+    // A program's wrapper around the codec may convert the value first, which the trial codec does not do.
+    const hasDefaults = value !== undefined && convertedBy(codec, { value, encoded }).some(isAdded);
+    const asGiven = hasDefaults ? conversionsOf(codec)?.trial.encode(value) : undefined;
     return equalBytes(stored, asGiven ?? encoded) || equalBytes(codec.encode(codec.decode(stored)), encoded);
   } catch {
     // The codec cannot decode the stored value, so it is another value.

@@ -22,7 +22,7 @@ export interface Written {
 const KEPT_BYTES_MAX = 4 * MIB;
 
 /** Returns the fields in which a read would differ from the value that is written. */
-export function convertedBy(codec: Codec<unknown>, { value, encoded }: Written): Difference[] {
+export function convertedBy(codec: Codec<unknown>, { value, encoded }: Omit<Written, 'key'>): Difference[] {
   const result = conversionsOf(codec) && tryRead(codec, () => encoded);
   return result === undefined ? [] : differences(value, result);
 }

@@ -99,6 +99,40 @@ describe.each(FORMATS)('%s', (_, format) => {
       expect(await db.compareAndSwap('k', { expected: { n: 1 }, value: { n: 0 } })).toMatchObject({ swapped: false });
     }));
 
+  test('compares the expected value through a wrapper that reverses the conversion', () =>
+    withView(async (root) => {
+      const inner = format(Item);
+      const value: typeof inner = { ...inner, encode: ({ price }) => inner.encode({ price: price / 100 }) };
+      const db = root.withCodec({ value });
+      await db.put('k', { price: 30_000 });
+      const swap = (price: number) => db.compareAndSwap('k', { expected: { price }, value: { price: 400 } });
+      expect([await swap(300), await swap(30_000)]).toMatchObject([{ swapped: false }, { swapped: true }]);
+    }));
+
+  test('stores a null as it is, unless the schema generates a value for it', () => {
+    const codec: Codec<unknown> = format(
+      v.object({ note: v.nullable(v.string(), '(none)'), id: v.nullable(v.string(), () => randomUUID()) }),
+    );
+    expect(format().decode(codec.encode({ note: null, id: null }))).toEqual({ note: null, id: expect.any(String) });
+  });
+
+  test('knows a number that has moved within the array of a read', () =>
+    withView(async (root) => {
+      const db = root.withCodec({ value: format(z.array(Item.shape.price)) });
+      await db.put('k', [2, 3]);
+      const prices = (await db.get('k'))!;
+      prices.shift();
+      await expect(db.put('k', prices)).rejects.toThrow('convert it a second time');
+    }));
+
+  test('still knows an object from a read after many reads', () =>
+    withView(async (root) => {
+      const value = format(Item);
+      const bytes = value.encode({ price: 3 });
+      const items = Array.from({ length: 200 }, () => value.decode(bytes));
+      await expect(root.withCodec({ value }).put('k', items.at(-1)!)).rejects.toThrow('convert it a second time');
+    }));
+
   test('with strict, refuses a plain put that would not read back, and allows trimming', () =>
     withView(async (root) => {
       await expect(

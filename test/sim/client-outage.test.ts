@@ -89,6 +89,8 @@ test('watches in many regions share their attempts to reach a cluster that is do
     const { net } = core.env;
     const dial = net.dial.bind(net);
     net.dial = () => dial('127.0.0.1:1');
+    // The open channel to PD would otherwise reconnect without a new dial.
+    calm.cluster.network.blocks.add(isOwner);
     calm.cluster.network.reset('owner');
     await calm.sleep(20_000);
     attempts = 0;
@@ -96,5 +98,6 @@ test('watches in many regions share their attempts to reach a cluster that is do
     expect(attempts).toBeGreaterThan(5);
     expect(attempts).toBeLessThanOrEqual(21);
     net.dial = dial;
+    calm.cluster.network.blocks.delete(isOwner);
     await calm.until(async () => watches.every(({ state }) => state === 'connected'));
   }));

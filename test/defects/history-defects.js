@@ -41,8 +41,8 @@ const LIST = [
   {
     name: 'deletes-not-recorded',
     file: RECORDER,
-    find: '    if (before !== undefined && this.#coverage',
-    replace: '    if (before !== undefined && hasExpired && this.#coverage',
+    find: '    if (before !== undefined && isRecorded',
+    replace: '    if (before !== undefined && hasExpired && isRecorded',
   },
   {
     name: 'deleted-ranges-not-recorded',

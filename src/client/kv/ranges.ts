@@ -2,7 +2,15 @@
  * Functions that create key ranges. Ranges are half-open, and strings are encoded as UTF-8. An array is encoded as `arrayKey` does it, and
  * its bound remembers the array, so that a view can encode it again with its own codec.
  */
-import { concatBytes, copyBytes, EMPTY_BYTES, equalBytes, prefixEnd } from '../../base/bytes.ts';
+import {
+  compareBytes,
+  concatBytes,
+  copyBytes,
+  EMPTY_BYTES,
+  equalBytes,
+  prefixEnd,
+  startsWith,
+} from '../../base/bytes.ts';
 import { FULL_RANGE, type KeyRange, formatRange, isEmptyRange } from '../../base/key-range.ts';
 import { tuplePrefixEnd } from '../../base/tuple-encoding.ts';
 import { encodePartialKey, encodeRawKey, isArrayKey, type PartialKey, type RawKey } from './array-key.ts';
@@ -77,9 +85,21 @@ function encodeBound(codec: Codec<unknown>, bound: unknown): Uint8Array {
 function isWholeKey(codec: Codec<unknown>, parts: readonly unknown[]): boolean {
   try {
     const key = codec.decode(copyBytes(codec.encode(parts)));
-    return isArray(key) && key.length === parts.length;
+    return isArray(key) && key.length === parts.length && !followsLongerKeys(codec, parts);
   } catch {
     // The codec needs more elements, or takes no arrays.
+    return false;
+  }
+}
+
+/** A codec for any number of elements may end each key with a mark, as in `["ann"]`, which comes after `["ann",1]`. */
+function followsLongerKeys(codec: Codec<unknown>, parts: readonly unknown[]): boolean {
+  try {
+    const longer = copyBytes(codec.encode([...parts, parts.at(-1)]));
+    const leading = encodeLeading(codec, parts, 'bound');
+    return leading !== undefined && startsWith(longer, leading) && compareBytes(longer, codec.encode(parts)) < 0;
+  } catch {
+    // The codec takes no further element, or its method `prefix` is unrelated.
     return false;
   }
 }

@@ -26,6 +26,21 @@ test.each([String, Number, BigInt])('a codec that accepts too few elements gets 
   }),
 );
 
+test('a bound comes before the longer keys of a codec that takes any number of elements', () =>
+  withView(async (root, cluster) => {
+    const codec: TupleCodec<Key> = {
+      ordered: true,
+      encode: (key) => utf8.encode(JSON.stringify(key)),
+      decode: (bytes) => JSON.parse(utf8.decode(bytes)) as Key,
+      prefix: (...parts) => utf8.encode(JSON.stringify(parts).slice(0, -1)),
+    };
+    for (const wanted of [range<Key>(['ann'], ['bob'], codec), range(['ann'], ['bob'])]) {
+      ['["ann",1]', '["bob",1]'].forEach((key) => cluster.put(key, ''));
+      await root.withCodec({ key: codec }).deleteRange(wanted);
+      expect(cluster.keys()).toEqual(['["bob",1]']);
+    }
+  }));
+
 test('whole keys ignore a helper named prefix, even if the codec normalizes them or cannot decode', () => {
   const codec = { ...slashed(Number), prefix: (name: string) => utf8.encode(name) };
   for (const one of [codec, { ...codec, decode: undefined as never }]) {

@@ -36,6 +36,16 @@ test('a client that does not drain still releases its locks and leases', () =>
     expect(await calm.db.getMany(['l', 'leased'])).toEqual([undefined, undefined]);
   }));
 
+test('a handler keeps its time when close has first waited for other calls', () =>
+  CalmCluster.run(['m'], async (calm) => {
+    const { braid: db } = await calm.cluster.connect('owner', { timeoutMs: 20_000 });
+    await db.subscribe({ prefix: 'k' }, () => calm.sleep(7_500).then(() => void db.put('handled', ''))).ready;
+    await db.put('k', '');
+    await calm.sleep(500);
+    await Promise.all([db.transaction(() => calm.sleep(3_000)), db.close()]);
+    expect(await calm.db.has('handled')).toBe(true);
+  }));
+
 test('a second close does not shorten the time that the first one has allowed', () =>
   CalmCluster.run(['m'], async (calm) => {
     const { braid: db } = await calm.cluster.connect('owner', { timeoutMs: 20_000 });

@@ -60,7 +60,7 @@ export class ClientCore {
   /** Undefined if there is neither an `onTrace` hook nor telemetry. */
   readonly tracer: Tracer | undefined;
   /** Tasks of task groups, locks and leases, which need the connection in order to end cleanly. Each removes itself from the set. */
-  readonly consumers: Set<{ close(): Promise<void> }> = new Set();
+  readonly consumers: Set<{ close(): Promise<void>; readonly draining?: Promise<unknown> | undefined }> = new Set();
   /** The queues of adapters that have unfinished calls. Each removes itself from the set. */
   readonly queues: Set<{ drain(drainMs: number): Promise<void> }> = new Set();
   /** The safe points of snapshots, which are released after the last read. Each removes itself from the set. */
@@ -186,6 +186,12 @@ export class ClientCore {
     const limitMs = Math.min(TIMEOUT_MS_MAX, (drainMs > DRAIN_MS_DEFAULT ? drainMs : DRAIN_MS_DEFAULT) + RELEASE_MS);
     this.#closeLimitMs ??= limitMs;
     await Promise.race([steps, this.#waitAtMost(this.#closeLimitMs, Promise.allSettled([steps]))]);
+    // The application's own handlers keep the time that their subscriptions grant them.
+    const handlers = [...this.consumers].flatMap(({ draining }) => draining ?? []);
+    if (handlers.length > 0 && !this.destroyed.aborted) {
+      await Promise.all(handlers);
+      await this.#waitAtMost(RELEASE_MS, Promise.allSettled([steps]));
+    }
     if (!this.destroyed.aborted) {
       this.destroy();
     }

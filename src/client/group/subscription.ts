@@ -75,6 +75,8 @@ export interface SubscriptionHost<K, V> {
 export class Subscription<K, V> implements AsyncDisposable {
   /** Resolves after `close`. Rejects if a failure has ended the subscription, which ends the process unless the rejection is handled. */
   readonly done: Promise<void>;
+  /** @internal It is set while `close` waits for the running calls of the handler. */
+  draining: Promise<unknown> | undefined;
   readonly #host: SubscriptionHost<K, V>;
   readonly #feed: Feed<K, V>;
   readonly #handler: ChangeHandler<K, V>;
@@ -184,7 +186,9 @@ export class Subscription<K, V> implements AsyncDisposable {
       (error: unknown) => this.#end({ error }),
     );
     await this.#ending.opened;
-    await settlesWithin(env.clock, CLOSE_MS, Promise.all(this.#running));
+    this.draining = settlesWithin(env.clock, CLOSE_MS, Promise.all(this.#running));
+    await this.draining;
+    this.draining = undefined;
     await Promise.all([
       this.#feed.close(),
       settlesWithin(

@@ -17,7 +17,10 @@ export const conversionsOf = (codec: Codec<unknown>): Conversions | undefined =>
 export const WAYS_OUT =
   'give the codec the option encode, which turns the output back into the input, or the option strict, which refuses such values';
 
-/** The fields that must not be written back, for each object that a read has returned. It may be written through any other codec. */
+/**
+ * The fields that must not be written back, for each object that a read has returned. It may be written through any other codec.
+ * `after` is the result of the second conversion, if that is known.
+ */
 export const convertedFields: WeakMap<object, Difference[]> = processWide('converted-fields', () => new WeakMap());
 
 /** A field whose conversion was repeatable this often is no longer tried, so that reads stay cheap. */
@@ -97,7 +100,10 @@ export class Conversions {
         'BRAID_SCHEMA_CONVERTS',
         `A schema converts ${fieldText(first.path)}, so a value that was read cannot safely be written back: ${WAYS_OUT}.`,
       );
-      for (const field of changed ?? converted.filter(({ after }) => after !== undefined)) {
+      // The schema computes a field that the input lacks, so it does not convert that field.
+      const computed = new Set(converted.filter(({ after }) => after === undefined).map(({ path }) => path));
+      const affected = changed ?? converted.map((field) => ({ ...field, after: undefined }));
+      for (const field of affected.filter(({ path }) => !computed.has(path))) {
         const fields = convertedFields.get(field.owner) ?? [];
         fields.push(field);
         convertedFields.set(field.owner, fields);

@@ -159,7 +159,12 @@ export function withSchema<T>(
       // The schema may normalize a field, unless `encode` has failed to reverse it or it may come from a read that cannot be written back.
       const encoded = new Set(differences(value, input).map(({ path, after }) => after !== undefined && path));
       const decoded = new Set(differences(input, output).map(({ path }) => path));
-      refuseChange(changed.find(({ path }) => conversions.isUnrepeatable || (encoded.has(path) && decoded.has(path))));
+      refuseChange(
+        changed.find(
+          ({ path, before }) =>
+            (conversions.isUnrepeatable && before !== undefined) || (encoded.has(path) && decoded.has(path)),
+        ),
+      );
       return encodeExactly(trial, output);
     },
     decode: (bytes) => conversions.read(format, bytes, convert),

@@ -1,8 +1,9 @@
 /**
  * Keeps a read followed by a write from converting a field twice, for a codec without `strict` or `encode`. A field is known to come
  * from a read if it is still in the object that the read returned, or if it is unchanged in the same place of the same key.
- * Every other field counts as the schema's input.
+ * Elements of arrays may also have moved, provided that the write has no new input at all. Every other field counts as the schema's input.
  */
+import { inspect } from 'node:util';
 import { escapeKey, toLatin1 } from '../../base/bytes.ts';
 import { MIB } from '../../base/units.ts';
 import { keyText } from '../core/call.ts';
@@ -27,11 +28,16 @@ export function convertedBy(codec: Codec<unknown>, { value, encoded }: Omit<Writ
   return result === undefined ? [] : differences(value, result);
 }
 
-/** The elements of an array may have moved since the read. */
-const isInReadObject = ({ owner, name, before }: Difference): boolean =>
+const isInReadObject = ({ owner, name, before, after }: Difference, mayHaveMoved: boolean): boolean =>
   (convertedFields.get(owner) ?? []).some(
-    (read) => (read.name === name || Array.isArray(owner)) && areSame(read.before, before),
+    (read) =>
+      (read.name === name || (mayHaveMoved && Array.isArray(owner))) &&
+      areSame(read.before, before) &&
+      areSame(read.after ?? after, after),
   );
+
+const inAnyPosition = ({ path, before }: Difference): string =>
+  `${path.replaceAll(/(?<=^|\.)\d+(?=$|\.)/g, '')} ${inspect(before)}`;
 
 /**
  * @param stored what the caller has read from the same key
@@ -39,12 +45,18 @@ const isInReadObject = ({ owner, name, before }: Difference): boolean =>
  */
 export function requirePreserved(codec: Codec<unknown>, written: Written, stored?: Uint8Array): void {
   const converted = convertedBy(codec, written);
-  let field = converted.find(isInReadObject);
+  let field = converted.every((one) => isInReadObject(one, true))
+    ? converted[0]
+    : converted.find((one) => isInReadObject(one, false));
   if (field === undefined && converted.length > 0 && stored !== undefined) {
     const [read, result] = [stored, written.encoded].map((bytes) => tryRead(codec, () => bytes));
     const changed = changedByWriteBack(codec, stored, read) ?? differences(read, result);
     const asRead = new Map(changed.map(({ path, before }) => [path, before]));
     field = converted.find(({ path, before }) => before !== undefined && areSame(asRead.get(path), before));
+    const elements = new Set(changed.map(inAnyPosition));
+    field ??= converted.every((one) => one.before !== undefined && elements.has(inAnyPosition(one)))
+      ? converted[0]
+      : undefined;
   }
   if (field !== undefined) {
     throw new InvalidArgumentError(

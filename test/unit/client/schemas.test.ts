@@ -123,6 +123,26 @@ describe.each(FORMATS)('%s', (_, format) => {
       const prices = (await db.get('k'))!;
       prices.shift();
       await expect(db.put('k', prices)).rejects.toThrow('convert it a second time');
+      await expect(db.update('k', (list) => list!.slice(1))).rejects.toThrow('convert it a second time');
+    }));
+
+  test('takes an object from a read if nothing in it is converted twice', () =>
+    withView(async (root) => {
+      const Line = Item.extend({ n: z.number() }).transform((line) => ({ ...line, total: line.price * line.n }));
+      const lines = root.withCodec({ value: format(Line) });
+      await lines.put('line', { price: 3, n: 1 });
+      const line = (await lines.get('line'))!;
+      const texts = root.withCodec({ value: format(z.object({ price: z.number().transform((x) => `${x} ct`) })) });
+      await texts.put('text', line);
+      await lines.put('line', Object.assign(line, { price: 3, n: 2 }));
+      const lists = root.withCodec({ value: format(z.array(Item.shape.price)) });
+      await lists.put('list', [1, 100]);
+      await lists.put('list', Object.assign((await lists.get('list'))!, [1, 100]));
+      expect([await texts.get('text'), await lines.get('line'), await lists.get('list')]).toEqual([
+        { price: '300 ct' },
+        { price: 300, n: 2, total: 600 },
+        [100, 10_000],
+      ]);
     }));
 
   test('still knows an object from a read after many reads', () =>

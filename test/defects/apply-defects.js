@@ -10,7 +10,7 @@ const LIST = [
   {
     name: 'write-unchecked-after-a-wait',
     file: 'src/region/apply/entries.ts',
-    find: 'applier.readAheadIndex = write.entry.index;',
+    find: 'applier.readAheadIndex = write.entry.index + next.length;',
     replace: 'return writeNow(applier, write);',
   },
   {

@@ -83,8 +83,8 @@ const LIST = [
   {
     name: 'point-cache-keeps-an-overtaken-read',
     file: `${LEVEL}/cache/point-cache.ts`,
-    find: '(table.cells[bucket] as number) <= mark && ',
-    replace: '',
+    find: '(table.cells[bucket] as number) > mark',
+    replace: 'false',
   },
   {
     name: 'emptied-range-hides-a-later-put',

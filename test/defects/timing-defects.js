@@ -51,8 +51,8 @@ const FAST_PATH = foundBy('test/scenario/timing.test.ts', 'deputies', [
   [
     'deputy-executes-unstored-entries',
     'src/region/fast-path/execute.ts',
-    'Math.min(path.raft.committed, path.raft.stored)',
-    'path.raft.committed',
+    'Math.min(raft.committed, raft.stored)',
+    'raft.committed',
   ],
   [
     'deputy-follows-any-term',

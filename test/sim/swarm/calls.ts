@@ -75,6 +75,9 @@ async function transaction(user: User, guard: TransactionOptions = {}): Promise<
       if (write.type === 'put' && Number(textOf(write)) % 3 === 0) {
         tx.delete(write.key);
         await tx.increment(write.key, Number(textOf(write)), ttl);
+      } else if (write.type === 'put' && Number(textOf(write)) % 6 === 1) {
+        tx.put(write.key, 'replaced', ttl);
+        await tx.update(write.key, () => textOf(write));
       } else if (write.type === 'put') {
         tx.put(write.key, textOf(write)!, ttl);
       } else {

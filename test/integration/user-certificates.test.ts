@@ -292,7 +292,8 @@ describe.skipIf(!hasOpenSsl)('under an intermediate CA', () => {
         issuer.install('server', 'old');
         issuer.issue('next', { subject: SERVER, days: 100 + i, ...(keepsKey && { keyOf: 'server' }) });
         await installForServers('next');
-        expect(await users.run('ctl user revoke --certificate certs/old.pem --yes', 'ada')).toMatchObject(
+        const revoked = await users.run('ctl user revoke --certificate certs/old.pem --yes', 'ada');
+        expect(revoked, revoked.stderr).toMatchObject(
           keepsKey ? { code: 3, stderr: expect.stringMatching(/in use by PD member pd\d, .*store \d/) } : { code: 0 },
         );
         const before = increments;
@@ -343,7 +344,7 @@ describe.skipIf(!hasOpenSsl)('under an intermediate CA', () => {
   test('the key of a running server is revoked if the administrator insists', async () => {
     const revoke = 'ctl user revoke --certificate certs/strict.pem --yes';
     expect((await users.run(revoke)).stderr).toContain(`in use by store ${users.cluster.store(4).id} (`);
-    await users.run(`${revoke} --force`);
-    expect(await verdictOf('strict')).toContain(REVOKED);
+    const { stderr } = await users.run(`${revoke} --force`);
+    expect(await verdictOf('strict'), stderr).toContain(REVOKED);
   });
 });

@@ -102,13 +102,20 @@ export class GrpcChannel implements Channel {
   /** Each watches its own connection. */
   readonly #direct = new Set<DirectCall>();
   readonly #onClosed: (channel: GrpcChannel) => void;
+  readonly #pollTls: () => void;
   #diagnosis: Promise<TlsFailure | undefined> | undefined;
   #isClosed = false;
 
-  constructor(address: string, options: ResolvedGrpcNetOptions, onClosed: (channel: GrpcChannel) => void) {
+  constructor(
+    address: string,
+    options: ResolvedGrpcNetOptions,
+    onClosed: (channel: GrpcChannel) => void,
+    pollTls: () => void,
+  ) {
     this.address = address;
     this.#options = options;
     this.#onClosed = onClosed;
+    this.#pollTls = pollTls;
     this.#client = this.#createClient();
     this.#liveness = new Liveness({
       quietMs: options.keepaliveTimeMs,
@@ -375,6 +382,13 @@ export class GrpcChannel implements Channel {
   /** Why TLS stood in the way, if it did. Takes no time unless it may have. */
   #explain(details: string): Promise<TlsFailure | undefined> {
     if (this.#isClosed || !mayBeTls(details)) {
+      return NOTHING_TO_EXPLAIN;
+    }
+    if (this.#diagnosis === undefined) {
+      // gRPC reconnects without a new channel, so it may have shown a certificate whose files have been replaced since.
+      this.#pollTls();
+    }
+    if (this.#isOutdated) {
       return NOTHING_TO_EXPLAIN;
     }
     // One look for all calls that failed together.

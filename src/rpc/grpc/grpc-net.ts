@@ -35,13 +35,22 @@ export class GrpcNet implements Net {
 
   /** @param address `host:port` without a scheme. */
   dial(address: string): Channel {
+    this.#pollTls();
+    const channel = new GrpcChannel(
+      address,
+      this.#options,
+      (closed) => this.#channels.delete(closed),
+      () => this.#pollTls(),
+    );
+    this.#channels.add(channel);
+    return channel;
+  }
+
+  #pollTls(): void {
     const renewed = this.#options.renewedTls();
     if (renewed !== undefined) {
       this.renewTls(renewed);
     }
-    const channel = new GrpcChannel(address, this.#options, (closed) => this.#channels.delete(closed));
-    this.#channels.add(channel);
-    return channel;
   }
 
   async listen(address: string, services: ServiceTable): Promise<Listener> {

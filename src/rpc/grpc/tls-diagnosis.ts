@@ -17,7 +17,7 @@ const ANSWER_BYTES_MAX = 512;
 const BELOW_TLS = /ECONNREFUSED|ETIMEDOUT|EHOSTUNREACH|ENETUNREACH|ENOTFOUND|EAI_AGAIN|resolution failed/i;
 
 /** Streams that fell to INADEQUATE_SECURITY, which nothing but our refusal uses. */
-const INADEQUATE_TEXT = 'Protocol not secure enough';
+export const INADEQUATE_TEXT = 'Protocol not secure enough';
 
 /** Whether the text of a failed call may hide a question of TLS. Such a call was certainly not carried out. */
 export const mayBeTls = (details: string): boolean =>

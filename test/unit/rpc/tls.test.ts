@@ -4,7 +4,7 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { connect as connectTls } from 'node:tls';
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test, vi } from 'vitest';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import { type Channel, RpcError, RpcStatus, type ServiceTable, type StreamEnd } from '../../../src/env/net.ts';
 import { type GrpcNet, createGrpcNet } from '../../../src/rpc/grpc/grpc-net.ts';
@@ -332,6 +332,27 @@ describe('GrpcNet with TLS', () => {
     stream.send(utf8('flow'));
     expect(fromUtf8(await answer)).toBe('flow');
   });
+
+  test.each(['during the call', 'only in its files'])(
+    'a refusal of a certificate that was renewed %s is temporary',
+    async (when) => {
+      const { address } = await netOf(sourcesOf(ours, good)).listen(LOOPBACK, echo);
+      const renewed = loadTls(sourcesOf(ours, ours.issue()));
+      const files: (typeof renewed)[] = [];
+      const client = createGrpcNet({ tls: loadTls(sourcesOf(ours, theirs.issue())), renewedTls: () => files.pop() });
+      onTestFinished(() => client.close(0));
+      const channel = client.dial(address);
+      const refused = channel.unary('/t.T/Echo', utf8('a'), CALL).catch((error: unknown) => error);
+      if (when === 'during the call') {
+        client.renewTls(renewed);
+      } else {
+        files.push(renewed);
+      }
+      expect(await refused).toMatchObject({ status: RpcStatus.UNAVAILABLE, sent: false });
+      expect(await refused).not.toHaveProperty('cause');
+      expect(fromUtf8(await channel.unary('/t.T/Echo', utf8('b'), CALL))).toBe('b!');
+    },
+  );
 
   test('a server that is closed ends connections it was about to refuse', async () => {
     const net = netOf(sourcesOf(ours, good));

@@ -116,7 +116,8 @@ export const PLACEMENT_SETTINGS: SettingRows<PlacementConfig> = {
   storeDownMs: {
     initial: 300_000,
     range: [100, 7 * DAY],
-    description: 'A store without a heartbeat for this long is down, and its replicas are replaced.',
+    description:
+      'A store that PD or most other stores cannot reach for this long is down, and its replicas are replaced.',
   },
   errorReplaceAfterMs: {
     initial: 600_000,

@@ -128,3 +128,14 @@ test("the names of the merge design can be found in the code, and PD's node only
   expect(names.filter((name) => !code.includes(name))).toEqual([]);
   expect(readText('src/pd/pd-node.ts').split('\n').length).toBeLessThan(350);
 });
+
+test('decisions about a store use its judged state, and only questions about its process use its own heartbeats', () => {
+  expect(filesWith(/\blivenessOf\b/)).toEqual([
+    // An unreachable store is still probed, so that its recovery is noticed.
+    'src/pd/cluster/health-orders.ts',
+    'src/pd/cluster/store-health.ts',
+    'src/pd/cluster/store-info.ts',
+    // A running process keeps its address, and cannot be declared removed.
+    'src/pd/stores/store-planner.ts',
+  ]);
+});

@@ -88,7 +88,7 @@ function findingsOf(region: RegionDetails, facts: RegionFacts): readonly RegionF
     add(
       'DownReplica',
       `the replica on store ${peer.storeId} has been unreachable for ${formatAge(downSeconds * 1000)}`,
-      `start store ${peer.storeId}, or wait until it is replaced: ${explain}`,
+      `see why, and whether it will be replaced: ${explain}`,
       peer.storeId,
     );
   }

@@ -32,15 +32,8 @@ import {
   withAbsorbed,
 } from './region-info.ts';
 import { type OfferVerdict, RegionTree, type StaleReason } from './region-tree.ts';
-import {
-  type StoreInfo,
-  type StoreLiveness,
-  type StoreRecord,
-  isUp,
-  isolationScore,
-  livenessOf,
-} from './store-info.ts';
-import { judgeStores, type StoreHealth, withComplaint } from './store-health.ts';
+import { type StoreInfo, type StoreLiveness, type StoreRecord, isUp, isolationScore } from './store-info.ts';
+import { judgedLiveness, judgeStores, type StoreHealth, withComplaint } from './store-health.ts';
 import { VacatedRanges } from './vacated.ts';
 
 /** A judgment visits every store, so a larger cluster is judged at intervals instead of at each heartbeat. */
@@ -265,20 +258,16 @@ export class Cluster {
     return [...this.#stores.values()].sort((a, b) => a.record.store.id - b.record.store.id);
   }
 
-  /** Undefined for an unknown store. */
+  /** The judged state: only a store that is `up` can be relied on to vote. Undefined for an unknown store. */
   liveness(id: StoreId, nowMs: number): StoreLiveness | undefined {
     const info = this.#stores.get(id);
-    return info === undefined ? undefined : livenessOf(info, this.config, nowMs);
+    return info === undefined ? undefined : judgedLiveness(info, this.health.get(id), this.config, nowMs);
   }
 
   /** Whether the store may be told to do something: up, heard from recently, and reachable. */
   isUsable(id: StoreId, nowMs: number): boolean {
     const info = this.#stores.get(id);
-    return info !== undefined && isUp(info) && livenessOf(info, this.config, nowMs) === 'up' && !this.isUnreachable(id);
-  }
-
-  isUnreachable(id: StoreId): boolean {
-    return this.health.get(id)?.state === 'unreachable';
+    return info !== undefined && isUp(info) && this.liveness(id, nowMs) === 'up';
   }
 
   noteComplaint(info: StoreInfo, client: string, nowMs: number): void {

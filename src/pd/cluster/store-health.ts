@@ -16,7 +16,7 @@ import {
   type StoreObservation,
 } from '../../meta/store-health.ts';
 import type { PlacementConfig } from '../defaults.ts';
-import { absentMs, isPaused, livenessOf, type StoreInfo } from './store-info.ts';
+import { absentMs, isPaused, livenessOf, type StoreInfo, type StoreLiveness } from './store-info.ts';
 
 /** A symptom must last this long. It is well above a single stall, and above the longest pause between two attempts to connect. */
 const CONFIRM_MS = 8_000;
@@ -60,6 +60,7 @@ interface History {
   delayedSinceMs?: number | undefined;
   severedSinceMs?: number | undefined;
   starvedSinceMs?: number | undefined;
+  unreachableSinceMs?: number | undefined;
   /** When the store last had a fault that explains why clients complain. */
   absentAtMs: number;
   /** When the store last was slow or shed its leaders, and how often that began again after a probation. */
@@ -132,6 +133,7 @@ export function judgeStores(
     const unstable = crashLoop(subject) ?? instability(subject);
     const slow = slowness(subject, subjects);
     history.absentAtMs = (absent ?? unstable) === undefined ? history.absentAtMs : nowMs;
+    history.unreachableSinceMs = cut?.[0] === 'unreachable' ? (history.unreachableSinceMs ?? nowMs) : undefined;
     const verdicts = [absent, cut, slow, unstable, complaints(subject)].filter((one) => one !== undefined);
     const [state, evidence, hint = ''] = verdicts.find(([one]) => STATES[one].code) ??
       verdicts[0] ?? ['healthy', 'is healthy'];
@@ -141,6 +143,21 @@ export function judgeStores(
     return { state, evidence, hint, code: STATES[state].code, rank, isEvicted, history };
   };
   return new Map(subjects.map((subject) => [subject.id, judge(subject)]));
+}
+
+/** A store that most other stores cannot reach is as absent as one that sends no heartbeats, and is down after the same time. */
+export function judgedLiveness(
+  info: StoreInfo,
+  health: StoreHealth | undefined,
+  config: PlacementConfig,
+  nowMs: number,
+): StoreLiveness {
+  const reported = livenessOf(info, config, nowMs);
+  const sinceMs = health?.history.unreachableSinceMs;
+  if (sinceMs === undefined || reported === 'down') {
+    return reported;
+  }
+  return nowMs - sinceMs >= config.storeDownMs ? 'down' : 'disconnected';
 }
 
 function subjectOf(

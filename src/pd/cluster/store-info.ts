@@ -89,7 +89,10 @@ export const absentMs = (info: StoreInfo, nowMs: number): number =>
 /** It found its files damaged and said so as its last word. */
 export const isFenced = (info: StoreInfo): boolean => info.stats?.storageError?.isDamage === true;
 
-/** A store that reports that it cannot use its disk is as good as disconnected, and after a while as good as lost. */
+/**
+ * What the store's own heartbeats say about its process. A failed disk counts as silence. A decision that relies on the store's
+ * replicas must use `Cluster.liveness`, which also knows whether the other stores reach it.
+ */
 export function livenessOf(info: StoreInfo, config: PlacementConfig, nowMs: number): StoreLiveness {
   const silentMs = nowMs - info.seenAtMs;
   const hasFailed = info.stats?.storageError !== undefined;

@@ -91,7 +91,7 @@ export function explainRegion(context: ExplainContext, info: RegionInfo): Findin
           refusal: refuse(
             down.length > 0 ? 'DownPeer' : info.pendingPeers.length > 0 ? 'PendingPeer' : 'JointState',
             `down: ${down.map((peer) => peer.storeId).join(', ') || 'none'}; catching up: ${info.pendingPeers.map((peer) => peer.storeId).join(', ') || 'none'} (stores)`,
-            repairHint(context, info, down[0]?.storeId),
+            repairHint(context, info, context.nowMs, down[0]?.storeId),
             details,
           ),
         },

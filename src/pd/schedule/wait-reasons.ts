@@ -1,8 +1,11 @@
 /** Says what a repair, or the relief of a full store, is waiting for. `ctl check` and `ctl explain` show these texts. */
 import { type StoreId, regionId, storeId } from '../../base/ids.ts';
+import { formatDurationMs } from '../../base/units.ts';
 import { type RegionInfo, peerOn } from '../cluster/region-info.ts';
 import type { Problem } from '../cluster/statistics.ts';
 import type { Cluster } from '../cluster/cluster.ts';
+import { isPaused } from '../cluster/store-info.ts';
+import { chooseTarget } from './checker/placement-choice.ts';
 import type { Coordinator } from './coordinator.ts';
 import { checkPeerTarget } from './filter/store-filter.ts';
 import type { OperatorController } from './operator/controller.ts';
@@ -32,7 +35,8 @@ function inactivity({ switches, coordinator }: Scheduling, name: SwitchName): st
 export function repairHint(
   scheduling: Scheduling,
   info: RegionInfo,
-  downStore: number | undefined = info.downPeers[0]?.peer.storeId,
+  nowMs: number,
+  downStore: StoreId | undefined = info.downPeers[0]?.peer.storeId,
 ): string {
   const { cluster, controller, coordinator } = scheduling;
   const [pending] = info.pendingPeers;
@@ -44,7 +48,7 @@ export function repairHint(
     return `wait: ${describeProgress(running)}`;
   }
   if (downStore !== undefined) {
-    return `start store ${downStore}, or wait until its replica is replaced`;
+    return absenceHint(scheduling, info, downStore, nowMs);
   }
   const blocked = coordinator.misplacedReason(info.region.id);
   if (blocked !== undefined) {
@@ -57,6 +61,29 @@ export function repairHint(
       : `wait until store ${pending.storeId} has caught up; if it does not, check it and its link to store ${info.leader.storeId}`;
   }
   return inactivity(scheduling, 'replica-checker') ?? 'wait: the repair starts when the limits of operators allow it';
+}
+
+/** Says how to bring back a replica that does not answer, and promises a replacement only if PD will make one. */
+function absenceHint(scheduling: Scheduling, info: RegionInfo, id: StoreId, nowMs: number): string {
+  const { cluster, coordinator } = scheduling;
+  if (isPaused(cluster.store(id))) {
+    return `store ${id} is paused, so its replica is not replaced; when it is back, run: braid ctl maintenance resume --store ${id}`;
+  }
+  const liveness = cluster.liveness(id, nowMs);
+  if (liveness === 'up') {
+    return `store ${id} is running, so its replica is not replaced: check its log and its link to the leader's store`;
+  }
+  const { storeDownMs, errorReplaceAfterMs } = cluster.config;
+  const afterMs = cluster.health.get(id)?.state === 'disk-failed' ? errorReplaceAfterMs : storeDownMs;
+  const hasTarget = chooseTarget(cluster, info, peerOn(info, id), nowMs, () => true).type === 'ok';
+  const replacement =
+    liveness === 'down'
+      ? (coordinator.misplacedReason(info.region.id)?.message ?? 'its replica is about to be replaced')
+      : `its replica is replaced if this lasts for ${formatDurationMs(afterMs)}`;
+  const outlook = hasTarget
+    ? (inactivity(scheduling, 'replica-checker') ?? replacement)
+    : 'no other store can take its replica';
+  return `${cluster.health.get(id)?.hint || `check store ${id}`}; ${outlook}`;
 }
 
 /** Returns the next step for a store that is low on space. */
@@ -103,5 +130,5 @@ export function withWaitReason(scheduling: Scheduling, problem: Problem, nowMs: 
     return { ...problem, hint: lowSpaceHint(scheduling, storeId(store), nowMs) };
   }
   const info = code === 'RegionUnderReplicated' ? scheduling.cluster.tree.get(regionId(region)) : undefined;
-  return info === undefined ? problem : { ...problem, hint: repairHint(scheduling, info) };
+  return info === undefined ? problem : { ...problem, hint: repairHint(scheduling, info, nowMs) };
 }

@@ -8,7 +8,7 @@ import type { Peer } from '../../meta/region.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import { PAUSE_MAX_MS, PAUSE_REASON_MAX } from '../cluster/pauses.ts';
 import { type RegionInfo, isDown, isPending, votersOf } from '../cluster/region-info.ts';
-import { type StoreRecord, changedSettings, isPaused, livenessOf, settingsOf } from '../cluster/store-info.ts';
+import { type StoreRecord, changedSettings, isPaused, settingsOf } from '../cluster/store-info.ts';
 import { sidesOf } from '../schedule/operator/quorum-guard.ts';
 import { type Refusal, type Result, ok, refuse, refused, storeNotFound } from '../schedule/verdict.ts';
 import { storeConflict, storeRemoved } from './store-planner.ts';
@@ -166,7 +166,7 @@ function isAnswering(cluster: Cluster, info: RegionInfo, peer: Peer, nowMs: numb
     store !== undefined &&
     !isPaused(store) &&
     store.stats?.isStopping !== true &&
-    livenessOf(store, cluster.config, nowMs) === 'up' &&
+    cluster.liveness(peer.storeId, nowMs) === 'up' &&
     !isDown(info, peer) &&
     cluster.damageOf(info.region.id, peer) === undefined
   );

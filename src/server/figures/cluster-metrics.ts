@@ -4,7 +4,7 @@ import type { Cluster } from '../../pd/cluster/cluster.ts';
 import { votersOf } from '../../pd/cluster/region-info.ts';
 import { regionTotals } from '../../pd/cluster/statistics.ts';
 import { IMPAIRED_CODES } from '../../pd/cluster/store-health.ts';
-import { isPaused, livenessOf, type StoreInfo } from '../../pd/cluster/store-info.ts';
+import { isPaused, type StoreInfo } from '../../pd/cluster/store-info.ts';
 import { phaseProgress } from '../../pd/schedule/operator/progress.ts';
 import { LASTING_PHASES, OPERATOR_TYPES, typeOf } from '../../pd/schedule/operator/tally.ts';
 import { by, type Metrics, only, type Samples } from '../metrics.ts';
@@ -35,7 +35,7 @@ function majorities(cluster: Cluster, nowMs: number): Record<'majority_lost' | '
   const answering = new Set(
     cluster
       .stores()
-      .filter((info) => livenessOf(info, cluster.config, nowMs) === 'up')
+      .filter(({ record }) => cluster.liveness(record.store.id, nowMs) === 'up')
       .map(({ record }) => record.store.id),
   );
   const counts = { majority_lost: 0, majority_at_risk: 0 };

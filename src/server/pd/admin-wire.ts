@@ -26,7 +26,8 @@ import type { ClusterEvent } from '../../pd/cluster/events.ts';
 import type { RegionPause } from '../../pd/cluster/pauses.ts';
 import type { RegionInfo } from '../../pd/cluster/region-info.ts';
 import { type Problem, regionFault } from '../../pd/cluster/statistics.ts';
-import { absentMs, type StoreInfo, livenessOf, settingsOf } from '../../pd/cluster/store-info.ts';
+import { absentMs, type StoreInfo, settingsOf } from '../../pd/cluster/store-info.ts';
+import type { Cluster } from '../../pd/cluster/cluster.ts';
 import type { PlacementConfig } from '../../pd/defaults.ts';
 import type { Placement } from '../../pd/placement.ts';
 import type { PdNode } from '../../pd/pd-node.ts';
@@ -155,7 +156,7 @@ const pauseToWire = (pause: RegionPause | undefined): WireRegion['pause'] =>
         regionId: pause.regionId,
       };
 
-function storeState(info: StoreInfo, config: PlacementConfig, nowMs: number): StoreState {
+function storeState(info: StoreInfo, cluster: Cluster, nowMs: number): StoreState {
   switch (info.record.store.state) {
     case 'tombstone':
       return StoreState.STORE_STATE_REMOVED;
@@ -164,7 +165,7 @@ function storeState(info: StoreInfo, config: PlacementConfig, nowMs: number): St
     case 'up':
       break;
   }
-  switch (livenessOf(info, config, nowMs)) {
+  switch (cluster.liveness(info.record.store.id, nowMs) ?? 'down') {
     case 'up':
       return StoreState.STORE_STATE_UP;
     case 'disconnected':
@@ -197,7 +198,7 @@ export function storeToWire(info: StoreInfo, node: PdNode, nowMs: number): WireS
     id: store.id,
     address: store.address,
     statusAddress: store.statusAddress,
-    state: storeState(info, placement.cluster.config, nowMs),
+    state: storeState(info, placement.cluster, nowMs),
     labels: store.labels.map((label) => ({ key: label.key, value: label.value })),
     // `store.version` is the TiKV version that the store claims to TiKV clients.
     version: node.processes.versionOfStore(store.id) ?? '',
@@ -269,7 +270,7 @@ export function storesSummary(placement: Placement, nowMs: number): StoresSummar
     availableBytes: 0,
   };
   for (const info of cluster.stores()) {
-    const state = storeState(info, cluster.config, nowMs);
+    const state = storeState(info, cluster, nowMs);
     summary.up += Number(state === StoreState.STORE_STATE_UP);
     summary.disconnected += Number(state === StoreState.STORE_STATE_DISCONNECTED);
     summary.down += Number(state === StoreState.STORE_STATE_DOWN);

@@ -4,7 +4,6 @@ import { isEmptyRange } from '../../base/key-range.ts';
 import type { Reload, ReloadResponse, StartReloadRequest } from '../../gen/braid/admin/v1/admin.ts';
 import { maintenanceOf } from '../../meta/maintenance.ts';
 import { PAUSE_REASON_MAX } from '../../pd/cluster/pauses.ts';
-import { livenessOf } from '../../pd/cluster/store-info.ts';
 import { isRunning, type ReloadJob } from '../../pd/reload/job.ts';
 import { isMeant } from '../../pd/reload/step.ts';
 import { maintenanceRefusal } from '../../pd/schedule/maintenance-rules.ts';
@@ -120,7 +119,7 @@ function storeRefusal(
   if (store === undefined) {
     return storeNotFound(id);
   }
-  return authoritative && livenessOf(store, cluster.config, clock.monoMs()) !== 'up'
+  return authoritative && cluster.liveness(storeId(id), clock.monoMs()) !== 'up'
     ? refuse('StoreDisconnected', `store ${id} cannot read its data now`, 'start or resume it first', { store_id: id })
     : undefined;
 }

@@ -24,8 +24,8 @@ test.each([
   expect(world.shape(1)).toBe([1, 2, 3, 4, 5].filter((store) => !dead.includes(store)).join(' '));
 });
 
-function pair(): World {
-  const world = new World({ warmupMaxMs: 0, splitMergeIntervalMs: 0 }, [1, 2, 3]);
+function pair(storeDownMs = 300_000): World {
+  const world = new World({ warmupMaxMs: 0, splitMergeIntervalMs: 0, storeDownMs }, [1, 2, 3]);
   world.region({ id: 1, start: '', end: 'm', on: ['1', '2', '3'] });
   world.region({ id: 2, start: 'm', end: '', on: ['1', '2', '3'] });
   return world;
@@ -46,4 +46,22 @@ test('a prepared merge outlasts a dead store', () => {
   world.placement.onRegionHeartbeat({ ...world.heartbeatOf(1), merging: true });
   pass(world, 70_000, [3]);
   expect([operator.status, operator.mergeProgress.type]).toEqual(['started', 'prepared']);
+});
+
+test('a region leaves its joint state through another voter when the chosen leader hangs', () => {
+  const world = new World({ warmupMaxMs: 0 }, [1, 2, 3, 4]);
+  world.region({ id: 1, on: ['1-', '2', '3', '4+'] });
+  pass(world, 1_000, [2]);
+  expect(world.take()).toMatchObject([{ step: { type: 'transfer-leader', peer: { storeId: 2 } } }]);
+  pass(world, 20_000, [2]);
+  world.settle();
+  expect(world.truth(1).leader.storeId).toBe(3);
+  expect(world.truth(1).region.peers.map(({ role }) => role)).toEqual(['learner', 'voter', 'voter', 'voter']);
+});
+
+test('a requested operator does not hold up the repair of a store that is down', () => {
+  const world = pair(22_000);
+  const operator = accepted(world.placement.mergeRegions(R(1), R(2)));
+  pass(world, 23_000, [3]);
+  expect([operator.status, operator.reason?.code]).toEqual(['canceled', 'RegionUnhealthy']);
 });

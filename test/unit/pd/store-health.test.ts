@@ -1,5 +1,5 @@
 /** The real reports of stores and PD's real scheduling, joined by a network on virtual time. */
-import { expect, test } from 'vitest';
+import { assert, expect, test } from 'vitest';
 import { SILENT_LOGGER } from '../../../src/env/log.ts';
 import type { StoreHeartbeat } from '../../../src/meta/heartbeat.ts';
 import { findProblems } from '../../../src/pd/cluster/statistics.ts';
@@ -7,12 +7,14 @@ import { LeaderRank, rankIn } from '../../../src/meta/store-health.ts';
 import { leaderTargets, storesToProbe } from '../../../src/pd/cluster/health-orders.ts';
 import { checkLeaderTarget, checkPeerTarget } from '../../../src/pd/schedule/filter/store-filter.ts';
 import { defaultRule, type PlacementRule } from '../../../src/pd/schedule/placement/rule.ts';
+import { repairHint } from '../../../src/pd/schedule/wait-reasons.ts';
+import { planStorePause } from '../../../src/pd/stores/store-pause.ts';
 import { ClusterView } from '../../../src/region/cluster-view.ts';
 import { DEFAULT_RAFTSTORE_CONFIG as config } from '../../../src/region/config.ts';
 import type { StoreContext } from '../../../src/region/context.ts';
 import { StoreLiveness } from '../../../src/region/hibernation/liveness.ts';
 import { LeaderFitness } from '../../../src/store/leader-fitness.ts';
-import { S, World } from './world.ts';
+import { R, S, World } from './world.ts';
 
 const STEP_MS = 20;
 const REGIONS = 30;
@@ -35,7 +37,7 @@ class Site {
   /** The regions are on the first three stores. */
   constructor(stores = 3) {
     this.#ids = Array.from({ length: stores }, (_, i) => i + 1);
-    this.world = new World({ warmupMaxMs: 0 }, []);
+    this.world = new World({ warmupMaxMs: 0, storeDownMs: 60_000 }, []);
     for (const id of this.#ids) {
       this.world.addStore(id, [{ key: 'zone', value: `z${id}` }]);
       this.restart(id);
@@ -231,6 +233,52 @@ test('an unreachable store is reported and gets nothing, even if it has no repli
   site.delayMs = () => 0;
   site.run(6);
   expect(checkPeerTarget(site.cluster, S(4), site.world.time.nowMs)).toBeUndefined();
+});
+
+function withBlockedPort(stores: number): Site {
+  const site = new Site(stores);
+  site.delayMs = (_, to) => (to === 3 ? Infinity : 0);
+  site.run(20);
+  site.loseLeaders(3);
+  return site;
+}
+
+const pauseOf = ({ cluster, world }: Site, store: number) =>
+  planStorePause({ cluster, clock: world.time }, S(store), { forMs: 0, actor: 'ada', reason: '', force: false });
+
+const hintOf = ({ cluster, world }: Site): string =>
+  repairHint(world.placement, cluster.tree.get(R(1))!, world.time.nowMs, S(3));
+
+test('a store cannot be paused while the majority would need an unreachable one', () => {
+  const site = withBlockedPort(3);
+  expect(pauseOf(site, 2)).toMatchObject({ refusal: { code: 'WouldLoseQuorum' } });
+  expect(hintOf(site)).toMatch(/^check the firewall.* of store 3; no other store can take its replica$/);
+  site.delayMs = () => 0;
+  site.run(6);
+  expect(pauseOf(site, 2).type).toBe('ok');
+});
+
+test('a store that stays unreachable loses its replicas after store-down, and is up again when it is reached', () => {
+  const site = withBlockedPort(4);
+  const state = () => [site.cluster.liveness(S(3), site.world.time.nowMs), site.cluster.tree.ofStore(S(3)).peers.size];
+  site.run(40);
+  expect(state()).toEqual(['disconnected', REGIONS]);
+  expect(hintOf(site)).toMatch(/^check the firewall.*; its replica is replaced if this lasts for 1 ?m/);
+  site.run(60);
+  expect(state()).toEqual(['down', 0]);
+  site.delayMs = () => 0;
+  site.run(6);
+  expect(state()).toEqual(['up', 0]);
+});
+
+test('an unreachable store that is paused keeps its replicas, and no replacement is promised', () => {
+  const site = withBlockedPort(4);
+  const pause = pauseOf(site, 3);
+  assert(pause.type === 'ok');
+  site.cluster.applyStoreRecord(pause.value, site.world.time.nowMs);
+  site.run(70);
+  expect(site.cluster.tree.ofStore(S(3)).peers.size).toBe(REGIONS);
+  expect(hintOf(site)).toContain('store 3 is paused, so its replica is not replaced');
 });
 
 const rule = (role: PlacementRule['role'], count: number, zones: string[]): PlacementRule => ({

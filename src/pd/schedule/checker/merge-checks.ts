@@ -192,7 +192,7 @@ function checkDown(info: RegionInfo): Refusal | undefined {
     : refuse(
         'DownPeer',
         `peer ${down.peer.id} of region ${info.region.id} on store ${down.peer.storeId} is down`,
-        `restart store ${down.peer.storeId}, or wait until the peer has been replaced`,
+        `see why: braid ctl explain store ${down.peer.storeId}`,
         { ...about(info), store_id: down.peer.storeId },
       );
 }

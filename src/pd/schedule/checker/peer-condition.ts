@@ -2,7 +2,7 @@
 import type { Peer } from '../../../meta/region.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
 import { type RegionInfo, isDown, votersOf } from '../../cluster/region-info.ts';
-import { isPaused, livenessOf } from '../../cluster/store-info.ts';
+import { isPaused } from '../../cluster/store-info.ts';
 import { type Refusal, refuse } from '../verdict.ts';
 
 interface Context {
@@ -16,7 +16,7 @@ export function isLost(info: RegionInfo, peer: Peer, { cluster, nowMs }: Context
   if (isPaused(store)) {
     return false;
   }
-  if (store === undefined || livenessOf(store, cluster.config, nowMs) === 'down') {
+  if (store === undefined || cluster.liveness(peer.storeId, nowMs) === 'down') {
     return true;
   }
   const { state } = store.record.store;
@@ -25,13 +25,7 @@ export function isLost(info: RegionInfo, peer: Peer, { cluster, nowMs }: Context
 
 /** Whether PD, the other stores or the region's leader have lost contact with the replica. */
 export function isSilent(info: RegionInfo, peer: Peer, { cluster, nowMs }: Context): boolean {
-  const store = cluster.store(peer.storeId);
-  return (
-    store === undefined ||
-    livenessOf(store, cluster.config, nowMs) !== 'up' ||
-    cluster.isUnreachable(peer.storeId) ||
-    isDown(info, peer)
-  );
+  return cluster.liveness(peer.storeId, nowMs) !== 'up' || isDown(info, peer);
 }
 
 /** The replica with the highest value is removed first. A draining replica still votes, so a silent one precedes it. */

@@ -4,7 +4,7 @@
  */
 import type { StoreId } from '../../../base/ids.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
-import { isLowOnSpace, livenessOf, settingsOf, type StoreInfo } from '../../cluster/store-info.ts';
+import { isLowOnSpace, settingsOf, type StoreInfo } from '../../cluster/store-info.ts';
 import { type Refusal, refuse, storeNotFound } from '../verdict.ts';
 
 /** Present, not on its way out, and heard from recently. Holds for everything a store is asked to do. */
@@ -31,9 +31,12 @@ export function checkUsable(cluster: Cluster, id: StoreId, nowMs: number): Refus
   if (paused !== undefined) {
     return paused;
   }
-  const liveness = livenessOf(info, cluster.config, nowMs);
+  const liveness = cluster.liveness(id, nowMs);
   if (liveness === 'up') {
-    return cluster.isUnreachable(id) ? checkConnected(cluster, id) : undefined;
+    return undefined;
+  }
+  if (cluster.health.get(id)?.state === 'unreachable') {
+    return checkConnected(cluster, id);
   }
   const problem = info.stats?.storageError === undefined ? `is ${liveness}` : 'cannot use its disk';
   const hint = checkConnected(cluster, id)?.hint ?? `restart store ${id}, or choose another one`;

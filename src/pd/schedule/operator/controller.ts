@@ -12,8 +12,8 @@ import type { RegionHeartbeatReply, RegionStep } from '../../../meta/heartbeat.t
 import { epochsEqual } from '../../../meta/region.ts';
 import type { StepRefusal } from '../../../meta/step-refusal.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
-import { absentMs, isFenced, livenessOf, settingsOf } from '../../cluster/store-info.ts';
-import { type RegionInfo, peerOn } from '../../cluster/region-info.ts';
+import { absentMs, isFenced, isPaused, settingsOf } from '../../cluster/store-info.ts';
+import { type RegionInfo, peerOn, votersOf } from '../../cluster/region-info.ts';
 import type { PlacementConfig } from '../../defaults.ts';
 import { type Refusal, refuse, regionNotFound } from '../verdict.ts';
 import { copyProgress } from './copy-progress.ts';
@@ -88,20 +88,34 @@ export class OperatorController {
   #viewOf(operator: Operator): StepView {
     const cluster = this.#cluster;
     const { config } = cluster;
-    // PD can plan its own operators again without a disconnected store, but a joint configuration has only one way out.
-    const waits = operator.kinds.includes('admin') || operator.maker === 'joint-state-checker';
+    // PD can plan its own operators again without a disconnected store.
+    const waits = operator.kinds.includes('admin') || this.#isOnlyWayOut(operator);
     return {
       config,
       silentMaxMs: waits ? config.stepStoreSilentMs : config.storeDisconnectedMs,
       silentMs: (id) => {
-        const store = this.#cluster.store(id);
-        if (store !== undefined && (isFenced(store) || cluster.isUnreachable(id))) {
-          // No step waits for it, which would hold up the repair of its region.
-          return cluster.config.stepStoreSilentMs + 1;
+        const store = cluster.store(id);
+        if (store === undefined) {
+          return undefined;
         }
-        return store === undefined ? undefined : absentMs(store, this.#clock.monoMs());
+        const nowMs = this.#clock.monoMs();
+        const isLost = isFenced(store) || (cluster.liveness(id, nowMs) === 'down' && !isPaused(store));
+        // A step that waited for such a store would hold up the repair of its region.
+        const isGivenUp = isLost || cluster.health.get(id)?.state === 'unreachable';
+        return Math.max(absentMs(store, nowMs), isGivenUp ? config.stepStoreSilentMs + 1 : 0);
       },
+      health: cluster.health,
     };
+  }
+
+  /** A joint state has only one way out, except that any connected voter can take the leadership on that way. */
+  #isOnlyWayOut({ maker, currentStep, regionId }: Operator): boolean {
+    const info = maker === 'joint-state-checker' ? this.#cluster.tree.get(regionId) : undefined;
+    return (
+      info !== undefined &&
+      (currentStep?.type === 'leave-joint' ||
+        votersOf(info.region).every(({ storeId }) => this.#cluster.liveness(storeId, this.#clock.monoMs()) !== 'up'))
+    );
   }
 
   /** Commands to send, in order; empties the outbox. */
@@ -286,7 +300,7 @@ export class OperatorController {
     return (
       store?.stats !== undefined &&
       store.stats.receivingSnapshots + store.stats.applyingSnapshots > 0 &&
-      livenessOf(store, this.#config, nowMs) === 'up'
+      this.#cluster.liveness(store.record.store.id, nowMs) === 'up'
     );
   }
 
@@ -497,7 +511,7 @@ export class OperatorController {
     return (
       store === undefined ||
       store.record.store.state !== 'up' ||
-      livenessOf(store, this.#config, this.#clock.monoMs()) === 'down'
+      this.#cluster.liveness(id, this.#clock.monoMs()) === 'down'
     );
   }
 

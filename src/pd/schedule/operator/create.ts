@@ -17,7 +17,8 @@ import { type Region, findPeerOnStore, isInJointState, SPLIT_KEYS_MAX } from '..
 import type { Cluster } from '../../cluster/cluster.ts';
 import { type RegionInfo, isDown, isPending, votersOf } from '../../cluster/region-info.ts';
 import { distance } from '../../cluster/store-info.ts';
-import { checkLeaderTarget, checkPeerTarget } from '../filter/store-filter.ts';
+import { isSilent } from '../checker/peer-condition.ts';
+import { checkHealthy, checkLeaderTarget, checkPeerTarget } from '../filter/store-filter.ts';
 import { maintenanceRefusal, refusedMerge, refusedSteps } from '../maintenance-rules.ts';
 import type { RoleChange } from '../outcome/goal.ts';
 import { type Refusal, type Result, ok, refuse, refused } from '../verdict.ts';
@@ -273,10 +274,14 @@ export class OperatorFactory {
     return this.#single(info, steps, ['region'], `leave joint state of region ${info.region.id}`, maker);
   }
 
-  /** A usable store first, any remaining voter else: a region must not stay between two memberships (pd issue 5788). */
+  /** Returns the healthiest remaining voter, even an unusable one: a region must not stay between two memberships (pd issue 5788). */
   #leaderAfterJoint(info: RegionInfo): StoreId | undefined {
-    const voters = votersOf(info.region).map((peer) => peer.storeId);
-    return voters.find((store) => checkLeaderTarget(this.#cluster, store, this.#nowMs()) === undefined) ?? voters[0];
+    const [cluster, nowMs] = [this.#cluster, this.#nowMs()];
+    const voters = votersOf(info.region);
+    const answering = voters.filter((peer) => !isSilent(info, peer, { cluster, nowMs }));
+    const usable = answering.filter(({ storeId }) => checkLeaderTarget(cluster, storeId, nowMs) === undefined);
+    const healthy = usable.find(({ storeId }) => checkHealthy(cluster, storeId) === undefined);
+    return (healthy ?? usable[0] ?? answering[0] ?? voters[0])?.storeId;
   }
 
   /** The two operators of a merge. The caller has made sure that the regions may be merged. */

@@ -12,6 +12,7 @@ import type { PeerChange, RegionStep } from '../../../meta/heartbeat.ts';
 import { isMade, type MaintenanceChange, maintenanceOf } from '../../../meta/maintenance.ts';
 import { type Peer, type Region, findPeerOnStore } from '../../../meta/region.ts';
 import { type RegionInfo, isDown, isPending, peerOn } from '../../cluster/region-info.ts';
+import type { StoreHealth } from '../../cluster/store-health.ts';
 import type { PlacementConfig } from '../../defaults.ts';
 import type { EndReason } from './status.ts';
 
@@ -143,6 +144,8 @@ export interface StepView {
   silentMs(store: StoreId): number | undefined;
   /** The operator ends if a store that it needs is silent for longer. */
   readonly silentMaxMs: number;
+  /** Explains why a store is silent. */
+  readonly health?: ReadonlyMap<StoreId, StoreHealth>;
   readonly config: PlacementConfig;
 }
 
@@ -212,13 +215,12 @@ export function checkStoreAlive(store: StoreId, view: StepView): EndReason | und
   if (silentMs === undefined) {
     return stale(`store ${store} is not known`);
   }
-  return silentMs <= view.silentMaxMs
-    ? undefined
-    : {
-        code: 'StoreDisconnected',
-        text: `store ${store} has been unreachable for ${Math.floor(silentMs / 1000)} s, or is corrupt`,
-        hint: `restart store ${store}, or choose another one`,
-      };
+  if (silentMs <= view.silentMaxMs) {
+    return undefined;
+  }
+  const health = view.health?.get(store);
+  const { evidence = 'is unreachable', hint = `restart store ${store}` } = health?.code === undefined ? {} : health;
+  return { code: 'StoreDisconnected', text: `store ${store} ${evidence}`, hint: `${hint}, or choose another store` };
 }
 
 function checkTransfer(

@@ -6,7 +6,7 @@ import { toHex } from '../../../base/bytes.ts';
 import { MIB } from '../../../base/units.ts';
 import type { Peer, PeerRole } from '../../../meta/region.ts';
 import type { RegionInfo } from '../../../pd/cluster/region-info.ts';
-import { isPaused, livenessOf, settingsOf, type StoreInfo } from '../../../pd/cluster/store-info.ts';
+import { isPaused, settingsOf, type StoreInfo } from '../../../pd/cluster/store-info.ts';
 import type { PlacementConfig } from '../../../pd/defaults.ts';
 import type { Member } from '../../../pd/replication/membership.ts';
 import type { PdNode } from '../../../pd/pd-node.ts';
@@ -113,7 +113,8 @@ export function storeJson(
   now: { readonly monoMs: number; readonly wallMs: number },
 ): Json {
   const { store } = info.record;
-  const { tree, config } = node.placement.cluster;
+  const { tree } = node.placement.cluster;
+  const liveness = node.placement.cluster.liveness(store.id, now.monoMs) ?? 'down';
   const { leaderWeight, regionWeight, leadersEvicted } = settingsOf(info);
   const { stats } = info;
   const sets = tree.ofStore(store.id);
@@ -131,7 +132,7 @@ export function storeJson(
       version: store.version,
       ...ifAny('status_address', store.statusAddress),
       start_timestamp: store.startTimestamp,
-      state_name: store.state === 'up' ? LIVENESS[livenessOf(info, config, now.monoMs)] : STATES[store.state].name,
+      state_name: store.state === 'up' ? LIVENESS[liveness] : STATES[store.state].name,
     },
     status: {
       capacity: sizeText(stats?.capacityBytes ?? 0),

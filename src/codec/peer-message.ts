@@ -42,6 +42,7 @@ export interface StoreLivenessBody {
   readonly asks: boolean;
   readonly dozes: boolean;
   readonly sentAtMs: number;
+  readonly promiseMs?: number | undefined;
   readonly support?: Support | undefined;
   readonly health?: { readonly heldMs: number; readonly lateMs: number; readonly hasShed: boolean } | undefined;
 }
@@ -54,6 +55,7 @@ export interface Support {
   readonly toVersion: number;
   readonly changes: PromiseChange[];
   readonly knownVersion: number;
+  readonly promiseMs?: number | undefined;
 }
 
 export interface PromiseChange {

@@ -92,6 +92,7 @@ const RAFT_CONTEXT = section(13);
 const RAFT_REPORTED_COMMIT = varint(14);
 const RAFT_VOTE_COMMIT = varint(15);
 const RAFT_VOTE_COMMIT_TERM = varint(16);
+const RAFT_PROMISE_MS = varint(17);
 
 const GROUP_MESSAGE = section(1);
 const GROUP_UNIX_MS = varint(2);
@@ -190,6 +191,7 @@ function writeSnapshot(w: WireWriter, tag: number, { data, metadata }: Snapshot)
 function writeRaft(w: WireWriter, tag: number, m: Message): void {
   assert(!LOCAL_TYPES.has(m.type) && m.responses.length === 0, 'local messages are never sent', { type: m.type });
   const before = w.size;
+  w.optionalNumber(RAFT_PROMISE_MS, m.promiseMs);
   w.optionalNumber(RAFT_VOTE_COMMIT_TERM, m.voteCommitTerm);
   w.optionalNumber(RAFT_VOTE_COMMIT, m.voteCommit);
   w.optionalNumber(RAFT_REPORTED_COMMIT, m.reportedCommit);
@@ -532,6 +534,7 @@ function readRaft(r: WireReader): Message {
     reportedCommit: 0,
     voteCommit: 0,
     voteCommitTerm: 0,
+    promiseMs: 0,
   };
   for (const end = r.sectionEnd(); r.isBefore(end); ) {
     const tag = r.tag();
@@ -580,6 +583,9 @@ function readRaft(r: WireReader): Message {
         break;
       case RAFT_VOTE_COMMIT:
         m.voteCommit = r.uint64();
+        break;
+      case RAFT_PROMISE_MS:
+        m.promiseMs = r.uint64();
         break;
       case RAFT_VOTE_COMMIT_TERM:
         m.voteCommitTerm = r.uint64();

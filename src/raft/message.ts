@@ -39,6 +39,7 @@ export function newMessage(type: MsgType, to: number, from: number, term: number
     reportedCommit: 0,
     voteCommit: 0,
     voteCommitTerm: 0,
+    promiseMs: 0,
   };
 }
 

@@ -104,6 +104,8 @@ export interface Message {
   /** Deviation D11: commit index and its term carried by vote traffic; 0 if not reported. */
   voteCommit: number;
   voteCommitTerm: number;
+  /** The promise that a leader asks for, or the longest that the sender keeps. The owner sets and reads it (`lease-length.ts`). */
+  promiseMs: number;
 }
 
 /** Numbers as in etcd's raftpb.ConfChangeType. */

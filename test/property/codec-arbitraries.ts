@@ -125,6 +125,7 @@ export const raftMessage: fc.Arbitrary<Message> = fc.record({
   reportedCommit: safeInt,
   voteCommit: safeInt,
   voteCommitTerm: safeInt,
+  promiseMs: safeInt,
 });
 
 const body: fc.Arbitrary<PeerMessageBody> = fc.oneof(
@@ -157,6 +158,7 @@ const body: fc.Arbitrary<PeerMessageBody> = fc.oneof(
     type: fc.constant('pulse' as const),
     life: safeInt,
     asks: fc.boolean(),
+    promiseMs: safeInt,
     dozes: fc.boolean(),
     health: fc.option(fc.record({ heldMs: safeInt, lateMs: safeInt, hasShed: fc.boolean() }), { nil: undefined }),
     sentAtMs: safeInt,
@@ -164,6 +166,7 @@ const body: fc.Arbitrary<PeerMessageBody> = fc.oneof(
       fc.record({
         heardLife: fc.integer({ min: 1 }),
         heardSentAtMs: safeInt,
+        promiseMs: safeInt,
         fromVersion: safeInt,
         toVersion: safeInt,
         changes: fc.array(fc.record({ regionId: safeInt, term: safeInt }), { maxLength: 3 }),

@@ -389,5 +389,6 @@ function readIndexMessage(from: number, to: number, context: Uint8Array) {
     reportedCommit: 0,
     voteCommit: 0,
     voteCommitTerm: 0,
+    promiseMs: 0,
   };
 }

@@ -25,6 +25,7 @@ const rawMessage = (type: MsgType, term: number): Message => ({
   reportedCommit: 0,
   voteCommit: 0,
   voteCommitTerm: 0,
+  promiseMs: 0,
 });
 
 interface Letter {

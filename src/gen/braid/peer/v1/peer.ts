@@ -132,7 +132,11 @@ export interface Pulse {
     | Support
     | undefined;
   /** Absent up to version 0.11.0. */
-  health?: PulseHealth | undefined;
+  health?:
+    | PulseHealth
+    | undefined;
+  /** The promise that the sender's hibernating leaders ask for. Absent up to version 0.12.0. */
+  promiseMs?: number | undefined;
 }
 
 export interface PulseHealth {
@@ -145,8 +149,8 @@ export interface PulseHealth {
 }
 
 /**
- * Each follower on the sender that has given a promise neither votes nor campaigns for an election timeout after the
- * sender received the pulse that is named here.
+ * Each follower on the sender that has given a promise neither votes nor campaigns for the time that the pulse named
+ * here asked for, but at most for promise_ms, after the sender received that pulse.
  */
 export interface Support {
   heardLife: number;
@@ -157,6 +161,8 @@ export interface Support {
   changes: PromiseChange[];
   /** The version of the receiver's promises that the sender knows. */
   knownVersion: number;
+  /** Absent up to version 0.12.0. */
+  promiseMs?: number | undefined;
 }
 
 /** From store to store; region and peer ids are 0. A store that cannot reach PD says so, and each store that can answers. */
@@ -227,6 +233,11 @@ export interface RaftMessage {
   /** Commit index and its term, carried by vote traffic; 0 = not reported. */
   voteCommit: number;
   voteCommitTerm: number;
+  /**
+   * In an append or a heartbeat, for how long the receiver must neither vote nor campaign. In other messages, the longest
+   * such promise that the sender keeps. Both are times on the leader's clock. Absent up to version 0.12.0.
+   */
+  promiseMs: number;
 }
 
 export interface SnapshotChunk {
@@ -1109,7 +1120,15 @@ export const Sleep: MessageFns<Sleep> = {
 };
 
 function createBasePulse(): Pulse {
-  return { life: 0, asks: false, dozes: false, sentAtMs: 0, support: undefined, health: undefined };
+  return {
+    life: 0,
+    asks: false,
+    dozes: false,
+    sentAtMs: 0,
+    support: undefined,
+    health: undefined,
+    promiseMs: undefined,
+  };
 }
 
 export const Pulse: MessageFns<Pulse> = {
@@ -1131,6 +1150,9 @@ export const Pulse: MessageFns<Pulse> = {
     }
     if (message.health !== undefined) {
       PulseHealth.encode(message.health, writer.uint32(50).fork()).join();
+    }
+    if (message.promiseMs !== undefined) {
+      writer.uint32(56).uint64(message.promiseMs);
     }
     return writer;
   },
@@ -1194,6 +1216,14 @@ export const Pulse: MessageFns<Pulse> = {
             }
 
             message.health = PulseHealth.decode(reader, reader.uint32());
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.promiseMs = longToNumber(reader.uint64());
             continue;
           }
         }
@@ -1278,7 +1308,15 @@ export const PulseHealth: MessageFns<PulseHealth> = {
 };
 
 function createBaseSupport(): Support {
-  return { heardLife: 0, heardSentAtMs: 0, fromVersion: 0, toVersion: 0, changes: [], knownVersion: 0 };
+  return {
+    heardLife: 0,
+    heardSentAtMs: 0,
+    fromVersion: 0,
+    toVersion: 0,
+    changes: [],
+    knownVersion: 0,
+    promiseMs: undefined,
+  };
 }
 
 export const Support: MessageFns<Support> = {
@@ -1300,6 +1338,9 @@ export const Support: MessageFns<Support> = {
     }
     if (message.knownVersion !== 0) {
       writer.uint32(48).uint64(message.knownVersion);
+    }
+    if (message.promiseMs !== undefined) {
+      writer.uint32(56).uint64(message.promiseMs);
     }
     return writer;
   },
@@ -1363,6 +1404,14 @@ export const Support: MessageFns<Support> = {
             }
 
             message.knownVersion = longToNumber(reader.uint64());
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.promiseMs = longToNumber(reader.uint64());
             continue;
           }
         }
@@ -1882,6 +1931,7 @@ function createBaseRaftMessage(): RaftMessage {
     reportedCommit: 0,
     voteCommit: 0,
     voteCommitTerm: 0,
+    promiseMs: 0,
   };
 }
 
@@ -1934,6 +1984,9 @@ export const RaftMessage: MessageFns<RaftMessage> = {
     }
     if (message.voteCommitTerm !== 0) {
       writer.uint32(128).uint64(message.voteCommitTerm);
+    }
+    if (message.promiseMs !== 0) {
+      writer.uint32(136).uint64(message.promiseMs);
     }
     return writer;
   },
@@ -2077,6 +2130,14 @@ export const RaftMessage: MessageFns<RaftMessage> = {
             }
 
             message.voteCommitTerm = longToNumber(reader.uint64());
+            continue;
+          }
+          case 17: {
+            if (tag !== 136) {
+              break;
+            }
+
+            message.promiseMs = longToNumber(reader.uint64());
             continue;
           }
         }

@@ -1,0 +1,92 @@
+/**
+ * Decides when the followers of one process may replace the leaders of another without waiting for their election timeout. A closed
+ * connection proves nothing, because a proxy can reset it. So a process is lost only when every promise that it asked for has ended.
+ */
+import { CLOCK_RATIO_MIN, electionTimeoutMs, type Timing } from './lease-length.ts';
+
+/** A running process is never silent for this many heartbeat intervals, however short its lease is. */
+const SILENT_INTERVALS = 1.25;
+
+interface Watched {
+  heardAtMs: number;
+  promisedUntilMs: number;
+  closedAtMs: number;
+  hasTimer: boolean;
+}
+
+interface Timers {
+  monoMs(): number;
+  setTimer(delayMs: number, fn: () => void, tag: string): unknown;
+}
+
+export class LeaderWatch {
+  readonly #clock: Timers;
+  readonly #timing: Timing;
+  readonly #onLost: (id: number) => void;
+  readonly #watched: Map<number, Watched> = new Map();
+  readonly #lost: Set<number> = new Set();
+  /** The end of the promises that were given before this process started. */
+  readonly #inheritedUntilMs: number;
+
+  constructor(clock: Timers, timing: Timing, onLost: (id: number) => void) {
+    this.#clock = clock;
+    this.#timing = timing;
+    this.#onLost = onLost;
+    this.#inheritedUntilMs = clock.monoMs() + electionTimeoutMs(timing);
+  }
+
+  get hasLost(): boolean {
+    return this.#lost.size > 0;
+  }
+
+  /** The answer holds only in this turn, because the next message of that process may renew a lease. */
+  isLost(id: number): boolean {
+    return this.#lost.has(id);
+  }
+
+  /** Call this when a message arrives that can renew a lease. Versions before 0.13.0 ask for 0, and get a whole election timeout. */
+  promise(id: number, askedMs: number): void {
+    let other = this.#watched.get(id);
+    if (other === undefined) {
+      other = { heardAtMs: 0, promisedUntilMs: this.#inheritedUntilMs, closedAtMs: 0, hasTimer: false };
+      this.#watched.set(id, other);
+    }
+    const lengthMs = askedMs === 0 ? electionTimeoutMs(this.#timing) : askedMs / CLOCK_RATIO_MIN;
+    other.heardAtMs = this.#clock.monoMs();
+    other.promisedUntilMs = Math.max(other.promisedUntilMs, other.heardAtMs + lengthMs);
+    this.#lost.delete(id);
+  }
+
+  /** Call this when the connection to a process has broken, or could not be opened. */
+  onClosed(id: number): void {
+    const other = this.#watched.get(id);
+    if (other !== undefined && !this.#lost.has(id)) {
+      other.closedAtMs = this.#clock.monoMs();
+      if (!other.hasTimer) {
+        this.#checkAfter(0, id, other);
+      }
+    }
+  }
+
+  #checkAfter(delayMs: number, id: number, other: Watched): void {
+    other.hasTimer = true;
+    this.#clock.setTimer(delayMs, () => this.#check(id, other), 'leader-watch');
+  }
+
+  #check(id: number, other: Watched): void {
+    const { tickMs, heartbeatTicks } = this.#timing;
+    other.hasTimer = false;
+    // The last messages of a dead process arrive on another connection, and may come a little after the close.
+    if (other.heardAtMs > other.closedAtMs + tickMs) {
+      return;
+    }
+    const silentAtMs = other.heardAtMs + SILENT_INTERVALS * heartbeatTicks * tickMs;
+    const leftMs = Math.max(other.promisedUntilMs, silentAtMs) - this.#clock.monoMs();
+    if (leftMs <= 0) {
+      this.#lost.add(id);
+      this.#onLost(id);
+    } else if (leftMs <= electionTimeoutMs(this.#timing)) {
+      this.#checkAfter(Math.ceil(leftMs), id, other);
+    }
+  }
+}

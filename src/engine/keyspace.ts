@@ -8,6 +8,7 @@
  * 'd' region version             where the keys of a region of this version went; version 0: it was removed
  * 'i'                            store identity
  * 'i' 0x01, 'i' 0x02             the count of starts, and the saved sizes of the regions
+ * 'i' 0x03                       the election timeout of the last run
  * 'k' user key                   key state: the timestamps of its newest change, and its lock
  * 'o' user key, start timestamp  the outcome of a transaction on this key
  * 'p' n                          range cleaning still to be done
@@ -123,6 +124,8 @@ export const storeStartsKey = (): Uint8Array => Uint8Array.of(IDENT_PREFIX, 0x01
 
 /** The sizes of the regions at the last orderly stop. */
 export const savedSizesKey = (): Uint8Array => Uint8Array.of(IDENT_PREFIX, 0x02);
+
+export const electionTimeoutKey = (): Uint8Array => Uint8Array.of(IDENT_PREFIX, 0x03);
 
 /** Descriptor and life-cycle state of a region on this store. */
 export const regionStateKey = (region: RegionId): Uint8Array => numberedKey(REGION_STATE_PREFIX, region);

@@ -23,7 +23,9 @@ import {
   saveOriginalAddress,
 } from './replication/group-disk.ts';
 import { type GroupTransport, PdGroup } from './replication/group-loop.ts';
-import type { GroupIdent } from './replication/group-record.ts';
+import { awaitEarlierPromises } from '../engine/promise-record.ts';
+import { electionTimeoutMs } from '../raft/lease-length.ts';
+import { type GroupIdent, TIMEOUT_KEY } from './replication/group-record.ts';
 import { type Member, findMember, isSoleVoter } from './replication/membership.ts';
 import { PdNode, type PdNodeConfig } from './pd-node.ts';
 import { TermLog } from './replication/term-log.ts';
@@ -158,6 +160,7 @@ export class PdMember {
       throw new MemberRemovedError(ident.name);
     }
     const isCopy = await isCopiedMember(options, saved.membership.members);
+    await awaitEarlierPromises(env, engine, TIMEOUT_KEY, electionTimeoutMs(options.config.group));
     engine.onPoisoned((reason) => env.abort('storage', `the PD database failed: ${reason}`));
     const member = new PdMember(options, saved, isCopy);
     member.#group.start();

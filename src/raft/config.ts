@@ -1,4 +1,4 @@
-/** Configuration of one group member and its checks. Deviations from etcd-io/raft (D1 to D16) are explained in docs/internals/raft.md. */
+/** Configuration of one group member and its checks. Deviations from etcd-io/raft (D1 to D17) are explained in docs/internals/raft.md. */
 import { UNLIMITED } from './entry.ts';
 import { POSITION_MAX } from './message.ts';
 import type { LogStorage, RaftLogger } from './types.ts';

@@ -2,13 +2,15 @@
  * Leader lease: how long a leader may answer reads without asking its followers.
  *
  * Bound = time *before* the message that a quorum acknowledged was sent, plus the lease length, all on this process's
- * {@link LeaseClock} (TiKV components/raftstore/src/store/util.rs Lease). The lease length stays below the election
- * timeout, and voters that heard from a leader refuse others for an election timeout (`Raft.promiseTicks`), so no
- * other leader can exist inside the bound. After asking another peer to take over that argument is void for the rest
+ * {@link LeaseClock} (TiKV components/raftstore/src/store/util.rs Lease). Voters refuse other candidates for at least
+ * that length (`lease-length.ts`), so no other leader can exist inside the bound.
+ * After asking another peer to take over that argument is void for the rest
  * of the term (TimeoutNow may arrive late), hence `forbid`.
  */
+import type { LeaseLength } from './lease-length.ts';
+
 export class Lease {
-  readonly #lengthMs: number;
+  readonly #length: LeaseLength;
   /** 0 = none. */
   #boundMs = 0;
   /** Renewals from messages sent before this time do not count. */
@@ -16,20 +18,20 @@ export class Lease {
   /** Term in which no lease may be held. */
   #forbiddenTerm = 0;
 
-  constructor(lengthMs: number) {
-    this.#lengthMs = lengthMs;
+  constructor(length: LeaseLength) {
+    this.#length = length;
   }
 
   /** A quorum acknowledged something sent at `sentAtMs` in `term`. */
   renew(sentAtMs: number, term: number): void {
     if (this.#counts(sentAtMs, term)) {
-      this.#boundMs = Math.max(this.#boundMs, sentAtMs + this.#lengthMs);
+      this.#boundMs = Math.max(this.#boundMs, this.#length.endOf(sentAtMs));
     }
   }
 
   /** Returns whether such a renewal alone would make the lease valid at `nowMs`. */
-  wouldCover(sentAtMs: number, term: number, nowMs: number): boolean {
-    return this.#counts(sentAtMs, term) && nowMs < sentAtMs + this.#lengthMs;
+  wouldCover(sentAtMs: number, term: number, nowMs: number, length: LeaseLength): boolean {
+    return this.#counts(sentAtMs, term) && nowMs < length.endOf(sentAtMs);
   }
 
   #counts(sentAtMs: number, term: number): boolean {

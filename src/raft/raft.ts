@@ -47,6 +47,9 @@ export type CampaignKind = 'pre-election' | 'election' | 'transfer';
 /** Marks vote requests of a leadership transfer: leases of other voters do not hold them back. */
 export const TRANSFER_CONTEXT: Uint8Array = new TextEncoder().encode('CampaignTransfer');
 
+/** The time between the campaigns of two successors. One tick is not enough, because it may come immediately. */
+const TURN_TICKS = 2;
+
 const NO_READ_STATES: readonly ReadState[] = NO_ITEMS;
 
 function isTransfer(context: Uint8Array): boolean {
@@ -83,6 +86,8 @@ export class Raft {
    * A change of term or role does not reset them: the leader may never hear of that change.
    */
   promiseTicks: number;
+  /** The last vote request that met a promise, unless the leader has been heard since. */
+  #deferredVote: Message | null = null;
 
   /** Reads waiting for a quorum, and reads waiting for the first commit of the term. Null while there are none. */
   reads: ReadQueue | null = null;
@@ -245,6 +250,7 @@ export class Raft {
   #takeHigherTerm(m: Message): boolean {
     const isVoteRequest = m.type === MsgType.Vote || m.type === MsgType.PreVote;
     if (isVoteRequest && this.#holdsLease(m)) {
+      this.#deferredVote = m;
       return false;
     }
     if (m.type === MsgType.PreVote || (m.type === MsgType.PreVoteResp && !m.reject)) {
@@ -265,8 +271,28 @@ export class Raft {
   /** Call this whenever a follower hears from its leader, who may base a lease on the answer. */
   supportLeader(): void {
     this.electionElapsed = 0;
+    this.#deferredVote = null;
     if (this.config.keepsLeasePromises === true) {
       this.promiseTicks = this.config.electionTick;
+    }
+  }
+
+  /** See {@link RawNode.replaceLeader}. */
+  replaceLeader(successors: readonly number[]): void {
+    const request = this.#deferredVote;
+    const rank = successors.indexOf(this.id);
+    this.#deferredVote = null;
+    this.promiseTicks = 0;
+    this.lead = 0;
+    // The first successor tries again after all others have had their turn.
+    const turns = rank > 0 ? rank : successors.length;
+    this.electionElapsed = Math.max(0, this.randomizedElectionTimeout - turns * TURN_TICKS);
+    if (request !== null) {
+      // The promise of the candidate ended a moment before this one.
+      this.step(request);
+    }
+    if (rank === 0 && this.promotable() && !(request !== null && this.log.isUpToDate(request.index, request.logTerm))) {
+      this.hup('pre-election');
     }
   }
 

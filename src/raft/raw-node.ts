@@ -267,6 +267,15 @@ export class RawNode {
     this.#raft.supportLeader();
   }
 
+  /**
+   * D17: a follower whose leader is lost, and holds no lease that rests on it, skips the rest of its election timeout.
+   * @param successors the other voters, in the order in which they campaign; every follower must pass the same order
+   */
+  replaceLeader(successors: readonly number[]): void {
+    this.#enter().replaceLeader(successors);
+    this.#busy = false;
+  }
+
   /** A follower that knows from elsewhere that its leader is gone stops protecting it. */
   forgetLeader(): void {
     forgetLeader(this.#enter());

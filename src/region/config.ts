@@ -1,6 +1,7 @@
 /** Tunables of a store. Durations in milliseconds, sizes in bytes. Relations between them are asserted at start. */
 import { assert } from '../base/assert.ts';
 import { KIB, MIB } from '../base/units.ts';
+import { DEFAULT_LEASE_MS } from '../raft/lease-length.ts';
 
 export interface RaftstoreConfig {
   /** Length of one raft tick. */
@@ -9,7 +10,7 @@ export interface RaftstoreConfig {
   readonly heartbeatTicks: number;
   /** Ticks without a leader before an election; the random range is [n, 2n). */
   readonly electionTicks: number;
-  /** Longest time a leader answers reads without asking its followers; below the election timeout minus one tick. */
+  /** How long a leader answers reads without asking its followers; see `raft/lease-length.ts`. */
   readonly leaderLeaseMs: number;
   /** Idle regions sleep on a store that has at least so many; 0 = never. */
   readonly hibernateFromRegions: number;
@@ -89,7 +90,7 @@ export const DEFAULT_RAFTSTORE_CONFIG: RaftstoreConfig = Object.freeze({
   tickMs: 100,
   heartbeatTicks: 2,
   electionTicks: 10,
-  leaderLeaseMs: 800,
+  leaderLeaseMs: DEFAULT_LEASE_MS,
   hibernateFromRegions: 64,
   deputyFromRegions: 1,
   sparseReportsFromRegions: 2000,
@@ -142,7 +143,7 @@ export function checkRaftstoreConfig(config: RaftstoreConfig): string | undefine
   if (config.electionTicks <= config.heartbeatTicks) {
     return 'electionTicks must be larger than heartbeatTicks';
   }
-  if (config.leaderLeaseMs > (config.electionTicks - 1) * config.tickMs) {
+  if (config.leaderLeaseMs !== DEFAULT_LEASE_MS && config.leaderLeaseMs > (config.electionTicks - 1) * config.tickMs) {
     return 'leaderLeaseMs must not exceed the election timeout minus one tick';
   }
   if (config.mergeMaxLogGap >= config.logGcCountLimit) {

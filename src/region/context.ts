@@ -25,6 +25,7 @@ import type { RedirectOrders } from './redirect/records.ts';
 import type { StoreMeta } from './region-map.ts';
 import type { Claims } from './split/claims.ts';
 import type { RaftSettings } from '../raft/config.ts';
+import type { LeaderWatch } from '../raft/leader-watch.ts';
 import type { StoreLiveness } from './hibernation/liveness.ts';
 import type { EndingView } from './ending/state.ts';
 import type { ReplicaStorage } from './log/storage.ts';
@@ -170,6 +171,7 @@ export interface StoreContext {
   readonly meta: StoreMeta;
   readonly claims: Claims;
   readonly liveness: StoreLiveness;
+  readonly leaderWatch: LeaderWatch;
   readonly raft: RaftSettings;
   /** Chance for samples of keys, apart from that of the protocol. */
   readonly sampling: Rng;

@@ -99,6 +99,7 @@ function sendRaft(replica: Replica, message: Message): void {
     message.type === MsgType.Vote ||
     message.type === MsgType.PreVote ||
     (message.type === MsgType.Heartbeat && message.commit === 0);
+  replica.ctx.liveness.leaseLength.stamp(message);
   replica.ctx.transport.send(replica.envelope(to, { type: 'raft', message }, creates));
 }
 

@@ -25,7 +25,7 @@ import { attendMaintenance } from './maintenance/duties.ts';
 import { maybeCompactLog } from './log/compaction.ts';
 import { answerForgotten } from './proposals.ts';
 import { retryHeld } from './retry-held.ts';
-import { stepDownIfCutOff } from './role.ts';
+import { replaceLostLeader, stepDownIfCutOff } from './role.ts';
 import { addWrite, proposeBatch } from './write/propose.ts';
 import type { Replica } from './replica.ts';
 import { addRead, repeatReadIndex, sendReadIndex, serveReads } from './read/read.ts';
@@ -211,6 +211,7 @@ export class PeerFsm {
     proposeBatch(peer);
     sendReadIndex(peer);
     afterMessages(peer);
+    replaceLostLeader(peer);
     const written = collectReady(peer, batch);
     answerForgotten(peer);
     serveReads(peer);

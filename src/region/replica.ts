@@ -117,14 +117,13 @@ export class Replica {
 
   constructor(options: ReplicaOptions) {
     const { ctx, peer, region, raftState, applyState, mergeState, promiseTicks } = options;
-    const { config } = ctx;
     this.ctx = ctx;
     this.regionId = region.id;
     this.peer = peer;
     this.log = new ReplicaLog(ctx.log, region.id, peer.id);
     this.merge = mergeState === undefined ? NO_MERGE : new Merge(mergeState);
     this.hibernation = new Hibernation(ctx.liveness.now);
-    this.lease = new Lease(config.leaderLeaseMs);
+    this.lease = new Lease(ctx.liveness.leaseLength);
     this.progress = new LogProgress(applyState);
     this.storage = new ReplicaStorage({
       engine: ctx.engine,

@@ -37,6 +37,23 @@ export function stepDownIfCutOff(replica: Replica): void {
   }
 }
 
+/** Call this at the end of a round. The order of the successors depends on the region, which spreads the leaders over the stores. */
+export function replaceLostLeader(replica: Replica): void {
+  const { ctx, node } = replica;
+  const leader = ctx.leaderWatch.hasLost && replica.isActive ? replica.leaderPeer() : undefined;
+  if (leader === undefined || !ctx.leaderWatch.isLost(leader.storeId) || replica.hibernation.isHibernating) {
+    return;
+  }
+  const voters = replica.region.peers.filter(({ id, role }) => id !== leader.id && role !== 'learner');
+  // Region ids often grow in equal steps, so a remainder would always choose the same store.
+  const start = Math.floor(((replica.regionId * Math.SQRT2) % 1) * voters.length);
+  const successors = [...voters.slice(start), ...voters.slice(0, start)];
+  node.replaceLeader(successors.map(({ id }) => id));
+  if (successors[0] !== undefined && successors[0].id !== replica.peer.id) {
+    replica.send(successors[0], { type: 'wake-up' });
+  }
+}
+
 export function onStepDown(replica: Replica): void {
   replica.log.info({ term: replica.node.term, lead: replica.lead }, 'lost the leadership');
   replica.lease.expire();

@@ -368,7 +368,7 @@ const RAFTSTORE: readonly Setting[] = sectionOf('raftstore', DEFAULT_RAFTSTORE_C
   heartbeatTicks: "Ticks between a leader's heartbeats.",
   electionTicks: 'Election timeout in ticks. The actual timeout is random, between one and two times this value.',
   leaderLeaseMs:
-    'How long a leader serves reads without contacting its followers. Must be below the election timeout minus one tick.',
+    'How long a leader serves reads without contacting its followers. The default grows with the round trip. Any other value is fixed, and must be below the election timeout minus one tick.',
   entrySizeMaxBytes: 'Maximum size of a write.',
   proposalBatchOpsMax: 'Maximum number of operations batched into one Raft entry.',
   proposalBatchBytesMax: 'Maximum number of bytes batched into one Raft entry.',

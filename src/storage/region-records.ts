@@ -15,6 +15,8 @@ import {
 } from '../codec/snapshot-record.ts';
 import type { ApplyState, CleanTask, Fence, Redirect, RegionLocalState, StoreIdent } from '../codec/store-record.ts';
 import type { BlockStaging, Engine, WriteBatch } from '../env/engine.ts';
+import { awaitEarlierPromises, decodeElectionTimeout } from '../engine/promise-record.ts';
+import type { Env } from '../env/env.ts';
 import type { Region } from '../meta/region.ts';
 import { Cursor, deleteRanges, type Discard, firstKeys } from './pages.ts';
 import { recordKind, type RecordKind } from './record-kind.ts';
@@ -34,6 +36,13 @@ export const storeStarts: RecordKind<void, number> = recordKind(
   codec.encodeStarts,
   codec.decodeStarts,
 );
+
+/** See {@link awaitEarlierPromises}. */
+export const awaitStorePromises = (env: Env, engine: Engine, electionTimeoutMs: number): Promise<void> =>
+  awaitEarlierPromises(env, engine, keys.electionTimeoutKey(), electionTimeoutMs);
+
+export const loadElectionTimeout = (engine: Engine): Promise<number | undefined> =>
+  engine.get(keys.electionTimeoutKey()).then((bytes) => bytes && decodeElectionTimeout(bytes));
 
 export const savedSizes: RecordKind<void, readonly SavedSize[]> = recordKind(
   keys.savedSizesKey,

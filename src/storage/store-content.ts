@@ -38,7 +38,15 @@ import { firstKeys } from './pages.ts';
 import { raftStates } from './raft-log.ts';
 import { recordKind, type RecordKind } from './record-kind.ts';
 import { reasonOf, walkRecords } from './record-walk.ts';
-import { applyStates, fences, installs, regionStates, savedSizes, storeStarts } from './region-records.ts';
+import {
+  applyStates,
+  fences,
+  installs,
+  regionStates,
+  loadElectionTimeout,
+  savedSizes,
+  storeStarts,
+} from './region-records.ts';
 
 /** A record that is corrupt, or that this binary cannot decode. */
 export interface BadRecord {
@@ -352,6 +360,7 @@ export async function readStore(
     }
   }
   const starts = await attempt(bad, 'the count of starts', () => storeStarts.load(engine));
+  await attempt(bad, 'the election timeout of the last run', () => loadElectionTimeout(engine));
   await attempt(bad, 'the saved sizes of the regions', () => savedSizes.load(engine));
   return {
     starts: starts ?? 0,

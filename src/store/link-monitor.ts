@@ -5,6 +5,7 @@
 import type { StoreLivenessBody } from '../codec/peer-message.ts';
 import { HEALTH_MEMORY_MS, SLOW_FACTOR, type StoreObservation } from '../meta/store-health.ts';
 import type { StoreContext } from '../region/context.ts';
+import { roundTripOf } from '../region/hibernation/liveness.ts';
 
 /** Round trips are reported for this period. */
 const WINDOW_MS = 5_000;
@@ -65,7 +66,7 @@ export class LinkMonitor {
     // A restart is not an outage, and it may have been the repair.
     const link = known.last?.life === heartbeat.life ? known : new Link();
     this.#links.set(from, link);
-    const { support, health } = heartbeat;
+    const { support } = heartbeat;
     const isNewAnswer = support?.heardSentAtMs !== link.last?.support?.heardSentAtMs;
     link.last = heartbeat;
     link.silentMs = 0;
@@ -74,8 +75,8 @@ export class LinkMonitor {
     }
     const nowMs = this.#ctx.leaseClock.nowMs();
     this.#noteAnswer(link, nowMs);
-    if (health !== undefined) {
-      const roundTripMs = Math.max(0, Math.floor(nowMs - support.heardSentAtMs - health.heldMs));
+    const roundTripMs = roundTripOf(heartbeat, nowMs);
+    if (roundTripMs !== undefined) {
       link.baselineMs = Math.min(link.baselineMs ?? Infinity, roundTripMs);
       link.samples = [...recentSamples(link, nowMs), { atMs: nowMs, roundTripMs }];
     }

@@ -71,6 +71,9 @@ import { LockWaits } from '../region/txn/lock-waits.ts';
 import { NO_TXN_SERVICES, type TxnServices } from '../region/txn/services.ts';
 import { isUnusedSince } from '../region/txn/use.ts';
 import { rangeObstacle } from '../region/snapshot/precheck.ts';
+import { LeaderWatch } from '../raft/leader-watch.ts';
+import { asksForPromise, electionTimeoutMs } from '../raft/lease-length.ts';
+import { awaitStorePromises } from '../storage/region-records.ts';
 import { LeaderFitness } from './leader-fitness.ts';
 import type { LoadWatch, ScannedRow } from '../region/split/load-watch.ts';
 import type { FirstTurns } from './periodic-work.ts';
@@ -229,6 +232,7 @@ export class RaftStore {
       raft: raftSettingsOf(config, rng),
       sampling: rng.fork('sampling'),
       liveness,
+      leaderWatch: new LeaderWatch(env.clock, config, (store) => this.#onStoreLost(store)),
       router: this.mailboxes,
       transport: biased,
       pd,
@@ -282,6 +286,8 @@ export class RaftStore {
 
   /** Loads every region of the store. Nothing moves before {@link start}. */
   static async open(options: RaftStoreOptions): Promise<RaftStore> {
+    const env = { ...options.env, log: options.env.log.child({ store: options.storeId }) };
+    await awaitStorePromises(env, options.engine, electionTimeoutMs(options.config));
     const store = new RaftStore(options);
     const { failpoints } = options.env;
     failpoints.hit('boot::before-load');
@@ -487,7 +493,16 @@ export class RaftStore {
     if (this.#isStopped) {
       return;
     }
-    this.#ctx.liveness.noteMessage();
+    const { liveness, leaderWatch } = this.#ctx;
+    const { body } = message;
+    liveness.noteMessage();
+    if (body.type === 'pulse') {
+      leaderWatch.promise(message.from.storeId, body.promiseMs ?? 0);
+    } else if (body.type === 'raft' && asksForPromise(body.message)) {
+      leaderWatch.promise(message.from.storeId, body.message.promiseMs);
+    } else if (body.type === 'raft') {
+      liveness.leaseLength.notePromise(body.message.promiseMs);
+    }
     if (this.fitness.hear(message.from.storeId, message.body)) {
       return;
     }
@@ -551,6 +566,7 @@ export class RaftStore {
     if (this.#isStopped) {
       return;
     }
+    this.#ctx.leaderWatch.onClosed(storeId);
     for (const [region, slot] of this.mailboxes.replicas) {
       const { replica } = slot.fsm;
       if (
@@ -558,6 +574,20 @@ export class RaftStore {
         !replica.hibernation.isHibernating &&
         replica.region.peers.some((p) => p.storeId === storeId)
       ) {
+        this.mailboxes.toReplica(region, { type: 'unreachable', storeId });
+      }
+    }
+  }
+
+  /** Gives the followers of a lost store a round. Those that hibernate wake in turns, or when a client asks for them. */
+  #onStoreLost(storeId: number): void {
+    if (this.#isStopped) {
+      return;
+    }
+    this.#ctx.log.info({ lostStore: storeId }, 'the connection to a store is closed, and its leases have ended');
+    this.#ctx.liveness.noteLost(storeId);
+    for (const [region, { fsm }] of this.mailboxes.replicas) {
+      if (!fsm.replica.hibernation.isHibernating && fsm.replica.leaderPeer()?.storeId === storeId) {
         this.mailboxes.toReplica(region, { type: 'unreachable', storeId });
       }
     }

@@ -433,8 +433,6 @@ export class TestCluster implements AsyncDisposable {
           raftstore: {
             ...raftstore,
             tickMs: TICK_MS,
-            // The relation to the election timeout is that of the defaults.
-            leaderLeaseMs: (raftstore.leaderLeaseMs * TICK_MS) / raftstore.tickMs,
             storeHeartbeatMs: STORE_HEARTBEAT_MS,
             pdHeartbeatMs: REGION_HEARTBEAT_MS,
             ...definedOf<StoreProcessConfig['raftstore']>(this.#options.raftstore),

@@ -76,7 +76,7 @@ const HIBERNATION = foundBy('test/scenario/timing.test.ts', 'hibernation', [
 ]);
 
 const STORE_LEASES = foundBy('test/scenario/store-lease.test.ts', 'hibernation', [
-  ['store-lease-never-expires', 'src/raft/lease.ts', ' && nowMs < sentAtMs + this.#lengthMs', ''],
+  ['store-lease-never-expires', 'src/raft/lease.ts', ' && nowMs < length.endOf(sentAtMs)', ''],
   ['store-lease-survives-a-transfer', 'src/raft/lease.ts', 'return this.#counts(sentAtMs, term) && ', 'return '],
   ['store-lease-at-a-tie', VOTER_QUORUM, 'majorityOf(voters)', 'voters / 2'],
   ['store-lease-counts-learners', VOTER_QUORUM, "peer.role === 'voter'", 'true'],

@@ -6,6 +6,7 @@ import { NO_REVISION } from '../../src/meta/revision.ts';
 import { raftSettingsOf } from '../../src/region/log/settings.ts';
 import { StoreLiveness } from '../../src/region/hibernation/liveness.ts';
 import { Claims } from '../../src/region/split/claims.ts';
+import { LeaderWatch } from '../../src/raft/leader-watch.ts';
 import { LeaseClock } from '../../src/raft/lease.ts';
 import { utf8 } from '../../src/base/bytes.ts';
 import { peerId, regionId, storeId, type RegionId } from '../../src/base/ids.ts';
@@ -227,6 +228,7 @@ export class StoreHarness implements Router {
       claims: new Claims(),
       raft: raftSettingsOf(env.config, createRng(3)),
       sampling: createRng(4),
+      leaderWatch: new LeaderWatch({ monoMs: () => 0, setTimer: () => 0 }, env.config, () => {}),
       liveness: new StoreLiveness({
         storeId: STORE,
         incarnation: 1,

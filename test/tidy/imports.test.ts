@@ -84,6 +84,7 @@ const ALLOWED: Readonly<Record<string, readonly string[]>> = {
 /** Wider permissions of one folder. */
 const FOLDER_ALLOWED: readonly (readonly [folder: string, rooms: readonly string[]])[] = [
   ['src/engine/families.ts', ['codec/data-value.ts', 'codec/txn-records.ts', 'meta/versioning.ts']],
+  ['src/engine/promise-record.ts', ['codec/record.ts']],
   ['src/engine/level', ['codec/data-value.ts', 'codec/pair-frame.ts']],
   ['src/cli/run', ['dashboard', 'server', 'env', 'engine', 'rpc']],
   ['src/cli/offline', ['storage/record-walk.ts', 'storage/store-content.ts']],

@@ -1,6 +1,7 @@
 /** Settings of the Raft group that the PD members form, with their defaults and their validation. */
 import { assert } from '../../base/assert.ts';
 import { MIB } from '../../base/units.ts';
+import { DEFAULT_LEASE_MS } from '../../raft/lease-length.ts';
 import { defaultsOf, type SettingRows } from '../setting-row.ts';
 
 export interface GroupConfig {
@@ -24,9 +25,9 @@ export const GROUP_SETTINGS: SettingRows<GroupConfig> = {
   },
   // The lease counts from when the leader sent its request, and ends before any election can, so no other leader exists meanwhile.
   leaderLeaseMs: {
-    initial: 800,
+    initial: DEFAULT_LEASE_MS,
     description:
-      'How long the leader serves without hearing from a majority. Must be below the election timeout minus one tick.',
+      'How long the leader serves without hearing from a majority. The default grows with the heartbeat interval and the round trip. Any other value is fixed, and must be below the election timeout minus one tick.',
   },
   logKeepEntries: {
     initial: 2_048,
@@ -49,10 +50,11 @@ export function checkGroupConfig(config: GroupConfig): string | undefined {
   if (!Number.isSafeInteger(electionTicks) || electionTicks <= heartbeatTicks) {
     return 'electionTicks must be an integer larger than heartbeatTicks';
   }
-  if (!(leaderLeaseMs > 0) || leaderLeaseMs >= (electionTicks - 1) * tickMs) {
+  const isFixed = leaderLeaseMs !== DEFAULT_LEASE_MS;
+  if (!(leaderLeaseMs > 0) || (isFixed && leaderLeaseMs >= (electionTicks - 1) * tickMs)) {
     return 'leaderLeaseMs must be shorter than electionTicks minus one tick';
   }
-  if (leaderLeaseMs <= heartbeatTicks * tickMs) {
+  if (isFixed && leaderLeaseMs <= heartbeatTicks * tickMs) {
     return 'leaderLeaseMs must be longer than heartbeatTicks';
   }
   if (!Number.isSafeInteger(logKeepEntries) || logKeepEntries < 1 || !(logKeepBytes > 0)) {

@@ -17,6 +17,7 @@ import type { WriteBatch } from '../../env/engine.ts';
 import type { Logger } from '../../env/log.ts';
 import { decodeConfChangeV2 } from '../../raft/conf-change.ts';
 import { createMember, drivenSettings, Driver, type Effects } from '../../raft/driver.ts';
+import { asksForPromise, LeaseLength } from '../../raft/lease-length.ts';
 import type { RawNode } from '../../raft/raw-node.ts';
 import { contextToPosition } from '../../raft/read-index.ts';
 import type { ProgressView } from '../../raft/ready.ts';
@@ -54,6 +55,8 @@ import {
   encodeMembership,
   findMember,
   isSoleVoter,
+  isVoter,
+  priorityOf,
   updatedMembership,
   wasRemoved,
 } from './membership.ts';
@@ -157,6 +160,7 @@ export class GroupFsm {
   readonly #storage: GroupStorage;
   readonly #node: RawNode;
   readonly #lead: Lead;
+  readonly #leaseLength: LeaseLength;
   #state: PdState;
   #membership: Membership;
   #applied: LogPosition;
@@ -196,7 +200,8 @@ export class GroupFsm {
     this.#state = saved.state;
     this.#membership = saved.membership;
     this.#applied = saved.applied;
-    this.#lead = new Lead({ leaseMs: config.leaderLeaseMs, firstRenewal: random(2 ** 32) * 2 ** 20 + 1 });
+    this.#leaseLength = new LeaseLength(config);
+    this.#lead = new Lead({ length: this.#leaseLength, firstRenewal: random(2 ** 32) * 2 ** 20 + 1 });
     this.#storage = new GroupStorage({
       hardState: { ...saved.hardState, commit: Math.max(saved.hardState.commit, saved.applied.index) },
       confState: saved.membership.confState,
@@ -302,12 +307,12 @@ export class GroupFsm {
 
   /** Whether a member has recently answered quickly enough to hold a lease itself. */
   isPrompt(id: number): boolean {
-    return this.#monoMs() - (this.#promptMs.get(id) ?? -Infinity) < this.#config.leaderLeaseMs;
+    return this.#monoMs() - (this.#promptMs.get(id) ?? -Infinity) < this.#leaseLength.longestMs;
   }
 
   /** Whether this leader has been slow for longer than a lease. Its heartbeats still prevent an election. */
   get isTooSlow(): boolean {
-    return this.#lead.slowMs > this.#config.leaderLeaseMs;
+    return this.#lead.slowMs > this.#leaseLength.longestMs;
   }
 
   // ------------------------------------------------------------------------------------------------------ input
@@ -320,6 +325,7 @@ export class GroupFsm {
   }
 
   tick(): void {
+    this.#leaseLength.tick(this.#monoMs(), true);
     this.#node.tick();
     this.#repeatPreVote();
     this.#settleTransfer();
@@ -341,15 +347,18 @@ export class GroupFsm {
   /** Handles a message from another member. Invalid messages are dropped. */
   receive(message: Message): void {
     const { from, type, context } = message;
-    const { leaderLeaseMs, tickMs } = this.#config;
+    const { tickMs } = this.#config;
     const nowMs = this.#monoMs();
+    if (!asksForPromise(message)) {
+      this.#leaseLength.notePromise(message.promiseMs);
+    }
     const result = this.#node.step(message);
     if (result.type === 'ok') {
       this.#heardMs.set(from, nowMs);
       if (
         type === MsgType.HeartbeatResp &&
         context.length > 0 &&
-        (this.#lastRenewal - contextToPosition(context)) * tickMs < leaderLeaseMs / 2
+        (this.#lastRenewal - contextToPosition(context)) * tickMs < this.#leaseLength.longestMs / 2
       ) {
         this.#promptMs.set(from, nowMs);
       }
@@ -430,6 +439,14 @@ export class GroupFsm {
 
   unreachable(id: number): void {
     this.#node.reportUnreachable(id);
+  }
+
+  /** Call when a member is lost (`raft/leader-watch.ts`). If it was the leader, the voters campaign in the order of their priorities. */
+  lost(id: number): void {
+    if (this.#node.lead === id) {
+      const voters = this.#membership.members.filter((one) => one.id !== id && isVoter(this.#membership, one.id));
+      this.#node.replaceLeader(voters.sort((a, b) => priorityOf(b) - priorityOf(a)).map((one) => one.id));
+    }
   }
 
   snapshotSent(id: number, ok: boolean): void {
@@ -521,7 +538,7 @@ export class GroupFsm {
       this.#changeRole(ready.softState.role);
     }
     for (const { requestContext } of ready.readStates) {
-      this.#lead.answered(requestContext);
+      this.#lead.answered(requestContext, this.#monoMs(), this.#config.tickMs);
     }
     const number = this.#driver.carryOut(ready, batch, this, GroupFsm.#effectsForCore);
     this.#announce();
@@ -531,6 +548,7 @@ export class GroupFsm {
 
   #send(message: Message): void {
     const to = findMember(this.#membership, message.to) ?? this.#passing.get(message.to);
+    this.#leaseLength.stamp(message);
     if (message.type === MsgType.TimeoutNow) {
       // The transferee may win an election at any later time in this term, without waiting for the lease to expire.
       this.#lead.handOver();

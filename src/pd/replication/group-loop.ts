@@ -10,6 +10,8 @@ import type { Env } from '../../env/env.ts';
 import type { Logger } from '../../env/log.ts';
 import { FEATURE_LEVEL } from '../../meta/feature-level.ts';
 import type { ProcessReport } from '../../meta/heartbeat.ts';
+import { LeaderWatch } from '../../raft/leader-watch.ts';
+import { asksForPromise } from '../../raft/lease-length.ts';
 import type { ConfChangeV2, Message, Role } from '../../raft/types.ts';
 import { type Result, ok, refuse, refused } from '../schedule/verdict.ts';
 import type { AuditEntry, AuditInput } from '../state/audit-log.ts';
@@ -116,6 +118,7 @@ export class PdGroup {
   readonly #config: GroupConfig;
   readonly #fsm: GroupFsm;
   readonly #diskWatch: DiskWatch;
+  readonly #leaderWatch: LeaderWatch;
   readonly #succession = new Succession();
   readonly #transport: GroupTransport;
   readonly #events: GroupEvents;
@@ -140,6 +143,12 @@ export class PdGroup {
     this.#config = config;
     this.#transport = options.transport;
     this.#events = options.events;
+    this.#leaderWatch = new LeaderWatch(env.clock, config, (lost) => {
+      if (!this.#isClosed) {
+        this.#guard(() => this.#fsm.lost(lost));
+        this.#schedule();
+      }
+    });
     const rng = env.rng.fork(`pd-group-${id}`);
     this.#fsm = new GroupFsm({
       id,
@@ -252,6 +261,9 @@ export class PdGroup {
   /** Handles a message from another member. @param from the sender, with the address for replies */
   receive(message: Message, from: Member): void {
     if (!this.#isClosed) {
+      if (asksForPromise(message)) {
+        this.#leaderWatch.promise(message.from, message.promiseMs);
+      }
       this.#guard(() => {
         this.#fsm.introduce(from);
         this.#fsm.receive(message);
@@ -263,6 +275,7 @@ export class PdGroup {
   /** Call when sending to member `id` has failed. */
   unreachable(id: number): void {
     if (!this.#isClosed) {
+      this.#leaderWatch.onClosed(id);
       this.#guard(() => this.#fsm.unreachable(id));
       this.#schedule();
     }

@@ -5,6 +5,7 @@
  * 'group/ident'        the identity of this member; written once, proves that the directory belongs to a Raft group
  * 'group/original'     if the directory is a copy, the address of the member that ran on the original
  * 'group/raft'         term, vote and commit index
+ * 'group/timeout'      the election timeout of the last run
  * 'group/applied'      last applied entry, and where the log begins
  * 'group/log/' index   log entries
  * 'pd/members'         the membership; like every key under 'pd/', it is part of the state and of its snapshots
@@ -26,6 +27,7 @@ const VERSION = 1;
 export const IDENT_KEY: Uint8Array = utf8('group/ident');
 export const ORIGINAL_KEY: Uint8Array = utf8('group/original');
 export const RAFT_KEY: Uint8Array = utf8('group/raft');
+export const TIMEOUT_KEY: Uint8Array = utf8('group/timeout');
 export const APPLIED_KEY: Uint8Array = utf8('group/applied');
 export const MEMBERS_KEY: Uint8Array = utf8('pd/members');
 

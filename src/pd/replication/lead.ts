@@ -3,6 +3,7 @@
  * It does not depend on logs or messages.
  */
 import { Lease } from '../../raft/lease.ts';
+import type { LeaseLength } from '../../raft/lease-length.ts';
 
 /** The maximum number of unanswered lease renewals that are remembered. */
 const RENEWALS_MAX = 64;
@@ -19,8 +20,10 @@ type State =
     };
 
 export class Lead {
-  readonly #lengthMs: number;
+  readonly #length: LeaseLength;
   readonly #lease: Lease;
+  /** When the last answered renewal of this term was sent. */
+  #renewedFromMs: number | undefined;
   #wasFast = false;
   #slowMs = 0;
   #tickedMs: number | undefined;
@@ -33,9 +36,9 @@ export class Lead {
    * @param options.firstRenewal a random number, so that responses to an earlier incarnation of this member are not
    *   mistaken for responses to this one's requests
    */
-  constructor(options: { readonly leaseMs: number; readonly firstRenewal: number }) {
-    this.#lengthMs = options.leaseMs;
-    this.#lease = new Lease(options.leaseMs);
+  constructor(options: { readonly length: LeaseLength; readonly firstRenewal: number }) {
+    this.#length = options.length;
+    this.#lease = new Lease(options.length);
     this.#nextRenewal = options.firstRenewal;
   }
 
@@ -59,11 +62,13 @@ export class Lead {
    * the leadership while it can serve, so that members that are all far apart do not pass it around.
    */
   tick(nowMs: number): void {
-    const share = this.#lease.remaining(nowMs) / this.#lengthMs;
+    // The lease grows with the delays, so slowness is measured against its longest length.
+    const { longestMs } = this.#length;
+    const share = Math.max(0, 1 - (nowMs - (this.#renewedFromMs ?? -Infinity)) / longestMs);
     this.#wasFast ||= share >= 3 / 4;
     const isSlow = this.#state.type === 'yes' && (share === 0 || (this.#wasFast && share < 1 / 2));
     // A starved process ticks rarely, so time is counted and not ticks. The limit keeps a single stall from ending a leadership.
-    const passedMs = Math.min(nowMs - (this.#tickedMs ?? nowMs), this.#lengthMs / 2);
+    const passedMs = Math.min(nowMs - (this.#tickedMs ?? nowMs), longestMs / 2);
     this.#tickedMs = nowMs;
     this.#slowMs = isSlow ? this.#slowMs + passedMs : 0;
   }
@@ -72,6 +77,7 @@ export class Lead {
     this.#wasFast = false;
     this.#slowMs = 0;
     this.#tickedMs = undefined;
+    this.#renewedFromMs = undefined;
     this.#lease.expire();
     this.#renewals.clear();
     this.#state = {
@@ -124,6 +130,7 @@ export class Lead {
   renewAlone(nowMs: number): void {
     if (this.#state.type === 'yes') {
       this.#lease.renew(nowMs, this.#state.term);
+      this.#renewedFromMs = nowMs;
     }
   }
 
@@ -145,7 +152,7 @@ export class Lead {
   }
 
   /** Call when the majority has responded. The lease counts from when the request was sent. */
-  answered(context: Uint8Array): void {
+  answered(context: Uint8Array, nowMs: number, intervalMs: number): void {
     if (context.length !== CONTEXT_BYTES || this.#state.type === 'no') {
       return;
     }
@@ -155,6 +162,9 @@ export class Lead {
       return;
     }
     this.#lease.renew(sentAtMs, this.#state.term);
+    // PD serves nothing without a lease, so a single late renewal lengthens it.
+    this.#length.noteDelay(nowMs - Math.min(sentAtMs, (this.#renewedFromMs ?? sentAtMs) + intervalMs));
+    this.#renewedFromMs = sentAtMs;
     for (const other of this.#renewals.keys()) {
       if (other <= id) {
         this.#renewals.delete(other);

@@ -147,6 +147,7 @@ export class FastPath {
 
   send(to: Peer, message: Message): void {
     const { regionId, peer: from, region } = this;
+    this.ctx.liveness.leaseLength.stamp(message);
     const body = { type: 'raft', message } as const;
     this.ctx.transport.send({ regionId, from, to, epoch: region.epoch, range: undefined, body });
   }

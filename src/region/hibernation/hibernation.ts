@@ -16,7 +16,8 @@
  * ```
  *
  * A hibernating follower promises not to vote or campaign until an election timeout after the last heartbeat of the leader's
- * store. The promises of a majority give the leader a lease (`lease.ts`). Only `wakeFollower` can end a promise. Safety depends
+ * store, or until that store is lost (`raft/leader-watch.ts`).
+ * The promises of a majority give the leader a lease (`lease.ts`). Only `wakeFollower` can end a promise. Safety depends
  * on no other transition: a lost message leaves a replica awake, and its pre-vote wakes the others.
  */
 import type { RegionId } from '../../base/ids.ts';
@@ -30,6 +31,7 @@ import type { ReplicaMsg } from '../messages.ts';
 import type { Replica } from '../replica.ts';
 import { makeUpForReport } from '../report/heartbeat.ts';
 import { hasVoterQuorum } from '../voter-quorum.ts';
+import { mayHibernate } from './liveness.ts';
 import { type HibernationView, hibernationOf } from './state.ts';
 import { announceTimeout, idleTimeout, replicateTimeout } from './timeouts.ts';
 import { hasOpenItems } from '../txn/use.ts';
@@ -187,8 +189,7 @@ function tryToHibernate(replica: Replica): boolean {
   const { since, writtenAt, disturbedAt } = hibernationOf(replica);
   const quietTicks = liveness.now - disturbedAt;
   const isWanted =
-    config.hibernateFromRegions !== 0 &&
-    ctx.meta.regions.size >= config.hibernateFromRegions &&
+    mayHibernate(config, ctx.meta.regions.size) &&
     ctx.cluster.featureLevel >= HIBERNATION_LEVEL &&
     quietTicks >= SETTLING_HEARTBEATS * config.heartbeatTicks;
   if (!isWanted || node.committed !== node.lastIndex || !isAtRest(replica)) {

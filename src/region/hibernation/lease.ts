@@ -1,6 +1,6 @@
 /**
  * The lease of a hibernating leader. A follower's promise is as good as its answer to a Raft heartbeat that was sent together
- * with the store's heartbeat: in both cases it neither votes nor campaigns for an election timeout after it received the message.
+ * with the store's heartbeat: in both cases it neither votes nor campaigns for the time that the message asked for.
  * So the rules of `raft/lease.ts` apply unchanged, including those for a leadership transfer and a merge.
  */
 import type { Replica } from '../replica.ts';
@@ -15,6 +15,6 @@ export function hasStoreLease({ hibernation, ctx, lease, node, region, peer }: R
   const { term } = node;
   return hasVoterQuorum(region, ({ id, storeId }) => {
     const fromMs = id === peer.id ? leaseNowMs : ctx.liveness.receivedFrom(storeId)?.confirmedAtMs(region.id, term);
-    return fromMs !== undefined && lease.wouldCover(fromMs, term, leaseNowMs);
+    return fromMs !== undefined && lease.wouldCover(fromMs, term, leaseNowMs, ctx.liveness.storeLeaseLength);
   });
 }

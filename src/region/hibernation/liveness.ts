@@ -8,6 +8,7 @@ import { peerId, regionId, storeId } from '../../base/ids.ts';
 import type { PeerMessage, StoreLivenessBody, Support } from '../../codec/peer-message.ts';
 import type { Peer } from '../../meta/region.ts';
 import type { LeaseClock } from '../../raft/lease.ts';
+import { LeaseLength } from '../../raft/lease-length.ts';
 import type { RaftstoreConfig } from '../config.ts';
 import { GivenPromises, ReceivedPromises } from './promises.ts';
 
@@ -58,8 +59,18 @@ export const storeMessage = (from: number, to: number, body: PeerMessage['body']
   body,
 });
 
+export const mayHibernate = ({ hibernateFromRegions }: RaftstoreConfig, regions: number): boolean =>
+  hibernateFromRegions !== 0 && regions >= hibernateFromRegions;
+
+/** Returns the round trip that a heartbeat completes, if it answers one of this incarnation. */
+export const roundTripOf = ({ support, health }: StoreLivenessBody, nowMs: number): number | undefined =>
+  support && health && Math.max(0, Math.floor(nowMs - support.heardSentAtMs - health.heldMs));
+
 export class StoreLiveness {
   readonly incarnation: number;
+  /** The length of the leases from Raft messages, and of those from these heartbeats. */
+  readonly leaseLength: LeaseLength;
+  readonly storeLeaseLength: LeaseLength;
   /** What the heartbeats say about the health of this store. */
   health = (): { lateMs: number; hasShed: boolean } => ({ lateMs: 0, hasShed: false });
   readonly #options: StoreLivenessOptions;
@@ -71,6 +82,8 @@ export class StoreLiveness {
   constructor(options: StoreLivenessOptions) {
     this.#options = options;
     this.incarnation = options.incarnation;
+    this.leaseLength = new LeaseLength(options.config);
+    this.storeLeaseLength = new LeaseLength(options.config);
   }
 
   /** The ticks of this store so far. */
@@ -132,7 +145,14 @@ export class StoreLiveness {
     return this.#others.get(store)?.received;
   }
 
-  hear(store: number, { life: incarnation, asks, dozes, sentAtMs, support }: StoreLivenessBody): void {
+  /** Counts a store as silent until its next heartbeat. */
+  noteLost(store: number): void {
+    this.#other(store).isLive = false;
+    this.#changes++;
+  }
+
+  hear(store: number, heartbeat: StoreLivenessBody): void {
+    const { life: incarnation, asks, dozes, sentAtMs, support } = heartbeat;
     const other = this.#other(store);
     if (other.incarnation !== incarnation || !other.isLive) {
       other.liveSince = ++this.#changes;
@@ -154,6 +174,10 @@ export class StoreLiveness {
     if (support !== undefined && support.heardLife === this.incarnation) {
       other.given.acknowledge(support.knownVersion);
       other.received.apply(support);
+      const roundTripMs = roundTripOf(heartbeat, other.receivedAtMs) ?? 0;
+      this.leaseLength.noteRoundTrip(store, roundTripMs);
+      this.storeLeaseLength.noteRoundTrip(store, roundTripMs);
+      this.storeLeaseLength.notePromise(support.promiseMs ?? 0);
     }
   }
 
@@ -161,15 +185,17 @@ export class StoreLiveness {
   tick(): boolean {
     const { electionTicks, heartbeatTicks } = this.#options.config;
     const now = ++this.#now;
+    const nowMs = this.#options.leaseClock.nowMs();
+    this.leaseLength.tick(nowMs, false);
+    this.storeLeaseLength.tick(nowMs, mayHibernate(this.#options.config, this.#options.regions()));
     let hasSent = false;
     for (const [store, other] of this.#others) {
       if (other.isLive && now - other.heardAt >= electionTicks) {
-        other.isLive = false;
-        this.#changes++;
+        this.noteLost(store);
       }
       const asks = now <= other.neededUntil;
       if (now % heartbeatTicks === 0 && (asks || now <= other.askedUntil)) {
-        this.#send(store, asks, supportFor(other));
+        this.#send(store, asks, supportFor(other, this.storeLeaseLength.promiseMs));
         hasSent = true;
       }
     }
@@ -179,7 +205,17 @@ export class StoreLiveness {
   #send(store: number, asks: boolean, support: Support | undefined): void {
     const sentAtMs = Math.floor(this.#options.leaseClock.nowMs());
     const health = { ...this.health(), heldMs: Math.max(0, sentAtMs - this.#other(store).receivedAtMs) };
-    const body = { type: 'pulse', life: this.incarnation, asks, dozes: true, sentAtMs, support, health } as const;
+    const promiseMs = this.storeLeaseLength.ms;
+    const body = {
+      type: 'pulse',
+      life: this.incarnation,
+      asks,
+      dozes: true,
+      sentAtMs,
+      promiseMs,
+      support,
+      health,
+    } as const;
     this.#options.send(storeMessage(this.#options.storeId, store, body));
   }
 
@@ -194,8 +230,17 @@ export class StoreLiveness {
 }
 
 /** A silent store gets none, because it would be sent the same changes again and again. */
-function supportFor({ isLive, incarnation, sentAtMs, given, received }: OtherStore): Support | undefined {
+function supportFor(
+  { isLive, incarnation, sentAtMs, given, received }: OtherStore,
+  promiseMs: number,
+): Support | undefined {
   return isLive
-    ? { heardLife: incarnation, heardSentAtMs: sentAtMs, knownVersion: received.version, ...given.unacknowledged() }
+    ? {
+        heardLife: incarnation,
+        heardSentAtMs: sentAtMs,
+        knownVersion: received.version,
+        promiseMs,
+        ...given.unacknowledged(),
+      }
     : undefined;
 }

@@ -161,7 +161,7 @@ export function serveOnceApplied(replica: Replica, request: ReadRequest, index: 
 /** Renews the lease in the background before it runs out, so that a steady stream of reads never waits. */
 function maybeRenew(replica: Replica, leaseNowMs: number): void {
   const nowMs = replica.ctx.clock.monoMs();
-  const lengthMs = replica.ctx.config.leaderLeaseMs;
+  const lengthMs = replica.ctx.liveness.leaseLength.ms;
   const reads = readsOf(replica);
   if (
     replica.lease.remaining(leaseNowMs) < lengthMs / 2 &&
@@ -267,6 +267,9 @@ export function onReadState(replica: Replica, context: Uint8Array, index: number
   if (replica.isLeader && read.term === replica.node.term && !replica.isMerging && !replica.isSplitting) {
     replica.ctx.failpoints.hit('lease::before-renew', replica.regionId);
     replica.lease.renew(read.sentAtMs, read.term);
+    // In a large cluster, a store exchanges no heartbeats with some of its followers.
+    const { liveness, storeId, leaseClock } = replica.ctx;
+    liveness.leaseLength.noteRoundTrip(storeId, leaseClock.sinceMs(read.sentAtMs));
   }
 }
 
@@ -332,7 +335,7 @@ export function serveReads(replica: Replica): void {
       });
       if (
         waiting.length > 0 ||
-        (read.requests.length === 0 && leaseNowMs - read.sentAtMs < replica.ctx.config.leaderLeaseMs)
+        (read.requests.length === 0 && leaseNowMs - read.sentAtMs < replica.ctx.liveness.leaseLength.longestMs)
       ) {
         rest = withItem(rest, { ...read, requests: waiting });
         if (waiting.length > 0 && read.index > replica.appliedIndex) {

@@ -22,8 +22,8 @@ const ROUNDING_MS = 1;
 /** When a voter last answered a leader. */
 interface Answer {
   readonly nowMs: number;
-  /** Time that passed on the leader's machine, suspensions not counted. */
-  readonly awakeMs: number;
+  /** The latest end of a lease that rests on the voter, in time that passed on the leader's machine without its suspensions. */
+  readonly untilAwakeMs: number;
 }
 
 /** The leader a voter last answered. */
@@ -32,6 +32,8 @@ interface Support {
   readonly term: number;
   /** When it had heard from it, before the answer. */
   readonly heardMs: number;
+  /** The length of the promise, as the messages stated it. */
+  readonly leaseMs: number;
   /** The life of the voter's process in which it heard. */
   readonly incarnation: number;
 }
@@ -55,6 +57,8 @@ interface RegionEvidence {
   readonly answers: Map<string, Answer>;
   /** The same for promises in the heartbeats of stores. They give a lease, but confirm no read index. */
   readonly promises: Map<string, Answer>;
+  /** `term/leader/voter` → the longest promise that the voter was asked for. */
+  readonly asked: Map<string, number>;
   readonly heard: Map<number, Support>;
   readonly supports: Map<number, Support>;
   readonly questions: Map<string, Question>;
@@ -80,6 +84,22 @@ function vouchedBy(raft: Message): number {
 }
 const contextOf = ({ entries }: Message): string | undefined =>
   entries[0] === undefined ? undefined : textOf(entries[0].data);
+
+function noteAnswer(answers: Map<string, Answer>, key: string, at: ExtendedPromise['askedAt'], leaseMs: number): void {
+  const untilAwakeMs = Math.max(
+    answers.get(key)?.untilAwakeMs ?? -Infinity,
+    at.awakeMs + leaseMs / RATE_MIN + ROUNDING_MS,
+  );
+  answers.set(key, { nowMs: at.nowMs, untilAwakeMs });
+}
+
+/** Within a term, the promise that ends last counts. */
+function noteSupport(supports: Map<number, Support>, voter: number, support: Support): void {
+  const known = supports.get(voter);
+  if (known?.term !== support.term || known.heardMs + known.leaseMs < support.heardMs + support.leaseMs) {
+    supports.set(voter, support);
+  }
+}
 
 export class Evidence {
   readonly #regions: Map<number, RegionEvidence> = new Map();
@@ -114,6 +134,7 @@ export class Evidence {
         handedOver: new Set(),
         answers: new Map(),
         promises: new Map(),
+        asked: new Map(),
         heard: new Map(),
         supports: new Map(),
         questions: new Map(),
@@ -140,7 +161,15 @@ export class Evidence {
     const machine = this.#machine(store);
     if (machine?.times !== undefined && isFromLeader(raft)) {
       const { incarnation, times } = machine;
-      evidence.heard.set(to.id, { leader: from.id, term: raft.term, heardMs: times.nowMs, incarnation });
+      evidence.heard.set(to.id, {
+        leader: from.id,
+        term: raft.term,
+        heardMs: times.nowMs,
+        leaseMs: raft.promiseMs,
+        incarnation,
+      });
+      const key = `${raft.term}/${from.id}/${to.id}`;
+      evidence.asked.set(key, Math.max(evidence.asked.get(key) ?? 0, raft.promiseMs));
     }
   }
 
@@ -298,22 +327,24 @@ export class Evidence {
       return;
     }
     const evidence = this.#of(regionId);
-    evidence.answers.set(`${raft.term}/${to.id}/${from.id}`, times);
+    const key = `${raft.term}/${to.id}/${from.id}`;
+    noteAnswer(evidence.answers, key, times, Math.min(evidence.asked.get(key) ?? 0, raft.promiseMs));
     const heard = evidence.heard.get(from.id);
     if (heard?.term === raft.term && heard.leader === to.id) {
-      evidence.supports.set(from.id, heard);
+      noteSupport(evidence.supports, from.id, { ...heard, leaseMs: Math.min(heard.leaseMs, raft.promiseMs) });
     }
   }
 
-  #onPromise({ region, term, leader, follower, askedAt, heardMs }: ExtendedPromise, store: number): void {
+  #onPromise({ region, term, leader, follower, askedAt, heardMs, leaseMs }: ExtendedPromise, store: number): void {
     const { promises, supports } = this.#of(region);
-    const key = `${term}/${leader}/${follower}`;
-    if (askedAt.nowMs > (promises.get(key)?.nowMs ?? Number.NEGATIVE_INFINITY)) {
-      promises.set(key, askedAt);
-    }
-    if (heardMs > (supports.get(follower)?.heardMs ?? Number.NEGATIVE_INFINITY)) {
-      supports.set(follower, { leader, term, heardMs, incarnation: this.#machine(store)?.incarnation ?? 0 });
-    }
+    noteAnswer(promises, `${term}/${leader}/${follower}`, askedAt, leaseMs);
+    noteSupport(supports, follower, {
+      leader,
+      term,
+      heardMs,
+      leaseMs,
+      incarnation: this.#machine(store)?.incarnation ?? 0,
+    });
   }
 
   /**
@@ -331,9 +362,8 @@ export class Evidence {
     if (evidence.handedOver.has(node.term)) {
       violated('L2', `${where} would answer a read and has asked another one to take over`);
     }
-    const longestMs = ctx.config.leaderLeaseMs / RATE_MIN + ROUNDING_MS;
     const isRecent = (answer: Answer | undefined): boolean =>
-      answer !== undefined && now.awakeMs - answer.awakeMs <= longestMs;
+      answer !== undefined && now.awakeMs <= answer.untilAwakeMs;
     const answered = (id: number): boolean => {
       const key = `${node.term}/${replica.peer.id}/${id}`;
       return id === replica.peer.id || isRecent(evidence.answers.get(key)) || isRecent(evidence.promises.get(key));
@@ -341,7 +371,7 @@ export class Evidence {
     if (!confs.some((conf) => hasQuorum(conf.voters, conf.votersOutgoing, answered))) {
       violated(
         'L2',
-        `${where} would answer a read; of voters [${node.confState.voters}] and [${node.confState.votersOutgoing}] no quorum has answered it within ${ctx.config.leaderLeaseMs} ms`,
+        `${where} would answer a read; of voters [${node.confState.voters}] and [${node.confState.votersOutgoing}] no quorum has promised it this moment`,
       );
     }
     this.#tally.add('lease quorums');
@@ -361,7 +391,7 @@ export class Evidence {
       return;
     }
     const sinceMs = now.nowMs - support.heardMs;
-    if (sinceMs < ctx.config.leaderLeaseMs && this.#leaderOf(regionId, support) !== undefined) {
+    if (sinceMs < support.leaseMs && this.#leaderOf(regionId, support) !== undefined) {
       violated(
         'L4',
         `peer ${peer.id} of region ${regionId} on store ${ctx.storeId} would vote ${sinceMs.toFixed(1)} ms after it heard from ${support.leader}, which still leads in term ${support.term}`,
@@ -386,7 +416,7 @@ export class Evidence {
       }
     }
     const sinceMs = now.nowMs - support.heardMs;
-    if (support.leader !== candidate && sinceMs < replica.ctx.config.leaderLeaseMs) {
+    if (support.leader !== candidate && sinceMs < support.leaseMs) {
       violated(
         'L2',
         `peer ${voter} of region ${region} votes for ${candidate} in term ${term}, ${sinceMs.toFixed(1)} ms after it heard from ${support.leader}, which still leads in term ${support.term}`,
@@ -406,7 +436,7 @@ export class Evidence {
     if (support === undefined || machine?.times === undefined || !this.checksTimes) {
       return;
     }
-    const leaseMs = this.#peer(store, regionId, from.id)?.ctx.config.leaderLeaseMs ?? 0;
+    const { leaseMs } = support;
     const sinceMs = machine.times.nowMs - support.heardMs;
     if (support.incarnation === machine.incarnation || support.leader === to.id || sinceMs >= leaseMs) {
       return;

@@ -302,7 +302,7 @@ export class ReplicaChecks {
     }
     if (confChanged) {
       const nowMs = replica.ctx.clock.monoMs();
-      const keptMs = 2 * replica.ctx.config.leaderLeaseMs;
+      const keptMs = 2 * replica.ctx.liveness.leaseLength.longestMs;
       const kept = seen.confs.filter(({ untilMs }) => nowMs - untilMs <= keptMs);
       seen.confs = [{ conf: seen.confState, untilMs: nowMs }, ...kept];
       seen.confState = node.confState;

@@ -19,6 +19,7 @@ export interface ExtendedPromise {
   readonly askedAt: Times;
   /** When the follower's store received that heartbeat. */
   readonly heardMs: number;
+  readonly leaseMs: number;
 }
 
 const heartbeatKey = (from: number, to: number, life: number, sentAtMs: number): string =>
@@ -27,7 +28,10 @@ const heartbeatKey = (from: number, to: number, life: number, sentAtMs: number):
 export class StorePromises {
   readonly #machine: (store: number) => ObservedMachine | undefined;
   readonly #tally: Tally;
-  readonly #heartbeats: Map<string, { readonly askedAt: Times; heardMs: number | undefined }> = new Map();
+  readonly #heartbeats: Map<
+    string,
+    { readonly askedAt: Times; readonly askedMs: number; heardMs: number | undefined }
+  > = new Map();
   /** `follower's store/its incarnation/leader's store` → region → term. */
   readonly #standing: Map<string, Map<number, number>> = new Map();
 
@@ -44,12 +48,16 @@ export class StorePromises {
   }
 
   /** Returns the promises that this heartbeat extends. */
-  onSend(from: number, to: number, { life, sentAtMs, support }: StoreLivenessBody): ExtendedPromise[] {
+  onSend(from: number, to: number, { life, sentAtMs, support, promiseMs = 0 }: StoreLivenessBody): ExtendedPromise[] {
     const machine = this.#machine(from);
     if (machine?.times === undefined || machine.store === undefined) {
       return [];
     }
-    this.#heartbeats.set(heartbeatKey(from, to, life, sentAtMs), { askedAt: machine.times, heardMs: undefined });
+    this.#heartbeats.set(heartbeatKey(from, to, life, sentAtMs), {
+      askedAt: machine.times,
+      askedMs: promiseMs,
+      heardMs: undefined,
+    });
     if (support === undefined) {
       return [];
     }
@@ -57,8 +65,11 @@ export class StorePromises {
     const terms = this.#standing.get(key) ?? new Map<number, number>();
     this.#standing.set(key, terms);
     support.changes.forEach(({ regionId, term }) => terms.set(regionId, term));
-    const { askedAt, heardMs } =
-      this.#heartbeats.get(heartbeatKey(to, from, support.heardLife, support.heardSentAtMs)) ?? {};
+    const {
+      askedAt,
+      askedMs = 0,
+      heardMs,
+    } = this.#heartbeats.get(heartbeatKey(to, from, support.heardLife, support.heardSentAtMs)) ?? {};
     const { replicas } = machine.store.inspect();
     const extended: ExtendedPromise[] = [];
     for (const [region, term] of terms) {
@@ -77,7 +88,8 @@ export class StorePromises {
         heardMs !== undefined &&
         replica.hibernation.leaderIncarnation === support.heardLife
       ) {
-        extended.push({ region, term, leader: leader.id, follower: replica.peer.id, askedAt, heardMs });
+        const leaseMs = Math.min(askedMs, support.promiseMs ?? 0);
+        extended.push({ region, term, leader: leader.id, follower: replica.peer.id, askedAt, heardMs, leaseMs });
       }
     }
     return extended;

@@ -115,7 +115,6 @@ async function runStore(
         ...raftstore,
         tickMs: 20,
         consistencyCheckMs: 0,
-        leaderLeaseMs: (raftstore.leaderLeaseMs * 20) / raftstore.tickMs,
       },
     },
     onFatal: (error) => {

@@ -1,6 +1,7 @@
 /** Time for leases: the faster of two clocks. */
 import { describe, expect, test } from 'vitest';
 import { Lease, LeaseClock } from '../../../src/raft/lease.ts';
+import { LeaseLength } from '../../../src/raft/lease-length.ts';
 
 class Clocks {
   mono = 1000;
@@ -36,7 +37,7 @@ describe('the lease clock', () => {
   test('a lease ends during a suspend that only the wall clock shows', () => {
     const clocks = new Clocks();
     const clock = new LeaseClock(clocks);
-    const lease = new Lease(800);
+    const lease = new Lease(new LeaseLength({ tickMs: 100, heartbeatTicks: 2, electionTicks: 10, leaderLeaseMs: 800 }));
     lease.renew(clock.nowMs(), 1);
     clocks.pass(100);
     expect(lease.isValid(clock.nowMs())).toBe(true);

@@ -1,9 +1,10 @@
 import { describe, expect, test } from 'vitest';
 import { Lease } from '../../../src/raft/lease.ts';
+import { LeaseLength } from '../../../src/raft/lease-length.ts';
 
 describe('Lease', () => {
   test('counts from when the question was asked, and never becomes shorter by an older answer', () => {
-    const lease = new Lease(800);
+    const lease = new Lease(new LeaseLength({ tickMs: 100, heartbeatTicks: 2, electionTicks: 10, leaderLeaseMs: 800 }));
     expect(lease.isValid(0)).toBe(false);
     lease.renew(1_000, 3);
     expect([lease.isValid(1_799), lease.isValid(1_800), lease.remaining(1_500)]).toEqual([true, false, 300]);
@@ -12,7 +13,7 @@ describe('Lease', () => {
   });
 
   test('ends at once when it expires by order, and when it is under suspicion only newer questions renew it', () => {
-    const lease = new Lease(800);
+    const lease = new Lease(new LeaseLength({ tickMs: 100, heartbeatTicks: 2, electionTicks: 10, leaderLeaseMs: 800 }));
     lease.renew(1_000, 3);
     lease.suspect(1_100);
     lease.renew(1_050, 3);
@@ -24,7 +25,7 @@ describe('Lease', () => {
   });
 
   test('is void for the rest of a term in which somebody was told to take over', () => {
-    const lease = new Lease(800);
+    const lease = new Lease(new LeaseLength({ tickMs: 100, heartbeatTicks: 2, electionTicks: 10, leaderLeaseMs: 800 }));
     lease.renew(1_000, 3);
     lease.forbid(3);
     lease.renew(1_100, 3);

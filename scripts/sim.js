@@ -81,6 +81,7 @@ const PROFILES = [
   'history',
   'idle',
   'leases',
+  'promises',
   'stalls',
   'deputies',
   'storage',

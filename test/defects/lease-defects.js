@@ -16,4 +16,28 @@ export const LEASE_DEFECTS = [
     find: 'promiseTicks: inherited.promiseTicks',
     replace: 'promiseTicks: 0',
   },
+  {
+    name: 'reset-ends-a-promise',
+    room: 'raft',
+    profile: 'promises',
+    file: 'src/raft/leader-watch.ts',
+    find: 'Math.max(other.promisedUntilMs, silentAtMs)',
+    replace: 'silentAtMs',
+  },
+  {
+    name: 'restart-forgets-a-longer-promise',
+    room: 'raft',
+    profile: 'promises',
+    file: 'src/engine/promise-record.ts',
+    find: 'if (waitMs > 0) {',
+    replace: 'if (false) {',
+  },
+  {
+    name: 'lease-outlasts-the-promises',
+    room: 'raft',
+    profile: 'promises',
+    file: 'src/raft/lease-length.ts',
+    find: 'promiseMs > 0 && promiseMs <= this.#limitMs',
+    replace: 'false',
+  },
 ];

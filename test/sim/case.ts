@@ -3,6 +3,7 @@
  * faults and operations are left out of any one history) and an explicit schedule of what the nemesis does. Replaying
  * and shrinking work on this data, not on the seed.
  */
+import { DEFAULT_LEASE_MS } from '../../src/raft/lease-length.ts';
 import { createRng, type Rng } from '../../src/env/rng.ts';
 import { MIB } from '../../src/base/units.ts';
 import { MsgType } from '../../src/raft/types.ts';
@@ -29,6 +30,7 @@ export const PROFILES = [
   'history',
   'idle',
   'leases',
+  'promises',
   'stalls',
   'deputies',
   'storage',
@@ -125,6 +127,7 @@ export const NEMESIS_KINDS = [
   'crash-starting',
   // `nemesis/stalled-links.ts` adds these to every profile.
   'stall-link',
+  'reset',
 ] as const;
 export type NemesisKind = (typeof NEMESIS_KINDS)[number];
 
@@ -171,6 +174,8 @@ export interface SimConfig {
   /** 0: leaders do not compare replicas, so that a region without clients has no new entries. */
   readonly consistencyCheckMs: number;
   readonly leaderLeaseMs: number;
+  /** See `ClusterOptions.mixesTiming`. */
+  readonly mixesTiming?: boolean;
   readonly regionsMax: number;
   readonly valueBytes: number;
   readonly oldMail: number;
@@ -580,6 +585,24 @@ const SPECS: Readonly<Record<Exclude<ProfileName, 'sweep'>, ProfileSpec>> = {
     stores: [3, 4, 4],
     always: ['split', 'learner', 'stall'],
   },
+  promises: {
+    weights: {
+      split: 2,
+      merge: 2,
+      move: 1,
+      transfer: 2,
+      stall: 2,
+      'clock-rate': 5,
+      crash: 2,
+      'restart-voter': 4,
+      clog: 2,
+      'old-mail': 1,
+    },
+    meanActionMs: [500, 1_200],
+    durationMs: 14_000,
+    stores: [3, 3, 4, 5],
+    always: ['clock-rate', 'stall', 'restart-voter'],
+  },
   // Mostly plain puts, for sleepers and for regions that are awake: faults meet deputies with entries under way.
   deputies: {
     weights: { ...REGION_WORK, ...MACHINE_FAULTS, ...NETWORK_FAULTS, ...SCHEDULING, depose: 3, lag: 1, 'disk-slow': 2 },
@@ -692,6 +715,8 @@ export function drawCase(profile: Exclude<ProfileName, 'sweep'>, seed: number): 
       const reading = { ...simCase, config: withStoreLeases(config, rng.fork('leases')) };
       return seed % 5 === 0 ? withUpkeep(reading, rng.fork('upkeep')) : reading;
     }
+    case 'promises':
+      return withResets({ ...simCase, schedule }, rng.fork('resets'));
     case 'stalls':
       return withManyStalls({ ...simCase, schedule }, rng.fork('stalls'));
     case 'deputies':
@@ -865,6 +890,18 @@ function withStoreLeases(config: SimConfig, rng: Rng): SimConfig {
   };
 }
 
+function withResets(simCase: SimCase, rng: Rng): SimCase {
+  const config: SimConfig = {
+    ...withStoreLeases(simCase.config, rng),
+    hibernates: rng.chance(0.5),
+    leaderLeaseMs: DEFAULT_LEASE_MS,
+    mixesTiming: rng.chance(0.75),
+    liveness: 'heal',
+  };
+  const resets = drawActions([['reset', 1]], [700, 2_500], config.durationMs, rng);
+  return { ...simCase, config, schedule: [...simCase.schedule, ...resets].toSorted((x, y) => x.atMs - y.atMs) };
+}
+
 function withManyStalls(simCase: SimCase, rng: Rng): SimCase {
   const config: SimConfig = {
     ...withStoreLeases(simCase.config, rng),
@@ -971,7 +1008,7 @@ function drawConfig(profile: ProfileName, spec: ProfileSpec, rng: Rng): SimConfi
     proposalBatchOpsMax: rng.pick([1, 4, 1024]),
     mailboxLimit: busy ? 40 : 20_000,
     ...drawMessageLimits(rng.fork('limits')),
-    leaderLeaseMs: rng.pick([90, 450, 800]),
+    leaderLeaseMs: rng.pick([90, DEFAULT_LEASE_MS, 800]),
     regionsMax: chaos ? 20 : rng.pick(storm ? [3, 5, 7] : [2, 4, 6]),
     valueBytes: rng.pick([0, 0, 0, 200]),
     oldMail: rng.pick([50, 500]),
@@ -1002,6 +1039,7 @@ export function drawMessageLimits(
 /** Not among the kinds that a profile weighs, so that its seeds draw as they did without them. */
 const DRAWN_APART: ReadonlySet<NemesisKind> = new Set<NemesisKind>([
   'stall-link',
+  'reset',
   'outlive',
   'crowd',
   'capture',

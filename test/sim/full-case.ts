@@ -2,6 +2,7 @@
  * Cases of the full world: what a history of the whole stack consists of, as plain data. Like `case.ts`, but with the
  * kinds of faults that exist where processes, connections and clients do, and with a workload drawn for each client.
  */
+import { DEFAULT_LEASE_MS } from '../../src/raft/lease-length.ts';
 import type { CallerLimits } from '../../src/server/memory-budget.ts';
 import type { Clock } from '../../src/env/clock.ts';
 import type { EngineFactory } from '../../src/env/engine.ts';
@@ -301,7 +302,7 @@ export function drawConfig(spec: Spec, rng: Rng): FullConfig {
     proposalBatchOpsMax: rng.pick([1, 4, 1024]),
     mailboxLimit: 20_000,
     ...drawMessageLimits(rng.fork('limits')),
-    leaderLeaseMs: rng.pick([90, 450, 800]),
+    leaderLeaseMs: rng.pick([90, DEFAULT_LEASE_MS, 800]),
     regionsMax: rng.pick(spec.regionsMax),
     valueBytes: 0,
     oldMail: rng.pick([50, 500]),

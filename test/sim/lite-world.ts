@@ -94,6 +94,7 @@ export async function runLite(simCase: SimCase, options: RunOptions = {}): Promi
     levelAtMs: config.levelAtMs ?? levelAtMs(simCase.seed, config.durationMs),
     startAt: config.startAt,
     storage: config.storage,
+    mixesTiming: config.mixesTiming,
     stream: config.history?.stream,
     timesAgree: config.history?.timesAgree,
     firstPeers: Array.from({ length: config.voters ?? 3 }, (_, i) => [i + 1, 'voter'] as const),

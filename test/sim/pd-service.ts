@@ -18,6 +18,7 @@ import { copyMessage } from '../../src/raft/message.ts';
 import type { Message } from '../../src/raft/types.ts';
 import { MemoryDisk } from './memory/crash-model.ts';
 import { createMemoryEngineFactory } from './memory/memory-engine.ts';
+import { drawTiming } from './nemesis/mixed-timing.ts';
 import { StalledLinks } from './nemesis/stalled-links.ts';
 import { type Scheduler, SimClock } from './scheduler.ts';
 import { FailStop } from './store-cluster.ts';
@@ -40,6 +41,8 @@ export interface PdServiceOptions {
   readonly scheduler: Scheduler;
   readonly rng: Rng;
   readonly config: PdNodeConfig;
+  /** Each start of a member draws its own timing settings. */
+  readonly mixesTiming: boolean;
   readonly writeDelayMs: readonly [number, number];
   /** Time a message between members takes, ms. */
   readonly delayMs: readonly [number, number];
@@ -58,6 +61,7 @@ export class PdService {
   /** Links that carry nothing at present, as `from>to`. */
   readonly #cuts = new Map<string, number>();
   #latest: PdNode | undefined;
+  #losses = 0;
 
   constructor(options: PdServiceOptions) {
     this.#options = options;
@@ -128,7 +132,7 @@ export class PdService {
   }
 
   async #start(machine: PdMachine): Promise<void> {
-    const { rng, scheduler, config, mayStop, onFailStop } = this.#options;
+    const { rng, scheduler, config, mixesTiming, mayStop, onFailStop } = this.#options;
     const { name, disk } = machine;
     const incarnation = ++machine.incarnation;
     const clock = new SimClock(scheduler, 1);
@@ -166,7 +170,7 @@ export class PdService {
       address: name,
       transport: this.#transport(machine),
       restarted: content.type !== 'empty',
-      config: { ...config, group: DEFAULT_GROUP_CONFIG },
+      config: { ...config, group: { ...DEFAULT_GROUP_CONFIG, ...(mixesTiming && drawTiming(env.rng.fork('timing'))) } },
       events: {
         onRemoved: () => {
           scheduler.at(0, () => machine.incarnation === incarnation && this.retire(machine), {
@@ -222,6 +226,7 @@ export class PdService {
   }
 
   crash(machine: PdMachine, kind: 'kill' | 'power-loss'): void {
+    this.#resetConnections(machine);
     machine.incarnation++;
     machine.isStarting = false;
     machine.member = undefined;
@@ -233,6 +238,15 @@ export class PdService {
   retire(machine: PdMachine): void {
     machine.isRetired = true;
     this.crash(machine, 'kill');
+  }
+
+  /** In two cases of three, the others see their connections to a member close when it dies or is cut off. */
+  #resetConnections({ member }: PdMachine): void {
+    if (member !== undefined && ++this.#losses % 3 > 0) {
+      for (const other of this.machines) {
+        other.clock.deliver(() => other.member !== member && other.member?.group.unreachable(member.id), 'unreachable');
+      }
+    }
   }
 
   #isCut(from: string, to: string): boolean {
@@ -250,6 +264,7 @@ export class PdService {
       }
     };
     add(1);
+    this.#resetConnections(machine);
     return () => add(-1);
   }
 

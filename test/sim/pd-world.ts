@@ -156,6 +156,7 @@ class PdWorld {
       scheduler: this.#scheduler,
       rng: this.#rng.fork('service'),
       config: nodeConfig(simCase.config),
+      mixesTiming: simCase.profile === 'pd-members' && simCase.seed % 2 === 1,
       writeDelayMs: simCase.config.writeDelayMs,
       delayMs: MEMBER_DELAY_MS,
       lossChance: () => (this.#isHealed ? 0 : simCase.config.lossChance),

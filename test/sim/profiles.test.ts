@@ -31,6 +31,7 @@ const RUNS: readonly (readonly [profile: string, seeds: number])[] = [
   ['history', 20],
   ['idle', 15],
   ['leases', 12],
+  ['promises', 12],
   ['stalls', 30],
   ['deputies', 20],
   ['storage', 30],

@@ -60,6 +60,7 @@ import { type CrashKind, MemoryDisk } from './memory/crash-model.ts';
 import { createMemoryEngineFactory } from './memory/memory-engine.ts';
 import type { Bias } from './nemesis/bias.ts';
 import { LinkFaults } from './nemesis/links.ts';
+import { drawTiming } from './nemesis/mixed-timing.ts';
 import { StalledLinks } from './nemesis/stalled-links.ts';
 import { changesSince, OldMailbox } from './old-mail.ts';
 import { Scheduler } from './scheduler.ts';
@@ -142,6 +143,8 @@ export interface ClusterOptions {
   readonly seed: number;
   readonly stores: number;
   readonly config?: Partial<RaftstoreConfig>;
+  /** Each start of a store draws its own timing settings. */
+  readonly mixesTiming?: boolean | undefined;
   /** Gets what stores log, unless it is printed. */
   readonly logger?: Logger;
   readonly network?: Partial<NetworkConfig>;
@@ -168,6 +171,9 @@ export class StoreCluster {
   readonly rng: Rng;
   readonly scheduler: Scheduler;
   readonly config: RaftstoreConfig;
+  /** The settings in which a store differs from the others, from its next start on. */
+  readonly ownConfigs: Map<number, Partial<RaftstoreConfig>> = new Map();
+  readonly #mixesTiming: boolean;
   readonly machines: Map<StoreId, Machine> = new Map();
   readonly filters: Set<MessageFilter> = new Set();
   /** Sees every report of a region. */
@@ -276,6 +282,7 @@ export class StoreCluster {
     this.scheduler.afterEvent = (node, kind) => this.#afterEvent(node, kind);
     this.#netRng = this.rng.fork('net');
     this.config = { ...DEFAULT_RAFTSTORE_CONFIG, ...options.config };
+    this.#mixesTiming = options.mixesTiming === true;
     this.#clocksApartMs = options.clocksApartMs ?? 0;
     this.#levelAtMs = options.levelAtMs ?? 0;
     this.#behindMsMax = options.timesAgree === true ? 500 : 5_000;
@@ -436,7 +443,7 @@ export class StoreCluster {
     const incarnation = machine.incarnation;
     const store = await RaftStore.open({
       env,
-      config: this.config,
+      config: { ...this.config, ...(this.#mixesTiming ? drawTiming(env.rng.fork('timing')) : this.ownConfigs.get(id)) },
       storeId: id,
       engine,
       transport: this.#transportOf(id, incarnation),
@@ -685,6 +692,15 @@ export class StoreCluster {
       }
       heal();
     };
+  }
+
+  /** The other stores see their connections to a store close, whether it is running or not. */
+  resetConnections(id: number): void {
+    for (const other of this.machines.values()) {
+      if (other.id !== id) {
+        other.clock.deliver(() => other.store?.storeUnreachable(id), 'unreachable');
+      }
+    }
   }
 
   /** Ends every drop and every isolation. */

@@ -59,6 +59,18 @@ export class NetworkFaults {
         this.#host.later(forMs, kind, cluster.stalls.stall(from, to));
         return true;
       }
+      case 'reset': {
+        const id = (region && cluster.leaderStore(region.id)) ?? store;
+        say(`the connections of store ${id} are reset`, id);
+        cluster.resetConnections(id);
+        // A proxy lets the store reconnect immediately, refuses it for a while, or delivers its messages late.
+        if (b % 4 === 1) {
+          ids.forEach((to) => this.#host.later(forMs, kind, cluster.stalls.stall(id, to)));
+        } else if (b % 4 > 1) {
+          cut((m) => m.from.storeId === id || m.to.storeId === id);
+        }
+        return true;
+      }
       case 'bisect': {
         const side = (id: number): boolean => ((b >>> (id % 16)) & 1) === 1;
         const isOneWay = c % 3 === 0;

@@ -66,14 +66,17 @@ describe('planted defects', () => {
   });
 
   // The search stops at the first finding. It begins at a seed that is likely to have one, but any change of timing may move that.
-  // CI takes one defect for each of six profiles.
-  for (const [name, firstSeed, checker, profile = 'swarm'] of firstInCi(6, [
+  // CI takes the first ones, which cover seven profiles.
+  for (const [name, firstSeed, checker, profile = 'swarm'] of firstInCi(8, [
+    ['reset-ends-a-promise', 1, 'L2|L4', 'promises'],
+    ['restart-forgets-a-longer-promise', 9, 'L2|L4', 'promises'],
     ['split-forgets-a-promise', 16, 'L4', 'stalls'],
     ['barred-write-is-admitted', 1, 'X1|X2', 'lost-writes'],
     ['manifest-before-its-files', 1, 'B1', 'backup'],
     ['archive-cuts-by-revision-alone', 1, 'A3', 'archive'],
     ['guard-trusts-the-clock', 5, 'TX5', 'locks'],
     ['timestamp-is-taken-for-a-time', 2, 'TX3|W3'],
+    ['lease-outlasts-the-promises', 2, 'L2', 'promises'],
     ['outcome-ignores-own-proposals', 1, 'X1|X2', 'lost-writes'],
     ['backup-checks-versioning-once', 35, 'B3', 'backup'],
     ['resumed-backup-skips-a-range', 2, 'B2', 'backup'],

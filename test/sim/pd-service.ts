@@ -170,7 +170,10 @@ export class PdService {
       address: name,
       transport: this.#transport(machine),
       restarted: content.type !== 'empty',
-      config: { ...config, group: { ...DEFAULT_GROUP_CONFIG, ...(mixesTiming && drawTiming(env.rng.fork('timing'))) } },
+      config: {
+        ...config,
+        group: { ...DEFAULT_GROUP_CONFIG, ...(mixesTiming && drawTiming(env.rng.fork('timing'), incarnation)) },
+      },
       events: {
         onRemoved: () => {
           scheduler.at(0, () => machine.incarnation === incarnation && this.retire(machine), {

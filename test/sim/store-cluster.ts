@@ -443,7 +443,10 @@ export class StoreCluster {
     const incarnation = machine.incarnation;
     const store = await RaftStore.open({
       env,
-      config: { ...this.config, ...(this.#mixesTiming ? drawTiming(env.rng.fork('timing')) : this.ownConfigs.get(id)) },
+      config: {
+        ...this.config,
+        ...(this.#mixesTiming ? drawTiming(env.rng.fork('timing'), incarnation) : this.ownConfigs.get(id)),
+      },
       storeId: id,
       engine,
       transport: this.#transportOf(id, incarnation),

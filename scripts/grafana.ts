@@ -13,7 +13,7 @@ const perMinute = (labels: string, metric: string): string => `60 * ${sum(labels
 const quantile = (share: number, labels: string, buckets: string): string =>
   `histogram_quantile(${share}, ${sum(`le, ${labels}`, rate(buckets))})`;
 /** Without those that wait for news on purpose. */
-const REQUESTS = 'braid_grpc_msg_duration_seconds_bucket{type!~"changes_read|lock_wait"}';
+const REQUESTS = 'braid_grpc_msg_duration_seconds_bucket{type!~"changes_read|lock_wait|leader_wait"}';
 
 const PROBLEMS: Panel = ['Kinds of problems', 'short', 'count(braid_pd_problem) or 0 * max(braid_pd_regions)'];
 const HEADLINES: readonly Panel[] = [

@@ -19,6 +19,7 @@ import { onBecomeLeader, onStepDown } from './role.ts';
 import { onSplitCommitted } from './split/propose.ts';
 import { onReadState, serveReads } from './read/read.ts';
 import type { Replica } from './replica.ts';
+import { retryHeld } from './retry-held.ts';
 import { sendHashReport } from './consistency/compare.ts';
 import { sendSizeReport } from './split/known-size.ts';
 
@@ -49,6 +50,8 @@ export function collectReady(replica: Replica, batch: WriteBatch): number | unde
     if (replica.lead === 0) {
       // It may be cut off: those who wait for changes here look for the next leader.
       replica.ctx.meta.feeds.wake(replica.regionId);
+    } else if (!replica.isLeader) {
+      retryHeld(replica);
     }
   }
   const committedBefore = replica.progress.commit(node.committed);

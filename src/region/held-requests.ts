@@ -4,6 +4,7 @@
  */
 import { NO_ITEMS, withItem } from '../base/short-list.ts';
 import { MIB } from '../base/units.ts';
+import type { Peer } from '../meta/region.ts';
 import type { ReadRequest, RequestHeader, WriteRequest } from './messages.ts';
 import type { StoreContext } from './context.ts';
 
@@ -16,7 +17,7 @@ const RESTING_BYTES_MAX: number = 4 * MIB;
 export interface HeldRequest {
   readonly untilMs: number;
   readonly bytes: number;
-  readonly kind: 'merging' | 'no-leader' | 'resting';
+  readonly kind: 'merging' | 'no-leader' | 'election' | 'resting';
   readonly request:
     | { readonly type: 'write'; readonly request: WriteRequest }
     | { readonly type: 'read'; readonly request: ReadRequest };
@@ -49,6 +50,12 @@ export class HeldRequests {
   }
 }
 
+/** Whether the request waits for a leader that its client can reach, and `leader` is not one. */
+export const awaitsElection = ({ type, request }: HeldRequest['request'], leader: Peer | undefined): boolean =>
+  type === 'read' &&
+  request.unreachableStores !== undefined &&
+  (leader === undefined || request.unreachableStores.includes(leader.storeId));
+
 /** Keeps a request for a moment instead of refusing it; false if it has been held long enough already. */
 export function hold(
   replica: { readonly held: HeldRequests; readonly ctx: Pick<StoreContext, 'clock' | 'config'> },
@@ -61,7 +68,9 @@ export function hold(
   if (!replica.held.hasRoom(kind, bytes) || nowMs >= header.deadlineMonoMs) {
     return false;
   }
-  const untilMs = Math.min(nowMs + replica.ctx.config.holdRequestMs, header.deadlineMonoMs);
+  const { holdRequestMs, electionTicks, tickMs } = replica.ctx.config;
+  const forMs = kind === 'election' ? 2 * electionTicks * tickMs : holdRequestMs;
+  const untilMs = Math.min(nowMs + forMs, header.deadlineMonoMs);
   replica.held.add({ untilMs, bytes, kind, request });
   return true;
 }

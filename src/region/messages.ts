@@ -113,6 +113,8 @@ export interface ReadRequest {
   readonly hasWaited?: boolean;
   /** The answer only says that the leader has applied everything that it had accepted. It does not confirm the leadership. */
   readonly awaitsLog?: boolean;
+  /** The client waits for an election, so a follower holds the read until it knows a leader on another store than these. */
+  readonly unreachableStores?: readonly number[] | undefined;
   /** Called exactly once. */
   readonly respond: (outcome: ReadOutcome) => void;
 }

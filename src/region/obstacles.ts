@@ -3,11 +3,11 @@ import type { RegionError } from '../codec/region-error.ts';
 import { DEADLINE_EXCEEDED, type Obstacle } from './admission.ts';
 import { isBiased } from './bias.ts';
 import { DATA_CHECKS } from './epoch.ts';
-import { type HeldRequest, hold } from './held-requests.ts';
+import { awaitsElection, type HeldRequest, hold } from './held-requests.ts';
 import { refusedRead, refusedWrite } from './maintenance/gate.ts';
 import { epochNotMatchOf, serverIsBusy } from './refusal.ts';
 import type { Replica } from './replica.ts';
-import { opsBytes } from './write/operations.ts';
+import { keysOfOp, opsBytes } from './write/operations.ts';
 
 type DataRequest = HeldRequest['request'];
 
@@ -23,10 +23,13 @@ export const injectedObstacle = (
 /** @param wasHeld the request has already waited once, and is not held a second time */
 export function waitOrRefuse(replica: Replica, msg: DataRequest, obstacle: Obstacle, wasHeld: boolean): void {
   const refuse = (error: RegionError): void => msg.request.respond({ type: 'refused', error });
-  const { error, waitsFor } = obstacle;
+  const { error } = obstacle;
+  const waitsFor = error.type === 'not-leader' && awaitsElection(msg, error.leader) ? 'election' : obstacle.waitsFor;
   if (obstacle === DEADLINE_EXCEEDED) {
     // A request that expires while it is held is told what it was waiting for.
     refuse((wasHeld ? maintenanceOf(replica, msg) : undefined) ?? error);
+  } else if (error.type === 'epoch-not-match' && waitsFor === undefined) {
+    refuse(epochNotMatchOf(replica, msg.request.header.epoch.version, firstKeyOf(msg)));
   } else if (waitsFor === 'admin-command') {
     replica.epochChecker?.wait(DATA_CHECKS, replica.node.term, (outcome) =>
       refuse(outcome === 'applied' ? epochNotMatchOf(replica) : error),
@@ -39,6 +42,14 @@ export function waitOrRefuse(replica: Replica, msg: DataRequest, obstacle: Obsta
     replica.ctx.meta.counters.maintenance.noteRefused(error);
     refuse(error);
   }
+}
+
+function firstKeyOf({ type, request }: DataRequest): Uint8Array | undefined {
+  if (type === 'read') {
+    return request.keys[0];
+  }
+  const [op] = request.ops;
+  return op?.type === 'delete-range' ? op.range.start : op && keysOfOp(op)[0];
 }
 
 const maintenanceOf = ({ region }: Replica, msg: DataRequest): RegionError | undefined =>

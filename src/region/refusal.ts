@@ -137,22 +137,37 @@ function refusalOfError(error: RegionError): AdminRefusal {
   }
 }
 
-/** Epoch mismatch of a peer: its own region first, then the live regions of this store that overlap nothing of it but touch it. */
-export function epochNotMatchOf(replica: {
-  readonly region: Region;
-  readonly isInitialized: boolean;
-  readonly ctx: Pick<StoreContext, 'meta'>;
-}): RegionError {
+/** An epoch mismatch names at most this many regions on each side, because thousands of requests may get it together. */
+const NEIGHBORS_MAX = 4;
+
+/**
+ * Names the replica's region, and then the regions of this store that a client needs to continue without PD: the neighbors, the
+ * regions beyond them that may have been split off since the client's `version`, and the region of the request's `key`.
+ */
+export function epochNotMatchOf(
+  replica: { readonly region: Region; readonly isInitialized: boolean; readonly ctx: Pick<StoreContext, 'meta'> },
+  version: number = Infinity,
+  key?: Uint8Array,
+): RegionError {
   const { region, ctx } = replica;
-  const regions: Region[] = [region];
-  if (replica.isInitialized) {
-    const left = region.range.start.length === 0 ? undefined : ctx.meta.regionEndingAt(region.range.start);
-    const right = region.range.end.length === 0 ? undefined : ctx.meta.regionOfKey(region.range.end);
-    for (const neighbour of [left, right]) {
-      if (neighbour !== undefined && neighbour.id !== region.id) {
-        regions.push(neighbour);
-      }
+  if (!replica.isInitialized) {
+    return epochNotMatch([region]);
+  }
+  const others = new Set<Region | undefined>();
+  for (const neighborOf of [
+    ({ range }: Region) => (range.start.length === 0 ? undefined : ctx.meta.regionEndingAt(range.start)),
+    ({ range }: Region) => (range.end.length === 0 ? undefined : ctx.meta.regionOfKey(range.end)),
+  ]) {
+    let next = neighborOf(region);
+    others.add(next);
+    for (let n = 0; n < NEIGHBORS_MAX && next !== undefined && next.epoch.version > version; n++) {
+      others.add(next);
+      next = neighborOf(next);
     }
   }
-  return epochNotMatch(regions);
+  others.add(key && ctx.meta.regionOfKey(key));
+  return epochNotMatch([
+    region,
+    ...[...others].filter((one): one is Region => one !== undefined && one.id !== region.id),
+  ]);
 }

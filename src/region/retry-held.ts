@@ -1,5 +1,5 @@
 /** Looks again at the requests that a replica holds back. */
-import type { HeldRequest } from './held-requests.ts';
+import { awaitsElection, type HeldRequest } from './held-requests.ts';
 import { refusedRead } from './maintenance/gate.ts';
 import { addRead } from './read/read.ts';
 import type { Replica } from './replica.ts';
@@ -13,7 +13,7 @@ export function retryHeld(replica: Replica): void {
   }
   const nowMs = replica.ctx.clock.monoMs();
   for (const item of replica.held.takeAll()) {
-    const blocked = isBlocked(replica, item.kind);
+    const blocked = isBlocked(replica, item);
     if (blocked && nowMs < item.untilMs && replica.isActive) {
       replica.held.add(item);
     } else if (item.request.type === 'write') {
@@ -24,12 +24,14 @@ export function retryHeld(replica: Replica): void {
   }
 }
 
-function isBlocked(replica: Replica, kind: HeldRequest['kind']): boolean {
+function isBlocked(replica: Replica, { kind, request }: HeldRequest): boolean {
   switch (kind) {
     case 'merging':
       return holdsWrites(replica.merge, replica.ctx.clock);
     case 'no-leader':
       return !replica.isLeader && replica.lead === 0;
+    case 'election':
+      return !replica.isLeader && awaitsElection(request, replica.leaderPeer());
     case 'resting':
       return refusedRead(replica.region) !== undefined;
   }

@@ -122,7 +122,15 @@ const command: fc.Arbitrary<Command> = fc.oneof(
   ),
   cmd('GetHealthFeedback', fc.record({ context })),
   cmd('BraidTxn', fc.record({ context, request: bytes })),
-  cmd('BraidGet', fc.record({ context, keys, keysOnly: fc.boolean() })),
+  cmd(
+    'BraidGet',
+    fc.record({
+      context,
+      keys,
+      keysOnly: fc.boolean(),
+      leaderWait: fc.option(fc.record({ unreachableStores: fc.array(fc.nat()) }), { nil: undefined }),
+    }),
+  ),
   cmd('BraidAdjust', fc.record({ context, key: bytes, by: fc.maxSafeInteger(), ttlMs: fc.nat() })),
   cmd('Empty', fc.record({ testId: safeInt, delayTime: safeInt })),
   ...TRANSACTIONAL_CASES.map(($case) => fc.constant({ $case, value: emptyRequest($case) } as Command)),

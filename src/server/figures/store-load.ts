@@ -4,7 +4,7 @@ import type { Durations, GetLoadResponse } from '../../gen/braid/process/v1/proc
 import type { Labels, Metrics, Samples } from '../metrics.ts';
 
 /** Long polls would distort the latency, and housekeeping would make an idle cluster look busy. */
-const BACKGROUND_TYPES = /^(changes_\w+|lock_wait|split_region|txn_resolve|txn_other|other)$/;
+const BACKGROUND_TYPES = /^(changes_\w+|lock_wait|leader_wait|split_region|txn_resolve|txn_other|other)$/;
 
 const isReadOrWrite = ({ type = '' }: Labels): boolean => !BACKGROUND_TYPES.test(type);
 

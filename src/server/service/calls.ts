@@ -417,7 +417,9 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
     metric: 'data_get',
     route: readsKeys(keys),
     failed: withText({ entries: [], nowMs: 0 }),
+    isLongPoll: ({ leaderWait }) => leaderWait !== undefined,
     run: data.get,
+    variant: ({ leaderWait }) => leaderWait && { metric: 'leader_wait', run: data.awaitLeader },
   },
   BraidWrite: {
     method: dataMethods.write,

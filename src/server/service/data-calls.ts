@@ -8,7 +8,8 @@ import { keepsOldValues } from '../../region/maintenance/room.ts';
 import { ADJUSTMENT_LEVEL, STAMPED_LEVEL } from '../../meta/feature-level.ts';
 import { asRevision } from '../../meta/revision.ts';
 import { NO_ADJUSTMENTS } from '../../region/write/adjust.ts';
-import type { WireAccess } from './wire-access.ts';
+import { headerOf, NO_CONTEXT } from './request-context.ts';
+import { failWith, type WireAccess } from './wire-access.ts';
 import { FULL_RANGE } from '../../base/key-range.ts';
 import type { Handler } from './call.ts';
 
@@ -21,11 +22,28 @@ export const entryOf = (key: Uint8Array, { value, expireAtMs, revision }: DataVa
   revision: String(revision),
 });
 
+/** The list is searched at every tick while its request is held. */
+const UNREACHABLE_STORES_MAX = 16;
+
 export const get: Handler<'BraidGet'> = ({ access }, { context, keys, keysOnly }, call, respond, fail) =>
   access.get(context, call, keys, fail, (values) => {
     const entries: Entry[] = [];
     values.forEach((value, i) => value && entries.push(entryOf(keys[i] as Uint8Array, value, keysOnly)));
     respond({ error: '', entries, nowMs: access.nowMs() });
+  });
+
+export const awaitLeader: Handler<'BraidGet'> = ({ access, backend }, { context, leaderWait }, call, respond, fail) =>
+  backend.read({
+    header: headerOf(context ?? NO_CONTEXT, call.nowMs, call.timeoutMs),
+    keys: [],
+    replicaRead: false,
+    isPointRead: true,
+    ignoresMaintenance: true,
+    unreachableStores: leaderWait?.unreachableStores.slice(0, UNREACHABLE_STORES_MAX),
+    respond: (outcome) =>
+      outcome.type === 'ok'
+        ? respond({ error: '', entries: [], nowMs: access.nowMs() })
+        : failWith(outcome.error, fail),
   });
 
 export const versions: Handler<'BraidVersions'> = ({ access, backend }, { storeId, regionIds }, _call, respond) => {

@@ -24,6 +24,7 @@ const REQUEST_TYPES = [
   'data_write',
   'data_scan',
   'lock_wait',
+  'leader_wait',
   'txn_get',
   'txn_scan',
   'txn_validate',

@@ -45,7 +45,16 @@ export interface GetRequest {
   context?: Context | undefined;
   keys: Uint8Array[];
   /** Values stay empty. Stores before 0.10.0 ignore it. */
-  keysOnly?: boolean | undefined;
+  keysOnly?:
+    | boolean
+    | undefined;
+  /** Replaces the keys. Stores before 0.13.0 ignore it. */
+  leaderWait?: LeaderWait | undefined;
+}
+
+/** A follower holds the request until it knows a leader on another store than these, for at most two election timeouts. */
+export interface LeaderWait {
+  unreachableStores: number[];
 }
 
 export interface GetReply {
@@ -498,7 +507,7 @@ export const Entry: MessageFns<Entry> = {
 };
 
 function createBaseGetRequest(): GetRequest {
-  return { context: undefined, keys: [], keysOnly: undefined };
+  return { context: undefined, keys: [], keysOnly: undefined, leaderWait: undefined };
 }
 
 export const GetRequest: MessageFns<GetRequest> = {
@@ -511,6 +520,9 @@ export const GetRequest: MessageFns<GetRequest> = {
     }
     if (message.keysOnly !== undefined) {
       writer.uint32(24).bool(message.keysOnly);
+    }
+    if (message.leaderWait !== undefined) {
+      LeaderWait.encode(message.leaderWait, writer.uint32(34).fork()).join();
     }
     return writer;
   },
@@ -551,6 +563,74 @@ export const GetRequest: MessageFns<GetRequest> = {
 
             message.keysOnly = reader.bool();
             continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.leaderWait = LeaderWait.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseLeaderWait(): LeaderWait {
+  return { unreachableStores: [] };
+}
+
+export const LeaderWait: MessageFns<LeaderWait> = {
+  encode(message: LeaderWait, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.unreachableStores.length !== 0) {
+      writer.uint32(10).fork();
+      for (const v of message.unreachableStores) {
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LeaderWait {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLeaderWait();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag === 8) {
+              message.unreachableStores.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 10) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.unreachableStores.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
           }
         }
         if ((tag & 7) === 4 || tag === 0) {

@@ -4,6 +4,8 @@ import type { Channel } from '../env/net.ts';
 export const CLIENT_ID_METADATA = 'braid-client';
 /** A client sets this when it asks PD for a store's address because it cannot connect to that store. */
 export const UNREACHABLE_METADATA = 'braid-unreachable';
+/** A PD member holds a `GetMembers` call with this key until it serves as the leader, for a limited time. */
+export const AWAIT_LEADER_METADATA = 'braid-await-leader';
 
 const PROGRAM_CHARS_MAX = 30;
 const HOST_CHARS_MAX = 45;

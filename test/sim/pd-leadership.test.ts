@@ -136,6 +136,32 @@ test.each(['killed', 'frozen'])('a %s leader pauses timestamps for little more t
   expect(pausesMs.toSorted((a, b) => a - b)[4]).toBeLessThan(1_800);
 });
 
+test.each(['killed', 'frozen'])(
+  'a client has a timestamp as soon as the successor of a %s leader serves',
+  async (fault) => {
+    const world = await World.start(3);
+    const { clock, net } = world.host;
+    const timestamps = new Timestamps({ clock, net, rng: createRng(1), log: SILENT_LOGGER }, world.client);
+    for (let round = 0; round < 4; round++) {
+      await world.run(5_000);
+      const victim = world.pd.serving() as number;
+      if (fault === 'killed') {
+        world.pd.crash(victim, 'kill');
+      } else {
+        world.freeze(victim, 4_000);
+      }
+      const taken = timestamps.take({ dueMs: clock.monoMs() + TIMEOUT_MS_DEFAULT, signal: undefined });
+      await world.until(() => [1, 2, 3].some((n) => n !== victim && world.member(n).node !== undefined));
+      const servingMs = clock.monoMs();
+      await world.settle(taken);
+      expect(clock.monoMs() - servingMs).toBeLessThan(20);
+      if (fault === 'killed') {
+        await world.settle(world.pd.start(victim));
+      }
+    }
+  },
+);
+
 test.each([220, 450, 700])(
   'a leader with a delay of %i ms gives way permanently, despite its priority',
   async (delayMs) => {

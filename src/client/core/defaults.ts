@@ -42,6 +42,10 @@ export const STORE_BACKOFF_CAP_MS = 1000;
 /** The maximum number of consecutive retries without a delay. A retry is immediate when the refusal names a better route. */
 export const IMMEDIATE_RETRIES_MAX = 3;
 
+/** The timeout of a request that a follower or a PD member holds during an election, and the least interval between two of them. */
+export const LEADER_WAIT_TIMEOUT_MS = 4000;
+export const LEADER_WAIT_INTERVAL_MS = 500;
+
 /** The timeout of one health probe, including the probe that precedes the first command to a store. */
 export const PROBE_TIMEOUT_MS = 1000;
 /**

@@ -11,10 +11,11 @@ import { fromWireRoute } from '../../codec/pd-wire.ts';
 import type { RegionRoute } from '../../meta/heartbeat.ts';
 import type { Store } from '../../meta/region.ts';
 import { unaryCall } from '../../rpc/call.ts';
+import { AWAIT_LEADER_METADATA } from '../../rpc/client-id.ts';
 import type { ReplyOf, UnaryMethod } from '../../rpc/method.ts';
 import { pdMethods } from '../../rpc/services/pd.ts';
 import { backoffMs } from './backoff.ts';
-import { PD_TRY_TIMEOUT_MS, STORE_BACKOFF_CAP_MS } from './defaults.ts';
+import { LEADER_WAIT_TIMEOUT_MS, PD_TRY_TIMEOUT_MS, STORE_BACKOFF_CAP_MS } from './defaults.ts';
 import {
   AbortError,
   type BraidError,
@@ -87,6 +88,7 @@ export class PdClient {
   #remembered: Pick<Members, 'clusterId' | 'addresses'> | undefined;
   readonly #watch: PdWatch;
   #leader: string | undefined;
+  #lastLeader: string | undefined;
   #clusterId = 0n;
   /** The latest failure of each endpoint since it last worked. */
   readonly #failures = new Map<string, string>();
@@ -108,7 +110,8 @@ export class PdClient {
     this.#userEndpoints = new Set(options.endpoints);
     this.#watch = new PdWatch(options.env.clock, {
       members: () => this.#memberAddresses,
-      ask: (endpoint) => this.#survey(endpoint),
+      lastLeader: () => this.#lastLeader,
+      ask: (endpoint, awaitsElection) => this.#survey(endpoint, awaitsElection),
       onAnswer: (endpoint, members, isAgreed) => this.#onSurveyed(endpoint, members, isAgreed),
     });
   }
@@ -375,16 +378,17 @@ export class PdClient {
   }
 
   /** Asks for the members on behalf of the watch. This is no call of the user, so it is neither traced nor recorded as a failure. */
-  async #survey(endpoint: string): Promise<Members | undefined> {
+  async #survey(endpoint: string, awaitsElection: boolean = false): Promise<Members | undefined> {
     const request = { header: this.header() };
     try {
       const channel = this.#channel(endpoint);
-      const members = membersOf(
-        await unaryCall(channel, pdMethods.getMembers, request, { timeoutMs: PD_TRY_TIMEOUT_MS }),
-      );
+      const options = awaitsElection
+        ? { timeoutMs: LEADER_WAIT_TIMEOUT_MS, metadata: { [AWAIT_LEADER_METADATA]: 'true' } }
+        : { timeoutMs: PD_TRY_TIMEOUT_MS };
+      const members = membersOf(await unaryCall(channel, pdMethods.getMembers, request, options));
       return members.clusterId === this.#clusterId ? members : undefined;
     } catch {
-      if (endpoint !== this.#leader) {
+      if (endpoint !== this.#leader && !awaitsElection) {
         this.#disconnect(endpoint, false);
       }
       return undefined;
@@ -532,6 +536,7 @@ export class PdClient {
   ): Promise<R> {
     const electionEndMs = this.#env.clock.monoMs() + ELECTION_MS;
     for (let attempt = 0; ; attempt++) {
+      const { elected } = this.#watch;
       const leftMs = deadlineMs - this.#env.clock.monoMs();
       try {
         // The first attempt is made even if almost no time is left, so that the error can report its failure.
@@ -559,8 +564,12 @@ export class PdClient {
           );
         }
         this.#tracer?.emit({ type: 'retry', what, attempts: attempt + 1, delayMs, reason: briefOf(cause) });
+        if (mayElect && !this.#isClosed) {
+          this.#watch.awaitElection();
+        }
         if (delayMs > 0) {
-          await sleep(this.#env.clock, delayMs, 'client-pd-backoff', signal);
+          const backoff = (ended: AbortSignal) => sleep(this.#env.clock, delayMs, 'client-pd-backoff', ended);
+          await withinTime(this.#env.clock, capMs, [signal, elected], backoff).catch(() => signal?.throwIfAborted());
         }
       }
     }
@@ -685,6 +694,7 @@ export class PdClient {
     }
     const hasChanged = leader !== this.#leader || members.addresses.join() !== this.#memberAddresses.join();
     this.#leader = leader;
+    this.#lastLeader = leader;
     this.#memberAddresses = members.addresses;
     const known = [...new Set([...this.#endpoints, ...members.addresses])];
     // A member that has left the cluster stays in the list only if the user named it.

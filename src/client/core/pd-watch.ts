@@ -2,8 +2,11 @@
  * Asks the PD members for the membership and the leader, in two situations. It asks periodically, so that a process that rarely
  * needs PD still knows the members after all of them were replaced. It also asks while calls get no response, because a frozen
  * leader keeps its connections open after its successor has been elected.
+ *
+ * While calls fail or stall, each other member also holds one request until it serves, which ends the wait for the next attempt.
  */
 import type { Clock, TimerId } from '../../env/clock.ts';
+import { LEADER_WAIT_INTERVAL_MS } from './defaults.ts';
 
 /** The interval of the periodic survey. */
 export const MEMBERS_REFRESH_MS = 5_000;
@@ -33,8 +36,10 @@ export interface RoundTrip {
 export interface PdWatchOwner {
   /** The addresses of the members, as far as they are known. */
   members(): readonly string[];
+  /** The last known leader, even if it has failed since. */
+  lastLeader(): string | undefined;
   /** Resolves with undefined if the endpoint fails or belongs to another cluster. */
-  ask(endpoint: string): Promise<Members | undefined>;
+  ask(endpoint: string, awaitsElection?: boolean): Promise<Members | undefined>;
   /** @param isAgreed whether a majority of the members names the same leader as this answer */
   onAnswer(endpoint: string, members: Members, isAgreed: boolean): void;
 }
@@ -45,6 +50,9 @@ export class PdWatch {
   readonly #asking = new Set<string>();
   readonly #answers = new Map<string, { readonly leader: string | undefined; readonly atMs: number }>();
   readonly #samples = new Map<string, readonly number[]>();
+  /** When each member may next be asked to hold a request. */
+  readonly #nextWaitMs = new Map<string, number>();
+  #elected = new AbortController();
   #runningCalls = 0;
   #wasAnswered = false;
   #stallTimer: TimerId | undefined;
@@ -89,6 +97,28 @@ export class PdWatch {
     this.#wasAnswered ||= wasAnswered;
   }
 
+  /** Aborts when `awaitElection` next finds a new leader. */
+  get elected(): AbortSignal {
+    return this.#elected.signal;
+  }
+
+  awaitElection(): void {
+    const nowMs = this.#clock.monoMs();
+    for (const address of this.#owner.members()) {
+      if (address !== this.#owner.lastLeader() && nowMs >= (this.#nextWaitMs.get(address) ?? 0)) {
+        this.#nextWaitMs.set(address, Infinity);
+        void this.#owner.ask(address, true).then((members) => {
+          this.#nextWaitMs.set(address, nowMs + LEADER_WAIT_INTERVAL_MS);
+          if (members?.leader === address && !this.#isClosed) {
+            this.#survey(false);
+            this.#elected.abort();
+            this.#elected = new AbortController();
+          }
+        });
+      }
+    }
+  }
+
   close(): void {
     this.#isClosed = true;
     this.#cancelRefresh?.();
@@ -108,6 +138,7 @@ export class PdWatch {
       if (this.#runningCalls > 0) {
         if (!this.#wasAnswered) {
           this.#survey(false);
+          this.awaitElection();
         }
         this.#watchCalls(this.#wasAnswered ? 0 : surveys + 1);
       }
@@ -118,7 +149,7 @@ export class PdWatch {
 
   #survey(isMeasured: boolean): void {
     const members = this.#owner.members();
-    for (const known of [this.#answers, this.#samples]) {
+    for (const known of [this.#answers, this.#samples, this.#nextWaitMs]) {
       [...known.keys()].filter((address) => !members.includes(address)).forEach((address) => known.delete(address));
     }
     members.filter((address) => !this.#asking.has(address)).forEach((address) => void this.#ask(address, isMeasured));

@@ -34,6 +34,7 @@ import { addTransactionCalls } from './transaction-calls.ts';
 import { addRuleCalls } from './rule-calls.ts';
 import { addSchedulerCalls } from './scheduler-calls.ts';
 import { addDiscovery, type MembersView } from './discovery-service.ts';
+import { ElectionWaits } from './election-waits.ts';
 import { Front } from './front.ts';
 import type { GroupIdentity } from './replication/group-identity.ts';
 import { addGroupTraffic, RpcGroupTransport } from './replication/group-transport.ts';
@@ -153,6 +154,7 @@ class StartingPd {
     admit: (identity, connection) => (this.#checkRevocations() ? this.#gate.admit(identity, connection) : 'starting'),
   };
   readonly #guard: ChangeGuard;
+  readonly #electionWaits = new ElectionWaits();
   #access: AccessReports | undefined;
   #enforcing: TimerId | undefined;
   #status: StatusServer | undefined;
@@ -248,7 +250,9 @@ class StartingPd {
         pdMembers: [],
       };
     });
-    const table = timedCalls(this.#metrics, this.#env.clock, this.#guard.guard(this.#front.table(always.build())));
+    const timed = timedCalls(this.#metrics, this.#env.clock, this.#guard.guard(this.#front.table(always.build())));
+    const mayHold = (): boolean => this.#member?.node === undefined && this.#closing === undefined;
+    const table = this.#electionWaits.addTo(timed, this.#env.clock, mayHold);
     this.#health.announce(table);
     this.#health.isServing = true;
     try {
@@ -346,7 +350,10 @@ class StartingPd {
         ...(config.clusterId === undefined ? {} : { clusterId: config.clusterId }),
       },
       events: {
-        onServing: (node) => this.#serve(node),
+        onServing: (node) => {
+          this.#serve(node);
+          this.#electionWaits.releaseAll();
+        },
         onStopped: () => {
           this.#front.stop();
           this.#txnPort.stop();
@@ -534,6 +541,7 @@ class StartingPd {
       this.#health.isServing = false;
       await this.#member?.handOver(HAND_OVER_LIMIT_MS);
       this.#health.endWatches();
+      this.#electionWaits.releaseAll();
       const { closeGraceMs } = this.#config;
       await Promise.all([this.#listener?.close(closeGraceMs), this.#txnPort.close(closeGraceMs)]);
       this.#front.stop();

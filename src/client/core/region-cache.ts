@@ -16,7 +16,7 @@ const EVICTION_STEPS_MAX = 64;
 /** One cached region. Only the cache creates, changes and drops entries; a dropped one has `inCache` false. */
 export class CachedRegion {
   readonly region: Region;
-  /** The leader, or undefined while it is unknown. It is always one of the region's peers. */
+  /** The leader, or undefined while it is unknown. A store may have named one that joined after `region` was cached. */
   leader: Peer | undefined;
   inCache = true;
   /** Whether the region should be reloaded from PD. The entry may still be used in the meantime. */

@@ -47,6 +47,7 @@ import {
   lastingTlsError,
 } from './errors.ts';
 import { FailureQueue } from './failure-queue.ts';
+import { LEADER_WAIT, LeaderWaits } from './leader-waits.ts';
 import { Locator } from './locator.ts';
 import { findOutcome } from './lost-write.ts';
 import type { PdClient } from './pd-client.ts';
@@ -99,6 +100,7 @@ export class RequestRouter implements StoreConnOwner {
   readonly #leaderSearch: CallKind<Call, undefined>;
   readonly #failures: FailureQueue;
   readonly #sharedRetries: SharedRetries;
+  readonly #leaderWaits: LeaderWaits;
   #active = 0;
   /** How many of the active calls are keep-alives. */
   #keepAlives = 0;
@@ -146,6 +148,11 @@ export class RequestRouter implements StoreConnOwner {
       });
     this.#pool = createPool(options.maxInFlightPerStore, options.queueMax);
     this.#keepAlivePool = createPool(IN_FLIGHT_PER_STORE_DEFAULT, KEEP_ALIVES_MAX);
+    // These requests do not count as active, so they neither fill the queue nor delay `close`.
+    this.#leaderWaits = new LeaderWaits(env.clock, this.#pool, (call) => {
+      this.#deadlines.add(call, env.clock.monoMs());
+      this.#dispatch(call);
+    });
   }
 
   /** The number of calls that were accepted and have not ended yet. */
@@ -210,6 +217,7 @@ export class RequestRouter implements StoreConnOwner {
     this.#failures.flush();
     this.locator.stop();
     this.#sharedRetries.stop();
+    this.#leaderWaits.stop();
     this.#pool.close(this.#closed);
     this.#keepAlivePool.close(this.#closed);
     // The calls that the connections did not hand back are waiting for a route, for a backoff delay or only for their deadline.
@@ -333,7 +341,8 @@ export class RequestRouter implements StoreConnOwner {
     const list = tried.map(
       ({ store, address, failure }) => `store ${store} at ${address ?? 'unknown address'} (${failure})`,
     );
-    return new UnavailableError(`no store of region ${entry.region.id} can be reached; tried ${list.join(', ')}`, {
+    const missing = tried.some(({ store }) => this.#poolOf(call).conn(store).isOpen) ? 'leader' : 'store';
+    return new UnavailableError(`no ${missing} of region ${entry.region.id} can be reached; tried ${list.join(', ')}`, {
       details: { regionId: entry.region.id, tried },
     });
   }
@@ -534,6 +543,10 @@ export class RequestRouter implements StoreConnOwner {
     return new Promise((resolve) => this.start(new Call(this.#leaderSearch, call, limits, resolve, resolve)));
   }
 
+  awaitSuccessor(entry: CachedRegion, silent: StoreId, onElected: () => void): void {
+    this.#leaderWaits.add(entry, silent, onElected, ({ storeId }) => storeId === silent || onElected());
+  }
+
   addressOf(store: StoreId, refresh: boolean): Promise<string> {
     return this.locator.addressOf(store, refresh);
   }
@@ -577,6 +590,9 @@ export class RequestRouter implements StoreConnOwner {
     }
     if (!entry.inCache) {
       // The entry has been replaced or dropped in the meantime, so the call needs a new route.
+      if (error.type === 'epoch-not-match' && this.locator.cached(call) === undefined) {
+        this.cache.learnEpochs(entry, error.currentRegions, peer.storeId);
+      }
       this.#retryNow(call, cause);
       return;
     }
@@ -675,7 +691,7 @@ export class RequestRouter implements StoreConnOwner {
   #onNotLeader(call: Call, entry: CachedRegion, asked: Peer, leader: Peer | undefined, cause: unknown): void {
     if (leader === undefined || leader.id === asked.id) {
       this.#tryNextReplica(call, entry, asked);
-      this.#retryLater(call, cause, 0);
+      this.#retryAfterElection(call, entry, cause);
       return;
     }
     const { rotation } = entry;
@@ -695,7 +711,7 @@ export class RequestRouter implements StoreConnOwner {
       entry.rotation++;
     }
     entry.needsReload = true;
-    this.#retryLater(call, cause, 0);
+    this.#retryAfterElection(call, entry, cause, leader.storeId);
   }
 
   /** Moves on to the next replica. Many calls fail together when a leader is lost, so only the first of them advances the rotation. */
@@ -723,7 +739,37 @@ export class RequestRouter implements StoreConnOwner {
     this.#dispatch(call);
   }
 
+  /** Retries after the backoff delay, or as soon as a follower reports a new leader. */
+  #retryAfterElection(call: Call, entry: CachedRegion, cause: unknown, lost?: StoreId): void {
+    this.#retryLater(call, cause, 0);
+    const { attempts } = call;
+    const resume = (): void => {
+      if (call.phase !== 'backoff' || call.attempts !== attempts) {
+        return;
+      }
+      if (call.backoffTimer === undefined && call.kind.waitsTogether === true) {
+        this.#sharedRetries.resume(outageOf(call) as string);
+      } else {
+        this.#cancelBackoff(call);
+        this.#dispatch(call);
+      }
+    };
+    this.#leaderWaits.add(entry, lost, call, resume);
+  }
+
+  #cancelBackoff(call: Call): void {
+    if (call.backoffTimer !== undefined) {
+      this.#env.clock.clearTimer(call.backoffTimer);
+      call.backoffTimer = undefined;
+    }
+  }
+
   #retryLater(call: Call, cause: unknown, atLeastMs: number): void {
+    if (call.kind === LEADER_WAIT) {
+      // The next retry of a waiting call sends a new one.
+      this.#fail(call, cause);
+      return;
+    }
     call.cause = cause;
     call.attempts++;
     call.immediate = 0;
@@ -834,14 +880,16 @@ export class RequestRouter implements StoreConnOwner {
     call.phase = 'done';
     call.conn = undefined;
     this.#deadlines.remove(call);
-    if (call.backoffTimer !== undefined) {
-      this.#env.clock.clearTimer(call.backoffTimer);
-      call.backoffTimer = undefined;
+    if (call.kind === LEADER_WAIT) {
+      return;
+    }
+    if (call.backoffs > 0) {
+      this.#retrying--;
+      this.#cancelBackoff(call);
     }
     call.forgetSignal?.();
     call.forgetSignal = undefined;
     this.#active--;
-    this.#retrying -= call.backoffs > 0 ? 1 : 0;
     this.#keepAlives -= call.isKeepAlive ? 1 : 0;
     if (call.isWrite && !call.isKeepAlive && --this.#writes === 0 && this.#onWritesEnded.length > 0) {
       this.#onWritesEnded.splice(0).forEach((resolve) => resolve());

@@ -35,6 +35,16 @@ export class SharedRetries {
     return this.#groups.get(reason)?.calls.push(call) !== undefined;
   }
 
+  /** Retries all calls of a group now, because the reason has ended. */
+  resume(reason: string): void {
+    const group = this.#groups.get(reason);
+    if (group !== undefined) {
+      this.#groups.delete(reason);
+      this.#clock.clearTimer(group.timer);
+      group.calls.forEach((call) => call.phase === 'backoff' && this.#retry(call));
+    }
+  }
+
   stop(): void {
     this.#groups.forEach(({ timer }) => this.#clock.clearTimer(timer));
     this.#groups.clear();

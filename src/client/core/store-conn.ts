@@ -82,6 +82,8 @@ export interface StoreConnOwner {
   onTooLate(call: Call): void;
   /** Resolves when an available store has answered as the leader of the call's region, or when the search has failed. */
   findLeader(call: Call, signal: AbortSignal): Promise<unknown>;
+  /** Calls `onElected` if another replica soon reports that the region's leader is not on the silent store. */
+  awaitSuccessor(entry: CachedRegion, silent: StoreId, onElected: () => void): void;
   /** Returns the `host:port` of the store. `refresh` means that the address returned last time did not work. */
   addressOf(store: StoreId, refresh: boolean): Promise<string>;
 }
@@ -118,6 +120,7 @@ export class StoreConn {
   readonly #tracer: Tracer | undefined;
   #state: State = { type: 'idle' };
   #address: string | undefined;
+  #reconnect: Promise<void> | undefined;
   #channel: Channel | undefined;
   #stream: ByteStream | undefined;
   #streamIsFull = false;
@@ -236,8 +239,14 @@ export class StoreConn {
     if (this.#state.type === 'down' && this.#env.clock.monoMs() >= this.#state.untilMs) {
       const { attempt, cause } = this.#state;
       this.#state = { type: 'probing', attempt: attempt + 1, cause };
-      void this.#connect(attempt + 1);
+      this.#reconnect = this.#connect(attempt + 1);
     }
+  }
+
+  /** Like `probeIfDue`, and resolves when no such probe is running. */
+  async recheck(): Promise<void> {
+    this.probeIfDue();
+    await this.#reconnect;
   }
 
   /**
@@ -741,6 +750,9 @@ export class StoreConn {
   }
 
   #armStallTimer(afterMs: number): void {
+    if (this.#stallTimer !== undefined) {
+      this.#env.clock.clearTimer(this.#stallTimer);
+    }
     const waitMs = Math.max(1, afterMs);
     this.#stallTimer = this.#env.clock.setTimer(waitMs, this.#onStallTimer, 'client-stall');
   }
@@ -758,9 +770,28 @@ export class StoreConn {
     }
   };
 
+  /** A silent store that has lost a leadership counts as stalled without waiting for the timeout of its probe. */
+  #stallIfReplaced(channel: Channel): void {
+    const heardMs = this.#lastReplyMs;
+    const onElected = (): void => {
+      if (this.isOpen && this.#channel === channel && this.#stallProbeRuns && this.#lastReplyMs === heardMs) {
+        const text = `no responses for ${STALL_MS} ms, and another store has become the leader`;
+        this.#stall(channel, new RpcError(RpcStatus.UNAVAILABLE, text));
+      }
+    };
+    // A healthy store is silent during long polls, and asking would wake the followers of idle regions.
+    const late = [...this.#inFlight.values()].filter(({ kind, read }) => kind.isLongPoll !== true && read === 'leader');
+    for (const entry of new Set(late.map((call) => call.entry as CachedRegion))) {
+      this.#owner.awaitSuccessor(entry, this.storeId, onElected);
+    }
+  }
+
   async #probeStalled(channel: Channel): Promise<void> {
     this.#stallProbeRuns = true;
     const heardMs = this.#lastReplyMs;
+    if (this.isOpen) {
+      this.#stallIfReplaced(channel);
+    }
     let failure: unknown;
     try {
       await this.#probe(channel, PROBE_TIMEOUT_MS);

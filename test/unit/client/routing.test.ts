@@ -550,7 +550,8 @@ describe('deadlines', () => {
     cluster.net.setReach('store1:1', 'up');
     await cluster.clock.advance(2100);
     expect((await settle(cluster, db.put('z', '1'))).error).toBeUndefined();
-    expect(cluster.net.dials).toBe(dials);
+    // The only new connection has asked a follower for a successor.
+    expect(cluster.net.dials).toBe(dials + 1);
     await put;
   });
 

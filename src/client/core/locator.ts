@@ -19,6 +19,9 @@ const RELOAD_INTERVAL_MS = 100;
 /** While PD is down, all regions share one attempt at this interval, because each attempt opens a connection. */
 const PROBE_INTERVAL_MS = 500;
 
+/** A frozen PD fails a lookup only after seconds. After this time, calls try the other replicas of their old routes meanwhile. */
+const LOOKUP_LATE_MS = 250;
+
 const DROPPED_ROUTES_MAX = 1024;
 
 export interface LocatorOptions {
@@ -49,6 +52,7 @@ export class Locator {
   #waiting: Call[] = [];
   /** Calls whose region is being asked for. */
   readonly #lookups = new Set<Call>();
+  readonly #lateLookups = new Set<Call>();
   #lookupFailures = 0;
   #lookupTimer: TimerId | undefined;
   readonly #reloading = new Map<RegionId, number>();
@@ -68,9 +72,9 @@ export class Locator {
     this.cache = new RegionCache(options.regionCacheMax);
   }
 
-  /** Whether PD failed to answer the last request for a region. */
+  /** Whether PD failed to answer the last request for a region, or is late with an answer. */
   get isPdDown(): boolean {
-    return this.#lookupFailures > 0 || this.#hasReloadFailed;
+    return this.#lookupFailures > 0 || this.#hasReloadFailed || this.#lateLookups.size > 0;
   }
 
   cached({ kind, args }: Call): CachedRegion | undefined {
@@ -132,6 +136,16 @@ export class Locator {
 
   async #lookup(asking: Call): Promise<void> {
     this.#lookups.add(asking);
+    const onLate = (): void => {
+      this.#lateLookups.add(asking);
+      this.#restoreDroppedRoutes();
+      for (const call of this.#waiting.splice(0)) {
+        if (call.phase === 'routing' && !this.#retriesOnOldRoute(call)) {
+          this.#waiting.push(call);
+        }
+      }
+    };
+    const timer = this.#env.clock.setTimer(LOOKUP_LATE_MS, onLate, 'client-lookup');
     let failure: unknown;
     try {
       const { kind, args } = asking;
@@ -143,6 +157,8 @@ export class Locator {
     } catch (cause) {
       failure = cause;
     }
+    this.#env.clock.clearTimer(timer);
+    this.#lateLookups.delete(asking);
     this.#lookups.delete(asking);
     if (this.#owner.isFinished()) {
       return;
@@ -190,7 +206,7 @@ export class Locator {
     this.#pumpLookups();
   }
 
-  /** After a failed lookup, puts the dropped routes back into the cache, each starting at its next replica. */
+  /** After a failed or late lookup, puts the dropped routes back into the cache, each starting at its next replica. */
   #restoreDroppedRoutes(): void {
     for (const { region, rotation } of this.#dropped.values()) {
       const restored = this.cache.byId(region.id) === undefined ? this.cache.insert(region, undefined) : undefined;

@@ -1,6 +1,7 @@
 /** The clients that put load on a side. Each is a process, so that its CPU time is known. */
 import { once } from 'node:events';
 import { join } from 'node:path';
+import { setTimeout as wait } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { buildSync } from 'esbuild';
 import { BenchChild } from '../child-process.ts';
@@ -41,6 +42,10 @@ export function sdkClient(
   const child = new BenchChild('client', process.execPath, args, { ipc: true });
   return {
     async run(load) {
+      if (load === 'idle') {
+        // A second counts as one call.
+        return wait(1000, 1, { signal });
+      }
       const count = Math.max(STEP_CALLS_MIN, STEP_CALLS_PER_CALLER * callers);
       child.process.send({ load: load as SdkLoad, callers, regions, count } satisfies Request);
       const reply = await Promise.race([once(child.process, 'message', { signal }), child.exited]);

@@ -1,10 +1,12 @@
 /** Three PD members and three stores with default settings, and an SDK client, with proxies between all of them. */
 import { join } from 'node:path';
+import { setTimeout as wait } from 'node:timers/promises';
 import { Disk } from '../../jepsen-lite/cluster/disk.ts';
 import { Member } from '../../jepsen-lite/cluster/member.ts';
 import { CLIENTS } from '../../jepsen-lite/network/network.ts';
 import { Proxies } from '../../jepsen-lite/network/proxies.ts';
 import { utf8 } from '../../src/base/bytes.ts';
+import { DataSet } from '../../src/cli/bench/workload.ts';
 import type { AdminClient } from '../../src/client/admin/admin.ts';
 import { connectWith } from '../../src/client/connect.ts';
 import { connectAdmin } from '../../src/client/real.ts';
@@ -16,6 +18,7 @@ import { json, prefix } from '../../src/index.ts';
 import { createGrpcNet } from '../../src/rpc/grpc/grpc-net.ts';
 import { PROGRAM } from '../braid-cluster.ts';
 import { waitFor } from '../child-process.ts';
+import { cutIntoRegions } from '../regions.ts';
 import type { Role, System } from './system.ts';
 
 const RECOVERY_MS_MAX = 120_000;
@@ -23,6 +26,8 @@ const RECOVERY_MS_MAX = 120_000;
 const KEYS = 100;
 /** The plain keys come first. Each transaction writes to the other two regions. */
 const SPLIT_KEYS = ['t1', 't2'];
+/** Idle regions get this long to hibernate again after a store has returned. */
+const HIBERNATION_MS = 5_000;
 
 const names = (kind: string): string[] => [1, 2, 3].map((n) => `${kind}-${n}`);
 
@@ -72,6 +77,7 @@ export async function startBraidSystem(directory: string, fail: (error: unknown)
   const acknowledged = { 'a/': 0, 'b/': 0, 't1/': 0 };
   const counted = (counter: keyof typeof acknowledged, call: Promise<unknown>): Promise<number> =>
     call.then(() => acknowledged[counter]++);
+  let idleRegions = 0;
   return {
     network,
     all: [...members, ...stores],
@@ -93,8 +99,14 @@ export async function startBraidSystem(directory: string, fail: (error: unknown)
           }),
         ),
     },
+    async growTo(count) {
+      idleRegions = count - SPLIT_KEYS.length - 1;
+      const data = new DataSet({ keys: count, valueBytes: 256, scanLimit: 1, keyPrefix: 'z', seed: 1 });
+      await cutIntoRegions(pd.join(), data, idleRegions + 1);
+    },
     async nextVictim(role: Role) {
-      await waitFor('the recovery', RECOVERY_MS_MAX, () => recovered(admin, SPLIT_KEYS.length + 1));
+      await waitFor('the recovery', RECOVERY_MS_MAX, () => recovered(admin, SPLIT_KEYS.length + 1 + idleRegions));
+      await wait(idleRegions > 0 ? HIBERNATION_MS : 0);
       return waitFor('a leader', RECOVERY_MS_MAX, async () => {
         if (role === 'store') {
           const { leader } = (await admin.region({ key: utf8('') })).region;

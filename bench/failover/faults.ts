@@ -4,8 +4,6 @@ import { flapLinks, type Heal, slowLinks, starve } from '../../jepsen-lite/clust
 import type { Service } from '../../jepsen-lite/cluster/service.ts';
 import type { System } from './system.ts';
 
-/** It is longer than the deadline of a call, so no call can succeed by waiting for the machine. */
-const OUTAGE_MS = 6_000;
 const SLOW_MS = 10_000;
 const ONE_WAY_DELAY_MS = 200;
 const CPU_QUOTA = { badMs: 200, goodMs: 400 };
@@ -17,13 +15,15 @@ async function lasting(ms: number, heal: Heal): Promise<void> {
   await heal();
 }
 
-export const FAULTS: Readonly<Record<string, (system: System, victim: Service, round: number) => Promise<void>>> = {
-  killed: async (_, victim) => {
+export const FAULTS: Readonly<
+  Record<string, (system: System, victim: Service, round: number, outage: () => Promise<void>) => Promise<void>>
+> = {
+  killed: async (_, victim, _round, outage) => {
     await victim.kill();
-    await wait(OUTAGE_MS);
+    await outage();
     await victim.start();
   },
-  frozen: (_, victim) => victim.stopWhile(() => wait(OUTAGE_MS)),
+  frozen: (_, victim, _round, outage) => victim.stopWhile(outage),
   slow: (system, victim, round) =>
     lasting(SLOW_MS, round % 2 === 0 ? starve(victim) : slowLinks(system, victim, ONE_WAY_DELAY_MS)),
   throttled: (_, victim) => lasting(SLOW_MS, starve(victim, CPU_QUOTA)),

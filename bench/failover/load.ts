@@ -6,6 +6,9 @@ const CALLS_PER_SECOND_OF_A_KIND = 20;
 const BEFORE_FAULT_MS = 1_000;
 /** A machine that returns may cause another election. */
 const AFTER_FAULT_MS = 2_000;
+/** It is longer than the deadline of a call, so no call can succeed by waiting for the machine. */
+const OUTAGE_MS = 6_000;
+const CHECK_MS = 100;
 
 export interface Attempt {
   readonly startMs: number;
@@ -32,7 +35,12 @@ export function pauseOf(attempts: readonly Attempt[]): number {
   return pauseMs;
 }
 
-export async function underLoad({ calls }: System, fault: () => Promise<void>): Promise<Effect> {
+/** @param endsEarly an outage ends as soon as every kind of call succeeds again and all earlier calls have ended */
+export async function underLoad(
+  { calls }: System,
+  fault: (outage: () => Promise<void>) => Promise<void>,
+  endsEarly: boolean,
+): Promise<Effect> {
   const kinds = Object.entries(calls).map(([name, call]) => ({ name, call, attempts: [] as Promise<Attempt>[] }));
   const timer = setInterval(() => {
     for (const { name, call, attempts } of kinds) {
@@ -46,10 +54,22 @@ export async function underLoad({ calls }: System, fault: () => Promise<void>): 
       );
     }
   }, 1000 / CALLS_PER_SECOND_OF_A_KIND);
+  const outage = async (): Promise<void> => {
+    if (!endsEarly) {
+      return wait(OUTAGE_MS);
+    }
+    for (const endMs = performance.now() + OUTAGE_MS; performance.now() < endMs; ) {
+      await wait(CHECK_MS);
+      const ended = await Promise.all(kinds.map(({ attempts }) => Promise.all(attempts)));
+      if (ended.every((attempts) => attempts.at(-1)?.failure === undefined)) {
+        return;
+      }
+    }
+  };
   try {
     await wait(BEFORE_FAULT_MS);
-    await fault();
-    await wait(AFTER_FAULT_MS);
+    await fault(outage);
+    await wait(endsEarly ? AFTER_FAULT_MS / 2 : AFTER_FAULT_MS);
   } finally {
     clearInterval(timer);
   }

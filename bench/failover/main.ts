@@ -1,7 +1,7 @@
 /** How long calls pause and how many fail while one machine is killed, frozen, slow, throttled or flapping, beside etcd. */
 import { Argument, type Command, Option } from 'commander';
 import { killServices } from '../../jepsen-lite/cluster/service.ts';
-import { positive } from '../../src/cli/common-options.ts';
+import { count, positive } from '../../src/cli/common-options.ts';
 import { findEtcd } from '../etcd/etcd-cluster.ts';
 import { note, print, printTable } from '../report.ts';
 import { interruption, scratchDirectory } from '../scratch.ts';
@@ -20,6 +20,8 @@ const ROLES: Readonly<Record<string, readonly Role[]>> = {
 interface Flags {
   readonly rounds: number;
   readonly victims: string;
+  readonly regions?: number;
+  readonly short?: boolean;
   readonly etcd: boolean;
   readonly dir: string;
 }
@@ -27,6 +29,8 @@ interface Flags {
 interface Row {
   readonly fault: string;
   readonly role: Role;
+  /** The number of regions, if idle ones are added. */
+  readonly regions?: number;
   readonly braid: Effect[];
   /** etcd has one kind of member, so the rows of a fault share this list. */
   readonly etcd: Effect[];
@@ -35,7 +39,7 @@ interface Row {
 const medianPauseMs = (effects: readonly Effect[]): number =>
   effects.map(({ pauseMs }) => pauseMs).sort((a, b) => a - b)[Math.floor(effects.length / 2)] as number;
 
-const seconds = (ms: number): string => (ms / 1000).toFixed(1);
+const seconds = (ms: number): string => (ms / 1000).toFixed(2);
 
 const pauseText = (effects: readonly Effect[]): string =>
   `${seconds(medianPauseMs(effects))} (${seconds(Math.max(...effects.map(({ pauseMs }) => pauseMs)))})`;
@@ -47,7 +51,7 @@ function printRows(rows: readonly Row[]): void {
   const ofEtcd = (text: (row: Row) => string) => (row: Row) => (row.etcd.length === 0 ? '-' : text(row));
   printTable<Row>(
     [
-      { head: 'FAULT', cell: ({ fault, role }) => `${fault} ${role}` },
+      { head: 'FAULT', cell: ({ fault, role, regions }) => `${fault} ${role}${regions ? `, ${regions} regions` : ''}` },
       { head: 'PAUSE IN S, MEDIAN (WORST)', cell: ({ braid }) => pauseText(braid) },
       { head: 'FAILED CALLS', cell: ({ braid }) => failedText(braid) },
       { head: 'ETCD: PAUSE', cell: ofEtcd(({ etcd }) => pauseText(etcd)) },
@@ -61,9 +65,15 @@ function printRows(rows: readonly Row[]): void {
   );
 }
 
-async function strike(name: string, system: System, { fault, role }: Row, round: number): Promise<Effect> {
+async function strike(
+  name: string,
+  system: System,
+  { fault, role }: Row,
+  round: number,
+  { short = false }: Flags,
+): Promise<Effect> {
   const victim = await system.nextVictim(role);
-  const effect = await underLoad(system, () => FAULTS[fault]!(system, victim, round));
+  const effect = await underLoad(system, (outage) => FAULTS[fault]!(system, victim, round, outage), short);
   note(
     `${name}, ${fault} ${victim.name}: pause ${pauseText([effect])}, failed ${failedText([effect])} ${effect.failures[0] ?? ''}`,
   );
@@ -81,6 +91,8 @@ async function run(chosen: readonly string[], flags: Flags): Promise<void> {
     const etcd: Effect[] = [];
     return ROLES[flags.victims]!.map((role): Row => ({ fault, role, braid: [], etcd }));
   });
+  const { regions } = flags;
+  const grown: Row[] = regions === undefined ? [] : [{ ...(rows[0] as Row), regions, braid: [] }];
   let braid: System | undefined;
   let etcd: System | undefined;
   try {
@@ -89,11 +101,19 @@ async function run(chosen: readonly string[], flags: Flags): Promise<void> {
     for (let round = 0; round < flags.rounds; round++) {
       for (const row of rows) {
         stopped.throwIfAborted();
-        row.braid.push(await strike('braid', braid, row, round));
+        row.braid.push(await strike('braid', braid, row, round, flags));
         if (etcd !== undefined && row.etcd.length === round) {
-          row.etcd.push(await strike('etcd', etcd, row, round));
+          row.etcd.push(await strike('etcd', etcd, row, round, flags));
         }
       }
+    }
+    for (const row of grown) {
+      await braid.growTo?.(row.regions as number);
+      for (let round = 0; round < flags.rounds; round++) {
+        stopped.throwIfAborted();
+        row.braid.push(await strike(`braid with ${regions} regions`, braid, row, round, flags));
+      }
+      rows.push(row);
     }
     printRows(rows);
     const verdict = await braid.verify?.();
@@ -113,6 +133,8 @@ export function define(command: Command): void {
     .addOption(
       new Option('--victims <kind>', 'which leaders of braid fail').choices(Object.keys(ROLES)).default('both'),
     )
+    .option('--regions <count>', 'repeat the first row with this many regions, most of them idle', count(4, 100_000))
+    .option('--short', 'bring a killed or frozen machine back as soon as the calls have recovered')
     .option('--no-etcd', 'leave out etcd')
     .option('--dir <directory>', 'where files are made; must be on a disk', '.tmp')
     .action(run);

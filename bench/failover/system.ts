@@ -11,6 +11,8 @@ export interface System {
   readonly calls: Readonly<Record<string, (n: number) => Promise<unknown>>>;
   /** Waits until all machines have recovered, and returns the one whose failure the calls will notice. */
   nextVictim(role: Role): Promise<Service>;
+  /** Adds regions that get no calls, until there are `count` in all. */
+  growTo?(count: number): Promise<void>;
   /** Checks the data against the acknowledged calls, and describes the result. */
   verify?(): Promise<{ readonly isRight: boolean; readonly text: string }>;
   close(): Promise<void>;

@@ -1,6 +1,16 @@
 /** Links that are cut, slow, broken or lying. Clients reach both sides of every cut, so a deposed leader is still asked. */
 import { bothWays, CLIENTS, type Direction, type Disturbance, oneWay } from '../network/network.ts';
-import { aLeader, aReplica, type Effect, type Fault, inTurn, lineUp, namesOf, type Strike } from './fault.ts';
+import {
+  aLeader,
+  aReplica,
+  type Effect,
+  type Fault,
+  inTurn,
+  lineUp,
+  namesOf,
+  placementLeader,
+  type Strike,
+} from './fault.ts';
 
 type Shape = readonly [target: string, directions: readonly Direction[]];
 
@@ -59,6 +69,28 @@ async function delayOne(strike: Strike): Promise<Effect> {
 function amongPeers({ cluster }: Strike): Shape {
   const groups = [namesOf(cluster.stores), namesOf(cluster.placement)];
   return ['links of Raft', groups.flatMap((group) => oneWay(group, group))];
+}
+
+const RESET_BURSTS = 4;
+
+/** To its followers, a leader looks as if it had died, while it keeps serving its clients. */
+async function resetLive(strike: Strike): Promise<Effect> {
+  const { cluster, rng } = strike;
+  const [target, directions] = inTurn(strike, [
+    around(strike, aLeader(strike).name),
+    around(strike, (await placementLeader(strike)).name),
+    amongPeers(strike),
+  ]);
+  let resets = 0;
+  strike.hit(target);
+  for (let burst = 0; burst < RESET_BURSTS; burst++) {
+    const heal = cluster.network.disturb(directions, { type: 'reset', chance: 1, rng });
+    // New connections work immediately, or fail until about the end of the leader's lease or beyond it.
+    await strike.hold(0, rng.pick([0, 400, 1200]));
+    resets += heal().count;
+    await strike.hold(200, 800);
+  }
+  return resets > 0 && `${resets} connections were reset`;
 }
 
 const cut = (name: string, about: string, shape: (strike: Strike) => Shape): Fault => ({
@@ -122,6 +154,13 @@ export const LINK_FAULTS: readonly Fault[] = [
     chance: 0.05,
     rng,
   })),
+  {
+    name: 'reset-live',
+    about: 'all connections between a live leader of a region or of PD and the other servers are reset simultaneously',
+    layer: 'network',
+    needs: ['proxies', 'three PD members'],
+    strike: resetLive,
+  },
   proxied(
     'reset-clients',
     'clients get a reset in place of an answer',

@@ -126,6 +126,7 @@ export const MAINTENANCE_FAULTS: readonly Fault[] = [
   {
     name: 'upgrade',
     about: 'rolling restart from the version of --old, with one step back',
+    layer: 'process',
     needs: ['old version'],
     isOnce: true,
     strike: upgrade,

@@ -45,7 +45,9 @@ export class Nemesis {
   async strikeFor(durationMs: number): Promise<void> {
     const { record, fail } = this.#stage;
     const running = new Map<Fault, Promise<unknown>>();
-    for (const endMs = record.nowMs() + durationMs; record.nowMs() < endMs; await wait(LOOK_MS)) {
+    // A fault that cannot be repeated meets the others until it ends.
+    const isExtended = (): boolean => [...running.keys()].some(({ isOnce }) => isOnce === true);
+    for (const endMs = record.nowMs() + durationMs; record.nowMs() < endMs || isExtended(); await wait(LOOK_MS)) {
       const next = this.#due();
       if (
         next !== undefined &&

@@ -27,6 +27,13 @@ export class Wire {
     to.on('close', () => this.#flows.delete(flow));
   }
 
+  disturb(disturbance: Disturbance): void {
+    this.disturbance = disturbance;
+    if (disturbance.type === 'reset' && disturbance.chance === 1) {
+      this.#flows.forEach((flow) => (this.toll += Number(flow.reset())));
+    }
+  }
+
   /** @returns the toll */
   heal(): number {
     const { disturbance, toll } = this;
@@ -61,13 +68,15 @@ class Flow {
     clearTimeout(this.#timer);
     this.#timer = undefined;
     if (isHeldLost && this.#held.length > 0) {
-      this.#reset();
+      this.reset();
     } else {
       this.#pass();
     }
   }
 
-  #reset(): void {
+  /** Returns whether the connection was open. */
+  reset(): boolean {
+    const wasOpen = this.#to.readyState === 'open';
     for (const socket of [this.#from, this.#to]) {
       if (socket.readyState === 'open') {
         socket.resetAndDestroy();
@@ -75,6 +84,7 @@ class Flow {
         socket.destroy();
       }
     }
+    return wasOpen;
   }
 
   #take(bytes: Uint8Array): void {
@@ -84,7 +94,7 @@ class Flow {
     } else if (disturbance?.rng.chance(disturbance.chance) === true) {
       this.#wire.toll++;
       if (disturbance.type === 'reset') {
-        this.#reset();
+        this.reset();
         return;
       }
       const at = disturbance.rng.below(bytes.length);

@@ -14,7 +14,7 @@ export type Disturbance =
   | { readonly type: 'stall' }
   | { readonly type: 'delay'; readonly ms: number }
   | { readonly type: 'drip'; readonly bytesPerSecond: number }
-  /** With this chance for each piece, its connection is reset instead, or one of its bits is flipped. */
+  /** With this chance for each piece, its connection is reset instead, or one of its bits is flipped. A chance of 1 also resets idle connections. */
   | { readonly type: 'reset' | 'flip'; readonly chance: number; readonly rng: Rng };
 
 /** What a disturbance was seen to do. */

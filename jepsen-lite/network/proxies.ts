@@ -72,7 +72,7 @@ export class Proxies implements Network {
       (caller === undefined ? [from, to] : [caller]).map((one) => this.#wire([from, to, one])),
     );
     for (const wire of wires) {
-      wire.disturbance = disturbance;
+      wire.disturb(disturbance);
     }
     return () => ({ count: wires.reduce((sum, wire) => sum + wire.heal(), 0), of: TOLLS[disturbance.type] });
   }

@@ -1,6 +1,7 @@
 /** A client needs several seconds to notice that PD is frozen, which is most of a call's default deadline. */
 import { expect, test } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
+import { regionId } from '../../src/base/ids.ts';
 import { CalmCluster } from './calm-cluster.ts';
 
 const isPd = (from: string, to: string): boolean => from.startsWith('pd') || to.startsWith('pd');
@@ -37,7 +38,7 @@ test('a call to a removed leader tries the other replicas without waiting for a 
     await calm.admin.setSwitch('replica-checker', false);
     await calm.carryOut(calm.admin.transferLeader(id, peers.find((peer) => peer.id !== leader?.id)!.storeId));
     await calm.carryOut(calm.admin.removePeer(id, leader!.storeId));
-    await calm.until(async () => calm.machineOf(leader).store?.regionById(id) === undefined);
+    await calm.until(async () => calm.machineOf(leader).store?.regionById(regionId(id)) === undefined);
     calm.cluster.network.blocks.add(isPd);
     expect(await braid.has('a')).toBe(true);
   }));

@@ -6,15 +6,16 @@
  * retries, so nothing is lost if the follower is cut off, or runs a version that answers immediately.
  */
 import type { StoreId } from '../../base/ids.ts';
+import type { RegionError } from '../../codec/region-error.ts';
 import type { Clock } from '../../env/clock.ts';
 import { withinTime } from '../../env/time-limit.ts';
 import { isVoterRole, type Peer } from '../../meta/region.ts';
-import { answered, type CallKind } from './call-kind.ts';
+import type { CallKind } from './call-kind.ts';
 import { Call } from './call.ts';
 import type { ChannelPool } from './channel-pool.ts';
 import { LEADER_WAIT_INTERVAL_MS, LEADER_WAIT_TIMEOUT_MS } from './defaults.ts';
 import type { CachedRegion } from './region-cache.ts';
-import { refusal, unexpected } from './wire.ts';
+import { batched } from './wire.ts';
 
 /** How long the request waits for the probes of stores that were down when the client last needed them. */
 const RECHECK_MS = 150;
@@ -24,10 +25,8 @@ interface Question {
   readonly unreachableStores: StoreId[];
 }
 
-/** The leader, which may be the replica that was asked. */
-type Answer = Peer | 'self' | undefined;
-
-export const LEADER_WAIT: CallKind<Question, Answer> = {
+/** The router does not retry this call, and passes a refusal on as its answer. */
+export const LEADER_WAIT: CallKind<Question, undefined> = {
   method: '/braid.data.v1/leaderWait',
   isWrite: false,
   isLongPoll: true,
@@ -35,28 +34,25 @@ export const LEADER_WAIT: CallKind<Question, Answer> = {
   avoids: ({ unreachableStores }, store) => unreachableStores.includes(store),
   payloadBytes: () => 0,
   describe: ({ entry }) => `the wait for a leader of region ${entry.region.id}`,
-  transport: {
-    type: 'batch',
-    encode: ({ unreachableStores }, context) => ({
-      $case: 'BraidGet',
-      value: { context: { ...context, replicaRead: false }, keys: [], leaderWait: { unreachableStores } },
+  ...batched(
+    'BraidGet',
+    undefined,
+    ({ unreachableStores }: Question, context) => ({
+      context: { ...context, replicaRead: false },
+      keys: [],
+      leaderWait: { unreachableStores },
     }),
-    decode(reply) {
-      if (reply.$case !== 'BraidGet') {
-        return unexpected(reply);
-      }
-      const failure = refusal(reply.value.regionError, reply.value.error);
-      if (failure?.type !== 'refused') {
-        return failure ?? answered('self');
-      }
-      // A replica checks its leadership before the epoch.
-      const { error } = failure;
-      return answered(
-        error.type === 'not-leader' ? error.leader : error.type === 'epoch-not-match' ? 'self' : undefined,
-      );
-    },
-  },
+    () => undefined,
+  ),
 };
+
+function leaderOf(refusal: RegionError | undefined, asked: Peer | undefined): Peer | undefined {
+  if (refusal?.type === 'not-leader') {
+    return refusal.leader;
+  }
+  // A replica checks its leadership before the epoch.
+  return refusal === undefined || refusal.type === 'epoch-not-match' ? asked : undefined;
+}
 
 interface Wait {
   readonly startMs: number;
@@ -120,7 +116,7 @@ export class LeaderWaits {
     const timeoutMs = LEADER_WAIT_TIMEOUT_MS;
     const limits = { dueMs: this.#clock.monoMs() + timeoutMs, timeoutMs, signal: undefined, read: 'follower' } as const;
     return new Promise((resolve) => {
-      const onAnswer = (answer: unknown): void => resolve(answer === 'self' ? call.peer : (answer as Peer | undefined));
+      const onAnswer = (answer: unknown): void => resolve(leaderOf(answer as RegionError | undefined, call.peer));
       const call: Call = new Call(LEADER_WAIT, question, limits, onAnswer, () => resolve(undefined));
       this.#start(call);
     });

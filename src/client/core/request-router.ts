@@ -357,6 +357,10 @@ export class RequestRouter implements StoreConnOwner {
     }
     switch (reply.type) {
       case 'refused':
+        if (call.kind === LEADER_WAIT) {
+          this.#answer(call, entry, reply.error);
+          return;
+        }
         this.#onRefused(call, entry, reply.error);
         if (reply.error.type === 'maintenance') {
           // This comes last because the listener may abort the call.

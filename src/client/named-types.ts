@@ -27,7 +27,15 @@ export type { TraceEventBase } from './core/trace.ts';
 export type { Acknowledged } from './group/changes.ts';
 export type { JoinOptions } from './group/options.ts';
 export type { Leading } from './kv/array-key.ts';
-export type { NestedKey, NestedOverloads, NestedTransaction, NestedView, Unchecked } from './kv/nested-view.ts';
+export type {
+  Fixed,
+  ForCallsOnly,
+  NestedKey,
+  NestedOverloads,
+  NestedTransaction,
+  NestedView,
+  Unchecked,
+} from './kv/nested-view.ts';
 export type { OtherInput, SchemaOptions, WithEncode } from './kv/schema.ts';
 export type { Attributes, Span, SpanOptions } from './telemetry/spans.ts';
 export type { ChangeBase, ChangeContent } from './watch/decode-change.ts';

@@ -15,26 +15,56 @@ import type { Braid } from './kv.ts';
 export type Unchecked = any;
 
 /** An array that can be assigned to `K` and to the type of its remaining elements. */
-export type NestedKey<K> = unknown extends K
-  ? K
-  : (K extends unknown[] ? Unchecked[] : readonly Unchecked[]) & Record<(keyof K & `${number}`) | 'length', Unchecked>;
+export type NestedKey<K> = unknown extends K ? K : Unchecked[] & Record<(keyof K & `${number}`) | 'length', Unchecked>;
 
 export type NestedTransaction<K, V, I> = Pick<Transaction<NestedKey<K>, V, I>, 'scan' | 'page'> &
   Transaction<Unchecked, V, I>;
 
-export interface NestedOverloads<K, V, I>
-  extends Pick<Braid<NestedKey<K>, V, I>, 'get' | 'scan' | 'page' | 'changes' | 'subscribe'> {
+/**
+ * Keeps a type parameter at its default. TypeScript ignores type parameters when it compares overloads, so with them a view that
+ * has read-only keys can still be assigned to a nested one.
+ */
+export type Fixed<T> = [T][T extends unknown ? 0 : never];
+
+export type ForCallsOnly<F> = F extends {
+  (...args: infer A1): infer R1;
+  (...args: infer A2): infer R2;
+  (...args: infer A3): infer R3;
+  (...args: infer A4): infer R4;
+}
+  ? {
+      <A extends unknown[] = A1, R = R1>(...args: Fixed<A>): Fixed<R>;
+      <A extends unknown[] = A2, R = R2>(...args: Fixed<A>): Fixed<R>;
+      <A extends unknown[] = A3, R = R3>(...args: Fixed<A>): Fixed<R>;
+      <A extends unknown[] = A4, R = R4>(...args: Fixed<A>): Fixed<R>;
+    }
+  : never;
+
+export interface NestedOverloads<K, V, I> {
+  get: ForCallsOnly<Braid<NestedKey<K>, V, I>['get']>;
+  scan: ForCallsOnly<Braid<NestedKey<K>, V, I>['scan']>;
+  page: ForCallsOnly<Braid<NestedKey<K>, V, I>['page']>;
+  changes: ForCallsOnly<Braid<NestedKey<K>, V, I>['changes']>;
   sub(prefix: RawKey): NestedView<K, V, I>;
   with(options: Parameters<Braid['with']>[0]): NestedView<K, V, I>;
   withCodec<V2, I2 = I>(codecs: { readonly key?: undefined; readonly value: Codec<V2, I2> }): NestedView<K, V2, I2>;
-  watch(...args: Parameters<Braid['watch']>): Watch<NestedKey<K>, V> & Watch<Unchecked, V>;
-  watchKey(...args: Parameters<Braid<Unchecked>['watchKey']>): Watch<NestedKey<K>, V> & Watch<Unchecked, V>;
-  snapshot(options?: SnapshotOptions): Promise<Snapshot<NestedKey<K>, V> & Snapshot<Unchecked, V>>;
-  transaction<R>(
-    body: (tx: NestedTransaction<K, V, I>) => R | Promise<R>,
+  watch: ForCallsOnly<(...args: Parameters<Braid['watch']>) => Watch<NestedKey<K>, V> & Watch<Unchecked, V>>;
+  watchKey: ForCallsOnly<
+    (...args: Parameters<Braid<Unchecked>['watchKey']>) => Watch<NestedKey<K>, V> & Watch<Unchecked, V>
+  >;
+  snapshot: ForCallsOnly<(options?: SnapshotOptions) => Promise<Snapshot<NestedKey<K>, V> & Snapshot<Unchecked, V>>>;
+  subscribe<N = NestedKey<K>>(
+    ...args: Parameters<Braid<Fixed<N>, V, I>['subscribe']>
+  ): ReturnType<Braid<Fixed<N>, V, I>['subscribe']>;
+  subscribe(...args: Parameters<Braid<Unchecked, V, I>['subscribe']>): ReturnType<Braid<Unchecked, V, I>['subscribe']>;
+  transaction<R, T = NestedTransaction<K, V, I>>(
+    body: (tx: Fixed<T>) => R | Promise<R>,
     options: TransactionOptions & WithDetails,
   ): Promise<TransactionResult<R>>;
-  transaction<R>(body: (tx: NestedTransaction<K, V, I>) => R | Promise<R>, options?: TransactionOptions): Promise<R>;
+  transaction<R, T = NestedTransaction<K, V, I>>(
+    body: (tx: Fixed<T>) => R | Promise<R>,
+    options?: TransactionOptions,
+  ): Promise<R>;
 }
 
 export type NestedView<K, V, I = never> = NestedOverloads<K, V, I> & Braid<Unchecked, V, I>;

@@ -79,7 +79,7 @@ test('the key of a nested view is an array that fits the whole key and its rest'
     const { key } = (await acme.scan(all()).toArray())[0]!;
     expect(key.map((part) => String(part))).toEqual(['ann', '1']);
     expectTypeOf(key).not.toBeAny();
-    const keys: [Whole, readonly [string, number]] = [key, key];
+    const keys: [Whole, [string, number]] = [key, key];
     const views: [Braid<Whole>, Braid<[string, number]>] = [acme, acme.with({})];
     const put = <K>(view: Braid<K>, given: K) => view.put(given, '');
     await put(acme, ['bob', 2]);

@@ -3,10 +3,10 @@
  * second time. Defaults, trimming and computed fields can be repeated.
  */
 import { copyBytes } from '../../base/bytes.ts';
-import { processWide, warnOnce } from '../../env/real/real-process.ts';
+import { hasWarned, processWide, warnOnce } from '../../env/real/real-process.ts';
 import type { Codec } from './codecs.ts';
 import { type Difference, differences, fieldText } from './differences.ts';
-import { isPromise } from './promises.ts';
+import { findNested, isPromise } from './promises.ts';
 
 /** Holds the {@link Conversions} of a codec whose writes need the checks of `write-back.ts`. */
 export const CONVERSIONS: unique symbol = Symbol.for('braidkv.conversions');
@@ -22,6 +22,20 @@ export const WAYS_OUT =
  * `after` is the result of the second conversion, if that is known.
  */
 export const convertedFields: WeakMap<object, Difference[]> = processWide('converted-fields', () => new WeakMap());
+
+const WARNING = 'BRAID_SCHEMA_CONVERTS';
+
+/** Whether the value contains a field from a read whose second conversion is known. There are none before the warning. */
+export const hasConvertedFields = (value: unknown): boolean =>
+  hasWarned(WARNING) &&
+  findNested(
+    value,
+    (part) => convertedFields.get(part as object)?.some(({ after }) => after !== undefined) === true,
+  ) !== undefined;
+
+/** Defaults and parsed numbers say nothing about the other conversions of their field, so each kind has its own trials. */
+const kindOf = ({ name, before: output, after: input }: Difference): string =>
+  `${name} ${typeof input} ${typeof input === 'string' && Number(input) === output}`;
 
 /** A field whose conversion was repeatable this often is no longer tried, so that reads stay cheap. */
 const TRIALS_MAX = 100;
@@ -64,6 +78,8 @@ export class Conversions {
   isUnrepeatable = false;
   /** Encodes a value as it is given, without the defaults that a write adds. */
   readonly trial: Codec<unknown>;
+  /** Reads and writes the input of the schema. */
+  readonly format: Codec<unknown>;
   readonly #isExact: boolean;
   readonly #trials = new Map<string, number>();
 
@@ -71,13 +87,15 @@ export class Conversions {
    * @param trial writes an output and reads through the schema, without any further checks
    * @param isExact the codec has the option `strict` or `encode`
    */
-  constructor(trial: Codec<unknown>, isExact: boolean) {
+  constructor(format: Codec<unknown>, trial: Codec<unknown>, isExact: boolean) {
+    this.format = format;
     this.trial = trial;
     this.#isExact = isExact;
   }
 
   /** Reads `bytes` with `format`, and returns what `convert` makes of them. */
-  read<T>(format: Codec<unknown>, bytes: Uint8Array, convert: (input: unknown) => T): T {
+  read<T>(bytes: Uint8Array, convert: (input: unknown) => T): T {
+    const { format } = this;
     const input = format.decode(bytes);
     const output = convert(input);
     // A function that returns its argument may have converted it in place.
@@ -89,7 +107,7 @@ export class Conversions {
 
   note(bytes: Uint8Array, input: unknown, output: unknown): void {
     const converted = differences(output, input);
-    if (converted.filter(({ name }) => this.#isDue(name)).length === 0) {
+    if (converted.filter((field) => this.#isDue(kindOf(field))).length === 0) {
       return;
     }
     const changed = changedByWriteBack(this.trial, bytes, output);
@@ -97,7 +115,7 @@ export class Conversions {
     this.isUnrepeatable ||= first !== undefined;
     if (first !== undefined && !this.#isExact) {
       warnOnce(
-        'BRAID_SCHEMA_CONVERTS',
+        WARNING,
         `A schema converts ${fieldText(first.path)}, so a value that was read cannot safely be written back: ${WAYS_OUT}.`,
       );
       // The schema computes a field that the input lacks, so it does not convert that field.

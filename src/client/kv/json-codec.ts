@@ -131,8 +131,8 @@ function withValidate<T>(format: Codec<T>, validate: (value: unknown) => T, quie
     }
     return value;
   };
-  const conversions = new Conversions({ ...quiet, decode: (bytes) => convert(format.decode(bytes)) }, false);
-  const codec: Codec<T> = { ...format, decode: (bytes) => conversions.read(format, bytes, convert) };
+  const conversions = new Conversions(format, { ...quiet, decode: (bytes) => convert(format.decode(bytes)) }, false);
+  const codec: Codec<T> = { ...format, decode: (bytes) => conversions.read(bytes, convert) };
   return Object.assign(codec, { [CONVERSIONS]: conversions });
 }
 

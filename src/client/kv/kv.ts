@@ -22,6 +22,7 @@ import {
   type TouchResult,
   touch,
 } from './adjust.ts';
+import { sleep } from '../../env/clock.ts';
 import { encodeRawKey, type Leading, nestedCodec, type RawKey } from './array-key.ts';
 import { type BatchWrite, type WriteResult, getMany, writeMany } from './batch.ts';
 import { argumentText } from '../core/argument-text.ts';
@@ -98,7 +99,7 @@ import { refuseStrayFunctions } from '../core/stray-functions.ts';
 import { type TransactionResult, TransactionRun, writeAtomically } from '../txn/run.ts';
 import { Snapshot, type SnapshotOptions, SnapshotSource } from '../txn/snapshot.ts';
 import { isSerializable, Transaction, type TransactionOptions, type ViewCodecs } from '../txn/transaction.ts';
-import { applyChange, encodesTo } from './update.ts';
+import { applyChange, differsOnlyInGenerated, encodesTo } from './update.ts';
 import { entryKey, rawKeyOf, rawRange, rawValue } from './view.ts';
 import { convertedBy, requirePreserved } from './write-back.ts';
 
@@ -366,7 +367,12 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
       }
       if (revision === undefined) {
         const swap = { key: rawKey, expected, value, ttlMs, hasDetails };
-        const isExpected = (stored: Uint8Array): boolean => encodesTo(codec, stored, expected, wanted);
+        const isExpected = async (stored: Uint8Array): Promise<boolean> =>
+          encodesTo(codec, stored, expected, wanted) ||
+          (expected !== undefined &&
+            differsOnlyInGenerated(codec, stored, { value: wanted, encoded: expected }, () =>
+              sleep(this.#core.env.clock, 2, 'generated-default'),
+            ));
         return swapByValue(this.#core, swap, isExpected, limits).then((outcome) => ({
           swapped: outcome.swapped,
           previous: previousOf(outcome.swapped, outcome.previous),

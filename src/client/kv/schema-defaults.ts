@@ -1,10 +1,13 @@
 /** Stores the defaults that a schema has filled in, because the next read could generate another id or time. */
 import { copyBytes } from '../../base/bytes.ts';
+import { warnOnce } from '../../env/real/real-process.ts';
 import type { Codec } from './codecs.ts';
 import { tryRead } from './conversions.ts';
-import { areSame, type Difference, differences } from './differences.ts';
+import { areSame, type Difference, differences, fieldText } from './differences.ts';
 
 export const isAdded = ({ before, after }: Difference): boolean => (before ?? null) === null && after !== undefined;
+
+const asNonsense = (field: Difference): Difference => ({ ...field, after: [[]] });
 
 /** Returns `bytes` with the defaults of `output`, which `trial` has read from them. */
 export function withDefaults(
@@ -37,7 +40,7 @@ export function withDefaults(
     return differences(output, result).map(({ path }) => path);
   };
   // Fields that the schema computes do not depend on what is stored in their place.
-  if (changedWith(added.map((field) => ({ ...field, after: [[]] }))).length === 0) {
+  if (changedWith(added.map(asNonsense)).length === 0) {
     return bytes;
   }
   if (changedWith(added).length === 0) {
@@ -46,10 +49,20 @@ export function withDefaults(
   // Some field is no valid input, or would be converted again. Each name is kept if it changes nothing that is steady without it.
   let kept: Difference[] = [];
   for (const name of new Set(added.map((field) => field.name))) {
-    const tried = [...kept, ...added.filter((field) => field.name === name)];
-    const [changed, unsteady] = [changedWith(tried), new Set(changedWith(kept))];
+    const named = added.filter((field) => field.name === name);
+    const tried = [...kept, ...named];
+    const unsteady = new Set(changedWith(kept));
     tried.forEach(({ path }) => unsteady.delete(path));
-    kept = changed.every((path) => unsteady.has(path)) ? tried : kept;
+    const isHarmless = (fields: Difference[]): boolean => changedWith(fields).every((path) => unsteady.has(path));
+    kept = isHarmless(tried) && !isHarmless([...kept, ...named.map(asNonsense)]) ? tried : kept;
+  }
+  // Standard Schema shows only the output, so the input of a default that is converted further cannot be known.
+  const [lost] = changedWith(kept);
+  if (lost !== undefined) {
+    warnOnce(
+      'BRAID_SCHEMA_DEFAULT',
+      `A schema generates ${fieldText(lost)} in a form that cannot be stored, so each read returns another value: write the field yourself.`,
+    );
   }
   return encodeWith(kept);
 }

@@ -136,13 +136,22 @@ export function withSchema<T>(
     throw new InvalidArgumentError(`the option encode must be a function, got ${argumentText(encode)}`);
   }
   const isExact = strict === true || encode !== undefined;
-  const inputOf = encode ?? ((value: T): unknown => value);
+  const inputOf = (value: T): unknown => {
+    try {
+      return encode === undefined ? value : encode(value);
+    } catch (cause) {
+      throw new InvalidArgumentError(
+        `the option encode refused the value: ${cause instanceof Error ? cause.message : String(cause)}`,
+        { cause, hint: 'with encode, a write takes the output of the schema' },
+      );
+    }
+  };
   const convert = (input: unknown): T => outputOf(schema, input, 'read');
   const trial: Codec<T> = {
     encode: (value) => quiet.encode(inputOf(value)),
     decode: (bytes) => outputOf(schema, format.decode(bytes), 'trial'),
   };
-  const conversions = new Conversions(trial, isExact);
+  const conversions = new Conversions(format, trial, isExact);
   const checked: Codec<T> = {
     encode(value) {
       const input = inputOf(value);
@@ -167,7 +176,7 @@ export function withSchema<T>(
       );
       return encodeExactly(trial, output);
     },
-    decode: (bytes) => conversions.read(format, bytes, convert),
+    decode: (bytes) => conversions.read(bytes, convert),
   };
   return isExact ? checked : Object.assign(checked, { [CONVERSIONS]: conversions });
 }

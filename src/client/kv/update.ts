@@ -2,12 +2,13 @@
 import { copyBytes, equalBytes } from '../../base/bytes.ts';
 import type { Codec } from './codecs.ts';
 import type { Change } from './compare.ts';
-import { conversionsOf } from './conversions.ts';
+import { conversionsOf, tryRead } from './conversions.ts';
+import { differences } from './differences.ts';
 import { decodePresent, type EntryCodecs } from './entry-codec.ts';
 import { callChange } from './forgotten-return.ts';
 import { isAdded } from './schema-defaults.ts';
 import { rawValue } from './view.ts';
-import { convertedBy, requirePreserved } from './write-back.ts';
+import { convertedBy, requirePreserved, type Written } from './write-back.ts';
 
 /**
  * Returns whether `encoded` is the stored value, either byte for byte or as the codec would write it.
@@ -26,6 +27,31 @@ export function encodesTo(codec: Codec<unknown>, stored?: Uint8Array, encoded?: 
     // The codec cannot decode the stored value, so it is another value.
     return false;
   }
+}
+
+/**
+ * Returns whether the stored value differs from the expected one only in defaults that the schema generates, such as ids and times.
+ * @param pause lets the clock advance, so that a time can be told from a constant
+ */
+export async function differsOnlyInGenerated(
+  codec: Codec<unknown>,
+  stored: Uint8Array,
+  expected: Omit<Written, 'key'>,
+  pause: () => Promise<void>,
+): Promise<boolean> {
+  const format = conversionsOf(codec)?.format;
+  if (format === undefined || !convertedBy(codec, expected).some(isAdded)) {
+    return false;
+  }
+  const input = tryRead(format, () => expected.encoded);
+  const changedIn = (bytes: Uint8Array): string[] =>
+    differences(
+      input,
+      tryRead(format, () => bytes),
+    ).map(({ path }) => path);
+  await pause();
+  const generated = new Set(changedIn(codec.encode(expected.value)));
+  return generated.size > 0 && changedIn(stored).every((path) => generated.has(path));
 }
 
 /** Returns what to write, and the value that a read returns afterwards. */

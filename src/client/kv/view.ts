@@ -7,7 +7,7 @@ import { ENTRY_BYTES_MAX, KEY_BYTES_MAX } from '../core/defaults.ts';
 import { EntryTooLargeError, emptyKey, InvalidArgumentError } from '../core/errors.ts';
 import { isArrayKey } from './array-key.ts';
 import { type Codec, encodeKey, encodeWith } from './codecs.ts';
-import { CONVERSIONS, conversionsOf } from './conversions.ts';
+import { CONVERSIONS, conversionsOf, hasConvertedFields } from './conversions.ts';
 import type { EntryCodecs } from './entry-codec.ts';
 import type { Input } from './kv-types.ts';
 import { rangeFor } from './ranges.ts';
@@ -42,7 +42,11 @@ export function rawKeyOf<K>(view: EntryCodecs<K, unknown>, key: Input<K>): Uint8
 export function encodeValue<V>(codec: Codec<V>, value: V, key: Uint8Array, use: Use = 'write'): Uint8Array {
   try {
     const encoded = encodeWith(codec, value, 'the value');
-    if (CONVERSIONS in codec && use === 'write' && conversionsOf(codec)?.isUnrepeatable === true) {
+    if (
+      CONVERSIONS in codec &&
+      use === 'write' &&
+      (conversionsOf(codec)?.isUnrepeatable === true || hasConvertedFields(value))
+    ) {
       requirePreserved(codec, { key, value, encoded });
     }
     return encoded;

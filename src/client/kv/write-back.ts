@@ -1,7 +1,8 @@
 /**
  * Keeps a read followed by a write from converting a field twice, for a codec without `strict` or `encode`. A field is known to come
  * from a read if it is still in the object that the read returned, or if it is unchanged in the same place of the same key.
- * Elements of arrays may also have moved, provided that the write has no new input at all. Every other field counts as the schema's input.
+ * Elements of arrays may also have moved, provided that the write has no new input at all. A transaction also knows the copy of an
+ * object with several fields. Every other field counts as the schema's input.
  */
 import { inspect } from 'node:util';
 import { escapeKey, toLatin1 } from '../../base/bytes.ts';
@@ -39,11 +40,28 @@ const isInReadObject = ({ owner, name, before, after }: Difference, mayHaveMoved
 const inAnyPosition = ({ path, before }: Difference): string =>
   `${path.replaceAll(/(?<=^|\.)\d+(?=$|\.)/g, '')} ${inspect(before)}`;
 
+/** One equal field may be chance, as when a new price in euros equals another in cents. */
+function isCopyOf(read: Difference, { owner, after }: Difference): boolean {
+  const fields = Array.isArray(read.owner) ? [] : Object.entries(read.owner);
+  return (
+    fields.length > 1 &&
+    areSame(read.after, after) &&
+    fields.every(([name, value]) => areSame(value, Reflect.get(owner, name)))
+  );
+}
+
+const nameAndValue = ({ name, before }: Difference): string => `${name} ${inspect(before)}`;
+
 /**
  * @param stored what the caller has read from the same key
  * @throws InvalidArgumentError if a field that comes from a read would be converted again
  */
-export function requirePreserved(codec: Codec<unknown>, written: Written, stored?: Uint8Array): void {
+export function requirePreserved(
+  codec: Codec<unknown>,
+  written: Written,
+  stored?: Uint8Array,
+  isCopied?: (field: Difference) => boolean,
+): void {
   const converted = convertedBy(codec, written);
   let field = converted.every((one) => isInReadObject(one, true))
     ? converted[0]
@@ -58,6 +76,7 @@ export function requirePreserved(codec: Codec<unknown>, written: Written, stored
       ? converted[0]
       : undefined;
   }
+  field ??= isCopied && converted.find(isCopied);
   if (field !== undefined) {
     throw new InvalidArgumentError(
       `${fieldText(field.path)} of ${keyText(written.key)} cannot be written back, because its schema would convert it a second time`,
@@ -70,6 +89,8 @@ export function requirePreserved(codec: Codec<unknown>, written: Written, stored
 export class ValuesRead {
   #byKey: Map<string, { readonly codec: Codec<unknown>; readonly stored: Uint8Array }> | undefined;
   #newBytes = 0;
+  /** The fields that a write would convert again. Values are decoded for it only when a write converts something. */
+  #converted: Map<string, Difference[]> | undefined;
 
   add(codec: Codec<unknown>, stored: Uint8Array, key: Uint8Array): void {
     if (conversionsOf(codec) === undefined) {
@@ -82,11 +103,36 @@ export class ValuesRead {
     }
     this.#byKey.set(toLatin1(key), { codec, stored });
     this.#newBytes += stored.length;
+    this.#index(codec, stored);
+  }
+
+  #index(codec: Codec<unknown>, stored: Uint8Array): void {
+    if (this.#converted !== undefined && conversionsOf(codec)?.isUnrepeatable === true) {
+      for (const field of changedByWriteBack(
+        codec,
+        stored,
+        tryRead(codec, () => stored),
+      ) ?? []) {
+        const alike = this.#converted.get(nameAndValue(field)) ?? [];
+        alike.push(field);
+        this.#converted.set(nameAndValue(field), alike);
+      }
+    }
+  }
+
+  #isCopied(field: Difference): boolean {
+    if (this.#converted === undefined) {
+      this.#converted = new Map();
+      this.#byKey?.forEach(({ codec, stored }) => this.#index(codec, stored));
+    }
+    return this.#converted.get(nameAndValue(field))?.some((read) => isCopyOf(read, field)) === true;
   }
 
   requirePreserved(codec: Codec<unknown>, written: Written): void {
     if (this.#byKey !== undefined) {
-      requirePreserved(codec, written, this.#byKey.get(toLatin1(written.key))?.stored);
+      requirePreserved(codec, written, this.#byKey.get(toLatin1(written.key))?.stored, (field) =>
+        this.#isCopied(field),
+      );
     }
   }
 }

@@ -20,3 +20,14 @@ test.each(['read', 'write'])('the first %s that shows it warns, and names both o
   json(z.number().transform((n) => new Set([n]))).decode(json().encode(1));
   expect(warn).toHaveBeenCalledOnce();
 });
+
+test('a generated default that cannot be stored warns', async () => {
+  const { json } = await import('../../../src/client/kv/json-codec.ts');
+  using warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {});
+  let next = 0;
+  const row = z.object({ id: z.number().default(() => next++) });
+  json<unknown>(row).encode({});
+  expect(warn).not.toHaveBeenCalled();
+  json<unknown>(row.transform(({ id }) => ({ userId: id }))).encode({});
+  expect(warn).toHaveBeenCalledWith(expect.stringContaining('field userId'), { code: 'BRAID_SCHEMA_DEFAULT' });
+});

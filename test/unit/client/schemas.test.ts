@@ -42,6 +42,50 @@ describe.each(FORMATS)('%s', (_, format) => {
       expect(await db.getMany(['tea', 'kettle'])).toEqual([{ price: 300 }, { price: 30_000 }]);
     }));
 
+  test('in a transaction, tells the copy of an item from a new item with its price', () =>
+    withView(async (root) => {
+      const db = root.withCodec({ value: format(Item.extend({ name: z.string() }).loose()) });
+      await db.put('tea', { name: 'tea', price: 3 });
+      const copy = (more: object) =>
+        db.transaction(async (tx) => {
+          await tx.get('kettle');
+          tx.put('pot', { name: 'pot', price: 1 });
+          tx.put('kettle', { ...(await tx.get('tea'))!, ...more });
+        });
+      await expect(copy({})).rejects.toThrow('convert it a second time');
+      await copy({ name: 'kettle' });
+      await expect(copy({ note: 'new' })).rejects.toThrow('convert it a second time');
+      expect(await db.get('kettle')).toEqual({ name: 'kettle', price: 30_000 });
+    }));
+
+  test('swaps if the expected value omits only generated defaults', () =>
+    withView(async (root) => {
+      const schema = z.object({ id: z.string().default(randomUUID), role: z.string().default('user'), n: z.number() });
+      const db = root.withCodec({ value: format(schema) });
+      await db.put('k', { n: 1, role: 'admin' });
+      const swapped = [];
+      for (const expected of [
+        { n: 1 },
+        { n: 2, role: 'admin' },
+        { n: 1, role: 'admin', id: 'x' },
+        { n: 1, role: 'admin' },
+      ]) {
+        swapped.push((await db.compareAndSwap('k', { expected, value: { n: 9 } })).swapped);
+      }
+      expect(swapped).toEqual([false, false, false, true]);
+    }));
+
+  test.each([{}, { price: '0' }])('knows an object after many reads of %o, also through a new codec', (harmless) =>
+    withView(async (root) => {
+      const schema = z.object({ price: z.coerce.number().transform(cents).default(0) });
+      const codec = format(schema);
+      Array.from({ length: 200 }, () => codec.decode(format().encode(harmless)));
+      const item = codec.decode(format().encode({ price: '3' }));
+      const db = root.withCodec({ value: json({ validate: (input) => schema.parse(input) }) });
+      await expect(db.put('k', item)).rejects.toThrow('convert it a second time');
+    }),
+  );
+
   test('knows an object from a read wherever it is written', () =>
     withView(async (root) => {
       const carts = root.withCodec({ value: format(z.array(Item)) });
@@ -145,6 +189,26 @@ describe.each(FORMATS)('%s', (_, format) => {
       ]);
     }));
 
+  test('takes a flag that is computed from a default, and a date that another schema stores as text', () =>
+    withView(async (root) => {
+      const users = root.withCodec({
+        value: format(
+          z.object({ name: z.string().optional() }).transform(({ name }) => ({ name: name ?? 'x', isNew: !name })),
+        ),
+      });
+      await users.put('user', {});
+      await users.put('user', Object.assign((await users.get('user'))!, { name: 'ann' }));
+      const dated = format(z.object({ at: z.number().transform((ms) => new Date(ms)) })).decode(
+        format().encode({ at: 0 }),
+      );
+      const texts = root.withCodec({ value: json<unknown>(z.object({ at: z.string() })) });
+      await texts.put('text', dated);
+      expect([await users.get('user'), await texts.get('text')]).toEqual([
+        { name: 'ann', isNew: false },
+        { at: dated.at.toISOString() },
+      ]);
+    }));
+
   test('still knows an object from a read after many reads', () =>
     withView(async (root) => {
       const value = format(Item);
@@ -174,6 +238,9 @@ describe.each(FORMATS)('%s', (_, format) => {
     expectTypeOf(codec).toEqualTypeOf<Codec<{ n: number; name: string }>>();
     expectTypeOf(json({ schema, encode: (row) => z.encode(schema, row) })).toEqualTypeOf(codec);
     expect(format().decode(codec.encode({ n: 3, name: ' a' }))).toEqual({ n: '3', name: 'a' });
+    expect(() => codec.encode({} as never)).toThrow(
+      expect.objectContaining({ code: 'InvalidArgument', cause: expect.any(z.ZodError) }),
+    );
     const rounding = format({ schema: Item, encode: ({ price }) => ({ price: Math.round(price / 100) }) });
     expect(() => rounding.encode({ price: 350 })).toThrow('the field price would not read back');
   });

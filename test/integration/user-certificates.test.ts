@@ -184,6 +184,22 @@ describe.skipIf(!hasOpenSsl)('under an intermediate CA', () => {
     ]);
   });
 
+  test('--old exits with 2 if it spares a certificate that may precede the rotation', async () => {
+    await users.must('ctl user add mill --write r/ --by-name');
+    issuer.issue('mill-leaked', { subject: '/OU=braid-role:user/CN=mill' });
+    await (await users.connect('mill-leaked')).put('r/1', 'v');
+    const spec = { write: ['r/'], acceptByName: true, fingerprints: ['1'.repeat(64), '2'.repeat(64)] };
+    writeFileSync(
+      users.cluster.directory.join('mill.json'),
+      JSON.stringify({ kind: 'User', metadata: { name: 'mill' }, spec }),
+    );
+    await users.must('ctl apply -f mill.json');
+    expect(await users.run('ctl user revoke mill --old')).toMatchObject({
+      code: 2,
+      stderr: expect.stringContaining('stays valid'),
+    });
+  });
+
   test('a PD member shows no settings before it knows the revocations', async () => {
     const [address, nobody] = [`127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`];
     const { directory, tlsFlags } = users.cluster;

@@ -47,6 +47,8 @@ export const seenFingerprintsOf = ({ observed }: DocumentInfo): readonly string[
 interface SeenCertificate {
   readonly fingerprint: string;
   readonly issuedUnixMs: number;
+  /** Whether PD knows that it is not older than the last rotation. */
+  readonly isAfterRotation?: boolean;
 }
 
 /** Returns null if no valid certificate has connected, and undefined unless the user is accepted by name and PD supports cutoffs. */

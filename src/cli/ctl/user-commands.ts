@@ -297,12 +297,15 @@ async function revokeOld(session: Session, document: DocumentInfo, flags: Revoke
   await session.printer.note(
     `the newest certificate is ${fingerprint}; others whose validity began by ${new Date(issuedUnixMs).toISOString()} are no longer accepted by name`,
   );
-  if (user.fingerprints.length > 0 && !user.fingerprints.includes(fingerprint)) {
+  const sparesUnregistered = user.fingerprints.length > 0 && !user.fingerprints.includes(fingerprint);
+  if (sparesUnregistered) {
     await session.io.stderr.write(
       `warning: the certificate ${fingerprint} stays valid, although it is not the registered one\nnext: if it has leaked, run "braid ctl user revoke ${user.name}", and then "rotate"\n`,
     );
   }
-  return exitCodeFor(session, confirmed);
+  const code = await exitCodeFor(session, confirmed);
+  // Without the time of the rotation, the spared certificate may be the one that the rotation was meant to replace.
+  return sparesUnregistered && revoked.length > 0 && newest.isAfterRotation !== true ? EXIT_PARTLY : code;
 }
 
 export function userCommands(ctl: Command, app: App): void {

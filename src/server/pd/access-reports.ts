@@ -128,7 +128,14 @@ export class AccessReports {
       validFingerprints,
       seenFingerprints,
       ...(isAcceptedByName === true && {
-        newestSeen: newest === undefined ? null : { fingerprint: newest.fingerprint, issuedUnixMs: newest.issuedMs },
+        newestSeen:
+          newest === undefined
+            ? null
+            : {
+                fingerprint: newest.fingerprint,
+                issuedUnixMs: newest.issuedMs,
+                isAfterRotation: registered?.issuedMs !== undefined,
+              },
       }),
       ...(Number.isFinite(expiryMs) && { certificateExpiryUnixMs: expiryMs }),
     };

@@ -299,7 +299,9 @@ async function waitSettled(
       const stalled = document.conditions.find(({ type }) => type === 'Stalled');
       if (open.has(name) && stalled !== undefined) {
         throw new RefusedError('Stalled', `${name}: ${stalled.message}`, {
-          hint: `see "braid ctl describe ${name.replace('/', ' ')}", then "braid ctl retry assignment ${document.metadata.name}"`,
+          hint: document.conditions.some(({ type }) => type === 'Aborting')
+            ? 'it is canceled; see "braid ctl get partitions"'
+            : `see "braid ctl describe ${name.replace('/', ' ')}", then "braid ctl retry assignment ${document.metadata.name}"`,
         });
       }
       if (isDeleted || document.settled) {

@@ -29,6 +29,8 @@ export interface Facts {
   isPaused(store: StoreId): boolean;
   /** Whether the store is being drained and is still reachable. */
   isLeaving(store: StoreId): boolean;
+  /** How a pod was lost, if it was. A paused pod is expected to return. */
+  lossOf(pod: string): 'removed' | 'down' | undefined;
   runningOn(info: RegionInfo): Operator | undefined;
   /** Whether another store could take the replica that is on `store`. */
   hasSpareStore(info: RegionInfo, store: StoreId): boolean;
@@ -112,6 +114,20 @@ export class ClusterFacts implements Facts {
       this.#cluster.store(store)?.record.store.state === 'offline' &&
       this.#cluster.liveness(store, this.#monoMs) === 'up'
     );
+  }
+
+  lossOf(pod: string): 'removed' | 'down' | undefined {
+    const store = this.storeOfPod(pod);
+    // A name that no store has, not even a removed one, may be passing from one store to another.
+    if (store === undefined) {
+      return this.#cluster.stores().some(({ record }) => podNameOf(record.store.labels) === pod)
+        ? 'removed'
+        : undefined;
+    }
+    if (this.#cluster.store(store)?.record.physicallyDestroyed === true) {
+      return 'removed';
+    }
+    return this.#cluster.liveness(store, this.#monoMs) === 'down' && !this.isPaused(store) ? 'down' : undefined;
   }
 
   runningOn(info: RegionInfo): Operator | undefined {

@@ -16,6 +16,7 @@ import {
   savesRemaining,
   stay,
 } from './assignment-step.ts';
+import { EVACUATION_PREFIX } from './evacuation.ts';
 import { makerOf } from './merge-phase.ts';
 import { type OperatorRequest, condition, isSameRange, shapeOf } from './partition-phase.ts';
 import {
@@ -78,6 +79,17 @@ export function stepMove(assignment: Assignment, spec: MoveSpec, context: StepCo
     return remove(assignment, {
       puts: samePods(partition.spec.pods, pods) ? [] : [{ ...next, status: { ...next.status, ready } }],
     });
+  }
+  const loss = phase === 'completed' ? undefined : context.facts.lossOf(spec.to);
+  // An administrator's destination may return, whereas PD can choose another one for its own move.
+  const hasChoice = assignment.meta.name.startsWith(EVACUATION_PREFIX) && primaryOf(partition.spec) === spec.from;
+  if (loss === 'removed' || (loss === 'down' && hasChoice)) {
+    // `Stalled` tells a waiting client that the deletion which follows is no success.
+    const conditions = [
+      condition('Stalled', `pod ${spec.to} is ${loss}`),
+      condition('Aborting', 'the move is canceled'),
+    ];
+    return change(assignment, { aborting: true, conditions });
   }
   switch (phase) {
     case '': {

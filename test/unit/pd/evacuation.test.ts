@@ -1,7 +1,7 @@
 /** Partitions of pods that leave the cluster: they go on in the steps of a move, and nothing points at nothing. */
 import { expect, test } from 'vitest';
 import { documentProblems } from '../../../src/pd/documents/document-problems.ts';
-import { primaryOf } from '../../../src/pd/documents/resource.ts';
+import { type MoveSpec, primaryOf } from '../../../src/pd/documents/resource.ts';
 import { DocumentWorld } from './document-world.ts';
 import { S } from './world.ts';
 
@@ -104,4 +104,36 @@ test('a move that waits for a pod that has died says so, also while its operator
   made.silent.clear();
   made.held.clear();
   made.until('the end', () => made.assignment('m1').status.phase === 'completed');
+});
+
+test('a move waits for a destination that is down, and is undone when that store is removed', () => {
+  const made = served('pods');
+  made.world.addStore(5, [{ key: 'name', value: 'pod5' }]);
+  made.held.add('change-peer');
+  const moveParams = { partition: 'part1', from: 'pod4', to: 'pod5' };
+  made.apply({ kind: 'Assignment', metadata: { name: 'm1' }, spec: { type: 'InterWorkerMove', moveParams } });
+  made.until('loading', () => made.assignment('m1').status.phase === 'loading');
+  made.silent.add(5);
+  made.world.advance(600_000);
+  made.until('the condition', () => made.conditionsOf(made.assignment('m1')).includes('Unhealthy'));
+  setState(made, 5, 'removed');
+  made.until('the cancellation', () => made.store.assignment('m1') === undefined && problems(made).length === 0);
+  expect(made.partition('part1')).toMatchObject({
+    spec: { pods: [{ name: 'pod4', type: 'primary' }] },
+    status: { ready: true },
+  });
+});
+
+test('a drain chooses another pod when the destination of its move is down', () => {
+  const made = served('pods');
+  made.world.addStore(5, [{ key: 'name', value: 'pod5' }]);
+  setState(made, 4, 'removing');
+  made.until('a move', () => made.store.activeAssignments().length > 0);
+  const { to } = made.store.activeAssignments()[0]!.spec as MoveSpec;
+  made.silent.add(Number(to.slice(3)));
+  made.world.advance(600_000);
+  const primary = () => primaryOf(made.partition('part1').spec);
+  made.until('the end', () => primary() !== 'pod4' && made.store.activeAssignments().length === 0);
+  expect(primary()).not.toBe(to);
+  expect(`pod${made.regionAt('a').leader.storeId}`).toBe(primary());
 });

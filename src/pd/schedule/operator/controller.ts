@@ -99,7 +99,10 @@ export class OperatorController {
           return undefined;
         }
         const nowMs = this.#clock.monoMs();
-        const isLost = isFenced(store) || (cluster.liveness(id, nowMs) === 'down' && !isPaused(store));
+        const isLost =
+          isFenced(store) ||
+          store.record.physicallyDestroyed ||
+          (cluster.liveness(id, nowMs) === 'down' && !isPaused(store));
         // A step that waited for such a store would hold up the repair of its region.
         const isGivenUp = isLost || cluster.health.get(id)?.state === 'unreachable';
         return Math.max(absentMs(store, nowMs), isGivenUp ? config.stepStoreSilentMs + 1 : 0);

@@ -607,10 +607,17 @@ export class FullCluster {
     };
     await this.#retry(env, () => joinCluster({ engine, pd, store: self, log: env.log }));
     const addresses = new Map<number, string>();
+    let refreshing: Promise<void> | undefined;
+    // As in `KnownStores`, a known address is used without PD, which is asked for the next attempt.
     const resolve = async (storeId: number): Promise<string> => {
-      const found = await pd.getStore(brandStoreId(storeId));
-      addresses.set(storeId, found.address);
-      return found.address;
+      refreshing ??= pd
+        .getAllStores()
+        .then(
+          (stores) => stores.forEach((one) => addresses.set(one.id, one.address)),
+          () => undefined,
+        )
+        .finally(() => (refreshing = undefined));
+      return addresses.get(storeId) ?? (await pd.getStore(brandStoreId(storeId))).address;
     };
     const transport = new StoreTransport({
       env,
@@ -675,8 +682,7 @@ export class FullCluster {
       redirects: store,
       net: env.net,
       log: env.log,
-      // Like a real store, it forwards to a known address without PD.
-      resolve: async (storeId) => addresses.get(storeId) ?? resolve(storeId),
+      resolve,
       holdMs: this.#raftstore.proxyHoldMs,
       servesSelfRouting: this.#servesSelfRouting,
     });

@@ -132,3 +132,24 @@ test('a store that only clients cannot reach is reported', () =>
     },
     { stores: 3, probesStores: true },
   ));
+
+test('stores connect to each other again and elect leaders without PD', () =>
+  CalmCluster.run(
+    ['m'],
+    async (calm) => {
+      const leader = calm.machineOf((await calm.region('a')).leader);
+      await calm.db.put('a', 'before');
+      const { network } = calm.cluster;
+      network.blocks.add((from, to) => from === 'pd' || to === 'pd');
+      // The outage lasts until the stores have given up their connections.
+      const outage = (from: string, to: string): boolean => from.startsWith('store') && to.startsWith('store');
+      network.blocks.add(outage);
+      await calm.sleep(30_000);
+      calm.cutOff(leader);
+      network.blocks.delete(outage);
+      await calm.sleep(15_000);
+      const others = [...calm.cluster.machines.values()].filter((one) => one !== leader);
+      expect(others.reduce((sum, { store }) => sum + store!.leaderCount(), 0)).toBe(2);
+    },
+    { stores: 3 },
+  ));

@@ -97,6 +97,7 @@ const RAFT_PROMISE_MS = varint(17);
 const GROUP_MESSAGE = section(1);
 const GROUP_UNIX_MS = varint(2);
 const GROUP_FEATURE_LEVEL = varint(3);
+const GROUP_STALLED_SECONDS = varint(8);
 
 const CHUNK_MESSAGE = section(1);
 const CHUNK_RECORD = section(2);
@@ -321,6 +322,7 @@ export function encodeGroupFrame({ messages, sender }: GroupFrame): Uint8Array {
   }
   const w = new WireWriter(bytes);
   if (sender !== undefined) {
+    w.optionalNumber(GROUP_STALLED_SECONDS, sender.stalledSeconds ?? 0);
     w.optionalNumber(GROUP_FEATURE_LEVEL, sender.featureLevel);
     w.optionalNumber(GROUP_UNIX_MS, Math.max(0, Math.floor(sender.wallMs)));
   }
@@ -719,6 +721,7 @@ export function decodeGroupFrame(bytes: Uint8Array): GroupFrame {
   const messages: Message[] = [];
   let wallMs = 0;
   let featureLevel = 0;
+  let stalledSeconds: number | undefined;
   try {
     const r = new WireReader(bytes);
     while (r.isBefore(r.length)) {
@@ -729,6 +732,8 @@ export function decodeGroupFrame(bytes: Uint8Array): GroupFrame {
         wallMs = r.uint64();
       } else if (tag === GROUP_FEATURE_LEVEL) {
         featureLevel = r.uint64();
+      } else if (tag === GROUP_STALLED_SECONDS) {
+        stalledSeconds = r.uint64();
       } else {
         r.skip(tag);
       }
@@ -736,7 +741,7 @@ export function decodeGroupFrame(bytes: Uint8Array): GroupFrame {
   } catch (cause) {
     throw new BadMessageError('braid.pd.v1.GroupFrame', cause);
   }
-  return { messages, sender: featureLevel === 0 ? undefined : { wallMs, featureLevel, version: '' } };
+  return { messages, sender: featureLevel === 0 ? undefined : { wallMs, featureLevel, version: '', stalledSeconds } };
 }
 
 /** Messages with a body that only newer stores know are left out. @throws BadMessageError */

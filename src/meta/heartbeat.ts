@@ -124,6 +124,10 @@ export interface ProcessReport {
   readonly featureLevel: number;
   /** Of the program; empty if it does not say. */
   readonly version: string;
+  /** The start count with which a store has announced itself. */
+  readonly starts?: number | undefined;
+  /** In how many of the last ten seconds a PD member has stalled. */
+  readonly stalledSeconds?: number | undefined;
 }
 
 /** What the placement service answers to all of them. */

@@ -191,6 +191,22 @@ test('a starved leader gives way after a few stalls, but not after one', async (
   expect([2, 3]).toContain(world.pd.serving());
 });
 
+test.each([
+  ['a leader with repeated stalls of 200 ms gives way once, despite its priority', [1], 1],
+  ['members that all have stalls of 200 ms keep their leader', [1, 2, 3], 0],
+])('%s', async (_, stalled, transfers) => {
+  const world = await World.start(2);
+  await world.prefer('pd1');
+  const { term } = world.leader.group;
+  for (const stalls of [40, 100]) {
+    for (let i = 0; i < stalls; i++) {
+      stalled.forEach((number) => world.freeze(number, 200));
+      await world.run(330);
+    }
+    expect(world.leader.group.term).toBe(term + transfers);
+  }
+});
+
 test('the members stop connecting to a removed member', async () => {
   const world = await World.start(2);
   world.pd.crash(3);

@@ -33,13 +33,15 @@ import {
   planRemoval,
   planTransfer,
 } from './membership-change.ts';
+import { StallWatch } from './stall-watch.ts';
 import { Succession } from './succession.ts';
 
 /** Returns the report that a member sends to the others about itself. */
-export const ownReport = (clock: Pick<Clock, 'wallMs'>): ProcessReport => ({
+export const ownReport = (clock: Pick<Clock, 'wallMs'>, stalledSeconds?: number): ProcessReport => ({
   wallMs: clock.wallMs(),
   featureLevel: FEATURE_LEVEL,
   version: '',
+  stalledSeconds,
 });
 
 /** Delivers messages to other members. It may lose, duplicate and delay them. */
@@ -112,6 +114,7 @@ export interface PdGroupOptions {
 }
 
 export class PdGroup {
+  readonly stalls: StallWatch = new StallWatch();
   readonly #env: Env;
   readonly #log: Logger;
   readonly #engine: Engine;
@@ -255,6 +258,7 @@ export class PdGroup {
 
   /** Records another member's report about itself. @param report undefined if the member runs the first release */
   heard(id: number, report: ProcessReport | undefined): void {
+    this.stalls.others.set(id, report?.stalledSeconds ?? 0);
     this.#sights.set(id, sightOf(report, this.#env.clock.monoMs()));
   }
 
@@ -478,6 +482,7 @@ export class PdGroup {
           // Tick only once, however late the timer is: a local stall must not look like an unreachable leader.
           this.#guard(() => this.#fsm.tick());
           this.#watchFitness();
+          this.#watchStalls();
           this.#followPriority();
           this.#promote();
           this.#schedule();
@@ -503,6 +508,20 @@ export class PdGroup {
     }
   }
 
+  #watchStalls(): void {
+    const { clock } = this.#env;
+    const fsm = this.#fsm;
+    this.stalls.tick(clock.monoMs(), clock.cpuMs?.() ?? 0, this.#config.tickMs);
+    const candidates = (): Member[] =>
+      fsm.membership.members.filter(({ id, name }) => id !== this.id && planTransfer(this.#view(), name).type === 'ok');
+    const successor =
+      fsm.isLeader && !fsm.isTransferring ? this.stalls.successor(candidates, clock.monoMs()) : undefined;
+    if (successor !== undefined) {
+      this.#log.warn({ to: describeMember(successor) }, 'this member is starved of CPU, and transfers its leadership');
+      this.#guard(() => fsm.transferLeader(successor.id));
+    }
+  }
+
   #followPriority(): void {
     const fsm = this.#fsm;
     const nowMs = this.#env.clock.monoMs();
@@ -511,7 +530,7 @@ export class PdGroup {
       this.#succession.reset();
       return;
     }
-    this.#succession.observe(this.#view(), (id) => fsm.isPrompt(id), nowMs);
+    this.#succession.observe(this.#view(), (id) => fsm.isPrompt(id) && !this.stalls.isWorse(id), nowMs);
     const successor = nowMs < this.#transferFromMs ? undefined : this.#succession.choose(this.#view(), nowMs);
     if (successor !== undefined) {
       this.#log.info({ to: describeMember(successor) }, 'transferring leadership to a member with a higher priority');

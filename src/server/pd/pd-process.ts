@@ -327,6 +327,7 @@ class StartingPd {
     const transport = new RpcGroupTransport({
       env: { ...this.#env, log: this.#log, rng: this.#env.rng.fork('pd-transport') },
       identity: () => this.#identity(),
+      stalledSeconds: () => this.#member?.group.stalls.stalledSeconds ?? 0,
       elsewhere: ({ name }) => this.#elsewhere(name),
       onUnreachable: (id) => this.#member?.group.unreachable(id),
       onRemoved: () => this.#onRemoved(),

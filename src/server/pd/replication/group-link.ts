@@ -34,6 +34,7 @@ export interface GroupLinkOptions {
   /** Returns alternative addresses to try if the member is unreachable at its own. The member is recognized by its id. */
   readonly elsewhere: () => readonly string[];
   readonly identity: () => GroupIdentity;
+  readonly stalledSeconds?: (() => number) | undefined;
   readonly onUnreachable: (id: number) => void;
   /** Called when the other member reports that this one was removed. */
   readonly onRemoved: () => void;
@@ -97,7 +98,10 @@ export class GroupLink {
     if (this.#state.type === 'open' && this.#acks.givesUp(this.#framesUnacked ?? 0)) {
       this.#state.stream.cancel(RpcStatus.UNAVAILABLE, 'frames are not acknowledged');
     } else if (this.#state.type === 'open' && this.#state.stream.bufferedBytes <= BUFFERED_BYTES_MAX) {
-      this.#state.stream.send({ messages, sender: ownReport(this.#options.env.clock) });
+      this.#state.stream.send({
+        messages,
+        sender: ownReport(this.#options.env.clock, this.#options.stalledSeconds?.()),
+      });
       if (this.#framesUnacked !== undefined) {
         this.#framesUnacked++;
       }

@@ -19,6 +19,7 @@ export interface GroupTransportOptions {
   readonly identity: () => GroupIdentity;
   /** Returns alternative addresses for a member that is unreachable at its own. */
   readonly elsewhere: (to: Member) => readonly string[];
+  readonly stalledSeconds: () => number;
   readonly onUnreachable: (id: number) => void;
   readonly onRemoved: () => void;
 }
@@ -63,8 +64,7 @@ export class RpcGroupTransport implements GroupTransport {
       link = undefined;
     }
     if (link === undefined) {
-      const { env, identity, elsewhere, onUnreachable, onRemoved } = this.#options;
-      link = new GroupLink({ env, identity, elsewhere: () => elsewhere(to), onUnreachable, onRemoved, to });
+      link = new GroupLink({ ...this.#options, elsewhere: () => this.#options.elsewhere(to), to });
       this.#links.set(to.id, link);
     }
     link.send(message);

@@ -29,6 +29,8 @@ export interface GroupFrame {
    */
   unixMs: number;
   featureLevel: number;
+  /** In how many of the last ten seconds the sender has stalled. Absent if in none. */
+  stalledSeconds?: number | undefined;
 }
 
 export interface GroupAck {
@@ -92,7 +94,7 @@ export interface GetTxnPortReply {
 }
 
 function createBaseGroupFrame(): GroupFrame {
-  return { messages: [], unixMs: 0, featureLevel: 0 };
+  return { messages: [], unixMs: 0, featureLevel: 0, stalledSeconds: undefined };
 }
 
 export const GroupFrame: MessageFns<GroupFrame> = {
@@ -105,6 +107,9 @@ export const GroupFrame: MessageFns<GroupFrame> = {
     }
     if (message.featureLevel !== 0) {
       writer.uint32(24).uint32(message.featureLevel);
+    }
+    if (message.stalledSeconds !== undefined) {
+      writer.uint32(64).uint32(message.stalledSeconds);
     }
     return writer;
   },
@@ -144,6 +149,14 @@ export const GroupFrame: MessageFns<GroupFrame> = {
             }
 
             message.featureLevel = reader.uint32();
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.stalledSeconds = reader.uint32();
             continue;
           }
         }

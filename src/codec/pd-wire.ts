@@ -228,6 +228,7 @@ export const toWireStoreReport = (header: RequestHeader, heartbeat: StoreHeartbe
           unixMs: Math.max(0, Math.floor(heartbeat.process.wallMs)),
           featureLevel: heartbeat.process.featureLevel,
           version: heartbeat.process.version,
+          starts: heartbeat.process.starts,
         },
   storageError:
     heartbeat.storageError === undefined
@@ -260,6 +261,7 @@ export const fromWireStoreReport = (report: StoreReport): StoreHeartbeat => ({
           wallMs: safeNumber(report.process.unixMs, 'unix_ms'),
           featureLevel: Math.max(FIRST_FEATURE_LEVEL, report.process.featureLevel),
           version: report.process.version,
+          ...(report.process.starts !== undefined && { starts: report.process.starts }),
         },
       }),
   ...(report.storageError === undefined

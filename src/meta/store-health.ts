@@ -22,6 +22,8 @@ export interface HealthReport {
   readonly observations: StoreObservation[];
   readonly shedAgoMs?: number | undefined;
   readonly wasStarved: boolean;
+  readonly syncMs?: number | undefined;
+  readonly slowSyncsForMs?: number | undefined;
 }
 
 export interface LeaderTargets {

@@ -134,6 +134,7 @@ export class StorePd implements PdClient {
   readonly #client: RoutingClient;
   readonly #timestamps: Timestamps;
   #storeId = 0;
+  #starts: number | undefined;
   #stream: StreamState = { type: 'closed' };
   #isStarted = false;
   #patience: { readonly timeoutMs: number; readonly signal?: AbortSignal | undefined } = { timeoutMs: CALL_TIMEOUT_MS };
@@ -288,6 +289,8 @@ export class StorePd implements PdClient {
    * @throws StoreRemovedError, StoreRolledBackError, PlacementRefusedError
    */
   async putStore(store: Store, starts?: number): Promise<void> {
+    // PD may record the count even if its reply is lost.
+    this.#starts = starts;
     try {
       await this.#ask(
         pdMethods.putStore,
@@ -388,6 +391,7 @@ export class StorePd implements PdClient {
   async storeHeartbeat(heartbeat: StoreHeartbeat): Promise<
     RedirectOrders & {
       readonly closeStorage: boolean;
+      readonly eviction?: string | undefined;
       readonly isDraining?: boolean | undefined;
       readonly awaitedReplicas: number;
       readonly fullStores: readonly StoreId[];
@@ -403,7 +407,12 @@ export class StorePd implements PdClient {
       // Read when the report leaves: while nobody leads the service, all stores try for long, and would then all be late.
       const report = (): StoreReport => {
         sentMs = clock.monoMs();
-        const process = { wallMs: clock.wallMs(), featureLevel: FEATURE_LEVEL, version: this.#options.version ?? '' };
+        const process = {
+          wallMs: clock.wallMs(),
+          featureLevel: FEATURE_LEVEL,
+          version: this.#options.version ?? '',
+          starts: this.#starts,
+        };
         const memberRoundTrips = { members: [...this.#client.roundTrips] };
         return { ...toWireStoreReport(this.#header(), { ...heartbeat, process }), memberRoundTrips };
       };
@@ -423,6 +432,7 @@ export class StorePd implements PdClient {
       return {
         awaitedReplicas: reply.awaitedReplicas ?? 0,
         closeStorage: reply.closeStorage ?? false,
+        eviction: reply.eviction,
         isDraining: reply.isDraining,
         fullStores: reply.fullStores.map(toStoreId),
         storesToProbe: reply.storesToProbe,

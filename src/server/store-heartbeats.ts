@@ -176,6 +176,7 @@ export class StoreHeartbeats {
       }
       part().store.orderRedirects(orders);
       part().store.fitness.links.watch(orders.storesToProbe);
+      part().store.fitness.noteEviction(orders.eviction);
       part().store.fitness.onShedding = () => void this.send();
       this.#options.cluster.leaderTargets = orders.leaderTargets;
       if (orders.retire.length > 0) {

@@ -20,6 +20,7 @@ import { storeMessage } from '../region/hibernation/liveness.ts';
 import type { Replica } from '../region/replica.ts';
 import { isFullMinority } from '../region/maintenance/room.ts';
 import { LinkMonitor } from './link-monitor.ts';
+import { SyncMonitor } from './sync-monitor.ts';
 
 /** The other stores are asked when PD has not answered for this long, and then again at this interval. */
 const ASK_MS = 500;
@@ -40,6 +41,7 @@ const COUNTED_STALL_MS_MAX = 275;
 const FORGIVEN_SHARE = 0.1;
 /** A store that has shed its leaders takes none from a starved one for this long, so that they are not passed around without PD. */
 const RECOVERY_MS = 60_000;
+const LOG_INTERVAL_MS = 30_000;
 
 type MayLead = (replica: Replica, store: StoreId) => boolean;
 
@@ -56,6 +58,9 @@ export class LeaderFitness {
   readonly #ctx: StoreContext;
   readonly #leaders: Leaders;
   readonly #disk: DiskWatch;
+  readonly #syncs = new SyncMonitor();
+  /** When each reason to transfer leaders was last logged. */
+  readonly #loggedMs = new Map<string, number>();
   /** The ticks in the window, each with the CPU time of the process by then. */
   #ticks: { readonly atMs: number; readonly cpuMs: number; readonly lateMs: number }[] = [];
   /** When each store has first and last said that it reaches PD. */
@@ -111,6 +116,7 @@ export class LeaderFitness {
       observations: this.links.observations(),
       shedAgoMs: this.#shed && Math.floor(this.#ctx.clock.monoMs() - this.#shed.atMs),
       wasStarved: this.#shed?.isStarved === true,
+      ...this.#syncs.report(),
     };
   }
 
@@ -119,7 +125,11 @@ export class LeaderFitness {
     const wasShedding = this.#isShedding;
     this.links.tick();
     this.#shedIfStarved(nowMs);
-    const hasChanged = this.#disk.tick(nowMs, engine.writes, engine.oldestRead);
+    const { writes } = engine;
+    if (writes !== undefined) {
+      this.#syncs.tick(nowMs, writes, () => this.#health().lateMs);
+    }
+    const hasChanged = this.#disk.tick(nowMs, writes, engine.oldestRead);
     const isStalled = this.#disk.stall !== undefined;
     if (hasChanged || isStalled) {
       for (const replica of this.#leaders.replicas()) {
@@ -127,7 +137,7 @@ export class LeaderFitness {
       }
     }
     if (isStalled) {
-      this.#transfer(() => true);
+      this.#transfer('has a stalled disk', () => true);
     } else if (nowMs - (pd.unansweredSinceMs ?? nowMs) >= ASK_MS) {
       this.#withoutPd(nowMs);
     } else if (this.#answers.size > 0) {
@@ -135,11 +145,19 @@ export class LeaderFitness {
     }
     if (cluster.space.measured.allowances.put < 0) {
       this.#transfer(
+        'has a full disk',
         ({ region }, store) => !cluster.fullStores.includes(store) && isFullMinority(region, cluster, storeId),
       );
     }
     if (this.#isShedding && !wasShedding) {
       this.onShedding?.();
+    }
+  }
+
+  /** Call with each reply of PD, so that this store's own log explains why PD takes its leaders away. */
+  noteEviction(evidence: string | undefined): void {
+    if (evidence !== undefined) {
+      this.#logReason('is impaired according to PD', { evidence });
     }
   }
 
@@ -173,7 +191,7 @@ export class LeaderFitness {
 
   /** Calls to a starved store reach their deadlines sooner than PD could act. */
   #shedIfStarved(nowMs: number): void {
-    const { clock, config, cluster, log } = this.#ctx;
+    const { clock, config, cluster } = this.#ctx;
     const tick = { atMs: nowMs, cpuMs: clock.cpuMs?.() ?? 0, lateMs: this.#overdueMs(nowMs) };
     const last = this.#ticks.at(-1) ?? tick;
     const isBusy = 100 * (tick.cpuMs - last.cpuMs) >= BUSY_CPU_PERCENT * (nowMs - last.atMs);
@@ -183,9 +201,7 @@ export class LeaderFitness {
     const isStarved = this.#stalledMs >= STARVED_MS;
     const punctual = isStarved ? this.links.punctualStores(this.#health().lateMs) : undefined;
     if (punctual !== undefined) {
-      if (!this.#isShedding) {
-        log.warn({ toStores: punctual }, 'the store is starved of CPU, and transfers its leaders');
-      }
+      this.#logReason('is starved of CPU', { toStores: punctual });
       this.#shed = { atMs: nowMs, isStarved };
       const targets = cluster.leaderTargets;
       const pinned = new Set(targets?.pinnedRegions);
@@ -199,9 +215,22 @@ export class LeaderFitness {
     }
   }
 
-  #transfer(mayLead: MayLead): void {
+  /** A reason that lasts is logged again, because the store also gives back every leadership that it receives later. */
+  #logReason(reason: string, fields: { readonly toStores?: number[]; readonly evidence?: string } = {}): void {
+    const { clock, log } = this.#ctx;
+    if (clock.monoMs() - (this.#loggedMs.get(reason) ?? -Infinity) >= LOG_INTERVAL_MS) {
+      this.#loggedMs.set(reason, clock.monoMs());
+      log.warn(fields, `the store ${reason}, and transfers its leaders`);
+    }
+  }
+
+  #transfer(reason: string, mayLead: MayLead): void {
+    const isMoving = this.#leaders.transfer(mayLead);
+    if (isMoving) {
+      this.#logReason(reason);
+    }
     // The reason is reported while it lasts or recurs, even after the last leader has left.
-    if (this.#leaders.transfer(mayLead) || this.#health().hasShed) {
+    if (isMoving || this.#health().hasShed) {
       this.#shed = { atMs: this.#ctx.clock.monoMs(), isStarved: this.#isShedding && this.#shed?.isStarved === true };
     }
   }
@@ -214,7 +243,7 @@ export class LeaderFitness {
       this.#tell(new Set(peers.map(({ storeId }) => storeId)), { type: 'pd-reach', reachesPd: false });
     }
     if (this.#answers.size > 0) {
-      this.#transfer(({ region, txn }, store) => {
+      this.#transfer('cannot reach PD', ({ region, txn }, store) => {
         const graceMs = (region.versioning ?? txn) === undefined ? OTHERS_GRACE_MS : TRANSACTIONS_GRACE_MS;
         const isLastResort = rankIn(this.#ctx.cluster.leaderTargets, region, store) === LeaderRank.forbidden;
         return nowMs - (this.#reachesSinceMs(store, nowMs) ?? nowMs) >= graceMs + (isLastResort ? ANSWER_VALID_MS : 0);

@@ -133,7 +133,12 @@ const TASK_LEASES = foundBy('test/scenario/task-lease.test.ts', 'taskgroup', [
 ]);
 
 const STALLS = foundBy('test/scenario/disk-stall.test.ts', 'stalled disks', [
-  ['stalled-leaders-stay', 'src/store/leader-fitness.ts', '      this.#transfer(() => true);\n', ''],
+  [
+    'stalled-leaders-stay',
+    'src/store/leader-fitness.ts',
+    "      this.#transfer('has a stalled disk', () => true);\n",
+    '',
+  ],
   ['stalled-stores-campaign', 'src/store/leader-fitness.ts', 'barred = isStalled || ', 'barred = '],
 ]);
 

@@ -27,6 +27,7 @@ export interface Problem {
     | 'ClockDiffers'
     | 'ClusterTimeUnknown'
     | 'UpgradeUnfinished'
+    | 'ProgramTooOld'
     | 'ArchiveStale'
     | 'ArchiveHole'
     | 'ArchiveCorrupt'

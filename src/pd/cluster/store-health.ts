@@ -22,6 +22,9 @@ import { absentMs, isPaused, livenessOf, type StoreInfo, type StoreLiveness } fr
 const CONFIRM_MS = 8_000;
 /** Starvation ends after a gap of this length, so that occasional stalls of a busy machine do not add up to a report. */
 const STARVATION_GAP_MS = 3_000;
+/** Slow syncs are confirmed sooner, because the store has measured every one of them. */
+const SLOW_DISK_MS = 5_000;
+const CPU_HINT = 'check its CPU quota and its network';
 const PROBATION_MIN_MS = 20_000;
 const PROBATION_MAX_MS = 600_000;
 const CRASH_LOOP_RESTARTS = 3;
@@ -51,6 +54,8 @@ export const IMPAIRED_CODES: ReadonlySet<unknown> = new Set(['StoreSlow', 'Store
 /** The evidence continues a sentence that begins with the store. */
 type Verdict = readonly [state: State, evidence: string, hint?: string];
 
+type Cause = readonly [evidence: string, hint: string];
+
 /** What one judgment passes to the next. Only the crashes outlive a restart of the store. */
 interface History {
   readonly incarnation: number | undefined;
@@ -65,7 +70,7 @@ interface History {
   absentAtMs: number;
   /** When the store last was slow or shed its leaders, and how often that began again after a probation. */
   faults?: { readonly lastMs: number; readonly episodes: number };
-  slowness?: string | undefined;
+  slowness?: Cause | undefined;
 }
 
 export interface StoreHealth {
@@ -275,7 +280,7 @@ function instability({ seen }: Subject): Verdict | undefined {
 
 function slowness(subject: Subject, all: readonly Subject[]): Verdict | undefined {
   const { info, history, nowMs } = subject;
-  const delay = confirmedDelay(subject, all);
+  const delay = confirmedDelay(subject, all) ?? slowDisk(subject, all);
   const { shedAgoMs = Infinity, wasStarved = false } = info.stats?.health ?? {};
   const shedAtMs = info.seenAtMs - shedAgoMs;
   const lastMs = delay === undefined ? shedAtMs : nowMs;
@@ -291,7 +296,9 @@ function slowness(subject: Subject, all: readonly Subject[]): Verdict | undefine
     wasStarved && shedAgoMs < STARVATION_GAP_MS ? (history.starvedSinceMs ?? shedAtMs) : undefined;
   const isStarved =
     shedAtMs - (history.starvedSinceMs ?? Infinity) >= CONFIRM_MS && nowMs - shedAtMs < PROBATION_MIN_MS;
-  const cause = isStarved ? 'it has repeatedly stood still without using the CPU' : (delay ?? history.slowness);
+  const cause: Cause | undefined = isStarved
+    ? ['it has repeatedly stood still without using the CPU', CPU_HINT]
+    : (delay ?? history.slowness);
   history.slowness = leftMs > 0 ? cause : undefined;
   if (leftMs <= 0) {
     return undefined;
@@ -299,13 +306,30 @@ function slowness(subject: Subject, all: readonly Subject[]): Verdict | undefine
   const probation = `must stay well for another ${seconds(leftMs)}`;
   return cause === undefined
     ? ['shedding', `has given up its leaders, and ${probation}`]
-    : ['slow', `is slow, and ${probation}: ${cause}`, 'check its CPU quota and its network'];
+    : ['slow', `is slow, and ${probation}: ${cause[0]}`, cause[1]];
+}
+
+/** Only reports from the time of the slow syncs can show that other disks are faster, because all may slow down or recover together. */
+function slowDisk({ id, info, nowMs }: Subject, all: readonly Subject[]): Cause | undefined {
+  const { syncMs = 0, slowSyncsForMs = 0 } = info.stats?.health ?? {};
+  if (slowSyncsForMs < SLOW_DISK_MS) {
+    return undefined;
+  }
+  const areFaster = all.flatMap(({ id: other, info: { stats, seenAtMs } }) => {
+    const otherMs = stats?.storageError === undefined ? stats?.health?.syncMs : undefined;
+    const isSimultaneous = seenAtMs <= info.seenAtMs && info.seenAtMs - seenAtMs <= slowSyncsForMs;
+    const isComparable = other !== id && otherMs !== undefined && nowMs - seenAtMs < PROBATION_MIN_MS;
+    return isComparable ? [isSimultaneous && syncMs > SLOW_FACTOR * otherMs] : [];
+  });
+  return 2 * areFaster.filter(Boolean).length > areFaster.length
+    ? [`the syncs of its disk have taken ${syncMs} ms`, `check the disk of store ${id}`]
+    : undefined;
 }
 
 function confirmedDelay(
   { id, info, links, delayMs = 0, history, nowMs }: Subject,
   all: readonly Subject[],
-): string | undefined {
+): Cause | undefined {
   const isSlow = history.slowness !== undefined;
   // Snapshots fill the line of a healthy store.
   const isCopying = (info.stats?.receivingSnapshots ?? 0) + (info.stats?.sendingSnapshots ?? 0) > 0;
@@ -317,7 +341,7 @@ function confirmedDelay(
   const sinceMs = history.delayedSinceMs ?? nowMs;
   history.delayedSinceMs = isDelayed ? sinceMs : undefined;
   return isDelayed && (isSlow || links.every(({ other }) => other.seenAtMs - sinceMs >= CONFIRM_MS))
-    ? `round trips to it have taken ${delayMs} ms longer than they used to`
+    ? [`round trips to it have taken ${delayMs} ms longer than they used to`, CPU_HINT]
     : undefined;
 }
 

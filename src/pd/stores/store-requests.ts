@@ -28,8 +28,11 @@ export class StoreRequests {
   }
 
   onStoreHeartbeat(heartbeat: StoreHeartbeat): Refusal | undefined {
-    const refusal = this.#ctx.act((placement) => placement.onStoreHeartbeat(heartbeat));
     const record = this.#ctx.placement.cluster.store(heartbeat.storeId)?.record;
+    if (record !== undefined && record.store.state !== 'tombstone' && isOfEarlierIncarnation(heartbeat, record)) {
+      return undefined;
+    }
+    const refusal = this.#ctx.act((placement) => placement.onStoreHeartbeat(heartbeat));
     const wallMs = Math.floor(this.#ctx.env.clock.wallMs());
     if (refusal === undefined) {
       this.#processes.onStore(heartbeat.storeId, heartbeat.process);
@@ -149,4 +152,12 @@ export class StoreRequests {
   flush(): Promise<void> {
     return this.#stores.flush();
   }
+}
+
+/** A late heartbeat may claim a feature level that the store no longer supports. Clocks can jump, so the start count is preferred. */
+function isOfEarlierIncarnation(
+  { process: report, startTimeSeconds }: StoreHeartbeat,
+  { starts = 0, store }: StoreRecord,
+): boolean {
+  return report?.starts === undefined ? starts > 1 && startTimeSeconds < store.startTimestamp : report.starts < starts;
 }

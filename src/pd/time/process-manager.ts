@@ -72,6 +72,10 @@ export class ProcessManager {
   async admit(id: StoreId, level: number, register: () => Promise<Refusal | undefined>): Promise<Refusal | undefined> {
     const needed = Math.max(this.featureLevel, this.#raising?.level ?? 0);
     if (level < needed) {
+      if (this.#options.placement.cluster.store(id) !== undefined) {
+        // The store exits, and this lets `ctl check` say why.
+        this.#stores.set(id, { offsetMs: this.#stores.get(id)?.offsetMs, version: '', featureLevel: level });
+      }
       return tooOld(`store ${id}`, level, needed);
     }
     this.#joining++;

@@ -44,7 +44,15 @@ export function processProblems(status: ProcessesStatus): Problem[] {
   const { processes, timeMs, featureLevel, ledMs } = status;
   const problems: Problem[] = [];
   for (const process of processes) {
-    const { name, differenceMs = 0 } = process;
+    const { name, role, sight, differenceMs = 0 } = process;
+    if (role === 'store' && sight !== undefined && sight.featureLevel < featureLevel) {
+      problems.push({
+        code: 'ProgramTooOld',
+        message: `${name} supports only feature level ${sight.featureLevel}, but the cluster uses level ${featureLevel}`,
+        hint: `install braidkv ${versionOfLevel(featureLevel)} or newer for it, and restart it`,
+        ...storeOf(process),
+      });
+    }
     if (Math.abs(differenceMs) > DIFFERENCE_MAX_MS && problems.length < PROBLEMS_MAX) {
       problems.push({
         code: 'ClockDiffers',

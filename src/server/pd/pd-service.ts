@@ -159,8 +159,10 @@ function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
       const cluster = await node.processes.report();
       const walk = heartbeat.header?.error === undefined ? await node.walks.orderFor(stats) : undefined;
       node.requireLead();
+      const health = node.placement.cluster.health.get(stats.storeId);
       return {
         heartbeat,
+        eviction: health?.isEvicted === true ? health.evidence : undefined,
         collection: walk && {
           ...walk,
           safePoint: String(walk.safePoint),

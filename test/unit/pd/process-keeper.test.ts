@@ -19,7 +19,7 @@ const statsOf = (id: number) => ({
   sendingSnapshots: 0,
   receivingSnapshots: 0,
   applyingSnapshots: 0,
-  startTimeSeconds: 0,
+  startTimeSeconds: 1,
   isBusy: false,
   isStopping: false,
 });
@@ -158,5 +158,29 @@ describe('feature level', () => {
     expect(await machine.settle(joining)).toBeUndefined();
     expect((await report(machine, node, 1, 0)).featureLevel).toBe(1);
     expect((await report(machine, node, 2, undefined)).featureLevel).toBe(1);
+  });
+});
+
+describe('a store that is rolled back', () => {
+  const OLD = FEATURE_LEVEL - 1;
+
+  test.each([
+    ['start count, although the clock went back', 1, 0],
+    ['start time, if it has no start count', undefined, 9],
+  ])('keeps the level down, because a late heartbeat is recognized by its %s', async (_, starts, startTimestamp) => {
+    const { machine, node } = await withStores(2);
+    await machine.settle(node.stores.putStore({ ...store(2), startTimestamp }, 2, OLD));
+    const process = { wallMs: trueMs(machine), featureLevel: FEATURE_LEVEL, version: '', starts };
+    node.stores.onStoreHeartbeat({ ...statsOf(2), process });
+    expect((await report(machine, node, 1, 0)).featureLevel).toBe(OLD);
+  });
+
+  test('too late is reported until it is upgraded', async () => {
+    const { machine, node } = await withStores(2);
+    await report(machine, node, 1, 0);
+    await machine.settle(node.stores.putStore(store(2), 2, OLD));
+    expect(processProblems(node.processes.status())).toMatchObject([{ code: 'ProgramTooOld', storeId: 2 }]);
+    await machine.settle(node.stores.putStore(store(2), 3, FEATURE_LEVEL));
+    expect(processProblems(node.processes.status())).toEqual([]);
   });
 });

@@ -1,5 +1,6 @@
 /** The real reports of stores and PD's real scheduling, joined by a network on virtual time. */
 import { assert, expect, test } from 'vitest';
+import { LatencyHistogram } from '../../../src/base/histogram.ts';
 import { SILENT_LOGGER } from '../../../src/env/log.ts';
 import type { StoreHeartbeat } from '../../../src/meta/heartbeat.ts';
 import { findProblems } from '../../../src/pd/cluster/statistics.ts';
@@ -30,6 +31,11 @@ class Site {
   delayMs: (from: number, to: number) => number = () => 0;
   isRunning: (store: number, nowMs: number) => boolean = () => true;
   cpuShare = 0.02;
+  /** Each store syncs all the time. */
+  syncMs: (store: number, nowMs: number) => number = () => 2;
+  readonly warnings: string[] = [];
+  readonly pd: { unansweredSinceMs?: number } = {};
+  hasLeaders = false;
   stats: Partial<StoreHeartbeat> = {};
   /** The codes of all problems that PD has reported about a store. */
   readonly seen = new Set<string>();
@@ -78,9 +84,24 @@ class Site {
         }
       },
     });
-    const idle = { pd: {}, engine: { writes: {} }, log: SILENT_LOGGER, cluster: new ClusterView(clock) };
+    const syncs = new LatencyHistogram();
+    let beganMs = time.nowMs;
+    const sync = () => {
+      if (time.nowMs - beganMs >= this.syncMs(id, beganMs)) {
+        // A stall of the process delays the completion.
+        syncs.observe(Math.max(this.syncMs(id, beganMs), time.nowMs - beganMs - config.tickMs));
+        beganMs = time.nowMs;
+      }
+      return { syncs, pendingMs: time.nowMs - beganMs };
+    };
+    const engine = Object.defineProperty({}, 'writes', { get: sync });
+    const log = { ...SILENT_LOGGER, warn: (_: unknown, message: string) => this.warnings.push(message) };
+    const idle = { pd: this.pd, transport: { flush: () => undefined }, engine, log, cluster: new ClusterView(clock) };
     const ctx = { ...idle, clock, leaseClock, config, liveness } as unknown as StoreContext;
-    this.#stores.set(id, { liveness, fitness: new LeaderFitness(ctx, { replicas: () => [], transfer: () => false }) });
+    this.#stores.set(id, {
+      liveness,
+      fitness: new LeaderFitness(ctx, { replicas: () => [], transfer: () => this.hasLeaders }),
+    });
   }
 
   run(seconds: number): void {
@@ -327,6 +348,12 @@ test.each<[string, (site: Site) => void]>([
   ],
   ['each store is cut off once', (site) => [1, 2, 3].forEach((id) => (site.cut(id, 6), site.run(3)))],
   ['a store has always been distant', (site) => Object.assign(site, { delayMs: far(1) }).restart(1)],
+  ['all disks are slow', (site) => (site.syncMs = (id) => 600 + 200 * id)],
+  ['all disks slow down and recover together', (site) => (site.syncMs = (_, ms) => (ms % 19_000 < 11_000 ? 1_000 : 2))],
+  [
+    'a disk is slow for three seconds at a time',
+    (site) => (site.syncMs = (id, ms) => (id === 1 && ms % 5_000 < 3_000 ? 500 : 2)),
+  ],
   ['snapshots fill a line', (site) => Object.assign(site, { delayMs: far(1), stats: { receivingSnapshots: 1 } })],
 ])('no store is blamed if %s', (_, happen) => {
   const site = new Site();
@@ -436,4 +463,32 @@ test('a store that is throttled for three seconds now and then is not reported',
   site.isRunning = (store, nowMs) => store !== 1 || nowMs % 15_000 >= 3_000 || nowMs % 600 >= 240;
   site.run(60);
   expect([site.cluster.health.get(S(1))?.state, [...site.seen]]).toEqual(['shedding', []]);
+});
+
+test.each([0, 1.3, 2.6, 3.9])('a store whose syncs take 1 s loses its leaders within 15 s (phase %d s)', (phase) => {
+  const site = new Site();
+  site.run(phase);
+  site.syncMs = (id) => (id === 1 ? 1_000 : 2);
+  for (const seconds of [15, 40]) {
+    site.run(seconds);
+    expect(site.leaders(1)).toBe(0);
+    expect(site.problems()).toMatchObject([{ code: 'StoreSlow', storeId: 1, hint: 'check the disk of store 1' }]);
+  }
+  site.syncMs = () => 2;
+  site.run(30);
+  expect(site.problems()).toEqual([]);
+});
+
+test('a store logs why its leaders leave, but not at every tick', () => {
+  const site = new Site();
+  site.hasLeaders = true;
+  site.pd.unansweredSinceMs = 0;
+  site.fitness(1).hear(S(2), { type: 'pd-reach', reachesPd: true });
+  site.fitness(2).noteEviction(undefined);
+  site.run(1);
+  site.fitness(1).noteEviction('is flapping');
+  expect(site.warnings).toEqual([
+    'the store cannot reach PD, and transfers its leaders',
+    'the store is impaired according to PD, and transfers its leaders',
+  ]);
 });

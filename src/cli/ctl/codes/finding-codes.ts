@@ -21,7 +21,7 @@ export const STATUS_CODES: readonly CodeEntry[] = entriesOf('ctl status', 'none 
     'A store is running, but connections to or from it fail.',
     'Check its firewall and its advertised address.',
   ],
-  ['StoreSlow', 'A store answers much later than the others.', 'Check its CPU and its network.'],
+  ['StoreSlow', 'A store answers or syncs much later than the others.', 'Check its CPU, its disk and its network.'],
   ['StoreFlapping', 'A store has had repeated outages or crashes.', 'Check its network and its machine.'],
   [
     'StoreLowOnSpace',
@@ -75,6 +75,7 @@ export const STATUS_CODES: readonly CodeEntry[] = entriesOf('ctl status', 'none 
   ],
   ['ClockDiffers', 'The clock of a process differs from cluster time.', 'Synchronize the clock of its machine.'],
   ['ClusterTimeUnknown', 'A store has not received the cluster time.', 'Check that the store can reach PD.'],
+  ['ProgramTooOld', 'A store is below the feature level of the cluster.', 'Upgrade it.'],
   ['UpgradeUnfinished', 'Some processes run an older version.', 'Finish the upgrade. The hint names the processes.'],
   [
     'PartitionUnhealthy',

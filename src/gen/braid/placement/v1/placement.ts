@@ -218,6 +218,12 @@ export interface HealthReport {
   /** The time since the store last had a reason to give up its leaders, and whether that was a lack of CPU time. */
   shedAgoMs?: number | undefined;
   wasStarved: boolean;
+  /** The typical duration of its recent syncs. Absent if it has written nothing. */
+  syncMs?:
+    | number
+    | undefined;
+  /** For how long all of its syncs have been slow. Absent if they are not. */
+  slowSyncsForMs?: number | undefined;
 }
 
 /** What the reporting store has seen of one incarnation of another store. */
@@ -276,6 +282,8 @@ export interface ProcessReport {
   featureLevel: number;
   /** Of the program. */
   version: string;
+  /** The start count with which the store has announced itself. Absent until then, and before 0.13.0. */
+  starts?: number | undefined;
 }
 
 export interface StoreReportReply {
@@ -317,7 +325,11 @@ export interface StoreReportReply {
   allowances: StoreAllowance[];
   /** The stores that this one is to probe. Empty below feature level 9. */
   storesToProbe: number[];
-  leaderTargets?: LeaderTargets | undefined;
+  leaderTargets?:
+    | LeaderTargets
+    | undefined;
+  /** Why PD moves the leaders of this store away, if it is slow or flapping. */
+  eviction?: string | undefined;
 }
 
 /** Where a store transfers its leaders when it does not wait for PD. */
@@ -1738,7 +1750,15 @@ export const IncomingSnapshot: MessageFns<IncomingSnapshot> = {
 };
 
 function createBaseHealthReport(): HealthReport {
-  return { incarnation: 0, cpuPercent: 0, observations: [], shedAgoMs: undefined, wasStarved: false };
+  return {
+    incarnation: 0,
+    cpuPercent: 0,
+    observations: [],
+    shedAgoMs: undefined,
+    wasStarved: false,
+    syncMs: undefined,
+    slowSyncsForMs: undefined,
+  };
 }
 
 export const HealthReport: MessageFns<HealthReport> = {
@@ -1757,6 +1777,12 @@ export const HealthReport: MessageFns<HealthReport> = {
     }
     if (message.wasStarved !== false) {
       writer.uint32(40).bool(message.wasStarved);
+    }
+    if (message.syncMs !== undefined) {
+      writer.uint32(48).uint64(message.syncMs);
+    }
+    if (message.slowSyncsForMs !== undefined) {
+      writer.uint32(56).uint64(message.slowSyncsForMs);
     }
     return writer;
   },
@@ -1812,6 +1838,22 @@ export const HealthReport: MessageFns<HealthReport> = {
             }
 
             message.wasStarved = reader.bool();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.syncMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.slowSyncsForMs = longToNumber(reader.uint64());
             continue;
           }
         }
@@ -2166,7 +2208,7 @@ export const StorageError: MessageFns<StorageError> = {
 };
 
 function createBaseProcessReport(): ProcessReport {
-  return { unixMs: 0, featureLevel: 0, version: "" };
+  return { unixMs: 0, featureLevel: 0, version: "", starts: undefined };
 }
 
 export const ProcessReport: MessageFns<ProcessReport> = {
@@ -2179,6 +2221,9 @@ export const ProcessReport: MessageFns<ProcessReport> = {
     }
     if (message.version !== "") {
       writer.uint32(26).string(message.version);
+    }
+    if (message.starts !== undefined) {
+      writer.uint32(32).uint64(message.starts);
     }
     return writer;
   },
@@ -2220,6 +2265,14 @@ export const ProcessReport: MessageFns<ProcessReport> = {
             message.version = reader.string();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.starts = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2247,6 +2300,7 @@ function createBaseStoreReportReply(): StoreReportReply {
     allowances: [],
     storesToProbe: [],
     leaderTargets: undefined,
+    eviction: undefined,
   };
 }
 
@@ -2299,6 +2353,9 @@ export const StoreReportReply: MessageFns<StoreReportReply> = {
     }
     if (message.leaderTargets !== undefined) {
       LeaderTargets.encode(message.leaderTargets, writer.uint32(330).fork()).join();
+    }
+    if (message.eviction !== undefined) {
+      writer.uint32(482).string(message.eviction);
     }
     return writer;
   },
@@ -2440,6 +2497,14 @@ export const StoreReportReply: MessageFns<StoreReportReply> = {
             }
 
             message.leaderTargets = LeaderTargets.decode(reader, reader.uint32());
+            continue;
+          }
+          case 60: {
+            if (tag !== 482) {
+              break;
+            }
+
+            message.eviction = reader.string();
             continue;
           }
         }

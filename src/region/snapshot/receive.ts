@@ -54,6 +54,7 @@ interface ReceiverOwner {
   readonly ctx: InboxContext;
   readonly limiter: RateLimiter;
   readonly incoming: readonly IncomingSnapshot[];
+  readonly waitingBytes: number;
   released(receiver: SnapshotReceiver, discard: boolean): void;
 }
 
@@ -157,7 +158,7 @@ export class SnapshotReceiver {
     }
     const { config, cluster } = this.#owner.ctx;
     // The installations may write all staged data once more.
-    const stagedBytes = this.#owner.incoming.reduce((sum, { bytes }) => sum + bytes, 0);
+    const stagedBytes = this.#owner.incoming.reduce((sum, { bytes }) => sum + bytes, this.#owner.waitingBytes);
     if (isOutOfSpace(this.region, cluster, this.#storeId, stagedBytes)) {
       return 'the disk has no space for the snapshot';
     }
@@ -208,11 +209,13 @@ export class SnapshotInbox implements ReceiverOwner {
   readonly ctx: InboxContext;
   readonly limiter: RateLimiter;
   readonly #discard: (stagingId: number) => void;
+  readonly #waiting: ReadonlyMap<unknown, number>;
   readonly #receivers = new Set<SnapshotReceiver>();
   #nextStagingId: number | undefined;
 
-  /** `discard` removes a staging area in the background. */
-  constructor(ctx: InboxContext, discard: (stagingId: number) => void) {
+  /** `discard` removes a staging area in the background. `waiting` has the sizes of the snapshots that are not installed yet. */
+  constructor(ctx: InboxContext, discard: (stagingId: number) => void, waiting: ReadonlyMap<unknown, number>) {
+    this.#waiting = waiting;
     this.ctx = ctx;
     this.limiter = new RateLimiter(ctx.config.snapshotRateBytes || Infinity, BURST_MS);
     this.#discard = discard;
@@ -225,6 +228,10 @@ export class SnapshotInbox implements ReceiverOwner {
 
   get incoming(): IncomingSnapshot[] {
     return [...this.#receivers].map(({ progress }) => progress);
+  }
+
+  get waitingBytes(): number {
+    return [...this.#waiting.values()].reduce((sum, bytes) => sum + bytes, 0);
   }
 
   /** Opens the inbox; `firstStagingId` is above every id on disk. */
@@ -261,7 +268,11 @@ export class SnapshotInbox implements ReceiverOwner {
         return refuse(`a snapshot of region ${receiver.region.id} is being received`);
       }
     }
-    if (this.#receivers.size >= this.ctx.config.snapshotReceivesMax) {
+    // The size of a snapshot is unknown until its end. Transfers that run out of space together would leave only garbage.
+    const { config, cluster } = this.ctx;
+    const claimedBytes = this.waitingBytes + this.#receivers.size * config.regionMaxSizeBytes;
+    const mustWait = claimedBytes > 0 && isOutOfSpace(region, cluster, to.storeId, 2 * claimedBytes);
+    if (mustWait || this.#receivers.size >= config.snapshotReceivesMax) {
       return refuse(RECEIVER_IS_BUSY);
     }
     if (isBiased(this.ctx.failpoints, 'bias::refuse-snapshot-transfer', regionId)) {

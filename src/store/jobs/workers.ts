@@ -59,7 +59,8 @@ export class StoreWorkers implements Workers {
   readonly #states: StateIndex;
   readonly #indexLoads: JobQueue;
   readonly #inbox: SnapshotInbox;
-  readonly #installing = new Set<RegionId>();
+  /** The sizes of the snapshots that wait for their installation, or are being installed. */
+  readonly #installing = new Map<RegionId, number>();
   /** Where forgotten history may lie that no job knows of. */
   readonly #unswept: KeyRange[] = [FULL_RANGE];
   #sweepTimer: TimerId | undefined;
@@ -89,7 +90,7 @@ export class StoreWorkers implements Workers {
     this.#versions = new VersionCollector(ctx);
     this.#states = new StateIndex(env.engine);
     this.#indexLoads = new JobQueue(ctx, 'indexing locks');
-    this.#inbox = new SnapshotInbox(ctx, (stagingId) => this.discardStaged(stagingId));
+    this.#inbox = new SnapshotInbox(ctx, (stagingId) => this.discardStaged(stagingId), this.#installing);
     this.snapshots = new PendingSnapshots({
       sourcesMax: SNAPSHOTS_PER_SEND * env.config.snapshotSendsMax,
       sweepsMax: SNAPSHOT_SWEEPS_MAX,
@@ -186,7 +187,7 @@ export class StoreWorkers implements Workers {
     if (this.#installing.has(region.id)) {
       return;
     }
-    this.#installing.add(region.id);
+    this.#installing.set(region.id, staged.sizeBytes);
     this.#installs.push(async () => {
       const installed = await installRegion(this.#ctx, region.id, this.#installs);
       this.#installing.delete(region.id);

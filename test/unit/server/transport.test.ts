@@ -63,6 +63,7 @@ class Receiver implements PeerTarget {
   readonly snapshots: StagedSnapshot[] = [];
   readonly inbox: SnapshotInbox;
   readonly discarded: number[] = [];
+  readonly waiting = new Map<number, number>();
   refusal: string | undefined;
 
   constructor(engine: Engine) {
@@ -76,6 +77,7 @@ class Receiver implements PeerTarget {
         write: (batch, done) => void engine.write(batch).then(done),
       },
       (stagingId) => this.discarded.push(stagingId),
+      this.waiting,
     );
     this.inbox.open(1);
   }
@@ -313,7 +315,7 @@ describe('snapshots', () => {
   const send = (from: { source: SnapshotSource; message: PeerMessage }): Promise<boolean> =>
     new Promise((resolve) => transport.sendSnapshot(from.message, from.source, resolve));
 
-  test('are refused if the disk has space for each transfer, but not for all together', async () => {
+  test('take turns if the disk has space for each transfer, but not for all together', async () => {
     const { space } = receiver.inbox.ctx.cluster;
     space.measured = { ...space.measured, allowances: { ...space.measured.allowances, minority: 1_500 } };
     const { message } = await source(0);
@@ -323,10 +325,19 @@ describe('snapshots', () => {
       const data = encodeSnapshotDescriptor({ snapshotId: id, region, maxRevision: NO_REVISION });
       const body = { type: 'raft', message: { snapshot: { data } } } as PeerMessage['body'];
       const transfer = receiver.receiveSnapshot({ ...message, regionId: region.id, body });
-      return (await transfer.accept(dataChunk(0, [[dataKey(utf8(key)), encodeDataValue(new Uint8Array(1_000), 0)]])))
-        .type;
+      const accept = async (n: number) =>
+        (await transfer.accept(dataChunk(n, [[dataKey(utf8(key + n)), encodeDataValue(new Uint8Array(1_000), 0)]])))
+          .type;
+      return { accept, first: await accept(0) };
     };
-    expect([await stage(1, 'a'), await stage(2, 'b'), await stage(3, 'c')]).toEqual(['staged', 'staged', 'refused']);
+    receiver.waiting.set(9, 751);
+    await expect(stage(1, 'a')).rejects.toThrow('too many snapshots');
+    receiver.waiting.set(9, 750);
+    const { accept, first } = await stage(1, 'a');
+    await expect(stage(2, 'b')).rejects.toThrow('too many snapshots');
+    expect([first, await accept(1)]).toEqual(['staged', 'refused']);
+    receiver.waiting.clear();
+    expect(await (await stage(2, 'b')).accept(1)).toBe('staged');
   });
 
   test('arrive whole in many chunks, and the source is closed', async () => {

@@ -205,8 +205,15 @@ export interface Engine {
   /**
    * Tells it how full its disk is. Near the reserve it works harder to free the space of deleted values.
    * @param capacityBytes the part of the file system that is meant for this store
+   * @param isLow whether PD calls the store low on space
    */
-  noteFreeSpace?(freeBytes: number, reserveBytes: number, capacityBytes?: number): void;
+  noteFreeSpace?(freeBytes: number, reserveBytes: number, capacityBytes?: number, isLow?: boolean): void;
+  /** Reads all keys of a range, and returns how much their values take in value files. */
+  bytesInValueFiles?(range: KeyRange): Promise<number>;
+  /** Tells it that a replica with so many bytes in value files has been deleted. */
+  noteRemoved?(valueFileBytes: number): void;
+  /** Estimates the space of deleted replicas that it is still going to free. */
+  reclaimableBytes?(): Promise<number>;
   /** Key and value bytes of all batches accepted so far. */
   readonly bytesWritten: number;
   /** Undefined without a real disk. */

@@ -96,6 +96,8 @@ export interface StoreHeartbeat {
   readonly isFull?: boolean;
   /** What the store may still write for puts and old values. Undefined while it has ample space. */
   readonly allowanceBytes?: number;
+  /** The space of deleted replicas that the store is still going to free. */
+  readonly reclaimableBytes?: number;
   /** The stores that have just told this one that PD does not answer them. */
   readonly storesWithoutPd?: readonly number[];
   /** What it has measured about other stores. Undefined from older stores. */

@@ -89,6 +89,8 @@ export interface FreeSpaceOptions {
 }
 
 export class FreeSpaceWatch {
+  /** Whether PD called this store low on space in its last answer. */
+  isLow = false;
   readonly #options: FreeSpaceOptions;
   #isFull = false;
   #peak: { readonly engine: Engine; readonly freeBytes: number } | undefined;
@@ -143,7 +145,12 @@ export class FreeSpaceWatch {
       const unclaimedBytes = usableBytes - lockedBytes - cluster.space.pendingBytes;
       ballast?.adjust({ ...space, unclaimedBytes, bytesWritten: engine.bytesWritten });
     }
-    engine.noteFreeSpace?.(disk.availableBytes, reserveBytes, this.#options.capacityBytes || disk.capacityBytes);
+    engine.noteFreeSpace?.(
+      disk.availableBytes,
+      reserveBytes,
+      this.#options.capacityBytes || disk.capacityBytes,
+      this.isLow,
+    );
     if (isFull !== this.#isFull) {
       this.#isFull = isFull;
       this.#publish();

@@ -393,6 +393,7 @@ export class StorePd implements PdClient {
       readonly closeStorage: boolean;
       readonly eviction?: string | undefined;
       readonly isDraining?: boolean | undefined;
+      readonly isLowOnSpace?: boolean | undefined;
       readonly awaitedReplicas: number;
       readonly fullStores: readonly StoreId[];
       readonly storesToProbe: readonly number[];
@@ -434,6 +435,7 @@ export class StorePd implements PdClient {
         closeStorage: reply.closeStorage ?? false,
         eviction: reply.eviction,
         isDraining: reply.isDraining,
+        isLowOnSpace: reply.isLowOnSpace,
         fullStores: reply.fullStores.map(toStoreId),
         storesToProbe: reply.storesToProbe,
         leaderTargets: reply.leaderTargets,

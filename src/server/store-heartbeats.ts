@@ -168,6 +168,7 @@ export class StoreHeartbeats {
     try {
       const orders = await pd.storeHeartbeat(await this.#collect());
       this.#freeSpace.noteFullStores(orders.fullStores, orders.allowances);
+      this.#freeSpace.isLow = orders.isLowOnSpace === true;
       this.awaitedReplicas = orders.awaitedReplicas;
       this.#options.cluster.isDraining = orders.isDraining === true;
       life()?.setAway(orders.closeStorage);
@@ -220,9 +221,10 @@ export class StoreHeartbeats {
   async #figures(): Promise<StoreHeartbeat> {
     const { config, part, startSeconds } = this.#options;
     const { engine, store, transport } = part();
-    const [space, usedBytes] = await Promise.all([
+    const [space, usedBytes, reclaimableBytes = 0] = await Promise.all([
       this.#freeSpace.measure(engine),
       engine.approximateSize({ start: Uint8Array.of(1), end: Uint8Array.of(0xff) }),
+      engine.reclaimableBytes?.(),
     ]);
     const limit = config.storage.capacityBytes;
     const capacityBytes = limit === 0 ? space.capacityBytes : Math.min(limit, space.capacityBytes);
@@ -236,6 +238,7 @@ export class StoreHeartbeats {
       capacityBytes,
       availableBytes: Math.min(space.availableBytes + space.reusableBytes, Math.max(0, capacityBytes - usedBytes)),
       usedBytes,
+      ...(reclaimableBytes > 0 && { reclaimableBytes }),
       isFull: space.isFull,
       ...(isAmple ? {} : { allowanceBytes: Math.max(0, Math.floor(allowances.copy)) }),
       ...(this.#engine === undefined ? {} : { engine: this.#engine }),

@@ -88,6 +88,42 @@ test.each([
   expect((await bench.collect())[0]).toBe(delayMs);
 });
 
+async function passPauses(bench: EngineBench): Promise<void> {
+  for (let pauses = 0; pauses < 12; pauses++) {
+    bench.clock.fire('value-gc');
+    await bench.idle();
+  }
+}
+
+test.each([
+  [16, 16 * 6400, true],
+  [6, 16 * 6400, false],
+  [16, 17 * 6400, false],
+])(
+  'a file with %i of 64 values deleted, on a low disk of %i bytes, is rewritten: %s',
+  async (deleted, capacity, is) => {
+    const bench = await withDeleted(deleted);
+    await bench.collect();
+    bench.engine.noteFreeSpace?.(GIB, RESERVE, capacity, true);
+    await passPauses(bench);
+    expect(bench.numbers('.values')).toEqual([is ? 2 : 1]);
+  },
+);
+
+test.each([
+  [3200, 2],
+  [6400, 1],
+])('after the removal of %i bytes, sparse garbage is freed up to that amount', async (bytes, keptFiles) => {
+  const bench = await withDeleted(2, 16, 16, 16);
+  const oldFiles = (): number[] => bench.numbers('.values').filter((file) => file <= 4);
+  bench.engine.noteRemoved?.(bytes);
+  await passPauses(bench);
+  expect([oldFiles(), await bench.engine.reclaimableBytes?.()]).toEqual([[1, 2, 3, 4], bytes]);
+  vi.spyOn(bench.clock, 'monoMs').mockReturnValue(5 * DEFAULT_LIMITS.patrolRestMs);
+  await bench.collect();
+  expect([oldFiles().length, await bench.engine.reclaimableBytes?.()]).toEqual([keptFiles, 0]);
+});
+
 test('on a full disk nothing more is copied while a reader pins a file, and copying resumes without a write', async () => {
   const bench = await withDeleted(26, 26, 64);
   const snapshot = bench.engine.snapshot();

@@ -58,6 +58,8 @@ interface EmptiedRun {
 }
 
 export class Compactor implements GarbageReports {
+  /** While this is set, no compaction waits for the writes to end. */
+  needsSpace = false;
   readonly #engine: Compactable;
   readonly #clock: Clock;
   readonly #onFailure: (error: unknown) => void;
@@ -65,7 +67,7 @@ export class Compactor implements GarbageReports {
   readonly #last: Record<Priority, Promise<void>> = { urgent: Promise.resolve(), 'when-quiet': Promise.resolve() };
   #jobs = 0;
   /** The measured ranges whose jobs have not finished. */
-  readonly #pending = new Set<KeyRange>();
+  readonly #pending = new Set<KeyRange & { readonly liveBytes: number }>();
   readonly #stopping: AbortController = new AbortController();
   #logGarbageBytes = 0;
   #cuts: Map<RegionId, Cut[]> = new Map();
@@ -93,7 +95,7 @@ export class Compactor implements GarbageReports {
     if (this.#jobs >= WAITING_MAX) {
       return;
     }
-    const pending = { ...range };
+    const pending = { ...range, liveBytes };
     this.#pending.add(pending);
     this.#enqueue('when-quiet', async () => {
       const garbage = (await this.#engine.approximateSize(range)) - liveBytes;
@@ -102,6 +104,13 @@ export class Compactor implements GarbageReports {
       }
       this.#pending.delete(pending);
     });
+  }
+
+  /** Returns the size of the waiting ranges in which nothing is live. */
+  async removedBytes(): Promise<number> {
+    const removed = [...this.#pending].filter(({ liveBytes }) => liveBytes === 0);
+    const sizes = await Promise.all(removed.map((range) => this.#engine.approximateSize(range)));
+    return sizes.reduce((sum, bytes) => sum + bytes, 0);
   }
 
   isPending(range: KeyRange): boolean {
@@ -237,7 +246,7 @@ export class Compactor implements GarbageReports {
     for (let check = 0; isBusy && check < CHECKS_MAX; check++) {
       const before = this.#engine.bytesWritten;
       await this.#pause();
-      isBusy = this.#engine.bytesWritten - before > BUSY_BYTES;
+      isBusy = !this.needsSpace && this.#engine.bytesWritten - before > BUSY_BYTES;
     }
   }
 

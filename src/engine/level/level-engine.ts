@@ -398,8 +398,17 @@ export class LevelEngine implements Engine {
     return this.#writer.journal?.takeOldLogs() ?? [];
   }
 
-  noteFreeSpace(freeBytes: number, reserveBytes: number, capacityBytes?: number): void {
-    this.#writer.noteFreeSpace(freeBytes, reserveBytes, capacityBytes);
+  noteFreeSpace(freeBytes: number, reserveBytes: number, capacityBytes?: number, isLow: boolean = false): void {
+    this.#writer.collector?.noteFreeSpace(freeBytes, reserveBytes, capacityBytes, isLow);
+    this.garbage.needsSpace = isLow || freeBytes < reserveBytes;
+  }
+
+  noteRemoved(valueFileBytes: number): void {
+    this.#writer.collector?.noteRemoved(valueFileBytes);
+  }
+
+  async reclaimableBytes(): Promise<number> {
+    return (await this.garbage.removedBytes()) + (this.#writer.collector?.reclaimableBytes ?? 0);
   }
 
   bytesInValueFiles(range: KeyRange): Promise<number> {

@@ -44,7 +44,7 @@ export class LevelWriter {
   readonly #toDatabase: WriteQueue;
   readonly #toJournal: WriteQueue;
   readonly #lanes: Lanes;
-  readonly #patrol: Patrol | undefined;
+  readonly collector: Patrol | undefined;
   readonly #exclusively: Exclusively = (work) => this.#toDatabase.alone(() => work(this.#batch));
   #journal: Journal | undefined;
   #lastAppend: Promise<void> | undefined;
@@ -76,7 +76,8 @@ export class LevelWriter {
       toDatabase: (batch) => this.#toDatabase.write(batch, this.#lastAppend),
     });
     const ctx = { database, files: this.values, exclusively: this.#exclusively, stepBytes: limits.rewriteStepBytes };
-    this.#patrol = limits.patrolRestMs === Infinity ? undefined : new Patrol(ctx, platform.clock, limits.patrolRestMs);
+    this.collector =
+      limits.patrolRestMs === Infinity ? undefined : new Patrol(ctx, platform.clock, limits.patrolRestMs);
     this.#journal = head && this.#openJournal(head);
   }
 
@@ -119,10 +120,6 @@ export class LevelWriter {
     return value.length >= this.#limits.largeValueBytes && familyOf(key)?.usesValueFiles === true;
   }
 
-  noteFreeSpace(freeBytes: number, reserveBytes: number, capacityBytes?: number): void {
-    this.#patrol?.noteFreeSpace(freeBytes, reserveBytes, capacityBytes);
-  }
-
   async raiseFormat(format: 2 | 3): Promise<void> {
     const isReached = (): boolean => (format === 2 ? this.#journal !== undefined : this.values.storesExpiries);
     if (isReached()) {
@@ -147,7 +144,7 @@ export class LevelWriter {
   async stop(): Promise<void> {
     this.#lanes.flush();
     this.#gate.startClosing();
-    await Promise.all([this.#patrol?.stop(), this.#toJournal.whenIdle(), this.#toDatabase.whenIdle()]);
+    await Promise.all([this.collector?.stop(), this.#toJournal.whenIdle(), this.#toDatabase.whenIdle()]);
   }
 
   /** Once nobody reads. */
@@ -241,7 +238,7 @@ export class LevelWriter {
       batches.flatMap(({ keys, raftKeys }) => (raftKeys > 0 ? keys.filter(isRaftKey) : [])),
     );
     if (hasData || changes > 0) {
-      this.#patrol?.noteWrite(largeBytes, changes);
+      this.collector?.noteWrite(largeBytes, changes);
     }
   }
 }

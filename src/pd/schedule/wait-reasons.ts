@@ -1,10 +1,10 @@
 /** Says what a repair, or the relief of a full store, is waiting for. `ctl check` and `ctl explain` show these texts. */
 import { type StoreId, regionId, storeId } from '../../base/ids.ts';
-import { formatDurationMs } from '../../base/units.ts';
+import { formatBytes, formatDurationMs } from '../../base/units.ts';
 import { type RegionInfo, peerOn } from '../cluster/region-info.ts';
 import type { Problem } from '../cluster/statistics.ts';
 import type { Cluster } from '../cluster/cluster.ts';
-import { isPaused } from '../cluster/store-info.ts';
+import { isPaused, spareBytes } from '../cluster/store-info.ts';
 import { chooseTarget } from './checker/placement-choice.ts';
 import type { Coordinator } from './coordinator.ts';
 import { checkPeerTarget } from './filter/store-filter.ts';
@@ -94,6 +94,15 @@ export function lowSpaceHint(scheduling: Scheduling, id: StoreId, nowMs: number)
     .find(({ steps }) => steps.some((step) => step.type === 'remove-peer' && step.storeId === id));
   if (leaving !== undefined) {
     return `wait: ${describeProgress(leaving)}`;
+  }
+  const store = cluster.store(id);
+  const reclaimableBytes = store?.stats?.reclaimableBytes;
+  if (
+    store !== undefined &&
+    reclaimableBytes !== undefined &&
+    spareBytes(store, cluster.config) + reclaimableBytes >= 0
+  ) {
+    return `wait: it is freeing ${formatBytes(reclaimableBytes)} of replicas that have left`;
   }
   const regions = [...cluster.tree.ofStore(id).peers]
     .slice(0, EXAMINED_MAX)

@@ -30,7 +30,7 @@ import { leaderTargets, storesToProbe } from '../../pd/cluster/health-orders.ts'
 import { UNREACHABLE_METADATA } from '../../rpc/client-id.ts';
 import { awaitedReplicas } from '../../pd/stores/replacement.ts';
 import { isToBeClosed } from '../../pd/stores/store-pause.ts';
-import { type StoreInfo } from '../../pd/cluster/store-info.ts';
+import { isLowOnSpace, type StoreInfo } from '../../pd/cluster/store-info.ts';
 
 const SPLIT_CAUSES: ReadonlyMap<SplitReason, SplitCause> = new Map([
   [SplitReason.ADMIN, 'admin'],
@@ -160,6 +160,7 @@ function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
       const walk = heartbeat.header?.error === undefined ? await node.walks.orderFor(stats) : undefined;
       node.requireLead();
       const health = node.placement.cluster.health.get(stats.storeId);
+      const info = node.placement.cluster.store(stats.storeId);
       return {
         heartbeat,
         eviction: health?.isEvicted === true ? health.evidence : undefined,
@@ -187,7 +188,8 @@ function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
             ? []
             : storesToProbe(node.placement.cluster, stats.storeId, context.clock.monoMs()),
         leaderTargets: leaderTargets(node.placement.cluster, stats.storeId),
-        isDraining: node.placement.cluster.store(stats.storeId)?.record.store.state === 'offline' || undefined,
+        isLowOnSpace: (info && isLowOnSpace(info, node.placement.cluster.config)) || undefined,
+        isDraining: info?.record.store.state === 'offline' || undefined,
         closeStorage: isToBeClosed(node.placement.cluster, stats.storeId),
       };
     });

@@ -87,14 +87,15 @@ async function move(ctx: ValueContext, values: readonly Listed[]): Promise<void>
   });
 }
 
-export async function evacuate(ctx: ValueContext, file: number): Promise<void> {
+/** Returns the bytes that were freed. */
+export async function evacuate(ctx: ValueContext, file: number): Promise<number> {
   const { files, exclusively } = ctx;
   // After this, the database has all lists of the file.
   await exclusively(() => files.finish(file));
   const lists = await readLists(ctx.database, file);
   // This comes before any value is looked up: an installation writes all pointers before it deletes its staging keys.
   if (await isStagedIn(ctx, lists)) {
-    return;
+    return 0;
   }
   let bytes = 0;
   const live: Listed[] = [];
@@ -115,4 +116,5 @@ export async function evacuate(ctx: ValueContext, file: number): Promise<void> {
       lists.map(({ key }) => key),
     ),
   );
+  return live.reduce((rest, { length }) => rest - length, bytes);
 }

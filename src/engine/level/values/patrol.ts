@@ -12,6 +12,14 @@ const LIVE_SHARE_MIN = 0.45;
 /** Space is worth more copying once free space is below twice the reserve, and almost any once it is below the reserve. */
 const LIVE_SHARE_MIN_NEAR_RESERVE = 0.7;
 const LIVE_SHARE_MIN_WHEN_FULL = 0.97;
+/**
+ * A replica that leaves takes a small part of every file, and no later write frees the rest. Its bytes are therefore worth this much
+ * copying, and so is all garbage on a disk that PD calls low on space, unless other files fill nearly all of that disk.
+ */
+const LIVE_SHARE_MIN_TO_SHRINK = 0.9;
+const DISK_SHARE_MIN_TO_SHRINK = 1 / 16;
+/** More replicas usually follow the first. Waiting for this many pauses after the last one copies each file only once. */
+const RESTS_AFTER_REMOVAL = 5;
 /** While large values keep arriving or a range is being deleted, more of a file soon dies. Waiting for that halves the work, and is allowed on a disk with much free space. */
 const LIVE_SHARE_MIN_WHEN_BUSY = 0.25;
 const BUSY_BYTES_PER_MS: number = KIB / 4;
@@ -30,6 +38,8 @@ export class Patrol {
   #rounds: Promise<void> | undefined;
   #wake: (() => void) | undefined;
   #liveShareMin = LIVE_SHARE_MIN;
+  /** The bytes of removed replicas that have not been freed. `isPending` is false once a round has found no more to free. */
+  #removed = { bytes: 0, dueMs: 0, isPending: false };
   #freeBytes = Infinity;
   #capacityBytes = Infinity;
   /** The bytes of large values that were written or deleted since a time, and whether the period before that was busy. */
@@ -39,6 +49,8 @@ export class Patrol {
   /** The last sample of each file, and the count of changes before it. */
   readonly #samples = new Map<number, Sample & { readonly changes: number }>();
   #hasNews = false;
+  /** Whether this round has left a file for later. */
+  #hasDeferred = false;
   #isStopped = false;
 
   constructor(ctx: ValueContext, clock: Clock, restMs: number) {
@@ -59,9 +71,27 @@ export class Patrol {
     }
   }
 
-  noteFreeSpace(freeBytes: number, reserveBytes: number, capacityBytes: number = Infinity): void {
+  /** The bytes of removed replicas that the next rounds are expected to free. */
+  get reclaimableBytes(): number {
+    return this.#removed.isPending ? Math.min(this.#removed.bytes, this.#ctx.files.bytes) : 0;
+  }
+
+  noteRemoved(bytes: number): void {
+    const dueMs = this.#clock.monoMs() + RESTS_AFTER_REMOVAL * this.#restMs;
+    this.#removed = { bytes: this.#removed.bytes + bytes, dueMs, isPending: true };
+    this.noteWrite();
+  }
+
+  noteFreeSpace(
+    freeBytes: number,
+    reserveBytes: number,
+    capacityBytes: number = Infinity,
+    isLow: boolean = false,
+  ): void {
     const before = this.#liveShareMin;
-    const unlessFull = freeBytes < 2 * reserveBytes ? LIVE_SHARE_MIN_NEAR_RESERVE : LIVE_SHARE_MIN;
+    const unlessLow = freeBytes < 2 * reserveBytes ? LIVE_SHARE_MIN_NEAR_RESERVE : LIVE_SHARE_MIN;
+    const mustShrink = isLow && this.#ctx.files.bytes >= DISK_SHARE_MIN_TO_SHRINK * capacityBytes;
+    const unlessFull = mustShrink ? LIVE_SHARE_MIN_TO_SHRINK : unlessLow;
     this.#liveShareMin = freeBytes < reserveBytes ? LIVE_SHARE_MIN_WHEN_FULL : unlessFull;
     this.#freeBytes = freeBytes;
     this.#capacityBytes = capacityBytes;
@@ -81,7 +111,12 @@ export class Patrol {
       // Near the reserve, a store that frees space later than the other replicas can run out of it when they accept puts again.
       await this.#rest(this.#liveShareMin > LIVE_SHARE_MIN ? REST_PER_FILE : 1);
       this.#hasNews = false;
+      const removed = this.#removed;
+      const isDue = this.#isRemovalDue();
+      this.#hasDeferred = false;
       await this.#round();
+      removed.isPending &&= removed.bytes > 0 && (!isDue || this.#hasDeferred);
+      this.#hasNews ||= this.#hasDeferred || removed.isPending;
     }
     this.#rounds = undefined;
   }
@@ -104,12 +139,13 @@ export class Patrol {
   /** @returns the rest behind it */
   async #look(file: number): Promise<number> {
     const changes = this.#changes;
+    const liveShareMin = Math.max(this.#liveShareMin, this.#isRemovalDue() ? LIVE_SHARE_MIN_TO_SHRINK : 0);
     const last = this.#samples.get(file);
     // A change kills at most one value, so few writes cannot have made a file worth rewriting.
     if (
       last !== undefined &&
       last.bytes === this.#ctx.files.lengths.get(file) &&
-      last.share - (changes - last.changes) * last.valueShare >= this.#liveShareMin
+      last.share - (changes - last.changes) * last.valueShare >= liveShareMin
     ) {
       return REST_PER_FILE;
     }
@@ -117,17 +153,22 @@ export class Patrol {
     const lists = await readLists(this.#ctx.database, file);
     const sample = (await isStagedIn(this.#ctx, lists)) ? undefined : await liveShare(this.#ctx, lists);
     const share = sample?.share ?? 1;
-    if (sample !== undefined && share >= this.#liveShareMin) {
+    if (sample !== undefined && share >= liveShareMin) {
       this.#samples.set(file, { ...sample, changes });
     }
-    const isWorthIt = share < this.#liveShareMin;
-    const waits = this.#canWait() && share >= LIVE_SHARE_MIN_WHEN_BUSY;
+    const isWorthIt = share < liveShareMin;
+    const waits = this.#canWait() && liveShareMin === LIVE_SHARE_MIN && share >= LIVE_SHARE_MIN_WHEN_BUSY;
     if (isWorthIt && !waits && this.#mayCopy(share * (this.#ctx.files.lengths.get(file) ?? 0))) {
-      await evacuate(this.#ctx, file);
+      const freedBytes = await evacuate(this.#ctx, file);
+      this.#removed.bytes = Math.max(0, this.#removed.bytes - freedBytes);
       return 0;
     }
-    this.#hasNews ||= isWorthIt;
+    this.#hasDeferred ||= isWorthIt;
     return lists.reduce((rest, { value }) => rest + REST_PER_LIST + value.length * REST_PER_LIST_BYTE, REST_PER_FILE);
+  }
+
+  #isRemovalDue(): boolean {
+    return this.#removed.bytes > 0 && this.#clock.monoMs() >= this.#removed.dueMs;
   }
 
   #canWait(): boolean {
@@ -138,7 +179,7 @@ export class Patrol {
     }
     const { bytes } = this.#ctx.files;
     const hasSpace = bytes <= DISK_SHARE_MAX_WHEN_BUSY * Math.min(this.#capacityBytes, bytes + this.#freeBytes);
-    return this.#period.wasBusy && hasSpace && this.#liveShareMin === LIVE_SHARE_MIN;
+    return this.#period.wasBusy && hasSpace;
   }
 
   /** A copy takes space before it frees any, and frees none while a reader pins the old file. It must not fill the disk. */

@@ -89,9 +89,8 @@ const equalizingBytes = (source: StoreLoad, target: StoreLoad): number =>
 /** Free space follows a move with a delay, so replicas that are leaving or have just left count as freed. */
 function mustShed({ cluster, window }: SchedulerContext, load: StoreLoad): boolean {
   const before = Math.max(window.highest(load, regionScore).sizeBytes, cluster.tree.sizeOfStoreBytes(load.storeId));
-  return (
-    spareBytes(cluster.store(load.storeId) as StoreInfo, cluster.config) + Math.max(0, before - load.sizeBytes) < 0
-  );
+  const info = cluster.store(load.storeId) as StoreInfo;
+  return spareBytes(info, cluster.config) + Math.max(info.stats?.reclaimableBytes ?? 0, before - load.sizeBytes) < 0;
 }
 
 /** Returns how much balancing may add to a store according to its last heartbeat. */

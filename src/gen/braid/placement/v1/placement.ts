@@ -183,6 +183,10 @@ export interface StoreReport {
   allowance?:
     | number
     | undefined;
+  /** The space of deleted replicas that it is still going to free. It counts as used in the other figures. */
+  reclaimableBytes?:
+    | number
+    | undefined;
   /** Absent from stores below feature level 9. */
   health?:
     | HealthReport
@@ -309,6 +313,10 @@ export interface StoreReportReply {
     | undefined;
   /** All replicas are being moved away from the store. */
   isDraining?:
+    | boolean
+    | undefined;
+  /** The store gets no more replicas, and is to free what it can. */
+  isLowOnSpace?:
     | boolean
     | undefined;
   /** Stores that report `is_full`. */
@@ -1396,6 +1404,7 @@ function createBaseStoreReport(): StoreReport {
     isFull: undefined,
     storesWithoutPd: [],
     allowance: undefined,
+    reclaimableBytes: undefined,
     health: undefined,
     memberRoundTrips: undefined,
     splitSettings: undefined,
@@ -1441,6 +1450,9 @@ export const StoreReport: MessageFns<StoreReport> = {
     }
     if (message.allowance !== undefined) {
       writer.uint32(240).uint64(message.allowance);
+    }
+    if (message.reclaimableBytes !== undefined) {
+      writer.uint32(248).uint64(message.reclaimableBytes);
     }
     if (message.health !== undefined) {
       HealthReport.encode(message.health, writer.uint32(322).fork()).join();
@@ -1566,6 +1578,14 @@ export const StoreReport: MessageFns<StoreReport> = {
             }
 
             message.allowance = longToNumber(reader.uint64());
+            continue;
+          }
+          case 31: {
+            if (tag !== 248) {
+              break;
+            }
+
+            message.reclaimableBytes = longToNumber(reader.uint64());
             continue;
           }
           case 40: {
@@ -2294,6 +2314,7 @@ function createBaseStoreReportReply(): StoreReportReply {
     keepRedirects: undefined,
     closeStorage: undefined,
     isDraining: undefined,
+    isLowOnSpace: undefined,
     fullStores: [],
     collection: undefined,
     awaitedReplicas: undefined,
@@ -2327,6 +2348,9 @@ export const StoreReportReply: MessageFns<StoreReportReply> = {
     }
     if (message.isDraining !== undefined) {
       writer.uint32(400).bool(message.isDraining);
+    }
+    if (message.isLowOnSpace !== undefined) {
+      writer.uint32(248).bool(message.isLowOnSpace);
     }
     if (message.fullStores.length !== 0) {
       writer.uint32(122).fork();
@@ -2429,6 +2453,14 @@ export const StoreReportReply: MessageFns<StoreReportReply> = {
             }
 
             message.isDraining = reader.bool();
+            continue;
+          }
+          case 31: {
+            if (tag !== 248) {
+              break;
+            }
+
+            message.isLowOnSpace = reader.bool();
             continue;
           }
           case 15: {

@@ -34,6 +34,7 @@ import {
 import { type OfferVerdict, RegionTree, type StaleReason } from './region-tree.ts';
 import { type StoreInfo, type StoreLiveness, type StoreRecord, isUp, isolationScore } from './store-info.ts';
 import { judgedLiveness, judgeStores, type StoreHealth, withComplaint } from './store-health.ts';
+import { IncomingBytes } from './incoming-bytes.ts';
 import { VacatedRanges } from './vacated.ts';
 
 /** A judgment visits every store, so a larger cluster is judged at intervals instead of at each heartbeat. */
@@ -85,6 +86,7 @@ export class Cluster {
     heldReason: () => undefined,
   };
   readonly tree: RegionTree = new RegionTree();
+  readonly incomingBytes: IncomingBytes = new IncomingBytes();
   /** The states of the stores, as of a recent heartbeat. */
   health: ReadonlyMap<StoreId, StoreHealth> = new Map();
   #judgedAtMs = -Infinity;
@@ -285,6 +287,7 @@ export class Cluster {
       this.#judgedAtMs = nowMs;
       this.health = judgeStores(this.stores(), this.health, this.config, nowMs);
     }
+    this.incomingBytes.noteHeartbeat(stats.storeId);
     this.#rulesAtHeartbeat.set(stats, this.#rules);
     return true;
   }

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest';
 import { GIB, MIB } from '../../../src/base/units.ts';
 import type { StoreHeartbeat } from '../../../src/meta/heartbeat.ts';
 import { findProblems } from '../../../src/pd/cluster/statistics.ts';
+import { DEFAULT_STORE_SETTINGS } from '../../../src/pd/cluster/store-info.ts';
 import { defaultRule } from '../../../src/pd/schedule/placement/rule.ts';
 import { withWaitReason } from '../../../src/pd/schedule/wait-reasons.ts';
 import { key, S, World } from './world.ts';
@@ -88,6 +89,34 @@ test('a store at its limit of moves does not hold up the others, and hardly any 
   expect(counts(world, 'peers').filter((count) => Math.abs(count - 15) > 2)).toEqual([]);
   const received = counts(world, 'peers').slice(5);
   expect(copies(world)).toBeLessThanOrEqual(1.02 * received.reduce((sum, count) => sum + count));
+});
+
+test.each([
+  [225, 'wait: it is freeing 225.0 MiB of replicas that have left', false],
+  [224, 'wait: its replicas move to other stores until it has enough space', true],
+])('a store that lacks 225 MiB and is freeing %i MiB: %s', (mib, hint, sheds) => {
+  const world = filled(20);
+  const disk: Disk = (id) => ({
+    capacityBytes: 4000 * MIB,
+    ...(id === 1 ? { availableBytes: 575 * MIB, reclaimableBytes: mib * MIB } : { availableBytes: 3000 * MIB }),
+  });
+  world.addStore(4);
+  // The weight leaves only the lack of space as a reason for a move.
+  const { cluster } = world.placement;
+  cluster.applyStoreRecord(
+    { ...cluster.store(S(4))!.record, settings: { ...DEFAULT_STORE_SETTINGS, regionWeight: 0.01 } },
+    0,
+  );
+  storesOf(world).forEach((id) => world.beat(id, disk(id, 0)));
+  expect(hints(world)).toEqual([hint]);
+  run(world, 9, disk);
+  expect(copies(world) > 0).toBe(sheds);
+});
+
+test('repairs and drains count the replicas in flight against the space of their target', () => {
+  const world = filled(20, ['1', '2']);
+  run(world, 60, (id, used) => ({ capacityBytes: 4000 * MIB, availableBytes: (id === 3 ? 920 : 4000) * MIB - used }));
+  expect(copies(world)).toBe(3);
 });
 
 test('balancing does not fill a store until it is low on space', () => {

@@ -4,7 +4,7 @@
  */
 import type { StoreId } from '../../../base/ids.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
-import { isLowOnSpace, settingsOf, type StoreInfo } from '../../cluster/store-info.ts';
+import { isLowOnSpace, spareBytes, settingsOf, type StoreInfo } from '../../cluster/store-info.ts';
 import { type Refusal, refuse, storeNotFound } from '../verdict.ts';
 
 /** Present, not on its way out, and heard from recently. Holds for everything a store is asked to do. */
@@ -86,6 +86,10 @@ export function checkRoom(cluster: Cluster, id: StoreId): Refusal | undefined {
   }
   if (isLowOnSpace(info, cluster.config)) {
     return refuse('StoreLowOnSpace', `store ${id} is low on space`, 'add a store or free space', { store_id: id });
+  }
+  if (spareBytes(info, cluster.config) < cluster.incomingBytes.of(id)) {
+    const message = `store ${id} may be low on space once its new replicas have arrived`;
+    return refuse('StoreBusy', message, 'wait for its next heartbeat', { store_id: id });
   }
   const snapshots = Math.max(stats.sendingSnapshots, stats.receivingSnapshots, stats.applyingSnapshots);
   if (stats.isBusy || stats.isStopping || snapshots > cluster.config.storeSnapshotsMax) {

@@ -64,7 +64,7 @@ export class OperatorController {
   readonly #limits: StoreLimits;
   /** The same limits without what merges have taken. A repair needs only these, and later merges wait until its debt is paid. */
   readonly #repairLimits: StoreLimits;
-  readonly #counts = new RunningCounts();
+  readonly #counts: RunningCounts;
   readonly #waiting: WaitingQueue;
   readonly #running = new Map<RegionId, Operator>();
   readonly #nextPushMs = new Map<Operator, number>();
@@ -74,6 +74,7 @@ export class OperatorController {
 
   constructor(options: ControllerOptions) {
     this.#cluster = options.cluster;
+    this.#counts = new RunningCounts(options.cluster.incomingBytes);
     this.#clock = options.clock;
     this.#onEnd = options.onEnd;
     this.#onRefused = options.onRefused;

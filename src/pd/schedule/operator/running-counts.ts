@@ -1,5 +1,6 @@
 /** Counts running operators for the limits, which the patrol checks thousands of times a second. */
 import type { StoreId } from '../../../base/ids.ts';
+import type { IncomingBytes } from '../../cluster/incoming-bytes.ts';
 import type { Operator, OperatorKind } from './operator.ts';
 import { LARGE_COST, limitUses } from './store-limit.ts';
 
@@ -22,6 +23,12 @@ export class RunningCounts {
     ['region', new Map()],
   ]);
 
+  readonly #incomingBytes: IncomingBytes;
+
+  constructor(incomingBytes: IncomingBytes) {
+    this.#incomingBytes = incomingBytes;
+  }
+
   ofKind(kind: OperatorKind): number {
     return this.#byKind.get(kind) ?? 0;
   }
@@ -41,6 +48,7 @@ export class RunningCounts {
     const copies = this.#copies.get(operator.limitKind);
     for (const { storeId, direction, tokens } of limitUses(operator.steps, operator.sizeBytes)) {
       if (direction === 'add') {
+        this.#incomingBytes.add(storeId, operator.sizeBytes, change);
         copies?.set(storeId, (copies.get(storeId) ?? 0) + change * Math.max(COPY_COST_MIN, tokens));
       }
     }

@@ -1,4 +1,4 @@
-/** Configuration of one group member and its checks. Deviations from etcd-io/raft (D1 to D17) are explained in docs/internals/raft.md. */
+/** Configuration of one group member and its checks. Deviations from etcd-io/raft (D1 to D18) are explained in docs/internals/raft.md. */
 import { UNLIMITED } from './entry.ts';
 import { POSITION_MAX } from './message.ts';
 import type { LogStorage, RaftLogger } from './types.ts';
@@ -29,6 +29,8 @@ export interface RaftSettings {
   readonly asyncStorageWrites: boolean;
   readonly preVote: boolean;
   readonly checkQuorum: boolean;
+  /** D18: returns how many quorum checks in a row may fail before a leader steps down. Default 0. */
+  readonly toleratedQuorumMisses?: () => number;
   /** D10: a leader that is removed or demoted becomes a follower when it applies that. */
   readonly stepDownOnRemoval: boolean;
   /** Encoding bytes of the entries of one append; at least one entry is always sent. 0: one entry per message. */

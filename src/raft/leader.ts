@@ -451,7 +451,9 @@ function handleHeartbeatResp(r: Raft, progress: Progress, m: Message): StepResul
 
 /** Steps down if no quorum answered since the last check. */
 export function checkQuorum(r: Raft): void {
-  if (!r.tracker.quorumActive()) {
+  if (r.tracker.quorumActive()) {
+    r.quorumMisses = 0;
+  } else if (r.quorumMisses++ >= (r.config.toleratedQuorumMisses?.() ?? 0)) {
     r.logger.warn(`${hexId(r.id)} stepped down to follower since quorum is not active`);
     r.becomeFollower(r.term, 0);
   }

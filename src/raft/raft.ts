@@ -80,6 +80,7 @@ export class Raft {
 
   electionElapsed = 0;
   heartbeatElapsed = 0;
+  quorumMisses = 0;
   randomizedElectionTimeout = 0;
   /**
    * The ticks for which this member neither votes nor campaigns, because a leader's lease may rest on its answer (D13, D16).
@@ -552,6 +553,7 @@ export class Raft {
     this.heartbeatElapsed = 0;
     this.randomizedElectionTimeout = this.config.electionTick + this.config.random(this.config.electionTick);
     this.leadTransferee = 0;
+    this.quorumMisses = 0;
     const { lastIndex } = this.log;
     const { progress } = this.tracker;
     for (let i = 0; i < progress.length; i++) {

@@ -19,6 +19,7 @@ import type { StoreContext } from '../region/context.ts';
 import { storeMessage } from '../region/hibernation/liveness.ts';
 import type { Replica } from '../region/replica.ts';
 import { isFullMinority } from '../region/maintenance/room.ts';
+import { electionTimeoutMs } from '../raft/lease-length.ts';
 import { LinkMonitor } from './link-monitor.ts';
 import { SyncMonitor } from './sync-monitor.ts';
 
@@ -152,6 +153,12 @@ export class LeaderFitness {
     if (this.#isShedding && !wasShedding) {
       this.onShedding?.();
     }
+  }
+
+  /** A follower answers only after its running sync and the next one. If this disk is slow, its disk may be just as slow. */
+  get toleratedQuorumMisses(): number {
+    const { syncMs = 0 } = this.#syncs.report();
+    return this.#disk.stall === undefined ? Math.floor((3 * syncMs) / electionTimeoutMs(this.#ctx.config)) : 0;
   }
 
   /** Call with each reply of PD, so that this store's own log explains why PD takes its leaders away. */

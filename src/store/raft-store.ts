@@ -229,7 +229,7 @@ export class RaftStore {
       engine,
       meta,
       claims: new Claims(),
-      raft: raftSettingsOf(config, rng),
+      raft: { ...raftSettingsOf(config, rng), toleratedQuorumMisses: () => this.fitness.toleratedQuorumMisses },
       sampling: rng.fork('sampling'),
       liveness,
       leaderWatch: new LeaderWatch(env.clock, config, (store) => this.#onStoreLost(store)),

@@ -593,8 +593,8 @@ const LIST = [
     room: 'rest',
     profile: 'lite',
     file: 'src/raft/leader.ts',
-    find: 'if (!r.tracker.quorumActive()) {',
-    replace: 'if (!r.tracker.quorumActive() || r.log.committed === r.log.lastIndex) {',
+    find: 'if (r.tracker.quorumActive()) {',
+    replace: 'if (r.tracker.quorumActive() && r.log.committed < r.log.lastIndex) {',
   },
   {
     name: 'scan-keeps-its-view',

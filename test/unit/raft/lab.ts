@@ -111,6 +111,7 @@ export function configOf(id: number, storage: RaftConfig['storage'], options: No
     maxSizePerMsg: options.maxSizePerMsg ?? UNLIMITED,
     maxInflightMsgs: options.maxInflightMsgs ?? 256,
     ...(options.maxProbeBytes !== undefined && { maxProbeBytes: options.maxProbeBytes }),
+    toleratedQuorumMisses: options.toleratedQuorumMisses ?? (() => 0),
     maxInflightBytes: options.maxInflightBytes ?? 0,
     maxUncommittedBytes: options.maxUncommittedBytes ?? 0,
     maxCommittedSizePerReady: options.maxCommittedSizePerReady ?? 0,

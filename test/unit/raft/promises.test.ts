@@ -4,6 +4,7 @@ import { LeaderWatch } from '../../../src/raft/leader-watch.ts';
 import { DEFAULT_LEASE_MS, LeaseLength } from '../../../src/raft/lease-length.ts';
 import { newMessage } from '../../../src/raft/message.ts';
 import { MsgType } from '../../../src/raft/types.ts';
+import { Lab } from './lab.ts';
 
 const TIMING = { tickMs: 100, heartbeatTicks: 2, electionTicks: 10, leaderLeaseMs: DEFAULT_LEASE_MS };
 
@@ -95,4 +96,17 @@ describe('a leader is lost', () => {
     ['not before its next heartbeat is overdue', { 2000: 20, 2010: 'closed' }, [2_250, 5_000]],
     ['only until its next message', { 2000: 250, 2010: 'closed', 2500: 250 }, [2_282, 2_499]],
   ] as const)('%s', (_, events, expected) => expect(lostDuring(events)).toEqual(expected));
+});
+
+test('a leader with a slow disk steps down only after more quorum checks in a row than it tolerates', () => {
+  const lab = Lab.of(3, { checkQuorum: true, toleratedQuorumMisses: () => 2 });
+  lab.campaign(1);
+  const roles = [true, false, false, true, false, false, false].map((isHeard) => {
+    lab.recover();
+    lab.ticks(1, isHeard ? 1 : 0);
+    lab.isolate(1);
+    lab.ticks(1, isHeard ? 9 : 10);
+    return lab.raw(1).role;
+  });
+  expect(roles.lastIndexOf('leader')).toBe(5);
 });

@@ -25,6 +25,8 @@ const ZONES = 5;
 const REGION_BYTES: number = 64 * MIB;
 /** The time of any other step of an operator. */
 const STEP_MS = 50;
+/** A merge occupies six stores for three learners and their copies, a joint change with a transfer, three removals, and three steps of its own. */
+const MERGE_STEPS = 15;
 const STORE_REPORT_MS = 3_000;
 const CHECK_MS = 10_000;
 const MINUTE_MS = 60_000;
@@ -169,7 +171,9 @@ class LargeCluster {
     for (const { storeId } of truth.region.peers.filter((peer) => before.every(({ id }) => id !== peer.id))) {
       truth.pending.add(storeId);
       this.copiedBytes += truth.sizeBytes;
-      this.copiedForMergesBytes += world.placement.controller.runningOn(regionId)?.isMergeSource ? truth.sizeBytes : 0;
+      this.copiedForMergesBytes += world.placement.controller.runningOn(regionId)?.kinds.includes('merge')
+        ? truth.sizeBytes
+        : 0;
       // The chunks of simultaneous transfers take turns, so an empty replica does not wait.
       const { nowMs } = world.time;
       const untilMs = Math.max(nowMs, this.#receivingUntilMs.get(storeId) ?? 0) + truth.sizeBytes / this.#bytesPerMs;
@@ -251,6 +255,25 @@ function emptyRegions(cluster: LargeCluster, { regions, minutes }: Flags): strin
   return `Merging ${emptied.length} empty regions: ${text}, ${formatBytes(own)} copied for merges and ${formatBytes(all - own)} for balance.`;
 }
 
+/** Nine tenths of the regions, in one range, keep 1 % of their data. */
+function thinRegions(cluster: LargeCluster, { regions, stores, minutes }: Flags): string {
+  const { world } = cluster;
+  const { placement } = world;
+  placement.switches.set('merge-checker', true);
+  const thinned = [...world.regions.values()].slice(0, 0.9 * regions);
+  for (const truth of thinned) {
+    [truth.sizeBytes, truth.keys] = [Math.floor(truth.sizeBytes / 100), truth.keys / 100];
+    world.report(truth.region.id);
+  }
+  const { splitMergeIntervalMs, storeMergeLimit, mergeSourceSizeMaxBytes } = placement.cluster.config;
+  const left = (): number =>
+    thinned.filter(({ region, sizeBytes }) => world.regions.has(region.id) && sizeBytes <= mergeSourceSizeMaxBytes)
+      .length;
+  const text = cluster.run(minutes, left, splitMergeIntervalMs);
+  const perSecond = (stores * storeMergeLimit * 1000) / (6 * MERGE_STEPS * STEP_MS);
+  return `Merging ${thinned.length} regions with 1 % of their data: ${text}, ${formatBytes(cluster.copiedForMergesBytes)} copied for merges. The limits of the stores allow ${perSecond.toFixed(0)} a second.`;
+}
+
 function measureReports({ world }: LargeCluster): string {
   const startCpu = process.cpuUsage();
   world.regions.forEach((_, id) => world.report(id));
@@ -259,7 +282,13 @@ function measureReports({ world }: LargeCluster): string {
   return `A report of every region takes ${seconds} s of CPU time. With the simulated stores, the heap has ${formatBytes(heapBytes())}.`;
 }
 
-const PARTS = { reports: measureReports, zone: loseZone, stores: addStores, merges: emptyRegions } as const;
+const PARTS = {
+  reports: measureReports,
+  zone: loseZone,
+  stores: addStores,
+  merges: emptyRegions,
+  thinned: thinRegions,
+} as const;
 type Part = keyof typeof PARTS;
 
 export function define(command: Command): void {

@@ -119,7 +119,7 @@ async function duringMerges(
     const [status, running] = await counted;
     if (status.regions.total !== regions || running.length > 0) {
       [regions, changedMs, merging] = [status.regions.total, performance.now(), windows.length];
-      note(`${regions} regions, ${running.length / 2} merges are running`);
+      note(`${regions} regions, ${running.length} operators are running`);
     }
   }
   const all = await Promise.all(windows);

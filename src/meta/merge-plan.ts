@@ -1,6 +1,7 @@
 /**
  * Plans how consecutive regions become as few as possible. Two regions can merge only on the same stores, so a merge first copies
  * the source to the stores of the target. Each group of regions therefore has an anchor, and data moves only to the anchor's stores.
+ * A region need not wait until a neighbor is there: it can be aligned with the anchor first, and merge later.
  *
  * A plan is not stored. Every copy makes the anchor's stores a still better choice, so a caller can plan again at any time.
  */
@@ -122,6 +123,18 @@ export function nextMerges<R extends PlanRegion>(
     left = merge === undefined ? right : undefined;
   }
   return merges;
+}
+
+/** Whether the region has data that must move to the anchor's stores. */
+export const needsAlignment = ({ anchor }: MergeGroup, region: PlanRegion): boolean =>
+  anchor !== undefined && !isEmpty(region) && !haveSameStores(region, anchor);
+
+/** Returns the regions that need an alignment. The first `count` are far apart, so that each has many neighbors to absorb. */
+export function nextAlignments<R extends PlanRegion>(group: MergeGroup<R>, count: number): R[] {
+  const regions = group.regions.filter((region) => needsAlignment(group, region));
+  const stride = Math.ceil(regions.length / count);
+  const isFirst = (i: number): boolean => i % stride === Math.floor(stride / 2);
+  return [...regions.filter((_, i) => isFirst(i)), ...regions.filter((_, i) => !isFirst(i))];
 }
 
 /** The smaller region is the preferred source, because a source pauses its requests during the merge. */

@@ -570,6 +570,11 @@ export class Placement {
     );
   }
 
+  /** Moves a region to the stores of the anchor, for the merge of a range. */
+  alignRegion(id: RegionId, anchor: RegionInfo, options: RequestOptions): Result<Submitted> {
+    return this.#request(id, options, (info) => this.#factory.align(info, anchor, admin('merge-region', options)));
+  }
+
   /**
    * Changes what clients may do with a region. That is no matter of who moves, splits and merges it, so it is also done
    * to regions that the service leaves alone otherwise.

@@ -116,11 +116,17 @@ export function withAbsorbed(target: RegionInfo, source: RegionInfo): RegionInfo
   };
 }
 
-export const toPlanRegion = ({ region, sizeBytes, keys }: RegionInfo, canAnchor: boolean): PlanRegion => ({
-  id: region.id,
-  bytes: sizeBytes,
-  keys,
-  stores: region.peers.map(({ storeId }) => storeId),
+export interface PlannedRegion extends PlanRegion {
+  /** The region as it was when the plan was made. */
+  readonly info: RegionInfo;
+}
+
+export const toPlanRegion = (info: RegionInfo, canAnchor: boolean): PlannedRegion => ({
+  info,
+  id: info.region.id,
+  bytes: info.sizeBytes,
+  keys: info.keys,
+  stores: info.region.peers.map(({ storeId }) => storeId),
   canAnchor,
   joinsNext: true,
 });

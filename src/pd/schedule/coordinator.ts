@@ -96,7 +96,7 @@ export class Coordinator {
   readonly #moves = new RecentMoves();
   readonly #cursors = new SearchCursors();
   readonly #runs = new MergeRuns();
-  /** The source operators of the merges that the patrol has started. */
+  /** The alignments and the source operators of the merges that the patrol has started. */
   readonly #merges = new Set<Operator>();
   readonly #rng: Rng;
   /** When a scheduler had its latest round. */
@@ -258,8 +258,7 @@ export class Coordinator {
     const { tree } = this.#cluster;
     const regions: RegionInfo[] = [];
     for (const operator of this.#merges) {
-      const merged =
-        operator.status === 'success' ? operator.related && tree.get(operator.related.regionId) : undefined;
+      const merged = operator.status === 'success' ? tree.get((operator.related ?? operator).regionId) : undefined;
       if (merged !== undefined) {
         const { previous, next } = tree.neighbours(merged);
         regions.push(...[previous, next, merged].filter((info) => info !== undefined));
@@ -302,9 +301,12 @@ export class Coordinator {
               checker: checker.name,
               retryAtMs: context.nowMs + BLOCKED_RETRY_MS,
             });
-          } else if (operator.isMergeSource) {
+          } else if (checker.kind === 'merge') {
             this.#merges.add(operator);
             this.#runs.noteMerge(operator.regionId, context.nowMs);
+            if (operator.isAlignment) {
+              this.#runs.noteAlignment(info, context.nowMs);
+            }
           }
           return;
         }

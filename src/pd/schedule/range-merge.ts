@@ -5,17 +5,24 @@
 import { type RegionId, regionId } from '../../base/ids.ts';
 import { compareEnds, type KeyRange } from '../../base/key-range.ts';
 import { formatBytes, formatNumberOf } from '../../base/units.ts';
-import { type MergeGroup, type MergeLimits, nextMerges, planMerges, type PlanRegion } from '../../meta/merge-plan.ts';
-import { type RegionInfo, toPlanRegion } from '../cluster/region-info.ts';
-import { canReceive, firstRefusal, type MergeCheckContext, mergeChecks, keptApart } from './checker/merge-checks.ts';
+import { type MergeGroup, type MergeLimits, nextAlignments, nextMerges, planMerges } from '../../meta/merge-plan.ts';
+import { type PlannedRegion, type RegionInfo, toPlanRegion } from '../cluster/region-info.ts';
+import type { PlacementConfig } from '../defaults.ts';
+import {
+  canReceive,
+  firstRefusal,
+  mayAlign,
+  type MergeCheckContext,
+  mergeChecks,
+  keptApart,
+} from './checker/merge-checks.ts';
 import { unsplitLimits } from './checker/merge-usage.ts';
 import { type Refusal, refuse } from './verdict.ts';
 
 /** One request plans this many regions, which bounds the time for which it blocks the event loop. */
 const PAGE_REGIONS = 4_096;
 
-interface Member extends PlanRegion {
-  readonly info: RegionInfo;
+interface Member extends PlannedRegion {
   /** Why the boundary to the next region must stay. */
   readonly barrier: Refusal | undefined;
 }
@@ -35,7 +42,7 @@ export function planRange(context: MergeCheckContext, range: KeyRange): RangePla
   const members = infos.map((info, i): Member => {
     const next = infos[i + 1];
     const barrier = next && keptApart(context, info, next);
-    return { ...toPlanRegion(info, canReceive(context, info)), joinsNext: barrier === undefined, info, barrier };
+    return { ...toPlanRegion(info, canReceive(context, info)), joinsNext: barrier === undefined, barrier };
   });
   const stores = [...new Set(infos.flatMap(({ region }) => region.peers.map(({ storeId }) => storeId)))];
   const limitsAfter = (merges: number): MergeLimits => {
@@ -61,48 +68,93 @@ export function planRange(context: MergeCheckContext, range: KeyRange): RangePla
 export interface RangeRound {
   /** The merges that can start now. */
   readonly merges: readonly (readonly [source: RegionId, target: RegionId])[];
+  /** The regions that can move to the stores of their anchors meanwhile. */
+  readonly alignments: readonly (readonly [region: RegionInfo, anchor: RegionInfo])[];
   /** Why some other merge of the plan cannot start. */
   readonly obstacle: Refusal | undefined;
 }
 
-/** Chooses the next merges, within the limit of each store. */
-export function nextRound(context: MergeCheckContext, { groups }: RangePlan): RangeRound {
-  const { cluster } = context;
-  const counts = new Map<number, number>();
+/** The merges and alignments of one round, within the limits of each store and of the cluster. */
+class Slots {
+  readonly #config: PlacementConfig;
+  readonly #counts = new Map<number, number>();
+  #left: number;
+
+  constructor(config: PlacementConfig) {
+    this.#config = config;
+    // A merge counts as two operators. A limit of 0 stops only automatic merges.
+    this.#left = config.mergeScheduleLimit === 0 ? Infinity : Math.max(1, Math.floor(config.mergeScheduleLimit / 2));
+  }
+
+  /** Takes a slot on the stores of both regions, if there is one and the work is allowed. */
+  take(source: Member, target: Member, isAllowed: () => boolean): boolean {
+    const stores = [...new Set([...source.stores, ...target.stores])];
+    const countOf = (store: number): number => this.#counts.get(store) ?? 0;
+    if (this.#left === 0 || stores.some((store) => countOf(store) >= this.#config.storeMergeLimit) || !isAllowed()) {
+      return false;
+    }
+    this.#left--;
+    stores.forEach((store) => this.#counts.set(store, countOf(store) + 1));
+    return true;
+  }
+}
+
+/** Chooses the next merges. Alignments get the slots that remain, because a client gives up if no merge succeeds for long. */
+export function nextRound(context: MergeCheckContext, plan: RangePlan): RangeRound {
+  const { config } = context.cluster;
+  const slots = new Slots(config);
   let obstacle: Refusal | undefined;
-  const merges = groups.flatMap((group) => {
-    // The group is only a guess while the size of a region is unknown.
-    const unreported = group.regions.find(({ info }) => info.reportedAtMs === undefined);
-    if (unreported !== undefined) {
-      obstacle ??= refuse('NoLeader', `region ${unreported.id} has no known leader`, 'check its stores');
+  const passes = (refusal: Refusal | undefined): boolean => {
+    obstacle ??= refusal;
+    return refusal === undefined;
+  };
+  const groups = plan.groups.filter((group) => passes(checkMeasured(group)));
+  const merges = groups.flatMap((group) =>
+    nextMerges(group, ({ source, target }) =>
+      slots.take(source, target, () =>
+        passes(
+          repairOf(context, source) ??
+            repairOf(context, target) ??
+            firstRefusal(mergeChecks(context, regionId(source.id), regionId(target.id), false)),
+        ),
+      ),
+    ),
+  );
+  const merging = new Set(merges.flatMap(({ source, target }) => [source, target]));
+  const alignments = groups.flatMap((group) => {
+    const { anchor, regions } = group;
+    if (anchor === undefined) {
       return [];
     }
-    const unmeasured = group.regions.find(({ bytes }) => bytes === 0);
-    if (unmeasured !== undefined) {
-      obstacle ??= refuse(
-        'TooLarge',
-        `region ${unmeasured.id} has an unknown size`,
-        'wait until its leader has measured it',
+    const isAllowed = (member: Member): boolean => {
+      const { info: neighbor } = regions[regions.indexOf(member) - 1] ?? (regions[1] as Member);
+      return (
+        repairOf(context, member) === undefined &&
+        mayAlign(context, { info: member.info, neighbor, anchor: anchor.info }, false)
       );
-      return [];
-    }
-    return nextMerges(group, ({ source, target }) => {
-      const stores = [...new Set([...source.stores, ...target.stores])];
-      if (stores.some((store) => (counts.get(store) ?? 0) >= cluster.config.storeMergeLimit)) {
-        return false;
-      }
-      const refusal =
-        repairOf(context, source) ??
-        repairOf(context, target) ??
-        firstRefusal(mergeChecks(context, regionId(source.id), regionId(target.id), false));
-      obstacle ??= refusal;
-      if (refusal === undefined) {
-        stores.forEach((store) => counts.set(store, (counts.get(store) ?? 0) + 1));
-      }
-      return refusal === undefined;
-    });
+    };
+    return nextAlignments(group, config.storeMergeLimit)
+      .filter((member) => !merging.has(member) && slots.take(member, anchor, () => isAllowed(member)))
+      .map(({ info }) => [info, anchor.info] as const);
   });
-  return { merges: merges.map(({ source, target }) => [regionId(source.id), regionId(target.id)]), obstacle };
+  return {
+    merges: merges.map(({ source, target }) => [regionId(source.id), regionId(target.id)]),
+    alignments,
+    obstacle,
+  };
+}
+
+/** The group is only a guess while the size of a region is unknown. */
+function checkMeasured({ regions }: MergeGroup<Member>): Refusal | undefined {
+  const unreported = regions.find(({ info }) => info.reportedAtMs === undefined);
+  if (unreported !== undefined) {
+    return refuse('NoLeader', `region ${unreported.id} has no known leader`, 'check its stores');
+  }
+  const unmeasured = regions.find(({ bytes }) => bytes === 0);
+  return (
+    unmeasured &&
+    refuse('TooLarge', `region ${unmeasured.id} has an unknown size`, 'wait until its leader has measured it')
+  );
 }
 
 /** A single requested merge replaces a repair, but thousands of them must not. */

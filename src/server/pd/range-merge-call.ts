@@ -15,10 +15,15 @@ import type { ServiceContext } from './context.ts';
 /** Returns why a merge could not start. The audit log gets one entry, because thousands of merges would displace all others. */
 function startRound(placement: Placement, range: KeyRange, plan: RangePlan, author: Author): Refusal | undefined {
   const context = placement.coordinator.mergeContext();
-  const { merges, obstacle } = nextRound(context, plan);
+  const { merges, alignments, obstacle } = nextRound(context, plan);
   const refusals = merges
     .map(([source, target]) => placement.mergeRegions(source, target, { note: author.reason }))
     .flatMap((result) => (result.type === 'refused' ? [result.refusal] : []));
+  for (const [info, anchor] of alignments) {
+    if (placement.alignRegion(info.region.id, anchor, { note: author.reason }).type === 'ok') {
+      context.runs.noteAlignment(info, context.nowMs);
+    }
+  }
   if (refusals.length < merges.length) {
     plan.groups.forEach((group) => context.runs.adopt(group, context.nowMs));
     const message = `${formatNumberOf(merges.length - refusals.length, 'merge')} in the range ${formatRange(range)}`;
@@ -38,7 +43,7 @@ export function addRangeMergeCall(builder: ServiceBuilder, context: ServiceConte
     const runningMerges = (): number[] =>
       groups
         .flatMap(({ regions }) => regions.flatMap(({ info }) => controller.runningOn(info.region.id) ?? []))
-        .filter(({ isMergeSource }) => isMergeSource)
+        .filter(({ isMergeSource, isAlignment }) => isMergeSource || isAlignment)
         .map(({ id }) => id);
     const author = authorOf(request.header, call);
     // A round starts after the last one has ended, so that a repeated request cannot exceed the limits of the stores.

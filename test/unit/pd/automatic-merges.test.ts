@@ -1,8 +1,10 @@
 import { describe, expect, test } from 'vitest';
+import { FULL_RANGE } from '../../../src/base/key-range.ts';
 import { KIB, MIB } from '../../../src/base/units.ts';
 import { createRng } from '../../../src/env/rng.ts';
 import { DEFAULT_PLACEMENT_CONFIG, type PlacementConfig } from '../../../src/pd/defaults.ts';
 import { firstRefusal } from '../../../src/pd/schedule/checker/merge-checks.ts';
+import { nextRound, planRange } from '../../../src/pd/schedule/range-merge.ts';
 import { loadPdConfig } from '../../../src/server/config.ts';
 import { MergingWorld, type Shape, keyAt } from './merging-world.ts';
 import { R } from './world.ts';
@@ -11,10 +13,10 @@ const HERE = [1, 2, 3];
 const THERE = [4, 5, 6];
 const repeated = (length: number, shape: Shape): Shape[] => Array.from({ length }, () => shape);
 
-function scattered(length: number, sizeBytes: number): Shape[] {
+function scattered(length: number, sizeBytes: number, storeCount = 6): Shape[] {
   const rng = createRng(3);
   return Array.from({ length }, () => {
-    const stores = [...HERE, ...THERE];
+    const stores = Array.from({ length: storeCount }, (_, i) => i + 1);
     return [sizeBytes, HERE.flatMap(() => stores.splice(rng.below(stores.length), 1))];
   });
 }
@@ -127,6 +129,87 @@ describe('copies', () => {
     ]);
     world.placement.onRegionHeartbeat({ ...world.heartbeatOf(1), keysRead: 9_000 });
     expect(mergeAll(world)).toEqual([10, 2]);
+  });
+});
+
+describe('alignments', () => {
+  function requestRound({ placement }: MergingWorld): number {
+    placement.switches.set('merge-checker', false);
+    const context = placement.coordinator.mergeContext();
+    const { merges, alignments } = nextRound(context, planRange(context, FULL_RANGE));
+    const results = [
+      ...merges.map((pair) => placement.mergeRegions(...pair)),
+      ...alignments.map(([{ region }, anchor]) => placement.alignRegion(region.id, anchor, {})),
+    ];
+    expect(results.filter(({ type }) => type === 'refused')).toEqual([]);
+    return results.length;
+  }
+
+  test.each(['automatic', 'requested'])('%s merges use the limits of six stores and of 30, and copy once', (how) => {
+    const [onSix, onThirty] = [6, 30].map((storeCount) => {
+      const shapes = scattered(200, 16 * KIB, storeCount);
+      const world = new MergingWorld(shapes);
+      let rounds = 0;
+      for (; rounds < shapes.length && world.regions.size > 1; rounds++) {
+        if (how === 'requested') {
+          requestRound(world);
+        }
+        world.step(100);
+      }
+      const final = [...world.regions.values()].flatMap(({ region }) => region.peers.map(({ storeId }) => storeId));
+      const missing = shapes.flatMap(([, stores]) => final.filter((store) => !stores.includes(store)));
+      expect([final.length, world.copiedBytes]).toEqual([3, missing.length * 16 * KIB]);
+      return rounds;
+    });
+    // A store runs ten at a time, and a region needs at most an alignment and a merge.
+    expect(onSix).toBeLessThanOrEqual(45);
+    expect(onThirty).toBeLessThanOrEqual(45);
+  });
+
+  test.each<[Partial<PlacementConfig>, number, number]>([
+    [{}, 10, 10],
+    [{ storeMergeLimit: 1 }, 1, 1],
+    [{ mergeScheduleLimit: 6 }, 3, 3],
+    [{ mergeScheduleLimit: 2 }, 1, 1],
+    [{ mergeScheduleLimit: 1 }, 0, 1],
+    [{ mergeScheduleLimit: 0 }, 0, 10],
+  ])('with %o, %i automatic or %i requested merges and alignments run', (config, automatic, requested) => {
+    const create = (): MergingWorld => new MergingWorld(scattered(40, 16 * KIB, 30), config);
+    const world = create();
+    world.patrol();
+    expect(world.placement.controller.running().filter(({ isMergeTarget }) => !isMergeTarget)).toHaveLength(automatic);
+    expect(requestRound(create())).toBe(requested);
+  });
+
+  test('balancing leaves an aligned region alone until it has merged', () => {
+    const world = new MergingWorld([
+      [10 * MIB, HERE],
+      [MIB, THERE],
+      [MIB, [3, 4, 5]],
+    ]);
+    const protectedIds = (): number[] => {
+      const { runs, cluster, nowMs } = world.placement.coordinator.mergeContext();
+      return [...cluster.tree.values()]
+        .filter((info) => runs.isMerging(info, nowMs + 60_000))
+        .map(({ region }) => region.id);
+    };
+    world.step(100);
+    expect(protectedIds()).toEqual([3]);
+    expect([mergeAll(world), protectedIds()]).toEqual([[12], []]);
+  });
+
+  test('a region is not aligned while it could not merge afterwards', () => {
+    const world = new MergingWorld(
+      [
+        [10 * MIB, HERE],
+        [MIB, THERE],
+        [MIB, [3, 4, 5]],
+      ],
+      { splitMergeIntervalMs: 300_000 },
+    );
+    world.advance(300_000);
+    world.placement.coordinator.noteSplit([R(2)]);
+    expect([mergeAll(world), world.copiedBytes]).toEqual([[10, 1, 1], 0]);
   });
 });
 

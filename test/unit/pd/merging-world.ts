@@ -12,7 +12,9 @@ export class MergingWorld extends World {
 
   /** Creates consecutive regions with the ids 1, 2 and so on. */
   constructor(shapes: readonly Shape[], config: Partial<PlacementConfig> = {}) {
-    super({ warmupMaxMs: 0, splitMergeIntervalMs: 0, ...config }, [1, 2, 3, 4, 5, 6]);
+    super({ warmupMaxMs: 0, splitMergeIntervalMs: 0, ...config }, [
+      ...new Set([1, 2, 3, 4, 5, 6, ...shapes.flatMap(([, stores]) => stores)]),
+    ]);
     this.placement.switches.set('merge-checker', true);
     for (const [i, [sizeBytes, stores]] of shapes.entries()) {
       this.region({

@@ -14,7 +14,7 @@ import type { OperatorGroup } from '../operator/waiting-queue.ts';
 import { leftAsItIs } from '../maintenance-rules.ts';
 import type { SwitchName } from '../switches.ts';
 import type { Refusal, Result } from '../verdict.ts';
-import { type MergeCheckerContext, chooseMerge } from './merge-choice.ts';
+import { type MergeCheckerContext, chooseAlignment, chooseMerge } from './merge-choice.ts';
 import { checkVotersKnown, isLost, isSilent, removalPriority } from './peer-condition.ts';
 import { chooseSurplus, chooseTarget, findBetterPlace } from './placement-choice.ts';
 import { checkRules } from './rule-checker.ts';
@@ -214,7 +214,7 @@ function checkByRules(
     : verdict;
 }
 
-/** Merges a small region with a neighbor. */
+/** Merges a small region with a neighbor, or moves it to the stores on which it will merge. */
 const mergeChecker: Checker = {
   name: 'merge-checker',
   kind: 'merge',
@@ -224,7 +224,11 @@ const mergeChecker: Checker = {
       return NOTHING;
     }
     const maker: Maker = { name: 'merge-checker', kind: 'merge', priority: 'medium' };
-    return verdictOf(chosen.type === 'refused' ? chosen : factory.merge(...chosen.value, maker));
+    if (chosen.type === 'ok') {
+      return verdictOf(factory.merge(...chosen.value, maker));
+    }
+    const anchor = chooseAlignment(merge, info);
+    return verdictOf(anchor === undefined ? chosen : factory.align(info, anchor, maker));
   },
 };
 

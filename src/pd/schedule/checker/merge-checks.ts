@@ -81,6 +81,30 @@ export function mergeChecks(
 export const firstRefusal = (checks: readonly Check[]): Refusal | undefined =>
   checks.find((check) => check.refusal !== undefined)?.refusal;
 
+/** A neighbor fails these checks only until its own alignment or merge has ended. */
+const BUSY_TARGET_CHECKS: ReadonlySet<string> = new Set([
+  'target-not-joint',
+  'target-no-pending-peer',
+  'target-not-merging',
+  'target-no-operator',
+  'target-fully-replicated',
+]);
+
+/** Whether a region may move to the anchor's stores now. It must be able to merge into the neighbor there, or the copy would be wasted. */
+export function mayAlign(
+  context: MergeCheckContext,
+  { info, neighbor, anchor }: Readonly<Record<'info' | 'neighbor' | 'anchor', RegionInfo>>,
+  automatic: boolean,
+): boolean {
+  const isBusy = context.controller.runningOn(neighbor.region.id)?.kinds.includes('merge') === true;
+  return (
+    canReceive(context, anchor) &&
+    mergeChecks(context, info.region.id, neighbor.region.id, automatic).every(
+      ({ name, refusal }) => refusal === undefined || (isBusy && BUSY_TARGET_CHECKS.has(name)),
+    )
+  );
+}
+
 /** Checks that protect against merging what was just split, or what would be split again. */
 function automaticChecks(context: MergeCheckContext, source: RegionInfo, target: RegionInfo): Check[] {
   return [

@@ -1,6 +1,6 @@
 /** Chooses the neighbor and the direction of an automatic merge. The merge checker and its explanations share these checks. */
 import type { RegionId } from '../../../base/ids.ts';
-import { followsPlan, haveSameStores, isEmpty } from '../../../meta/merge-plan.ts';
+import { followsPlan, haveSameStores, isEmpty, needsAlignment } from '../../../meta/merge-plan.ts';
 import { type RegionInfo, peerOn, toPlanRegion } from '../../cluster/region-info.ts';
 import { checkUsable } from '../filter/store-filter.ts';
 import { isAligned } from '../operator/merge-pair.ts';
@@ -11,6 +11,7 @@ import {
   checkSpace,
   firstRefusal,
   isSmall,
+  mayAlign,
   mergeChecks,
   sourceRefusal,
 } from './merge-checks.ts';
@@ -80,14 +81,16 @@ const refusalOf = (context: MergeCheckerContext, source: RegionInfo, target: Reg
   context.controller.mergeLimitRefusal(target.region.peers.map(({ storeId }) => storeId)) ??
   firstRefusal(mergeCheckerChecks(context, source.region.id, target.region.id));
 
+const unfitSource = (context: MergeCheckerContext, info: RegionInfo): Refusal | undefined =>
+  sourceRefusal(context, info) ?? context.controller.mergeLimitRefusal(info.region.peers.map(({ storeId }) => storeId));
+
 /** Returns the cheapest merge of a region with a neighbor, or undefined if it has no neighbor. */
 export function chooseMerge(
   context: MergeCheckerContext,
   info: RegionInfo,
 ): Result<readonly [source: RegionInfo, target: RegionInfo]> | undefined {
-  const { cluster, controller } = context;
-  const unfit =
-    sourceRefusal(context, info) ?? controller.mergeLimitRefusal(info.region.peers.map(({ storeId }) => storeId));
+  const { cluster } = context;
+  const unfit = unfitSource(context, info);
   if (unfit !== undefined) {
     return cluster.tree.size > 1 ? refused(unfit) : undefined;
   }
@@ -108,4 +111,28 @@ export function chooseMerge(
     first ??= refusal;
   }
   return first && refused(first);
+}
+
+/** Returns the anchor to whose stores a region can move now, although it cannot merge yet. */
+export function chooseAlignment(context: MergeCheckerContext, info: RegionInfo): RegionInfo | undefined {
+  const { cluster, controller, runs } = context;
+  const source = toPlanRegion(info, true);
+  if (isEmpty(source) || !isSmall(context, info) || (context.stopped ?? unfitSource(context, info)) !== undefined) {
+    return undefined;
+  }
+  const group = runs.groupOf(context, info);
+  const anchor = needsAlignment(group, source) ? group.anchor?.info : undefined;
+  if (anchor === undefined) {
+    return undefined;
+  }
+  const refusal =
+    controller.storeRefusalOfMerge(info, anchor) ??
+    context.blockedRepair(info.region.id) ??
+    checkConnected(context, info);
+  const { previous, next } = cluster.tree.neighbours(info);
+  const isPartner = (neighbor: RegionInfo | undefined): boolean =>
+    neighbor !== undefined &&
+    mayAlign(context, { info, neighbor, anchor }, true) &&
+    runs.groupOf(context, neighbor) === group;
+  return refusal === undefined && [previous, next].some(isPartner) ? anchor : undefined;
 }

@@ -4,27 +4,31 @@
  */
 import { type RegionId, regionId } from '../../../base/ids.ts';
 import { type MergeGroup, planGroup } from '../../../meta/merge-plan.ts';
-import { type RegionInfo, toPlanRegion } from '../../cluster/region-info.ts';
+import { type PlannedRegion, type RegionInfo, toPlanRegion } from '../../cluster/region-info.ts';
 import { type MergeCheckContext, canReceive, isSmall, mayJoin } from './merge-checks.ts';
 import { type Usage, addUsage, isQuiet, leavesRoom, usageOf } from './merge-usage.ts';
 
 /** A run is planned again if none of its merges has been running for this long. */
 const PLAN_MS = 10_000;
+/** An aligned region may wait this long for its merge, because the patrol of a large cluster takes minutes to return. */
+const ALIGNED_MS = 600_000;
 /** This bounds the time for which planning blocks the event loop. */
 const RUN_REGIONS_MAX = 4_096;
 
 interface Run {
-  readonly group: MergeGroup;
+  readonly group: MergeGroup<PlannedRegion>;
   untilMs: number;
   hasStarted: boolean;
 }
 
 export class MergeRuns {
   readonly #runs = new Map<RegionId, Run>();
+  /** A merge changes the version, which ends the protection of an aligned region. */
+  readonly #aligned = new Map<RegionId, { readonly version: number; readonly untilMs: number }>();
   #sweepAtMs = 0;
 
   /** Returns the group of a region. A large region is never moved for a merge, so it is its own anchor. */
-  groupOf(context: MergeCheckContext, info: RegionInfo): MergeGroup {
+  groupOf(context: MergeCheckContext, info: RegionInfo): MergeGroup<PlannedRegion> {
     return isSmall(context, info)
       ? (this.#runOf(info, context.nowMs)?.group ?? this.#plan(context, info))
       : planGroup([toPlanRegion(info, true)]);
@@ -38,15 +42,23 @@ export class MergeRuns {
     }
   }
 
+  noteAlignment({ region }: RegionInfo, nowMs: number): void {
+    this.#aligned.set(region.id, { version: region.epoch.version, untilMs: nowMs + ALIGNED_MS });
+  }
+
   /** Takes over a group of a requested merge, so that the checker and the balancers do not work against it. */
-  adopt(group: MergeGroup, nowMs: number): void {
+  adopt(group: MergeGroup<PlannedRegion>, nowMs: number): void {
     const run: Run = { group, untilMs: nowMs + PLAN_MS, hasStarted: true };
     group.regions.forEach(({ id }) => this.#runs.set(regionId(id), run));
   }
 
   /** Whether the region's run is being merged. Balancing it now would copy its data twice. */
   isMerging(info: RegionInfo, nowMs: number): boolean {
-    return this.#runOf(info, nowMs)?.hasStarted === true;
+    const aligned = this.#aligned.get(info.region.id);
+    return (
+      (aligned?.version === info.region.epoch.version && nowMs < aligned.untilMs) ||
+      this.#runOf(info, nowMs)?.hasStarted === true
+    );
   }
 
   dropExpired(nowMs: number): void {
@@ -54,9 +66,11 @@ export class MergeRuns {
       return;
     }
     this.#sweepAtMs = nowMs + PLAN_MS;
-    for (const [id, { untilMs }] of this.#runs) {
-      if (untilMs <= nowMs) {
-        this.#runs.delete(id);
+    for (const entries of [this.#runs, this.#aligned]) {
+      for (const [id, { untilMs }] of entries) {
+        if (untilMs <= nowMs) {
+          entries.delete(id);
+        }
       }
     }
   }
@@ -66,7 +80,7 @@ export class MergeRuns {
     return run !== undefined && nowMs < run.untilMs ? run : undefined;
   }
 
-  #plan(context: MergeCheckContext, start: RegionInfo): MergeGroup {
+  #plan(context: MergeCheckContext, start: RegionInfo): MergeGroup<PlannedRegion> {
     const { cluster, nowMs } = context;
     const members = [start];
     const largeNeighbors: RegionInfo[] = [];
@@ -108,7 +122,7 @@ function chooseAnchor(
   context: MergeCheckContext,
   members: readonly RegionInfo[],
   largeNeighbors: readonly RegionInfo[],
-): MergeGroup {
+): MergeGroup<PlannedRegion> {
   const [intoNeighbor] = largeNeighbors
     .filter((large) => canReceive(context, large))
     .map((large) => planGroup([...members, large].map((info) => toPlanRegion(info, info === large))))

@@ -284,6 +284,16 @@ export class OperatorFactory {
     return (healthy ?? usable[0] ?? answering[0] ?? voters[0])?.storeId;
   }
 
+  /** Moves a region to the stores of the anchor, for a later merge. It counts against the limits of merges. */
+  align(info: RegionInfo, anchor: RegionInfo, maker: Maker): Result<Made> {
+    const wanted = rolesOf(anchor.region);
+    const built = this.#build(info, wanted);
+    const brief = `align region ${info.region.id} with stores ${[...wanted.keys()].join(', ')}`;
+    return built.type === 'refused'
+      ? built
+      : this.#single(info, built.value, ['merge', ...kindsOf(built.value)], brief, maker);
+  }
+
   /** The two operators of a merge. The caller has made sure that the regions may be merged. */
   merge(source: RegionInfo, target: RegionInfo, maker: Maker): Result<OperatorGroup> {
     const unequal = refusedMerge(source, target);

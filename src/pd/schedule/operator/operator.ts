@@ -81,6 +81,8 @@ export class Operator {
   readonly note: string;
   readonly created: Times;
   readonly sizeBytes: number;
+  /** The stores of the region when the operator was planned. */
+  readonly stores: readonly StoreId[];
   timeoutMs: number;
   /** The other half of a merge. */
   related: Operator | undefined;
@@ -108,6 +110,7 @@ export class Operator {
     this.steps = plan.steps;
     this.note = plan.note ?? '';
     this.created = now;
+    this.stores = plan.region.region.peers.map(({ storeId }) => storeId);
     this.sizeBytes = plan.region.sizeBytes;
     this.timeoutMs = plan.steps.reduce((sum, step) => sum + timeoutMsOf(step, plan.region.sizeBytes, config), 0);
     this.stepTimes = plan.steps.map(() => ({
@@ -161,6 +164,11 @@ export class Operator {
     const kind = LIMIT_ORDER.find((k) => this.kinds.includes(k));
     assert(kind !== undefined, 'an operator needs a kind', { maker: this.maker });
     return kind;
+  }
+
+  /** Whether it only moves its region to the stores on which another operator will merge it. */
+  get isAlignment(): boolean {
+    return this.kinds.includes('merge') && !this.isMergeSource && !this.isMergeTarget;
   }
 
   /** Whether stopping it here surely stops it in the stores, too. */

@@ -7,11 +7,10 @@ import { LARGE_COST, limitUses } from './store-limit.ts';
 /** Even an empty replica costs a store several synced writes. */
 const COPY_COST_MIN: number = LARGE_COST / 16;
 
-/** Returns the stores of both regions for the source operator of an automatic merge, and none for any other operator. */
-export function storesOfMerge(operator: Operator): StoreId[] {
-  const step = operator.steps.at(-1);
-  return step?.type === 'merge-region' && operator.limitKind === 'merge'
-    ? [...new Set([...step.source.peers, ...step.target.peers].map(({ storeId }) => storeId))]
+/** Returns the old and new stores of the source of an automatic merge or alignment, and none for any other operator. */
+export function storesOfMerge({ limitKind, isMergeTarget, stores, steps }: Operator): StoreId[] {
+  return limitKind === 'merge' && !isMergeTarget
+    ? [...stores, ...steps.flatMap((step) => (step.type === 'add-learner' ? step.storeId : []))]
     : [];
 }
 
@@ -44,7 +43,8 @@ export class RunningCounts {
   }
 
   add(operator: Operator, change: 1 | -1): void {
-    this.#byKind.set(operator.limitKind, this.ofKind(operator.limitKind) + change);
+    // An alignment takes the place of a merge, which has two operators.
+    this.#byKind.set(operator.limitKind, this.ofKind(operator.limitKind) + change * (operator.isAlignment ? 2 : 1));
     const copies = this.#copies.get(operator.limitKind);
     for (const { storeId, direction, tokens } of limitUses(operator.steps, operator.sizeBytes)) {
       if (direction === 'add') {

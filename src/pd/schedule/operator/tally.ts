@@ -15,8 +15,8 @@ export const LASTING_PHASES: readonly string[] = ['align', 'prepare', 'catch-up'
 const LAST_PHASES: Readonly<Record<string, string>> = { merge: 'commit', 'merge-rolled-back': 'rollback' };
 
 /** What it does, whoever asked for it. */
-export const typeOf = ({ kinds }: Operator): OperatorType =>
-  OPERATOR_TYPES.find((type) => kinds.some((kind) => kind === type)) ?? 'other';
+export const typeOf = ({ kinds, isAlignment }: Operator): OperatorType =>
+  isAlignment ? 'region' : (OPERATOR_TYPES.find((type) => kinds.some((kind) => kind === type)) ?? 'other');
 
 /** From 10 ms to 22 minutes. */
 const slow = (): LatencyHistogram => new LatencyHistogram(10);

@@ -22,7 +22,7 @@ const EXCLUSIONS: readonly (readonly [commands: RegExp, ...alternatives: string[
   [/^braid restore$/, 'exact', 'onConflict=refuse onConflict=keep onConflict=newer'],
   [/^braid pd$/, 'join', 'initialCluster'],
   [/ ctl get$/, 'watch', 'sortBy fields'],
-  [/ region merge$/, 'source detach', 'prefix start end'],
+  [/ region merge$/, 'source detach', 'prefix start end keepPlain'],
   [/ maintenance /, 'region regions', 'key', 'partition', 'prefix start end', 'cancel'],
   [/ maintenance (status|set|pause|drain|resume)$/, 'store', 'region key partition prefix start end then allReplicas'],
   [/ maintenance reload$/, 'store', 'cancel'],

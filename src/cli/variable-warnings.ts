@@ -10,7 +10,7 @@ const names = (text: string): ReadonlySet<string> => new Set(text.split(/\s+/));
 /** Flags that decide which keys, regions, stores, changes or rows a command reads or changes. */
 const SELECTIONS = names(
   `after all at audit documents earliest empty-key end ended file filter from from-store from-stores group header-row initial key
-  key-prefix keys-only kind limit log lost-stores no-documents no-groups older-than partition prefix region revision since
+  keep-plain key-prefix keys-only kind limit log lost-stores no-documents no-groups older-than partition prefix region revision since
   skip-records start store stream to to-engine to-prefix to-store type until where`,
 );
 

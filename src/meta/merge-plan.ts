@@ -51,16 +51,25 @@ export const haveSameStores = (a: PlanRegion, b: PlanRegion): boolean =>
 export const bytesToAlign = (source: PlanRegion, target: PlanRegion): number =>
   isEmpty(source) ? 0 : source.bytes * target.stores.filter((store) => !source.stores.includes(store)).length;
 
-/** Divides regions, given in key order, into the fewest groups. A region that stays as it is forms a group of one. */
-export function planMerges<R extends PlanRegion>(regions: readonly R[], limits: MergeLimits): MergeGroup<R>[] {
+/**
+ * Divides regions, given in key order, into the fewest groups. A region that stays as it is forms a group of one.
+ * @param roomy lower limits that leave room to grow. A region above them still absorbs empty ones.
+ */
+export function planMerges<R extends PlanRegion>(
+  regions: readonly R[],
+  limits: MergeLimits,
+  roomy: MergeLimits = limits,
+): MergeGroup<R>[] {
   const runs: R[][] = [];
   let bytes = 0;
   let keys = 0;
   for (const region of regions) {
     const run = runs.at(-1);
+    // A run of empty regions has one byte for each.
+    const max = isEmpty(region) || bytes === run?.length ? limits : roomy;
     bytes += region.bytes;
     keys += region.keys;
-    if (run?.at(-1)?.joinsNext === true && bytes <= limits.bytes && keys <= limits.keys) {
+    if (run?.at(-1)?.joinsNext === true && bytes <= max.bytes && keys <= max.keys) {
       run.push(region);
     } else {
       runs.push([region]);

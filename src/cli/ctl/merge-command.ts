@@ -1,6 +1,6 @@
 /** `braid ctl region merge`: two regions, or all regions of a key range. */
 import type { Command } from 'commander';
-import { formatBytes } from '../../base/units.ts';
+import { formatBytes, formatNumberOf } from '../../base/units.ts';
 import type { MergeRangeResult } from '../../client/admin/merge-range.ts';
 import { type App, addCommand } from '../command.ts';
 import { flag } from '../common-options.ts';
@@ -15,7 +15,7 @@ import { formatKey, parseId } from '../text-form.ts';
 import { finishOperator, type OperatorFlags, operatorFlags, requestOptions } from './operator-request.ts';
 import { progressPrinter, runWait } from './waiting.ts';
 
-type MergeFlags = OperatorFlags & BoundFlags;
+type MergeFlags = OperatorFlags & BoundFlags & { readonly keepPlain?: boolean };
 
 const PROGRESS_MS = 1_000;
 const SHOWN_BOUNDARIES_MAX = 20;
@@ -40,6 +40,7 @@ and you can repeat it after an interruption. --dry-run shows the bytes to copy.`
       flag('--prefix <prefix>', 'merge the regions that hold keys with this prefix'),
       flag('--start <key>', 'merge the regions from this key on'),
       flag('--end <key>', 'merge the regions before this key'),
+      flag('--keep-plain', 'in a range, do not merge plain regions with versioned ones'),
       allowEmptyFlag(),
       ...operatorFlags(),
     ],
@@ -55,6 +56,9 @@ and you can repeat it after an interruption. --dry-run shows the bytes to copy.`
           'write: braid ctl region merge SOURCE TARGET, or braid ctl region merge --prefix PREFIX',
         );
       }
+      if (options.keepPlain === true) {
+        throw new UsageError('--keep-plain applies only to the merge of a range', 'omit the flag');
+      }
       const merge = { source: parseId(source, 'region'), target: parseId(target, 'region') };
       const request = requestOptions(session, options);
       const admin = await session.admin();
@@ -64,7 +68,7 @@ and you can repeat it after an interruption. --dry-run shows the bytes to copy.`
 }
 
 async function mergeRange(session: Session, flags: MergeFlags): Promise<ExitCode> {
-  const { prefix, start, end, reason, dryRun = false } = flags;
+  const { prefix, start, end, reason, keepPlain, dryRun = false } = flags;
   if ((flags.detach ?? flags.expectEpoch ?? flags.expectVersion) !== undefined) {
     throw new UsageError('--detach and --expect-version apply only to a merge of two regions', 'omit the flag');
   }
@@ -83,10 +87,20 @@ async function mergeRange(session: Session, flags: MergeFlags): Promise<ExitCode
     }
   };
   const result = await runWait(session, 'stopped; running merges finish, and the same command continues', (limits) =>
-    admin.mergeRange(range, { ...limits, dryRun, reason, onProgress }),
+    admin.mergeRange(range, { ...limits, dryRun, keepPlain, reason, onProgress }),
   );
   if (dryRun) {
     await session.printer.note('dry run: nothing was started');
+  }
+  if (result.newlyVersioned !== undefined) {
+    await session.io.stderr.write(
+      `warning: ${formatNumberOf(result.newlyVersioned, 'plain region')} ${dryRun ? 'would become' : 'became'} versioned, where writes cost more and need PD; --keep-plain prevents that\n`,
+    );
+  }
+  if (result.obstacle !== undefined) {
+    await session.io.stderr.write(
+      `warning: the merge cannot finish now: ${result.obstacle.message}\nnext: ${result.obstacle.hint}\n`,
+    );
   }
   await session.printer.single(resultOf(session, result, dryRun));
   return EXIT_DONE;

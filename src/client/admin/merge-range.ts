@@ -5,7 +5,7 @@ import { formatBytes, formatCount, formatNumberOf } from '../../base/units.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import { InvalidArgumentError, OperatorFailedError, RefusedError, refusedError } from '../core/errors.ts';
 import { type CallOptions, requireKnownOptions } from '../core/options.ts';
-import { refuseAmbiguity } from '../core/stray-fields.ts';
+import { refuseAmbiguity, requireFlag } from '../core/stray-fields.ts';
 import { encodeRawKey, type PartialKey, type RawKey } from '../kv/array-key.ts';
 import { prefix as prefixRange } from '../kv/ranges.ts';
 import { isEnded, type OperatorInfo, type WireRangeRound } from './admin-wire.ts';
@@ -22,6 +22,8 @@ export type MergeRangeTarget =
 export interface MergeRangeOptions extends WaitOptions<MergeRangeProgress> {
   /** Returns the plan without starting a merge. */
   readonly dryRun?: boolean | undefined;
+  /** Keeps the boundaries between plain and versioned regions, so that no further keys become versioned. */
+  readonly keepPlain?: boolean | undefined;
   /** A note that is stored with the operators and in the audit log. */
   readonly reason?: string | undefined;
 }
@@ -39,6 +41,10 @@ export interface MergeRangeResult {
   readonly regionsAfter: number;
   /** The planned size of all new replicas. Regions can merge only on the same stores. */
   readonly bytesToCopy: number;
+  /** The number of plain regions that merge with a versioned one, if any. Their writes then cost more, and need PD. */
+  readonly newlyVersioned?: number;
+  /** In a dry run, why the plan cannot be completed now. */
+  readonly obstacle?: { readonly code: string; readonly message: string; readonly hint: string };
   /** The boundaries that stay, in key order, and why. */
   readonly kept: readonly { readonly key: Uint8Array; readonly code: string; readonly message: string }[];
 }
@@ -71,8 +77,8 @@ function rangeOf(target: MergeRangeTarget): KeyRange {
   return range;
 }
 
-const sumOf = (pages: readonly WireRangeRound[], field: 'merges' | 'bytesToCopy'): number =>
-  pages.reduce((sum, page) => sum + page[field], 0);
+const sumOf = (pages: readonly WireRangeRound[], field: 'merges' | 'bytesToCopy' | 'newlyVersioned'): number =>
+  pages.reduce((sum, page) => sum + (page[field] ?? 0), 0);
 
 const regionsOf = (pages: readonly WireRangeRound[]): number =>
   pages.reduce((sum, { merges, kept }) => sum + merges + kept.length, 1);
@@ -85,6 +91,7 @@ export class RangeMerge {
   #pages: WireRangeRound[] = [];
   #start: Uint8Array;
   #planned = 0;
+  #keepPlain = false;
   #running: number[] = [];
   #fewestLeft = Infinity;
   #progressMs = 0;
@@ -99,9 +106,17 @@ export class RangeMerge {
   }
 
   async run(options: Omit<MergeRangeOptions, 'reason'>): Promise<MergeRangeResult> {
-    requireKnownOptions(NAME, options, ['timeoutMs', 'signal', 'onProgress', 'dryRun', 'reason']);
+    requireKnownOptions(NAME, options, ['timeoutMs', 'signal', 'onProgress', 'dryRun', 'keepPlain', 'reason']);
     const { dryRun = false, timeoutMs, signal, onProgress } = options;
+    this.#keepPlain = requireFlag(options.keepPlain, 'keepPlain');
     const before = await this.#plan({ timeoutMs, signal });
+    if (this.#keepPlain && before.some((page) => page.newlyVersioned === undefined)) {
+      throw new InvalidArgumentError('this version of PD cannot keep plain regions apart', {
+        hint: 'upgrade PD, or choose a range without versioned regions',
+      });
+    }
+    const newlyVersioned = sumOf(before, 'newlyVersioned');
+    const [obstacle] = dryRun ? before.flatMap((page) => page.obstacle ?? []) : [];
     let after = before;
     if (!dryRun) {
       this.#pages = [...before];
@@ -118,13 +133,15 @@ export class RangeMerge {
       regionsBefore: regionsOf(before),
       regionsAfter: dryRun ? kept.length + 1 : regionsOf(after),
       bytesToCopy: sumOf(before, 'bytesToCopy'),
+      ...(newlyVersioned > 0 && { newlyVersioned }),
+      ...(obstacle && { obstacle: { code: obstacle.code, message: obstacle.message, hint: obstacle.hint } }),
       kept,
     };
   }
 
   /** PD plans from the regions, so the request may be retried. */
   #request({ start, end }: KeyRange, dryRun: boolean, limits: CallOptions): Promise<WireRangeRound> {
-    const request = { header: this.#calls.header(), start, end, dryRun };
+    const request = { header: this.#calls.header(), start, end, dryRun, keepPlain: this.#keepPlain };
     return this.#calls.call(adminMethods.mergeRange, request, limits, { once: false, known: [] });
   }
 

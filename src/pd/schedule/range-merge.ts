@@ -2,14 +2,15 @@
  * Plans the merge of a key range that an administrator has requested. PD keeps no state of it: each request plans from the regions
  * as they are, so the client only repeats its request, also after an interruption or under a new PD leader.
  */
-import { type RegionId, regionId } from '../../base/ids.ts';
+import { type RegionId, regionId, storeId } from '../../base/ids.ts';
 import { compareEnds, type KeyRange } from '../../base/key-range.ts';
 import { formatBytes, formatNumberOf } from '../../base/units.ts';
 import { type MergeGroup, type MergeLimits, nextAlignments, nextMerges, planMerges } from '../../meta/merge-plan.ts';
 import { type PlannedRegion, type RegionInfo, toPlanRegion } from '../cluster/region-info.ts';
-import type { PlacementConfig } from '../defaults.ts';
+import { type PlacementConfig, SPLIT_SIZE_SHARE } from '../defaults.ts';
 import {
   canReceive,
+  checkVersioning,
   firstRefusal,
   mayAlign,
   type MergeCheckContext,
@@ -17,6 +18,7 @@ import {
   keptApart,
 } from './checker/merge-checks.ts';
 import { unsplitLimits } from './checker/merge-usage.ts';
+import { checkUsable } from './filter/store-filter.ts';
 import { type Refusal, refuse } from './verdict.ts';
 
 /** One request plans this many regions, which bounds the time for which it blocks the event loop. */
@@ -36,22 +38,23 @@ export interface RangePlan {
 }
 
 /** Plans to remove the boundaries inside the range, so the first and the last region may reach beyond it. */
-export function planRange(context: MergeCheckContext, range: KeyRange): RangePlan {
+export function planRange(context: MergeCheckContext, range: KeyRange, keepsPlain = false): RangePlan {
   const { cluster } = context;
   const infos = [...cluster.tree.scan(range, PAGE_REGIONS)];
   const members = infos.map((info, i): Member => {
     const next = infos[i + 1];
-    const barrier = next && keptApart(context, info, next);
+    const barrier = next && (keptApart(context, info, next) ?? (keepsPlain ? checkVersioning(info, next) : undefined));
     return { ...toPlanRegion(info, canReceive(context, info)), joinsNext: barrier === undefined, barrier };
   });
-  const stores = [...new Set(infos.flatMap(({ region }) => region.peers.map(({ storeId }) => storeId)))];
-  const limitsAfter = (merges: number): MergeLimits => {
+  const stores = [...new Set(infos.flatMap(({ region }) => region.peers.map((peer) => peer.storeId)))];
+  const limitsAfter = (merges: number, share: number): MergeLimits => {
     const { bytes, keys } = unsplitLimits(cluster, stores, merges);
-    return { bytes: Math.min(bytes, cluster.config.mergedSizeMaxBytes), keys };
+    return { bytes: Math.min(share * bytes, cluster.config.mergedSizeMaxBytes), keys: Math.floor(share * keys) };
   };
   // A store with few regions may split at a smaller size.
-  const limits = limitsAfter(members.length - planMerges(members, limitsAfter(0)).length);
-  const groups = planMerges(members, limits);
+  const merges = members.length - planMerges(members, limitsAfter(0, 1)).length;
+  const limits = limitsAfter(merges, SPLIT_SIZE_SHARE);
+  const groups = planMerges(members, limitsAfter(merges, 1), limits);
   const tooLarge = refuse(
     'WouldSplitAgain',
     `a region would exceed ${formatBytes(limits.bytes)} or ${formatNumberOf(limits.keys, 'key')}`,
@@ -63,6 +66,19 @@ export function planRange(context: MergeCheckContext, range: KeyRange): RangePla
     .map(({ info, barrier }) => ({ key: info.region.range.end, reason: barrier ?? tooLarge }));
   const last = infos[PAGE_REGIONS - 1]?.region.range;
   return { groups, kept, nextStart: last && compareEnds(last.end, range.end) < 0 ? last.start : undefined };
+}
+
+/** Returns the number of plain regions that the merge of this group makes versioned. */
+export function newlyVersioned({ regions }: MergeGroup<Member>): number {
+  const plain = regions.filter(({ info }) => info.versionedFor === undefined).length;
+  return plain === regions.length ? 0 : plain;
+}
+
+/** Returns why some merge of these groups would wait for a store, whether in the next round or in a later one. */
+export function storeObstacle({ cluster, nowMs }: MergeCheckContext, groups: RangePlan['groups']): Refusal | undefined {
+  return [...new Set(groups.flatMap(({ regions }) => regions.flatMap(({ stores }) => stores)))]
+    .map((store) => checkUsable(cluster, storeId(store), nowMs))
+    .find((refusal) => refusal !== undefined && refusal.code !== 'StoreRemoving');
 }
 
 export interface RangeRound {
@@ -127,7 +143,7 @@ export function nextRound(context: MergeCheckContext, plan: RangePlan): RangeRou
       return [];
     }
     const isAllowed = (member: Member): boolean => {
-      const { info: neighbor } = regions[regions.indexOf(member) - 1] ?? (regions[1] as Member);
+      const neighbor = (regions[regions.indexOf(member) - 1] ?? regions[1] ?? anchor).info;
       return (
         repairOf(context, member) === undefined &&
         mayAlign(context, { info: member.info, neighbor, anchor: anchor.info }, false)

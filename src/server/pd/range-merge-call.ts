@@ -4,7 +4,7 @@ import { formatRange, type KeyRange } from '../../base/key-range.ts';
 import { formatNumberOf } from '../../base/units.ts';
 import type { Author } from '../../pd/cluster/events.ts';
 import type { Placement } from '../../pd/placement.ts';
-import { nextRound, planRange, type RangePlan } from '../../pd/schedule/range-merge.ts';
+import { newlyVersioned, nextRound, planRange, type RangePlan, storeObstacle } from '../../pd/schedule/range-merge.ts';
 import type { Refusal } from '../../pd/schedule/verdict.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
@@ -38,7 +38,7 @@ export function addRangeMergeCall(builder: ServiceBuilder, context: ServiceConte
     context.check(request.header, call);
     const { coordinator, controller } = node.placement;
     const range = { start: copyBytes(request.start), end: copyBytes(request.end) };
-    const plan = planRange(coordinator.mergeContext(), range);
+    const plan = planRange(coordinator.mergeContext(), range, request.keepPlain);
     const groups = plan.groups.filter(({ regions }) => regions.length > 1);
     const runningMerges = (): number[] =>
       groups
@@ -47,14 +47,16 @@ export function addRangeMergeCall(builder: ServiceBuilder, context: ServiceConte
         .map(({ id }) => id);
     const author = authorOf(request.header, call);
     // A round starts after the last one has ended, so that a repeated request cannot exceed the limits of the stores.
-    const obstacle =
+    const refusal =
       request.dryRun || runningMerges().length > 0
         ? undefined
         : node.act((placement) => startRound(placement, range, { ...plan, groups }, author));
+    const obstacle = refusal ?? storeObstacle(coordinator.mergeContext(), groups);
     const response = {
       merges: groups.reduce((sum, { regions }) => sum + regions.length - 1, 0),
       bytesToCopy: groups.reduce((sum, { bytesToCopy }) => sum + bytesToCopy, 0),
       kept: plan.kept.map(({ key, reason }) => ({ key, reason: refusalToWire(reason) })),
+      newlyVersioned: groups.reduce((sum, group) => sum + newlyVersioned(group), 0),
       nextStart: plan.nextStart,
       operatorIds: runningMerges(),
       obstacle: obstacle && refusalToWire(obstacle),

@@ -40,6 +40,12 @@ describe('sizes', () => {
     expect(mergeAll(new MergingWorld(before.map((mib) => [mib * MIB, HERE])))).toEqual(after);
   });
 
+  test('a range merge leaves room to grow, and still absorbs empty regions', () => {
+    const world = new MergingWorld([0, 0, 90, 0, 30, 30, 30].map((mib) => [Math.max(1, mib * MIB), HERE]));
+    const { groups } = planRange(world.placement.coordinator.mergeContext(), FULL_RANGE);
+    expect(groups.map(({ regions }) => regions.length)).toEqual([4, 2, 1]);
+  });
+
   test('an explicit size holds, whether it is lower or higher than the default', () => {
     const merged = (mib: number, maxMib: number): number[] =>
       mergeAll(new MergingWorld(repeated(2, [mib * MIB, HERE]), { mergeSourceSizeMaxBytes: maxMib * MIB }));

@@ -416,7 +416,7 @@ function checkLoad({ cluster, nowMs }: MergeCheckContext, source: RegionInfo, ta
 }
 
 /** The merged region would be versioned, so the writes to the plain one would become slower and would need PD. */
-function checkVersioning(source: RegionInfo, target: RegionInfo): Refusal | undefined {
+export function checkVersioning(source: RegionInfo, target: RegionInfo): Refusal | undefined {
   const [versioned, plain] = source.versionedFor !== undefined ? [source, target] : [target, source];
   return versioned.versionedFor === undefined || plain.versionedFor !== undefined
     ? undefined

@@ -818,6 +818,8 @@ export interface MergeRangeRequest {
   /** Exclusive; empty = no end. */
   end: Uint8Array;
   dryRun: boolean;
+  /** Keeps the boundaries between versioned and plain regions. */
+  keepPlain: boolean;
 }
 
 export interface MergeRangeResponse {
@@ -829,10 +831,14 @@ export interface MergeRangeResponse {
   nextStart?:
     | Uint8Array
     | undefined;
-  /** The merges that are running. */
+  /** The merges and alignments that are running. */
   operatorIds: number[];
   /** Why another merge cannot start now. */
-  obstacle?: Refusal | undefined;
+  obstacle?:
+    | Refusal
+    | undefined;
+  /** The plain regions that merge with a versioned one. Absent if PD does not know keep_plain. */
+  newlyVersioned?: number | undefined;
 }
 
 export interface KeptBoundary {
@@ -7073,7 +7079,7 @@ export const Warnings: MessageFns<Warnings> = {
 };
 
 function createBaseMergeRangeRequest(): MergeRangeRequest {
-  return { header: undefined, start: new Uint8Array(0), end: new Uint8Array(0), dryRun: false };
+  return { header: undefined, start: new Uint8Array(0), end: new Uint8Array(0), dryRun: false, keepPlain: false };
 }
 
 export const MergeRangeRequest: MessageFns<MergeRangeRequest> = {
@@ -7089,6 +7095,9 @@ export const MergeRangeRequest: MessageFns<MergeRangeRequest> = {
     }
     if (message.dryRun !== false) {
       writer.uint32(32).bool(message.dryRun);
+    }
+    if (message.keepPlain !== false) {
+      writer.uint32(40).bool(message.keepPlain);
     }
     return writer;
   },
@@ -7138,6 +7147,14 @@ export const MergeRangeRequest: MessageFns<MergeRangeRequest> = {
             message.dryRun = reader.bool();
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.keepPlain = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7152,7 +7169,15 @@ export const MergeRangeRequest: MessageFns<MergeRangeRequest> = {
 };
 
 function createBaseMergeRangeResponse(): MergeRangeResponse {
-  return { merges: 0, bytesToCopy: 0, kept: [], nextStart: undefined, operatorIds: [], obstacle: undefined };
+  return {
+    merges: 0,
+    bytesToCopy: 0,
+    kept: [],
+    nextStart: undefined,
+    operatorIds: [],
+    obstacle: undefined,
+    newlyVersioned: undefined,
+  };
 }
 
 export const MergeRangeResponse: MessageFns<MergeRangeResponse> = {
@@ -7178,6 +7203,9 @@ export const MergeRangeResponse: MessageFns<MergeRangeResponse> = {
     }
     if (message.obstacle !== undefined) {
       Refusal.encode(message.obstacle, writer.uint32(50).fork()).join();
+    }
+    if (message.newlyVersioned !== undefined) {
+      writer.uint32(56).uint32(message.newlyVersioned);
     }
     return writer;
   },
@@ -7251,6 +7279,14 @@ export const MergeRangeResponse: MessageFns<MergeRangeResponse> = {
             }
 
             message.obstacle = Refusal.decode(reader, reader.uint32());
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.newlyVersioned = reader.uint32();
             continue;
           }
         }

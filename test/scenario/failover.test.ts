@@ -1,5 +1,6 @@
 /** Followers replace a leader as soon as their promise has ended, and never earlier, whatever the settings of each store are. */
 import { describe, expect } from 'vitest';
+import { LatencyHistogram } from '../../src/base/histogram.ts';
 import { DEFAULT_LEASE_MS } from '../../src/raft/lease-length.ts';
 import { type Scenario, scenario } from './support/scenario.ts';
 
@@ -128,4 +129,17 @@ describe.each([
       expect(served.slice(70)).not.toContain(false);
     });
   }
+});
+
+scenario('a leader whose syncs take a second waits longer for its followers', { isExact: true }, async (s) => {
+  await s.cluster.mustTransferLeader(1, 1);
+  // A leader whose store hears no other store steps down without a quorum check.
+  s.cluster.machine(1).store?.fitness.links.watch([2, 3]);
+  const syncs = new LatencyHistogram();
+  syncs.observe(1_000);
+  Object.defineProperty(s.cluster.machine(1).engine, 'writes', { value: { syncs, pendingMs: 0, waiting: 0 } });
+  s.cluster.drop(({ to, body }) => to.storeId === 1 && body.type === 'raft');
+  await s.cluster.advance(3_000);
+  expect(s.status(1, 1)?.role).toBe('leader');
+  await s.cluster.until('it steps down', () => s.status(1, 1)?.role !== 'leader');
 });

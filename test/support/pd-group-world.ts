@@ -56,6 +56,8 @@ export class PdGroupWorld {
   onEffect: ((number: number, name: string) => void) | undefined;
   /** Decides the fate of the k-th message, for sweeps. */
   messageFault: ((number: number) => 'drop' | 'duplicate' | 'delay' | undefined) | undefined;
+  /** The settings in which a machine differs from the others at its next start. */
+  readonly ownConfigs: Map<string, Partial<GroupConfig>> = new Map();
   readonly #config: GroupConfig;
   /** Cut links, as `from>to`. */
   readonly #cuts = new Set<string>();
@@ -217,7 +219,7 @@ export class PdGroupWorld {
         transport: this.#transport(machine),
         restarted: content.type !== 'empty',
         config: {
-          group: this.#config,
+          group: { ...this.#config, ...this.ownConfigs.get(name) },
           placement: DEFAULT_PLACEMENT_CONFIG,
           allocation: { ...DEFAULT_ALLOCATION_CONFIG, idWindow: 20, tsoWindowMs: 200 },
         },

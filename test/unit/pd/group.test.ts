@@ -430,3 +430,26 @@ describe('members', () => {
     expect(world.aborts).toEqual([]);
   });
 });
+
+test.each([
+  ['have a shorter election timeout', false],
+  ['restart with a shorter election timeout', true],
+])('a long lease ends before the next leader serves if the followers %s', async (_, restarts) => {
+  const world = new PdGroupWorld(1);
+  for (const name of restarts ? NAMES : ['pd1']) {
+    world.ownConfigs.set(name, { electionTicks: 100, leaderLeaseMs: 8_000 });
+  }
+  await world.form(...NAMES);
+  // Every member must have applied the membership before the leader is cut off.
+  await world.run(10_000);
+  expect((await world.leader()).name).toBe('pd1');
+  world.isolate('pd1');
+  world.ownConfigs.clear();
+  if (restarts) {
+    world.crash('pd2');
+    world.crash('pd3');
+    await world.settle(Promise.all([world.boot('pd2'), world.boot('pd3')]));
+  }
+  await world.until(() => world.serving().some(({ name }) => name !== 'pd1'), 'another member serves');
+  expect(world.serving().map(({ name }) => name)).not.toContain('pd1');
+});

@@ -157,3 +157,11 @@ test('after a restart, the silence of the earlier incarnation counts from its la
   exchange(pair, 4);
   expect(pair.store(FOLLOWER).silentTicks(LEADER, incarnation)).toBe(4);
 });
+
+test('a store lease is no longer than the promise that a heartbeat states', () => {
+  const liveness = livenessOf(() => 1);
+  const versions = { knownVersion: 0, fromVersion: 0, toVersion: 0, changes: [] };
+  const support = { ...versions, heardLife: 1, heardSentAtMs: 0, promiseMs: 100 };
+  liveness.hear(FOLLOWER, { type: 'pulse', life: 1, asks: false, dozes: true, sentAtMs: 0, support });
+  expect(liveness.storeLeaseLength.endOf(0)).toBe(100);
+});

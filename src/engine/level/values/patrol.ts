@@ -38,7 +38,7 @@ export class Patrol {
   #rounds: Promise<void> | undefined;
   #wake: (() => void) | undefined;
   #liveShareMin = LIVE_SHARE_MIN;
-  /** The bytes of removed replicas that have not been freed. `isPending` is false once a round has found no more to free. */
+  /** The bytes of removed replicas that have not been freed. `isPending` is false once a round has freed what it could. */
   #removed = { bytes: 0, dueMs: 0, isPending: false };
   #freeBytes = Infinity;
   #capacityBytes = Infinity;
@@ -49,8 +49,6 @@ export class Patrol {
   /** The last sample of each file, and the count of changes before it. */
   readonly #samples = new Map<number, Sample & { readonly changes: number }>();
   #hasNews = false;
-  /** Whether this round has left a file for later. */
-  #hasDeferred = false;
   #isStopped = false;
 
   constructor(ctx: ValueContext, clock: Clock, restMs: number) {
@@ -113,10 +111,9 @@ export class Patrol {
       this.#hasNews = false;
       const removed = this.#removed;
       const isDue = this.#isRemovalDue();
-      this.#hasDeferred = false;
       await this.#round();
-      removed.isPending &&= removed.bytes > 0 && (!isDue || this.#hasDeferred);
-      this.#hasNews ||= this.#hasDeferred || removed.isPending;
+      removed.isPending &&= removed.bytes > 0 && !isDue;
+      this.#hasNews ||= removed.isPending;
     }
     this.#rounds = undefined;
   }
@@ -163,7 +160,7 @@ export class Patrol {
       this.#removed.bytes = Math.max(0, this.#removed.bytes - freedBytes);
       return 0;
     }
-    this.#hasDeferred ||= isWorthIt;
+    this.#hasNews ||= isWorthIt;
     return lists.reduce((rest, { value }) => rest + REST_PER_LIST + value.length * REST_PER_LIST_BYTE, REST_PER_FILE);
   }
 

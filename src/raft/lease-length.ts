@@ -21,9 +21,19 @@ const MARGIN_MS = 150;
 /** A long round trip and a short promise are remembered for this many election timeouts. */
 const MEMORY_TIMEOUTS = 3;
 
+/** What versions before 0.13.0 keep with their default settings. */
+const UNSTATED_PROMISE_MS = 800;
+
+const periodicLeaseMs = ({ heartbeatTicks, tickMs }: Timing): number => 2.25 * heartbeatTicks * tickMs;
+
 export const electionTimeoutMs = ({ electionTicks, tickMs }: Timing): number => electionTicks * tickMs;
 
 export const asksForPromise = ({ type }: Message): boolean => type === MsgType.App || type === MsgType.Heartbeat;
+
+interface Earlier {
+  readonly ms: number;
+  readonly untilMs: number;
+}
 
 export class LeaseLength {
   /** The longest promise that this process keeps, on the leader's clock. The first tick of its election timeout may come immediately. */
@@ -31,7 +41,7 @@ export class LeaseLength {
   readonly #timing: Timing;
   #ms: number;
   /** The shorter lengths that applied to earlier messages. */
-  #before: readonly { readonly ms: number; readonly untilMs: number }[] = [];
+  #before: readonly Earlier[] = [];
   /** The shortest promise that was stated recently, and the ticks since then. */
   #limitMs: number;
   #limitAge = 0;
@@ -61,7 +71,8 @@ export class LeaseLength {
   /** Returns the end of a lease that counts from this time. Any message since then may have been the one that was answered. */
   endOf(sentAtMs: number): number {
     let shortestMs = this.#ms;
-    for (const { ms, untilMs } of this.#before) {
+    for (let i = 0; i < this.#before.length; i++) {
+      const { ms, untilMs } = this.#before[i] as Earlier;
       shortestMs = sentAtMs <= untilMs ? Math.min(shortestMs, ms) : shortestMs;
     }
     return sentAtMs + shortestMs;
@@ -72,9 +83,10 @@ export class LeaseLength {
     message.promiseMs = asksForPromise(message) ? this.ms : this.promiseMs;
   }
 
-  /** Call this before an answer counts. Versions before 0.13.0 state 0, and are assumed to have the timing of this process. */
-  notePromise(promiseMs: number): void {
-    if (promiseMs > 0 && promiseMs <= this.#limitMs) {
+  /** Call this before an answer counts. Versions before 0.13.0 state 0, and are trusted no longer than a leader needs to serve. */
+  notePromise(statedMs: number): void {
+    const promiseMs = statedMs || Math.max(UNSTATED_PROMISE_MS, periodicLeaseMs(this.#timing));
+    if (promiseMs <= this.#limitMs) {
       this.#limitMs = promiseMs;
       this.#limitAge = 0;
       this.#ms = Math.min(this.#ms, promiseMs);
@@ -97,14 +109,14 @@ export class LeaseLength {
 
   /** @param isPeriodic the lease is not renewed on demand, so it must last for two heartbeat intervals */
   tick(nowMs: number, isPeriodic: boolean): void {
-    const { leaderLeaseMs, electionTicks, heartbeatTicks, tickMs } = this.#timing;
+    const { leaderLeaseMs, electionTicks } = this.#timing;
     this.#roundTripAge++;
     if (++this.#limitAge >= MEMORY_TIMEOUTS * electionTicks) {
       this.#limitMs = this.promiseMs;
     }
     const neededMs = Math.max(
       MARGIN_MS + ROUND_TRIPS * this.#roundTripMs,
-      isPeriodic ? 2.25 * heartbeatTicks * tickMs + 2 * this.#roundTripMs : 0,
+      isPeriodic ? periodicLeaseMs(this.#timing) + 2 * this.#roundTripMs : 0,
     );
     const ms = Math.min(this.longestMs, Math.max(leaderLeaseMs, neededMs));
     if (ms > this.#ms) {

@@ -11,8 +11,8 @@ import type { LeaseLength } from './lease-length.ts';
 
 export class Lease {
   readonly #length: LeaseLength;
-  /** 0 = none. */
-  #boundMs = 0;
+  /** The end is not stored, because a voter that joins later may promise less than those that granted the lease. */
+  #fromMs = -Infinity;
   /** Renewals from messages sent before this time do not count. */
   #suspectedAtMs = 0;
   /** Term in which no lease may be held. */
@@ -25,7 +25,7 @@ export class Lease {
   /** A quorum acknowledged something sent at `sentAtMs` in `term`. */
   renew(sentAtMs: number, term: number): void {
     if (this.#counts(sentAtMs, term)) {
-      this.#boundMs = Math.max(this.#boundMs, this.#length.endOf(sentAtMs));
+      this.#fromMs = Math.max(this.#fromMs, sentAtMs);
     }
   }
 
@@ -39,27 +39,27 @@ export class Lease {
   }
 
   isValid(nowMs: number): boolean {
-    return nowMs < this.#boundMs;
+    return nowMs < this.#length.endOf(this.#fromMs);
   }
 
   /** Milliseconds left; 0 if expired. */
   remaining(nowMs: number): number {
-    return Math.max(0, this.#boundMs - nowMs);
+    return Math.max(0, this.#length.endOf(this.#fromMs) - nowMs);
   }
 
   expire(): void {
-    this.#boundMs = 0;
+    this.#fromMs = -Infinity;
   }
 
   /** From now on only acknowledgements of messages sent at or after `nowMs` renew the lease. */
   suspect(nowMs: number): void {
-    this.#boundMs = 0;
+    this.#fromMs = -Infinity;
     this.#suspectedAtMs = nowMs;
   }
 
   /** No lease for the rest of `term`. */
   forbid(term: number): void {
-    this.#boundMs = 0;
+    this.#fromMs = -Infinity;
     this.#forbiddenTerm = term;
   }
 }

@@ -37,7 +37,7 @@ export const LEASE_DEFECTS = [
     room: 'raft',
     profile: 'promises',
     file: 'src/raft/lease-length.ts',
-    find: 'promiseMs > 0 && promiseMs <= this.#limitMs',
+    find: 'promiseMs <= this.#limitMs',
     replace: 'false',
   },
 ];

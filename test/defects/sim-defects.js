@@ -89,8 +89,8 @@ const LIST = [
     room: 'reads',
     profile: 'clock',
     file: 'src/raft/lease.ts',
-    find: 'return nowMs < this.#boundMs;',
-    replace: 'return this.#boundMs > 0;',
+    find: 'return nowMs < this.#length.endOf(this.#fromMs);',
+    replace: 'return this.#fromMs > -Infinity;',
   },
   {
     name: 'lease-from-answer-time',

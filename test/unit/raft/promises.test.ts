@@ -2,6 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { LeaderWatch } from '../../../src/raft/leader-watch.ts';
 import { DEFAULT_LEASE_MS, LeaseLength } from '../../../src/raft/lease-length.ts';
+import { Lease } from '../../../src/raft/lease.ts';
 import { newMessage } from '../../../src/raft/message.ts';
 import { MsgType } from '../../../src/raft/types.ts';
 import { Lab } from './lab.ts';
@@ -39,9 +40,21 @@ describe('the length of a lease', () => {
     expect(length.ms).toBe(250);
   });
 
+  test.each([
+    [500, 500],
+    [0, 800],
+  ])('that is already running ends early when a new voter states %i', (statedMs, endMs) => {
+    const length = new LeaseLength({ ...TIMING, electionTicks: 50, leaderLeaseMs: 4_000 });
+    const lease = new Lease(length);
+    lease.renew(0, 1);
+    expect(lease.remaining(0)).toBe(4_000);
+    length.notePromise(statedMs);
+    expect([lease.isValid(endMs - 1), lease.isValid(endMs)]).toEqual([true, false]);
+  });
+
   test('is cut to the shortest promise for as long as that is stated', () => {
     const length = new LeaseLength({ ...TIMING, electionTicks: 50, leaderLeaseMs: 4_000 });
-    [0, 800, 2_000].forEach((ms) => length.notePromise(ms));
+    [800, 2_000].forEach((ms) => length.notePromise(ms));
     expect(length.endOf(0)).toBe(800);
     const lengths = Array.from({ length: 400 }, (_, i) => {
       length.notePromise(i < 200 ? 800 : 4_410);

@@ -83,6 +83,7 @@ function wireBody({ body }: PeerMessage): NonNullable<RaftEnvelope['body']> {
           asks: body.asks,
           dozes: body.dozes,
           sentAtMs: body.sentAtMs,
+          promiseMs: body.promiseMs,
           support: body.support,
           health: body.health,
         },

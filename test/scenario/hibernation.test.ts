@@ -248,7 +248,7 @@ describe('regions that nap behind a write', () => {
     'keep the promise that a write gives, although the pulses ended before it',
     { ...SLEEPY, isExact: true },
     async (s) => {
-      const { electionTicks, tickMs, leaderLeaseMs } = s.cluster.config;
+      const { electionTicks, tickMs } = s.cluster.config;
       await napping(s);
       await s.cluster.advance(electionTicks * tickMs);
       s.cluster.drop(({ from, body }) => from.storeId === 1 && body.type === 'pulse');
@@ -257,7 +257,7 @@ describe('regions that nap behind a write', () => {
       // A quorum has the entry by now, and in a moment the other follower has it, too.
       await s.cluster.advance(5);
       s.cluster.isolate(1);
-      await s.cluster.advance(leaderLeaseMs - tickMs);
+      await s.cluster.advance((electionTicks - 2) * tickMs);
       expect([2, 3].map((store) => s.status(store, 1))).toMatchObject([
         { role: 'follower', isAsleep: false },
         { role: 'follower', isAsleep: false },

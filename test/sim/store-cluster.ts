@@ -441,12 +441,11 @@ export class StoreCluster {
       },
     };
     const incarnation = machine.incarnation;
+    const own = this.#mixesTiming ? drawTiming(env.rng.fork('timing'), incarnation) : this.ownConfigs.get(id);
     const store = await RaftStore.open({
       env,
-      config: {
-        ...this.config,
-        ...(this.#mixesTiming ? drawTiming(env.rng.fork('timing'), incarnation) : this.ownConfigs.get(id)),
-      },
+      // Some tests change the shared settings while the stores run.
+      config: own === undefined ? this.config : { ...this.config, ...own },
       storeId: id,
       engine,
       transport: this.#transportOf(id, incarnation),

@@ -68,6 +68,8 @@ export interface RegionClaims {
   pinnedReason(info: RegionInfo): Refusal | undefined;
   /** Whether a replica on a living store must stay as it is. */
   protects(info: RegionInfo, store: StoreId): boolean;
+  /** Whether a Partition asks for a replica on this store that does not vote. */
+  wantsLearner(info: RegionInfo, store: StoreId): boolean;
   /** Whether the replica on a store that is being emptied leaves it in the steps of a move, and is not to be replaced. */
   isHandingOver(info: RegionInfo, store: StoreId): boolean;
   /** Why nothing at all may be done with a region but to bring it out of a joint state; undefined if it is not paused. */
@@ -81,6 +83,7 @@ export class Cluster {
   claims: RegionClaims = {
     pinnedReason: () => undefined,
     protects: () => false,
+    wantsLearner: () => false,
     isHandingOver: () => false,
     pausedReason: () => undefined,
     heldReason: () => undefined,

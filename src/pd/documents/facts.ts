@@ -18,6 +18,7 @@ export const POD_LABEL = 'name';
 export interface Facts {
   readonly config: PlacementConfig;
   readonly wallMs: number;
+  readonly pods: readonly string[];
   /** Returns the regions that overlap the range, in key order; undefined while a part of the range is in no known region. */
   regionsIn(range: KeyRange): readonly RegionInfo[] | undefined;
   regionAt(key: Uint8Array): RegionInfo | undefined;

@@ -268,13 +268,19 @@ function stepPods(partition: Partition, region: RegionInfo, facts: Facts): Parti
       ? primary !== undefined && now.get(primary) === 'primary'
       : [...now.values()].includes('primary');
   const plan = planPods(partition, region, before, facts);
-  const next = statusOf(
-    status,
-    ready,
-    plan.kept === undefined ? pods : pods.filter(([name]) => name !== plan.kept),
-    plan.conditions,
-  );
+  const next = statusOf(status, ready, plan.kept === undefined ? pods : pods.filter(([name]) => name !== plan.kept), [
+    ...plan.conditions,
+    ...votingFollowers(partition, region, facts),
+  ]);
   return { status: next, operatorRequest: plan.operatorRequest };
+}
+
+/** Reports the followers that vote in place of another store. If every pod holds a replica, there is no such store. */
+function votingFollowers({ spec }: Partition, { region }: RegionInfo, facts: Facts): Condition[] {
+  const voters = votersOf(region).map(({ storeId }) => facts.podOfStore(storeId));
+  return (spec.form === 'pods' && facts.pods.length > region.peers.length ? spec.pods : [])
+    .filter(({ name, type }) => type === 'follower' && voters.includes(name))
+    .map(({ name }) => condition('ReplicaKept', `pod ${name} votes until another store can take its vote`));
 }
 
 /** Returns the current status of each pod in the spec and of each pod that is leaving. */

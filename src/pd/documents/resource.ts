@@ -59,7 +59,7 @@ export const CONDITION_TYPES = [
   'AbsorbedRanges',
   // It was deleted when it could not be undone immediately; it ends after the current step.
   'Aborting',
-  // A pod left the document but keeps an ordinary replica, because there is no other store for it.
+  // A follower, or a pod that left the document, keeps an ordinary replica, because there is no other store for it.
   'ReplicaKept',
 ] as const;
 export type ConditionType = (typeof CONDITION_TYPES)[number];

@@ -259,6 +259,15 @@ export class Resources implements RegionClaims {
     );
   }
 
+  /** The destination of a move is a follower too, but it is about to need its vote. */
+  wantsLearner(info: RegionInfo, store: StoreId): boolean {
+    return (this.store.version === 0 ? [] : this.partitionsOn(info)).some(
+      ({ meta, spec }) =>
+        this.store.lockOf(meta.name) === undefined &&
+        spec.pods.some(({ name, type }) => type === 'follower' && name === this.facts().podOfStore(store)),
+    );
+  }
+
   /** Whether the replica on this store may not be removed. A replica on a lost store may be replaced, whatever the documents say. */
   #keepsReplica(info: RegionInfo, store: StoreId): boolean {
     return this.protects(info, store) && this.facts().isUsable(store);

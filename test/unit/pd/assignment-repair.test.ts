@@ -129,3 +129,31 @@ test('a lost voter is reported and replaced while the parts of a merge are proxi
   expect(made.regionAt('a').region.peers.map(({ storeId }) => storeId)).toEqual([1, 3, 4]);
   expect([made.assignment('m1').status.phase, health()?.refusal]).toEqual(['proxying', undefined]);
 });
+
+test.each(['default', 'other'])('with %s rules, a follower votes only until the lost voter returns', (rules) => {
+  const made = withPartitions(rules, 'pod1', { a: 'o' });
+  const assignedPods = [
+    { name: 'pod1', type: 'primary' },
+    { name: 'pod4', type: 'follower' },
+  ];
+  made.apply({ kind: 'Partition', metadata: { name: 'a' }, spec: { range: { start: 'a', end: 'o' }, assignedPods } });
+  const state = () => ({
+    roles: Object.fromEntries(made.regionAt('a').region.peers.map(({ storeId, role }) => [storeId, role])),
+    conditions: made.partition('a').status.conditions.map(({ message }) => message),
+  });
+  const healthy = { roles: { 1: 'voter', 2: 'voter', 3: 'voter', 4: 'learner' }, conditions: [] };
+  pass(made, 30);
+  expect(state()).toEqual(healthy);
+  made.silent.add(2);
+  pass(made, 300);
+  expect(state()).toEqual({
+    roles: { 1: 'voter', 3: 'voter', 4: 'voter' },
+    conditions: ['pod pod4 votes until another store can take its vote'],
+  });
+  made.silent.clear();
+  pass(made, 100);
+  expect(state()).toEqual(healthy);
+  const { epoch } = made.regionAt('a').region;
+  pass(made, 100);
+  expect(made.regionAt('a').region.epoch).toEqual(epoch);
+});

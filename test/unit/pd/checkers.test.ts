@@ -46,6 +46,7 @@ describe('learner checker', () => {
       pausedReason: () => undefined,
       heldReason: () => undefined,
       isHandingOver: () => false,
+      wantsLearner: () => false,
       protects: (_, store) => store === 3,
     };
     repair(world);
@@ -176,6 +177,7 @@ describe('replica checker', () => {
       pausedReason: () => undefined,
       heldReason: () => undefined,
       isHandingOver: () => true,
+      wantsLearner: () => false,
       protects: (_, store) => store === 4,
     };
     const planned = placement.planStoreState(S(4), 'removing', false);

@@ -192,8 +192,8 @@ export const DOCUMENT_CODES: readonly CodeEntry[] = entriesOf('ctl describe', 'n
   ['Aborting', 'The Assignment was deleted and stops after its current step.', 'Wait.'],
   [
     'ReplicaKept',
-    'A pod that left the Partition keeps an ordinary replica, because no other store can take it.',
-    'Add a store.',
+    'A follower, or a pod that left the Partition, keeps a voting replica, because no other store can take it.',
+    'Restart or add a store.',
   ],
   ['AbsorbedRanges', 'The merged Partition also includes the unnamed ranges between the parts.', 'Nothing.'],
 ]);

@@ -17,7 +17,7 @@ import type { Refusal, Result } from '../verdict.ts';
 import { type MergeCheckerContext, chooseAlignment, chooseMerge } from './merge-choice.ts';
 import { checkVotersKnown, isLost, isSilent, removalPriority } from './peer-condition.ts';
 import { chooseSurplus, chooseTarget, findBetterPlace } from './placement-choice.ts';
-import { checkRules } from './rule-checker.ts';
+import { checkRules, demoteFollower } from './rule-checker.ts';
 import { lastStandIn, standIn } from './stand-in.ts';
 
 export interface CheckerContext {
@@ -146,7 +146,7 @@ const replicaChecker: Checker = {
     }
     const better = findBetterPlace(context.cluster, info, context.nowMs, tokens(info, context));
     return better === undefined
-      ? NOTHING
+      ? verdictOf(demoteFollower(info, context, tokens(info, context), maker))
       : verdictOf(context.factory.move(info, better.from, better.to, { ...maker, priority: 'medium' }));
   },
 };

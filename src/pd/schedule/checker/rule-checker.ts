@@ -55,6 +55,7 @@ export function checkRules(info: RegionInfo, context: CheckerContext, view: Rule
     () => made,
     () => removeOrphan(info, fit, context, view),
     () => placeLeader(info, fit, context, view),
+    () => demoteFollower(info, context, view.canTake, view.maker),
   ]) {
     const next = step();
     if (next.type === 'refused' || next.value !== undefined) {
@@ -286,6 +287,35 @@ function placeLeader(
       checkOptionalLeaderTarget(cluster, peer.storeId, nowMs) === undefined
     ) {
       return factory.transferLeader(info, peer.storeId, { ...view.maker, priority: 'medium' });
+    }
+  }
+  return NOTHING;
+}
+
+/** Passes the vote of a Partition's follower to a spare store, unless the voters would then be separated less well. */
+export function demoteFollower(
+  info: RegionInfo,
+  { cluster, factory, nowMs }: CheckerContext,
+  canTake: RuleCheckerView['canTake'],
+  maker: Maker,
+): Result<Made> {
+  for (const peer of info.region.peers) {
+    if (peer.role !== 'voter' || peer.id === info.leader?.id || !cluster.claims.wantsLearner(info, peer.storeId)) {
+      continue;
+    }
+    const fitView = cluster.fitView();
+    const fit = fitRegion(info, cluster.rulesOf(info), fitView);
+    const slot = fit.slots.find((one) => one.peer?.id === peer.id);
+    const wanted = slot && targetOf(fit, slot, fitView);
+    const target = chooseTarget(cluster, info, peer, nowMs, canTake, wanted);
+    const score = (id: StoreId): number => {
+      const store = fitView.store(id);
+      return store && wanted ? isolationScore(store, stayingStores(cluster, info, peer), wanted.locationLabels) : 0;
+    };
+    if (slot !== undefined && target.type === 'ok' && score(target.value) >= score(peer.storeId)) {
+      const roles = rolesNow(info).set(peer.storeId, 'learner').set(target.value, 'voter');
+      const brief = `move the vote of region ${info.region.id} from store ${peer.storeId} to store ${target.value}`;
+      return factory.reshape(info, roles, brief, { ...maker, priority: 'medium' });
     }
   }
   return NOTHING;

@@ -53,6 +53,10 @@ export function formatBytes(bytes: number): string {
   return `${bytes} B`;
 }
 
+/** Formats a size that is 0 until it has been measured. A sum is a lower bound while some of its parts are `unmeasured`. */
+export const formatMeasured = (bytes: number, unmeasured: number = Number(bytes === 0)): string =>
+  unmeasured === 0 ? formatBytes(bytes) : bytes === 0 ? 'unknown' : `>${formatBytes(bytes)}`;
+
 export function formatDurationMs(ms: number): string {
   if (ms < 1000) {
     return `${Math.round(ms)}ms`;

@@ -2,7 +2,7 @@
 import type { Command } from 'commander';
 import { compareBytes } from '../../base/bytes.ts';
 import { type ProcessesInfo, REGION_FILTERS, type RegionFilter } from '../../client/admin/admin-wire.ts';
-import { formatBytes, formatNumberOf } from '../../base/units.ts';
+import { formatMeasured, formatNumberOf } from '../../base/units.ts';
 import { type App, addCommand } from '../command.ts';
 import {
   choice,
@@ -210,7 +210,7 @@ function statusCommand(ctl: Command, app: App): void {
           },
           {
             name: 'regions',
-            value: `${formatCount(regions.total)}${concerns.length === 0 ? '' : ` (${concerns.join(', ')})`}, ${formatNumberOf(regions.keys, 'key')}, ${formatBytes(regions.sizeBytes)}, ${formatNumberOf(status.maxReplicas, 'replica')}`,
+            value: `${formatCount(regions.total)}${concerns.length === 0 ? '' : ` (${concerns.join(', ')})`}, ${regions.sizeBytes === 0 ? 'unknown size' : `${formatNumberOf(regions.keys, 'key')}, ${formatMeasured(regions.sizeBytes, regions.unmeasured)}`}, ${formatNumberOf(status.maxReplicas, 'replica')}`,
           },
           { name: 'operators', value: `${status.runningOperators} running` },
         ],

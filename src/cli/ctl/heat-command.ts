@@ -1,6 +1,6 @@
 /** `braid ctl heat`: the heat map in text, and the hottest regions below it. */
 import type { Command } from 'commander';
-import { formatBytes } from '../../base/units.ts';
+import { formatBytes, formatMeasured } from '../../base/units.ts';
 import type { RegionDetails } from '../../client/admin/admin-wire.ts';
 import { type App, addCommand } from '../command.ts';
 import { choice, count, flag } from '../common-options.ts';
@@ -42,7 +42,7 @@ const topColumns = (format: KeyFormat): readonly Column<TopRow>[] => [
   { head: 'region', cell: ({ region }) => region.id, align: 'right' },
   { head: 'start', cell: ({ region }) => formatStart(region.range.start, format) },
   { head: 'stores', cell: ({ region }) => peersText(region) },
-  { head: 'size', cell: ({ region }) => formatBytes(region.sizeBytes), align: 'right' },
+  { head: 'size', cell: ({ region }) => formatMeasured(region.sizeBytes), align: 'right' },
   { head: 'read', cell: ({ region }) => rate(region.bytesReadPerSecond), align: 'right' },
   { head: 'written', cell: ({ region }) => rate(region.bytesWrittenPerSecond), align: 'right' },
   { head: 'share', cell: ({ share }) => percent(share), align: 'right' },

@@ -1,5 +1,5 @@
 /** How stores, regions, operators and events look, in tables and in documents. Field names are API. */
-import { formatBytes, formatNumberOf } from '../../base/units.ts';
+import { formatBytes, formatMeasured, formatNumberOf } from '../../base/units.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import type {
   AdminPeer,
@@ -56,19 +56,19 @@ export const STORE_SHAPE: ListShape<StoreInfo> = {
     { head: 'leaders', cell: (store) => store.leaderCount, align: 'right' },
     {
       head: 'size',
-      cell: (store) => formatBytes(store.regionSizeBytes),
+      cell: (store) => formatMeasured(store.regionSizeBytes, store.unmeasuredRegions ?? 0),
       value: (store) => store.regionSizeBytes,
       align: 'right',
     },
     {
       head: 'used',
-      cell: (store) => formatBytes(store.usedBytes),
+      cell: (store) => (store.capacityBytes === 0 ? 'unknown' : formatBytes(store.usedBytes)),
       value: (store) => store.usedBytes,
       align: 'right',
     },
     {
       head: 'capacity',
-      cell: (store) => formatBytes(store.capacityBytes),
+      cell: (store) => formatMeasured(store.capacityBytes),
       value: (store) => store.capacityBytes,
       align: 'right',
     },
@@ -143,10 +143,13 @@ export function storeSingle(store: StoreInfo): Single {
         name: 'regions',
         value: `${store.regionCount} (${formatNumberOf(store.leaderCount, 'leader')}, ${formatNumberOf(store.learnerCount, 'learner')}, ${store.pendingPeerCount} pending)`,
       },
-      { name: 'region size', value: formatBytes(store.regionSizeBytes) },
+      { name: 'region size', value: formatMeasured(store.regionSizeBytes, store.unmeasuredRegions ?? 0) },
       {
         name: 'disk',
-        value: `${formatBytes(store.usedBytes)} used, ${formatBytes(store.availableBytes)} available of ${formatBytes(store.capacityBytes)}`,
+        value:
+          store.capacityBytes === 0
+            ? 'unknown'
+            : `${formatBytes(store.usedBytes)} used, ${formatBytes(store.availableBytes)} available of ${formatBytes(store.capacityBytes)}`,
       },
       {
         name: 'snapshots',
@@ -325,11 +328,16 @@ export function regionShape(format: KeyFormat): ListShape<RegionDetails> {
       { head: 'stores', cell: peersText },
       {
         head: 'size',
-        cell: (region) => formatBytes(region.sizeBytes),
+        cell: (region) => formatMeasured(region.sizeBytes),
         value: (region) => region.sizeBytes,
         align: 'right',
       },
-      { head: 'keys', cell: (region) => formatCount(region.keys), value: (region) => region.keys, align: 'right' },
+      {
+        head: 'keys',
+        cell: (region) => (region.sizeBytes === 0 ? 'unknown' : formatCount(region.keys)),
+        value: (region) => region.keys,
+        align: 'right',
+      },
       { head: 'epoch', cell: (region) => `${region.epoch.confVer}:${region.epoch.version}` },
       { head: 'remarks', cell: remarkText },
       { head: 'term', cell: (region) => region.term, align: 'right', isWide: true },
@@ -420,7 +428,13 @@ export function regionSingle({ region, previous, next }: RegionView, format: Key
             ? 'none'
             : `peer ${region.leader.id} on store ${region.leader.storeId}, term ${region.term}`,
       },
-      { name: 'size', value: `${formatBytes(region.sizeBytes)}, ${formatNumberOf(region.keys, 'key')}` },
+      {
+        name: 'size',
+        value:
+          region.sizeBytes === 0
+            ? 'unknown'
+            : `${formatBytes(region.sizeBytes)}, ${formatNumberOf(region.keys, 'key')}`,
+      },
       {
         name: 'traffic',
         value: `${formatBytes(region.bytesWrittenPerSecond)}/s written, ${formatBytes(region.bytesReadPerSecond)}/s read`,

@@ -1,6 +1,6 @@
 /** `braid ctl store …`: the commands that drain, remove and configure stores. */
 import type { Command, Option } from 'commander';
-import { formatBytes, formatNumberOf } from '../../base/units.ts';
+import { formatMeasured, formatNumberOf } from '../../base/units.ts';
 import type { AdminClient } from '../../client/admin/admin.ts';
 import type { StoreInfo, StoreSettingsChange } from '../../client/admin/admin-wire.ts';
 import { type App, addCommand } from '../command.ts';
@@ -228,7 +228,7 @@ export async function drainStore(session: Session, storeId: number, flags: Drain
     physicallyDestroyed,
     dryRun: true,
   });
-  const plan = `${formatNumberOf(before.regionCount, 'replica')} (${formatBytes(before.regionSizeBytes)}) and ${formatNumberOf(before.leaderCount, 'leader')} will move away from store ${storeId}; then it is removed.`;
+  const plan = `${formatNumberOf(before.regionCount, 'replica')} (${formatMeasured(before.regionSizeBytes, before.unmeasuredRegions ?? 0)}) and ${formatNumberOf(before.leaderCount, 'leader')} will move away from store ${storeId}; then it is removed.`;
   if (flags.dryRun === true) {
     await session.printer.note(`dry run: ${plan}`);
     return show(session, before);

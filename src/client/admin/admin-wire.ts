@@ -134,6 +134,8 @@ export interface RegionsSummary {
   readonly keys: number;
   /** The number of regions whose leader has reported since the PD leader started. */
   readonly reported: number;
+  /** The number of regions whose size is unknown, and which `sizeBytes` and `keys` therefore omit. */
+  readonly unmeasured?: number;
 }
 
 export interface ClusterStatus {
@@ -199,6 +201,8 @@ export interface StoreInfo {
   readonly learnerCount: number;
   readonly pendingPeerCount: number;
   readonly regionSizeBytes: number;
+  /** The number of its regions whose size is unknown, and which `regionSizeBytes` therefore omits. */
+  readonly unmeasuredRegions?: number;
   /** Undefined before the first heartbeat. */
   readonly lastHeartbeatAgeMs: number | undefined;
   readonly startUnixMs: number;
@@ -293,6 +297,7 @@ export interface RegionDetails {
   readonly peers: readonly AdminPeer[];
   readonly leader: AdminPeer | undefined;
   readonly term: number;
+  /** The size is 0 while it is unknown. An empty region has 1. */
   readonly sizeBytes: number;
   readonly keys: number;
   readonly downPeers: readonly { readonly peer: AdminPeer; readonly downSeconds: number }[];
@@ -664,6 +669,7 @@ export function statusFromWire(status: WireStatus): ClusterStatus {
       sizeBytes: regions?.sizeBytes ?? 0,
       keys: regions?.keys ?? 0,
       reported: regions?.reported ?? 0,
+      unmeasured: regions?.unmeasured ?? 0,
     },
     runningOperators: status.runningOperators,
     problems: status.problems.map(problemFromWire),
@@ -710,6 +716,7 @@ export const storeInfoFromWire = (store: WireStore): StoreInfo => ({
   learnerCount: store.learnerCount,
   pendingPeerCount: store.pendingPeerCount,
   regionSizeBytes: store.regionSizeBytes,
+  unmeasuredRegions: store.unmeasuredRegions,
   lastHeartbeatAgeMs: store.heartbeatSeen ? store.lastHeartbeatAgeMs : undefined,
   startUnixMs: store.startUnixMs,
   isBusy: store.isBusy,

@@ -46,6 +46,7 @@ interface MutableSets {
   readonly learners: Set<RegionId>;
   readonly pending: Set<RegionId>;
   sizeBytes: number;
+  unmeasured: number;
   traffic: number;
 }
 
@@ -166,6 +167,11 @@ export class RegionTree {
     return this.#byStore.get(store)?.sizeBytes ?? 0;
   }
 
+  /** Returns the number of a store's replicas whose size is unknown. */
+  unmeasuredOn(store: StoreId): number {
+    return this.#byStore.get(store)?.unmeasured ?? 0;
+  }
+
   /** Returns the bytes per second of all regions that a store leads. */
   ledTraffic(store: StoreId): number {
     return this.#byStore.get(store)?.traffic ?? 0;
@@ -252,6 +258,7 @@ export class RegionTree {
       const sets = this.#setsOf(peer.storeId);
       sets.peers.add(region.id);
       sets.sizeBytes += info.sizeBytes;
+      sets.unmeasured += Number(info.sizeBytes === 0);
       if (peer.role === 'learner') {
         sets.learners.add(region.id);
       }
@@ -284,6 +291,7 @@ export class RegionTree {
       const sets = this.#setsOf(peer.storeId);
       sets.peers.delete(region.id);
       sets.sizeBytes -= info.sizeBytes;
+      sets.unmeasured -= Number(info.sizeBytes === 0);
       sets.learners.delete(region.id);
       sets.leaders.delete(region.id);
     }
@@ -304,6 +312,7 @@ export class RegionTree {
     for (const peer of region.peers) {
       const sets = this.#setsOf(peer.storeId);
       sets.sizeBytes += grownBytes;
+      sets.unmeasured += Number(info.sizeBytes === 0) - Number(previous.sizeBytes === 0);
       // To the end of the set: whoever looks at a part of a store's regions sees others the next time.
       sets.peers.delete(region.id);
       sets.peers.add(region.id);
@@ -338,6 +347,7 @@ export class RegionTree {
         learners: new Set(),
         pending: new Set(),
         sizeBytes: 0,
+        unmeasured: 0,
         traffic: 0,
       };
       this.#byStore.set(store, sets);

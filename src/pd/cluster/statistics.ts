@@ -109,6 +109,7 @@ export interface RegionTotals {
   overReplicated: number;
   inJointState: number;
   withLearners: number;
+  unmeasured: number;
   sizeBytes: number;
   keys: number;
 }
@@ -123,6 +124,7 @@ export function regionTotals(cluster: Cluster): RegionTotals {
     overReplicated: 0,
     inJointState: 0,
     withLearners: 0,
+    unmeasured: 0,
     sizeBytes: 0,
     keys: 0,
   };
@@ -135,6 +137,7 @@ export function regionTotals(cluster: Cluster): RegionTotals {
     totals.overReplicated += Number(matchesFilter(info, 'over-replicated', cluster));
     totals.inJointState += Number(matchesFilter(info, 'joint-state', cluster));
     totals.withLearners += Number(matchesFilter(info, 'learner', cluster));
+    totals.unmeasured += Number(info.sizeBytes === 0);
     totals.sizeBytes += info.sizeBytes;
     totals.keys += info.keys;
   }

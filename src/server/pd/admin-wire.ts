@@ -210,6 +210,7 @@ export function storeToWire(info: StoreInfo, node: PdNode, nowMs: number): WireS
     learnerCount: sets.learners.size,
     pendingPeerCount: sets.pending.size,
     regionSizeBytes: placement.cluster.tree.sizeOfStoreBytes(store.id),
+    unmeasuredRegions: placement.cluster.tree.unmeasuredOn(store.id),
     lastHeartbeatAgeMs: wallMs(nowMs - info.seenAtMs),
     heartbeatSeen: stats !== undefined,
     startUnixMs: store.startTimestamp * 1000,

@@ -185,9 +185,15 @@ describe('sets per store', () => {
       0, 0, 1, 1,
     ]);
     expect([tree.sizeOfStoreBytes(storeId(1)), tree.sizeOfStoreBytes(storeId(4))]).toEqual([0, 30]);
+    const unmeasured = [0, 30, 0].map((sizeBytes) => {
+      tree.offer({ ...moved, sizeBytes });
+      return [1, 4].map((id) => tree.unmeasuredOn(storeId(id))).join();
+    });
+    expect(unmeasured).toEqual(['0,1', '0,0', '0,1']);
     tree.remove(regionId(1));
     expect([sets(2).peers.size, sets(4).pending.size, tree.sizeOfStoreBytes(storeId(4)), tree.reportedCount]).toEqual([
       0, 0, 0, 0,
     ]);
+    expect(tree.unmeasuredOn(storeId(4))).toBe(0);
   });
 });

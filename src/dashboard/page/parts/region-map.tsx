@@ -4,7 +4,7 @@
  */
 import type { VNode } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
-import { formatBytes, formatCount, formatNumberOf } from '../../../base/units.ts';
+import { formatCount, formatMeasured, formatNumberOf } from '../../../base/units.ts';
 import type { StoreInfo } from '../../../client/admin/admin-wire.ts';
 import type { RegionRow, ReplicaRole } from '../../model.ts';
 import { type Run, runsOf, sumOf } from '../../spans.ts';
@@ -80,7 +80,7 @@ function describe({ all, first, sizeBytes, traffic, marks }: MapColumn): string 
   const isOne = all.length === 1;
   return [
     `${isOne ? `Region ${first.id}` : formatNumberOf(all.length, 'region')} from ${first.label}`,
-    formatBytes(sizeBytes),
+    formatMeasured(sizeBytes, all.filter((region) => region.sizeBytes === 0).length),
     rateText(traffic),
     ...(isOne ? first.replicas.map(([store, role]) => `${role} on ${store}`) : []),
     ...(isOne && first.partition !== undefined ? [`partition ${first.partition}`] : []),

@@ -1,7 +1,7 @@
 /** The first view: health in a sentence, the main figures, the map, and what has just happened. */
 import type { ComponentChildren, VNode } from 'preact';
 import { useContext } from 'preact/hooks';
-import { formatBytes, formatCount, formatNumberOf } from '../../../base/units.ts';
+import { formatBytes, formatCount, formatMeasured, formatNumberOf } from '../../../base/units.ts';
 import type { HeatMap } from '../../model.ts';
 import { NO_QUORUM, UNDER_REPLICATED } from '../../outage.ts';
 import { sumOf } from '../../spans.ts';
@@ -119,8 +119,8 @@ export function Overview(): VNode {
         >
           {free.length > 0 && `least free: ${formatBytes(Math.min(...free))}`}
         </Figure>
-        <Figure name="Data" href={linkTo('regions')} value={formatBytes(regions.sizeBytes)}>
-          about {formatNumberOf(regions.keys, 'key')}
+        <Figure name="Data" href={linkTo('regions')} value={formatMeasured(regions.sizeBytes, regions.unmeasured)}>
+          {regions.sizeBytes > 0 && `about ${formatNumberOf(regions.keys, 'key')}`}
         </Figure>
         {(['written', 'read'] as const).map((measure) => (
           <Figure

@@ -1,7 +1,7 @@
 /** The map with its list, and one region: what it is, why it is so, and what can be done with it. */
 import type { VNode } from 'preact';
 import { useMemo } from 'preact/hooks';
-import { formatBytes, formatCount } from '../../../base/units.ts';
+import { formatCount, formatMeasured } from '../../../base/units.ts';
 import type { RegionRow } from '../../model.ts';
 import { NO_QUORUM, UNDER_REPLICATED } from '../../outage.ts';
 import { overlapping } from '../../spans.ts';
@@ -27,8 +27,12 @@ export const REGION_COLUMNS: readonly Column<RegionRow>[] = [
         .map(([id, role]) => `${id}${role === 'leader' ? '★' : role === 'follower' ? '' : ` (${role})`}`)
         .join(', '),
   },
-  { head: 'size', value: ({ sizeBytes }) => sizeBytes, cell: ({ sizeBytes }) => formatBytes(sizeBytes) },
-  { head: 'keys', value: ({ keys }) => keys, cell: ({ keys }) => formatCount(keys) },
+  { head: 'size', value: ({ sizeBytes }) => sizeBytes, cell: ({ sizeBytes }) => formatMeasured(sizeBytes) },
+  {
+    head: 'keys',
+    value: ({ keys }) => keys,
+    cell: ({ keys, sizeBytes }) => (sizeBytes === 0 ? 'unknown' : formatCount(keys)),
+  },
   { head: 'written', value: ({ written }) => written, cell: ({ written }) => rateText(written) },
   { head: 'read', value: ({ read }) => read, cell: ({ read }) => rateText(read) },
   {

@@ -1,6 +1,6 @@
 /** The stores side by side, and one of them with what it may be given and what holds up its removal. */
 import type { ComponentChildren, VNode } from 'preact';
-import { formatAge, formatBytes, formatCount } from '../../../base/units.ts';
+import { formatAge, formatBytes, formatCount, formatMeasured } from '../../../base/units.ts';
 import type { StoreInfo } from '../../../client/admin/admin-wire.ts';
 import { useCluster } from '../live.ts';
 import { Action, DURATION } from '../parts/action.tsx';
@@ -14,7 +14,7 @@ import { EventsOf } from './events.tsx';
 const SHARES = [
   ['replicas', 'regionCount', formatCount],
   ['leaders', 'leaderCount', formatCount],
-  ['data', 'regionSizeBytes', formatBytes],
+  ['data', 'regionSizeBytes', formatMeasured],
 ] as const;
 
 const CALLERS_LEGEND =
@@ -61,12 +61,12 @@ export function StoreCard({
           <>
             <small>{name}</small>
             <Bar share={store[field] / Math.max(...stores.map((one) => one[field]))} />
-            {text(store[field])}
+            {text(store[field], store.unmeasuredRegions ?? 0)}
           </>
         ))}
         <small>disk</small>
         <Bar share={1 - availableBytes / capacityBytes} />
-        {formatBytes(availableBytes)} free
+        {capacityBytes === 0 ? 'unknown' : `${formatBytes(availableBytes)} free`}
       </div>
       {store.storageError && <p class="trouble">{store.storageError.reason}</p>}
       <Removal store={store} />

@@ -349,6 +349,8 @@ export interface RegionsSummary {
   keys: number;
   /** Regions whose leader has reported since this PD started. */
   reported: number;
+  /** The number of regions whose size is unknown, and which `size_bytes` and `keys` therefore omit. */
+  unmeasured: number;
 }
 
 export interface Problem {
@@ -430,7 +432,11 @@ export interface Store {
   /** What keeps its data, such as `level` or `lmdb`; empty until the store has said so. */
   engine: string;
   /** It has closed its database, because people made it unavailable. */
-  isClosed?: boolean | undefined;
+  isClosed?:
+    | boolean
+    | undefined;
+  /** The number of its regions whose size is unknown, and which `region_size_bytes` therefore omits. */
+  unmeasuredRegions: number;
 }
 
 export interface StorageError {
@@ -2976,6 +2982,7 @@ function createBaseRegionsSummary(): RegionsSummary {
     sizeBytes: 0,
     keys: 0,
     reported: 0,
+    unmeasured: 0,
   };
 }
 
@@ -3016,6 +3023,9 @@ export const RegionsSummary: MessageFns<RegionsSummary> = {
     }
     if (message.reported !== 0) {
       writer.uint32(96).uint32(message.reported);
+    }
+    if (message.unmeasured !== 0) {
+      writer.uint32(104).uint32(message.unmeasured);
     }
     return writer;
   },
@@ -3127,6 +3137,14 @@ export const RegionsSummary: MessageFns<RegionsSummary> = {
             }
 
             message.reported = reader.uint32();
+            continue;
+          }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.unmeasured = reader.uint32();
             continue;
           }
         }
@@ -3418,6 +3436,7 @@ function createBaseStore(): Store {
     pause: undefined,
     engine: "",
     isClosed: undefined,
+    unmeasuredRegions: 0,
   };
 }
 
@@ -3533,6 +3552,9 @@ export const Store: MessageFns<Store> = {
     }
     if (message.isClosed !== undefined) {
       writer.uint32(296).bool(message.isClosed);
+    }
+    if (message.unmeasuredRegions !== 0) {
+      writer.uint32(304).uint32(message.unmeasuredRegions);
     }
     return writer;
   },
@@ -3844,6 +3866,14 @@ export const Store: MessageFns<Store> = {
             }
 
             message.isClosed = reader.bool();
+            continue;
+          }
+          case 38: {
+            if (tag !== 304) {
+              break;
+            }
+
+            message.unmeasuredRegions = reader.uint32();
             continue;
           }
         }

@@ -261,7 +261,8 @@ export class Coordinator {
       const merged = operator.status === 'success' ? tree.get((operator.related ?? operator).regionId) : undefined;
       if (merged !== undefined) {
         const { previous, next } = tree.neighbours(merged);
-        regions.push(...[previous, next, merged].filter((info) => info !== undefined));
+        const others = this.#runs.nextMembers(operator.regionId).map((id) => tree.get(id));
+        regions.push(...[previous, next, merged, ...others].filter((info) => info !== undefined));
       }
       if (operator.hasEnded) {
         this.#merges.delete(operator);

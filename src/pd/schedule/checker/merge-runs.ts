@@ -14,11 +14,14 @@ const PLAN_MS = 10_000;
 const ALIGNED_MS = 600_000;
 /** This bounds the time for which planning blocks the event loop. */
 const RUN_REGIONS_MAX = 4_096;
+const MEMBERS_PER_CALL = 4;
 
 interface Run {
   readonly group: MergeGroup<PlannedRegion>;
   untilMs: number;
   hasStarted: boolean;
+  /** The position at which `nextMembers` continues. */
+  cursor: number;
 }
 
 export class MergeRuns {
@@ -42,13 +45,25 @@ export class MergeRuns {
     }
   }
 
+  /** Returns a few members of the region's run, other ones at each call. Some of them may have merged. */
+  nextMembers(id: RegionId): RegionId[] {
+    const run = this.#runs.get(id);
+    if (run === undefined) {
+      return [];
+    }
+    const { regions } = run.group;
+    const members = regions.slice(run.cursor, run.cursor + MEMBERS_PER_CALL);
+    run.cursor = (run.cursor + members.length) % regions.length;
+    return members.map((member) => regionId(member.id));
+  }
+
   noteAlignment({ region }: RegionInfo, nowMs: number): void {
     this.#aligned.set(region.id, { version: region.epoch.version, untilMs: nowMs + ALIGNED_MS });
   }
 
   /** Takes over a group of a requested merge, so that the checker and the balancers do not work against it. */
   adopt(group: MergeGroup<PlannedRegion>, nowMs: number): void {
-    const run: Run = { group, untilMs: nowMs + PLAN_MS, hasStarted: true };
+    const run: Run = { group, untilMs: nowMs + PLAN_MS, hasStarted: true, cursor: 0 };
     group.regions.forEach(({ id }) => this.#runs.set(regionId(id), run));
   }
 
@@ -110,7 +125,7 @@ export class MergeRuns {
     const group = chooseAnchor(context, members, largeNeighbors.filter(fits));
     // A single region stays free to join the next plan of a neighbor.
     if (members.length > 1) {
-      const run: Run = { group, untilMs: nowMs + PLAN_MS, hasStarted: false };
+      const run: Run = { group, untilMs: nowMs + PLAN_MS, hasStarted: false, cursor: 0 };
       members.forEach(({ region }) => this.#runs.set(region.id, run));
     }
     return group;

@@ -3,6 +3,7 @@ import { GIB, MIB } from '../../../src/base/units.ts';
 import type { StoreHeartbeat } from '../../../src/meta/heartbeat.ts';
 import { findProblems } from '../../../src/pd/cluster/statistics.ts';
 import { DEFAULT_STORE_SETTINGS } from '../../../src/pd/cluster/store-info.ts';
+import { chooseTarget } from '../../../src/pd/schedule/checker/placement-choice.ts';
 import { defaultRule } from '../../../src/pd/schedule/placement/rule.ts';
 import { withWaitReason } from '../../../src/pd/schedule/wait-reasons.ts';
 import { key, S, World } from './world.ts';
@@ -119,6 +120,19 @@ test('repairs and drains count the replicas in flight against the space of their
   expect(copies(world)).toBe(3);
 });
 
+test.each([
+  [810, 4000, 4],
+  [4000, 810, 3],
+  [810, 810, 3],
+])('with %i and %i MiB free, a repair prefers a store that does not become low on space: %i', (third, fourth, id) => {
+  const world = filled(1, ['1', '2']);
+  world.addStore(4);
+  [third, fourth].forEach((mib, i) => world.beat(3 + i, { capacityBytes: 4000 * MIB, availableBytes: mib * MIB }));
+  const { cluster } = world.placement;
+  const info = cluster.tree.get([...cluster.tree.ofStore(S(1)).peers][0]!)!;
+  expect(chooseTarget(cluster, info, undefined, 0, () => true)).toEqual({ type: 'ok', value: id });
+});
+
 test('balancing does not fill a store until it is low on space', () => {
   const world = filled(20);
   world.addStore(4);
@@ -164,6 +178,18 @@ test.each([0, 5, 90])(
     expect(copies(world)).toBe(60);
   },
 );
+
+test('a drain uses the copies that balancing has begun for other stores', () => {
+  const world = filled(20);
+  const { placement } = world;
+  world.addStore(4);
+  run(world, 2);
+  expect(placement.controller.running().filter(({ maker }) => maker === 'balance-region').length).toBeGreaterThan(1);
+  const { record } = placement.cluster.store(S(1))!;
+  placement.cluster.applyStoreRecord({ ...record, store: { ...record.store, state: 'offline' } }, world.time.nowMs);
+  run(world, 90);
+  expect([counts(world, 'peers'), copies(world)]).toEqual([[0, 20, 20, 20], 20]);
+});
 
 test('a missing replica is explained by what it waits for', () => {
   const world = filled(1, ['1', '2']);

@@ -3,7 +3,7 @@ import type { StoreId } from '../../../base/ids.ts';
 import type { Peer, Store } from '../../../meta/region.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
 import type { RegionInfo } from '../../cluster/region-info.ts';
-import { type StoreInfo, dataWeights, isLowOnSpace, isolationScore } from '../../cluster/store-info.ts';
+import { type StoreInfo, dataWeights, isLowOnSpace, isolationScore, spareBytes } from '../../cluster/store-info.ts';
 import { checkPeerTarget, checkRoom } from '../filter/store-filter.ts';
 import type { SlotTarget } from '../placement/fit.ts';
 import { type Refusal, type Result, ok, refuse, refused } from '../verdict.ts';
@@ -62,7 +62,12 @@ export function chooseTarget(
     );
   }
   const open = best.filter(({ record }) => checkRoom(cluster, record.store.id) === undefined);
-  const chosen = open.find(({ record }) => canTake(record.store.id)) ?? open[0];
+  // A missing replica is worse than a store that is low on space, so a region that fits nowhere is still placed.
+  const fitting = open.filter(
+    (store) => spareBytes(store, cluster.config) - cluster.incomingBytes.of(store.record.store.id) >= info.sizeBytes,
+  );
+  const preferred = fitting.length > 0 ? fitting : open;
+  const chosen = preferred.find(({ record }) => canTake(record.store.id)) ?? preferred[0];
   // Without tokens anywhere the first is named: admission says then what it waits for.
   return chosen === undefined
     ? refused(checkRoom(cluster, first.record.store.id) as Refusal)

@@ -16,6 +16,7 @@ import { absentMs, isFenced, isPaused, settingsOf } from '../../cluster/store-in
 import { type RegionInfo, peerOn, votersOf } from '../../cluster/region-info.ts';
 import type { PlacementConfig } from '../../defaults.ts';
 import { type Refusal, refuse, regionNotFound } from '../verdict.ts';
+import { checkDetour } from './detour.ts';
 import { copyProgress } from './copy-progress.ts';
 import { checkPairHealth, checkReadiness, readSourceReport, ROLLED_BACK_HINT, targetChanged } from './merge-pair.ts';
 import { Operator, type OperatorKind, type OperatorPlan, PRIORITY_ORDER, type Times } from './operator.ts';
@@ -599,7 +600,7 @@ export class OperatorController {
       this.#endOverdue(operator);
       return;
     }
-    const reason = this.#staleReason(operator, info);
+    const reason = this.#staleReason(operator, info) ?? checkDetour(operator, info, this.#cluster, now.monoMs);
     if (reason !== undefined) {
       this.#endGroup(operator, 'canceled', reason);
       return;

@@ -73,6 +73,8 @@ export interface ScanOptions {
   readonly maxBytes?: number;
   /** Values come back empty and are not read. Default false. */
   readonly keysOnly?: boolean;
+  /** With `keysOnly`: asks for {@link ScanPage.valueFileBytes}. Corrupt values are ignored. Default false. */
+  readonly measuresValueFiles?: boolean;
   /** Values have their lengths, but may hold zeros. Default false. */
   readonly lengthsOnly?: boolean;
   /** Users' values have their expiry times, but may lack their contents and revisions. `maxBytes` counts them whole. Default false. */
@@ -90,6 +92,8 @@ export interface ScanPage {
   readonly more: boolean;
   /** With `lengthsOnly`: the live bytes to report for these entries to {@link GarbageReports.measured}. */
   readonly footprint?: number;
+  /** With `measuresValueFiles`: what these entries take in value files, if anything. */
+  readonly valueFileBytes?: number;
 }
 
 /** What a store knows about deleted and replaced records. The engine decides whether and when to free their space. */
@@ -208,9 +212,7 @@ export interface Engine {
    * @param isLow whether PD calls the store low on space
    */
   noteFreeSpace?(freeBytes: number, reserveBytes: number, capacityBytes?: number, isLow?: boolean): void;
-  /** Reads all keys of a range, and returns how much their values take in value files. */
-  bytesInValueFiles?(range: KeyRange): Promise<number>;
-  /** Tells it that a replica with so many bytes in value files has been deleted. */
+  /** Tells it that records of a replica with so many bytes in value files have been deleted. */
   noteRemoved?(valueFileBytes: number): void;
   /** Estimates the space of deleted replicas that it is still going to free. */
   reclaimableBytes?(): Promise<number>;

@@ -150,6 +150,12 @@ export async function* firstKeys(
 export const deletePage = (batch: WriteBatch, { entries }: StoredPage): void =>
   entries.forEach(([key]) => batch.del(key));
 
+interface DeleteOptions {
+  readonly batchKeys?: number;
+  /** The ranges hold the data of a replica, so the engine is asked to free as much space as they took. */
+  readonly isReplica?: boolean;
+}
+
 /**
  * Deletes the records of ranges that nothing else writes to. Each batch is durable before the next page is read. A crash leaves
  * a part, and deleting again is harmless.
@@ -158,14 +164,18 @@ export const deletePage = (batch: WriteBatch, { entries }: StoredPage): void =>
 export async function deleteRanges(
   engine: Engine,
   ranges: readonly KeyRange[],
-  batchKeys: number = DELETE_BATCH_MAX,
+  { batchKeys = DELETE_BATCH_MAX, isReplica = false }: DeleteOptions = {},
   write: (batch: WriteBatch) => Promise<unknown> = (batch) => engine.write(batch),
 ): Promise<boolean> {
   for (const cursor = new Cursor(engine, ranges); !cursor.isDone; ) {
     const batch = engine.createBatch();
-    deletePage(batch, await cursor.next({ limit: batchKeys, keysOnly: true }));
+    const page = await cursor.next({ limit: batchKeys, keysOnly: true, measuresValueFiles: isReplica });
+    deletePage(batch, page);
     if (batch.count > 0 && (await write(batch)) === false) {
       return false;
+    }
+    if (page.valueFileBytes !== undefined) {
+      engine.noteRemoved?.(page.valueFileBytes);
     }
   }
   return true;

@@ -8,6 +8,7 @@ import { GIB, KIB, MIB } from '../../src/base/units.ts';
 import { dataKey, raftLogKey } from '../../src/engine/index.ts';
 import { DEFAULT_LIMITS, limitsForDisk, spaceOf } from '../../src/engine/level/limits.ts';
 import { createLmdbEngineFactory } from '../../src/engine/lmdb/lmdb-engine.ts';
+import { deleteRanges } from '../../src/storage/pages.ts';
 import { EngineBench } from '../support/engine-bench.ts';
 import { randomBytes } from 'node:crypto';
 import { topLevelBytes } from '../../src/engine/level/native.ts';
@@ -123,6 +124,25 @@ test.each([
   await bench.collect();
   expect([oldFiles().length, await bench.engine.reclaimableBytes?.()]).toEqual([keptFiles, 0]);
 });
+
+test.each([
+  [true, 3, 4800],
+  [true, 1, 1600],
+  [false, 3, 0],
+])(
+  'a deletion (of a replica: %s) that writes %i of 3 batches makes %i bytes reclaimable',
+  async (isReplica, batches, bytes) => {
+    const { engine } = await withDeleted(0);
+    let written = 0;
+    await deleteRanges(
+      engine,
+      [{ start: keyOf(0), end: keyOf(48) }],
+      { batchKeys: 16, isReplica },
+      async (batch) => written++ < batches && engine.write(batch),
+    );
+    expect(await engine.reclaimableBytes()).toBe(bytes);
+  },
+);
 
 test('on a full disk nothing more is copied while a reader pins a file, and copying resumes without a write', async () => {
   const bench = await withDeleted(26, 26, 64);

@@ -196,7 +196,7 @@ const LIST = [
     room: 'snapshot',
     profile: 'move-storm',
     file: 'src/region/snapshot/install.ts',
-    find: '  await deleteInJob(ctx, storedRanges(state.region.range), queue);\n',
+    find: '  await deleteInJob(ctx, storedRanges(state.region.range), queue, true);\n',
     replace: '',
   },
   {

@@ -307,13 +307,14 @@ export class LevelEngine implements Engine {
     return this.#read(async () => {
       const { limit, maxBytes = SCAN_BYTES_DEFAULT, keysOnly = false, lengthsOnly = false, reverse = false } = options;
       assert(limit >= 1, 'a scan page needs room for one entry', { limit });
-      const { snapshot, expiriesOnly = false } = options;
+      const { snapshot, admit, expiriesOnly = false } = options;
       const { mark } = snapshot instanceof LevelSnapshot ? snapshot : this.#cached;
       const range = this.#cached.empty.trim(userScanRange(options.range), mark);
       if (range === undefined || isEmptyRange(range)) {
         return { entries: [], more: false };
       }
-      const shape = { limit, maxBytes, keysOnly, lengthsOnly, expiriesOnly, reverse, admit: options.admit };
+      const measuresValueFiles = options.measuresValueFiles === true && this.#writer.values.lengths.size > 0;
+      const shape = { limit, maxBytes, keysOnly, measuresValueFiles, lengthsOnly, expiriesOnly, reverse, admit };
       const view = readOptions(snapshot);
       const read = (): Promise<ScanPage> => this.#page(range, shape, view);
       if (!rangeCovers(DATA_ROOM, range)) {
@@ -332,7 +333,9 @@ export class LevelEngine implements Engine {
       gte: range.start,
       ...(range.end.length === 0 ? {} : upperBound(range.end)),
       reverse: shape.reverse,
-      ...(shape.keysOnly ? { values: false, valueEncoding: 'utf8' } : { values: true }),
+      ...(shape.keysOnly && shape.measuresValueFiles !== true
+        ? { values: false, valueEncoding: 'utf8' }
+        : { values: true }),
       highWaterMarkBytes: Math.min(shape.maxBytes, PAGE_BYTES_MAX),
       fillCache: true,
       ...view,

@@ -19,6 +19,7 @@ export interface PageShape {
   readonly limit: number;
   readonly maxBytes: number;
   readonly keysOnly: boolean;
+  readonly measuresValueFiles?: boolean;
   readonly lengthsOnly: boolean;
   readonly expiriesOnly?: boolean;
   readonly reverse: boolean;
@@ -32,6 +33,7 @@ export async function readPage(iterator: NativeIterator, shape: PageShape, files
   const large: Entry[] = [];
   const pointers: Pointer[] = [];
   let bytes = 0;
+  let valueFileBytes = 0;
   let more = false;
   while (!more) {
     const fitting = bytes === 0 ? TRIAL_ENTRIES : Math.ceil(((maxBytes - bytes) * entries.length) / bytes);
@@ -52,10 +54,15 @@ export async function readPage(iterator: NativeIterator, shape: PageShape, files
       } else if (pointer !== undefined) {
         large.push(entry);
         pointers.push(pointer);
+      } else if (shape.measuresValueFiles === true) {
+        valueFileBytes += decodePointer(key, stored)?.length ?? 0;
       }
       bytes += key.length + (pointer === undefined ? entry[1].length : pointer.length - SEAL_BYTES);
       more = entries.length >= limit || bytes >= maxBytes;
     }
+  }
+  if (valueFileBytes > 0) {
+    return { entries, more, valueFileBytes };
   }
   if (large.length > 0) {
     shape.admit?.(bytes);

@@ -17,7 +17,7 @@ import { deleteRanges, familyCursor } from '../../storage/pages.ts';
 import { cleanTasks, listCleanTasks } from '../../storage/region-records.ts';
 import { isBiased } from '../bias.ts';
 import type { StoreContext } from '../context.ts';
-import { measureRemoval, writeBatch } from '../jobs/engine-steps.ts';
+import { writeBatch } from '../jobs/engine-steps.ts';
 import { JobQueue } from '../jobs/job-queue.ts';
 
 /** Pause before a task starts and between looks at parts that are still covered. */
@@ -223,8 +223,8 @@ export class RangeCleaner {
         break;
       }
       const limit = isBiased(failpoints, 'bias::small-clean-batch') ? 1 : config.cleanBatchKeys;
-      const reportRemoval = await measureRemoval(engine, stretch);
-      const isClean = await deleteRanges(engine, storedRanges(stretch), limit, async (batch) => {
+      const options = { batchKeys: limit, isReplica: true };
+      const isClean = await deleteRanges(engine, storedRanges(stretch), options, async (batch) => {
         this.#queue.checkpoint();
         if (meta.overlapping(stretch).length > 0) {
           // The map changed while the keys were read.
@@ -235,7 +235,6 @@ export class RangeCleaner {
         failpoints.hit('clean::after-batch');
         return true;
       });
-      reportRemoval();
       const isLast = isClean && compareEnds(stretch.end, part.end) >= 0;
       rest = isLast ? undefined : { start: isClean ? stretch.end : stretch.start, end: part.end };
     }

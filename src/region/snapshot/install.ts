@@ -13,7 +13,7 @@ import { regionsEqual, type Region } from '../../meta/region.ts';
 import { installs, putNormal, regionStates, stagingRecords } from '../../storage/region-records.ts';
 import type { StoreContext } from '../context.ts';
 import type { StagedSnapshot } from '../messages.ts';
-import { deleteInJob, measureRemoval, writeBatch } from '../jobs/engine-steps.ts';
+import { deleteInJob, writeBatch } from '../jobs/engine-steps.ts';
 import type { JobQueue } from '../jobs/job-queue.ts';
 import { loadStaged } from './staging-area.ts';
 
@@ -74,9 +74,7 @@ export async function installRegion(
     return ctx.abort(`staging area ${stagingId} does not hold the snapshot that region ${region} accepted`);
   }
   ctx.failpoints.hit('install::before-wipe', region);
-  const reportRemoval = await measureRemoval(ctx.engine, state.region.range);
-  await deleteInJob(ctx, storedRanges(state.region.range), queue);
-  reportRemoval();
+  await deleteInJob(ctx, storedRanges(state.region.range), queue, true);
   ctx.failpoints.hit('install::after-wipe', region);
   const keys = await copyChunks(ctx, stagingId, record, queue);
   if (keys !== record.keys) {

@@ -8,6 +8,7 @@
  * | outcome | the commit timestamp, or 0 for a rollback |
  * | old value | its own `changedTs`, and then the data record, unless the key was absent |
  */
+import { readBigUint64 as readTs, writeBigUint64 as writeTs } from '../base/bytes.ts';
 import { Slab } from '../base/slab.ts';
 import { type Lock, LOCK_TYPES } from '../meta/txn.ts';
 import { decodeRecord, encodeRecord, fieldArray, fieldBytes, fieldInt, fieldTs, RecordError } from './record.ts';
@@ -41,23 +42,9 @@ const ONE_TS_BYTES: number = 1 + TS_BYTES;
 /** A longer key state has a lock. */
 export const UNLOCKED_STATE_BYTES: number = 1 + 3 * TS_BYTES;
 const LOCK_FIELDS = 10;
+const LOCK_NUMBERS_BYTES = 32;
 
-const scratch = new DataView(new ArrayBuffer(TS_BYTES));
 const slab = new Slab();
-
-function writeTs(out: Uint8Array, at: number, ts: bigint): void {
-  scratch.setBigUint64(0, ts);
-  for (let i = 0; i < TS_BYTES; i++) {
-    out[at + i] = scratch.getUint8(i);
-  }
-}
-
-function readTs(bytes: Uint8Array, at: number): bigint {
-  for (let i = 0; i < TS_BYTES; i++) {
-    scratch.setUint8(i, bytes[at + i] as number);
-  }
-  return scratch.getBigUint64(0);
-}
 
 function begin(headBytes: number, firstTs: bigint, tail: Uint8Array | undefined): Uint8Array {
   const out = slab.take(headBytes + (tail?.length ?? 0));
@@ -110,6 +97,15 @@ function decodeLock(bytes: Uint8Array): StoredLock {
     ...(f[10] !== undefined && { forUpdateTs: fieldTs(f[10], 'timestamp of the lock') }),
   };
 }
+
+/** Returns about the length of {@link encodeKeyState}. */
+export const estimatedStateBytes = ({ lock }: KeyState): number =>
+  lock === undefined
+    ? UNLOCKED_STATE_BYTES
+    : lock.secondaries.reduce(
+        (sum, key) => sum + key.length + 2,
+        UNLOCKED_STATE_BYTES + LOCK_NUMBERS_BYTES + lock.primary.length + lock.value.length,
+      );
 
 export function encodeKeyState({ changedTs, touchedTs, touchedBy, lock }: KeyState): Uint8Array {
   const out = begin(UNLOCKED_STATE_BYTES, changedTs, lock && encodeLock(lock));

@@ -11,7 +11,8 @@ import { NO_ITEMS } from '../base/short-list.ts';
 import { tsRest } from '../codec/change-record.ts';
 import { expiryOf, hasExpiry } from '../codec/data-value.ts';
 import type { StoredPair } from '../codec/snapshot-record.ts';
-import { dataKey, dataRange, keyStateKey, userKeyOf } from '../engine/keyspace.ts';
+import { decodeKeyState, encodeKeyState, estimatedStateBytes, type KeyState, NO_STATE } from '../codec/txn-records.ts';
+import { DATA_KEY_OVERHEAD_BYTES, dataKey, dataRange, keyStateKey, userKeyOf } from '../engine/keyspace.ts';
 import type { Engine, ReadEngine, ScanOptions, ScanPage, WriteBatch } from '../env/engine.ts';
 import type { Revision } from '../meta/revision.ts';
 import { Cursor, deleteRanges } from './pages.ts';
@@ -23,7 +24,13 @@ const COMPARISONS_MAX = 16;
 /** The stored key and value of a record of the change history. */
 export type StoredChange = readonly [Uint8Array, Uint8Array];
 
-type StoredRecord = readonly [Uint8Array, Uint8Array | undefined];
+/** A user key, and the same key in Latin-1, by which maps find it. */
+export interface NamedKey {
+  readonly key: Uint8Array;
+  readonly text: string;
+}
+
+const isEmptyState = ({ touchedTs, lock }: KeyState): boolean => touchedTs === 0n && lock === undefined;
 
 /** What operations are executed on. */
 export interface WriteTarget {
@@ -57,10 +64,12 @@ export class WriteBuffer implements WriteTarget {
   #history: StoredChange[] | undefined;
   /** The size of each part of the history that has grown, by the stored key of that size. */
   #historySizes: Map<Uint8Array, number> | undefined;
-  /** The key states and outcomes of transactions, by their stored keys in Latin-1. An undefined value deletes. */
-  #records: Map<string, StoredRecord> | undefined;
+  /** The key states, by their user keys in Latin-1. They are encoded last, because a commit often replaces a lock before then. */
+  #states: Map<string, { readonly key: Uint8Array; readonly state: KeyState }> | undefined;
+  /** The outcomes of transactions, by their stored keys in Latin-1. */
+  #records: Map<string, StoredPair> | undefined;
   /** Old values, which apply never reads. */
-  #unreadRecords: StoredRecord[] | undefined;
+  #unreadRecords: StoredPair[] | undefined;
   #readBytes = 0;
   #isSealed = false;
   /** Answers reads instead of the engine while one entry is executed. */
@@ -119,34 +128,56 @@ export class WriteBuffer implements WriteTarget {
     (this.#historySizes ??= new Map()).set(storedKey, bytes);
   }
 
-  /** Reads a key state or an outcome as the next operation must see it. */
-  readRecord(storedKey: Uint8Array): Uint8Array | undefined {
-    const found = this.bufferedRecord(storedKey);
-    return this.#counted(found === undefined ? this.#engine.getSync(storedKey) : found[1]);
+  /** Reads a key state as the next operation must see it. */
+  readState({ key, text }: NamedKey): KeyState {
+    const state = this.bufferedState(text) ?? decodeKeyState(this.#engine.getSync(keyStateKey(key)));
+    this.#readBytes += isEmptyState(state) ? 0 : estimatedStateBytes(state);
+    return state;
   }
 
-  /** Returns the newest write of a record that may not be in the engine yet. */
-  bufferedRecord(storedKey: Uint8Array): StoredRecord | undefined {
-    const text = toLatin1(storedKey);
-    let found = this.#records?.get(text);
-    const below = found === undefined ? this.#below() : NO_ITEMS;
-    for (let i = below.length - 1; i >= 0 && found === undefined; i--) {
-      found = (below[i] as WriteBuffer).#records?.get(text);
-    }
-    return found;
+  /** Returns the newest state of a key that may not be in the engine yet. */
+  bufferedState(text: string): KeyState | undefined {
+    return this.#newestFound((buffer) => buffer.#states?.get(text))?.state;
   }
 
-  setRecord(storedKey: Uint8Array, value: Uint8Array | undefined): void {
+  setState({ key, text }: NamedKey, state: KeyState): void {
     this.#assertOpen();
-    (this.#records ??= new Map()).set(toLatin1(storedKey), [storedKey, value]);
-    this.#bytes += storedKey.length + (value?.length ?? 0);
-    this.#deletes += Number(value === undefined);
+    const isEmpty = isEmptyState(state);
+    // Another replica may read this state from its engine, and must find the same.
+    (this.#states ??= new Map()).set(text, { key, state: isEmpty ? NO_STATE : state });
+    this.#bytes += DATA_KEY_OVERHEAD_BYTES + key.length + (isEmpty ? 0 : estimatedStateBytes(state));
+    this.#deletes += Number(isEmpty);
   }
 
   /** Returns the user keys whose states this buffer writes, in Latin-1. */
   keysOfStates(): string[] {
-    const prefix = toLatin1(keyStateKey(EMPTY_BYTES));
-    return [...(this.#records?.keys() ?? [])].filter((key) => key.startsWith(prefix)).map((key) => key.substring(1));
+    return [...(this.#states?.keys() ?? [])];
+  }
+
+  /** Reads an outcome as the next operation must see it. */
+  readRecord(storedKey: Uint8Array): Uint8Array | undefined {
+    return this.#counted(this.bufferedRecord(storedKey) ?? this.#engine.getSync(storedKey));
+  }
+
+  /** Returns an outcome that may not be in the engine yet. */
+  bufferedRecord(storedKey: Uint8Array): Uint8Array | undefined {
+    const text = toLatin1(storedKey);
+    return this.#newestFound((buffer) => buffer.#records?.get(text))?.[1];
+  }
+
+  setRecord(storedKey: Uint8Array, value: Uint8Array): void {
+    this.#assertOpen();
+    (this.#records ??= new Map()).set(toLatin1(storedKey), [storedKey, value]);
+    this.#bytes += storedKey.length + value.length;
+  }
+
+  #newestFound<T>(find: (buffer: WriteBuffer) => T | undefined): T | undefined {
+    let found = find(this);
+    const below = found === undefined ? this.#below() : NO_ITEMS;
+    for (let i = below.length - 1; i >= 0 && found === undefined; i--) {
+      found = find(below[i] as WriteBuffer);
+    }
+    return found;
   }
 
   /** Adds a record that `readRecord` need not find. */
@@ -237,8 +268,8 @@ export class WriteBuffer implements WriteTarget {
 
   /** Whether the buffer writes one of the keys, or its key state. */
   touches(keys: readonly Uint8Array[]): boolean {
-    const records = this.#records;
-    if (records !== undefined && keys.some((key) => records.has(toLatin1(keyStateKey(key))))) {
+    const states = this.#states;
+    if (states !== undefined && keys.some((key) => states.has(toLatin1(key)))) {
       return true;
     }
     if (keys.length * this.#keys.length <= COMPARISONS_MAX) {
@@ -269,6 +300,7 @@ export class WriteBuffer implements WriteTarget {
     }
     later.#history?.forEach((record) => (this.#history ??= []).push(record));
     later.#historySizes?.forEach((bytes, key) => (this.#historySizes ??= new Map()).set(key, bytes));
+    later.#states?.forEach((state, text) => (this.#states ??= new Map()).set(text, state));
     later.#records?.forEach((record, text) => (this.#records ??= new Map()).set(text, record));
     later.#unreadRecords?.forEach((record) => (this.#unreadRecords ??= []).push(record));
     this.#bytes += later.#bytes;
@@ -287,10 +319,13 @@ export class WriteBuffer implements WriteTarget {
         batch.put(key, value);
       }
     }
-    const write = ([key, value]: StoredRecord): void => (value === undefined ? batch.del(key) : batch.put(key, value));
-    this.#records?.forEach(write);
-    this.#unreadRecords?.forEach(write);
-    this.#history?.forEach(([key, value]) => batch.put(key, value));
+    this.#states?.forEach(({ key, state }) =>
+      isEmptyState(state) ? batch.del(keyStateKey(key)) : batch.put(keyStateKey(key), encodeKeyState(state)),
+    );
+    const put = (record: StoredPair): void => batch.put(record[0], record[1]);
+    this.#records?.forEach(put);
+    this.#unreadRecords?.forEach(put);
+    this.#history?.forEach(put);
     this.#historySizes?.forEach((bytes, key) => batch.put(key, tsRest(BigInt(bytes))));
   }
 }

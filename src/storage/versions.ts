@@ -8,7 +8,6 @@ import {
   decodeKeyState,
   decodeOldValue,
   decodeOutcome,
-  encodeKeyState,
   encodeOldValue,
   encodeOutcome,
   type KeyState,
@@ -33,7 +32,7 @@ import { sinceTsAt, type Versioning } from '../meta/versioning.ts';
 import { bytesOfValues, Cursor, memoryOf, readPrefix, type View } from './pages.ts';
 import type { MeteredEngine } from './metered-engine.ts';
 import { StateIndex } from './state-index.ts';
-import { readValuePage, type ValuePage, type WriteBuffer, type WriteTarget } from './values.ts';
+import { type NamedKey, readValuePage, type ValuePage, type WriteBuffer, type WriteTarget } from './values.ts';
 
 const PAGE_KEYS = 1024;
 const KEYS_PER_READ = 256;
@@ -62,13 +61,21 @@ export function lockInfoOf(key: Uint8Array, lock: StoredLock): LockInfo {
   };
 }
 
+interface KnownKey extends NamedKey {
+  /** It is undefined until it is read or written. */
+  state: KeyState | undefined;
+}
+
 /** The records as the commands of one entry read and write them, on top of what earlier entries have buffered. */
 export class TxnRecords {
   readonly versioning: Versioning;
   /** Changes of the data go through here, so that the change history records them. */
   readonly data: WriteTarget;
   readonly #buffer: WriteBuffer;
-  readonly #states = new Map<string, KeyState>();
+  readonly #index: StateIndex | undefined;
+  readonly #keys = new Map<string, KnownKey>();
+  /** A command uses each key several times in a row. */
+  #last: KnownKey | undefined;
   readonly #dropsOldValues: boolean;
 
   constructor(versioning: Versioning, data: WriteTarget, buffer: WriteBuffer, dropsOldValues: boolean = false) {
@@ -76,6 +83,7 @@ export class TxnRecords {
     this.versioning = versioning;
     this.data = data;
     this.#buffer = buffer;
+    this.#index = StateIndex.of(buffer.engine);
   }
 
   /** Whether changes of this key must be kept. Nobody can read or lock a key of a segment that has no timestamp. */
@@ -83,29 +91,32 @@ export class TxnRecords {
     return sinceTsAt(this.versioning, key) !== 0n;
   }
 
-  state(key: Uint8Array): KeyState {
-    const text = toLatin1(key);
-    let state = this.#states.get(text);
-    if (state === undefined) {
-      state = decodeKeyState(this.#buffer.readRecord(keyStateKey(key)));
-      this.#states.set(text, state);
+  #known(key: Uint8Array): KnownKey {
+    if (this.#last?.key !== key) {
+      const text = toLatin1(key);
+      this.#last = { key, text, state: this.#keys.get(text)?.state };
+      this.#keys.set(text, this.#last);
     }
-    return state;
+    return this.#last;
+  }
+
+  state(key: Uint8Array): KeyState {
+    const known = this.#known(key);
+    return (known.state ??= this.#buffer.readState(known));
   }
 
   /** Whether the key is known, without a read, to have no lock and no commit at or after a timestamp. */
   isQuietBefore(key: Uint8Array, ts: bigint): boolean {
-    const stored = keyStateKey(key);
     return (
-      this.#buffer.bufferedRecord(stored) === undefined &&
-      StateIndex.of(this.#buffer.engine)?.isQuietBefore(stored, ts) === true
+      this.#buffer.bufferedState(this.#known(key).text) === undefined &&
+      this.#index?.isQuietBefore(keyStateKey(key), ts) === true
     );
   }
 
   setState(key: Uint8Array, state: KeyState): void {
-    this.#states.set(toLatin1(key), state);
-    const isEmpty = state.touchedTs === 0n && state.lock === undefined;
-    this.#buffer.setRecord(keyStateKey(key), isEmpty ? undefined : encodeKeyState(state));
+    const known = this.#known(key);
+    known.state = state;
+    this.#buffer.setState(known, state);
   }
 
   /** Returns the lock that this transaction has on the key. */
@@ -121,7 +132,8 @@ export class TxnRecords {
   }
 
   setLock(key: Uint8Array, lock: StoredLock | undefined): void {
-    this.setState(key, { ...this.state(key), lock });
+    const { changedTs, touchedTs, touchedBy } = this.state(key);
+    this.setState(key, { changedTs, touchedTs, touchedBy, lock });
   }
 
   /**
@@ -134,8 +146,8 @@ export class TxnRecords {
     if (startTs < this.versioning.outcomeSafePoint) {
       return undefined;
     }
-    const isUnstored = StateIndex.of(buffer.engine)?.lacksOutcome(stored, startTs) === true;
-    const bytes = isUnstored ? buffer.bufferedRecord(stored)?.[1] : buffer.readRecord(stored);
+    const isUnstored = this.#index?.lacksOutcome(stored, startTs) === true;
+    const bytes = isUnstored ? buffer.bufferedRecord(stored) : buffer.readRecord(stored);
     return bytes && decodeOutcome(bytes);
   }
 
@@ -206,7 +218,9 @@ export interface PageShape {
 
 /** Call this in the turn in which the region has allowed the read. */
 export async function readRows(engine: ReadEngine, keys: readonly Uint8Array[]): Promise<Row[]> {
-  const found = await engine.getMany(keys.flatMap((key) => [keyStateKey(key), dataKey(key)]));
+  const stored: Uint8Array[] = [];
+  keys.forEach((key) => stored.push(keyStateKey(key), dataKey(key)));
+  const found = await engine.getMany(stored);
   return keys.map((key, i) => ({ key, state: decodeKeyState(found[2 * i]), stored: found[2 * i + 1] }));
 }
 

@@ -29,9 +29,15 @@ const RECORDS_PER_TURN = 1024;
 /** A larger group would displace the records that are in use. */
 const KEPT_RECORDS_MAX = 4096;
 
-/** Every replica reads a lock again for its commit, and the state and the value of a key for its next change. */
-const hasTransactions = ({ keys }: EngineWriteBatch): boolean =>
-  keys.some((key) => familyOf(key)?.needsVersioning === true);
+/**
+ * Every replica reads a lock again for its commit, and the state and the value of a key for its next change. Nothing is read again
+ * after garbage collection, or after plain writes that store only key states without locks.
+ */
+const hasTransactions = ({ keys, values }: EngineWriteBatch): boolean =>
+  values.some((value, i) => {
+    const family = familyOf(keys[i] as Uint8Array);
+    return value !== undefined && family?.needsVersioning === true && family.isKey?.(value.length) !== false;
+  });
 
 export class LevelWriter {
   readonly values: ValueFiles;

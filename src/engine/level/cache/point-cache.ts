@@ -62,7 +62,8 @@ class Table {
       if (position < this.end - ring.length) {
         break;
       }
-      const at = position % ring.length;
+      // V8 would otherwise compute the offsets in floating point, like the position.
+      const at = (position % ring.length) >>> 0;
       if (hasKey(ring, at, key)) {
         return at;
       }
@@ -90,7 +91,7 @@ class Table {
     const bytes = HEAD_BYTES + key.length + (value?.length ?? 0);
     const room = ring.length - (this.end % ring.length);
     const position = bytes <= room ? this.end : this.end + room;
-    const at = position % ring.length;
+    const at = (position % ring.length) >>> 0;
     this.end = position + bytes;
     writeLength(ring, at, key.length);
     writeLength(ring, at + 2, value === undefined ? MISSING : value.length + (isPointer ? POINTER : 0));

@@ -2,7 +2,7 @@
  * Branded numbers for ids, terms and indexes. All of them are non-negative safe integers (at most 2^53-1); at a
  * million increments a second that range lasts 285 years. The constructors here are the only places that cast.
  */
-import { assert } from './assert.ts';
+import { InvariantError } from './assert.ts';
 
 declare const brand: unique symbol;
 export type Branded<Name extends string> = number & { readonly [brand]: Name };
@@ -16,7 +16,9 @@ export type Term = Branded<'Term'>;
 export type LogIndex = Branded<'LogIndex'>;
 
 function checked(value: number, what: string): number {
-  assert(Number.isSafeInteger(value) && value >= 0, `${what} is not a non-negative safe integer`, { value });
+  if (!Number.isSafeInteger(value) || value < 0) {
+    throw new InvariantError(`${what} is not a non-negative safe integer`, { value });
+  }
   return value;
 }
 

@@ -235,8 +235,10 @@ export const isPessimistic = (command: TxnCommand): boolean =>
 /** Returns every key that a command reads or writes. */
 export function keysOfCommand(command: TxnCommand): readonly Uint8Array[] {
   switch (command.type) {
-    case 'prewrite':
-      return [...command.mutations.map(({ key }) => key), ...command.reads];
+    case 'prewrite': {
+      const written = command.mutations.map(({ key }) => key);
+      return command.reads.length === 0 ? written : written.concat(command.reads);
+    }
     case 'check-status':
     case 'heartbeat':
     case 'cleanup':

@@ -45,14 +45,19 @@ export function uncachedRecords(
   isBuffered: (key: Uint8Array) => boolean,
 ): NeededRecord[] {
   const uncached: NeededRecord[] = [];
-  const add = (key: Uint8Array, need: RecordNeed): void => {
-    const records: NeededRecord[] = [{ key: dataKey(key), need }];
-    if (isVersioned) {
-      records.push({ key: keyStateKey(key), need: 'value' });
+  const addRecord = (key: Uint8Array, need: RecordNeed): void => {
+    if (engine.isCached?.(key, need) === false) {
+      uncached.push({ key, need });
     }
-    const missing = records.filter((record) => engine.isCached?.(record.key, record.need) === false);
-    if (missing.length > 0 && !isBuffered(key)) {
-      uncached.push(...missing);
+  };
+  const add = (key: Uint8Array, need: RecordNeed): void => {
+    const before = uncached.length;
+    addRecord(dataKey(key), need);
+    if (isVersioned) {
+      addRecord(keyStateKey(key), 'value');
+    }
+    if (uncached.length > before && isBuffered(key)) {
+      uncached.length = before;
     }
   };
   keys.values.forEach((key) => add(key, 'value'));

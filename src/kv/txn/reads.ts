@@ -86,7 +86,7 @@ function entryOf({ region }: ReadInput, key: Uint8Array, { stored, changedTs }: 
 async function entriesOf(input: ReadInput, view: View, rows: readonly Row[], read: Read): Promise<EntryAt[]> {
   const entries: Found[] = [];
   const olderReads: Promise<unknown>[] = [];
-  for (const [i, row] of rows.entries()) {
+  rows.forEach((row, i) => {
     const met = meet(row, read);
     const version = met === 'pass' ? versionAt(view, input.region.versioning, row, read.ts) : undefined;
     if (version instanceof Promise) {
@@ -94,7 +94,7 @@ async function entriesOf(input: ReadInput, view: View, rows: readonly Row[], rea
     } else {
       entries[i] = met === 'pass' ? version && entryOf(input, row.key, version, read) : met;
     }
-  }
+  });
   if (olderReads.length > 0) {
     await Promise.all(olderReads);
   }

@@ -58,12 +58,13 @@ const KEYS_PER_COMMAND = 256;
 type Read = GetAt | ScanAt | Validate;
 
 export function locksIn(response: TxnResponse): readonly LockInfo[] {
+  const locks: LockInfo[] = [];
   if (response.type === 'entries') {
-    return response.entries.flatMap(({ error }) => (error?.type === 'locked' ? [error.lock] : []));
+    response.entries.forEach(({ error }) => error?.type === 'locked' && locks.push(error.lock));
+  } else if (response.type === 'failed') {
+    response.errors.forEach((error) => error.type === 'locked' && locks.push(error.lock));
   }
-  return response.type === 'failed'
-    ? response.errors.flatMap((error) => (error.type === 'locked' ? [error.lock] : []))
-    : [];
+  return locks;
 }
 
 function tooEarly(

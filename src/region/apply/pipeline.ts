@@ -66,6 +66,7 @@ export class Pipeline {
   #answers: readonly { readonly proposal: PendingProposal; readonly outcome: EntryOutcome }[] = NO_ITEMS;
   /** The plain batches in flight, oldest first. The newest is open until the store's writer takes it. */
   #flights: readonly Flight[] = NO_ITEMS;
+  #unwritten: readonly WriteBuffer[] = NO_ITEMS;
   #open: Flight | undefined;
   #unscheduled: Flight | undefined;
   /** The batch of a {@link flush}. It follows all plain ones, and readers ignore it because it is not answered yet. */
@@ -185,6 +186,7 @@ export class Pipeline {
     const isLent = this.#borrower !== undefined;
     if (open === undefined || (!isLent && open.writes.bytes >= JOINED_BYTES_MAX)) {
       this.#flights = withItem(this.#flights, flight);
+      this.#unwritten = [...this.#unwritten, flight.writes];
       this.#open = flight;
       this.#unscheduled = flight;
       this.#schedule();
@@ -237,6 +239,7 @@ export class Pipeline {
       this.#flushing = undefined;
     } else {
       this.#flights = withoutFirst(this.#flights);
+      this.#unwritten = this.#flights.length === 0 ? NO_ITEMS : this.#unwritten.slice(1);
     }
     this.#durable = flight.after;
     return flight;
@@ -284,7 +287,7 @@ export class Pipeline {
 
   /** The answered writes that may not be in the engine yet, oldest first. */
   get unwritten(): readonly WriteBuffer[] {
-    return this.#flights.length === 0 ? NO_ITEMS : this.#flights.map(({ writes }) => writes);
+    return this.#unwritten;
   }
 
   get unwrittenBytes(): number {

@@ -130,7 +130,8 @@ export function* executeVersioned(
   const results: OpResult[] = [];
   let revision = firstRevision;
   let newest = maxRevision;
-  for (const [i, count] of requests.entries()) {
+  for (let i = 0; i < requests.length; i++) {
+    const count = requests[i] as number;
     const first = count === 0 ? undefined : ops[results.length];
     const timeMs = first?.type === 'txn' ? first.timeMs : undefined;
     const input = { records, fetchedTs: timestamps[i] as bigint, revision, nowMs, timeMs };

@@ -53,6 +53,12 @@ function addOpen(txn: TxnState, item: Queued): void {
   }
 }
 
+function keyTextsOf(ops: readonly WriteOp[]): string[] {
+  const texts: string[] = [];
+  ops.forEach((op) => keysOfOp(op).forEach((key) => texts.push(toLatin1(key))));
+  return texts;
+}
+
 /** Queues a write that admission has accepted. */
 export function enqueueWrite(replica: Replica, admitted: WriteRequest): void {
   const request = withRangesAsReads(replica, admitted);
@@ -65,7 +71,7 @@ export function enqueueWrite(replica: Replica, admitted: WriteRequest): void {
   if (first?.type === 'txn' && first.command.type !== 'forget-keys') {
     noteUse(replica);
   }
-  const keys = ops.some((op) => op.type === 'delete-range') ? undefined : ops.flatMap(keysOfOp).map(toLatin1);
+  const keys = ops.some((op) => op.type === 'delete-range') ? undefined : keyTextsOf(ops);
   enqueue(replica, { type: 'write', request }, keys, needsTimestamp(first) ? undefined : 0n);
 }
 

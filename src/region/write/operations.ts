@@ -4,7 +4,7 @@ import type { WriteOp } from '../../codec/command.ts';
 import type { RegionError } from '../../codec/region-error.ts';
 import type { Region } from '../../meta/region.ts';
 import { keyNotInRegion } from '../refusal.ts';
-import { keysOfCommand, type TxnCommand } from '../../codec/txn-command.ts';
+import { keysOfCommand, type Mutation, type TxnCommand } from '../../codec/txn-command.ts';
 import { NO_ITEMS } from '../../base/short-list.ts';
 
 /** Returns the single keys that an operation reads or writes. A range deletion has none. */
@@ -15,18 +15,17 @@ export function keysOfOp(op: WriteOp): readonly Uint8Array[] {
   return op.type === 'txn' ? keysOfCommand(op.command) : [op.key];
 }
 
+const addKeyBytes = (sum: number, key: Uint8Array): number => sum + key.length + 16;
+const keyBytes = (keys: readonly Uint8Array[]): number => keys.reduce(addKeyBytes, 0);
+const addMutationBytes = (sum: number, { key, value }: Mutation): number => addKeyBytes(sum, key) + value.length;
+
 function commandBytes(command: TxnCommand): number {
-  const keyBytes = (sum: number, key: Uint8Array): number => sum + key.length + 16;
-  const bytes = keysOfCommand(command).reduce(keyBytes, 64);
-  if (command.type === 'pessimistic-lock') {
-    return command.absentKeys.reduce(keyBytes, bytes + command.primary.length);
+  if (command.type === 'prewrite') {
+    const { primary, mutations, reads, secondaries } = command;
+    return primary.length + mutations.reduce(addMutationBytes, 0) + keyBytes(reads) + keyBytes(secondaries);
   }
-  return command.type === 'prewrite'
-    ? command.mutations.reduce(
-        (sum, { value }) => sum + value.length,
-        command.secondaries.reduce(keyBytes, bytes + command.primary.length),
-      )
-    : bytes;
+  const bytes = keyBytes(keysOfCommand(command));
+  return command.type === 'pessimistic-lock' ? bytes + command.primary.length + keyBytes(command.absentKeys) : bytes;
 }
 
 /** About what an operation adds to an entry. */
@@ -47,7 +46,7 @@ export function opBytes(op: WriteOp): number {
     case 'expire':
       return op.key.length + 16;
     case 'txn':
-      return commandBytes(op.command);
+      return commandBytes(op.command) + 64;
   }
 }
 

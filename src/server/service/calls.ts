@@ -42,6 +42,7 @@ import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
 import type { KeyRange as WireRange } from '../../gen/kvrpcpb.ts';
 
 const key = (request: { readonly key: Uint8Array }) => [request.key];
+const keyOf = (item: { readonly key: Uint8Array }): Uint8Array => item.key;
 const keys = (request: { readonly keys: readonly Uint8Array[] }) => request.keys;
 const primary = (request: { readonly primary: Uint8Array }) => [request.primary];
 const range = ({ startKey, endKey }: WireRange) => [{ start: startKey, end: endKey }];
@@ -91,7 +92,7 @@ const SDK_TXN: SdkTxnTable = {
   prewrite: {
     role: 'write',
     keys: (request) => [
-      ...request.mutations.flatMap(key),
+      ...request.mutations.map(keyOf),
       request.primary,
       ...request.secondaries,
       ...[...request.reads, ...(request.readRanges ?? [])].map((read) => ({ read })),
@@ -184,9 +185,9 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   RawBatchPut: {
     method: m.rawBatchPut,
     role: 'write',
-    keys: ({ pairs }) => pairs.flatMap(key),
+    keys: ({ pairs }) => pairs.map(keyOf),
     metric: 'raw_batch_put',
-    route: writesKeys(({ pairs }) => pairs.flatMap(key)),
+    route: writesKeys(({ pairs }) => pairs.map(keyOf)),
     failed: textOnly,
     storedValues: 'ignored',
     run: putPairs,
@@ -294,9 +295,9 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   Prewrite: {
     method: m.kvPrewrite,
     role: 'write',
-    keys: ({ mutations, primaryLock, secondaries }) => [...mutations.flatMap(key), primaryLock, ...secondaries],
+    keys: ({ mutations, primaryLock, secondaries }) => [...mutations.map(keyOf), primaryLock, ...secondaries],
     metric: 'txn_prewrite',
-    route: writesKeys(({ mutations }) => mutations.flatMap(key)),
+    route: writesKeys(({ mutations }) => mutations.map(keyOf)),
     ...txnCall(commands.prewrite, (regionError, errors) => ({
       regionError,
       errors,
@@ -365,9 +366,9 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   PessimisticLock: {
     method: m.kvPessimisticLock,
     role: 'write',
-    keys: ({ mutations, primaryLock }) => [...mutations.flatMap(key), primaryLock],
+    keys: ({ mutations, primaryLock }) => [...mutations.map(keyOf), primaryLock],
     metric: 'txn_lock',
-    route: writesKeys(({ mutations }) => mutations.flatMap(key)),
+    route: writesKeys(({ mutations }) => mutations.map(keyOf)),
     ...txnCall(pessimisticLock, failedLock),
     variant: (request) => (mayReturnValues(request) ? { storedValues: 'returned' } : undefined),
   },
@@ -426,7 +427,7 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
     role: 'write',
     keys: ({ ops }) => ops.map((op) => op.key),
     metric: 'data_write',
-    route: writesKeys(({ ops }) => ops.flatMap(key)),
+    route: writesKeys(({ ops }) => ops.map(keyOf)),
     failed: notWritten,
     run: data.write,
     variant: ({ ops }) => ({

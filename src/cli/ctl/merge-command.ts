@@ -86,17 +86,21 @@ async function mergeRange(session: Session, flags: MergeFlags): Promise<ExitCode
       await print(message);
     }
   };
-  const result = await runWait(session, 'stopped; running merges finish, and the same command continues', (limits) =>
-    admin.mergeRange(range, { ...limits, dryRun, keepPlain, reason, onProgress }),
-  );
+  const request = (isPlan: boolean): Promise<MergeRangeResult> =>
+    runWait(session, 'stopped; running merges finish, and the same command continues', (limits) =>
+      admin.mergeRange(range, { ...limits, dryRun: isPlan, keepPlain, reason, onProgress }),
+    );
+  // The warning precedes the merges, because they stay even if the command fails or is interrupted.
+  const plan = await request(true);
   if (dryRun) {
     await session.printer.note('dry run: nothing was started');
   }
-  if (result.newlyVersioned !== undefined) {
+  if (plan.newlyVersioned !== undefined) {
     await session.io.stderr.write(
-      `warning: ${formatNumberOf(result.newlyVersioned, 'plain region')} ${dryRun ? 'would become' : 'became'} versioned, where writes cost more and need PD; --keep-plain prevents that\n`,
+      `warning: ${formatNumberOf(plan.newlyVersioned, 'plain region')} ${dryRun ? 'would' : 'will'} become versioned, where writes cost more and need PD; --keep-plain prevents that\n`,
     );
   }
+  const result = dryRun ? plan : await request(false);
   if (result.obstacle !== undefined) {
     await session.io.stderr.write(
       `warning: the merge cannot finish now: ${result.obstacle.message}\nnext: ${result.obstacle.hint}\n`,

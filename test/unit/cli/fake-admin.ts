@@ -358,6 +358,12 @@ export class FakeAdmin {
         return isThere ? { nothingToDo: true } : submit(request);
       })
       .unary(adminMethods.mergeRegion, submit)
+      .unary(adminMethods.mergeRange, ({ dryRun }) => {
+        if (!dryRun) {
+          throw new Error('this PD only plans the merge of a range');
+        }
+        return { merges: 2, bytesToCopy: 0, kept: [], operatorIds: [], newlyVersioned: 2 };
+      })
       .unary(adminMethods.splitRegion, submit)
       .unary(adminMethods.scatterRegion, submit)
       .unary(adminMethods.addPeer, submit)

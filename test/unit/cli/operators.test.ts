@@ -60,3 +60,8 @@ test('history is what list --ended shows', async () => {
   expect(JSON.parse(history.stdout)).toEqual(JSON.parse(list.stdout));
   expect(history.stdout).not.toBe((await admin.run(['ctl', 'operator', 'list', '-o', 'json'])).stdout);
 });
+
+test('the merge of a range warns of versioning before it starts, so that a failure cannot hide the warning', async () => {
+  const { stderr } = await new FakeAdmin().run(['ctl', 'region', 'merge', '--prefix', 'logs/']);
+  expect(stderr).toMatch(/^warning: 2 plain regions will become versioned.*\nerror: cannot merge regions/);
+});

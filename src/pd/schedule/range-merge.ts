@@ -5,11 +5,19 @@
 import { type RegionId, regionId, storeId } from '../../base/ids.ts';
 import { compareEnds, type KeyRange } from '../../base/key-range.ts';
 import { formatBytes, formatNumberOf } from '../../base/units.ts';
-import { type MergeGroup, type MergeLimits, nextAlignments, nextMerges, planMerges } from '../../meta/merge-plan.ts';
+import {
+  haveSameStores,
+  type MergeGroup,
+  type MergeLimits,
+  nextAlignments,
+  nextMerges,
+  planMerges,
+} from '../../meta/merge-plan.ts';
 import { type PlannedRegion, type RegionInfo, toPlanRegion } from '../cluster/region-info.ts';
 import { type PlacementConfig, SPLIT_SIZE_SHARE } from '../defaults.ts';
 import {
   canReceive,
+  checkSpace,
   checkVersioning,
   firstRefusal,
   mayAlign,
@@ -75,10 +83,21 @@ export function newlyVersioned({ regions }: MergeGroup<Member>): number {
 }
 
 /** Returns why some merge of these groups would wait for a store, whether in the next round or in a later one. */
-export function storeObstacle({ cluster, nowMs }: MergeCheckContext, groups: RangePlan['groups']): Refusal | undefined {
-  return [...new Set(groups.flatMap(({ regions }) => regions.flatMap(({ stores }) => stores)))]
-    .map((store) => checkUsable(cluster, storeId(store), nowMs))
-    .find((refusal) => refusal !== undefined && refusal.code !== 'StoreRemoving');
+export function storeObstacle(context: MergeCheckContext, groups: RangePlan['groups']): Refusal | undefined {
+  const used = new Set(groups.flatMap(({ regions }) => regions.flatMap(({ stores }) => stores)));
+  return [
+    ...[...used].map((store) => checkUsable(context.cluster, storeId(store), context.nowMs)),
+    ...groups.map((group) => checkMeasured(group) ?? checkAnchorSpace(context, group)),
+  ].find((refusal) => refusal !== undefined && refusal.code !== 'StoreRemoving');
+}
+
+/** Without an anchor, only regions on the same stores can merge. */
+function checkAnchorSpace(context: MergeCheckContext, { anchor, regions }: MergeGroup<Member>): Refusal | undefined {
+  if (anchor !== undefined || regions.every((region) => haveSameStores(region, regions[0] ?? region))) {
+    return undefined;
+  }
+  const peers = regions.flatMap(({ info }) => info.region.peers);
+  return checkSpace(context, peers);
 }
 
 export interface RangeRound {

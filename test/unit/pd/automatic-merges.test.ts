@@ -4,7 +4,7 @@ import { KIB, MIB } from '../../../src/base/units.ts';
 import { createRng } from '../../../src/env/rng.ts';
 import { DEFAULT_PLACEMENT_CONFIG, type PlacementConfig } from '../../../src/pd/defaults.ts';
 import { firstRefusal } from '../../../src/pd/schedule/checker/merge-checks.ts';
-import { nextRound, planRange } from '../../../src/pd/schedule/range-merge.ts';
+import { nextRound, planRange, storeObstacle } from '../../../src/pd/schedule/range-merge.ts';
 import { loadPdConfig } from '../../../src/server/config.ts';
 import { MergingWorld, type Shape, keyAt } from './merging-world.ts';
 import { R } from './world.ts';
@@ -272,4 +272,26 @@ test.each<[string | undefined, Partial<PlacementConfig>, (world: MergingWorld) =
   expect(firstRefusal(world.placement.explainMerge(R(1), R(2), true))?.code).toBe(code);
   expect(world.placement.explainRegion(R(1))?.find(({ name }) => name === 'merge-checker')?.refusal?.code).toBe(code);
   expect(world.patrol()).toHaveLength(code === undefined ? 1 : 0);
+});
+
+test.each<[string, Shape, number[], string | undefined]>([
+  ['a full store under each region', [MIB, THERE], [1, 4], 'store 1 is low on space'],
+  ['a full store under one region', [MIB, THERE], [1], undefined],
+  ['full stores and nothing to copy', [MIB, HERE], HERE, undefined],
+])('the dry run of a range with %s agrees with its first round', (_, second, full, obstacle) => {
+  const world = new MergingWorld([[MIB, HERE], second]);
+  full.forEach((store) => world.beat(store, { availableBytes: 100 * MIB }));
+  const context = world.placement.coordinator.mergeContext();
+  const plan = planRange(context, FULL_RANGE);
+  expect(storeObstacle(context, plan.groups)?.message).toBe(obstacle);
+  expect(nextRound(context, plan).merges).toHaveLength(obstacle === undefined ? 1 : 0);
+});
+
+test('the dry run of a range names a region whose size a new PD has not learned', () => {
+  const world = new MergingWorld(repeated(2, [MIB, HERE]));
+  world.truth(2).sizeBytes = 0;
+  world.restart();
+  [1, 2].forEach((id) => world.report(id));
+  const context = world.placement.coordinator.mergeContext();
+  expect(storeObstacle(context, planRange(context, FULL_RANGE).groups)?.message).toBe('region 2 has an unknown size');
 });

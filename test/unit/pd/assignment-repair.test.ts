@@ -157,3 +157,24 @@ test.each(['default', 'other'])('with %s rules, a follower votes only until the 
   pass(made, 100);
   expect(made.regionAt('a').region.epoch).toEqual(epoch);
 });
+
+test.each([
+  ['c', 'learner'],
+  ['a', 'voter'],
+])('with the spare store in zone %s, the follower in zone c ends as a %s', (spareZone, role) => {
+  const made = new DocumentWorld([], { warmupMaxMs: 0, locationLabels: ['zone'] });
+  for (const [i, zone] of ['a', 'b', 'c', spareZone].entries()) {
+    made.world.addStore(i + 1, [
+      { key: 'name', value: `pod${i + 1}` },
+      { key: 'zone', value: zone },
+    ]);
+  }
+  made.world.region({ id: 1, on: ['1', '2', '3'] });
+  const assignedPods = [
+    { name: 'pod1', type: 'primary' },
+    { name: 'pod3', type: 'follower' },
+  ];
+  made.apply({ kind: 'Partition', metadata: { name: 'a' }, spec: { range: { start: 'a', end: 'o' }, assignedPods } });
+  pass(made, 60);
+  expect(made.regionAt('a').region.peers.find(({ storeId }) => storeId === 3)?.role).toBe(role);
+});

@@ -133,6 +133,16 @@ test.each([
   expect(chooseTarget(cluster, info, undefined, 0, () => true)).toEqual({ type: 'ok', value: id });
 });
 
+test('a replica that has arrived counts only once against the space of its store', () => {
+  const world = filled(6, ['1', '2']);
+  const withFree =
+    (mib: number): Disk =>
+    (id, used) => ({ capacityBytes: 4000 * MIB, availableBytes: (id === 3 ? mib : 4000) * MIB - used });
+  run(world, 20, withFree(920));
+  run(world, 20, withFree(1020));
+  expect(copies(world)).toBe(5);
+});
+
 test('balancing does not fill a store until it is low on space', () => {
   const world = filled(20);
   world.addStore(4);

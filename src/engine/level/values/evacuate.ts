@@ -51,26 +51,26 @@ export async function liveShare(ctx: ValueContext, lists: readonly OwnRecord[]):
     return { bytes: 0, share: 1, valueShare: 1 };
   }
   const bytes = last.offset + last.length;
-  const samples: Listed[] = [];
-  let taken = 0;
+  /** How many samples fall into each value, by the offset at which it ends. */
+  const hits = new Map<number, number>();
   const offsetOf = (sample: number): number => ((sample + ((sample * GOLDEN_RATIO) % 1)) * bytes) / SAMPLES;
-  for (const [i, list] of lists.entries()) {
-    const next = lists[i + 1];
-    if (next === undefined || offsetOf(taken) < startOf(next)) {
-      /** How many samples fall into each of the selected values. */
-      const hits: number[] = [];
-      const selected = valuesOf(list, (end) => {
-        const before = taken;
-        while (taken < SAMPLES && offsetOf(taken) < end) {
-          taken++;
-        }
-        return taken > before && hits.push(taken - before) > 0;
-      });
-      selected.forEach((value, at) => samples.push(...Array.from({ length: hits[at] as number }, () => value)));
+  let taken = 0;
+  let nextOffset = 0;
+  const isHit = (end: number): boolean => {
+    const before = taken;
+    for (; nextOffset < end; nextOffset = offsetOf(++taken)) {
+      hits.set(end, taken - before + 1);
     }
-  }
+    return taken > before;
+  };
+  const samples = lists.flatMap((list, i) => {
+    const next = lists[i + 1];
+    return next === undefined || nextOffset < startOf(next) ? valuesOf(list, isHit) : [];
+  });
   const valueShare = Math.max(...samples.map(({ length }) => length)) / bytes;
-  return { bytes, share: (await living(ctx, samples)).length / SAMPLES, valueShare };
+  const live = await living(ctx, samples);
+  const liveHits = live.reduce((sum, { offset, length }) => sum + (hits.get(offset + length) as number), 0);
+  return { bytes, share: liveHits / SAMPLES, valueShare };
 }
 
 async function move(ctx: ValueContext, values: readonly Listed[]): Promise<void> {

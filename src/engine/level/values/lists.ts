@@ -43,12 +43,13 @@ export function firstValueOf(list: OwnRecord): Listed {
 export function valuesOf(list: OwnRecord, isWanted: (end: number) => boolean = () => true): Listed[] {
   const file = numberInKey(list.key, 0);
   const values: Listed[] = [];
-  const bytes = bufferOf(list.value);
-  for (let at = 0, offset = startOf(list); at < bytes.length; ) {
-    const keyEnd = at + LENGTH_BYTES + bytes.readUInt32LE(at);
-    const length = bytes.readDoubleBE(keyEnd + LENGTH_BYTES);
+  const { buffer, byteOffset, byteLength } = list.value;
+  const view = new DataView(buffer, byteOffset, byteLength);
+  for (let at = 0, offset = startOf(list); at < byteLength; ) {
+    const keyEnd = at + LENGTH_BYTES + view.getUint32(at, true);
+    const length = view.getFloat64(keyEnd + LENGTH_BYTES);
     if (isWanted(offset + length)) {
-      values.push({ key: bytes.subarray(at + LENGTH_BYTES, keyEnd), file, offset, length });
+      values.push({ key: list.value.subarray(at + LENGTH_BYTES, keyEnd), file, offset, length });
     }
     offset += length;
     at = keyEnd + LENGTH_BYTES + NUMBER_BYTES;

@@ -209,3 +209,13 @@ test('a missing replica is explained by what it waits for', () => {
   run(world, 3);
   expect(hints(world)).toEqual([expect.stringContaining('sending a snapshot or log entries to store 3')]);
 });
+
+test('three full stores shed in turns, even if their disks show the free space late', () => {
+  const world = filled(32);
+  world.addStore(4);
+  run(world, 120, (id, used) => ({
+    capacityBytes: 1650 * MIB,
+    availableBytes: id === 4 ? 1650 * MIB - used : 0,
+  }));
+  expect(counts(world, 'peers')).toEqual([24, 24, 24, 24]);
+});

@@ -32,7 +32,8 @@ export function scheduleRegionBalance(context: SchedulerContext): OperatorGroup 
   const budgets = new Map(loads.map((load) => [load.storeId, intakeBytes(context, load)]));
   const move = (source: StoreLoad, target: StoreLoad, sizeBytesMax: number): OperatorGroup | undefined =>
     moveOneReplica(context, source.storeId, target.storeId, Math.min(sizeBytesMax, budgets.get(target.storeId) ?? 0));
-  for (const source of loads.filter((load) => mustShed(context, load))) {
+  // The fullest store goes first, so that one store does not use up the space that all of them need.
+  for (const source of loads.filter((load) => mustShed(context, load)).sort((a, b) => bySize(b, a))) {
     for (const target of targets) {
       const group = move(source, target, Infinity);
       if (group !== undefined) {

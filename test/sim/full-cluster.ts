@@ -441,7 +441,6 @@ export class FullCluster {
           fastStepMs: 10_000,
           slowStepMs: 30_000,
           splitMergeIntervalMs: 2_000,
-          ...config.placement,
         },
         ...(config.measured && {
           allocation: {},
@@ -977,6 +976,5 @@ function raftstoreConfig(config: FullConfig): RaftstoreConfig {
     maxCommittedPerReadyBytes: config.maxCommittedPerReadyBytes,
     expiryCheckMs: config.expiryCheckMs ?? DEFAULT_RAFTSTORE_CONFIG.expiryCheckMs,
     ...splitKeys,
-    ...config.raftstore,
   };
 }

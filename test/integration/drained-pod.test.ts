@@ -18,7 +18,8 @@ test('the Partitions of a drained pod move on in phases, and the store ends when
     stores: 4,
     podNames: ['pod1', 'pod2', 'pod3', 'pod4'],
     storeSettings: ['raftstore.store-heartbeat=500ms'],
-    pdSettings: ['placement.proxy-threshold=3s'],
+    // The export and the diff must both finish before the move does.
+    pdSettings: ['placement.proxy-threshold=10s'],
   });
   const client = await cluster.client({ timeoutMs: 60_000 });
   const { documents } = client.admin();

@@ -4,6 +4,7 @@ import { isEpochStale } from '../meta/region.ts';
 import { isBiased } from './bias.ts';
 import { ensureCapture } from './changes/capture.ts';
 import { checkOnRequest } from './consistency/compare.ts';
+import { awaitLag } from './log/await-lag.ts';
 import { compactOnRequest } from './log/compaction.ts';
 import { proposeMaintenance } from './maintenance/change.ts';
 import { proposeChangePeer } from './membership/change.ts';
@@ -15,6 +16,17 @@ import type { Replica } from './replica.ts';
 import { startHalfSplit } from './split/measure.ts';
 import { startSplit } from './split/propose.ts';
 import { changeVersioning } from './txn/switching.ts';
+
+/** PD sends the next step as soon as a new leader reports, which is one commit before that leader may propose it. */
+function awaitsFirstCommit(replica: Replica, request: AdminRequest): boolean {
+  const { tickMs, electionTicks } = replica.ctx.config;
+  return (
+    ['change-peer', 'merge', 'split', 'half-split'].includes(request.body.type) &&
+    replica.isLeader &&
+    !replica.node.appliedInTerm() &&
+    awaitLag(replica, request, (tickMs * electionTicks) / 2)
+  );
+}
 
 /** Carries a request out, or says why not. */
 export function onAdmin(replica: Replica, request: AdminRequest): void {
@@ -40,6 +52,9 @@ export function onAdmin(replica: Replica, request: AdminRequest): void {
       });
       return;
     }
+  }
+  if (awaitsFirstCommit(replica, request)) {
+    return;
   }
   switch (body.type) {
     case 'split':

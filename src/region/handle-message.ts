@@ -9,6 +9,7 @@ import { onCheckStalePeer, onCheckStalePeerResponse, onGc, onGcWithTarget } from
 import { onSleep } from './hibernation/hibernation.ts';
 import type { Replica } from './replica.ts';
 import { attendReload } from './maintenance/duties.ts';
+import { requestWanted } from './snapshot/offer.ts';
 import { onSizeReport } from './split/known-size.ts';
 import { holdsReadIndex } from './txn/queue.ts';
 
@@ -95,6 +96,10 @@ export function onPeerMessage(replica: Replica, message: PeerMessage): void {
   const result = replica.node.step(raftMessage);
   if (result.type !== 'ok') {
     replica.log.debug({ type: raftMessage.type, result: JSON.stringify(result) }, 'raft message refused');
+  }
+  if (raftMessage.reject && replica.isLeader) {
+    // A rejection that calls for a snapshot produces no Ready, so the request would wait for the next heartbeat.
+    requestWanted(replica);
   }
 }
 

@@ -137,6 +137,8 @@ describe('snapshots', () => {
     const cluster = await scene.start({ stores: 4 });
     const parents = scene.holdSnapshots((m) => m.regionId === 1 && m.to.storeId === 4 && m.epoch.version === 1);
     const children = scene.holdSnapshots((m) => m.regionId !== 1 && m.to.storeId === 4);
+    // A snapshot of the parent from after the split overlaps nothing, and may be installed.
+    const retries = scene.holdSnapshots((m) => m.regionId === 1 && m.to.storeId === 4 && m.epoch.version > 1);
     await scene.addLearner(1, 4);
     await cluster.until('a snapshot of the parent', () => parents.held.length > 0);
     const [left] = await cluster.mustSplit('k');
@@ -148,6 +150,7 @@ describe('snapshots', () => {
     await cluster.advance(200);
     const installing = [1, left.id].filter((region) => scene.status(4, region)?.state === 'installing');
     expect(installing.length).toBeLessThanOrEqual(1);
+    retries.release();
     resume();
     await scene.data(1, 4);
     await scene.data(left.id, 4);

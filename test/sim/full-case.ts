@@ -129,6 +129,9 @@ export interface FullConfig extends SimConfig {
   /** Stores run the product's own storage layer instead of the engine in memory. */
   readonly storage?: StorageConfig;
   readonly measured?: MeasuredConfig;
+  /** These replace the simulator's own settings. */
+  readonly raftstore?: Partial<RaftstoreConfig>;
+  readonly placement?: Partial<PlacementConfig>;
 }
 
 /**

@@ -441,6 +441,7 @@ export class FullCluster {
           fastStepMs: 10_000,
           slowStepMs: 30_000,
           splitMergeIntervalMs: 2_000,
+          ...config.placement,
         },
         ...(config.measured && {
           allocation: {},
@@ -976,5 +977,6 @@ function raftstoreConfig(config: FullConfig): RaftstoreConfig {
     maxCommittedPerReadyBytes: config.maxCommittedPerReadyBytes,
     expiryCheckMs: config.expiryCheckMs ?? DEFAULT_RAFTSTORE_CONFIG.expiryCheckMs,
     ...splitKeys,
+    ...config.raftstore,
   };
 }

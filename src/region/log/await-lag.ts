@@ -6,7 +6,13 @@ import { minProgress } from '../merge/min-progress.ts';
 import type { AdminRequest } from '../messages.ts';
 import type { Replica } from '../replica.ts';
 
-/** Hands the request to the leader again after a tick. Returns false instead if it has waited for `waitMs`. */
+const FIRST_RETRY_MS = 2;
+
+/** Returns the delay before a waiting request is checked again. A healthy replica answers within milliseconds. */
+export const retryDelayMs = ({ ctx }: Replica, waitedMs: number): number =>
+  Math.min(ctx.config.tickMs, Math.max(FIRST_RETRY_MS, waitedMs));
+
+/** Asks the replicas for their positions, and hands the request to the leader again. Returns false instead if it has waited for `waitMs`. */
 export function awaitLag(replica: Replica, request: AdminRequest, waitMs: number): boolean {
   const { ctx, node, regionId } = replica;
   const { matched, committed } = minProgress(replica);
@@ -16,6 +22,7 @@ export function awaitLag(replica: Replica, request: AdminRequest, waitMs: number
     return false;
   }
   const again = (): void => void ctx.router.toReplica(regionId, { type: 'admin', request: { ...request, lag } });
-  ctx.clock.setTimer(ctx.config.tickMs, again, 'await-lag');
+  node.ping();
+  ctx.clock.setTimer(retryDelayMs(replica, nowMs - lag.atMs), again, 'await-lag');
   return true;
 }

@@ -165,6 +165,10 @@ export function onChangePeerApplied(
     askForReport(replica);
     replica.contacts.follow(region.peers, ctx.clock.monoMs());
     onMembersChanged(replica);
+    if (region.peers.length > before.peers.length) {
+      // A store creates the new replica when it gets a heartbeat.
+      replica.node.ping();
+    }
   }
   for (const removed of before.peers) {
     if (removed.id !== replica.peer.id && replica.isLeader && !region.peers.some((p) => p.id === removed.id)) {

@@ -3,12 +3,12 @@
  * The time of a replica's last message proves nothing: its store may have died since, and the message may have been delayed.
  */
 import { findPeer, isVoterRole, type Peer, type Region } from '../../meta/region.ts';
+import { retryDelayMs } from '../log/await-lag.ts';
 import type { AdminRequest } from '../messages.ts';
 import type { Replica } from '../replica.ts';
 import { hasVoterQuorum } from '../voter-quorum.ts';
 
 const WAIT_ELECTION_TIMEOUTS = 2;
-const FIRST_RETRY_MS = 2;
 
 /** A change of learners, or the end of a joint configuration, cannot commit without a majority of its result anyway. */
 function keepsVoters(before: Region, after: Region): boolean {
@@ -45,6 +45,6 @@ export function confirmQuorum(replica: Replica, request: AdminRequest, after: Re
     node.pollMembers();
   }
   const again = (): void => void ctx.router.toReplica(regionId, { type: 'admin', request: { ...request, poll } });
-  ctx.clock.setTimer(Math.min(tickMs, Math.max(FIRST_RETRY_MS, waitedMs)), again, 'confirm-quorum');
+  ctx.clock.setTimer(retryDelayMs(replica, waitedMs), again, 'confirm-quorum');
   return false;
 }

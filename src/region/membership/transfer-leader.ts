@@ -94,7 +94,8 @@ export function transferLeader(replica: Replica, request: AdminRequest, target: 
     refusedTransfer(replica.region) ?? refusalFor(replica, target, request.lag?.lastIndex ?? replica.node.lastIndex);
   if (refusal !== undefined) {
     const { tickMs, electionTicks } = replica.ctx.config;
-    const mayCatchUp = refusal.code === 'TargetLags' && !isSilent(replica, target.id);
+    const mayCatchUp =
+      (refusal.code === 'TargetLags' || refusal.code === 'ConfChangePending') && !isSilent(replica, target.id);
     if (!mayCatchUp || !awaitLag(replica, request, tickMs * electionTicks * CATCH_UP_SHARE)) {
       request.respond({ type: 'rejected', refusal });
     }

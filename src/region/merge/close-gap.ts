@@ -20,6 +20,8 @@ const GAP_CODES: ReadonlySet<StepRefusalCode> = new Set([
   'EntriesTooLarge',
   'AdminInLogGap',
   'PeerBehindSnapshot',
+  'PeerUnknown',
+  'TargetBehind',
 ]);
 
 /** Returns whether writes must wait, because the region is frozen or is about to be. */

@@ -24,6 +24,7 @@ export function sizeToPass({ ctx, region, size, splits }: Replica): KnownSize | 
   const isWorthIt = size.bytes >= PASSED_SHARE_MIN * regionSplitSizeBytes && size.written < regionSplitSizeBytes;
   return isWorthIt &&
     !splits.isMeasuring &&
+    !size.isMuchCollected &&
     changesOnlyByWrites(region) &&
     ctx.cluster.featureLevel >= SAVED_SIZES_LEVEL
     ? size.known

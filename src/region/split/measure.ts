@@ -43,7 +43,11 @@ export function lookAtSize(replica: Replica): void {
   const isDue = size.isDue(Math.min(bytesBetweenLooks(replica), size.staleAfterBytes));
   // A new leader waits a moment, because another replica may report the size (`known-size.ts`).
   const isUnknown = size.bytes === 0 && ctx.clock.monoMs() - replica.electedAtMs >= ctx.config.splitCheckMs / 4;
-  if (isDue || isUnknown || size.isDueOnSuspicion()) {
+  if (isDue && replica.region.versioning !== undefined && size.bytes > 0) {
+    // The records of transactions come and go all the time, so the scan is urgent only if the region may have to split.
+    const bytesLeft = bytesBetweenLooks(replica) - size.written;
+    measure(replica, () => size.written < bytesLeft);
+  } else if (isDue || isUnknown || size.isMuchCollected || size.isDueOnSuspicion()) {
     measure(replica, () => !isDue && size.written < splitLimits(ctx).partBytes / 2);
   }
 }
@@ -59,6 +63,7 @@ function bytesBetweenLooks({ size: { bytes, keys }, ctx }: Replica): number {
   return Math.max(partBytes / 8, Math.min(bytes / 2, maxBytes - bytes, roomForKeys));
 }
 
+/** A follower measures only to free space. Collected versions are no reason, because their collector reports them to the engine. */
 function lookAsFollower(replica: Replica): void {
   const { isMeasuring } = replica.splits;
   if (
@@ -72,7 +77,7 @@ function lookAsFollower(replica: Replica): void {
     return;
   }
   if (replica.snapshots.installing.type === 'none' && replica.size.isDue(replica.ctx.config.regionSplitSizeBytes)) {
-    measure(replica);
+    measure(replica, () => replica.region.versioning !== undefined && !replica.isLeader);
   }
 }
 

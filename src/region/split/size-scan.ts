@@ -54,7 +54,7 @@ export class SizeScan {
       const { family, cursor } = source;
       if (source.buffer.length === 0 && !cursor.isDone) {
         const page = await cursor.next({ limit: PAGE_KEYS, maxBytes: PAGE_BYTES, lengthsOnly: true });
-        source.buffer = page.entries.map(([key, value]) => ({
+        source.buffer = page.entries.map(({ 0: key, 1: value }) => ({
           userKey: family.userKeyOf(key),
           bytes: key.length + value.length,
           keys: Number(family.isKey?.(value.length) === true),

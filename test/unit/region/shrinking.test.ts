@@ -45,10 +45,10 @@ test('a suspicion that is never confirmed causes ever fewer measurements', () =>
 test('collected versions add up until the region is measured', () => {
   const size = measure(new RegionSize(), UNIFORM);
   size.noteCollected(MIB);
-  expect(size.isDue(Infinity)).toBe(false);
+  expect(size.isMuchCollected).toBe(false);
   size.noteCollected(MIB);
-  expect(size.isDue(Infinity)).toBe(true);
-  expect(measure(size, UNIFORM).isDue(Infinity)).toBe(false);
+  expect([size.isMuchCollected, size.isDue(Infinity)]).toEqual([true, false]);
+  expect(measure(size, UNIFORM).isMuchCollected).toBe(false);
 });
 
 test.each([

@@ -7,8 +7,9 @@
  */
 import type { TxnFailure } from '../../codec/txn-command.ts';
 import type { Collect, VersioningState } from '../../codec/txn-request.ts';
+import { sleep } from '../../env/clock.ts';
 import type { Region } from '../../meta/region.ts';
-import { laterTs } from '../../meta/timestamp.ts';
+import { laterTs, tsAt } from '../../meta/timestamp.ts';
 import { isFromFuture, type LockInfo, olderLock } from '../../meta/txn.ts';
 import { isForgettable, isWoundDown, reasonOf, type Versioning, type VersionReader } from '../../meta/versioning.ts';
 import { isPaused } from '../../region/maintenance/gate.ts';
@@ -31,6 +32,12 @@ const KEYS_PER_COMMAND = 256;
 const SHORT_KEY_BYTES = 256;
 /** A lock that nobody has met is resolved when it has been expired for this long. */
 const EXPIRED_MS_MIN = 30_000;
+/** A region is busy if transactions have used it within this time, and its key states fill a command. */
+const BUSY_MS = 1_000;
+/** A busy region keeps its key states this much longer, because many of those keys are written again before the next walk. */
+const KEPT_WHILE_BUSY_MS = 120_000;
+/** The pass over a busy region pauses between its commands for this long, which is well within the timeout of the step. */
+const PACED_MS_MAX = 15_000;
 
 /** What a pass over the key states of a region has found. */
 interface Pass {
@@ -144,7 +151,9 @@ export class Collection {
     versioning: Versioning,
     onlyLocks: boolean = false,
   ): Promise<Pass> {
-    const { backend, cluster } = this.#options;
+    const { backend, cluster, clock } = this.#options;
+    const pacedUntilMs = clock.monoMs() + PACED_MS_MAX;
+    const whileBusy = { ...versioning, safePoint: versioning.safePoint - tsAt(KEPT_WHILE_BUSY_MS) };
     const mayWrite = !isPaused(region);
     const pass: Pass = { oldestLock: undefined, hasLocks: false, hasStates: false };
     const isAbandoned = ({ startTs, ttlMs }: LockInfo): boolean =>
@@ -158,17 +167,22 @@ export class Collection {
         const isGone = mayWrite && (isOld || isAbandoned(lock)) && (await backend.locks.resolver.resolve(group, isOld));
         pass.oldestLock = isGone ? pass.oldestLock : olderLock(pass.oldestLock, lock);
       }
+      const isBusy = page.length >= KEYS_PER_COMMAND && !backend.isUnusedSince(region.id, clock.monoMs() - BUSY_MS);
       const keys = page
-        .filter(({ key, state }) => mayWrite && isForgettable(versioning, key, state))
+        .filter(({ key, state }) => mayWrite && isForgettable(isBusy ? whileBusy : versioning, key, state))
         .map(({ key }) => key);
       pass.hasLocks ||= locks.length > 0;
       pass.hasStates ||= keys.length < page.length;
       const count = keys.every(({ length }) => length <= SHORT_KEY_BYTES) ? 4 * KEYS_PER_COMMAND : KEYS_PER_COMMAND;
       for (let at = 0; at < keys.length; at += count) {
         const command = { type: 'forget-keys', keys: keys.slice(at, at + count) } as const;
+        const sentMs = clock.monoMs();
         if ((await unlessRefused(runCommand(backend, this.#headerOf(region), command))) === undefined) {
           pass.hasStates = true;
           break;
+        }
+        if (isBusy && clock.monoMs() < pacedUntilMs) {
+          await sleep(clock, clock.monoMs() - sentMs, 'forget-keys');
         }
       }
     }

@@ -24,13 +24,17 @@ export function watchLoad({ clock, meta, cluster }: Context): () => boolean {
 }
 
 /** Returns a function to call between the steps of a job. It pauses while the store is busy and the job can wait. */
-export function yielding(ctx: Context, canWait: () => boolean): () => Promise<void> {
+export function yielding(
+  ctx: Context,
+  canWait: () => boolean,
+  pauseFactor: number = PAUSE_FACTOR,
+): () => Promise<void> {
   const { clock } = ctx;
   const wasBusy = watchLoad(ctx);
   let stepStartMs = clock.monoMs();
   return async () => {
     if (wasBusy() && canWait()) {
-      await sleep(clock, Math.min(PAUSE_MS_MAX, PAUSE_FACTOR * (clock.monoMs() - stepStartMs)), 'yielding');
+      await sleep(clock, Math.min(PAUSE_MS_MAX, pauseFactor * (clock.monoMs() - stepStartMs)), 'yielding');
     }
     stepStartMs = clock.monoMs();
   };

@@ -585,6 +585,17 @@ describe('a step of the garbage collection', () => {
     expect([w.steps.join(' '), w.writes.length]).toEqual(['advance advance advance advance wind-down stop', 3]);
   });
 
+  test.each([
+    [512, tsAt(120_000), 0],
+    [512, tsAt(120_001), 1],
+    [255, 90n, 1],
+  ])('keeps many key states longer while transactions use the region (%#)', async (keys, safePoint, commands) => {
+    await put(90n, manyKeys(keys));
+    w.state.isUnused = false;
+    await collect(safePoint);
+    expect(w.writes).toHaveLength(commands);
+  });
+
   test.each(['lock', 'refusal'])('does not stop while a %s leaves a key state', async (why) => {
     await (why === 'lock' ? run(prewrite(20n, { a: '' })) : put(20n, 'a'));
     w.resolve.mockResolvedValue(true);

@@ -12,6 +12,7 @@ import {
   outcomeRange,
   regionStateKey,
 } from '../../../src/engine/keyspace.ts';
+import { sleep } from '../../../src/env/clock.ts';
 import type { Engine, WriteBatch } from '../../../src/env/engine.ts';
 import type { Region } from '../../../src/meta/region.ts';
 import { NO_REVISION } from '../../../src/meta/revision.ts';
@@ -43,8 +44,17 @@ describe('the collector', () => {
   const VALUE = Uint8Array.of(1);
   const BYTES = outcomeKey(utf8('a'), 1n).length + VALUE.length;
 
+  /** The duration of a write, and the rounds of the store during it. */
+  type Load = { writeMs: number; rounds: number; fullStores?: number[] };
+
   /** The key `a` has outcomes from timestamp 10 on, and `x` has one at 10. */
-  async function open(inMemory: Region | undefined, region: Region, state: PeerState = 'normal', count = 2) {
+  async function open(
+    inMemory: Region | undefined,
+    region: Region,
+    state: PeerState = 'normal',
+    count = 2,
+    load?: Load,
+  ) {
     await inBatch(engine, (batch) => {
       batch.put(
         regionStateKey(region.id),
@@ -59,10 +69,17 @@ describe('the collector', () => {
       batch.put(outcomeKey(utf8('x'), 10n), VALUE);
     });
     const [clock, measured, toReplica, regionOfKey] = [new VirtualClock(), vi.fn(), vi.fn(), vi.fn(() => inMemory)];
-    const write = (batch: WriteBatch, done: () => void) => engine.write(batch).then(done);
+    const round = { count: 0 };
+    const write = async (batch: WriteBatch, done: () => void) => {
+      await Promise.all([engine.write(batch), load && sleep(clock, load.writeMs, 'write')]);
+      round.count += load?.rounds ?? 0;
+      done();
+    };
+    const meta = { regionOfKey, counters: { stages: { round } } };
+    const cluster = { fullStores: load?.fullStores ?? [] };
     Object.assign(engine, { garbage: { measured } });
     const collector = new VersionCollector(
-      stub<StoreContext>({ engine, clock, write, meta: { regionOfKey }, router: { toReplica } }),
+      stub<StoreContext>({ engine, clock, write, meta, cluster, router: { toReplica } }),
     );
     collector.add(ALL);
     await drainMicrotasks();
@@ -89,6 +106,19 @@ describe('the collector', () => {
             [2, { collectedBytes: deleted * BYTES }],
           ],
     );
+  });
+
+  test.each<[string, Load, number]>([
+    ['pauses on a busy store', { writeMs: 10, rounds: 5 }, 80],
+    ['does not pause on an idle store', { writeMs: 10, rounds: 0 }, 20],
+    ['does not pause while a disk is full', { writeMs: 10, rounds: 5, fullStores: [1] }, 20],
+    ['stops pausing when it is late', { writeMs: 100_000, rounds: 50_000 }, 200_200],
+  ])('%s', async (_, load, totalMs) => {
+    const { clock, toReplica } = await open(regionAt(9_999n), regionAt(9_999n), 'normal', 1_030, load);
+    await clock.advance(totalMs - 1);
+    expect(toReplica).not.toHaveBeenCalled();
+    await clock.advance(1);
+    expect(toReplica.mock.calls).toMatchObject([[2, { collectedBytes: 1_031 * BYTES }]]);
   });
 
   test.each([

@@ -12,27 +12,37 @@ const SAMPLE_STEP = 8;
 const SAMPLES_MAX = 128;
 const SAMPLE_BYTES_MAX: number = MIB;
 
-/** The user keys whose whole values a write reads, and those of which it reads only whether they exist and when they expire. */
+/** The user keys that a write reads. In a versioned region, it also reads the key state of each. */
 export interface KeysRead {
   readonly values: readonly Uint8Array[];
+  /** The write reads only whether these values exist, and when they expire. */
   readonly expiries: readonly Uint8Array[];
+  /** The write reads nothing of these values. */
+  readonly states: readonly Uint8Array[];
 }
 
-export const countOf = ({ values, expiries }: KeysRead): number => values.length + expiries.length;
+export const countOf = ({ values, expiries, states }: KeysRead): number =>
+  values.length + expiries.length + states.length;
+
+/** Reads what the write needs of the key at a position in its three lists, and returns the number of bytes. */
+function readSample(engine: Engine, { values, expiries, states }: KeysRead, at: number): number | undefined {
+  if (at < values.length) {
+    return engine.getSync(dataKey(values[at] as Uint8Array))?.length;
+  }
+  const rest = at - values.length;
+  return rest < expiries.length
+    ? readExpiry(engine, expiries[rest] as Uint8Array)?.bytesRead
+    : engine.getSync(keyStateKey(states[rest - expiries.length] as Uint8Array))?.length;
+}
 
 export function areCold(engine: Engine, keys: KeysRead): boolean {
   const count = countOf(keys);
   if (count === 0 || engine.isCold === undefined) {
     return false;
   }
-  const { values, expiries } = keys;
   const step = Math.max(SAMPLE_STEP, Math.ceil(count / SAMPLES_MAX));
   for (let i = step, bytes = 0; i < count && bytes < SAMPLE_BYTES_MAX && !engine.isCold(); i += step) {
-    const key = values[i];
-    bytes +=
-      (key === undefined
-        ? readExpiry(engine, expiries[i - values.length] as Uint8Array)?.bytesRead
-        : engine.getSync(dataKey(key))?.length) ?? 0;
+    bytes += readSample(engine, keys, i) ?? 0;
   }
   return engine.isCold();
 }
@@ -50,9 +60,11 @@ export function uncachedRecords(
       uncached.push({ key, need });
     }
   };
-  const add = (key: Uint8Array, need: RecordNeed): void => {
+  const add = (key: Uint8Array, need: RecordNeed | undefined): void => {
     const before = uncached.length;
-    addRecord(dataKey(key), need);
+    if (need !== undefined) {
+      addRecord(dataKey(key), need);
+    }
     if (isVersioned) {
       addRecord(keyStateKey(key), 'value');
     }
@@ -62,6 +74,7 @@ export function uncachedRecords(
   };
   keys.values.forEach((key) => add(key, 'value'));
   keys.expiries.forEach((key) => add(key, 'expiry'));
+  keys.states.forEach((key) => add(key, undefined));
   return uncached;
 }
 

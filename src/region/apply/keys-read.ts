@@ -1,5 +1,6 @@
 /** Predicts which keys the execution of an entry reads. A wrong prediction costs only time. */
 import type { WriteCommand, WriteOp } from '../../codec/command.ts';
+import type { TxnCommand } from '../../codec/txn-command.ts';
 import type { Entry } from '../../raft/types.ts';
 import { countOf, type KeysRead } from '../../storage/read-ahead.ts';
 import type { Executor } from '../changes/recorder.ts';
@@ -10,12 +11,23 @@ import { decodePayload } from './payload.ts';
 const AHEAD_KEYS_MAX = 128;
 const AHEAD_ENTRY_BYTES_MAX = 65_536;
 
-export const NO_KEYS: KeysRead = Object.freeze({ values: [], expiries: [] });
+export const NO_KEYS: KeysRead = Object.freeze({ values: [], expiries: [], states: [] });
+
+/** The other commands read only key states. A prewrite that only locks its keys reads their values ahead for the commit. */
+const COMMANDS_WITH_VALUES: ReadonlySet<TxnCommand['type']> = new Set([
+  'prewrite',
+  'commit',
+  'resolve',
+  'pessimistic-lock',
+]);
 
 export function keysRead({ region, recording }: Executor, { ops, stamp }: WriteCommand): KeysRead {
   const { versioning, capture } = region;
   const coverage = capture && recording?.coverageOf(region);
   const listOf = (op: WriteOp): keyof KeysRead | undefined => {
+    if (op.type === 'txn') {
+      return COMMANDS_WITH_VALUES.has(op.command.type) ? 'values' : 'states';
+    }
     if (op.type !== 'put' && op.type !== 'delete') {
       return op.type === 'delete-range' ? undefined : 'values';
     }
@@ -31,7 +43,7 @@ export function keysRead({ region, recording }: Executor, { ops, stamp }: WriteC
   for (const op of ops) {
     const name = listOf(op);
     if (name !== undefined) {
-      const list = (keys ??= { values: [], expiries: [] })[name];
+      const list = (keys ??= { values: [], expiries: [], states: [] })[name];
       keysOfOp(op).forEach((key) => list.push(key));
     }
   }

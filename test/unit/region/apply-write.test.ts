@@ -89,6 +89,29 @@ describe('applying writes', () => {
     ]);
   });
 
+  it.each([
+    [2, false],
+    [200, false],
+    [200, true],
+  ])('removes %i key states without reading a value (cold: %s)', async (count, isCold) => {
+    const s = await StoreHarness.open();
+    const versioning = { segments: [{ start: utf8('b'), sinceTs: 1n }], safePoint: 0n, outcomeSafePoint: 0n };
+    await s.seed({ ...region, versioning });
+    s.start(1);
+    const readAhead = vi.fn((_: readonly { key: Uint8Array }[]) => Promise.resolve());
+    const getSync = vi.fn(s.engine.getSync.bind(s.engine));
+    Object.assign(s.engine, { readAhead, getSync, isCold: () => isCold, isCached: () => false });
+    const keys = Array.from({ length: count }, (_, i) => utf8(`c${i}`));
+    const ops = [{ type: 'txn', command: { type: 'forget-keys', keys } }] as const;
+    const stamp = { nowMs: 1_000, requests: [1], timestamps: [0n] };
+    const outcomes = s.apply(1, [commandEntry(6, { type: 'write', epoch: EPOCH, ops, stamp }, 6)]);
+    await s.run();
+    expect(outcomes.flatMap(resultsOf)).toMatchObject([{ result: DONE }]);
+    const ahead = readAhead.mock.calls.flatMap(([records]) => records.map(({ key }) => key));
+    expect(ahead).toEqual(count === 2 || isCold ? keys.map(keyStateKey) : []);
+    expect(getSync.mock.calls.filter(([key]) => key[0] === dataKey(utf8(''))[0])).toEqual([]);
+  });
+
   it('leaves entries for the next round when the earlier ones have read many keys', async () => {
     const s = await store();
     const swaps = Array.from({ length: 300 }, (_, i) => cas(`c${i}`, '1', '2'));

@@ -62,8 +62,8 @@ function checkHead(bytes: Uint8Array, headBytes: number, what: string): void {
   }
 }
 
-const encodeLock = (lock: StoredLock): Uint8Array =>
-  encodeRecord(FORMAT, [
+function encodeLock(lock: StoredLock): Uint8Array {
+  const fields = [
     LOCK_TYPES.indexOf(lock.type),
     lock.startTs,
     lock.primary,
@@ -74,8 +74,9 @@ const encodeLock = (lock: StoredLock): Uint8Array =>
     lock.secondaries,
     lock.value,
     lock.valueTtlMs,
-    ...(lock.forUpdateTs === undefined ? [] : [lock.forUpdateTs]),
-  ]);
+  ];
+  return encodeRecord(FORMAT, lock.forUpdateTs === undefined ? fields : [...fields, lock.forUpdateTs]);
+}
 
 function decodeLock(bytes: Uint8Array): StoredLock {
   const { fields: f } = decodeRecord(bytes, 'lock', FORMAT, LOCK_FIELDS, true);

@@ -64,21 +64,14 @@ const scratch: Uint8Array = new Uint8Array(scratchMemory);
 
 /** Adds what {@link seal} would make, or a deletion, through memory that the next call uses again. */
 export function addSealed(batch: CopyingBatch, key: Uint8Array, value: Uint8Array | undefined): void {
-  const valueAt = 2 * key.length + SEAL_BYTES;
-  if (valueAt + (value?.length ?? 0) > SCRATCH_BYTES) {
+  if (key.length + SEAL_BYTES + (value?.length ?? 0) > SCRATCH_BYTES) {
     return value === undefined ? batch.del(key) : batch.put(key, seal(key, value));
   }
-  scratch.set(key);
-  const ownKey = new Uint8Array(scratchMemory, 0, key.length);
   if (value === undefined) {
-    return batch.del(ownKey);
+    return batch.del(keyForNativeCall(key));
   }
-  // The key once more right before the value, so that one call sums both; the sum then takes the place of its end.
-  scratch.set(key, valueAt - key.length);
-  scratch.set(value, valueAt);
-  const both = new Uint8Array(scratchMemory, valueAt - key.length, key.length + value.length);
-  writeChecksum(scratch, valueAt - SEAL_BYTES, crcOf(both, key.length));
-  batch.put(ownKey, new Uint8Array(scratchMemory, valueAt - SEAL_BYTES, SEAL_BYTES + value.length));
+  sealInto(scratch, key.length, key, value);
+  batch.put(keyForNativeCall(key), new Uint8Array(scratchMemory, key.length, SEAL_BYTES + value.length));
 }
 
 /** Returns a copy that is valid until the next call of this module. Native code would have memory allocated for a small key. */

@@ -110,7 +110,9 @@ export class Conversions {
     if (converted.filter((field) => this.#isDue(kindOf(field))).length === 0) {
       return;
     }
-    const changed = changedByWriteBack(this.trial, bytes, output);
+    // The option `encode` may change its argument in place, so it must not get the object that the read returns.
+    const tried = this.#isExact ? tryRead(this.trial, () => bytes) : output;
+    const changed = changedByWriteBack(this.trial, bytes, tried);
     const [first] = changed ?? converted;
     this.isUnrepeatable ||= first !== undefined;
     if (first !== undefined && !this.#isExact) {

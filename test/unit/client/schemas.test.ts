@@ -379,3 +379,20 @@ test('with strict or encode, no reads and writes change a field that the program
   );
   await fc.assert(property, { numRuns: 150 });
 });
+
+test('strict refuses a conversion that changes a Date', () =>
+  withView(async (root) => {
+    const schema = z.object({ at: z.coerce.date().transform((at) => new Date(at.getTime() + 3_600_000)) });
+    const db = root.withCodec({ value: json({ schema, strict: true }) });
+    await expect(db.put('k', { at: new Date(0) })).rejects.toThrow('the field at would not read back unchanged');
+  }));
+
+test('a read returns the output although encode changes its argument', () =>
+  withView(async (root) => {
+    const encode = (item: { price: number }) => Object.assign(item, { price: item.price / 100 });
+    await root.withCodec({ value: json() }).put('tea', { price: 3 });
+    const db = root.withCodec({ value: json({ schema: Item, encode }) });
+    expect(await db.get('tea')).toEqual({ price: 300 });
+    await expect(db.put('tea', { price: 400 })).rejects.toThrow('would not read back unchanged');
+    expect(await db.get('tea')).toEqual({ price: 300 });
+  }));

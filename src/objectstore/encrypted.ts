@@ -3,6 +3,7 @@
  * either encrypted or plain: reading an object of the other kind is an error.
  */
 import { AppError } from '../base/app-error.ts';
+import { brandClasses } from '../base/brand.ts';
 import { equalBytes, utf8 } from '../base/bytes.ts';
 import { KIB } from '../base/units.ts';
 import { AgeKeys } from './age-keys.ts';
@@ -27,6 +28,8 @@ export class WrongKeyError extends AppError {
     super('WrongKey', message, { hint });
   }
 }
+
+brandClasses({ WrongKeyError });
 
 /** @param keyFile has one age secret key on each line. All of them decrypt, and the last one encrypts. */
 export async function encryptedStore(store: ObjectStore, keyFile: string): Promise<ObjectStore> {

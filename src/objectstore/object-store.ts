@@ -3,6 +3,7 @@
  * no append, no rename and no overwrite. A name is a relative path with `/` between its parts.
  */
 import { AppError } from '../base/app-error.ts';
+import { brandClasses } from '../base/brand.ts';
 import type { Clock } from '../env/clock.ts';
 
 /** The store may keep the parts that it receives, so the caller must not change them afterwards. */
@@ -92,6 +93,8 @@ export class ObjectWriteError extends AppError {
     });
   }
 }
+
+brandClasses({ ObjectReadError, ObjectNotFoundError, CorruptObjectError, ObjectWriteError });
 
 /** Returns the content in one piece, or undefined as soon as it exceeds `bytesMax`. */
 export async function readWhole(content: ObjectContent, bytesMax: number): Promise<Uint8Array | undefined> {

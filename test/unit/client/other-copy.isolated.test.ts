@@ -2,6 +2,12 @@
 import { expect, test, vi } from 'vitest';
 import { z } from 'zod';
 import { json } from '../../../src/index.ts';
+import {
+  ObjectNotFoundError,
+  ObjectReadError,
+  ObjectWriteError,
+  WrongKeyError,
+} from '../../../src/objectstore/index.ts';
 import { withView } from './fake-view.ts';
 
 test('a client understands the codecs and ranges of another copy', async () => {
@@ -30,4 +36,23 @@ test('a client understands the codecs and ranges of another copy', async () => {
     await space.put([5, 1.5], '');
     expect(await space.scan(other.prefix([5])).toArray()).toHaveLength(1);
   });
+});
+
+test('the errors of an object store are recognized by another copy', async () => {
+  vi.resetModules();
+  const other = await import('../../../src/objectstore/index.ts');
+  expect(other.ObjectNotFoundError).not.toBe(ObjectNotFoundError);
+  const errors = [
+    new other.ObjectNotFoundError('a'),
+    new other.ObjectReadError('a', 'denied'),
+    new other.ObjectWriteError('a', 'full'),
+    new other.WrongKeyError('another key', 'use the right one'),
+  ];
+  const kinds = [ObjectNotFoundError, ObjectReadError, ObjectWriteError, WrongKeyError];
+  expect(errors.map((error) => kinds.filter((kind) => error instanceof kind))).toEqual([
+    [ObjectNotFoundError, ObjectReadError],
+    [ObjectReadError],
+    [ObjectWriteError],
+    [WrongKeyError],
+  ]);
 });

@@ -122,6 +122,8 @@ export class StoreConn {
   #address: string | undefined;
   #reconnect: Promise<void> | undefined;
   #channel: Channel | undefined;
+  /** The channel of the latest attempt to connect. Its probe would keep the process alive after `close`. */
+  #dialed: Channel | undefined;
   #stream: ByteStream | undefined;
   #streamIsFull = false;
   /** The store has served a command of this stream. A process never changes its cluster, so later commands omit the id. */
@@ -264,6 +266,9 @@ export class StoreConn {
     if (this.#state.type === 'closed') {
       return;
     }
+    if (this.#state.type === 'connecting' || this.#state.type === 'probing') {
+      this.#dialed?.close();
+    }
     this.#state = { type: 'closed' };
     this.#disconnect();
     this.#returnAll(cause);
@@ -279,6 +284,7 @@ export class StoreConn {
       this.#address = address;
       // Every attempt uses a new channel, so that the transport's own reconnect delays do not add to ours.
       channel = this.#dial(address);
+      this.#dialed = channel;
       this.#writeToken = await this.#probe(
         channel,
         Math.min(PROBE_TIMEOUT_MS * Math.max(1, attempt), PROBE_TIMEOUT_MS_MAX),

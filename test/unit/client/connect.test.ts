@@ -226,6 +226,18 @@ describe('end of life', () => {
     expect(cluster.clock.pendingTimers).toBe(0);
   });
 
+  test.each([50, 3_500, 6_500])('destroy cancels the probes of stores that have hung for %i ms', async (afterMs) => {
+    const cluster = new FakeCluster();
+    const db = await open(cluster);
+    cluster.stores.forEach(({ address }) => cluster.net.setReach(address, 'dark'));
+    const put = db.put('k', 'v', { timeoutMs: 60_000 });
+    await cluster.clock.advance(afterMs);
+    db.destroy();
+    await expect(put).rejects.toMatchObject({ code: 'ClientClosed', outcome: 'not-applied' });
+    await cluster.clock.advance(10);
+    expect(cluster.clock.pendingTimers).toBe(0);
+  });
+
   test('calls after close are refused in all views', async () => {
     const cluster = new FakeCluster();
     const db = await open(cluster);

@@ -187,6 +187,15 @@ describe('alignments', () => {
     expect(requestRound(create())).toBe(requested);
   });
 
+  test('a run keeps its slots busy while the patrol is elsewhere', () => {
+    const large = repeated(1_000, [90 * MIB, HERE]);
+    const world = new MergingWorld([...scattered(100, 16 * KIB, 30), ...large], { patrolBatchMax: 1 });
+    for (let round = 0; round < 40; round++) {
+      world.step(100);
+    }
+    expect(world.regions.size - large.length).toBeLessThanOrEqual(1);
+  });
+
   test('balancing leaves an aligned region alone until it has merged', () => {
     const world = new MergingWorld([
       [10 * MIB, HERE],

@@ -38,6 +38,8 @@ export class ColdReads {
       const blocks = this.#diskBlocksRead();
       if (blocks === undefined || blocks !== this.#blocks) {
         this.#untilMs = endMs + COLD_MS;
+        // The disk is probably still cold afterwards, so a single slow read suffices then.
+        this.#excessMs = EXCESS_MS_MAX - COUNTED_MS_MAX / 2;
       }
       this.#blocks = blocks;
     }

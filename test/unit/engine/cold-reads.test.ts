@@ -41,3 +41,22 @@ test.each([
   }
   expect(reads.isCold(2_000)).toBe(isCold);
 });
+
+test('a disk that stays slow blocks one read a second, and a disk that has recovered starts again from zero', () => {
+  const reads = new ColdReads();
+  let nowMs = 0;
+  const read = (ms: number): void => reads.note(nowMs, (nowMs += ms), 100);
+  const blockedReads = (): number => {
+    let count = 0;
+    for (; !reads.isCold(nowMs) && count < 100; count++) {
+      read(50);
+    }
+    nowMs += 1_000;
+    return count;
+  };
+  expect([blockedReads(), blockedReads(), blockedReads()]).toEqual([6, 1, 1]);
+  for (let i = 0; i < 1_000; i++) {
+    read(0.01);
+  }
+  expect(blockedReads()).toBe(6);
+});

@@ -175,6 +175,14 @@ describe('a store that is rolled back', () => {
     expect((await report(machine, node, 1, 0)).featureLevel).toBe(OLD);
   });
 
+  test('is heard, although its version sends no start count', async () => {
+    const { machine, node } = await withStores(2);
+    await machine.settle(node.stores.putStore({ ...store(2), startTimestamp: 9 }, 2, OLD));
+    const process = { wallMs: trueMs(machine), featureLevel: OLD, version: '' };
+    node.stores.onStoreHeartbeat({ ...statsOf(2), startTimeSeconds: 9, regionCount: 7, process });
+    expect(node.placement.cluster.store(S(2))?.stats?.regionCount).toBe(7);
+  });
+
   test('too late is reported until it is upgraded', async () => {
     const { machine, node } = await withStores(2);
     await report(machine, node, 1, 0);

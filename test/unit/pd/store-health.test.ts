@@ -349,6 +349,7 @@ test.each<[string, (site: Site) => void]>([
   ['each store is cut off once', (site) => [1, 2, 3].forEach((id) => (site.cut(id, 6), site.run(3)))],
   ['a store has always been distant', (site) => Object.assign(site, { delayMs: far(1) }).restart(1)],
   ['all disks are slow', (site) => (site.syncMs = (id) => 600 + 200 * id)],
+  ['two of three disks are slow', (site) => (site.syncMs = (id) => (id === 3 ? 2 : 1_000))],
   ['all disks slow down and recover together', (site) => (site.syncMs = (_, ms) => (ms % 19_000 < 11_000 ? 1_000 : 2))],
   [
     'a disk is slow for three seconds at a time',
@@ -477,6 +478,14 @@ test.each([0, 1.3, 2.6, 3.9])('a store whose syncs take 1 s loses its leaders wi
   site.syncMs = () => 2;
   site.run(30);
   expect(site.problems()).toEqual([]);
+});
+
+test('two slow disks among five are both reported', () => {
+  const site = new Site(5);
+  site.syncMs = (id) => (id <= 2 ? 1_000 : 2);
+  site.run(15);
+  expect(site.problems()).toMatchObject([1, 2].map((storeId) => ({ code: 'StoreSlow', storeId })));
+  expect([site.leaders(1), site.leaders(2)]).toEqual([0, 0]);
 });
 
 test('a store logs why its leaders leave, but not at every tick', () => {

@@ -29,8 +29,8 @@ export class Layout {
   regions: readonly RegionDetails[] = [];
   spans: readonly RegionSpan[] = [];
   /**
-   * It is held while a region may split into more than two parts. A refusal names only a region's neighbors, so a client needs PD
-   * to find the other parts.
+   * It is held while a region may split into more than two parts. A refusal names only the regions of its store, so a client needs
+   * PD to find the parts that have moved.
    */
   readonly multiwaySplits: Mutex = new Mutex();
   readonly #admin: AdminClient;

@@ -219,3 +219,16 @@ test('three full stores shed in turns, even if their disks show the free space l
   }));
   expect(counts(world, 'peers')).toEqual([24, 24, 24, 24]);
 });
+
+test('stores whose data has just grown take turns in filling a new store', () => {
+  const world = filled(64);
+  run(world, 5);
+  for (const [id, truth] of world.regions) {
+    truth.sizeBytes *= 2;
+    world.report(id);
+  }
+  world.addStore(4);
+  run(world, 200);
+  const [least, ...others] = counts(world, 'peers').toSorted((a, b) => a - b);
+  expect(others.at(-1)! - least!).toBeLessThanOrEqual(2);
+});

@@ -37,16 +37,14 @@ export function scheduleLeaderBalance(context: SchedulerContext): OperatorGroup 
   const loads = projectedLoads(context.cluster, context.controller).filter((load) =>
     context.cluster.isUsable(load.storeId, context.nowMs),
   );
-  const byLeaders = (a: StoreLoad, b: StoreLoad): number => leaderScore(a) - leaderScore(b) || a.storeId - b.storeId;
-  const targets = loads.map((load) => context.window.highest(load, leaderScore)).sort(byLeaders);
-  const sources = loads.map((load) => context.window.lowest(load, leaderScore)).sort(byLeaders);
-  for (const source of sources.reverse()) {
+  const { sources, targets } = context.window.sides(loads, leaderScore);
+  for (const source of sources) {
     if (context.keepsLeaders(source.storeId)) {
       continue;
     }
     for (const target of targets) {
       if (!isWorthIt(source, target, context.cluster.config.leaderTolerance)) {
-        break;
+        continue;
       }
       // A new store that leads all of its few replicas would be searched for in vain, once for every other store.
       const group =

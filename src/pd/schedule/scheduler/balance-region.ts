@@ -27,8 +27,7 @@ export function scheduleRegionBalance(context: SchedulerContext): OperatorGroup 
     ({ storeId }) => cluster.isUsable(storeId, context.nowMs) && !isPaused(cluster.store(storeId)),
   );
   const bySize = (a: StoreLoad, b: StoreLoad): number => regionScore(a) - regionScore(b) || a.storeId - b.storeId;
-  const targets = loads.map((load) => context.window.highest(load, regionScore)).sort(bySize);
-  const sources = loads.map((load) => context.window.lowest(load, regionScore)).sort(bySize);
+  const { sources, targets } = context.window.sides(loads, regionScore);
   const budgets = new Map(loads.map((load) => [load.storeId, intakeBytes(context, load)]));
   const move = (source: StoreLoad, target: StoreLoad, sizeBytesMax: number): OperatorGroup | undefined =>
     moveOneReplica(context, source.storeId, target.storeId, Math.min(sizeBytesMax, budgets.get(target.storeId) ?? 0));
@@ -43,11 +42,9 @@ export function scheduleRegionBalance(context: SchedulerContext): OperatorGroup 
   }
   const tolerance = averageSizeBytes(loads) * cluster.config.regionToleranceRatio;
   const readyTargets = withinLimit(context, targets, 'add');
-  for (const source of withinLimit(context, sources.reverse(), 'remove')) {
-    for (const target of readyTargets) {
-      if (regionScore(source) - regionScore(target) <= tolerance) {
-        break;
-      }
+  for (const source of withinLimit(context, sources, 'remove')) {
+    const limit = regionScore(source) - tolerance;
+    for (const target of readyTargets.filter((load) => regionScore(load) < limit)) {
       const group = move(source, target, equalizingBytes(source, target));
       if (group !== undefined) {
         return group;

@@ -53,6 +53,18 @@ export class LoadWindow {
     }
   }
 
+  /**
+   * Returns the stores at their lowest with the fullest first, and at their highest with the emptiest first. The present loads
+   * decide the order, because a move does not change an extreme, and one store would then get all moves.
+   */
+  sides(loads: readonly StoreLoad[], score: Score): Record<'sources' | 'targets', readonly StoreLoad[]> {
+    const sorted = loads.toSorted((a, b) => score(a) - score(b) || a.storeId - b.storeId);
+    return {
+      sources: sorted.map((load) => this.lowest(load, score)).toReversed(),
+      targets: sorted.map((load) => this.highest(load, score)),
+    };
+  }
+
   /** The store as it was when it had least by this score, now included. */
   lowest(load: StoreLoad, score: Score): StoreLoad {
     return lower(score, this.#extremes.get(load.storeId)?.low.get(score), load);

@@ -4,8 +4,8 @@ import { randomBytes } from 'node:crypto';
 import { appendFileSync, mkdirSync, readFileSync, statfsSync, statSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { KIB, MIB } from '../../src/base/units.ts';
-import { type Braid, type BraidError, prefix } from '../../src/index.ts';
-import { firstInCi } from '../support/depth.ts';
+import { all, type Braid, type BraidError, prefix } from '../../src/index.ts';
+import { firstInCi, soakTest } from '../support/depth.ts';
 import { TemporaryDirectory, TestCluster, waitFor } from './cluster.ts';
 
 const DISK_BYTES = 128 * MIB;
@@ -13,9 +13,9 @@ const WRITERS = 16;
 const MISSED_DEADLINES_MAX = 6;
 
 /** Undefined where this user may not mount file systems. */
-function mountSmallDisk(path: string): Disposable | undefined {
+function mountSmallDisk(path: string, bytes = DISK_BYTES): Disposable | undefined {
   mkdirSync(path, { recursive: true });
-  const { status } = spawnSync('mount', ['-t', 'tmpfs', '-o', `size=${DISK_BYTES}`, 'tmpfs', path]);
+  const { status } = spawnSync('mount', ['-t', 'tmpfs', '-o', `size=${bytes}`, 'tmpfs', path]);
   return status === 0 ? { [Symbol.dispose]: () => void spawnSync('umount', ['--lazy', path]) } : undefined;
 }
 
@@ -26,12 +26,12 @@ function mayMount(): boolean {
 }
 
 /** Writes random values under random keys until every writer is refused. @returns the keys, and the codes of the refusals */
-async function fill(client: Braid, valueBytes: number) {
+async function fill(client: Braid, valueBytes: number, diskBytes = DISK_BYTES) {
   const keys: string[] = [];
   const perCall = Math.ceil((64 * KIB) / valueBytes);
   const writer = async (): Promise<string> => {
     let missed = 0;
-    while (keys.length * valueBytes < 2 * DISK_BYTES) {
+    while (keys.length * valueBytes < 2 * diskBytes) {
       const some = Array.from({ length: perCall }, () => randomBytes(8).toString('hex'));
       const puts = some.map((key) =>
         client.put(key, randomBytes(valueBytes), { timeoutMs: 5_000 }).then(() => keys.push(key)),
@@ -87,6 +87,37 @@ test.for(
     for (const store of cluster.stores) {
       expect(readFileSync(store.logFile, 'utf8')).not.toMatch(/storage failed|ENOSPC|No space left/);
     }
+  },
+);
+
+soakTest(
+  'three full disks take puts again after a fourth store joins, and all end within ten points of each other',
+  { timeout: 600_000 },
+  async ({ skip }) => {
+    skip(!mayMount(), 'this user may not mount a small file system');
+    // On a smaller disk, the tables and the ballast of an old store alone take more than ten points.
+    const diskBytes = 512 * MIB;
+    await using cluster = await TestCluster.start({ stores: 0, pdSettings: ['placement.merge-source-size-max=1MiB'] });
+    const directories = [1, 2, 3, 4].map((n) => cluster.directory.join(`store-${n}`));
+    const disks = directories.map((directory) => mountSmallDisk(directory, diskBytes));
+    using _ = { [Symbol.dispose]: () => disks.forEach((disk) => disk?.[Symbol.dispose]()) };
+    await Promise.all([cluster.addStore(), cluster.addStore(), cluster.addStore()]);
+    await cluster.waitReplicated(3);
+    const client = await cluster.client({ timeoutMs: 60_000 });
+    const admin = client.admin();
+    const boundaries = Array.from({ length: 63 }, (__, i) => (4 * (i + 1)).toString(16).padStart(2, '0'));
+    await admin.splitRegion((await admin.region({ key: '' })).region.id, boundaries);
+    await waitFor('all regions', async () => (await admin.status()).regions.total > boundaries.length);
+
+    const { keys, codes } = await fill(client, 64 * KIB, diskBytes);
+    expect([...codes]).toEqual(['DiskFull']);
+    await cluster.addStore();
+    const usedPoints = () =>
+      directories.map((directory) => statfsSync(directory)).map(({ bavail, blocks }) => 100 - (100 * bavail) / blocks);
+    await waitFor('even disks', () => Math.max(...usedPoints()) - Math.min(...usedPoints()) < 10, 300_000);
+    expect(Math.max(...usedPoints())).toBeLessThan(80);
+    await Promise.all(boundaries.map((key) => client.put(key, randomBytes(64 * KIB))));
+    expect((await client.count(all())).keys).toBeGreaterThanOrEqual(keys.length + boundaries.length);
   },
 );
 

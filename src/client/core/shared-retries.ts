@@ -56,9 +56,10 @@ export class SharedRetries {
 
   #onInterval(reason: string, tried: Call | undefined): void {
     const group = this.#groups.get(reason) as Group;
-    const isOver = tried !== undefined && !group.calls.includes(tried);
+    // A deadline says nothing about the outage. The calls that replace expired ones must still find their group.
+    const isOver = tried !== undefined && !group.calls.includes(tried) && this.#clock.monoMs() < tried.dueMs;
     const due = group.calls.filter(({ phase }) => phase === 'backoff');
-    if (isOver || due.length === 0) {
+    if (isOver || group.calls.length === 0) {
       this.#groups.delete(reason);
     } else {
       group.calls = due.splice(1);

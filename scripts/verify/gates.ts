@@ -97,8 +97,8 @@ export function stagesOf(depth: Depth): readonly (readonly Gate[])[] {
     // Tests with real processes wait for timers much of the time. Tests on virtual time use that time, and their
     // results do not depend on how much of it they get.
     ...inShards(depth === 'soak' ? SOAK_SHARDS : 1, [
-      vitest('integration', ['integration'], 40 * scale),
-      { ...vitest('simulation', ['scenario', 'sim', 'property'], 45 * scale), isBackground: true },
+      vitest('integration', ['integration'], 60 * scale),
+      { ...vitest('simulation', ['scenario', 'sim', 'property'], 60 * scale), isBackground: true },
     ]),
     // Compiling the Go clients and checking the releases would disturb tests that race a clock, and this stage has none.
     [

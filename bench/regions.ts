@@ -1,12 +1,14 @@
-/** Cuts the keys of a benchmark into regions of equal size. */
+/** Cuts the keys of a benchmark into regions of equal size, and places those evenly. */
 import { Option } from 'commander';
 import { equalBytes } from '../src/base/bytes.ts';
 import { rangeContains } from '../src/base/key-range.ts';
 import type { DataSet } from '../src/cli/bench/workload.ts';
 import { count } from '../src/cli/common-options.ts';
+import type { AdminClient } from '../src/client/admin/admin.ts';
 import { connectAdmin } from '../src/client/real.ts';
 import { waitFor } from './child-process.ts';
 
+const REPLICAS = 3;
 const KEYS_PER_SPLIT = 250;
 const LIMIT_MS = 300_000;
 
@@ -41,4 +43,25 @@ export async function cutIntoRegions(pd: string, data: DataSet, regions: number)
   await waitFor('the reports of all regions', LIMIT_MS, async () =>
     (await admin.regions()).holes.length === 0 ? true : undefined,
   );
+}
+
+/** Gives every store the same number of replicas and leaders. PD would tolerate large differences between such small stores. */
+export async function placeEvenly(admin: AdminClient, limitMs: number): Promise<void> {
+  const stores = (await admin.stores()).map(({ id }) => id);
+  await waitFor('balanced regions', limitMs, async () => {
+    const steps = (await admin.regions()).regions.flatMap(({ id, peers, leader }, i) => {
+      const wanted = Array.from({ length: REPLICAS }, (_, j) => stores[(i + j) % stores.length] as number);
+      const fromStore = peers.find(({ storeId }) => !wanted.includes(storeId))?.storeId;
+      const toStore = wanted.find((store) => peers.every(({ storeId }) => storeId !== store));
+      if (fromStore !== undefined && toStore !== undefined) {
+        return [admin.moveRegion(id, { fromStore, toStore })];
+      }
+      return fromStore === undefined && leader?.storeId === wanted[0]
+        ? []
+        : [admin.transferLeader(id, wanted[0] as number)];
+    });
+    // A region refuses a step while its previous one is running.
+    await Promise.allSettled(steps);
+    return steps.length === 0 ? true : undefined;
+  });
 }

@@ -20,7 +20,7 @@ import type { Plan, SideSpec } from './plan.ts';
 /** An archiver takes a new base after a day, which must not happen during a measurement. */
 const BASE_AGE_MS_MAX = 12 * 3_600_000;
 
-/** The number of regions stays fixed. A scrub follows each start, and would count as if it always ran. */
+/** The regions and their leaders stay fixed. A scrub follows each start, and would count as if it always ran. */
 const STORE_SETTINGS = [
   'raftstore.region-max-size=1GiB',
   'raftstore.load-split-qps=0',
@@ -28,7 +28,11 @@ const STORE_SETTINGS = [
   'storage.scrub-interval=0s',
   'storage.ballast-max=1MiB',
 ];
-const PD_SETTINGS = ['placement.region-max-size=1GiB', 'placement.merge-schedule-limit=0'];
+const PD_SETTINGS = [
+  'placement.region-max-size=1GiB',
+  'placement.merge-schedule-limit=0',
+  'placement.leader-schedule-limit=0',
+];
 
 export function startCluster(
   { program, storeConfig }: Build,

@@ -2,6 +2,7 @@
 import { connect } from '../../src/client/real.ts';
 import { directoryAt, pointAfter, startArchiver } from '../archive/context.ts';
 import type { BenchChild } from '../child-process.ts';
+import { placeEvenly } from '../regions.ts';
 import { note } from '../report.ts';
 import { scratchDirectory } from '../scratch.ts';
 import { untilPlain } from '../table/versioned.ts';
@@ -42,6 +43,8 @@ async function* openSide(plan: Plan, spec: SideSpec): AsyncGenerator<Side, void>
   const nodeFlags = plan.profiles === undefined ? [] : profilerFlags(scratch.path);
   await using cluster = await startCluster(build, directory, nodeFlags);
   await using db = await connect({ pd: cluster.pd, timeoutMs: TIMEOUT_MS, lazy: true });
+  // A store that leads more regions gets larger batches, which makes each call cheaper.
+  await placeEvenly(db.admin(), TIMEOUT_MS);
   await using client =
     plan.client === 'ycsb' ? ycsbClient(plan, cluster.pd) : sdkClient(plan, cluster.pd, build, scratch.path);
   const archive = directoryAt(archiveIn(scratch.path));

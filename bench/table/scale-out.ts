@@ -1,8 +1,7 @@
 /** Compares six stores with three. Each store is limited to a part of a core, so that one machine can stand in for several. */
 import type { RunResult } from '../../src/cli/bench/driver.ts';
-import { waitFor } from '../child-process.ts';
 import { createCpuLimits } from '../cpu-limits.ts';
-import { cutIntoRegions } from '../regions.ts';
+import { cutIntoRegions, placeEvenly } from '../regions.ts';
 import { note } from '../report.ts';
 import { rewrite, twoKeys } from '../transactions/ongoing.ts';
 import { type Cluster, openBraid, storesOf } from './braid.ts';
@@ -26,27 +25,6 @@ const SETTINGS: readonly string[] = [
   'placement.region-schedule-limit=0',
   'placement.merge-schedule-limit=0',
 ];
-
-/** Gives every store the same number of replicas and leaders. PD would tolerate large differences between such small stores. */
-async function balance({ admin }: Cluster, limitMs: number): Promise<void> {
-  const stores = (await admin.stores()).map(({ id }) => id);
-  await waitFor('balanced regions', limitMs, async () => {
-    const steps = (await admin.regions()).regions.flatMap(({ id, peers, leader }, i) => {
-      const wanted = Array.from({ length: REPLICAS }, (_, j) => stores[(i + j) % stores.length] as number);
-      const fromStore = peers.find(({ storeId }) => !wanted.includes(storeId))?.storeId;
-      const toStore = wanted.find((store) => peers.every(({ storeId }) => storeId !== store));
-      if (fromStore !== undefined && toStore !== undefined) {
-        return [admin.moveRegion(id, { fromStore, toStore })];
-      }
-      return fromStore === undefined && leader?.storeId === wanted[0]
-        ? []
-        : [admin.transferLeader(id, wanted[0] as number)];
-    });
-    // A region refuses a step while its previous one is running.
-    await Promise.allSettled(steps);
-    return steps.length === 0 ? true : undefined;
-  });
-}
 
 type Calls = 'put' | 'get' | 'transaction';
 type Side = Opened<Cluster>;
@@ -118,7 +96,7 @@ function openCluster(context: Context, stores: number): Promise<Opened<Cluster>>
 
 async function prepareCluster(context: Context, braid: Side, workloads: readonly Calls[]): Promise<void> {
   await cutIntoRegions(braid.target.address, braid.data, REGIONS);
-  await balance(braid.target, context.wait);
+  await placeEvenly(braid.target.admin, context.wait);
   // A limited process would take minutes to optimize its code.
   for (const workload of workloads.toReversed()) {
     const warmupMs = workload === 'transaction' ? transactionWarmupMs(context) : context.warmup;

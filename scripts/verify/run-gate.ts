@@ -20,6 +20,8 @@ export interface GateResult {
     readonly path: string;
     readonly seconds: number;
     readonly hasFailed: boolean;
+    /** The title of each failed test, with the first line of its error. */
+    readonly failures: readonly string[];
     readonly skipped: number;
     readonly tests: readonly { readonly title: string; readonly seconds: number }[];
   }[];
@@ -34,7 +36,7 @@ interface VitestReport {
     status: string;
     startTime: number;
     endTime: number;
-    assertionResults: readonly { status: string; title: string; duration?: number }[];
+    assertionResults: readonly { status: string; title: string; duration?: number; failureMessages?: string[] }[];
   }[];
 }
 
@@ -133,6 +135,9 @@ async function runVitest(gate: Gate, depth: Depth, scratch: string): Promise<Out
       path: relative(ROOT, name),
       seconds: (endTime - startTime) / 1000,
       hasFailed: status === 'failed',
+      failures: assertionResults
+        .filter((one) => one.status === 'failed')
+        .map(({ title, failureMessages }) => `${title}: ${failureMessages?.[0]?.split('\n', 1)[0] ?? ''}`),
       skipped: assertionResults.filter((one) => one.status === 'skipped' || one.status === 'pending').length,
       tests: assertionResults.map(({ title, duration }) => ({ title, seconds: (duration ?? 0) / 1000 })),
     })),

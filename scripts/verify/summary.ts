@@ -48,7 +48,7 @@ export function summary(results: readonly GateResult[], wallSeconds: number): st
     ),
     ...section(
       'Files with failures',
-      failing.map(({ path }) => path),
+      failing.flatMap(({ path, failures }) => [path, ...failures.map((line) => `  ${line}`)]),
     ),
     ...section('Gates', [...results.map(gateLine), `${'wall time'.padEnd(width)} ${time(wallSeconds)}`]),
     '',

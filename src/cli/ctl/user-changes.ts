@@ -76,7 +76,10 @@ export const revocation = (name: string, publicKey?: string): object => ({
   spec: { publicKey },
 });
 
-/** Returns the first of the documents when all stores have confirmed it, or when the time for that is over. */
+/**
+ * Returns the first of the documents when all stores have confirmed it, or when some lag the others by `CONFIRM_MS`. While no store
+ * confirms, the cause is usually shared and brief, such as an election in PD, so only the command's timeout ends that wait.
+ */
 export async function applyConfirmed(
   session: Session,
   changes: readonly object[],
@@ -84,8 +87,10 @@ export async function applyConfirmed(
 ): Promise<DocumentInfo> {
   const { documents } = await session.admin();
   let document = (await documents.apply(changes, { ...session.limits(), ...options }))[0]?.after as DocumentInfo;
-  const untilMs = session.elapsedMs + Math.min(CONFIRM_MS, session.leftMs);
+  const timeoutAtMs = session.elapsedMs + session.leftMs;
+  let untilMs = timeoutAtMs;
   while (unconfirmedOf(document).length > 0 && session.elapsedMs < untilMs && !session.signal.aborted) {
+    const before = unconfirmedOf(document).length;
     await pause(POLL_MS);
     // The change is made, so a failure here only leaves it unconfirmed.
     document =
@@ -95,6 +100,11 @@ export async function applyConfirmed(
           timeoutMs: Math.min(CONFIRM_MS, session.limits().timeoutMs),
         })
         .catch(() => undefined)) ?? document;
+    const now = unconfirmedOf(document).length;
+    if (now !== before) {
+      // A new PD leader collects the confirmations again.
+      untilMs = Math.min(timeoutAtMs, now < before ? session.elapsedMs + CONFIRM_MS : Infinity);
+    }
   }
   return document;
 }

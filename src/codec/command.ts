@@ -158,6 +158,8 @@ export interface WriteStamp extends Stamp {
   readonly timestamps?: readonly bigint[];
   /** No reader needs the values that the plain requests replace. */
   readonly dropsOldValues?: boolean;
+  /** The outcome of a commit stays in its key state, and gets a record only when that state is replaced. */
+  readonly defersOutcomes?: boolean;
   /** The id of each request, or 0 if it has none. It is absent if no request has one. */
   readonly ids?: readonly number[] | undefined;
 }

@@ -684,8 +684,10 @@ export function encodeRaftCommand(command: RaftCommand): Uint8Array {
   const unit = stamp === undefined ? SECONDS : MILLISECONDS;
   const fields = [KIND_WRITE, epoch.confVer, epoch.version, command.ops.map((op) => packOp(op, unit))];
   if (command.stamp?.timestamps !== undefined) {
-    const { nowMs, timestamps, dropsOldValues = false, ids } = command.stamp;
-    const last = ids === undefined ? (dropsOldValues ? [true] : []) : [dropsOldValues, ids];
+    const { nowMs, timestamps, dropsOldValues = false, ids = null, defersOutcomes = false } = command.stamp;
+    // The optional fields end with the last one that is set.
+    const last = [dropsOldValues, ids, defersOutcomes];
+    last.length = last.findLastIndex(Boolean) + 1;
     return encodeRecord(VERSION_VERSIONED_WRITE, [...fields, nowMs, packRequests(command.stamp), timestamps, ...last]);
   }
   if (command.stamp === undefined) {
@@ -723,10 +725,12 @@ function unpackIds(value: unknown, requests: number): Pick<WriteStamp, 'ids'> {
   return { ids: value.map((id) => fieldInt(id, 'id of a write')) };
 }
 
+type Writable<T> = { -readonly [Field in keyof T]: T[Field] };
+
 function unpackStamp(version: number, f: readonly unknown[], ops: number): WriteStamp {
   const requests = unpackRequests(f[5], ops);
   const ids = unpackIds(version < VERSION_VERSIONED_WRITE ? f[6] : f[8], requests.length);
-  const stamp = { nowMs: fieldInt(f[4], 'time'), requests, ...ids };
+  const stamp: Writable<WriteStamp> = { nowMs: fieldInt(f[4], 'time'), requests, ...ids };
   if (version < VERSION_VERSIONED_WRITE) {
     return stamp;
   }
@@ -734,7 +738,14 @@ function unpackStamp(version: number, f: readonly unknown[], ops: number): Write
   if (timestamps.length !== stamp.requests.length) {
     throw new RecordError(`a command has ${stamp.requests.length} requests and ${timestamps.length} timestamps`);
   }
-  return { ...stamp, timestamps, ...(f[7] === true && { dropsOldValues: true }) };
+  if (f[7] === true) {
+    stamp.dropsOldValues = true;
+  }
+  if (f[9] === true) {
+    stamp.defersOutcomes = true;
+  }
+  stamp.timestamps = timestamps;
+  return stamp;
 }
 
 /**

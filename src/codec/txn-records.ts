@@ -135,6 +135,8 @@ export const changedTsIfUnlocked = (bytes: Uint8Array): bigint | undefined =>
 
 export const touchedTsOf = (bytes: Uint8Array): bigint => readTs(bytes, 1 + TS_BYTES);
 
+export const touchedByOf = (bytes: Uint8Array): bigint => readTs(bytes, 1 + 2 * TS_BYTES);
+
 export const encodeOutcome = (commitTs: bigint): Uint8Array => begin(ONE_TS_BYTES, commitTs, undefined);
 
 /** @throws RecordError */

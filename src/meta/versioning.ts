@@ -101,6 +101,10 @@ export const isForgettable = (
 export const isOutcomeCollected = (versioning: Versioning | undefined, key: Uint8Array, startTs: bigint): boolean =>
   versioning === undefined || sinceTsAt(versioning, key) === 0n || startTs < versioning.outcomeSafePoint;
 
+/** Whether a key state names a commit whose outcome may still be asked for. That outcome need not have a record. */
+export const holdsOutcome = (versioning: Versioning, key: Uint8Array, state: { readonly touchedBy: bigint }): boolean =>
+  state.touchedBy !== 0n && !isOutcomeCollected(versioning, key, state.touchedBy);
+
 function segmentsIn({ segments }: Versioning, range: KeyRange): readonly VersionedSegment[] {
   const end = new Uint8Array(0);
   return segments.filter(({ start }, i) => rangesOverlap({ start, end: segments[i + 1]?.start ?? end }, range));

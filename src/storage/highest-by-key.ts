@@ -1,18 +1,15 @@
 /** An upper bound of the timestamps that were noted for each key, in fixed memory. Keys share slots, so a collision only raises a bound. */
 
 export class HighestByKey {
-  readonly #suffixBytes: number;
   readonly #size: number;
   /** A store without transactions never needs them. */
   #slots: BigUint64Array | undefined;
 
-  /** @param suffixBytes keys that differ only in so many last bytes count as the same key */
-  constructor(suffixBytes: number, slots: number) {
-    this.#suffixBytes = suffixBytes;
+  constructor(slots: number) {
     this.#size = slots;
   }
 
-  raise(key: Uint8Array, ts: bigint): void {
+  raise(key: string, ts: bigint): void {
     const slots = (this.#slots ??= new BigUint64Array(this.#size));
     const slot = this.#slotOf(key);
     if (ts > (slots[slot] as bigint)) {
@@ -20,15 +17,15 @@ export class HighestByKey {
     }
   }
 
-  boundOf(key: Uint8Array): bigint {
+  boundOf(key: string): bigint {
     return this.#slots?.[this.#slotOf(key)] ?? 0n;
   }
 
   /** FNV-1a. */
-  #slotOf(key: Uint8Array): number {
+  #slotOf(key: string): number {
     let hash = 0x81_1c_9d_c5;
-    for (let i = 0; i < key.length - this.#suffixBytes; i++) {
-      hash = Math.imul(hash ^ (key[i] as number), 0x01_00_01_93);
+    for (let i = 0; i < key.length; i++) {
+      hash = Math.imul(hash ^ key.charCodeAt(i), 0x01_00_01_93);
     }
     return ((hash ^ (hash >>> 16)) >>> 0) % this.#size;
   }

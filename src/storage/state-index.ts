@@ -10,8 +10,8 @@ import { toLatin1 } from '../base/bytes.ts';
 import { orderedTexts } from '../base/key-map.ts';
 import { FULL_RANGE, type KeyRange } from '../base/key-range.ts';
 import { KIB } from '../base/units.ts';
-import { changedTsIfUnlocked, touchedTsOf } from '../codec/txn-records.ts';
-import { keyStateRange, outcomeRange, tsOfTimedKey } from '../engine/keyspace.ts';
+import { changedTsIfUnlocked, touchedByOf, touchedTsOf } from '../codec/txn-records.ts';
+import { keyOfTimedKey, keyStateRange, outcomeRange, tsOfTimedKey } from '../engine/keyspace.ts';
 import type { Engine, EngineSnapshot, ReadEngine, WriteObserver } from '../env/engine.ts';
 import { laterTs } from '../meta/timestamp.ts';
 import { HighestByKey } from './highest-by-key.ts';
@@ -26,7 +26,6 @@ const ANSWER_KEYS_MAX = 1024;
 const PAGE_KEYS = 1024;
 /** Keys share these slots by their hash. A collision only costs a read. */
 const SLOTS = 16_384;
-const TS_BYTES = 8;
 
 const ALL_STATES = keyStateRange(FULL_RANGE);
 const ALL_OUTCOMES = outcomeRange(FULL_RANGE);
@@ -63,7 +62,7 @@ export class StateIndex implements WriteObserver {
   readonly #locked = new Map<string, { readonly bytes: number }>();
   readonly #lockOrder = orderedTexts();
   #lockBytes = 0;
-  /** The `touchedTs` of key states, and the start timestamps of outcomes. */
+  /** The `touchedTs` of key states, and the start timestamps of the outcomes in records and in key states. */
   readonly #commits: HighestByKey;
   readonly #outcomes: HighestByKey;
   #lastWrite: Promise<unknown> | undefined;
@@ -74,8 +73,8 @@ export class StateIndex implements WriteObserver {
     capacity: IndexCapacity = { changeBytes: CHANGES_KIB_MAX * KIB, lockBytes: LOCKS_KIB_MAX * KIB, slots: SLOTS },
   ) {
     this.#capacity = capacity;
-    this.#commits = new HighestByKey(0, capacity.slots);
-    this.#outcomes = new HighestByKey(TS_BYTES, capacity.slots);
+    this.#commits = new HighestByKey(capacity.slots);
+    this.#outcomes = new HighestByKey(capacity.slots);
     this.#engine = engine;
     engine.observers.push(this);
   }
@@ -96,10 +95,11 @@ export class StateIndex implements WriteObserver {
       const stored = keys[i] as Uint8Array;
       if (stored[0] === family) {
         hasStates = true;
-        this.#noteCommit(stored, values[i]);
-        this.#note(textOf(stored), values[i]);
+        const key = textOf(stored);
+        this.#noteCommit(key, values[i]);
+        this.#note(key, values[i]);
       } else if (stored[0] === ALL_OUTCOMES.start[0] && values[i] !== undefined) {
-        this.#outcomes.raise(stored, tsOfTimedKey(stored));
+        this.#noteOutcome(stored);
       }
     }
     const count = this.#dropped + this.#changes.length;
@@ -151,18 +151,15 @@ export class StateIndex implements WriteObserver {
     return found.size <= keysMax ? found : undefined;
   }
 
-  /** Whether the newest state that was written under this stored key is known to have no lock, and no commit at or after a timestamp. */
-  isQuietBefore(stored: Uint8Array, ts: bigint): boolean {
-    return (
-      this.#status === 'complete' &&
-      this.#commits.boundOf(stored) < ts &&
-      (this.#locked.size === 0 || !this.#locked.has(textOf(stored)))
-    );
+  /** Whether the newest state that was written for a key in Latin-1 is known to have no lock, and no commit at or after a timestamp. */
+  isQuietBefore(key: string, ts: bigint): boolean {
+    return this.#status === 'complete' && this.#commits.boundOf(key) < ts && !this.#locked.has(key);
   }
 
-  /** Whether it is known that no outcome was written under this stored key. */
-  lacksOutcome(stored: Uint8Array, startTs: bigint): boolean {
-    return this.#status === 'complete' && this.#outcomes.boundOf(stored) < startTs;
+  /** Whether it is known that no record or state of a key in Latin-1 has the outcome of a transaction from this timestamp on. */
+  lacksOutcomes(key: string, startTs: bigint): boolean {
+    const boundTs = this.#outcomes.boundOf(key);
+    return this.#status === 'complete' && (boundTs < startTs || boundTs === 0n);
   }
 
   /** Whether the index lacks stored states, and has the memory for them. It lacks them after a start, and after too many locks. */
@@ -181,27 +178,33 @@ export class StateIndex implements WriteObserver {
       const { entries } = await cursor.next({ limit: PAGE_KEYS });
       const unlocked = new Set(this.#changes.slice(Math.max(0, visible - this.#dropped)).map(({ key }) => key));
       for (const [stored, value] of entries) {
-        this.#noteCommit(stored, value);
+        const key = textOf(stored);
+        this.#noteCommit(key, value);
         const ts = changedTsIfUnlocked(value);
         if (ts !== undefined) {
           this.#floorTs = laterTs(this.#floorTs, ts);
-        } else if (!unlocked.has(textOf(stored))) {
-          this.#addLock(textOf(stored), value.length);
+        } else if (!unlocked.has(key)) {
+          this.#addLock(key, value.length);
         }
       }
     }
     for (const cursor = new Cursor(this.#engine, [ALL_OUTCOMES]); !cursor.isDone && this.#status === 'loading'; ) {
       checkpoint();
       const { entries } = await cursor.next({ limit: PAGE_KEYS, keysOnly: true });
-      entries.forEach(([stored]) => this.#outcomes.raise(stored, tsOfTimedKey(stored)));
+      entries.forEach(([stored]) => this.#noteOutcome(stored));
     }
     this.#status = this.#status === 'loading' ? 'complete' : 'incomplete';
   }
 
-  #noteCommit(stored: Uint8Array, value: Uint8Array | undefined): void {
+  #noteCommit(key: string, value: Uint8Array | undefined): void {
     if (value !== undefined) {
-      this.#commits.raise(stored, touchedTsOf(value));
+      this.#commits.raise(key, touchedTsOf(value));
+      this.#outcomes.raise(key, touchedByOf(value));
     }
+  }
+
+  #noteOutcome(stored: Uint8Array): void {
+    this.#outcomes.raise(toLatin1(keyOfTimedKey(stored)), tsOfTimedKey(stored));
   }
 
   #note(key: string, value: Uint8Array | undefined): void {

@@ -11,8 +11,15 @@ import { NO_ITEMS } from '../base/short-list.ts';
 import { tsRest } from '../codec/change-record.ts';
 import { expiryOf, hasExpiry } from '../codec/data-value.ts';
 import type { StoredPair } from '../codec/snapshot-record.ts';
-import { decodeKeyState, encodeKeyState, estimatedStateBytes, type KeyState, NO_STATE } from '../codec/txn-records.ts';
-import { DATA_KEY_OVERHEAD_BYTES, dataKey, dataRange, keyStateKey, userKeyOf } from '../engine/keyspace.ts';
+import {
+  decodeKeyState,
+  encodeKeyState,
+  encodeOutcome,
+  estimatedStateBytes,
+  type KeyState,
+  NO_STATE,
+} from '../codec/txn-records.ts';
+import { DATA_KEY_OVERHEAD_BYTES, dataKey, dataRange, keyStateKey, outcomeKey, userKeyOf } from '../engine/keyspace.ts';
 import type { Engine, ReadEngine, ScanOptions, ScanPage, WriteBatch } from '../env/engine.ts';
 import type { Revision } from '../meta/revision.ts';
 import { Cursor, deleteRanges } from './pages.ts';
@@ -66,10 +73,10 @@ export class WriteBuffer implements WriteTarget {
   #historySizes: Map<Uint8Array, number> | undefined;
   /** The key states, by their user keys in Latin-1. They are encoded last, because a commit often replaces a lock before then. */
   #states: Map<string, { readonly key: Uint8Array; readonly state: KeyState }> | undefined;
-  /** The outcomes of transactions, by their stored keys in Latin-1. */
-  #records: Map<string, StoredPair> | undefined;
-  /** Old values, which apply never reads. */
-  #unreadRecords: StoredPair[] | undefined;
+  /** The commit timestamps of the outcomes among the records, by their user keys in Latin-1 and then by their start timestamps. */
+  #outcomes: Map<string, Map<bigint, bigint>> | undefined;
+  /** Outcomes and old values. */
+  #records: StoredPair[] | undefined;
   #readBytes = 0;
   #isSealed = false;
   /** Answers reads instead of the engine while one entry is executed. */
@@ -154,21 +161,19 @@ export class WriteBuffer implements WriteTarget {
     return [...(this.#states?.keys() ?? [])];
   }
 
-  /** Reads an outcome as the next operation must see it. */
-  readRecord(storedKey: Uint8Array): Uint8Array | undefined {
-    return this.#counted(this.bufferedRecord(storedKey) ?? this.#engine.getSync(storedKey));
+  /** Returns the commit timestamp in an outcome record that may not be in the engine yet. */
+  bufferedOutcome(text: string, startTs: bigint): bigint | undefined {
+    return this.#newestFound((buffer) => buffer.#outcomes?.get(text)?.get(startTs));
   }
 
-  /** Returns an outcome that may not be in the engine yet. */
-  bufferedRecord(storedKey: Uint8Array): Uint8Array | undefined {
-    const text = toLatin1(storedKey);
-    return this.#newestFound((buffer) => buffer.#records?.get(text))?.[1];
+  addOutcome({ key, text }: NamedKey, startTs: bigint, commitTs: bigint): void {
+    this.addRecord(outcomeKey(key, startTs), encodeOutcome(commitTs));
+    this.#noteOutcome(text, startTs, commitTs);
   }
 
-  setRecord(storedKey: Uint8Array, value: Uint8Array): void {
-    this.#assertOpen();
-    (this.#records ??= new Map()).set(toLatin1(storedKey), [storedKey, value]);
-    this.#bytes += storedKey.length + value.length;
+  #noteOutcome(text: string, startTs: bigint, commitTs: bigint): void {
+    const outcomes = (this.#outcomes ??= new Map());
+    outcomes.set(text, (outcomes.get(text) ?? new Map()).set(startTs, commitTs));
   }
 
   #newestFound<T>(find: (buffer: WriteBuffer) => T | undefined): T | undefined {
@@ -180,10 +185,10 @@ export class WriteBuffer implements WriteTarget {
     return found;
   }
 
-  /** Adds a record that `readRecord` need not find. */
+  /** Adds a record that apply need not find. */
   addRecord(storedKey: Uint8Array, value: Uint8Array): void {
     this.#assertOpen();
-    (this.#unreadRecords ??= []).push([storedKey, value]);
+    (this.#records ??= []).push([storedKey, value]);
     this.#bytes += storedKey.length + value.length;
   }
 
@@ -301,8 +306,8 @@ export class WriteBuffer implements WriteTarget {
     later.#history?.forEach((record) => (this.#history ??= []).push(record));
     later.#historySizes?.forEach((bytes, key) => (this.#historySizes ??= new Map()).set(key, bytes));
     later.#states?.forEach((state, text) => (this.#states ??= new Map()).set(text, state));
-    later.#records?.forEach((record, text) => (this.#records ??= new Map()).set(text, record));
-    later.#unreadRecords?.forEach((record) => (this.#unreadRecords ??= []).push(record));
+    later.#outcomes?.forEach((all, text) => all.forEach((commitTs, ts) => this.#noteOutcome(text, ts, commitTs)));
+    later.#records?.forEach((record) => (this.#records ??= []).push(record));
     this.#bytes += later.#bytes;
     this.#readBytes += later.#readBytes;
     this.#deletes += later.#deletes;
@@ -324,7 +329,6 @@ export class WriteBuffer implements WriteTarget {
     );
     const put = (record: StoredPair): void => batch.put(record[0], record[1]);
     this.#records?.forEach(put);
-    this.#unreadRecords?.forEach(put);
     this.#history?.forEach(put);
     this.#historySizes?.forEach((bytes, key) => batch.put(key, tsRest(BigInt(bytes))));
   }

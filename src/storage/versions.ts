@@ -2,6 +2,7 @@
 import { compareBytes, copyBytes, EMPTY_BYTES, keyAfter, toLatin1 } from '../base/bytes.ts';
 import { isEmptyRange, type KeyRange } from '../base/key-range.ts';
 import { KIB, MIB } from '../base/units.ts';
+import type { WriteStamp } from '../codec/command.ts';
 import { type DataValue, decodeDataValue, isExpired } from '../codec/data-value.ts';
 import type { StoredPair } from '../codec/snapshot-record.ts';
 import {
@@ -9,11 +10,11 @@ import {
   decodeOldValue,
   decodeOutcome,
   encodeOldValue,
-  encodeOutcome,
   type KeyState,
   NO_STATE,
   type OldValue,
   type StoredLock,
+  touchedByOf,
 } from '../codec/txn-records.ts';
 import {
   dataKey,
@@ -28,7 +29,7 @@ import {
 import type { ReadEngine, ScanPage } from '../env/engine.ts';
 import { laterTs } from '../meta/timestamp.ts';
 import { LATEST_TS, type LockInfo } from '../meta/txn.ts';
-import { sinceTsAt, type Versioning } from '../meta/versioning.ts';
+import { holdsOutcome, sinceTsAt, type Versioning } from '../meta/versioning.ts';
 import { bytesOfValues, Cursor, memoryOf, readPrefix, type View } from './pages.ts';
 import type { MeteredEngine } from './metered-engine.ts';
 import { StateIndex } from './state-index.ts';
@@ -61,6 +62,9 @@ export function lockInfoOf(key: Uint8Array, lock: StoredLock): LockInfo {
   };
 }
 
+/** The records that an entry lets its requests leave out. */
+type Savings = Pick<WriteStamp, 'dropsOldValues' | 'defersOutcomes'>;
+
 interface KnownKey extends NamedKey {
   /** It is undefined until it is read or written. */
   state: KeyState | undefined;
@@ -75,11 +79,12 @@ export class TxnRecords {
   readonly #index: StateIndex | undefined;
   readonly #keys = new Map<string, KnownKey>();
   /** A command uses each key several times in a row. */
+  #lastKey: Uint8Array | undefined;
   #last: KnownKey | undefined;
-  readonly #dropsOldValues: boolean;
+  readonly #savings: Savings;
 
-  constructor(versioning: Versioning, data: WriteTarget, buffer: WriteBuffer, dropsOldValues: boolean = false) {
-    this.#dropsOldValues = dropsOldValues;
+  constructor(versioning: Versioning, data: WriteTarget, buffer: WriteBuffer, savings: Savings = {}) {
+    this.#savings = savings;
     this.versioning = versioning;
     this.data = data;
     this.#buffer = buffer;
@@ -92,12 +97,13 @@ export class TxnRecords {
   }
 
   #known(key: Uint8Array): KnownKey {
-    if (this.#last?.key !== key) {
+    if (this.#lastKey !== key) {
       const text = toLatin1(key);
-      this.#last = { key, text, state: this.#keys.get(text)?.state };
+      this.#lastKey = key;
+      this.#last = this.#keys.get(text) ?? { key, text, state: undefined };
       this.#keys.set(text, this.#last);
     }
-    return this.#last;
+    return this.#last as KnownKey;
   }
 
   state(key: Uint8Array): KeyState {
@@ -107,16 +113,24 @@ export class TxnRecords {
 
   /** Whether the key is known, without a read, to have no lock and no commit at or after a timestamp. */
   isQuietBefore(key: Uint8Array, ts: bigint): boolean {
-    return (
-      this.#buffer.bufferedState(this.#known(key).text) === undefined &&
-      this.#index?.isQuietBefore(keyStateKey(key), ts) === true
-    );
+    const { text } = this.#known(key);
+    return this.#buffer.bufferedState(text) === undefined && this.#index?.isQuietBefore(text, ts) === true;
   }
 
+  /** If the present state has the outcome of a commit that the new one replaces, that outcome gets a record. */
   setState(key: Uint8Array, state: KeyState): void {
     const known = this.#known(key);
+    const before = known.state ?? this.#buffer.bufferedState(known.text) ?? this.#storedIfItMayHoldOutcome(known);
+    if (before.touchedBy !== state.touchedBy && holdsOutcome(this.versioning, key, before)) {
+      this.#buffer.addOutcome(known, before.touchedBy, before.touchedTs);
+    }
     known.state = state;
     this.#buffer.setState(known, state);
+  }
+
+  #storedIfItMayHoldOutcome(known: KnownKey): KeyState {
+    const lacksOutcomes = this.#index?.lacksOutcomes(known.text, this.versioning.outcomeSafePoint) === true;
+    return lacksOutcomes ? NO_STATE : this.#buffer.readState(known);
   }
 
   /** Returns the lock that this transaction has on the key. */
@@ -141,18 +155,24 @@ export class TxnRecords {
    * at its own pace, so they must count as absent.
    */
   outcome(key: Uint8Array, startTs: bigint): bigint | undefined {
-    const buffer = this.#buffer;
-    const stored = outcomeKey(key, startTs);
     if (startTs < this.versioning.outcomeSafePoint) {
       return undefined;
     }
-    const isUnstored = this.#index?.lacksOutcome(stored, startTs) === true;
-    const bytes = isUnstored ? buffer.bufferedRecord(stored) : buffer.readRecord(stored);
-    return bytes && decodeOutcome(bytes);
+    const { touchedBy, touchedTs } = this.state(key);
+    const { text } = this.#known(key);
+    const commitTs = touchedBy === startTs ? touchedTs : this.#buffer.bufferedOutcome(text, startTs);
+    if (commitTs !== undefined || this.#index?.lacksOutcomes(text, startTs) === true) {
+      return commitTs;
+    }
+    const stored = this.#buffer.engine.getSync(outcomeKey(key, startTs));
+    return stored && decodeOutcome(stored);
   }
 
+  /** For a commit, the caller must also name the transaction in the key state, which then holds the outcome. */
   setOutcome(key: Uint8Array, startTs: bigint, commitTs: bigint): void {
-    this.#buffer.setRecord(outcomeKey(key, startTs), encodeOutcome(commitTs));
+    if (commitTs === ROLLED_BACK || this.#savings.defersOutcomes !== true) {
+      this.#buffer.addOutcome(this.#known(key), startTs, commitTs);
+    }
   }
 
   /** Returns the newest value, unless it has expired at this cluster time. */
@@ -187,7 +207,7 @@ export class TxnRecords {
    * @param stored the present value, if the caller has read it
    */
   notePlainChange(key: Uint8Array, ts: bigint, stored?: Uint8Array): void {
-    if (this.#dropsOldValues) {
+    if (this.#savings.dropsOldValues === true) {
       this.setState(key, { changedTs: ts, touchedTs: ts, touchedBy: 0n, lock: undefined });
     } else {
       this.keepOldValue(key, stored ?? this.data.read(key), ts, 0n);
@@ -393,12 +413,21 @@ export async function readOldValue(
   return old === undefined || old.changedTs > ts ? undefined : old;
 }
 
-/** Returns whether the range has an outcome of a transaction that started at or after a timestamp. */
+/** Returns whether the range has an outcome of a transaction that started at or after a timestamp, in a key state or a record. */
 export async function hasOutcomes({ engine, snapshot }: Required<View>, range: KeyRange, ts: bigint): Promise<boolean> {
-  const cursor = new Cursor(engine, [outcomeRange(range)]);
-  for await (const page of cursor.pages({ limit: PAGE_KEYS, keysOnly: true, snapshot }, ([key]) => tsOfTimedKey(key))) {
-    if (page.some((startTs) => startTs >= ts)) {
-      return true;
+  const sources = [
+    stateCursor(engine, range).pages({ limit: PAGE_KEYS, maxBytes: PAGE_BYTES, snapshot }, ([, state]) =>
+      touchedByOf(state),
+    ),
+    new Cursor(engine, [outcomeRange(range)]).pages({ limit: PAGE_KEYS, keysOnly: true, snapshot }, ([key]) =>
+      tsOfTimedKey(key),
+    ),
+  ];
+  for (const pages of sources) {
+    for await (const page of pages) {
+      if (page.some((startTs) => startTs !== 0n && startTs >= ts)) {
+        return true;
+      }
     }
   }
   return false;

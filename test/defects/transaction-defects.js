@@ -96,6 +96,8 @@ const ROWS_OF_DEFECTS = [
     'if (changedTs !== commitTs && startTs !== 0n) {',
   ],
   ['no-outcome-for-commits', COMMANDS_TEST, COMMAND, 'records.setOutcome(key, startTs, commitTs);', ''],
+  ['replaced-state-loses-its-outcome', COMMANDS_TEST, RECORDS, 'before.touchedBy !== state.touchedBy', 'false'],
+  ['outcome-in-a-key-state-is-ignored', COMMANDS_TEST, RECORDS, 'touchedBy === startTs ?', 'false ?'],
   [
     'no-outcome-for-a-rollback-without-a-lock',
     COMMANDS_TEST,
@@ -203,7 +205,7 @@ const ROWS_OF_DEFECTS = [
   ],
   ['one-phase-scan-ignores-stored-changes', HISTORIES, RANGES, '[...stored, ...inFlight', '[...inFlight'],
   ['one-phase-scan-ignores-writes-in-flight', QUEUE_TEST, RANGES, '[...newestByKey.keys(), ...unwritten]', '[]'],
-  ['memory-misses-outcomes', HISTORIES, INDEX, 'this.#outcomes.boundOf(stored) < startTs', 'true'],
+  ['memory-misses-outcomes', HISTORIES, INDEX, '(boundTs < startTs || boundTs === 0n)', 'true'],
   [
     'any-new-value-counts-as-a-renewal',
     PROGRESS_TEST,

@@ -41,10 +41,10 @@ const some = <T>(item: fc.Arbitrary<T>) => fc.array(item, { minLength: 1, maxLen
 test('a bound is at least the highest timestamp of its key, and at most that of all keys', () => {
   fc.assert(
     fc.property(fc.integer({ min: 1, max: 3 }), some(fc.tuple(anyKey, anyTs)), (slots, inputs) => {
-      const highest = new HighestByKey(1, slots);
-      inputs.forEach(([key, ts], i) => highest.raise(utf8(key + String(i % 10)), ts));
+      const highest = new HighestByKey(slots);
+      inputs.forEach(([key, ts]) => highest.raise(key, ts));
       for (const [key, ts] of inputs) {
-        const bound = highest.boundOf(utf8(`${key}x`));
+        const bound = highest.boundOf(key);
         expect([bound >= ts, inputs.some(([, other]) => other === bound)]).toEqual([true, true]);
       }
     }),
@@ -82,6 +82,7 @@ test('the state index never hides a lock, a change, a commit or an outcome', asy
               ...NO_STATE,
               changedTs: type === 'touch' ? 0n : ts,
               touchedTs: ts,
+              touchedBy: type === 'touch' ? ts - 1n : 0n,
               lock: type === 'lock' ? LOCK : undefined,
             };
             states.set(key, state);
@@ -108,14 +109,14 @@ test('the state index never hides a lock, a change, a commit or an outcome', asy
             );
           }
           for (const key of KEYS) {
-            const { lock, touchedTs } = states.get(key) ?? NO_STATE;
-            const isQuiet = index.isQuietBefore(keyStateKey(utf8(key)), ts);
-            const lacksOutcome = index.lacksOutcome(outcomeKey(utf8(key), ts), ts);
+            const { lock, touchedTs, touchedBy } = states.get(key) ?? NO_STATE;
+            const isQuiet = index.isQuietBefore(key, ts);
+            const lacksOutcome = index.lacksOutcomes(key, ts);
             proofs.quiet += Number(isQuiet);
             proofs.outcomes += Number(lacksOutcome);
             if (
               (isQuiet && (lock !== undefined || touchedTs >= ts)) ||
-              (lacksOutcome && outcomes.has(`${key} ${ts}`))
+              (lacksOutcome && (outcomes.has(`${key} ${ts}`) || (touchedBy !== 0n && touchedBy >= ts)))
             ) {
               hidden.push(`commit or outcome of ${key} at ${ts}`);
             }

@@ -148,6 +148,8 @@ describe('T-20 a replica that has missed a prewrite and its commit', () => {
     const t = new Transactions(s);
     const heal = s.cluster.isolate(3);
     const { startTs, commitTs } = await halfCommitted(s, t);
+    // This moves the outcome from the key state into a record.
+    await s.put('a', 'newer');
     await s.fill('m', 40);
     await s.cluster.until('the log is truncated', () => s.status(1, 1)!.firstIndex > s.status(3, 1)!.lastIndex + 1);
     heal();
@@ -163,6 +165,8 @@ scenario('a store that gives a region away deletes its records', { stores: 4 }, 
   const t = new Transactions(s);
   await t.enable('a');
   await t.write({ a: 'new', b: 'created' });
+  // The second commit gives the outcome of the first a record.
+  await t.write({ a: 'newer' });
   await s.addVoter(1, 4);
   await s.caughtUp(1, [1, 2, 3, 4]);
   expect([recordsOn(s, 3), recordsOn(s, 4)]).toEqual([6, 6]);

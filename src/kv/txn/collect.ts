@@ -11,7 +11,14 @@ import { sleep } from '../../env/clock.ts';
 import type { Region } from '../../meta/region.ts';
 import { laterTs, tsAt } from '../../meta/timestamp.ts';
 import { isFromFuture, type LockInfo, olderLock } from '../../meta/txn.ts';
-import { isForgettable, isWoundDown, reasonOf, type Versioning, type VersionReader } from '../../meta/versioning.ts';
+import {
+  holdsOutcome,
+  isForgettable,
+  isWoundDown,
+  reasonOf,
+  type Versioning,
+  type VersionReader,
+} from '../../meta/versioning.ts';
 import { isPaused } from '../../region/maintenance/gate.ts';
 import type { RequestHeader } from '../../region/messages.ts';
 import { staleCommand } from '../../region/refusal.ts';
@@ -63,6 +70,29 @@ const unlessRefused = <T>(work: Promise<T>): Promise<T | undefined> =>
     throw error;
   });
 
+/** The regions that have outcomes. The search may read all key states, and its result holds until the outcome safe point moves. */
+export class RegionsWithOutcomes {
+  readonly #found = new Set<string>();
+  #outcomeSafePoint = 0n;
+
+  async includes(
+    view: Required<View>,
+    { id, epoch, range }: Region,
+    { outcomeSafePoint }: Versioning,
+  ): Promise<boolean> {
+    if (outcomeSafePoint > this.#outcomeSafePoint) {
+      this.#outcomeSafePoint = outcomeSafePoint;
+      this.#found.clear();
+    }
+    const name = `${id} ${epoch.version} ${outcomeSafePoint}`;
+    const isFound = this.#found.has(name) || (await hasOutcomes(view, range, outcomeSafePoint));
+    if (isFound) {
+      this.#found.add(name);
+    }
+    return isFound;
+  }
+}
+
 export class Collection {
   readonly #options: TxnAccessOptions;
   readonly #header: RequestHeader;
@@ -72,7 +102,10 @@ export class Collection {
     this.#header = header;
   }
 
-  async run({ safePoint, outcomeSafePoint, isQuick }: Collect): Promise<VersioningState | TxnFailure> {
+  async run(
+    { safePoint, outcomeSafePoint, isQuick }: Collect,
+    withOutcomes: RegionsWithOutcomes,
+  ): Promise<VersioningState | TxnFailure> {
     const { backend, clock } = this.#options;
     const before = await this.#region();
     if (before.versioning === undefined) {
@@ -96,7 +129,7 @@ export class Collection {
       const mayEnd =
         sinceMs !== undefined &&
         backend.isUnusedSince(found.id, sinceMs) &&
-        !(await hasOutcomes(view, found.range, versioning.outcomeSafePoint));
+        !(await withOutcomes.includes(view, found, versioning));
       return { region: found, pass: done, unusedSinceMs: mayEnd ? Math.min(sinceMs, startedMs) : undefined };
     });
     const { oldestLock } = pass;
@@ -168,8 +201,14 @@ export class Collection {
         pass.oldestLock = isGone ? pass.oldestLock : olderLock(pass.oldestLock, lock);
       }
       const isBusy = page.length >= KEYS_PER_COMMAND && !backend.isUnusedSince(region.id, clock.monoMs() - BUSY_MS);
+      // Removing a state that holds an outcome would write a record for that outcome.
       const keys = page
-        .filter(({ key, state }) => mayWrite && isForgettable(isBusy ? whileBusy : versioning, key, state))
+        .filter(
+          ({ key, state }) =>
+            mayWrite &&
+            isForgettable(isBusy ? whileBusy : versioning, key, state) &&
+            !holdsOutcome(versioning, key, state),
+        )
         .map(({ key }) => key);
       pass.hasLocks ||= locks.length > 0;
       pass.hasStates ||= keys.length < page.length;

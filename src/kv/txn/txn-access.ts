@@ -42,7 +42,7 @@ import { byTransaction, DEADLINE_MARGIN_MS } from '../../region/txn/lock-waits.t
 import type { MeteredEngine } from '../../storage/metered-engine.ts';
 import { readErrorOf } from '../region-access.ts';
 import { NotNowError, TIME_UNKNOWN } from '../stored-value.ts';
-import { Collection, stateOf } from './collect.ts';
+import { Collection, RegionsWithOutcomes, stateOf } from './collect.ts';
 import { findLocks, resolvedTs, scanLocks } from './locks.ts';
 import { whenPermitted } from './permit.ts';
 import { PessimisticWaits, type WaitingLines } from './pessimistic-waits.ts';
@@ -101,9 +101,15 @@ function featureOf(request: TxnRequest): readonly [name: string, level: number] 
     : ['transactions', TRANSACTION_LEVEL];
 }
 
+/** What the requests of a store share. */
+interface Shared {
+  readonly lines: WaitingLines;
+  readonly withOutcomes: RegionsWithOutcomes;
+}
+
 export class TxnAccess implements TxnBackend {
   readonly #options: Omit<TxnAccessOptions, 'engine'>;
-  readonly #lines: WaitingLines = new Map();
+  readonly #shared: Shared = { lines: new Map(), withOutcomes: new RegionsWithOutcomes() };
 
   constructor(options: Omit<TxnAccessOptions, 'engine'>) {
     this.#options = options;
@@ -116,7 +122,7 @@ export class TxnAccess implements TxnBackend {
     options: TxnCallOptions = {},
   ): Promise<TxnResponse<Request> | RegionRefusal> {
     try {
-      const response = await new TxnCall({ ...this.#options, engine }, this.#lines).serve(header, request, options);
+      const response = await new TxnCall({ ...this.#options, engine }, this.#shared).serve(header, request, options);
       this.#options.onAnswer?.(request, response);
       return response as TxnResponse<Request>;
     } catch (failure) {
@@ -128,18 +134,18 @@ export class TxnAccess implements TxnBackend {
 /** Serves one request. */
 class TxnCall {
   readonly #options: TxnAccessOptions;
-  readonly #lines: WaitingLines;
+  readonly #shared: Shared;
 
-  constructor(options: TxnAccessOptions, lines: WaitingLines) {
+  constructor(options: TxnAccessOptions, shared: Shared) {
     this.#options = options;
-    this.#lines = lines;
+    this.#shared = shared;
   }
 
   async serve(asked: RequestHeader, request: TxnRequest, options: TxnCallOptions): Promise<TxnResponse> {
     const { backend, clock } = this.#options;
     switch (request.type) {
       case 'collect':
-        return new Collection(this.#options, asked).run(request);
+        return new Collection(this.#options, asked).run(request, this.#shared.withOutcomes);
       case 'scan-locks':
         return scanLocks(this.#options, asked, request);
       case 'resolved-ts':
@@ -181,7 +187,7 @@ class TxnCall {
     const sinceMs = clock.monoMs();
     const untilMs = Math.min(sinceMs + (options.lockWaitMs ?? 0), header.deadlineMonoMs - DEADLINE_MARGIN_MS);
     if (request.type === 'pessimistic-lock') {
-      return new PessimisticWaits(this.#options, this.#lines).acquire(header, request, untilMs, options.tag);
+      return new PessimisticWaits(this.#options, this.#shared.lines).acquire(header, request, untilMs, options.tag);
     }
     for (let hasWaited = false; ; hasWaited = true) {
       const response = await this.#attempt(header, request, options, hasWaited);

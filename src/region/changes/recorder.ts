@@ -68,11 +68,7 @@ function executeIn(
   assert(command.stamp?.timestamps !== undefined, 'a write without timestamps is in a versioned region', {
     region: id,
   });
-  return executeVersioned(
-    command,
-    new TxnRecords(versioning, target, writes, command.stamp.dropsOldValues),
-    maxRevision,
-  );
+  return executeVersioned(command, new TxnRecords(versioning, target, writes, command.stamp), maxRevision);
 }
 
 /** What an applier carries from one recorded entry to the next. */

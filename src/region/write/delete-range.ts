@@ -79,7 +79,7 @@ function deleteKeys(applier: Applier, write: Write, page: StoredPage, batch: Wri
   const { versioning } = applier.region;
   const { stamp } = write.command;
   if (versioning !== undefined) {
-    const records = new TxnRecords(versioning, writes, writes, stamp?.dropsOldValues);
+    const records = new TxnRecords(versioning, writes, writes, stamp);
     const fetchedTs = stamp?.timestamps?.[0] as bigint;
     valuesIn(page).forEach(([key, stored]) => records.keepDeleted(key, stored, fetchedTs));
   }

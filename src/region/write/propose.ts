@@ -24,6 +24,7 @@ import { NO_ITEMS, withItem } from '../../base/short-list.ts';
 import type { Stamp, WriteCommand, WriteOp } from '../../codec/command.ts';
 import { encodeRaftCommand } from '../../codec/raft-records.ts';
 import type { RegionError } from '../../codec/region-error.ts';
+import { DEFERRED_OUTCOME_LEVEL } from '../../meta/feature-level.ts';
 import type { RegionEpoch } from '../../meta/region.ts';
 import { type Revision, revisionAfter } from '../../meta/revision.ts';
 import { isBiased } from '../bias.ts';
@@ -170,6 +171,7 @@ export function commandOf(
   epoch: RegionEpoch,
   stamp: Stamp | undefined,
   dropsOldValues: boolean = false,
+  defersOutcomes: boolean = false,
 ): WriteCommand {
   let ops: readonly WriteOp[] = NO_ITEMS;
   for (const request of requests) {
@@ -185,7 +187,7 @@ export function commandOf(
       type: 'write',
       epoch,
       ops,
-      stamp: { nowMs: stamp?.nowMs ?? 0, requests: counts, timestamps, dropsOldValues, ids },
+      stamp: { nowMs: stamp?.nowMs ?? 0, requests: counts, timestamps, dropsOldValues, defersOutcomes, ids },
     };
   }
   return stamp === undefined
@@ -206,8 +208,10 @@ export function proposeBatch(replica: Replica): void {
     answerAll(requests, { type: 'refused', error: epochNotMatchOf(replica) });
     return;
   }
+  const { ctx, region } = replica;
+  const defersOutcomes = ctx.cluster.featureLevel >= DEFERRED_OUTCOME_LEVEL;
   const data = encodeRaftCommand(
-    commandOf(requests, replica.region.epoch, stampOf(replica), mayDropOldValues(replica.ctx)),
+    commandOf(requests, region.epoch, stampOf(replica), mayDropOldValues(ctx), defersOutcomes),
   );
   const result = propose(replica, data, (outcome) => answerWrites(replica, requests, outcome), true);
   if (result.type !== 'proposed') {

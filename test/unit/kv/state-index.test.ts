@@ -92,7 +92,7 @@ test('calls a key quiet only if it has no lock and no commit from the timestamp 
   const { engine, index } = await open();
   await inBatch(engine, (batch) => batch.put(keyStateKey(utf8('a')), encodeKeyState({ ...NO_STATE, touchedTs: 8n })));
   const quiet = (one: StateIndex) =>
-    [8n, 9n].map((ts) => ['a', 'locked', 'new'].filter((key) => one.isQuietBefore(keyStateKey(utf8(key)), ts)).join());
+    [8n, 9n].map((ts) => ['a', 'locked', 'new'].filter((key) => one.isQuietBefore(key, ts)).join());
   const restarted = new StateIndex(engine);
   expect([quiet(index), quiet(restarted)]).toEqual([
     ['new', 'a,new'],

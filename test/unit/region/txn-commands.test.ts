@@ -35,16 +35,18 @@ beforeEach(() => {
   safePoints = { safePoint: 0n, outcomeSafePoint: 0n };
 });
 
-const records = () =>
-  new TxnRecords({ segments: [{ start: EMPTY_BYTES, sinceTs: 1n }], ...safePoints }, buffer, buffer);
+const records = (savings = {}) =>
+  new TxnRecords({ segments: [{ start: EMPTY_BYTES, sinceTs: 1n }], ...safePoints }, buffer, buffer, savings);
 
 /** Every entry goes through its stored form. */
 function execute(ops: WriteOp[], fetchedTs: bigint) {
-  const stamp = { nowMs: NOW_MS, requests: [ops.length], timestamps: [fetchedTs] };
+  const stamp = { nowMs: NOW_MS, requests: [ops.length], timestamps: [fetchedTs], defersOutcomes: true };
   const command = decodeRaftCommand(
     encodeRaftCommand({ type: 'write', epoch: { confVer: 1, version: 1 }, ops, stamp }),
   );
-  return command.type === 'write' ? runSteps(executeVersioned(command, records(), NO_REVISION)).results : [];
+  return command.type === 'write'
+    ? runSteps(executeVersioned(command, records(command.stamp), NO_REVISION)).results
+    : [];
 }
 
 function run(command: TxnCommand, fetchedTs = 0n) {
@@ -168,6 +170,43 @@ describe('commit and rollback', () => {
     ]) {
       expect(run(command)).toMatchObject(failure({ code: 'too-old' }));
     }
+  });
+});
+
+describe('a deferred outcome', () => {
+  const replacements: [string, () => unknown][] = [
+    ['a commit', () => run(prewrite(30n, { a: '2' }, { isOnePhase: true }), 40n)],
+    [
+      'a commit without a change',
+      () => run(prewrite(30n, {}, { mutations: [mutation('a', '', { op: 'lock' })], isOnePhase: true }), 40n),
+    ],
+    ['a put', () => execute([put('a', '2')], 40n)],
+    ['a put that keeps no old value', () => records({ dropsOldValues: true }).notePlainChange(utf8('a'), 40n)],
+    ['the collection', () => run({ type: 'forget-keys', keys: [utf8('a')] })],
+  ];
+
+  beforeEach(() => {
+    run(prewrite(10n, { a: '1' }, { isOnePhase: true }), 20n);
+    safePoints.safePoint = 25n;
+  });
+
+  test('has no record while the key state names it, also under a later lock', () => {
+    run(prewrite(30n, { a: '2' }));
+    run(rollback(30n, 'a'));
+    expect([buffer.bufferedOutcome('a', 10n), records().outcome(utf8('a'), 10n)]).toEqual([undefined, 20n]);
+  });
+
+  test.each(replacements)('gets a record when %s replaces the state', (_, replace) => {
+    safePoints.outcomeSafePoint = 10n;
+    replace();
+    expect(records().state(utf8('a')).touchedBy).not.toBe(10n);
+    expect(run(checkStatus(10n, 'a'))).toMatchObject({ commitTs: 20n });
+  });
+
+  test.each(replacements)('gets none below the outcome safe point when %s replaces the state', (_, replace) => {
+    safePoints.outcomeSafePoint = 11n;
+    replace();
+    expect(buffer.bufferedOutcome('a', 10n)).toBeUndefined();
   });
 });
 

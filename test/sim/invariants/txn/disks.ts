@@ -86,7 +86,10 @@ function expectedIn(ledger: Ledger, range: KeyRange, { step, versioning }: Expec
       add({ family: 'key state', key, ts: 0n }, () => encodeKeyState(state));
     }
     outcomes.forEach(
-      (one, ts) => one.step <= step && add({ family: 'outcome', key, ts }, () => encodeOutcome(one.commitTs)),
+      (one, ts) =>
+        one.step <= step &&
+        !(one.isDeferred && state?.touchedBy === ts) &&
+        add({ family: 'outcome', key, ts }, () => encodeOutcome(one.commitTs)),
     );
     oldValues.forEach(
       (one, ts) =>

@@ -22,7 +22,8 @@ export class KeyHistory {
   readonly key: string;
   readonly bytes: Uint8Array;
   readonly states: { readonly step: number; readonly state: KeyState }[] = [];
-  readonly outcomes: Map<bigint, { readonly step: number; readonly commitTs: bigint }> = new Map();
+  readonly outcomes: Map<bigint, { readonly step: number; readonly commitTs: bigint; readonly isDeferred: boolean }> =
+    new Map();
   readonly oldValues: Map<bigint, OldValue & { readonly step: number; readonly isDropped: boolean }> = new Map();
   readonly changes: Change[] = [];
   /** The highest safe point that the key had in an earlier period of versioning. */
@@ -50,6 +51,7 @@ export class Ledger {
   step = 0;
   /** What the entry that is being executed says. */
   dropsOldValues = false;
+  defersOutcomes = false;
   /** The highest timestamp that PD has given out. */
   issuedTs = 0n;
   /** Returns the cluster time of a timestamp by PD's newest timeline. */
@@ -109,7 +111,7 @@ export class Ledger {
       this.#tally.add(commitTs === ROLLED_BACK ? 'transactions rolled back' : 'transactions committed');
     }
     this.outcomes.set(startTs, commitTs);
-    history.outcomes.set(startTs, { step: ++this.step, commitTs });
+    history.outcomes.set(startTs, { step: ++this.step, commitTs, isDeferred: this.defersOutcomes });
   }
 
   /** Call this before the data changes at a timestamp. It keeps the old value and removes the lock. */

@@ -14,22 +14,5 @@ export function runSteps<T>(steps: Steps<T>): T {
   return step.value;
 }
 
-const FINISHED: Steps<void> = visitInSteps([], () => {});
-
-/** The caller must run the result immediately. A list that fits into one step is visited without a generator. */
-export function forEachInSteps<T>(items: readonly T[], visit: (item: T) => void): Steps<void> {
-  if (items.length > STEP_ITEMS) {
-    return visitInSteps(items, visit);
-  }
-  items.forEach(visit);
-  return FINISHED;
-}
-
-function* visitInSteps<T>(items: readonly T[], visit: (item: T) => void): Steps<void> {
-  for (let i = 0; i < items.length; i++) {
-    if (i > 0 && i % STEP_ITEMS === 0) {
-      yield;
-    }
-    visit(items[i] as T);
-  }
-}
+/** Whether work on a list must pause before the item at this position. */
+export const beginsStep = (position: number): boolean => position > 0 && position % STEP_ITEMS === 0;

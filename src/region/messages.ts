@@ -4,7 +4,7 @@
  */
 import type { PeerId, RegionId } from '../base/ids.ts';
 import type { KeyRange } from '../base/key-range.ts';
-import type { PartName, WriteOp } from '../codec/command.ts';
+import type { PartName, WriteCommand, WriteOp } from '../codec/command.ts';
 import type { DataValue } from '../codec/data-value.ts';
 import type { PeerMessage } from '../codec/peer-message.ts';
 import type { RegionError } from '../codec/region-error.ts';
@@ -202,6 +202,8 @@ export interface PendingProposal {
    * outcome cannot change. Admin commands and deletions of ranges are complete when their effects are on this disk.
    */
   readonly complete: (outcome: EntryOutcome) => void;
+  /** What decoding the entry would give, if the proposer knows that. */
+  readonly command?: WriteCommand | undefined;
 }
 
 /** What the replica must know about applied admin commands, in log order. */

@@ -1,5 +1,5 @@
 /** Handing entries to the Raft core, and what their clients hear if it does not take them. */
-import type { Stamp } from '../codec/command.ts';
+import type { Stamp, WriteCommand } from '../codec/command.ts';
 import type { RegionError } from '../codec/region-error.ts';
 import { STAMPED_LEVEL } from '../meta/feature-level.ts';
 import { STAMP_MS_MAX } from '../meta/timestamp.ts';
@@ -23,6 +23,7 @@ export function propose(
   entry: Uint8Array | ConfChangeV2,
   complete: PendingProposal['complete'],
   isQuiet: boolean = false,
+  command?: WriteCommand,
 ): ProposeResult {
   const { node, proposals, ctx } = replica;
   const proposedAtMs = ctx.leaseClock.nowMs();
@@ -33,7 +34,7 @@ export function propose(
         : node.propose(entry)
       : node.proposeConfChange(entry);
   if (result.type === 'proposed') {
-    proposals.add({ index: result.index, term: result.term, proposedAtMs, complete });
+    proposals.add({ index: result.index, term: result.term, proposedAtMs, complete, command });
   }
   return result;
 }

@@ -2,9 +2,11 @@
  * Decides which records the engine must read ahead, so that apply does not wait for the disk on the event loop. Apply then finds
  * them in the engine's cache, so nothing here can change the result of an entry.
  */
+import { NO_ITEMS, withItem } from '../base/short-list.ts';
 import { MIB } from '../base/units.ts';
 import { dataKey, keyStateKey } from '../engine/keyspace.ts';
-import type { Engine, NeededRecord, RecordNeed } from '../env/engine.ts';
+import type { Engine, NeededRecord } from '../env/engine.ts';
+import type { CommandKeys } from './command-keys.ts';
 import { readExpiry } from './replaced-values.ts';
 
 /** One key in so many is read as a sample, because a single large entry can block for long while the engine still seems warm. */
@@ -47,34 +49,35 @@ export function areCold(engine: Engine, keys: KeysRead): boolean {
   return engine.isCold();
 }
 
-/** Returns the values and key states that apply would have to read from the disk. */
+/** The writes that apply finds in memory. */
+interface Unwritten {
+  touches(key: Uint8Array): boolean;
+}
+
+/**
+ * Returns the values and key states that apply would have to read from the disk.
+ * @param commandKeys is given in a versioned region
+ */
 export function uncachedRecords(
   engine: Engine,
-  keys: KeysRead,
-  isVersioned: boolean,
-  isBuffered: (key: Uint8Array) => boolean,
-): NeededRecord[] {
-  const uncached: NeededRecord[] = [];
-  const addRecord = (key: Uint8Array, need: RecordNeed): void => {
-    if (engine.isCached?.(key, need) === false) {
-      uncached.push({ key, need });
+  { values, expiries, states }: KeysRead,
+  commandKeys: CommandKeys | undefined,
+  unwritten: Unwritten,
+): readonly NeededRecord[] {
+  let uncached: readonly NeededRecord[] = NO_ITEMS;
+  const valueCount = values.length + expiries.length;
+  for (let i = 0; i < valueCount + states.length; i++) {
+    const key = (values[i] ?? expiries[i - values.length] ?? states[i - valueCount]) as Uint8Array;
+    const need = i < values.length ? 'value' : 'expiry';
+    const known = commandKeys?.of(key);
+    const stored = i < valueCount ? (known?.dataKey ?? dataKey(key)) : undefined;
+    const lacksValue = stored !== undefined && engine.isCached?.(stored, need) === false;
+    const lacksState = known !== undefined && engine.isCached?.(known.stateKey, 'value') === false;
+    if ((lacksValue || lacksState) && !unwritten.touches(key)) {
+      uncached = lacksValue ? withItem(uncached, { key: stored, need }) : uncached;
+      uncached = lacksState ? withItem(uncached, { key: known.stateKey, need: 'value' }) : uncached;
     }
-  };
-  const add = (key: Uint8Array, need: RecordNeed | undefined): void => {
-    const before = uncached.length;
-    if (need !== undefined) {
-      addRecord(dataKey(key), need);
-    }
-    if (isVersioned) {
-      addRecord(keyStateKey(key), 'value');
-    }
-    if (uncached.length > before && isBuffered(key)) {
-      uncached.length = before;
-    }
-  };
-  keys.values.forEach((key) => add(key, 'value'));
-  keys.expiries.forEach((key) => add(key, 'expiry'));
-  keys.states.forEach((key) => add(key, undefined));
+  }
   return uncached;
 }
 

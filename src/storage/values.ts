@@ -7,7 +7,7 @@
 import { assert } from '../base/assert.ts';
 import { EMPTY_BYTES, equalBytes, toLatin1 } from '../base/bytes.ts';
 import { type KeyRange, rangeContains } from '../base/key-range.ts';
-import { NO_ITEMS } from '../base/short-list.ts';
+import { NO_ITEMS, withItem } from '../base/short-list.ts';
 import { tsRest } from '../codec/change-record.ts';
 import { expiryOf, hasExpiry } from '../codec/data-value.ts';
 import type { StoredPair } from '../codec/snapshot-record.ts';
@@ -19,9 +19,10 @@ import {
   type KeyState,
   NO_STATE,
 } from '../codec/txn-records.ts';
-import { DATA_KEY_OVERHEAD_BYTES, dataKey, dataRange, keyStateKey, outcomeKey, userKeyOf } from '../engine/keyspace.ts';
+import { DATA_KEY_OVERHEAD_BYTES, dataKey, dataRange, outcomeKey, userKeyOf } from '../engine/keyspace.ts';
 import type { Engine, ReadEngine, ScanOptions, ScanPage, WriteBatch } from '../env/engine.ts';
 import type { Revision } from '../meta/revision.ts';
+import type { CommandKey, CommandKeys } from './command-keys.ts';
 import { Cursor, deleteRanges } from './pages.ts';
 import { readExpiry, type ReplacedValues } from './replaced-values.ts';
 
@@ -31,13 +32,9 @@ const COMPARISONS_MAX = 16;
 /** The stored key and value of a record of the change history. */
 export type StoredChange = readonly [Uint8Array, Uint8Array];
 
-/** A user key, and the same key in Latin-1, by which maps find it. */
-export interface NamedKey {
-  readonly key: Uint8Array;
-  readonly text: string;
-}
-
 const isEmptyState = ({ touchedTs, lock }: KeyState): boolean => touchedTs === 0n && lock === undefined;
+
+const isInAny = (ranges: readonly KeyRange[], key: Uint8Array): boolean => ranges.some((range) => rangeContains(range, key));
 
 /** What operations are executed on. */
 export interface WriteTarget {
@@ -65,14 +62,14 @@ export class WriteBuffer implements WriteTarget {
   #newest: Map<string, number> | undefined;
   #indexed = 0;
   /** Ranges whose keys in the engine count as deleted already. */
-  readonly #deletedRanges: KeyRange[] = [];
+  #deletedRanges: readonly KeyRange[] = NO_ITEMS;
   #bytes = 0;
   #deletes = 0;
   #history: StoredChange[] | undefined;
   /** The size of each part of the history that has grown, by the stored key of that size. */
   #historySizes: Map<Uint8Array, number> | undefined;
   /** The key states, by their user keys in Latin-1. They are encoded last, because a commit often replaces a lock before then. */
-  #states: Map<string, { readonly key: Uint8Array; readonly state: KeyState }> | undefined;
+  #states: Map<string, CommandKey> | undefined;
   /** The commit timestamps of the outcomes among the records, by their user keys in Latin-1 and then by their start timestamps. */
   #outcomes: Map<string, Map<bigint, bigint>> | undefined;
   /** Outcomes and old values. */
@@ -81,6 +78,8 @@ export class WriteBuffer implements WriteTarget {
   #isSealed = false;
   /** Answers reads instead of the engine while one entry is executed. */
   replaced: ReplacedValues | undefined;
+  /** The keys of the entry that is being executed, if its region is versioned. */
+  commandKeys: CommandKeys | undefined;
 
   constructor(engine: Engine, below: () => readonly WriteBuffer[] = () => []) {
     this.#engine = engine;
@@ -136,23 +135,29 @@ export class WriteBuffer implements WriteTarget {
   }
 
   /** Reads a key state as the next operation must see it. */
-  readState({ key, text }: NamedKey): KeyState {
-    const state = this.bufferedState(text) ?? decodeKeyState(this.#engine.getSync(keyStateKey(key)));
+  readState(key: CommandKey): KeyState {
+    const state = this.bufferedState(key.text) ?? decodeKeyState(this.#engine.getSync(key.stateKey));
     this.#readBytes += isEmptyState(state) ? 0 : estimatedStateBytes(state);
     return state;
   }
 
   /** Returns the newest state of a key that may not be in the engine yet. */
   bufferedState(text: string): KeyState | undefined {
-    return this.#newestFound((buffer) => buffer.#states?.get(text))?.state;
+    let found = this.#states?.get(text);
+    const below = found === undefined ? this.#below() : NO_ITEMS;
+    for (let i = below.length - 1; i >= 0 && found === undefined; i--) {
+      found = (below[i] as WriteBuffer).#states?.get(text);
+    }
+    return found?.state;
   }
 
-  setState({ key, text }: NamedKey, state: KeyState): void {
+  setState(key: CommandKey, state: KeyState): void {
     this.#assertOpen();
     const isEmpty = isEmptyState(state);
     // Another replica may read this state from its engine, and must find the same.
-    (this.#states ??= new Map()).set(text, { key, state: isEmpty ? NO_STATE : state });
-    this.#bytes += DATA_KEY_OVERHEAD_BYTES + key.length + (isEmpty ? 0 : estimatedStateBytes(state));
+    key.state = isEmpty ? NO_STATE : state;
+    (this.#states ??= new Map()).set(key.text, key);
+    this.#bytes += DATA_KEY_OVERHEAD_BYTES + key.text.length + (isEmpty ? 0 : estimatedStateBytes(state));
     this.#deletes += Number(isEmpty);
   }
 
@@ -163,10 +168,15 @@ export class WriteBuffer implements WriteTarget {
 
   /** Returns the commit timestamp in an outcome record that may not be in the engine yet. */
   bufferedOutcome(text: string, startTs: bigint): bigint | undefined {
-    return this.#newestFound((buffer) => buffer.#outcomes?.get(text)?.get(startTs));
+    // An outcome never changes, so the order of the buffers does not matter.
+    let found = this.#outcomes?.get(text)?.get(startTs);
+    for (let i = 0, below = this.#below(); i < below.length; i++) {
+      found ??= (below[i] as WriteBuffer).#outcomes?.get(text)?.get(startTs);
+    }
+    return found;
   }
 
-  addOutcome({ key, text }: NamedKey, startTs: bigint, commitTs: bigint): void {
+  addOutcome({ key, text }: CommandKey, startTs: bigint, commitTs: bigint): void {
     this.addRecord(outcomeKey(key, startTs), encodeOutcome(commitTs));
     this.#noteOutcome(text, startTs, commitTs);
   }
@@ -174,15 +184,6 @@ export class WriteBuffer implements WriteTarget {
   #noteOutcome(text: string, startTs: bigint, commitTs: bigint): void {
     const outcomes = (this.#outcomes ??= new Map());
     outcomes.set(text, (outcomes.get(text) ?? new Map()).set(startTs, commitTs));
-  }
-
-  #newestFound<T>(find: (buffer: WriteBuffer) => T | undefined): T | undefined {
-    let found = find(this);
-    const below = found === undefined ? this.#below() : NO_ITEMS;
-    for (let i = below.length - 1; i >= 0 && found === undefined; i--) {
-      found = find(below[i] as WriteBuffer);
-    }
-    return found;
   }
 
   /** Adds a record that apply need not find. */
@@ -215,13 +216,16 @@ export class WriteBuffer implements WriteTarget {
         this.delete(this.#keys[i] as Uint8Array);
       }
     }
-    this.#deletedRanges.push(range);
+    this.#deletedRanges = withItem(this.#deletedRanges, range);
   }
 
   /** The stored form of a key as the next operation must see it. */
   read(key: Uint8Array): Uint8Array | undefined {
-    const found = this.#find(key, toLatin1(key));
-    return this.#counted(found === null ? this.#engine.getSync(dataKey(key)) : found);
+    const known = this.commandKeys?.of(key);
+    const found = this.#find(key, known?.text ?? toLatin1(key));
+    const stored = found === null ? this.#engine.getSync(known?.dataKey ?? dataKey(key)) : found;
+    this.#readBytes += stored?.length ?? 0;
+    return stored;
   }
 
   /** Returns the expiry time of what {@link read} would return, or undefined if that is nothing. It avoids reading a large value. */
@@ -237,18 +241,13 @@ export class WriteBuffer implements WriteTarget {
     return found?.expireAtMs;
   }
 
-  #counted(stored: Uint8Array | undefined): Uint8Array | undefined {
-    this.#readBytes += stored?.length ?? 0;
-    return stored;
-  }
-
   /** Returns null if only the engine knows the key. */
   #find(key: Uint8Array, text: string): Uint8Array | undefined | null {
-    const at = this.#index().get(text);
+    const at = this.#positionOf(text);
     if (at !== undefined) {
       return this.#values[at];
     }
-    if (this.#deletedRanges.some((range) => rangeContains(range, key))) {
+    if (this.#deletedRanges.length > 0 && isInAny(this.#deletedRanges, key)) {
       return undefined;
     }
     const below = this.#below();
@@ -267,7 +266,7 @@ export class WriteBuffer implements WriteTarget {
     key: Uint8Array,
   ): { readonly value: Uint8Array | undefined } | undefined {
     const text = toLatin1(key);
-    const buffer = buffers.findLast((each) => each.#index().has(text));
+    const buffer = buffers.findLast((each) => each.#positionOf(text) !== undefined);
     return buffer && buffer.#newestOf(text);
   }
 
@@ -280,21 +279,19 @@ export class WriteBuffer implements WriteTarget {
     if (keys.length * this.#keys.length <= COMPARISONS_MAX) {
       return keys.some((key) => this.#keys.some((written) => equalBytes(key, written)));
     }
-    const index = this.#index();
-    return keys.some((key) => index.has(toLatin1(key)));
+    return keys.some((key) => this.#positionOf(toLatin1(key)) !== undefined);
   }
 
   #newestOf(text: string): { readonly value: Uint8Array | undefined } | undefined {
-    const at = this.#index().get(text);
+    const at = this.#positionOf(text);
     return at === undefined ? undefined : { value: this.#values[at] };
   }
 
-  #index(): Map<string, number> {
-    this.#newest ??= new Map();
+  #positionOf(text: string): number | undefined {
     for (; this.#indexed < this.#keys.length; this.#indexed++) {
-      this.#newest.set(toLatin1(this.#keys[this.#indexed] as Uint8Array), this.#indexed);
+      (this.#newest ??= new Map()).set(toLatin1(this.#keys[this.#indexed] as Uint8Array), this.#indexed);
     }
-    return this.#newest;
+    return this.#newest?.get(text);
   }
 
   /** Adds the writes of a later buffer. */
@@ -324,8 +321,8 @@ export class WriteBuffer implements WriteTarget {
         batch.put(key, value);
       }
     }
-    this.#states?.forEach(({ key, state }) =>
-      isEmptyState(state) ? batch.del(keyStateKey(key)) : batch.put(keyStateKey(key), encodeKeyState(state)),
+    this.#states?.forEach(({ stateKey, state = NO_STATE }) =>
+      isEmptyState(state) ? batch.del(stateKey) : batch.put(stateKey, encodeKeyState(state)),
     );
     const put = (record: StoredPair): void => batch.put(record[0], record[1]);
     this.#records?.forEach(put);

@@ -30,10 +30,12 @@ import type { ReadEngine, ScanPage } from '../env/engine.ts';
 import { laterTs } from '../meta/timestamp.ts';
 import { LATEST_TS, type LockInfo } from '../meta/txn.ts';
 import { holdsOutcome, sinceTsAt, type Versioning } from '../meta/versioning.ts';
+import { type CommandKey, CommandKeys } from './command-keys.ts';
 import { bytesOfValues, Cursor, memoryOf, readPrefix, type View } from './pages.ts';
 import type { MeteredEngine } from './metered-engine.ts';
+import type { ReplacedValues } from './replaced-values.ts';
 import { StateIndex } from './state-index.ts';
-import { type NamedKey, readValuePage, type ValuePage, type WriteBuffer, type WriteTarget } from './values.ts';
+import { readValuePage, type ValuePage, type WriteBuffer, type WriteTarget } from './values.ts';
 
 const PAGE_KEYS = 1024;
 const KEYS_PER_READ = 256;
@@ -65,9 +67,8 @@ export function lockInfoOf(key: Uint8Array, lock: StoredLock): LockInfo {
 /** The records that an entry lets its requests leave out. */
 type Savings = Pick<WriteStamp, 'dropsOldValues' | 'defersOutcomes'>;
 
-interface KnownKey extends NamedKey {
-  /** It is undefined until it is read or written. */
-  state: KeyState | undefined;
+function deferOldValue(replaced: ReplacedValues, key: Uint8Array, changedTs: bigint, commitTs: bigint): void {
+  replaced.deferred.push(() => [[oldValueKey(key, commitTs), encodeOldValue({ changedTs, stored: replaced.readWhole(key) })]]);
 }
 
 /** The records as the commands of one entry read and write them, on top of what earlier entries have buffered. */
@@ -77,10 +78,7 @@ export class TxnRecords {
   readonly data: WriteTarget;
   readonly #buffer: WriteBuffer;
   readonly #index: StateIndex | undefined;
-  readonly #keys = new Map<string, KnownKey>();
-  /** A command uses each key several times in a row. */
-  #lastKey: Uint8Array | undefined;
-  #last: KnownKey | undefined;
+  readonly #keys: CommandKeys;
   readonly #savings: Savings;
 
   constructor(versioning: Versioning, data: WriteTarget, buffer: WriteBuffer, savings: Savings = {}) {
@@ -88,6 +86,7 @@ export class TxnRecords {
     this.versioning = versioning;
     this.data = data;
     this.#buffer = buffer;
+    this.#keys = buffer.commandKeys ?? new CommandKeys();
     this.#index = StateIndex.of(buffer.engine);
   }
 
@@ -96,39 +95,28 @@ export class TxnRecords {
     return sinceTsAt(this.versioning, key) !== 0n;
   }
 
-  #known(key: Uint8Array): KnownKey {
-    if (this.#lastKey !== key) {
-      const text = toLatin1(key);
-      this.#lastKey = key;
-      this.#last = this.#keys.get(text) ?? { key, text, state: undefined };
-      this.#keys.set(text, this.#last);
-    }
-    return this.#last as KnownKey;
-  }
-
   state(key: Uint8Array): KeyState {
-    const known = this.#known(key);
+    const known = this.#keys.of(key);
     return (known.state ??= this.#buffer.readState(known));
   }
 
   /** Whether the key is known, without a read, to have no lock and no commit at or after a timestamp. */
   isQuietBefore(key: Uint8Array, ts: bigint): boolean {
-    const { text } = this.#known(key);
+    const { text } = this.#keys.of(key);
     return this.#buffer.bufferedState(text) === undefined && this.#index?.isQuietBefore(text, ts) === true;
   }
 
   /** If the present state has the outcome of a commit that the new one replaces, that outcome gets a record. */
   setState(key: Uint8Array, state: KeyState): void {
-    const known = this.#known(key);
+    const known = this.#keys.of(key);
     const before = known.state ?? this.#buffer.bufferedState(known.text) ?? this.#storedIfItMayHoldOutcome(known);
     if (before.touchedBy !== state.touchedBy && holdsOutcome(this.versioning, key, before)) {
       this.#buffer.addOutcome(known, before.touchedBy, before.touchedTs);
     }
-    known.state = state;
     this.#buffer.setState(known, state);
   }
 
-  #storedIfItMayHoldOutcome(known: KnownKey): KeyState {
+  #storedIfItMayHoldOutcome(known: CommandKey): KeyState {
     const lacksOutcomes = this.#index?.lacksOutcomes(known.text, this.versioning.outcomeSafePoint) === true;
     return lacksOutcomes ? NO_STATE : this.#buffer.readState(known);
   }
@@ -159,7 +147,7 @@ export class TxnRecords {
       return undefined;
     }
     const { touchedBy, touchedTs } = this.state(key);
-    const { text } = this.#known(key);
+    const { text } = this.#keys.of(key);
     const commitTs = touchedBy === startTs ? touchedTs : this.#buffer.bufferedOutcome(text, startTs);
     if (commitTs !== undefined || this.#index?.lacksOutcomes(text, startTs) === true) {
       return commitTs;
@@ -171,7 +159,7 @@ export class TxnRecords {
   /** For a commit, the caller must also name the transaction in the key state, which then holds the outcome. */
   setOutcome(key: Uint8Array, startTs: bigint, commitTs: bigint): void {
     if (commitTs === ROLLED_BACK || this.#savings.defersOutcomes !== true) {
-      this.#buffer.addOutcome(this.#known(key), startTs, commitTs);
+      this.#buffer.addOutcome(this.#keys.of(key), startTs, commitTs);
     }
   }
 
@@ -188,14 +176,10 @@ export class TxnRecords {
     // A plain request may write one key twice. Only the value from before the request was ever visible.
     if (changedTs !== commitTs) {
       const { replaced } = this.#buffer;
-      const recordOf = (whole: Uint8Array | undefined): StoredPair => [
-        oldValueKey(key, commitTs),
-        encodeOldValue({ changedTs, stored: whole }),
-      ];
       if (replaced?.isStub(stored) === true) {
-        replaced.deferred.push(() => [recordOf(replaced.readWhole(key))]);
+        deferOldValue(replaced, key, changedTs, commitTs);
       } else {
-        this.#buffer.addRecord(...recordOf(stored));
+        this.#buffer.addRecord(oldValueKey(key, commitTs), encodeOldValue({ changedTs, stored }));
       }
     }
     this.setState(key, { changedTs: commitTs, touchedTs: commitTs, touchedBy: startTs, lock: undefined });

@@ -80,10 +80,14 @@ function startEntry(applier: Applier, entry: Entry, entries: readonly Entry[]): 
 }
 
 /** A missing or unreadable entry stops the store, because skipping it would make this replica differ from the others. */
-function decode({ ctx, region, pipeline }: Applier, entry: Entry): Payload {
+function decode({ ctx, region, pipeline, proposals }: Applier, entry: Entry): Payload {
   const { appliedIndex } = pipeline.applyState;
   if (entry.index !== appliedIndex + 1) {
     return ctx.abort(`region ${region.id} is to apply entry ${entry.index} but has applied ${appliedIndex}`);
+  }
+  const own = proposals[0];
+  if (own?.command !== undefined && own.index === entry.index && own.term === entry.term) {
+    return { type: 'command', command: own.command };
   }
   try {
     return decodePayload(entry);

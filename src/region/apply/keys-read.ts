@@ -1,4 +1,5 @@
 /** Predicts which keys the execution of an entry reads. A wrong prediction costs only time. */
+import { NO_ITEMS, withItem } from '../../base/short-list.ts';
 import type { WriteCommand, WriteOp } from '../../codec/command.ts';
 import type { TxnCommand } from '../../codec/txn-command.ts';
 import type { Entry } from '../../raft/types.ts';
@@ -21,30 +22,32 @@ const COMMANDS_WITH_VALUES: ReadonlySet<TxnCommand['type']> = new Set([
   'pessimistic-lock',
 ]);
 
-export function keysRead({ region, recording }: Executor, { ops, stamp }: WriteCommand): KeysRead {
+function listOf(op: WriteOp, { region, recording }: Executor, { stamp }: WriteCommand): keyof KeysRead | undefined {
   const { versioning, capture } = region;
+  if (op.type === 'txn') {
+    return COMMANDS_WITH_VALUES.has(op.command.type) ? 'values' : 'states';
+  }
+  if (op.type !== 'put' && op.type !== 'delete') {
+    return op.type === 'delete-range' ? undefined : 'values';
+  }
+  if (versioning !== undefined && (op.type === 'delete' || stamp?.dropsOldValues !== true)) {
+    return 'values';
+  }
   const coverage = capture && recording?.coverageOf(region);
-  const listOf = (op: WriteOp): keyof KeysRead | undefined => {
-    if (op.type === 'txn') {
-      return COMMANDS_WITH_VALUES.has(op.command.type) ? 'values' : 'states';
-    }
-    if (op.type !== 'put' && op.type !== 'delete') {
-      return op.type === 'delete-range' ? undefined : 'values';
-    }
-    if (versioning !== undefined && (op.type === 'delete' || stamp?.dropsOldValues !== true)) {
-      return 'values';
-    }
-    if (coverage?.includes(op.key) === true) {
-      return capture?.keepsPrevious === true ? 'values' : 'expiries';
-    }
-    return coverage !== undefined && (op.type === 'delete' || op.expireAtMs !== 0) ? 'expiries' : undefined;
-  };
-  let keys: Record<keyof KeysRead, Uint8Array[]> | undefined;
-  for (const op of ops) {
-    const name = listOf(op);
+  if (coverage?.includes(op.key) === true) {
+    return capture?.keepsPrevious === true ? 'values' : 'expiries';
+  }
+  return coverage !== undefined && (op.type === 'delete' || op.expireAtMs !== 0) ? 'expiries' : undefined;
+}
+
+export function keysRead(executor: Executor, command: WriteCommand): KeysRead {
+  let keys: Record<keyof KeysRead, readonly Uint8Array[]> | undefined;
+  for (let i = 0; i < command.ops.length; i++) {
+    const op = command.ops[i] as WriteOp;
+    const name = listOf(op, executor, command);
     if (name !== undefined) {
-      const list = (keys ??= { values: [], expiries: [], states: [] })[name];
-      keysOfOp(op).forEach((key) => list.push(key));
+      keys ??= { values: NO_ITEMS, expiries: NO_ITEMS, states: NO_ITEMS };
+      keys[name] = keysOfOp(op).reduce(withItem, keys[name]);
     }
   }
   return keys ?? NO_KEYS;

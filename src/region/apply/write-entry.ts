@@ -14,6 +14,7 @@ import type { NeededRecord } from '../../env/engine.ts';
 import { isPartial } from '../../meta/capture.ts';
 import type { Region } from '../../meta/region.ts';
 import type { Entry } from '../../raft/types.ts';
+import { CommandKeys } from '../../storage/command-keys.ts';
 import { areCold, countOf, type KeysRead, uncachedRecords } from '../../storage/read-ahead.ts';
 import { ReplacedValues } from '../../storage/replaced-values.ts';
 import { type Executor, executeObserved } from '../changes/recorder.ts';
@@ -43,6 +44,8 @@ export interface Write {
   readonly command: WriteCommand;
   /** The keys that the execution reads. */
   keys: KeysRead;
+  /** It is set in a versioned region. */
+  commandKeys: CommandKeys | undefined;
   replaced: ReplacedValues | undefined;
 }
 
@@ -56,7 +59,7 @@ export const checkWrite = (command: WriteCommand, region: Region): RegionError |
   checkEpochAtApply(command, region) ?? checkOpsInRegion(command.ops, region);
 
 export function writeOf(entry: Entry, command: WriteCommand): Write {
-  return { entry, command, keys: NO_KEYS, replaced: undefined };
+  return { entry, command, keys: NO_KEYS, commandKeys: undefined, replaced: undefined };
 }
 
 /** Returns why a write cannot be applied in this turn. Call it again after each wait, because any condition may have changed. */
@@ -70,6 +73,7 @@ export function reasonToWait(executor: WriteExecutor, write: Write, isReadAhead:
     return { type: 'earlier-entries' };
   }
   write.keys = keysRead(executor, write.command);
+  write.commandKeys ??= region.versioning && new CommandKeys();
   if (countOf(write.keys) > 0 && isOutOfSpace(region, ctx.cluster, ctx.storeId) && copiesValues(region)) {
     return { type: 'disk-full' };
   }
@@ -77,14 +81,17 @@ export function reasonToWait(executor: WriteExecutor, write: Write, isReadAhead:
 }
 
 /** Many cold reads could block the store beyond an election timeout, and the records of transactions cost less in one call. */
-function reasonToReadAhead(executor: WriteExecutor, { command, keys }: Write): WaitReason | undefined {
+function reasonToReadAhead(executor: WriteExecutor, { command, keys, commandKeys }: Write): WaitReason | undefined {
   const isWanted = isSmallTransaction(command, keys) || areCold(executor.ctx.engine, keys);
-  const records = isWanted ? uncachedOf(executor, keys) : NO_ITEMS;
+  const records = isWanted ? uncachedOf(executor, keys, commandKeys) : NO_ITEMS;
   return records.length > 0 ? { type: 'uncached-records', records } : undefined;
 }
 
-export const uncachedOf = ({ ctx, region, pipeline }: WriteExecutor, keys: KeysRead): NeededRecord[] =>
-  uncachedRecords(ctx.engine, keys, region.versioning !== undefined, (key) => pipeline.touches(key));
+export const uncachedOf = (
+  { ctx, region, pipeline }: WriteExecutor,
+  keys: KeysRead,
+  commandKeys: CommandKeys | undefined = region.versioning && new CommandKeys(),
+): readonly NeededRecord[] => uncachedRecords(ctx.engine, keys, commandKeys, pipeline);
 
 /** Range deletions and large writes read their pages from the engine, so all earlier entries must be durable. */
 function reasonToUsePages(executor: WriteExecutor, write: Write): WaitReason | undefined {
@@ -131,14 +138,16 @@ function readReplaced(executor: Executor, write: Write): boolean {
 }
 
 /** Returns the steps that execute a write into the pending buffer. Call {@link finishWrite} after the last one. */
-export function startWrite(executor: WriteExecutor, { command, replaced }: Write): Steps<WriteResult> {
+export function startWrite(executor: WriteExecutor, { command, commandKeys, replaced }: Write): Steps<WriteResult> {
   const { writes, applyState } = executor.pipeline;
   writes.replaced = replaced;
+  writes.commandKeys = commandKeys;
   return executeObserved(executor, command, writes, applyState.maxRevision);
 }
 
 export function finishWrite({ ctx, pipeline }: WriteExecutor, write: Write, result: WriteResult): EntryOutcome {
   pipeline.writes.replaced = undefined;
+  pipeline.writes.commandKeys = undefined;
   pipeline.advance(write.entry, result.maxRevision);
   ctx.recentWrites.note(write.command, result);
   return { type: 'write-applied', results: result.results, firstRevision: result.firstRevision };

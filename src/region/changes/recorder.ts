@@ -32,17 +32,27 @@ export interface Executor {
  * Executes an entry, and notes its changes in the history and in the summary of the region, if the region has those.
  * @param maxRevision the newest commit before the entry
  */
-export function* executeObserved(
-  { ctx, region, recording }: Executor,
+export function executeObserved(
+  executor: Executor,
   command: WriteCommand,
   writes: WriteBuffer,
   maxRevision: Revision,
 ): Steps<WriteResult> {
+  const { ctx, region } = executor;
   const target = ctx.meta.summaries.observe(region, maxRevision, writes);
-  const { capture } = region;
-  if (capture === undefined) {
-    return yield* executeIn(region, command, target, writes, maxRevision);
-  }
+  return region.capture === undefined
+    ? executeIn(region, command, target, writes, maxRevision)
+    : executeRecorded(executor, command, target, writes, maxRevision);
+}
+
+function* executeRecorded(
+  { ctx, region, recording }: Executor,
+  command: WriteCommand,
+  target: WriteTarget,
+  writes: WriteBuffer,
+  maxRevision: Revision,
+): Steps<WriteResult> {
+  const capture = region.capture as Capture;
   const recorder = new Recorder(
     target,
     writes,

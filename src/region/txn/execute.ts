@@ -4,7 +4,8 @@
  * on the region's records.
  */
 import type { KeyRange } from '../../base/key-range.ts';
-import { forEachInSteps, type Steps } from '../../base/steps.ts';
+import { NO_ITEMS, withItem } from '../../base/short-list.ts';
+import { beginsStep, type Steps } from '../../base/steps.ts';
 import type { WriteCommand, WriteOp, WriteStamp } from '../../codec/command.ts';
 import type { ForgetKeys, Prewrite, TxnCommand, TxnResult } from '../../codec/txn-command.ts';
 import { NO_STATE } from '../../codec/txn-records.ts';
@@ -63,20 +64,25 @@ function* executePlain(
   entryOps: readonly WriteOp[],
   results: OpResult[],
 ): Steps<void> {
-  const ops = entryOps.slice(results.length, results.length + count);
-  const locks: LockInfo[] = [];
+  let locks: readonly LockInfo[] = NO_ITEMS;
   let ts = fetchedTs;
-  yield* forEachInSteps(ops, (op) => {
+  for (let i = 0; i < count; i++) {
+    if (beginsStep(i)) {
+      yield;
+    }
+    const op = entryOps[results.length + i] as WriteOp;
     if (op.type !== 'delete-range' && op.type !== 'txn' && !records.isQuietBefore(op.key, fetchedTs)) {
       const { lock, touchedTs } = records.state(op.key);
       if (lock !== undefined) {
-        locks.push(lockInfoOf(op.key, lock));
+        locks = withItem(locks, lockInfoOf(op.key, lock));
       }
       ts = laterTs(ts, touchedTs + 1n);
     }
-  });
+  }
   if (locks.length > 0) {
-    ops.forEach(() => results.push({ type: 'locked', locks }));
+    for (let i = 0; i < count; i++) {
+      results.push({ type: 'locked', locks });
+    }
     return;
   }
   records.data.setCommitTs?.(ts);

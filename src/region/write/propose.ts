@@ -210,10 +210,10 @@ export function proposeBatch(replica: Replica): void {
   }
   const { ctx, region } = replica;
   const defersOutcomes = ctx.cluster.featureLevel >= DEFERRED_OUTCOME_LEVEL;
-  const data = encodeRaftCommand(
-    commandOf(requests, region.epoch, stampOf(replica), mayDropOldValues(ctx), defersOutcomes),
-  );
-  const result = propose(replica, data, (outcome) => answerWrites(replica, requests, outcome), true);
+  const command = commandOf(requests, region.epoch, stampOf(replica), mayDropOldValues(ctx), defersOutcomes);
+  const complete = (outcome: EntryOutcome): void => answerWrites(replica, requests, outcome);
+  // An entry without a stamp rounds its times, so it must be executed as it is decoded.
+  const result = propose(replica, encodeRaftCommand(command), complete, true, command.stamp && command);
   if (result.type !== 'proposed') {
     answerAll(requests, { type: 'refused', error: droppedError(replica, result) });
   }

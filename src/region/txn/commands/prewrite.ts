@@ -1,7 +1,7 @@
 /** Prewrite checks all keys, and then locks them or, in a one-phase commit, applies the changes. */
 import { equalBytes } from '../../../base/bytes.ts';
-import { NO_ITEMS } from '../../../base/short-list.ts';
-import { forEachInSteps, type Steps } from '../../../base/steps.ts';
+import { NO_ITEMS, withItem } from '../../../base/short-list.ts';
+import { beginsStep, type Steps } from '../../../base/steps.ts';
 import type { Mutation, Prewrite, Prewritten, TxnFailure } from '../../../codec/txn-command.ts';
 import type { KeyState, StoredLock } from '../../../codec/txn-records.ts';
 import { laterTs, tsMs } from '../../../meta/timestamp.ts';
@@ -17,31 +17,21 @@ const prewritten = (minCommitTs: bigint, onePhaseCommitTs: bigint): Prewritten =
 
 const lockTypeOf = ({ op }: Mutation): LockType => (op === 'delete' || op === 'lock' ? op : 'put');
 
-/** A repeated request gets the answer of the first, whatever has happened to its keys since. */
-function* answerFromOutcome(records: TxnRecords, command: Prewrite): Steps<Prewritten | TxnFailure | undefined> {
-  const { startTs, isAsync, isOnePhase } = command;
-  let rolledBack = undefined as Mutation | undefined;
-  let committed = undefined as Prewritten | undefined;
-  yield* forEachInSteps(command.mutations, (mutation) => {
-    const commitTs = records.outcome(mutation.key, startTs);
-    if (commitTs === ROLLED_BACK) {
-      rolledBack ??= mutation;
-    } else if (commitTs !== undefined) {
-      committed ??= prewritten(isAsync || isOnePhase ? commitTs : 0n, isOnePhase ? commitTs : 0n);
-    }
-  });
-  if (committed !== undefined) {
-    return committed;
-  }
+/** Returns the refusal of a transaction that is too old, or that was rolled back on the key of a mutation. */
+function failureIfOver(records: TxnRecords, startTs: bigint, rolledBack: Mutation | undefined): TxnFailure | undefined {
   const { safePoint } = records.versioning;
   if (startTs < safePoint) {
     return tooOld(startTs, safePoint);
   }
-  if (rolledBack?.guard?.type === 'locked') {
-    return failed(lockLost(rolledBack.key, startTs));
+  if (rolledBack === undefined) {
+    return undefined;
   }
-  const self = { conflictStartTs: startTs, conflictCommitTs: startTs };
-  return rolledBack && failed({ type: 'conflict', reason: 'self-rolled-back', key: rolledBack.key, ...self });
+  const { key, guard } = rolledBack;
+  return failed(
+    guard?.type === 'locked'
+      ? lockLost(key, startTs)
+      : { type: 'conflict', reason: 'self-rolled-back', key, conflictStartTs: startTs, conflictCommitTs: startTs },
+  );
 }
 
 /** Returns what another transaction has done to the key that keeps this one from writing it. */
@@ -118,69 +108,91 @@ function failureOf(errors: readonly KeyError[]): TxnFailure {
   return { type: 'failed', errors: final === undefined ? errors : [final] };
 }
 
+/** @param asyncCommitTs the earliest commit timestamp of an async commit, and otherwise undefined */
+function lockKey(records: TxnRecords, command: Prewrite, mutation: Mutation, asyncCommitTs: bigint | undefined): void {
+  const { startTs, primary, txnSize, forUpdateTs } = command;
+  const { key, value, ttlMs: valueTtlMs } = mutation;
+  const type = lockTypeOf(mutation);
+  const isAsync = asyncCommitTs !== undefined;
+  // Heartbeats and readers may have changed the pessimistic lock that this one replaces.
+  const before = records.ownLock(key, startTs);
+  const ttlMs = Math.max(command.lockTtlMs, before?.ttlMs ?? 0);
+  const minCommitTs = asyncCommitTs ?? laterTs(command.minCommitTs, before?.minCommitTs ?? 0n);
+  const secondaries = isAsync && equalBytes(key, primary) ? command.secondaries : NO_ITEMS;
+  const lock = { type, startTs, primary, ttlMs, minCommitTs, txnSize, isAsync, secondaries, value, valueTtlMs };
+  records.setLock(key, forUpdateTs === undefined ? lock : { ...lock, forUpdateTs });
+}
+
+const laterMinCommitTs = (latest: bigint, lock: StoredLock): bigint => laterTs(latest, lock.minCommitTs);
+
 export function* prewrite(input: CommandInput, command: Prewrite): Steps<Prewritten | TxnFailure> {
   const { records } = input;
-  const { startTs, mutations, maxCommitTs, forUpdateTs } = command;
-  const known = yield* answerFromOutcome(records, command);
-  if (known !== undefined) {
-    return known;
-  }
-  const errors: KeyError[] = [];
-  const own: StoredLock[] = [];
-  const fresh: Mutation[] = [];
+  const { startTs, mutations, reads, maxCommitTs, forUpdateTs } = command;
+  let rolledBack: Mutation | undefined;
+  let errors: readonly KeyError[] = NO_ITEMS;
+  let own: readonly StoredLock[] = NO_ITEMS;
+  let fresh: readonly Mutation[] = NO_ITEMS;
   let commitTs = laterTs(laterTs(input.fetchedTs, command.minCommitTs), laterTs(startTs, forUpdateTs ?? 0n) + 1n);
-  yield* forEachInSteps(mutations, (mutation) => {
+  for (let i = 0; i < mutations.length; i++) {
+    if (beginsStep(i)) {
+      yield;
+    }
+    const mutation = mutations[i] as Mutation;
+    const outcome = records.outcome(mutation.key, startTs);
+    if (outcome !== undefined && outcome !== ROLLED_BACK) {
+      // A repeated request gets the answer of the first, whatever has happened to its keys since.
+      return prewritten(command.isAsync || command.isOnePhase ? outcome : 0n, command.isOnePhase ? outcome : 0n);
+    }
+    rolledBack ??= outcome === undefined ? undefined : mutation;
     const { lock, touchedTs } = records.state(mutation.key);
     if (lock?.startTs === startTs && lock.type !== 'pessimistic') {
-      own.push(lock);
-      return;
+      own = withItem(own, lock);
+      continue;
     }
     const error = errorOfWrite(input, mutation, command);
     if (error !== undefined) {
-      errors.push(error);
+      errors = withItem(errors, error);
     } else if (mutation.op !== 'check-not-exists') {
-      fresh.push(mutation);
+      fresh = withItem(fresh, mutation);
       commitTs = laterTs(commitTs, laterTs(touchedTs + 1n, lock?.minCommitTs ?? 0n));
     }
-  });
+  }
+  const over = failureIfOver(records, startTs, rolledBack);
+  if (over !== undefined) {
+    return over;
+  }
   const isRepeated = own.length > 0 && fresh.length === 0;
   if (isRepeated) {
     // Readers may already have committed the transaction at the timestamp of its locks.
-    commitTs = own.reduce((latest, lock) => laterTs(latest, lock.minCommitTs), 0n);
+    commitTs = own.reduce(laterMinCommitTs, 0n);
   }
   const fallsBack = own.some((lock) => !lock.isAsync) || (!isRepeated && maxCommitTs !== 0n && commitTs > maxCommitTs);
   const isOnePhase = command.isOnePhase && !fallsBack && own.length === 0;
   const isAsync = command.isAsync && !fallsBack;
-  yield* forEachInSteps(isOnePhase ? command.reads : NO_ITEMS, (key) => {
-    const error = errorOfRead(key, records.state(key), startTs, commitTs);
-    if (error !== undefined) {
-      errors.push(error);
+  for (let i = 0; isOnePhase && i < reads.length; i++) {
+    if (beginsStep(i)) {
+      yield;
     }
-  });
+    const key = reads[i] as Uint8Array;
+    const error = errorOfRead(key, records.state(key), startTs, commitTs);
+    errors = error === undefined ? errors : withItem(errors, error);
+  }
   if (errors.length > 0) {
     return failureOf(errors);
   }
-  yield* forEachInSteps(fresh, (mutation) => {
-    const { key, value, ttlMs: valueTtlMs } = mutation;
-    const type = lockTypeOf(mutation);
-    if (isOnePhase) {
-      // The time in a prewrite is that of its reads. All keys of a one-phase commit count their TTLs from this entry.
-      commitKey(
-        input.timeMs === undefined ? input : { ...input, timeMs: undefined },
-        key,
-        { type, startTs, value, valueTtlMs },
-        commitTs,
-      );
-    } else {
-      const { primary, txnSize } = command;
-      // Heartbeats and readers may have changed the pessimistic lock that this one replaces.
-      const before = records.ownLock(key, startTs);
-      const ttlMs = Math.max(command.lockTtlMs, before?.ttlMs ?? 0);
-      const minCommitTs = isAsync ? commitTs : laterTs(command.minCommitTs, before?.minCommitTs ?? 0n);
-      const secondaries = isAsync && equalBytes(key, primary) ? command.secondaries : NO_ITEMS;
-      const lock = { type, startTs, primary, ttlMs, minCommitTs, txnSize, isAsync, secondaries, value, valueTtlMs };
-      records.setLock(key, forUpdateTs === undefined ? lock : { ...lock, forUpdateTs });
+  // The time in a prewrite is that of its reads. All keys of a one-phase commit count their TTLs from this entry.
+  const commitInput = input.timeMs === undefined ? input : { ...input, timeMs: undefined };
+  for (let i = 0; i < fresh.length; i++) {
+    if (beginsStep(i)) {
+      yield;
     }
-  });
+    const mutation = fresh[i] as Mutation;
+    if (isOnePhase) {
+      const { key, value, ttlMs: valueTtlMs } = mutation;
+      commitKey(commitInput, key, { type: lockTypeOf(mutation), startTs, value, valueTtlMs }, commitTs);
+    } else {
+      lockKey(records, command, mutation, isAsync ? commitTs : undefined);
+    }
+  }
   return isOnePhase ? prewritten(0n, commitTs) : prewritten(isAsync ? commitTs : 0n, 0n);
 }

@@ -425,7 +425,9 @@ function packOp(op: WriteOp, unit: TimeUnit): unknown[] {
     case 'touch':
       return [OP_TOUCH, op.key, op.expireAtMs, op.nowMs];
     case 'txn':
-      return [OP_TXN, packTxnCommand(op.command), ...(op.timeMs === undefined ? [] : [op.timeMs])];
+      return op.timeMs === undefined
+        ? [OP_TXN, packTxnCommand(op.command)]
+        : [OP_TXN, packTxnCommand(op.command), op.timeMs];
   }
 }
 
@@ -682,13 +684,13 @@ export function encodeRaftCommand(command: RaftCommand): Uint8Array {
     return plain;
   }
   const unit = stamp === undefined ? SECONDS : MILLISECONDS;
-  const fields = [KIND_WRITE, epoch.confVer, epoch.version, command.ops.map((op) => packOp(op, unit))];
+  const fields: unknown[] = [KIND_WRITE, epoch.confVer, epoch.version, command.ops.map((op) => packOp(op, unit))];
   if (command.stamp?.timestamps !== undefined) {
     const { nowMs, timestamps, dropsOldValues = false, ids = null, defersOutcomes = false } = command.stamp;
     // The optional fields end with the last one that is set.
     const last = [dropsOldValues, ids, defersOutcomes];
     last.length = last.findLastIndex(Boolean) + 1;
-    return encodeRecord(VERSION_VERSIONED_WRITE, [...fields, nowMs, packRequests(command.stamp), timestamps, ...last]);
+    return encodeRecord(VERSION_VERSIONED_WRITE, fields.concat([nowMs, packRequests(command.stamp), timestamps], last));
   }
   if (command.stamp === undefined) {
     return encodeRecord(version, fields);

@@ -31,7 +31,7 @@ export class RecordError extends AppError {
 
 /** Packs `[version, ...fields]`. */
 export function encodeRecord(version: number, fields: readonly unknown[]): Uint8Array {
-  const record = packr.pack([version, ...fields]);
+  const record = packr.pack(fields.toSpliced(0, 0, version));
   if (record.length > LARGE_RECORD_BYTES) {
     packr.useBuffer(Buffer.allocUnsafeSlow(BLOCK_BYTES));
   }
@@ -110,4 +110,12 @@ export function fieldArray(value: unknown, what: string): readonly unknown[] {
     throw new RecordError(`${what} is not a list`);
   }
   return value as readonly unknown[];
+}
+
+const checkKey = (value: unknown): void => void fieldBytes(value, 'key');
+
+export function fieldKeys(value: unknown): readonly Uint8Array[] {
+  const keys = fieldArray(value, 'keys');
+  keys.forEach(checkKey);
+  return keys as readonly Uint8Array[];
 }

@@ -1,7 +1,7 @@
 /** The form of transactional commands in the Raft log, and of a region's versioning state in its descriptor. */
 import type { Assertion } from '../meta/txn.ts';
 import type { Versioning, VersionReader } from '../meta/versioning.ts';
-import { fieldArray, fieldBytes, fieldInt, fieldTs, RecordError } from './record.ts';
+import { fieldArray, fieldBytes, fieldInt, fieldKeys, fieldTs, RecordError } from './record.ts';
 import { GUARD_TYPES, type Mutation, type MutationOp, type TxnCommand } from './txn-command.ts';
 
 /** The position in each of these lists is what is stored, so items may only be appended. */
@@ -29,36 +29,33 @@ export function fieldOneOf<T>(list: readonly T[], value: unknown, what: string):
   return found;
 }
 
-const fieldKeys = (value: unknown): Uint8Array[] => fieldArray(value, 'keys').map((key) => fieldBytes(key, 'key'));
-
-const packMutation = ({ op, key, value, ttlMs, assertion, guard }: Mutation): unknown[] => [
-  OPS.indexOf(op),
-  key,
-  value,
-  ttlMs,
-  ASSERTIONS.indexOf(assertion),
-  ...(guard === undefined ? [] : [GUARD_TYPES.indexOf(guard.type), guard.forUpdateTs]),
-];
+function packMutation({ op, key, value, ttlMs, assertion, guard }: Mutation): unknown[] {
+  const fields = [OPS.indexOf(op), key, value, ttlMs, ASSERTIONS.indexOf(assertion)];
+  return guard === undefined ? fields : [...fields, GUARD_TYPES.indexOf(guard.type), guard.forUpdateTs];
+}
 
 function unpackMutation(value: unknown): Mutation {
   const f = fieldArray(value, 'mutation');
-  return {
+  const mutation = {
     op: fieldOneOf(OPS, f[0], 'mutation'),
     key: fieldBytes(f[1], 'key'),
     value: fieldBytes(f[2], 'value'),
     ttlMs: fieldInt(f[3], 'time to live'),
     assertion: fieldOneOf(ASSERTIONS, f[4], 'assertion'),
-    ...(f[5] !== undefined && {
-      guard: { type: fieldOneOf(GUARD_TYPES, f[5], 'guard'), forUpdateTs: fieldTs(f[6], 'timestamp of the lock') },
-    }),
   };
+  return f[5] === undefined
+    ? mutation
+    : {
+        ...mutation,
+        guard: { type: fieldOneOf(GUARD_TYPES, f[5], 'guard'), forUpdateTs: fieldTs(f[6], 'timestamp of the lock') },
+      };
 }
 
 export function packTxnCommand(c: TxnCommand): unknown[] {
   const type = TYPES.indexOf(c.type);
   switch (c.type) {
-    case 'prewrite':
-      return [
+    case 'prewrite': {
+      const fields = [
         type,
         c.startTs,
         c.primary,
@@ -71,8 +68,9 @@ export function packTxnCommand(c: TxnCommand): unknown[] {
         c.secondaries,
         c.maxCommitTs,
         c.reads,
-        ...(c.forUpdateTs === undefined ? [] : [c.forUpdateTs]),
       ];
+      return c.forUpdateTs === undefined ? fields : [...fields, c.forUpdateTs];
+    }
     case 'pessimistic-lock':
       return [
         type,
@@ -122,8 +120,8 @@ export function unpackTxnCommand(value: unknown): TxnCommand {
   const type = fieldOneOf(TYPES, f[0], 'transactional command');
   const startTs = fieldTs(f[1], 'start timestamp');
   switch (type) {
-    case 'prewrite':
-      return {
+    case 'prewrite': {
+      const prewrite = {
         type,
         startTs,
         primary: fieldBytes(f[2], 'primary'),
@@ -136,8 +134,9 @@ export function unpackTxnCommand(value: unknown): TxnCommand {
         secondaries: fieldKeys(f[9]),
         maxCommitTs: fieldTs(f[10], 'largest commit timestamp'),
         reads: fieldKeys(f[11]),
-        ...(f[12] !== undefined && { forUpdateTs: fieldTs(f[12], 'timestamp of the locks') }),
       };
+      return f[12] === undefined ? prewrite : { ...prewrite, forUpdateTs: fieldTs(f[12], 'timestamp of the locks') };
+    }
     case 'pessimistic-lock':
       return {
         type,

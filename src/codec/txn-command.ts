@@ -232,11 +232,13 @@ export type TxnResult = CommandResults[TxnCommand['type']] | TxnFailure;
 export const isPessimistic = (command: TxnCommand): boolean =>
   'forUpdateTs' in command || 'isForPessimisticLock' in command;
 
+const keyOf = ({ key }: Mutation): Uint8Array => key;
+
 /** Returns every key that a command reads or writes. */
 export function keysOfCommand(command: TxnCommand): readonly Uint8Array[] {
   switch (command.type) {
     case 'prewrite': {
-      const written = command.mutations.map(({ key }) => key);
+      const written = command.mutations.map(keyOf);
       return command.reads.length === 0 ? written : written.concat(command.reads);
     }
     case 'check-status':

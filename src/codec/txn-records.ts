@@ -11,7 +11,7 @@
 import { readBigUint64 as readTs, writeBigUint64 as writeTs } from '../base/bytes.ts';
 import { Slab } from '../base/slab.ts';
 import { type Lock, LOCK_TYPES } from '../meta/txn.ts';
-import { decodeRecord, encodeRecord, fieldArray, fieldBytes, fieldInt, fieldTs, RecordError } from './record.ts';
+import { decodeRecord, encodeRecord, fieldBytes, fieldInt, fieldKeys, fieldTs, RecordError } from './record.ts';
 
 export interface StoredLock extends Lock {
   /** What a lock of type `put` will write. */
@@ -84,7 +84,7 @@ function decodeLock(bytes: Uint8Array): StoredLock {
   if (type === undefined) {
     throw new RecordError(`a lock has the unknown type ${String(f[0])}`);
   }
-  return {
+  const lock = {
     type,
     startTs: fieldTs(f[1], 'start timestamp'),
     primary: fieldBytes(f[2], 'primary'),
@@ -92,19 +92,21 @@ function decodeLock(bytes: Uint8Array): StoredLock {
     minCommitTs: fieldTs(f[4], 'least commit timestamp'),
     txnSize: fieldInt(f[5], 'transaction size'),
     isAsync: f[6] === true,
-    secondaries: fieldArray(f[7], 'secondaries').map((key) => fieldBytes(key, 'secondary')),
+    secondaries: fieldKeys(f[7]),
     value: fieldBytes(f[8], 'value'),
     valueTtlMs: fieldInt(f[9], 'time to live'),
-    ...(f[10] !== undefined && { forUpdateTs: fieldTs(f[10], 'timestamp of the lock') }),
   };
+  return f[10] === undefined ? lock : { ...lock, forUpdateTs: fieldTs(f[10], 'timestamp of the lock') };
 }
+
+const addSecondaryBytes = (sum: number, key: Uint8Array): number => sum + key.length + 2;
 
 /** Returns about the length of {@link encodeKeyState}. */
 export const estimatedStateBytes = ({ lock }: KeyState): number =>
   lock === undefined
     ? UNLOCKED_STATE_BYTES
     : lock.secondaries.reduce(
-        (sum, key) => sum + key.length + 2,
+        addSecondaryBytes,
         UNLOCKED_STATE_BYTES + LOCK_NUMBERS_BYTES + lock.primary.length + lock.value.length,
       );
 

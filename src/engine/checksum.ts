@@ -5,7 +5,8 @@
  */
 import type { RetryKind } from '../base/app-error.ts';
 import { toHex } from '../base/bytes.ts';
-import { MIB } from '../base/units.ts';
+import { Scratch } from '../base/scratch.ts';
+import { KIB, MIB } from '../base/units.ts';
 import { CorruptionError } from '../env/engine.ts';
 import { crcFrom, crcOf } from './crc.ts';
 
@@ -58,26 +59,24 @@ export interface CopyingBatch {
 }
 
 /** Memory outside the heap for every key and value would cost more than writing them; larger records are rare. */
-const SCRATCH_BYTES: number = 2 * MIB;
-const scratchMemory: ArrayBuffer = new ArrayBuffer(SCRATCH_BYTES);
-const scratch: Uint8Array = new Uint8Array(scratchMemory);
+const keyScratch = new Scratch(64 * KIB);
+const valueScratch = new Scratch(2 * MIB);
 
 /** Adds what {@link seal} would make, or a deletion, through memory that the next call uses again. */
 export function addSealed(batch: CopyingBatch, key: Uint8Array, value: Uint8Array | undefined): void {
-  if (key.length + SEAL_BYTES + (value?.length ?? 0) > SCRATCH_BYTES) {
-    return value === undefined ? batch.del(key) : batch.put(key, seal(key, value));
-  }
   if (value === undefined) {
     return batch.del(keyForNativeCall(key));
   }
-  sealInto(scratch, key.length, key, value);
-  batch.put(keyForNativeCall(key), new Uint8Array(scratchMemory, key.length, SEAL_BYTES + value.length));
+  const sealed = valueScratch.take(SEAL_BYTES + value.length);
+  sealInto(sealed, 0, key, value);
+  batch.put(keyForNativeCall(key), sealed);
 }
 
 /** Returns a copy that is valid until the next call of this module. Native code would have memory allocated for a small key. */
 export function keyForNativeCall(key: Uint8Array): Uint8Array {
-  scratch.set(key);
-  return new Uint8Array(scratchMemory, 0, key.length);
+  const copy = keyScratch.take(key.length);
+  copy.set(key);
+  return copy;
 }
 
 /** Adds a value that has its seal. */

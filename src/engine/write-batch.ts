@@ -70,9 +70,7 @@ export class EngineWriteBatch implements WriteBatch {
 
   #add(key: Uint8Array, value: Uint8Array | undefined): void {
     assert(!this.#taken, 'a batch changes after it was given to the engine');
-    assert(key.length > 0 && key[0] !== ENGINE_PREFIX, 'a key is empty or lies in the room of the engine', {
-      length: key.length,
-    });
+    assert(key.length > 0 && key[0] !== ENGINE_PREFIX, 'a key is empty or lies in the room of the engine');
     this.#raftKeys += isRaftKey(key) ? 1 : 0;
     this.keys.push(key);
     this.values.push(value);

@@ -34,7 +34,8 @@ export type StoredChange = readonly [Uint8Array, Uint8Array];
 
 const isEmptyState = ({ touchedTs, lock }: KeyState): boolean => touchedTs === 0n && lock === undefined;
 
-const isInAny = (ranges: readonly KeyRange[], key: Uint8Array): boolean => ranges.some((range) => rangeContains(range, key));
+const isInAny = (ranges: readonly KeyRange[], key: Uint8Array): boolean =>
+  ranges.some((range) => rangeContains(range, key));
 
 /** What operations are executed on. */
 export interface WriteTarget {

@@ -68,7 +68,9 @@ export function lockInfoOf(key: Uint8Array, lock: StoredLock): LockInfo {
 type Savings = Pick<WriteStamp, 'dropsOldValues' | 'defersOutcomes'>;
 
 function deferOldValue(replaced: ReplacedValues, key: Uint8Array, changedTs: bigint, commitTs: bigint): void {
-  replaced.deferred.push(() => [[oldValueKey(key, commitTs), encodeOldValue({ changedTs, stored: replaced.readWhole(key) })]]);
+  replaced.deferred.push(() => [
+    [oldValueKey(key, commitTs), encodeOldValue({ changedTs, stored: replaced.readWhole(key) })],
+  ]);
 }
 
 /** The records as the commands of one entry read and write them, on top of what earlier entries have buffered. */
@@ -221,11 +223,11 @@ export interface PageShape {
 }
 
 /** Call this in the turn in which the region has allowed the read. */
-export async function readRows(engine: ReadEngine, keys: readonly Uint8Array[]): Promise<Row[]> {
-  const stored: Uint8Array[] = [];
-  keys.forEach((key) => stored.push(keyStateKey(key), dataKey(key)));
-  const found = await engine.getMany(stored);
-  return keys.map((key, i) => ({ key, state: decodeKeyState(found[2 * i]), stored: found[2 * i + 1] }));
+export function readRows(engine: ReadEngine, keys: readonly Uint8Array[]): Promise<Row[]> {
+  const stored = keys.concat(keys).map((_, i) => (i % 2 === 0 ? keyStateKey : dataKey)(keys[i >> 1] as Uint8Array));
+  return engine
+    .getMany(stored)
+    .then((found) => keys.map((key, i) => ({ key, state: decodeKeyState(found[2 * i]), stored: found[2 * i + 1] })));
 }
 
 /** Returns the part of a range up to and including a key, in the direction of the scan. */

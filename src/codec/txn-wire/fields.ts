@@ -13,7 +13,7 @@ export const section = (field: number): number => (field << 3) | WireType.Bytes;
 export const ASSERTIONS: readonly Assertion[] = ['none', 'exists', 'not-exists'];
 
 export function named<Name>(names: readonly (Name | undefined)[], number: number, what: string): Name {
-  return required(names[number], `known ${what}`);
+  return names[number] ?? required<Name>(undefined, `known ${what}`);
 }
 
 export function required<T>(value: T | undefined, what: string): T {

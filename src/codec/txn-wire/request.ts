@@ -1,6 +1,7 @@
 /** braid.txn.v1.Request, written by hand because every read and commit of a transaction passes here. */
 import { EMPTY_BYTES } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
+import { NO_ITEMS, withItem } from '../../base/short-list.ts';
 import { BadMessageError } from '../bad-message-error.ts';
 import { REQUEST_FIELDS_MAX } from '../request-limits.ts';
 import { GUARD_TYPES, type Mutation, type MutationOp } from '../txn-command.ts';
@@ -230,19 +231,19 @@ class Fields {
   secondTs = 0n;
   thirdTs = 0n;
   forUpdateTs = 0n;
-  readonly keys: Uint8Array[] = [];
-  readonly mutations: Mutation[] = [];
+  keys: readonly Uint8Array[] = NO_ITEMS;
+  mutations: readonly Mutation[] = NO_ITEMS;
   primary: Uint8Array = EMPTY_BYTES;
   ttlMs = 0;
   limit = 0;
   lockWaitMs = 0;
   commitBeforeMs = 0;
-  readonly ranges: KeyRange[] = [];
+  ranges: readonly KeyRange[] = NO_ITEMS;
   maxBytes = 0;
-  readonly secondaries: Uint8Array[] = [];
+  secondaries: readonly Uint8Array[] = NO_ITEMS;
   isolation = 0;
-  readonly resolvedLocks: bigint[] = [];
-  readonly committedLocks: bigint[] = [];
+  resolvedLocks: readonly bigint[] = NO_ITEMS;
+  committedLocks: readonly bigint[] = NO_ITEMS;
 
   has(bit: number): boolean {
     return (this.flags & bit) !== 0;
@@ -290,10 +291,10 @@ function readFields(r: WireReader): Fields {
         m.forUpdateTs = r.fixed64();
         break;
       case KEYS:
-        m.keys.push(r.bytes());
+        m.keys = withItem(m.keys, r.bytes());
         break;
       case MUTATIONS:
-        m.mutations.push(readMutation(r));
+        m.mutations = withItem(m.mutations, readMutation(r));
         break;
       case PRIMARY:
         m.primary = r.bytes();
@@ -311,22 +312,22 @@ function readFields(r: WireReader): Fields {
         m.commitBeforeMs = r.uint64();
         break;
       case RANGES:
-        m.ranges.push(readRange(r));
+        m.ranges = withItem(m.ranges, readRange(r));
         break;
       case MAX_BYTES:
         m.maxBytes = r.uint64();
         break;
       case SECONDARIES:
-        m.secondaries.push(r.bytes());
+        m.secondaries = withItem(m.secondaries, r.bytes());
         break;
       case ISOLATION:
         m.isolation = r.uint32();
         break;
       case RESOLVED_LOCKS:
-        m.resolvedLocks.push(r.fixed64());
+        m.resolvedLocks = withItem(m.resolvedLocks, r.fixed64());
         break;
       case COMMITTED_LOCKS:
-        m.committedLocks.push(r.fixed64());
+        m.committedLocks = withItem(m.committedLocks, r.fixed64());
         break;
       default:
         r.skip(tag);

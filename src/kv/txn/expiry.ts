@@ -70,33 +70,53 @@ const commitsTtl = (
  * Runs a command with the cluster time of the timestamp at which it reads or commits.
  * @param commitBeforeMs when the first of the values that the transaction has read expires
  */
-export async function runTimed(
+export function runTimed(
   options: TxnAccessOptions,
   header: RequestHeader,
   command: TxnCommand,
   commitBeforeMs?: number,
 ): Promise<TxnResult> {
-  const { backend, cluster } = options;
-  const { times } = backend.txn;
   const readTs = readTsOf(command);
-  let timeMs: number | undefined;
-  if (readTs !== undefined) {
-    const learnedMs = times.known(readTs) ?? (await times.learn(readTs));
-    timeMs = Number.isFinite(learnedMs) ? learnedMs : (cluster.nowMs() ?? (await timeAt(options, readTs)));
-  } else if ((command.type === 'commit' || command.type === 'resolve') && command.commitTs !== 0n) {
-    const { commitTs, keys } = command;
-    timeMs = times.known(commitTs);
-    if (
-      mayHaveExpired(options, commitBeforeMs) ||
-      (timeMs === undefined && (await commitsTtl(options, header, command)))
-    ) {
-      timeMs = await timeAt(options, commitTs);
-    }
-    if (mayHaveExpired(options, commitBeforeMs) && isExpired(commitBeforeMs ?? 0, timeMs)) {
-      return failed({ type: 'commit-ts-expired', key: keys[0] as Uint8Array, minCommitTs: 0n });
-    }
+  const ts = readTs ?? (isCommit(command) ? command.commitTs : undefined);
+  const timeMs = ts === undefined ? undefined : options.backend.txn.times.known(ts);
+  if (readTs !== undefined && !Number.isFinite(timeMs)) {
+    return readTimeOf(options, readTs, timeMs).then((learnedMs) =>
+      runAt(options, header, command, learnedMs, commitBeforeMs),
+    );
   }
-  return runInParts(options.engine, command, (part) =>
-    runCommand(backend, header, part, { timeMs: times.isSupported ? timeMs : undefined, commitBeforeMs }),
-  );
+  return isCommit(command) && (timeMs === undefined || mayHaveExpired(options, commitBeforeMs))
+    ? commitAtLearnedTime(options, header, command, commitBeforeMs)
+    : runAt(options, header, command, timeMs, commitBeforeMs);
+}
+
+const isCommit = (command: TxnCommand): command is Commit | Resolve =>
+  (command.type === 'commit' || command.type === 'resolve') && command.commitTs !== 0n;
+
+async function readTimeOf(clocks: Clocks, readTs: bigint, knownMs: number | undefined): Promise<number> {
+  const learnedMs = knownMs ?? (await clocks.backend.txn.times.learn(readTs)) ?? Infinity;
+  return Number.isFinite(learnedMs) ? learnedMs : (clocks.cluster.nowMs() ?? timeAt(clocks, readTs));
+}
+
+async function commitAtLearnedTime(
+  options: TxnAccessOptions,
+  header: RequestHeader,
+  command: Commit | Resolve,
+  commitBeforeMs: number | undefined,
+): Promise<TxnResult> {
+  const needsTime = mayHaveExpired(options, commitBeforeMs) || (await commitsTtl(options, header, command));
+  const timeMs = needsTime ? await timeAt(options, command.commitTs) : undefined;
+  return mayHaveExpired(options, commitBeforeMs) && isExpired(commitBeforeMs ?? 0, timeMs)
+    ? failed({ type: 'commit-ts-expired', key: command.keys[0] as Uint8Array, minCommitTs: 0n })
+    : runAt(options, header, command, timeMs, commitBeforeMs);
+}
+
+function runAt(
+  { backend, engine }: TxnAccessOptions,
+  header: RequestHeader,
+  command: TxnCommand,
+  timeMs: number | undefined,
+  commitBeforeMs: number | undefined,
+): Promise<TxnResult> {
+  const times = { timeMs: backend.txn.times.isSupported ? timeMs : undefined, commitBeforeMs };
+  return runInParts(engine, command, (part) => runCommand(backend, header, part, times));
 }

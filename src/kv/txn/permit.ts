@@ -8,13 +8,22 @@ interface Reader {
   read(request: ReadRequest): void;
 }
 
-export type Permit = Omit<ReadRequest, 'respond' | 'replicaRead'>;
+export type Permit = Pick<
+  ReadRequest,
+  'header' | 'keys' | 'isPointRead' | 'isTransactional' | 'hasWaited' | 'ignoresMaintenance'
+>;
 
 /** Only the leader gives the permission. @throws NotNowError with the region's refusal */
 export const whenPermitted = <T>(backend: Reader, permit: Permit, read: (region: Region) => Promise<T>): Promise<T> =>
   new Promise((resolve, reject) => {
+    const { header, keys, isPointRead = false, isTransactional = false, hasWaited = false } = permit;
     backend.read({
-      ...permit,
+      header,
+      keys,
+      isPointRead,
+      isTransactional,
+      hasWaited,
+      ignoresMaintenance: permit.ignoresMaintenance === true,
       replicaRead: false,
       respond: (outcome) => {
         if (outcome.type === 'ok') {

@@ -1,6 +1,7 @@
 /** The reads of transactions. Each function is called in the turn in which the leader has allowed the read. */
 import { EMPTY_BYTES, equalBytes } from '../../base/bytes.ts';
 import { intersectRanges, isEmptyRange, type KeyRange, rangeCovers } from '../../base/key-range.ts';
+import { NO_ITEMS, withItem } from '../../base/short-list.ts';
 import { MIB } from '../../base/units.ts';
 import { decodeDataValue } from '../../codec/data-value.ts';
 import type { Done, TxnFailure } from '../../codec/txn-command.ts';
@@ -83,36 +84,43 @@ function entryOf({ region }: ReadInput, key: Uint8Array, { stored, changedTs }: 
   return { key, found: { value, expireAtMs, revision, commitTs } };
 }
 
-async function entriesOf(input: ReadInput, view: View, rows: readonly Row[], read: Read): Promise<EntryAt[]> {
-  const entries: Found[] = [];
-  const olderReads: Promise<unknown>[] = [];
-  rows.forEach((row, i) => {
-    const met = meet(row, read);
-    const version = met === 'pass' ? versionAt(view, input.region.versioning, row, read.ts) : undefined;
-    if (version instanceof Promise) {
-      olderReads.push(version.then((old) => (entries[i] = entryOf(input, row.key, old, read))));
-    } else {
-      entries[i] = met === 'pass' ? version && entryOf(input, row.key, version, read) : met;
-    }
-  });
-  if (olderReads.length > 0) {
-    await Promise.all(olderReads);
-  }
-  const present = entries.filter((entry) => entry !== undefined);
-  return present.some(({ found }) => mayHaveExpired(input.clocks, found?.expireAtMs))
-    ? liveAt(input.clocks, present, read.ts)
-    : present;
+/** The result is a promise only if it needs old values, or the time of the read. */
+function entriesOf(input: ReadInput, view: View, rows: readonly Row[], read: Read): EntryAt[] | Promise<EntryAt[]> {
+  const found = rows.map((row) => entryFor(input, view, row, read));
+  return found.some(isPromise)
+    ? Promise.all(found.map((entry) => Promise.resolve(entry))).then((all) => liveEntries(input, all, read))
+    : liveEntries(input, found as Found[], read);
 }
+
+const isPromise = (value: unknown): boolean => value instanceof Promise;
+
+function entryFor(input: ReadInput, view: View, row: Row, read: Read): Found | Promise<Found> {
+  const met = meet(row, read);
+  if (met !== 'pass') {
+    return met;
+  }
+  const version = versionAt(view, input.region.versioning, row, read.ts);
+  return version instanceof Promise
+    ? version.then((old) => entryOf(input, row.key, old, read))
+    : entryOf(input, row.key, version, read);
+}
+
+function liveEntries({ clocks }: ReadInput, entries: Found[], { ts }: Read): EntryAt[] | Promise<EntryAt[]> {
+  const present = entries.includes(undefined) ? entries.filter((entry) => entry !== undefined) : (entries as EntryAt[]);
+  return present.some(({ found }) => mayHaveExpired(clocks, found?.expireAtMs)) ? liveAt(clocks, present, ts) : present;
+}
+
+const addValueBytes = (sum: number, { found }: EntryAt): number => sum + (found?.value.length ?? 0);
 
 export async function getAt(input: ReadInput, read: GetAt): Promise<EntriesAt> {
   const { engine } = input;
-  const entries: EntryAt[] = [];
+  let entries: readonly EntryAt[] = NO_ITEMS;
   let bytes = 0;
   for (const groups = new RowGroups(await readRows(engine, read.keys), read.ts); !groups.isDone; ) {
-    for (const entry of await entriesOf(input, { engine }, groups.next(Infinity, bytes), read)) {
-      entries.push(entry);
-      bytes += entry.found?.value.length ?? 0;
-    }
+    const pending = entriesOf(input, { engine }, groups.next(Infinity, bytes), read);
+    const group = pending instanceof Promise ? await pending : pending;
+    entries = entries.length === 0 ? group : group.reduce(withItem, entries);
+    bytes = group.reduce(addValueBytes, bytes);
     engine.checkSize(read.keys, bytes);
   }
   return { type: 'entries', entries, rest: undefined };

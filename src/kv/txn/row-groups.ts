@@ -33,6 +33,6 @@ export class RowGroups {
     for (let left = this.#oldValues; left > 0 && this.#at - from < rowsMax && !this.isDone; this.#at++) {
       left -= Number((this.#rows[this.#at] as Row).state.changedTs > this.#ts);
     }
-    return this.#rows.slice(from, this.#at);
+    return from === 0 && this.isDone ? this.#rows : this.#rows.slice(from, this.#at);
   }
 }

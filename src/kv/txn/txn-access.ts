@@ -8,14 +8,25 @@
  * ```
  */
 import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
+import { NO_ITEMS, withItem } from '../../base/short-list.ts';
 import {
   isPessimistic,
   keysOfCommand,
+  type PessimisticRollback,
   type Prewrite,
   type TxnCommand,
   type TxnFailure,
 } from '../../codec/txn-command.ts';
-import type { GetAt, ScanAt, TxnCallOptions, TxnRequest, TxnResponse, Validate } from '../../codec/txn-request.ts';
+import type {
+  EntriesAt,
+  EntryAt,
+  GetAt,
+  ScanAt,
+  TxnCallOptions,
+  TxnRequest,
+  TxnResponse,
+  Validate,
+} from '../../codec/txn-request.ts';
 import {
   COMMIT_TS_LEVEL,
   PESSIMISTIC_LEVEL,
@@ -25,7 +36,7 @@ import {
 } from '../../meta/feature-level.ts';
 import type { Region } from '../../meta/region.ts';
 import { laterTs } from '../../meta/timestamp.ts';
-import { LATEST_TS, type LockInfo } from '../../meta/txn.ts';
+import { type KeyError, LATEST_TS, type LockInfo } from '../../meta/txn.ts';
 import {
   isFullyVersioned,
   isVersionedFor,
@@ -57,31 +68,54 @@ const KEYS_PER_COMMAND = 256;
 
 type Read = GetAt | ScanAt | Validate;
 
+const withLockOf = (locks: readonly LockInfo[], error: KeyError | undefined): readonly LockInfo[] =>
+  error?.type === 'locked' ? withItem(locks, error.lock) : locks;
+
+const withLockOfEntry = (locks: readonly LockInfo[], { error }: EntryAt): readonly LockInfo[] =>
+  withLockOf(locks, error);
+
 export function locksIn(response: TxnResponse): readonly LockInfo[] {
-  const locks: LockInfo[] = [];
   if (response.type === 'entries') {
-    response.entries.forEach(({ error }) => error?.type === 'locked' && locks.push(error.lock));
-  } else if (response.type === 'failed') {
-    response.errors.forEach((error) => error.type === 'locked' && locks.push(error.lock));
+    return response.entries.reduce(withLockOfEntry, NO_ITEMS);
   }
-  return locks;
+  return response.type === 'failed' ? response.errors.reduce(withLockOf, NO_ITEMS) : NO_ITEMS;
 }
 
+/** Returns the command for the keys that a transaction has locked, or undefined to leave them alone. */
+type CommandFor = (startTs: bigint, keys: readonly Uint8Array[]) => TxnRequest | undefined;
+
+function resolverOf({ transactions }: Extract<TxnRequest, { type: 'resolve-region' }>): CommandFor {
+  const outcomes = new Map(transactions.map(({ startTs, commitTs }) => [startTs, commitTs]));
+  return (startTs, keys) => {
+    const commitTs = outcomes.get(startTs);
+    return commitTs === undefined ? undefined : { type: 'resolve', startTs, commitTs, keys };
+  };
+}
+
+const rollbackOf =
+  (request: PessimisticRollback): CommandFor =>
+  (startTs, keys) =>
+    startTs === request.startTs ? { ...request, keys } : undefined;
+
+const isReadableAt = ({ segments }: Versioning, ts: bigint): boolean => segments.every(({ sinceTs }) => sinceTs <= ts);
+
+/** Call this if some key of the region cannot be read at the timestamp. */
 function tooEarly(
   versioning: Versioning,
   ts: bigint,
   keys: readonly Uint8Array[],
   ranges: readonly KeyRange[],
 ): TxnFailure | undefined {
-  if (versioning.segments.every(({ sinceTs }) => sinceTs <= ts)) {
-    return undefined;
-  }
   const sinceTs = [
     ...keys.map((key) => sinceTsAt(versioning, key)),
     ...ranges.map((range) => sinceTsOf(versioning, range)),
   ].reduce(laterTs, 0n);
   return ts < sinceTs ? failed({ type: 'too-early', sinceTs }) : undefined;
 }
+
+const addEntryBytes = (sum: number, { key, found }: EntryAt): number => sum + key.length + (found?.value.length ?? 0);
+
+const hasExpiry = ({ found }: EntryAt): boolean => found !== undefined && found.expireAtMs !== 0;
 
 const readerOf = (request: TxnRequest): VersionReader | undefined =>
   request.type === 'versioning' ? request.reader : undefined;
@@ -92,13 +126,20 @@ const canServe = (versioning: Versioning | undefined, request: TxnRequest, isStr
     ? isFullyVersioned(versioning)
     : isVersionedFor(versioning, readerOf(request));
 
-function featureOf(request: TxnRequest): readonly [name: string, level: number] {
+interface Feature {
+  readonly name: string;
+  readonly level: number;
+}
+
+const PESSIMISTIC: Feature = { name: 'pessimistic transactions', level: PESSIMISTIC_LEVEL };
+const RESOLVED_TS: Feature = { name: 'resolved timestamps', level: COMMIT_TS_LEVEL };
+const TRANSACTIONS: Feature = { name: 'transactions', level: TRANSACTION_LEVEL };
+
+function featureOf(request: TxnRequest): Feature {
   if (isCommand(request) && isPessimistic(request)) {
-    return ['pessimistic transactions', PESSIMISTIC_LEVEL];
+    return PESSIMISTIC;
   }
-  return request.type === 'resolved-ts'
-    ? ['resolved timestamps', COMMIT_TS_LEVEL]
-    : ['transactions', TRANSACTION_LEVEL];
+  return request.type === 'resolved-ts' ? RESOLVED_TS : TRANSACTIONS;
 }
 
 /** What the requests of a store share. */
@@ -121,9 +162,11 @@ export class TxnAccess implements TxnBackend {
     request: Request,
     options: TxnCallOptions = {},
   ): Promise<TxnResponse<Request> | RegionRefusal> {
+    const { identity, clock, backend, cluster, enableTtl, keySizeMaxBytes, onDamage, onAnswer } = this.#options;
+    const ofCall = { identity, engine, clock, backend, cluster, enableTtl, keySizeMaxBytes, onDamage };
     try {
-      const response = await new TxnCall({ ...this.#options, engine }, this.#shared).serve(header, request, options);
-      this.#options.onAnswer?.(request, response);
+      const response = await new TxnCall(ofCall, this.#shared).serve(header, request, options);
+      onAnswer?.(request, response);
       return response as TxnResponse<Request>;
     } catch (failure) {
       return { type: 'refused', error: readErrorOf(this.#options, failure) };
@@ -141,8 +184,8 @@ class TxnCall {
     this.#shared = shared;
   }
 
-  async serve(asked: RequestHeader, request: TxnRequest, options: TxnCallOptions): Promise<TxnResponse> {
-    const { backend, clock } = this.#options;
+  /** It may also throw before it returns a promise. */
+  serve(asked: RequestHeader, request: TxnRequest, options: TxnCallOptions): Promise<TxnResponse> | TxnResponse {
     switch (request.type) {
       case 'collect':
         return new Collection(this.#options, asked).run(request, this.#shared.withOutcomes);
@@ -150,18 +193,11 @@ class TxnCall {
         return scanLocks(this.#options, asked, request);
       case 'resolved-ts':
         return this.#refusalOf(request) ?? resolvedTs(this.#options, asked, request);
-      case 'resolve-region': {
-        const outcomes = new Map(request.transactions.map(({ startTs, commitTs }) => [startTs, commitTs]));
-        return this.#forLockedKeys(asked, options, (startTs, keys) => {
-          const commitTs = outcomes.get(startTs);
-          return commitTs === undefined ? undefined : { type: 'resolve', startTs, commitTs, keys };
-        });
-      }
+      case 'resolve-region':
+        return this.#forLockedKeys(asked, options, resolverOf(request));
       case 'pessimistic-rollback':
         if (request.keys.length === 0) {
-          return this.#forLockedKeys(asked, options, (startTs, keys) =>
-            startTs === request.startTs ? { ...request, keys } : undefined,
-          );
+          return this.#forLockedKeys(asked, options, rollbackOf(request));
         }
         break;
       case 'versioning':
@@ -169,47 +205,78 @@ class TxnCall {
           return new Collection(this.#options, asked).endFor(request.reader);
         }
         if (!request.enables) {
-          return whenPermitted(backend, { header: asked, keys: [] }, (region) => Promise.resolve(stateOf(region)));
+          return whenPermitted(this.#options.backend, { header: asked, keys: [] }, (region) =>
+            Promise.resolve(stateOf(region)),
+          );
         }
         break;
       default:
     }
-    const refusal = this.#refusalOf(request);
-    if (refusal !== undefined) {
-      return refusal;
-    }
-    const known = backend.regionById(asked.regionId);
+    const known = this.#options.backend.regionById(asked.regionId);
     const isPlain =
       known?.epoch.version === asked.epoch.version && !canServe(known.versioning, request, options.isStrict);
-    const header = isPlain
-      ? { ...asked, epoch: (await stepVersioning(backend, known, { type: 'start', reader: readerOf(request) })).epoch }
-      : asked;
-    const sinceMs = clock.monoMs();
-    const untilMs = Math.min(sinceMs + (options.lockWaitMs ?? 0), header.deadlineMonoMs - DEADLINE_MARGIN_MS);
+    return (
+      this.#refusalOf(request) ??
+      (isPlain ? this.#startAndServe(asked, request, options, known) : this.#serveVersioned(asked, request, options))
+    );
+  }
+
+  async #startAndServe(
+    asked: RequestHeader,
+    request: TxnRequest,
+    options: TxnCallOptions,
+    region: Region,
+  ): Promise<TxnResponse> {
+    const { epoch } = await stepVersioning(this.#options.backend, region, { type: 'start', reader: readerOf(request) });
+    return this.#serveVersioned({ ...asked, epoch }, request, options);
+  }
+
+  #serveVersioned(header: RequestHeader, request: TxnRequest, options: TxnCallOptions): Promise<TxnResponse> {
+    const { lockWaitMs = 0 } = options;
+    if (lockWaitMs === 0 && request.type !== 'pessimistic-lock') {
+      return this.#attempt(header, request, options, false);
+    }
+    const sinceMs = this.#options.clock.monoMs();
+    const untilMs = Math.min(sinceMs + lockWaitMs, header.deadlineMonoMs - DEADLINE_MARGIN_MS);
     if (request.type === 'pessimistic-lock') {
       return new PessimisticWaits(this.#options, this.#shared.lines).acquire(header, request, untilMs, options.tag);
     }
-    for (let hasWaited = false; ; hasWaited = true) {
-      const response = await this.#attempt(header, request, options, hasWaited);
-      const locks = (options.lockWaitMs ?? 0) === 0 ? [] : locksIn(response);
+    return this.#attempt(header, request, options, false).then((response) =>
+      locksIn(response).length === 0
+        ? response
+        : this.#retryAfterLocks(header, request, options, response, sinceMs, untilMs),
+    );
+  }
+
+  async #retryAfterLocks(
+    header: RequestHeader,
+    request: TxnRequest,
+    options: TxnCallOptions,
+    first: TxnResponse,
+    sinceMs: number,
+    untilMs: number,
+  ): Promise<TxnResponse> {
+    const { backend, engine } = this.#options;
+    for (let response = first; ; response = await this.#attempt(header, request, options, true)) {
+      const locks = locksIn(response);
       if (locks.length === 0 || !(await backend.locks.wait(locks, sinceMs, untilMs))) {
         return response;
       }
-      this.#options.engine.keepOnly(0, 0);
+      engine.keepOnly(0, 0);
     }
   }
 
   /** Refuses a request that must not make a region versioned. */
   #refusalOf(request: TxnRequest): TxnFailure | undefined {
     const { cluster, keySizeMaxBytes, enableTtl } = this.#options;
-    const [feature, level] = featureOf(request);
+    const { name, level } = featureOf(request);
     if (cluster.featureLevel < level) {
       if (cluster.awaitsTime()) {
         throw new NotNowError(serverIsBusy(TIME_UNKNOWN));
       }
       return aborted(
         'unsupported',
-        `${feature} need braid ${versionOfLevel(level)} or newer on every store and PD member; finish the upgrade`,
+        `${name} need braid ${versionOfLevel(level)} or newer on every store and PD member; finish the upgrade`,
       );
     }
     const hasTtl = request.type === 'prewrite' && request.mutations.some(({ ttlMs }) => ttlMs !== 0);
@@ -251,30 +318,40 @@ class TxnCall {
   /** The store's copy of a descriptor lags behind the answer to a change of versioning, so only one of the request's epoch may decide. */
   #strictPrewrite(header: RequestHeader, request: Prewrite, commitBeforeMs: number | undefined): Promise<TxnResponse> {
     const { backend } = this.#options;
-    const run = ({ versioning }: Region): Promise<TxnResponse> => {
-      const early =
-        versioning && tooEarly(versioning, request.startTs, keysOfCommand(request), request.readRanges ?? []);
-      return early === undefined ? runTimed(this.#options, header, request, commitBeforeMs) : Promise.resolve(early);
-    };
     const known = backend.regionById(header.regionId);
     return known?.epoch.version === header.epoch.version
-      ? run(known)
-      : whenPermitted(backend, { header, keys: [] }, (region) => Promise.resolve(region)).then(run);
+      ? this.#prewriteIn(known, header, request, commitBeforeMs)
+      : whenPermitted(backend, { header, keys: [] }, (region) => Promise.resolve(region)).then((region) =>
+          this.#prewriteIn(region, header, request, commitBeforeMs),
+        );
+  }
+
+  #prewriteIn(
+    { versioning }: Region,
+    header: RequestHeader,
+    request: Prewrite,
+    commitBeforeMs: number | undefined,
+  ): Promise<TxnResponse> {
+    const { startTs, readRanges = NO_ITEMS } = request;
+    const early =
+      versioning === undefined || isReadableAt(versioning, startTs)
+        ? undefined
+        : tooEarly(versioning, startTs, keysOfCommand(request), readRanges);
+    return early === undefined ? runTimed(this.#options, header, request, commitBeforeMs) : Promise.resolve(early);
   }
 
   /** @param hasWaited whatever was queued since the first attempt gets a later timestamp, so the read need not wait for it */
   #read(header: RequestHeader, request: Read, isStrict: boolean, hasWaited: boolean): Promise<TxnResponse> {
-    const { backend, cluster } = this.#options;
-    const keys = request.type === 'scan' ? [] : request.keys;
-    const ranges = request.type === 'get' ? [] : request.type === 'scan' ? [request.range] : request.ranges;
+    const keys = request.type === 'scan' ? NO_ITEMS : request.keys;
+    const ranges = request.type === 'get' ? NO_ITEMS : request.type === 'scan' ? [request.range] : request.ranges;
     const ts = request.type === 'validate' ? (request.readTs ?? request.startTs) : request.ts;
     const permit = { header, keys, isPointRead: ranges.length === 0, isTransactional: true, hasWaited };
-    return whenPermitted<TxnResponse>(backend, permit, async (region) => {
+    return whenPermitted<TxnResponse>(this.#options.backend, permit, async (region) => {
       const { versioning } = region;
       if (versioning === undefined || !canServe(versioning, request, isStrict)) {
         throw new NotNowError(staleCommand());
       }
-      const early = isStrict ? tooEarly(versioning, ts, keys, ranges) : undefined;
+      const early = isStrict && !isReadableAt(versioning, ts) ? tooEarly(versioning, ts, keys, ranges) : undefined;
       if (ts < versioning.safePoint || early !== undefined) {
         return ts < versioning.safePoint ? tooOld(ts, versioning.safePoint) : (early as TxnFailure);
       }
@@ -282,24 +359,27 @@ class TxnCall {
       if (request.type === 'validate') {
         return validate(input, request);
       }
-      const response = await (request.type === 'get' ? getAt(input, request) : scanAt(input, request)).catch(
-        (error: unknown) => this.#afterFailedRead(header, ts, error),
-      );
-      if (response.type === 'entries') {
-        const bytes = response.entries.reduce(
-          (sum, { key, found }) => sum + key.length + (found?.value.length ?? 0),
-          0,
-        );
-        if (request.type === 'get') {
-          backend.noteBytesRead?.(region.id, bytes, keys);
-        } else {
-          backend.noteScanned?.(region.id, response.entries, bytes);
-        }
-        const hasTtl = response.entries.some(({ found }) => found !== undefined && found.expireAtMs !== 0);
-        return hasTtl && cluster.featureLevel >= TIMELINE_LEVEL ? { ...response, checksCommitTime: true } : response;
+      try {
+        const response = await (request.type === 'get' ? getAt(input, request) : scanAt(input, request));
+        return response.type === 'entries' ? this.#finishRead(region, request, response) : response;
+      } catch (error) {
+        return this.#afterFailedRead(header, ts, error);
       }
-      return response;
     });
+  }
+
+  /** Adds a read to the statistics of its region, and returns its answer. */
+  #finishRead({ id }: Region, request: GetAt | ScanAt, response: EntriesAt): EntriesAt {
+    const { backend, cluster } = this.#options;
+    const bytes = response.entries.reduce(addEntryBytes, 0);
+    if (request.type === 'get') {
+      backend.noteBytesRead?.(id, bytes, request.keys);
+    } else {
+      backend.noteScanned?.(id, response.entries, bytes);
+    }
+    return cluster.featureLevel >= TIMELINE_LEVEL && response.entries.some(hasExpiry)
+      ? { ...response, checksCommitTime: true }
+      : response;
   }
 
   /** If the region is still here and has not collected a missing value, then no reader had claimed it when it was replaced. */
@@ -318,7 +398,7 @@ class TxnCall {
   async #forLockedKeys(
     header: RequestHeader,
     { mayWrite = () => true }: TxnCallOptions,
-    commandFor: (startTs: bigint, keys: readonly Uint8Array[]) => TxnRequest | undefined,
+    commandFor: CommandFor,
   ): Promise<TxnResponse> {
     const locks = await findLocks(this.#options, header, { range: FULL_RANGE, maxTs: LATEST_TS, limit: 0 });
     for (const group of byTransaction(locks.filter(({ key }) => mayWrite(key)))) {

@@ -1,7 +1,7 @@
 /** Which transactional commands may enter the log. A command that cannot be stored or executed would stop every replica. */
 import { toLatin1 } from '../../base/bytes.ts';
 import { EXPIRY_MS_MAX } from '../../codec/data-value.ts';
-import type { Prewrite, TxnCommand } from '../../codec/txn-command.ts';
+import type { Mutation, Prewrite, TxnCommand } from '../../codec/txn-command.ts';
 import { LATEST_TS } from '../../meta/txn.ts';
 import { keyProblem } from '../log/limits.ts';
 
@@ -48,14 +48,19 @@ function hasValidNumbers(command: TxnCommand): boolean {
   }
 }
 
+const hasInvalidTtl = ({ ttlMs }: Mutation): boolean => !isCount(ttlMs) || ttlMs > TTL_MS_MAX;
+
 function mutationsProblem({ mutations }: Prewrite): string | undefined {
-  if (mutations.some(({ ttlMs }) => !isCount(ttlMs) || ttlMs > TTL_MS_MAX)) {
+  if (mutations.some(hasInvalidTtl)) {
     return 'a time to live is too large or is not a whole number of milliseconds';
   }
   return mutations.length > 1 && new Set(mutations.map(({ key }) => toLatin1(key))).size < mutations.length
     ? 'a prewrite has the same key twice'
     : undefined;
 }
+
+const longerOf = (a: Uint8Array, b: Uint8Array): Uint8Array => (b.length > a.length ? b : a);
+const longerKeyOf = (key: Uint8Array, mutation: Mutation): Uint8Array => longerOf(key, mutation.key);
 
 export function commandProblem(command: TxnCommand, keySizeMaxBytes: number): string | undefined {
   const hasValidStart = command.type === 'forget-keys' || (command.startTs !== 0n && isStoredTs(command.startTs));
@@ -65,7 +70,9 @@ export function commandProblem(command: TxnCommand, keySizeMaxBytes: number): st
   if (command.type !== 'prewrite' && command.type !== 'pessimistic-lock') {
     return undefined;
   }
-  const locked = command.type === 'prewrite' ? command.mutations.map(({ key }) => key) : command.keys;
-  const longest = locked.reduce((a, b) => (b.length > a.length ? b : a), command.primary);
+  const longest =
+    command.type === 'prewrite'
+      ? command.mutations.reduce(longerKeyOf, command.primary)
+      : command.keys.reduce(longerOf, command.primary);
   return keyProblem(longest, keySizeMaxBytes) ?? (command.type === 'prewrite' ? mutationsProblem(command) : undefined);
 }

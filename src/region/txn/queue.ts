@@ -53,11 +53,8 @@ function addOpen(txn: TxnState, item: Queued): void {
   }
 }
 
-function keyTextsOf(ops: readonly WriteOp[]): string[] {
-  const texts: string[] = [];
-  ops.forEach((op) => keysOfOp(op).forEach((key) => texts.push(toLatin1(key))));
-  return texts;
-}
+const keyTextsOf = (ops: readonly WriteOp[]): string[] =>
+  (ops.length === 1 ? keysOfOp(ops[0] as WriteOp) : ops.flatMap(keysOfOp)).map(toLatin1);
 
 /** Queues a write that admission has accepted. */
 export function enqueueWrite(replica: Replica, admitted: WriteRequest): void {

@@ -5,7 +5,7 @@ import type { RegionError } from '../../codec/region-error.ts';
 import type { Region } from '../../meta/region.ts';
 import { keyNotInRegion } from '../refusal.ts';
 import { keysOfCommand, type Mutation, type TxnCommand } from '../../codec/txn-command.ts';
-import { NO_ITEMS } from '../../base/short-list.ts';
+import { NO_ITEMS, withItem } from '../../base/short-list.ts';
 
 /** Returns the single keys that an operation reads or writes. A range deletion has none. */
 export function keysOfOp(op: WriteOp): readonly Uint8Array[] {
@@ -73,6 +73,9 @@ export function singleValueBytes(ops: readonly WriteOp[]): number | undefined {
     : undefined;
 }
 
+const firstOutside = (range: KeyRange, keys: readonly Uint8Array[]): Uint8Array | undefined =>
+  keys.find((key) => !rangeContains(range, key));
+
 /** The first key or range that the region does not own; undefined if it owns all. */
 export function checkOpsInRegion(ops: readonly WriteOp[], region: Region): RegionError | undefined {
   const { range } = region;
@@ -82,7 +85,7 @@ export function checkOpsInRegion(ops: readonly WriteOp[], region: Region): Regio
         return keyNotInRegion(op.range.start, region);
       }
     } else if (op.type === 'txn') {
-      const outside = keysOfCommand(op.command).find((key) => !rangeContains(range, key));
+      const outside = firstOutside(range, keysOfCommand(op.command));
       if (outside !== undefined) {
         return keyNotInRegion(outside, region);
       }
@@ -93,21 +96,12 @@ export function checkOpsInRegion(ops: readonly WriteOp[], region: Region): Regio
   return undefined;
 }
 
-/** The ranges that the entry deletes, without empty ones. */
-export function deletedRanges(ops: readonly WriteOp[]): KeyRange[] {
-  const ranges: KeyRange[] = [];
-  for (const op of ops) {
-    if (op.type === 'delete-range' && !isEmptyRange(op.range)) {
-      ranges.push(op.range);
-    }
-  }
-  return ranges;
-}
+const withDeletedRange = (ranges: readonly KeyRange[], op: WriteOp): readonly KeyRange[] =>
+  op.type === 'delete-range' && !isEmptyRange(op.range) ? withItem(ranges, op.range) : ranges;
 
-export function opsBytes(ops: readonly WriteOp[]): number {
-  let bytes = 0;
-  for (const op of ops) {
-    bytes += opBytes(op);
-  }
-  return bytes;
-}
+/** The ranges that the entry deletes, without empty ones. */
+export const deletedRanges = (ops: readonly WriteOp[]): readonly KeyRange[] => ops.reduce(withDeletedRange, NO_ITEMS);
+
+const addOpBytes = (sum: number, op: WriteOp): number => sum + opBytes(op);
+
+export const opsBytes = (ops: readonly WriteOp[]): number => ops.reduce(addOpBytes, 0);

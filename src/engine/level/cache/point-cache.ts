@@ -6,6 +6,7 @@
  *
  * A write removes the record of its key, and leaves its number in the bucket. Marks are those of `row-cache.ts`.
  */
+import { Slab } from '../../../base/slab.ts';
 
 /** A record is the lengths of key and value, 16 bits each, then both. */
 const HEAD_BYTES = 4;
@@ -19,6 +20,11 @@ const POINTER = 0xff00;
 /** A bucket is the number of its last write, then the positions of records, newest first; 0 for none. */
 const BUCKET_CELLS = 4;
 const RING_BYTES_PER_BUCKET = 256;
+
+/** A view of a shorter value, such as a key state, would cost more than copying it byte by byte. */
+const SHORT_BYTES_MAX = 64;
+/** A copy keeps its block alive, so the blocks are small. */
+const copies = new Slab(8192);
 
 const FNV_BASIS = 0x811c_9dc5 | 0;
 const FNV_PRIME = 0x0100_0193;
@@ -184,9 +190,15 @@ export class PointCache {
     if (isPointerLength(length) || length > bytesMax) {
       return UNKNOWN;
     }
-    const { buffer, byteOffset } = Buffer.allocUnsafe(length);
-    const value = new Uint8Array(buffer, byteOffset, length);
-    value.set(new Uint8Array(table.ring.buffer, at + HEAD_BYTES + key.length, length));
+    const value = copies.take(length);
+    const start = at + HEAD_BYTES + key.length;
+    if (length > SHORT_BYTES_MAX) {
+      value.set(new Uint8Array(table.ring.buffer, start, length));
+    } else {
+      for (let i = 0; i < length; i++) {
+        value[i] = table.ring[start + i] as number;
+      }
+    }
     return value;
   }
 

@@ -117,3 +117,40 @@ test.each([
     expect(await reasons(calm)).toBe(expected);
   }),
 );
+
+test('a client whose transactions keep writing claims no old values, until one of them only reads', () =>
+  CalmCluster.run(['m'], async (calm) => {
+    const db = viewOf(calm);
+    const other = viewOf({ db: (await calm.cluster.connect('client-2')).braid } as CalmCluster);
+    let puts = 0;
+    /** Returns the values that the last run has seen, and the number of runs. */
+    const readAround = async (writes: boolean, overwritten: readonly string[]) => {
+      let runs = 0;
+      const seen = await db.transaction(async (tx) => {
+        const first = await tx.get('a');
+        for (const key of runs++ === 0 ? overwritten : []) {
+          await other.put(key, String(++puts));
+        }
+        const values = [first, await tx.get('x')];
+        if (writes) {
+          tx.put('b', 'written');
+        }
+        return values;
+      });
+      return [...seen, runs];
+    };
+    const write = async (count: number) => {
+      for (let i = 0; i < count; i++) {
+        await db.transaction(async (tx) => tx.put('b', (await tx.get('x')) ?? ''));
+      }
+      await calm.sleep(2_500);
+    };
+    await other.put('a', '0');
+    await write(20);
+    // A missing value moves the start timestamp, which costs a run only if an earlier read has changed too.
+    expect(await readAround(true, ['x'])).toEqual(['0', '1', 1]);
+    await write(1);
+    expect(await readAround(false, ['a', 'x'])).toEqual(['2', '3', 2]);
+    await write(1);
+    expect(await readAround(false, ['a', 'x'])).toEqual(['2', '3', 1]);
+  }));

@@ -93,6 +93,8 @@ export class TransactionRun<R> {
           reader = core.timestamps.readers.open(this.#limits.dueMs);
         }
         const attempt = new Attempt(core, this.#limits, this.#hasRestarted, reader);
+        const isFirst = !this.#hasRestarted && this.#conflicts.attempts === 1;
+        attempt.isExpectedToWrite = isFirst && this.#options.isSerializable && core.timestamps.readers.expectsWriter;
         const footprint: Footprint = {
           hasBegun: () => attempt.hasBegun,
           conflictsWith: (write) => attempt.conflictsWith(write, this.#options.isSerializable),
@@ -155,6 +157,9 @@ export class TransactionRun<R> {
       return { wait: () => this.#restartAfter(attempt, calledMs) };
     }
     const mutations = attempt.mutations();
+    if (attempt.hasBegun) {
+      this.#core.timestamps.readers.noteReturned(mutations.length > 0);
+    }
     if (mutations.length === 0) {
       if (this.#options.guard !== undefined) {
         const check = await this.#options.guard([], this.#limits);
@@ -284,6 +289,9 @@ export class TransactionRun<R> {
       isSerializable && mayMeetRenewal
         ? toleratingRenewals(strict, readSet.expiring(), (key) => attempt.isWritten(key))
         : strict;
+    if (plan.comparedReads !== undefined) {
+      attempt.needOldValues();
+    }
     const reserved = reservation && {
       ...plan,
       startTs: reservation.startTs,

@@ -70,29 +70,6 @@ const unlessRefused = <T>(work: Promise<T>): Promise<T | undefined> =>
     throw error;
   });
 
-/** The regions that have outcomes. The search may read all key states, and its result holds until the outcome safe point moves. */
-export class RegionsWithOutcomes {
-  readonly #found = new Set<string>();
-  #outcomeSafePoint = 0n;
-
-  async includes(
-    view: Required<View>,
-    { id, epoch, range }: Region,
-    { outcomeSafePoint }: Versioning,
-  ): Promise<boolean> {
-    if (outcomeSafePoint > this.#outcomeSafePoint) {
-      this.#outcomeSafePoint = outcomeSafePoint;
-      this.#found.clear();
-    }
-    const name = `${id} ${epoch.version} ${outcomeSafePoint}`;
-    const isFound = this.#found.has(name) || (await hasOutcomes(view, range, outcomeSafePoint));
-    if (isFound) {
-      this.#found.add(name);
-    }
-    return isFound;
-  }
-}
-
 export class Collection {
   readonly #options: TxnAccessOptions;
   readonly #header: RequestHeader;
@@ -102,10 +79,7 @@ export class Collection {
     this.#header = header;
   }
 
-  async run(
-    { safePoint, outcomeSafePoint, isQuick }: Collect,
-    withOutcomes: RegionsWithOutcomes,
-  ): Promise<VersioningState | TxnFailure> {
+  async run({ safePoint, outcomeSafePoint, isQuick }: Collect): Promise<VersioningState | TxnFailure> {
     const { backend, clock } = this.#options;
     const before = await this.#region();
     if (before.versioning === undefined) {
@@ -129,7 +103,7 @@ export class Collection {
       const mayEnd =
         sinceMs !== undefined &&
         backend.isUnusedSince(found.id, sinceMs) &&
-        !(await withOutcomes.includes(view, found, versioning));
+        !(await hasOutcomes(view, found.range, versioning.outcomeSafePoint));
       return { region: found, pass: done, unusedSinceMs: mayEnd ? Math.min(sinceMs, startedMs) : undefined };
     });
     const { oldestLock } = pass;

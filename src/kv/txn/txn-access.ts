@@ -53,7 +53,7 @@ import { byTransaction, DEADLINE_MARGIN_MS } from '../../region/txn/lock-waits.t
 import type { MeteredEngine } from '../../storage/metered-engine.ts';
 import { readErrorOf } from '../region-access.ts';
 import { NotNowError, TIME_UNKNOWN } from '../stored-value.ts';
-import { Collection, RegionsWithOutcomes, stateOf } from './collect.ts';
+import { Collection, stateOf } from './collect.ts';
 import { findLocks, resolvedTs, scanLocks } from './locks.ts';
 import { whenPermitted } from './permit.ts';
 import { PessimisticWaits, type WaitingLines } from './pessimistic-waits.ts';
@@ -142,15 +142,9 @@ function featureOf(request: TxnRequest): Feature {
   return request.type === 'resolved-ts' ? RESOLVED_TS : TRANSACTIONS;
 }
 
-/** What the requests of a store share. */
-interface Shared {
-  readonly lines: WaitingLines;
-  readonly withOutcomes: RegionsWithOutcomes;
-}
-
 export class TxnAccess implements TxnBackend {
   readonly #options: Omit<TxnAccessOptions, 'engine'>;
-  readonly #shared: Shared = { lines: new Map(), withOutcomes: new RegionsWithOutcomes() };
+  readonly #lines: WaitingLines = new Map();
 
   constructor(options: Omit<TxnAccessOptions, 'engine'>) {
     this.#options = options;
@@ -165,7 +159,7 @@ export class TxnAccess implements TxnBackend {
     const { identity, clock, backend, cluster, enableTtl, keySizeMaxBytes, onDamage, onAnswer } = this.#options;
     const ofCall = { identity, engine, clock, backend, cluster, enableTtl, keySizeMaxBytes, onDamage };
     try {
-      const response = await new TxnCall(ofCall, this.#shared).serve(header, request, options);
+      const response = await new TxnCall(ofCall, this.#lines).serve(header, request, options);
       onAnswer?.(request, response);
       return response as TxnResponse<Request>;
     } catch (failure) {
@@ -177,18 +171,18 @@ export class TxnAccess implements TxnBackend {
 /** Serves one request. */
 class TxnCall {
   readonly #options: TxnAccessOptions;
-  readonly #shared: Shared;
+  readonly #lines: WaitingLines;
 
-  constructor(options: TxnAccessOptions, shared: Shared) {
+  constructor(options: TxnAccessOptions, lines: WaitingLines) {
     this.#options = options;
-    this.#shared = shared;
+    this.#lines = lines;
   }
 
   /** It may also throw before it returns a promise. */
   serve(asked: RequestHeader, request: TxnRequest, options: TxnCallOptions): Promise<TxnResponse> | TxnResponse {
     switch (request.type) {
       case 'collect':
-        return new Collection(this.#options, asked).run(request, this.#shared.withOutcomes);
+        return new Collection(this.#options, asked).run(request);
       case 'scan-locks':
         return scanLocks(this.#options, asked, request);
       case 'resolved-ts':
@@ -239,7 +233,7 @@ class TxnCall {
     const sinceMs = this.#options.clock.monoMs();
     const untilMs = Math.min(sinceMs + lockWaitMs, header.deadlineMonoMs - DEADLINE_MARGIN_MS);
     if (request.type === 'pessimistic-lock') {
-      return new PessimisticWaits(this.#options, this.#shared.lines).acquire(header, request, untilMs, options.tag);
+      return new PessimisticWaits(this.#options, this.#lines).acquire(header, request, untilMs, options.tag);
     }
     return this.#attempt(header, request, options, false).then((response) =>
       locksIn(response).length === 0

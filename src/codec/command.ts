@@ -151,15 +151,21 @@ export interface Stamp {
   readonly nowMs: number;
 }
 
-export interface WriteStamp extends Stamp {
+/** The records that the requests of an entry in a versioned region leave out. */
+export interface Savings {
+  /** No reader needs the values that the plain requests replace. */
+  readonly dropsOldValues?: boolean | undefined;
+  /** The outcome of a commit stays in its key state, and gets a record only when that state is replaced. */
+  readonly defersOutcomes?: boolean | undefined;
+  /** No reader needs the values that transactions replace at or before this timestamp. */
+  readonly unreadThroughTs?: bigint | undefined;
+}
+
+export interface WriteStamp extends Stamp, Savings {
   /** Operations of each request in the entry, in order: every request is a commit of its own. */
   readonly requests: readonly number[];
   /** Only in a versioned region, in format 3: PD's timestamp for each request, or 0 if it needs none. */
   readonly timestamps?: readonly bigint[];
-  /** No reader needs the values that the plain requests replace. */
-  readonly dropsOldValues?: boolean;
-  /** The outcome of a commit stays in its key state, and gets a record only when that state is replaced. */
-  readonly defersOutcomes?: boolean;
   /** The id of each request, or 0 if it has none. It is absent if no request has one. */
   readonly ids?: readonly number[] | undefined;
 }

@@ -686,9 +686,16 @@ export function encodeRaftCommand(command: RaftCommand): Uint8Array {
   const unit = stamp === undefined ? SECONDS : MILLISECONDS;
   const fields: unknown[] = [KIND_WRITE, epoch.confVer, epoch.version, command.ops.map((op) => packOp(op, unit))];
   if (command.stamp?.timestamps !== undefined) {
-    const { nowMs, timestamps, dropsOldValues = false, ids = null, defersOutcomes = false } = command.stamp;
+    const {
+      nowMs,
+      timestamps,
+      dropsOldValues = false,
+      ids = null,
+      defersOutcomes = false,
+      unreadThroughTs,
+    } = command.stamp;
     // The optional fields end with the last one that is set.
-    const last = [dropsOldValues, ids, defersOutcomes];
+    const last = [dropsOldValues, ids, defersOutcomes, unreadThroughTs];
     last.length = last.findLastIndex(Boolean) + 1;
     return encodeRecord(VERSION_VERSIONED_WRITE, fields.concat([nowMs, packRequests(command.stamp), timestamps], last));
   }
@@ -745,6 +752,9 @@ function unpackStamp(version: number, f: readonly unknown[], ops: number): Write
   }
   if (f[9] === true) {
     stamp.defersOutcomes = true;
+  }
+  if (f[10] !== undefined) {
+    stamp.unreadThroughTs = fieldTs(f[10], 'timestamp');
   }
   stamp.timestamps = timestamps;
   return stamp;

@@ -14,7 +14,7 @@
  * | 8 | PD stores the timeline of its timestamps; transactional commands carry the cluster time of theirs; the receiver of a snapshot grants its window; users and revocations; saved region sizes |
  * | 9 | users that are accepted by name; the keys and expiry times of users' certificates; forwarded calls name their user; users' task groups; writes carry ids; leader priorities of PD members |
  * | 10 | snapshots travel in flat frames, and are staged in value files |
- * | 11 | the pointer to a large value holds its expiry time; a key state holds the outcome of its commit |
+ * | 11 | the pointer to a large value holds its expiry time; a key state holds the outcome of its commit; commits keep old values only for readers |
  */
 export const FIRST_FEATURE_LEVEL = 1;
 /** What this program understands. */
@@ -71,8 +71,8 @@ export const LEADER_PRIORITY_LEVEL = 9;
 export const STAGED_BLOCK_LEVEL = 10;
 /** The pointer to a large value holds its expiry time. */
 const POINTER_EXPIRY_LEVEL = 11;
-/** The outcome of a commit has no record while the key state names that commit. */
-export const DEFERRED_OUTCOME_LEVEL = 11;
+/** A commit leaves its outcome in the key state, and keeps the old value only if a reader may need it. */
+export const LEAN_COMMIT_LEVEL = 11;
 /** A user that is accepted by name records when each of its certificates was registered. */
 export const REGISTRATION_TIME_LEVEL = 11;
 

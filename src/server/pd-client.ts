@@ -348,6 +348,10 @@ export class StorePd implements PdClient {
     return this.#timestamps.dropsOldValues;
   }
 
+  get unreadThroughTs(): bigint {
+    return this.#timestamps.unreadThroughTs;
+  }
+
   claimOldValues(forMs: number): void {
     this.#timestamps.readers.open(this.#options.env.clock.monoMs() + forMs).needOldValues();
   }

@@ -2,7 +2,7 @@
 import { compareBytes, copyBytes, EMPTY_BYTES, keyAfter, toLatin1 } from '../base/bytes.ts';
 import { isEmptyRange, type KeyRange } from '../base/key-range.ts';
 import { KIB, MIB } from '../base/units.ts';
-import type { WriteStamp } from '../codec/command.ts';
+import type { Savings } from '../codec/command.ts';
 import { type DataValue, decodeDataValue, isExpired } from '../codec/data-value.ts';
 import type { StoredPair } from '../codec/snapshot-record.ts';
 import {
@@ -63,9 +63,6 @@ export function lockInfoOf(key: Uint8Array, lock: StoredLock): LockInfo {
     ...(forUpdateTs !== undefined && { forUpdateTs }),
   };
 }
-
-/** The records that an entry lets its requests leave out. */
-type Savings = Pick<WriteStamp, 'dropsOldValues' | 'defersOutcomes'>;
 
 function deferOldValue(replaced: ReplacedValues, key: Uint8Array, changedTs: bigint, commitTs: bigint): void {
   replaced.deferred.push(() => [
@@ -172,8 +169,15 @@ export class TxnRecords {
     return value === undefined || isExpired(value.expireAtMs, timeMs) ? undefined : value;
   }
 
-  /** Call this before the data record changes. It keeps the present value, and removes the lock. */
-  keepOldValue(key: Uint8Array, stored: Uint8Array | undefined, commitTs: bigint, startTs: bigint): void {
+  /** Call this before a commit changes the data record. It removes the lock, and keeps the present value if a reader may need it. */
+  noteCommit(key: Uint8Array, commitTs: bigint, startTs: bigint): void {
+    if (commitTs > (this.#savings.unreadThroughTs ?? 0n)) {
+      this.#keepOldValue(key, this.data.read(key), commitTs);
+    }
+    this.setState(key, { changedTs: commitTs, touchedTs: commitTs, touchedBy: startTs, lock: undefined });
+  }
+
+  #keepOldValue(key: Uint8Array, stored: Uint8Array | undefined, commitTs: bigint): void {
     const { changedTs } = this.state(key);
     // A plain request may write one key twice. Only the value from before the request was ever visible.
     if (changedTs !== commitTs) {
@@ -184,7 +188,6 @@ export class TxnRecords {
         this.#buffer.addRecord(oldValueKey(key, commitTs), encodeOldValue({ changedTs, stored }));
       }
     }
-    this.setState(key, { changedTs: commitTs, touchedTs: commitTs, touchedBy: startTs, lock: undefined });
   }
 
   /**
@@ -193,11 +196,10 @@ export class TxnRecords {
    * @param stored the present value, if the caller has read it
    */
   notePlainChange(key: Uint8Array, ts: bigint, stored?: Uint8Array): void {
-    if (this.#savings.dropsOldValues === true) {
-      this.setState(key, { changedTs: ts, touchedTs: ts, touchedBy: 0n, lock: undefined });
-    } else {
-      this.keepOldValue(key, stored ?? this.data.read(key), ts, 0n);
+    if (this.#savings.dropsOldValues !== true) {
+      this.#keepOldValue(key, stored ?? this.data.read(key), ts);
     }
+    this.setState(key, { changedTs: ts, touchedTs: ts, touchedBy: 0n, lock: undefined });
   }
 
   /** Keeps a value that a range deletion removes. Each key gets a timestamp after its own last commit. */

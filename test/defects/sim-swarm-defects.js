@@ -27,8 +27,8 @@ export const SWARM_DEFECTS = [
   ]),
   defect('each-region-starts-its-own-ttl', [
     'kv/txn/expiry',
-    'timeMs: times.isSupported ? timeMs : undefined,',
-    'timeMs: readTs === undefined ? undefined : timeMs,',
+    'timeMs: backend.txn.times.isSupported ? timeMs : undefined,',
+    'timeMs: isCommit(command) ? undefined : timeMs,',
   ]),
   defect(
     'read-misses-a-renewal',

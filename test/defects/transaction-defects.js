@@ -92,8 +92,15 @@ const ROWS_OF_DEFECTS = [
     'no-old-value-for-plain-writes',
     QUEUE_TEST,
     RECORDS,
-    'if (changedTs !== commitTs) {',
-    'if (changedTs !== commitTs && startTs !== 0n) {',
+    'if (this.#savings.dropsOldValues !== true) {',
+    'if (false) {',
+  ],
+  [
+    'commit-drops-a-value-that-pd-has-not-released',
+    'test/sim/old-values.test.ts',
+    RECORDS,
+    'commitTs > (this.#savings.unreadThroughTs ?? 0n)',
+    'this.#savings.unreadThroughTs === undefined',
   ],
   ['no-outcome-for-commits', COMMANDS_TEST, COMMAND, 'records.setOutcome(key, startTs, commitTs);', ''],
   ['replaced-state-loses-its-outcome', COMMANDS_TEST, RECORDS, 'before.touchedBy !== state.touchedBy', 'false'],
@@ -109,11 +116,12 @@ const ROWS_OF_DEFECTS = [
     'state-and-data-read-at-different-moments',
     'test/unit/server/txn-rows.test.ts',
     ROWS,
-    'stored: found[2 * i + 1] }));',
-    'stored: later[i] }));',
-    ROWS,
-    '  return keys.map((key, i) => ({',
-    '  let later;\n  for (let i = 0; i < 20; i++) later = await batcher.getMany(keys.map(dataKey));\n  return keys.map((key, i) => ({',
+    '.then((found) => keys.map((key, i) => ({ key, state: decodeKeyState(found[2 * i]), stored: found[2 * i + 1] })));',
+    `.then(async (found) => {
+      let later;
+      for (let i = 0; i < 20; i++) later = await engine.getMany(keys.map(dataKey));
+      return keys.map((key, i) => ({ key, state: decodeKeyState(found[2 * i]), stored: later[i] }));
+    });`,
   ],
   ['scan-ignores-key-states', REGIONS_TEST, ROWS, 'of states) {', 'of []) {'],
 

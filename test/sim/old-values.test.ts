@@ -154,3 +154,23 @@ test('a client whose transactions keep writing claims no old values, until one o
     await write(1);
     expect(await readAround(false, ['a', 'x'])).toEqual(['2', '3', 1]);
   }));
+
+test('commits keep old values only for a reader, also in a region whose store has not heard of that reader', () =>
+  CalmCluster.run(['m'], async (calm) => {
+    const db = viewOf(calm);
+    const { id, peers } = await calm.region('m');
+    const left = (await calm.region('')).leader?.storeId;
+    await calm.carryOut(calm.admin.transferLeader(id, peers.find(({ storeId }) => storeId !== left)!.storeId));
+    const write = (value: string, keys: string[]) => db.transaction((tx) => keys.forEach((key) => tx.put(key, value)));
+    await write('1', ['a', 'x']);
+    await calm.sleep(1_000);
+    const before = await oldValues(calm);
+    await write('2', ['a']);
+    await write('2', ['x']);
+    expect(await oldValues(calm)).toBe(before);
+    const snapshot = await db.snapshot();
+    // The store of `x` takes the commit timestamp, so the store of `a` still has its last answer from PD.
+    await write('3', ['a', 'x']);
+    expect([await oldValues(calm), await snapshot.getMany(['a', 'x'])]).toEqual([before + 2, ['2', '2']]);
+    await snapshot.close();
+  }));

@@ -48,6 +48,8 @@ export class Timestamps {
   areConvertedByStores = false;
   /** Whether PD's last answer said that no reader needs old values. */
   dropsOldValues = false;
+  /** The last timestamp of the newest such answer. No reader needs a value that was replaced at or before it. */
+  unreadThroughTs = 0n;
   readonly readers: OpenReaders;
   readonly #env: ClientEnv;
   readonly #pd: PdClient;
@@ -180,7 +182,9 @@ export class Timestamps {
       this.dropsOldValues = dropsOldValues;
       this.readers.confirm(this.#inFlight.claim);
       // PD names the last timestamp.
-      this.#takeInFlight()?.resolve(tsAt(timestamp.physical) + BigInt(timestamp.logical - count + 1));
+      const lastTs = tsAt(timestamp.physical) + BigInt(timestamp.logical);
+      this.unreadThroughTs = dropsOldValues ? lastTs : this.unreadThroughTs;
+      this.#takeInFlight()?.resolve(lastTs - BigInt(count - 1));
     };
     stream.onEnd = ({ status, message }) => {
       if (this.#open?.stream === stream) {

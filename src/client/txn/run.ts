@@ -115,6 +115,9 @@ export class TransactionRun<R> {
           core.outsideWrites.end(run);
           this.#contention.endAttempt();
         }
+        if (attempt.isExpectedToWrite) {
+          attempt.needOldValues();
+        }
         await result.wait();
         this.#requireTime();
       }

@@ -1,10 +1,11 @@
-/** Predicts which keys the execution of an entry reads. A wrong prediction costs only time. */
+/** Predicts which keys the execution of an entry reads. A missing key costs time, and its value escapes the limit on memory. */
 import { NO_ITEMS, withItem } from '../../base/short-list.ts';
 import type { WriteCommand, WriteOp } from '../../codec/command.ts';
-import type { TxnCommand } from '../../codec/txn-command.ts';
+import type { Prewrite, TxnCommand } from '../../codec/txn-command.ts';
 import type { Entry } from '../../raft/types.ts';
 import { countOf, type KeysRead } from '../../storage/read-ahead.ts';
 import type { Executor } from '../changes/recorder.ts';
+import { readTsOf } from '../txn/write-time.ts';
 import { keysOfOp } from '../write/operations.ts';
 import { decodePayload } from './payload.ts';
 
@@ -14,18 +15,35 @@ const AHEAD_ENTRY_BYTES_MAX = 65_536;
 
 export const NO_KEYS: KeysRead = Object.freeze({ values: [], expiries: [], states: [] });
 
-/** The other commands read only key states. A prewrite that only locks its keys reads their values ahead for the commit. */
-const COMMANDS_WITH_VALUES: ReadonlySet<TxnCommand['type']> = new Set([
-  'prewrite',
-  'commit',
-  'resolve',
-  'pessimistic-lock',
-]);
+/** The leader's own timestamp is never above the limit, but those of the request and of its keys may be. */
+const mayCommitAfter = ({ isOnePhase, startTs, minCommitTs, forUpdateTs }: Prewrite, ts: bigint): boolean =>
+  isOnePhase && (startTs >= ts || minCommitTs > ts || forUpdateTs !== undefined);
+
+/**
+ * Whether a command reads values besides key states. A prewrite that only locks its keys reads their values ahead for the commit,
+ * unless no reader needs old values at the moment.
+ */
+function readsValues(command: TxnCommand, isRecorded: boolean, unreadThroughTs: bigint = 0n): boolean {
+  switch (command.type) {
+    case 'prewrite':
+      return (
+        isRecorded ||
+        unreadThroughTs === 0n ||
+        readTsOf(command) !== undefined ||
+        mayCommitAfter(command, unreadThroughTs)
+      );
+    case 'commit':
+    case 'resolve':
+      return isRecorded || command.commitTs > unreadThroughTs;
+    default:
+      return command.type === 'pessimistic-lock';
+  }
+}
 
 function listOf(op: WriteOp, { region, recording }: Executor, { stamp }: WriteCommand): keyof KeysRead | undefined {
   const { versioning, capture } = region;
   if (op.type === 'txn') {
-    return COMMANDS_WITH_VALUES.has(op.command.type) ? 'values' : 'states';
+    return readsValues(op.command, capture !== undefined, stamp?.unreadThroughTs) ? 'values' : 'states';
   }
   if (op.type !== 'put' && op.type !== 'delete') {
     return op.type === 'delete-range' ? undefined : 'values';

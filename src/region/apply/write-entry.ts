@@ -122,14 +122,14 @@ function readReplaced(executor: Executor, write: Write): boolean {
   if (Math.max(ops.length, countOf(keys)) > ENTRY_KEYS_MAX) {
     return false;
   }
-  if (countOf(keys) <= FEW_KEYS || !mayCopyValues(region, ops)) {
+  if (countOf(keys) - keys.states.length <= FEW_KEYS || !mayCopyValues(region, ops)) {
     return true;
   }
   // A prewrite that only locks its keys does not read their values.
   const changed = ops.every(changesValues)
     ? keys
     : keysRead(executor, { ...write.command, ops: ops.filter(changesValues) });
-  if (countOf(changed) <= FEW_KEYS) {
+  if (countOf(changed) - changed.states.length <= FEW_KEYS) {
     return true;
   }
   const replaced = new ReplacedValues(ctx.engine);

@@ -32,6 +32,8 @@ export interface TxnServices {
   timestamps(count: number): Promise<bigint>;
   /** Whether PD has said with the last timestamps that no reader needs old values. A later reader has a higher timestamp. */
   dropsOldValues(): boolean;
+  /** The newest timestamp with which PD has said so. A commit needs this, because its timestamp may come from another process. */
+  unreadThroughTs?(): bigint;
   /** Keeps old values for the reads at the timestamps that this store takes from now on. */
   claimOldValues(forMs: number): void;
   /** Returns PD's present safe points. */

@@ -21,10 +21,10 @@
  * the same result from it, also after a crash. Only reads must wait for the data: see `conflictIndex` of the pipeline.
  */
 import { NO_ITEMS, withItem } from '../../base/short-list.ts';
-import type { Stamp, WriteCommand, WriteOp } from '../../codec/command.ts';
+import type { Savings, Stamp, WriteCommand, WriteOp } from '../../codec/command.ts';
 import { encodeRaftCommand } from '../../codec/raft-records.ts';
 import type { RegionError } from '../../codec/region-error.ts';
-import { DEFERRED_OUTCOME_LEVEL } from '../../meta/feature-level.ts';
+import { LEAN_COMMIT_LEVEL } from '../../meta/feature-level.ts';
 import type { RegionEpoch } from '../../meta/region.ts';
 import { type Revision, revisionAfter } from '../../meta/revision.ts';
 import { isBiased } from '../bias.ts';
@@ -170,8 +170,7 @@ export function commandOf(
   requests: readonly WriteRequest[],
   epoch: RegionEpoch,
   stamp: Stamp | undefined,
-  dropsOldValues: boolean = false,
-  defersOutcomes: boolean = false,
+  savings?: Savings,
 ): WriteCommand {
   let ops: readonly WriteOp[] = NO_ITEMS;
   for (const request of requests) {
@@ -183,16 +182,32 @@ export function commandOf(
   const ids = requests.some(hasId) ? requests.map(({ header }) => header.writeId ?? 0) : undefined;
   if (requests[0]?.ts !== undefined) {
     const timestamps = requests.map(({ ts }) => ts as bigint);
+    const { dropsOldValues, defersOutcomes, unreadThroughTs } = savings ?? {};
     return {
       type: 'write',
       epoch,
       ops,
-      stamp: { nowMs: stamp?.nowMs ?? 0, requests: counts, timestamps, dropsOldValues, defersOutcomes, ids },
+      stamp: {
+        nowMs: stamp?.nowMs ?? 0,
+        requests: counts,
+        timestamps,
+        dropsOldValues,
+        defersOutcomes,
+        unreadThroughTs,
+        ids,
+      },
     };
   }
   return stamp === undefined
     ? { type: 'write', epoch, ops }
     : { type: 'write', epoch, ops, stamp: { nowMs: stamp.nowMs, requests: counts, ids } };
+}
+
+function savingsOf(ctx: Replica['ctx']): Savings {
+  const dropsOldValues = mayDropOldValues(ctx);
+  const isLean = ctx.cluster.featureLevel >= LEAN_COMMIT_LEVEL;
+  const unreadThroughTs = isLean && dropsOldValues ? ctx.txn.unreadThroughTs?.() : undefined;
+  return { dropsOldValues, defersOutcomes: isLean, unreadThroughTs };
 }
 
 /** Proposes the writes collected in this round as one entry. */
@@ -209,8 +224,7 @@ export function proposeBatch(replica: Replica): void {
     return;
   }
   const { ctx, region } = replica;
-  const defersOutcomes = ctx.cluster.featureLevel >= DEFERRED_OUTCOME_LEVEL;
-  const command = commandOf(requests, region.epoch, stampOf(replica), mayDropOldValues(ctx), defersOutcomes);
+  const command = commandOf(requests, region.epoch, stampOf(replica), region.versioning && savingsOf(ctx));
   const complete = (outcome: EntryOutcome): void => answerWrites(replica, requests, outcome);
   // An entry without a stamp rounds its times, so it must be executed as it is decoded.
   const result = propose(replica, encodeRaftCommand(command), complete, true, command.stamp && command);

@@ -42,6 +42,7 @@ export function connectTransactions(
   return {
     timestamps: (count) => pd.timestamps(count),
     dropsOldValues: () => pd.dropsOldValues,
+    unreadThroughTs: () => pd.unreadThroughTs,
     claimOldValues: (forMs) => pd.claimOldValues(forMs),
     safePoints: () => pd.safePoints(),
     times,

@@ -303,6 +303,7 @@ export class RegionModel {
     this.txn.checkEntry(region, stamp?.timestamps);
     this.txn.ledger.dropsOldValues = stamp?.dropsOldValues === true;
     this.txn.ledger.defersOutcomes = stamp?.defersOutcomes === true;
+    this.txn.ledger.unreadThroughTs = stamp?.unreadThroughTs ?? 0n;
     const [first] = ops;
     if (region.versioning !== undefined && first?.type === 'delete-range' && this.txn.isBlocked(ops)) {
       // A range deletion is alone in its entry, and takes no revision if it meets a lock.

@@ -58,7 +58,7 @@ export const otherLockType = (key: Uint8Array, startTs: bigint): KeyError => ({
 
 type Change = Pick<StoredLock, 'type' | 'startTs' | 'value' | 'valueTtlMs'>;
 
-/** Writes the old value, the data, the key state without a lock, and the outcome. */
+/** Writes the data and the key state without a lock, and the old value and the outcome unless the entry saves them. */
 export function commitKey(input: CommandInput, key: Uint8Array, change: Change, commitTs: bigint): void {
   const { records, revision, nowMs, timeMs } = input;
   const { type, startTs, value, valueTtlMs } = change;
@@ -68,7 +68,7 @@ export function commitKey(input: CommandInput, key: Uint8Array, change: Change, 
     records.setState(key, { changedTs, touchedTs: commitTs, touchedBy: startTs, lock: undefined });
     return;
   }
-  records.keepOldValue(key, records.data.read(key), commitTs, startTs);
+  records.noteCommit(key, commitTs, startTs);
   records.data.setCommitTs?.(commitTs);
   if (type === 'delete') {
     records.data.delete(key);

@@ -52,6 +52,7 @@ export class Ledger {
   /** What the entry that is being executed says. */
   dropsOldValues = false;
   defersOutcomes = false;
+  unreadThroughTs = 0n;
   /** The highest timestamp that PD has given out. */
   issuedTs = 0n;
   /** Returns the cluster time of a timestamp by PD's newest timeline. */
@@ -129,7 +130,7 @@ export class Ledger {
       violated('TX4', `transaction ${by} writes ${key} at ${ts} over a change at ${previousTs}`);
     }
     if (!isSameRequest) {
-      const isDropped = by === 0n && this.dropsOldValues;
+      const isDropped = by === 0n ? this.dropsOldValues : ts <= this.unreadThroughTs;
       this.#tally.add('old values dropped', Number(isDropped));
       history.oldValues.set(ts, { step: ++this.step, changedTs: state.changedTs, stored, isDropped });
     }

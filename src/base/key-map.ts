@@ -90,6 +90,10 @@ export class KeyMap<V> {
     return copy;
   }
 
+  keys(): Uint8Array[] {
+    return this.#tree.keysArray();
+  }
+
   entries(): IterableIterator<[Uint8Array, V]> {
     return this.#tree.entries();
   }

@@ -261,6 +261,9 @@ export class Attempt implements Source {
 
   async get(keys: readonly Uint8Array[]): Promise<Found> {
     this.lifetime.use();
+    if (keys.length > 0 && this.#writes.size + this.#deleted.length === 0) {
+      return this.#readKeys(keys, true, (reads) => reads.get(keys, this.#limits));
+    }
     const buffered = keys.map((key) => this.#buffered(key));
     const unwritten = keys.filter((_, i) => buffered[i] === undefined);
     let found: Found = [];
@@ -434,7 +437,7 @@ export class Attempt implements Source {
 
   /** Returns the keys that were read and not written, in key order. The prewrite checks the others. */
   keysOnlyRead(): Uint8Array[] {
-    return [...this.readSet.keys.entries()].map(([key]) => key).filter((key) => !this.#writes.has(key));
+    return this.readSet.keys.keys().filter((key) => !this.#writes.has(key));
   }
 
   isWritten(key: Uint8Array): boolean {

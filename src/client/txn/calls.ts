@@ -217,6 +217,9 @@ export class TxnCalls {
     limits: CallLimits,
     options: SendOptions = NO_OPTIONS,
   ): Promise<TxnResponse<Request>[]> {
+    if (keys.length === 1) {
+      return [await this.send(requestFor(keys), limits, options)];
+    }
     const responses: TxnResponse<Request>[] = [];
     const send = async (group: readonly Uint8Array[]): Promise<void> => {
       responses.push(await this.send(requestFor(group), limits, options));

@@ -54,6 +54,11 @@ export class ReadsAt {
 
   /** Returns the entries in the order of `keys`, which may repeat. */
   async get(keys: readonly Uint8Array[], limits: CallLimits): Promise<(StoredEntry | undefined)[]> {
+    const [only] = keys;
+    if (only !== undefined && keys.length === 1) {
+      const found = (await this.#getInRegion(keys, limits))[0]?.found;
+      return [found && stored(only, found)];
+    }
     const results = new Array<StoredEntry | undefined>(keys.length).fill(undefined);
     const keyAt = (position: number): Uint8Array => keys[position] as Uint8Array;
     const positions = keys.map((_, i) => i).sort((a, b) => compareBytes(keyAt(a), keyAt(b)));

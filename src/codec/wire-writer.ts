@@ -22,16 +22,13 @@ function varintOf(value: bigint): number[] {
   return bytes;
 }
 
+/** The number and the text that any writer has written last. Cluster ids and names repeat from message to message. */
+const last = { decimal: '0', decimalVarint: [] as readonly number[], text: '', textBytes: EMPTY_BYTES };
+
 export class WireWriter {
   #buf: Uint8Array;
   /** Start of what is written so far. */
   #pos: number;
-  /** The decimal number written last: cluster ids repeat from command to command. */
-  #decimal = '0';
-  #decimalVarint: readonly number[] = [];
-  /** The text written last: names repeat, too. */
-  #string = '';
-  #stringBytes: Uint8Array = EMPTY_BYTES;
 
   /** @param capacityBytes estimate of the final size; more is allocated when needed. */
   constructor(capacityBytes: number) {
@@ -73,11 +70,11 @@ export class WireWriter {
 
   optionalString(tag: number, value: string): void {
     if (value.length > 0) {
-      if (value !== this.#string) {
-        this.#string = value;
-        this.#stringBytes = utf8(value);
+      if (value !== last.text) {
+        last.text = value;
+        last.textBytes = utf8(value);
       }
-      this.bytes(tag, this.#stringBytes);
+      this.bytes(tag, last.textBytes);
     }
   }
 
@@ -100,11 +97,11 @@ export class WireWriter {
   /** Any 64-bit number as decimal text; nothing if 0. */
   optionalDecimal(tag: number, text: string): void {
     if (text !== '0') {
-      if (text !== this.#decimal) {
-        this.#decimal = text;
-        this.#decimalVarint = varintOf(BigInt.asUintN(64, BigInt(text)));
+      if (text !== last.decimal) {
+        last.decimal = text;
+        last.decimalVarint = varintOf(BigInt.asUintN(64, BigInt(text)));
       }
-      const varint = this.#decimalVarint;
+      const varint = last.decimalVarint;
       this.#reserve(varint.length);
       for (let i = varint.length - 1; i >= 0; i--) {
         this.#buf[--this.#pos] = varint[i] as number;

@@ -20,9 +20,14 @@ export class NotNowError extends Error {
   readonly regionError: RegionError;
 
   constructor(regionError: RegionError) {
-    super(formatRegionError(regionError));
+    super();
     this.name = 'NotNowError';
     this.regionError = regionError;
+  }
+
+  /** Nearly all of these errors become a reply, and are never printed. */
+  override get message(): string {
+    return formatRegionError(this.regionError);
   }
 }
 

@@ -47,6 +47,8 @@ export interface IndexCapacity {
   readonly slots: number;
 }
 
+const isStateIndex = (observer: WriteObserver): observer is StateIndex => observer instanceof StateIndex;
+
 export class StateIndex implements WriteObserver {
   readonly #engine: Engine;
   readonly #capacity: IndexCapacity;
@@ -80,7 +82,7 @@ export class StateIndex implements WriteObserver {
   }
 
   static of(engine: ReadEngine): StateIndex | undefined {
-    return engine.observers.find((observer) => observer instanceof StateIndex);
+    return engine.observers.find(isStateIndex);
   }
 
   /** The keys that are known to be locked, in Latin-1. The value is a new object after each write of the lock. */

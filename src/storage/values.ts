@@ -183,8 +183,8 @@ export class WriteBuffer implements WriteTarget {
   }
 
   #noteOutcome(text: string, startTs: bigint, commitTs: bigint): void {
-    const outcomes = (this.#outcomes ??= new Map());
-    outcomes.set(text, (outcomes.get(text) ?? new Map()).set(startTs, commitTs));
+    const ofKey = this.#outcomes?.get(text) ?? new Map<bigint, bigint>();
+    (this.#outcomes ??= new Map()).set(text, ofKey.set(startTs, commitTs));
   }
 
   /** Adds a record that apply need not find. */
@@ -273,14 +273,17 @@ export class WriteBuffer implements WriteTarget {
 
   /** Whether the buffer writes one of the keys, or its key state. */
   touches(keys: readonly Uint8Array[]): boolean {
-    const states = this.#states;
-    if (states !== undefined && keys.some((key) => states.has(toLatin1(key)))) {
-      return true;
+    if (this.#states !== undefined) {
+      return keys.some((key) => this.#touchesText(toLatin1(key)));
     }
     if (keys.length * this.#keys.length <= COMPARISONS_MAX) {
       return keys.some((key) => this.#keys.some((written) => equalBytes(key, written)));
     }
     return keys.some((key) => this.#positionOf(toLatin1(key)) !== undefined);
+  }
+
+  #touchesText(text: string): boolean {
+    return this.#states?.has(text) === true || this.#positionOf(text) !== undefined;
   }
 
   #newestOf(text: string): { readonly value: Uint8Array | undefined } | undefined {

@@ -7,6 +7,7 @@
  * replica ◄─► applier, jobs, writer ───► toReplica, toApply, toStore   (never refused)
  * ```
  */
+import { NO_ITEMS, withItem } from '../base/short-list.ts';
 import { BoundedQueue } from '../base/bounded-queue.ts';
 import type { RegionId } from '../base/ids.ts';
 import type { RegionError } from '../codec/region-error.ts';
@@ -63,9 +64,9 @@ export class Mailboxes implements Router {
   readonly #replicas: Map<RegionId, ReplicaSlot> = new Map();
   readonly #appliers: Map<RegionId, ApplySlot> = new Map();
   #slotsMade = 0;
-  #forStore: StoreMsg[] = [];
-  #scheduledReplicas: ReplicaSlot[] = [];
-  #scheduledAppliers: ApplySlot[] = [];
+  #forStore: readonly StoreMsg[] = NO_ITEMS;
+  #scheduledReplicas: readonly ReplicaSlot[] = NO_ITEMS;
+  #scheduledAppliers: readonly ApplySlot[] = NO_ITEMS;
 
   constructor(options: MailboxesOptions) {
     this.#options = options;
@@ -129,27 +130,27 @@ export class Mailboxes implements Router {
   #enlist(slot: ReplicaSlot): void {
     if (!slot.isScheduled) {
       slot.isScheduled = true;
-      this.#scheduledReplicas.push(slot);
+      this.#scheduledReplicas = withItem(this.#scheduledReplicas, slot);
     }
     this.#options.onMail();
   }
 
   takeForStore(): readonly StoreMsg[] {
     const mail = this.#forStore;
-    this.#forStore = [];
+    this.#forStore = NO_ITEMS;
     return mail;
   }
 
   /** The replicas of this round. Each is to be unmarked when its turn comes; what it gets afterwards is for the next. */
   takeReplicas(): readonly ReplicaSlot[] {
     const slots = this.#scheduledReplicas;
-    this.#scheduledReplicas = [];
+    this.#scheduledReplicas = NO_ITEMS;
     return slots;
   }
 
   takeAppliers(): readonly ApplySlot[] {
     const slots = this.#scheduledAppliers;
-    this.#scheduledAppliers = [];
+    this.#scheduledAppliers = NO_ITEMS;
     return slots;
   }
 
@@ -201,14 +202,14 @@ export class Mailboxes implements Router {
       return false;
     }
     if (slot.post(task)) {
-      this.#scheduledAppliers.push(slot);
+      this.#scheduledAppliers = withItem(this.#scheduledAppliers, slot);
     }
     this.#options.onMail();
     return true;
   }
 
   toStore(msg: StoreMsg): void {
-    this.#forStore.push(msg);
+    this.#forStore = withItem(this.#forStore, msg);
     this.#options.onMail();
   }
 

@@ -44,10 +44,12 @@ export async function readPage(iterator: NativeIterator, shape: PageShape, files
       break;
     }
     for (let i = 0; i < found.length && !more; i++) {
-      const { 0: nativeKey, 1: stored } = found[i] as Entry;
+      const entry = found[i] as Entry;
+      const { 0: nativeKey, 1: stored } = entry;
       const key = new Uint8Array(nativeKey.buffer, nativeKey.byteOffset, nativeKey.length);
       const pointer = keysOnly ? undefined : decodePointer(key, stored);
-      const entry: Entry = [key, keysOnly || pointer !== undefined ? EMPTY_BYTES : unseal(key, stored)];
+      entry[0] = key;
+      entry[1] = keysOnly || pointer !== undefined ? EMPTY_BYTES : unseal(key, stored);
       entries.push(entry);
       if (shape.expiriesOnly === true && pointer?.expireAtMs !== undefined) {
         entry[1] = encodeExpiry(pointer.expireAtMs);

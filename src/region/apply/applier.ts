@@ -2,6 +2,7 @@
 import { assert } from '../../base/assert.ts';
 import type { PeerId } from '../../base/ids.ts';
 import { NO_ITEMS } from '../../base/short-list.ts';
+import type { WriteCommand } from '../../codec/command.ts';
 import { STAMPED_LEVEL, TRANSACTION_LEVEL } from '../../meta/feature-level.ts';
 import { findPeer, type Region } from '../../meta/region.ts';
 import { NO_REVISION, revisionMs } from '../../meta/revision.ts';
@@ -26,6 +27,8 @@ export class Applier {
   proposals: readonly PendingProposal[] = NO_ITEMS;
   /** The last entry whose keys were read ahead. */
   readAheadIndex = 0;
+  /** The commands of the next entries, which that read has decoded. */
+  decodedAhead: readonly WriteCommand[] = NO_ITEMS;
   /** The number of keys that the entries of this round have read. */
   roundKeys = 0;
   #hash: OwnHash | undefined;

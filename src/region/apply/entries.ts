@@ -1,4 +1,5 @@
 /** Applies committed entries in log order: it decodes each one, checks its epoch, and dispatches it. */
+import { NO_ITEMS, withoutFirst } from '../../base/short-list.ts';
 import type { AdminEnvelope, RaftCommand, WriteCommand } from '../../codec/command.ts';
 import type { FailpointName } from '../../env/failpoint-names.ts';
 import { NO_REVISION } from '../../meta/revision.ts';
@@ -12,7 +13,7 @@ import { applyLargeWrite } from '../write/large-write.ts';
 import { checkEpochAtApply, execAdmin, execConfChange, failpointOf } from './admin-commands.ts';
 import type { AdminInput, AdminResult } from './admin-execution.ts';
 import type { Applier } from './applier.ts';
-import { keysReadNext } from './keys-read.ts';
+import { writesAhead } from './keys-read.ts';
 import { decodePayload, type Payload } from './payload.ts';
 import { type Applying, delay, durable, freeSpace, job, nextRound } from './waits.ts';
 import {
@@ -80,10 +81,16 @@ function startEntry(applier: Applier, entry: Entry, entries: readonly Entry[]): 
 }
 
 /** A missing or unreadable entry stops the store, because skipping it would make this replica differ from the others. */
-function decode({ ctx, region, pipeline, proposals }: Applier, entry: Entry): Payload {
+function decode(applier: Applier, entry: Entry): Payload {
+  const { ctx, region, pipeline, proposals, decodedAhead } = applier;
   const { appliedIndex } = pipeline.applyState;
   if (entry.index !== appliedIndex + 1) {
     return ctx.abort(`region ${region.id} is to apply entry ${entry.index} but has applied ${appliedIndex}`);
+  }
+  const ahead = decodedAhead[0];
+  if (ahead !== undefined) {
+    applier.decodedAhead = withoutFirst(decodedAhead);
+    return { type: 'command', command: ahead };
   }
   const own = proposals[0];
   if (own?.command !== undefined && own.index === entry.index && own.term === entry.term) {
@@ -140,9 +147,10 @@ function* waitAndWrite(
         break;
       case 'uncached-records': {
         yield* submit(applier);
-        const next = keysReadNext(applier, entries, entries.indexOf(write.entry) + 1);
-        const records = [...reason.records, ...next.flatMap((keys) => uncachedOf(applier, keys))];
+        const next = writesAhead(applier, entries, entries.indexOf(write.entry) + 1);
+        const records = [...reason.records, ...next.flatMap(({ keys }) => uncachedOf(applier, keys))];
         yield* job(applier, readAhead(applier.ctx.engine, records));
+        applier.decodedAhead = next.length === 0 ? NO_ITEMS : next.map(({ command }) => command);
         applier.readAheadIndex = write.entry.index + next.length;
         break;
       }

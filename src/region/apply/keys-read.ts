@@ -74,16 +74,21 @@ export function keysRead(executor: Executor, command: WriteCommand): KeysRead {
 export const isSmallTransaction = ({ ops }: WriteCommand, keys: KeysRead): boolean =>
   ops[0]?.type === 'txn' && countOf(keys) <= AHEAD_KEYS_MAX;
 
-/** Returns the keys that each of the small writes from an offset on will read. */
-export function keysReadNext(executor: Executor, entries: readonly Entry[], offset: number): KeysRead[] {
-  const found: KeysRead[] = [];
+export interface WriteAhead {
+  readonly command: WriteCommand;
+  readonly keys: KeysRead;
+}
+
+/** Returns the small writes from an offset on, with the keys that each will read. */
+export function writesAhead(executor: Executor, entries: readonly Entry[], offset: number): WriteAhead[] {
+  const found: WriteAhead[] = [];
   for (let count = 0; count < AHEAD_KEYS_MAX && found.length < AHEAD_KEYS_MAX; ) {
     const command = smallWriteIn(entries[offset + found.length]);
     const keys = command && keysRead(executor, command);
-    if (keys === undefined || countOf(keys) > AHEAD_KEYS_MAX) {
+    if (command === undefined || keys === undefined || countOf(keys) > AHEAD_KEYS_MAX) {
       break;
     }
-    found.push(keys);
+    found.push({ command, keys });
     count += countOf(keys);
   }
   return found;

@@ -75,6 +75,6 @@ export class SizeScan {
     );
     return pages.length === 1
       ? (pages[0] as RecordSize[])
-      : pages.flat().toSorted((a, b) => compareBytes(a.userKey, b.userKey));
+      : pages.flat().sort((a, b) => compareBytes(a.userKey, b.userKey));
   }
 }

@@ -13,6 +13,7 @@
  * the write. A reader that was served earlier, by any leader, has a smaller timestamp. So the store remembers nothing about reads.
  */
 import { toLatin1 } from '../../base/bytes.ts';
+import { NO_ITEMS } from '../../base/short-list.ts';
 import type { WriteOp } from '../../codec/command.ts';
 import type { RegionError } from '../../codec/region-error.ts';
 import type { LockInfo } from '../../meta/txn.ts';
@@ -56,6 +57,8 @@ function addOpen(txn: TxnState, item: Queued): void {
 const keyTextsOf = (ops: readonly WriteOp[]): string[] =>
   (ops.length === 1 ? keysOfOp(ops[0] as WriteOp) : ops.flatMap(keysOfOp)).map(toLatin1);
 
+const deletesRange = (op: WriteOp): boolean => op.type === 'delete-range';
+
 /** Queues a write that admission has accepted. */
 export function enqueueWrite(replica: Replica, admitted: WriteRequest): void {
   const request = withRangesAsReads(replica, admitted);
@@ -68,7 +71,7 @@ export function enqueueWrite(replica: Replica, admitted: WriteRequest): void {
   if (first?.type === 'txn' && first.command.type !== 'forget-keys') {
     noteUse(replica);
   }
-  const keys = ops.some((op) => op.type === 'delete-range') ? undefined : keyTextsOf(ops);
+  const keys = ops.some(deletesRange) ? undefined : keyTextsOf(ops);
   enqueue(replica, { type: 'write', request }, keys, needsTimestamp(first) ? undefined : 0n);
 }
 
@@ -78,7 +81,7 @@ export function settle(replica: Replica, item: Queued): void {
   item.isSettled = true;
   for (let oldest = txn.open[0]; oldest?.isSettled === true; oldest = txn.open[0]) {
     txn.open.shift();
-    for (const key of oldest.keys ?? []) {
+    for (const key of oldest.keys ?? NO_ITEMS) {
       if (txn.newestByKey.get(key) === oldest) {
         txn.newestByKey.delete(key);
       }
@@ -86,10 +89,10 @@ export function settle(replica: Replica, item: Queued): void {
     if (txn.newestOfAnyKey === oldest) {
       txn.newestOfAnyKey = undefined;
     }
-    for (const request of oldest.reads ?? []) {
+    for (const request of oldest.reads ?? NO_ITEMS) {
       replica.ctx.router.toReplica(replica.regionId, { type: 'read', request: { ...request, hasWaited: true } });
     }
-    for (const message of oldest.readIndexes ?? []) {
+    for (const message of oldest.readIndexes ?? NO_ITEMS) {
       replica.ctx.router.toReplica(replica.regionId, { type: 'read-index', message });
     }
   }
@@ -119,7 +122,7 @@ export function waitsForQueue(replica: Replica, request: ReadRequest): boolean {
     return false;
   }
   let newest = request.isPointRead === true ? txn.newestOfAnyKey : txn.open.at(-1);
-  for (const key of request.isPointRead === true && txn.open.length > 0 ? request.keys : []) {
+  for (const key of request.isPointRead === true && txn.open.length > 0 ? request.keys : NO_ITEMS) {
     const item = txn.newestByKey.get(toLatin1(key));
     if (item !== undefined && item.number > (newest?.number ?? 0)) {
       newest = item;

@@ -55,6 +55,9 @@ export function askPd(
 ): Promise<[bigint, SafePoints | undefined]> {
   const safePoints = needsSafePoints ? services.safePoints() : undefined;
   const firstTs = services.timestamps(count);
+  if (!needsTime && safePoints === undefined) {
+    return firstTs.then((ts) => [ts, undefined]);
+  }
   return Promise.all([needsTime ? firstTs.then((ts) => services.times.learn(ts).then(() => ts)) : firstTs, safePoints]);
 }
 

@@ -79,7 +79,8 @@ const firstOutside = (range: KeyRange, keys: readonly Uint8Array[]): Uint8Array 
 /** The first key or range that the region does not own; undefined if it owns all. */
 export function checkOpsInRegion(ops: readonly WriteOp[], region: Region): RegionError | undefined {
   const { range } = region;
-  for (const op of ops) {
+  for (let i = 0; i < ops.length; i++) {
+    const op = ops[i] as WriteOp;
     if (op.type === 'delete-range') {
       if (!rangeCovers(range, op.range)) {
         return keyNotInRegion(op.range.start, region);

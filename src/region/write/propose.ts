@@ -165,6 +165,9 @@ function answerAll(requests: readonly WriteRequest[], outcome: WriteOutcome): vo
 
 const hasId = ({ header }: WriteRequest): boolean => header.writeId !== undefined;
 
+const withOpsOf = (ops: readonly WriteOp[], request: WriteRequest): readonly WriteOp[] =>
+  request.ops.reduce(withItem, ops);
+
 /** One entry for all of them. */
 export function commandOf(
   requests: readonly WriteRequest[],
@@ -172,12 +175,7 @@ export function commandOf(
   stamp: Stamp | undefined,
   savings?: Savings,
 ): WriteCommand {
-  let ops: readonly WriteOp[] = NO_ITEMS;
-  for (const request of requests) {
-    for (const op of request.ops) {
-      ops = withItem(ops, op);
-    }
-  }
+  const ops = requests.reduce(withOpsOf, NO_ITEMS);
   const counts = requests.map((r) => r.ops.length);
   const ids = requests.some(hasId) ? requests.map(({ header }) => header.writeId ?? 0) : undefined;
   if (requests[0]?.ts !== undefined) {

@@ -3,7 +3,7 @@ import { corruption, unseal } from '../../checksum.ts';
 import type { NativeDatabase } from '../native.ts';
 import type { Exclusively } from '../numbered-writes.ts';
 import { ownKey, type OwnRecord } from '../own-records.ts';
-import { allValues, inSteps, type Listed, readLists, startOf, valuesOf } from './lists.ts';
+import { allValues, endOf, inSteps, type Listed, readLists, startOf, valuesOf } from './lists.ts';
 import { decodePointer } from './pointer.ts';
 import { stagedBlocksOf } from './staged.ts';
 import type { ValueFiles } from './value-files.ts';
@@ -46,11 +46,10 @@ export interface Sample {
 /** Estimates from a sample which share of the bytes of a file is live. */
 export async function liveShare(ctx: ValueContext, lists: readonly OwnRecord[]): Promise<Sample> {
   const newest = lists.at(-1);
-  const last = newest && valuesOf(newest).at(-1);
-  if (last === undefined) {
+  if (newest === undefined || newest.value.length === 0) {
     return { bytes: 0, share: 1, valueShare: 1 };
   }
-  const bytes = last.offset + last.length;
+  const bytes = endOf(newest);
   /** How many samples fall into each value, by the offset at which it ends. */
   const hits = new Map<number, number>();
   const offsetOf = (sample: number): number => ((sample + ((sample * GOLDEN_RATIO) % 1)) * bytes) / SAMPLES;

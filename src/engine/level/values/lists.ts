@@ -57,6 +57,16 @@ export function valuesOf(list: OwnRecord, isWanted: (end: number) => boolean = (
   return values;
 }
 
+/** Returns the offset after the last value of a list. */
+export function endOf(list: OwnRecord): number {
+  let last = startOf(list);
+  valuesOf(list, (end) => {
+    last = end;
+    return false;
+  });
+  return last;
+}
+
 /** Decodes the lists only as the values are taken, so that a file of many small values does not block the event loop. */
 export function* allValues(lists: readonly OwnRecord[]): Generator<Listed> {
   for (const list of lists) {

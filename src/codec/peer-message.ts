@@ -23,8 +23,27 @@ export type PeerMessageBody =
   | StoreLivenessBody
   | ProbeBody
   | SizeReport
+  | FreshnessRequest
+  | FreshnessReply
   /** Start ticking and campaign if there is no leader. */
   | { readonly type: 'wake-up' };
+
+/** It belongs to no region. `Freshness` in `peer.proto` describes the fields. */
+interface FreshnessBody<Type> {
+  readonly type: Type;
+  readonly incarnation: number;
+  readonly askedAtMs: number;
+  readonly regions: RegionPosition[];
+}
+
+export type FreshnessRequest = FreshnessBody<'freshness-request'>;
+export type FreshnessReply = FreshnessBody<'freshness-reply'>;
+
+export interface RegionPosition {
+  readonly regionId: number;
+  readonly version: number;
+  readonly index: number;
+}
 
 /** Stores of version 0.11.0 measure round trips with it. `Probe` in `peer.proto` describes the fields. */
 export interface ProbeBody {

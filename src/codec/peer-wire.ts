@@ -7,7 +7,7 @@
 import { EMPTY_BYTES } from '../base/bytes.ts';
 import { peerId, regionId, storeId } from '../base/ids.ts';
 import type { KeyRange } from '../base/key-range.ts';
-import { PdReach, Probe, Pulse, SizeReport, Sleep } from '../gen/braid/peer/v1/peer.ts';
+import { Freshness, PdReach, Probe, Pulse, SizeReport, Sleep } from '../gen/braid/peer/v1/peer.ts';
 import type { ProcessReport } from '../meta/heartbeat.ts';
 import type { Peer, PeerRole, Region, RegionEpoch } from '../meta/region.ts';
 import { type ConfState, type Entry, type EntryType, type Message, MsgType, type Snapshot } from '../raft/types.ts';
@@ -64,6 +64,8 @@ const ENVELOPE_PULSE = section(18);
 const ENVELOPE_PD_REACH = section(19);
 const ENVELOPE_SIZE_REPORT = section(20);
 const ENVELOPE_PROBE = section(21);
+const ENVELOPE_FRESHNESS_REQUEST = section(22);
+const ENVELOPE_FRESHNESS_REPLY = section(23);
 
 const FIELD_1_VARINT = varint(1);
 const FIELD_2_VARINT = varint(2);
@@ -267,6 +269,11 @@ function writeBody(w: WireWriter, body: PeerMessageBody): void {
     case 'probe':
       w.raw(Probe.encode(body).finish());
       w.section(ENVELOPE_PROBE, before);
+      return;
+    case 'freshness-request':
+    case 'freshness-reply':
+      w.raw(Freshness.encode(body).finish());
+      w.section(body.type === 'freshness-request' ? ENVELOPE_FRESHNESS_REQUEST : ENVELOPE_FRESHNESS_REPLY, before);
       return;
     case 'size-report':
       w.raw(SizeReport.encode(body).finish());
@@ -696,6 +703,12 @@ function readEnvelope(r: WireReader): PeerMessage | undefined {
         break;
       case ENVELOPE_PROBE:
         body = { type: 'probe', ...Probe.decode(r.bytes()) };
+        break;
+      case ENVELOPE_FRESHNESS_REQUEST:
+        body = { type: 'freshness-request', ...Freshness.decode(r.bytes()) };
+        break;
+      case ENVELOPE_FRESHNESS_REPLY:
+        body = { type: 'freshness-reply', ...Freshness.decode(r.bytes()) };
         break;
       case ENVELOPE_SIZE_REPORT:
         body = { type: 'size-report', ...SizeReport.decode(r.bytes()) };

@@ -184,7 +184,14 @@ export interface Context {
     | number
     | undefined;
   /** The newest token that the client has from this store. */
-  writeToken?: number | undefined;
+  writeToken?:
+    | number
+    | undefined;
+  /**
+   * Any replica may serve a plain get or scan if it has all writes that were acknowledged more than this long ago.
+   * With 2^53-1, its age does not matter. An older store ignores the field, and serves the read only as the leader.
+   */
+  maxStaleMs?: number | undefined;
 }
 
 /** Error of one key. Only texts are used by the raw API. */
@@ -863,6 +870,7 @@ function createBaseContext(): Context {
     clusterId: "0",
     writeId: undefined,
     writeToken: undefined,
+    maxStaleMs: undefined,
   };
 }
 
@@ -915,6 +923,9 @@ export const Context: MessageFns<Context> = {
     }
     if (message.writeToken !== undefined) {
       writer.uint32(2008).uint64(message.writeToken);
+    }
+    if (message.maxStaleMs !== undefined) {
+      writer.uint32(2016).uint64(message.maxStaleMs);
     }
     return writer;
   },
@@ -1058,6 +1069,14 @@ export const Context: MessageFns<Context> = {
             }
 
             message.writeToken = longToNumber(reader.uint64());
+            continue;
+          }
+          case 252: {
+            if (tag !== 2016) {
+              break;
+            }
+
+            message.maxStaleMs = longToNumber(reader.uint64());
             continue;
           }
         }

@@ -14,7 +14,7 @@
  * | 8 | PD stores the timeline of its timestamps; transactional commands carry the cluster time of theirs; the receiver of a snapshot grants its window; users and revocations; saved region sizes |
  * | 9 | users that are accepted by name; the keys and expiry times of users' certificates; forwarded calls name their user; users' task groups; writes carry ids; leader priorities of PD members |
  * | 10 | snapshots travel in flat frames, and are staged in value files |
- * | 11 | the pointer to a large value holds its expiry time; a key state holds the outcome of its commit; commits keep old values only for readers |
+ * | 11 | the pointer to a large value holds its expiry time; a key state holds the outcome of its commit; commits keep old values only for readers; stores ask leaders how fresh their replicas are |
  */
 export const FIRST_FEATURE_LEVEL = 1;
 /** What this program understands. */
@@ -75,6 +75,8 @@ const POINTER_EXPIRY_LEVEL = 11;
 export const LEAN_COMMIT_LEVEL = 11;
 /** A user that is accepted by name records when each of its certificates was registered. */
 export const REGISTRATION_TIME_LEVEL = 11;
+/** Stores ask leaders how fresh their replicas are, for reads at the nearest replica. */
+export const NEAREST_READ_LEVEL = 11;
 
 /** Returns the newest format of the engine that every version with this level can open. The level must have the Raft log files. */
 export const engineFormatAt = (level: number): 2 | 3 => (level >= POINTER_EXPIRY_LEVEL ? 3 : 2);

@@ -49,6 +49,8 @@ export function onPeerMessage(replica: Replica, message: PeerMessage): void {
     case 'pulse':
     case 'pd-reach':
     case 'probe':
+    case 'freshness-request':
+    case 'freshness-reply':
     case 'wake-up':
       return;
     case 'hash-report':

@@ -135,6 +135,12 @@ const body: fc.Arbitrary<PeerMessageBody> = fc.oneof(
   fc.record({ type: fc.constant('check-stale-peer-response' as const), region }),
   fc.record({ type: fc.constant('want-rollback-merge' as const), commit: safeInt }),
   fc.record({ type: fc.constant('wake-up' as const) }),
+  fc.record({
+    type: fc.constantFrom('freshness-request' as const, 'freshness-reply' as const),
+    incarnation: safeInt,
+    askedAtMs: safeInt,
+    regions: fc.array(fc.record({ regionId: safeInt, version: safeInt, index: safeInt }), { maxLength: 3 }),
+  }),
   fc.record({ type: fc.constant('pd-reach' as const), reachesPd: fc.boolean() }),
   fc.record({
     type: fc.constant('probe' as const),

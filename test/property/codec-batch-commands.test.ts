@@ -51,6 +51,7 @@ const context: fc.Arbitrary<Context | undefined> = fc.option(
     clusterId: uint64.map(String),
     writeId: fc.option(safeInt, { nil: undefined }),
     writeToken: fc.option(safeInt, { nil: undefined }),
+    maxStaleMs: fc.option(safeInt, { nil: undefined }),
   }),
   { nil: undefined },
 );

@@ -73,6 +73,10 @@ function wireBody({ body }: PeerMessage): NonNullable<RaftEnvelope['body']> {
       return { $case: 'pdReach', value: { reachesPd: body.reachesPd } };
     case 'probe':
       return { $case: 'probe', value: body };
+    case 'freshness-request':
+      return { $case: 'freshnessRequest', value: body };
+    case 'freshness-reply':
+      return { $case: 'freshnessReply', value: body };
     case 'size-report':
       return { $case: 'sizeReport', value: body };
     case 'pulse':

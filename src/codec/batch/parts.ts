@@ -40,6 +40,7 @@ const CONTEXT_KEYSPACE_ID = varint(32);
 const CONTEXT_CLUSTER_ID = varint(35);
 const CONTEXT_WRITE_ID = varint(250);
 const CONTEXT_WRITE_TOKEN = varint(251);
+const CONTEXT_MAX_STALE_MS = varint(252);
 
 /** Tag and lengths around each pair or key. */
 const PAIR_BYTES_GUESS = 12;
@@ -98,6 +99,7 @@ export function readContext(r: WireReader): Context {
     clusterId: '0',
     writeId: undefined,
     writeToken: undefined,
+    maxStaleMs: undefined,
   };
   for (const end = r.sectionEnd(); r.isBefore(end); ) {
     const tag = r.tag();
@@ -150,6 +152,9 @@ export function readContext(r: WireReader): Context {
       case CONTEXT_WRITE_TOKEN:
         context.writeToken = r.uint64();
         break;
+      case CONTEXT_MAX_STALE_MS:
+        context.maxStaleMs = r.uint64();
+        break;
       default:
         r.skip(tag);
     }
@@ -199,6 +204,9 @@ export function writeContext(w: WireWriter, context: Context | undefined): void 
     return;
   }
   const before = w.size;
+  if (context.maxStaleMs !== undefined) {
+    w.presentNumber(CONTEXT_MAX_STALE_MS, context.maxStaleMs);
+  }
   w.presentNumber(CONTEXT_WRITE_TOKEN, context.writeToken);
   w.presentNumber(CONTEXT_WRITE_ID, context.writeId);
   w.optionalDecimal(CONTEXT_CLUSTER_ID, context.clusterId);

@@ -4,6 +4,7 @@
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import { Error } from "../../../errorpb.ts";
 import { Context } from "../../../kvrpcpb.ts";
+import { Region } from "../../../metapb.ts";
 
 export const protobufPackage = "braid.data.v1";
 
@@ -26,11 +27,16 @@ export interface VersionsRequest {
   /** Any other store knows none of the regions. */
   storeId: number;
   regionIds: number[];
+  /** Also asks for the region on this store that contains the key, or with `is_before` the keys just before it. */
+  key?: Uint8Array | undefined;
+  isBefore?: boolean | undefined;
 }
 
 export interface VersionsReply {
   /** In the order asked for: the version of the epoch that is applied and on disk here; 0 without a replica. */
   versions: number[];
+  /** Absent if the store has no such region, and up to version 0.12.0. */
+  region?: Region | undefined;
 }
 
 export interface Entry {
@@ -297,7 +303,7 @@ export interface ScanPage {
 }
 
 function createBaseVersionsRequest(): VersionsRequest {
-  return { storeId: 0, regionIds: [] };
+  return { storeId: 0, regionIds: [], key: undefined, isBefore: undefined };
 }
 
 export const VersionsRequest: MessageFns<VersionsRequest> = {
@@ -311,6 +317,12 @@ export const VersionsRequest: MessageFns<VersionsRequest> = {
         writer.uint64(v);
       }
       writer.join();
+    }
+    if (message.key !== undefined) {
+      writer.uint32(26).bytes(message.key);
+    }
+    if (message.isBefore !== undefined) {
+      writer.uint32(32).bool(message.isBefore);
     }
     return writer;
   },
@@ -354,6 +366,22 @@ export const VersionsRequest: MessageFns<VersionsRequest> = {
 
             break;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.key = reader.bytes();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.isBefore = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -368,7 +396,7 @@ export const VersionsRequest: MessageFns<VersionsRequest> = {
 };
 
 function createBaseVersionsReply(): VersionsReply {
-  return { versions: [] };
+  return { versions: [], region: undefined };
 }
 
 export const VersionsReply: MessageFns<VersionsReply> = {
@@ -379,6 +407,9 @@ export const VersionsReply: MessageFns<VersionsReply> = {
         writer.uint64(v);
       }
       writer.join();
+    }
+    if (message.region !== undefined) {
+      Region.encode(message.region, writer.uint32(18).fork()).join();
     }
     return writer;
   },
@@ -413,6 +444,14 @@ export const VersionsReply: MessageFns<VersionsReply> = {
             }
 
             break;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.region = Region.decode(reader, reader.uint32());
+            continue;
           }
         }
         if ((tag & 7) === 4 || tag === 0) {

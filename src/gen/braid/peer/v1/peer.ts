@@ -58,6 +58,8 @@ export interface RaftEnvelope {
     | { $case: "pdReach"; value: PdReach }
     | { $case: "sizeReport"; value: SizeReport }
     | { $case: "probe"; value: Probe }
+    | { $case: "freshnessRequest"; value: Freshness }
+    | { $case: "freshnessReply"; value: Freshness }
     | undefined;
 }
 
@@ -182,6 +184,24 @@ export interface Probe {
   isAnswer: boolean;
   /** The recent ticks of the sender were on time. */
   isPunctual: boolean;
+}
+
+/**
+ * From store to store, from feature level 11 on; region and peer ids are 0. A store with readers of its own replicas asks
+ * the leaders for their commit indexes. A request may get several replies, and none for a region that cannot serve reads.
+ */
+export interface Freshness {
+  /** The `life` and the lease clock of the store that asks. The reply repeats both. */
+  incarnation: number;
+  askedAtMs: number;
+  regions: RegionPosition[];
+}
+
+/** The epoch version and the commit index of the sender's replica. */
+export interface RegionPosition {
+  regionId: number;
+  version: number;
+  index: number;
 }
 
 export interface PromiseChange {
@@ -426,6 +446,12 @@ export const RaftEnvelope: MessageFns<RaftEnvelope> = {
       case "probe":
         Probe.encode(message.body.value, writer.uint32(170).fork()).join();
         break;
+      case "freshnessRequest":
+        Freshness.encode(message.body.value, writer.uint32(178).fork()).join();
+        break;
+      case "freshnessReply":
+        Freshness.encode(message.body.value, writer.uint32(186).fork()).join();
+        break;
     }
     return writer;
   },
@@ -580,6 +606,22 @@ export const RaftEnvelope: MessageFns<RaftEnvelope> = {
             }
 
             message.body = { $case: "probe", value: Probe.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 22: {
+            if (tag !== 178) {
+              break;
+            }
+
+            message.body = { $case: "freshnessRequest", value: Freshness.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 23: {
+            if (tag !== 186) {
+              break;
+            }
+
+            message.body = { $case: "freshnessReply", value: Freshness.decode(reader, reader.uint32()) };
             continue;
           }
         }
@@ -1537,6 +1579,142 @@ export const Probe: MessageFns<Probe> = {
             }
 
             message.isPunctual = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseFreshness(): Freshness {
+  return { incarnation: 0, askedAtMs: 0, regions: [] };
+}
+
+export const Freshness: MessageFns<Freshness> = {
+  encode(message: Freshness, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.incarnation !== 0) {
+      writer.uint32(8).uint64(message.incarnation);
+    }
+    if (message.askedAtMs !== 0) {
+      writer.uint32(16).uint64(message.askedAtMs);
+    }
+    for (const v of message.regions) {
+      RegionPosition.encode(v!, writer.uint32(26).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Freshness {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseFreshness();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.incarnation = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.askedAtMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.regions.push(RegionPosition.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseRegionPosition(): RegionPosition {
+  return { regionId: 0, version: 0, index: 0 };
+}
+
+export const RegionPosition: MessageFns<RegionPosition> = {
+  encode(message: RegionPosition, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.regionId !== 0) {
+      writer.uint32(8).uint64(message.regionId);
+    }
+    if (message.version !== 0) {
+      writer.uint32(16).uint64(message.version);
+    }
+    if (message.index !== 0) {
+      writer.uint32(24).uint64(message.index);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RegionPosition {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRegionPosition();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.regionId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.version = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.index = longToNumber(reader.uint64());
             continue;
           }
         }

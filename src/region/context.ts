@@ -34,6 +34,7 @@ import type { TxnServices } from './txn/services.ts';
 import type { RecentWrites } from './write/recent-writes.ts';
 import type { WriteTokens } from './write/write-tokens.ts';
 import type { WriteBuffer } from '../storage/values.ts';
+import type { Freshness } from './freshness/freshness.ts';
 
 /** A replica, as far as whoever takes its place has to know it. */
 export interface LocalReplica {
@@ -43,6 +44,7 @@ export interface LocalReplica {
   readonly storage: Pick<ReplicaStorage, 'raftState'>;
   readonly node: { readonly promiseTicks: number };
   readonly ending: EndingView;
+  readonly freshness: Freshness | undefined;
 }
 
 /** Where the FSM of a region starts from. */

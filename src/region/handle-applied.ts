@@ -19,6 +19,7 @@ import { countWritten } from './report/heartbeat.ts';
 import type { Replica } from './replica.ts';
 import { attendReload, noteReread } from './maintenance/duties.ts';
 import { onVersioningApplied } from './txn/switching.ts';
+import { applyRenewals } from './freshness/freshness.ts';
 
 export function onApplied(replica: Replica, result: ApplyResult): void {
   const { life } = replica.ending;
@@ -67,6 +68,7 @@ export function onApplied(replica: Replica, result: ApplyResult): void {
 }
 
 function onExecResult(replica: Replica, exec: ExecResult, firstIndex: number): void {
+  applyRenewals(replica, replica.appliedIndex);
   switch (exec.type) {
     case 'change-peer':
       onChangePeerApplied(replica, exec.index, exec.confChange, exec.region, exec.applied, firstIndex);

@@ -95,6 +95,8 @@ export interface ReadRequest {
   readonly keys: readonly Uint8Array[];
   /** Serve from a follower after a read index. */
   readonly replicaRead: boolean;
+  /** Any replica serves the read immediately if its data are at most this old. It may be Infinity. */
+  readonly maxStaleMs?: number | undefined;
   /** Nothing but `keys` is read. Default false: anything of the region may be. */
   readonly isPointRead?: boolean;
   /** The point read looks into the outcome's `unwritten` before the engine, so it need not wait for the database. */

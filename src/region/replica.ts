@@ -39,6 +39,7 @@ import { ReplicaLog } from './replica-log.ts';
 import { NO_REPORT, type ReportView } from './report/state.ts';
 import { NO_WRITES, type WritesView } from './write/state.ts';
 import type { TxnState } from './txn/state.ts';
+import type { Freshness } from './freshness/freshness.ts';
 
 export interface ReplicaOptions {
   readonly ctx: StoreContext;
@@ -83,6 +84,8 @@ export class Replica {
   // --- reads
   readonly lease: Lease;
   reads: ReadsView = NO_READS;
+  /** It exists once a client has read here as at its nearest replica. */
+  freshness: Freshness | undefined;
 
   // --- merge
   merge: MergeView;

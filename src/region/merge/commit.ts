@@ -19,6 +19,7 @@ import { recordPath } from './path.ts';
 import { mergeOf } from './state.ts';
 import { restoreFence } from '../consistency/fence.ts';
 import { noteUse } from '../txn/use.ts';
+import { mergeFreshness } from '../freshness/freshness.ts';
 
 /**
  * A source peer on this store offers its merge. What stands in the way is told the placement service only: the source
@@ -75,6 +76,7 @@ export function onCommitMergeApplied(replica: Replica, region: Region, source: R
   meta.insertRange(region);
   meta.mergedAway.set(source.id, replica.regionId);
   replica.size.forget();
+  mergeFreshness(replica, ctx.router.replicaOf(source.id)?.freshness);
   if (region.versioning !== undefined) {
     noteUse(replica);
     ctx.workers.collectVersions(region.range);

@@ -15,6 +15,7 @@ import { putRedirect } from '../redirect/records.ts';
 import { beforePrepare } from '../merge/descriptors.ts';
 import type { Replica } from '../replica.ts';
 import { snapshotsOf } from './state.ts';
+import { clearFreshness } from '../freshness/freshness.ts';
 
 /** Whether the core's readies must wait until a snapshot has found its place. */
 export function isSnapshotInTheWay(replica: Replica): boolean {
@@ -80,6 +81,7 @@ export function replaceBySnapshot(
     proposal.complete({ type: 'region-removed' });
   }
   replica.progress.restartBehind(index);
+  clearFreshness(replica);
   snapshotsOf(replica).installing = { type: 'persisting', region, staged, oldRegion, former, cleanTasks };
   if (entries.length > 0) {
     replica.storage.append(batch, entries, null);

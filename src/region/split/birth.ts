@@ -15,12 +15,14 @@ import { initialRaftState } from '../log/storage.ts';
 import { Replica } from '../replica.ts';
 import type { MeasuredPart } from './size.ts';
 import { restoreFence } from '../consistency/fence.ts';
+import type { Freshness } from '../freshness/freshness.ts';
 
 export interface Birth extends MeasuredPart {
   /** This store led the parent: its children need not wait for an election timeout. */
   readonly campaign: boolean;
   /** Bytes that may have been written since the part was measured. */
   readonly writtenBytes: number;
+  readonly freshness: Freshness | undefined;
 }
 
 /** What a child inherits from an empty replica that has answered messages under its id. */
@@ -60,6 +62,7 @@ export function createChild(ctx: StoreContext, region: Region, birth: Birth): vo
     mergeState: undefined,
     promiseTicks: inherited.promiseTicks,
   });
+  replica.freshness = birth.freshness;
   replica.size.set(birth.sizeBytes, birth.keys, birth.writtenBytes);
   const batch = engine.createBatch();
   replica.storage.putRaftState(batch);

@@ -25,6 +25,7 @@ import type { SplitCause } from '../counters.ts';
 import { createChild } from './birth.ts';
 import { followPlan, nextOfPlan } from './plan.ts';
 import { splitsOf, takeHalfSplits } from './state.ts';
+import { freshnessOfPart } from '../freshness/freshness.ts';
 
 function checkKeys(replica: Replica, keys: readonly Uint8Array[]): AdminRefusal | undefined {
   const { range } = replica.region;
@@ -203,6 +204,7 @@ export function onSplitApplied(
       campaign: replica.isLeader,
       ...(measured?.[i] ?? share),
       writtenBytes,
+      freshness: freshnessOfPart(replica),
     });
     if (replica.fence !== undefined) {
       ctx.router.toReplica(region.id, { type: 'inherit-fence', reason: replica.fence.reason });

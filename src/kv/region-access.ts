@@ -22,16 +22,20 @@ import { isRefusedWithoutPd } from '../region/txn/release.ts';
 import { CLOCK_MARGIN_MS } from '../region/txn/write-time.ts';
 import { type MeteredEngine, RepeatReadError } from '../storage/metered-engine.ts';
 import { readValuePage } from '../storage/values.ts';
-import { rangeAfter, rangeThrough, readRows } from '../storage/versions.ts';
+import { rangeAfter, rangeThrough, readRows, unsettledStates } from '../storage/versions.ts';
 import { type ExpiredValue, fixedTime, liveValue, NotNowError, type ReadTime } from './stored-value.ts';
 import type { Clock } from '../env/clock.ts';
 import { whenPermitted } from './txn/permit.ts';
 import { hasLock, PlainReads } from './txn/plain-reads.ts';
 import type { TxnStore } from './txn/txn-backend.ts';
 import { regionId } from '../base/ids.ts';
+import { type LockJudge, requireRecentLocks } from './nearest-locks.ts';
 
 /** The part of the store that reads and writes need. */
-export interface KvBackend extends TxnStore, Partial<Pick<StoreContext, 'writeTokens' | 'recentWrites'>> {
+export interface KvBackend
+  extends TxnStore,
+    Partial<LockJudge>,
+    Partial<Pick<StoreContext, 'writeTokens' | 'recentWrites'>> {
   /** Returns the regions of this store that overlap the range. */
   regionsIn?(range: KeyRange): Iterable<Region>;
 }
@@ -66,6 +70,8 @@ export interface PageRequest {
   readonly snapshot: EngineSnapshot;
   /** The time at which the snapshot was taken. */
   readonly time: ReadTime;
+  /** The bound of a read at the nearest replica. Such a read waits for no lock, and hides expired values without removing them. */
+  readonly maxStaleMs?: number | undefined;
 }
 
 export interface Page<Entry> {
@@ -100,33 +106,42 @@ export class RegionAccess {
     return new PlainReads(this.#options, this.#engine);
   }
 
-  /** Reads keys of one region. `found` gets one item for each key, which is undefined if the key is absent or has expired. */
+  /**
+   * Reads keys of one region. `found` gets one item for each key, which is undefined if the key is absent or has expired.
+   * @param maxStaleMs see {@link PageRequest.maxStaleMs}
+   */
   get(
     header: RequestHeader,
     replicaRead: boolean,
     keys: readonly Uint8Array[],
     refused: (error: RegionError) => void,
     found: (values: Values) => void,
+    maxStaleMs?: number,
   ): void {
     const { backend, cluster } = this.#options;
     const failed = (failure: unknown): void =>
       failure instanceof RepeatReadError
-        ? this.get(header, replicaRead, keys, refused, found)
+        ? this.get(header, replicaRead, keys, refused, found, maxStaleMs)
         : refused(readErrorOf(this.#options, failure));
     const onStored = (stored: Stored, time = cluster): void =>
-      this.#answerGet(header, keys, stored, time, failed, found);
+      this.#answerGet(header, keys, stored, time, maxStaleMs === undefined, failed, found);
     backend.read({
       header,
       keys,
       isPointRead: true,
       acceptsUnwritten: true,
       replicaRead,
+      maxStaleMs,
       respond: (outcome) => {
         if (outcome.type !== 'ok') {
           refused(outcome.error);
         } else if (outcome.region.versioning !== undefined) {
           const time = fixedTime(cluster);
-          this.#versioned.get(header, keys).then((stored) => onStored(stored, time), failed);
+          const read =
+            maxStaleMs === undefined
+              ? this.#versioned.get(header, keys)
+              : this.#readPastLocks(header, keys, maxStaleMs);
+          read.then((stored) => onStored(stored, time), failed);
         } else if (keys.length === 1 && outcome.unwritten === undefined) {
           this.#engine.readValue(keys[0] as Uint8Array, (stored, failure) =>
             failure === undefined ? onStored([stored]) : failed(failure),
@@ -136,6 +151,12 @@ export class RegionAccess {
         }
       },
     });
+  }
+
+  async #readPastLocks(header: RequestHeader, keys: readonly Uint8Array[], maxStaleMs: number): Promise<Stored> {
+    const rows = await readRows(this.#engine, keys);
+    requireRecentLocks(this.#options.backend, header.regionId, rows, maxStaleMs);
+    return rows.map(({ stored }) => stored);
   }
 
   /** Releases the memory of what the call has read. */
@@ -148,6 +169,7 @@ export class RegionAccess {
     keys: readonly Uint8Array[],
     stored: Stored,
     time: ReadTime,
+    removesExpired: boolean,
     failed: (failure: unknown) => void,
     found: (values: Values) => void,
   ): void {
@@ -167,7 +189,7 @@ export class RegionAccess {
       return;
     }
     backend.noteBytesRead?.(header.regionId, bytes, keys);
-    if (expired.length === 0) {
+    if (expired.length === 0 || !removesExpired) {
       found(values);
     } else {
       this.#commitExpiry(header, expired, Infinity).then(() => found(values), failed);
@@ -185,7 +207,7 @@ export class RegionAccess {
     entryOf: (key: Uint8Array, value: DataValue) => Entry,
   ): Promise<Page<Entry>> {
     const engine = this.#engine;
-    const { range, reverse, maxBytes, isCacheable, snapshot, time } = request;
+    const { range, reverse, maxBytes, isCacheable, snapshot, time, maxStaleMs } = request;
     const limit = Math.max(request.limit, Math.min(EXPIRED_PAGE_KEYS, (range.expired ?? 0) * EXPIRED_PAGE_GROWTH));
     const page =
       typeof range.readsAt === 'bigint'
@@ -212,12 +234,16 @@ export class RegionAccess {
     if (request.isVersioned && range.readsAt === undefined) {
       // The first page checks everything that the scan will read, so that all of its pages show one moment.
       const read = last !== undefined && entries.length >= request.wanted ? rangeThrough(range, last, reverse) : range;
-      if (await hasLock({ engine, snapshot }, read)) {
+      if (maxStaleMs !== undefined) {
+        for await (const states of unsettledStates({ engine, snapshot }, read)) {
+          requireRecentLocks(this.#options.backend, headerOf().regionId, states, maxStaleMs);
+        }
+      } else if (await hasLock({ engine, snapshot }, read)) {
         const readsAt = await this.#versioned.timestamp();
         return this.readPage({ ...request, range: { ...range, readsAt } }, headerOf, entryOf);
       }
     }
-    if (expired.length > 0) {
+    if (expired.length > 0 && maxStaleMs === undefined) {
       await this.#commitExpiry(headerOf(), expired, RENEWAL_STAMP_MS);
     }
     const after = last && rangeAfter(range, last, reverse);

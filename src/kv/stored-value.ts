@@ -38,7 +38,7 @@ export interface ExpiredValue {
 
 /**
  * Decodes a value. For an expired one it returns undefined and adds the key to `expired`. The caller must commit the removal
- * of those values before it reports them as absent.
+ * of those values before it reports them as absent, unless the read accepts stale data.
  * @throws NotNowError if the value may have expired while this store was down, and the cluster time is not known yet
  */
 export function liveValue(

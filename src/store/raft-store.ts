@@ -81,6 +81,7 @@ import { stopOnReadFailure } from '../region/jobs/engine-failure.ts';
 import { RecentWrites } from '../region/write/recent-writes.ts';
 import { WriteTokens } from '../region/write/write-tokens.ts';
 import { WriteCharger } from '../region/write/charge.ts';
+import { NearestReads } from './nearest-reads.ts';
 
 export type { RegionStatus } from './region-status.ts';
 
@@ -125,6 +126,7 @@ export class RaftStore {
   readonly #backlog: ExpiryBacklog;
   readonly #abandoned: AbandonedLocks;
   readonly #sweepers: readonly (TtlSweeper | WatchedExpiry)[];
+  #nearestReads: NearestReads | undefined;
   #isStopped = false;
   /** Why the store can use its disk no more. */
   #failure: string | undefined;
@@ -192,6 +194,7 @@ export class RaftStore {
       onTick: (nowMs) => {
         this.fitness.tick(nowMs);
         this.#truncateOldLogs();
+        this.#nearestReads?.tick();
       },
       onMaintenance: (nowMs) => {
         this.#maintainRedirects(nowMs);
@@ -393,7 +396,20 @@ export class RaftStore {
   }
 
   read(request: ReadRequest): void {
-    this.#accept({ type: 'read', request });
+    if (request.maxStaleMs === undefined || this.#isStopped) {
+      this.#accept({ type: 'read', request });
+    } else {
+      request.respond(this.#nearest.admit(request, request.maxStaleMs));
+    }
+  }
+
+  /** See {@link NearestReads.lockError}. */
+  staleLockError(region: RegionId, startTs: bigint, maxStaleMs: number): RegionError | undefined {
+    return this.#nearest.lockError(region, startTs, maxStaleMs);
+  }
+
+  get #nearest(): NearestReads {
+    return (this.#nearestReads ??= new NearestReads(this.#ctx, this.mailboxes, () => this.#isStopped));
   }
 
   /** With many regions, each log stays below its own limits while together they fill the store's log files. */
@@ -502,6 +518,9 @@ export class RaftStore {
       leaderWatch.promise(message.from.storeId, body.message.promiseMs);
     } else if (body.type === 'raft') {
       liveness.leaseLength.notePromise(body.message.promiseMs);
+    } else if (body.type === 'freshness-request' || body.type === 'freshness-reply') {
+      this.#nearest.hear(message.from.storeId, body);
+      return;
     }
     if (this.fitness.hear(message.from.storeId, message.body)) {
       return;

@@ -1,5 +1,5 @@
 /** The handlers of braid's own reads and writes. They have revisions and expiry to the millisecond, which the raw API lacks. */
-import { EMPTY_BYTES, toLatin1 } from '../../base/bytes.ts';
+import { compareBytes, EMPTY_BYTES, toLatin1 } from '../../base/bytes.ts';
 import type { Expectation, WriteOp } from '../../codec/command.ts';
 import type { DataValue } from '../../codec/data-value.ts';
 import type { Condition, DeletedPart, Entry, Previous, WriteOp as WireOp } from '../../gen/braid/data/v1/data.ts';
@@ -10,8 +10,9 @@ import { asRevision } from '../../meta/revision.ts';
 import { NO_ADJUSTMENTS } from '../../region/write/adjust.ts';
 import { headerOf, NO_CONTEXT } from './request-context.ts';
 import { failWith, type WireAccess } from './wire-access.ts';
-import { FULL_RANGE } from '../../base/key-range.ts';
+import { compareEnds, FULL_RANGE, type KeyRange, rangeContains } from '../../base/key-range.ts';
 import type { Handler } from './call.ts';
+import { toWireRegion } from '../../codec/meta-wire.ts';
 
 const NO_REVISION = '0';
 
@@ -46,10 +47,17 @@ export const awaitLeader: Handler<'BraidGet'> = ({ access, backend }, { context,
         : failWith(outcome.error, fail),
   });
 
-export const versions: Handler<'BraidVersions'> = ({ access, backend }, { storeId, regionIds }, _call, respond) => {
-  const regions = storeId === access.storeId ? (backend.regionsIn?.(FULL_RANGE) ?? []) : [];
-  const known = new Map<number, number>([...regions].map(({ id, epoch }) => [id, epoch.version]));
-  respond({ versions: regionIds.map((id) => known.get(id) ?? 0) });
+const containsKeysBefore = ({ start, end }: KeyRange, key: Uint8Array): boolean =>
+  compareBytes(start, key) < 0 && compareEnds(key, end) <= 0;
+
+export const versions: Handler<'BraidVersions'> = ({ access, backend }, request, _call, respond) => {
+  const { storeId, regionIds, key, isBefore } = request;
+  const regions = [...(storeId === access.storeId ? (backend.regionsIn?.(FULL_RANGE) ?? []) : [])];
+  const known = new Map<number, number>(regions.map(({ id, epoch }) => [id, epoch.version]));
+  const region =
+    key &&
+    regions.find(({ range }) => (isBefore === true ? containsKeysBefore(range, key) : rangeContains(range, key)));
+  respond({ versions: regionIds.map((id) => known.get(id) ?? 0), region: region && toWireRegion(region) });
 };
 
 export const write: Handler<'BraidWrite'> = ({ access, cluster }, { context, ops }, call, respond, fail) => {

@@ -123,9 +123,10 @@ export class Redirector {
   }
 
   /** Whether a client's requests are redirected at all. A write with an id is valid only where its client has sent it. */
-  serves({ replicaRead, requestSource, writeId }: Context = NO_CONTEXT): boolean {
+  serves({ replicaRead, maxStaleMs, requestSource, writeId }: Context = NO_CONTEXT): boolean {
     return (
       !replicaRead &&
+      maxStaleMs === undefined &&
       writeId === undefined &&
       (requestSource !== SELF_ROUTING_SOURCE || this.#options.servesSelfRouting === true)
     );

@@ -64,6 +64,10 @@ export function headerOf(context: Context, nowMs: number, callTimeoutMs: number 
   };
 }
 
+/** Returns the bound of a read at the nearest replica, and undefined for any other read. */
+export const maxStaleMsOf = ({ maxStaleMs }: Context = NO_CONTEXT): number | undefined =>
+  maxStaleMs === Number.MAX_SAFE_INTEGER ? Infinity : maxStaleMs;
+
 /** TiKV's numbers of modes; clients of mode V1TTL announce themselves as V1. */
 const API_VERSION_V1TTL = 1;
 

@@ -22,7 +22,14 @@ import { TIME_UNKNOWN } from '../../kv/stored-value.ts';
 import type { Region } from '../../meta/region.ts';
 import type { ClusterView } from '../../region/cluster-view.ts';
 import type { RequestHeader, WriteOutcome } from '../../region/messages.ts';
-import { headerOf, NO_CONTEXT, refuseContext, refuseMode, type StoreIdentity } from './request-context.ts';
+import {
+  headerOf,
+  maxStaleMsOf,
+  NO_CONTEXT,
+  refuseContext,
+  refuseMode,
+  type StoreIdentity,
+} from './request-context.ts';
 import type { Ticket } from '../callers/ticket.ts';
 import { STAMPED_LEVEL } from '../../meta/feature-level.ts';
 import { keyProblem, ttlProblem } from '../../region/log/limits.ts';
@@ -134,7 +141,7 @@ export class WireAccess {
       header: headerOf(context ?? NO_CONTEXT, call.nowMs, call.timeoutMs),
       keys,
       isPointRead: false,
-      ...(isHistory === true ? { isHistory, isPatient } : {}),
+      ...(isHistory === true ? { isHistory, isPatient } : { maxStaleMs: maxStaleMsOf(context) }),
       ...(openedAt === undefined ? {} : { openedAt }),
       replicaRead: context?.replicaRead ?? false,
       respond: (outcome) => {
@@ -178,6 +185,7 @@ export class WireAccess {
       keys,
       (error) => fail(toWireRegionError(error), ''),
       found,
+      maxStaleMsOf(context),
     );
   }
 
@@ -189,7 +197,7 @@ export class WireAccess {
     entryOf: (key: Uint8Array, value: DataValue) => Entry,
   ): Promise<Page<Entry>> {
     const header = (): RequestHeader => headerOf(context ?? NO_CONTEXT, this.#options.clock.monoMs(), call.timeoutMs);
-    return this.regionsFor(call).readPage(request, header, entryOf);
+    return this.regionsFor(call).readPage({ ...request, maxStaleMs: maxStaleMsOf(context) }, header, entryOf);
   }
 
   readFailure(failure: unknown): WireRegionError {

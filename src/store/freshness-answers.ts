@@ -1,0 +1,87 @@
+/**
+ * The leader's side of `region/freshness/freshness.ts`. Each region of a request gets an ordinary linearizable read, so a leader
+ * answers only where it could serve a client: not without a lease or a quorum, and not after PrepareMerge.
+ */
+import { regionId } from '../base/ids.ts';
+import type { FreshnessReply, FreshnessRequest, RegionPosition } from '../codec/peer-message.ts';
+import { newMessage } from '../raft/message.ts';
+import { MsgType } from '../raft/types.ts';
+import type { StoreContext } from '../region/context.ts';
+import type { Mailboxes, ReplicaSlot } from './mailboxes.ts';
+import { accept } from './requests.ts';
+
+/** A later answer would be useless, because the next request has arrived by then. */
+const ANSWER_WITHIN_MS = 2_000;
+
+export const commitIndexOf = ({ fastPath, fsm }: ReplicaSlot): number =>
+  fastPath?.raft.committed ?? fsm.replica.node.committed;
+
+export class FreshnessAnswers {
+  readonly #ctx: StoreContext;
+  readonly #mailboxes: Mailboxes;
+
+  constructor(ctx: StoreContext, mailboxes: Mailboxes) {
+    this.#ctx = ctx;
+    this.#mailboxes = mailboxes;
+  }
+
+  /** @param reply is called between rounds, with the regions that one round has confirmed */
+  answer(store: number, request: FreshnessRequest, reply: (body: FreshnessReply) => void): void {
+    const { clock } = this.#ctx;
+    const { incarnation, askedAtMs } = request;
+    const confirmed: RegionPosition[] = [];
+    const send = (): void => reply({ type: 'freshness-reply', incarnation, askedAtMs, regions: confirmed.splice(0) });
+    for (const asked of request.regions) {
+      const slot = this.#mailboxes.replicas.get(regionId(asked.regionId));
+      // A read would wake a hibernating follower.
+      if (slot?.fsm.replica.isLeader === true) {
+        this.#announceCommit(slot, store, asked.index);
+        this.#confirm(slot, (position) => {
+          if (confirmed.push(position) === 1) {
+            clock.defer(send, 'freshness-reply');
+          }
+        });
+      }
+    }
+  }
+
+  #confirm(slot: ReplicaSlot, confirmed: (position: RegionPosition) => void): void {
+    const { region, peer } = slot.fsm.replica;
+    const deadlineMonoMs = this.#ctx.clock.monoMs() + ANSWER_WITHIN_MS;
+    accept(this.#mailboxes, {
+      type: 'read',
+      request: {
+        header: { regionId: region.id, epoch: region.epoch, peerId: peer.id, term: 0, deadlineMonoMs },
+        // A read of no keys waits for no write. The commit index covers all that were acknowledged.
+        keys: [],
+        isPointRead: true,
+        replicaRead: false,
+        ignoresMaintenance: true,
+        respond: (outcome) => {
+          if (outcome.type === 'ok') {
+            confirmed({ regionId: region.id, version: region.epoch.version, index: commitIndexOf(slot) });
+          }
+        },
+      },
+    });
+  }
+
+  /** A hibernating leader tells its followers of a commit only seconds later. An empty append does so now, and wakes neither side. */
+  #announceCommit(slot: ReplicaSlot, store: number, knownCommit: number): void {
+    const { replica } = slot.fsm;
+    const follower = replica.region.peers.find(({ id, storeId }) => storeId === store && id !== replica.peer.id);
+    if (follower === undefined || !replica.hibernation.isHibernating || knownCommit >= commitIndexOf(slot)) {
+      return;
+    }
+    this.#mailboxes.inform(slot);
+    const { node, progress } = replica;
+    if (replica.mayPropose && progress.announcedCommit === node.committed) {
+      const message = newMessage(MsgType.App, follower.id, replica.peer.id, node.term);
+      message.index = node.committed;
+      message.logTerm = node.termAt(node.committed);
+      message.commit = node.committed;
+      this.#ctx.liveness.leaseLength.stamp(message);
+      replica.send(follower, { type: 'raft', message });
+    }
+  }
+}

@@ -27,6 +27,10 @@ export function openQueue(adapter: string, connection: Connection, prefix: strin
       hint: 'without a prefix, clear() would also delete the keys of other programs',
     });
   }
-  const viewOf = (db: AnyView): Braid => db.withCodec({ key: bytesCodec, value: bytesCodec }).sub(prefix);
+  const viewOf = (db: AnyView): Braid => {
+    const view = db.withCodec({ key: bytesCodec, value: bytesCodec }).sub(prefix);
+    // An adapter's reads must see its earlier writes, and some of its writes depend on a read.
+    return view.internals.read === 'nearest' ? view.with({ read: 'leader' }) : view;
+  };
   return new CallQueue('then' in connection ? Promise.resolve(connection).then(viewOf) : viewOf(connection));
 }

@@ -18,6 +18,10 @@ export async function connectCore(env: ClientEnv, options: ConnectOptions): Prom
   if (!resolved.lazy) {
     try {
       await core.request('connect', () => core.pd.connect(resolved.connectTimeoutMs, resolved.failFast));
+      if (resolved.zone !== undefined) {
+        // Even the first read must find the stores of the zone, also if PD has become unreachable by then.
+        await core.router.locator.loadStores();
+      }
     } catch (error) {
       core.destroy();
       throw withCaller(error);

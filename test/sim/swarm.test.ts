@@ -61,7 +61,8 @@ type Options = CompareAndSwapOptions<string> &
   UpdateOptions &
   WatchOptions &
   WriteManyOptions;
-type Covered = (typeof OPTIONS)[number] | 'expected' | 'value' | 'timeoutMs' | `on${Capitalize<string>}`;
+/** The model of this profile is linearizable, so `stale-readers.ts` covers `maxStaleMs` instead. */
+type Covered = (typeof OPTIONS)[number] | 'maxStaleMs' | 'expected' | 'value' | 'timeoutMs' | `on${Capitalize<string>}`;
 /** The type checker names each option that the workload lacks. */
 export const MISSING_OPTIONS: Record<Exclude<keyof Options, Covered>, never> = {};
 

@@ -14,7 +14,7 @@ import type { TimerId } from '../../env/clock.ts';
 import type { Scope } from './trace.ts';
 import type { MaintenancePolicy } from './maintenance-policy.ts';
 
-export type ReadMode = 'leader' | 'follower';
+export type ReadMode = 'leader' | 'follower' | 'nearest';
 
 /** The maximum number of key bytes that a message prints. */
 const KEY_TEXT_MAX = 48;
@@ -27,6 +27,8 @@ export interface CallLimits {
   readonly timeoutMs: number;
   readonly signal: AbortSignal | undefined;
   readonly read: ReadMode;
+  /** The bound of a read with `nearest`. */
+  readonly maxStaleMs?: number | undefined;
   readonly policy?: MaintenancePolicy;
   /** The call is a step of an operation that `close` waits for, so it is accepted while the client drains. */
   readonly isStep?: boolean;
@@ -46,8 +48,12 @@ export class Call implements WheelItem {
   readonly timeoutMs: number;
   readonly signal: AbortSignal | undefined;
   readonly policy: MaintenancePolicy | undefined;
-  /** Which replica serves a read. It changes to `leader` when a follower refuses the call. */
+  /** Which replica serves a read. It changes to `leader` when another replica refuses the call. */
   read: ReadMode;
+  /** It is set if the call began as a read at the nearest replica, to which it returns whenever the leader fails. */
+  readonly maxStaleMs: number | undefined;
+  /** The last refusal of the nearest replica, which names the age of its data. */
+  nearestRefusal: unknown = undefined;
   /** Called once with the answer and the region it came from. If it throws, the call fails with that error. */
   readonly onAnswer: (answer: unknown, entry: CachedRegion) => void;
   readonly onError: (error: unknown) => void;
@@ -105,6 +111,7 @@ export class Call implements WheelItem {
     this.timeoutMs = limits.timeoutMs;
     this.signal = limits.signal;
     this.read = this.isWrite ? 'leader' : limits.read;
+    this.maxStaleMs = this.read === 'nearest' ? limits.maxStaleMs : undefined;
     this.onAnswer = onAnswer;
     this.onError = onError;
     this.entry = undefined;

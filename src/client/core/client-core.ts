@@ -96,6 +96,7 @@ export class ClientCore {
       env: this.env,
       pd: this.pd,
       leaderSearch,
+      zone: options.zone,
       clientId: formatClientId(name, env.origin, env.rng.fork('client-id').u32()),
       tracer,
       onMaintenance: options.onMaintenance,

@@ -2,7 +2,7 @@
 import { compareBytes, EMPTY_BYTES } from '../../base/bytes.ts';
 import type { RegionId, StoreId } from '../../base/ids.ts';
 import type { TimerId } from '../../env/clock.ts';
-import type { Peer, Region } from '../../meta/region.ts';
+import type { Peer, Region, Store } from '../../meta/region.ts';
 import { UNREACHABLE_METADATA } from '../../rpc/client-id.ts';
 import { backoffMs } from './backoff.ts';
 import type { Call } from './call.ts';
@@ -28,6 +28,7 @@ export interface LocatorOptions {
   readonly env: ClientEnv;
   readonly pd: PdClient;
   readonly regionCacheMax: number;
+  readonly zone?: string | undefined;
   readonly tracer?: Tracer | undefined;
 }
 
@@ -36,6 +37,8 @@ export interface LocatorOwner {
   dispatch(call: Call): void;
   retryLater(call: Call, cause: unknown, atLeastMs: number): void;
   fail(call: Call, error: unknown): void;
+  /** Asks these stores for the region of the call. It never rejects. */
+  askStores(stores: readonly StoreId[], call: Call): Promise<Region | undefined>;
   /** Whether the client is closed and no call is left. */
   isFinished(): boolean;
 }
@@ -57,6 +60,10 @@ export class Locator {
   #lookupTimer: TimerId | undefined;
   readonly #reloading = new Map<RegionId, number>();
   readonly #addresses = new Map<StoreId, string>();
+  readonly #zones = new Map<StoreId, string | undefined>();
+  readonly #zone: string | undefined;
+  /** The calls whose region is being asked for at the stores. */
+  readonly #storeLookups = new Set<Call>();
   #isPrefetching = false;
   #hasReloadFailed = false;
   #probeAtMs = 0;
@@ -68,6 +75,7 @@ export class Locator {
     this.#pd = options.pd;
     this.#tracer = options.tracer;
     this.#owner = owner;
+    this.#zone = options.zone;
     this.#lookupRegions = Math.max(1, Math.min(LOOKUP_REGIONS, Math.floor(options.regionCacheMax / 2)));
     this.cache = new RegionCache(options.regionCacheMax);
   }
@@ -87,6 +95,58 @@ export class Locator {
     call.phase = 'routing';
     this.#waiting.push(call);
     this.#pumpLookups();
+    this.askStoresWithoutPd(call);
+  }
+
+  /**
+   * While PD is down, takes the region of a nearest read from the stores. Their answer also replaces newer routes, because a store
+   * that is cut off can only serve the regions as it knows them.
+   */
+  askStoresWithoutPd(call: Call): void {
+    if (
+      call.maxStaleMs !== undefined &&
+      this.isPdDown &&
+      this.#storeLookups.size < LOOKUPS_MAX &&
+      !this.#storeLookups.has(call)
+    ) {
+      void this.#askStores(call);
+    }
+  }
+
+  async #askStores(asking: Call): Promise<void> {
+    const isFar = (store: StoreId): number => Number(this.zoneOf(store) !== this.#zone);
+    this.#storeLookups.add(asking);
+    const stores = [...this.#addresses.keys()].sort((a, b) => isFar(a) - isFar(b));
+    const region = await this.#owner.askStores(stores, asking);
+    this.#storeLookups.delete(asking);
+    if (region !== undefined) {
+      this.cache.replace(region);
+    }
+    const isFound = (call: Call): boolean =>
+      call.phase === 'routing' && call.maxStaleMs !== undefined && this.cached(call) !== undefined;
+    const found = new Set(this.#waiting.filter(isFound));
+    const rest = this.#waiting.filter((call) => !found.has(call));
+    // A call whose region no store has goes last, so that it does not keep the others from asking.
+    this.#waiting = [...rest.filter((call) => call !== asking), ...rest.filter((call) => call === asking)];
+    found.forEach((call) => call.phase === 'routing' && this.#owner.dispatch(call));
+    if (region !== undefined) {
+      this.#askStoresForWaiting();
+    }
+  }
+
+  #askStoresForWaiting(): void {
+    this.#waiting.forEach((call) => call.phase === 'routing' && this.askStoresWithoutPd(call));
+  }
+
+  /** Learns the stores in the background, unless some are known. Without them, nothing could replace PD. */
+  prepareForOutage(): void {
+    if (this.#addresses.size === 0 && this.#pd.clusterId !== 0n) {
+      void this.loadStores();
+    }
+  }
+
+  zoneOf(store: StoreId): string | undefined {
+    return this.#zones.get(store);
   }
 
   /** Keeps a route that was dropped from the cache after `peer` refused a call. The call may end before PD is known to be down. */
@@ -144,6 +204,7 @@ export class Locator {
           this.#waiting.push(call);
         }
       }
+      this.#askStoresForWaiting();
     };
     const timer = this.#env.clock.setTimer(LOOKUP_LATE_MS, onLate, 'client-lookup');
     let failure: unknown;
@@ -180,6 +241,7 @@ export class Locator {
       }
       this.#restoreDroppedRoutes();
       this.#waiting = waiting.filter((call) => !this.#retriesOnOldRoute(call));
+      this.#askStoresForWaiting();
       this.#lookupTimer ??= this.#env.clock.setTimer(
         delayMs,
         () => {
@@ -302,27 +364,38 @@ export class Locator {
   }
 
   async #askAddress(store: StoreId, metadata?: Record<string, string>): Promise<string> {
-    const { address, state } = await this.#pd.getStore(store, PD_TRY_TIMEOUT_MS, metadata);
-    if (state === 'tombstone') {
+    const found = await this.#pd.getStore(store, PD_TRY_TIMEOUT_MS, metadata);
+    if (found.state === 'tombstone') {
       this.#addresses.delete(store);
       throw new UnavailableError(`store ${store} has been removed from the cluster`);
     }
-    this.#addresses.set(store, address);
-    return address;
+    this.#noteStore(store, found);
+    return found.address;
   }
 
-  /** Learns the addresses of all stores at once, so that a leader may move while PD is down. */
+  #noteStore(id: StoreId, { address, labels }: Store): void {
+    this.#addresses.set(id, address);
+    this.#zones.set(id, labels.find(({ key }) => key === 'zone')?.value);
+  }
+
   #prefetchAddresses(region: Region): void {
-    if (this.#isPrefetching || region.peers.every(({ storeId }) => this.#addresses.has(storeId))) {
-      return;
+    if (!region.peers.every(({ storeId }) => this.#addresses.has(storeId))) {
+      void this.loadStores();
+    }
+  }
+
+  /** Learns the addresses and zones of all stores at once, so that a leader may move while PD is down. It never rejects. */
+  loadStores(): Promise<void> {
+    if (this.#isPrefetching) {
+      return Promise.resolve();
     }
     this.#isPrefetching = true;
-    this.#pd.getAllStores(PD_TRY_TIMEOUT_MS).then(
+    return this.#pd.getAllStores(PD_TRY_TIMEOUT_MS).then(
       (stores) => {
         this.#isPrefetching = false;
-        for (const { id, address, state } of stores) {
-          if (state !== 'tombstone') {
-            this.#addresses.set(id, address);
+        for (const store of stores) {
+          if (store.state !== 'tombstone') {
+            this.#noteStore(store.id, store);
           }
         }
       },

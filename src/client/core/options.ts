@@ -36,6 +36,8 @@ export interface ConnectOptions extends MaintenancePolicy {
   readonly tls?: TlsOptions | undefined;
   /** The name of this client, which is shown in the servers' logs. */
   readonly name?: string | undefined;
+  /** The `zone` label of the stores near this client, which reads with `read: 'nearest'` prefer. Default: they choose by round trips. */
+  readonly zone?: string | undefined;
   /** The timeout of every call, in ms. Default: 5000. */
   readonly timeoutMs?: number | undefined;
   /** The timeout of `connect` itself, in ms. Default: 5000. */
@@ -76,6 +78,7 @@ export interface CallOptions {
 export interface ResolvedOptions {
   readonly pd: readonly string[];
   readonly name: string;
+  readonly zone: string | undefined;
   readonly timeoutMs: number;
   readonly hasDefaultTimeout: boolean;
   readonly connectTimeoutMs: number;
@@ -94,6 +97,7 @@ export const CONNECT_OPTION_NAMES: readonly (keyof ConnectOptions)[] = [
   'pd',
   'tls',
   'name',
+  'zone',
   'timeoutMs',
   'connectTimeoutMs',
   'lazy',
@@ -120,7 +124,13 @@ export function resolveOptions(options: ConnectOptions): ResolvedOptions {
       hint: "for example tracer: trace.getTracer('braidkv'), with trace from @opentelemetry/api",
     });
   }
+  if (options.zone !== undefined && (typeof options.zone !== 'string' || options.zone === '')) {
+    throw new InvalidArgumentError(
+      `the option zone must be the zone label of some stores, got ${argumentText(options.zone)}`,
+    );
+  }
   return {
+    zone: options.zone,
     pd: endpoints(options.pd, requireTlsOptions(options.tls) !== undefined),
     name: options.name ?? NAME_DEFAULT,
     timeoutMs: requireTimeoutMs(options.timeoutMs, 'timeoutMs') ?? TIMEOUT_MS_DEFAULT,

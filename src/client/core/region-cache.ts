@@ -131,6 +131,16 @@ export class RegionCache {
     return entry;
   }
 
+  /** Caches a region in place of whatever contradicts it, even if that is newer. */
+  replace(region: Region): void {
+    for (const entry of [...this.#overlapping(region), ...[this.#byId.get(region.id) ?? []].flat()]) {
+      if (entry.region.id !== region.id || !epochsEqual(entry.region.epoch, region.epoch)) {
+        this.drop(entry);
+      }
+    }
+    this.insert(region, undefined);
+  }
+
   /** Removes the entry, so that the next lookup asks PD and accepts whatever it returns. */
   drop(entry: CachedRegion): void {
     if (!entry.inCache) {

@@ -57,6 +57,8 @@ import type { ClientEnv, StoreConnOwner } from './store-conn.ts';
 import { TimerWheel } from './timer-wheel.ts';
 import { type Tracer, outcomeOf } from './trace.ts';
 import { givesUp, type MaintenanceHook, MaintenanceNotices } from './maintenance-policy.ts';
+import { NearestReplicas } from './nearest.ts';
+import { regionAtStores } from './store-regions.ts';
 
 export interface RequestRouterOptions {
   readonly env: ClientEnv;
@@ -64,6 +66,7 @@ export interface RequestRouterOptions {
   /** A small call that is routed like its argument, and that only a leader answers. */
   readonly leaderSearch: CallKind<Call, undefined>;
   readonly clientId: string;
+  readonly zone?: string | undefined;
   readonly queueMax: number;
   readonly maxInFlightPerStore: number;
   readonly regionCacheMax: number;
@@ -85,6 +88,15 @@ export class RegroupSignal extends Error {
 /** The maximum delay that a busy server may ask for, in ms. */
 const BUSY_HINT_MS_MAX = 1000;
 const SHARED_ERROR_MS = 100;
+/** The refusals of a store that does not have the replica as the client knows it. */
+const ROUTE_ERRORS: ReadonlySet<RegionError['type']> = new Set([
+  'epoch-not-match',
+  'region-not-found',
+  'region-not-initialized',
+  'mismatch-peer-id',
+  'key-not-in-region',
+  'store-not-match',
+]);
 
 export class RequestRouter implements StoreConnOwner {
   readonly locator: Locator;
@@ -101,6 +113,7 @@ export class RequestRouter implements StoreConnOwner {
   readonly #failures: FailureQueue;
   readonly #sharedRetries: SharedRetries;
   readonly #leaderWaits: LeaderWaits;
+  readonly #nearest: NearestReplicas;
   #active = 0;
   /** How many of the active calls are keep-alives. */
   #keepAlives = 0;
@@ -128,6 +141,7 @@ export class RequestRouter implements StoreConnOwner {
       dispatch: (call) => this.#dispatch(call),
       retryLater: (call, cause, atLeastMs) => this.#retryLater(call, cause, atLeastMs),
       fail: (call, error) => this.#fail(call, error),
+      askStores: (stores, call) => regionAtStores(this.#pool, stores, call),
       isFinished: () => this.#closed !== undefined && this.#active === 0,
     });
     this.cache = this.locator.cache;
@@ -148,6 +162,7 @@ export class RequestRouter implements StoreConnOwner {
       });
     this.#pool = createPool(options.maxInFlightPerStore, options.queueMax);
     this.#keepAlivePool = createPool(IN_FLIGHT_PER_STORE_DEFAULT, KEEP_ALIVES_MAX);
+    this.#nearest = new NearestReplicas(env.clock, options.zone, this.#pool, this.locator);
     // These requests do not count as active, so they neither fill the queue nor delay `close`.
     this.#leaderWaits = new LeaderWaits(env.clock, this.#pool, (call) => {
       this.#deadlines.add(call, env.clock.monoMs());
@@ -269,10 +284,10 @@ export class RequestRouter implements StoreConnOwner {
   /** Chooses the peer to send a call to. Returns undefined if no store of the region is reachable. */
   #choosePeer(entry: CachedRegion, call: Call): Peer | undefined {
     const { leader } = entry;
-    if (call.read === 'follower') {
-      const follower = this.#chooseFollower(entry, call);
-      if (follower !== undefined) {
-        return follower;
+    if (call.read !== 'leader') {
+      const replica = call.read === 'nearest' ? this.#nearest.choose(entry) : this.#chooseFollower(entry, call);
+      if (replica !== undefined) {
+        return replica;
       }
     }
     if (leader !== undefined) {
@@ -588,6 +603,10 @@ export class RequestRouter implements StoreConnOwner {
       this.#onOtherCluster(call, entry, peer, cause);
       return;
     }
+    if (call.read === 'nearest') {
+      this.#onNearestRefused(call, entry, error, cause);
+      return;
+    }
     if (call.read === 'follower') {
       // Whatever the follower's reason for refusing was, the retry goes to the leader.
       call.read = 'leader';
@@ -659,6 +678,24 @@ export class RequestRouter implements StoreConnOwner {
       default:
         unreachable(error);
     }
+  }
+
+  /** A replica that names newer regions is asked again. After any other refusal the call goes to the leader without a delay. */
+  #onNearestRefused(call: Call, entry: CachedRegion, error: RegionError, cause: RegionRefusalError): void {
+    const leaderStore = (entry.leader ?? (call.peer as Peer)).storeId;
+    const isRerouted =
+      error.type === 'epoch-not-match' &&
+      error.currentRegions.length > 0 &&
+      (entry.inCache ? this.cache.learnEpochs(entry, error.currentRegions, leaderStore) === 'updated' : true);
+    if (!isRerouted) {
+      call.read = 'leader';
+      call.nearestRefusal = cause;
+      if (ROUTE_ERRORS.has(error.type)) {
+        entry.needsReload = true;
+        this.locator.askStoresWithoutPd(call);
+      }
+    }
+    this.#retryNow(call, cause);
   }
 
   /** One store's address may have been reused by another cluster, so a single refusal does not end the call. */
@@ -778,6 +815,10 @@ export class RequestRouter implements StoreConnOwner {
     call.attempts++;
     call.immediate = 0;
     call.phase = 'backoff';
+    if (call.maxStaleMs !== undefined) {
+      // The nearest replica may have been renewed by the next attempt.
+      call.read = 'nearest';
+    }
     call.kind.onRetry?.(call.args, cause);
     this.#retrying += call.backoffs === 0 ? 1 : 0;
     const crowdMs = call.isKeepAlive ? 0 : crowdDelayMs(this.#env.rng, this.#retrying, call.timeoutMs);
@@ -834,7 +875,11 @@ export class RequestRouter implements StoreConnOwner {
     const wasSent = phase === 'in-flight';
     const tries = `${call.attempts + (wasSent ? 1 : 0)} ${call.attempts + (wasSent ? 1 : 0) === 1 ? 'try' : 'tries'}`;
     const last = call.cause === undefined ? '' : `; last failure: ${briefOf(call.cause)}`;
-    const text = `${call.describe()} took longer than ${Math.round(call.timeoutMs)} ms (${phase}, ${tries}, ${call.where()})${last}`;
+    const nearest =
+      call.nearestRefusal === undefined || call.nearestRefusal === call.cause
+        ? ''
+        : `; the nearest replica: ${briefOf(call.nearestRefusal)}`;
+    const text = `${call.describe()} took longer than ${Math.round(call.timeoutMs)} ms (${phase}, ${tries}, ${call.where()})${last}${nearest}`;
     const details = { phase, attempts: call.attempts, timeoutMs: call.timeoutMs, regionId: call.entry?.region.id };
     const options = { cause: call.cause, details };
     if (wasSent && !isStalled) {

@@ -208,9 +208,36 @@ export class StoreConn {
         this.#flush();
       }
     } else if (this.#state.type === 'idle') {
-      this.#state = { type: 'connecting' };
-      void this.#connect(0);
+      this.#connectFirst();
     }
+  }
+
+  #connectFirst(): void {
+    this.#state = { type: 'connecting' };
+    this.#reconnect = this.#connect(0);
+  }
+
+  /** Connects if necessary, for a request outside the router. Returns undefined if the store is not available. */
+  async open(): Promise<Channel | undefined> {
+    if (this.#state.type === 'idle') {
+      this.#connectFirst();
+    }
+    await this.recheck();
+    return this.#state.type === 'open' ? this.#state.channel : undefined;
+  }
+
+  /** Returns undefined if the store does not answer. */
+  async measureRoundTrip(): Promise<number | undefined> {
+    const channel = await this.open();
+    const { clock } = this.#env;
+    const sentMs = clock.monoMs();
+    return (
+      channel &&
+      this.#probe(channel, PROBE_TIMEOUT_MS).then(
+        () => clock.monoMs() - sentMs,
+        () => undefined,
+      )
+    );
   }
 
   /** Called when the owner ends a call itself (deadline, abort), before it changes the call's phase. A late answer is dropped. */
@@ -340,8 +367,11 @@ export class StoreConn {
     );
     this.#state = { type: 'stalled', channel, cause };
     const { signal } = (this.#stallEnded = new AbortController());
-    // A watch must learn that it is disconnected, and a follower read can go to any replica.
-    this.#handBack(({ kind, read }) => kind.isLongPoll === true || kind.isLeaderSearch === true || read === 'follower');
+    // A watch must learn that it is disconnected, and follower reads and nearest reads can go to any replica.
+    this.#handBack(
+      ({ kind, read, maxStaleMs }) =>
+        kind.isLongPoll === true || kind.isLeaderSearch === true || read === 'follower' || maxStaleMs !== undefined,
+    );
     if (signal.aborted) {
       return;
     }

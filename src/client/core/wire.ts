@@ -57,6 +57,8 @@ export function contextOf(call: Call, clusterId: string, nowMs: number): WireCon
     clusterId,
     writeId: call.writeId,
     writeToken: call.writeToken,
+    maxStaleMs:
+      call.read === 'nearest' ? Math.min(Math.floor(call.maxStaleMs ?? 0), Number.MAX_SAFE_INTEGER) : undefined,
   };
 }
 

@@ -10,8 +10,16 @@ import type { CallOptions } from '../core/options.ts';
 export type Input<T> = Uint8Array extends T ? T | string : T;
 
 export interface ReadOptions extends CallOptions {
-  /** `leader` (default) reads from the leader. `follower` reads from another replica if one can serve the read. Both are linearizable. */
+  /**
+   * `leader` (default) reads from the leader. `follower` reads from another replica if one can serve the read. Both are linearizable.
+   * `nearest` reads from the nearest replica, and needs `maxStaleMs`.
+   */
   readonly read?: ReadMode | undefined;
+  /**
+   * With `read: 'nearest'`, each key reflects every write that was acknowledged more than this many milliseconds before the call
+   * began. `Infinity` accepts any complete replica. There is no snapshot, and a later read may return an older value.
+   */
+  readonly maxStaleMs?: number | undefined;
 }
 
 /** Makes a read return entries with their revision and expiry, and makes a write return its revision. */

@@ -102,6 +102,7 @@ import { isSerializable, Transaction, type TransactionOptions, type ViewCodecs }
 import { applyChange, differsOnlyInGenerated, encodesTo } from './update.ts';
 import { entryKey, rawKeyOf, rawRange, rawValue } from './view.ts';
 import { convertedBy, requirePreserved } from './write-back.ts';
+import { readChoiceOf } from './read-options.ts';
 
 export interface ViewSettings<K, V> {
   readonly prefix: Uint8Array;
@@ -114,11 +115,12 @@ export interface ViewSettings<K, V> {
   readonly hasDefaultTimeout: boolean;
   readonly signal: AbortSignal | undefined;
   readonly read: ReadMode;
+  readonly maxStaleMs?: number | undefined;
   readonly policy: MaintenancePolicy;
 }
 
 const CALL_OPTIONS = ['timeoutMs', 'signal'] as const;
-const READ_OPTIONS = [...CALL_OPTIONS, 'read'] as const;
+const READ_OPTIONS = [...CALL_OPTIONS, 'read', 'maxStaleMs'] as const;
 const VIEW_OPTIONS = [...READ_OPTIONS, ...POLICY_OPTIONS, 'explicitDelete'] as const;
 const GET_OPTIONS = [...READ_OPTIONS, 'details'] as const;
 const WRITE_OPTIONS = [...CALL_OPTIONS, 'details'] as const;
@@ -904,20 +906,24 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
   /** Returns a view with other default options for its calls. */
   with(options: ReadOptions & MaintenancePolicy & Pick<UpdateOptions, 'explicitDelete'>): Braid<K, V, I> {
     requireKnownOptions('with', options, VIEW_OPTIONS);
+    const choice = readChoiceOf(options, this.#view, true);
+    if (choice.read === 'nearest') {
+      this.#core.router.locator.prepareForOutage();
+    }
     return new Braid(this.#core, {
       ...this.#view,
       timeoutMs: requireTimeoutMs(options.timeoutMs, 'timeoutMs') ?? this.#view.timeoutMs,
       hasDefaultTimeout: options.timeoutMs === undefined && this.#view.hasDefaultTimeout,
       signal: options.signal ?? this.#view.signal,
-      read: requireReadMode(options.read) ?? this.#view.read,
+      ...choice,
       explicitDelete: requireFlag(options.explicitDelete ?? this.#view.explicitDelete, 'explicitDelete'),
       policy: requirePolicy(options, this.#view.policy),
     });
   }
 
   /** @internal The adapters queue their calls in front of the connection, and need its limits for that. */
-  get internals(): { readonly core: ClientCore; readonly timeoutMs: number } {
-    return { core: this.#core, timeoutMs: this.#view.timeoutMs };
+  get internals(): { readonly core: ClientCore; readonly timeoutMs: number; readonly read: ReadMode } {
+    return { core: this.#core, timeoutMs: this.#view.timeoutMs, read: this.#view.read };
   }
 
   /** Returns a client for cluster administration that uses this connection. Closing that client leaves the connection open. */
@@ -996,7 +1002,7 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
   #limits(options: ReadOptions | undefined, call: string, known: readonly string[]): CallLimits {
     const view = this.#view;
     const nowMs = this.#core.env.clock.monoMs();
-    if (options === undefined) {
+    if (options === undefined && view.read !== 'nearest') {
       return {
         dueMs: nowMs + view.timeoutMs,
         timeoutMs: view.timeoutMs,
@@ -1007,12 +1013,15 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
       };
     }
     requireKnownOptions(call, options, known);
-    const timeoutMs = requireTimeoutMs(options.timeoutMs, 'timeoutMs') ?? view.timeoutMs;
+    const timeoutMs = requireTimeoutMs(options?.timeoutMs, 'timeoutMs') ?? view.timeoutMs;
+    // Only the calls that have the option take it from their view.
+    const { read, maxStaleMs } = readChoiceOf(options, view, known.includes('maxStaleMs'));
     return {
       dueMs: nowMs + timeoutMs,
       timeoutMs,
-      signal: options.signal ?? view.signal,
-      read: requireReadMode(options.read) ?? view.read,
+      signal: options?.signal ?? view.signal,
+      read,
+      maxStaleMs,
       policy: view.policy,
       isStep: true,
     };
@@ -1065,13 +1074,6 @@ function requireCallback<F>(callback: F | undefined, name: string): F | undefine
     throw new InvalidArgumentError(`${name} must be a function, got ${typeof callback}`);
   }
   return callback;
-}
-
-function requireReadMode(read: ReadMode | undefined): ReadMode | undefined {
-  if (read !== undefined && read !== 'leader' && read !== 'follower') {
-    throw new InvalidArgumentError(`read must be 'leader' or 'follower', got ${JSON.stringify(read)}`);
-  }
-  return read;
 }
 
 /** Returns the validated `ifRevision` option, or undefined if the option is absent. */

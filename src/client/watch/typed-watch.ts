@@ -29,7 +29,7 @@ export interface WatchOptions extends CallOptions {
   /** The `progress` events of {@link Watch.events} have a `resolvedTs`, and come whenever it moves. */
   readonly resolved?: boolean | undefined;
   /** `follower` reads the changes from a replica other than the leader if one can serve them. They then arrive slightly later. */
-  readonly read?: ReadMode | undefined;
+  readonly read?: Exclude<ReadMode, 'nearest'> | undefined;
   /**
    * Called for each entry or change that the codecs cannot read, which the watch then leaves out. Without it, such an entry ends
    * the watch with a CodecError. The watch waits for the call, and ends if it fails.

@@ -36,6 +36,7 @@ export interface ConnectorOptions {
   readonly waits: boolean;
   /** Told what the client does; undefined unless somebody wants to know. */
   readonly onTrace: TraceHook | undefined;
+  readonly zone?: string;
 }
 
 const CLIENT_NAME = 'braid-cli';
@@ -44,6 +45,7 @@ const connectOptions = (options: ConnectorOptions): ConnectOptions => ({
   pd: options.pd,
   ...(options.tls === undefined ? {} : { tls: options.tls }),
   name: CLIENT_NAME,
+  ...(options.zone === undefined ? {} : { zone: options.zone }),
   timeoutMs: options.timeoutMs,
   connectTimeoutMs: options.timeoutMs,
   failFast: !options.waits,
@@ -121,8 +123,11 @@ export class Session implements AsyncDisposable {
   }
 
   /** The data interface; its calls share the command's deadline and end at Ctrl-C. */
-  async db(): Promise<Braid> {
-    this.#db ??= await this.#connector.data(await this.#connectorOptions());
+  async db(zone?: string): Promise<Braid> {
+    this.#db ??= await this.#connector.data({
+      ...(await this.#connectorOptions()),
+      ...(zone !== undefined && { zone }),
+    });
     return this.#db.with({ timeoutMs: this.leftMs, signal: this.signal });
   }
 

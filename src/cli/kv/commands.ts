@@ -20,6 +20,7 @@ import { scanCommand } from './scan-command.ts';
 import { watchCommand } from './watch-command.ts';
 import { txnCommand } from '../txn/command.ts';
 import { countCommand } from './count-command.ts';
+import { type ReadFlags, readFlags, readingDb } from './read-flags.ts';
 
 export function registerKvCommands(program: Command, app: App): void {
   const groups = [
@@ -47,20 +48,20 @@ function rawValue(session: Session, value: Uint8Array): Uint8Array {
 }
 
 function getCommand(program: Command, app: App): Command {
-  return addCommand<{ details?: true; emptyKey?: true }>(program, app, {
+  return addCommand<ReadFlags & { details?: true; emptyKey?: true }>(program, app, {
     usage: 'get <key>',
     summary: 'Print the value of a key',
     details:
-      'The read is linearizable. The value is printed as raw bytes unless -o selects another format. The exit code is 5 if the key has no value.',
+      'The read is linearizable, except with --read nearest. The value is printed as raw bytes unless -o selects another format. The exit code is 5 if the key has no value.',
     arguments: { key: 'the key, as escaped text unless --key-format selects another format' },
     examples: ['braid get user:1', String.raw`braid get 'id\x00\x01' -o json`, 'braid get user:1 --details -o table'],
     modes: DATA_MODES,
     mode: 'raw',
-    options: [detailsFlag(), emptyKeyFlag()],
+    options: [detailsFlag(), emptyKeyFlag(), ...readFlags()],
     task: ([key]) => `get ${typed(key)}`,
     run: async (session, [text], options) => {
       const key = storedKeyArgument(session, text as string, options.emptyKey ?? false);
-      const { value, details } = await readEntry(await session.db(), key, options.details ?? false);
+      const { value, details } = await readEntry(await readingDb(session, options), key, options.details ?? false);
       const keyText = formatKey(key, session.options.keyFormat);
       if (value === undefined) {
         await absent(session, 'Value', keyText);
@@ -212,7 +213,7 @@ function casCommand(program: Command, app: App): Command {
 }
 
 function ttlCommand(program: Command, app: App): Command {
-  return addCommand<object>(program, app, {
+  return addCommand<ReadFlags>(program, app, {
     usage: 'ttl <key>',
     summary: 'Print the remaining time to live of a key',
     details: 'The exit code is 5 if the key has no value.',
@@ -220,11 +221,12 @@ function ttlCommand(program: Command, app: App): Command {
     examples: ['braid ttl session:9', 'braid ttl session:9 -o json'],
     modes: DATA_MODES,
     mode: 'table',
+    options: readFlags(),
     task: ([key]) => `read the time to live of ${typed(key)}`,
-    run: async (session, [text]) => {
+    run: async (session, [text], options) => {
       const key = keyArgument(session, text as string);
       const keyText = formatKey(key, session.options.keyFormat);
-      const ttlMs = await (await session.db()).ttl(key);
+      const ttlMs = await (await readingDb(session, options)).ttl(key);
       if (ttlMs === undefined) {
         await absent(session, 'TimeToLive', keyText);
         return EXIT_NO;

@@ -5,9 +5,10 @@ import { flag } from '../common-options.ts';
 import { EXIT_DONE } from '../exit-code.ts';
 import { DATA_MODES } from '../output/mode.ts';
 import { rangeArgument } from './arguments.ts';
+import { type ReadFlags, readFlags, readingDb } from './read-flags.ts';
 
 export function countCommand(program: Command, app: App): Command {
-  return addCommand<{ prefix?: string }>(program, app, {
+  return addCommand<ReadFlags & { prefix?: string }>(program, app, {
     usage: 'count [start] [end]',
     summary: 'Count the keys and bytes of a range',
     details:
@@ -16,11 +17,13 @@ export function countCommand(program: Command, app: App): Command {
     examples: ['braid count', 'braid count --prefix user: -o raw', 'braid count a b -o json'],
     modes: DATA_MODES,
     mode: 'table',
-    options: [flag('--prefix <prefix>', 'count the keys with this prefix, instead of START and END')],
+    options: [flag('--prefix <prefix>', 'count the keys with this prefix, instead of START and END'), ...readFlags()],
     task: () => 'count the range',
-    run: async (session, [start, end], { prefix }) => {
-      const range = rangeArgument(session, start, end, prefix);
-      const { keys, bytes } = await (await session.db()).count(range, { timeoutMs: session.options.timeout });
+    run: async (session, [start, end], flags) => {
+      const range = rangeArgument(session, start, end, flags.prefix);
+      const { keys, bytes } = await (await readingDb(session, flags)).count(range, {
+        timeoutMs: session.options.timeout,
+      });
       await session.printer.single({
         document: { kind: 'CountResult', keys, bytes },
         fields: [

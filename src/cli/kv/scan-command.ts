@@ -20,8 +20,9 @@ import { formatKey, formatNumberOf, showValue } from '../text-form.ts';
 import { rangeArgument } from './arguments.ts';
 import { CSV_START, csvCell, csvLine } from './csv-rows.ts';
 import { detailsFlag, detailsOf, expireAtOf } from './details.ts';
+import { type ReadFlags, readFlags, readingDb } from './read-flags.ts';
 
-interface ScanFlags {
+interface ScanFlags extends ReadFlags {
   readonly prefix?: string;
   readonly limit?: number;
   readonly keysOnly?: true;
@@ -161,6 +162,7 @@ export function scanCommand(program: Command, app: App): Command {
       flag('--reverse', 'scan in descending key order'),
       flag('--page-size <count>', 'entries per request').argParser(count(1, SCAN_PAGE_MAX)),
       detailsFlag(),
+      ...readFlags(),
     ],
     task: ([start, end]) =>
       `scan ${start === undefined ? 'the range' : `from ${start}${end === undefined ? '' : ` to ${end}`}`}`,
@@ -172,7 +174,7 @@ export function scanCommand(program: Command, app: App): Command {
       if (isCsv) {
         requireCsvFlags(session);
       }
-      const db = await session.db();
+      const db = await readingDb(session, flags);
       const options: ScanOptions<Uint8Array> = {
         keysOnly,
         reverse: flags.reverse ?? false,

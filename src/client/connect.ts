@@ -2,6 +2,7 @@
 import { withCaller } from './core/caller-stack.ts';
 import { ClientCore } from './core/client-core.ts';
 import { FIND_LEADER } from './kv/find-leader.ts';
+import { regionAtStores } from './kv/find-region.ts';
 import { type Braid, rootView } from './kv/kv.ts';
 import { type ConnectOptions, resolveOptions } from './core/options.ts';
 import type { ClientEnv } from './core/store-conn.ts';
@@ -14,7 +15,7 @@ export async function connectWith(env: ClientEnv, options: ConnectOptions): Prom
 /** The connection without the data interface, for `admin.ts`. */
 export async function connectCore(env: ClientEnv, options: ConnectOptions): Promise<ClientCore> {
   const resolved = resolveOptions(options);
-  const core = new ClientCore(env, resolved, FIND_LEADER);
+  const core = new ClientCore(env, resolved, FIND_LEADER, regionAtStores);
   if (!resolved.lazy) {
     try {
       await core.request('connect', () => core.pd.connect(resolved.connectTimeoutMs, resolved.failFast));

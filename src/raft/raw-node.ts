@@ -491,6 +491,15 @@ export class RawNode {
 
   // ---------------------------------------------------------------------------------------------- views
 
+  /** Returns an empty append, with which a leader tells a follower its commit index without a heartbeat. It changes nothing here. */
+  commitNotice(to: number): Message {
+    const message = newMessage(MsgType.App, to, this.id, this.term);
+    message.index = this.committed;
+    message.logTerm = this.termAt(this.committed);
+    message.commit = this.committed;
+    return message;
+  }
+
   get id(): number {
     return this.#raft.id;
   }

@@ -4,8 +4,6 @@
  */
 import { regionId } from '../base/ids.ts';
 import type { FreshnessReply, FreshnessRequest, RegionPosition } from '../codec/peer-message.ts';
-import { newMessage } from '../raft/message.ts';
-import { MsgType } from '../raft/types.ts';
 import type { StoreContext } from '../region/context.ts';
 import type { Mailboxes, ReplicaSlot } from './mailboxes.ts';
 import { accept } from './requests.ts';
@@ -76,10 +74,7 @@ export class FreshnessAnswers {
     this.#mailboxes.inform(slot);
     const { node, progress } = replica;
     if (replica.mayPropose && progress.announcedCommit === node.committed) {
-      const message = newMessage(MsgType.App, follower.id, replica.peer.id, node.term);
-      message.index = node.committed;
-      message.logTerm = node.termAt(node.committed);
-      message.commit = node.committed;
+      const message = node.commitNotice(follower.id);
       this.#ctx.liveness.leaseLength.stamp(message);
       replica.send(follower, { type: 'raft', message });
     }

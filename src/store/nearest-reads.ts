@@ -31,8 +31,8 @@ export class NearestReads {
   readonly #answers: FreshnessAnswers;
   readonly #lockAges: LockAges;
   readonly #isStopped: () => boolean;
-  /** The replicas that have got their first reader since the last tick. They do not wait for the next renewal of all. */
-  readonly #newlyRead: Set<ReplicaSlot> = new Set();
+  /** The replicas that have got their first reader in this turn. They do not wait for the next renewal of all. */
+  readonly #newlyRead: ReplicaSlot[] = [];
   #readAtMs = -Infinity;
   #renewedAtMs = -Infinity;
 
@@ -69,7 +69,7 @@ export class NearestReads {
     const nowMs = this.#ctx.leaseClock.nowMs();
     const idleMs = nowMs - (replica.freshness?.readAtMs ?? -Infinity);
     if (idleMs >= READER_MEMORY_MS) {
-      this.#newlyRead.add(slot);
+      this.#renewSoon(slot);
     }
     if (idleMs >= RENEW_EVERY_MS) {
       noteReader(replica, nowMs);
@@ -84,19 +84,28 @@ export class NearestReads {
     );
   }
 
-  tick(): void {
-    const { leaseClock, cluster } = this.#ctx;
-    const nowMs = leaseClock.nowMs();
-    if (nowMs - this.#readAtMs < READER_MEMORY_MS && cluster.featureLevel >= NEAREST_READ_LEVEL) {
-      const isDue = nowMs - this.#renewedAtMs >= RENEW_EVERY_MS;
-      this.#renewedAtMs = isDue ? nowMs : this.#renewedAtMs;
-      this.#ask(isDue ? this.#mailboxes.replicas.values() : this.#newlyRead, nowMs);
+  #renewSoon(slot: ReplicaSlot): void {
+    if (this.#newlyRead.push(slot) === 1) {
+      this.#ctx.clock.defer(
+        () => this.#ask(this.#newlyRead.splice(0), this.#ctx.leaseClock.nowMs()),
+        'freshness-request',
+      );
     }
-    this.#newlyRead.clear();
+  }
+
+  tick(): void {
+    const nowMs = this.#ctx.leaseClock.nowMs();
+    if (nowMs - this.#readAtMs < READER_MEMORY_MS && nowMs - this.#renewedAtMs >= RENEW_EVERY_MS) {
+      this.#renewedAtMs = nowMs;
+      this.#ask(this.#mailboxes.replicas.values(), nowMs);
+    }
   }
 
   /** Sends one request to each store that leads some of these regions, which may be this store. */
   #ask(slots: Iterable<ReplicaSlot>, nowMs: number): void {
+    if (this.#isStopped() || this.#ctx.cluster.featureLevel < NEAREST_READ_LEVEL) {
+      return;
+    }
     const byStore = new Map<number, RegionPosition[]>();
     let mayHaveLocks = false;
     for (const slot of slots) {

@@ -21,7 +21,7 @@ test('only write/admit.ts decides whether a write may enter the log', () => {
   ]);
 });
 
-test('the peer FSM and the fast path are the callers of admission', () => {
+test('the peer FSM, the fast path and nearest reads are the callers of admission', () => {
   expect(filesWith(/\bwriteObstacle\(/)).toEqual([
     'src/region/fast-path/leader.ts',
     'src/region/txn/release.ts',
@@ -30,6 +30,7 @@ test('the peer FSM and the fast path are the callers of admission', () => {
   expect(filesWith(/\breadObstacle\(/, 'src/region/read/admit.ts')).toEqual([
     'src/region/fast-path/leader.ts',
     'src/region/read/read.ts',
+    'src/store/nearest-reads.ts',
   ]);
 });
 

@@ -13,7 +13,7 @@ import { OutsideWrites } from './outside-writes.ts';
 import { PdClient } from './pd-client.ts';
 import type { CachedRegion } from './region-cache.ts';
 import { RegionQueues } from './region-queues.ts';
-import { RequestRouter } from './request-router.ts';
+import { type RegionSearch, RequestRouter } from './request-router.ts';
 import type { ClientEnv } from './store-conn.ts';
 import { Timestamps } from './timestamps.ts';
 import { Tracer } from './trace.ts';
@@ -78,7 +78,12 @@ export class ClientCore {
   #turnEnd: Promise<void> | undefined;
   #onOperationsDone: (() => void) | undefined;
 
-  constructor(env: ClientEnv, options: ResolvedOptions, leaderSearch: CallKind<Call, undefined>) {
+  constructor(
+    env: ClientEnv,
+    options: ResolvedOptions,
+    leaderSearch: CallKind<Call, undefined>,
+    regionSearch?: RegionSearch,
+  ) {
     this.env = options.log === undefined ? env : { ...env, log: options.log };
     this.options = options;
     const tracer = (options.onTrace ?? env.telemetry) === undefined ? undefined : new Tracer(this.env, options.onTrace);
@@ -96,6 +101,7 @@ export class ClientCore {
       env: this.env,
       pd: this.pd,
       leaderSearch,
+      regionSearch,
       zone: options.zone,
       clientId: formatClientId(name, env.origin, env.rng.fork('client-id').u32()),
       tracer,

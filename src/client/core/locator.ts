@@ -95,32 +95,30 @@ export class Locator {
     call.phase = 'routing';
     this.#waiting.push(call);
     this.#pumpLookups();
-    this.askStoresWithoutPd(call);
+    if (call.maxStaleMs !== undefined && this.isPdDown) {
+      this.askStores(call);
+    }
   }
 
-  /**
-   * While PD is down, takes the region of a nearest read from the stores. Their answer also replaces newer routes, because a store
-   * that is cut off can only serve the regions as it knows them.
-   */
-  askStoresWithoutPd(call: Call): void {
-    if (
-      call.maxStaleMs !== undefined &&
-      this.isPdDown &&
-      this.#storeLookups.size < LOOKUPS_MAX &&
-      !this.#storeLookups.has(call)
-    ) {
+  /** Takes the region of a nearest read from the stores: from those of the zone, which answer sooner than PD, or from any without PD. */
+  askStores(call: Call): void {
+    if (call.maxStaleMs !== undefined && this.#storeLookups.size < LOOKUPS_MAX && !this.#storeLookups.has(call)) {
       void this.#askStores(call);
     }
   }
 
   async #askStores(asking: Call): Promise<void> {
-    const isFar = (store: StoreId): number => Number(this.zoneOf(store) !== this.#zone);
+    const isNear = (store: StoreId): boolean => this.#zone !== undefined && this.zoneOf(store) === this.#zone;
+    const known = [...this.#addresses.keys()];
+    const far = this.isPdDown ? known.filter((store) => !isNear(store)) : [];
     this.#storeLookups.add(asking);
-    const stores = [...this.#addresses.keys()].sort((a, b) => isFar(a) - isFar(b));
-    const region = await this.#owner.askStores(stores, asking);
+    const region = await this.#owner.askStores([...known.filter(isNear), ...far], asking);
     this.#storeLookups.delete(asking);
-    if (region !== undefined) {
+    if (region !== undefined && this.isPdDown) {
+      // A store that is cut off can only serve the regions as it knows them, even if the client has seen newer ones.
       this.cache.replace(region);
+    } else if (region !== undefined) {
+      this.cache.insert(region, this.cache.byId(region.id)?.leader);
     }
     const isFound = (call: Call): boolean =>
       call.phase === 'routing' && call.maxStaleMs !== undefined && this.cached(call) !== undefined;
@@ -129,13 +127,13 @@ export class Locator {
     // A call whose region no store has goes last, so that it does not keep the others from asking.
     this.#waiting = [...rest.filter((call) => call !== asking), ...rest.filter((call) => call === asking)];
     found.forEach((call) => call.phase === 'routing' && this.#owner.dispatch(call));
-    if (region !== undefined) {
+    if (region !== undefined && this.isPdDown) {
       this.#askStoresForWaiting();
     }
   }
 
   #askStoresForWaiting(): void {
-    this.#waiting.forEach((call) => call.phase === 'routing' && this.askStoresWithoutPd(call));
+    this.#waiting.forEach((call) => call.phase === 'routing' && this.askStores(call));
   }
 
   /** Learns the stores in the background, unless some are known. Without them, nothing could replace PD. */

@@ -12,7 +12,7 @@ import { onAbort } from '../../base/abort.ts';
 import { brandClasses } from '../../base/brand.ts';
 import { assert, unreachable } from '../../base/assert.ts';
 import type { StoreId } from '../../base/ids.ts';
-import { type Peer, isVoterRole } from '../../meta/region.ts';
+import { type Peer, type Region, isVoterRole } from '../../meta/region.ts';
 import { type RegionError, formatRegionError, isOtherClusterError } from '../../codec/region-error.ts';
 import { backoffMs, crowdDelayMs } from './backoff.ts';
 import type { CallKind, Reply } from './call-kind.ts';
@@ -58,13 +58,16 @@ import { TimerWheel } from './timer-wheel.ts';
 import { type Tracer, outcomeOf } from './trace.ts';
 import { givesUp, type MaintenanceHook, MaintenanceNotices } from './maintenance-policy.ts';
 import { NearestReplicas } from './nearest.ts';
-import { regionAtStores } from './store-regions.ts';
+
+/** Asks stores for the region of a call. It never rejects. */
+export type RegionSearch = (pool: ChannelPool, stores: readonly StoreId[], call: Call) => Promise<Region | undefined>;
 
 export interface RequestRouterOptions {
   readonly env: ClientEnv;
   readonly pd: PdClient;
   /** A small call that is routed like its argument, and that only a leader answers. */
   readonly leaderSearch: CallKind<Call, undefined>;
+  readonly regionSearch?: RegionSearch | undefined;
   readonly clientId: string;
   readonly zone?: string | undefined;
   readonly queueMax: number;
@@ -141,7 +144,7 @@ export class RequestRouter implements StoreConnOwner {
       dispatch: (call) => this.#dispatch(call),
       retryLater: (call, cause, atLeastMs) => this.#retryLater(call, cause, atLeastMs),
       fail: (call, error) => this.#fail(call, error),
-      askStores: (stores, call) => regionAtStores(this.#pool, stores, call),
+      askStores: (stores, call) => options.regionSearch?.(this.#pool, stores, call) ?? Promise.resolve(undefined),
       isFinished: () => this.#closed !== undefined && this.#active === 0,
     });
     this.cache = this.locator.cache;
@@ -692,7 +695,7 @@ export class RequestRouter implements StoreConnOwner {
       call.nearestRefusal = cause;
       if (ROUTE_ERRORS.has(error.type)) {
         entry.needsReload = true;
-        this.locator.askStoresWithoutPd(call);
+        this.locator.askStores(call);
       }
     }
     this.#retryNow(call, cause);

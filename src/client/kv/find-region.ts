@@ -1,12 +1,12 @@
-/** Asks stores for the region of a key, so that reads at the nearest replica continue without PD. */
+/** Asks stores for the region of a key, so that reads at the nearest replica need not wait for PD. */
 import type { StoreId } from '../../base/ids.ts';
 import { fromWireRegion } from '../../codec/meta-wire.ts';
 import type { Region } from '../../meta/region.ts';
 import { unaryCall } from '../../rpc/call.ts';
 import { dataMethods } from '../../rpc/services/data.ts';
-import type { Call } from './call.ts';
-import type { ChannelPool } from './channel-pool.ts';
-import { PROBE_TIMEOUT_MS } from './defaults.ts';
+import type { Call } from '../core/call.ts';
+import type { ChannelPool } from '../core/channel-pool.ts';
+import { PROBE_TIMEOUT_MS } from '../core/defaults.ts';
 
 /** So many stores are asked simultaneously. */
 const GROUP_SIZE = 16;

@@ -158,6 +158,11 @@ export class HistoryRecorder {
     this.#onLine = onLine;
   }
 
+  /** Returns the time on the clock of the events. */
+  nowNs(): number {
+    return this.#nowNs();
+  }
+
   newProcess(): number {
     return this.#nextProcess++;
   }

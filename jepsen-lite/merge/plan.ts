@@ -9,7 +9,7 @@ export const MERGE_DEFAULTS: Plan = {
   stores: 3,
   rate: 100,
   // A region with transactions rewrites its record at each new safe point, which would hide a merge that stored it wrongly.
-  workloads: ['append', 'increment', 'register', 'set'],
+  workloads: ['append', 'increment', 'nearest', 'register', 'set'],
 };
 
 /** For each command of a merge, a planted defect on which the campaign must fail. */

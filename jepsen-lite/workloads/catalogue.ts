@@ -4,6 +4,7 @@ import { ARCHIVE_WORKLOAD } from './archive/workload.ts';
 import { COLLECTION_WORKLOADS } from './collections.ts';
 import { GROUP_WORKLOAD } from './group.ts';
 import { LOCK_WORKLOAD } from './locks/on-cluster.ts';
+import { NEAREST_WORKLOAD } from './nearest.ts';
 import { RANGE_WORKLOADS } from './ranges.ts';
 import { RAW_WORKLOADS } from './raw.ts';
 import { REGISTER_WORKLOADS } from './registers.ts';
@@ -17,6 +18,7 @@ export const WORKLOADS: readonly Workload[] = [
   ...COLLECTION_WORKLOADS,
   ...RANGE_WORKLOADS,
   ...RAW_WORKLOADS,
+  NEAREST_WORKLOAD,
   WATCH_WORKLOAD,
   GROUP_WORKLOAD,
   ...TRANSACTION_WORKLOADS,

@@ -21,6 +21,7 @@ import {
   LISTS,
   type OperationCounts,
   recordOutcome,
+  registerKey,
   registerKeys,
   SETS,
   TAGS,
@@ -33,6 +34,8 @@ import { InvariantError } from './invariants.ts';
 import type { RunFailure, RunResult } from './run-result.ts';
 import { READY_MS, Watchers } from './watchers.ts';
 import { WorldError } from './world-error.ts';
+import type { StaleRead } from '../../jepsen-lite/checker/staleness.ts';
+import { drawBoundMs, hasStaleReaders, judgeStaleReads, readWithSdk } from './stale-readers.ts';
 
 /** Virtual time the cluster has to come to rest after everything healed. */
 const CONVERGE_MS = 120_000;
@@ -72,6 +75,7 @@ export class FullWorld {
   readonly story: Story;
   readonly #checks: Record<string, number> = {};
   readonly counts: OperationCounts = { ok: 0, failed: 0, unknown: 0 };
+  readonly #staleReads: StaleRead[] = [];
   #stopping = false;
 
   constructor(simCase: FullCase, options: FullRunOptions) {
@@ -142,6 +146,9 @@ export class FullWorld {
     const clients: Promise<void>[] = [this.#askForIdsAndStamps()];
     for (let n = 0; n < config.clients; n++) {
       clients.push(this.#client(n));
+    }
+    if (hasStaleReaders(simCase.seed)) {
+      clients.push(this.#staleReader());
     }
     for (const action of schedule) {
       cluster.scheduler.at(action.atMs, () => nemesis.act(action), { node: 0, kind: `nemesis:${action.kind}` });
@@ -432,6 +439,8 @@ export class FullWorld {
     if (first !== undefined) {
       throw new WorldError(first.promise, first.text);
     }
+    judgeStaleReads(this.#staleReads, this.history.events);
+    this.#checks['nearest reads'] = this.#staleReads.length;
     this.#checks['keys'] = report.keys;
     this.#checks['undecided'] = report.undecided.length;
     this.#checks['set-elements'] = report.sets.acknowledged;
@@ -480,6 +489,22 @@ export class FullWorld {
     }
     client.braid.destroy();
     cluster.clients.delete(client);
+  }
+
+  async #staleReader(): Promise<void> {
+    const { cluster } = this;
+    const rng = cluster.rng.fork('stale-reader');
+    const keys = Array.from({ length: this.simCase.config.keys }, (_, i) => registerKey(i));
+    const client = await cluster.connect('stale-reader');
+    // No fault kills it, so that it keeps its routes through an outage of PD.
+    cluster.clients.delete(client);
+    while (!this.#stopping) {
+      const read = { callNs: this.#nowNs(), maxStaleMs: drawBoundMs(rng), by: client.name };
+      const first = rng.below(keys.length);
+      this.#staleReads.push(...(await readWithSdk(client.braid, rng, keys.slice(first, first + 3), read)));
+      await this.sleep(rng.below(200));
+    }
+    client.braid.destroy();
   }
 
   /** PD1: ids and timestamps, asked for on the wire while the placement service comes and goes. */

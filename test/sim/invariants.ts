@@ -13,6 +13,7 @@
  *   R6   first ≤ applied ≤ committed ≤ last          C1   clients keep the newest view of a region
  *   R7   replicas hold what their log makes of them  L3   a store extends only promises that followers keep
  *                                                    L4   a follower would refuse its vote for a lease after each answer
+ *   S1   a nearest read shows all that was acknowledged before its bound (`stale-readers.ts`)
  *
  *   G1   a descriptor is one that the log made       G6   ids are used once
  *   G2   regions are born only of others             G7   a merge ends as it was prepared, once

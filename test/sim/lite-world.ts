@@ -31,6 +31,8 @@ import { StoreCluster } from './store-cluster.ts';
 import { WatchCore, type WatchHost } from './watch-core.ts';
 import { recordedEvent, recordsAny } from './recorded.ts';
 import { READY_MS, Watchers } from './watchers.ts';
+import type { StaleRead } from '../../jepsen-lite/checker/staleness.ts';
+import { hasStaleReaders, judgeStaleReads, readAtReplica } from './stale-readers.ts';
 
 export { keyName } from './case.ts';
 
@@ -155,6 +157,7 @@ export class LiteWorld {
   readonly #heal: Set<() => void> = new Set();
   readonly #lastRoles: Map<string, string> = new Map();
   readonly #inFlight: WeakMap<PeerMessage, TimelineEntry> = new WeakMap();
+  readonly #staleReads: StaleRead[] = [];
   #stopping = false;
   #ok = 0;
   #failed = 0;
@@ -378,6 +381,9 @@ export class LiteWorld {
     const clients: Promise<void>[] = [];
     for (let i = 0; i < config.clients; i++) {
       clients.push(this.#client(i, cluster.rng.fork(`client-${i}`)));
+    }
+    if (hasStaleReaders(simCase.seed) && !config.isClockUnsafe && !config.isOverBudget) {
+      clients.push(this.#staleReader(cluster.rng.fork('stale-reader')));
     }
     this.#watchers?.start();
     await cluster.advance(config.durationMs);
@@ -656,7 +662,20 @@ export class LiteWorld {
     }
   }
 
+  async #staleReader(rng: Rng): Promise<void> {
+    const { cluster } = this;
+    while (!this.#stopping) {
+      const key = keyName(rng.below(this.simCase.config.keys));
+      for (const { id, clock } of cluster.machines.values()) {
+        clock.deliver(() => readAtReplica(cluster, id, key, this.#staleReads), 'stale-read');
+      }
+      await cluster.sleep(rng.below(100));
+    }
+  }
+
   #judge(): void {
+    judgeStaleReads(this.#staleReads, this.history.events);
+    this.#staleReads.forEach(() => this.count('nearest reads'));
     const report = checkHistory(this.history.events, { tagGroups: [TAG_KEYS] });
     const [first] = report.problems;
     if (first !== undefined && this.simCase.config.isClockUnsafe && first.promise === 'linearizable') {

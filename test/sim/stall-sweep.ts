@@ -1,6 +1,7 @@
 /**
  * Sweeps of stalls. At the k-th message of an operation, one link stalls or one store pauses, and nothing is lost. Meanwhile a
- * client writes, and readers ask every replica. No read may miss an acknowledged write, and no invariant may break.
+ * client writes, and readers ask every replica. No read may miss an acknowledged write, unless its bound allows that, and no
+ * invariant may break.
  */
 import { utf8 } from '../../src/base/bytes.ts';
 import { peerId } from '../../src/base/ids.ts';
@@ -10,6 +11,8 @@ import { violated } from './invariants/observed.ts';
 import type { StoreCluster } from './store-cluster.ts';
 import { checkAtRest, STALL_MS, start } from './sweep-run.ts';
 import type { SweepScenario } from './sweep-scenarios.ts';
+import { findStaleRead, type KeyWrite, type StaleRead } from '../../jepsen-lite/checker/staleness.ts';
+import { readAtReplica } from './stale-readers.ts';
 
 export interface Stall {
   readonly k: number;
@@ -34,12 +37,28 @@ class Clients {
   readonly #cluster: StoreCluster;
   /** The highest number of each key that a write has acknowledged or a read has returned. */
   readonly #seen = new Map<string, number>();
+  readonly #writes: (KeyWrite & { readonly key: string; returnNs: number })[] = [];
+  readonly #staleReads: StaleRead[] = [];
 
   constructor(cluster: StoreCluster) {
     this.#cluster = cluster;
     for (const key of KEYS) {
       void this.#keepWriting(key);
       void this.#keepReading(key);
+    }
+  }
+
+  judgeStaleReads(): void {
+    // A repeated write of a number is acknowledged after the first one, which is the one that counts.
+    const firstOf = (key: string, value: string | null): KeyWrite => {
+      const same = this.#writes.filter((write) => write.key === key && write.value === value);
+      return { value, callNs: same[0]!.callNs, returnNs: Math.min(...same.map(({ returnNs }) => returnNs)) };
+    };
+    const problem = findStaleRead(this.#staleReads, (key) =>
+      this.#writes.filter((write) => write.key === key).map(({ value }) => firstOf(key, value)),
+    );
+    if (problem !== undefined) {
+      this.#cluster.inside(() => violated('S1', problem));
     }
   }
 
@@ -62,8 +81,15 @@ class Clients {
         deletes: false,
         nowMs: 0,
       } as const;
+      const write = { key, value: String(last + 1), callNs: cluster.scheduler.nowMs * 1e6, returnNs: Infinity };
+      this.#writes.push(write);
       // If the condition fails, the key already holds a higher number.
-      void cluster.writeOnce([op], key).then(({ type }) => type === 'ok' && this.#see(key, last + 1));
+      void cluster.writeOnce([op], key).then(({ type }) => {
+        if (type === 'ok') {
+          this.#see(key, last + 1);
+          write.returnNs = cluster.scheduler.nowMs * 1e6;
+        }
+      });
       await cluster.sleep(WRITE_EVERY_MS);
     }
   }
@@ -72,6 +98,7 @@ class Clients {
     while (!this.isOver) {
       for (const { id, clock } of this.#cluster.machines.values()) {
         clock.deliver(() => void this.#read(id, key), 'read');
+        clock.deliver(() => readAtReplica(this.#cluster, id, key, this.#staleReads), 'stale-read');
       }
       await this.#cluster.sleep(READ_EVERY_MS);
     }
@@ -148,6 +175,7 @@ export async function runWithStalls(
   const { reads } = clients;
   await cluster.until('reads are answered again', () => clients.reads > reads, 10_000);
   clients.isOver = true;
+  clients.judgeStaleReads();
   await checkAtRest(scenario, cluster, invariants);
   return { events: scheduler.steps };
 }

@@ -20,6 +20,7 @@ import { GROUP_DEFECTS } from './group-defects.js';
 import { HISTORY_DEFECTS } from './history-defects.js';
 import { JEPSEN_DEFECTS } from './jepsen-defects.js';
 import { MAINTENANCE_DEFECTS } from './maintenance-defects.js';
+import { NEAREST_DEFECTS } from './nearest-defects.js';
 import { RAFT_DEFECTS, raftEdits } from './raft-defects.js';
 import { STORAGE_DEFECTS } from './storage-defects.js';
 import { SWARM_DEFECTS } from './sim-swarm-defects.js';
@@ -786,6 +787,7 @@ export const DEFECTS = [
   ...UNHEALED_DEFECTS,
   ...CALL_DEFECTS,
   ...LOST_WRITE_DEFECTS,
+  ...NEAREST_DEFECTS,
 ].map(({ name, room, profile, test, edits, file, find, replace }) => ({
   name,
   room,

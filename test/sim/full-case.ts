@@ -105,6 +105,8 @@ export interface FullConfig extends SimConfig {
   /** One entry per client. */
   readonly roles: readonly ClientRole[];
   readonly readModes: readonly ReadMode[];
+  /** The zone of each machine. */
+  readonly zones?: readonly string[];
   /** Keys above which a store splits a region by itself; 0 = never. */
   readonly splitKeys: number;
   /** Whether the placement service balances leaders and regions. */

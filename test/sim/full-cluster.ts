@@ -602,7 +602,10 @@ export class FullCluster {
       address,
       statusAddress: '',
       state: 'up',
-      labels: [{ key: 'host', value: `h${id}` }],
+      labels: [
+        { key: 'host', value: `h${id}` },
+        ...(this.config.zones === undefined ? [] : [{ key: 'zone', value: this.config.zones[id - 1]! }]),
+      ],
       version: '8.5.0',
       startTimestamp: Math.floor(clock.wallMs() / 1000),
     };

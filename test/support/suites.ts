@@ -60,6 +60,7 @@ const ALSO_LONG = files(
   'sim/defects',
   'sim/each-profile',
   'sim/group',
+  'sim/nearest',
   'sim/neighbors',
   'sim/queues',
   'sim/replay',

@@ -84,6 +84,16 @@ export class NearestReads {
     );
   }
 
+  /** A replica that moves to a store with readers will probably get some, so its first renewal travels while it is installed. */
+  onSnapshot(region: RegionId): void {
+    const slot = this.#mailboxes.replicas.get(region);
+    const nowMs = this.#ctx.leaseClock.nowMs();
+    if (slot !== undefined && nowMs - this.#readAtMs < READER_MEMORY_MS) {
+      noteReader(slot.fsm.replica, nowMs);
+      this.#renewSoon(slot);
+    }
+  }
+
   #renewSoon(slot: ReplicaSlot): void {
     if (this.#newlyRead.push(slot) === 1) {
       this.#ctx.clock.defer(

@@ -552,6 +552,7 @@ export class RaftStore {
 
   /** All chunks are staged. */
   snapshotReceived(message: PeerMessage, staged: StagedSnapshot): void {
+    this.#nearestReads?.onSnapshot(message.regionId);
     if (!this.mailboxes.toReplica(message.regionId, { type: 'snapshot-received', message, staged })) {
       this.#workers.discardStaged(staged.stagingId);
     }

@@ -65,7 +65,7 @@ export class Zones {
   }
 
   /** @param zone null for a client that chooses by round trips */
-  async connect(zone: string | null = 'z3') {
+  async connect(zone: string | null = 'z3'): Promise<Braid> {
     const onTrace = (event: TraceEvent) =>
       void (event.type === 'rpc' && event.storeId !== undefined && this.sent.push(event));
     const options = { zone: zone ?? undefined, onTrace, regionCacheMax: 100, timeoutMs: 5_000 };
@@ -95,7 +95,12 @@ export class Zones {
   }
 
   /** Reads the keys ten times a second while `work` runs. */
-  async whileReading(db: Braid, keys: readonly string[], work: () => Promise<unknown>, maxStaleMs = BOUND_MS) {
+  async whileReading(
+    db: Braid,
+    keys: readonly string[],
+    work: () => Promise<unknown>,
+    maxStaleMs: number = BOUND_MS,
+  ): Promise<void> {
     const rng = this.calm.cluster.rng.fork(`reader-${this.#count++}`);
     const done = work().then(() => true);
     const reads: Promise<unknown>[] = [];
@@ -114,13 +119,13 @@ export class Zones {
 }
 
 export const SCRIPTS = {
-  'the answers of the leader take longer than the bound': () =>
+  'the answers of the leader take longer than the bound': (): Promise<void> =>
     Zones.run(async (zones) => {
       zones.delayToNear(2_000);
       await zones.whileReading(await zones.connect(), ['a'], () => zones.keepWriting('a', 6_000));
     }),
 
-  'a leader was replaced while it was paused': () =>
+  'a leader was replaced while it was paused': (): Promise<void> =>
     Zones.run(async (zones) => {
       const { calm, near } = zones;
       const db = await zones.connect();
@@ -134,7 +139,7 @@ export const SCRIPTS = {
       await zones.whileReading(db, ['a'], () => calm.sleep(1_000));
     }),
 
-  'a lagging replica splits': () =>
+  'a lagging replica splits': (): Promise<void> =>
     Zones.run(async (zones) => {
       const { calm } = zones;
       const db = await zones.connect();
@@ -144,7 +149,7 @@ export const SCRIPTS = {
       await zones.whileReading(db, ['a'], work);
     }),
 
-  'a replica of the source does not learn that its merge is committed': () =>
+  'a replica of the source does not learn that its merge is committed': (): Promise<void> =>
     Zones.run(async (zones) => {
       const { calm } = zones;
       await zones.lead('x', 2);
@@ -157,7 +162,7 @@ export const SCRIPTS = {
       });
     }),
 
-  'a transaction is acknowledged long before its last key is committed': () =>
+  'a transaction is acknowledged long before its last key is committed': (): Promise<void> =>
     Zones.run(async (zones) => {
       const { calm } = zones;
       await zones.write('a', 'x');

@@ -685,7 +685,8 @@ export class RequestRouter implements StoreConnOwner {
 
   /** A replica that names newer regions is asked again. After any other refusal the call goes to the leader without a delay. */
   #onNearestRefused(call: Call, entry: CachedRegion, error: RegionError, cause: RegionRefusalError): void {
-    const leaderStore = (entry.leader ?? (call.peer as Peer)).storeId;
+    const asked = call.peer as Peer;
+    const leaderStore = (entry.leader ?? asked).storeId;
     const isRerouted =
       error.type === 'epoch-not-match' &&
       error.currentRegions.length > 0 &&

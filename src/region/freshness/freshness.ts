@@ -86,7 +86,7 @@ export function mergeFreshness(target: Holder, source: Freshness | undefined): v
   }
 }
 
-/** A snapshot may bring keys that the replica did not have. */
+/** A snapshot may bring keys that the replica did not have. Waiting renewals stay valid, because they name their version. */
 export function clearFreshness(replica: Holder): void {
-  replica.freshness &&= { ...UNKNOWN, readAtMs: replica.freshness.readAtMs };
+  replica.freshness &&= { ...replica.freshness, asOfMs: -Infinity };
 }

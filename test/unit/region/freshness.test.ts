@@ -39,12 +39,12 @@ test('a replica that always lags keeps few renewals, and still reaches the oldes
   expect(replica.freshness?.asOfMs).toBe(3);
 });
 
-test('a part of a split inherits the freshness without the renewals, and a snapshot clears both', () => {
+test('a part of a split inherits the freshness without the renewals, and a snapshot clears it', () => {
   const replica = replicaAsOf(100);
   addRenewal(replica, { askedAtMs: 900, index: 1, version: 5 });
   expect(freshnessOfPart(replica)).toMatchObject({ asOfMs: 100, renewals: [] });
   clearFreshness(replica);
-  expect(replica.freshness).toMatchObject({ asOfMs: -Infinity, renewals: [] });
+  expect(replica.freshness).toMatchObject({ asOfMs: -Infinity });
 });
 
 test.each([

@@ -25,7 +25,10 @@ export const BENCHMARKS: ReadonlyMap<string, Benchmark> = new Map(
       load: () => import('./transactions/main.ts'),
     },
     watch: { summary: 'the latency of watches, and their cost to puts', load: () => import('./watch.ts') },
-    distance: { summary: 'the cost of merges and moves across slow links', load: () => import('./distance/main.ts') },
+    distance: {
+      summary: 'the cost of merges, moves and nearest reads across slow links',
+      load: () => import('./distance/main.ts'),
+    },
     merges: {
       summary: 'the regions that automatic merges leave, and what they cost',
       load: () => import('./merges.ts'),

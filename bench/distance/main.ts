@@ -1,7 +1,7 @@
 /**
- * Measures merges and moves across distant and slow links, on real processes.
+ * Measures merges, moves and nearest reads across distant and slow links, on real processes.
  *
- *   npm run bench -- distance [CASE...] [--merges 100] [--program MAIN_JS]...
+ *   npm run bench -- distance [CASE...] [--merges 100] [--seconds 30] [--program MAIN_JS]...
  *
  * Several programs are assigned to PD and the stores in turn, which gives a cluster of mixed versions. Name the older one first.
  */
@@ -10,9 +10,11 @@ import { BUILD } from '../../jepsen-lite/cluster/programs.ts';
 import { positive } from '../../src/cli/common-options.ts';
 import { print } from '../report.ts';
 import { cutFromPd, type Figures, join, merges, replaceStores } from './cases.ts';
+import { cutZone, hotKey, nearestGets } from './nearest.ts';
 
 interface Flags {
   readonly merges: number;
+  readonly seconds: number;
   readonly program?: string[];
 }
 
@@ -40,6 +42,9 @@ function casesOf(flags: Flags): Readonly<Record<string, () => Promise<Figures>>>
     'join-far-fast': () => join(options, { ...overwritten, lineMibPerSecond: 125 }),
     replace: () => replaceStores(options, 1000),
     'cut-pd': () => cutFromPd(options),
+    nearest: () => nearestGets(options, flags.seconds),
+    'nearest-cut': () => cutZone(options, flags.seconds),
+    'nearest-hot': () => hotKey(options, flags.seconds),
   };
 }
 
@@ -57,10 +62,11 @@ async function run(names: readonly string[], flags: Flags): Promise<void> {
 }
 
 export function define(command: Command): void {
-  const defaults = { merges: 100 };
+  const defaults = { merges: 100, seconds: 30 };
   command
     .addArgument(new Argument('[cases...]', 'by default all').choices(Object.keys(casesOf(defaults))))
     .option('--merges <count>', 'in each merge case', positive, defaults.merges)
+    .option('--seconds <count>', 'of each case with nearest reads', positive, defaults.seconds)
     .option('--program <file>', 'the main.js of a build; may be repeated', (file: string, earlier?: string[]) => [
       ...(earlier ?? []),
       file,

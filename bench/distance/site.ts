@@ -1,16 +1,22 @@
-/** A cluster with default settings whose servers reach each other through relays. Clients connect directly. */
+/** A cluster with default settings whose servers reach each other through relays. Clients connect directly by default. */
 import { mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Disk } from '../../jepsen-lite/cluster/disk.ts';
 import { logFileOf } from '../../jepsen-lite/cluster/logs.ts';
 import { Member } from '../../jepsen-lite/cluster/member.ts';
-import { bothWays, oneWay } from '../../jepsen-lite/network/network.ts';
+import { bothWays, CLIENTS, oneWay } from '../../jepsen-lite/network/network.ts';
 import { Proxies } from '../../jepsen-lite/network/proxies.ts';
 import { demand } from '../../jepsen-lite/run/waiting.ts';
 import type { AdminClient, Submission } from '../../src/client/admin/admin.ts';
 import type { RegionDetails } from '../../src/client/admin/admin-wire.ts';
-import { type Braid, connect, utf8 } from '../../src/index.ts';
+import { type Braid, connect, type ConnectOptions, utf8 } from '../../src/index.ts';
+import { connectWith } from '../../src/client/connect.ts';
+import { SILENT_LOGGER } from '../../src/env/log.ts';
+import type { Net } from '../../src/env/net.ts';
+import { realClock } from '../../src/env/real/real-clock.ts';
+import { realRng } from '../../src/env/real/real-rng.ts';
+import { createGrpcNet } from '../../src/rpc/grpc/grpc-net.ts';
 
 const NAMES = ['pd', ...[1, 2, 3, 4, 5, 6].map((n) => `store-${n}`)];
 
@@ -18,6 +24,8 @@ export interface SiteOptions {
   /** The `main.js` of PD and of each store, repeated as often as needed. */
   readonly programs: readonly string[];
   readonly storeSettings?: readonly string[];
+  /** The zone of each store. */
+  readonly zones?: readonly string[];
 }
 
 export class Site implements AsyncDisposable {
@@ -41,7 +49,7 @@ export class Site implements AsyncDisposable {
     for (let n = 0; n < stores; n++) {
       await site.addStore();
     }
-    site.db = await connect({ pd: [site.network.addressOf('pd')] });
+    site.db = await site.connect({});
     site.admin = site.db.admin();
     await demand('the first replicas', () => site.hasVoters(stores));
     return site;
@@ -49,6 +57,7 @@ export class Site implements AsyncDisposable {
 
   async addStore(): Promise<Member> {
     const settings = (this.#options.storeSettings ?? []).flatMap((setting) => ['--set', setting]);
+    const zone = this.#options.zones?.[this.stores.length];
     const store = await this.#launch([
       'server',
       '--pd',
@@ -56,9 +65,26 @@ export class Site implements AsyncDisposable {
       '--status-addr',
       '',
       ...settings,
+      ...(zone === undefined ? [] : ['--labels', `zone=${zone}`]),
     ]);
     this.stores.push(store);
     return store;
+  }
+
+  connect(options: ConnectOptions): Promise<Braid> {
+    return connect({ ...options, pd: [this.network.addressOf('pd')] });
+  }
+
+  /** Returns a client on the links of `CLIENTS`, which can be delayed and cut. */
+  connectThroughRelays(options: ConnectOptions): Promise<Braid> {
+    const grpc = createGrpcNet();
+    const detours = this.network.detoursOf(CLIENTS);
+    const net: Net = {
+      dial: (address) => grpc.dial(detours[address] ?? address),
+      listen: (...args) => grpc.listen(...args),
+    };
+    const env = { net, clock: realClock(), rng: realRng(), log: SILENT_LOGGER };
+    return connectWith(env, { ...options, pd: [this.network.addressOf('pd')] });
   }
 
   moveAway(name: string, roundTripMs: number, bytesPerSecond: number = Infinity): void {

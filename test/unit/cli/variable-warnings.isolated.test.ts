@@ -19,7 +19,7 @@ const PLAIN_SETTINGS: ReadonlySet<string> = new Set(
   partitions-per-task pd pd-members persist pod-names port-base positions previous print progress proxy-threshold quiet quote rate
   reason rebalance-delay region-size rejects resolved retention reverse role rounds rows save scan-limit seed session-timeout sink
   sort-by stale-after status-addr stores supervised tasks-max tasks-min then time-ahead timeout tls-ca tls-cert tls-key top trim ttl txn-addr
-  txn-advertise-addr use value-as value-columns value-format value-size values verbose wait warmup watch workers`.split(
+  txn-advertise-addr use value-as value-columns value-format value-size values verbose wait warmup watch workers zone`.split(
     /\s+/,
   ),
 );

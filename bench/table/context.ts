@@ -24,6 +24,7 @@ export interface TableFlags {
   readonly workloads: string;
   readonly puts: number;
   readonly onlyPuts?: true;
+  readonly onlyTransactions?: true;
   readonly profiles?: string;
 }
 

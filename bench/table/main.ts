@@ -32,7 +32,7 @@ import { regionsPart } from './regions.ts';
 import { restartPart } from './restart.ts';
 import { type Row, formatRow, isMet, withRow } from './rows.ts';
 import { type StoredSet, peerSet, prepare } from './stored.ts';
-import { transactionsPart } from './transactions.ts';
+import { steadyPart, transactionsPart } from './transactions.ts';
 import { versionedPart } from './versioned.ts';
 import { ycsbPart, ycsbSets } from './ycsb.ts';
 import { freshPart, mixedPart } from './mixed.ts';
@@ -44,6 +44,7 @@ const PARTS: Readonly<Record<string, Part>> = {
   regions: regionsPart,
   versioned: versionedPart,
   transactions: transactionsPart,
+  steady: steadyPart,
   production: productionPart,
   peers: peersPart,
   cache: cachePart,
@@ -140,6 +141,7 @@ export function define(command: Command): void {
       .default(1_000_000)
       .argParser(count(1_000, 1e9)),
     new Option('--only-puts', 'in the part "production", measure only puts, and omit the bare cluster'),
+    new Option('--only-transactions', 'the same for transactions of 64 callers on any two keys').conflicts('onlyPuts'),
     new Option('--check', 'exit with 5 if a goal is missed'),
   ]) {
     command.addOption(option);

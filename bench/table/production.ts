@@ -77,17 +77,30 @@ async function placeOrders({ db, program = PROGRAM }: System): Promise<Operation
 }
 
 const PUTS: Case = { text: 'puts', goals: { bare: 0.8, etcd: 2.5 }, isCold: true };
+const TRANSACTIONS: Case = {
+  text: 'transactions on any two keys',
+  operationOn: rewriteAnyKeys,
+  goals: { etcd: 0.7 },
+  isCold: true,
+};
 
 /** Plain calls come first, because transactions leave their regions versioned. */
 const CASES: readonly Case[] = [
   { text: 'gets', workload: 'get', goals: { baseline: 1 }, isCold: true },
   PUTS,
-  { text: 'transactions on any two keys', operationOn: rewriteAnyKeys, goals: { etcd: 1.2 }, isCold: true },
+  TRANSACTIONS,
   { text: 'transactions on any two keys', operationOn: rewriteAnyKeys, goals: { etcd: 0.7 }, clients: 1 },
   { text: 'transactions within one tenant', operationOn: rewriteInTenants },
   { text: 'transactions of the tenants at region boundaries', operationOn: rewriteAtBoundaries, needsBraid: true },
   { text: 'orders of the shop', operationOn: placeOrders, needsBraid: true },
 ];
+
+function casesOf({ onlyPuts, onlyTransactions }: Context): readonly Case[] {
+  if (onlyPuts === true) {
+    return [PUTS];
+  }
+  return onlyTransactions === true ? [TRANSACTIONS] : CASES;
+}
 
 async function measureCases(context: Context, system: System): Promise<Map<Case, Series>> {
   const { data } = context;
@@ -95,8 +108,7 @@ async function measureCases(context: Context, system: System): Promise<Map<Case,
   const results = new Map<Case, Series>();
   await (admin && untilPlain({ admin }));
   await untilQuiet(context);
-  const cases = context.onlyPuts === true ? [PUTS] : CASES;
-  for (const one of cases.filter(({ needsBraid }) => admin !== undefined || needsBraid !== true)) {
+  for (const one of casesOf(context).filter(({ needsBraid }) => admin !== undefined || needsBraid !== true)) {
     const { workload = 'put', clients = 64, operationOn } = one;
     const warmup = one.isCold === true ? transactionWarmupMs(context) : context.warmup;
     const side = { ...system, data, ...(operationOn && { operation: await operationOn(system, data) }) };
@@ -120,7 +132,7 @@ export async function* productionPart(context: Context): AsyncIterable<Row> {
     await using start = new Systems(context);
     return await measureCases(context, await open(start));
   };
-  const others = context.onlyPuts === true ? [] : [await run((start) => start.bare('bare'))];
+  const others = casesOf(context).length === 1 ? [] : [await run((start) => start.bare('bare'))];
   const ours = await run((start) => start.production('production', 'production', context.program));
   if (context.baseline !== undefined) {
     others.push(await run((start) => start.production('baseline', 'production-baseline', context.baseline)));

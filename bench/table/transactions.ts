@@ -1,5 +1,6 @@
 /** Transactions that rewrite the values of two keys, beside etcd. */
 import { createRequire } from 'node:module';
+import { median } from '../../src/cli/bench/report.ts';
 import type { DataSet } from '../../src/cli/bench/workload.ts';
 import type { connect } from '../../src/client/real.ts';
 import { findPeers } from '../contenders.ts';
@@ -12,7 +13,7 @@ import { PROGRAM } from '../braid-cluster.ts';
 import { note } from '../report.ts';
 import type { Target } from '../target.ts';
 import { mainSet } from './braid.ts';
-import { measure, ratioRow } from './compare.ts';
+import { measure, ratioRow, type Series } from './compare.ts';
 import { type Context, dataSet, transactionWarmupMs, untilQuiet } from './context.ts';
 import { readIntoPageCache } from './page-cache.ts';
 import type { Row } from './rows.ts';
@@ -136,4 +137,36 @@ export async function* transactionsPart(context: Context): AsyncIterable<Row> {
   yield* compare({ ...context, data }, REGIONS, SMALL_CASES);
   yield* compare(context, 1, [MAIN_CASE]);
   yield* scaleOut(context, ['transaction']);
+}
+
+/** The systems run one after the other, because pauses between rounds would give their garbage collection free time. */
+export async function* steadyPart(whole: Context): AsyncIterable<Row> {
+  const data = dataSet(Math.min(SMALL_KEYS, whole.keys), SMALL_VALUE_BYTES);
+  const context = { ...whole, data };
+  const run = async (system: System, target: Target, clients: number, times: Partial<Context>): Promise<Series> => {
+    const side = {
+      label: system.label,
+      target,
+      data,
+      operation: (random: () => number) => system.rewrite(twoKeys(data, random)),
+    };
+    return (await measure({ ...context, ...times }, { workload: 'put', clients }, [side]))[0] as Series;
+  };
+  const measureBoth = async (system: System, target: Target): Promise<readonly [many: Series, one: Series]> => {
+    await untilQuiet(context);
+    const many = await run(system, target, 64, { warmup: transactionWarmupMs(context) });
+    return [many, await run(system, target, 1, { duration: context.duration / 10 })];
+  };
+  await using ours = await openBuild(context, context.program ?? PROGRAM, REGIONS);
+  const [many, one] = await measureBoth(ours, ours.target);
+  const rates = many.runs.map(({ perSecond }) => perSecond);
+  const values = [Math.min(...rates) / median(rates)];
+  const detail = `${rates.map(Math.round).join(', ')}/s`;
+  yield { text: 'transactions, the worst round against the median', values, unit: 'x', goal: { atLeast: 0.8 }, detail };
+  await using etcd = await openEtcd(context);
+  if (etcd !== undefined) {
+    const theirs = await measureBoth(etcd, ours.target);
+    yield ratioRow(`steady transactions, 64 callers, against ${etcd.label}`, [many, theirs[0]], { atLeast: 1 });
+    yield ratioRow(`steady transactions, one caller, against ${etcd.label}`, [one, theirs[1]], { atLeast: 0.6 });
+  }
 }

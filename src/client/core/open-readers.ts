@@ -73,7 +73,7 @@ export class OpenReaders {
   claim(): ReaderClaim {
     const { clock } = this.#env;
     const nowMs = clock.monoMs();
-    const [oldest] = this.#open;
+    const oldest = this.#oldestAt(nowMs);
     const claim = {
       client: this.#client,
       sequence: ++this.#sequence,
@@ -110,6 +110,17 @@ export class OpenReaders {
       this.#env.clock.clearTimer(this.#timer);
       this.#timer = undefined;
     }
+  }
+
+  /** Returns the oldest reader that is not overdue, and closes those before it. A short claim has no timer that would do so. */
+  #oldestAt(nowMs: number): OpenReader | undefined {
+    for (const reader of this.#open) {
+      if (reader.dueMs >= nowMs) {
+        return reader;
+      }
+      reader.close();
+    }
+    return undefined;
   }
 
   #newClientId(): number {

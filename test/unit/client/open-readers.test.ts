@@ -1,4 +1,4 @@
-/** What a client tells PD about its readers after a failed backup has left its claim there. */
+/** What a client tells PD about readers that are never closed. */
 import { expect, test } from 'vitest';
 import { OpenReaders } from '../../../src/client/core/open-readers.ts';
 import type { ClientEnv } from '../../../src/client/core/store-conn.ts';
@@ -25,4 +25,18 @@ test('an abandoned claim is never replaced, and the other readers continue under
   expect(repeated.client).not.toBe(abandoned.client);
   expect(repeated).toMatchObject({ ageMs: clock.monoMs(), leftMs: abandoned.leftMs, needsOldValues: true });
   expect(withdrawn).toMatchObject({ client: repeated.client, leftMs: 0 });
+});
+
+test('a short reader that is never closed claims nothing after its deadline', async () => {
+  const clock = new ManualClock();
+  const readers = new OpenReaders({ clock, rng: createRng(1) } as unknown as ClientEnv, async () => {});
+  readers.open(2_000).needOldValues();
+  readers.open(4_000);
+  expect(readers.claim()).toMatchObject({ leftMs: 4_000, needsOldValues: true });
+  clock.setTimer(3_000, () => {}, 'test');
+  await clock.step();
+  expect(readers.claim()).toMatchObject({ leftMs: 1_000, needsOldValues: false });
+  clock.setTimer(3_000, () => {}, 'test');
+  await clock.step();
+  expect(readers.claim()).toMatchObject({ ageMs: 0, leftMs: 0 });
 });

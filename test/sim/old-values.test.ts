@@ -1,8 +1,11 @@
 /** Old values are kept, and regions are versioned, only while somebody needs that. The history has its default of ten minutes. */
 import { expect, test } from 'vitest';
 import { FULL_RANGE, rangeContains } from '../../src/base/key-range.ts';
+import { limitsOf, TxnCalls } from '../../src/client/txn/calls.ts';
+import type { Commit, Prewrite } from '../../src/codec/txn-command.ts';
 import { oldValueRange } from '../../src/engine/keyspace.ts';
 import { all, range, utf8 } from '../../src/index.ts';
+import { commit, prewrite } from '../support/txn-requests.ts';
 import { CalmCluster } from './calm-cluster.ts';
 import { tikvTransactor } from './transactions/tikv-client.ts';
 
@@ -173,4 +176,29 @@ test('commits keep old values only for a reader, also in a region whose store ha
     await write('3', ['a', 'x']);
     expect([await oldValues(calm), await snapshot.getMany(['a', 'x'])]).toEqual([before + 2, ['2', '2']]);
     await snapshot.close();
+  }));
+
+test('a plain get is not repeated after a slow commit, and its claim ends', () =>
+  CalmCluster.run(['m'], async (calm) => {
+    const db = viewOf(calm);
+    const { core } = await calm.cluster.connect('client-2');
+    const now = () => core.timestamps.take(limitsOf(core, 5_000));
+    const send = (command: Prewrite | Commit) => new TxnCalls(core).send(command, limitsOf(core, 5_000));
+    await db.transaction((tx) => tx.put('a', 'old'));
+    await calm.sleep(1_000);
+    const startTs = await now();
+    await send(prewrite(startTs, { a: 'new' }, { lockTtlMs: 10_000 }));
+    const got = db.get('a');
+    await calm.sleep(1_000);
+    const commitTs = await now();
+    // With the timestamp of this write, the store learns whether any reader needs the value that the commit replaces.
+    await db.put('b', '1');
+    await send(commit(startTs, commitTs, 'a'));
+    expect(await got).toBe('old');
+    for (let i = 0; i < 12; i++) {
+      await db.transaction((tx) => tx.put('a', String(i)));
+      await calm.sleep(1_000);
+    }
+    await now();
+    expect(core.timestamps.dropsOldValues).toBe(true);
   }));

@@ -5,7 +5,7 @@
  */
 import type { KeyRange } from '../../base/key-range.ts';
 import type { KeyState, OldValue } from '../../codec/txn-records.ts';
-import type { Clock } from '../../env/clock.ts';
+import type { Clock, TimerId } from '../../env/clock.ts';
 import type { Region } from '../../meta/region.ts';
 import { laterTs } from '../../meta/timestamp.ts';
 import { changesValue, LATEST_TS, type LockInfo } from '../../meta/txn.ts';
@@ -43,6 +43,11 @@ const CLAIM_MS = { get: 2_000, scan: 30_000 } as const;
 
 /** A repeated read takes a new timestamp and waits for newer locks, so a read must be held for longer than busy transactions last. */
 const READ_HOLD_MS = 10_000;
+/**
+ * The commit that a read waits for drops the value that the read needs, unless that value is claimed. Repeating a short wait is
+ * cheaper than keeping old values, so a read claims them only after this time.
+ */
+const CLAIM_AFTER_MS = 100;
 const SKIPPED_KEYS_MAX = 1024;
 
 /** The value was dropped or collected, or the region has left this store after the read was allowed. */
@@ -196,20 +201,28 @@ export class PlainReads {
     const { backend, clock } = this.#options;
     const sinceMs = clock.monoMs();
     const { heldBytes } = this.#engine;
-    for (;;) {
-      const result = await whenPermitted(backend, permit, read).catch((error: unknown) => {
-        if (error instanceof MissingValueError) {
-          // The client repeats the read, which must not meet the same fate.
-          backend.txn.claimOldValues(permit.isPointRead === true ? CLAIM_MS.get : CLAIM_MS.scan);
+    let timer: TimerId | undefined;
+    try {
+      for (;;) {
+        const result = await whenPermitted(backend, permit, read).catch((error: unknown) => {
+          if (error instanceof MissingValueError) {
+            // The client repeats the read, which must not meet the same fate.
+            backend.txn.claimOldValues(permit.isPointRead === true ? CLAIM_MS.get : CLAIM_MS.scan);
+          }
+          throw error;
+        });
+        if (!('locks' in result)) {
+          return result;
         }
-        throw error;
-      });
-      if (!('locks' in result)) {
-        return result;
+        this.#engine.release(this.#engine.heldBytes - heldBytes);
+        timer ??= clock.setTimer(CLAIM_AFTER_MS, () => backend.txn.claimOldValues(READ_HOLD_MS), 'read-claim');
+        if (!(await backend.locks.wait(result.locks, sinceMs, holdUntilMs(permit.header, sinceMs, READ_HOLD_MS)))) {
+          throw new NotNowError(serverIsBusy(describeLock(result.locks[0] as LockInfo)));
+        }
       }
-      this.#engine.release(this.#engine.heldBytes - heldBytes);
-      if (!(await backend.locks.wait(result.locks, sinceMs, holdUntilMs(permit.header, sinceMs, READ_HOLD_MS)))) {
-        throw new NotNowError(serverIsBusy(describeLock(result.locks[0] as LockInfo)));
+    } finally {
+      if (timer !== undefined) {
+        clock.clearTimer(timer);
       }
     }
   }

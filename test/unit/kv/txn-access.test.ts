@@ -664,6 +664,23 @@ describe('a plain read', () => {
     expect(w.reads.every(({ isPointRead }) => isPointRead)).toBe(true);
   });
 
+  test.each([
+    [50, 0],
+    [150, 1],
+  ])('that waits %i ms for a lock makes %i claims of old values before the commit', async (waitMs, claims) => {
+    const claimOldValues = vi.fn();
+    patch(w.backend.txn, { claimOldValues });
+    await put(10n, 'ab');
+    await run(prewrite(20n, { b: '2' }));
+    const waiting = plainGet();
+    await w.clock.advance(waitMs);
+    expect(claimOldValues).toHaveBeenCalledTimes(claims);
+    await run(commit(20n, 101n, 'b'));
+    expect(await waiting).toEqual(['1', '1']);
+    await w.clock.advance(1_000);
+    expect(claimOldValues).toHaveBeenCalledTimes(claims);
+  });
+
   test('scans at a timestamp if any page that it wants has a lock', async () => {
     await put(10n, 'abe');
     await run(prewrite(101n, { c: '', d: '' }));

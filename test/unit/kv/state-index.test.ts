@@ -5,7 +5,7 @@ import { encodeKeyState, NO_STATE } from '../../../src/codec/txn-records.ts';
 import { dataKey, keyStateKey } from '../../../src/engine/keyspace.ts';
 import { withSnapshot } from '../../../src/storage/pages.ts';
 import { StateIndex } from '../../../src/storage/state-index.ts';
-import { scanRows, unsettledStates } from '../../../src/storage/versions.ts';
+import { hasOutcomes, scanRows, unsettledStates } from '../../../src/storage/versions.ts';
 import { inBatch, instantEngine } from '../../support/instant-engine.ts';
 import { EMPTY_BYTES, fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 
@@ -113,4 +113,23 @@ test('a search for thousands of locks does not read the states of committed keys
     }
   });
   expect(read).toBe(2_001);
+});
+
+test('finds an outcome that only a key state holds, also after a restart', async () => {
+  const { engine, index } = await open();
+  const state = encodeKeyState({ ...NO_STATE, touchedTs: 9n, touchedBy: 7n });
+  await inBatch(engine, (batch) => batch.put(keyStateKey(utf8('a')), state));
+  const restarted = new StateIndex(engine);
+  await restarted.load(() => {});
+  for (const one of [index, restarted]) {
+    expect([7n, 8n].map((ts) => one.lacksOutcomes('a', ts))).toEqual([false, true]);
+  }
+});
+
+test('a range has the outcomes that only its key states hold', async () => {
+  const { engine } = await open();
+  const state = encodeKeyState({ ...NO_STATE, touchedTs: 9n, touchedBy: 7n });
+  await inBatch(engine, (batch) => batch.put(keyStateKey(utf8('a')), state));
+  const has = (ts: bigint) => withSnapshot(engine, (view) => hasOutcomes(view, FULL_RANGE, ts));
+  expect([await has(7n), await has(8n)]).toEqual([true, false]);
 });

@@ -438,6 +438,24 @@ describe('proposals', () => {
     expect(await outcomesOf([write(6, put('c', '1'))], [[6, 6]])).toEqual(['write-applied']);
   });
 
+  it.each([
+    [6, 6, 'kept'],
+    [6, 5, 'logged'],
+    [7, 6, 'logged'],
+  ])('with index %i and term %i, the %s command is executed', async (index, term, value) => {
+    const s = await store();
+    const command = { type: 'write', epoch: EPOCH, ops: [put('c', 'kept')] } as const;
+    s.toApply(regionId(1), {
+      type: 'apply',
+      entries: [write(6, put('c', 'logged'))],
+      commitIndex: 6,
+      commitTerm: 6,
+      proposals: [{ index, term, complete: () => {}, command }],
+    });
+    await s.run();
+    expect(s.valueOf('c')).toBe(value);
+  });
+
   it('is overwritten by an entry of another term at its index', async () => {
     expect(await outcomesOf([noop(6, 7)], [[6, 6]])).toEqual(['overwritten']);
   });

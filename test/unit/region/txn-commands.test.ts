@@ -12,6 +12,7 @@ import { tsAt } from '../../../src/meta/timestamp.ts';
 import { LATEST_TS } from '../../../src/meta/txn.ts';
 import { executeVersioned } from '../../../src/region/txn/execute.ts';
 import { commandProblem } from '../../../src/region/txn/gate.ts';
+import { CommandKeys } from '../../../src/storage/command-keys.ts';
 import { TxnRecords } from '../../../src/storage/versions.ts';
 import { WriteBuffer } from '../../../src/storage/values.ts';
 import { cas, put } from '../../support/store-harness.ts';
@@ -171,6 +172,12 @@ describe('commit and rollback', () => {
       expect(run(command)).toMatchObject(failure({ code: 'too-old' }));
     }
   });
+});
+
+test('an entry has one object for each key, however many keys it has', () => {
+  const keys = new CommandKeys();
+  const first = Array.from({ length: 20 }, (_, i) => keys.of(utf8(`k${i}`)));
+  first.forEach((known, i) => expect(keys.of(utf8(`k${i}`))).toBe(known));
 });
 
 describe('a deferred outcome', () => {

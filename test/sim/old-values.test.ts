@@ -9,7 +9,7 @@ import { commit, prewrite } from '../support/txn-requests.ts';
 import { CalmCluster } from './calm-cluster.ts';
 import { tikvTransactor } from './transactions/tikv-client.ts';
 
-const viewOf = ({ db }: CalmCluster) => db.withCodec({ key: utf8, value: utf8 });
+const viewOf = ({ db }: Pick<CalmCluster, 'db'>) => db.withCodec({ key: utf8, value: utf8 });
 
 async function reasons(calm: CalmCluster) {
   await calm.sleep(500);
@@ -123,11 +123,11 @@ test.each([
 
 test('a client whose transactions keep writing claims no old values, until one of them only reads', () =>
   CalmCluster.run(['m'], async (calm) => {
-    const db = viewOf(calm);
-    const other = viewOf({ db: (await calm.cluster.connect('client-2')).braid } as CalmCluster);
+    const db = viewOf({ db: (await calm.cluster.connect('client-3', { timeoutMs: undefined })).braid });
+    const other = viewOf({ db: (await calm.cluster.connect('client-2')).braid });
     let puts = 0;
     /** Returns the values that the last run has seen, and the number of runs. */
-    const readAround = async (writes: boolean, overwritten: readonly string[]) => {
+    const readAround = async (writes: boolean, overwritten: readonly string[], options = {}) => {
       let runs = 0;
       const seen = await db.transaction(async (tx) => {
         const first = await tx.get('a');
@@ -139,7 +139,7 @@ test('a client whose transactions keep writing claims no old values, until one o
           tx.put('b', 'written');
         }
         return values;
-      });
+      }, options);
       return [...seen, runs];
     };
     const write = async (count: number) => {
@@ -150,12 +150,15 @@ test('a client whose transactions keep writing claims no old values, until one o
     };
     await other.put('a', '0');
     await write(20);
+    // A transaction with a timeout claims old values, so it reads that `x` is absent and then has a conflict.
+    expect(await readAround(true, ['x'], { timeoutMs: 60_000 })).toEqual(['0', '1', 2]);
+    await write(1);
     // A missing value moves the start timestamp, which costs a run only if an earlier read has changed too.
-    expect(await readAround(true, ['x'])).toEqual(['0', '1', 1]);
+    expect(await readAround(true, ['x'])).toEqual(['0', '2', 1]);
     await write(1);
-    expect(await readAround(false, ['a', 'x'])).toEqual(['2', '3', 2]);
-    await write(1);
-    expect(await readAround(false, ['a', 'x'])).toEqual(['2', '3', 1]);
+    expect(await readAround(false, ['a', 'x'])).toEqual(['3', '4', 2]);
+    await write(20);
+    expect(await readAround(false, ['a', 'x'])).toEqual(['3', '4', 1]);
   }));
 
 test('commits keep old values only for a reader, also in a region whose store has not heard of that reader', () =>

@@ -94,7 +94,10 @@ export class TransactionRun<R> {
         }
         const attempt = new Attempt(core, this.#limits, this.#hasRestarted, reader);
         const isFirst = !this.#hasRestarted && this.#conflicts.attempts === 1;
-        attempt.isExpectedToWrite = isFirst && this.#options.isSerializable && core.timestamps.readers.expectsWriter;
+        // A wrong expectation can cost a run, for which only the default deadline is extended.
+        const { isSerializable, hasDefaultTimeout = false } = this.#options;
+        attempt.isExpectedToWrite =
+          isFirst && isSerializable && hasDefaultTimeout && core.timestamps.readers.expectsWriter;
         const footprint: Footprint = {
           hasBegun: () => attempt.hasBegun,
           conflictsWith: (write) => attempt.conflictsWith(write, this.#options.isSerializable),

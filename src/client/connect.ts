@@ -9,7 +9,16 @@ import type { ClientEnv } from './core/store-conn.ts';
 
 /** @throws UnavailableError with every endpoint tried, ClusterMismatchError, InvalidArgumentError */
 export async function connectWith(env: ClientEnv, options: ConnectOptions): Promise<Braid> {
-  return rootView(await connectCore(env, options));
+  return openData(await connectCore(env, options));
+}
+
+/** Returns the data interface of a connection. */
+export async function openData(core: ClientCore): Promise<Braid> {
+  if (!core.options.lazy) {
+    // The first call would need the stores anyway, and a nearest read must find them even if PD is unreachable by then.
+    await core.router.locator.loadStores();
+  }
+  return rootView(core);
 }
 
 /** The connection without the data interface, for `admin.ts`. */
@@ -19,10 +28,6 @@ export async function connectCore(env: ClientEnv, options: ConnectOptions): Prom
   if (!resolved.lazy) {
     try {
       await core.request('connect', () => core.pd.connect(resolved.connectTimeoutMs, resolved.failFast));
-      if (resolved.zone !== undefined) {
-        // Even the first read must find the stores of the zone, also if PD has become unreachable by then.
-        await core.router.locator.loadStores();
-      }
     } catch (error) {
       core.destroy();
       throw withCaller(error);

@@ -8,8 +8,8 @@ import { realRng } from '../env/real/real-rng.ts';
 import { CertificateFiles } from '../rpc/grpc/certificate-files.ts';
 import { createGrpcNet, type GrpcNet } from '../rpc/grpc/grpc-net.ts';
 import { AdminClient } from './admin/admin.ts';
-import { connectCore } from './connect.ts';
-import { type Braid, rootView } from './kv/kv.ts';
+import { connectCore, openData } from './connect.ts';
+import type { Braid } from './kv/kv.ts';
 import { type TlsCredentials, loadTls } from '../rpc/grpc/tls-credentials.ts';
 import type { ClientCore } from './core/client-core.ts';
 import { withEnvironment } from './core/environment-options.ts';
@@ -63,7 +63,7 @@ function realCore(given: ConnectOptions): Promise<ClientCore> {
  * console.log(await db.get('absent')); // → undefined
  */
 export async function connect(options: ConnectOptions = {}): Promise<Braid> {
-  return rootView(await realCore(options));
+  return openData(await realCore(options));
 }
 
 /**

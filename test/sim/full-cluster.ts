@@ -6,7 +6,7 @@
 import { AppError } from '../../src/base/app-error.ts';
 import { assert } from '../../src/base/assert.ts';
 import { storeId as brandStoreId } from '../../src/base/ids.ts';
-import { connectCore } from '../../src/client/connect.ts';
+import { connectCore, openData } from '../../src/client/connect.ts';
 import type { ClientCore } from '../../src/client/core/client-core.ts';
 import { type Braid, rootView } from '../../src/client/kv/kv.ts';
 import type { ConnectOptions } from '../../src/client/core/options.ts';
@@ -911,7 +911,8 @@ export class FullCluster {
     if (this.#isChecked) {
       this.invariants.watchCache(name, core.router.cache);
     }
-    const braid = rootView(core);
+    // Only the clients for nearest reads load the stores first, so that the others still learn them with their first call.
+    const braid = 'zone' in options ? await openData(core) : rootView(core);
     const client: ClientProcess = {
       name,
       braid,

@@ -145,10 +145,10 @@ describe('in a zone that is cut off', () => {
     }),
   );
 
-  test('the stores name the regions that the client has never used', () =>
+  test('the stores name the regions for the first call of a client, with or without a zone', () =>
     Zones.run(async (zones) => {
       await Promise.all([zones.write('a'), zones.write('x')]);
-      const [first, second] = [await zones.connect(), await zones.connect()];
+      const [first, second] = [await zones.connect(), await zones.connect(null)];
       await zones.calm.sleep(6_000);
       zones.cutZone();
       expect(await first.count(all(), ANY_AGE)).toMatchObject({ keys: 2 });

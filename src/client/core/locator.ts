@@ -136,13 +136,6 @@ export class Locator {
     this.#waiting.forEach((call) => call.phase === 'routing' && this.askStores(call));
   }
 
-  /** Learns the stores in the background, unless some are known. Without them, nothing could replace PD. */
-  prepareForOutage(): void {
-    if (this.#addresses.size === 0 && this.#pd.clusterId !== 0n) {
-      void this.loadStores();
-    }
-  }
-
   zoneOf(store: StoreId): string | undefined {
     return this.#zones.get(store);
   }

@@ -906,16 +906,12 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
   /** Returns a view with other default options for its calls. */
   with(options: ReadOptions & MaintenancePolicy & Pick<UpdateOptions, 'explicitDelete'>): Braid<K, V, I> {
     requireKnownOptions('with', options, VIEW_OPTIONS);
-    const choice = readChoiceOf(options, this.#view, true);
-    if (choice.read === 'nearest') {
-      this.#core.router.locator.prepareForOutage();
-    }
     return new Braid(this.#core, {
       ...this.#view,
       timeoutMs: requireTimeoutMs(options.timeoutMs, 'timeoutMs') ?? this.#view.timeoutMs,
       hasDefaultTimeout: options.timeoutMs === undefined && this.#view.hasDefaultTimeout,
       signal: options.signal ?? this.#view.signal,
-      ...choice,
+      ...readChoiceOf(options, this.#view, true),
       explicitDelete: requireFlag(options.explicitDelete ?? this.#view.explicitDelete, 'explicitDelete'),
       policy: requirePolicy(options, this.#view.policy),
     });

@@ -1,8 +1,9 @@
 /** Reads at the nearest replica, on the whole stack. */
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
 import { regionId } from '../../src/base/ids.ts';
 import { all, type ReadOptions, utf8 as text } from '../../src/index.ts';
+import { storeMessage } from '../../src/region/hibernation/liveness.ts';
 import { longTest } from '../support/depth.ts';
 import { importPlanted } from '../support/planted.ts';
 import { SCRIPTS, Zones } from './nearest-scripts.ts';
@@ -187,9 +188,44 @@ describe('in a zone that is cut off', () => {
       await calm.sleep(1_000);
       zones.cutZone();
       expect(await db.get('x', ANY_AGE)).toBe('2');
+      // A late reply to the earlier process has a time of another clock.
+      const regions = replicasOn(zones).map(({ region }) => ({
+        regionId: region.id,
+        version: region.epoch.version,
+        index: 0,
+      }));
+      const { incarnation } = replicasOn(zones)[0]!.ctx.liveness;
+      const reply = { type: 'freshness-reply', incarnation: incarnation + 1, askedAtMs: 0, regions } as const;
+      near.store!.receive(storeMessage(calm.cluster.machines.get(1)!.storeId, near.storeId, reply));
       await expect(db.get('x', { maxStaleMs: 3_600_000 })).rejects.toThrow('the age of the replica is unknown');
     }));
 });
+
+test('a snapshot makes the age of a replica unknown', () =>
+  Zones.run(
+    async (zones) => {
+      const { calm, near } = zones;
+      const db = await warmView(zones);
+      const { id } = await calm.region('a');
+      const asOfMs = () => replicasOn(zones).find(({ region }) => region.id === id)?.freshness?.asOfMs;
+      expect(asOfMs()).toBeGreaterThan(-Infinity);
+      const reconnect = calm.cutOff(near);
+      for (let n = 0; n < 100; n++) {
+        await calm.db.put('a', `${n}`);
+      }
+      await calm.sleep(12_000);
+      const snapshots = vi.spyOn(near.store!, 'snapshotReceived');
+      const receive = near.store!.receive.bind(near.store);
+      near.store!.receive = (message) => void (message.body.type !== 'freshness-reply' && receive(message));
+      reconnect();
+      await calm.until(
+        async () => (await db.get('a', ANY_AGE)) === '99' && zones.sent.at(-1)?.storeId === near.storeId,
+      );
+      expect(snapshots).toHaveBeenCalled();
+      expect(asOfMs()).toBe(-Infinity);
+    },
+    { logGcThreshold: 5, logGcCountLimit: 20 },
+  ));
 
 test('a paused region refuses nearest reads', () =>
   Zones.run(async (zones) => {

@@ -178,7 +178,7 @@ export class WriteBuffer implements WriteTarget {
   }
 
   addOutcome({ key, text }: CommandKey, startTs: bigint, commitTs: bigint): void {
-    this.addRecord(outcomeKey(key, startTs), encodeOutcome(commitTs));
+    this.addRecord([outcomeKey(key, startTs), encodeOutcome(commitTs)]);
     this.#noteOutcome(text, startTs, commitTs);
   }
 
@@ -188,10 +188,10 @@ export class WriteBuffer implements WriteTarget {
   }
 
   /** Adds a record that apply need not find. */
-  addRecord(storedKey: Uint8Array, value: Uint8Array): void {
+  addRecord(record: StoredPair): void {
     this.#assertOpen();
-    (this.#records ??= []).push([storedKey, value]);
-    this.#bytes += storedKey.length + value.length;
+    (this.#records ??= []).push(record);
+    this.#bytes += record[0].length + record[1].length;
   }
 
   put(key: Uint8Array, stored: Uint8Array): void {

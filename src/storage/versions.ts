@@ -64,10 +64,13 @@ export function lockInfoOf(key: Uint8Array, lock: StoredLock): LockInfo {
   };
 }
 
+const oldValueRecord = (key: Uint8Array, commitTs: bigint, old: OldValue): StoredPair => [
+  oldValueKey(key, commitTs),
+  encodeOldValue(old),
+];
+
 function deferOldValue(replaced: ReplacedValues, key: Uint8Array, changedTs: bigint, commitTs: bigint): void {
-  replaced.deferred.push(() => [
-    [oldValueKey(key, commitTs), encodeOldValue({ changedTs, stored: replaced.readWhole(key) })],
-  ]);
+  replaced.deferred.push(() => [oldValueRecord(key, commitTs, { changedTs, stored: replaced.readWhole(key) })]);
 }
 
 /** The records as the commands of one entry read and write them, on top of what earlier entries have buffered. */
@@ -185,7 +188,7 @@ export class TxnRecords {
       if (replaced?.isStub(stored) === true) {
         deferOldValue(replaced, key, changedTs, commitTs);
       } else {
-        this.#buffer.addRecord(oldValueKey(key, commitTs), encodeOldValue({ changedTs, stored }));
+        this.#buffer.addRecord(oldValueRecord(key, commitTs, { changedTs, stored }));
       }
     }
   }

@@ -48,7 +48,7 @@ test('both paths apply a write with one function and one pipeline, and only wait
   );
   const uses = (pattern: RegExp) => sources.flatMap(({ path, code }) => code.match(pattern)?.map(() => path) ?? []);
   const usesInApply = (pattern: RegExp) => uses(pattern).filter((path) => isIn(path, ...paths));
-  expect(uses(/(?<!function\* )\bexecuteObserved\(/g)).toEqual(['src/region/apply/write-entry.ts']);
+  expect(uses(/(?<!function )\bexecuteObserved\(/g)).toEqual(['src/region/apply/write-entry.ts']);
   expect(usesInApply(/\bwriteLazily\(/g)).toEqual(['src/region/apply/pipeline.ts']);
   expect(usesInApply(/\.then\(|\b(?:async|await|Promise)\b/)).toEqual(['src/region/apply/waits.ts']);
 });

@@ -172,7 +172,8 @@ async function tryAllCalls({ channel, context }: Awaited<ReturnType<typeof leade
       [[{ range: undefined }, { reverse: true, startKey: utf8('shop/b'), endKey: NOTHING }], true],
     ] as const) {
       for (const fields of variants.filter((one) => Object.keys(one).every((field) => field in blank))) {
-        await check(fields, isDenied);
+        // This call names the region of a key, which PD's GetRegion also tells every user.
+        await check(fields, isDenied && name !== 'BraidVersions');
       }
     }
   };

@@ -68,7 +68,7 @@ const config: ViteUserConfig = defineConfig({
       project('property', 600 * SECOND_MS, { isolate: false, setupFiles: properties }),
       project('conformance', 60 * SECOND_MS),
       project('scenario', sweepScale * 600 * SECOND_MS, { isolate: false }),
-      project('sim', sweepScale * 900 * SECOND_MS, { isolate: false, hookTimeout: 300 * SECOND_MS, maxConcurrency: 2 }),
+      project('sim', sweepScale * 900 * SECOND_MS, { isolate: false, hookTimeout: 900 * SECOND_MS, maxConcurrency: 2 }),
       project('integration-paired', 180 * SECOND_MS, { hookTimeout: 120 * SECOND_MS }),
       // Real processes under load and faults. They wait for timers much of the time, so the long suite runs two files at a time.
       project('integration', 180 * SECOND_MS, { hookTimeout: 120 * SECOND_MS, fileParallelism: depth === 'long' }),

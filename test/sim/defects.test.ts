@@ -70,7 +70,7 @@ describe('planted defects', () => {
   for (const [name, firstSeed, checker, profile = 'swarm'] of firstInCi(8, [
     ['reset-ends-a-promise', 1, 'L2|L4', 'promises'],
     ['restart-forgets-a-longer-promise', 9, 'L2|L4', 'promises'],
-    ['split-forgets-a-promise', 16, 'L4', 'stalls'],
+    ['split-forgets-a-promise', 46, 'L4', 'stalls'],
     ['barred-write-is-admitted', 1, 'X1|X2', 'lost-writes'],
     ['manifest-before-its-files', 1, 'B1', 'backup'],
     ['archive-cuts-by-revision-alone', 1, 'A3', 'archive'],

@@ -8,6 +8,7 @@ import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
 import { finish } from '../../src/cli/demo/reshape.ts';
 import type { AdminClient } from '../../src/client/admin/admin.ts';
 import type { Finding } from '../../src/client/admin/admin-wire.ts';
+import { amountOf } from '../../src/dashboard/amounts.ts';
 import type { LoadPoint } from '../../src/dashboard/model.ts';
 import { type Braid, connect, prefix, json } from '../../src/index.ts';
 import { CHROMIUM, inspect, launch, open, show } from './browser.ts';
@@ -274,6 +275,18 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     expect(await merge.innerText()).toMatch(/prepare.*catch-up.*commit/s);
     await show(page, `region?id=${source}`);
     await page.getByText(`region does not exist: region ${source} was merged into region ${target}`).waitFor();
+  });
+
+  test('draws the phases of that merge in proportion to their durations', async () => {
+    await show(page, 'overview');
+    const phases = page.locator('.changes > li', { hasText: 'requested: too small' }).locator('.phases .done');
+    await phases.nth(2).waitFor();
+    const durations = (await phases.locator('small').allInnerTexts()).map((text) => Number(amountOf(text)));
+    const bars = await phases.locator('div').all();
+    const widths = await Promise.all(bars.map(async (bar) => Number((await bar.boundingBox())?.width)));
+    // The labels are rounded, and even a phase of 0 ms has a thin bar.
+    const errors = durations.map((ms, i) => Number(widths[i]) / Math.max(...widths) - ms / Math.max(...durations));
+    expect(Math.max(...errors.map(Math.abs))).toBeLessThan(0.1);
   });
 
   test('shows no keys before the visitor signs in', async () => {

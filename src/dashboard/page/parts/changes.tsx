@@ -45,24 +45,31 @@ export function changesOf({ operators, events }: Cluster): Change[] {
   return [...operators.map(changeOf), ...own].sort((a, b) => b.unixMs - a.unixMs);
 }
 
+/** Each phase has a column of the same width, so the length of its bar depends on its duration and not on its label. */
+function Phases({ phases, endMs }: { readonly phases: OperatorRow['phases']; readonly endMs: number }): VNode {
+  const timed = phases.map(({ startedUnixMs = endMs, finishedUnixMs = endMs, ...phase }) => ({
+    ...phase,
+    ms: Math.max(0, finishedUnixMs - startedUnixMs),
+  }));
+  const longestMs = Math.max(1, ...timed.map(({ ms }) => ms));
+  return (
+    <ol class="phases">
+      {timed.map(({ name, state, detail, ms }) => (
+        <li key={name} class={state} title={detail}>
+          <div style={{ width: `${(100 * ms) / longestMs}%` }} />
+          {name} <small>{state === 'done' ? formatAge(ms) : state}</small>
+        </li>
+      ))}
+    </ol>
+  );
+}
+
 function Progress({ operator }: { readonly operator: OperatorRow }): VNode {
   const { id, phases, steps, stepsDone, currentStep, finishedUnixMs, trouble, cancelable } = operator;
   const { nowMs } = useCluster();
-  const endMs = finishedUnixMs ?? nowMs;
   return (
     <div class="progress">
-      {phases.length > 1 && (
-        <ol class="phases">
-          {phases.map(({ name, state, detail, startedUnixMs = endMs, finishedUnixMs: untilMs = endMs }) => {
-            const ms = Math.max(0, untilMs - startedUnixMs);
-            return (
-              <li key={name} class={state} title={detail} style={{ flexGrow: 1 + ms }}>
-                {name} <small>{state === 'done' ? formatAge(ms) : state}</small>
-              </li>
-            );
-          })}
-        </ol>
-      )}
+      {phases.length > 1 && <Phases phases={phases} endMs={finishedUnixMs ?? nowMs} />}
       {finishedUnixMs === undefined && (
         <div class="tools">
           <progress aria-label="Steps done" max={steps} value={stepsDone} />

@@ -1,4 +1,4 @@
-/** Stores that were away while a merge happened: a script for every line of what they find (`docs/internals/merge.md`). */
+/** Stores that were away while a merge happened: a script for every line of what they find (`src/region/merge/cases.md`). */
 import { describe, expect } from 'vitest';
 import { compareBytes, fromUtf8, utf8 } from '../../src/base/bytes.ts';
 import { peerId, storeId } from '../../src/base/ids.ts';

@@ -1,5 +1,5 @@
 /**
- * Processes that stop in the middle of a merge: the crash table of `docs/internals/merge.md`, one script per line, with one store
+ * Processes that stop in the middle of a merge: the crash table of `src/region/merge/cases.md`, one script per line, with one store
  * stopping and with all stores stopping there.
  */
 import { describe, expect } from 'vitest';

@@ -1,8 +1,8 @@
-/** Every id in the tables of `docs/internals/merge.md` has tests in the index, and every name there is the title of a test. */
+/** Every id in the tables of `src/region/merge/cases.md` has tests in the index, and every name there is the title of a test. */
 import { describe, expect, test } from 'vitest';
 import { listFiles, readText } from './source-tree.ts';
 
-const DOC = 'docs/internals/merge.md';
+const DOC = 'src/region/merge/cases.md';
 const RACES = 'src/region/merge/races.md';
 const INDEX = 'test/scenario/merge-index.md';
 

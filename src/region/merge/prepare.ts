@@ -1,6 +1,6 @@
 /**
  * PrepareMerge freezes the source. Its leader proposes it only if no replica can be left behind: each check refuses with a
- * code of its own and changes nothing (`docs/internals/merge.md` lists them as P1 to P10).
+ * code of its own and changes nothing (`cases.md` lists them as P1 to P10).
  *
  * `minIndex` is the first entry that some replica may lack: the smallest position that any of them, learners and the leader
  * included, has acknowledged, plus one. The entries from there up to PrepareMerge are the gap. They stay in the log until

@@ -23,7 +23,7 @@ export interface Client extends AsyncDisposable {
 }
 
 export function sdkClient(
-  { keys, callers, regions, signal }: Plan,
+  { keys, valueBytes, callers, regions, signal }: Plan,
   pd: string,
   { sdk }: Build,
   scratch: string,
@@ -38,7 +38,7 @@ export function sdkClient(
     format: 'esm',
     target: 'node20',
   });
-  const args = [outfile, sdk, pd, String(keys)];
+  const args = [outfile, sdk, pd, String(keys), String(valueBytes)];
   const child = new BenchChild('client', process.execPath, args, { ipc: true });
   return {
     async run(load) {

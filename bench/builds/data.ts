@@ -44,8 +44,8 @@ export function startCluster(
   return startBraid({ directory, program, nodeFlags, storeSettings, pdSettings: PD_SETTINGS });
 }
 
-function storedSet({ client, keys, regions }: Plan, build: Build): StoredSet<Target> {
-  const data = client === 'ycsb' ? dataSet(keys, 1024, KEY_PREFIX) : dataSet(keys);
+function storedSet({ client, keys, valueBytes, regions }: Plan, build: Build): StoredSet<Target> {
+  const data = client === 'ycsb' ? dataSet(keys, 1024, KEY_PREFIX) : dataSet(keys, valueBytes);
   const open = async (directory: string): Promise<Target> => {
     const cluster = await startCluster(build, directory);
     await cutIntoRegions(cluster.pd, data, regions).catch(async (error: unknown) => {

@@ -105,12 +105,14 @@ export function define(command: Command): void {
     .addOption(
       listFlag('--cache <states>', 'whether all or half of the value files are in the page cache', CACHES, 'warm'),
     )
-    .option('--keys <count>', 'rows of 1 KiB', count(1_000, 1e9), 100_000)
+    .option('--keys <count>', 'rows', count(1_000, 1e9), 100_000)
+    .option('--value-bytes <count>', 'of a row, except with go-ycsb', count(16, 2 ** 20), 1024)
     .option('--regions <count>', 'over which the rows are spread', count(1, 1_000), 10)
     .option('--callers <count>', 'of each side', count(1, 10_000), 64)
     .addOption(new Option('--warmup <duration>', 'before each measurement').argParser(duration).default(30_000, '30s'))
     .addOption(new Option('--duration <duration>', 'of each measurement').argParser(duration).default(180_000, '3m'))
     .option('--no-control', 'omit the second copy of the first side, which shows the error')
+    .option('--allocations', 'count the bytes that the stores allocate on their heaps')
     .option('--profiles <directory>', 'save CPU profiles of the servers and archivers, which slows them down')
     .option('--dir <directory>', 'where data sets and packages are kept; must be on a disk', '.tmp/builds')
     .addHelpText(

@@ -2,8 +2,8 @@
 import { WORKLOADS } from '../go-ycsb.ts';
 import type { Build } from './build.ts';
 
-/** Loads run in this order, because the last two leave the regions versioned. */
-export const SDK_LOADS = ['idle', 'get', 'scan', 'put', 'versioned-put', 'transaction'] as const;
+/** Loads run in this order, because the last three leave the regions versioned. */
+export const SDK_LOADS = ['idle', 'get', 'scan', 'put', 'versioned-put', 'transaction', 'timed-transaction'] as const;
 export type SdkLoad = Exclude<(typeof SDK_LOADS)[number], 'idle'>;
 
 export const YCSB_LOADS: readonly string[] = Object.keys(WORKLOADS).map((letter) => `ycsb-${letter.toLowerCase()}`);
@@ -21,12 +21,14 @@ export interface Flags {
   readonly loads: readonly string[];
   readonly cache: readonly Cache[];
   readonly keys: number;
+  readonly valueBytes: number;
   readonly regions: number;
   readonly callers: number;
   readonly warmup: number;
   readonly duration: number;
   readonly control: boolean;
   readonly dir: string;
+  readonly allocations?: true;
   readonly profiles?: string;
 }
 

@@ -7,6 +7,7 @@ import { note } from '../report.ts';
 import { scratchDirectory } from '../scratch.ts';
 import { untilPlain } from '../table/versioned.ts';
 import { cpuUs, readBytes } from '../usage.ts';
+import { allocatedBytes, allocationFlags } from './allocations.ts';
 import { sdkClient, ycsbClient } from './clients.ts';
 import { archiveIn, clusterIn, copyData, prepareData, startCluster } from './data.ts';
 import type { Plan, SideSpec } from './plan.ts';
@@ -40,7 +41,10 @@ async function* openSide(plan: Plan, spec: SideSpec): AsyncGenerator<Side, void>
   using scratch = scratchDirectory(plan.dir);
   await copyData(plan, spec, scratch.path);
   const directory = clusterIn(scratch.path);
-  const nodeFlags = plan.profiles === undefined ? [] : profilerFlags(scratch.path);
+  const nodeFlags = [
+    ...(plan.profiles === undefined ? [] : profilerFlags(scratch.path)),
+    ...(plan.allocations === true ? allocationFlags(scratch.path) : []),
+  ];
   await using cluster = await startCluster(build, directory, nodeFlags);
   await using db = await connect({ pd: cluster.pd, timeoutMs: TIMEOUT_MS, lazy: true });
   // A store that leads more regions gets larger batches, which makes each call cheaper.
@@ -75,6 +79,7 @@ async function* openSide(plan: Plan, spec: SideSpec): AsyncGenerator<Side, void>
       archiver: sumOf(cpuUs, archivers),
       client: client.cpuUs(),
       readBytes: sumOf(readBytes, stores),
+      ...(plan.allocations && { heapBytes: sumOf((pid) => allocatedBytes(scratch.path, pid), stores) }),
     }),
     startProfiles: (target) => startProfiles([...cluster.children, ...archivers], scratch.path, target),
   };

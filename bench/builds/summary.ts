@@ -4,7 +4,10 @@ import { type Column, formatTable } from '../../src/cli/output/table.ts';
 const PROCESSES = ['stores', 'pd', 'archiver', 'client'] as const;
 
 /** The totals since a side started. CPU time is in microseconds, and `readBytes` is what the stores read from the disk. */
-export type Counters = Readonly<Record<(typeof PROCESSES)[number] | 'calls' | 'readBytes', number>>;
+export type Counters = Readonly<Record<(typeof PROCESSES)[number] | 'calls' | 'readBytes', number>> & {
+  /** What the stores have allocated, if that is counted. */
+  readonly heapBytes?: number;
+};
 
 export interface Series {
   readonly label: string;
@@ -51,6 +54,9 @@ export function formatSummary(sides: readonly Series[], seconds: number): string
     column('all-ratio', 3, (side) => ratio(side, all)),
     column('read-bytes', 0, (side) => perCall(side, (counters) => counters.readBytes)),
   ];
+  if (first.samples[0]?.heapBytes !== undefined) {
+    columns.push(column('heap-bytes', 0, (side) => perCall(side, (counters) => counters.heapBytes ?? 0)));
+  }
   const percent = (ratios: number[]): string =>
     `${(100 * Math.max(...ratios.map((one) => Math.abs(one - 1)))).toFixed(1)} %`;
   const error = (side: Series, of: Metric): string =>

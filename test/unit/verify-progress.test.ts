@@ -1,6 +1,6 @@
 /** A resumed suite may skip a gate only if that gate has passed on the same code. */
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
@@ -31,6 +31,12 @@ test('a passed gate is remembered for its own suite', () => {
 test.each(['code.ts', 'new.ts'])('it is forgotten when %s is written', (name) => {
   writeFileSync(join(root, name), 'two');
   expect(new Progress(root, 'soak').resultOf('unit')).toBeUndefined();
+});
+
+test.each(['README.md', 'docs/page.md', 'docs/picture.png'])('it is kept when %s is written', (name) => {
+  mkdirSync(join(root, 'docs'));
+  writeFileSync(join(root, name), 'text');
+  expect(new Progress(root, 'soak').resultOf('unit')).toEqual(PASSED);
 });
 
 test.each([{ failed: 1 }, { passed: 0, skipped: 3 }])('it is forgotten after a run with %o', (counts) => {

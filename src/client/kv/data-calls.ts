@@ -61,11 +61,14 @@ export const GET_TIME: CallKind<Keys, Records> = {
 
 const withoutValue = ({ key }: OneKey, context: WireContext) => ({ context, keys: [key], keysOnly: true });
 
+/** A store that has started without PD gives an earlier time, so the remaining TTL is then an upper bound. */
 export const GET_EXPIRY: CallKind<OneKey, Records> = {
   ...byKey('ttl'),
   method: dataMethods.get.path,
   isWrite: false,
-  ...batched('BraidGet', dataMethods.get, withoutValue, recordsOf),
+  ...batched('BraidGet', dataMethods.get, withoutValue, (reply) =>
+    recordsOf({ ...reply, nowMs: reply.passedMs ?? reply.nowMs }),
+  ),
 };
 
 export const HAS: CallKind<OneKey, boolean> = {

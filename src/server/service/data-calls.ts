@@ -30,7 +30,8 @@ export const get: Handler<'BraidGet'> = ({ access }, { context, keys, keysOnly }
   access.get(context, call, keys, fail, (values) => {
     const entries: Entry[] = [];
     values.forEach((value, i) => value && entries.push(entryOf(keys[i] as Uint8Array, value, keysOnly)));
-    respond({ error: '', entries, nowMs: access.nowMs() });
+    const nowMs = access.nowMs();
+    respond({ error: '', entries, nowMs, passedMs: nowMs === 0 ? access.passedMs() : undefined });
   });
 
 export const awaitLeader: Handler<'BraidGet'> = ({ access, backend }, { context, leaderWait }, call, respond, fail) =>

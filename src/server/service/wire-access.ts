@@ -235,6 +235,11 @@ export class WireAccess {
     return this.#options.cluster.nowMs() ?? 0;
   }
 
+  /** Returns the time from which a read counts the rest of a TTL. A store that has started without PD knows it from its log. */
+  passedMs(): number {
+    return Math.floor(this.#options.cluster.passedMs() ?? 0);
+  }
+
   /** Returns the end of a TTL that begins now. For both, 0 means that the value never expires. */
   expiryOf(ttlMs: number): number {
     return ttlMs === 0 ? 0 : this.nowMs() + ttlMs;

@@ -20,7 +20,7 @@ export const getTimeToLive: Handler<'RawGetKeyTTL'> = ({ access }, { context, ke
   access.get(context, call, [key], fail, ([found]) =>
     respond({
       error: '',
-      ttl: found === undefined ? 0 : secondsLeft(found.expireAtMs, access.nowMs()),
+      ttl: found === undefined ? 0 : secondsLeft(found.expireAtMs, access.passedMs()),
       notFound: found === undefined,
     }),
   );

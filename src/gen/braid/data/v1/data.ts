@@ -70,6 +70,8 @@ export interface GetReply {
   entries: Entry[];
   /** Cluster time of the read, Unix milliseconds; 0 = not known, nothing has expired then. */
   nowMs: number;
+  /** If now_ms is 0, an earlier cluster time that the store knows from its log. It is too early to start a TTL from. */
+  passedMs?: number | undefined;
 }
 
 export interface WriteRequest {
@@ -685,7 +687,7 @@ export const LeaderWait: MessageFns<LeaderWait> = {
 };
 
 function createBaseGetReply(): GetReply {
-  return { regionError: undefined, error: "", entries: [], nowMs: 0 };
+  return { regionError: undefined, error: "", entries: [], nowMs: 0, passedMs: undefined };
 }
 
 export const GetReply: MessageFns<GetReply> = {
@@ -701,6 +703,9 @@ export const GetReply: MessageFns<GetReply> = {
     }
     if (message.nowMs !== 0) {
       writer.uint32(32).uint64(message.nowMs);
+    }
+    if (message.passedMs !== undefined) {
+      writer.uint32(40).uint64(message.passedMs);
     }
     return writer;
   },
@@ -748,6 +753,14 @@ export const GetReply: MessageFns<GetReply> = {
             }
 
             message.nowMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.passedMs = longToNumber(reader.uint64());
             continue;
           }
         }

@@ -66,6 +66,8 @@ export class Lease {
 
 /** A forward difference between the clocks below this is rounding, or a clock that is being slewed. */
 const SKEW_MIN_MS = 2;
+/** A smaller difference may come from a process that was preempted between its readings of the two clocks. */
+const SUSPENSION_MIN_MS = 1_000;
 
 /**
  * Time for leases. A virtual machine that is suspended may find its monotonic clock where it left it, while others have
@@ -78,6 +80,7 @@ export class LeaseClock {
   #skewMs: number;
   /** What the wall clock gained so far. */
   #gainedMs = 0;
+  #suspendedAtMs = -Infinity;
 
   constructor(clock: { monoMs(): number; wallMs(): number }) {
     this.#clock = clock;
@@ -89,11 +92,20 @@ export class LeaseClock {
     return this.#clock.monoMs() + this.#gainedMs - thenMs;
   }
 
+  /** Returns the time since `thenMs`, or Infinity if the machine was suspended meanwhile: only the wall clock tells for how long. */
+  elapsedMs(thenMs: number): number {
+    const nowMs = this.nowMs();
+    return thenMs > this.#suspendedAtMs ? nowMs - thenMs : Infinity;
+  }
+
   /** Never goes back, and is never slower than the monotonic clock. */
   nowMs(): number {
     const monoMs = this.#clock.monoMs();
     const skewMs = this.#clock.wallMs() - monoMs;
     const gainedMs = skewMs - this.#skewMs;
+    if (gainedMs >= SUSPENSION_MIN_MS) {
+      this.#suspendedAtMs = monoMs + this.#gainedMs;
+    }
     if (gainedMs >= SKEW_MIN_MS) {
       this.#gainedMs += gainedMs;
     }

@@ -60,7 +60,7 @@ export class NearestReads {
 
   /** Returns the refusal of a read that has met a lock of this transaction, unless the lock is recent enough. */
   lockError(region: RegionId, startTs: bigint, maxStaleMs: number): RegionError | undefined {
-    const age = ageMs(this.#lockAges.momentBefore(startTs), this.#ctx.leaseClock.nowMs());
+    const age = ageMs(this.#lockAges.momentBefore(startTs), this.#ctx.leaseClock);
     return staleError(region, 'a locked key', age, maxStaleMs);
   }
 
@@ -79,7 +79,7 @@ export class NearestReads {
     return staleError(
       replica.regionId,
       'the replica',
-      ageMs(replica.freshness?.asOfMs ?? -Infinity, nowMs),
+      ageMs(replica.freshness?.asOfMs ?? -Infinity, this.#ctx.leaseClock),
       maxStaleMs,
     );
   }

@@ -9,7 +9,7 @@
  *  that index is applied in that version ─► fresh as of the noted time
  * ```
  *
- * All times are on this store's lease clock, which also counts the time that a machine was suspended. Nothing here is stored, so
+ * All times are on this store's lease clock, and a time before a suspension of the machine has no known age. Nothing here is stored, so
  * a replica has no freshness after a restart.
  */
 import { NO_ITEMS } from '../../base/short-list.ts';

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import { findStaleRead } from '../../../jepsen-lite/checker/staleness.ts';
 import type { Region } from '../../../src/meta/region.ts';
+import { LeaseClock } from '../../../src/raft/lease.ts';
 import { ageMs } from '../../../src/region/freshness/age.ts';
 import {
   addRenewal,
@@ -58,7 +59,22 @@ test.each([
 });
 
 test('an age allows for a slow clock', () => {
-  expect([ageMs(1_000, 1_080), ageMs(-Infinity, 0)]).toEqual([90, Infinity]);
+  const clock = new LeaseClock({ monoMs: () => 1_080, wallMs: () => 0 });
+  expect([ageMs(1_000, clock), ageMs(-Infinity, clock)]).toEqual([90, Infinity]);
+});
+
+test.each([
+  [-5_000, 0],
+  [999, 999],
+  [1_000, Infinity],
+])('after the wall clock has gained %i ms, an earlier time is %d ms old', (gainMs, elapsedMs) => {
+  let wallMs = 0;
+  const clock = new LeaseClock({ monoMs: () => 500, wallMs: () => wallMs });
+  for (let round = 0; round < 2; round++) {
+    const beforeMs = clock.nowMs();
+    wallMs += gainMs;
+    expect([clock.elapsedMs(beforeMs), clock.elapsedMs(clock.nowMs())]).toEqual([elapsedMs, 0]);
+  }
 });
 
 test('a lock is dated by the newest timestamp below its start', async () => {

@@ -35,7 +35,7 @@ import type { RunFailure, RunResult } from './run-result.ts';
 import { READY_MS, Watchers } from './watchers.ts';
 import { WorldError } from './world-error.ts';
 import type { StaleRead } from '../../jepsen-lite/checker/staleness.ts';
-import { drawBoundMs, hasStaleReaders, judgeStaleReads, readWithSdk } from './stale-readers.ts';
+import { hasStaleReaders, judgeStaleReads, keepReading } from './stale-readers.ts';
 
 /** Virtual time the cluster has to come to rest after everything healed. */
 const CONVERGE_MS = 120_000;
@@ -75,7 +75,7 @@ export class FullWorld {
   readonly story: Story;
   readonly #checks: Record<string, number> = {};
   readonly counts: OperationCounts = { ok: 0, failed: 0, unknown: 0 };
-  readonly #staleReads: StaleRead[] = [];
+  #staleReads: readonly StaleRead[] = [];
   #stopping = false;
 
   constructor(simCase: FullCase, options: FullRunOptions) {
@@ -492,19 +492,12 @@ export class FullWorld {
   }
 
   async #staleReader(): Promise<void> {
-    const { cluster } = this;
-    const rng = cluster.rng.fork('stale-reader');
     const keys = Array.from({ length: this.simCase.config.keys }, (_, i) => registerKey(i));
-    const client = await cluster.connect('stale-reader');
-    // No fault kills it, so that it keeps its routes through an outage of PD.
-    cluster.clients.delete(client);
-    while (!this.#stopping) {
-      const read = { callNs: this.#nowNs(), maxStaleMs: drawBoundMs(rng), by: client.name };
-      const first = rng.below(keys.length);
-      this.#staleReads.push(...(await readWithSdk(client.braid, rng, keys.slice(first, first + 3), read)));
-      await this.sleep(rng.below(200));
-    }
-    client.braid.destroy();
+    this.#staleReads = await keepReading(
+      this,
+      () => keys,
+      () => this.#stopping,
+    );
   }
 
   /** PD1: ids and timestamps, asked for on the wire while the placement service comes and goes. */

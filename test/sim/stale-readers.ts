@@ -7,6 +7,7 @@ import type { Braid } from '../../src/client/kv/kv.ts';
 import { decodeDataValue } from '../../src/codec/data-value.ts';
 import { dataKey } from '../../src/engine/index.ts';
 import type { Rng } from '../../src/env/rng.ts';
+import type { FullWorld } from './full-world.ts';
 import type { StoreCluster } from './store-cluster.ts';
 import { WorldError } from './world-error.ts';
 
@@ -72,7 +73,31 @@ export async function readWithSdk(
   }
 }
 
-export const drawBoundMs = (rng: Rng): number => rng.pick(BOUNDS_MS);
+/** Runs a client that reads neighboring keys with changing bounds. `keysNow` returns them in ascending order. */
+export async function keepReading(
+  world: FullWorld,
+  keysNow: () => readonly string[],
+  isOver: () => boolean,
+  { pauseMs, ...options }: { readonly pauseMs: number; readonly timeoutMs?: number } = { pauseMs: 200 },
+): Promise<StaleRead[]> {
+  const { cluster, history } = world;
+  const rng = cluster.rng.fork('stale-reader');
+  const client = await cluster.connect('stale-reader', options);
+  // No fault kills it, so that it keeps its routes through an outage of PD.
+  cluster.clients.delete(client);
+  const reads: StaleRead[] = [];
+  while (!isOver()) {
+    const keys = keysNow();
+    if (keys.length > 0) {
+      const read = { callNs: history.nowNs(), maxStaleMs: rng.pick(BOUNDS_MS), by: client.name };
+      const first = rng.below(keys.length);
+      reads.push(...(await readWithSdk(client.braid, rng, keys.slice(first, first + 3), read)));
+    }
+    await world.sleep(rng.below(pauseMs));
+  }
+  client.braid.destroy();
+  return reads;
+}
 
 export function judgeStaleReads(reads: readonly StaleRead[], events: readonly HistoryEvent[]): void {
   const operations = reads.length === 0 ? [] : operationsOf(events);

@@ -16,7 +16,9 @@ import { ClientDiedError, type ClientProcess } from '../full-cluster.ts';
 import { FullNemesis, ledRegions } from '../full-nemesis.ts';
 import { type FullRunOptions, FullWorld } from '../full-world.ts';
 import { nameOf, recordsOn } from '../invariants/txn/disks.ts';
+import { LoggedStaleReads } from '../logged-stale-reads.ts';
 import type { RunResult } from '../run-result.ts';
+import { hasStaleReaders } from '../stale-readers.ts';
 import { WorldError } from '../world-error.ts';
 import { type KeyGroup, keysOf, type Style, type TxnConfig } from './case.ts';
 import { doomMerge, killClients, order, repeatRequests } from './faults.ts';
@@ -33,6 +35,7 @@ const FINAL_READS_MAX = 20;
 
 export class TxnWorld extends FullWorld {
   readonly #txn: TxnConfig;
+  readonly #staleReads = hasStaleReaders(this.simCase.seed) ? new LoggedStaleReads(this) : undefined;
   #nextValue = 0;
   #beganMs = 0;
   protected isOver = false;
@@ -57,6 +60,7 @@ export class TxnWorld extends FullWorld {
     repeatRequests(cluster, own, { ...faults, rng: cluster.rng.fork('repeats'), chance: this.#txn.repeatChance });
     this.#beganMs = cluster.scheduler.nowMs;
     const clients = Promise.all(Array.from({ length: config.clients }, (_, n) => this.work(n)));
+    const staleReader = this.#staleReads?.readUntil(() => this.isOver);
     for (const action of schedule) {
       const act = (): void => {
         if (action.kind !== 'retarget') {
@@ -72,7 +76,7 @@ export class TxnWorld extends FullWorld {
     this.isOver = true;
     nemesis.heal();
     this.story.note('all faults healed');
-    await this.pump(clients, LIMIT_MS, 'the last answers of clients');
+    await this.pump(Promise.all([clients, staleReader]), LIMIT_MS, 'the last answers of clients');
     await this.pump(this.readAll(own), LIMIT_MS, 'the last reads');
     await this.pump(
       Promise.resolve(watch?.finish(cluster.invariants.model.txn.ledger)),
@@ -112,6 +116,7 @@ export class TxnWorld extends FullWorld {
     this.assertNoFailStop();
     invariants.checkDisksAtRest();
     invariants.txnAnswers.judge();
+    this.#staleReads?.judge();
     const [problem] = checkHistory(this.history.events).problems;
     if (problem !== undefined) {
       throw new WorldError('TX5', `${problem.promise}: ${problem.text}`);
@@ -174,7 +179,10 @@ export class TxnWorld extends FullWorld {
   actorOf(client: ClientProcess, group: KeyGroup, rng: Rng, style: Style = 'sdk'): Actor {
     const { history, cluster } = this;
     const { txnAnswers } = cluster.invariants;
-    const onOutcome = (startTs: bigint, commitTs: bigint): void => txnAnswers.claim(client.name, startTs, commitTs);
+    const onOutcome = (startTs: bigint, commitTs: bigint): void => {
+      txnAnswers.claim(client.name, startTs, commitTs);
+      this.#staleReads?.noteDecision(startTs);
+    };
     const transactor: Transactor =
       style !== 'sdk'
         ? tikvTransactor(client.core, rng, onOutcome, style === 'pessimistic')

@@ -18,7 +18,9 @@ import type { FullAction, FullCase } from '../full-case.ts';
 import { errorCode, registerKeys } from '../full-clients.ts';
 import { FullNemesis, ledRegions } from '../full-nemesis.ts';
 import { type FullRunOptions, FullWorld } from '../full-world.ts';
+import { LoggedStaleReads } from '../logged-stale-reads.ts';
 import type { RunResult } from '../run-result.ts';
+import { hasStaleReaders } from '../stale-readers.ts';
 import { WorldError } from '../world-error.ts';
 import { Deaths } from './deaths.ts';
 
@@ -32,6 +34,7 @@ class UnhealedWorld extends FullWorld {
   readonly #deaths = new Deaths(this.cluster);
   readonly #written: string[] = [];
   readonly #requests: Promise<void>[] = [];
+  readonly #staleReads = hasStaleReaders(this.simCase.seed) ? new LoggedStaleReads(this) : undefined;
   #replicas = 3;
 
   override async run(): Promise<void> {
@@ -51,7 +54,11 @@ class UnhealedWorld extends FullWorld {
         kind: `nemesis:${action.kind}`,
       });
     }
-    const writer = this.#write(braid);
+    const endMs = cluster.scheduler.nowMs + config.durationMs;
+    const clients = Promise.all([
+      this.#write(braid),
+      this.#staleReads?.readUntil(() => cluster.scheduler.nowMs >= endMs),
+    ]);
     await this.#checkUntil(() => false, config.durationMs);
     const voters = await this.pump(this.#makeFeasible(admin), SETUP_MS, 'the last changes');
     if (!(await this.#checkUntil(() => this.#isRepaired(voters), config.storeDownMs + REPAIR_MS))) {
@@ -59,10 +66,11 @@ class UnhealedWorld extends FullWorld {
     }
     this.countCheck('converged');
     await this.pump(
-      writer.then(() => this.#checkData(braid)),
+      clients.then(() => this.#checkData(braid)),
       SETUP_MS,
       'the last reads',
     );
+    this.#staleReads?.judge();
   }
 
   async #checkUntil(isDone: () => boolean, limitMs: number): Promise<boolean> {

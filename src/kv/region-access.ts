@@ -23,7 +23,7 @@ import { CLOCK_MARGIN_MS } from '../region/txn/write-time.ts';
 import { type MeteredEngine, RepeatReadError } from '../storage/metered-engine.ts';
 import { readValuePage } from '../storage/values.ts';
 import { rangeAfter, rangeThrough, readRows, unsettledStates } from '../storage/versions.ts';
-import { type ExpiredValue, fixedTime, liveValue, NotNowError, type ReadTime } from './stored-value.ts';
+import { type ExpiredValue, fixedTime, liveValue, NotNowError, type ReadTime, timeWithin } from './stored-value.ts';
 import type { Clock } from '../env/clock.ts';
 import { whenPermitted } from './txn/permit.ts';
 import { hasLock, PlainReads } from './txn/plain-reads.ts';
@@ -124,7 +124,7 @@ export class RegionAccess {
         ? this.get(header, replicaRead, keys, refused, found, maxStaleMs)
         : refused(readErrorOf(this.#options, failure));
     const onStored = (stored: Stored, time = cluster): void =>
-      this.#answerGet(header, keys, stored, time, maxStaleMs === undefined, failed, found);
+      this.#answerGet(header, keys, stored, timeWithin(time, maxStaleMs), maxStaleMs === undefined, failed, found);
     backend.read({
       header,
       keys,
@@ -207,7 +207,8 @@ export class RegionAccess {
     entryOf: (key: Uint8Array, value: DataValue) => Entry,
   ): Promise<Page<Entry>> {
     const engine = this.#engine;
-    const { range, reverse, maxBytes, isCacheable, snapshot, time, maxStaleMs } = request;
+    const { range, reverse, maxBytes, isCacheable, snapshot, maxStaleMs } = request;
+    const time = timeWithin(request.time, maxStaleMs);
     const limit = Math.max(request.limit, Math.min(EXPIRED_PAGE_KEYS, (range.expired ?? 0) * EXPIRED_PAGE_GROWTH));
     const page =
       typeof range.readsAt === 'bigint'

@@ -13,6 +13,10 @@ export function fixedTime(time: ReadTime): ReadTime {
   return { passedMs: () => nowMs, awaitsTime: () => isAwaited };
 }
 
+/** A read that accepts data of any age also accepts a value that expired while the store was down, so it does not wait for PD. */
+export const timeWithin = (time: ReadTime, maxStaleMs: number | undefined): ReadTime =>
+  maxStaleMs === Infinity ? { passedMs: () => time.passedMs(), awaitsTime: () => false } : time;
+
 export const TIME_UNKNOWN = 'this store does not know the cluster time yet';
 
 /** The read can be answered a little later, or by another store. */

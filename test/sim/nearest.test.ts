@@ -43,11 +43,14 @@ describe('the promise', () => {
     await expect(planted.SCRIPTS[script]()).rejects.toThrow(/had been acknowledged \d+ ms earlier/);
   });
 
-  longTest.each(['merge-storm', 'full'] as const)('is checked in the profile %s', async (profile) => {
-    const { failure, stats } = await runCase(draw(profile, 4));
-    expect(failure).toBeUndefined();
-    expect(stats.checks['nearest reads'] ?? stats.actions['nearest reads']).toBeGreaterThan(10);
-  });
+  longTest.each(['merge-storm', 'full', 'transactions', 'swarm', 'unhealed'] as const)(
+    'is checked in the profile %s',
+    async (profile) => {
+      const { failure, stats } = await runCase(draw(profile, 4));
+      expect(failure).toBeUndefined();
+      expect(stats.checks['nearest reads'] ?? stats.actions['nearest reads']).toBeGreaterThan(10);
+    },
+  );
 });
 
 test('every kind of read is served in the zone, and calls that write read at the leader', () =>
@@ -168,6 +171,42 @@ describe('in a zone that is cut off', () => {
       zones.cutZone();
       expect(await db.get('a', ANY_AGE)).toBe('1');
     }));
+
+  test('a suspension makes the age unknown until the next renewal', () =>
+    Zones.run(async (zones) => {
+      const { calm, near } = zones;
+      const db = (await warmView(zones)).with({ maxStaleMs: 3_600_000 });
+      zones.cutZone();
+      calm.cluster.jumpWall(near.id, 2_000);
+      await expect(db.get('a')).rejects.toThrow('the age of the replica is unknown');
+      calm.cluster.network.blocks.clear();
+      await calm.until(() => db.get('a').then(() => zones.sent.at(-1)?.storeId === near.storeId));
+    }));
+
+  test.each(['plain', 'versioned'])('only Infinity serves a TTL before the time is known, in a %s region', (kind) =>
+    Zones.run(async (zones) => {
+      const { calm, near } = zones;
+      await calm.db.put('a', '1', { ttlMs: 600_000 });
+      await calm.db.put('b', '2', { ttlMs: 500 });
+      if (kind === 'versioned') {
+        await zones.write('c', 'x');
+      }
+      const db = await warmView(zones);
+      zones.cutZone();
+      // A simulated store cannot start without PD, so this stands for its restart.
+      const { cluster } = near.store!;
+      const passedMs = cluster.passedMs();
+      Object.assign(cluster, { awaitsTime: () => true, nowMs: () => undefined, passedMs: () => passedMs });
+      expect(await db.getMany(['a', 'b'], ANY_AGE)).toEqual(['1', undefined]);
+      const keys = { start: utf8('a'), end: utf8('c') };
+      for (const options of [ANY_AGE, { ...ANY_AGE, details: true }]) {
+        expect(await db.scan(keys, options).toArray()).toMatchObject([{ key: 'a', value: '1' }]);
+      }
+      expect(await db.count(keys, ANY_AGE)).toMatchObject({ keys: 1 });
+      expect(await db.ttl('a', ANY_AGE)).toBeCloseTo(598_000, -4);
+      await expect(db.get('a', { timeoutMs: 500 })).rejects.toThrow(/500 ms/);
+    }),
+  );
 
   test('values expire without a write, and a restarted replica serves only reads without a bound', () =>
     Zones.run(async (zones) => {

@@ -149,6 +149,15 @@ describe('in a zone that is cut off', () => {
     }),
   );
 
+  test('a client knows the stores as soon as it has connected', () =>
+    Zones.run(async (zones) => {
+      await zones.calm.db.put('a', '1');
+      await zones.calm.sleep(500);
+      const db = (await zones.connect()).withCodec(TEXT);
+      zones.cutZone();
+      expect(await db.get('a', ANY_AGE)).toBe('1');
+    }));
+
   test('the stores name the regions for the first call of a client, with or without a zone', () =>
     Zones.run(async (zones) => {
       await Promise.all([zones.write('a'), zones.write('x')]);

@@ -161,6 +161,28 @@ test('a client whose transactions keep writing claims no old values, until one o
     expect(await readAround(false, ['a', 'x'])).toEqual(['3', '4', 1]);
   }));
 
+test('a writer with snapshot isolation claims old values, also after many other writers', () =>
+  CalmCluster.run(['m'], async (calm) => {
+    const db = viewOf({ db: (await calm.cluster.connect('client-2', { timeoutMs: undefined })).braid });
+    const overwrite = (value: string) => Promise.all(['a', 'c'].map((key) => viewOf(calm).put(key, value)));
+    await overwrite('old');
+    for (let i = 0; i < 20; i++) {
+      await db.transaction(async (tx) => tx.put('b', (await tx.get('a')) ?? ''));
+    }
+    // The claims of the first writers expire.
+    await calm.sleep(11_000);
+    const seen = await db.transaction(
+      async (tx) => {
+        const first = await tx.get('a');
+        await overwrite('new');
+        tx.put('b', 'written');
+        return [first, await tx.get('c')];
+      },
+      { isolation: 'snapshot' },
+    );
+    expect(seen).toEqual(['old', 'old']);
+  }));
+
 test('commits keep old values only for a reader, also in a region whose store has not heard of that reader', () =>
   CalmCluster.run(['m'], async (calm) => {
     const db = viewOf(calm);

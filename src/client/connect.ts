@@ -1,4 +1,5 @@
 /** Opens a connection on a given Env, so that the simulator runs the SDK as it is. */
+import { withinTime } from '../env/time-limit.ts';
 import { withCaller } from './core/caller-stack.ts';
 import { ClientCore } from './core/client-core.ts';
 import { FIND_LEADER } from './kv/find-leader.ts';
@@ -16,7 +17,10 @@ export async function connectWith(env: ClientEnv, options: ConnectOptions): Prom
 export async function openData(core: ClientCore): Promise<Braid> {
   if (!core.options.lazy) {
     // The first call would need the stores anyway, and a nearest read must find them even if PD is unreachable by then.
-    await core.router.locator.loadStores();
+    // A slow answer is not an error, and arrives in the background.
+    const { clock } = core.env;
+    const leftMs = Math.max(0, core.createdMs + core.options.connectTimeoutMs - clock.monoMs());
+    await withinTime(clock, leftMs, [], () => core.router.locator.loadStores()).catch(() => undefined);
   }
   return rootView(core);
 }

@@ -2,6 +2,7 @@
 import { describe, expect, test, vi } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
 import { regionId } from '../../src/base/ids.ts';
+import { openData } from '../../src/client/connect.ts';
 import { all, type ReadOptions, utf8 as text } from '../../src/index.ts';
 import { storeMessage } from '../../src/region/hibernation/liveness.ts';
 import { longTest } from '../support/depth.ts';
@@ -78,6 +79,16 @@ test('every kind of read is served in the zone, and calls that write read at the
       break;
     }
     expect(storesAsked(zones)).not.toContain(zones.near.storeId);
+  }));
+
+test('connect waits for the list of stores only until its deadline', () =>
+  Zones.run(async ({ calm }) => {
+    const { scheduler } = calm.cluster;
+    const startMs = scheduler.nowMs;
+    const { core } = await calm.cluster.connect('client-2', { connectTimeoutMs: 300 });
+    core.pd.getAllStores = () => calm.sleep(2_000).then(() => []);
+    await openData(core);
+    expect(scheduler.nowMs - startMs).toBeCloseTo(300, -2);
   }));
 
 test('a client without a zone chooses by round trips', () =>

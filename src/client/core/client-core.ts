@@ -69,6 +69,8 @@ export class ClientCore {
   readonly sharedHold: object = {};
   /** What acts for this connection's contenders for each lock, by the lock's key in Latin-1. */
   readonly lockQueues: Map<string, object> = new Map();
+  /** The monotonic time from which `connectTimeoutMs` counts. */
+  readonly createdMs: number;
   readonly #destroyed = new AbortController();
   #ended: Promise<void> | undefined;
   #closeLimitMs: number | undefined;
@@ -86,6 +88,7 @@ export class ClientCore {
   ) {
     this.env = options.log === undefined ? env : { ...env, log: options.log };
     this.options = options;
+    this.createdMs = env.clock.monoMs();
     const tracer = (options.onTrace ?? env.telemetry) === undefined ? undefined : new Tracer(this.env, options.onTrace);
     this.tracer = tracer;
     this.pd = new PdClient({ env: this.env, endpoints: options.pd, name: options.name, tracer });

@@ -19,13 +19,12 @@ const TOUCH_MS = 1_000;
 
 const [sdk, pd, keys, valueBytes] = process.argv.slice(2) as [string, string, string, string];
 const build = (await import(pathToFileURL(sdk).href)) as { connect: typeof connect };
-const withDefaults = await build.connect({ pd, connectTimeoutMs: TIMEOUT_MS });
-const db = withDefaults.with({ timeoutMs: TIMEOUT_MS });
+const db = await build.connect({ pd, timeoutMs: TIMEOUT_MS, connectTimeoutMs: TIMEOUT_MS });
 const data = dataSet(Number(keys), Number(valueBytes));
 
 function operationFor(load: SdkLoad): Operation {
-  return load === 'transaction' || load === 'timed-transaction'
-    ? (random) => rewrite(load === 'transaction' ? withDefaults : db, twoKeys(data, random))
+  return load === 'transaction'
+    ? (random) => rewrite(db, twoKeys(data, random))
     : operationOf(load === 'versioned-put' ? 'put' : load, new BraidTarget(db), data);
 }
 

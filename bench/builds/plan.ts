@@ -2,8 +2,8 @@
 import { WORKLOADS } from '../go-ycsb.ts';
 import type { Build } from './build.ts';
 
-/** Loads run in this order, because the last three leave the regions versioned. */
-export const SDK_LOADS = ['idle', 'get', 'scan', 'put', 'versioned-put', 'transaction', 'timed-transaction'] as const;
+/** Loads run in this order, because the last two leave the regions versioned. */
+export const SDK_LOADS = ['idle', 'get', 'scan', 'put', 'versioned-put', 'transaction'] as const;
 export type SdkLoad = Exclude<(typeof SDK_LOADS)[number], 'idle'>;
 
 export const YCSB_LOADS: readonly string[] = Object.keys(WORKLOADS).map((letter) => `ycsb-${letter.toLowerCase()}`);

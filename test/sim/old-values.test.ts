@@ -121,47 +121,7 @@ test.each([
   }),
 );
 
-test('a client whose transactions keep writing claims no old values, until one of them only reads', () =>
-  CalmCluster.run(['m'], async (calm) => {
-    const db = viewOf({ db: (await calm.cluster.connect('client-3', { timeoutMs: undefined })).braid });
-    const other = viewOf({ db: (await calm.cluster.connect('client-2')).braid });
-    let puts = 0;
-    /** Returns the values that the last run has seen, and the number of runs. */
-    const readAround = async (writes: boolean, overwritten: readonly string[], options = {}) => {
-      let runs = 0;
-      const seen = await db.transaction(async (tx) => {
-        const first = await tx.get('a');
-        for (const key of runs++ === 0 ? overwritten : []) {
-          await other.put(key, String(++puts));
-        }
-        const values = [first, await tx.get('x')];
-        if (writes) {
-          tx.put('b', 'written');
-        }
-        return values;
-      }, options);
-      return [...seen, runs];
-    };
-    const write = async (count: number) => {
-      for (let i = 0; i < count; i++) {
-        await db.transaction(async (tx) => tx.put('b', (await tx.get('x')) ?? ''));
-      }
-      await calm.sleep(2_500);
-    };
-    await other.put('a', '0');
-    await write(20);
-    // A transaction with a timeout claims old values, so it reads that `x` is absent and then has a conflict.
-    expect(await readAround(true, ['x'], { timeoutMs: 60_000 })).toEqual(['0', '1', 2]);
-    await write(1);
-    // A missing value moves the start timestamp, which costs a run only if an earlier read has changed too.
-    expect(await readAround(true, ['x'])).toEqual(['0', '2', 1]);
-    await write(1);
-    expect(await readAround(false, ['a', 'x'])).toEqual(['3', '4', 2]);
-    await write(20);
-    expect(await readAround(false, ['a', 'x'])).toEqual(['3', '4', 1]);
-  }));
-
-test('a writer with snapshot isolation claims old values, also after many other writers', () =>
+test.each(['serializable', 'snapshot'] as const)('after many writers, a %s reader still runs only once', (isolation) =>
   CalmCluster.run(['m'], async (calm) => {
     const db = viewOf({ db: (await calm.cluster.connect('client-2', { timeoutMs: undefined })).braid });
     const overwrite = (value: string) => Promise.all(['a', 'c'].map((key) => viewOf(calm).put(key, value)));
@@ -175,13 +135,16 @@ test('a writer with snapshot isolation claims old values, also after many other 
       async (tx) => {
         const first = await tx.get('a');
         await overwrite('new');
-        tx.put('b', 'written');
+        if (isolation === 'snapshot') {
+          tx.put('b', 'written');
+        }
         return [first, await tx.get('c')];
       },
-      { isolation: 'snapshot' },
+      { isolation },
     );
     expect(seen).toEqual(['old', 'old']);
-  }));
+  }),
+);
 
 test('commits keep old values only for a reader, also in a region whose store has not heard of that reader', () =>
   CalmCluster.run(['m'], async (calm) => {

@@ -9,9 +9,6 @@ const SHORT_CLAIM_MS = 10_000;
 /** An idle client repeats other claims at this interval, because PD may have a new leader. */
 const REPEAT_MS = 2_000;
 
-/** If so many transactions have read and then written, and none has only read, the next one is expected to write too. */
-const WRITERS_MIN = 16;
-
 export interface OpenReader {
   readonly sinceMs: number;
   readonly dueMs: number;
@@ -32,7 +29,6 @@ export class OpenReaders {
   /** Whether PD may have a claim that is worth withdrawing. */
   #isClaimed = false;
   #timer: TimerId | undefined;
-  #writers = 0;
 
   /** @param send requests a timestamp, and never rejects */
   constructor(env: ClientEnv, send: () => Promise<unknown>) {
@@ -42,17 +38,6 @@ export class OpenReaders {
 
   get isClaimed(): boolean {
     return this.#isClaimed;
-  }
-
-  /** A serializable transaction that writes has no use for old values, because it cannot commit after it has read one. */
-  get expectsWriter(): boolean {
-    return this.#writers >= WRITERS_MIN;
-  }
-
-  /** Call this when the function of a transaction that has read returns. */
-  noteReturned(hasWritten: boolean): void {
-    // Concurrent writers would soon outnumber a reader again, so it is never forgotten.
-    this.#writers = hasWritten ? this.#writers + 1 : -Infinity;
   }
 
   /** Call this before the reader requests its timestamp. It ends at `dueMs` unless it is closed earlier. */

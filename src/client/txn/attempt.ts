@@ -71,8 +71,6 @@ export class Attempt implements Source {
   mustRestart = false;
   /** The first key of the last read that was too early. */
   earlyKey: Uint8Array | undefined;
-  /** Reads of single keys claim no old values, until one of them misses its value. */
-  isExpectedToWrite = false;
 
   /** @param hasRestarted an earlier attempt was too early for one of its regions */
   constructor(core: ClientCore, limits: CallLimits, hasRestarted: boolean, reader?: OpenReader) {
@@ -195,7 +193,7 @@ export class Attempt implements Source {
     const range = { start: copyBytes(start), end: copyBytes(end) };
     writesIn(this.#writes, range).forEach(({ key }) => this.#buffer(key, undefined, 0));
     this.#deleted = [...this.#deleted, range];
-    this.needOldValues();
+    this.#reader?.needOldValues();
     this.readSet.addRange(range);
   }
 
@@ -304,9 +302,7 @@ export class Attempt implements Source {
   /** A read counts only if the start timestamp has not moved while it was in flight. */
   async #read<T>({ run, note, firstKey, ranges }: Read<T>): Promise<T> {
     this.lifetime.beginRead();
-    if (ranges !== undefined || !this.isExpectedToWrite) {
-      this.needOldValues();
-    }
+    this.#reader?.needOldValues();
     try {
       for (let moves = 0; ; ) {
         const begun = this.begin();
@@ -327,18 +323,12 @@ export class Attempt implements Source {
             return await this.#failRead(error);
           }
           this.earlyKey = firstKey;
-          this.needOldValues();
           this.#reads = begun === this.#reads ? this.#moveStart(begun) : this.#reads;
         }
       }
     } finally {
       this.lifetime.endRead();
     }
-  }
-
-  /** It applies to the timestamps that are requested from now on. */
-  needOldValues(): void {
-    this.#reader?.needOldValues();
   }
 
   /**

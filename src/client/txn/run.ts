@@ -93,11 +93,6 @@ export class TransactionRun<R> {
           reader = core.timestamps.readers.open(this.#limits.dueMs);
         }
         const attempt = new Attempt(core, this.#limits, this.#hasRestarted, reader);
-        const isFirst = !this.#hasRestarted && this.#conflicts.attempts === 1;
-        // A wrong expectation can cost a run, for which only the default deadline is extended.
-        const { isSerializable, hasDefaultTimeout = false } = this.#options;
-        attempt.isExpectedToWrite =
-          isFirst && isSerializable && hasDefaultTimeout && core.timestamps.readers.expectsWriter;
         const footprint: Footprint = {
           hasBegun: () => attempt.hasBegun,
           conflictsWith: (write) => attempt.conflictsWith(write, this.#options.isSerializable),
@@ -117,9 +112,6 @@ export class TransactionRun<R> {
         } finally {
           core.outsideWrites.end(run);
           this.#contention.endAttempt();
-        }
-        if (attempt.isExpectedToWrite) {
-          attempt.needOldValues();
         }
         await result.wait();
         this.#requireTime();
@@ -163,9 +155,6 @@ export class TransactionRun<R> {
       return { wait: () => this.#restartAfter(attempt, calledMs) };
     }
     const mutations = attempt.mutations();
-    if (attempt.hasBegun) {
-      this.#core.timestamps.readers.noteReturned(mutations.length > 0);
-    }
     if (mutations.length === 0) {
       if (this.#options.guard !== undefined) {
         const check = await this.#options.guard([], this.#limits);
@@ -295,9 +284,6 @@ export class TransactionRun<R> {
       isSerializable && mayMeetRenewal
         ? toleratingRenewals(strict, readSet.expiring(), (key) => attempt.isWritten(key))
         : strict;
-    if (plan.comparedReads !== undefined) {
-      attempt.needOldValues();
-    }
     const reserved = reservation && {
       ...plan,
       startTs: reservation.startTs,

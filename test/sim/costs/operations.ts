@@ -3,7 +3,7 @@ import { createCipheriv } from 'node:crypto';
 import { ARCHIVE_DEFAULTS, runArchive } from '../../../src/backup/archive/run.ts';
 import { assert } from '../../../src/base/assert.ts';
 import { KIB } from '../../../src/base/units.ts';
-import { all, type Braid, range } from '../../../src/index.ts';
+import { all, range } from '../../../src/index.ts';
 import { MemoryObjectStore } from '../../support/memory-object-store.ts';
 import type { CalmCluster } from '../calm-cluster.ts';
 import type { CountedEngines } from './engines.ts';
@@ -89,24 +89,17 @@ async function archive(calm: CalmCluster): Promise<(count: number) => void> {
 }
 
 /** A transaction reads and writes two rows. No two callers share a row, so there are no conflicts. */
-function transactions(distance: number): Operation {
-  let db: Braid;
-  return {
-    ...loadsOf(64, 128),
-    periodMs: 40_000,
-    // The cluster's own client has a timeout, with which every transaction claims old values.
-    prepare: async ({ cluster }) => {
-      db = (await cluster.connect('transactor', { timeoutMs: undefined })).braid;
-    },
-    run: calling((_, n) =>
-      db.transaction(async (tx) => {
-        const keys = [KEYS[rowOf(n)]!, KEYS[rowOf(n) ^ distance]!];
-        await Promise.all(keys.map((key) => tx.get(key)));
-        keys.forEach((key) => tx.put(key, nextValue()));
-      }),
-    ),
-  };
-}
+const transactions = (distance: number): Operation => ({
+  ...loadsOf(64, 128),
+  periodMs: 40_000,
+  run: calling(({ db }, n) =>
+    db.transaction(async (tx) => {
+      const keys = [KEYS[rowOf(n)]!, KEYS[rowOf(n) ^ distance]!];
+      await Promise.all(keys.map((key) => tx.get(key)));
+      keys.forEach((key) => tx.put(key, nextValue()));
+    }),
+  ),
+});
 
 const MERGES = 8;
 const MOVES = 4;

@@ -1,22 +1,23 @@
 /**
  * Measures the tests by mutation. It activates one mutant at a time in a temporary copy of a commit, and runs the related tests
- * until the first failure. `docs/internals/testing.md` explains the flags and the verdicts.
+ * until the first failure. `test/README.md` explains the flags and the verdicts.
  *
- *   npx tsx scripts/mutation-score.ts --seed 1 --count 80 [--skip 0] [--commit HEAD] [--area kv,offline] [--seconds 10] [--list]
- *   npx tsx scripts/mutation-score.ts --survivors-of earlier.jsonl
- *   npx tsx scripts/mutation-score.ts --unreached
+ *   npm run mutate -- [PATH...] [--seed 1] [--count 80] [--skip 0] [--commit HEAD] [--area kv,offline] [--seconds 10] [--list]
+ *   npm run mutate -- --survivors-of earlier.jsonl
+ *   npm run mutate -- --unreached
  */
 import { execFileSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { type Mutant, mutantsOf, shuffled } from './mutants.ts';
-import { AREAS, areaOf } from './mutation/areas.ts';
+import { AREAS, bundledTestsOf, contains } from './mutation/areas.ts';
 import { Bundle } from './mutation/bundle.ts';
 import type { Judgement, Verdict } from './mutation/plan.ts';
-import { judgeInStages } from './mutation/stages.ts';
+import { filesUnder, isMutable, sourcesAt, UsageError } from './mutation/selection.ts';
+import { Stages } from './mutation/stages.ts';
 
 const ROOT = fileURLToPath(new URL('..', import.meta.url));
 
@@ -30,22 +31,25 @@ function copyCommit(commit: string): string {
   return copy;
 }
 
-function sourcesOf(copy: string): string[] {
-  return readdirSync(join(copy, 'src'), { recursive: true, encoding: 'utf8' })
-    .map((name) => `src/${name}`)
-    .filter((file) => file.endsWith('.ts') && areaOf(file) !== undefined)
-    .toSorted();
-}
+/** npm runs a script in the root of the repository, wherever it was called. */
+const fromCaller = (path: string): string => resolve(process.env['INIT_CWD'] ?? '', path);
 
-/** The survivors of an earlier run. Code may have moved since: the same edit on the nearest line is taken. */
-function survivorsOf(path: string, all: readonly Mutant[]): Mutant[] {
-  const lines = readFileSync(path, 'utf8').trim().split('\n');
-  const earlier = lines.map((line) => JSON.parse(line) as Mutant & { readonly verdict: Verdict });
+type Judged = Mutant & { readonly verdict: Verdict };
+
+/** Skips the lines that npm prints before the output of a script. */
+const readRun = (path: string): Judged[] =>
+  readFileSync(path, 'utf8')
+    .split('\n')
+    .filter((line) => line.startsWith('{'))
+    .map((line) => JSON.parse(line) as Judged);
+
+/** The survivors of an earlier run. Code may have moved since: the same edit at the nearest position is taken. */
+function survivorsOf(earlier: readonly Judged[], all: readonly Mutant[]): Mutant[] {
   const editOf = ({ file, original, replacement }: Mutant): string => JSON.stringify([file, original, replacement]);
   return earlier
     .filter(({ verdict }) => verdict !== 'caught')
     .flatMap((old) => {
-      const distance = ({ line }: Mutant): number => Math.abs(line - old.line);
+      const distance = ({ start }: Mutant): number => Math.abs(start - old.start);
       const same = all.filter((one) => editOf(one) === editOf(old)).toSorted((a, b) => distance(a) - distance(b));
       if (same.length === 0) {
         console.error(`the code of the mutant at ${old.file}:${old.line} has changed`);
@@ -54,7 +58,8 @@ function survivorsOf(path: string, all: readonly Mutant[]): Mutant[] {
     });
 }
 
-const { values: flags } = parseArgs({
+const { values: flags, positionals: paths } = parseArgs({
+  allowPositionals: true,
   options: {
     seed: { type: 'string', default: '1' },
     count: { type: 'string', default: '80' },
@@ -67,30 +72,67 @@ const { values: flags } = parseArgs({
     list: { type: 'boolean', default: false },
   },
 });
-const known = AREAS.map(({ name }) => name);
-const names = flags.area?.split(',') ?? AREAS.filter(({ stages }) => stages === undefined).map(({ name }) => name);
-if (names.some((name) => !known.includes(name))) {
-  throw new Error(`--area must list some of ${known.join(', ')}`);
-}
-const isBundled = ({ file }: Mutant): boolean => areaOf(file)?.stages === undefined;
 
-const copy = copyCommit(flags.commit);
-try {
-  const all = sourcesOf(copy).flatMap((file) => mutantsOf(file, readFileSync(join(copy, file), 'utf8')));
-  const chosen = all.filter(({ file }) => names.includes(areaOf(file)?.name ?? ''));
-  const bundle = new Bundle(copy, all.filter(isBundled));
-  if (!flags.list && chosen.some(isBundled)) {
-    await bundle.prepare();
+function wholeNumber(flag: 'seed' | 'count' | 'skip'): number {
+  if (!/^\d+$/.test(flags[flag])) {
+    throw new UsageError(`--${flag} must be a whole number`);
+  }
+  return Number(flags[flag]);
+}
+
+const isBundled = (file: string): boolean => bundledTestsOf(file).length > 0;
+
+/** Returns the files of the paths and areas. The default is the files of the earlier run, or else all of the bundle. */
+function chooseFiles(sources: readonly string[], earlier: readonly Mutant[] | undefined): string[] {
+  const ofAreas = (flags.area?.split(',') ?? []).flatMap((name) => {
+    const area = AREAS.find((one) => one.name === name);
+    if (area === undefined) {
+      throw new UsageError(`--area must list some of ${AREAS.map((one) => one.name).join(', ')}`);
+    }
+    return sources.filter((file) => contains(area, file));
+  });
+  const named = [...ofAreas, ...paths.flatMap((path) => sourcesAt(relative(ROOT, fromCaller(path)), sources))];
+  return sources.filter((file) =>
+    named.length > 0 ? named.includes(file) : (earlier?.some((old) => old.file === file) ?? isBundled(file)),
+  );
+}
+
+async function measure(copy: string): Promise<void> {
+  const [seed, skip, count] = [wholeNumber('seed'), wholeNumber('skip'), wholeNumber('count')];
+  const budgetMs = Number(flags.seconds) * 1_000;
+  if (!(budgetMs > 0)) {
+    throw new UsageError('--seconds must be a positive number');
+  }
+  const earlier = flags['survivors-of'] === undefined ? undefined : readRun(fromCaller(flags['survivors-of']));
+  const sources = filesUnder(copy, 'src').filter(isMutable);
+  const files = chooseFiles(sources, earlier);
+  const patterns = [...new Set(files.flatMap(bundledTestsOf))];
+  if (flags.unreached && patterns.length === 0) {
+    throw new UsageError('--unreached needs files of an area without stages; see scripts/mutation/areas.ts');
+  }
+  // The bundle always has the same mutants, so that all selections share one recording.
+  const all = sources
+    .filter((file) => files.includes(file) || isBundled(file))
+    .flatMap((file) => mutantsOf(file, readFileSync(join(copy, file), 'utf8')));
+  const chosen = all.filter(({ file }) => files.includes(file));
+  if (chosen.length === 0) {
+    throw new UsageError('the selected files have no code that can be mutated');
+  }
+  const bundle = new Bundle(
+    copy,
+    all.filter(({ file }) => isBundled(file)),
+  );
+  const stages = new Stages(copy);
+  if (patterns.length > 0 && (!flags.list || flags.unreached)) {
+    await bundle.prepare(patterns);
   }
   const judge = async (mutant: Mutant): Promise<Judgement> =>
-    isBundled(mutant) ? bundle.judge(mutant, Number(flags.seconds) * 1_000) : judgeInStages(copy, mutant);
+    isBundled(mutant.file) ? bundle.judge(mutant, budgetMs) : stages.judge(mutant);
 
-  const skip = Number(flags.skip);
-  const earlier = flags['survivors-of'];
-  const ordered = earlier === undefined ? shuffled(chosen, Number(flags.seed)) : survivorsOf(earlier, chosen);
+  const ordered = earlier === undefined ? shuffled(chosen, seed) : survivorsOf(earlier, chosen);
   const sample = flags.unreached
-    ? chosen.filter((mutant) => isBundled(mutant) && !bundle.isReached(mutant))
-    : ordered.slice(skip, skip + Number(flags.count));
+    ? chosen.filter((mutant) => isBundled(mutant.file) && !bundle.isReached(mutant))
+    : ordered.slice(skip, skip + count);
   const counts = new Map<string, number>();
   for (const [i, mutant] of sample.entries()) {
     const [verdict, by] = flags.list ? ['listed'] : await judge(mutant);
@@ -98,8 +140,20 @@ try {
     console.log(JSON.stringify({ number: skip + i, verdict, ...mutant, by }));
   }
   bundle.confirm();
-  const score = [...counts].map(([verdict, count]) => `, ${count} ${verdict}`).join('');
+  await stages.confirm();
+  const score = [...counts].map(([verdict, times]) => `, ${times} ${verdict}`).join('');
   console.error(`${sample.length} of ${chosen.length} possible mutants${score}`);
+}
+
+const copy = copyCommit(flags.commit);
+try {
+  await measure(copy);
+} catch (error) {
+  if (!(error instanceof UsageError)) {
+    throw error;
+  }
+  console.error(error.message);
+  process.exitCode = 2;
 } finally {
   rmSync(copy, { recursive: true, force: true });
 }

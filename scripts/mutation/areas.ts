@@ -1,4 +1,4 @@
-/** The parts of the product that are mutated, and the tests that judge them. */
+/** Named parts of the product, and the tests that judge them. The first area that contains a file chooses its tests. */
 export interface Area {
   readonly name: string;
   /** Prefixes of the paths of its source files. */
@@ -7,12 +7,42 @@ export interface Area {
   readonly near?: RegExp;
   /**
    * Filters for test files that run from the sources, as tests that start other processes must. Each list is one run of the
-   * test runner; the quickest comes first. An area without stages is judged by `BUNDLED_TESTS`.
+   * test runner; the quickest comes first. An area without stages is judged from a bundle.
    */
   readonly stages?: readonly (readonly string[])[];
+  /** The test files of the bundle. The default is `DATA_PATH_TESTS`. */
+  readonly tests?: readonly RegExp[];
 }
 
+const REGION_TESTS: readonly RegExp[] = [
+  /^test\/unit\/(region\/|raft\/lease|server\/transport)/,
+  /^test\/property\/raftstore/,
+  /^test\/scenario\/(?!task-)/,
+];
+
 export const AREAS: readonly Area[] = [
+  { name: 'merge', sources: ['src/region/merge/'], near: /merge/, tests: REGION_TESTS },
+  { name: 'membership', sources: ['src/region/membership/'], near: /member|peers|transfer/, tests: REGION_TESTS },
+  { name: 'apply', sources: ['src/region/apply/'], near: /apply/, tests: REGION_TESTS },
+  { name: 'snapshot', sources: ['src/region/snapshot/'], near: /snapshot/, tests: REGION_TESTS },
+  {
+    name: 'lease',
+    sources: ['src/raft/lease', 'src/region/hibernation/lease.ts', 'src/region/hibernation/promises.ts'],
+    near: /lease|liveness/,
+    tests: REGION_TESTS,
+  },
+  {
+    name: 'merge-planning',
+    sources: ['src/pd/schedule/checker/merge-', 'src/pd/schedule/range-merge.ts', 'src/meta/merge-plan.ts'],
+    near: /merge/,
+    tests: [/^test\/unit\/pd\/.*(merge|checkers|pauses|rules|maintenance)/, /^test\/.*(merge-plan|range-merge)/],
+  },
+  { name: 'collector', sources: ['src/backup/archive/garbage.ts'], tests: [/^test\/unit\/backup\/archive/] },
+  {
+    name: 'rights',
+    sources: ['src/server/access/', 'src/server/pd/group-rights.ts', 'src/meta/access.ts', 'src/rpc/roles.ts'],
+    tests: [/^test\/unit\/(server\/access|pd\/(user-groups|audit)|rpc\/roles)/],
+  },
   {
     name: 'engine',
     sources: ['src/engine/level/'],
@@ -51,7 +81,7 @@ export const AREAS: readonly Area[] = [
   { name: 'offline', sources: ['src/offline/'] },
 ];
 
-export const BUNDLED_TESTS: readonly RegExp[] = [
+const DATA_PATH_TESTS: readonly RegExp[] = [
   /^test\/unit\/(client|kv|offline|region)\//,
   /^test\/unit\/.*(offline|txn|transaction|rebuild|roles|\block|deadlock|-kv|data-service|batch-stream|garbage|consistent)/,
   /^test\/property\/(bounds|coordination|coverage|raftstore|txn)/,
@@ -59,5 +89,12 @@ export const BUNDLED_TESTS: readonly RegExp[] = [
   /^test\/sim\/(coordination|distance|each-profile|expiry)/,
 ];
 
-export const areaOf = (file: string): Area | undefined =>
-  AREAS.find(({ sources }) => sources.some((prefix) => file.startsWith(prefix)));
+export const contains = ({ sources }: Area, file: string): boolean => sources.some((prefix) => file.startsWith(prefix));
+
+export const areaOf = (file: string): Area | undefined => AREAS.find((area) => contains(area, file));
+
+/** Returns the patterns of the tests that judge a file from the bundle, or none if it is judged in stages. */
+export function bundledTestsOf(file: string): readonly RegExp[] {
+  const area = areaOf(file);
+  return area === undefined || area.stages !== undefined ? [] : (area.tests ?? DATA_PATH_TESTS);
+}

@@ -4,16 +4,19 @@
  */
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { join, relative } from 'node:path';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join, relative } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { build, type OnLoadArgs, type OnLoadResult } from 'esbuild';
 import { type Mutant, withSwitches } from '../mutants.ts';
-import { areaOf, BUNDLED_TESTS } from './areas.ts';
+import { areaOf } from './areas.ts';
 import { ENDLESS, isTimeout, type Judgement, type Plan, PLAN_FILE, RESULTS_FILE, type TestResult } from './plan.ts';
+import { filesUnder } from './selection.ts';
 
 const CACHE: string = fileURLToPath(new URL('../../node_modules/.cache/mutation', import.meta.url));
 const RUN_MS_MAX = 1_800_000;
+/** The test of a single rule executes little of its file, and so ranks low. It runs anyway if it takes less than this. */
+const CHEAP_MS = 15;
 
 interface Run {
   readonly status: number | null;
@@ -45,10 +48,10 @@ export class Bundle {
     this.#mutants = mutants;
   }
 
-  async prepare(): Promise<void> {
-    const files = readdirSync(join(this.#copy, 'test'), { recursive: true, encoding: 'utf8' })
-      .map((name) => `test/${name}`)
-      .filter((file) => file.endsWith('.test.ts') && BUNDLED_TESTS.some((pattern) => pattern.test(file)));
+  async prepare(patterns: readonly RegExp[]): Promise<void> {
+    const files = filesUnder(this.#copy, 'test').filter(
+      (file) => file.endsWith('.test.ts') && patterns.some((pattern) => pattern.test(file)),
+    );
     await this.#build(files);
     const tests = this.#record(files);
     for (const { file, title, failure } of tests.filter((test) => test.failure !== undefined)) {
@@ -62,7 +65,7 @@ export class Bundle {
     return this.#reached.has(this.#mutants.indexOf(mutant));
   }
 
-  /** @param budgetMs no further test is chosen once the chosen ones usually take this much CPU time */
+  /** @param budgetMs only cheap tests are added once the chosen ones usually take this much CPU time */
   judge(mutant: Mutant, budgetMs: number): Judgement {
     if (!this.isReached(mutant)) {
       return ['unreached'];
@@ -71,7 +74,7 @@ export class Bundle {
     const chosen: TestResult[] = [];
     let usualMs = 0;
     for (const test of candidates) {
-      if (usualMs < budgetMs) {
+      if (usualMs < budgetMs || test.cpuMs < CHEAP_MS) {
         chosen.push(test);
         usualMs += test.cpuMs;
       }
@@ -161,8 +164,11 @@ export class Bundle {
     mkdirSync(folder, { recursive: true });
     const pathOf = (file: string): string =>
       join(folder, digestOf(file + readFileSync(join(this.#copy, file), 'utf8')));
-    const missing = files.filter((file) => !existsSync(pathOf(file)));
-    if (missing.length > 0) {
+    const unrecorded = files.filter((file) => !existsSync(pathOf(file)));
+    // An interrupted run keeps the folders that it has finished.
+    for (const tests of new Set(unrecorded.map((file) => dirname(file)))) {
+      console.error(`recording what the tests in ${tests} execute`);
+      const missing = unrecorded.filter((file) => dirname(file) === tests);
       const { status, errors, results } = this.#run({ files: Object.fromEntries(missing.map((file) => [file, null])) });
       if (status === null || (status !== 0 && results.length === 0) || /Failed Suites|Unhandled Errors/.test(errors)) {
         throw new Error(`the tests do not run without a mutant:\n${errors}`);

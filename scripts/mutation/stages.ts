@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import type { Mutant } from '../mutants.ts';
 import { areaOf } from './areas.ts';
 import { isTimeout, type Judgement } from './plan.ts';
+import { importsOfTests, relatedTests } from './selection.ts';
 
 /** A mutant can cause an endless loop, which no timeout inside the test runner interrupts. */
 const STAGE_MS_MAX = 240_000;
@@ -32,19 +33,47 @@ async function runStage(copy: string, filters: readonly string[]): Promise<Judge
   ];
 }
 
-export async function judgeInStages(copy: string, { file, start, end, replacement }: Mutant): Promise<Judgement> {
-  const path = join(copy, file);
-  const source = readFileSync(path, 'utf8');
-  writeFileSync(path, source.slice(0, start) + replacement + source.slice(end));
-  try {
-    for (const filters of areaOf(file)?.stages ?? []) {
-      const result = await runStage(copy, filters);
-      if (result[0] !== 'survived') {
-        return result;
+export class Stages {
+  readonly #copy: string;
+  readonly #imports: ReadonlyMap<string, readonly string[]>;
+  readonly #catchers = new Map<string, readonly string[]>();
+
+  constructor(copy: string) {
+    this.#copy = copy;
+    this.#imports = importsOfTests(copy);
+  }
+
+  async judge({ file, start, end, replacement }: Mutant): Promise<Judgement> {
+    const stages = areaOf(file)?.stages ?? relatedTests(file, this.#imports);
+    if (stages.length === 0) {
+      return ['unreached', 'no test imports this file or is named after its folder'];
+    }
+    const path = join(this.#copy, file);
+    const source = readFileSync(path, 'utf8');
+    writeFileSync(path, source.slice(0, start) + replacement + source.slice(end));
+    try {
+      for (const filters of stages) {
+        const result = await runStage(this.#copy, filters);
+        if (result[0] === 'caught') {
+          this.#catchers.set(filters.join(), filters);
+        }
+        if (result[0] !== 'survived') {
+          return result;
+        }
+      }
+      return ['survived'];
+    } finally {
+      writeFileSync(path, source);
+    }
+  }
+
+  /** Throws unless the stages that caught mutants pass without one. */
+  async confirm(): Promise<void> {
+    for (const filters of this.#catchers.values()) {
+      const [verdict, failure] = await runStage(this.#copy, filters);
+      if (verdict !== 'survived') {
+        throw new Error(`the score is invalid, because these tests also fail without a mutant:\n${failure}`);
       }
     }
-    return ['survived'];
-  } finally {
-    writeFileSync(path, source);
   }
 }

@@ -369,3 +369,23 @@ test('a deleted value leaves the expiry queue, although its key is not recorded'
   await s.run();
   expect([s.meta.expiries.size, await changesBehind(s, tsAt(50))]).toEqual([0, []]);
 });
+
+test('the tail of the history has the changes of every unwritten batch, in order', async () => {
+  const s = await store();
+  s.apply(1, [capture(6, 50, 0)]);
+  await s.run();
+  for (const [i, ms] of [60, 61, 62].entries()) {
+    s.apply(1, [stampedEntry(7 + i, EPOCH, ms, [put('c', `at ${ms}`)])]);
+    s.round();
+  }
+  expect(s.unwritten(region.id)).toHaveLength(3);
+  const tail = s.historyTail(region.id) as HistoryTail;
+  expect(tail).toMatchObject({ newestTs: tsAt(62), durableTs: tsAt(50) });
+  expect(tail.changes.map(([, record]) => /at \d\d/.exec(Buffer.from(record).toString())?.[0])).toEqual([
+    'at 60',
+    'at 61',
+    'at 62',
+  ]);
+  await s.run();
+  expect(s.historyTail(region.id)).toEqual({ changes: [], newestTs: tsAt(62), durableTs: tsAt(62) });
+});

@@ -1,0 +1,304 @@
+/** The feature level and the limits of snapshot transfers, on both sides. */
+import { describe, expect, test, vi } from 'vitest';
+import { utf8 } from '../../../src/base/bytes.ts';
+import { hash64 } from '../../../src/base/hash.ts';
+import { regionId } from '../../../src/base/ids.ts';
+import { MIB } from '../../../src/base/units.ts';
+import { encodeDataValue } from '../../../src/codec/data-value.ts';
+import { isPairFrame, type StoredPair } from '../../../src/codec/pair-frame.ts';
+import type { PeerMessage } from '../../../src/codec/peer-message.ts';
+import {
+  dataChunk,
+  decodePairs,
+  encodePairs,
+  encodeSnapshotDescriptor,
+  type StagingRecord,
+  TransferHash,
+} from '../../../src/codec/snapshot-record.ts';
+import { dataKey } from '../../../src/engine/keyspace.ts';
+import type { WriteBatch } from '../../../src/env/engine.ts';
+import { engineFormatAt } from '../../../src/meta/feature-level.ts';
+import { NO_REVISION } from '../../../src/meta/revision.ts';
+import type { RaftstoreConfig } from '../../../src/region/config.ts';
+import type { SnapshotSource } from '../../../src/region/context.ts';
+import { installRegion, recordInstall } from '../../../src/region/snapshot/install.ts';
+import { type BeginVerdict, SnapshotInbox, SnapshotReceiver } from '../../../src/region/snapshot/receive.ts';
+import { SnapshotSender } from '../../../src/region/snapshot/send.ts';
+import { StagingArea } from '../../../src/region/snapshot/staging-area.ts';
+import { installs, putNormal, putRegion, stagingRecords } from '../../../src/storage/region-records.ts';
+import { sketchRegion, StoreHarness, voter } from '../../support/store-harness.ts';
+import { numbered, patch, someRegion, stub } from '../../support/stubs.ts';
+
+/** Its key and value have 100 bytes together. */
+function pairOf(key: string): StoredPair {
+  const stored = dataKey(utf8(key));
+  return [stored, encodeDataValue(new Uint8Array(100 - stored.length - encodeDataValue(utf8(''), 0).length), 0)];
+}
+
+test.each([
+  [undefined, 200, false, [2, 2, 1]],
+  [9, 199, false, [1, 1, 1, 1, 1]],
+  [10, 300, true, [3, 2]],
+])('at level %s, chunks of %i bytes are flat: %s', async (featureLevel, chunkBytes, isFlat, sizes) => {
+  const s = await StoreHarness.open();
+  const batch = s.engine.createBatch();
+  numbered(5, (i) => batch.put(...pairOf(`k${i}`)));
+  await s.wait(s.engine.write(batch));
+  const close = vi.fn();
+  const source = stub<SnapshotSource>({ region: someRegion(), close });
+  const read = async (countMax: number): Promise<unknown[]> => {
+    const found: unknown[] = [];
+    for await (const chunk of new SnapshotSender({
+      engine: s.engine,
+      source,
+      chunkBytes,
+      ...(featureLevel && { featureLevel }),
+    })) {
+      if (
+        found.push(
+          chunk.type === 'data' ? [isPairFrame(chunk.payload), decodePairs(chunk.payload).length] : chunk.sizeBytes,
+        ) === countMax
+      ) {
+        break;
+      }
+    }
+    return found;
+  };
+  expect(await s.wait(read(10))).toEqual([...sizes.map((size) => [isFlat, size]), 500]);
+  await s.wait(read(1));
+  expect(close).toHaveBeenCalledTimes(2);
+});
+
+test.each([
+  { levels: [9], chunks: 3, blocks: [] },
+  { levels: [9, 10], chunks: 3, blocks: [] },
+  { levels: [10], chunks: 17, blocks: [8, 8, 1] },
+  { levels: [11], chunks: 8, blocks: [8] },
+  { levels: [10], chunks: 5, bytes: MIB, blocks: [2, 2, 1] },
+  { levels: [10], chunks: 4, bytes: 2 * MIB - 1, blocks: [2, 2] },
+  { levels: [10], chunks: 3, records: 4_096, blocks: [2, 1] },
+  { levels: [10], chunks: 2, records: 8_191, blocks: [2] },
+])(
+  'a transfer that begins at level 10 or later is staged in blocks: %j',
+  async ({ levels, chunks, bytes = 1, records = 1, blocks }) => {
+    const s = await StoreHarness.open();
+    const [staged, formats]: [number[], number[]] = [[], []];
+    const blockOf = (_key: Uint8Array, pairs: readonly StoredPair[]): WriteBatch => {
+      staged.push(pairs.length / records);
+      return s.engine.createBatch();
+    };
+    const raiseFormat = async (format: number): Promise<void> => {
+      formats.push(await Promise.resolve(format));
+      patch(s.engine, { staging: { blockOf } });
+    };
+    patch(s.engine, { raiseFormat });
+    const area = new StagingArea(s.ctx, 1, someRegion());
+    const pair = pairOf('k');
+    for (let i = 0; i < chunks; i++) {
+      s.ctx.cluster.observe({ timeMs: undefined, featureLevel: levels[i] ?? 0 });
+      await s.wait(
+        area.add(
+          new Uint8Array(bytes),
+          numbered(records, () => pair),
+        ),
+      );
+      expect(s.writes).toBe(s.submissions);
+    }
+    await s.wait(area.complete(0, 0));
+    const record = stagingRecords.read(s.engine, 1);
+    expect(staged).toEqual(blocks);
+    expect([record?.chunks, record?.hasBlocks, formats]).toEqual(
+      blocks.length > 0 ? [blocks.length, true, levels.map(engineFormatAt)] : [chunks, undefined, []],
+    );
+  },
+);
+
+describe('the inbox', () => {
+  function announcing(id: number, start: string, end: string): PeerMessage {
+    const region = sketchRegion({ id, start, end });
+    const data = encodeSnapshotDescriptor({ snapshotId: 1, region, maxRevision: NO_REVISION });
+    return stub({ regionId: id, to: region.peers[0], body: { type: 'raft', message: { snapshot: { data } } } });
+  }
+
+  /** Two snapshots of 30 bytes together wait for their installation, and one from "a" to "m" is being received. */
+  async function receiving(config: Partial<RaftstoreConfig> = {}) {
+    const s = await StoreHarness.open({ regionMaxSizeBytes: 1_000, snapshotReceivesMax: 9, ...config });
+    const discarded: number[] = [];
+    const inbox = new SnapshotInbox(
+      s.ctx,
+      (id) => discarded.push(id),
+      new Map([
+        [8, 10],
+        [9, 20],
+      ]),
+    );
+    inbox.open(1);
+    const { receiver } = inbox.begin(announcing(1, 'a', 'm')) as Extract<BeginVerdict, { type: 'accepted' }>;
+    const setFree = (minority: number): unknown =>
+      Object.assign(s.ctx.cluster, { space: { measured: { allowances: { minority } } } });
+    return { s, inbox, receiver, discarded, setFree };
+  }
+
+  test.each<[string, PeerMessage, number?]>([
+    ['accepted', announcing(2, 'm', ''), 2_060],
+    ['refused', announcing(2, 'm', ''), 2_059],
+    ['refused', announcing(2, 'l', '')],
+    ['refused', announcing(1, 'm', '')],
+    ['refused', { ...announcing(2, 'm', ''), regionId: regionId(3) }],
+    ['refused', { ...announcing(2, 'm', ''), to: voter(21, 2) }],
+    ['refused', patch(announcing(2, 'm', ''), { body: { message: { snapshot: null } } })],
+    ['refused', patch(announcing(2, 'm', ''), { body: { message: { snapshot: { data: utf8('?') } } } })],
+  ])('answers a second transfer with %s (%#)', async (type, message, free = Infinity) => {
+    const { inbox, setFree } = await receiving();
+    setFree(free);
+    expect(inbox.begin(message).type).toBe(type);
+  });
+
+  test.each([
+    [130, 'c', 'staged'],
+    [129, 'c', 'refused'],
+    [130, 'b', 'refused'],
+    [130, 'm', 'refused'],
+  ])('with %i free bytes, a second chunk with the key %s is %s', async (free, key, type) => {
+    const { s, receiver, setFree } = await receiving();
+    setFree(free);
+    await s.wait(receiver.accept(dataChunk(0, [pairOf('b')])));
+    expect((await s.wait(receiver.accept(dataChunk(1, [pairOf(key)])))).type).toBe(type);
+  });
+
+  test.each([
+    [100, 10],
+    [10, 50],
+  ])('limits a payload by chunks of %i bytes and two entries of %i', async (snapshotChunkBytes, entrySizeMaxBytes) => {
+    for (const [bytes, reason] of [
+      [65_636, 'chunk 0 is corrupt'],
+      [65_637, 'chunk 0 has 65637 bytes'],
+    ] as const) {
+      const { receiver } = await receiving({ snapshotChunkBytes, entrySizeMaxBytes });
+      expect(await receiver.accept({ ...dataChunk(0, []), payload: new Uint8Array(bytes) })).toMatchObject({ reason });
+    }
+  });
+
+  test.each([
+    [{}, 'complete'],
+    [{ keys: 1 }, 'refused'],
+    [{ sizeBytes: 1 }, 'refused'],
+    [{ digest: utf8('') }, 'refused'],
+  ])('compares each total of the end chunk (%#)', async (wrong, type) => {
+    const { s, receiver, discarded } = await receiving();
+    const end = {
+      type: 'end',
+      sequence: 0,
+      keys: 0,
+      sizeBytes: 0,
+      digest: new TransferHash().digest(),
+      ...wrong,
+    } as const;
+    expect((await s.wait(receiver.accept(end))).type).toBe(type);
+    receiver.abort();
+    expect(discarded).toEqual(type === 'complete' ? [] : [1]);
+  });
+
+  test.each([
+    [0, 'accepted'],
+    [1, 'refused'],
+  ])('with a full disk and %i bytes to install, a transfer is %s', async (bytes, type) => {
+    const { s, setFree } = await receiving();
+    const inbox = new SnapshotInbox(s.ctx, () => {}, new Map([[9, bytes]]));
+    expect(inbox.begin(announcing(1, 'a', 'm'))).toMatchObject({ reason: 'the store is not ready' });
+    inbox.open(1);
+    setFree(-1);
+    expect(inbox.begin(announcing(1, 'a', 'm')).type).toBe(type);
+  });
+
+  test.each([
+    ['cannot be read', utf8('?')],
+    ['without keys', encodePairs([])],
+  ])('refuses an intact chunk: %s', async (reason, payload) => {
+    const { receiver } = await receiving();
+    expect(await receiver.accept({ type: 'data', sequence: 0, payload, digest: hash64(payload) })).toMatchObject({
+      reason: expect.stringContaining(reason),
+    });
+  });
+
+  test('limits the rate, reports the progress, and discards a chunk that is written after it has closed', async () => {
+    const { s, inbox, receiver, discarded } = await receiving({ snapshotRateBytes: 100 });
+    const startMs = s.clock.monoMs();
+    await s.wait(receiver.accept(dataChunk(0, [pairOf('b')])));
+    await s.wait(receiver.accept(dataChunk(1, [pairOf('c')])));
+    const elapsedMs = Math.round(s.clock.monoMs() - startMs);
+    expect(elapsedMs).toBeGreaterThan(900);
+    expect(inbox.incoming).toEqual([{ regionId: 1, bytes: 200, elapsedMs }]);
+    receiver.onStopped = vi.fn();
+    const verdict = receiver.accept(dataChunk(2, [pairOf('d')]));
+    await expect(s.wait(receiver.accept(dataChunk(3, [pairOf('e')])))).rejects.toThrow('simultaneously');
+    inbox.close();
+    expect([(await s.wait(verdict)).type, discarded]).toEqual(['refused', [1, 1]]);
+    expect(receiver.onStopped).toHaveBeenCalledOnce();
+  });
+});
+
+describe('an installation', () => {
+  async function staged(featureLevel: number) {
+    const s = await StoreHarness.open();
+    const region = sketchRegion({ id: 1, start: 'a', end: 'm' });
+    const blocks: WriteBatch[] = [];
+    const blockOf = (_key: Uint8Array, pairs: readonly StoredPair[]): WriteBatch => {
+      pairs.forEach((pair) => blocks[blocks.push(s.engine.createBatch()) - 1]?.put(...pair));
+      return s.engine.createBatch();
+    };
+    const passed: string[] = [];
+    patch(s.ctx, {
+      engine: { staging: { blockOf, load: () => blocks } },
+      failpoints: { hit: (name: string) => void passed.push(name) },
+    });
+    s.ctx.cluster.observe({ timeMs: undefined, featureLevel });
+    const receiver = new SnapshotReceiver(new SnapshotInbox(s.ctx, () => {}, new Map()), 1, region, 1);
+    const hash = new TransferHash();
+    for (const chunk of ['b', 'c'].map((key, i) => dataChunk(i, [pairOf(key)]))) {
+      hash.add(chunk);
+      await s.wait(receiver.accept(chunk));
+    }
+    await s.wait(receiver.accept({ type: 'end', sequence: 2, keys: 2, sizeBytes: 200, digest: hash.digest() }));
+    const batch = s.engine.createBatch();
+    putRegion(batch, { state: 'applying', region, mergeState: undefined });
+    recordInstall(batch, region, stub({ stagingId: 1, region }));
+    const install = async (): Promise<unknown> => {
+      await s.wait(s.engine.write(batch));
+      return s.wait(installRegion(s.ctx, region.id, stub({ checkpoint: () => {} })));
+    };
+    return { s, batch, passed, install, record: stagingRecords.read(s.engine, 1) as StagingRecord };
+  }
+
+  test.each([9, 10])('at level %i copies every chunk, and passes the points at which tests crash it', async (level) => {
+    const { s, install, passed } = await staged(level);
+    expect(await install()).toMatchObject({ keys: 2 });
+    expect([s.writes, stagingRecords.read(s.engine, 1), await s.keys()]).toEqual([
+      s.submissions,
+      undefined,
+      ['b', 'c'],
+    ]);
+    expect(passed).toEqual(
+      expect.arrayContaining([
+        'snapshot::before-stage',
+        'snapshot::after-stage',
+        'install::before-wipe',
+        'install::after-wipe',
+        'install::after-chunk',
+        'install::after-state',
+      ]),
+    );
+  });
+
+  test.each<[string | undefined, (batch: WriteBatch, record: StagingRecord) => void]>([
+    [undefined, (batch, { region }) => installs.delete(batch, region.id)],
+    [undefined, (batch, { region }) => putNormal(batch, region)],
+    ['is not complete', (batch) => stagingRecords.delete(batch, 1)],
+    ['does not hold', (batch, record) => stagingRecords.put(batch, 1, { ...record, region: someRegion() })],
+    ['2 keys instead of 3', (batch, record) => stagingRecords.put(batch, 1, { ...record, keys: 3 })],
+  ])('does nothing or stops the store if its records disagree (%#)', async (reason, change) => {
+    const { batch, record, install } = await staged(9);
+    change(batch, record);
+    expect(await install().catch(String)).toEqual(reason && expect.stringContaining(reason));
+  });
+});

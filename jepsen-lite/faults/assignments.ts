@@ -33,13 +33,17 @@ async function find({ admin }: Stage, kind: DocumentKind, name: string): Promise
   return (await admin.documents.list({ kind })).documents.find(({ metadata }) => metadata.name === name);
 }
 
-/** Creates a document, and waits until PD has carried it out. */
+/**
+ * Creates a document, and waits until PD has carried it out.
+ * @param mayBeCanceled whether PD has a reason to delete the document instead
+ */
 async function carryOut(
   stage: Stage,
   kind: DocumentKind,
   name: string,
   specOf: () => object | Promise<object>,
-): Promise<void> {
+  mayBeCanceled?: () => Promise<boolean>,
+): Promise<'success' | 'canceled'> {
   const { documents } = stage.admin;
   // An earlier attempt may have succeeded without an answer.
   await demand(
@@ -48,10 +52,17 @@ async function carryOut(
       (await find(stage, kind, name)) ?? documents.apply([{ kind, metadata: { name }, spec: await specOf() }]),
     LIMIT_MS,
   );
-  await demand(
+  return demand<'success' | 'canceled'>(
     `the ${kind} ${name}`,
     async () => {
-      const { settled, status, conditions } = await documents.get(kind, name);
+      const document = await find(stage, kind, name);
+      if (document === undefined) {
+        if ((await mayBeCanceled?.()) === true) {
+          return 'canceled';
+        }
+        throw new Error('it has disappeared');
+      }
+      const { settled, status, conditions } = document;
       if (kind === 'Assignment' && conditions.some(({ type }) => type === 'Stalled')) {
         stage.say(`the Assignment ${name} has stalled, and is retried`);
         await documents.retryAssignment(name);
@@ -59,7 +70,7 @@ async function carryOut(
       if (!settled) {
         throw new Error(JSON.stringify({ status, conditions }));
       }
-      return true;
+      return 'success';
     },
     LIMIT_MS,
   );
@@ -99,11 +110,15 @@ async function mergeAndMove(stage: Stage, rng: Rng, name: string, prefix: string
   const { admin, cluster, record } = stage;
   const pods = cluster.stores.map((store) => store.name);
   const range = { start: plainKey(prefix, 1), end: plainKey(prefix, 7) };
+  let destinationId: number | undefined;
+  // PD cancels a move to a store that a fault has destroyed.
+  const isDestinationLost = async (): Promise<boolean> =>
+    destinationId !== undefined && ['removing', 'removed'].includes((await admin.store(destinationId)).state);
   const assign = async (what: Kind, specOf: () => object | Promise<object>): Promise<void> => {
     const atMs = record.nowMs();
-    await carryOut(stage, 'Assignment', `${name}-${what}`, specOf);
+    const result = await carryOut(stage, 'Assignment', `${name}-${what}`, specOf, isDestinationLost);
     const target = `Partition ${name} in ${prefix}`;
-    record.did({ atMs, what, target, result: 'success', tookMs: record.nowMs() - atMs, hadEffect: true });
+    record.did({ atMs, what, target, result, tookMs: record.nowMs() - atMs, hadEffect: result === 'success' });
     await checkResult(stage, name, range);
     await remove(stage, 'Assignment', `${name}-${what}`);
   };
@@ -126,7 +141,8 @@ async function mergeAndMove(stage: Stage, rng: Rng, name: string, prefix: string
   await assign('move-partition', async () => {
     const { regions, pods: podOfStore } = await admin.documents.get('Partition', name);
     const from = podOfStore.get(regions[0]?.leader?.storeId ?? 0);
-    const to = rng.pick(pods.filter((pod) => pod !== from));
+    const { name: to, storeId } = rng.pick(cluster.stores.filter((store) => store.name !== from));
+    destinationId = storeId;
     return { type: 'InterWorkerMove', moveParams: { partition: name, from, to, proxyThreshold: PROXY_THRESHOLD } };
   });
   await remove(stage, 'Partition', name);

@@ -164,6 +164,13 @@ export class StateIndex implements WriteObserver {
     return this.#status === 'complete' && (boundTs < startTs || boundTs === 0n);
   }
 
+  /** Frees the changes, which every full garbage collection of V8 would otherwise visit. A load still needs them. */
+  forgetChanges(): void {
+    if (this.#status !== 'loading') {
+      this.#dropOldest(Math.max(0, this.#visible - this.#dropped));
+    }
+  }
+
   /** Whether the index lacks stored states, and has the memory for them. It lacks them after a start, and after too many locks. */
   get needsLoad(): boolean {
     return this.#status === 'incomplete' && this.#lockBytes <= this.#capacity.lockBytes / 2;
@@ -219,11 +226,15 @@ export class StateIndex implements WriteObserver {
     this.#changes.push({ key, ts, highestTs: laterTs(ts, this.#changes.at(-1)?.highestTs ?? 0n) });
     this.#changeBytes += ENTRY_BYTES + key.length;
     if (this.#changeBytes > this.#capacity.changeBytes) {
-      for (const old of this.#changes.splice(0, Math.ceil(this.#changes.length / 8))) {
-        this.#dropped++;
-        this.#changeBytes -= ENTRY_BYTES + old.key.length;
-        this.#floorTs = laterTs(this.#floorTs, old.ts);
-      }
+      this.#dropOldest(Math.ceil(this.#changes.length / 8));
+    }
+  }
+
+  #dropOldest(count: number): void {
+    for (const old of this.#changes.splice(0, count)) {
+      this.#dropped++;
+      this.#changeBytes -= ENTRY_BYTES + old.key.length;
+      this.#floorTs = laterTs(this.#floorTs, old.ts);
     }
   }
 

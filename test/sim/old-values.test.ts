@@ -1,10 +1,11 @@
 /** Old values are kept, and regions are versioned, only while somebody needs that. The history has its default of ten minutes. */
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { FULL_RANGE, rangeContains } from '../../src/base/key-range.ts';
 import { limitsOf, TxnCalls } from '../../src/client/txn/calls.ts';
 import type { Commit, Prewrite } from '../../src/codec/txn-command.ts';
 import { oldValueRange } from '../../src/engine/keyspace.ts';
 import { all, range, utf8 } from '../../src/index.ts';
+import { StateIndex } from '../../src/storage/state-index.ts';
 import { commit, prewrite } from '../support/txn-requests.ts';
 import { CalmCluster } from './calm-cluster.ts';
 import { tikvTransactor } from './transactions/tikv-client.ts';
@@ -45,6 +46,21 @@ test('plain writes keep old values only while a snapshot is open, and the region
     await calm.sleep(20_000);
     expect([await reasons(calm), await oldValues(calm)]).toEqual(['plain,plain', 0]);
   }));
+
+test('stores free their index of changes when their last region has become plain', () => {
+  const forget = vi.spyOn(StateIndex.prototype, 'forgetChanges');
+  onTestFinished(() => forget.mockRestore());
+  return CalmCluster.run(['m'], async (calm) => {
+    const snapshot = await viewOf(calm).snapshot({ range: range('x', 'y') });
+    await calm.sleep(500);
+    forget.mockClear();
+    await calm.sleep(35_000);
+    expect([await reasons(calm), forget.mock.calls.length]).toEqual(['plain,snapshot', 0]);
+    await snapshot.close();
+    await calm.sleep(55_000);
+    expect([await reasons(calm), new Set(forget.mock.contexts).size]).toEqual(['plain,plain', 3]);
+  });
+});
 
 test.each(['serializable', 'snapshot'] as const)(
   'with %s isolation, a reader whose keys are always overwritten runs once',

@@ -276,6 +276,9 @@ export class StoreWorkers implements Workers {
         if (!this.#isStopped) {
           this.snapshots.sweep();
           this.#sweepHistory();
+          if (this.#ctx.meta.overlapping(FULL_RANGE).every(({ versioning }) => versioning === undefined)) {
+            this.#states.forgetChanges();
+          }
           this.#armSweep();
         }
       },

@@ -190,6 +190,15 @@ describe('a source', () => {
     expect(calls('send')).toHaveLength(count);
   });
 
+  test.each([
+    ['frozen', source, 1],
+    ['normal', left, 0],
+  ])('reports a rollback only if it is frozen when a snapshot replaces it: %s', (_, make, count) => {
+    const { replica } = make();
+    onSnapshotReplacedSource(replica);
+    expect([replica.ctx.meta.counters.merges.rollback, replica.merge.pending]).toEqual([count, undefined]);
+  });
+
   test.each([onLeadChanged, onSnapshotReplacedSource])('forgets its votes in %o', (notice) => {
     const { replica } = source({ merge: { rollbackVotes: [12] } });
     notice(replica);

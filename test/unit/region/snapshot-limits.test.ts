@@ -69,6 +69,19 @@ test.each([
   expect(close).toHaveBeenCalledTimes(2);
 });
 
+test('a sender reads only one page ahead of its chunks', async () => {
+  const s = await StoreHarness.open();
+  const batch = s.engine.createBatch();
+  numbered(500, (i) => batch.put(...pairOf(`k${i}`)));
+  await s.wait(s.engine.write(batch));
+  const scan = vi.spyOn(s.engine, 'scan');
+  const source = stub<SnapshotSource>({ region: someRegion(), close: () => {} });
+  const sender = new SnapshotSender({ engine: s.engine, source, chunkBytes: 200 });
+  await s.wait(sender.next());
+  const pages = await Promise.all(scan.mock.results.map(({ value }) => value as ReturnType<typeof s.engine.scan>));
+  expect(pages.filter(({ entries }) => entries.length > 0)).toHaveLength(1);
+});
+
 test.each([
   { levels: [9], chunks: 3, blocks: [] },
   { levels: [9, 10], chunks: 3, blocks: [] },

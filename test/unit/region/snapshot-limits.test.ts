@@ -74,7 +74,8 @@ test('a sender reads only one page ahead of its chunks', async () => {
   const batch = s.engine.createBatch();
   numbered(500, (i) => batch.put(...pairOf(`k${i}`)));
   await s.wait(s.engine.write(batch));
-  const scan = vi.spyOn(s.engine, 'scan');
+  const scan = vi.fn(s.engine.scan.bind(s.engine));
+  patch(s.engine, { scan });
   const source = stub<SnapshotSource>({ region: someRegion(), close: () => {} });
   const sender = new SnapshotSender({ engine: s.engine, source, chunkBytes: 200 });
   await s.wait(sender.next());

@@ -348,7 +348,8 @@ const STORAGE: readonly Setting[] = sectionOf(
       'Storage engine. lmdb reads faster and needs no compaction; level is better for data larger than memory. Must not change after the first start.',
     blockCacheBytes:
       'Size of the block cache of the level engine, at most 4095MiB. The row and value caches use another three eighths of this size.',
-    capacityBytes: 'Capacity reported to PD. 0 means the size of the file system.',
+    capacityBytes:
+      'Capacity by which PD places replicas. It does not limit writes. 0 means the size of the file system.',
     reserveBytes:
       'Free space reserved for deletes. A region refuses puts while half of its stores have less. 0 means what the engine needs for compaction and a restart, plus a margin of at most 256MiB.',
     ballastMaxBytes:

@@ -242,7 +242,8 @@ function storeProblems(cluster: Cluster, nowMs: number): Problem[] {
       found.push({ code: health.code, message, hint: health.hint, storeId });
     }
     if (health !== undefined && cluster.liveness(storeId, nowMs) === 'up' && isLowOnSpace(store, cluster.config)) {
-      const message = `store ${storeId} is low on space`;
+      const full = store.stats?.isFull === true ? ': its disk is full, with less than storage.reserve free' : '';
+      const message = `store ${storeId} is low on space${full}`;
       found.push({ code: 'StoreLowOnSpace', message, hint: 'add a store or free space', storeId });
     }
   }

@@ -4,7 +4,7 @@ import { formatBytes, formatDurationMs } from '../../base/units.ts';
 import { type RegionInfo, peerOn } from '../cluster/region-info.ts';
 import type { Problem } from '../cluster/statistics.ts';
 import type { Cluster } from '../cluster/cluster.ts';
-import { isPaused, spareBytes } from '../cluster/store-info.ts';
+import { isLowOnSpace, isPaused, spareBytes } from '../cluster/store-info.ts';
 import { chooseTarget } from './checker/placement-choice.ts';
 import type { Coordinator } from './coordinator.ts';
 import { checkPeerTarget } from './filter/store-filter.ts';
@@ -110,10 +110,13 @@ export function lowSpaceHint(scheduling: Scheduling, id: StoreId, nowMs: number)
   if (regions.length === 0) {
     return 'free space on its disk: it holds no replicas';
   }
-  let reason = 'no other store can take its replicas';
-  for (const target of cluster
+  const targets = cluster
     .stores()
-    .filter(({ record }) => checkPeerTarget(cluster, record.store.id, nowMs) === undefined)) {
+    .filter((info) => checkPeerTarget(cluster, info.record.store.id, nowMs) === undefined)
+    .filter((info) => !isLowOnSpace(info, cluster.config));
+  let reason =
+    targets.length === 0 ? 'no other store can take its replicas' : 'the stores that have space hold the same regions';
+  for (const target of targets) {
     const to = target.record.store.id;
     for (const info of regions.filter((one) => peerOn(one, to) === undefined)) {
       const obstacle =

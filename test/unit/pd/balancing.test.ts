@@ -58,7 +58,7 @@ test('a store that is low on space sheds what it must, and nothing returns', () 
     availableBytes: (id === 1 ? 1025 : 4000) * MIB - used,
   });
   run(world, 9, disk);
-  expect(hints(world)).toEqual(['add a store or free space: no other store can take its replicas']);
+  expect(hints(world)).toEqual(['add a store or free space: the stores that have space hold the same regions']);
   world.addStore(4);
   expect(hints(world)).toEqual(['wait: its replicas move to other stores until it has enough space']);
   run(world, 420, disk);
@@ -67,6 +67,29 @@ test('a store that is low on space sheds what it must, and nothing returns', () 
     world.ended.filter(({ steps }) => steps.some((step) => step.type === 'add-learner' && step.storeId === 1)),
   ).toEqual([]);
   expect(hints(world)).toEqual([]);
+});
+
+test('full stores are reported as full, and the advice names no full store as a destination', () => {
+  const world = filled(2);
+  const disk: Disk = (id) => ({ isFull: id !== 4 });
+  run(world, 3, disk);
+  expect(findProblems(world.placement.cluster, world.time.nowMs).map(({ message }) => message)).toEqual(
+    [1, 2, 3].map((id) => `store ${id} is low on space: its disk is full, with less than storage.reserve free`),
+  );
+  expect(new Set(hints(world))).toEqual(new Set(['add a store or free space: no other store can take its replicas']));
+  world.addStore(4);
+  run(world, 120, disk);
+  expect(counts(world, 'peers')[3]).toBe(2);
+  expect(hints(world)).toContain('add a store or free space: the stores that have space hold the same regions');
+  expect(hints(world).join()).not.toContain('cannot move to store');
+});
+
+test('a store that is only low on space is not reported as full', () => {
+  const world = filled(2);
+  run(world, 3, (id) => (id === 1 ? { capacityBytes: 10 * GIB, availableBytes: GIB } : {}));
+  expect(findProblems(world.placement.cluster, world.time.nowMs)).toMatchObject([
+    { message: 'store 1 is low on space' },
+  ]);
 });
 
 test('stores hold data in proportion to their capacity', () => {

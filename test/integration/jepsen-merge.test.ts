@@ -1,5 +1,5 @@
 /** The merge campaign passes, and fails on a planted defect in each command of a merge. */
-import { expect } from 'vitest';
+import { expect, test } from 'vitest';
 import { MERGE_DEFAULTS, MERGE_DEFECTS, mergePlan } from '../../jepsen-lite/merge/plan.ts';
 import { isMisplanted } from '../../jepsen-lite/campaigns/defects.ts';
 import { type FinishedRun, supervise } from '../../jepsen-lite/run/supervisor.ts';
@@ -15,7 +15,7 @@ async function campaign(signal: AbortSignal, defect?: string): Promise<FinishedR
   return await supervise(mergePlan({ ...MERGE_DEFAULTS, defect }), { parent: directory.path, signal, say: () => {} });
 }
 
-soakTest('merges survive a kill, a pause and a stall at each phase', LIMIT, async ({ signal }) => {
+test('merges survive a kill, a pause and a stall at each phase', LIMIT, async ({ signal }) => {
   expect(await campaign(signal)).toMatchObject({ verdict: 'pass', problems: [] });
 });
 

@@ -86,6 +86,8 @@ test('connect waits for the list of stores only until its deadline', () =>
     const { scheduler } = calm.cluster;
     const startMs = scheduler.nowMs;
     const { core } = await calm.cluster.connect('client-2', { connectTimeoutMs: 300 });
+    // Finding PD's leader has used most of the time.
+    await calm.sleep(200);
     core.pd.getAllStores = () => calm.sleep(2_000).then(() => []);
     await openData(core);
     expect(scheduler.nowMs - startMs).toBeCloseTo(300, -2);

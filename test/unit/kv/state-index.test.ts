@@ -66,13 +66,15 @@ test('gives no answer about changes that it has dropped', async () => {
   expect([at(6n), at(7n, before), at(7n)]).toEqual([undefined, undefined, 'locked']);
 });
 
-test('forgets the written changes, but no lock and no change in flight', async () => {
+test('forgets the written changes each time, but no lock and no change in flight', async () => {
   const { index, write, at } = await open();
-  await write(['a', 'b'], 7n);
-  const writing = write(['c'], 8n);
-  index.forgetChanges();
-  await writing;
-  expect([at(6n), at(7n), at(8n)]).toEqual([undefined, 'c,locked', 'locked']);
+  for (const ts of [7n, 17n]) {
+    await write(['a', 'b'], ts);
+    const writing = write(['c'], ts + 1n);
+    index.forgetChanges();
+    await writing;
+    expect([at(ts - 1n), at(ts), at(ts + 1n)]).toEqual([undefined, 'c,locked', 'locked']);
+  }
 });
 
 test('finds the locks that did not fit once others are gone', async () => {

@@ -10,11 +10,11 @@ interface Saved {
   readonly passed: GateResult[];
 }
 
-/** Hashes all files that Git does not ignore, except the manual, which CI checks. Without Git, it returns undefined. */
+/** Hashes all files that Git does not ignore, except the manual. Without Git, it returns undefined. */
 function hashOfCode(root: string): string | undefined {
   let list: string;
   try {
-    const args = ['ls-files', '-z', '--cached', '--others', '--exclude-standard', ':!docs', ':!*.md'];
+    const args = ['ls-files', '-z', '--cached', '--others', '--exclude-standard', ':!docs', ':(exclude,glob)*.md'];
     list = execFileSync('git', args, { cwd: root, encoding: 'utf8', stdio: 'pipe' });
   } catch {
     return undefined;

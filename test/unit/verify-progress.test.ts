@@ -28,7 +28,8 @@ test('a passed gate is remembered for its own suite', () => {
   expect(new Progress(root, 'long').resultOf('unit')).toBeUndefined();
 });
 
-test.each(['code.ts', 'new.ts'])('it is forgotten when %s is written', (name) => {
+test.each(['code.ts', 'new.ts', 'test/examples.md'])('it is forgotten when %s is written', (name) => {
+  mkdirSync(join(root, 'test'));
   writeFileSync(join(root, name), 'two');
   expect(new Progress(root, 'soak').resultOf('unit')).toBeUndefined();
 });

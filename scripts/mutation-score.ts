@@ -1,14 +1,10 @@
 /**
  * Measures the tests by mutation. It activates one mutant at a time in a temporary copy of a commit, and runs the related tests
  * until the first failure. `test/README.md` explains the flags and the verdicts.
- *
- *   npm run mutate -- [PATH...] [--seed 1] [--count 80] [--skip 0] [--commit HEAD] [--area kv,offline] [--seconds 10] [--list]
- *   npm run mutate -- --survivors-of earlier.jsonl
- *   npm run mutate -- --unreached
  */
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { constants, tmpdir } from 'node:os';
 import { join, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
@@ -20,10 +16,17 @@ import { filesUnder, isMutable, sourcesAt, UsageError } from './mutation/selecti
 import { Stages } from './mutation/stages.ts';
 
 const ROOT = fileURLToPath(new URL('..', import.meta.url));
+const USAGE = `npm run mutate -- [PATH...] [--seed 1] [--count 80] [--skip 0] [--commit HEAD] [--area kv,offline] [--seconds 10] [--list]
+npm run mutate -- --survivors-of earlier.jsonl
+npm run mutate -- --unreached`;
 
 /** The copy holds the commit and a directory for the temporary files of its tests. */
 function copyCommit(commit: string): string {
+  if (spawnSync('git', ['cat-file', '-e', `${commit}^{commit}`], { cwd: ROOT }).status !== 0) {
+    throw new UsageError(`there is no commit "${commit}"`);
+  }
   const copy = mkdtempSync(join(tmpdir(), 'braid-mutants-'));
+  process.once('exit', () => rmSync(copy, { recursive: true, force: true, maxRetries: 5 }));
   execFileSync('git', ['archive', '--output', join(copy, 'commit.tar'), commit], { cwd: ROOT });
   execFileSync('tar', ['-xf', 'commit.tar'], { cwd: copy });
   symlinkSync(join(ROOT, 'node_modules'), join(copy, 'node_modules'));
@@ -70,6 +73,7 @@ const { values: flags, positionals: paths } = parseArgs({
     seconds: { type: 'string', default: '10' },
     unreached: { type: 'boolean', default: false },
     list: { type: 'boolean', default: false },
+    help: { type: 'boolean', default: false },
   },
 });
 
@@ -104,6 +108,9 @@ async function measure(copy: string): Promise<void> {
     throw new UsageError('--seconds must be a positive number');
   }
   const earlier = flags['survivors-of'] === undefined ? undefined : readRun(fromCaller(flags['survivors-of']));
+  if (earlier?.length === 0) {
+    throw new UsageError(`${flags['survivors-of']} has no results of an earlier run`);
+  }
   const sources = filesUnder(copy, 'src').filter(isMutable);
   const files = chooseFiles(sources, earlier);
   const patterns = [...new Set(files.flatMap(bundledTestsOf))];
@@ -139,21 +146,27 @@ async function measure(copy: string): Promise<void> {
     counts.set(verdict, (counts.get(verdict) ?? 0) + 1);
     console.log(JSON.stringify({ number: skip + i, verdict, ...mutant, by }));
   }
-  bundle.confirm();
+  await bundle.confirm();
   await stages.confirm();
   const score = [...counts].map(([verdict, times]) => `, ${times} ${verdict}`).join('');
   console.error(`${sample.length} of ${chosen.length} possible mutants${score}`);
 }
 
-const copy = copyCommit(flags.commit);
+// A signal's default action would skip the listeners that stop the tests and remove the copy.
+for (const signal of ['SIGINT', 'SIGTERM'] as const) {
+  process.once(signal, () => process.exit(128 + constants.signals[signal]));
+}
+
 try {
-  await measure(copy);
+  if (flags.help) {
+    console.log(USAGE);
+  } else {
+    await measure(copyCommit(flags.commit));
+  }
 } catch (error) {
   if (!(error instanceof UsageError)) {
     throw error;
   }
   console.error(error.message);
   process.exitCode = 2;
-} finally {
-  rmSync(copy, { recursive: true, force: true });
 }

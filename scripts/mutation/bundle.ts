@@ -2,7 +2,6 @@
  * Judges mutants from one bundle that contains them all. A first run without a mutant records which tests reach which mutants.
  * Each mutant then gets a new process, which runs only tests that reach it.
  */
-import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
@@ -10,7 +9,16 @@ import { fileURLToPath, pathToFileURL } from 'node:url';
 import { build, type OnLoadArgs, type OnLoadResult } from 'esbuild';
 import { type Mutant, withSwitches } from '../mutants.ts';
 import { areaOf } from './areas.ts';
-import { ENDLESS, isTimeout, type Judgement, type Plan, PLAN_FILE, RESULTS_FILE, type TestResult } from './plan.ts';
+import { runNode } from './child.ts';
+import {
+  ENDLESS,
+  isInconclusive,
+  type Judgement,
+  type Plan,
+  PLAN_FILE,
+  RESULTS_FILE,
+  type TestResult,
+} from './plan.ts';
 import { filesUnder } from './selection.ts';
 
 const CACHE: string = fileURLToPath(new URL('../../node_modules/.cache/mutation', import.meta.url));
@@ -53,7 +61,7 @@ export class Bundle {
       (file) => file.endsWith('.test.ts') && patterns.some((pattern) => pattern.test(file)),
     );
     await this.#build(files);
-    const tests = this.#record(files);
+    const tests = await this.#record(files);
     for (const { file, title, failure } of tests.filter((test) => test.failure !== undefined)) {
       console.error(oneLine(`left out, because it fails without a mutant: ${file} > ${title}: ${failure}`));
     }
@@ -66,7 +74,7 @@ export class Bundle {
   }
 
   /** @param budgetMs only cheap tests are added once the chosen ones usually take this much CPU time */
-  judge(mutant: Mutant, budgetMs: number): Judgement {
+  async judge(mutant: Mutant, budgetMs: number): Promise<Judgement> {
     if (!this.isReached(mutant)) {
       return ['unreached'];
     }
@@ -80,24 +88,25 @@ export class Bundle {
       }
     }
     const plan = { mutant: this.#mutants.indexOf(mutant), files: byFile(chosen), cpuMsMax: 10_000 + 5 * usualMs };
-    const { status, errors, results } = this.#run(plan);
+    const { status, errors, results } = await this.#run(plan);
     const failed = results.find(({ failure }) => failure !== undefined);
     if (failed !== undefined) {
       this.#catchers.push(failed);
       const reason = `${failed.file} > ${failed.title}: ${failed.failure}`;
-      return [isTimeout(reason) ? 'inconclusive' : 'caught', oneLine(reason)];
+      return [isInconclusive(reason) ? 'inconclusive' : 'caught', oneLine(reason)];
     }
     if (status === 0) {
       return ['survived', `${results.length} of ${candidates.length} tests ran`];
     }
-    const isCaught = errors.includes(ENDLESS) || (/Failed Suites|Unhandled Errors/.test(errors) && !isTimeout(errors));
+    const isCaught =
+      errors.includes(ENDLESS) || (/Failed Suites|Unhandled Errors/.test(errors) && !isInconclusive(errors));
     return [isCaught ? 'caught' : 'inconclusive', oneLine(errors)];
   }
 
   /** Throws unless the tests that caught mutants pass without one. A test may depend on another that was skipped. */
-  confirm(): void {
+  async confirm(): Promise<void> {
     if (this.#catchers.length > 0) {
-      const { status, errors } = this.#run({ files: byFile(this.#catchers) });
+      const { status, errors } = await this.#run({ files: byFile(this.#catchers) });
       if (status !== 0) {
         throw new Error(`the score is invalid, because these tests also fail without a mutant:\n${errors}`);
       }
@@ -159,7 +168,7 @@ export class Bundle {
   }
 
   /** Runs the files without a mutant. The results of a file are cached until it or the mutated sources change. */
-  #record(files: readonly string[]): TestResult[] {
+  async #record(files: readonly string[]): Promise<TestResult[]> {
     const folder = join(CACHE, digestOf(JSON.stringify(this.#mutants)));
     mkdirSync(folder, { recursive: true });
     const pathOf = (file: string): string =>
@@ -169,7 +178,9 @@ export class Bundle {
     for (const tests of new Set(unrecorded.map((file) => dirname(file)))) {
       console.error(`recording what the tests in ${tests} execute`);
       const missing = unrecorded.filter((file) => dirname(file) === tests);
-      const { status, errors, results } = this.#run({ files: Object.fromEntries(missing.map((file) => [file, null])) });
+      const { status, errors, results } = await this.#run({
+        files: Object.fromEntries(missing.map((file) => [file, null])),
+      });
       if (status === null || (status !== 0 && results.length === 0) || /Failed Suites|Unhandled Errors/.test(errors)) {
         throw new Error(`the tests do not run without a mutant:\n${errors}`);
       }
@@ -180,20 +191,13 @@ export class Bundle {
     return files.flatMap((file) => JSON.parse(readFileSync(pathOf(file), 'utf8')) as TestResult[]);
   }
 
-  #run(plan: Omit<Plan, 'mutantCount'>): Run {
+  async #run(plan: Omit<Plan, 'mutantCount'>): Promise<Run> {
     const cwd = this.#copy;
     writeFileSync(join(cwd, PLAN_FILE), JSON.stringify({ ...plan, mutantCount: this.#mutants.length }));
     writeFileSync(join(cwd, RESULTS_FILE), '');
     // In a run of a few seconds, the optimizing compiler takes more time than it saves.
     const flags = ['--max-semi-space-size=64', plan.mutant === undefined ? '--no-turbo-inlining' : '--no-opt'];
-    const { status, stderr } = spawnSync(process.execPath, [...flags, 'bundled/runner.js'], {
-      cwd,
-      env: { ...process.env, NO_COLOR: '1', TMPDIR: join(cwd, 'scratch') },
-      stdio: ['ignore', 'ignore', 'pipe'],
-      encoding: 'utf8',
-      timeout: RUN_MS_MAX,
-      killSignal: 'SIGKILL',
-    });
+    const { status, stderr } = await runNode(cwd, [...flags, 'bundled/runner.js'], RUN_MS_MAX);
     const lines = readFileSync(join(cwd, RESULTS_FILE), 'utf8').split('\n').slice(0, -1);
     return { status, errors: stderr, results: lines.map((line) => JSON.parse(line) as TestResult) };
   }

@@ -26,8 +26,8 @@ export interface TestResult {
 
 export const ENDLESS = 'the tests used many times their usual CPU time';
 
-/** A busy machine can cause such a failure, so it proves nothing. */
-export const isTimeout = (failure: string): boolean => /(Test|Hook) timed out in/.test(failure);
+/** A busy machine can cause a timeout or kill a worker, so such a failure proves nothing. */
+export const isInconclusive = (failure: string): boolean => /(Test|Hook) timed out in|\[vitest-pool/.test(failure);
 
 export function cpuMs(): number {
   const { user, system } = process.cpuUsage();

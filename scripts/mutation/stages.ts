@@ -1,36 +1,31 @@
 /** Judges a mutant by editing its source file and running whole test files. */
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Mutant } from '../mutants.ts';
 import { areaOf } from './areas.ts';
-import { isTimeout, type Judgement } from './plan.ts';
+import { type Exit, runNode } from './child.ts';
+import { isInconclusive, type Judgement } from './plan.ts';
 import { importsOfTests, relatedTests } from './selection.ts';
 
 /** A mutant can cause an endless loop, which no timeout inside the test runner interrupts. */
 const STAGE_MS_MAX = 240_000;
 
 /** @returns the verdict, and the first test that failed */
-async function runStage(copy: string, filters: readonly string[]): Promise<Judgement> {
-  const args = ['node_modules/vitest/vitest.mjs', 'run', '--bail', '1', '--maxWorkers', '1', ...filters];
-  const env = { ...process.env, NO_COLOR: '1', TMPDIR: join(copy, 'scratch') };
-  const child = spawn(process.execPath, args, { cwd: copy, env, detached: true, stdio: ['ignore', 'pipe', 'pipe'] });
-  let output = '';
-  for (const stream of [child.stdout, child.stderr]) {
-    stream.on('data', (part: Buffer) => (output += part.toString()));
-  }
-  const timer = setTimeout(() => process.kill(-(child.pid as number), 'SIGKILL'), STAGE_MS_MAX);
-  const [code] = (await once(child, 'close')) as [number | null];
-  clearTimeout(timer);
-  if (code === 0) {
+export function judgeExit({ status, stdout, stderr }: Exit): Judgement {
+  if (status === 0) {
     return ['survived'];
   }
-  const failure = /^ FAIL .*\n.*/m.exec(output)?.[0] ?? output.slice(-300);
+  const output = stdout + stderr;
+  const failure = /^ FAIL .*\n.*/m.exec(output)?.[0];
   return [
-    code === null || isTimeout(failure) ? 'inconclusive' : 'caught',
-    failure.replaceAll(/\s+/g, ' ').slice(0, 300),
+    status === null || isInconclusive(failure ?? output) ? 'inconclusive' : 'caught',
+    (failure ?? output.slice(-300)).replaceAll(/\s+/g, ' ').slice(0, 300),
   ];
+}
+
+async function runStage(copy: string, filters: readonly string[]): Promise<Judgement> {
+  const args = ['node_modules/vitest/vitest.mjs', 'run', '--bail', '1', '--maxWorkers', '1', ...filters];
+  return judgeExit(await runNode(copy, args, STAGE_MS_MAX));
 }
 
 export class Stages {

@@ -160,8 +160,8 @@ export class PdMember {
       throw new MemberRemovedError(ident.name);
     }
     const isCopy = await isCopiedMember(options, saved.membership.members);
-    await awaitEarlierPromises(env, engine, TIMEOUT_KEY, electionTimeoutMs(options.config.group));
     engine.onPoisoned((reason) => env.abort('storage', `the PD database failed: ${reason}`));
+    await awaitEarlierPromises(env, engine, TIMEOUT_KEY, electionTimeoutMs(options.config.group));
     const member = new PdMember(options, saved, isCopy);
     member.#group.start();
     return member;

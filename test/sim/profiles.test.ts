@@ -119,6 +119,11 @@ describe('random histories', () => {
     expect(code, output).toBe(0);
   });
 
+  longTest('a PD member whose first write fails stops as after any other failed write', async () => {
+    const { code, output } = await runFrontEnd(['--profile', 'pd-members', '--seed', '43']);
+    expect(code, output).toBe(0);
+  });
+
   longTest('a get sees a delete that the fast path has committed since the last round', async () => {
     const { code, output } = await runFrontEnd(['--profile', 'maintenance', '--seed', '18']);
     expect(code, output).toBe(0);

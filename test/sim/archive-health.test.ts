@@ -156,6 +156,25 @@ test.each(Array.from({ length: bySoak(2, 30) }, (_, i) => i + 1))(
     }),
 );
 
+test('a base during which the key changes is replaced, so that the status lists no time that needs the old key', () =>
+  withArchive(async (site) => {
+    let mixed: string | undefined;
+    site.disk.after = async ({ type, name }) => {
+      if (type === 'create' && name.endsWith('.base') && mixed === undefined) {
+        mixed = name;
+        site.keys.push(2);
+        await site.calm.sleep(1_000);
+      }
+    };
+    await site.writeFor(5_000);
+    expect(mixed).toBeDefined();
+    await site.expectCaughtUp();
+    site.keys = [2];
+    const { restorable } = await archiveStatus(site.open());
+    expect(restorable).toHaveLength(1);
+    expect(await isRestorable(site, restorable[0]!)).toBe(true);
+  }));
+
 test('an unmount and a start before the mount lose nothing', () =>
   withArchive(async (site) => {
     for (const fault of ['unmount', 'start before the mount']) {

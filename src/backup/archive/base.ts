@@ -57,11 +57,18 @@ export async function takeBase(job: ArchiveJob): Promise<void> {
     entries: countEntries(files),
     fileBytes: files.reduce((sum, file) => sum + file.fileBytes, 0),
   };
-  await writer.put('files', utf8(JSON.stringify(files.map(fileToJson))), (ref) =>
-    writer.update({ bases: [...writer.draft.bases, { ...ref, ...facts }] }),
-  );
+  let isKept = false;
+  await writer.put('files', utf8(JSON.stringify(files.map(fileToJson))), (ref) => {
+    // The status reads only this list, which must therefore not have a newer key than the files. A new key starts another base.
+    isKept = job.keyId === keyId;
+    if (isKept) {
+      writer.update({ bases: [...writer.draft.bases, { ...ref, ...facts }] });
+    }
+  });
   written.forEach((name) => writer.inFlight.delete(name));
-  await job.onEvent({ type: 'base-finished', entries: facts.entries, bytes: facts.fileBytes });
+  if (isKept) {
+    await job.onEvent({ type: 'base-finished', entries: facts.entries, bytes: facts.fileBytes });
+  }
 }
 
 /** Returns the files in key order. */

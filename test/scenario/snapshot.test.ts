@@ -74,7 +74,9 @@ describe('snapshots', () => {
     await scene.fill('b', 15);
     if (second === undefined || next !== 2) {
       await scene.data(1, 4);
-      expect(scene.status(4, 1)?.appliedIndex).toBeGreaterThan(scene.status(4, 1)?.firstIndex ?? 0);
+      const { body } = first.held[0]!;
+      const heldIndex = body.type === 'raft' ? body.message.snapshot?.metadata.index : undefined;
+      expect(scene.status(4, 1)?.appliedIndex).toBeGreaterThan(heldIndex!);
     } else {
       await cluster.until('a snapshot of store 2', () => second.held.length > 0);
       second.release();

@@ -20,6 +20,8 @@ import { absentMs, isPaused, livenessOf, type StoreInfo, type StoreLiveness } fr
 
 /** A symptom must last this long. It is well above a single stall, and above the longest pause between two attempts to connect. */
 const CONFIRM_MS = 8_000;
+/** A relapse needs one heartbeat less. Otherwise a delay near the limit would be confirmed only at times, and leaders would keep moving. */
+const RELAPSE_MS = 3_000;
 /** Starvation ends after a gap of this length, so that occasional stalls of a busy machine do not add up to a report. */
 const STARVATION_GAP_MS = 3_000;
 /** Slow syncs are confirmed sooner, because the store has measured every one of them. */
@@ -340,7 +342,8 @@ function confirmedDelay(
   const isDelayed = isOutlier && (isSlow || !isCopying);
   const sinceMs = history.delayedSinceMs ?? nowMs;
   history.delayedSinceMs = isDelayed ? sinceMs : undefined;
-  return isDelayed && (isSlow || links.every(({ other }) => other.seenAtMs - sinceMs >= CONFIRM_MS))
+  const confirmMs = nowMs - (history.faults?.lastMs ?? -Infinity) < HEALTH_MEMORY_MS ? RELAPSE_MS : CONFIRM_MS;
+  return isDelayed && (isSlow || links.every(({ other }) => other.seenAtMs - sinceMs >= confirmMs))
     ? [`round trips to it have taken ${delayMs} ms longer than they used to`, CPU_HINT]
     : undefined;
 }

@@ -214,6 +214,26 @@ test.each([
   expect([...site.seen]).toEqual(['StoreSlow 1']);
 });
 
+test('a delay near the limit is confirmed each time it returns, until the store has been healthy for 15 minutes', () => {
+  const site = new Site();
+  // Each delay begins one second later between two heartbeats.
+  const isJudgedSlowBy = (seconds: number): boolean => {
+    site.run(1);
+    Object.assign(site, { delayMs: far(1) }).run(seconds);
+    Object.assign(site, { delayMs: far() }).run(15 - (seconds % 5));
+    const isSlow = site.problems().length > 0;
+    for (let waits = 0; waits < 130 && site.problems().length > 0; waits++) {
+      site.run(5);
+    }
+    return isSlow;
+  };
+  const judgeEachPhase = (seconds: number): boolean[] => Array.from({ length: 5 }, () => isJudgedSlowBy(seconds));
+  expect(judgeEachPhase(10)).toEqual([false, false, false, true, true]);
+  expect(judgeEachPhase(10)).not.toContain(false);
+  site.run(900);
+  expect(isJudgedSlowBy(10)).toBe(false);
+});
+
 test.each([
   ['sheds after two long stalls in a row, and reports that once', [1], [400, 800], 1],
   ['sheds although its ticks become rare', [1], [400, 3_600], 1],

@@ -66,8 +66,8 @@ describe('planted defects', () => {
   });
 
   // The search stops at the first finding. It begins at a seed that is likely to have one, but any change of timing may move that.
-  // CI takes the first ones, which cover seven profiles.
-  for (const [name, firstSeed, checker, profile = 'swarm'] of firstInCi(8, [
+  // CI has no time for the last ones, which search the longest.
+  for (const [name, firstSeed, checker, profile = 'swarm'] of firstInCi(18, [
     ['reset-ends-a-promise', 1, 'L2|L4', 'promises'],
     ['restart-forgets-a-longer-promise', 9, 'L2|L4', 'promises'],
     ['split-forgets-a-promise', 46, 'L4', 'stalls'],
@@ -76,24 +76,24 @@ describe('planted defects', () => {
     ['archive-cuts-by-revision-alone', 1, 'A3', 'archive'],
     ['guard-trusts-the-clock', 5, 'TX5', 'locks'],
     ['timestamp-is-taken-for-a-time', 2, 'TX3|W3'],
-    ['lease-outlasts-the-promises', 2, 'L2', 'promises'],
-    ['outcome-ignores-own-proposals', 1, 'X1|X2', 'lost-writes'],
-    ['backup-checks-versioning-once', 35, 'B3', 'backup'],
-    ['resumed-backup-skips-a-range', 2, 'B2', 'backup'],
     ['archive-point-before-its-changes', 1, 'A3|A4', 'archive'],
     ['each-region-starts-its-own-ttl', 3, 'W2'],
     ['read-misses-a-renewal', 5, 'W3'],
-    ['follower-read-passes-the-queue', 8, 'W3'],
     ['merge-waits-for-a-quiet-moment', 6, 'V2'],
-    ['probes-carry-the-backlog', 1, 'V2|V4'],
     ['log-is-truncated-under-a-snapshot', 7, 'V2|V4'],
     ['leader-without-pd-stays', 2, 'V1|V3'],
     ['one-log-entry-for-each-expired-value', 5, 'Q2'],
-    ['lock-shows-a-foreign-primary', 3, 'A1'],
     ['forwarded-call-forgets-its-user', 9, 'A1'],
     ['leader-trusts-old-answers', 3, 'K1', 'unhealed'],
     ['surplus-is-removed-before-stores-report', 7, 'K2', 'unhealed'],
     ['sent-merge-waits-for-a-dead-store', 5, 'K3', 'unhealed'],
+    ['resumed-backup-skips-a-range', 2, 'B2', 'backup'],
+    ['follower-read-passes-the-queue', 8, 'W3'],
+    ['probes-carry-the-backlog', 1, 'V2|V4'],
+    ['lock-shows-a-foreign-primary', 3, 'A1'],
+    ['lease-outlasts-the-promises', 2, 'L2', 'promises'],
+    ['outcome-ignores-own-proposals', 1, 'X1|X2', 'lost-writes'],
+    ['backup-checks-versioning-once', 35, 'B3', 'backup'],
   ] as const)) {
     longTest(`the profile ${profile} finds ${name}`, { concurrent: true }, async () => {
       const search = ['--profile', profile, '--first-seed', String(firstSeed), '--seeds', '100', '--jobs', '1'];

@@ -230,6 +230,8 @@ test('a delay near the limit is confirmed each time it returns, until the store 
   const judgeEachPhase = (seconds: number): boolean[] => Array.from({ length: 5 }, () => isJudgedSlowBy(seconds));
   expect(judgeEachPhase(10)).toEqual([false, false, false, true, true]);
   expect(judgeEachPhase(10)).not.toContain(false);
+  // A single late report is no relapse.
+  expect(judgeEachPhase(3)).not.toContain(true);
   site.run(900);
   expect(isJudgedSlowBy(10)).toBe(false);
 });

@@ -175,6 +175,49 @@ test('a base during which the key changes is replaced, so that the status lists 
     expect(await isRestorable(site, restorable[0]!)).toBe(true);
   }));
 
+/** After each of the next base files, the key file gets the next content, and the archiver reads it. Returns the names of those files. */
+function changeKeysDuringBase(site: ArchiveSite, keyFiles: readonly number[][]): string[] {
+  const names: string[] = [];
+  site.disk.after = async ({ type, name }) => {
+    if (type === 'create' && name.endsWith('.base') && names.length < keyFiles.length) {
+      site.keys = keyFiles[names.push(name) - 1]!;
+      await site.calm.sleep(1_000);
+    }
+  };
+  return names;
+}
+
+test('a base during which the key changes and returns is discarded: it is not reported, and its files are deleted', () =>
+  ArchiveSite.run(async (site) => {
+    await site.writeFor(2_000);
+    const discarded = changeKeysDuringBase(site, [
+      [1, 2],
+      [2, 1],
+    ]);
+    const events: string[] = [];
+    site.start({ concurrency: 1, onEvent: ({ type }) => void events.push(type) });
+    await site.writeFor(6_000);
+    expect(events.filter((type) => type.startsWith('base'))).toEqual(['base-started', 'base-started', 'base-finished']);
+    expect(discarded.map((name) => site.disk.objects.has(name))).toEqual([false, false]);
+    site.keys = [1];
+    await site.expectCaughtUp();
+  }));
+
+test('a rotation that is undone during its base still ends with a new base, which does not need the withdrawn key', () =>
+  ArchiveSite.run(async (site) => {
+    // Combining would encrypt the segments again.
+    const log = { ...ARCHIVE_DEFAULTS.log, segmentsCombined: 1_000 };
+    site.start({}, { ...ARCHIVE_DEFAULTS, intervalMs: 200, idleMs: 1_000, pollMs: 500, log });
+    await site.writeFor(2_000);
+    const discarded = changeKeysDuringBase(site, [[2, 1]]);
+    site.keys = [1, 2];
+    await site.writeFor(6_000);
+    expect(discarded).toHaveLength(1);
+    await site.expectCaughtUp();
+    site.keys = [1];
+    await site.expectCaughtUp();
+  }));
+
 test('an unmount and a start before the mount lose nothing', () =>
   withArchive(async (site) => {
     for (const fault of ['unmount', 'start before the mount']) {

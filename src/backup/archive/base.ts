@@ -18,9 +18,9 @@ import { readJson } from './reader.ts';
 /** The restore of a prefix reads whole files. */
 const FILE_BYTES: number = 4 * MIB;
 
-/** The watch must be ready, so that every later write is in the log. */
-export async function takeBase(job: ArchiveJob): Promise<void> {
-  const { cluster, writer, range, signal, keyId } = job;
+/** The watch must be ready, so that every later write is in the log. Returns false if the base was discarded because the key changed. */
+export async function takeBase(job: ArchiveJob): Promise<boolean> {
+  const { cluster, writer, range, signal, keyId, keyChanges } = job;
   const written: string[] = [];
   const firstSequence = writer.draft.sequence + 1;
   const writeRange = async (content: AsyncIterable<Uint8Array>): Promise<string> => {
@@ -59,8 +59,8 @@ export async function takeBase(job: ArchiveJob): Promise<void> {
   };
   let isKept = false;
   await writer.put('files', utf8(JSON.stringify(files.map(fileToJson))), (ref) => {
-    // The status reads only this list, which must therefore not have a newer key than the files. A new key starts another base.
-    isKept = job.keyId === keyId;
+    // The status reads only this list, which must therefore have the same key as all the files.
+    isKept = job.keyChanges === keyChanges;
     if (isKept) {
       writer.update({ bases: [...writer.draft.bases, { ...ref, ...facts }] });
     }
@@ -69,6 +69,7 @@ export async function takeBase(job: ArchiveJob): Promise<void> {
   if (isKept) {
     await job.onEvent({ type: 'base-finished', entries: facts.entries, bytes: facts.fileBytes });
   }
+  return isKept;
 }
 
 /** Returns the files in key order. */

@@ -72,6 +72,8 @@ export class ArchiveJob {
   isEnding = false;
   /** See `Base.keyId`. */
   keyId: string | undefined;
+  /** How often `keyId` has changed. A key can return, so equal ids do not show that no other key was used meanwhile. */
+  keyChanges = 0;
   readonly findings: Findings;
   readonly cluster: Cluster;
   readonly writer: ArchiveWriter;

@@ -146,9 +146,11 @@ async function startTasks(job: ArchiveJob): Promise<Promise<unknown>[]> {
 
 async function takeBases(job: ArchiveJob, follower: Follower): Promise<never> {
   const { writer, settings } = job;
+  // If the key of the last base has returned, only a discarded base shows that the log has segments with another key.
+  let wasDiscarded = false;
   const hasNewKey = (): boolean => {
     const last = currentBases(writer.draft).at(-1);
-    return last !== undefined && job.keyId !== undefined && last.keyId !== job.keyId;
+    return last !== undefined && job.keyId !== undefined && (last.keyId !== job.keyId || wasDiscarded);
   };
   const isBaseDue = (): boolean => {
     const last = currentBases(writer.draft).at(-1);
@@ -165,7 +167,7 @@ async function takeBases(job: ArchiveJob, follower: Follower): Promise<never> {
       // The segment that is being written may still have the old key.
       await follower.catchUp();
     }
-    await takeBase(job);
+    wasDiscarded = !(await takeBase(job));
     follower.requestPoint();
   }
 }
@@ -184,7 +186,9 @@ async function keepLog(job: ArchiveJob): Promise<never> {
 async function reloadKeys(job: ArchiveJob): Promise<void> {
   try {
     const publicKey = await job.writer.store.reloadKeys?.();
-    job.keyId = publicKey && sha256Of(publicKey);
+    const keyId = publicKey && sha256Of(publicKey);
+    job.keyChanges += Number(keyId !== job.keyId);
+    job.keyId = keyId;
     job.wake();
   } catch (error) {
     if (!isFileProblem(error)) {

@@ -187,7 +187,7 @@ function changeKeysDuringBase(site: ArchiveSite, keyFiles: readonly number[][]):
   return names;
 }
 
-test('a base during which the key changes and returns is discarded: it is not reported, and its files are deleted', () =>
+test('a base during which the key changes and returns is discarded with a warning, and its files are deleted', () =>
   ArchiveSite.run(async (site) => {
     await site.writeFor(2_000);
     const discarded = changeKeysDuringBase(site, [
@@ -197,7 +197,8 @@ test('a base during which the key changes and returns is discarded: it is not re
     const events: string[] = [];
     site.start({ concurrency: 1, onEvent: ({ type }) => void events.push(type) });
     await site.writeFor(6_000);
-    expect(events.filter((type) => type.startsWith('base'))).toEqual(['base-started', 'base-started', 'base-finished']);
+    const reported = events.filter((type) => type.startsWith('base') || type === 'warning');
+    expect(reported).toEqual(['base-started', 'warning', 'base-started', 'base-finished']);
     expect(discarded.map((name) => site.disk.objects.has(name))).toEqual([false, false]);
     site.keys = [1];
     await site.expectCaughtUp();

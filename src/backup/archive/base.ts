@@ -66,9 +66,11 @@ export async function takeBase(job: ArchiveJob): Promise<boolean> {
     }
   });
   written.forEach((name) => writer.inFlight.delete(name));
-  if (isKept) {
-    await job.onEvent({ type: 'base-finished', entries: facts.entries, bytes: facts.fileBytes });
-  }
+  await job.onEvent(
+    isKept
+      ? { type: 'base-finished', entries: facts.entries, bytes: facts.fileBytes }
+      : { type: 'warning', message: 'the encryption key changed during the base, so the base is taken again' },
+  );
   return isKept;
 }
 

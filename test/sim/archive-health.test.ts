@@ -219,6 +219,31 @@ test('a rotation that is undone during its base still ends with a new base, whic
     await site.expectCaughtUp();
   }));
 
+test('every second base is kept if the key changes during each base, and the last base needs only the last key', () =>
+  ArchiveSite.run(async (site) => {
+    await site.writeFor(2_000);
+    const events: string[] = [];
+    let rotations = 0;
+    site.disk.after = async ({ type, name }) => {
+      if (type === 'create' && name.endsWith('.base') && rotations < Math.min(4, events.length / 2)) {
+        site.keys.push(++rotations + 1);
+        await site.calm.sleep(1_000);
+      }
+    };
+    const onEvent = ({ type }: { type: string }) => {
+      if (type.startsWith('base') || type === 'warning') {
+        events.push(type);
+      }
+    };
+    site.start({ concurrency: 1, onEvent });
+    await site.writeFor(9_000);
+    const outcomes = events.filter((type) => type !== 'base-started');
+    expect(outcomes.slice(0, 5)).toEqual(['warning', 'base-finished', 'warning', 'base-finished', 'base-finished']);
+    await site.expectCaughtUp();
+    site.keys = [5];
+    await site.expectCaughtUp();
+  }));
+
 test('an unmount and a start before the mount lose nothing', () =>
   withArchive(async (site) => {
     for (const fault of ['unmount', 'start before the mount']) {

@@ -18,8 +18,11 @@ import { readJson } from './reader.ts';
 /** The restore of a prefix reads whole files. */
 const FILE_BYTES: number = 4 * MIB;
 
-/** The watch must be ready, so that every later write is in the log. Returns false if the base was discarded because the key changed. */
-export async function takeBase(job: ArchiveJob): Promise<boolean> {
+/**
+ * The watch must be ready, so that every later write is in the log. Returns whether the base was kept.
+ * @param mayDiscard allows discarding the base if the key changes while it is taken.
+ */
+export async function takeBase(job: ArchiveJob, mayDiscard: boolean): Promise<boolean> {
   const { cluster, writer, range, signal, keyId, keyChanges } = job;
   const written: string[] = [];
   const firstSequence = writer.draft.sequence + 1;
@@ -59,8 +62,8 @@ export async function takeBase(job: ArchiveJob): Promise<boolean> {
   };
   let isKept = false;
   await writer.put('files', utf8(JSON.stringify(files.map(fileToJson))), (ref) => {
-    // The status reads only this list, which must therefore have the same key as all the files.
-    isKept = job.keyChanges === keyChanges;
+    // The status reads only this list, which should therefore have the same key as all the files.
+    isKept = !mayDiscard || job.keyChanges === keyChanges;
     if (isKept) {
       writer.update({ bases: [...writer.draft.bases, { ...ref, ...facts }] });
     }

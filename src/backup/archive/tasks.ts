@@ -146,11 +146,14 @@ async function startTasks(job: ArchiveJob): Promise<Promise<unknown>[]> {
 
 async function takeBases(job: ArchiveJob, follower: Follower): Promise<never> {
   const { writer, settings } = job;
-  // If the key of the last base has returned, only a discarded base shows that the log has segments with another key.
-  let wasDiscarded = false;
+  // If the key of the last base has returned, only this count shows that some objects have another key.
+  let keyChangesAtBase = job.keyChanges;
+  let wasKept = true;
   const hasNewKey = (): boolean => {
     const last = currentBases(writer.draft).at(-1);
-    return last !== undefined && job.keyId !== undefined && (last.keyId !== job.keyId || wasDiscarded);
+    return (
+      last !== undefined && job.keyId !== undefined && (last.keyId !== job.keyId || job.keyChanges !== keyChangesAtBase)
+    );
   };
   const isBaseDue = (): boolean => {
     const last = currentBases(writer.draft).at(-1);
@@ -167,7 +170,9 @@ async function takeBases(job: ArchiveJob, follower: Follower): Promise<never> {
       // The segment that is being written may still have the old key.
       await follower.catchUp();
     }
-    wasDiscarded = !(await takeBase(job));
+    keyChangesAtBase = job.keyChanges;
+    // Two bases in a row are never discarded, or frequent rotations would let none finish.
+    wasKept = await takeBase(job, wasKept);
     follower.requestPoint();
   }
 }

@@ -175,6 +175,15 @@ test('a base during which the key changes is replaced, so that the status lists 
     expect(await isRestorable(site, restorable[0]!)).toBe(true);
   }));
 
+/** Combining would encrypt the segments again, and so hide which key they had. */
+const UNCOMBINED = {
+  ...ARCHIVE_DEFAULTS,
+  intervalMs: 200,
+  idleMs: 1_000,
+  pollMs: 500,
+  log: { ...ARCHIVE_DEFAULTS.log, segmentsCombined: 1_000 },
+};
+
 /** After each of the next base files, the key file gets the next content, and the archiver reads it. Returns the names of those files. */
 function changeKeysDuringBase(site: ArchiveSite, keyFiles: readonly number[][]): string[] {
   const names: string[] = [];
@@ -206,9 +215,7 @@ test('a base during which the key changes and returns is discarded with a warnin
 
 test('a rotation that is undone during its base still ends with a new base, which does not need the withdrawn key', () =>
   ArchiveSite.run(async (site) => {
-    // Combining would encrypt the segments again.
-    const log = { ...ARCHIVE_DEFAULTS.log, segmentsCombined: 1_000 };
-    site.start({}, { ...ARCHIVE_DEFAULTS, intervalMs: 200, idleMs: 1_000, pollMs: 500, log });
+    site.start({}, UNCOMBINED);
     await site.writeFor(2_000);
     const discarded = changeKeysDuringBase(site, [[2, 1]]);
     site.keys = [1, 2];
@@ -243,6 +250,48 @@ test('every second base is kept if the key changes during each base, and the las
     site.keys = [5];
     await site.expectCaughtUp();
   }));
+
+test.each([
+  { keys: [1], bases: 0 },
+  { keys: [1, 2], bases: 1 },
+])('a restart with the keys $keys takes $bases bases', ({ keys, bases }) =>
+  ArchiveSite.run(async (site) => {
+    site.start({}, UNCOMBINED);
+    await site.writeFor(2_000);
+    await site.stop();
+    site.keys = keys;
+    const events: string[] = [];
+    site.start({ onEvent: ({ type }) => void events.push(type) }, UNCOMBINED);
+    await site.writeFor(3_000);
+    expect(events.filter((type) => type === 'base-started')).toHaveLength(bases);
+  }),
+);
+
+test.each(['first', 'later'])('the replacement of a %s base waits for a slow segment that has the old key', (which) =>
+  ArchiveSite.run(async (site) => {
+    await site.writeFor(2_000);
+    site.start({ concurrency: 1 }, UNCOMBINED);
+    if (which === 'later') {
+      await site.writeFor(2_000);
+      site.keys.push(2);
+    }
+    let isInBase = false;
+    site.disk.after = async ({ type, name }) => {
+      if (type === 'create' && name.endsWith('.base') && !isInBase) {
+        isInBase = true;
+        await site.calm.sleep(2_000);
+      } else if (type === 'create' && name.endsWith('.segment') && isInBase && !site.keys.includes(3)) {
+        site.keys.push(3);
+        await site.calm.sleep(4_000);
+      }
+    };
+    await site.writeFor(8_000);
+    expect(site.keys).toContain(3);
+    await site.expectCaughtUp();
+    site.keys = [3];
+    await site.expectCaughtUp();
+  }),
+);
 
 test('an unmount and a start before the mount lose nothing', () =>
   withArchive(async (site) => {

@@ -62,7 +62,7 @@ export async function takeBase(job: ArchiveJob, mayDiscard: boolean): Promise<bo
   };
   let isKept = false;
   await writer.put('files', utf8(JSON.stringify(files.map(fileToJson))), (ref) => {
-    // The status reads only this list, which should therefore have the same key as all the files.
+    // The status reads only this list. If the base must be kept after a change of the key, the status can miss a key that its files need.
     isKept = !mayDiscard || job.keyChanges === keyChanges;
     if (isKept) {
       writer.update({ bases: [...writer.draft.bases, { ...ref, ...facts }] });

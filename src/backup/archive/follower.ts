@@ -59,6 +59,8 @@ export class Follower {
   #lacking: TimeSpan | undefined;
   /** When this follower made the newest point. */
   #newestMonoMs: number | undefined;
+  /** The value of `job.keyChanges` when the segment that is being written began. */
+  #keyChangesAtSegment: number | undefined;
 
   /** @param startTs a timestamp that was taken after the last writer has stopped */
   constructor(job: ArchiveJob, watch: RawWatch, startTs: bigint) {
@@ -77,6 +79,11 @@ export class Follower {
     this.#commitTsMax = laterTs(this.#commitTsMax, ts);
     this.requestPoint();
     await job.until(() => BigInt(job.writer.committed.newest?.ts ?? 0) >= ts, Infinity);
+  }
+
+  /** Whether the key has changed since the segment that is being written began. */
+  get mayWriteWithOldKey(): boolean {
+    return this.#keyChangesAtSegment !== undefined && this.#keyChangesAtSegment !== this.#job.keyChanges;
   }
 
   /** Asks for a restore point although no key has changed. */
@@ -200,10 +207,12 @@ export class Follower {
     const points = [...earlier, ...added.map(({ point }) => ({ ...point, sequence }))];
     if (hasBatch) {
       const span = { firstPointMs: points[0]?.untilMs ?? null, lastPointMs: points.at(-1)?.untilMs ?? null };
+      this.#keyChangesAtSegment = job.keyChanges;
       await writer.put('segment', encodeBatch({ sequence, changes, points }), (ref) => {
         const segment = { ...ref, ...span, firstSequence: sequence, lastSequence: sequence, level: 0 };
         writer.update({ segments: [...writer.draft.segments, segment], sequence, points: [] });
       });
+      this.#keyChangesAtSegment = undefined;
     } else {
       writer.update({ points });
     }

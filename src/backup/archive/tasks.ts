@@ -146,7 +146,7 @@ async function startTasks(job: ArchiveJob): Promise<Promise<unknown>[]> {
 
 async function takeBases(job: ArchiveJob, follower: Follower): Promise<never> {
   const { writer, settings } = job;
-  // If the key of the last base has returned, only this count shows that some objects have another key.
+  // This is `job.keyChanges` when the last base began. It also shows a key that was used and then withdrawn.
   let keyChangesAtBase = job.keyChanges;
   let wasKept = true;
   const hasNewKey = (): boolean => {
@@ -165,11 +165,8 @@ async function takeBases(job: ArchiveJob, follower: Follower): Promise<never> {
   // A base belongs to the position from which the watch has started.
   await job.until(() => follower.storedRevision !== undefined, Infinity);
   for (;;) {
-    await job.until(() => !job.isEnding && (isBaseDue() || hasNewKey()), Infinity);
-    if (hasNewKey()) {
-      // The segment that is being written may still have the old key.
-      await follower.catchUp();
-    }
+    // The segment that is being written would become the first one of the base, so it must have the same key.
+    await job.until(() => !job.isEnding && (isBaseDue() || hasNewKey()) && !follower.mayWriteWithOldKey, Infinity);
     keyChangesAtBase = job.keyChanges;
     // Two bases in a row are never discarded, or frequent rotations would let none finish.
     wasKept = await takeBase(job, wasKept);

@@ -5,7 +5,7 @@ import { resolve } from 'node:path';
 import type { TestContext } from 'vitest';
 import type { TemporaryDirectory } from './cluster.ts';
 
-const PACKAGE = process.env['BRAID_TEST_LAST_RELEASE'] ?? '../shared/compat/933a02f5/braidkv-0.12.0.tgz';
+const PACKAGE = process.env['BRAID_TEST_LAST_RELEASE'] ?? '../shared/compat/372353d6/braidkv-0.13.0.tgz';
 
 /** Returns the main file of the release. Without the package, it skips the test with a notice. */
 export function unpackLastRelease(into: TemporaryDirectory, skip: TestContext['skip']): string {

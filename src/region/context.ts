@@ -101,6 +101,8 @@ export interface SnapshotSource {
   readonly snapshot: EngineSnapshot;
   /** Called by whoever reads the region and finds it damaged; stops the store. */
   readonly onDamage?: (error: CorruptionError) => void;
+  /** The leader's estimate of the region's size. It is 0 or undefined if the size is unknown. */
+  readonly sizeBytes?: number;
   /** Returns true once the follower could no longer use the snapshot. */
   readonly isOutdated?: () => boolean;
   close(): void;
@@ -143,6 +145,10 @@ export interface Workers {
   installSnapshot(region: Region, peerId: number, staged: StagedSnapshot): void;
   /** Whether a staged snapshot is being copied into the region's range. */
   isInstalling(region: RegionId): boolean;
+  /** How much of the region's snapshot is installed. It is 0 while the installation waits for its turn. */
+  installedBytes(region: RegionId): number;
+  /** The log index of the snapshot that is arriving for the region, and how much of it has arrived. */
+  receiving(region: RegionId): { readonly index: number; readonly bytes: number } | undefined;
   /** Drops a staged snapshot that nobody will install. */
   discardStaged(stagingId: number): void;
   /** Deletes the old values and outcomes in a range of user keys that have become garbage. */

@@ -53,11 +53,13 @@ async function waitWhilePaused(ctx: InstallContext, region: RegionId, queue: Job
 /**
  * Installs the snapshot noted for the region. Returns what was installed, or undefined if the region is not `applying`
  * any more. Damaged staged chunks stop the store: the old data is gone already.
+ * @param onProgress receives the approximate number of bytes that are installed
  */
 export async function installRegion(
   ctx: InstallContext,
   region: RegionId,
   queue: JobQueue,
+  onProgress: (bytes: number) => void = () => {},
 ): Promise<StagedSnapshot | undefined> {
   await waitWhilePaused(ctx, region, queue);
   const state = await regionStates.load(ctx.engine, region);
@@ -76,7 +78,7 @@ export async function installRegion(
   ctx.failpoints.hit('install::before-wipe', region);
   await deleteInJob(ctx, storedRanges(state.region.range), queue, true);
   ctx.failpoints.hit('install::after-wipe', region);
-  const keys = await copyChunks(ctx, stagingId, record, queue);
+  const keys = await copyChunks(ctx, stagingId, record, queue, onProgress);
   if (keys !== record.keys) {
     return ctx.abort(`staging area ${stagingId} holds ${keys} keys instead of ${record.keys}`);
   }
@@ -94,6 +96,7 @@ async function copyChunks(
   stagingId: number,
   record: StagingRecord,
   queue: JobQueue,
+  onProgress: (bytes: number) => void,
 ): Promise<number> {
   let keys = 0;
   for (let sequence = 0; sequence < record.chunks; sequence++) {
@@ -106,6 +109,7 @@ async function copyChunks(
       keys += batch.count;
       await writeBatch(ctx, batch);
     }
+    onProgress(Math.round((record.sizeBytes * (sequence + 1)) / record.chunks));
     ctx.failpoints.hit('install::after-chunk', record.region.id);
   }
   return keys;

@@ -62,7 +62,8 @@ export function sendSnapshot(replica: Replica, message: Message): void {
     index + 1 < replica.node.firstIndex ||
     !replica.node.progress().some(({ id, pendingSnapshot }) => id === to.id && pendingSnapshot === index);
   replica.log.debug({ to: to.id, toStore: to.storeId, index }, 'offering a snapshot');
-  ctx.transport.sendSnapshot(replica.envelope(to, { type: 'raft', message }, true), { ...source, isOutdated }, done);
+  const envelope = replica.envelope(to, { type: 'raft', message }, true);
+  ctx.transport.sendSnapshot(envelope, { ...source, sizeBytes: replica.size.bytes, isOutdated }, done);
 }
 
 /** The transfer has ended. Only an entry after the snapshot shows when it is installed, so an idle region gets an empty one. */

@@ -62,6 +62,8 @@ interface ReceiverOwner {
 export class SnapshotReceiver {
   readonly stagingId: number;
   readonly region: Region;
+  /** The log index of the snapshot. */
+  readonly index: number;
   /** Called if the store stops serving. A chunk whose write has failed gets no verdict, so the sender must be told here. */
   onStopped: (() => void) | undefined;
   readonly #owner: ReceiverOwner;
@@ -76,13 +78,14 @@ export class SnapshotReceiver {
   #sizeBytes = 0;
   #lastKey: Uint8Array | undefined;
 
-  constructor(owner: ReceiverOwner, stagingId: number, region: Region, storeId: number) {
+  constructor(owner: ReceiverOwner, stagingId: number, region: Region, storeId: number, index: number) {
     this.#owner = owner;
     this.#storeId = storeId;
     this.#startMs = owner.ctx.clock.monoMs();
     this.#area = new StagingArea(owner.ctx, stagingId, region);
     this.stagingId = stagingId;
     this.region = region;
+    this.index = index;
     this.#ranges = storedRanges(region.range);
   }
 
@@ -230,6 +233,10 @@ export class SnapshotInbox implements ReceiverOwner {
     return [...this.#receivers].map(({ progress }) => progress);
   }
 
+  receiverOf(region: number): SnapshotReceiver | undefined {
+    return [...this.#receivers].find((receiver) => receiver.region.id === region);
+  }
+
   get waitingBytes(): number {
     return [...this.#waiting.values()].reduce((sum, bytes) => sum + bytes, 0);
   }
@@ -278,7 +285,8 @@ export class SnapshotInbox implements ReceiverOwner {
     if (isBiased(this.ctx.failpoints, 'bias::refuse-snapshot-transfer', regionId)) {
       return refuse('refused by a failpoint');
     }
-    const receiver = new SnapshotReceiver(this, this.#nextStagingId++, region, message.to.storeId);
+    const { index } = body.message.snapshot.metadata;
+    const receiver = new SnapshotReceiver(this, this.#nextStagingId++, region, to.storeId, index);
     this.#receivers.add(receiver);
     return { type: 'accepted', receiver };
   }

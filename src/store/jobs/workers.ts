@@ -61,6 +61,7 @@ export class StoreWorkers implements Workers {
   readonly #inbox: SnapshotInbox;
   /** The sizes of the snapshots that wait for their installation, or are being installed. */
   readonly #installing = new Map<RegionId, number>();
+  readonly #installedBytes = new Map<RegionId, number>();
   /** Where forgotten history may lie that no job knows of. */
   readonly #unswept: KeyRange[] = [FULL_RANGE];
   #sweepTimer: TimerId | undefined;
@@ -189,8 +190,11 @@ export class StoreWorkers implements Workers {
     }
     this.#installing.set(region.id, staged.sizeBytes);
     this.#installs.push(async () => {
-      const installed = await installRegion(this.#ctx, region.id, this.#installs);
+      const installed = await installRegion(this.#ctx, region.id, this.#installs, (bytes) =>
+        this.#installedBytes.set(region.id, bytes),
+      );
       this.#installing.delete(region.id);
+      this.#installedBytes.delete(region.id);
       if (installed !== undefined) {
         if (region.capture !== undefined) {
           this.#unswept.push(region.range);
@@ -207,6 +211,15 @@ export class StoreWorkers implements Workers {
 
   isInstalling(region: RegionId): boolean {
     return this.#installing.has(region);
+  }
+
+  installedBytes(region: RegionId): number {
+    return this.#installedBytes.get(region) ?? 0;
+  }
+
+  receiving(region: RegionId): { readonly index: number; readonly bytes: number } | undefined {
+    const receiver = this.#inbox.receiving === 0 ? undefined : this.#inbox.receiverOf(region);
+    return receiver && { index: receiver.index, bytes: receiver.progress.bytes };
   }
 
   discardStaged(stagingId: number): void {

@@ -267,7 +267,7 @@ describe('an installation', () => {
       failpoints: { hit: (name: string) => void passed.push(name) },
     });
     s.ctx.cluster.observe({ timeMs: undefined, featureLevel });
-    const receiver = new SnapshotReceiver(new SnapshotInbox(s.ctx, () => {}, new Map()), 1, region, 1);
+    const receiver = new SnapshotReceiver(new SnapshotInbox(s.ctx, () => {}, new Map()), 1, region, 1, 1);
     const hash = new TransferHash();
     for (const chunk of ['b', 'c'].map((key, i) => dataChunk(i, [pairOf(key)]))) {
       hash.add(chunk);

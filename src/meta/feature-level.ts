@@ -15,10 +15,11 @@
  * | 9 | users that are accepted by name; the keys and expiry times of users' certificates; forwarded calls name their user; users' task groups; writes carry ids; leader priorities of PD members |
  * | 10 | snapshots travel in flat frames, and are staged in value files |
  * | 11 | the pointer to a large value holds its expiry time; a key state holds the outcome of its commit; commits keep old values only for readers; stores ask leaders how fresh their replicas are |
+ * | 12 | followers report how far they have come with a snapshot and the log after it |
  */
 export const FIRST_FEATURE_LEVEL = 1;
 /** What this program understands. */
-export const FEATURE_LEVEL = 11;
+export const FEATURE_LEVEL = 12;
 
 /** Log entries carry a timestamp, and one write may have many conditions. An older process stops at such an entry. */
 export const STAMPED_LEVEL = 2;
@@ -77,6 +78,8 @@ export const LEAN_COMMIT_LEVEL = 11;
 export const REGISTRATION_TIME_LEVEL = 11;
 /** Stores ask leaders how fresh their replicas are, for reads at the nearest replica. */
 export const NEAREST_READ_LEVEL = 11;
+/** Followers report how far they have come with a snapshot and the log after it. */
+export const COPY_PROGRESS_LEVEL = 12;
 
 /** Returns the newest format of the engine that every version with this level can open. The level must have the Raft log files. */
 export const engineFormatAt = (level: number): 2 | 3 => (level >= POINTER_EXPIRY_LEVEL ? 3 : 2);
@@ -94,6 +97,7 @@ const SINCE: readonly string[] = [
   '0.11.0',
   '0.12.0',
   '0.13.0',
+  '0.14.0',
 ];
 
 /** The oldest program that has a level, for people who are to install one. */

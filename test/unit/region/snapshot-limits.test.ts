@@ -131,7 +131,11 @@ describe('the inbox', () => {
   function announcing(id: number, start: string, end: string): PeerMessage {
     const region = sketchRegion({ id, start, end });
     const data = encodeSnapshotDescriptor({ snapshotId: 1, region, maxRevision: NO_REVISION });
-    return stub({ regionId: id, to: region.peers[0], body: { type: 'raft', message: { snapshot: { data } } } });
+    return stub({
+      regionId: id,
+      to: region.peers[0],
+      body: { type: 'raft', message: { snapshot: { metadata: { index: 1 }, data } } },
+    });
   }
 
   /** Two snapshots of 30 bytes together wait for their installation, and one from "a" to "m" is being received. */
@@ -161,7 +165,10 @@ describe('the inbox', () => {
     ['refused', { ...announcing(2, 'm', ''), regionId: regionId(3) }],
     ['refused', { ...announcing(2, 'm', ''), to: voter(21, 2) }],
     ['refused', patch(announcing(2, 'm', ''), { body: { message: { snapshot: null } } })],
-    ['refused', patch(announcing(2, 'm', ''), { body: { message: { snapshot: { data: utf8('?') } } } })],
+    [
+      'refused',
+      patch(announcing(2, 'm', ''), { body: { message: { snapshot: { metadata: { index: 1 }, data: utf8('?') } } } }),
+    ],
   ])('answers a second transfer with %s (%#)', async (type, message, free = Infinity) => {
     const { inbox, setFree } = await receiving();
     setFree(free);

@@ -33,7 +33,10 @@ export const BENCHMARKS: ReadonlyMap<string, Benchmark> = new Map(
       summary: 'the regions that automatic merges leave, and what they cost',
       load: () => import('./merges.ts'),
     },
-    moves: { summary: 'the time and cost of replacing a store, beside etcd', load: () => import('./moves/main.ts') },
+    moves: {
+      summary: 'the time and cost of replacing a store, beside etcd, or of moving a large Partition',
+      load: () => import('./moves/main.ts'),
+    },
     picture: { summary: 'a picture of regions that split, move and merge', load: () => import('./picture/main.ts') },
     memory: { summary: 'the peak memory of stores', load: () => import('./memory.ts') },
     cost: {

@@ -30,6 +30,8 @@ export interface BraidClusterOptions {
   readonly stores?: number;
   /** Of a region, where there are stores for them. */
   readonly replicas?: number;
+  /** Labels each store with its name, which makes it a pod. */
+  readonly hasPods?: boolean;
   /** The `main.js` of another build. */
   readonly program?: string;
   /** Settings as `section.key=value` for every store. */
@@ -94,6 +96,7 @@ export async function startBraid(options: BraidClusterOptions): Promise<BraidClu
         ...['--addr', address],
         ...['--status-addr', ''],
         ...['--data-dir', join(options.directory, name)],
+        ...(options.hasPods === true ? ['--labels', `name=${name}`] : []),
         // Another build may not know this setting.
         ...set(program === PROGRAM ? ['storage.ballast-max=1MiB'] : []),
         ...set(options.storeSettings),

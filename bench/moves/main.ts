@@ -1,4 +1,7 @@
-/** Replaces a store, beside an earlier build and a new member of etcd. It needs Linux, and keeps its data sets under `--dir`. */
+/**
+ * Replaces a store, beside an earlier build and a new member of etcd, or moves a large Partition. It needs Linux, and keeps its data sets
+ * under `--dir`.
+ */
 import { resolve } from 'node:path';
 import { type Command, Option } from 'commander';
 import { MIB } from '../../src/base/units.ts';
@@ -12,14 +15,14 @@ import { dataSet } from '../table/context.ts';
 import { directoryOf, openStored, peerSet, prepare } from '../table/stored.ts';
 import { JOBS } from './cpu.ts';
 import { addEtcdMember } from './etcd-member.ts';
+import { type PartitionFlags, runPartition } from './partition-report.ts';
 import { openCluster, type Replacement, replaceStore, type Setup } from './replace-store.ts';
 
-interface Flags extends Omit<Setup, 'data' | 'program'> {
+interface Flags extends Omit<Setup, 'data' | 'program'>, PartitionFlags {
   readonly keys: number;
   readonly valueBytes: number;
   readonly etcd: boolean;
   readonly baseline?: string;
-  readonly prepare?: true;
 }
 
 const FIGURES: Readonly<Record<string, (result: Partial<Replacement>) => number | undefined>> = {
@@ -64,6 +67,9 @@ function printResults(results: ReadonlyMap<string, Partial<Replacement>>): void 
 async function run(flags: Flags): Promise<void> {
   const data = dataSet(flags.keys, flags.valueBytes);
   const context = { ...flags, data, dir: resolve(flags.dir), signal: interruption() };
+  if (flags.partition !== undefined) {
+    return runPartition({ ...context, program: PROGRAM });
+  }
   // The older build loads the data, so that both builds can start on copies of it.
   const loader = { ...context, program: flags.baseline ?? PROGRAM };
   const set = { name: `${flags.replicas}-stores`, data, open: (directory: string) => openCluster(loader, directory) };
@@ -107,6 +113,13 @@ export function define(command: Command): void {
       '--profiles <directory>',
       'attribute CPU time to jobs, which slows the stores; keep profiles and logs here',
     ),
+    new Option('--partition [measurement]', 'keep all rows in one Partition, and time its move or the cost of its puts')
+      .choices(['move', 'puts', 'both'])
+      .preset('move')
+      .conflicts('baseline'),
+    new Option('--rate <count>', 'puts a second into the Partition').default(3_000).argParser(count(1, 1e6)),
+    new Option('--limit <duration>', 'longest wait for the Partition to move').default(600_000, '10m').argParser(span),
+    new Option('--in-place', 'measure the Partition on the kept data set instead of a copy'),
     new Option('--prepare', 'only load the data'),
   ]) {
     command.addOption(option);

@@ -63,7 +63,7 @@ export async function openCluster(
 }
 
 /** Tables and value files do not change after a restart, so the copy shares them. */
-function copyCluster(from: string, to: string): void {
+export function copyCluster(from: string, to: string): void {
   mkdirSync(to, { recursive: true });
   for (const entry of readdirSync(from, { withFileTypes: true })) {
     const copyFile = /\.(ldb|values)$/.test(entry.name) ? linkSync : copyFileSync;

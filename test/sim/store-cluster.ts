@@ -220,6 +220,7 @@ export class StoreCluster {
   readonly snapshotsSent: Map<string, number> = new Map();
   /** How the placement service answers requests for split ids: virtual delay, and whether it refuses. */
   splitIds: { delayMs: number; refuses: boolean } = { delayMs: 1, refuses: false };
+  splitRequests = 0;
   /** What the placement service says about a region, in place of what it heard. */
   regionAnswer: ((region: RegionId) => Region | undefined) | undefined;
   /** Copies of delivered messages, for delivering them once more much later; off unless given a size. */
@@ -973,6 +974,7 @@ export class StoreCluster {
       storeHeartbeat: (_: StoreHeartbeat) => Promise.resolve({ retire: [], keep: undefined }),
       askBatchSplit: async (region: Region, count: number): Promise<readonly SplitIdsResult[]> => {
         const { delayMs, refuses } = this.splitIds;
+        this.splitRequests++;
         await this.sleep(delayMs);
         if (refuses) {
           throw new Error('no ids today');

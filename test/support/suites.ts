@@ -52,6 +52,7 @@ const ALSO_LONG = files(
   'scenario/merge-normal',
   'scenario/merge-races',
   'scenario/recorded-ranges',
+  'scenario/large-region-size',
   'scenario/region-size',
   'scenario/snapshot-and-hash',
   'scenario/split-cost',

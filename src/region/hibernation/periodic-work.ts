@@ -3,6 +3,8 @@ import { maintenanceOf } from '../../meta/maintenance.ts';
 import { hasHistoryWork } from '../changes/due.ts';
 import type { Replica } from '../replica.ts';
 import { mustReportHibernating } from '../report/heartbeat.ts';
+import { bytesBetweenFollowerScans, isSuspect } from '../split/limits.ts';
+import { isSplitDue } from '../split/propose.ts';
 
 /** Deletions are noticed by the second size check that finds no new ones. */
 const CHECKS_AFTER_WORK = 3;
@@ -21,7 +23,8 @@ export function skipsPeriodicWork(replica: Replica): boolean {
   return (
     !replica.isLeader ||
     (!hasHistoryWork(replica) &&
-      !replica.size.isSuspect &&
+      !isSplitDue(replica) &&
+      !isSuspect(replica) &&
       !replica.size.isMuchCollected &&
       maintenanceOf(replica.region).mode === 'available' &&
       replica.load?.mayBeHot(config.splitCheckMs) !== true)
@@ -30,7 +33,7 @@ export function skipsPeriodicWork(replica: Replica): boolean {
 
 /** Returns whether a replica that skips periodic work has some to do by now. */
 export const hasPendingWork = (replica: Replica): boolean =>
-  replica.isLeader && (mustReportHibernating(replica) || hasHistoryWork(replica));
+  replica.isLeader && (mustReportHibernating(replica) || hasHistoryWork(replica) || isSplitDue(replica));
 
 function hasGrownLittle(replica: Replica): boolean {
   const { size, isLeader } = replica;
@@ -39,10 +42,11 @@ function hasGrownLittle(replica: Replica): boolean {
 }
 
 /** Returns how much may still be written before the region must be measured or its log truncated. */
-export function growthBudget({ size, storage, isLeader, ctx }: Replica): { entries: number; bytes: number } {
+export function growthBudget(replica: Replica): { entries: number; bytes: number } {
+  const { size, storage, isLeader, ctx } = replica;
   const { regionSplitSizeBytes, logGcSizeLimitBytes, logGcThreshold, logGcCountLimit } = ctx.config;
   if (!isLeader) {
-    return { entries: logGcCountLimit, bytes: regionSplitSizeBytes - Math.min(size.written, regionSplitSizeBytes) };
+    return { entries: logGcCountLimit, bytes: Math.max(0, bytesBetweenFollowerScans(replica) - size.written) };
   }
   const bytesMax = Math.ceil(Math.min(regionSplitSizeBytes, logGcSizeLimitBytes) * UNCHECKED_SHARE);
   return {

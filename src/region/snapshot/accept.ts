@@ -13,6 +13,7 @@ import { endAfterInstall } from '../ending/life-cycle.ts';
 import { liftFence } from '../consistency/fence.ts';
 import { onSnapshotReplacedSource } from '../merge/notices.ts';
 import type { Replica } from '../replica.ts';
+import { adoptSnapshotSize } from '../split/known-size.ts';
 import { stagedFor } from './install.ts';
 import { snapshotsOf } from './state.ts';
 
@@ -189,7 +190,7 @@ export function resumeInstall(replica: Replica): void {
 export function onSnapshotInstalled(replica: Replica, sizeBytes: number, keys: number): void {
   assert(replica.snapshots.installing.type === 'installing', 'snapshot installed out of turn');
   snapshotsOf(replica).installing = { type: 'none' };
-  replica.size.set(sizeBytes, keys);
+  adoptSnapshotSize(replica, sizeBytes, keys);
   replica.ctx.recentWrites.noteSnapshot(replica.region.range);
   replica.log.info({ index: replica.appliedIndex, keys }, 'snapshot installed');
   liftFence(replica);

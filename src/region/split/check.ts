@@ -7,7 +7,6 @@ import { commonPrefixLength, compareBytes, equalBytes, EMPTY_BYTES, shortestSepa
 import type { Region } from '../../meta/region.ts';
 import type { RaftstoreConfig } from '../config.ts';
 import type { MeasuredPart } from './size.ts';
-import type { JobQueue } from '../jobs/job-queue.ts';
 import type { StoreContext } from '../context.ts';
 import { isTakenAway } from '../maintenance/gate.ts';
 import { type EarlyPhase, splitLimits } from './limits.ts';
@@ -20,6 +19,9 @@ export const FOUND_KEYS_MAX = 4096;
 const SAMPLES_MAX = 512;
 /** A boundary may move by this share of a part to where the keys have the shortest common prefix, so that related keys stay together. */
 const TOLERANCE = 0.1;
+
+/** A scan lets others go first whenever it has read this many times the limits of a region. */
+const TURN_REGIONS = 2;
 
 export interface RegionMeasure {
   /** Stored key and value bytes. */
@@ -165,15 +167,14 @@ function equalParts(
 
 /**
  * Scans the region. With `forced` it names the middle even of a small region.
- * @returns undefined if people took it away meanwhile
+ * Between pages, it yields whether it has read so much more that other regions should have their turn.
+ * @returns undefined if people took it away meanwhile, or if a long scan has outlived the region's epoch
  */
-export async function measureRegion(
+export async function* measureRegion(
   { engine, config, meta }: Pick<StoreContext, 'engine' | 'config' | 'meta'>,
   region: Region,
   forced: boolean,
-  queue: JobQueue,
-  betweenPages: () => Promise<void>,
-): Promise<RegionMeasure | undefined> {
+): AsyncGenerator<boolean, RegionMeasure | undefined> {
   const scan = new SizeScan(engine, region);
   const parts = new PartFinder(config, region.range.start);
   const middle = new MiddleFinder();
@@ -181,8 +182,8 @@ export async function measureRegion(
   let sizeBytes = 0;
   let keys = 0;
   let previous: Uint8Array | undefined;
+  let turns = 0;
   while (!scan.isDone) {
-    queue.checkpoint();
     if ([...meta.overlapping(region.range)].some(isTakenAway)) {
       return undefined;
     }
@@ -199,7 +200,12 @@ export async function measureRegion(
       keys += record.keys;
     }
     if (!scan.isDone) {
-      await betweenPages();
+      const turnsBefore = turns;
+      turns = Math.floor(Math.max(sizeBytes / config.regionMaxSizeBytes, keys / config.regionMaxKeys) / TURN_REGIONS);
+      yield turns > turnsBefore;
+      if (turns > 0 && (meta.regions.get(region.id)?.epoch.version ?? 0) > region.epoch.version) {
+        return undefined;
+      }
     }
   }
   const totals = { sizeBytes, keys, heavyKeys: heavy.count() };

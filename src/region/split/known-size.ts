@@ -8,7 +8,8 @@ import { SAVED_SIZES_LEVEL } from '../../meta/feature-level.ts';
 import type { Region } from '../../meta/region.ts';
 import type { Replica } from '../replica.ts';
 import { askForReport } from '../report/heartbeat.ts';
-import { splitLimits } from './limits.ts';
+import { sampleGrowth } from './growth.ts';
+import { isLarge, splitLimits } from './limits.ts';
 
 /** A region below this share of the split size is measured quickly. */
 const PASSED_SHARE_MIN = 1 / 64;
@@ -19,11 +20,12 @@ const LAG_ENTRIES_MAX = 256;
 const changesOnlyByWrites = ({ versioning, maintenance }: Region): boolean =>
   versioning === undefined && maintenance === undefined;
 
-export function sizeToPass({ ctx, region, size, splits }: Replica): KnownSize | undefined {
+export function sizeToPass(replica: Replica): KnownSize | undefined {
+  const { ctx, region, size, splits } = replica;
   const { regionSplitSizeBytes } = ctx.config;
   const isWorthIt = size.bytes >= PASSED_SHARE_MIN * regionSplitSizeBytes && size.written < regionSplitSizeBytes;
-  return isWorthIt &&
-    !splits.isMeasuring &&
+  // The estimate of a large region stays valid during writes and scans.
+  return (isLarge(replica) || (isWorthIt && !splits.isMeasuring)) &&
     !size.isMuchCollected &&
     changesOnlyByWrites(region) &&
     ctx.cluster.featureLevel >= SAVED_SIZES_LEVEL
@@ -32,11 +34,23 @@ export function sizeToPass({ ctx, region, size, splits }: Replica): KnownSize | 
 }
 
 /** @param version of the epoch that the size belongs to */
-export function adoptSize({ ctx, region, size }: Replica, known: KnownSize, version: number): void {
-  // A region above the limits, which may have been lowered, needs a scan for its split keys.
-  const fits = known.bytes <= splitLimits(ctx).maxBytes && known.keys <= ctx.config.regionMaxKeys;
-  if (fits && version === region.epoch.version && changesOnlyByWrites(region)) {
+export function adoptSize(replica: Replica, known: KnownSize, version: number): void {
+  const { ctx, region, size } = replica;
+  // A region above the limit of an early phase needs a scan for its split keys. For a large one, the leader asks PD first.
+  const needsScan = known.bytes > splitLimits(ctx).maxBytes && known.bytes <= ctx.config.regionMaxSizeBytes;
+  if (!needsScan && version === region.epoch.version && changesOnlyByWrites(region)) {
     size.restore(known);
+    sampleGrowth(replica);
+  }
+}
+
+/** Takes the size of an installed snapshot. */
+export function adoptSnapshotSize(replica: Replica, sizeBytes: number, keys: number): void {
+  replica.size.set(sizeBytes, keys);
+  sampleGrowth(replica);
+  if (replica.region.capture !== undefined && isLarge(replica)) {
+    // The figure includes the change history, and the next regular scan is far away.
+    replica.size.noteWritten(sizeBytes, 0);
   }
 }
 

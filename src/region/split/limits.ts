@@ -4,6 +4,7 @@
  */
 import { earlyPhaseOf } from '../../meta/split-phases.ts';
 import type { StoreContext } from '../context.ts';
+import type { Replica } from '../replica.ts';
 
 /** An early split creates no part below this share of the initial size, because PD would merge it again. */
 const PART_MIN_SHARE = 1 / 4;
@@ -22,6 +23,18 @@ export interface EarlyPhase {
   readonly partsMax: number;
   readonly partMinBytes: number;
 }
+
+/** Returns whether a region is above the limits. It stays there for as long as PD refuses to split it. */
+export const isLarge = ({ size, ctx: { config } }: Replica): boolean =>
+  size.bytes > config.regionMaxSizeBytes || size.keys > config.regionMaxKeys;
+
+/** A scan reads the whole region, so the scans of a large one are further apart. */
+export const bytesBetweenFollowerScans = (replica: Replica): number =>
+  Math.max(replica.ctx.config.regionSplitSizeBytes, isLarge(replica) ? replica.size.bytes : 0);
+
+/** A large region is not scanned only because its heavy keys are unknown, as they are after a move. */
+export const isSuspect = (replica: Replica): boolean =>
+  replica.size.isSuspect && (replica.size.hasHeavyKeys || !isLarge(replica));
 
 export function splitLimits({ config, meta }: Pick<StoreContext, 'config' | 'meta'>): SplitLimits {
   const { regionInitialSizeBytes: initial, regionMaxSizeBytes, regionSplitSizeBytes } = config;

@@ -10,13 +10,15 @@ import { mustCount, noteCounted } from '../maintenance/duties.ts';
 import { isOwnMaster, isTakenAway } from '../maintenance/gate.ts';
 import { askForReport } from '../report/heartbeat.ts';
 import type { Replica } from '../replica.ts';
-import { splitLimits } from './limits.ts';
-import { continuePlan, startSplit } from './propose.ts';
+import { sampleGrowth } from './growth.ts';
+import { bytesBetweenFollowerScans, isLarge, isSuspect, splitLimits } from './limits.ts';
+import { askForIds, continuePlan, isSplitDue, mayAskForSplit, startSplit } from './propose.ts';
 import { shareIfBlank, splitsOf, takeHalfSplits } from './state.ts';
 
 /** Looks at intervals: splits a busy region, goes on with a plan, or measures if enough was written since the last time. */
 export function lookAtSize(replica: Replica): void {
-  const { ctx, load, size, splits } = replica;
+  const { ctx, load, splits } = replica;
+  sampleGrowth(replica);
   const mayNotSplit =
     !replica.isLeader || !replica.isActive || replica.merge.pending !== undefined || splits.pending !== undefined;
   if (mayNotSplit) {
@@ -32,18 +34,37 @@ export function lookAtSize(replica: Replica): void {
     return;
   }
   const hotKey = load?.look(ctx.clock.monoMs(), replica.region.range);
-  if (hotKey !== undefined) {
+  if (hotKey !== undefined && mayAskForSplit(replica)) {
     startSplit(replica, [hotKey], [], 'load');
     return;
   }
-  // A region with many writes is measured most of the time, so that must not interrupt the observation of its load.
-  if (splits.isMeasuring || continuePlan(replica)) {
+  if (continuePlan(replica)) {
     return;
   }
+  // A region with many writes is measured most of the time, so that must not interrupt the observation of its load.
+  if (!splits.isMeasuring) {
+    measureIfDue(replica);
+  }
+  // A scan that does not yield will soon have the split keys.
+  if (isSplitDue(replica) && (!replica.splits.isMeasuring || splits.refusals > 0)) {
+    askForIds(replica, [], [], 'size');
+  }
+}
+
+function measureIfDue(replica: Replica): void {
+  const { ctx, size } = replica;
   const isDue = size.isDue(Math.min(bytesBetweenLooks(replica), size.staleAfterBytes));
   // A new leader waits a moment, because another replica may report the size (`known-size.ts`).
   const isUnknown = size.bytes === 0 && ctx.clock.monoMs() - replica.electedAtMs >= ctx.config.splitCheckMs / 4;
-  if (isDue && replica.region.versioning !== undefined && size.bytes > 0) {
+  if (isLarge(replica)) {
+    if (isDue || size.isMuchCollected || (isSuspect(replica) && size.isDueOnSuspicion())) {
+      // The size is estimated meanwhile, so only a split would wait for the scan.
+      measure(
+        replica,
+        () => (replica.splits.refusals > 0 || replica.splits.isIndivisible) && size.written < size.bytes / 4,
+      );
+    }
+  } else if (isDue && replica.region.versioning !== undefined && size.bytes > 0) {
     // The records of transactions come and go all the time, so the scan is urgent only if the region may have to split.
     const bytesLeft = bytesBetweenLooks(replica) - size.written;
     measure(replica, () => size.written < bytesLeft);
@@ -53,10 +74,12 @@ export function lookAtSize(replica: Replica): void {
 }
 
 /** Measuring reads all of a region, so a large one is looked at seldom, unless it may have outgrown a limit. */
-function bytesBetweenLooks({ size: { bytes, keys }, ctx }: Replica): number {
+function bytesBetweenLooks(replica: Replica): number {
+  const { ctx } = replica;
+  const { bytes, keys } = replica.size;
   const { maxBytes, partBytes } = splitLimits(ctx);
-  if (bytes > maxBytes && keys <= 1) {
-    // The old values of one key cannot be split, so the region is measured again only when it has grown by half.
+  if (isLarge(replica) || (bytes > maxBytes && (keys <= 1 || replica.splits.refusals > 0))) {
+    // Another scan would not get the region split: PD refuses, or it holds the old values of one key.
     return bytes / 2;
   }
   const roomForKeys = ((ctx.config.regionMaxKeys - keys) * bytes) / Math.max(1, keys);
@@ -76,8 +99,10 @@ function lookAsFollower(replica: Replica): void {
   ) {
     return;
   }
-  if (replica.snapshots.installing.type === 'none' && replica.size.isDue(replica.ctx.config.regionSplitSizeBytes)) {
-    measure(replica, () => replica.region.versioning !== undefined && !replica.isLeader);
+  const { size } = replica;
+  if (replica.snapshots.installing.type === 'none' && size.isDue(bytesBetweenFollowerScans(replica))) {
+    const canWait = (): boolean => isLarge(replica) && size.written < size.bytes / 4;
+    measure(replica, () => (replica.region.versioning !== undefined || canWait()) && !replica.isLeader);
   }
 }
 
@@ -119,6 +144,9 @@ function takeMeasure(replica: Replica, msg: Measured): void {
     const changed = hasDoubled || Math.abs(size.bytes - msg.sizeBytes) > splitLimits(replica.ctx).partBytes / 10;
     // PD takes zero for "unknown"; an empty region is reported as one byte.
     size.setMeasured(Math.max(1, msg.sizeBytes), msg.keys, msg.heavyKeys);
+    sampleGrowth(replica);
+    splits.plan = undefined;
+    splits.isIndivisible = isLarge(replica) && msg.splitKeys.length === 0;
     noteCounted(replica, msg.epoch.version, msg.keys);
     if (changed) {
       askForReport(replica);

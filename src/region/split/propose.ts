@@ -23,9 +23,20 @@ import { askForReport } from '../report/heartbeat.ts';
 import type { Replica } from '../replica.ts';
 import type { SplitCause } from '../counters.ts';
 import { createChild } from './birth.ts';
+import { isLarge } from './limits.ts';
 import { followPlan, nextOfPlan } from './plan.ts';
 import { splitsOf, takeHalfSplits } from './state.ts';
 import { freshnessOfPart } from '../freshness/freshness.ts';
+
+/** The longest pause after PD has refused a split, in size checks. It is half a minute by default. */
+const PAUSE_CHECKS_MAX = 15;
+
+export const mayAskForSplit = ({ ctx, splits }: Replica): boolean =>
+  splits.refusals === 0 || ctx.clock.monoMs() >= splits.askAtMs;
+
+/** Returns whether it is time to ask PD again about a large region. */
+export const isSplitDue = (replica: Replica): boolean =>
+  isLarge(replica) && !replica.splits.isIndivisible && mayAskForSplit(replica);
 
 function checkKeys(replica: Replica, keys: readonly Uint8Array[]): AdminRefusal | undefined {
   const { range } = replica.region;
@@ -49,9 +60,9 @@ function checkKeys(replica: Replica, keys: readonly Uint8Array[]): AdminRefusal 
   return undefined;
 }
 
-/** Goes on with the plan for the region as it is; false if there is none. */
+/** Goes on with the plan for the region as it is; false if there is none, or if PD has just refused it. */
 export function continuePlan(replica: Replica): boolean {
-  const next = nextOfPlan(replica);
+  const next = mayAskForSplit(replica) ? nextOfPlan(replica) : undefined;
   if (next !== undefined) {
     startSplit(replica, next.keys, [], next.cause);
   }
@@ -85,10 +96,21 @@ export function startSplit(
     }
     return;
   }
+  askForIds(replica, keys, requests, cause);
+}
+
+/** Without keys, this only finds out whether PD would allow a split, which saves the scan for keys if it would not. */
+export function askForIds(
+  replica: Replica,
+  keys: readonly Uint8Array[],
+  requests: readonly AdminRequest[],
+  cause: SplitCause,
+): void {
+  const splits = splitsOf(replica);
   const attempt = ++splits.attempt;
   splits.pending = { attempt, keys, epochVersion: replica.region.epoch.version, requests, cause };
   const { ctx, regionId } = replica;
-  ctx.pd.askBatchSplit(replica.region, keys.length, cause).then(
+  ctx.pd.askBatchSplit(replica.region, Math.max(1, keys.length), cause).then(
     (ids) => ctx.router.toReplica(regionId, { type: 'split-ids', attempt, ids, failure: '' }),
     (error: unknown) =>
       ctx.router.toReplica(regionId, { type: 'split-ids', attempt, ids: undefined, failure: String(error) }),
@@ -116,7 +138,17 @@ export function onSplitIds(
     }
   };
   if (ids === undefined) {
-    reject('NoIds', `PD returned no ids: ${failure}`);
+    const { clock, config } = replica.ctx;
+    splits.askAtMs = clock.monoMs() + Math.min(2 ** splits.refusals - 1, PAUSE_CHECKS_MAX) * config.splitCheckMs;
+    if (splits.refusals++ === 0 || requests.length > 0) {
+      reject('NoIds', `PD returned no ids: ${failure}`);
+    }
+    return;
+  }
+  splits.refusals = 0;
+  if (keys.length === 0) {
+    // The next size check scans for split keys, unless a scan is already running.
+    replica.size.noteWritten(splits.isMeasuring ? 0 : replica.size.bytes, 0);
     return;
   }
   if (ids.length !== keys.length || ids.some((i) => i.newPeerIds.length !== replica.region.peers.length)) {
@@ -193,7 +225,8 @@ export function onSplitApplied(
   };
   const own = measured?.at(-1) ?? share;
   // What nobody has measured is measured at the next look; what was written since may lie in any part.
-  const writtenBytes = measured === undefined ? Number.MAX_SAFE_INTEGER : replica.size.written;
+  const writtenBytes =
+    measured === undefined || replica.splits.isMeasuring ? Number.MAX_SAFE_INTEGER : replica.size.written;
   replica.size.set(own.sizeBytes, own.keys, writtenBytes);
   askForReport(replica);
   for (const [i, region] of regions.entries()) {

@@ -19,11 +19,18 @@ export interface MeasuredPart {
   readonly keys: number;
 }
 
+/** A scan sees only a part of the growth that happens meanwhile, so it can only confine the estimate. */
+const confine = (estimate: number, scanned: number, growth: number): number =>
+  Math.min(Math.max(estimate, scanned + Math.min(0, growth)), scanned + Math.max(0, growth));
+
 export class RegionSize {
   #bytes = 0;
   #keys = 0;
   /** Bytes written since the region was last measured. */
   #written = 0;
+  /** The estimated growth since the last measurement began (growth.ts). It is included in the figures above. */
+  #bytesGrown = 0;
+  #keysGrown = 0;
   /** From the first one on. */
   #deletions: DeletionWatch | undefined;
   /** The keys written or deleted, and the bytes of old versions collected, since the last measurement. */
@@ -70,6 +77,11 @@ export class RegionSize {
     );
   }
 
+  /** Whether a scan has counted the heavy keys. Without that, every write makes the size suspect. */
+  get hasHeavyKeys(): boolean {
+    return this.#heavyKeys > 1;
+  }
+
   get isMuchCollected(): boolean {
     return this.#bytes > 0 && this.#collected >= SHRUNK_SHARE * this.#bytes;
   }
@@ -97,7 +109,10 @@ export class RegionSize {
     }
     const isSteady = Math.abs(bytes - this.#bytes) < SHRUNK_SHARE * this.#bytes;
     this.#steadyMeasurements = isSteady ? this.#steadyMeasurements + 1 : 0;
-    this.set(bytes, keys);
+    this.set(
+      Math.max(1, confine(this.#bytes, bytes, this.#bytesGrown)),
+      Math.max(0, confine(this.#keys, keys, this.#keysGrown)),
+    );
     this.#heavyKeys = heavyKeys;
   }
 
@@ -105,12 +120,21 @@ export class RegionSize {
     this.#bytes = bytes;
     this.#keys = keys;
     this.#written = written;
+    this.#bytesGrown = 0;
+    this.#keysGrown = 0;
     this.#heavyKeys = 1;
   }
 
   /** The region took in another one: nobody knows, and the next look measures it. */
   forget(): void {
     this.set(0, 0, Number.MAX_SAFE_INTEGER);
+  }
+
+  noteGrowth(bytes: number, keys: number): void {
+    this.#bytesGrown += Math.round(bytes);
+    this.#keysGrown += Math.round(keys);
+    this.#bytes = Math.max(1, this.#bytes + Math.round(bytes));
+    this.#keys = Math.max(0, this.#keys + Math.round(keys));
   }
 
   noteCollected(bytes: number): void {
@@ -142,6 +166,8 @@ export class RegionSize {
 
   /** It is being measured from now on. */
   measure(): void {
+    this.#bytesGrown = 0;
+    this.#keysGrown = 0;
     this.#written = 0;
     this.#keysWritten = 0;
     this.#collected = 0;

@@ -30,12 +30,21 @@ export interface SplitsView {
   readonly halfSplits: readonly AdminRequest[];
   /** Where this leader's latest BatchSplit stands; committed, and perhaps not applied yet. */
   readonly committedIndex: number;
+  /** The consecutive requests for ids that have failed. */
+  readonly refusals: number;
+  /** Before this time on the monotonic clock, only a split that was ordered asks PD for ids. */
+  readonly askAtMs: number;
+  /** The last measurement found the region too large, but found no key to split it at. */
+  readonly isIndivisible: boolean;
 }
 
 export class Splits implements SplitsView {
   pending: PendingSplit | undefined;
   halfSplits: readonly AdminRequest[] = NO_ITEMS;
   committedIndex = 0;
+  refusals = 0;
+  askAtMs = 0;
+  isIndivisible = false;
   /** Numbers what was asked for, so that a late answer is not taken for another one's. */
   attempt = 0;
   plan: SplitPlan | undefined;
@@ -55,8 +64,8 @@ export function splitsOf(replica: { splits: SplitsView }): Splits {
 
 /** Every leader measures its region once, and few ever split it. */
 export function shareIfBlank(replica: { splits: SplitsView }): void {
-  const { attempt, committedIndex, plan, isMeasuring, halfSplits } = replica.splits as Splits;
-  if (attempt + committedIndex + halfSplits.length === 0 && plan === undefined && !isMeasuring) {
+  const { attempt, committedIndex, plan, isMeasuring, isIndivisible, halfSplits } = replica.splits as Splits;
+  if (attempt + committedIndex + halfSplits.length === 0 && plan === undefined && !isMeasuring && !isIndivisible) {
     replica.splits = NO_SPLITS;
   }
 }

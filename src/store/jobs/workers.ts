@@ -158,15 +158,28 @@ export class StoreWorkers implements Workers {
 
   checkSplit(region: Region, forced: boolean, canWait: () => boolean = () => false): void {
     const { router } = this.#ctx;
-    this.#checksCanWait.push(canWait);
-    this.#splitChecks.push(async () => {
+    const scan = measureRegion(this.#ctx, region, forced);
+    const takeTurn = async (): Promise<void> => {
       const pause = yielding(this.#ctx, () => this.#checksCanWait.every((each) => each()));
-      const measure = await measureRegion(this.#ctx, region, forced, this.#splitChecks, pause);
+      let step = await scan.next();
+      for (; step.done !== true && !step.value; step = await scan.next()) {
+        await pause();
+        this.#splitChecks.checkpoint();
+      }
       this.#checksCanWait.shift();
+      if (step.done !== true) {
+        enqueue();
+        return;
+      }
       // What is taken away has another epoch, so the replica takes no figure from this answer.
-      const found = measure ?? { sizeBytes: 0, keys: 0, splitKeys: [], parts: [] };
+      const found = step.value ?? { sizeBytes: 0, keys: 0, splitKeys: [], parts: [] };
       router.toReplica(region.id, { type: 'split-checked', epoch: region.epoch, forced, ...found });
-    });
+    };
+    const enqueue = (): void => {
+      this.#checksCanWait.push(canWait);
+      this.#splitChecks.push(takeTurn);
+    };
+    enqueue();
   }
 
   collectVersions(range: KeyRange): void {

@@ -65,6 +65,40 @@ describe('measuring a region', () => {
     expect((await measure(limits, keys(35))).splitKeys).toEqual(['k001', 'k002', 'k003']);
   });
 
+  async function largeAndSmall(): Promise<{ readonly s: StoreHarness; readonly small: Region }> {
+    const s = await StoreHarness.open(limits);
+    const small = sketchRegion({ id: 2, start: 'l', end: 'm' });
+    s.own(region);
+    s.own(small);
+    // Each page of the scan holds a few of these values.
+    await fill(s, [...keys(40), 'l1'], 'v'.repeat(100_000));
+    return { s, small };
+  }
+
+  it('lets a small region overtake a large one', async () => {
+    const { s, small } = await largeAndSmall();
+    const order: string[] = [];
+    const scan = s.engine.scan.bind(s.engine);
+    s.engine.scan = (options) => {
+      order.push(fromUtf8(options.range.start.subarray(1, 2)));
+      return scan(options);
+    };
+    s.workers.checkSplit(region, false);
+    s.workers.checkSplit(small, false);
+    await s.run();
+    expect(order.join('')).toMatch(/^klk{5,}$/);
+    expect(s.messages(region.id, 'split-checked')).toMatchObject([{ keys: 40 }]);
+    expect(s.messages(small.id, 'split-checked')).toMatchObject([{ keys: 1 }]);
+  });
+
+  it('abandons the scan of a large region whose epoch has changed', async () => {
+    const { s } = await largeAndSmall();
+    s.workers.checkSplit(region, false);
+    s.meta.regions.set(region.id, { ...region, epoch: { ...region.epoch, version: region.epoch.version + 1 } });
+    await s.run();
+    expect(s.messages(region.id, 'split-checked')).toMatchObject([{ epoch: region.epoch, keys: 0 }]);
+  });
+
   it('leaves a small rest with its neighbour', async () => {
     expect((await measure(limits, keys(32))).splitKeys).toEqual(['k001', 'k002']);
   });

@@ -280,7 +280,7 @@ export class RaftStore {
       new TtlSweeper(this.#ctx, {
         ...TTL_SWEEP_DEFAULTS,
         passIntervalMs: options.config.expiryCheckMs,
-        onBacklog: (region) => this.#backlog.add(region),
+        onBacklog: (region) => this.#backlog.offer(region),
         ...host,
       }),
       new WatchedExpiry(this.#ctx, host),

@@ -120,13 +120,12 @@ function findingsOf(region: RegionDetails, facts: RegionFacts): readonly RegionF
     );
   }
   const { regionMaxSizeBytes: max } = facts;
-  if (max !== undefined && region.sizeBytes > max * OVERSIZED_FACTOR) {
+  // A region that is pinned or belongs to a Partition is meant to stay whole.
+  if (max !== undefined && !region.pinned && region.sizeBytes > max * OVERSIZED_FACTOR) {
     add(
       'Oversized',
       `its size is ${formatBytes(region.sizeBytes)}, and the split threshold is ${formatBytes(max)}`,
-      region.pinned
-        ? 'it is pinned or belongs to a Partition, so it is not split automatically; unpin it or split it manually'
-        : `find out why it is not split: ${explain}; or split it: braid ctl region split ${region.id}`,
+      `find out why it is not split: ${explain}; or split it: braid ctl region split ${region.id}`,
     );
   }
   return found;

@@ -23,6 +23,9 @@ const PAGE_BYTES: number = 128 * KIB;
 const REST_FACTOR = 9;
 /** The same on a busy store, which may be hashing one region for every store that it shares regions with. */
 const BUSY_REST_FACTOR = 59;
+/** The snapshot keeps the engine from freeing space, so the rests of a long job are halved at this interval, down to the minimum. */
+const HALVING_MS = 120_000;
+const REST_FACTOR_MIN = 3;
 const REST_MS_MAX = 1_000;
 /** A job that gets on says so at most this often. */
 const PROGRESS_MS = 1_000;
@@ -89,7 +92,8 @@ export class HashJob {
     const { ctx, range, versioning, regionState, done, index, isUrgent, onProgress } = this.#options;
     const hash = new Hash64();
     const read = { sizeBytes: 0, keys: 0 };
-    let toldMs = ctx.clock.monoMs();
+    const beganMs = ctx.clock.monoMs();
+    let toldMs = beganMs;
     const wasBusy = watchLoad(ctx);
     try {
       const families = familiesOf({ versioning }).filter(({ isHashed }) => isHashed);
@@ -111,7 +115,8 @@ export class HashJob {
           onProgress();
         }
         if (more) {
-          const factor = wasBusy() ? BUSY_REST_FACTOR : REST_FACTOR;
+          const halvings = Math.floor((nowMs - beganMs) / HALVING_MS);
+          const factor = Math.max(REST_FACTOR_MIN, (wasBusy() ? BUSY_REST_FACTOR : REST_FACTOR) / 2 ** halvings);
           // The snapshot keeps the engine from freeing space, which a full disk cannot wait for.
           const hurries = isUrgent || ctx.cluster.fullStores.length > 0;
           const restMs = hurries ? 0 : Math.min((nowMs - startedMs) * factor, REST_MS_MAX);

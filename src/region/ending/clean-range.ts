@@ -25,6 +25,8 @@ const RETRY_MS = 50;
 const POSTPONE_MS = 2_000;
 /** Looks after which a covered part counts as owned by somebody else. */
 const TRIES_MAX = 100;
+/** A long task lets the others run after so many batches, because a snapshot may be waiting for one of them. */
+const TURN_BATCHES = 64;
 
 type CleanContext = Pick<
   StoreContext,
@@ -216,6 +218,7 @@ export class RangeCleaner {
     const { engine, meta, config, failpoints } = this.#ctx;
     const covered: KeyRange[] = [];
     let rest: KeyRange | undefined = part;
+    let batches = 0;
     while (rest !== undefined) {
       this.#queue.checkpoint();
       const stretch = this.#freeStretch(rest, covered);
@@ -233,6 +236,9 @@ export class RangeCleaner {
         failpoints.hit('clean::before-batch');
         await writeBatch(this.#ctx, batch);
         failpoints.hit('clean::after-batch');
+        if (++batches % TURN_BATCHES === 0) {
+          await this.#queue.giveWay();
+        }
         return true;
       });
       const isLast = isClean && compareEnds(stretch.end, part.end) >= 0;

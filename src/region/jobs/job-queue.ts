@@ -51,6 +51,13 @@ export class JobQueue {
     }
   }
 
+  /** Runs the waiting jobs in the middle of the current one. A long job calls it between steps that others may come between. */
+  async giveWay(): Promise<void> {
+    for (let waiting = this.#jobs.length; waiting > 0; waiting--) {
+      await this.#jobs.shift()?.();
+    }
+  }
+
   /** Resolves when nothing is waiting or running. */
   async idle(): Promise<void> {
     while (this.#running !== undefined) {

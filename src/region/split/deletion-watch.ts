@@ -26,13 +26,17 @@ export class DeletionWatch {
     this.#onDisk += keys;
   }
 
-  /** Looks, at intervals; `keys` is what the region was last measured to hold. */
-  isDue(keys: number): boolean {
+  /**
+   * Looks, at intervals; `keys` is what the region was last measured to hold.
+   * @param isEstimated whether `keys` follows the deletions instead, so that a scan can wait until a range deletion has ended
+   */
+  isDue(keys: number, isEstimated: boolean): boolean {
     const deleted = this.#sinceMeasured;
     // Who has stopped deleting may have stopped for good.
     const isQuiet = deleted === this.#seen;
     // A scan would read the keys that the next steps delete. At this rate, the region is empty after a few checks.
-    const isBeingEmptied = deleted < keys && deleted - this.#seen >= Math.max(BULK_KEYS_MIN, SHARE * keys);
+    const recent = deleted - this.#seen;
+    const isBeingEmptied = recent >= BULK_KEYS_MIN && (isEstimated || (deleted < keys && recent >= SHARE * keys));
     this.#seen = deleted;
     return deleted > 0 && !isBeingEmptied && deleted >= SHARE * (isQuiet ? keys : keys + this.#onDisk);
   }

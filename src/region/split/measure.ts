@@ -69,7 +69,8 @@ function measureIfDue(replica: Replica): void {
     const bytesLeft = bytesBetweenLooks(replica) - size.written;
     measure(replica, () => size.written < bytesLeft);
   } else if (isDue || isUnknown || size.isMuchCollected || size.isDueOnSuspicion()) {
-    measure(replica, () => !isDue && size.written < splitLimits(ctx).partBytes / 2);
+    // A region that turns out to be large would stay unknown for many minutes.
+    measure(replica, (isLong) => !isLong && !isDue && size.written < splitLimits(ctx).partBytes / 2);
   }
 }
 
@@ -107,7 +108,7 @@ function lookAsFollower(replica: Replica): void {
 }
 
 /** @param canWait whether the scan may still yield to requests, as after a start or a change of the leader */
-function measure(replica: Replica, canWait?: () => boolean): void {
+function measure(replica: Replica, canWait?: (isLong: boolean) => boolean): void {
   splitsOf(replica).isMeasuring = true;
   replica.size.measure();
   replica.ctx.workers.checkSplit(replica.region, false, canWait);

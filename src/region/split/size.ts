@@ -152,7 +152,7 @@ export class RegionSize {
 
   /** Looks, at intervals, whether so much was written, or much deleted, that the region is another one now. */
   isDue(writtenBytes: number): boolean {
-    return this.#deletions?.isDue(this.#keys) === true || this.#written >= writtenBytes;
+    return this.#deletions?.isDue(this.#keys, this.#keysGrown < 0) === true || this.#written >= writtenBytes;
   }
 
   /** Call this at each size check. The delay doubles until a measurement confirms the suspicion. */

@@ -52,6 +52,15 @@ export class ExpiryBacklog {
     this.#expiredBytes.set(region, Infinity);
   }
 
+  /** Asks for a sweep because much of one page has expired. Returns false if the region is too large to be read for that. */
+  offer(region: RegionId): boolean {
+    const isSmall = this.#host.bytesOf(region) <= this.#ctx.config.regionMaxSizeBytes;
+    if (isSmall) {
+      this.add(region);
+    }
+    return isSmall;
+  }
+
   /** Call this regularly. */
   tick(): void {
     const nowMs = this.#ctx.cluster.nowMs();

@@ -68,11 +68,11 @@ export async function readExpiries(engine: Engine, range: KeyRange, limit: numbe
   return { expiries, keys: entries.length, bytes, next: last && keyAfter(last) };
 }
 
-export type SweepContext = Pick<StoreContext, 'engine' | 'clock' | 'cluster' | 'meta' | 'abort'>;
+export type SweepContext = Pick<StoreContext, 'engine' | 'clock' | 'cluster' | 'meta' | 'abort' | 'config'>;
 
 interface SweepOptions extends SweepPace, ExpiryHost {
-  /** Takes over the rest of a region in which much has expired. */
-  readonly onBacklog?: (region: RegionId) => void;
+  /** Takes over the rest of a region in which much has expired, unless it returns false. The sweep then hurries while much has expired. */
+  readonly onBacklog?: (region: RegionId) => boolean;
 }
 
 export class TtlSweeper {
@@ -162,12 +162,13 @@ export class TtlSweeper {
     const expired = page.expiries.filter(({ expireAtMs }) => isExpired(expireAtMs, nowMs));
     this.#from = page.next ?? region.range.end;
     if (expired.length > 0 && !this.#isStopped) {
-      const { onBacklog } = this.#options;
-      if (onBacklog !== undefined && page.next !== undefined && expired.length >= page.keys * BACKLOG_SHARE) {
-        onBacklog(region.id);
-        this.#from = region.range.end;
-      }
+      const isDense = page.next !== undefined && expired.length >= page.keys * BACKLOG_SHARE;
+      const isTaken = isDense ? this.#options.onBacklog?.(region.id) : undefined;
+      this.#from = isTaken === true ? region.range.end : this.#from;
       this.#options.onExpired(region, expired);
+      if (isTaken === false) {
+        return PAGE_SHARE_MIN;
+      }
     }
     return page.next === undefined ? Math.max(PAGE_SHARE_MIN, page.keys / pageKeys) : 1;
   }

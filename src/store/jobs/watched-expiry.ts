@@ -27,6 +27,8 @@ const SCAN_BYTES_PER_SECOND: number = 12 * MIB;
 const SCAN_BURST_MS = 10_000;
 /** No watcher waits for the scan of a follower, so it pauses after each page. */
 const FOLLOWER_PAUSE_MS = 50;
+/** The scan of a large region lets others go first after so many pages. */
+const TURN_PAGES = 128;
 
 type Context = Pick<StoreContext, 'engine' | 'clock' | 'cluster' | 'meta' | 'abort'>;
 
@@ -144,20 +146,27 @@ export class WatchedExpiry {
 
   async #scanRegions(): Promise<void> {
     const { clock } = this.#ctx;
-    for (let scan = this.#takeScan(); scan !== undefined; scan = this.#takeScan()) {
-      for (let rest: KeyRange | undefined = scan.range; rest !== undefined; ) {
+    const unfinished: RegionScan[] = [];
+    const next = (): RegionScan | undefined => this.#takeScan(unfinished) ?? unfinished.shift();
+    for (let scan = next(); scan !== undefined; scan = next()) {
+      let rest: KeyRange | undefined = scan.range;
+      for (let pages = 0; rest !== undefined && pages < TURN_PAGES; pages++) {
         const page = await this.#readPage(rest);
         rest = page.rest;
         const pauseMs = rest === undefined || this.#host.isLeader(scan.regionId) ? 0 : FOLLOWER_PAUSE_MS;
         const delayMs = Math.max(pauseMs, this.#limiter.delayMs(page.bytes, clock.monoMs()));
         await sleep(clock, delayMs, 'watched-expiry', this.#stopping.signal);
       }
-      this.#queue.endScan(scan.regionId);
+      if (rest === undefined) {
+        this.#queue.endScan(scan.regionId);
+      } else {
+        unfinished.push({ ...scan, range: rest });
+      }
     }
   }
 
   /** Regions that this store leads come first. The scan of a paused region waits until it serves again. */
-  #takeScan(): RegionScan | undefined {
+  #takeScan(unfinished: readonly RegionScan[]): RegionScan | undefined {
     const { scans } = this.#queue;
     const nowMs = this.#ctx.cluster.nowMs() ?? 0;
     let chosen: RegionScan | undefined;
@@ -166,7 +175,11 @@ export class WatchedExpiry {
       if (region === undefined) {
         scans.delete(scan.regionId);
         this.#queue.endScan(scan.regionId);
-      } else if (scan.atMs <= nowMs && refusedRead(region) === undefined) {
+      } else if (
+        scan.atMs <= nowMs &&
+        refusedRead(region) === undefined &&
+        unfinished.every(({ regionId }) => regionId !== region.id)
+      ) {
         if (this.#host.isLeader(region.id)) {
           chosen = scan;
           break;

@@ -156,7 +156,7 @@ export class StoreWorkers implements Workers {
 
   // -------------------------------------------------------------------------------------------------- Workers
 
-  checkSplit(region: Region, forced: boolean, canWait: () => boolean = () => false): void {
+  checkSplit(region: Region, forced: boolean, canWait: (isLong: boolean) => boolean = () => false): void {
     const { router } = this.#ctx;
     const scan = measureRegion(this.#ctx, region, forced);
     const takeTurn = async (): Promise<void> => {
@@ -168,18 +168,18 @@ export class StoreWorkers implements Workers {
       }
       this.#checksCanWait.shift();
       if (step.done !== true) {
-        enqueue();
+        enqueue(true);
         return;
       }
       // What is taken away has another epoch, so the replica takes no figure from this answer.
       const found = step.value ?? { sizeBytes: 0, keys: 0, splitKeys: [], parts: [] };
       router.toReplica(region.id, { type: 'split-checked', epoch: region.epoch, forced, ...found });
     };
-    const enqueue = (): void => {
-      this.#checksCanWait.push(canWait);
+    const enqueue = (isLong: boolean): void => {
+      this.#checksCanWait.push(() => canWait(isLong));
       this.#splitChecks.push(takeTurn);
     };
-    enqueue();
+    enqueue(false);
   }
 
   collectVersions(range: KeyRange): void {

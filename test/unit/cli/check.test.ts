@@ -141,6 +141,13 @@ describe('ctl check regions', () => {
     expect(patient.found.items.map((one) => one.code)).not.toContain('StaleReport');
   });
 
+  test('accepts any size of a region that is pinned or belongs to a Partition', async () => {
+    const admin = new FakeAdmin();
+    admin.regions = [{ ...region(2, '', ''), sizeBytes: 2_097_152, pinned: true }];
+    admin.filtered = (filter) => (filter === 4 || filter === 5 ? [] : admin.regions);
+    expect((await found(admin, 'regions')).found.items).toEqual([]);
+  });
+
   test('says that sizes were not checked when nobody tells the limit', async () => {
     const admin = new FakeAdmin();
     admin.settings.set('adm:1', { 'placement.region-max-size': null });

@@ -64,3 +64,27 @@ test.each([
   };
   expect(steps.map(isDueAfter)).toEqual([false, false, true]);
 });
+
+test('a region whose size is estimated is measured only after a long range deletion', () => {
+  const size = new RegionSize();
+  size.setMeasured(2000 * MIB, 2_000_000);
+  for (let check = 0; check < 15; check++) {
+    size.noteGrowth(-100 * MIB, -100_000);
+    size.noteWritten(0, 100_000);
+    expect(size.isDue(Infinity)).toBe(false);
+  }
+  expect([size.bytes, size.keys, size.isDue(Infinity)]).toEqual([500 * MIB, 500_000, true]);
+});
+
+test.each([
+  ['keeps an estimate that it cannot disprove', 1050, 1100],
+  ['lowers an estimate', 900, 1000],
+  ['raises an estimate', 1200, 1200],
+])('a scan during which the region grows %s', (_, scanned, expected) => {
+  const size = new RegionSize();
+  size.setMeasured(1000, 1000);
+  size.measure();
+  size.noteGrowth(100, 100);
+  size.setMeasured(scanned, scanned);
+  expect([size.bytes, size.keys]).toEqual([expected, expected]);
+});

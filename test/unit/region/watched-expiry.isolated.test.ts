@@ -77,6 +77,27 @@ test('a watched range is read before the rest of its region, and only until the 
   await s.wait(job.stop());
 });
 
+test('the scan of a large region lets that of a small one go first, and then continues', async () => {
+  const { s, job, queue, lateMs } = await start({ a: 1, y: 1 });
+  const small: Region = { ...sketchRegion({ id: 2, start: 'z' }), capture: CAPTURE };
+  s.meta.regions.set(small.id, small);
+  const scan = s.ctx.engine.scan.bind(s.ctx.engine);
+  const starts: string[] = [];
+  // The large region seems to have 200 further pages.
+  vi.spyOn(s.ctx.engine, 'scan').mockImplementation(async (options) => {
+    if (starts.push(fromUtf8(userKeyOf(options.range.start)).slice(0, 1)) === 2) {
+      queue.scan(small);
+    }
+    const filler = [dataKey(utf8(`k${1000 + starts.length}`)), encodeDataValue(utf8('v'), 0)] as const;
+    return starts.length === 1 || starts.length > 200 || starts.at(-1) === 'z'
+      ? scan({ ...options, limit: 1 })
+      : { entries: [filler], more: true };
+  });
+  await s.run(() => lateMs.size === 2);
+  expect(starts.indexOf('z')).toBe(128);
+  await s.wait(job.stop());
+});
+
 test('a removal that fails is proposed again', async () => {
   let tries = 0;
   const { s, job, lateMs } = await start({ a: 1_000 }, { commits: () => ++tries > 2 });

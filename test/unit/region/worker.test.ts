@@ -194,6 +194,16 @@ describe('cleaning ranges', () => {
     expect([await s.keys(), await tasksOnDisk(s)]).toEqual([['a', 'g', 'h'], 0]);
   });
 
+  it('lets a small task overtake a large one', async () => {
+    const s = await StoreHarness.open({ cleanBatchKeys: 1 });
+    await fill(s, [...Array.from({ length: 200 }, (_, i) => key(i)), 'x']);
+    await clean(s, range('k', 'l'));
+    await clean(s, range('x', 'y'));
+    await s.run(() => s.toStores.length === 2);
+    expect(s.toStores).toMatchObject([{ range: range('x', 'y') }, { range: range('k', 'l') }]);
+    expect(await s.keys()).toEqual([]);
+  });
+
   it('cleans to the end of the key space and does not leave the room of user data', async () => {
     const s = await StoreHarness.open({ cleanBatchKeys: 2 });
     await s.seed(sketchRegion({ id: 1, start: 'a', end: 'c' }));
@@ -382,6 +392,30 @@ describe('sweeping expired values', () => {
     await sweeper.stop();
     await rest(s, 5 * PASS_MS);
     expect(found.flatMap(({ keys }) => keys)).toHaveLength(10);
+  });
+
+  it('hurries only through the expired part of a region that is too large to be handed over', async () => {
+    const s = await StoreHarness.open();
+    const nowMs = s.clock.wallMs();
+    s.ctx.cluster.observe({ timeMs: nowMs, featureLevel: 1 });
+    s.own(sketchRegion({ id: 1 }));
+    const keys = Array.from({ length: 40 }, (_, i) => key(i));
+    await fill(s, [...keys.slice(0, 20), 'z'], 'v', Math.floor(nowMs) - 5000);
+    await fill(s, keys.slice(20), 'v');
+    const foundMs: number[] = [];
+    const sweeper = new TtlSweeper(s.ctx, {
+      passIntervalMs: PASS_MS,
+      pageIntervalMs: 1000,
+      pageKeys: 2,
+      isLeader: () => true,
+      onExpired: () => foundMs.push(s.clock.monoMs()),
+      onBacklog: () => false,
+    });
+    sweeper.start();
+    await s.run(() => foundMs.length === 11);
+    expect(foundMs[9]! - foundMs[0]!).toBeLessThan(2000);
+    expect(foundMs[10]! - foundMs[9]!).toBeGreaterThan(10_000);
+    await sweeper.stop();
   });
 
   it('leaves the data of regions at rest alone', async () => {

@@ -174,7 +174,7 @@ export const PLACEMENT_SETTINGS: SettingRows<PlacementConfig> = {
     initial: 4,
     range: [1, 100_000],
     description:
-      'Maximum number of replicas above 20 MiB that repairs, and then balancing, copy to one store simultaneously. Smaller ones count as a fraction.',
+      'Maximum number of replicas above 20 MiB that repairs, and then balancing, copy to one store simultaneously. Smaller ones count as a fraction. Those above twice region-max-size are counted separately.',
   },
   runningOperatorsMax: {
     initial: 4096,
@@ -269,7 +269,7 @@ export const PLACEMENT_SETTINGS: SettingRows<PlacementConfig> = {
     initial: 2,
     range: [0, 1_000],
     description:
-      'A region is moved for balance only if the difference exceeds this multiple of the average region size.',
+      'A region is moved for balance only if the difference exceeds this multiple of the average region size, or of region-max-size if that is less.',
   },
   reconcileIntervalMs: {
     initial: 200,
@@ -314,7 +314,8 @@ export const PLACEMENT_SETTINGS: SettingRows<PlacementConfig> = {
   mergedSizeMaxBytes: {
     initial: 512 * MIB,
     range: [1, TIB],
-    description: 'Two regions are never merged if their combined size exceeds this.',
+    description:
+      'Regions are not merged above this combined size, except into a Partition. By default, 512 MiB or twice region-max-size, whichever is more.',
   },
   regionMaxSizeBytes: {
     initial: 96 * MIB,
@@ -339,6 +340,7 @@ export function withPlacementDefaults(given: Partial<PlacementConfig> = {}): Pla
     ...DEFAULT_PLACEMENT_CONFIG,
     mergeSourceSizeMaxBytes: Math.max(4 * MIB, quarterOfSplit(regionMaxSizeBytes)),
     mergeSourceKeysMax: Math.max(40_000, quarterOfSplit(regionMaxKeys)),
+    mergedSizeMaxBytes: Math.max(DEFAULT_PLACEMENT_CONFIG.mergedSizeMaxBytes, 2 * regionMaxSizeBytes),
     ...given,
   };
 }

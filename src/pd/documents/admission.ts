@@ -472,16 +472,14 @@ function checkGaps(view: ResourceView, spec: MergeSpec, parts: readonly Partitio
 function checkSize(spec: MergeSpec, range: KeyRange, facts: AdmissionFacts): Refusal | undefined {
   const size = facts.sizeOf(range);
   const { mergedSizeMaxBytes, regionMaxSizeBytes } = facts.config;
-  const limit = spec.force ? mergedSizeMaxBytes : Math.min(mergedSizeMaxBytes, regionMaxSizeBytes);
-  if (size <= limit) {
+  const limit = Math.min(mergedSizeMaxBytes, regionMaxSizeBytes);
+  if (spec.force || size <= limit) {
     return undefined;
   }
   return refuse(
     'MergedTooLarge',
     `spec.mergeParams.partitions: the parts hold ${formatBytes(size)} together, more than ${formatBytes(limit)}`,
-    size <= mergedSizeMaxBytes
-      ? 'write force: true to merge them into one region anyway'
-      : 'merge fewer parts: the result would exceed the maximum region size',
+    'write force: true to merge them into one region anyway',
     { path: 'spec.mergeParams.partitions', limit },
   );
 }

@@ -1,5 +1,5 @@
 /** Runs the one reload of the cluster for one leadership: admits it, writes each step before it is taken, gives up on regions. */
-import { formatNumberOf } from '../../base/units.ts';
+import { formatNumberOf, MIB } from '../../base/units.ts';
 import type { Clock } from '../../env/clock.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { isUndecided, maintenanceOf } from '../../meta/maintenance.ts';
@@ -15,8 +15,9 @@ import { type CallerCheck, ChangeQueue } from '../change-queue.ts';
 
 /** How long a region may be busy or without a leader before the others go on without it. */
 const LOCK_WAIT_MS = 30_000;
-/** The same for its comparison, which goes on by itself. */
+/** The same for its comparison, which continues afterwards. A large region gets longer. */
 const COMPARISON_WAIT_MS: number = 10 * 60_000;
+const COMPARISON_MS_PER_MIB = 600;
 
 export interface ReloadKeeperOptions {
   readonly clock: Pick<Clock, 'monoMs' | 'wallMs'>;
@@ -141,7 +142,7 @@ export class ReloadKeeper {
         return undefined;
       case 'comparing': {
         const message = `region ${step.turn.regionId} stays unavailable until enough of its replicas have been compared`;
-        return waitedMs < COMPARISON_WAIT_MS
+        return waitedMs < Math.max(COMPARISON_WAIT_MS, (COMPARISON_MS_PER_MIB * step.info.sizeBytes) / MIB)
           ? undefined
           : withResult(job, { ...step.turn, code: 'MaintenanceLocked', message });
       }

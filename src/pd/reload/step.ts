@@ -9,7 +9,7 @@ export type ReloadStep =
   | { readonly type: 'write'; readonly job: ReloadJob }
   /** The region is to be taken away. */
   | { readonly type: 'lock'; readonly turn: ReloadTurn; readonly info: RegionInfo }
-  | { readonly type: 'comparing'; readonly turn: ReloadTurn }
+  | { readonly type: 'comparing'; readonly turn: ReloadTurn; readonly info: RegionInfo }
   /** No leader has reported the next keys yet. */
   | { readonly type: 'unknown' };
 
@@ -29,7 +29,7 @@ export function nextStep(job: ReloadJob, tree: RegionTree): ReloadStep {
   });
   if (isMade(state, { changeId: changeIdOf(job) })) {
     if (state.lock?.kind === 'reload') {
-      return { type: 'comparing', turn };
+      return { type: 'comparing', turn, info };
     }
     return isUndecided(state)
       ? ended('ReplicaDamaged', `region ${turn.regionId} stays unavailable: ${state.reason}`)

@@ -1,5 +1,6 @@
 /** Partitions of pods that leave the cluster: they go on in the steps of a move, and nothing points at nothing. */
 import { expect, test } from 'vitest';
+import { GIB } from '../../../src/base/units.ts';
 import { documentProblems } from '../../../src/pd/documents/document-problems.ts';
 import { type MoveSpec, primaryOf } from '../../../src/pd/documents/resource.ts';
 import { DocumentWorld } from './document-world.ts';
@@ -52,6 +53,23 @@ test.each(['words', 'pods'] as const)('a pod that is drained hands its Partition
     [],
   ]);
   expect(made.regionAt('a').leader.storeId).toBe(Number(primaryOf(spec)?.slice(3)));
+});
+
+test.each([
+  [28 * GIB, 'pod2'],
+  [28 * GIB - 1, 'pod3'],
+])('if the next pod has %i bytes free, the only replica of a Partition of 8 GiB goes to %s', (availableBytes, pod) => {
+  const made = new DocumentWorld(PODS.slice(0, 3), { warmupMaxMs: 0, maxReplicas: 1 });
+  const { world } = made;
+  world.region({ id: 1, on: ['1'], sizeBytes: 8 * GIB });
+  made.apply({ kind: 'Partition', metadata: { name: 'part1' }, spec: { range: {}, primary: 'pod1' } });
+  made.until('ready', () => made.partition('part1').status.ready);
+  const beat = world.beat.bind(world);
+  world.beat = (id) => beat(id, id === 2 ? { availableBytes } : {});
+  world.beatAll();
+  setState(made, 1, 'removing');
+  made.until('another pod serves', () => primaryOf(made.partition('part1').spec) !== 'pod1');
+  expect(primaryOf(made.partition('part1').spec)).toBe(pod);
 });
 
 test('a pod that is gone for good is replaced', () => {

@@ -378,7 +378,7 @@ describe('documents as users write them', () => {
 
   test('parts of a strict merge must be on one pod, and large ones need force', () => {
     const made = world();
-    made.truth(1).sizeBytes = 97 * 1024 * 1024;
+    made.truth(1).sizeBytes = 8 * 1024 ** 3;
     made.report(1);
     apply(made, [partition('part1', 'a', 'e'), partition('part2', 'j', 'o', 'pod2')]);
     expect(apply(made, [merge('a1', ['part1', 'part2'], { strict: true })]).refusal?.code).toBe('NotOnePod');

@@ -311,7 +311,7 @@ function checkMergedSize(context: MergeCheckContext, source: RegionInfo, target:
     : refuse(
         'MergedTooLarge',
         `regions ${source.region.id} and ${target.region.id} hold ${formatBytes(sum)} together`,
-        `a merge cannot create a region larger than ${formatBytes(limit)}`,
+        `raise placement.merged-size-max, which is ${formatBytes(limit)}, or declare a Partition of their range`,
         { source_id: source.region.id, target_id: target.region.id, limit },
       );
 }

@@ -36,7 +36,7 @@ export function chooseTarget(
     ) {
       continue;
     }
-    if (isLowOnSpace(candidate, cluster.config)) {
+    if (isLowOnSpace(candidate, cluster.config) || cannotHold(candidate, info)) {
       lowOnSpace = store.id;
       continue;
     }
@@ -62,7 +62,7 @@ export function chooseTarget(
     );
   }
   const open = best.filter(({ record }) => checkRoom(cluster, record.store.id) === undefined);
-  // A missing replica is worse than a store that is low on space, so a region that fits nowhere is still placed.
+  // A missing replica is worse than a store that is low on space, so a region that leaves no store enough space is still placed.
   const fitting = open.filter(
     (store) => spareBytes(store, cluster.config) - cluster.incomingBytes.of(store.record.store.id) >= info.sizeBytes,
   );
@@ -73,6 +73,10 @@ export function chooseTarget(
     ? refused(checkRoom(cluster, first.record.store.id) as Refusal)
     : ok(chosen.record.store.id);
 }
+
+/** Such a store would receive the region until its disk is full, and take no other replica meanwhile. */
+const cannotHold = ({ stats }: StoreInfo, { sizeBytes }: RegionInfo): boolean =>
+  stats !== undefined && stats.capacityBytes > 0 && stats.availableBytes < sizeBytes;
 
 /** The peer whose loss hurts least: the worst separated one, on the fullest store. The leader is spared if possible. */
 export function chooseSurplus(cluster: Cluster, info: RegionInfo): Peer | undefined {

@@ -75,7 +75,7 @@ export class OperatorController {
 
   constructor(options: ControllerOptions) {
     this.#cluster = options.cluster;
-    this.#counts = new RunningCounts(options.cluster.incomingBytes);
+    this.#counts = new RunningCounts(options.cluster);
     this.#clock = options.clock;
     this.#onEnd = options.onEnd;
     this.#onRefused = options.onRefused;
@@ -461,9 +461,10 @@ export class OperatorController {
   }
 
   /** This limit lets each store work at the rate that it really has. A limit of 0 per minute lifts it too. */
-  #isReceivingEnough({ storeId, direction }: LimitUse, kind: OperatorKind): boolean {
+  #isReceivingEnough(use: LimitUse, kind: OperatorKind): boolean {
+    const { storeId, direction } = use;
     const perMinute = settingsOf(this.#cluster.store(storeId)).limitPerMinute ?? this.#config.storeLimitPerMinute;
-    return direction === 'add' && perMinute > 0 && this.#counts.copiesTo(storeId, kind) >= this.#config.storeMoveLimit;
+    return direction === 'add' && perMinute > 0 && this.#counts.copiesTo(use, kind) >= this.#config.storeMoveLimit;
   }
 
   #admitUses(uses: readonly LimitUse[], kind: OperatorKind): Refusal | undefined {

@@ -1,8 +1,8 @@
 /** Counts running operators for the limits, which the patrol checks thousands of times a second. */
 import type { StoreId } from '../../../base/ids.ts';
-import type { IncomingBytes } from '../../cluster/incoming-bytes.ts';
+import type { Cluster } from '../../cluster/cluster.ts';
 import type { Operator, OperatorKind } from './operator.ts';
-import { LARGE_COST, limitUses } from './store-limit.ts';
+import { LARGE_COST, type LimitUse, limitUses } from './store-limit.ts';
 
 /** Even an empty replica costs a store several synced writes. */
 const COPY_COST_MIN: number = LARGE_COST / 16;
@@ -17,15 +17,17 @@ export function storesOfMerge({ limitKind, isMergeTarget, stores, steps }: Opera
 export class RunningCounts {
   readonly #byKind = new Map<OperatorKind, number>();
   readonly #mergesByStore = new Map<StoreId, number>();
-  readonly #copies = new Map<OperatorKind, Map<StoreId, number>>([
-    ['replica', new Map()],
-    ['region', new Map()],
-  ]);
+  /** The cost of the running copies, by store, kind and size class. */
+  readonly #copies = new Map<string, number>();
+  readonly #cluster: Cluster;
 
-  readonly #incomingBytes: IncomingBytes;
+  constructor(cluster: Cluster) {
+    this.#cluster = cluster;
+  }
 
-  constructor(incomingBytes: IncomingBytes) {
-    this.#incomingBytes = incomingBytes;
+  /** A region far above the split size takes so long to copy that it is counted apart from those of the usual size. */
+  #keyOf({ storeId, sizeBytes }: LimitUse, kind: OperatorKind): string {
+    return `${storeId} ${kind} ${sizeBytes > 2 * this.#cluster.config.regionMaxSizeBytes}`;
   }
 
   ofKind(kind: OperatorKind): number {
@@ -37,19 +39,19 @@ export class RunningCounts {
   }
 
   /** Returns how many large replicas are being copied to the store before one of this kind. A repair waits only for repairs. */
-  copiesTo(store: StoreId, kind: OperatorKind): number {
-    const costOf = (each: OperatorKind): number => this.#copies.get(each)?.get(store) ?? 0;
+  copiesTo(use: LimitUse, kind: OperatorKind): number {
+    const costOf = (each: OperatorKind): number => this.#copies.get(this.#keyOf(use, each)) ?? 0;
     return (costOf('replica') + (kind === 'replica' ? 0 : costOf('region'))) / LARGE_COST;
   }
 
   add(operator: Operator, change: 1 | -1): void {
     // An alignment takes the place of a merge, which has two operators.
     this.#byKind.set(operator.limitKind, this.ofKind(operator.limitKind) + change * (operator.isAlignment ? 2 : 1));
-    const copies = this.#copies.get(operator.limitKind);
-    for (const { storeId, direction, tokens } of limitUses(operator.steps, operator.sizeBytes)) {
-      if (direction === 'add') {
-        this.#incomingBytes.add(storeId, operator.sizeBytes, change);
-        copies?.set(storeId, (copies.get(storeId) ?? 0) + change * Math.max(COPY_COST_MIN, tokens));
+    for (const use of limitUses(operator.steps, operator.sizeBytes)) {
+      if (use.direction === 'add') {
+        const key = this.#keyOf(use, operator.limitKind);
+        this.#cluster.incomingBytes.add(use.storeId, operator.sizeBytes, change);
+        this.#copies.set(key, (this.#copies.get(key) ?? 0) + change * Math.max(COPY_COST_MIN, use.tokens));
       }
     }
     for (const store of storesOfMerge(operator)) {

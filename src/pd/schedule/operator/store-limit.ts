@@ -31,6 +31,7 @@ export interface LimitUse {
   readonly storeId: StoreId;
   readonly direction: LimitDirection;
   readonly tokens: number;
+  readonly sizeBytes: number;
 }
 
 /** What one replica of this size costs. */
@@ -38,6 +39,7 @@ export const peerUse = (storeId: StoreId, direction: LimitDirection, sizeBytes: 
   storeId,
   direction,
   tokens: costOf(sizeBytes),
+  sizeBytes,
 });
 
 export function limitUses(steps: readonly Step[], sizeBytes: number): LimitUse[] {

@@ -40,7 +40,7 @@ export function scheduleRegionBalance(context: SchedulerContext): OperatorGroup 
       }
     }
   }
-  const tolerance = averageSizeBytes(loads) * cluster.config.regionToleranceRatio;
+  const tolerance = usualSizeBytes(cluster, loads) * cluster.config.regionToleranceRatio;
   const readyTargets = withinLimit(context, targets, 'add');
   for (const source of withinLimit(context, sources, 'remove')) {
     const limit = regionScore(source) - tolerance;
@@ -59,11 +59,11 @@ export function scheduleRegionBalance(context: SchedulerContext): OperatorGroup 
  * because any other would have to undo the move.
  */
 function withinLimit(
-  { controller }: SchedulerContext,
+  { cluster, controller }: SchedulerContext,
   loads: readonly StoreLoad[],
   direction: LimitDirection,
 ): readonly StoreLoad[] {
-  const sizeBytes = averageSizeBytes(loads) - REPLICA_COST_BYTES;
+  const sizeBytes = usualSizeBytes(cluster, loads) - REPLICA_COST_BYTES;
   const ready = loads.filter(({ storeId }) => controller.isWithinLimit(storeId, direction, sizeBytes));
   if (ready.length === loads.length) {
     return loads;
@@ -73,10 +73,11 @@ function withinLimit(
   return ready.filter((load) => (direction === 'add' ? regionScore(load) < average : regionScore(load) > average));
 }
 
-function averageSizeBytes(loads: readonly StoreLoad[]): number {
+/** A few huge regions would raise the plain average so much that the others are no longer balanced. */
+function usualSizeBytes(cluster: Cluster, loads: readonly StoreLoad[]): number {
   const regions = loads.reduce((sum, load) => sum + load.regions, 0);
   const size = loads.reduce((sum, load) => sum + load.sizeBytes, 0);
-  return regions === 0 ? 0 : size / regions + REPLICA_COST_BYTES;
+  return regions === 0 ? 0 : Math.min(size / regions, cluster.config.regionMaxSizeBytes) + REPLICA_COST_BYTES;
 }
 
 /** A larger region would leave the source emptier than the target, and the next round would move something back. */

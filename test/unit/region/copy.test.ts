@@ -1,0 +1,72 @@
+/** The rates of a follower that is catching up, and the pause after a copy that was abandoned. */
+import { expect, test } from 'vitest';
+import { Copy } from '../../../src/region/snapshot/copy.ts';
+
+const TO = { id: 12, storeId: 2 };
+
+/** Samples a replay once a second, from `fromSeconds` on, and returns the time at its end. */
+function replay(copy: Copy, fromSeconds: number, seconds: number, logRate: number, replayRate: number): number {
+  for (let second = 0; second <= seconds; second++) {
+    copy.sample((fromSeconds + second) * 1000, 1e6 + second * logRate, 1e5 + second * (logRate - replayRate));
+  }
+  return (fromSeconds + seconds) * 1000;
+}
+
+const started = (seconds: number, earlier?: Copy): Copy =>
+  new Copy(TO, 0, { nowMs: seconds * 1000, timeoutMs: 1000 }, earlier);
+
+test.each([
+  [29, 100, 50, false],
+  [30, 100, 50, true],
+  [30, 100, 100, false],
+  [90, 100, 150, false],
+])('after %i s with a log rate of %i and a replay rate of %i, it falls behind: %s', (seconds, log, own, expected) => {
+  const copy = started(0);
+  replay(copy, 0, seconds, log, own);
+  expect(copy.report()).toEqual({
+    storeId: 2,
+    phase: 'replaying',
+    doneBytes: seconds * own,
+    totalBytes: 1e5 + seconds * log,
+    bytesPerSecond: own,
+    logBytesPerSecond: log,
+    isFallingBehind: expected,
+  });
+});
+
+test('each pause is twice as long as the one before, and at least as long as its copy', () => {
+  let copy: Copy | undefined;
+  for (const [seconds, pauseSeconds] of [
+    [40, 60],
+    [40, 120],
+    [500, 500],
+  ] as const) {
+    copy = started(0, copy);
+    const endMs = replay(copy, 0, seconds, 100, 50);
+    copy.abandon(endMs);
+    const untilMs = endMs + pauseSeconds * 1000;
+    expect([copy.isPaused(untilMs - 1), copy.isPaused(untilMs), copy.isRemembered(untilMs)]).toEqual([
+      true,
+      false,
+      true,
+    ]);
+    expect(copy.isRemembered(untilMs + pauseSeconds * 1000)).toBe(false);
+  }
+});
+
+test.each([
+  [26, true],
+  [25, false],
+])('if the log then grows by %i, the pause continues: %s', (logRate, expected) => {
+  const copy = started(0);
+  copy.abandon(replay(copy, 0, 40, 100, 50));
+  expect(copy.isPaused(replay(copy, 41, 35, logRate, 0))).toBe(expected);
+});
+
+test('a follower makes progress only while it comes further', () => {
+  const copy = started(0);
+  replay(copy, 0, 10, 100, 0);
+  expect(copy.progressedMs).toBe(0);
+  replay(copy, 11, 10, 100, 1);
+  expect(copy.progressedMs).toBe(21_000);
+});

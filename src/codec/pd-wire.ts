@@ -35,6 +35,7 @@ import type {
   SplitIds,
   StoreHeartbeat,
 } from '../meta/heartbeat.ts';
+import { parseCopies } from '../meta/replica-copy.ts';
 import { REFUSED_STEPS, type StepRefusal } from '../meta/step-refusal.ts';
 import { LOGICAL_BITS } from '../meta/timestamp.ts';
 import { BadMessageError } from './bad-message-error.ts';
@@ -101,6 +102,7 @@ export const toWireReport = (header: RequestHeader, heartbeat: RegionHeartbeat):
   maintenance: heartbeat.region.maintenance === undefined ? undefined : toWireMaintenance(heartbeat.region.maintenance),
   isDrained: heartbeat.isDrained ?? false,
   loadSplitObstacle: heartbeat.loadSplitObstacle,
+  copies: [...(heartbeat.copies ?? [])],
   ...(heartbeat.region.versioning === undefined
     ? {}
     : { isVersioned: true, versionedFor: reasonOf(heartbeat.region.versioning) }),
@@ -169,6 +171,7 @@ export function fromWireReport(report: RegionReport): RegionHeartbeat {
     keysRead: safeNumber(wire.keysRead, 'keys_read'),
     merging: report.merging,
     ...(report.loadSplitObstacle === undefined ? {} : { loadSplitObstacle: report.loadSplitObstacle }),
+    ...(report.copies.length > 0 && { copies: parseCopies(report.copies) }),
     ...(report.isDrained ? { isDrained: true } : {}),
     ...(report.isVersioned === true ? { versionedFor: parseReason(report.versionedFor) } : {}),
     ...(report.history === undefined ? {} : { parts: report.history.parts.map(fromWirePart) }),
@@ -239,7 +242,6 @@ export const toWireStoreReport = (header: RequestHeader, heartbeat: StoreHeartbe
   storesWithoutPd: [...(heartbeat.storesWithoutPd ?? [])],
   health: heartbeat.health,
   splitSettings: heartbeat.splitSettings,
-  incomingSnapshots: [...(heartbeat.incomingSnapshots ?? [])],
   ...(heartbeat.reclaimableBytes === undefined ? {} : { reclaimableBytes: heartbeat.reclaimableBytes }),
   ...(heartbeat.allowanceBytes === undefined ? {} : { allowance: heartbeat.allowanceBytes }),
   ...(heartbeat.isFull === true ? { isFull: true } : {}),
@@ -273,7 +275,6 @@ export const fromWireStoreReport = (report: StoreReport): StoreHeartbeat => ({
   ...(report.storesWithoutPd.length > 0 && { storesWithoutPd: report.storesWithoutPd }),
   ...(report.health !== undefined && { health: report.health }),
   ...(report.splitSettings !== undefined && { splitSettings: report.splitSettings }),
-  ...(report.incomingSnapshots.length > 0 && { incomingSnapshots: report.incomingSnapshots }),
   ...(report.reclaimableBytes === undefined ? {} : { reclaimableBytes: report.reclaimableBytes }),
   ...(report.allowance === undefined ? {} : { allowanceBytes: report.allowance }),
   ...(report.isFull === true ? { isFull: true } : {}),

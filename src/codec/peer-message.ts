@@ -23,6 +23,7 @@ export type PeerMessageBody =
   | StoreLivenessBody
   | ProbeBody
   | SizeReport
+  | CopyProgressBody
   | FreshnessRequest
   | FreshnessReply
   /** Start ticking and campaign if there is no leader. */
@@ -87,6 +88,18 @@ export interface PromiseChange {
 export interface SizeReport extends KnownSize {
   readonly type: 'size-report';
   readonly appliedIndex: number;
+}
+
+/** The phases in the order of their numbers on the wire. */
+export const COPY_PHASES = ['receiving', 'installing', 'replaying'] as const;
+
+/** To the leader, from a follower that is catching up. `CopyProgress` in `peer.proto` describes the fields. */
+export interface CopyProgressBody {
+  readonly type: 'copy-progress';
+  readonly phase: (typeof COPY_PHASES)[number];
+  readonly index: number;
+  readonly bytes: number;
+  readonly sizeBytes: number;
 }
 
 /** How much data a hash covers. */

@@ -7,13 +7,13 @@
 import { EMPTY_BYTES } from '../base/bytes.ts';
 import { peerId, regionId, storeId } from '../base/ids.ts';
 import type { KeyRange } from '../base/key-range.ts';
-import { Freshness, PdReach, Probe, Pulse, SizeReport, Sleep } from '../gen/braid/peer/v1/peer.ts';
+import { CopyProgress, Freshness, PdReach, Probe, Pulse, SizeReport, Sleep } from '../gen/braid/peer/v1/peer.ts';
 import type { ProcessReport } from '../meta/heartbeat.ts';
 import type { Peer, PeerRole, Region, RegionEpoch } from '../meta/region.ts';
 import { type ConfState, type Entry, type EntryType, type Message, MsgType, type Snapshot } from '../raft/types.ts';
 import { assert, unreachable } from '../base/assert.ts';
 import { BadMessageError } from './bad-message-error.ts';
-import type { PeerMessage, PeerMessageBody } from './peer-message.ts';
+import { COPY_PHASES, type PeerMessage, type PeerMessageBody } from './peer-message.ts';
 import { type SnapshotChunk, decodeSnapshotChunk, encodeSnapshotChunk } from './snapshot-record.ts';
 import { WireReader } from './wire-reader.ts';
 import { WireWriter } from './wire-writer.ts';
@@ -66,6 +66,7 @@ const ENVELOPE_SIZE_REPORT = section(20);
 const ENVELOPE_PROBE = section(21);
 const ENVELOPE_FRESHNESS_REQUEST = section(22);
 const ENVELOPE_FRESHNESS_REPLY = section(23);
+const ENVELOPE_COPY_PROGRESS = section(24);
 
 const FIELD_1_VARINT = varint(1);
 const FIELD_2_VARINT = varint(2);
@@ -278,6 +279,10 @@ function writeBody(w: WireWriter, body: PeerMessageBody): void {
     case 'size-report':
       w.raw(SizeReport.encode(body).finish());
       w.section(ENVELOPE_SIZE_REPORT, before);
+      return;
+    case 'copy-progress':
+      w.raw(CopyProgress.encode({ ...body, phase: COPY_PHASES.indexOf(body.phase) }).finish());
+      w.section(ENVELOPE_COPY_PROGRESS, before);
       return;
     case 'pulse':
       w.raw(Pulse.encode(body).finish());
@@ -713,6 +718,12 @@ function readEnvelope(r: WireReader): PeerMessage | undefined {
       case ENVELOPE_SIZE_REPORT:
         body = { type: 'size-report', ...SizeReport.decode(r.bytes()) };
         break;
+      case ENVELOPE_COPY_PROGRESS: {
+        const progress = CopyProgress.decode(r.bytes());
+        const phase = COPY_PHASES[progress.phase];
+        body = phase && { type: 'copy-progress', ...progress, phase };
+        break;
+      }
       case ENVELOPE_PULSE:
         body = { type: 'pulse', ...Pulse.decode(r.bytes()) };
         break;

@@ -2,6 +2,7 @@
 import type { PeerId, RegionId, StoreId, Term } from '../base/ids.ts';
 import type { MaintenanceChange } from './maintenance.ts';
 import type { Peer, Region, RegionEpoch } from './region.ts';
+import type { ReplicaCopy } from './replica-copy.ts';
 import type { HealthReport } from './store-health.ts';
 import type { SplitSettings } from './split-phases.ts';
 import type { StepRefusal } from './step-refusal.ts';
@@ -16,6 +17,8 @@ export interface RegionHeartbeat {
   readonly downPeers: readonly { readonly peer: Peer; readonly downSeconds: number }[];
   /** Peers whose log position is unknown or below the leader's first log index. */
   readonly pendingPeers: readonly Peer[];
+  /** The replicas that have been catching up for a while. */
+  readonly copies?: readonly ReplicaCopy[];
   /** 0 means unknown. */
   readonly approximateSizeBytes: number;
   readonly approximateKeys: number;
@@ -76,7 +79,6 @@ export interface StoreHeartbeat {
   readonly sendingSnapshots: number;
   readonly receivingSnapshots: number;
   readonly applyingSnapshots: number;
-  readonly incomingSnapshots?: readonly IncomingSnapshot[];
   /** Undefined from older stores. */
   readonly splitSettings?: SplitSettings;
   readonly startTimeSeconds: number;

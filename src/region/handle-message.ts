@@ -9,6 +9,7 @@ import { onCheckStalePeer, onCheckStalePeerResponse, onGc, onGcWithTarget } from
 import { onSleep } from './hibernation/hibernation.ts';
 import type { Replica } from './replica.ts';
 import { attendReload } from './maintenance/duties.ts';
+import { onCopyProgress } from './snapshot/catch-up.ts';
 import { requestWanted } from './snapshot/offer.ts';
 import { onSizeReport } from './split/known-size.ts';
 import { holdsReadIndex } from './txn/queue.ts';
@@ -59,6 +60,9 @@ export function onPeerMessage(replica: Replica, message: PeerMessage): void {
       return;
     case 'size-report':
       onSizeReport(replica, message, body);
+      return;
+    case 'copy-progress':
+      onCopyProgress(replica, from, body);
       return;
     case 'raft':
       break;

@@ -29,7 +29,8 @@ import { replaceLostLeader, stepDownIfCutOff } from './role.ts';
 import { addWrite, proposeBatch } from './write/propose.ts';
 import type { Replica } from './replica.ts';
 import { addRead, repeatReadIndex, sendReadIndex, serveReads } from './read/read.ts';
-import { noteRefusal, onReportTick, reportIfDue } from './report/heartbeat.ts';
+import { noteRefusal, onReportTick, reportCopiesIfDue, reportIfDue } from './report/heartbeat.ts';
+import { reportProgress } from './snapshot/catch-up.ts';
 import { onSnapshotGenerated, onTransferEnded } from './snapshot/offer.ts';
 import { acceptSnapshot, onSnapshotInstalled, onSnapshotPersisted } from './snapshot/accept.ts';
 import { advanceQueue, expireFetch, onFetchFailed, onTimestamps } from './txn/release.ts';
@@ -232,6 +233,8 @@ function maintain(peer: Replica): void {
   }
   checkStale(peer);
   maybeCompactLog(peer);
+  reportCopiesIfDue(peer);
+  reportProgress(peer);
   tickConsistencyCheck(peer);
   leaveLead(peer);
   resumeMerge(peer);

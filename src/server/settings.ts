@@ -385,8 +385,10 @@ const RAFTSTORE: readonly Setting[] = sectionOf('raftstore', DEFAULT_RAFTSTORE_C
     'Maximum number of entries by which a replica that does not advance may lag when its region is merged.',
   maintenanceTickMs: 'Interval of background checks of each region.',
   logGcThreshold: 'Compact the Raft log when this many entries are replicated to all peers.',
-  logGcCountLimit: 'Compact the Raft log above this many entries, even if followers are lagging.',
-  logGcSizeLimitBytes: 'Compact the Raft log of a region above this size on disk, even if followers are lagging.',
+  logGcCountLimit:
+    'Compact the Raft log above this many entries, even if followers are lagging. It grows in proportion for a region above region-max-size.',
+  logGcSizeLimitBytes:
+    'Compact the Raft log of a region above this size on disk, even if followers are lagging. It grows in proportion for a region above region-max-size.',
   pdHeartbeatMs: 'Interval of region heartbeats to PD. Changes are reported immediately.',
   storeHeartbeatMs: 'Interval of store heartbeats to PD.',
   splitCheckMs: 'Interval between checks for regions that have grown too large.',

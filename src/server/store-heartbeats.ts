@@ -24,7 +24,6 @@ const NEW_CLUSTER_MS = 10_000;
 
 /** Interval of checks for a stalled disk, and of reports while it is. */
 const STALL_CHECK_MS = 500;
-const PROGRESS_MS = 1_000;
 
 /** Of a store whose disk failed before it could be measured. */
 export const NO_FIGURES = {
@@ -61,7 +60,6 @@ export class StoreHeartbeats {
   #timer: TimerId | undefined;
   #stallTimer: TimerId | undefined;
   #isStopped = false;
-  #sentMs = 0;
   /** What was true before the disk failed. */
   #last: StoreHeartbeat | undefined;
   #engine: string | undefined;
@@ -107,19 +105,10 @@ export class StoreHeartbeats {
   #watchStall(wasStalled: boolean): void {
     const { env, part } = this.#options;
     const isStalled = part().store.diskStall !== undefined;
-    if (isStalled || wasStalled || this.#isProgressDue()) {
+    if (isStalled || wasStalled) {
       void this.send();
     }
     this.#stallTimer = env.clock.setTimer(STALL_CHECK_MS, () => this.#watchStall(isStalled), 'disk-stall-check');
-  }
-
-  /** Operators show the progress of a long copy, so it is reported more often, and once more at its end. */
-  #isProgressDue(): boolean {
-    const { env, part } = this.#options;
-    const snapshots = [...part().store.incomingSnapshots, ...(this.#last?.incomingSnapshots ?? [])];
-    return (
-      env.clock.monoMs() - this.#sentMs >= PROGRESS_MS && snapshots.some(({ elapsedMs }) => elapsedMs >= PROGRESS_MS)
-    );
   }
 
   #repeat(): void {
@@ -163,8 +152,7 @@ export class StoreHeartbeats {
 
   /** Reports once. Never rejects: the next report says the same. */
   async send(): Promise<void> {
-    const { env, pd, part, life } = this.#options;
-    this.#sentMs = env.clock.monoMs();
+    const { pd, part, life } = this.#options;
     try {
       const orders = await pd.storeHeartbeat(await this.#collect());
       this.#freeSpace.noteFullStores(orders.fullStores, orders.allowances);
@@ -247,7 +235,6 @@ export class StoreHeartbeats {
       sendingSnapshots: transport.sendingSnapshots,
       receivingSnapshots: receiving,
       applyingSnapshots: installing,
-      incomingSnapshots: store.incomingSnapshots,
       splitSettings: { regionInitialSizeBytes, regionMaxSizeBytes, regionMaxKeys },
       startTimeSeconds: startSeconds,
       isBusy: false,

@@ -663,10 +663,6 @@ export class RaftStore {
     return this.#workers.load;
   }
 
-  get incomingSnapshots(): StoreWorkers['incomingSnapshots'] {
-    return this.#workers.incomingSnapshots;
-  }
-
   /** Where a refused request of an outdated client may be carried out instead. */
   redirect(header: Pick<RequestHeader, 'regionId' | 'epoch'>, span: RequestSpan): RedirectDecision {
     if (this.#isStopped) {

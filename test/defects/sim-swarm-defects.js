@@ -53,7 +53,11 @@ export const SWARM_DEFECTS = [
   ]),
   scripted('watch-repeats-its-initial-scan', ['client/watch/initial-scan', '(revision > ts)', '(false)']),
   defect('probes-carry-the-backlog', ['raft/driver', 'maxProbeBytes: 4096,', '']),
-  defect('log-is-truncated-under-a-snapshot', ['region/log/compaction', 'target = Math.min(target, needed);', '']),
+  defect('log-is-truncated-under-a-snapshot', [
+    'region/log/compaction',
+    'target = Math.min(target, Math.max(replicated, neededAfter));',
+    '',
+  ]),
   defect('leader-without-pd-stays', ['store/leader-fitness', 'this.#withoutPd(nowMs);', '']),
   defect('one-log-entry-for-each-expired-value', [
     'kv/region-access',

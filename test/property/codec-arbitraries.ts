@@ -159,6 +159,13 @@ const body: fc.Arbitrary<PeerMessageBody> = fc.oneof(
     keysWritten: safeInt,
     keysDeleted: safeInt,
   }),
+  fc.record({
+    type: fc.constant('copy-progress' as const),
+    phase: fc.constantFrom('receiving' as const, 'installing' as const, 'replaying' as const),
+    index: safeInt,
+    bytes: safeInt,
+    sizeBytes: safeInt,
+  }),
   fc.record({ type: fc.constant('sleep' as const), term: safeInt, index: safeInt, life: safeInt }),
   fc.record({
     type: fc.constant('pulse' as const),

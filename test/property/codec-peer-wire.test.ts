@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { BadMessageError } from '../../src/codec/bad-message-error.ts';
-import type { PeerMessage } from '../../src/codec/peer-message.ts';
+import { COPY_PHASES, type PeerMessage } from '../../src/codec/peer-message.ts';
 import { decodeFrame, decodeSnapshotPart, encodeFrame, encodeSnapshotPart } from '../../src/codec/peer-wire.ts';
 import { RaftEnvelope, RaftFrame, SnapshotChunk, RaftMessage } from '../../src/gen/braid/peer/v1/peer.ts';
 import * as metapb from '../../src/gen/metapb.ts';
@@ -77,6 +77,8 @@ function wireBody({ body }: PeerMessage): NonNullable<RaftEnvelope['body']> {
       return { $case: 'freshnessRequest', value: body };
     case 'freshness-reply':
       return { $case: 'freshnessReply', value: body };
+    case 'copy-progress':
+      return { $case: 'copyProgress', value: { ...body, phase: COPY_PHASES.indexOf(body.phase) } };
     case 'size-report':
       return { $case: 'sizeReport', value: body };
     case 'pulse':

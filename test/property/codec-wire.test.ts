@@ -229,7 +229,7 @@ describe('refusals', () => {
   });
 
   test('reports and steps that miss a part are refused', () => {
-    expect(() => fromWireReport({ merging: false, isDrained: false })).toThrow(BadMessageError);
+    expect(() => fromWireReport({ merging: false, isDrained: false, copies: [] })).toThrow(BadMessageError);
     expect(() =>
       fromWireReport(
         wireMessage(RegionReport, {

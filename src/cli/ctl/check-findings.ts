@@ -6,6 +6,7 @@ import type { KeyRange } from '../../base/key-range.ts';
 import { compareBytes } from '../../base/bytes.ts';
 import { formatBytes, parseSizeBytes } from '../../base/units.ts';
 import type { PlacementMember, ProcessSettings, RegionDetails, StoreInfo } from '../../client/admin/admin-wire.ts';
+import { CANNOT_CATCH_UP_HINT, cannotCatchUp, describeCopy } from '../../meta/replica-copy.ts';
 import { formatAge } from '../text-form.ts';
 
 export interface RegionFinding {
@@ -16,6 +17,7 @@ export interface RegionFinding {
     | 'StaleReport'
     | 'DownReplica'
     | 'PendingReplica'
+    | 'CannotCatchUp'
     | 'MissingReplica'
     | 'ExtraReplica'
     | 'Oversized';
@@ -93,13 +95,20 @@ function findingsOf(region: RegionDetails, facts: RegionFacts): readonly RegionF
     );
   }
   const down = new Set(region.downPeers.map(({ peer }) => peer.id));
+  const { copies = [] } = region;
+  for (const copy of copies.filter(cannotCatchUp)) {
+    add('CannotCatchUp', describeCopy(copy), CANNOT_CATCH_UP_HINT, copy.storeId);
+  }
   for (const peer of region.pendingPeers.filter(({ id }) => !down.has(id))) {
-    add(
-      'PendingReplica',
-      `the replica on store ${peer.storeId} is still catching up`,
-      `wait; if this persists, check the log of store ${peer.storeId}`,
-      peer.storeId,
-    );
+    const copy = copies.find(({ storeId }) => storeId === peer.storeId);
+    if (copy === undefined || !cannotCatchUp(copy)) {
+      add(
+        'PendingReplica',
+        `the replica on store ${peer.storeId} is still catching up${copy === undefined ? '' : `: ${describeCopy(copy)}`}`,
+        `wait; if this persists, check the log of store ${peer.storeId}`,
+        peer.storeId,
+      );
+    }
   }
   const voters = region.peers.filter(({ role }) => role !== 'learner').length;
   if (facts.underReplicated.has(region.id)) {

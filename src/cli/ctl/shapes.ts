@@ -14,6 +14,7 @@ import type {
   StorePause,
   SwitchInfo,
 } from '../../client/admin/admin-wire.ts';
+import { describeCopy } from '../../meta/replica-copy.ts';
 import type { Column } from '../output/table.ts';
 import type { ListShape, Section, Single } from '../output/printer.ts';
 import { section } from '../output/printer.ts';
@@ -385,6 +386,7 @@ function peerRows(region: RegionDetails): PeerRow[] {
   return region.peers.map((peer) => {
     const down = region.downPeers.find((d) => d.peer.id === peer.id);
     const isPending = region.pendingPeers.some((p) => p.id === peer.id);
+    const copy = region.copies?.find(({ storeId }) => storeId === peer.storeId);
     return {
       ...peer,
       isLeader: region.leader?.id === peer.id,
@@ -392,7 +394,7 @@ function peerRows(region: RegionDetails): PeerRow[] {
         ? 'corrupt, not serving'
         : down === undefined
           ? isPending
-            ? 'catching up'
+            ? `catching up${copy === undefined ? '' : `: ${describeCopy(copy)}`}`
             : 'ok'
           : `down for ${formatAge(down.downSeconds * 1000)}`,
     };

@@ -9,6 +9,7 @@ import type { adminMethods } from '../../rpc/services/admin.ts';
 import type { processMethods } from '../../rpc/services/process.ts';
 import { type AfterDrain, afterDrainOf, type MaintenanceMode } from '../../meta/maintenance.ts';
 import type { PeerRole, RegionEpoch } from '../../meta/region.ts';
+import { parseCopies, type ReplicaCopy } from '../../meta/replica-copy.ts';
 import { parseReason, type VersioningReason } from '../../meta/versioning.ts';
 
 type ReplyOf<M> = M extends Method<infer _Request, infer R> ? R : never;
@@ -302,6 +303,8 @@ export interface RegionDetails {
   readonly keys: number;
   readonly downPeers: readonly { readonly peer: AdminPeer; readonly downSeconds: number }[];
   readonly pendingPeers: readonly AdminPeer[];
+  /** The progress of the replicas that have been catching up for a while. It is absent if there are none. */
+  readonly copies?: readonly ReplicaCopy[];
   /** The id of the region's running operator, if there is one. */
   readonly operatorId: number | undefined;
   /** Why the region is versioned. It is absent for a plain region. */
@@ -775,6 +778,7 @@ export const regionDetailsFromWire = (region: WireRegion): RegionDetails => ({
     peer === undefined ? [] : [{ peer: peerFromWire(peer), downSeconds }],
   ),
   pendingPeers: region.pendingPeers.map(peerFromWire),
+  ...(region.copies.length > 0 && { copies: parseCopies(region.copies) }),
   operatorId: given(region.operatorId),
   merging: region.merging,
   ...(region.versionedFor !== undefined && { versionedFor: parseReason(region.versionedFor) }),

@@ -72,6 +72,10 @@ const KINDS: readonly (readonly [step: RegExp, kind: ChangeKind])[] = [
   [/leader/, 'leader'],
 ];
 
+/** The detail of a step that adds a replica has the progress of its copy. */
+const stepText = (step: OperatorInfo['steps'][number] | undefined): string =>
+  step?.type === 'add-learner' && step.detail !== '' ? `${step.text} (${step.detail})` : (step?.text ?? '');
+
 export function operatorRow(operator: OperatorInfo): OperatorRow {
   const { id, regionId, brief, status, phases, cancelable, finishedUnixMs, steps } = operator;
   return {
@@ -88,6 +92,6 @@ export function operatorRow(operator: OperatorInfo): OperatorRow {
     trouble: status === 'success' ? '' : operator.reason || (operator.lastRefusal?.message ?? ''),
     steps: steps.length,
     stepsDone: steps.filter(({ state }) => state === 'done' || state === 'skipped').length,
-    currentStep: steps.find(({ current }) => current)?.text ?? '',
+    currentStep: stepText(steps.find(({ current }) => current)),
   };
 }

@@ -9,6 +9,7 @@ import type { ConsistencyReport, RegionHeartbeat } from '../../meta/heartbeat.ts
 import { maintenanceOf } from '../../meta/maintenance.ts';
 import type { PlanRegion } from '../../meta/merge-plan.ts';
 import { type Peer, type Region, findPeer, findPeerOnStore, isInJointState, regionsEqual } from '../../meta/region.ts';
+import type { ReplicaCopy } from '../../meta/replica-copy.ts';
 import { reasonOf, type VersioningReason } from '../../meta/versioning.ts';
 import { type LoadPeak, addLoad, sumPeaks } from './peak-load.ts';
 
@@ -27,6 +28,8 @@ export interface RegionInfo {
   readonly term: number;
   readonly downPeers: readonly DownPeer[];
   readonly pendingPeers: readonly Peer[];
+  /** The replicas that have been catching up for a while. */
+  readonly copies?: readonly ReplicaCopy[] | undefined;
   /** 0 while unknown; a region whose leader measured it has at least 1. */
   readonly sizeBytes: number;
   readonly keys: number;
@@ -88,6 +91,7 @@ export function regionInfoFromHeartbeat(
     term: heartbeat.term,
     downPeers: heartbeat.downPeers,
     pendingPeers: heartbeat.pendingPeers,
+    copies: heartbeat.copies,
     sizeBytes: heartbeat.approximateSizeBytes > 0 ? heartbeat.approximateSizeBytes : (previous?.sizeBytes ?? 1),
     keys: heartbeat.approximateSizeBytes > 0 ? heartbeat.approximateKeys : (previous?.keys ?? 0),
     merging: heartbeat.merging,

@@ -57,6 +57,7 @@ export const REFUSAL_CODES = [
   'ReloadInProgress',
   'StoreBusy',
   'StoreLowOnSpace',
+  'CannotCatchUp',
   'LeadersEvicted',
   'LeadersGranted',
   'StoreNotDown',

@@ -49,7 +49,7 @@ const STILL_HASHING = 0;
 const SILENT_ELECTIONS = 5;
 
 const isBeingCopied = (replica: Replica): boolean =>
-  replica.snapshots.catchingUp !== undefined &&
+  replica.snapshots.copies !== undefined &&
   replica.isLeader &&
   replica.node.progress().some(({ pendingSnapshot }) => pendingSnapshot > 0);
 

@@ -25,6 +25,7 @@ export function skipsPeriodicWork(replica: Replica): boolean {
     (!hasHistoryWork(replica) &&
       !isSplitDue(replica) &&
       !isSuspect(replica) &&
+      replica.snapshots.copies === undefined &&
       !replica.size.isMuchCollected &&
       maintenanceOf(replica.region).mode === 'available' &&
       replica.load?.mayBeHot(config.splitCheckMs) !== true)

@@ -7,7 +7,7 @@ import type { AdminRequest } from '../messages.ts';
 import { adminRefused } from '../refusal.ts';
 import type { Replica } from '../replica.ts';
 import { isTakenAway } from '../maintenance/gate.ts';
-import { neededAfterSnapshots } from '../snapshot/offer.ts';
+import { decideRetention } from './retention.ts';
 
 /** Entries deleted per batch. */
 const DELETE_BATCH_MAX = 4096;
@@ -19,8 +19,8 @@ const OLD_BYTES_MIN: number = 64 * KIB;
 /** What a cut at the size limit leaves, so that not every entry behind it needs another one. */
 const LEFT_SHARE = 3 / 4;
 
-/** For a snapshot or a merge, the log may grow to this multiple of its limit or of the largest region, whichever is more. */
-const GRACE_FACTOR = 3;
+/** Every replica deletes the truncated entries in one round, so a very long log is truncated in steps. */
+const TRUNCATED_ENTRIES_MAX = 65_536;
 
 /**
  * Proposes to truncate the log if that is due.
@@ -44,21 +44,17 @@ export function maybeCompactLog(replica: Replica, isLogOld: boolean = false): vo
   }
   let target = replicated;
   const total = appliedIndex - first + 1;
-  const limitBytes = config.logGcSizeLimitBytes;
-  const isCovered = (index: number): boolean =>
-    appliedIndex - index <= config.logGcCountLimit / 2 && logSize.behind(index) <= limitBytes / 2;
-  const needed = neededAfterSnapshots(replica, isCovered);
-  const graceBytes = Math.max(limitBytes, config.regionMaxSizeBytes) * GRACE_FACTOR;
+  const { limitBytes, limitEntries, graceBytes, neededAfter } = decideRetention(replica);
   if (replica.ctx.clock.monoMs() < replica.merge.keepsLogUntilMs && logSize.bytes <= graceBytes) {
     return;
   }
   const replicatedBytesMax = Math.min(
-    Math.min(limitBytes, config.regionSplitSizeBytes) * REPLICATED_SHARE,
+    Math.min(config.logGcSizeLimitBytes, config.regionSplitSizeBytes) * REPLICATED_SHARE,
     isLogOld ? OLD_BYTES_MIN : Infinity,
   );
   const isEager = total > 2 && isBiased(replica.ctx.failpoints, 'bias::eager-log-gc', replica.regionId);
   // In both cases slow followers lose their place and will need a snapshot. An unavailable region gives none: only the size bounds its log.
-  if (isEager || (total > config.logGcCountLimit && !isTakenAway(replica.region))) {
+  if (isEager || (total > limitEntries && !isTakenAway(replica.region))) {
     target = Math.max(target, first + Math.floor(total / 2));
   } else if (logSize.behind(replicated) > limitBytes) {
     target = Math.min(appliedIndex, logSize.indexLeaving(limitBytes * LEFT_SHARE) + 1);
@@ -68,11 +64,11 @@ export function maybeCompactLog(replica: Replica, isLogOld: boolean = false): vo
   ) {
     return;
   }
-  if (!isEager && logSize.behind(needed) <= graceBytes) {
-    target = Math.min(target, needed);
+  if (!isEager) {
+    target = Math.min(target, Math.max(replicated, neededAfter));
   }
   // One entry stays, so that the term at the cut is known from the log as well.
-  target -= 1;
+  target = Math.min(target, first + TRUNCATED_ENTRIES_MAX) - 1;
   if (target < first || target > appliedIndex) {
     return;
   }

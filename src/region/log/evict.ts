@@ -10,7 +10,9 @@ export function evictCache(replica: Replica): void {
   }
   // A leader keeps what a follower still lacks, within its share of the store's memory.
   const isFull = storage.cache.bytes * ctx.meta.regions.size > ctx.config.entryCacheMaxBytes;
-  const needless = Math.min(replica.appliedIndex, node.stableIndex, isFull ? Infinity : node.matchedByAll);
+  // A follower that replays a long log stores entries faster than it applies them, and reads them again from its disk.
+  const applied = storage.cache.bytes > ctx.config.entryCacheMaxBytes ? Infinity : replica.appliedIndex;
+  const needless = Math.min(applied, node.stableIndex, isFull ? Infinity : node.matchedByAll);
   // A busy core still asks for the term of that one.
   storage.cache.evictTo(replica.hibernation.isHibernating ? needless : needless - 1);
 }

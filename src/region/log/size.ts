@@ -28,6 +28,7 @@ function oldestOf(newest: Span | undefined): Span | undefined {
 export class LogSize {
   #newest: Span | undefined;
   #bytes = 0;
+  #appendedBytes = 0;
   /** Last entry of an earlier process whose size is not known yet. */
   #unknownTo = 0;
   #isAsked = false;
@@ -43,6 +44,11 @@ export class LogSize {
   /** Keys and encoded entries. */
   get bytes(): number {
     return this.#bytes;
+  }
+
+  /** All that this process has appended, including what was truncated since. */
+  get appendedBytes(): number {
+    return this.#appendedBytes;
   }
 
   /** The entries that have to be estimated; says it once. */
@@ -87,6 +93,7 @@ export class LogSize {
       last.bytes += bytes;
     }
     this.#bytes += bytes;
+    this.#appendedBytes += bytes;
   }
 
   /** The log is cut up to and including `index`; returns what that took. */
@@ -108,13 +115,18 @@ export class LogSize {
     return before - this.#bytes;
   }
 
-  /** Bytes of the entries behind `index`. */
-  behind(index: number): number {
+  /** Returns the bytes of the entries after `index`. It stops counting above `bytesMax`, because a log may have gigabytes. */
+  behind(index: number, bytesMax: number = Infinity): number {
     let bytes = 0;
-    for (let span = this.#newest; span !== undefined && span.last > index; span = span.older) {
+    for (let span = this.#newest; span !== undefined && span.last > index && bytes <= bytesMax; span = span.older) {
       bytes += span.first > index ? span.bytes : shareOf(span, span.last - index);
     }
     return bytes;
+  }
+
+  /** Whether the entries after `index` take more than `bytes`. */
+  exceeds(index: number, bytes: number): boolean {
+    return this.behind(index, bytes) > bytes;
   }
 
   /** The smallest index behind which the log takes at most `bytes`. */

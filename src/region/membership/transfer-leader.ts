@@ -10,6 +10,7 @@ import { refusedTransfer } from '../maintenance/gate.ts';
 import type { Replica } from '../replica.ts';
 import { adminRefused, notLeader } from '../refusal.ts';
 import { awaitLag } from '../log/await-lag.ts';
+import { hasMuchToApply } from '../snapshot/catch-up.ts';
 
 /** A transfer is abandoned after an election timeout. Its target may need this part of that time to catch up. */
 const CATCH_UP_SHARE = 0.6;
@@ -56,6 +57,12 @@ function refusalFor(replica: Replica, target: Peer, lastIndex: number): AdminRef
     return {
       code: 'ReplicaDamaged',
       message: `the data of peer ${target.id} of region ${replica.regionId} differs from the other replicas`,
+    };
+  }
+  if (hasMuchToApply(replica, target.id)) {
+    return {
+      code: 'TargetLags',
+      message: `peer ${target.id} is still applying the log of region ${replica.regionId}, so it could not serve requests yet`,
     };
   }
   for (const view of replica.node.progress()) {
@@ -125,7 +132,8 @@ function successorOf(replica: Replica, except: ReadonlySet<number>, leaders?: Ma
     if (peer?.role !== 'voter' || id === replica.peer.id || except.has(id) || isSilent(replica, id)) {
       return [];
     }
-    const rank = state === 'snapshot' ? Infinity : rankIn(ctx.cluster.leaderTargets, region, peer.storeId);
+    const isFarBehind = state === 'snapshot' || hasMuchToApply(replica, id);
+    const rank = isFarBehind ? Infinity : rankIn(ctx.cluster.leaderTargets, region, peer.storeId);
     const isReady = recentActive && match + ctx.config.leaderTransferMaxLogLag >= node.lastIndex;
     return { peer, rank, match, recentActive, load: isReady ? (leaders?.get(peer.storeId) ?? 0) : Infinity };
   });

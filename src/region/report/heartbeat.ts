@@ -22,7 +22,7 @@ import type { StoreContext } from '../context.ts';
 import type { Replica } from '../replica.ts';
 import { type Report, reportOf } from './state.ts';
 import type { ProgressView } from '../../raft/ready.ts';
-import { isCatchingUp } from '../snapshot/offer.ts';
+import { isCatchingUp, reportedCopies, silenceMs } from '../snapshot/catch-up.ts';
 
 /** A sleeper with nothing new reports at every fourth interval, but well before anybody calls its silence suspect. */
 const QUIET_INTERVALS = 3.5;
@@ -31,6 +31,9 @@ const QUIET_MS_MAX = 35_000;
 /** Far below what makes a region hot. Among thousands of regions, reports of less would cost more than the traffic itself. */
 const NOTABLE_KEYS = 64;
 const NOTABLE_BYTES: number = 64 * KIB;
+
+/** Commands show the progress of a long copy, so it is reported this often. */
+const COPY_REPORT_MS = 1_900;
 
 type Traffic = Pick<Report, 'bytesWritten' | 'keysWritten' | 'bytesRead' | 'keysRead'>;
 
@@ -55,6 +58,7 @@ export function regionHeartbeat(replica: Replica): RegionHeartbeat {
   const { ctx, node, region } = replica;
   const nowMs = ctx.clock.monoMs();
   const wallSeconds = Math.floor(ctx.clock.wallMs() / 1000);
+  const intervalMs = nowMs - report.lastMs;
   let pending: readonly Peer[] = NO_ITEMS;
   let down: RegionHeartbeat['downPeers'] = NO_ITEMS;
   const views = new Map(node.progress().map((view) => [view.id, view]));
@@ -66,7 +70,7 @@ export function regionHeartbeat(replica: Replica): RegionHeartbeat {
     if (view === undefined || isPending(replica, view)) {
       pending = [...pending, member];
     }
-    const silentMs = replica.contacts.silentMs(member.id, nowMs);
+    const silentMs = silenceMs(replica, member.id);
     if (silentMs >= ctx.config.maxPeerDownMs) {
       down = [...down, { peer: member, downSeconds: Math.floor(silentMs / 1000) }];
     }
@@ -77,6 +81,7 @@ export function regionHeartbeat(replica: Replica): RegionHeartbeat {
     term: term(node.term),
     downPeers: down,
     pendingPeers: pending,
+    ...(replica.snapshots.copies === undefined ? {} : { copies: reportedCopies(replica) }),
     approximateSizeBytes: replica.size.bytes,
     approximateKeys: replica.size.keys,
     bytesWritten: report.bytesWritten,
@@ -89,7 +94,7 @@ export function regionHeartbeat(replica: Replica): RegionHeartbeat {
     ...(region.capture === undefined ? {} : { parts: listedParts(replica) }),
     ...(report.refusal === undefined ? {} : { refusal: report.refusal }),
     ...(replica.consistency.finished === undefined ? {} : { consistency: checkReport(replica.consistency.finished) }),
-    intervalStartSeconds: wallSeconds - Math.floor((nowMs - report.lastMs) / 1000),
+    intervalStartSeconds: wallSeconds - (intervalMs < 1000 ? 0 : Math.round(intervalMs / 1000)),
     intervalEndSeconds: wallSeconds,
   };
   report.hadNews = isNotable(ctx, report) || pending.length + down.length > 0;
@@ -145,6 +150,15 @@ export function reportIfDue(replica: Replica): void {
 export function askForReport(replica: Replica): void {
   if (replica.isLeader) {
     reportOf(replica).isDue = true;
+  }
+}
+
+/** Call this regularly, after the log was checked. */
+export function reportCopiesIfDue(replica: Replica): void {
+  if (replica.snapshots.copies !== undefined && replica.isLeader) {
+    const report = reportOf(replica);
+    const isOld = replica.ctx.clock.monoMs() - report.lastMs >= COPY_REPORT_MS;
+    report.isDue ||= isOld && reportedCopies(replica).length > 0;
   }
 }
 

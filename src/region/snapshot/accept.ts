@@ -7,6 +7,7 @@ import type { RegionId } from '../../base/ids.ts';
 import type { PeerMessage } from '../../codec/peer-message.ts';
 import { decodeSnapshotDescriptor } from '../../codec/snapshot-record.ts';
 import { regionsEqual, type Region, type RegionEpoch } from '../../meta/region.ts';
+import type { Message } from '../../raft/types.ts';
 import type { StoreContext } from '../context.ts';
 import type { StagedSnapshot } from '../messages.ts';
 import { endAfterInstall } from '../ending/life-cycle.ts';
@@ -37,6 +38,17 @@ export function maybeDestroySource(
   }
   const peer = record.peers.find((p) => p.storeId === ctx.storeId);
   return { canDestroy: true, mergedIntoMe: peer?.id === targetPeerId };
+}
+
+/**
+ * A long transfer outlasts the leadership of its sender. A snapshot holds only committed entries, which every later leader has
+ * too, so the present leader could have sent the same one.
+ */
+function asFromPresentLeader({ node, ctx }: Replica, message: Message, staged: StagedSnapshot): Message {
+  const hasOtherLeader = message.term < node.term && node.lead !== 0 && node.lead !== message.to;
+  return hasOtherLeader && staged.sizeBytes > ctx.config.regionMaxSizeBytes
+    ? { ...message, term: node.term, from: node.lead }
+    : message;
 }
 
 /** Decides about a received snapshot; false means it was dropped (Raft will send another). */
@@ -113,7 +125,7 @@ export function acceptSnapshot(replica: Replica, message: PeerMessage, staged: S
     return drop(blocked);
   }
   const before = replica.node.pendingSnapshotIndex;
-  const result = replica.node.step(raftMessage);
+  const result = replica.node.step(asFromPresentLeader(replica, raftMessage, staged));
   if (result.type !== 'ok' || replica.node.pendingSnapshotIndex === before || replica.node.pendingSnapshotIndex === 0) {
     return drop('Raft did not need it');
   }

@@ -4,11 +4,9 @@ import { decodeSnapshotDescriptor } from '../../codec/snapshot-record.ts';
 import type { Message, Snapshot } from '../../raft/types.ts';
 import { onSnapshotSent } from '../merge/notices.ts';
 import type { Replica } from '../replica.ts';
+import { copyOf, endCopy, startCopy } from './catch-up.ts';
 import { snapshotsOf } from './state.ts';
 import { EMPTY_BYTES } from '../../base/bytes.ts';
-
-/** The log is not kept for a follower that has not responded for this many election timeouts. */
-const SILENT_TIMEOUTS_MAX = 10;
 
 /** Asks the applier for a snapshot behind everything handed to it so far. */
 export function requestWanted(replica: Replica): void {
@@ -55,12 +53,17 @@ export function sendSnapshot(replica: Replica, message: Message): void {
     return;
   }
   onSnapshotSent(replica, index);
-  (snapshotsOf(replica).catchingUp ??= new Map()).set(to.id, index);
-  const isOutdated = (): boolean =>
-    !replica.isActive ||
-    !replica.isLeader ||
-    index + 1 < replica.node.firstIndex ||
-    !replica.node.progress().some(({ id, pendingSnapshot }) => id === to.id && pendingSnapshot === index);
+  const copy = startCopy(replica, to, index);
+  const { node } = replica;
+  const { term } = node;
+  const isWanted = (): boolean =>
+    replica.isLeader && node.term === term
+      ? node.progress().some(({ id, pendingSnapshot }) => id === to.id && pendingSnapshot === index)
+      : // The next leader can use this snapshot, so a long transfer does not start again.
+        (copy.reported?.bytes ?? 0) > ctx.config.regionMaxSizeBytes &&
+        replica.fence === undefined &&
+        replica.region.peers.some(({ id }) => id === to.id);
+  const isOutdated = (): boolean => !replica.isActive || index + 1 < node.firstIndex || !isWanted();
   replica.log.debug({ to: to.id, toStore: to.storeId, index }, 'offering a snapshot');
   const envelope = replica.envelope(to, { type: 'raft', message }, true);
   ctx.transport.sendSnapshot(envelope, { ...source, sizeBytes: replica.size.bytes, isOutdated }, done);
@@ -71,42 +74,8 @@ export function onTransferEnded(replica: Replica, toPeer: number, index: number,
   const { node } = replica;
   node.reportSnapshot(toPeer, isSent);
   const isAwaited = isSent && (node.lastIndex > index || node.propose(EMPTY_BYTES).type === 'proposed');
-  if (!isAwaited && replica.snapshots.catchingUp?.get(toPeer) === index) {
-    snapshotsOf(replica).catchingUp?.delete(toPeer);
+  const copy = copyOf(replica, toPeer);
+  if (!isAwaited && copy?.index === index && !copy.isAbandoned) {
+    endCopy(replica, copy);
   }
-}
-
-/**
- * Returns whether a follower would stall commits, because it is installing its snapshot or replaying the log after it. It
- * acknowledges the snapshot as soon as that is durable, which can be minutes earlier on a store that receives many.
- */
-export function isCatchingUp({ ctx, snapshots, storage }: Replica, id: number, match: number): boolean {
-  const index = snapshots.catchingUp?.get(id);
-  return index !== undefined && (match <= index || storage.logSize.behind(match) > ctx.config.maxInflightBytes);
-}
-
-/**
- * Returns the index after which followers need the log to continue from their snapshots, or Infinity. Without those entries,
- * each snapshot of a busy region would be outdated when it arrives.
- * @param isCovered whether the ordinary limits of the log keep the entries after an index
- */
-export function neededAfterSnapshots(replica: Replica, isCovered: (index: number) => boolean): number {
-  if (replica.snapshots.catchingUp === undefined) {
-    return Infinity;
-  }
-  const { ctx, node, contacts, snapshots } = replica;
-  const silentMsMax = SILENT_TIMEOUTS_MAX * ctx.config.electionTicks * ctx.config.tickMs;
-  const rest = new Map<number, number>();
-  let needed = Infinity;
-  for (const { id, match } of node.progress()) {
-    const index = snapshots.catchingUp?.get(id);
-    if (index !== undefined && (match <= index || !isCovered(match)) && Math.max(index, match) + 1 >= node.firstIndex) {
-      rest.set(id, index);
-      if (contacts.silentMs(id, ctx.clock.monoMs()) < silentMsMax) {
-        needed = Math.min(needed, Math.max(index, match));
-      }
-    }
-  }
-  snapshotsOf(replica).catchingUp = rest.size === 0 ? undefined : rest;
-  return needed;
 }

@@ -16,9 +16,9 @@ interface Offering {
   readonly region: Region;
   readonly isActive: boolean;
   readonly merge: Pick<MergeView, 'pending'>;
-  readonly node: { readonly committed: number };
+  readonly node: { readonly committed: number; readonly firstIndex: number };
   readonly upkeep: UpkeepView;
-  readonly ctx: Pick<StoreContext, 'snapshots'>;
+  readonly ctx: Pick<StoreContext, 'snapshots' | 'clock'>;
 }
 
 /**
@@ -31,6 +31,10 @@ const mayCopy = ({ region, node, upkeep }: Offering): boolean =>
 /** The core asks for a snapshot for a follower; null means later. */
 export function snapshotFor(replica: Offering, to: number): Snapshot | null {
   const state = snapshotsOf(replica);
+  const copy = state.copies?.get(replica.region.peers.find(({ id }) => id === to)?.storeId ?? 0);
+  if (copy?.rulesOutSnapshot(replica.ctx.clock.monoMs(), replica.node.firstIndex) === true) {
+    return null;
+  }
   if (state.generating.type === 'ready') {
     // Made for one follower, good for any that it lists. The one it was made for may never ask again (it caught up
     // through the log), and must not keep the others waiting.

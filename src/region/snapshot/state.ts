@@ -17,6 +17,7 @@
 import type { Region } from '../../meta/region.ts';
 import type { Snapshot } from '../../raft/types.ts';
 import type { StagedSnapshot } from '../messages.ts';
+import type { Copy } from './copy.ts';
 
 /** A snapshot of another leader on its way into this replica. */
 export type Installing =
@@ -47,8 +48,8 @@ export type Generating =
 export interface SnapshotsView {
   readonly installing: Installing;
   readonly generating: Generating;
-  /** The followers that were sent a snapshot and have not caught up yet, with its index. */
-  readonly catchingUp: ReadonlyMap<number, number> | undefined;
+  /** The followers that are catching up, by store. `catch-up.ts` maintains them. */
+  readonly copies: ReadonlyMap<number, Copy> | undefined;
 }
 
 const NONE = { type: 'none' } as const;
@@ -56,7 +57,7 @@ const NONE = { type: 'none' } as const;
 export class Snapshots implements SnapshotsView {
   installing: Installing = NONE;
   generating: Generating = NONE;
-  catchingUp: Map<number, number> | undefined;
+  copies: Map<number, Copy> | undefined;
   nextRequestId = 1;
 }
 

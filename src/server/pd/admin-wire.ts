@@ -103,6 +103,7 @@ export function regionToWire(info: RegionInfo, placement: Placement, nowMs: numb
     keys: info.keys,
     downPeers: info.downPeers.map((down) => ({ peer: peerToWire(down.peer), downSeconds: down.downSeconds })),
     pendingPeers: info.pendingPeers.map(peerToWire),
+    copies: [...(info.copies ?? [])],
     operatorId: placement.controller.runningOn(region.id)?.id ?? 0,
     merging: info.merging,
     versionedFor: info.versionedFor,

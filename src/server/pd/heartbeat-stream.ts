@@ -17,7 +17,13 @@ const STREAM_BUFFER_MAX_BYTES = 1024 * 1024;
 
 export function addHeartbeatStreams(builder: ServiceBuilder, context: ServiceContext): void {
   builder.stream(pdMethods.regionHeartbeat, (stream, call) =>
-    serve(context, stream, call, (heartbeat) => ({ heartbeat, merging: false, refusal: undefined, isDrained: false })),
+    serve(context, stream, call, (heartbeat) => ({
+      heartbeat,
+      merging: false,
+      refusal: undefined,
+      isDrained: false,
+      copies: [],
+    })),
   );
   builder.stream(placementMethods.regionReports, (stream, call) =>
     serve(context, stream, call, (report: RegionReport) => report),

@@ -145,10 +145,6 @@ export class StoreWorkers implements Workers {
     }
   }
 
-  get incomingSnapshots(): SnapshotInbox['incoming'] {
-    return this.#inbox.incoming;
-  }
-
   /** Figures for heartbeats. */
   get load(): { readonly receiving: number; readonly installing: number; readonly cleaning: number } {
     return { receiving: this.#inbox.receiving, installing: this.#installs.length, cleaning: this.#cleaner.pending };

@@ -71,6 +71,7 @@ export const region = (id: number, start: string, end: string): WireRegion => ({
   partition: '',
   consistency: undefined,
   damagedPeerIds: [],
+  copies: [],
 });
 
 const RULE = {

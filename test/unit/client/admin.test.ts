@@ -244,6 +244,7 @@ describe('AdminClient', () => {
       partition: '',
       consistency: undefined,
       damagedPeerIds: [],
+      copies: [],
     });
     const { cluster, admin, requests } = await open((builder, log) =>
       builder.unary(adminMethods.listRegions, (request) => {

@@ -64,6 +64,7 @@ const wireRegion = (spec: RegionSpec): WireRegion => toWireRegion(makeRegion(spe
 const report = (clusterId: string, region: WireRegion, leader = 0): RegionReport => ({
   merging: false,
   isDrained: false,
+  copies: [],
   heartbeat: {
     header: { clusterId, senderId: 0, callerId: '', callerComponent: '' },
     region,

@@ -15,10 +15,9 @@ import { confStateOf } from '../../../src/region/log/storage.ts';
 import type { StoreMeta } from '../../../src/region/region-map.ts';
 import type { Replica } from '../../../src/region/replica.ts';
 import { acceptSnapshot, onSnapshotInstalled, onSnapshotPersisted } from '../../../src/region/snapshot/accept.ts';
+import { isCatchingUp, reviewCopies } from '../../../src/region/snapshot/catch-up.ts';
 import { dropAccepted } from '../../../src/region/snapshot/notices.ts';
 import {
-  isCatchingUp,
-  neededAfterSnapshots,
   onSnapshotGenerated,
   onTransferEnded,
   requestWanted,
@@ -91,7 +90,7 @@ describe('a leader', () => {
     return recorded;
   }
   const awaited = ({ snapshots }: Replica): number[] | undefined =>
-    snapshots.catchingUp && [...snapshots.catchingUp.keys()];
+    snapshots.copies && [...snapshots.copies.values()].map(({ peerId }) => peerId);
 
   test.each<[ReplicaChange, boolean]>([
     [{ node: { firstIndex: 9 } }, false],
@@ -132,7 +131,7 @@ describe('a leader', () => {
     [14, 0, 101, false],
   ])('peer %i at %i that lacks %i bytes is catching up: %s', (id, match, bytes, expected) => {
     const { replica } = sending({
-      storage: { logSize: { behind: () => bytes } },
+      storage: { logSize: { exceeds: (_: number, limit: number) => bytes > limit } },
       ctx: { config: { maxInflightBytes: 100 } },
     });
     expect(isCatchingUp(replica, id, match)).toBe(expected);
@@ -146,8 +145,11 @@ describe('a leader', () => {
     [[0, 9], 10, { node: { firstIndex: 10 } }, 9, [13]],
     [[0, 9], 10, { contacts: { silentMs: (id: number) => (id === 12 ? 10_000 : 9_999) } }, 9, [12, 13]],
   ])('keeps the log for the slowest follower that can use it (%#)', (matches, coveredFrom, state, needed, ids) => {
-    const { replica } = sending(followersAt(...matches.map((match) => ({ match }))), state);
-    expect([neededAfterSnapshots(replica, (index) => index >= coveredFrom), awaited(replica)]).toEqual([needed, ids]);
+    const { replica } = sending(followersAt(...matches.map((match) => ({ match }))), state, {
+      storage: { logSize: { behind: () => 0 } },
+    });
+    const followers = reviewCopies(replica, (index) => index >= coveredFrom);
+    expect([Math.min(...followers.map(({ neededAfter }) => neededAfter)), awaited(replica)]).toEqual([needed, ids]);
   });
 });
 

@@ -140,6 +140,7 @@ export const CHECK_CODES: readonly CodeEntry[] = entriesOf('ctl check', 'none as
   ['StaleReport', 'A region has not reported for longer than --stale-after.', READ],
   ['DownReplica', 'A replica is down.', READ],
   ['PendingReplica', 'A replica is catching up.', READ],
+  ['CannotCatchUp', "A region's log grows faster than a replica catches up. The message has both rates.", READ],
   ['MissingReplica', 'A region has fewer voters than its rules require.', 'braid ctl explain region ID.'],
   ['ExtraReplica', 'A region has more voters than its rules require.', 'braid ctl explain region ID.'],
   ['Oversized', 'A region is 50% above the maximum size and has not been split.', READ],

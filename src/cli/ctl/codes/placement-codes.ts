@@ -126,6 +126,11 @@ export const PLACEMENT_CODES: readonly CodeEntry[] = entriesOf('placement servic
   ['StorePaused', 'The store is paused for maintenance.', 'Wait, or braid ctl maintenance resume --store ID.'],
   ['StoreBusy', 'The store is transferring too many snapshots, is stopping, or has not reported its load.', 'Wait.'],
   ['StoreLowOnSpace', 'The store is low on space.', 'Free space or add a store.'],
+  [
+    'CannotCatchUp',
+    "The region's log grows faster than a replica on the store catches up, so the leader abandoned the copy. It tries again after a pause, or when the writes slow down.",
+    'Write less to the region or split it, or give the store a faster disk or link.',
+  ],
   ['LeadersEvicted', 'Leaders are evicted from the store.', 'Choose another store, or turn leader eviction off.'],
   [
     'LeadersGranted',
@@ -261,6 +266,7 @@ export const OPERATOR_CODES: readonly CodeEntry[] = entriesOf('operator', 'see t
     'Retry later.',
   ],
   ['NotAdmitted', 'The operator was queued and could no longer be started.', 'Retry the request.'],
+  ['CannotCatchUp', "The region's log grew faster than the new replica caught up.", 'Follow the hint, and retry.'],
   [
     'StoreRefused',
     'A store refused a step, and retrying will not help.',

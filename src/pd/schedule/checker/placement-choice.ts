@@ -5,6 +5,7 @@ import type { Cluster } from '../../cluster/cluster.ts';
 import type { RegionInfo } from '../../cluster/region-info.ts';
 import { type StoreInfo, dataWeights, isLowOnSpace, isolationScore, spareBytes } from '../../cluster/store-info.ts';
 import { checkPeerTarget, checkRoom } from '../filter/store-filter.ts';
+import { checkCanCatchUp } from '../operator/copy-progress.ts';
 import type { SlotTarget } from '../placement/fit.ts';
 import { type Refusal, type Result, ok, refuse, refused } from '../verdict.ts';
 
@@ -31,6 +32,7 @@ export function chooseTarget(
     const { store } = candidate.record;
     if (
       checkPeerTarget(cluster, store.id, nowMs) !== undefined ||
+      checkCanCatchUp(info, store.id) !== undefined ||
       info.region.peers.some((peer) => peer.storeId === store.id) ||
       !wanted.accepts(store)
     ) {

@@ -17,7 +17,7 @@ import { type RegionInfo, peerOn, votersOf } from '../../cluster/region-info.ts'
 import type { PlacementConfig } from '../../defaults.ts';
 import { type Refusal, refuse, regionNotFound } from '../verdict.ts';
 import { checkDetour } from './detour.ts';
-import { copyProgress } from './copy-progress.ts';
+import { awaitedCopy, checkCanCatchUp, copyProgress } from './copy-progress.ts';
 import { checkPairHealth, checkReadiness, readSourceReport, ROLLED_BACK_HINT, targetChanged } from './merge-pair.ts';
 import { Operator, type OperatorKind, type OperatorPlan, PRIORITY_ORDER, type Times } from './operator.ts';
 import type { EndReason, EndStatus } from './status.ts';
@@ -299,8 +299,12 @@ export class OperatorController {
     }
   }
 
-  /** Whether the store that is to get a replica is receiving or installing a snapshot. A transfer that stalls ends by itself. */
-  #isCopying({ currentStep: step }: Operator, nowMs: number): boolean {
+  /** Whether the new replica makes progress, or waits for the other snapshots of its store. A transfer that stalls ends automatically. */
+  #isCopying(operator: Operator, nowMs: number): boolean {
+    if ((awaitedCopy(operator, this.#cluster.tree.get(operator.regionId))?.bytesPerSecond ?? 0) > 0) {
+      return true;
+    }
+    const step = operator.currentStep;
     const store = step?.type === 'add-learner' ? this.#cluster.store(step.storeId) : undefined;
     return (
       store?.stats !== undefined &&
@@ -320,10 +324,6 @@ export class OperatorController {
         now.monoMs,
         this.#isCopying(operator.related ?? operator, now.monoMs) || this.#isCopying(operator, now.monoMs),
       );
-      const times = operator.stepTimes[operator.currentIndex];
-      if (times !== undefined) {
-        times.detail = copyProgress(this.#cluster, operator) ?? times.detail;
-      }
       const info = this.#cluster.tree.get(operator.regionId);
       if (info === undefined) {
         this.#onRegionGone(operator);
@@ -410,7 +410,10 @@ export class OperatorController {
       return refuse('Expired', 'the plan is too old', 'try again');
     }
     assert(operator.status === 'created', 'an operator is admitted once', { operator: operator.id });
-    return this.#guard(operator, info);
+    const refusals = operator.steps.map((step) =>
+      step.type === 'add-learner' ? checkCanCatchUp(info, step.storeId) : undefined,
+    );
+    return refusals.find((refusal) => refusal !== undefined) ?? this.#guard(operator, info);
   }
 
   /** A merge that may have been prepared is never replaced: the stores go on with it anyway. */
@@ -616,6 +619,10 @@ export class OperatorController {
   #staleReason(operator: Operator, info: RegionInfo): EndReason | undefined {
     const step = operator.currentStep;
     assert(step !== undefined, 'an unfinished operator has a current step', { operator: operator.id });
+    const tooSlow = step.type === 'add-learner' ? checkCanCatchUp(info, step.storeId) : undefined;
+    if (tooSlow !== undefined) {
+      return { code: 'CannotCatchUp', text: tooSlow.message, hint: tooSlow.hint };
+    }
     const view = this.#viewOf(operator);
     // A store that has lost only its link to PD still votes, so the leader decides about an administrator's change.
     const isUpToLeader = operator.kinds.includes('admin') && operator.lastRefusal?.code !== 'WouldLoseQuorum';
@@ -674,7 +681,7 @@ export class OperatorController {
       return;
     }
     const command = commandOf(step, info);
-    times.detail = copyProgress(this.#cluster, operator) ?? detailOf(operator, step, info, command);
+    times.detail = copyProgress(operator, info) ?? detailOf(operator, step, info, command);
     if (command !== undefined && this.#send(info, command)) {
       times.sends++;
     }

@@ -1,24 +1,24 @@
-/** Describes how far an operator has copied its region, from the reports of the store that receives it. */
-import { formatAge, formatBytes } from '../../../base/units.ts';
-import type { Cluster } from '../../cluster/cluster.ts';
+/** What the report of a region's leader means for an operator that copies the region. */
+import type { StoreId } from '../../../base/ids.ts';
+import { CANNOT_CATCH_UP_HINT, describeCopy, type ReplicaCopy } from '../../../meta/replica-copy.ts';
+import type { RegionInfo } from '../../cluster/region-info.ts';
+import { type Refusal, refuse } from '../verdict.ts';
 import type { Operator } from './operator.ts';
 
-/** Returns undefined unless the current step adds a replica whose store reports a snapshot. */
-export function copyProgress(cluster: Cluster, operator: Operator): string | undefined {
-  const { currentStep: step, currentIndex, steps, regionId } = operator;
-  if (step?.type !== 'add-learner') {
-    return undefined;
-  }
-  const stats = cluster.store(step.storeId)?.stats;
-  const incoming = stats?.incomingSnapshots?.find((snapshot) => snapshot.regionId === regionId);
-  if (incoming === undefined || incoming.bytes === 0) {
-    return (stats?.applyingSnapshots ?? 0) > 0 ? `store ${step.storeId} is installing a snapshot` : undefined;
-  }
-  // The size of a region is an estimate.
-  const size = Math.max(incoming.bytes, cluster.tree.get(regionId)?.sizeBytes ?? 0);
-  const bytesBefore = (end: number): number =>
-    size * steps.slice(0, end).filter(({ type }) => type === 'add-learner').length;
-  const [copied, total] = [bytesBefore(currentIndex) + incoming.bytes, bytesBefore(steps.length)];
-  const leftMs = ((total - copied) * incoming.elapsedMs) / incoming.bytes;
-  return `copied ${formatBytes(copied)} of ${formatBytes(total)}, now to store ${step.storeId}; about ${formatAge(leftMs)} left`;
+/** Returns the copy that the operator's current step waits for. */
+export const awaitedCopy = ({ currentStep: step }: Operator, info: RegionInfo | undefined): ReplicaCopy | undefined =>
+  step?.type === 'add-learner' ? info?.copies?.find(({ storeId }) => storeId === step.storeId) : undefined;
+
+export function copyProgress(operator: Operator, info: RegionInfo | undefined): string | undefined {
+  const copy = awaitedCopy(operator, info);
+  const countBefore = (end: number): number =>
+    operator.steps.slice(0, end).filter(({ type }) => type === 'add-learner').length;
+  return copy && describeCopy(copy, { before: countBefore(operator.currentIndex), count: countBefore(Infinity) });
+}
+
+/** Refuses a store to which the leader has abandoned a copy of the region, until the leader is willing to try again. */
+export function checkCanCatchUp(info: RegionInfo, store: StoreId): Refusal | undefined {
+  const copy = info.copies?.find(({ storeId, phase }) => storeId === store && phase === 'abandoned');
+  const details = { region_id: info.region.id, store_id: store };
+  return copy && refuse('CannotCatchUp', describeCopy(copy), CANNOT_CATCH_UP_HINT, details);
 }

@@ -39,6 +39,7 @@ export const END_REASON_CODES = [
   'NotAdmitted',
   'StoreRefused',
   'PdLeaderChanged',
+  'CannotCatchUp',
 ] as const;
 
 export type EndReasonCode = (typeof END_REASON_CODES)[number];

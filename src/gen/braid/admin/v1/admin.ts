@@ -3,6 +3,7 @@
 
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import { Certificate } from "../../access/v1/access.ts";
+import { ReplicaCopy } from "../../replica/v1/copy.ts";
 import { TimestampJump } from "../../txn/v1/timeline.ts";
 
 export const protobufPackage = "braid.admin.v1";
@@ -590,7 +591,11 @@ export interface Region {
     | Maintenance
     | undefined;
   /** Why its storage lets it serve nothing; absent if it serves. */
-  fault?: string | undefined;
+  fault?:
+    | string
+    | undefined;
+  /** The replicas that have been catching up for a while. */
+  copies: ReplicaCopy[];
 }
 
 /** What clients may do with a region. */
@@ -4860,6 +4865,7 @@ function createBaseRegion(): Region {
     pause: undefined,
     maintenance: undefined,
     fault: undefined,
+    copies: [],
   };
 }
 
@@ -4943,6 +4949,9 @@ export const Region: MessageFns<Region> = {
     }
     if (message.fault !== undefined) {
       writer.uint32(194).string(message.fault);
+    }
+    for (const v of message.copies) {
+      ReplicaCopy.encode(v!, writer.uint32(330).fork()).join();
     }
     return writer;
   },
@@ -5168,6 +5177,14 @@ export const Region: MessageFns<Region> = {
             }
 
             message.fault = reader.string();
+            continue;
+          }
+          case 41: {
+            if (tag !== 330) {
+              break;
+            }
+
+            message.copies.push(ReplicaCopy.decode(reader, reader.uint32()));
             continue;
           }
         }

@@ -60,6 +60,7 @@ export interface RaftEnvelope {
     | { $case: "probe"; value: Probe }
     | { $case: "freshnessRequest"; value: Freshness }
     | { $case: "freshnessReply"; value: Freshness }
+    | { $case: "copyProgress"; value: CopyProgress }
     | undefined;
 }
 
@@ -111,6 +112,18 @@ export interface SizeReport {
   bytesWritten: number;
   keysWritten: number;
   keysDeleted: number;
+}
+
+/** From a follower that is catching up, in answer to each heartbeat, from feature level 12 on. */
+export interface CopyProgress {
+  /** 0: it receives a snapshot. 1: it installs one. 2: it has many committed entries to apply. */
+  phase: number;
+  /** The index of the snapshot, or in phase 2 the applied index. */
+  index: number;
+  /** How much of the snapshot it has received or installed. */
+  bytes: number;
+  /** The size of the snapshot, or 0 if that is unknown. */
+  sizeBytes: number;
 }
 
 /** From the leader: no heartbeats come while its log ends at this index and its store sends pulses of this life. */
@@ -452,6 +465,9 @@ export const RaftEnvelope: MessageFns<RaftEnvelope> = {
       case "freshnessReply":
         Freshness.encode(message.body.value, writer.uint32(186).fork()).join();
         break;
+      case "copyProgress":
+        CopyProgress.encode(message.body.value, writer.uint32(194).fork()).join();
+        break;
     }
     return writer;
   },
@@ -622,6 +638,14 @@ export const RaftEnvelope: MessageFns<RaftEnvelope> = {
             }
 
             message.body = { $case: "freshnessReply", value: Freshness.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 24: {
+            if (tag !== 194) {
+              break;
+            }
+
+            message.body = { $case: "copyProgress", value: CopyProgress.decode(reader, reader.uint32()) };
             continue;
           }
         }
@@ -1078,6 +1102,85 @@ export const SizeReport: MessageFns<SizeReport> = {
             }
 
             message.keysDeleted = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseCopyProgress(): CopyProgress {
+  return { phase: 0, index: 0, bytes: 0, sizeBytes: 0 };
+}
+
+export const CopyProgress: MessageFns<CopyProgress> = {
+  encode(message: CopyProgress, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.phase !== 0) {
+      writer.uint32(8).uint32(message.phase);
+    }
+    if (message.index !== 0) {
+      writer.uint32(16).uint64(message.index);
+    }
+    if (message.bytes !== 0) {
+      writer.uint32(24).uint64(message.bytes);
+    }
+    if (message.sizeBytes !== 0) {
+      writer.uint32(32).uint64(message.sizeBytes);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CopyProgress {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCopyProgress();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.phase = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.index = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.bytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.sizeBytes = longToNumber(reader.uint64());
             continue;
           }
         }

@@ -16,6 +16,7 @@ import {
   TransferLeader,
 } from "../../../pdpb.ts";
 import { AccessEntries, AccessEntry, Certificate, Deletions, Denial } from "../../access/v1/access.ts";
+import { ReplicaCopy } from "../../replica/v1/copy.ts";
 import { Timeline } from "../../txn/v1/timeline.ts";
 
 export const protobufPackage = "braid.placement.v1";
@@ -57,7 +58,11 @@ export interface RegionReport {
     | string
     | undefined;
   /** Why the leader does not split the region although its load is above the limits. */
-  loadSplitObstacle?: string | undefined;
+  loadSplitObstacle?:
+    | string
+    | undefined;
+  /** The replicas that have been catching up for a while. */
+  copies: ReplicaCopy[];
 }
 
 /** The parts of the history that a region holds; none until its leader has read them. */
@@ -195,22 +200,14 @@ export interface StoreReport {
   memberRoundTrips?:
     | MemberRoundTrips
     | undefined;
-  /** Both are absent from stores before 0.12.0. */
+  /** Absent from stores before 0.12.0. */
   splitSettings?: SplitSettings | undefined;
-  incomingSnapshots: IncomingSnapshot[];
 }
 
 export interface SplitSettings {
   regionInitialSizeBytes: number;
   regionMaxSizeBytes: number;
   regionMaxKeys: number;
-}
-
-export interface IncomingSnapshot {
-  regionId: number;
-  /** What has arrived, and in which time. */
-  bytes: number;
-  elapsedMs: number;
 }
 
 export interface HealthReport {
@@ -553,6 +550,7 @@ function createBaseRegionReport(): RegionReport {
     isVersioned: undefined,
     versionedFor: undefined,
     loadSplitObstacle: undefined,
+    copies: [],
   };
 }
 
@@ -587,6 +585,9 @@ export const RegionReport: MessageFns<RegionReport> = {
     }
     if (message.loadSplitObstacle !== undefined) {
       writer.uint32(130).string(message.loadSplitObstacle);
+    }
+    for (const v of message.copies) {
+      ReplicaCopy.encode(v!, writer.uint32(146).fork()).join();
     }
     return writer;
   },
@@ -682,6 +683,14 @@ export const RegionReport: MessageFns<RegionReport> = {
             }
 
             message.loadSplitObstacle = reader.string();
+            continue;
+          }
+          case 18: {
+            if (tag !== 146) {
+              break;
+            }
+
+            message.copies.push(ReplicaCopy.decode(reader, reader.uint32()));
             continue;
           }
         }
@@ -1408,7 +1417,6 @@ function createBaseStoreReport(): StoreReport {
     health: undefined,
     memberRoundTrips: undefined,
     splitSettings: undefined,
-    incomingSnapshots: [],
   };
 }
 
@@ -1462,9 +1470,6 @@ export const StoreReport: MessageFns<StoreReport> = {
     }
     if (message.splitSettings !== undefined) {
       SplitSettings.encode(message.splitSettings, writer.uint32(338).fork()).join();
-    }
-    for (const v of message.incomingSnapshots) {
-      IncomingSnapshot.encode(v!, writer.uint32(346).fork()).join();
     }
     return writer;
   },
@@ -1612,14 +1617,6 @@ export const StoreReport: MessageFns<StoreReport> = {
             message.splitSettings = SplitSettings.decode(reader, reader.uint32());
             continue;
           }
-          case 43: {
-            if (tag !== 346) {
-              break;
-            }
-
-            message.incomingSnapshots.push(IncomingSnapshot.decode(reader, reader.uint32()));
-            continue;
-          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1686,74 +1683,6 @@ export const SplitSettings: MessageFns<SplitSettings> = {
             }
 
             message.regionMaxKeys = longToNumber(reader.uint64());
-            continue;
-          }
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        reader.skip(tag & 7);
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-};
-
-function createBaseIncomingSnapshot(): IncomingSnapshot {
-  return { regionId: 0, bytes: 0, elapsedMs: 0 };
-}
-
-export const IncomingSnapshot: MessageFns<IncomingSnapshot> = {
-  encode(message: IncomingSnapshot, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.regionId !== 0) {
-      writer.uint32(8).uint64(message.regionId);
-    }
-    if (message.bytes !== 0) {
-      writer.uint32(16).uint64(message.bytes);
-    }
-    if (message.elapsedMs !== 0) {
-      writer.uint32(24).uint64(message.elapsedMs);
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): IncomingSnapshot {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseIncomingSnapshot();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-          case 1: {
-            if (tag !== 8) {
-              break;
-            }
-
-            message.regionId = longToNumber(reader.uint64());
-            continue;
-          }
-          case 2: {
-            if (tag !== 16) {
-              break;
-            }
-
-            message.bytes = longToNumber(reader.uint64());
-            continue;
-          }
-          case 3: {
-            if (tag !== 24) {
-              break;
-            }
-
-            message.elapsedMs = longToNumber(reader.uint64());
             continue;
           }
         }

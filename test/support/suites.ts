@@ -61,6 +61,7 @@ const ALSO_LONG = files(
   'sim/defects',
   'sim/each-profile',
   'sim/group',
+  'sim/large-copy',
   'sim/nearest',
   'sim/neighbors',
   'sim/queues',

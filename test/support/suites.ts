@@ -28,6 +28,7 @@ const LONG_ONLY = files(
   'sim/crash-sweep',
   'sim/disk-space',
   'sim/distance',
+  'sim/large-region-jobs',
   'sim/large-writes',
   'sim/expiry',
   'sim/maintenance-matrix',

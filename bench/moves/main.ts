@@ -27,6 +27,7 @@ interface Flags extends Omit<Setup, 'data' | 'program'>, PartitionFlags {
 
 const FIGURES: Readonly<Record<string, (result: Partial<Replacement>) => number | undefined>> = {
   seconds: ({ seconds }) => seconds,
+  'CPU seconds of the stores': ({ cpuSeconds }) => cpuSeconds,
   'MiB a second': ({ receivedBytes, seconds = 0 }) => receivedBytes && receivedBytes / MIB / seconds,
   'bytes written for each byte received': ({ writtenBytes, receivedBytes = 0 }) =>
     writtenBytes && writtenBytes / receivedBytes,

@@ -37,6 +37,8 @@ export interface Replacement extends Window {
   readonly writtenBytes: number;
   /** The most memory of any store. */
   readonly memoryBytes: number;
+  /** The CPU time of all stores during the replacement. */
+  readonly cpuSeconds: number;
   readonly countSeconds: number;
   readonly deleteSeconds: number;
   readonly cpu: readonly { readonly store: string; readonly seconds: Record<Job, number> }[];
@@ -124,7 +126,8 @@ export async function replaceStore(setup: Setup, loadedDirectory: string): Promi
   await settle();
   const written = writtenBytes(stores.at(-1)?.pid) ?? Number.NaN;
   const bulk = await timeBulkJobs(braid, data);
-  const result = { ...window, ...bulk, receivedBytes, writtenBytes: written, memoryBytes };
+  const cpuSeconds = stores.reduce((sum, { name, from }) => sum + (ends.get(name) ?? from).seconds - from.seconds, 0);
+  const result = { ...window, ...bulk, cpuSeconds, receivedBytes, writtenBytes: written, memoryBytes };
   if (profiles === undefined) {
     return { ...result, cpu: [] };
   }

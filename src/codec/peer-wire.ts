@@ -14,13 +14,18 @@ import { type ConfState, type Entry, type EntryType, type Message, MsgType, type
 import { assert, unreachable } from '../base/assert.ts';
 import { BadMessageError } from './bad-message-error.ts';
 import { COPY_PHASES, type PeerMessage, type PeerMessageBody } from './peer-message.ts';
-import { type SnapshotChunk, decodeSnapshotChunk, encodeSnapshotChunk } from './snapshot-record.ts';
+import {
+  type SnapshotChunk,
+  decodeSnapshotChunk,
+  encodeDataChunkHead,
+  encodeSnapshotChunk,
+} from './snapshot-record.ts';
 import { WireReader } from './wire-reader.ts';
 import { WireWriter } from './wire-writer.ts';
 
 /** First part of a snapshot transfer, and all following ones. */
 export type SnapshotPart =
-  | { readonly type: 'message'; readonly message: PeerMessage }
+  | { readonly type: 'message'; readonly message: PeerMessage; readonly sizeBytes?: number }
   | { readonly type: 'chunk'; readonly chunk: SnapshotChunk };
 
 const ROLES: readonly PeerRole[] = ['voter', 'learner', 'incoming-voter', 'demoting-voter'];
@@ -104,6 +109,7 @@ const GROUP_STALLED_SECONDS = varint(8);
 
 const CHUNK_MESSAGE = section(1);
 const CHUNK_RECORD = section(2);
+const CHUNK_SIZE_BYTES = varint(3);
 
 /** Estimates for the writer's first allocation. */
 const ENVELOPE_BYTES_GUESS = 160;
@@ -347,6 +353,7 @@ export function encodeGroupFrame({ messages, sender }: GroupFrame): Uint8Array {
 export function encodeSnapshotPart(part: SnapshotPart): Uint8Array {
   if (part.type === 'message') {
     const w = new WireWriter(sizeGuess(part.message));
+    w.optionalNumber(CHUNK_SIZE_BYTES, Math.round(part.sizeBytes ?? 0));
     writeEnvelope(w, CHUNK_MESSAGE, part.message);
     return w.finish();
   }
@@ -355,6 +362,16 @@ export function encodeSnapshotPart(part: SnapshotPart): Uint8Array {
   w.bytes(CHUNK_RECORD, record);
   return w.finish();
 }
+
+/** Like {@link encodeSnapshotPart}, but returns a head and the payload itself. */
+export function encodeDataChunkParts(chunk: Extract<SnapshotChunk, { type: 'data' }>): readonly Uint8Array[] {
+  const w = new WireWriter(ENTRY_BYTES_GUESS);
+  w.raw(encodeDataChunkHead(chunk));
+  w.section(CHUNK_RECORD, -chunk.payload.length);
+  return [w.finish(), chunk.payload];
+}
+
+export const beginsWithChunk = (bytes: Uint8Array): boolean => bytes[0] === CHUNK_RECORD;
 
 // ------------------------------------------------------------------------------------------------------------ reading
 
@@ -800,6 +817,8 @@ export function decodeSnapshotPart(bytes: Uint8Array): SnapshotPart {
       if (tag === CHUNK_MESSAGE) {
         const message = readEnvelope(r);
         part = message === undefined ? undefined : { type: 'message', message };
+      } else if (tag === CHUNK_SIZE_BYTES && part?.type === 'message') {
+        part = { ...part, sizeBytes: r.uint64() };
       } else if (tag === CHUNK_RECORD) {
         part = { type: 'chunk', chunk: decodeSnapshotChunk(r.bytes()) };
       } else {

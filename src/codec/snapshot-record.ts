@@ -4,7 +4,7 @@
  */
 import { crc32 } from 'node:zlib';
 import { Hash64, hash64 } from '../base/hash.ts';
-import { equalBytes } from '../base/bytes.ts';
+import { EMPTY_BYTES, equalBytes } from '../base/bytes.ts';
 import type { Region } from '../meta/region.ts';
 import { type Revision, asRevision, NO_REVISION } from '../meta/revision.ts';
 import { decodePairFrame, encodePairFrame, isPairFrame, type StoredPair } from './pair-frame.ts';
@@ -120,6 +120,22 @@ export const isChunkIntact = (chunk: Extract<SnapshotChunk, { type: 'data' }>): 
 
 const KIND_DATA = 0;
 const KIND_END = 1;
+
+/** MessagePack's headers of an empty byte string, and of one with a length of 32 bits. */
+const EMPTY_HEADER_BYTES = 2;
+const BIN_32 = 0xc6;
+
+/** Returns the record of a data chunk up to its payload, which follows unchanged. */
+export function encodeDataChunkHead({
+  sequence,
+  digest,
+  payload,
+}: Extract<SnapshotChunk, { type: 'data' }>): Uint8Array {
+  const empty = encodeRecord(VERSION, [KIND_DATA, sequence, digest, EMPTY_BYTES]);
+  const head = Buffer.concat([empty.subarray(0, -EMPTY_HEADER_BYTES), Uint8Array.of(BIN_32, 0, 0, 0, 0)]);
+  head.writeUInt32BE(payload.length, head.length - 4);
+  return head;
+}
 
 export const encodeSnapshotChunk = (chunk: SnapshotChunk): Uint8Array =>
   chunk.type === 'data'

@@ -69,7 +69,9 @@ export class TypedStream<Out, In> {
 
   /** False means: stop until `onDrain`. */
   send(message: Out): boolean {
-    return this.#bytes.send(this.#out.encode(message));
+    return this.#out.encodeParts !== undefined && this.#bytes.sendParts !== undefined
+      ? this.#bytes.sendParts(this.#out.encodeParts(message))
+      : this.#bytes.send(this.#out.encode(message));
   }
 
   /** See {@link ByteStream.whenSent}. A transport that cannot tell calls `done` immediately. */

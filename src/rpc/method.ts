@@ -8,6 +8,8 @@ import { limitedInput } from '../codec/request-limits.ts';
 /** Turns messages of one type into bytes and back. */
 export interface MessageCodec<T> {
   encode(message: T): Uint8Array;
+  /** Returns the bytes of `encode` in parts, so that a stream can send a large field without a copy. */
+  encodeParts?(message: T): readonly Uint8Array[];
   /** Byte fields of the result may be views of `bytes`. Throws on malformed input. */
   decode(bytes: Uint8Array): T;
 }

@@ -225,10 +225,15 @@ describe('frames between stores', () => {
   test('parts of a snapshot transfer survive the wire', () => {
     fc.assert(
       fc.property(peerMessage, fc.uint8Array(), fc.nat(), (message, payload, sequence) => {
-        const head = encodeSnapshotPart({ type: 'message', message });
-        expect(decodeSnapshotPart(head)).toEqual({ type: 'message', message });
+        const head = encodeSnapshotPart({ type: 'message', message, sizeBytes: sequence + 1 });
+        expect(decodeSnapshotPart(head)).toEqual({ type: 'message', message, sizeBytes: sequence + 1 });
         expect(hex(head)).toBe(
-          hex(SnapshotChunk.encode({ part: { $case: 'message', value: wireEnvelope(message) } }).finish()),
+          hex(
+            SnapshotChunk.encode({
+              part: { $case: 'message', value: wireEnvelope(message) },
+              sizeBytes: sequence + 1,
+            }).finish(),
+          ),
         );
         const chunk = { type: 'data', sequence, payload, digest: Uint8Array.of(1, 2, 3) } as const;
         const decoded = decodeSnapshotPart(encodeSnapshotPart({ type: 'chunk', chunk }));

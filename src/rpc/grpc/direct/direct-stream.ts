@@ -212,7 +212,9 @@ export class DirectStream implements ByteStream {
     }
     const header = Buffer.allocUnsafe(HEADER_BYTES);
     writeHeader(header, Kind.MESSAGE, lengthOfParts(parts));
+    this.#socket.cork();
     [header, ...parts].forEach((part) => (this.#paced ?? this.#socket).write(part));
+    this.#socket.uncork();
     return this.#checkSpace();
   }
 

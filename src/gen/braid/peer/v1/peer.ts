@@ -285,6 +285,8 @@ export interface SnapshotChunk {
      */
     { $case: "record"; value: Uint8Array }
     | undefined;
+  /** With `message`: the sender's estimate of the snapshot's size, or 0 if it has none. */
+  sizeBytes: number;
 }
 
 export interface SnapshotReply {
@@ -2435,7 +2437,7 @@ export const RaftMessage: MessageFns<RaftMessage> = {
 };
 
 function createBaseSnapshotChunk(): SnapshotChunk {
-  return { part: undefined };
+  return { part: undefined, sizeBytes: 0 };
 }
 
 export const SnapshotChunk: MessageFns<SnapshotChunk> = {
@@ -2447,6 +2449,9 @@ export const SnapshotChunk: MessageFns<SnapshotChunk> = {
       case "record":
         writer.uint32(18).bytes(message.part.value);
         break;
+    }
+    if (message.sizeBytes !== 0) {
+      writer.uint32(24).uint64(message.sizeBytes);
     }
     return writer;
   },
@@ -2478,6 +2483,14 @@ export const SnapshotChunk: MessageFns<SnapshotChunk> = {
             }
 
             message.part = { $case: "record", value: reader.bytes() };
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.sizeBytes = longToNumber(reader.uint64());
             continue;
           }
         }

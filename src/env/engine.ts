@@ -111,6 +111,8 @@ export interface GarbageReports {
 export interface BlockStaging {
   /** Returns a batch that stages the records, and takes nothing else. No read sees them. */
   blockOf(stagingKey: Uint8Array, pairs: readonly (readonly [Uint8Array, Uint8Array])[]): WriteBatch;
+  /** Returns about how many bytes the installation of a staged record writes. */
+  installBytesOf(key: Uint8Array, value: Uint8Array): number;
   /**
    * Verifies a block, and returns the batches that install it, or undefined if the key has no block. Write them before the staging key is deleted.
    * @throws CorruptionError

@@ -145,7 +145,7 @@ export interface Workers {
   installSnapshot(region: Region, peerId: number, staged: StagedSnapshot): void;
   /** Whether a staged snapshot is being copied into the region's range. */
   isInstalling(region: RegionId): boolean;
-  /** How much of the region's snapshot is installed. It is 0 while the installation waits for its turn. */
+  /** How much of the region's snapshot is installed. It is 0 until the first turn of the installation, and grows with each step. */
   installedBytes(region: RegionId): number;
   /** The log index of the snapshot that is arriving for the region, and how much of it has arrived. */
   receiving(region: RegionId): { readonly index: number; readonly bytes: number } | undefined;

@@ -283,6 +283,8 @@ export interface StagedSnapshot {
   readonly region: Region;
   readonly sizeBytes: number;
   readonly keys: number;
+  /** How much the installation writes. By default, it writes everything once more. */
+  readonly installBytes?: number;
 }
 
 export type ReplicaMsg =

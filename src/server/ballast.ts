@@ -93,6 +93,20 @@ export class Ballast implements EngineFactory {
     }
   }
 
+  /** Frees the bytes that a replica lacks to catch up. It frees nothing if the rest of the file would not suffice for a restart. */
+  release(lackingBytes: number, restartBytes: number): void {
+    const leastBytes = BASE_BYTES + restartBytes;
+    if (
+      lackingBytes > 0 &&
+      this.#bytes - lackingBytes >= leastBytes &&
+      this.#resizing === undefined &&
+      !this.#isClosed
+    ) {
+      const bytes = Math.max(leastBytes, this.#bytes - lackingBytes - STEP_BYTES);
+      this.#resizing = this.#resize(bytes).finally(() => (this.#resizing = undefined));
+    }
+  }
+
   async close(): Promise<void> {
     this.#isClosed = true;
     await this.#resizing;

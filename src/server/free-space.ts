@@ -20,6 +20,8 @@ const FILL_BYTES_PER_MS: number = 500 * KIB;
 const REPORT_BYTES: number = MIB;
 /** A store also reports, and learns of the others, when it has written this share of the smallest allowance. */
 const REPORT_SHARE = 1 / 8;
+/** After a replica has lacked the space to catch up, the ballast does not grow for so long. */
+const BALLAST_PAUSE_MS = 30_000;
 
 /** For deletes, and for writes that are in flight when the disk becomes full: 2 % of a large disk, more of a small one. */
 const marginOf = (capacityBytes: number): number =>
@@ -80,7 +82,7 @@ export interface FreeSpaceOptions {
   readonly reserveBytes: () => number;
   /** The setting; 0 for the whole file system. */
   readonly capacityBytes: number;
-  readonly ballast?: Pick<Ballast, 'bytes' | 'growthBytes' | 'adjust'> | undefined;
+  readonly ballast?: Pick<Ballast, 'bytes' | 'growthBytes' | 'adjust' | 'release'> | undefined;
   readonly measureDisk: () => Promise<DiskSpace>;
   /** Undefined while the store does not serve. */
   readonly part: () => ServingPart | undefined;
@@ -97,6 +99,9 @@ export class FreeSpaceWatch {
   /** As PD said last. */
   #toldFull: readonly StoreId[] = [];
   #isPdDown = false;
+  #neededAtMs = -Infinity;
+  /** The least space that files of other programs have taken since the start. */
+  #leastForeignBytes = Infinity;
   #reported = { isFull: false, atMs: -Infinity, bytesWritten: 0 };
   #isReporting = false;
   #timer: TimerId | undefined;
@@ -143,7 +148,16 @@ export class FreeSpaceWatch {
       // What the ballast holds for a restart leaves the reserve, so that part costs no spare space.
       const usableBytes = Math.min(spareBytes + restartBytes - heldBytes, disk.availableBytes / 2);
       const unclaimedBytes = usableBytes - lockedBytes - cluster.space.pendingBytes;
-      ballast?.adjust({ ...space, unclaimedBytes, bytesWritten: engine.bytesWritten });
+      const foreignBytes = disk.capacityBytes - freeBytes - storedBytes - (ballast?.bytes ?? 0);
+      this.#leastForeignBytes = Math.min(this.#leastForeignBytes, foreignBytes);
+      const neededBytes = cluster.space.takeNeed();
+      // Another program that is filling the disk would take the released space, and the ballast exists for that case.
+      if (neededBytes !== undefined && foreignBytes - this.#leastForeignBytes <= marginOf(disk.capacityBytes)) {
+        this.#neededAtMs = env.clock.monoMs();
+        ballast?.release(neededBytes - cluster.space.measured.allowances.minority, restartBytes);
+      } else if (env.clock.monoMs() - this.#neededAtMs >= BALLAST_PAUSE_MS) {
+        ballast?.adjust({ ...space, unclaimedBytes, bytesWritten: engine.bytesWritten });
+      }
     }
     engine.noteFreeSpace?.(
       disk.availableBytes,

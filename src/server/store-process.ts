@@ -405,7 +405,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
       self: identity,
       target: {
         receive: (message) => part().store.receive(message),
-        receiveSnapshot: (message) => part().store.receiveSnapshot(message),
+        receiveSnapshot: (message, sizeBytes) => part().store.receiveSnapshot(message, sizeBytes),
         snapshotObstacle: (region, peerId) => part().store.snapshotObstacle(region, peerId),
         snapshotReceived: (message, staged) => part().store.snapshotReceived(message, staged),
       },

@@ -5,7 +5,6 @@
 import type { Coverages } from '../region/changes/coverage.ts';
 import type { EndWait, Interest, Wake } from '../region/changes/feeds.ts';
 import type { Summaries } from '../region/changes/summaries.ts';
-import { isOutOfSpace } from '../region/maintenance/room.ts';
 import { countBytesRead, countKeysRead } from '../region/report/heartbeat.ts';
 import { LeaseClock } from '../raft/lease.ts';
 import type { RegionId, StoreId } from '../base/ids.ts';
@@ -539,15 +538,13 @@ export class RaftStore {
   }
 
   /** Prepares to receive the chunks of a snapshot announced by `message`; throws if there are too many already. */
-  receiveSnapshot(message: PeerMessage): SnapshotReceiver {
-    return this.#workers.receiveSnapshot(message);
+  receiveSnapshot(message: PeerMessage, sizeBytes?: number): SnapshotReceiver {
+    return this.#workers.receiveSnapshot(message, sizeBytes);
   }
 
   /** Returns why a snapshot of this region is not worth transferring now. */
   snapshotObstacle(region: Region, peerId: number): string | undefined {
-    return isOutOfSpace(region, this.cluster, this.storeId)
-      ? 'the disk is full'
-      : rangeObstacle(this.#ctx, region, peerId);
+    return rangeObstacle(this.#ctx, region, peerId);
   }
 
   /** All chunks are staged. */

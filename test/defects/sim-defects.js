@@ -197,7 +197,7 @@ const LIST = [
     room: 'snapshot',
     profile: 'move-storm',
     file: 'src/region/snapshot/install.ts',
-    find: '  await deleteInJob(ctx, storedRanges(state.region.range), queue, true);\n',
+    find: '  await deleteInJob(ctx, storedRanges(state.region.range), queue, wipe);\n',
     replace: '',
   },
   {

@@ -167,3 +167,61 @@ test.for(['level', 'lmdb'])(
     }
   },
 );
+
+test.for(
+  firstInCi(1, [
+    { diskMib: 64, dataMib: 22 },
+    { diskMib: 256, dataMib: 150 },
+  ]),
+)(
+  'a store with $dataMib MiB of small values on $diskMib MiB returns after the logs are gone, and catches up',
+  { timeout: 400_000 },
+  async ({ diskMib, dataMib }, { skip }) => {
+    skip(!mayMount(), 'this user may not mount a small file system');
+    const storeSettings = ['storage.ballast-max=0', 'raftstore.log-gc-threshold=8', 'raftstore.log-gc-count-limit=40'];
+    await using cluster = await TestCluster.start({
+      stores: 0,
+      storeSettings,
+      pdSettings: ['placement.merge-schedule-limit=0'],
+    });
+    const directory = cluster.directory.join('store-3');
+    using _disk = mountSmallDisk(directory, diskMib * MIB);
+    const [first, , small] = await Promise.all([cluster.addStore(), cluster.addStore(), cluster.addStore()]);
+    await cluster.waitReplicated(3);
+    const client = await cluster.client({ timeoutMs: 60_000 });
+    const admin = client.admin();
+    const digits = Array.from({ length: 16 }, (_, i) => i.toString(16));
+    await admin.splitRegion((await admin.region({ key: '' })).region.id, digits.slice(1));
+    const caughtUp = async (): Promise<number> => {
+      const wanted = new Map((await first.regions()).map(({ id, appliedIndex }) => [id, appliedIndex]));
+      const regions = await small.regions();
+      return regions.filter(
+        ({ id, state, appliedIndex }) => state === 'normal' && appliedIndex >= (wanted.get(id) ?? Infinity),
+      ).length;
+    };
+    let keys = 0;
+    for (let mib = 0; mib < dataMib; mib++) {
+      const rows = Array.from({ length: MIB / 512 }, () => randomBytes(16).toString('hex'));
+      const results = await client.writeMany(rows.map((key) => ({ type: 'put', key, value: randomBytes(480) })));
+      keys += results.filter(({ type }) => type === 'written').length;
+    }
+    expect(keys).toBe((dataMib * MIB) / 512);
+    await waitFor('the first copy', async () => (await caughtUp()) === digits.length, 120_000);
+
+    await small.stop();
+    const applied = new Map((await first.regions()).map(({ id, appliedIndex }) => [id, appliedIndex]));
+    await waitFor(
+      'the truncation of every log',
+      async () => {
+        await Promise.all(digits.map((key) => client.put(key, 'newer')));
+        const regions = await first.page<{ id: number; firstIndex: number }[]>('/regions');
+        return regions.every(({ id, firstIndex }) => firstIndex > (applied.get(id) as number) + 8);
+      },
+      60_000,
+    );
+    await small.start();
+    await waitFor('all regions to catch up', async () => (await caughtUp()) === digits.length, 120_000);
+    expect(readFileSync(small.logFile, 'utf8')).not.toMatch(/storage failed|ENOSPC|No space left/);
+    expect((await client.count(all())).keys).toBe(keys + digits.length);
+  },
+);

@@ -12,13 +12,12 @@ import { raftLogMark, regionLocalRoom } from '../keyspace.ts';
 import { type Clock, sleep } from '../../env/clock.ts';
 import { middleOf } from './middle-key.ts';
 
-/** Garbage below this, or below this part of what lives, is left to later writes. */
-const GARBAGE_BYTES_MIN: number = MIB;
+/** Garbage below this part of what lives is left to later writes. */
 const GARBAGE_SHARE_MIN = 1 / 4;
-/** Deleted log entries that are worth a compaction of the logs. */
-const LOG_GARBAGE_BYTES: number = 16 * MIB;
-/** Logs found at the start are compacted if they take more than this: what of it lives is not known. */
-const OLD_LOGS_BYTES: number = 32 * MIB;
+/** Deleted log entries that are worth a compaction of the logs, as a multiple of the least garbage of a range. */
+const LOG_GARBAGE_FACTOR = 16;
+/** Logs found at the start are compacted if they take more than this multiple: what of it lives is not known. */
+const OLD_LOGS_FACTOR = 32;
 /** A step compacts a range of about this size: below half a second, during which writes are slower. */
 const STEP_BYTES: number = 16 * MIB;
 /** The store has much to write if it is more than this between two checks. */
@@ -63,6 +62,7 @@ export class Compactor implements GarbageReports {
   readonly #engine: Compactable;
   readonly #clock: Clock;
   readonly #onFailure: (error: unknown) => void;
+  readonly #garbageBytesMin: number;
   /** The newest job of each priority. */
   readonly #last: Record<Priority, Promise<void>> = { urgent: Promise.resolve(), 'when-quiet': Promise.resolve() };
   #jobs = 0;
@@ -72,12 +72,14 @@ export class Compactor implements GarbageReports {
   #logGarbageBytes = 0;
   #cuts: Map<RegionId, Cut[]> = new Map();
   /** Garbage in the logs at which they are checked next. */
-  #logDueBytes = LOG_GARBAGE_BYTES;
+  #logDueBytes: number;
   #isLogWaiting = false;
   /** What range deletions have emptied since their last compaction. Adjacent ranges are joined. */
   #emptied: EmptiedRun[] = [];
 
-  constructor(engine: Compactable, clock: Clock, onFailure: (error: unknown) => void) {
+  constructor(engine: Compactable, clock: Clock, onFailure: (error: unknown) => void, garbageBytesMin: number = MIB) {
+    this.#garbageBytesMin = garbageBytesMin;
+    this.#logDueBytes = LOG_GARBAGE_FACTOR * garbageBytesMin;
     this.#engine = engine;
     this.#clock = clock;
     this.#onFailure = onFailure;
@@ -85,7 +87,7 @@ export class Compactor implements GarbageReports {
 
   storeStarted(): void {
     this.#enqueue('when-quiet', async () => {
-      if ((await this.#engine.approximateSize(regionLocalRoom())) > OLD_LOGS_BYTES) {
+      if ((await this.#engine.approximateSize(regionLocalRoom())) > OLD_LOGS_FACTOR * this.#garbageBytesMin) {
         await this.#compact(regionLocalRoom());
       }
     });
@@ -99,7 +101,7 @@ export class Compactor implements GarbageReports {
     this.#pending.add(pending);
     this.#enqueue('when-quiet', async () => {
       const garbage = (await this.#engine.approximateSize(range)) - liveBytes;
-      if (garbage >= Math.max(GARBAGE_BYTES_MIN, liveBytes * GARBAGE_SHARE_MIN)) {
+      if (garbage >= Math.max(this.#garbageBytesMin, liveBytes * GARBAGE_SHARE_MIN)) {
         await this.#compact(range);
       }
       this.#pending.delete(pending);
@@ -172,7 +174,7 @@ export class Compactor implements GarbageReports {
         await this.#markCuts();
         await this.#compact(regionLocalRoom());
       }
-      this.#logDueBytes = Math.max(LOG_GARBAGE_BYTES, worthwhile);
+      this.#logDueBytes = Math.max(LOG_GARBAGE_FACTOR * this.#garbageBytesMin, worthwhile);
       this.#isLogWaiting = false;
       this.#checkLogs();
     });

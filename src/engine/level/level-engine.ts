@@ -57,7 +57,7 @@ import { openChecked } from './open.ts';
 import { journalPage, mergePages, type PageShape, readPage } from './page.ts';
 import type { OpenedDatabase } from './recovery.ts';
 import { LevelSnapshot, readOptions } from './snapshot.ts';
-import { answers, decodePointer, pointedBytes, type Pointer } from './values/pointer.ts';
+import { answers, decodePointer, pointedBytes, type Pointer, POINTER_BYTES_MAX } from './values/pointer.ts';
 import type { ValueReaders } from './values/readers.ts';
 import { loadBlock } from './values/staged.ts';
 import { verifyValues } from './values/verify.ts';
@@ -87,6 +87,7 @@ export class LevelEngine implements Engine {
   readonly garbage: Compactor;
   readonly #staging: BlockStaging = {
     blockOf: (key, pairs) => this.#writer.blockOf(key, pairs),
+    installBytesOf: (key, value) => key.length + (this.#writer.isLarge(key, value) ? POINTER_BYTES_MAX : value.length),
     load: (key) =>
       this.#read(() => this.#watched(loadBlock(this.#database, this.#writer.values, key))).catch((error: unknown) => {
         throw readError(key, error);
@@ -130,8 +131,11 @@ export class LevelEngine implements Engine {
     this.#platform = opened.platform;
     this.#writer = new LevelWriter(opened, this.#gate, limits, this.#cached);
     this.#readers = this.#writer.values.readers;
-    this.garbage = new Compactor(this, opened.platform.clock, (error) =>
-      this.#gate.poison(`a compaction failed: ${nativeErrorMessage(error)}`, error),
+    this.garbage = new Compactor(
+      this,
+      opened.platform.clock,
+      (error) => this.#gate.poison(`a compaction failed: ${nativeErrorMessage(error)}`, error),
+      limits.garbageBytesMin,
     );
   }
 

@@ -119,10 +119,10 @@ export class LevelWriter {
   }
 
   blockOf(stagingKey: Uint8Array, pairs: readonly StoredPair[]): BlockBatch {
-    return new BlockBatch(stagingKey, pairs, (key, value) => this.#isLarge(key, value));
+    return new BlockBatch(stagingKey, pairs, (key, value) => this.isLarge(key, value));
   }
 
-  #isLarge(key: Uint8Array, value: Uint8Array): boolean {
+  isLarge(key: Uint8Array, value: Uint8Array): boolean {
     return value.length >= this.#limits.largeValueBytes && familyOf(key)?.usesValueFiles === true;
   }
 
@@ -227,7 +227,7 @@ export class LevelWriter {
         const pointer = pointers?.[i];
         if (pointer !== undefined) {
           this.values.putPointer(this.#batch, key, value as Uint8Array, pointer);
-        } else if (value !== undefined && journal !== undefined && this.#isLarge(key, value)) {
+        } else if (value !== undefined && journal !== undefined && this.isLarge(key, value)) {
           this.values.add(this.#batch, key, value);
           largeBytes += value.length;
         } else {

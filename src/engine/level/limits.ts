@@ -36,6 +36,8 @@ export interface Limits {
   readonly patrolRestMs: number;
   /** One batch rewrites about so many bytes of large values. */
   readonly rewriteStepBytes: number;
+  /** Less garbage in a range is not worth a compaction. */
+  readonly garbageBytesMin: number;
 }
 
 export const DEFAULT_LIMITS: Limits = {
@@ -56,6 +58,7 @@ export const DEFAULT_LIMITS: Limits = {
   openValueFilesMax: 1024,
   patrolRestMs: 2_000,
   rewriteStepBytes: 4 * MIB,
+  garbageBytesMin: MIB,
 };
 
 /** On a smaller disk the files shrink in proportion. Else the Raft log or a single compaction could fill it. */
@@ -80,6 +83,7 @@ export function limitsForDisk(capacityBytes: number, memtableBytesMax: number = 
     segmentBytes: scaled('segmentBytes'),
     leadBytesMax: scaled('leadBytesMax'),
     valueFileBytes: scaled('valueFileBytes'),
+    garbageBytesMin: scaled('garbageBytesMin'),
   };
 }
 

@@ -78,6 +78,7 @@ export const writePage = (waiter: Waiter, batch: WriteBatch): Applying<void> =>
 export function* freeSpace(waiter: Waiter): Applying<void> {
   const { ctx, region } = waiter;
   while (isOutOfSpace(region, ctx.cluster, ctx.storeId)) {
+    ctx.cluster.space.noteNeed(0);
     yield* delay(waiter, SPACE_CHECK_MS, 'apply-without-space');
   }
 }

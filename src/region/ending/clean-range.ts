@@ -13,11 +13,11 @@ import { assert } from '../../base/assert.ts';
 import { compareEnds, isEmptyRange, rangesOverlap, type KeyRange } from '../../base/key-range.ts';
 import { FAMILIES, storedRanges } from '../../engine/families.ts';
 import type { WriteBatch } from '../../env/engine.ts';
-import { deleteRanges, familyCursor } from '../../storage/pages.ts';
+import { familyCursor } from '../../storage/pages.ts';
 import { cleanTasks, listCleanTasks } from '../../storage/region-records.ts';
 import { isBiased } from '../bias.ts';
 import type { StoreContext } from '../context.ts';
-import { writeBatch } from '../jobs/engine-steps.ts';
+import { deleteInJob, writeBatch } from '../jobs/engine-steps.ts';
 import { JobQueue } from '../jobs/job-queue.ts';
 
 /** Pause before a task starts and between looks at parts that are still covered. */
@@ -25,8 +25,6 @@ const RETRY_MS = 50;
 const POSTPONE_MS = 2_000;
 /** Looks after which a covered part counts as owned by somebody else. */
 const TRIES_MAX = 100;
-/** A long task lets the others run after so many batches, because a snapshot may be waiting for one of them. */
-const TURN_BATCHES = 64;
 
 type CleanContext = Pick<
   StoreContext,
@@ -42,6 +40,8 @@ interface Task {
   isStarted: boolean;
   /** A snapshot waits for the range. */
   isAwaited?: boolean;
+  /** An earlier process began the task, and the engine no longer knows what that one has deleted. */
+  readonly isResumed?: boolean;
 }
 
 export class RangeCleaner {
@@ -97,7 +97,7 @@ export class RangeCleaner {
     for await (const page of listCleanTasks(this.#ctx.engine)) {
       for (const [id, { range }] of page) {
         if (!this.#tasks.has(id)) {
-          this.#tasks.set(id, { id, range, remaining: [range], tries: 0, isStarted: true });
+          this.#tasks.set(id, { id, range, remaining: [range], tries: 0, isStarted: true, isResumed: true });
           this.#schedule(this.#tasks.get(id) as Task);
         }
         this.#nextId = Math.max(this.#nextId, id + 1);
@@ -189,7 +189,7 @@ export class RangeCleaner {
     cleanTasks.delete(batch, task.id);
     await writeBatch(this.#ctx, batch);
     this.#tasks.delete(task.id);
-    if (covered.length === 0) {
+    if (task.isResumed === true && covered.length === 0) {
       storedRanges(task.range).forEach((range) => this.#ctx.engine.garbage?.measured(range, 0));
     }
     this.#ctx.router.toStore({ type: 'range-cleaned', range: task.range });
@@ -215,10 +215,9 @@ export class RangeCleaner {
 
   /** Deletes the free stretches of a part; returns those that are covered by live regions. */
   async #cleanPart(task: Task, part: KeyRange): Promise<KeyRange[]> {
-    const { engine, meta, config, failpoints } = this.#ctx;
+    const { meta, config, failpoints } = this.#ctx;
     const covered: KeyRange[] = [];
     let rest: KeyRange | undefined = part;
-    let batches = 0;
     while (rest !== undefined) {
       this.#queue.checkpoint();
       const stretch = this.#freeStretch(rest, covered);
@@ -226,20 +225,18 @@ export class RangeCleaner {
         break;
       }
       const limit = isBiased(failpoints, 'bias::small-clean-batch') ? 1 : config.cleanBatchKeys;
-      const options = { batchKeys: limit, isReplica: true };
-      const isClean = await deleteRanges(engine, storedRanges(stretch), options, async (batch) => {
-        this.#queue.checkpoint();
-        if (meta.overlapping(stretch).length > 0) {
-          // The map changed while the keys were read.
-          return false;
-        }
-        failpoints.hit('clean::before-batch');
-        await writeBatch(this.#ctx, batch);
-        failpoints.hit('clean::after-batch');
-        if (++batches % TURN_BATCHES === 0) {
-          await this.#queue.giveWay();
-        }
-        return true;
+      const isClean = await deleteInJob(this.#ctx, storedRanges(stretch), this.#queue, {
+        batchKeys: limit,
+        isReplica: true,
+        mayWrite: () => {
+          if (meta.overlapping(stretch).length > 0) {
+            // The map changed while the keys were read.
+            return false;
+          }
+          failpoints.hit('clean::before-batch');
+          return true;
+        },
+        onWritten: () => failpoints.hit('clean::after-batch'),
       });
       const isLast = isClean && compareEnds(stretch.end, part.end) >= 0;
       rest = isLast ? undefined : { start: isClean ? stretch.end : stretch.start, end: part.end };

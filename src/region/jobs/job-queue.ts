@@ -1,6 +1,6 @@
 /**
- * Runs asynchronous jobs of one kind strictly one after the other. Read this file first: all slow work on behalf of regions
- * is such a job, and the replicas go on meanwhile.
+ * Runs asynchronous jobs of one kind, one at a time. Read this file first: all slow work on behalf of regions is such a job,
+ * and the replicas go on meanwhile. Jobs whose length grows with a region take turns ({@link JobQueue.giveWay}).
  *
  * ```text
  *  replica             job queue                     engine
@@ -16,6 +16,9 @@ import { stopFromJob } from './engine-failure.ts';
 
 export type Job = () => Promise<void>;
 
+/** A turn installs about 64 MiB. A region of the usual size needs one or two, so few jobs are half done at any time. */
+export const TURN_STEPS = 32;
+
 /** Thrown inside a job by {@link JobQueue.checkpoint} when the store is stopping. */
 class Stopped extends Error {}
 
@@ -25,6 +28,9 @@ export class JobQueue {
   #jobs: Job[] = [];
   #running: Promise<void> | undefined;
   #isStopping = false;
+  #steps = 0;
+  /** Puts the running job at the end of the queue, where `resume` continues it. */
+  #requeue: (resume: () => void) => void = () => {};
 
   constructor(ctx: Pick<StoreContext, 'abort'>, name: string) {
     this.#ctx = ctx;
@@ -51,11 +57,12 @@ export class JobQueue {
     }
   }
 
-  /** Runs the waiting jobs in the middle of the current one. A long job calls it between steps that others may come between. */
+  /** A {@link checkpoint} at which the running job lets the waiting ones go first, once it has had its turn. */
   async giveWay(): Promise<void> {
-    for (let waiting = this.#jobs.length; waiting > 0; waiting--) {
-      await this.#jobs.shift()?.();
+    if (++this.#steps >= TURN_STEPS && this.#jobs.length > 0) {
+      await new Promise<void>((resume) => this.#requeue(resume));
     }
+    this.checkpoint();
   }
 
   /** Resolves when nothing is waiting or running. */
@@ -72,10 +79,26 @@ export class JobQueue {
     await this.idle();
   }
 
+  /** Settles when the job ends or gives way. */
+  #runTurn(job: Job): Promise<void> {
+    return new Promise((endTurn, fail) => {
+      this.#steps = 0;
+      const whole = job();
+      whole.then(endTurn, fail);
+      this.#requeue = (resume): void => {
+        this.#jobs.push(() => {
+          resume();
+          return whole;
+        });
+        endTurn();
+      };
+    });
+  }
+
   async #drain(): Promise<void> {
     for (let job = this.#jobs.shift(); job !== undefined; job = this.#jobs.shift()) {
       try {
-        await job();
+        await this.#runTurn(job);
       } catch (cause) {
         if (!(cause instanceof Stopped) && !(cause instanceof EngineClosedError)) {
           this.#isStopping = true;

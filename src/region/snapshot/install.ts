@@ -53,13 +53,13 @@ async function waitWhilePaused(ctx: InstallContext, region: RegionId, queue: Job
 /**
  * Installs the snapshot noted for the region. Returns what was installed, or undefined if the region is not `applying`
  * any more. Damaged staged chunks stop the store: the old data is gone already.
- * @param onProgress receives the approximate number of bytes that are installed
+ * @param onProgress is called after each step, with the share of the snapshot that is installed
  */
 export async function installRegion(
   ctx: InstallContext,
   region: RegionId,
   queue: JobQueue,
-  onProgress: (bytes: number) => void = () => {},
+  onProgress: (share: number) => void = () => {},
 ): Promise<StagedSnapshot | undefined> {
   await waitWhilePaused(ctx, region, queue);
   const state = await regionStates.load(ctx.engine, region);
@@ -75,8 +75,9 @@ export async function installRegion(
   if (!regionsEqual(record.region, state.region)) {
     return ctx.abort(`staging area ${stagingId} does not hold the snapshot that region ${region} accepted`);
   }
+  const wipe = { isReplica: true, onWritten: () => onProgress(0) };
   ctx.failpoints.hit('install::before-wipe', region);
-  await deleteInJob(ctx, storedRanges(state.region.range), queue, true);
+  await deleteInJob(ctx, storedRanges(state.region.range), queue, wipe);
   ctx.failpoints.hit('install::after-wipe', region);
   const keys = await copyChunks(ctx, stagingId, record, queue, onProgress);
   if (keys !== record.keys) {
@@ -96,11 +97,11 @@ async function copyChunks(
   stagingId: number,
   record: StagingRecord,
   queue: JobQueue,
-  onProgress: (bytes: number) => void,
+  onProgress: (share: number) => void,
 ): Promise<number> {
   let keys = 0;
   for (let sequence = 0; sequence < record.chunks; sequence++) {
-    queue.checkpoint();
+    await queue.giveWay();
     const batches = await loadStaged(ctx.engine, [stagingId, sequence], record);
     if (batches === undefined) {
       return ctx.abort(`chunk ${sequence} of staging area ${stagingId} is missing`);
@@ -109,7 +110,7 @@ async function copyChunks(
       keys += batch.count;
       await writeBatch(ctx, batch);
     }
-    onProgress(Math.round((record.sizeBytes * (sequence + 1)) / record.chunks));
+    onProgress((sequence + 1) / record.chunks);
     ctx.failpoints.hit('install::after-chunk', record.region.id);
   }
   return keys;

@@ -35,6 +35,8 @@ const BURST_MS = 100;
 
 export const RECEIVER_IS_BUSY = 'too many snapshots are being received';
 
+const NO_SPACE = 'the disk has no space for the snapshot';
+
 export type ChunkVerdict =
   /** Staged; send the next one. */
   | { readonly type: 'staged' }
@@ -53,8 +55,8 @@ type InboxContext = Pick<StoreContext, 'config' | 'engine' | 'write' | 'failpoin
 interface ReceiverOwner {
   readonly ctx: InboxContext;
   readonly limiter: RateLimiter;
-  readonly incoming: readonly IncomingSnapshot[];
-  readonly waitingBytes: number;
+  /** What the installations of all that is staged will write. */
+  readonly installBytes: number;
   released(receiver: SnapshotReceiver, discard: boolean): void;
 }
 
@@ -64,6 +66,8 @@ export class SnapshotReceiver {
   readonly region: Region;
   /** The log index of the snapshot. */
   readonly index: number;
+  /** The sender's estimate of the size, if it has one. */
+  announcedBytes: number | undefined;
   /** Called if the store stops serving. A chunk whose write has failed gets no verdict, so the sender must be told here. */
   onStopped: (() => void) | undefined;
   readonly #owner: ReceiverOwner;
@@ -92,6 +96,17 @@ export class SnapshotReceiver {
   get progress(): IncomingSnapshot {
     const elapsedMs = Math.round(this.#owner.ctx.clock.monoMs() - this.#startMs);
     return { regionId: this.region.id, bytes: this.#sizeBytes, elapsedMs };
+  }
+
+  get installBytes(): number {
+    return this.#area.installBytes;
+  }
+
+  /** Estimates how much more this snapshot will write until it is installed, if it has at least this size. */
+  bytesToCome(sizeBytes: number): number {
+    const restBytes = Math.max(0, sizeBytes - this.#sizeBytes);
+    const rewrittenShare = this.installBytes === 0 ? 1 : this.installBytes / this.#sizeBytes;
+    return this.installBytes + restBytes * (1 + rewrittenShare);
   }
 
   /** Verifies and stages a chunk. The snapshot is durable when its end chunk has been accepted. */
@@ -132,7 +147,10 @@ export class SnapshotReceiver {
     }
     this.#state = 'closed';
     this.#owner.released(this, false);
-    return { type: 'complete', staged: { stagingId, region, sizeBytes: this.#sizeBytes, keys: this.#keys } };
+    return {
+      type: 'complete',
+      staged: { stagingId, region, sizeBytes: this.#sizeBytes, keys: this.#keys, installBytes: this.installBytes },
+    };
   }
 
   /** Gives the transfer up and removes what was staged. No effect on a complete one. */
@@ -160,10 +178,10 @@ export class SnapshotReceiver {
       return isWhole ? [] : 'the received data does not match what was sent';
     }
     const { config, cluster } = this.#owner.ctx;
-    // The installations may write all staged data once more.
-    const stagedBytes = this.#owner.incoming.reduce((sum, { bytes }) => sum + bytes, this.#owner.waitingBytes);
-    if (isOutOfSpace(this.region, cluster, this.#storeId, stagedBytes)) {
-      return 'the disk has no space for the snapshot';
+    if (isOutOfSpace(this.region, cluster, this.#storeId, this.#owner.installBytes)) {
+      // The next attempt starts from nothing. Without an estimate, it should get twice as far.
+      cluster.space.noteNeed(this.#sizeBytes + this.bytesToCome(this.announcedBytes ?? 2 * this.#sizeBytes));
+      return NO_SPACE;
     }
     // A recorded change may hold a value and the one before it.
     const pairBytesMax = 2 * config.entrySizeMaxBytes;
@@ -216,7 +234,7 @@ export class SnapshotInbox implements ReceiverOwner {
   readonly #receivers = new Set<SnapshotReceiver>();
   #nextStagingId: number | undefined;
 
-  /** `discard` removes a staging area in the background. `waiting` has the sizes of the snapshots that are not installed yet. */
+  /** `discard` removes a staging area in the background. `waiting` has the bytes that each installation will still write. */
   constructor(ctx: InboxContext, discard: (stagingId: number) => void, waiting: ReadonlyMap<unknown, number>) {
     this.#waiting = waiting;
     this.ctx = ctx;
@@ -237,8 +255,13 @@ export class SnapshotInbox implements ReceiverOwner {
     return [...this.#receivers].find((receiver) => receiver.region.id === region);
   }
 
-  get waitingBytes(): number {
-    return [...this.#waiting.values()].reduce((sum, bytes) => sum + bytes, 0);
+  get installBytes(): number {
+    return this.#total((receiver) => receiver.installBytes);
+  }
+
+  /** Adds up a figure of each transfer, and the bytes that the installations will still write. */
+  #total(bytesOf: (receiver: SnapshotReceiver) => number): number {
+    return [...this.#waiting.values(), ...[...this.#receivers].map(bytesOf)].reduce((sum, bytes) => sum + bytes, 0);
   }
 
   /** Opens the inbox; `firstStagingId` is above every id on disk. */
@@ -247,8 +270,8 @@ export class SnapshotInbox implements ReceiverOwner {
     this.#nextStagingId = firstStagingId;
   }
 
-  /** Starts a transfer announced by its MsgSnap envelope. */
-  begin(message: PeerMessage): BeginVerdict {
+  /** Starts a transfer announced by its MsgSnap envelope. @param sizeBytes the sender's estimate, or 0 if it has none */
+  begin(message: PeerMessage, sizeBytes: number = 0): BeginVerdict {
     const refuse = (reason: string): BeginVerdict => ({ type: 'refused', reason });
     const { body, to, regionId } = message;
     if (this.#nextStagingId === undefined) {
@@ -275,10 +298,14 @@ export class SnapshotInbox implements ReceiverOwner {
         return refuse(`a snapshot of region ${receiver.region.id} is being received`);
       }
     }
-    // The size of a snapshot is unknown until its end. Transfers that run out of space together would leave only garbage.
     const { config, cluster } = this.ctx;
-    const claimedBytes = this.waitingBytes + this.#receivers.size * config.regionMaxSizeBytes;
-    const mustWait = claimedBytes > 0 && isOutOfSpace(region, cluster, to.storeId, 2 * claimedBytes);
+    if (isOutOfSpace(region, cluster, to.storeId, sizeBytes)) {
+      cluster.space.noteNeed(sizeBytes);
+      return refuse(NO_SPACE);
+    }
+    // Transfers that run out of space together would leave only garbage. This one may have to write everything twice.
+    const claimedBytes = this.#total((other) => other.bytesToCome(other.announcedBytes ?? config.regionMaxSizeBytes));
+    const mustWait = claimedBytes > 0 && isOutOfSpace(region, cluster, to.storeId, claimedBytes + 2 * sizeBytes);
     if (mustWait || this.#receivers.size >= config.snapshotReceivesMax) {
       return refuse(RECEIVER_IS_BUSY);
     }
@@ -287,6 +314,7 @@ export class SnapshotInbox implements ReceiverOwner {
     }
     const { index } = body.message.snapshot.metadata;
     const receiver = new SnapshotReceiver(this, this.#nextStagingId++, region, to.storeId, index);
+    receiver.announcedBytes = sizeBytes || undefined;
     this.#receivers.add(receiver);
     return { type: 'accepted', receiver };
   }

@@ -25,6 +25,8 @@ const BLOCK_RECORDS_MAX = 8_192;
 type Context = Pick<StoreContext, 'engine' | 'write' | 'cluster'>;
 
 export class StagingArea {
+  /** How much the installation of the added pairs will write. */
+  installBytes = 0;
   readonly #ctx: Context;
   readonly #id: number;
   readonly #region: Region;
@@ -46,6 +48,9 @@ export class StagingArea {
       // A new store receives its first snapshots before its periodic work has raised the format.
       await engine.raiseFormat?.(engineFormatAt(cluster.featureLevel));
       this.#blocks = engine.staging;
+    }
+    for (const { 0: key, 1: value } of pairs) {
+      this.installBytes += this.#blocks?.installBytesOf(key, value) ?? key.length + value.length;
     }
     if (this.#blocks === undefined) {
       const batch = this.#ctx.engine.createBatch();

@@ -157,6 +157,7 @@ export class WriteCharger {
     }
     const received = this.#received;
     if (bytes > 0 && isOutOfSpace(region, cluster, storeId, received.bytes + received.earlierBytes)) {
+      space.noteNeed(bytes);
       return false;
     }
     received.bytes += bytes;

@@ -43,6 +43,7 @@ export class SpaceBudget {
   #writtenWhenTold = 0;
   #inFlightBytes = 0;
   #writtenBytes = 0;
+  #neededBytes: number | undefined;
 
   /** The sum of all charges whose writes have reached the disk. */
   get writtenBytes(): number {
@@ -67,6 +68,18 @@ export class SpaceBudget {
   /** Estimates what another store may still write, without the charges in flight. */
   allowanceOf(store: StoreId): number {
     return (this.#others.get(store) ?? Infinity) - Math.max(0, this.measured.writtenBytes - this.#writtenWhenTold);
+  }
+
+  /** Call this when a replica cannot catch up because its snapshot or its entries need so many bytes. */
+  noteNeed(bytes: number): void {
+    this.#neededBytes = Math.max(this.#neededBytes ?? 0, bytes);
+  }
+
+  /** Returns the largest need that was noted since the last call. */
+  takeNeed(): number | undefined {
+    const bytes = this.#neededBytes;
+    this.#neededBytes = undefined;
+    return bytes;
   }
 
   charge(bytes: number): void {

@@ -165,7 +165,7 @@ export class SnapshotSends {
     const cancel = (): void => finish('this store is stopping');
     this.#cancels.add(cancel);
     try {
-      stream.send({ type: 'message', message });
+      stream.send({ type: 'message', message, sizeBytes: source.sizeBytes ?? 0 });
       let isAllSent = false;
       while (outcome === undefined) {
         if (!isAllSent && source.isOutdated?.() === true) {
@@ -228,7 +228,7 @@ class Events {
 /** The part of the raftstore that takes snapshots in. */
 export interface SnapshotTarget {
   /** Throws if the snapshot is not wanted now. */
-  receiveSnapshot(message: PeerMessage): SnapshotReceiver;
+  receiveSnapshot(message: PeerMessage, sizeBytes?: number): SnapshotReceiver;
   snapshotObstacle?(region: Region, peerId: number): string | undefined;
   snapshotReceived(message: PeerMessage, staged: StagedSnapshot): void;
 }
@@ -323,7 +323,7 @@ export function receiveTransfer(
         return;
       }
       try {
-        transfer = { message: part.message, receiver: target.receiveSnapshot(part.message) };
+        transfer = { message: part.message, receiver: target.receiveSnapshot(part.message, part.sizeBytes) };
         transfer.receiver.onStopped = () => answer(false, 'the receiving store has stopped serving');
         const obstacle = target.snapshotObstacle?.(transfer.receiver.region, part.message.to.id);
         if (obstacle === undefined) {

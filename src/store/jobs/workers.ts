@@ -1,6 +1,6 @@
 /**
  * Slow work beside the FSMs: measuring regions, installing and discarding snapshots, cleaning ranges. Jobs of one kind
- * run one at a time, in bounded steps; their results go back as messages. Nothing here changes the state of a region
+ * take turns, in bounded steps; their results go back as messages. Nothing here changes the state of a region
  * except by the documented last batch of an installation.
  */
 import { AppError } from '../../base/app-error.ts';
@@ -59,7 +59,7 @@ export class StoreWorkers implements Workers {
   readonly #states: StateIndex;
   readonly #indexLoads: JobQueue;
   readonly #inbox: SnapshotInbox;
-  /** The sizes of the snapshots that wait for their installation, or are being installed. */
+  /** What the installations that wait or run will still write, in bytes. */
   readonly #installing = new Map<RegionId, number>();
   readonly #installedBytes = new Map<RegionId, number>();
   /** Where forgotten history may lie that no job knows of. */
@@ -197,11 +197,17 @@ export class StoreWorkers implements Workers {
     if (this.#installing.has(region.id)) {
       return;
     }
-    this.#installing.set(region.id, staged.sizeBytes);
+    const { installBytes = staged.sizeBytes } = staged;
+    this.#installing.set(region.id, installBytes);
     this.#installs.push(async () => {
-      const installed = await installRegion(this.#ctx, region.id, this.#installs, (bytes) =>
-        this.#installedBytes.set(region.id, bytes),
-      );
+      const installed = await installRegion(this.#ctx, region.id, this.#installs, (share) => {
+        this.#installing.set(region.id, installBytes * (1 - share));
+        // The wipe of a large range takes long and installs nothing, so each of its steps counts as one byte.
+        this.#installedBytes.set(
+          region.id,
+          Math.max(this.installedBytes(region.id) + 1, Math.round(staged.sizeBytes * share)),
+        );
+      });
       this.#installing.delete(region.id);
       this.#installedBytes.delete(region.id);
       if (installed !== undefined) {
@@ -242,7 +248,6 @@ export class StoreWorkers implements Workers {
   readonly #discard: Discard = (range) =>
     this.#discards.push(async () => {
       await deleteInJob(this.#ctx, [range], this.#discards);
-      this.#ctx.engine.garbage?.measured(range, 0);
     });
 
   addCleanTask(batch: WriteBatch, range: KeyRange): number {
@@ -260,8 +265,8 @@ export class StoreWorkers implements Workers {
   // -------------------------------------------------------------------------------------------------- snapshots
 
   /** Begins a transfer announced by its MsgSnap envelope. @throws SnapshotRefusedError */
-  receiveSnapshot(message: PeerMessage): SnapshotReceiver {
-    const verdict = this.#inbox.begin(message);
+  receiveSnapshot(message: PeerMessage, sizeBytes?: number): SnapshotReceiver {
+    const verdict = this.#inbox.begin(message, sizeBytes);
     if (verdict.type === 'refused') {
       throw new SnapshotRefusedError(verdict.reason);
     }

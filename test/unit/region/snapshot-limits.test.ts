@@ -22,7 +22,12 @@ import { NO_REVISION } from '../../../src/meta/revision.ts';
 import type { RaftstoreConfig } from '../../../src/region/config.ts';
 import type { SnapshotSource } from '../../../src/region/context.ts';
 import { installRegion, recordInstall } from '../../../src/region/snapshot/install.ts';
-import { type BeginVerdict, SnapshotInbox, SnapshotReceiver } from '../../../src/region/snapshot/receive.ts';
+import {
+  type BeginVerdict,
+  RECEIVER_IS_BUSY,
+  SnapshotInbox,
+  SnapshotReceiver,
+} from '../../../src/region/snapshot/receive.ts';
 import { SnapshotSender } from '../../../src/region/snapshot/send.ts';
 import { StagingArea } from '../../../src/region/snapshot/staging-area.ts';
 import { installs, putNormal, putRegion, stagingRecords } from '../../../src/storage/region-records.ts';
@@ -103,7 +108,7 @@ test.each([
     };
     const raiseFormat = async (format: number): Promise<void> => {
       formats.push(await Promise.resolve(format));
-      patch(s.engine, { staging: { blockOf } });
+      patch(s.engine, { staging: { blockOf, installBytesOf: () => 0 } });
     };
     patch(s.engine, { raiseFormat });
     const area = new StagingArea(s.ctx, 1, someRegion());
@@ -153,13 +158,13 @@ describe('the inbox', () => {
     inbox.open(1);
     const { receiver } = inbox.begin(announcing(1, 'a', 'm')) as Extract<BeginVerdict, { type: 'accepted' }>;
     const setFree = (minority: number): unknown =>
-      Object.assign(s.ctx.cluster, { space: { measured: { allowances: { minority } } } });
+      Object.assign(s.ctx.cluster.space, { measured: { allowances: { minority } } });
     return { s, inbox, receiver, discarded, setFree };
   }
 
   test.each<[string, PeerMessage, number?]>([
-    ['accepted', announcing(2, 'm', ''), 2_060],
-    ['refused', announcing(2, 'm', ''), 2_059],
+    ['accepted', announcing(2, 'm', ''), 2_030],
+    ['refused', announcing(2, 'm', ''), 2_029],
     ['refused', announcing(2, 'l', '')],
     ['refused', announcing(1, 'm', '')],
     ['refused', { ...announcing(2, 'm', ''), regionId: regionId(3) }],
@@ -174,6 +179,39 @@ describe('the inbox', () => {
     setFree(free);
     expect(inbox.begin(message).type).toBe(type);
   });
+
+  test.each([
+    [2_230, 100, 'accepted', undefined],
+    [2_229, 100, RECEIVER_IS_BUSY, undefined],
+    [99, 100, 'the disk has no space for the snapshot', 100],
+    [-1, 0, 'the disk has no space for the snapshot', 0],
+  ])('with %i free bytes, answers the announcement of %i with: %s', async (free, sizeBytes, answer, neededBytes) => {
+    const { s, inbox, setFree } = await receiving();
+    setFree(free);
+    const verdict = inbox.begin(announcing(2, 'm', ''), sizeBytes);
+    expect([verdict.type === 'refused' ? verdict.reason : verdict.type, s.ctx.cluster.space.takeNeed()]).toEqual([
+      answer,
+      neededBytes,
+    ]);
+  });
+
+  test.each([
+    [10_930, 'accepted'],
+    [10_929, 'refused'],
+  ])(
+    'a large transfer claims only what it will still write: with %i free bytes, a small one is %s',
+    async (free, type) => {
+      const { s, inbox, receiver, setFree } = await receiving();
+      receiver.abort();
+      patch(s.engine, { staging: { installBytesOf: () => 10 } });
+      s.ctx.cluster.observe({ timeMs: undefined, featureLevel: 10 });
+      const large = inbox.begin(announcing(1, 'a', 'm'), 10_000) as Extract<BeginVerdict, { type: 'accepted' }>;
+      await s.wait(large.receiver.accept(dataChunk(0, [pairOf('b'), pairOf('c')])));
+      setFree(free);
+      // The rest is 9,800 bytes, the installations write 1,000 and 30, and the small one claims 100.
+      expect(inbox.begin(announcing(2, 'm', ''), 50).type).toBe(type);
+    },
+  );
 
   test.each([
     [130, 'c', 'staged'],
@@ -223,12 +261,12 @@ describe('the inbox', () => {
   test.each([
     [0, 'accepted'],
     [1, 'refused'],
-  ])('with a full disk and %i bytes to install, a transfer is %s', async (bytes, type) => {
+  ])('with no spare space and %i bytes to install, a transfer is %s', async (bytes, type) => {
     const { s, setFree } = await receiving();
     const inbox = new SnapshotInbox(s.ctx, () => {}, new Map([[9, bytes]]));
     expect(inbox.begin(announcing(1, 'a', 'm'))).toMatchObject({ reason: 'the store is not ready' });
     inbox.open(1);
-    setFree(-1);
+    setFree(0);
     expect(inbox.begin(announcing(1, 'a', 'm')).type).toBe(type);
   });
 
@@ -270,7 +308,7 @@ describe('an installation', () => {
     };
     const passed: string[] = [];
     patch(s.ctx, {
-      engine: { staging: { blockOf, load: () => blocks } },
+      engine: { staging: { blockOf, installBytesOf: () => 0, load: () => blocks } },
       failpoints: { hit: (name: string) => void passed.push(name) },
     });
     s.ctx.cluster.observe({ timeMs: undefined, featureLevel });
@@ -286,7 +324,7 @@ describe('an installation', () => {
     recordInstall(batch, region, stub({ stagingId: 1, region }));
     const install = async (): Promise<unknown> => {
       await s.wait(s.engine.write(batch));
-      return s.wait(installRegion(s.ctx, region.id, stub({ checkpoint: () => {} })));
+      return s.wait(installRegion(s.ctx, region.id, stub({ checkpoint: () => {}, giveWay: async () => {} })));
     };
     return { s, batch, passed, install, record: stagingRecords.read(s.engine, 1) as StagingRecord };
   }

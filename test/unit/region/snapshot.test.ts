@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import { regionId } from '../../../src/base/ids.ts';
 import { encodeDataValue } from '../../../src/codec/data-value.ts';
@@ -15,6 +15,7 @@ import {
 } from '../../../src/codec/snapshot-record.ts';
 import {
   dataKey,
+  dataRange,
   regionStateKey,
   snapshotInstallKey,
   stagedChunkKey,
@@ -33,6 +34,7 @@ import type { SnapshotReceiver } from '../../../src/region/snapshot/receive.ts';
 import { SnapshotSender } from '../../../src/region/snapshot/send.ts';
 import { PendingSnapshots } from '../../../src/region/snapshot/registry.ts';
 import { FRESH, plain, sketchRegion, StoreHarness, voter } from '../../support/store-harness.ts';
+import { patch } from '../../support/stubs.ts';
 
 const CHUNK_BYTES = 64;
 const region = sketchRegion({ id: 1, start: 'b', end: 'y', epoch: { confVer: 2, version: 3 } });
@@ -476,6 +478,35 @@ describe('installing', () => {
     await expectInstalled(s);
   });
 
+  it('reports the rows that it has replaced to the engine', async () => {
+    const { s, snapshot } = await staged();
+    const measured = vi.fn();
+    patch(s.engine, { garbage: { measured } });
+    await accept(s, snapshot);
+    s.workers.installSnapshot(region, 11, snapshot);
+    await s.run(() => s.messages(1, 'snapshot-installed').length > 0);
+    expect(measured.mock.calls).toEqual([[dataRange(region.range), 0]]);
+  });
+
+  it('lets a small snapshot pass while it wipes a large range, and shows progress meanwhile', async () => {
+    const { s, snapshot } = await staged();
+    await fill(s, Object.fromEntries(Array.from({ length: 300 }, (_, i) => [`old${i}`, 'stale'])));
+    const small = sketchRegion({ id: 2, start: 'y' });
+    const empty = (await receive(
+      s,
+      s.workers.receiveSnapshot(envelope(small)),
+      await chunksOf(s, sourceOf(s, small)),
+    )) as StagedSnapshot;
+    await accept(s, snapshot);
+    await accept(s, empty);
+    s.workers.installSnapshot(region, 11, snapshot);
+    s.workers.installSnapshot(small, 11, empty);
+    await s.run(() => s.messages(2, 'snapshot-installed').length > 0);
+    expect([s.workers.isInstalling(region.id), s.workers.installedBytes(region.id) > 0]).toEqual([true, true]);
+    await rest(s);
+    await expectInstalled(s);
+  });
+
   it('runs once however often it is asked for', async () => {
     const { s, snapshot } = await staged();
     await accept(s, snapshot);
@@ -506,7 +537,7 @@ describe('installing', () => {
         ownNeighbours(again);
         if (again.stateOf(1)?.state === 'applying') {
           const left = stagedFor(again.engine, regionId(1));
-          expect(plain(left)).toEqual(plain(snapshot));
+          expect(plain({ ...left, installBytes: snapshot.installBytes })).toEqual(plain(snapshot));
           again.workers.installSnapshot(region, 11, left as StagedSnapshot);
         }
         await startWorkers(again);

@@ -1,15 +1,16 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import type { KeyRange } from '../../../src/base/key-range.ts';
 import { encodeDataValue } from '../../../src/codec/data-value.ts';
-import { dataKey, pendingCleanRange } from '../../../src/engine/keyspace.ts';
+import { dataKey, dataRange, pendingCleanRange } from '../../../src/engine/keyspace.ts';
 import { NO_MAINTENANCE } from '../../../src/meta/maintenance.ts';
 import type { Region } from '../../../src/meta/region.ts';
 import type { Expiry } from '../../../src/region/changes/expiry-queue.ts';
-import { JobQueue } from '../../../src/region/jobs/job-queue.ts';
+import { JobQueue, TURN_STEPS } from '../../../src/region/jobs/job-queue.ts';
 import { FOUND_KEYS_MAX } from '../../../src/region/split/check.ts';
 import { TtlSweeper } from '../../../src/store/jobs/ttl-sweep.ts';
 import { sketchRegion, StoreHarness } from '../../support/store-harness.ts';
+import { patch } from '../../support/stubs.ts';
 
 const range = (start: string, end: string): KeyRange => ({ start: utf8(start), end: utf8(end) });
 const key = (i: number): string => `k${String(i).padStart(4, '0')}`;
@@ -202,6 +203,17 @@ describe('cleaning ranges', () => {
     await s.run(() => s.toStores.length === 2);
     expect(s.toStores).toMatchObject([{ range: range('x', 'y') }, { range: range('k', 'l') }]);
     expect(await s.keys()).toEqual([]);
+  });
+
+  it('reports what it has deleted to the engine, also if a part of the range has a new owner', async () => {
+    const s = await StoreHarness.open();
+    const measured = vi.fn();
+    patch(s.engine, { garbage: { measured } });
+    await fill(s, letters);
+    s.own(sketchRegion({ id: 1, start: 'd', end: 'g' }));
+    await clean(s, range('b', 'g'));
+    await rest(s);
+    expect(measured.mock.calls).toEqual([[dataRange(range('b', 'd')), 0]]);
   });
 
   it('cleans to the end of the key space and does not leave the room of user data', async () => {
@@ -465,6 +477,28 @@ describe('a job queue', () => {
     await queue.idle();
     expect(log).toEqual(['a begins', 'a ends', 'b begins', 'b ends', 'c begins', 'c ends']);
     expect(queue.length).toBe(0);
+  });
+
+  it('lets long jobs take turns, and reports the failure of a later turn', async () => {
+    const abort = vi.fn(ctx.abort);
+    const queue = new JobQueue({ abort }, 'test');
+    const turns: string[] = [];
+    for (const [name, steps] of Object.entries({ a: 3 * TURN_STEPS, b: TURN_STEPS + 1, c: 1 })) {
+      queue.push(async () => {
+        for (let step = 0; step < steps; step++) {
+          turns.push(name);
+          await queue.giveWay();
+        }
+        if (name === 'a') {
+          throw new Error('broken');
+        }
+      });
+    }
+    await queue.idle();
+    expect(turns.join('')).toBe(
+      `${'a'.repeat(TURN_STEPS)}${'b'.repeat(TURN_STEPS)}c${'a'.repeat(TURN_STEPS)}b${'a'.repeat(TURN_STEPS)}`,
+    );
+    expect(abort).toHaveBeenCalledOnce();
   });
 
   it('ends the running job at its next checkpoint and forgets the rest when it stops', async () => {

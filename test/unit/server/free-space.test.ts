@@ -1,6 +1,6 @@
 /** When a disk counts as full, and how soon the store and PD learn of it. */
 import { execFileSync } from 'node:child_process';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { type StoreId, storeId } from '../../../src/base/ids.ts';
 import { GIB, MIB } from '../../../src/base/units.ts';
 import { fileSystemSpace } from '../../../src/server/data-dir.ts';
@@ -30,9 +30,11 @@ function setUp(capacityBytes = 128 * MIB) {
     lockedBytes: () => 0,
     regionsByKey: () => [{ peers: [1, 2, 3].map((id) => ({ storeId: id })) }],
   };
+  const ballast = { bytes: 0, growthBytes: 0, adjust: vi.fn(), release: vi.fn() };
   const watch = new FreeSpaceWatch({
     env: { clock, log: { warn() {}, info() {}, debug() {} } },
     cluster,
+    ballast,
     reserveBytes: () => state.setting,
     measureDisk: async () => ({ capacityBytes, availableBytes: state.availableBytes }),
     part: () => ({ engine, store }),
@@ -50,7 +52,7 @@ function setUp(capacityBytes = 128 * MIB) {
     await clock.step();
     return clock.monoMs() - beforeMs;
   };
-  return { state, cluster, engine, watch, clock, check };
+  return { state, ballast, cluster, engine, watch, clock, check };
 }
 
 test.each([
@@ -75,6 +77,32 @@ test.each([
     expect([cluster.fullStores, state.reports]).toEqual([[1], 1]);
   },
 );
+
+test('the ballast yields to a replica that lacks space, and does not grow for a while', async () => {
+  const { ballast, cluster, clock, check } = setUp();
+  await check();
+  cluster.space.noteNeed(cluster.space.measured.allowances.minority + MIB);
+  cluster.space.noteNeed(0);
+  ballast.adjust.mockClear();
+  await check();
+  const startMs = clock.monoMs();
+  for (let i = 0; i < 1_000 && ballast.adjust.mock.calls.length === 0; i++) {
+    await check();
+  }
+  expect([ballast.release.mock.calls, Math.round((clock.monoMs() - startMs) / 1_000)]).toEqual([[[MIB, 0]], 30]);
+});
+
+test.each([
+  [16 * MIB, 1],
+  [16 * MIB + 1, 0],
+])('after another program has taken %i bytes, the ballast yields %i times', async (takenBytes, times) => {
+  const { state, ballast, cluster, check } = setUp();
+  await check();
+  state.availableBytes -= takenBytes;
+  cluster.space.noteNeed(GIB);
+  await check();
+  expect(ballast.release).toHaveBeenCalledTimes(times);
+});
 
 test('is measured more often near the reserve, and not after a stop', async () => {
   const { state, watch, clock, check } = setUp(500 * GIB);

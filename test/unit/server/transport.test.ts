@@ -30,6 +30,7 @@ import { addPeerService, type PeerTarget, StoreTransport } from '../../../src/se
 import { MemoryDisk } from '../../sim/memory/crash-model.ts';
 import { createMemoryEngineFactory } from '../../sim/memory/memory-engine.ts';
 import { ClusterView } from '../../../src/region/cluster-view.ts';
+import { patch } from '../../support/stubs.ts';
 
 const CLUSTER = '77';
 const clock = realClock();
@@ -86,11 +87,11 @@ class Receiver implements PeerTarget {
     this.received.push(message);
   }
 
-  receiveSnapshot(message: PeerMessage): SnapshotReceiver {
+  receiveSnapshot(message: PeerMessage, sizeBytes?: number): SnapshotReceiver {
     if (this.refusal !== undefined) {
       throw new Error(this.refusal);
     }
-    const verdict = this.inbox.begin(message);
+    const verdict = this.inbox.begin(message, sizeBytes);
     if (verdict.type === 'refused') {
       throw new Error(verdict.reason);
     }
@@ -323,14 +324,14 @@ describe('snapshots', () => {
       const peers = [FROM, TO, { ...TO, id: peerId(13), storeId: storeId(3) }];
       const region = { ...REGION, id: regionId(id), peers, range: { start: utf8(key), end: utf8(`${key}z`) } };
       const data = encodeSnapshotDescriptor({ snapshotId: id, region, maxRevision: NO_REVISION });
-      const body = { type: 'raft', message: { snapshot: { data } } } as PeerMessage['body'];
+      const body = { type: 'raft', message: { snapshot: { data, metadata: { index: 9 } } } } as PeerMessage['body'];
       const transfer = receiver.receiveSnapshot({ ...message, regionId: region.id, body });
       const accept = async (n: number) =>
         (await transfer.accept(dataChunk(n, [[dataKey(utf8(key + n)), encodeDataValue(new Uint8Array(1_000), 0)]])))
           .type;
       return { accept, first: await accept(0) };
     };
-    receiver.waiting.set(9, 751);
+    receiver.waiting.set(9, 1_501);
     await expect(stage(1, 'a')).rejects.toThrow('too many snapshots');
     receiver.waiting.set(9, 750);
     const { accept, first } = await stage(1, 'a');
@@ -348,6 +349,17 @@ describe('snapshots', () => {
     expect(receiver.inbox.receiving).toBe(0);
     expect(receiver.discarded).toEqual([]);
     expect(transport.sendingSnapshots).toBe(0);
+  });
+
+  test('that can never fit are refused before their first chunk', async () => {
+    const { space } = receiver.inbox.ctx.cluster;
+    space.measured = { ...space.measured, allowances: { ...space.measured.allowances, minority: 9_000 } };
+    const { message, source: small } = await source(1);
+    const region = { ...REGION, peers: [FROM, TO, { ...TO, id: peerId(13), storeId: storeId(3) }] };
+    const data = encodeSnapshotDescriptor({ snapshotId: 1, region, maxRevision: NO_REVISION });
+    patch(message, { body: { message: { snapshot: { data } } } });
+    expect(await send({ message, source: { ...small, sizeBytes: 9_001 } })).toBe(false);
+    expect([space.takeNeed(), receiver.discarded]).toEqual([9_001, []]);
   });
 
   test('of empty regions arrive, too', async () => {

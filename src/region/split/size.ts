@@ -49,7 +49,7 @@ export class RegionSize {
   }
 
   get keys(): number {
-    return this.#keys;
+    return Math.round(this.#keys);
   }
 
   /** Bytes written since the region was last measured. */
@@ -89,7 +89,7 @@ export class RegionSize {
   get known(): KnownSize {
     return {
       bytes: this.#bytes,
-      keys: this.#keys,
+      keys: this.keys,
       heavyKeys: this.#heavyKeys,
       bytesWritten: this.#written,
       keysWritten: this.#keysWritten,
@@ -132,9 +132,9 @@ export class RegionSize {
 
   noteGrowth(bytes: number, keys: number): void {
     this.#bytesGrown += Math.round(bytes);
-    this.#keysGrown += Math.round(keys);
+    this.#keysGrown += keys;
     this.#bytes = Math.max(1, this.#bytes + Math.round(bytes));
-    this.#keys = Math.max(0, this.#keys + Math.round(keys));
+    this.#keys = Math.max(0, this.#keys + keys);
   }
 
   noteCollected(bytes: number): void {

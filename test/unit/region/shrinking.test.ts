@@ -88,3 +88,12 @@ test.each([
   size.setMeasured(scanned, scanned);
   expect([size.bytes, size.keys]).toEqual([expected, expected]);
 });
+
+test('the fractions of sampled keys add up', () => {
+  const size = new RegionSize();
+  size.setMeasured(1000, 100);
+  for (let sample = 0; sample < 11; sample++) {
+    size.noteGrowth(14, 1.4);
+  }
+  expect([size.keys, size.known.keys]).toEqual([115, 115]);
+});

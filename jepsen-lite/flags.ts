@@ -33,6 +33,7 @@ export interface RunFlags extends ClusterFlags {
   readonly every: number;
   readonly times: number;
   readonly assignments?: boolean;
+  readonly largeRegion?: boolean;
   readonly killEvery?: number;
   readonly pauseEvery?: number;
   readonly maintenanceEvery?: number;
@@ -121,6 +122,7 @@ export const addRunFlags = (command: Command): Command =>
       .addOption(timeFlag('--every', 'mean interval of each --fault', KILL_EVERY_MS))
       .option('--times <count>', 'continue until each fault has had an effect so often', positive, 1)
       .option('--assignments', 'Assignments merge and move Partitions of the keys in use')
+      .option('--large-region', 'a region of fifty times the split size is merged, moved and split')
       .option('--kill-every <time>', 'mean interval of kill -9 of a store; 0s = never', time)
       .option('--pause-every <time>', 'of SIGSTOP of a store', time)
       .option('--maintenance-every <time>', 'in which a region rests, drains, goes away or is reloaded', time)
@@ -187,6 +189,7 @@ export function planOf(flags: RunFlags, say: (line: string) => void): Plan {
     faultsMs: flags.duration,
     times: flags.times,
     hasAssignments: flags.assignments,
+    hasLargeRegion: flags.largeRegion,
     defect: flags.defect,
   };
   const unfit =

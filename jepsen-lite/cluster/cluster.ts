@@ -15,6 +15,7 @@ import { workloadNamed } from '../workloads/catalogue.ts';
 import { Disk, hasLedger } from './disk.ts';
 import { Member } from './member.ts';
 import { install } from './programs.ts';
+import { MIB } from '../../src/base/units.ts';
 import { createRng } from '../../src/env/rng.ts';
 
 /** Ticks, elections and leases are as in production. Reports, comparisons and snapshots come sooner and smaller, to fit into a short run. */
@@ -28,6 +29,13 @@ const STORE_SETTINGS = [
   'raftstore.log-gc-count-limit=128',
 ];
 const PLACEMENT_SETTINGS = ['placement.store-limit-per-minute=6000', 'placement.store-check=1s'];
+/** With these limits, a large region has 50 MiB. Its copy takes seconds, so that faults meet it. */
+export const SPLIT_BYTES: number = MIB;
+const LARGE_REGION_SETTINGS = [
+  `raftstore.region-split-size=${SPLIT_BYTES}`,
+  `raftstore.region-max-size=${1.5 * SPLIT_BYTES}`,
+  'raftstore.snapshot-rate=16MiB',
+];
 
 const numbered = (name: string, count: number): string[] => Array.from({ length: count }, (_, i) => `${name}-${i + 1}`);
 const flagsOf = (settings: readonly string[]): string[] => settings.flatMap((setting) => ['--set', setting]);
@@ -109,11 +117,12 @@ export class Cluster {
       cluster.endpoints.join(),
       '--status-addr',
       '',
-      ...flagsOf([...STORE_SETTINGS, ...plan.settings]),
+      ...flagsOf([...STORE_SETTINGS, ...(plan.hasLargeRegion === true ? LARGE_REGION_SETTINGS : []), ...plan.settings]),
       // Another version may not know this setting.
       ...flagsOf(plan.program === undefined && program === cluster.program ? ['storage.ballast-max=1MiB'] : []),
     ];
-    const podArgs = (name: string): string[] => (plan.hasAssignments === true ? ['--labels', `name=${name}`] : []);
+    const podArgs = (name: string): string[] =>
+      plan.hasAssignments === true || plan.hasLargeRegion === true ? ['--labels', `name=${name}`] : [];
     cluster.stores.push(...stores.map((name) => member(name, [...storeArgs, ...podArgs(name)])));
     return cluster;
   }

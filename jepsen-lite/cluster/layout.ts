@@ -11,6 +11,8 @@ import { demand, PATIENCE_MS } from '../run/waiting.ts';
 
 /** End of the keys that are deleted to see whether a region takes writes. They never exist, so no workload notices. */
 export const PROBE = '!probe';
+/** The keys of the large region. No workload uses them. */
+export const LARGE_RANGE = { start: '~large/', end: '~large0' } as const;
 const PROBE_TIMEOUT_MS = 500;
 
 /** What keeps a region from being at rest. */
@@ -41,6 +43,11 @@ export class Layout {
     this.#admin = admin;
     this.#db = db;
     this.#record = record;
+  }
+
+  /** The regions before the large one, which hold the keys of the workloads. */
+  get usedRegions(): readonly RegionDetails[] {
+    return this.regions.filter(({ range }) => fromUtf8(range.start) < LARGE_RANGE.start);
   }
 
   /** Asks anew. @throws also while some keys belong to no region that has reported */

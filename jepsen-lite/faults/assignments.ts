@@ -12,16 +12,20 @@ import { RunFailure } from '../run/verdict.ts';
 import { demand, PATIENCE_MS } from '../run/waiting.ts';
 import { plainKey } from '../workloads/keys.ts';
 
-export const ASSIGNMENTS = ['merge-partitions', 'move-partition'] as const;
-type Kind = (typeof ASSIGNMENTS)[number];
+const OF_USED_KEYS = ['merge-partitions', 'move-partition'] as const;
+const OF_LARGE_REGION = ['merge-large', 'move-large', 'split-large'] as const;
+export const ASSIGNMENTS: readonly Kind[] = [...OF_USED_KEYS, ...OF_LARGE_REGION];
+type Kind = (typeof OF_USED_KEYS | typeof OF_LARGE_REGION)[number];
 
-export const assignmentsOf = ({ hasAssignments }: Plan): readonly Kind[] =>
-  hasAssignments === true ? ASSIGNMENTS : [];
+export const assignmentsOf = ({ hasAssignments, hasLargeRegion }: Plan): readonly Kind[] => [
+  ...(hasAssignments === true ? OF_USED_KEYS : []),
+  ...(hasLargeRegion === true ? OF_LARGE_REGION : []),
+];
 
 /** A merge needs all replicas, so a series of faults can delay it for longer than any one of them lasts. */
-const LIMIT_MS: number = 5 * PATIENCE_MS;
+export const LIMIT_MS: number = 5 * PATIENCE_MS;
 /** Some faults wait until all regions are at rest. */
-const PAUSE_MS = 2000;
+export const PAUSE_MS = 2000;
 const PROXY_THRESHOLD = '1s';
 
 interface Range {
@@ -76,7 +80,7 @@ async function carryOut(
   );
 }
 
-async function remove(stage: Stage, kind: DocumentKind, name: string): Promise<void> {
+export async function remove(stage: Stage, kind: DocumentKind, name: string): Promise<void> {
   await demand(
     `the deletion of the ${kind} ${name}`,
     async () =>
@@ -85,12 +89,15 @@ async function remove(stage: Stage, kind: DocumentKind, name: string): Promise<v
   );
 }
 
-/** After an Assignment, the only Partition must be its result, and one region must have exactly its range. */
+const isLarge = (name: string): boolean => name.startsWith('large');
+
+/** After an Assignment, the only Partition of its round must be its result, and one region must have exactly its range. */
 async function checkResult({ admin }: Stage, name: string, range: Range): Promise<void> {
   const partitions = await demand(
     'the regions of the Partitions',
     async () => {
-      const { documents } = await admin.documents.list({ kind: 'Partition' });
+      const { documents: all } = await admin.documents.list({ kind: 'Partition' });
+      const documents = all.filter(({ metadata }) => isLarge(metadata.name) === isLarge(name));
       return documents.every(({ settled }) => settled) && documents;
     },
     LIMIT_MS,
@@ -106,45 +113,73 @@ async function checkResult({ admin }: Stage, name: string, range: Range): Promis
   }
 }
 
-async function mergeAndMove(stage: Stage, rng: Rng, name: string, prefix: string): Promise<void> {
-  const { admin, cluster, record } = stage;
-  const pods = cluster.stores.map((store) => store.name);
-  const range = { start: plainKey(prefix, 1), end: plainKey(prefix, 7) };
+/** Carries out an Assignment whose result is the Partition `name`, and checks that result. */
+async function assign(
+  stage: Stage,
+  { what, name, range }: { readonly what: Kind; readonly name: string; readonly range: Range },
+  specOf: () => object | Promise<object>,
+  mayBeCanceled?: () => Promise<boolean>,
+): Promise<void> {
+  const { record } = stage;
+  const atMs = record.nowMs();
+  const result = await carryOut(stage, 'Assignment', `${name}-${what}`, specOf, mayBeCanceled);
+  const target = `Partition ${name} from ${range.start}`;
+  record.did({ atMs, what, target, result, tookMs: record.nowMs() - atMs, hadEffect: result === 'success' });
+  await checkResult(stage, name, range);
+  await remove(stage, 'Assignment', `${name}-${what}`);
+}
+
+/** Merges the Partitions `NAME-left` and `NAME-right` into `NAME`. */
+export const mergeParts = (stage: Stage, what: Kind, name: string, range: Range): Promise<void> =>
+  assign(stage, { what, name, range }, () => ({
+    type: 'InWorkerMerge',
+    mergeParams: {
+      partitions: [`${name}-left`, `${name}-right`],
+      mergedName: name,
+      // Small limits of a region make any Partition too large.
+      force: stage.plan.hasLargeRegion === true,
+      proxyThreshold: PROXY_THRESHOLD,
+    },
+  }));
+
+/** A large Partition moves to a pod without a replica if there is one, so that it is copied. */
+export function movePartition(stage: Stage, rng: Rng, what: Kind, name: string, range: Range): Promise<void> {
+  const { admin, cluster } = stage;
   let destinationId: number | undefined;
+  const specOf = async (): Promise<object> => {
+    const { regions, pods } = await admin.documents.get('Partition', name);
+    const from = pods.get(regions[0]?.leader?.storeId ?? 0);
+    const others = cluster.stores.filter((store) => store.name !== from);
+    const spare = others.filter((store) => regions[0]?.peers.every(({ storeId }) => storeId !== store.storeId));
+    const { name: to, storeId } = rng.pick(isLarge(name) && spare.length > 0 ? spare : others);
+    destinationId = storeId;
+    return { type: 'InterWorkerMove', moveParams: { partition: name, from, to, proxyThreshold: PROXY_THRESHOLD } };
+  };
   // PD cancels a move to a store that a fault has destroyed.
   const isDestinationLost = async (): Promise<boolean> =>
     destinationId !== undefined && ['removing', 'removed'].includes((await admin.store(destinationId)).state);
-  const assign = async (what: Kind, specOf: () => object | Promise<object>): Promise<void> => {
-    const atMs = record.nowMs();
-    const result = await carryOut(stage, 'Assignment', `${name}-${what}`, specOf, isDestinationLost);
-    const target = `Partition ${name} in ${prefix}`;
-    record.did({ atMs, what, target, result, tookMs: record.nowMs() - atMs, hadEffect: result === 'success' });
-    await checkResult(stage, name, range);
-    await remove(stage, 'Assignment', `${name}-${what}`);
-  };
-  // Half of the merges include an unnamed range between the parts.
-  const parts = {
-    [`${name}-left`]: { ...range, end: plainKey(prefix, rng.pick([3, 4])) },
-    [`${name}-right`]: { ...range, start: plainKey(prefix, 4) },
-  };
+  return assign(stage, { what, name, range }, specOf, isDestinationLost);
+}
+
+/** Declares the Partitions `NAME-left` and `NAME-right` on random pods. */
+export async function declareParts(stage: Stage, rng: Rng, name: string, left: Range, right: Range): Promise<void> {
+  const pods = stage.cluster.stores.map((store) => store.name);
   await stage.layout.multiwaySplits.runExclusive(() =>
     Promise.all(
-      Object.entries(parts).map(([part, itsRange]) =>
-        carryOut(stage, 'Partition', part, () => ({ range: itsRange, primary: rng.pick(pods) })),
+      Object.entries({ left, right }).map(([side, range]) =>
+        carryOut(stage, 'Partition', `${name}-${side}`, () => ({ range, primary: rng.pick(pods) })),
       ),
     ),
   );
-  await assign('merge-partitions', () => ({
-    type: 'InWorkerMerge',
-    mergeParams: { partitions: Object.keys(parts), mergedName: name, proxyThreshold: PROXY_THRESHOLD },
-  }));
-  await assign('move-partition', async () => {
-    const { regions, pods: podOfStore } = await admin.documents.get('Partition', name);
-    const from = podOfStore.get(regions[0]?.leader?.storeId ?? 0);
-    const { name: to, storeId } = rng.pick(cluster.stores.filter((store) => store.name !== from));
-    destinationId = storeId;
-    return { type: 'InterWorkerMove', moveParams: { partition: name, from, to, proxyThreshold: PROXY_THRESHOLD } };
-  });
+}
+
+async function mergeAndMove(stage: Stage, rng: Rng, name: string, prefix: string): Promise<void> {
+  const range = { start: plainKey(prefix, 1), end: plainKey(prefix, 7) };
+  // Half of the merges include an unnamed range between the parts.
+  const left = { ...range, end: plainKey(prefix, rng.pick([3, 4])) };
+  await declareParts(stage, rng, name, left, { ...range, start: plainKey(prefix, 4) });
+  await mergeParts(stage, 'merge-partitions', name, range);
+  await movePartition(stage, rng, 'move-partition', name, range);
   await remove(stage, 'Partition', name);
 }
 
@@ -152,7 +187,7 @@ async function mergeAndMove(stage: Stage, rng: Rng, name: string, prefix: string
 export async function runAssignments(stage: Stage, rng: Rng, hotKey: () => string, signal: AbortSignal): Promise<void> {
   for (let round = 1; !signal.aborted; await wait(PAUSE_MS)) {
     // Each round leaves two more regions, which `churn.ts` merges again.
-    if (stage.layout.regions.length < stage.plan.regionsMax) {
+    if (stage.layout.usedRegions.length < stage.plan.regionsMax) {
       await mergeAndMove(stage, rng, `p${round++}`, hotKey().replace(/[^/]*$/, ''));
     }
   }

@@ -26,7 +26,7 @@ type Order = readonly [target: string, submit: () => Promise<Submission>];
 
 function orderOf(
   kind: Kind,
-  { admin, layout: { regions }, cluster, plan }: Stage,
+  { admin, layout: { usedRegions: regions }, cluster, plan }: Stage,
   rng: Rng,
   hotKey: string,
 ): Order | false {

@@ -3,6 +3,7 @@ import { setTimeout as wait } from 'node:timers/promises';
 import { createRng } from '../../src/env/rng.ts';
 import { runAssignments } from '../faults/assignments.ts';
 import { churn } from '../faults/churn.ts';
+import { checkLargeRegion, loadLargeRegion, reshapeLargeRegion } from '../faults/large-region.ts';
 import { Nemesis } from '../faults/nemesis.ts';
 import { operationsOf } from '../history.ts';
 import { aimsAtMerges } from '../merge/coverage.ts';
@@ -32,6 +33,10 @@ export async function playPhases(stage: Stage): Promise<void> {
   for (const workload of workloads) {
     await workload.prepare?.(stage);
   }
+  const isLarge = plan.hasLargeRegion === true;
+  if (isLarge) {
+    await loadLargeRegion(stage, rng.fork('large'));
+  }
 
   enter('before', `${plan.stores} stores are up; load without faults`);
   const load = await Load.start(stage, workloads, rng.fork('load'));
@@ -48,6 +53,9 @@ export async function playPhases(stage: Stage): Promise<void> {
     plan.hasAssignments === true
       ? runAssignments(stage, rng.fork('assignments'), () => load.hotKey(), healing.signal).catch(stage.fail)
       : undefined;
+  const reshaping = isLarge
+    ? reshapeLargeRegion(stage, rng.fork('reshaping'), healing.signal).catch(stage.fail)
+    : undefined;
   const nemesis = new Nemesis(stage, rng.fork('nemesis'));
   await nemesis.strikeFor(plan.faultsMs);
   // A planted defect that has shown needs no further proof.
@@ -65,7 +73,7 @@ export async function playPhases(stage: Stage): Promise<void> {
     await (looks % (OVERTIME_GAP_MS / LOOK_MS) === 0 ? nemesis.strikeOnceIfDue() : wait(LOOK_MS));
   }
   healing.abort();
-  await Promise.all([churning, assigning]);
+  await Promise.all([churning, assigning, reshaping]);
 
   enter('after', 'everything is healed');
   await layout.writable(plan.firstSuccessMs);
@@ -84,6 +92,9 @@ export async function playPhases(stage: Stage): Promise<void> {
   const restartUnixMs = Date.now();
   await cluster.start();
   await load.readBack('leader');
+  if (isLarge) {
+    await checkLargeRegion(stage);
+  }
   await layout.compared(restartUnixMs);
   enter('done', `replicas are compared; judging ${record.events.length} events`);
 }

@@ -24,6 +24,8 @@ export interface Plan {
   readonly regionsMax: number;
   /** Assignments merge and move Partitions during the faults. */
   readonly hasAssignments?: boolean | undefined;
+  /** A Partition of fifty times the split size is merged, moved and split during the faults. */
+  readonly hasLargeRegion?: boolean | undefined;
   readonly network: 'auto' | 'direct' | 'proxies' | 'namespaces';
   /** The last store and the last of several PD members are up to this round trip away, on lines of at least this rate. */
   readonly distance?: { readonly roundTripMs: number; readonly bytesPerSecond: number } | undefined;

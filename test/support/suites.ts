@@ -29,6 +29,7 @@ const LONG_ONLY = files(
   'sim/disk-space',
   'sim/distance',
   'sim/large-region-jobs',
+  'sim/large-regions',
   'sim/large-writes',
   'sim/expiry',
   'sim/maintenance-matrix',

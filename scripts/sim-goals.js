@@ -91,6 +91,10 @@ export const VACUITY = [
       'endings with slow store',
     ],
   },
+  {
+    profiles: ['full-large'],
+    checks: ['large moves under faults', 'large merges under faults', 'large splits under faults', 'large rows read'],
+  },
   { profiles: ['full-history'], checks: ['watched changes', 'ends of partitions'] },
   {
     profiles: ['history'],

@@ -88,6 +88,7 @@ const PROFILES = [
   'sweep',
   'full-maintenance',
   'full-history',
+  'full-large',
   'pd',
   'pd-members',
   'pd-rules',

@@ -14,7 +14,7 @@ import type { SwarmConfig } from './swarm/case.ts';
 import type { TxnConfig } from './transactions/case.ts';
 import type { StorageConfig } from './storage/level-machine.ts';
 
-export const FULL_PROFILES = ['full', 'full-maintenance', 'full-history'] as const;
+export const FULL_PROFILES = ['full', 'full-maintenance', 'full-history', 'full-large'] as const;
 export type FullProfile = (typeof FULL_PROFILES)[number];
 
 export const FULL_KINDS = [
@@ -101,6 +101,8 @@ export type ReadMode = 'leader' | 'follower' | 'mixed';
 export interface FullConfig extends SimConfig {
   /** Stores probe each other, so PD judges their health. */
   readonly probesStores?: boolean;
+  /** The history moves, merges and splits a region of fifty times the split size; see `large-region.ts`. */
+  readonly hasLargeRegion?: boolean;
   readonly callerLimits?: CallerLimits;
   /** One entry per client. */
   readonly roles: readonly ClientRole[];
@@ -244,6 +246,7 @@ const SPECS: Readonly<Record<FullProfile, Spec>> = {
   'full-maintenance': FULL,
   // People watch ranges of a stream through the SDK.
   'full-history': FULL,
+  'full-large': { ...FULL, stores: [4, 5] },
 };
 
 /** Faults happen during this part of the sixty seconds; the rest is for healing and the last checks. */
@@ -269,6 +272,26 @@ export function drawFullCase(profile: FullProfile, seed: number): FullCase {
     schedule: profile === 'full-maintenance' ? withPeople(schedule, config, rng.fork('people')) : schedule,
   };
 }
+
+/** The limits of a region, scaled down so that a large one is cheap to simulate. */
+export const SMALL_SPLIT_BYTES = 4_096;
+export const SMALL_REGIONS: Pick<RaftstoreConfig, 'regionSplitSizeBytes' | 'regionMaxSizeBytes'> = {
+  regionSplitSizeBytes: SMALL_SPLIT_BYTES,
+  regionMaxSizeBytes: 1.5 * SMALL_SPLIT_BYTES,
+};
+
+/** Adds a large region to every case of `full-large`, and to one seed in 16 of the other profiles. */
+export const withLargeRegion = (drawn: FullCase): FullCase =>
+  drawn.profile === 'full-large' || drawn.seed % 16 === 13 ? { ...drawn, config: scaled(drawn.config) } : drawn;
+
+const scaled = (config: FullConfig): FullConfig => ({
+  ...config,
+  hasLargeRegion: true,
+  splitKeys: 0,
+  snapshotChunkBytes: Math.max(1_024, config.snapshotChunkBytes),
+  raftstore: { ...SMALL_REGIONS, splitCheckMs: 1_500 },
+  placement: { regionMaxSizeBytes: SMALL_REGIONS.regionMaxSizeBytes, mergeSourceSizeMaxBytes: SMALL_SPLIT_BYTES / 4 },
+});
 
 /** Drawn apart, so that the other profiles stay as they were. */
 function withPeople(schedule: readonly FullAction[], config: FullConfig, rng: Rng): readonly FullAction[] {

@@ -31,6 +31,7 @@ import { ClientDiedError, type ClientProcess, FullCluster, type Machine, PD_ADDR
 import { FullNemesis, ledRegions } from './full-nemesis.ts';
 import { Story } from './full-story.ts';
 import { InvariantError } from './invariants.ts';
+import { LargeRegion } from './large-region.ts';
 import type { RunFailure, RunResult } from './run-result.ts';
 import { READY_MS, Watchers } from './watchers.ts';
 import { WorldError } from './world-error.ts';
@@ -142,6 +143,10 @@ export class FullWorld {
       simCase.profile === 'full-history'
         ? await this.pump(this.#watchers(), CONVERGE_MS, 'creating a stream')
         : undefined;
+    const large = config.hasLargeRegion === true ? await LargeRegion.load(this) : undefined;
+    const reshaping = large?.reshape(() => nemesis.isOver);
+    // Its failure is reported after the faults.
+    reshaping?.catch(() => undefined);
     watchers?.start();
     const clients: Promise<void>[] = [this.#askForIdsAndStamps()];
     for (let n = 0; n < config.clients; n++) {
@@ -165,11 +170,15 @@ export class FullWorld {
       await this.pump(nemesis.people.giveBack(), CONVERGE_MS, 'giving all regions back');
       this.#checks['closed databases'] = cluster.closedDatabases;
     }
+    if (reshaping !== undefined) {
+      await this.pump(reshaping, 2 * CONVERGE_MS, 'moving, merging and splitting the large region');
+    }
     await this.converge();
     // Messages of the whole history arrive once more at a cluster at rest: nothing may come of them.
     cluster.replayMail(OLD_MAIL_AT_REST);
     await this.pump(this.sleep(OLD_MAIL_MS), OLD_MAIL_MS + 1, 'old mail');
     await this.converge();
+    await large?.verify();
     await this.#finalReads();
     if (watchers !== undefined) {
       await watchers.finish();
@@ -433,7 +442,8 @@ export class FullWorld {
 
   #judge(): void {
     // Regions that split by themselves may split a group of keys: then nothing joins them any more.
-    const tagGroups = this.simCase.config.splitKeys === 0 ? [TAGS] : [];
+    const { splitKeys, hasLargeRegion } = this.simCase.config;
+    const tagGroups = splitKeys === 0 && hasLargeRegion !== true ? [TAGS] : [];
     const report = checkHistory(this.history.events, { tagGroups });
     const [first] = report.problems;
     if (first !== undefined) {

@@ -38,6 +38,7 @@ const RUNS: readonly (readonly [profile: string, seeds: number])[] = [
   ['full', 4],
   ['full-maintenance', 3],
   ['full-history', 2],
+  ['full-large', 2],
   ['swarm', 24],
   ['unhealed', 24],
   ['transactions', 24],

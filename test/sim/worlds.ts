@@ -1,6 +1,6 @@
 /** Maps each profile of the simulator to the world that draws and runs its cases. */
 import { drawCase, PROFILES, type ProfileName, type SimCase } from './case.ts';
-import { drawFullCase, FULL_PROFILES, type FullCase, type FullProfile } from './full-case.ts';
+import { drawFullCase, FULL_PROFILES, type FullCase, type FullProfile, withLargeRegion } from './full-case.ts';
 import { runFull } from './full-world.ts';
 import { drawGroupCase, GROUP_PROFILES, type GroupCase, type GroupProfile } from './group/case.ts';
 import { runGroup } from './group/history.ts';
@@ -70,7 +70,7 @@ const drawOwn = (profile: Exclude<AnyProfile, 'sweep'>, seed: number): WorldCase
       : isPd(profile)
         ? drawPdCase(seed, profile)
         : isFull(profile)
-          ? drawFullCase(profile, seed)
+          ? withLargeRegion(drawFullCase(profile, seed))
           : drawCase(profile, seed);
 
 export function runCase(simCase: WorldCase, options: { readonly trace?: boolean } = {}): Promise<RunResult> {

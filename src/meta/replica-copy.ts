@@ -25,6 +25,8 @@ export const parseCopies = (wire: readonly (Omit<ReplicaCopy, 'phase'> & { phase
 
 export const cannotCatchUp = (copy: ReplicaCopy): boolean => copy.isFallingBehind || copy.phase === 'abandoned';
 
+export const isCatchingUp = (copy: ReplicaCopy): boolean => copy.bytesPerSecond > 0 && !cannotCatchUp(copy);
+
 export const CANNOT_CATCH_UP_HINT =
   "write less to the region, split it, give the store a faster disk or link, or free space on the leader's store";
 

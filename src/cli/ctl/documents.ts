@@ -26,6 +26,7 @@ import { toPlainYaml } from '../output/document.ts';
 import { LIST_MODES, isMachineMode } from '../output/mode.ts';
 import type { Session } from '../session.ts';
 import { exportedDocument, exportText, inApplyOrder, isWorthKeeping } from '../../documents/export.ts';
+import { followCopies } from './document-copies.ts';
 import { readDocuments } from './document-file.ts';
 import { printDocument, watchDocuments } from './document-watch.ts';
 import {
@@ -66,7 +67,7 @@ const KINDS: Readonly<Record<string, DocumentKind | undefined>> = {
 const ONE_KIND_WORDS = 'partition, assignment, placement-rule, scheduler, stream, user, revocation or config';
 const KIND_WORDS = 'partition, assignment, placement-rule, scheduler, stream, user, revocation, config or all';
 
-/** Waiting without --timeout ends after this. */
+/** Without --timeout, a wait ends after this long without a copy that makes progress. */
 const WAIT_MS_DEFAULT = 600_000;
 
 function kindOf(word: string, allowsAll: boolean): DocumentKind | undefined {
@@ -269,6 +270,13 @@ async function waitSettled(
   const timer = setTimeout(() => ended.abort(), limitMs);
   const signal = AbortSignal.any([session.signal, ended.signal]);
   const shown = new Map<string, string>();
+  const following = followCopies(
+    session,
+    admin,
+    results,
+    signal,
+    () => void (session.isTimeoutGiven || timer.refresh()),
+  );
   try {
     for (const [name, { after }] of open) {
       if (
@@ -317,6 +325,8 @@ async function waitSettled(
     }
   } finally {
     clearTimeout(timer);
+    ended.abort();
+    await following;
   }
   if (session.signal.aborted) {
     throw new WaitEndedError(stoppedText(results, open));

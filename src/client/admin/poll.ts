@@ -25,6 +25,8 @@ export interface Poll<State> {
   readonly intervalMs: number;
   /** Without it, the wait has no deadline unless the caller gives one. */
   readonly defaultTimeoutMs?: number;
+  /** Asked shortly before the default timeout, which is postponed for as long as this returns true. */
+  readonly isProgressing?: (limits: CallOptions) => Promise<boolean>;
   /** What to do after a timeout. */
   readonly hint: string;
   readonly check: (limits: CallOptions) => Promise<Check<State>>;
@@ -34,21 +36,28 @@ export interface Poll<State> {
 export const CHECK_TIMEOUT_MS = 60_000;
 /** The time that the last check gets beyond the deadline, so that the error can say what is missing. */
 const LAST_CHECK_MS = 1_000;
+/** A wait that has outlasted its default timeout ends after one to two of these periods without progress. */
+const PROGRESS_MS = 60_000;
 
 export async function poll<State>(core: ClientCore, spec: Poll<State>, options: WaitOptions<State>): Promise<State> {
   requireKnownOptions(spec.name, options, ['timeoutMs', 'signal', 'onProgress']);
   const { clock } = core.env;
   const { signal, onProgress } = options;
-  const deadlineMs =
+  let deadlineMs =
     clock.monoMs() + (requireTimeoutMs(options.timeoutMs, 'timeoutMs') ?? spec.defaultTimeoutMs ?? Infinity);
   const checkTimeoutMs = Math.max(CHECK_TIMEOUT_MS, core.options.timeoutMs);
   for (;;) {
     const timeoutMs = Math.ceil(Math.min(checkTimeoutMs, Math.max(0, deadlineMs - clock.monoMs()) + LAST_CHECK_MS));
-    const { state, missing } = await spec.check({ timeoutMs, ...(signal === undefined ? {} : { signal }) });
+    const limits = { timeoutMs, ...(signal === undefined ? {} : { signal }) };
+    const { state, missing } = await spec.check(limits);
     if (missing === undefined) {
       return state;
     }
     await onProgress?.(state, missing);
+    const isDue = options.timeoutMs === undefined && clock.monoMs() >= deadlineMs - PROGRESS_MS;
+    if (isDue && (await spec.isProgressing?.(limits)) === true) {
+      deadlineMs += PROGRESS_MS;
+    }
     if (clock.monoMs() >= deadlineMs) {
       throw new DeadlineExceededError(missing, { hint: spec.hint });
     }

@@ -7,6 +7,7 @@
 import { compareBytes } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { formatNumberOf } from '../../base/units.ts';
+import { isCatchingUp } from '../../meta/replica-copy.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { DRAINED, REGION_BACKOFF_CAP_MS, STORE_BACKOFF_CAP_MS } from '../core/defaults.ts';
 import { DeadlineExceededError, InvalidArgumentError, RefusedError, UnavailableError } from '../core/errors.ts';
@@ -89,7 +90,7 @@ export class Waits {
 
   /**
    * Waits until a store has sent a new heartbeat and all of its replicas have caught up. Only then is it safe to stop the next store.
-   * The default timeout is ten minutes.
+   * The default timeout is ten minutes, and is extended while a replica of the store makes progress.
    */
   async storeResumed(store: Pick<StoreInfo, 'id'>, options: WaitOptions<StoreInfo> = {}): Promise<StoreInfo> {
     const id = idOf(store, 'store');
@@ -106,6 +107,10 @@ export class Waits {
       name: 'wait.storeResumed',
       intervalMs: STORE_POLL_MS,
       defaultTimeoutMs: RESUME_TIMEOUT_MS,
+      isProgressing: async (limits: CallOptions): Promise<boolean> => {
+        const { regions } = await this.#admin.regions({ ...limits, storeId: id, filter: 'pending-peer' });
+        return regions.some(({ copies = [] }) => copies.some((copy) => copy.storeId === id && isCatchingUp(copy)));
+      },
       hint,
       check,
     };

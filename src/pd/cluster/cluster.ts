@@ -290,7 +290,7 @@ export class Cluster {
       this.#judgedAtMs = nowMs;
       this.health = judgeStores(this.stores(), this.health, this.config, nowMs);
     }
-    this.incomingBytes.noteHeartbeat(stats.storeId);
+    this.incomingBytes.noteHeartbeat(stats.storeId, (id) => this.tree.get(id));
     this.#rulesAtHeartbeat.set(stats, this.#rules);
     return true;
   }

@@ -3,6 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, test } from 'vitest';
+import { followCopies } from '../../../src/cli/ctl/document-copies.ts';
 import { lineDiff } from '../../../src/cli/ctl/document-shapes.ts';
 import { toPlainYaml } from '../../../src/cli/output/document.ts';
 import { parseYaml, YamlError } from '../../../src/documents/yaml-reader.ts';
@@ -61,6 +62,35 @@ describe('files of documents', () => {
 });
 
 describe('commands about documents', () => {
+  test.each([
+    [{ kind: 'Partition', name: 'slow' }, ['slow'], 0],
+    [{ kind: 'Assignment', after: { spec: { type: 'InterWorkerMove', moveParams: { partition: 'a' } } } }, ['a'], 1],
+    [{ kind: 'Assignment', after: { spec: { mergeParams: { partitions: ['a', 'b'] } } } }, ['a', 'b'], 2],
+  ])('a wait for %j shows the copies of %j, and counts %i as progress', async (result, names, progressing) => {
+    const copy = { storeId: 4, phase: 'receiving', doneBytes: 1024, totalBytes: 4096, isFallingBehind: false };
+    const documents = Object.entries({ a: 1024, b: 1024, other: 1024, slow: 0 }).map(([name, bytesPerSecond]) => ({
+      metadata: { name },
+      regions: [{ copies: [{ ...copy, bytesPerSecond }] }],
+    }));
+    const ended = new AbortController();
+    const list = (): Promise<unknown> => Promise.resolve({ documents }).finally(() => ended.abort());
+    const lines: string[] = [];
+    let progress = 0;
+    const session = { printer: { note: (line: string) => Promise.resolve(lines.push(line)) } };
+    await followCopies(
+      session as never,
+      { documents: { list } } as never,
+      [result as never],
+      ended.signal,
+      () => progress++,
+      1,
+    );
+    expect(lines.map((line) => line.split(' at ')[0])).toEqual(
+      names.map((name) => `partition/${name}: copied 1.0 KiB of 4.0 KiB`),
+    );
+    expect(progress).toBe(progressing);
+  });
+
   test('Ctrl-C while apply waits says what is applied, and is no error', async () => {
     const fake = new FakeDocuments();
     fake.isUnsettled = true;

@@ -11,7 +11,7 @@ import {
   DeadlineExceededError,
   InvalidArgumentError,
 } from '../../../src/client/core/errors.ts';
-import { FakeAdmin } from '../cli/fake-admin.ts';
+import { FakeAdmin, region } from '../cli/fake-admin.ts';
 import { VirtualClock } from './virtual-clock.ts';
 
 const PAUSE = { sinceUnixMs: 0, untilUnixMs: 60_000, actor: 'ada', reason: '' };
@@ -82,6 +82,23 @@ test('storeResumed accepts neither an old heartbeat, nor one of the stopping pro
     ...Array<string>(3).fill('waiting for the next report of store 3'),
     'store 3 is back; 2 of its replicas are catching up',
   ]);
+});
+
+test.each([
+  ['that progresses for 20 minutes', {}, undefined, 21],
+  ['that progresses, with a given timeout', {}, 300_000, 5],
+  ['that stands still', { bytesPerSecond: 0 }, undefined, 10],
+  ['that falls behind', { isFallingBehind: true }, undefined, 10],
+  ['to another store', { storeId: 2 }, undefined, 10],
+])('the timeout of storeResumed during a copy %s', async (_, change, timeoutMs, minutes) => {
+  const { pd, admin, clock } = await setUp();
+  const startMs = clock.monoMs();
+  const rates = { bytesPerSecond: 1, logBytesPerSecond: 0, isFallingBehind: false };
+  const copies = [{ storeId: 3, phase: 'receiving', doneBytes: 1, totalBytes: 2, ...rates, ...change }];
+  pd.storeMaintenance.looks.set(3, [{ lastHeartbeatAgeMs: 0, pendingPeerCount: 1 }]);
+  pd.filtered = () => (clock.monoMs() - startMs < 19.5 * 60_000 ? [{ ...region(2, '', ''), copies }] : []);
+  await expect(clock.drive(admin.wait.storeResumed({ id: 3 }, { timeoutMs }))).rejects.toThrow('catching up');
+  expect(Math.round((clock.monoMs() - startMs) / 60_000)).toBe(minutes);
 });
 
 test('a wait gives up at its timeout and says what is missing', async () => {

@@ -45,6 +45,34 @@ test.each([
   expect(repairs(world)).toEqual(ids);
 });
 
+test.each([
+  ['receiving', 6 * GIB, [1, 2]],
+  ['receiving', 3 * GIB, [1]],
+  ['installing', 0, [1, 2]],
+] as const)(
+  'a store with 4 GiB to spare that is %s a region of 8 GiB, at %i bytes, has the repairs %j',
+  (phase, doneBytes, ids) => {
+    const world = worldOf({}, [1, 2, 3, 4], [[8 * GIB, '124'], ...repeated(1, 64 * MIB, '124')]);
+    const lose = (id: number): void => {
+      const truth = world.truth(id);
+      const epoch = { ...truth.region.epoch, confVer: 2 };
+      truth.region = { ...truth.region, epoch, peers: truth.region.peers.slice(0, 2) };
+      world.report(id);
+    };
+    world.beat(4, { availableBytes: GIB });
+    lose(1);
+    expect(repairs(world)).toEqual([1]);
+    world.take().forEach((command) => world.execute(command));
+    world.truth(1).pending.add(3);
+    const rates = { bytesPerSecond: MIB, logBytesPerSecond: 0, isFallingBehind: false };
+    const copies = [{ storeId: 3, phase, doneBytes, totalBytes: 8 * GIB, ...rates }];
+    world.placement.onRegionHeartbeat({ ...world.heartbeatOf(1), copies });
+    world.beat(3, { availableBytes: 24 * GIB });
+    lose(2);
+    expect(repairs(world)).toEqual(ids);
+  },
+);
+
 test('usual regions are balanced although a huge one raises the average size', () => {
   const world = worldOf({}, [1, 2, 3, 4, 5, 6, 7], [[8 * GIB, '123'], ...repeated(12, 64 * MIB, '456')]);
   for (let second = 0; second < 60; second++) {

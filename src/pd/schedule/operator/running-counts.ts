@@ -50,7 +50,7 @@ export class RunningCounts {
     for (const use of limitUses(operator.steps, operator.sizeBytes)) {
       if (use.direction === 'add') {
         const key = this.#keyOf(use, operator.limitKind);
-        this.#cluster.incomingBytes.add(use.storeId, operator.sizeBytes, change);
+        this.#cluster.incomingBytes.add(use.storeId, operator.regionId, operator.sizeBytes, change);
         this.#copies.set(key, (this.#copies.get(key) ?? 0) + change * Math.max(COPY_COST_MIN, use.tokens));
       }
     }

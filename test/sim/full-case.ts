@@ -289,7 +289,7 @@ const scaled = (config: FullConfig): FullConfig => ({
   hasLargeRegion: true,
   splitKeys: 0,
   snapshotChunkBytes: Math.max(1_024, config.snapshotChunkBytes),
-  raftstore: { ...SMALL_REGIONS, splitCheckMs: 1_500 },
+  raftstore: { ...SMALL_REGIONS, logGcSizeLimitBytes: SMALL_SPLIT_BYTES, splitCheckMs: 1_500 },
   placement: { regionMaxSizeBytes: SMALL_REGIONS.regionMaxSizeBytes, mergeSourceSizeMaxBytes: SMALL_SPLIT_BYTES / 4 },
 });
 

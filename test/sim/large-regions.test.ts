@@ -1,5 +1,6 @@
 /** Regions of fifty times the split size are moved, repaired and merged. The limits of a region and of operators are scaled down. */
 import { expect, test } from 'vitest';
+import { regionId } from '../../src/base/ids.ts';
 import { KIB } from '../../src/base/units.ts';
 import { all, prefix } from '../../src/index.ts';
 import { CalmCluster } from './calm-cluster.ts';
@@ -15,7 +16,7 @@ const SCALED: Partial<FullConfig> = {
   snapshotChunkBytes: 16 * KIB,
   maxSizePerMsgBytes: 256 * KIB,
   logGcCountLimit: 40,
-  raftstore: { ...REGIONS, splitCheckMs: 1_500 },
+  raftstore: { ...REGIONS, logGcSizeLimitBytes: SPLIT_BYTES, splitCheckMs: 1_500 },
   placement: {
     regionMaxSizeBytes: REGIONS.regionMaxSizeBytes,
     mergeSourceSizeMaxBytes: SPLIT_BYTES / 4,
@@ -156,10 +157,17 @@ test('a store that has missed the merge of two large regions receives their unio
       holds.forEach((hold) => cluster.failpoints.delete(hold));
       await calm.until(async () => (await calm.region('a')).id === (await calm.region('b')).id);
       const { id } = await calm.region('a');
-      await underWrites(calm, ['a/0', 'b/0'], () => calm.sleep(15_000));
+      const logOn = ({ store }: Machine) => store!.mailboxes.replicaOf(regionId(id))!.node;
+      while (logOn(calm.machineOf((await calm.region('a')).leader)).firstIndex <= logOn(away).lastIndex + 1) {
+        await Promise.all(['a/0', 'b/0'].map((key) => db.put(key, new Uint8Array(ROW_BYTES))));
+        await calm.sleep(100);
+      }
+      await calm.until(async () => (await calm.region('a')).pendingPeers.length > 0);
       const installations = (): number => cluster.hits.get('snapshot::before-install') ?? 0;
       const before = installations();
       slowDown(calm, away, 400_000);
+      // Otherwise its connections would still deliver the entries that were sent before the log was truncated.
+      cluster.crashStore(away.id, 'kill');
       reconnect();
       await underWrites(calm, ['a/0', 'b/0'], () =>
         calm.until(async () => (await calm.region('a')).pendingPeers.length === 0),

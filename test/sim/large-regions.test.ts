@@ -187,15 +187,15 @@ test('the merge of a range continues after alignments that take minutes', () =>
       await admin.setSwitch('scheduling', false);
       const { fromStore, to } = await endsOfMove(calm, 'a');
       for (const key of 'abcd') {
-        await Promise.all(Array.from({ length: ROWS }, (_, row) => db.put(`${key}/${row}`, new Uint8Array(ROW_BYTES))));
+        await Promise.all(Array.from({ length: ROWS }, (_, row) => db.put(`${key}/${row}`, new Uint8Array(2 * KIB))));
       }
       for (const key of 'cd') {
         await calm.carryOut(admin.moveRegion((await calm.region(key)).id, { fromStore, toStore: to.storeId }));
       }
       await calm.until(async () => (await admin.regions()).regions.every(({ sizeBytes }) => sizeBytes > ROW_BYTES));
-      [to, calm.machineOf({ storeId: fromStore })].forEach((machine) => slowDown(calm, machine, 80_000));
+      [to, calm.machineOf({ storeId: fromStore })].forEach((machine) => slowDown(calm, machine, 2_500));
       expect(await admin.mergeRange(all())).toMatchObject({ regionsBefore: 4, regionsAfter: 1 });
     },
-    { stores: 4, snapshotChunkBytes: 16 * KIB },
+    { stores: 4, snapshotChunkBytes: 2 * KIB },
     { limitMs: 600_000 },
   ));

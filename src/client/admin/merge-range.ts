@@ -53,7 +53,7 @@ const NAME = 'mergeRange';
 const POLL_MS = 25;
 /** The delay before the next round if no merge could start. */
 const BLOCKED_MS = 500;
-/** The call gives up if the range has neither fewer merges nor fewer bytes to copy left for this long, and no merge runs. */
+/** The call gives up if the range has not become fewer regions for this long, and no merge runs. */
 const STALL_MS = 60_000;
 
 function rangeOf(target: MergeRangeTarget): KeyRange {
@@ -94,7 +94,6 @@ export class RangeMerge {
   #keepPlain = false;
   #running: number[] = [];
   #fewestLeft = Infinity;
-  #fewestBytesLeft = Infinity;
   #progressMs = 0;
   #nextRoundMs = 0;
   #obstacle: Error | undefined;
@@ -208,10 +207,8 @@ export class RangeMerge {
     const round = await this.#request({ start: this.#start, end }, isStalled, limits);
     this.#pages[0] = { ...round, nextStart };
     this.#running = round.operatorIds;
-    const hasAligned = round.merges === this.#fewestLeft && round.bytesToCopy < this.#fewestBytesLeft;
-    if (round.merges < this.#fewestLeft || hasAligned) {
-      [this.#fewestLeft, this.#fewestBytesLeft] = [round.merges, round.bytesToCopy];
-      [this.#progressMs, this.#obstacle] = [nowMs, undefined];
+    if (round.merges < this.#fewestLeft) {
+      [this.#fewestLeft, this.#progressMs, this.#obstacle] = [round.merges, nowMs, undefined];
     } else if (isStalled) {
       throw this.#failure();
     }

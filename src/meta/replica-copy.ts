@@ -9,7 +9,7 @@ export interface ReplicaCopy {
   readonly phase: (typeof PHASES)[number];
   /** The finished part of the phase. */
   readonly doneBytes: number;
-  /** An estimate of the whole phase. */
+  /** An estimate of the whole phase. It is 0 while the leader has not measured the region. */
   readonly totalBytes: number;
   /** The recent rate of the phase. */
   readonly bytesPerSecond: number;
@@ -45,6 +45,9 @@ export function describeCopy(copy: ReplicaCopy, series = { before: 0, count: 1 }
   if (phase === 'abandoned') {
     const cause = copy.isFallingBehind ? '' : ', and the leader has no space for more of it';
     return `${store} cannot catch up: it takes in ${rate}, while ${growth}${cause}; the copy is repeated after a pause, or when the writes slow down`;
+  }
+  if (phase === 'receiving' && totalBytes === 0) {
+    return `copied ${formatBytes(doneBytes)} at ${rate} to ${store}; the region is still being measured`;
   }
   if (phase === 'receiving') {
     const [copied, total] = [series.before * totalBytes + doneBytes, series.count * totalBytes];

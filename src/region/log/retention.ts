@@ -1,6 +1,7 @@
 /** How much log a leader keeps for followers that lag. The limits follow the region's size, as far as the disk allows. */
-import { isLarge, reviewCopies } from '../snapshot/catch-up.ts';
 import type { Replica } from '../replica.ts';
+import { reviewCopies } from '../snapshot/catch-up.ts';
+import { isLarge } from '../split/limits.ts';
 
 /** For a snapshot or a merge, the log may grow to this multiple of its limit or of the region, whichever is more. */
 const GRACE_FACTOR = 3;

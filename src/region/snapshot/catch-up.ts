@@ -13,6 +13,7 @@ import { COPY_PROGRESS_LEVEL } from '../../meta/feature-level.ts';
 import type { Peer } from '../../meta/region.ts';
 import type { ReplicaCopy } from '../../meta/replica-copy.ts';
 import type { Replica } from '../replica.ts';
+import { isLarge } from '../split/limits.ts';
 import { Copy } from './copy.ts';
 import { snapshotsOf } from './state.ts';
 
@@ -24,9 +25,6 @@ const STALLED_TIMEOUTS = 60;
 const REPORT_TICKS = 3;
 
 const timeoutMsOf = ({ ctx: { config } }: Replica): number => config.electionTicks * config.tickMs;
-
-/** A copy of a large region is too expensive to repeat. */
-export const isLarge = ({ size, ctx }: Replica): boolean => size.bytes > ctx.config.regionMaxSizeBytes;
 
 // ---------------------------------------------------------------------------------------------- the follower
 

@@ -149,7 +149,7 @@ export class Copy {
         storeId: this.storeId,
         phase: this.phase,
         doneBytes,
-        totalBytes: doneBytes + this.#leftBytes,
+        totalBytes: this.phase === 'receiving' && this.sizeBytes === 0 ? 0 : doneBytes + this.#leftBytes,
         bytesPerSecond: rateOf(this.#samples, 'doneBytes'),
         logBytesPerSecond: rateOf(this.#samples, 'logBytes'),
         isFallingBehind: this.isFallingBehind,

@@ -12,6 +12,7 @@
  *                                                     ─ persisted ─►         accept.ts
  *                                                     staged data move in    install.ts
  *                                                     ─ snapshot-installed ─► accept.ts   applies again
+ *   keeps its log meanwhile         catch-up.ts       reports its progress
  * ```
  */
 import type { Region } from '../../meta/region.ts';

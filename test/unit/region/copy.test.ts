@@ -1,5 +1,6 @@
 /** The rates of a follower that is catching up, and the pause after a copy that was abandoned. */
 import { expect, test } from 'vitest';
+import { describeCopy } from '../../../src/meta/replica-copy.ts';
 import { Copy } from '../../../src/region/snapshot/copy.ts';
 
 const TO = { id: 12, storeId: 2 };
@@ -61,6 +62,18 @@ test.each([
   const copy = started(0);
   copy.abandon(replay(copy, 0, 40, 100, 50));
   expect(copy.isPaused(replay(copy, 41, 35, logRate, 0))).toBe(expected);
+});
+
+test('the snapshot of a region that has not been measured has no total', () => {
+  const copy = new Copy(TO, 9, { nowMs: 0, timeoutMs: 1000 }, undefined);
+  for (const second of [0, 1, 2]) {
+    copy.reported = { atMs: second * 1000, untilMs: Infinity, index: 9, bytes: second * 100 };
+    copy.sample(second * 1000, 0, 0);
+  }
+  expect(describeCopy(copy.report())).toBe('copied 200 B at 100 B/s to store 2; the region is still being measured');
+  copy.sizeBytes = 900;
+  copy.sample(2000, 0, 0);
+  expect(describeCopy(copy.report())).toBe('copied 200 B of 900 B at 100 B/s, now to store 2; about 7.0s left');
 });
 
 test('a follower makes progress only while it comes further', () => {

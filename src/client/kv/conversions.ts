@@ -1,12 +1,13 @@
 /**
  * Finds the conversions of a schema that cannot be repeated, such as euros to cents. Writing their output back would convert it a
- * second time. Defaults, trimming and computed fields can be repeated.
+ * second time. A read calls the schema once and remembers what it returns. All trials wait for a write that converts something.
  */
 import { copyBytes } from '../../base/bytes.ts';
-import { hasWarned, processWide, warnOnce } from '../../env/real/real-process.ts';
+import { MIB } from '../../base/units.ts';
+import { processWide, warnOnce } from '../../env/real/real-process.ts';
 import type { Codec } from './codecs.ts';
 import { type Difference, differences, fieldText } from './differences.ts';
-import { findNested, isPromise } from './promises.ts';
+import { isPromise } from './promises.ts';
 
 /** Holds the {@link Conversions} of a codec whose writes need the checks of `write-back.ts`. */
 export const CONVERSIONS: unique symbol = Symbol.for('braidkv.conversions');
@@ -18,29 +19,13 @@ export const WAYS_OUT =
   'give the codec the option encode, which turns the output back into the input, or the option strict, which refuses such values';
 
 /**
- * The fields that must not be written back, for each object that a read has returned. It may be written through any other codec.
- * `after` is the result of the second conversion, if that is known.
+ * The fields that a read has converted, for each object that it has returned. `before` is the output, and `after` the stored input.
+ * The object may be written through any other codec.
  */
-export const convertedFields: WeakMap<object, Difference[]> = processWide('converted-fields', () => new WeakMap());
+export const convertedFields: WeakMap<object, Difference[]> = processWide('read-conversions', () => new WeakMap());
 
-const WARNING = 'BRAID_SCHEMA_CONVERTS';
-
-/** Whether the value contains a field from a read whose second conversion is known. There are none before the warning. */
-export const hasConvertedFields = (value: unknown): boolean =>
-  hasWarned(WARNING) &&
-  findNested(
-    value,
-    (part) => convertedFields.get(part as object)?.some(({ after }) => after !== undefined) === true,
-  ) !== undefined;
-
-/** Defaults and parsed numbers say nothing about the other conversions of their field, so each kind has its own trials. */
-const kindOf = ({ name, before: output, after: input }: Difference): string =>
-  `${name} ${typeof input} ${typeof input === 'string' && Number(input) === output}`;
-
-/** A field whose conversion was repeatable this often is no longer tried, so that reads stay cheap. */
-const TRIALS_MAX = 100;
-/** The keys of a record are field names too, so their number needs a limit. */
-const NAMES_MAX = 1_000;
+/** So many reads show whether a function converts its argument in place, and at most so many, or about a MiB, wait for a write's trials. */
+const SAMPLES = 100;
 
 /** Returns what a read of these bytes would return, or undefined if the codec refuses them or is asynchronous. */
 export function tryRead(codec: Codec<unknown>, bytes: () => Uint8Array): unknown {
@@ -60,7 +45,7 @@ export function tryRead(codec: Codec<unknown>, bytes: () => Uint8Array): unknown
 export function changedByWriteBack(
   codec: Codec<unknown>,
   bytes: Uint8Array,
-  output: unknown,
+  output: unknown = tryRead(codec, () => bytes),
 ): Difference[] | undefined {
   const again = tryRead(codec, () => codec.encode(output));
   const changed = again === undefined ? undefined : differences(output, again);
@@ -75,67 +60,54 @@ export function changedByWriteBack(
 
 /** What the values of one codec have shown about its schema. */
 export class Conversions {
+  /** A read has converted a field. */
+  converts = false;
   isUnrepeatable = false;
-  /** Encodes a value as it is given, without the defaults that a write adds. */
-  readonly trial: Codec<unknown>;
   /** Reads and writes the input of the schema. */
   readonly format: Codec<unknown>;
-  readonly #isExact: boolean;
-  readonly #trials = new Map<string, number>();
+  /** Writes an output and reads through the schema, without defaults or further checks. */
+  readonly trial: Codec<unknown>;
+  /** The latest reads that have converted something. Only a codec with the option `strict` or `encode` keeps them. */
+  readonly #untried: Uint8Array[] | undefined;
+  #reads = 0;
 
-  /**
-   * @param trial writes an output and reads through the schema, without any further checks
-   * @param isExact the codec has the option `strict` or `encode`
-   */
   constructor(format: Codec<unknown>, trial: Codec<unknown>, isExact: boolean) {
     this.format = format;
     this.trial = trial;
-    this.#isExact = isExact;
+    this.#untried = isExact ? [] : undefined;
   }
 
   /** Reads `bytes` with `format`, and returns what `convert` makes of them. */
   read<T>(bytes: Uint8Array, convert: (input: unknown) => T): T {
-    const { format } = this;
-    const input = format.decode(bytes);
+    const input = this.format.decode(bytes);
     const output = convert(input);
     // A function that returns its argument may have converted it in place.
-    if ((output !== input || this.#isDue('')) && !isPromise(output)) {
-      this.note(bytes, output === input ? format.decode(bytes) : input, output);
+    if (output === input && !this.converts && ++this.#reads > SAMPLES) {
+      return output;
+    }
+    const changed = isPromise(output) ? [] : differences(output, output === input ? this.format.decode(bytes) : input);
+    if (changed.length > 0) {
+      this.#untried?.splice(0, this.#untried.push(copyBytes(bytes)) - Math.min(SAMPLES, Math.ceil(MIB / bytes.length)));
+    }
+    // A field that the input lacks is computed, and not converted.
+    for (const field of changed.filter(({ before, after }) => before !== undefined && after !== undefined)) {
+      this.converts = true;
+      if (convertedFields.get(field.owner)?.push(field) === undefined) {
+        convertedFields.set(field.owner, [field]);
+      }
     }
     return output;
   }
 
-  note(bytes: Uint8Array, input: unknown, output: unknown): void {
-    const converted = differences(output, input);
-    if (converted.filter((field) => this.#isDue(kindOf(field))).length === 0) {
-      return;
-    }
-    // The option `encode` may change its argument in place, so it must not get the object that the read returns.
-    const tried = this.#isExact ? tryRead(this.trial, () => bytes) : output;
-    const changed = changedByWriteBack(this.trial, bytes, tried);
-    const [first] = changed ?? converted;
-    this.isUnrepeatable ||= first !== undefined;
-    if (first !== undefined && !this.#isExact) {
-      warnOnce(
-        WARNING,
-        `A schema converts ${fieldText(first.path)}, so a value that was read cannot safely be written back: ${WAYS_OUT}.`,
-      );
-      // The schema computes a field that the input lacks, so it does not convert that field.
-      const computed = new Set(converted.filter(({ after }) => after === undefined).map(({ path }) => path));
-      const affected = changed ?? converted.map((field) => ({ ...field, after: undefined }));
-      for (const field of affected.filter(({ path }) => !computed.has(path))) {
-        const fields = convertedFields.get(field.owner) ?? [];
-        fields.push(field);
-        convertedFields.set(field.owner, fields);
+  /** Call this for a write that converts something. It finds out whether this value or a recent read shows an unrepeatable conversion. */
+  examine(encoded: Uint8Array): void {
+    for (const bytes of this.#untried?.splice(0) ?? [encoded]) {
+      const changed = this.isUnrepeatable ? [] : changedByWriteBack(this.trial, bytes);
+      this.isUnrepeatable ||= changed?.length !== 0;
+      if (changed?.length !== 0 && this.#untried === undefined) {
+        const text = `A schema converts ${fieldText(changed?.[0]?.path ?? '')}, so a value that was read cannot safely be written back`;
+        warnOnce('BRAID_SCHEMA_CONVERTS', `${text}: ${WAYS_OUT}.`);
       }
     }
-  }
-
-  #isDue(name: string): boolean {
-    const trials = this.#trials.get(name) ?? 0;
-    if (trials < TRIALS_MAX && (trials > 0 || this.#trials.size < NAMES_MAX)) {
-      this.#trials.set(name, trials + 1);
-    }
-    return trials < TRIALS_MAX || this.isUnrepeatable || this.#isExact;
   }
 }

@@ -99,6 +99,14 @@ export function differences(first: unknown, second: unknown): Difference[] {
   return found;
 }
 
+/** Returns the paths at which two values differ, and those of the objects around them. The empty path is among them only if the values differ as wholes. */
+export const changedPaths = (first: unknown, second: unknown): Set<string> =>
+  new Set(
+    differences(first, second).flatMap(({ path }) =>
+      path.split('.').map((_, i, names) => names.slice(0, i + 1).join('.')),
+    ),
+  );
+
 export const areSame = (first: unknown, second: unknown): boolean => differences(first, second).length === 0;
 
 export const fieldText = (path: string): string => (path === '' ? 'the value' : `the field ${path}`);

@@ -8,7 +8,7 @@ import { utf8 } from '../../base/bytes.ts';
 import { hasWarned, warnOnce } from '../../env/real/real-process.ts';
 import { type Codec, READS_COUNTERS, utf8Codec } from './codecs.ts';
 import { CONVERSIONS, Conversions } from './conversions.ts';
-import { CodecError, InvalidArgumentError } from '../core/errors.ts';
+import { briefOf, CodecError, InvalidArgumentError } from '../core/errors.ts';
 import { refuseStrayFields } from '../core/stray-fields.ts';
 import { findNested, refuseNestedPromise } from './promises.ts';
 import {
@@ -28,7 +28,7 @@ import {
 export type JsonNumbers = 'exact' | 'bigint' | 'nearest';
 
 export interface JsonOptions<T, I = unknown> extends SchemaOptions<T, I> {
-  /** Receives each value that is read, and returns it as the desired type or throws. It does not check writes; `schema` does. */
+  /** Receives each value that is read, and returns it as the desired type or throws. It checks writes only with `strict` or `encode`. */
   readonly validate?: ((value: unknown) => T) | undefined;
   /** Default: `exact`. With `bigint`, the codec can also encode bigints. */
   readonly numbers?: JsonNumbers | undefined;
@@ -38,6 +38,9 @@ const LOSS_WARNING = 'BRAID_JSON_LOSS';
 
 /** With `encode`, writes take only the output of the schema. */
 export function json<T, I = unknown>(how: JsonOptions<T, I> & WithEncode<T, I>): Codec<T>;
+export function json<T>(
+  how: JsonOptions<T> & { readonly validate: (value: unknown) => T; readonly encode: (output: T) => unknown },
+): Codec<T>;
 /** A schema can be passed with or without braces. */
 export function json<T, I = unknown>(
   schema: Schema<T, I> | { readonly schema: Schema<T, I> },
@@ -114,15 +117,20 @@ export function json<T>(given: Schema<T> | ((value: unknown) => T) | JsonOptions
     },
   };
   const quiet: Codec<T> = { ...format, encode: (value) => utf8(textOf(value) ?? '') };
-  if (needsSchema(options)) {
+  if (validate === undefined && needsSchema(options)) {
     return withSchema(format, options, quiet);
   }
-  const codec = validate === undefined ? format : withValidate(format, validate, quiet);
+  const codec = validate === undefined ? format : withValidate(format, validate, quiet, options);
   return Object.defineProperty(codec, READS_COUNTERS, { value: true });
 }
 
-function withValidate<T>(format: Codec<T>, validate: (value: unknown) => T, quiet: Codec<T>): Codec<T> {
-  const convert = (input: unknown): T => {
+function withValidate<T>(
+  format: Codec<T>,
+  validate: (value: unknown) => T,
+  quiet: Codec<T>,
+  options: JsonOptions<T>,
+): Codec<T> {
+  const read = (input: unknown): T => {
     const value = validate(input);
     if (value === undefined) {
       throw new CodecError('the validate function of json returned nothing, but its result is used as the value', {
@@ -131,8 +139,18 @@ function withValidate<T>(format: Codec<T>, validate: (value: unknown) => T, quie
     }
     return value;
   };
-  const conversions = new Conversions(format, { ...quiet, decode: (bytes) => convert(format.decode(bytes)) }, false);
-  const codec: Codec<T> = { ...format, decode: (bytes) => conversions.read(bytes, convert) };
+  if (needsSchema(options)) {
+    const check = (input: unknown): unknown => {
+      try {
+        return { value: read(input) };
+      } catch (cause) {
+        return { issues: [{ message: briefOf(cause) }] };
+      }
+    };
+    return withSchema(format, { ...options, schema: { '~standard': { version: 1, validate: check } } }, quiet);
+  }
+  const conversions = new Conversions(format, { ...quiet, decode: (bytes) => read(format.decode(bytes)) }, false);
+  const codec: Codec<T> = { ...format, decode: (bytes) => conversions.read(bytes, read) };
   return Object.assign(codec, { [CONVERSIONS]: conversions });
 }
 

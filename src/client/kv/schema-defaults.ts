@@ -1,63 +1,79 @@
-/** Stores the defaults that a schema has filled in, because the next read could generate another id or time. */
-import { copyBytes } from '../../base/bytes.ts';
+/**
+ * Stores the defaults that a schema has filled in, because the next read could generate another id or time. A field that the schema
+ * computes is never stored, because it may be a secret. The schema ignores what is stored in the place of such a field.
+ */
+import { types } from 'node:util';
 import { warnOnce } from '../../env/real/real-process.ts';
 import type { Codec } from './codecs.ts';
 import { tryRead } from './conversions.ts';
-import { areSame, type Difference, differences, fieldText } from './differences.ts';
+import { changedPaths, type Difference, fieldText } from './differences.ts';
 
-export const isAdded = ({ before, after }: Difference): boolean => (before ?? null) === null && after !== undefined;
+export const isAdded = ({ before, after, owner }: Difference): boolean =>
+  before === undefined && after !== undefined && !Array.isArray(owner);
 
-const asNonsense = (field: Difference): Difference => ({ ...field, after: [[]] });
+/** Returns another value of the same form, which a schema that declares the field is likely to accept. */
+function nearMiss(value: unknown): unknown {
+  if (typeof value === 'string') {
+    return value.replace(/\d(?=\D*$)|[a-z](?=[^a-z\d]*$)|$/i, (last) =>
+      /\d/.test(last) ? `${Number(last !== '1')}` : last === 'a' ? 'b' : 'a',
+    );
+  }
+  if (value instanceof Object && Object.keys(value).length > 0 && !ArrayBuffer.isView(value)) {
+    const fields = Object.entries(value).map(([name, field]) => [name, nearMiss(field)]);
+    return Array.isArray(value) ? fields.map(([, field]) => field) : Object.fromEntries(fields);
+  }
+  if (types.isDate(value)) {
+    const later = structuredClone(value);
+    later.setTime(value.getTime() + 1000);
+    return later;
+  }
+  return typeof value === 'number' ? value + 1 : !value;
+}
 
-/** Returns `bytes` with the defaults of `output`, which `trial` has read from them. */
-export function withDefaults(
-  format: Codec<unknown>,
-  trial: Codec<unknown>,
-  bytes: Uint8Array,
-  output: unknown,
-): Uint8Array {
-  const input = format.decode(copyBytes(bytes));
-  const filled = differences(input, output).filter(isAdded);
-  // A null is the program's own value, so it is replaced only if each read would generate something else for it.
-  const again = filled.some(({ before }) => before === null) ? tryRead(trial, () => bytes) : input;
-  const readAgain = new Map(differences(input, again).map(({ path, after }) => [path, after]));
-  const added = filled.filter(({ path, owner, before, after }) =>
-    before === null ? !areSame(after, readAgain.get(path)) : !Array.isArray(owner),
-  );
-  /** Returns the encoding of the input with these fields, and leaves the input as it was. */
+/**
+ * Returns the encoding of `input` with those of the added fields that are defaults.
+ * @param trial writes the input of the schema as it is, and reads through the schema
+ */
+export function withDefaults(trial: Codec<unknown>, input: unknown, added: Difference[], output: unknown): Uint8Array {
   const encodeWith = (fields: readonly Difference[]): Uint8Array => {
     fields.forEach(({ owner, name, after }) => Reflect.set(owner, name, after));
     try {
       return trial.encode(input);
     } finally {
-      fields.forEach(({ owner, name, before }) =>
-        before === null ? Reflect.set(owner, name, null) : Reflect.deleteProperty(owner, name),
-      );
+      fields.forEach(({ owner, name }) => Reflect.deleteProperty(owner, name));
     }
   };
-  const changedWith = (fields: readonly Difference[]): string[] => {
-    const result = tryRead(trial, () => encodeWith(fields));
-    return differences(output, result).map(({ path }) => path);
-  };
-  // Fields that the schema computes do not depend on what is stored in their place.
-  if (changedWith(added.map(asNonsense)).length === 0) {
-    return bytes;
+  /** The empty path means that the schema refuses the value. */
+  const changedWith = (fields: readonly Difference[]): Set<string> =>
+    changedPaths(
+      output,
+      tryRead(trial, () => encodeWith(fields)),
+    );
+  // The same field of all elements is tried at once, so that a long list takes linear time.
+  const groups = new Map<string, Difference[]>();
+  for (const field of added) {
+    const key = `${field.name} ${Object.keys(field.owner).join()}`;
+    groups
+      .set(key, groups.get(key) ?? [])
+      .get(key)
+      ?.push(field);
   }
-  if (changedWith(added).length === 0) {
-    return encodeWith(added);
-  }
-  // Some field is no valid input, or would be converted again. Each name is kept if it changes nothing that is steady without it.
   let kept: Difference[] = [];
-  for (const name of new Set(added.map((field) => field.name))) {
-    const named = added.filter((field) => field.name === name);
-    const tried = [...kept, ...named];
-    const unsteady = new Set(changedWith(kept));
-    tried.forEach(({ path }) => unsteady.delete(path));
-    const isHarmless = (fields: Difference[]): boolean => changedWith(fields).every((path) => unsteady.has(path));
-    kept = isHarmless(tried) && !isHarmless([...kept, ...named.map(asNonsense)]) ? tried : kept;
+  for (const group of groups.values()) {
+    const probe = (make: (value: unknown) => unknown): Set<string> =>
+      changedWith(group.map((field) => ({ ...field, after: make(field.after) })));
+    const missed = probe(nearMiss);
+    const probed = missed.has('') ? probe(() => [[]]) : missed;
+    const defaults = group.filter(({ path }) => probed.has('') || probed.has(path));
+    // A default may be no valid input, or be converted again. It is stored if that changes nothing that is steady without it.
+    const changed = defaults.length === 0 ? [] : [...changedWith([...kept, ...defaults])];
+    const unsteady = changed.length === 0 ? new Set() : changedWith(kept);
+    defaults.forEach(({ path }) => unsteady.delete(path));
+    kept = changed.every((path) => unsteady.has(path)) ? [...kept, ...defaults] : kept;
   }
   // Standard Schema shows only the output, so the input of a default that is converted further cannot be known.
-  const [lost] = changedWith(kept);
+  const unstable = kept.length === added.length ? new Set() : changedWith(kept);
+  const lost = added.find(({ path }) => unstable.has(path))?.path;
   if (lost !== undefined) {
     warnOnce(
       'BRAID_SCHEMA_DEFAULT',

@@ -2,12 +2,12 @@
 import { copyBytes } from '../../base/bytes.ts';
 import type { Optional } from '../../base/optional.ts';
 import { argumentText } from '../core/argument-text.ts';
-import { CodecError, InvalidArgumentError } from '../core/errors.ts';
+import { briefOf, CodecError, InvalidArgumentError } from '../core/errors.ts';
 import { requireFlag } from '../core/stray-fields.ts';
 import { type Codec, encodeWith } from './codecs.ts';
 import { CONVERSIONS, Conversions, tryRead } from './conversions.ts';
 import { isAdded, withDefaults } from './schema-defaults.ts';
-import { type Difference, differences, fieldText } from './differences.ts';
+import { changedPaths, type Difference, differences, fieldText } from './differences.ts';
 import { isPromise } from './promises.ts';
 
 /** A schema of any library that implements Standard Schema, such as Zod, Valibot or ArkType. It must validate synchronously. */
@@ -96,18 +96,24 @@ function outputOf<T>(schema: Schema<T>, input: unknown, use: 'read' | 'write' | 
       });
 }
 
-/** Returns the encoding of `output`. @throws InvalidArgumentError if a read of it would return anything else */
-function encodeExactly(trial: Codec<unknown>, output: unknown): Uint8Array {
-  const again = tryRead(trial, () => trial.encode(output));
-  refuseChange(differences(output, again)[0]);
-  return trial.encode(output);
-}
-
 function refuseChange(field: Difference | undefined): void {
   if (field !== undefined) {
     const hint = 'give the codec an option encode that exactly reverses the conversions of its schema';
     throw mismatch(`${fieldText(field.path)} would not read back unchanged`, hint, { field: field.path });
   }
+}
+
+/**
+ * Returns a field of `value` that reads back as something else because the option `encode` or the format has changed or lost it. If
+ * the schema makes the same of the field as it was passed, the difference is the schema's own normalization.
+ * @param input the stored form of `value`, which this function changes
+ */
+function findAltered(schema: Schema<unknown>, value: unknown, input: unknown, output: unknown): Difference | undefined {
+  const changed = changedPaths(value, output);
+  const altered = differences(input, value).filter(({ path, after }) => after !== undefined && changed.has(path));
+  altered.forEach(({ owner, name, after }) => Reflect.set(owner, name, after));
+  const again = altered[0] && changedPaths(output, outputOf(schema, altered[0].path === '' ? value : input, 'trial'));
+  return altered.find(({ path }) => again?.has('') === true || again?.has(path));
 }
 
 /** Returns whether the options ask for more than the plain format. */
@@ -129,7 +135,7 @@ export function withSchema<T>(
 ): Codec<T> {
   if (!isSchema(schema)) {
     throw new InvalidArgumentError(`the option schema must be a Standard Schema, got ${argumentText(schema)}`, {
-      hint: 'pass a schema of a library such as Zod or Valibot; the options strict and encode need one',
+      hint: 'pass a schema of a library such as Zod or Valibot; the options strict and encode need one, or validate',
     });
   }
   if (encode !== undefined && typeof encode !== 'function') {
@@ -140,43 +146,50 @@ export function withSchema<T>(
     try {
       return encode === undefined ? value : encode(value);
     } catch (cause) {
-      throw new InvalidArgumentError(
-        `the option encode refused the value: ${cause instanceof Error ? cause.message : String(cause)}`,
-        { cause, hint: 'with encode, a write takes the output of the schema' },
-      );
+      throw new InvalidArgumentError(`the option encode refused the value: ${briefOf(cause)}`, {
+        cause,
+        hint: 'with encode, a write takes the output of the schema',
+      });
     }
   };
-  const convert = (input: unknown): T => outputOf(schema, input, 'read');
-  const trial: Codec<T> = {
-    encode: (value) => quiet.encode(inputOf(value)),
-    decode: (bytes) => outputOf(schema, format.decode(bytes), 'trial'),
-  };
+  const plain: Codec<unknown> = { ...quiet, decode: (bytes) => outputOf(schema, format.decode(bytes), 'trial') };
+  const trial: Codec<unknown> = { ...plain, encode: (value) => quiet.encode(inputOf(value as T)) };
   const conversions = new Conversions(format, trial, isExact);
   const checked: Codec<T> = {
     encode(value) {
-      const input = inputOf(value);
-      const bytes = encodeWith(format, input, 'the value');
-      const output = outputOf(schema, format.decode(copyBytes(bytes)), 'write');
+      const bytes = encodeWith(format, inputOf(value), 'the value');
+      const given = (): unknown => format.decode(copyBytes(bytes));
+      const output = outputOf(schema, given(), 'write');
       const changed = differences(value, output);
       if (changed.length === 0) {
         return bytes;
       }
+      conversions.examine(bytes);
       if (!isExact) {
-        conversions.note(bytes, value, output);
-        return changed.some(isAdded) ? withDefaults(format, trial, bytes, output) : bytes;
+        const input = changed.some(isAdded) ? given() : output;
+        const added = differences(input, output).filter(isAdded);
+        return added.length === 0 ? bytes : withDefaults(plain, input, added, output);
       }
-      // The schema may normalize a field, unless `encode` has failed to reverse it or it may come from a read that cannot be written back.
-      const encoded = new Set(differences(value, input).map(({ path, after }) => after !== undefined && path));
-      const decoded = new Set(differences(input, output).map(({ path }) => path));
+      // A field that looks normalized may come from a read that cannot be written back.
+      refuseChange(changed.find(({ before }) => conversions.isUnrepeatable && before !== undefined));
+      refuseChange(findAltered(schema, value, given(), output));
       refuseChange(
-        changed.find(
-          ({ path, before }) =>
-            (conversions.isUnrepeatable && before !== undefined) || (encoded.has(path) && decoded.has(path)),
-        ),
+        differences(
+          output,
+          tryRead(trial, () => trial.encode(output)),
+        )[0],
       );
-      return encodeExactly(trial, output);
+      const normalized = trial.encode(output);
+      const input = format.decode(copyBytes(normalized));
+      const added = differences(input, given())
+        .map((one) => ({ ...one, before: one.after, after: one.before }))
+        .filter(isAdded);
+      added.forEach(({ owner, name }) => Reflect.deleteProperty(owner, name));
+      const stored = added.length === 0 ? normalized : withDefaults(plain, input, added, output);
+      // If no field is left out, the fields keep their order.
+      return stored.length === normalized.length ? normalized : stored;
     },
-    decode: (bytes) => conversions.read(bytes, convert),
+    decode: (bytes) => conversions.read(bytes, (input) => outputOf(schema, input, 'read')),
   };
   return isExact ? checked : Object.assign(checked, { [CONVERSIONS]: conversions });
 }

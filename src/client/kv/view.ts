@@ -7,9 +7,10 @@ import { ENTRY_BYTES_MAX, KEY_BYTES_MAX } from '../core/defaults.ts';
 import { EntryTooLargeError, emptyKey, InvalidArgumentError } from '../core/errors.ts';
 import { isArrayKey } from './array-key.ts';
 import { type Codec, encodeKey, encodeWith } from './codecs.ts';
-import { CONVERSIONS, conversionsOf, hasConvertedFields } from './conversions.ts';
+import { CONVERSIONS, convertedFields } from './conversions.ts';
 import type { EntryCodecs } from './entry-codec.ts';
 import type { Input } from './kv-types.ts';
+import { findNested } from './promises.ts';
 import { rangeFor } from './ranges.ts';
 import { isMismatch } from './schema.ts';
 import { requirePreserved } from './write-back.ts';
@@ -42,11 +43,7 @@ export function rawKeyOf<K>(view: EntryCodecs<K, unknown>, key: Input<K>): Uint8
 export function encodeValue<V>(codec: Codec<V>, value: V, key: Uint8Array, use: Use = 'write'): Uint8Array {
   try {
     const encoded = encodeWith(codec, value, 'the value');
-    if (
-      CONVERSIONS in codec &&
-      use === 'write' &&
-      (conversionsOf(codec)?.isUnrepeatable === true || hasConvertedFields(value))
-    ) {
+    if (CONVERSIONS in codec && use === 'write' && findNested(value, (part) => convertedFields.has(part as object))) {
       requirePreserved(codec, { key, value, encoded });
     }
     return encoded;

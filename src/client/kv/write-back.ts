@@ -10,8 +10,15 @@ import { MIB } from '../../base/units.ts';
 import { keyText } from '../core/call.ts';
 import { InvalidArgumentError } from '../core/errors.ts';
 import type { Codec } from './codecs.ts';
-import { changedByWriteBack, conversionsOf, convertedFields, tryRead, WAYS_OUT } from './conversions.ts';
-import { areSame, type Difference, differences, fieldText } from './differences.ts';
+import {
+  changedByWriteBack,
+  type Conversions,
+  conversionsOf,
+  convertedFields,
+  tryRead,
+  WAYS_OUT,
+} from './conversions.ts';
+import { areSame, changedPaths, type Difference, differences, fieldText } from './differences.ts';
 
 /** A value that is about to be written. */
 export interface Written {
@@ -20,7 +27,7 @@ export interface Written {
   readonly encoded: Uint8Array;
 }
 
-/** After reading this much, a transaction forgets the values of codecs that have shown no unrepeatable conversion. */
+/** After reading this much, a transaction forgets the values of codecs that have converted no field. */
 const KEPT_BYTES_MAX = 4 * MIB;
 
 /** Returns the fields in which a read would differ from the value that is written. */
@@ -29,13 +36,36 @@ export function convertedBy(codec: Codec<unknown>, { value, encoded }: Omit<Writ
   return result === undefined ? [] : differences(value, result);
 }
 
-const isInReadObject = ({ owner, name, before, after }: Difference, mayHaveMoved: boolean): boolean =>
-  (convertedFields.get(owner) ?? []).some(
-    (read) =>
-      (read.name === name || (mayHaveMoved && Array.isArray(owner))) &&
-      areSame(read.before, before) &&
-      areSame(read.after ?? after, after),
-  );
+/**
+ * Returns the path of a field that is still in an object from a read, and that the codec would convert again. If the codec does not make
+ * the same field from the input of that read, it has another schema, for which the field is input.
+ */
+function findInReadObjects(
+  { format, trial }: Conversions,
+  { value, encoded }: Written,
+  converted: Difference[],
+): string | undefined {
+  const changedIn = (bytes: () => Uint8Array): Set<string> => changedPaths(value, tryRead(trial, bytes));
+  const changed = changedIn(() => encoded);
+  const input = tryRead(format, () => encoded);
+  const moved = new Map<string, boolean>();
+  const visit = (part: object, stored: object, prefix: string): void => {
+    const fields = new Map(convertedFields.get(part)?.map((one) => [one.name, one]));
+    const elements = new Map([...(Array.isArray(part) ? fields.values() : [])].map((one) => [one.before, one]));
+    for (const [name, field] of Object.entries(part).filter(([other]) => changed.has(prefix + other))) {
+      const read = areSame(fields.get(name)?.before, field) ? fields.get(name) : elements.get(field);
+      if (read === undefined) {
+        visit(new Object(field), new Object(Reflect.get(stored, name)), `${prefix}${name}.`);
+      } else if (Reflect.set(stored, name, read.after)) {
+        moved.set(prefix + name, read.name !== name);
+      }
+    }
+  };
+  visit(new Object(value), new Object(input), '');
+  const still = moved.size === 0 ? changed : changedIn(() => trial.encode(input));
+  const hasNewInput = converted.some(({ path }) => !moved.has(path));
+  return [...moved.keys()].find((path) => !still.has('') && !still.has(path) && !(hasNewInput && moved.get(path)));
+}
 
 const inAnyPosition = ({ path, before }: Difference): string =>
   `${path.replaceAll(/(?<=^|\.)\d+(?=$|\.)/g, '')} ${inspect(before)}`;
@@ -60,13 +90,15 @@ export function requirePreserved(
   codec: Codec<unknown>,
   written: Written,
   stored?: Uint8Array,
-  isCopied?: (field: Difference) => boolean,
+  isCopied: (field: Difference) => boolean = () => false,
 ): void {
+  const conversions = conversionsOf(codec);
   const converted = convertedBy(codec, written);
-  let field = converted.every((one) => isInReadObject(one, true))
-    ? converted[0]
-    : converted.find((one) => isInReadObject(one, false));
-  if (field === undefined && converted.length > 0 && stored !== undefined) {
+  if (conversions === undefined || converted.length === 0) {
+    return;
+  }
+  let field: Difference | undefined;
+  if (stored !== undefined) {
     const [read, result] = [stored, written.encoded].map((bytes) => tryRead(codec, () => bytes));
     const changed = changedByWriteBack(codec, stored, read) ?? differences(read, result);
     const asRead = new Map(changed.map(({ path, before }) => [path, before]));
@@ -76,11 +108,12 @@ export function requirePreserved(
       ? converted[0]
       : undefined;
   }
-  field ??= isCopied && converted.find(isCopied);
-  if (field !== undefined) {
+  const path = findInReadObjects(conversions, written, converted) ?? (field ?? converted.find(isCopied))?.path;
+  conversions.examine?.(written.encoded);
+  if (path !== undefined) {
     throw new InvalidArgumentError(
-      `${fieldText(field.path)} of ${keyText(written.key)} cannot be written back, because its schema would convert it a second time`,
-      { hint: WAYS_OUT, details: { key: escapeKey(written.key), field: field.path } },
+      `${fieldText(path)} of ${keyText(written.key)} cannot be written back, because its schema would convert it a second time`,
+      { hint: WAYS_OUT, details: { key: escapeKey(written.key), field: path } },
     );
   }
 }
@@ -89,8 +122,9 @@ export function requirePreserved(
 export class ValuesRead {
   #byKey: Map<string, { readonly codec: Codec<unknown>; readonly stored: Uint8Array }> | undefined;
   #newBytes = 0;
-  /** The fields that a write would convert again. Values are decoded for it only when a write converts something. */
-  #converted: Map<string, Difference[]> | undefined;
+  /** The fields that a write would convert again. Values are tried for it only when a write converts something. */
+  readonly #converted = new Map<string, Difference[]>();
+  readonly #untried = new Set<string>();
 
   add(codec: Codec<unknown>, stored: Uint8Array, key: Uint8Array): void {
     if (conversionsOf(codec) === undefined) {
@@ -98,33 +132,25 @@ export class ValuesRead {
     }
     this.#byKey ??= new Map();
     if (this.#newBytes > KEPT_BYTES_MAX) {
-      this.#byKey = new Map([...this.#byKey].filter(([, read]) => conversionsOf(read.codec)?.isUnrepeatable));
+      this.#byKey = new Map([...this.#byKey].filter(([, read]) => conversionsOf(read.codec)?.converts));
       this.#newBytes = 0;
     }
     this.#byKey.set(toLatin1(key), { codec, stored });
     this.#newBytes += stored.length;
-    this.#index(codec, stored);
-  }
-
-  #index(codec: Codec<unknown>, stored: Uint8Array): void {
-    if (this.#converted !== undefined && conversionsOf(codec)?.isUnrepeatable === true) {
-      for (const field of changedByWriteBack(
-        codec,
-        stored,
-        tryRead(codec, () => stored),
-      ) ?? []) {
-        const alike = this.#converted.get(nameAndValue(field)) ?? [];
-        alike.push(field);
-        this.#converted.set(nameAndValue(field), alike);
-      }
-    }
+    this.#untried.add(toLatin1(key));
   }
 
   #isCopied(field: Difference): boolean {
-    if (this.#converted === undefined) {
-      this.#converted = new Map();
-      this.#byKey?.forEach(({ codec, stored }) => this.#index(codec, stored));
+    for (const read of [...this.#untried].map((key) => this.#byKey?.get(key))) {
+      const changed = read && conversionsOf(read.codec)?.converts ? changedByWriteBack(read.codec, read.stored) : [];
+      for (const one of changed ?? []) {
+        this.#converted
+          .set(nameAndValue(one), this.#converted.get(nameAndValue(one)) ?? [])
+          .get(nameAndValue(one))
+          ?.push(one);
+      }
     }
+    this.#untried.clear();
     return this.#converted.get(nameAndValue(field))?.some((read) => isCopyOf(read, field)) === true;
   }
 

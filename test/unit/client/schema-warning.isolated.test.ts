@@ -2,22 +2,21 @@
 import { expect, test, vi } from 'vitest';
 import { z } from 'zod';
 
-test.each(['read', 'write'])('the first %s that shows it warns, and names both options', async (first) => {
+test('the first write that shows it warns, and names both options', async () => {
   vi.resetModules();
   const { json } = await import('../../../src/client/kv/json-codec.ts');
   using warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {});
   const schema = z.object({ name: z.string().trim(), price: z.number().transform((euros) => euros * 100) });
   const codec = json(schema);
-  const use = (price: number) =>
-    first === 'read' ? codec.decode(json().encode({ name: ' a', price })) : codec.encode({ name: ' a', price });
-  Array.from({ length: 300 }, () => use(0));
-  json({ schema, strict: true }).decode(json().encode({ name: 'a', price: 3 }));
+  Array.from({ length: 300 }, () => codec.encode({ name: ' a', price: 0 }));
+  codec.decode(json().encode({ name: 'a', price: 3 }));
+  expect(() => json({ schema, strict: true }).encode({ name: 'a', price: 3 })).toThrow('would not read back');
   expect(warn).not.toHaveBeenCalled();
-  use(3);
+  codec.encode({ name: ' a', price: 3 });
   expect(warn).toHaveBeenCalledWith(expect.stringMatching(/field price.*encode.*strict/), {
     code: 'BRAID_SCHEMA_CONVERTS',
   });
-  json(z.number().transform((n) => new Set([n]))).decode(json().encode(1));
+  json<unknown>(z.number().transform((n) => new Set([n]))).encode(1);
   expect(warn).toHaveBeenCalledOnce();
 });
 

@@ -153,11 +153,11 @@ describe.each(FORMATS)('%s', (_, format) => {
       expect([await swap(300), await swap(30_000)]).toMatchObject([{ swapped: false }, { swapped: true }]);
     }));
 
-  test('stores a null as it is, unless the schema generates a value for it', () => {
+  test('stores a null as it is, also if the schema generates a value for it', () => {
     const codec: Codec<unknown> = format(
       v.object({ note: v.nullable(v.string(), '(none)'), id: v.nullable(v.string(), () => randomUUID()) }),
     );
-    expect(format().decode(codec.encode({ note: null, id: null }))).toEqual({ note: null, id: expect.any(String) });
+    expect(format().decode(codec.encode({ note: null, id: null }))).toEqual({ note: null, id: null });
   });
 
   test('knows a number that has moved within the array of a read', () =>

@@ -28,8 +28,8 @@ export interface WatchOptions extends CallOptions {
   readonly previous?: boolean | undefined;
   /** The `progress` events of {@link Watch.events} have a `resolvedTs`, and come whenever it moves. */
   readonly resolved?: boolean | undefined;
-  /** `follower` reads the changes from a replica other than the leader if one can serve them. They then arrive slightly later. */
-  readonly read?: Exclude<ReadMode, 'nearest'> | undefined;
+  /** `follower` reads the changes from a replica other than the leader if one can serve them. They then arrive slightly later. `nearest` is refused. */
+  readonly read?: ReadMode | undefined;
   /**
    * Called for each entry or change that the codecs cannot read, which the watch then leaves out. Without it, such an entry ends
    * the watch with a CodecError. The watch waits for the call, and ends if it fails.

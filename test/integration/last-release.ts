@@ -7,10 +7,15 @@ import type { TemporaryDirectory } from './cluster.ts';
 
 const PACKAGE = process.env['BRAID_TEST_LAST_RELEASE'] ?? '../shared/compat/372353d6/braidkv-0.13.0.tgz';
 
+/** The release before the last one. The comparisons with the last release show on it that they find what changed after it. */
+export const EARLIER_PACKAGE = '../shared/compat/933a02f5/braidkv-0.12.0.tgz';
+/** The release after {@link EARLIER_PACKAGE}. */
+export const FAULTY_PACKAGE = '../shared/compat/372353d6/braidkv-0.13.0.tgz';
+
 /** Returns the main file of the release. Without the package, it skips the test with a notice. */
-export function unpackLastRelease(into: TemporaryDirectory, skip: TestContext['skip']): string {
-  skip(!existsSync(PACKAGE), 'there is no released package; name one with BRAID_TEST_LAST_RELEASE');
-  execFileSync('tar', ['-xzf', PACKAGE, '-C', into.path, '--strip-components=1']);
+export function unpackLastRelease(into: TemporaryDirectory, skip: TestContext['skip'], file: string = PACKAGE): string {
+  skip(!existsSync(file), 'there is no released package; name one with BRAID_TEST_LAST_RELEASE');
+  execFileSync('tar', ['-xzf', file, '-C', into.path, '--strip-components=1']);
   symlinkSync(resolve('node_modules'), into.join('node_modules'));
   return into.join('dist', 'cli', 'main.js');
 }

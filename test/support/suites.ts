@@ -94,6 +94,8 @@ const PAIRED = files(
   'integration/pessimistic',
   'integration/readme',
   'integration/real-data',
+  'integration/release-schemas',
+  'integration/release-types',
   'integration/reload',
   'integration/roles',
   'integration/s3-backup',

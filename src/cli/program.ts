@@ -11,6 +11,7 @@ import { type ExitCode, EXIT_DONE, EXIT_FAILURE } from './exit-code.ts';
 import { formatUsageFailure } from './failure.ts';
 import { arrangeHelp, type HelpSections } from './help-sections.ts';
 import type { CliIo } from './io.ts';
+import { refuseOptionsAsValues } from './missing-values.ts';
 import { dropOverriddenVariables } from './overridden-variables.ts';
 import { packageVersion } from './package-version.ts';
 import { refuseRepeatedTargets } from './repeated-flags.ts';
@@ -104,7 +105,10 @@ export async function runCli(
   try {
     requireText(args, io.argumentBytes ?? argumentBytes);
     requireTextInEnvironment(io.env);
-    await buildProgram(app, commands, help).parseAsync(hoistLeadingFlags(args), { from: 'user' });
+    const program = buildProgram(app, commands, help);
+    const hoisted = hoistLeadingFlags(args);
+    refuseOptionsAsValues(program, hoisted);
+    await program.parseAsync(hoisted, { from: 'user' });
     io.stdout.close?.();
     return app.exitCode;
   } catch (error) {

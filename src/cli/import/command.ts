@@ -15,7 +15,8 @@ import type { LineEnd } from './line-reader.ts';
 import { IMPORT_FORMATS, type ImportFormat } from './record-reader.ts';
 import { requireOneRawColumn, VALUE_FORMS, type ValueForm } from './row-mapper.ts';
 import { type DuplicatePolicy, runImport } from './run.ts';
-import { noKeyColumn, refuseTableOptions } from './recognise.ts';
+import { noKeyColumn } from './json-members.ts';
+import { refuseTableOptions } from './recognise.ts';
 
 export interface ImportFlags {
   readonly format?: ImportFormat;
@@ -51,6 +52,7 @@ export function registerImportCommand(program: Command, app: App): void {
     summary: 'Import the rows of a CSV, TSV or JSON file, or of a dump',
     details: [
       'One column is the key. The value is the whole row as a JSON object, unless --value-columns or --value-as is given.',
+      'Without --key-column, each member of one JSON object is an entry. A string is stored as its text, unless --value-as is given, and any other value as JSON.',
       'The encoding, line endings, delimiter, quotes and header are detected and reported on stderr; flags override each of them.',
       'The whole file is checked before anything is stored. An ambiguous file is refused, and the error names the flag that resolves it.',
       'With --format rows, the command reads the output of "braid offline dump" and "braid scan" with -o jsonl or -o csv, and restores keys, values and times to live.',
@@ -81,7 +83,7 @@ export function registerImportCommand(program: Command, app: App): void {
       ).argParser(choice(IMPORT_FORMATS)),
       flag(
         '--key-column <column>',
-        'name or number (from 1) of the key column, or the key field of a JSON object, which may be nested, as in Item.id.S; not used with dumps',
+        'name or number (from 1) of the key column, or the key field of a JSON object, which may be nested, as in Item.id.S; not used with dumps or with one object of keys and values',
       ),
       flag('--key-prefix <text>', 'prefix added to every key').default(''),
       flag('--value-columns <columns>', 'columns of the value, separated by commas; by default all').argParser(words),
@@ -142,6 +144,7 @@ function formatsOf(command: Command, { options }: Session, flags: ImportFlags): 
         ? { format: options.keyFormat, isFlag: keySource === 'cli' }
         : undefined,
     value: command.getOptionValueSource('valueFormat') === 'cli' ? options.valueFormat : undefined,
+    hasValueAs: command.getOptionValueSource('valueAs') !== 'default',
     isDryRun: flags.dryRun === true,
   };
 }
@@ -190,7 +193,8 @@ function importFile(session: Session, file: string, flags: ImportFlags, formats:
     !['csv', 'tsv', 'rows'].includes(named ?? '') &&
     (keyColumn ?? 'key') === 'key' &&
     wantsValue;
-  if (format !== 'rows' && !isForeign(format) && !mayBeDump && keyColumn === undefined) {
+  const mayBeMembers = (keyColumn ?? valueColumns) === undefined && (format ?? 'json') === 'json';
+  if (format !== 'rows' && !isForeign(format) && !mayBeDump && !mayBeMembers && keyColumn === undefined) {
     throw noKeyColumn();
   }
   if (header === false && headerRow !== undefined) {
@@ -199,13 +203,16 @@ function importFile(session: Session, file: string, flags: ImportFlags, formats:
   if (flags.print === true && flags.dryRun !== true) {
     throw new UsageError('--print shows entries instead of storing them', 'add --dry-run, or omit --print');
   }
-  requireOneRawColumn({ valueAs, valueColumns });
+  if (!mayBeMembers) {
+    requireOneRawColumn({ valueAs, valueColumns });
+  }
   return runImport(session, {
     file,
     reading: {
       format: flags.format,
       formatOfName: named,
       mayBeDump,
+      mayBeMembers,
       keyColumn,
       valueColumns,
       columns,

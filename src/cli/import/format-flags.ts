@@ -7,6 +7,8 @@ export interface FormatFlags {
   readonly key: { readonly format: KeyFormat; readonly isFlag: boolean } | undefined;
   /** It is undefined unless the flag was given. */
   readonly value: ValueFormat | undefined;
+  /** Whether the user chose `--value-as`. */
+  readonly hasValueAs?: boolean;
   readonly isDryRun: boolean;
 }
 

@@ -11,7 +11,7 @@ import type { SourceLine } from './line-reader.ts';
 import { type SourceRecord, badLine, isFence, tooComplex } from './source-record.ts';
 import { TextBuilder } from './text-builder.ts';
 
-export type JsonForm = 'lines' | 'array' | 'values';
+export type JsonForm = 'lines' | 'array' | 'values' | 'members';
 
 const notJson = (line: number, reason: string): SourceRecord => ({
   type: 'reject',

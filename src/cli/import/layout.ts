@@ -101,12 +101,16 @@ export function resolveLayout(rows: readonly HeadRow[], options: LayoutOptions):
       '--header-row counts all lines of the file from 1, including empty ones',
     );
   }
+  // A field that equals the number of a column is no evidence of a header. A larger number, such as a year, can only be a name.
+  const isNumber = (column: string): boolean =>
+    rows.some(({ fields }) => (columnNumber(column) ?? Infinity) <= fields.length);
   if (columns !== undefined) {
     requireDistinct(columns, '--columns');
     // The file's own names are no row, even if nobody says that they are there.
     const isRepeated =
       header === undefined &&
       first !== undefined &&
+      !columns.every(isNumber) &&
       columns.length <= first.fields.length &&
       columns.every((name, i) => plainName(name) === plainName(first.fields[i] as string));
     const own = named ?? (header === true || isRepeated ? first : undefined);
@@ -115,7 +119,8 @@ export function resolveLayout(rows: readonly HeadRow[], options: LayoutOptions):
   if (first === undefined) {
     return layoutOf([keyColumn], { ...options, valueColumns: undefined }, 0, 1, undefined);
   }
-  const found = named ?? (header === true ? first : header === false ? undefined : findHeader(rows, keyColumn));
+  const isSearched = header === undefined && !isNumber(keyColumn);
+  const found = named ?? (header === true ? first : isSearched ? findHeader(rows, keyColumn) : undefined);
   if (found !== undefined) {
     return layoutOf(namesOf(found.fields), options, found.line, 0, undefined);
   }

@@ -8,6 +8,7 @@ import { DelimitedReader, type Dialect, QUOTE } from './delimited-reader.ts';
 import { DIALECT, delimiterText, findDelimiter, toldDelimiter } from './delimiter.ts';
 import { UTF8, encodingOfHead, toUtf8 } from './encoding.ts';
 import { areConsulEntries, type DumpFormat, EtcdReader, startsLikeEtcd } from './foreign-dumps.ts';
+import { JsonMembersReader, noKeyColumn } from './json-members.ts';
 import { type JsonForm, JsonLinesReader, JsonValuesReader } from './json-reader.ts';
 import { firstValueEnd } from './json-text.ts';
 import { asHeadRow, HEADER_ROWS_MAX, type Layout, type LayoutOptions, hasName, resolveLayout } from './layout.ts';
@@ -26,6 +27,8 @@ export interface ReadingOptions extends Omit<LayoutOptions, 'keyColumn'> {
   readonly format: ImportFormat | undefined;
   /** No flag asks for anything but the keys and values of a dump of etcd or Consul, so the file is tested for being one. */
   readonly mayBeDump?: boolean;
+  /** No flag names a column, so the file may be one JSON object of keys and values. */
+  readonly mayBeMembers?: boolean;
   /** The format that the name of the file ends in. */
   readonly formatOfName: ImportFormat | undefined;
   readonly encoding: string | undefined;
@@ -70,6 +73,9 @@ export function readerOf(
   if (reading.dialect !== undefined) {
     return new DelimitedReader(reading.dialect);
   }
+  if (reading.jsonForm === 'members') {
+    return new JsonMembersReader(recordCharsMax);
+  }
   return reading.jsonForm === 'lines'
     ? new JsonLinesReader()
     : new JsonValuesReader(reading.jsonForm === 'array', recordCharsMax);
@@ -100,7 +106,8 @@ export async function recognise(source: ImportSource, options: ReadingOptions, f
   }
   const texts = lines.flatMap((line) => (line.type === 'line' && line.text.trim() !== '' ? [line.text] : []));
   const firstText = texts.find((text) => !isFence(text)) ?? '';
-  const format = options.format ?? options.formatOfName ?? (/^\s*[[{]/.test(firstText) ? 'json' : 'csv');
+  const areMembers = options.mayBeMembers === true && startsLikeMembers(await headText(source, encoding), options);
+  const format = options.format ?? options.formatOfName ?? (areMembers || /^\s*[[{]/.test(firstText) ? 'json' : 'csv');
   const isJson = format === 'rows' ? !areCsvRows(texts, options) : format !== 'csv' && format !== 'tsv';
   const spelled =
     encoding === UTF8
@@ -110,14 +117,20 @@ export async function recognise(source: ImportSource, options: ReadingOptions, f
     if (format === 'rows') {
       refuseTableOptions(options);
     }
-    const jsonForm = jsonFormOf(texts, options.format);
-    if (format === 'consul' || (options.mayBeDump === true && startsLikeConsul(lines, jsonForm, options))) {
-      return asDump('consul', jsonForm);
+    const rowsForm = jsonFormOf(texts, options.format);
+    if (format === 'consul' || (options.mayBeDump === true && startsLikeConsul(lines, rowsForm, options))) {
+      return asDump('consul', rowsForm);
     }
-    if (format !== 'rows' && options.keyColumn === undefined) {
+    const jsonForm = areMembers ? 'members' : rowsForm;
+    if (format !== 'rows' && !areMembers && options.keyColumn === undefined) {
       throw noKeyColumn();
     }
-    const shape = { lines: 'one object per line', array: 'an array', values: 'objects over several lines' }[jsonForm];
+    const shape = {
+      lines: 'one object per line',
+      array: 'an array',
+      values: 'objects over several lines',
+      members: 'one object of keys and values',
+    }[jsonForm];
     const remark = remarkOf([`JSON, ${shape}`, spelled], options.encoding === undefined ? ['--encoding'] : []);
     return {
       format,
@@ -175,11 +188,10 @@ export async function recognise(source: ImportSource, options: ReadingOptions, f
   };
 }
 
-export const noKeyColumn = (): UsageError =>
-  new UsageError(
-    'no key column was given',
-    'specify it with --key-column, or pass --format rows for the output of "braid scan" or "braid offline dump"',
-  );
+/** The output of `braid scan` and of etcdctl can be one object too. It is read as members only with `--format json`. */
+const startsLikeMembers = (head: string, { format }: ReadingOptions): boolean =>
+  /^\s*(?:(?:```|~~~)\w*\s*)?\{/.test(head) &&
+  (format === 'json' || !(/^[^"]*"(?:key|apiVersion)"/.test(head) || startsLikeEtcd(head)));
 
 function startsLikeConsul(
   lines: readonly SourceLine[],

@@ -86,12 +86,22 @@ function mappersOf(session: Session, job: ImportJob, nowMs: number): (reading: R
   const limits = { keyBytesMax: KEY_BYTES_MAX, entryBytesMax: ENTRY_BYTES_MAX };
   const { keyPrefix } = job.mapping;
   const { keyFormat } = session.options;
-  return ({ format, layout }) =>
+  const valueAs = job.formats.hasValueAs === true ? job.mapping.valueAs : 'raw';
+  const ofMembers = { keyColumn: 'key', valueAs, valueColumns: valueAs === 'json' ? undefined : ['value'] };
+  return ({ format, layout, jsonForm }) =>
     format === 'rows'
       ? new DumpedRowMapper({ ...limits, keyPrefix, keyFormat, nowMs, layout })
       : format === 'etcd' || format === 'consul'
         ? new ForeignDumpMapper(format, { ...limits, keyPrefix, nowMs })
-        : new RowMapper({ ...job.mapping, ...limits, keyFormat: keyColumnFormat(job.formats) }, layout);
+        : new RowMapper(
+            {
+              ...job.mapping,
+              ...(jsonForm === 'members' && ofMembers),
+              ...limits,
+              keyFormat: keyColumnFormat(job.formats),
+            },
+            layout,
+          );
 }
 
 async function check(

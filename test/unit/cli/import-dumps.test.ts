@@ -180,3 +180,71 @@ test.each([50, 51, 20_000])('the header may be in line %i', async (line) => {
     stderr: expect.stringContaining('not the beginning of a row'),
   });
 });
+
+const hexOf = (entries: Record<string, string>): string[] =>
+  Object.entries(entries).map(([key, value]) => `${key}=${Buffer.from(value).toString('hex')}`);
+
+describe('one JSON object of keys and values', () => {
+  const text = '{"a":"x, \\"y\\"}","b":12345678901234567890,"c":{"d":[1.0,"é"]},"e":null,"__proto__":""}';
+  const entries = [
+    ...hexOf({ a: 'x, "y"}', b: '12345678901234567890', c: '{"d":[1.0,"é"]}', e: 'null' }),
+    '__proto__=',
+  ];
+  const spread = text.replace(/[:[{]/g, '$&\r\n  ').replaceAll(',"', ',\r\n"');
+
+  test.each<[string, unknown, string[]]>([
+    ['in one line', text, []],
+    ['over several lines', spread, []],
+    ['in a code fence', `\`\`\`json\n${spread}\n\`\`\`\n`, []],
+    ['in UTF-16', Buffer.from(`\uFEFF${spread}`, 'utf16le'), []],
+    ['with its format', text, ['--format', 'json']],
+  ])('is imported as its members %s', async (_, input, flags) => {
+    expect(await printed(input, ...flags)).toMatchObject({ code: 0, entries });
+  });
+
+  test.each<[string, string[], string[]]>([
+    ['{"a":"x"}', ['--value-as', 'json'], hexOf({ a: '"x"' })],
+    ['{"a":"AP8="}', ['--value-as', 'base64', '--key-prefix', 'p/'], ['p/a=00ff']],
+    ['{"key":"a","value":"b"}', ['--format', 'json'], hexOf({ key: 'a', value: 'b' })],
+    ['{"id":"a"}', ['--key-column', 'id'], hexOf({ a: '{"id":"a"}' })],
+    ['{"a":1,"a":2}', [], hexOf({ a: '2' })],
+    ['{}', [], []],
+  ])('%s with %j', async (input, flags, expected) => {
+    expect(await printed(input, ...flags)).toMatchObject({ code: 0, entries: expected });
+  });
+
+  test('may have more members than a row may have fields', async () => {
+    const members = Array.from({ length: 100_001 }, (_, i) => `"k${i}":1`);
+    const { code, stdout } = await runAlone(['import', '-', '--dry-run'], { stdin: `{${members.join(',')}}` });
+    expect([code, stdout]).toEqual([0, expect.stringMatching(/100.?001/)]);
+  });
+
+  test('loses only a member that is invalid', async () => {
+    expect(await printed('{"a":NaN,"":1,"b":2}')).toMatchObject({ code: 2, entries: hexOf({ b: '2' }) });
+  });
+
+  test.each([
+    ['{"id":1}\n{"id":2}', 'no key column'],
+    ['{"key":"a","value":"b"}', 'no key column'],
+    ['{\n  "apiVersion": "braid/v1",\n  "items": []\n}', 'no key column'],
+    ['{"a":1,\n"b":2', 'the object is not closed'],
+    ['{"a":1,"b":"x', 'unmatched "'],
+    ['{"a":1} more', 'text outside the object'],
+  ])('%j is refused', async (input, message) => {
+    expect(await printed(input)).toMatchObject({ code: 1, entries: [], stderr: expect.stringContaining(message) });
+  });
+});
+
+test.each<[string, string[], Record<string, string>]>([
+  [
+    '1,bolt\n2,nut',
+    ['--key-column', '1'],
+    { 1: '{"column1":"1","column2":"bolt"}', 2: '{"column1":"2","column2":"nut"}' },
+  ],
+  ['a,2\nb,3', ['--key-column', '2', '--value-columns', '1'], { 2: '{"column1":"a"}', 3: '{"column1":"b"}' }],
+  ['1,2\n3,4', ['--key-column', '1', '--columns', '1,2'], { 1: '{"1":"1","2":"2"}', 3: '{"1":"3","2":"4"}' }],
+  ['land,2024\nde,7', ['--key-column', '2024'], { 7: '{"land":"de","2024":"7"}' }],
+  ['1,name\n5,bolt', ['--key-column', '1', '--header'], { 5: '{"1":"5","name":"bolt"}' }],
+])("a column's number is no evidence of a header: %j with %j", async (input, flags, expected) => {
+  expect(await printed(input, ...flags)).toMatchObject({ code: 0, entries: hexOf(expected) });
+});

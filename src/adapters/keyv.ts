@@ -64,7 +64,7 @@ const each =
 export class KeyvBraid extends EventEmitter {
   /** Keyv 5 offers `iterator()` only for a fixed list of dialects, so the adapter names the closest one. */
   readonly opts: Record<string, unknown> = { dialect: 'etcd' };
-  namespace: string | undefined;
+  declare namespace: string | undefined;
   readonly #calls: CallQueue;
   readonly #useKeyPrefix: boolean;
   readonly #bridgedEntries = new BridgedEntries();
@@ -75,6 +75,30 @@ export class KeyvBraid extends EventEmitter {
     requireKnownOptions('KeyvBraid', options, ['prefix', 'useKeyPrefix']);
     this.#useKeyPrefix = options.useKeyPrefix ?? true;
     this.#calls = openQueue('KeyvBraid', connection, options.prefix ?? 'keyv/');
+    this.#watchNamespace();
+  }
+
+  /**
+   * Each Keyv adds an error listener and then sets the namespace. A change without a further listener therefore comes from the same
+   * Keyv. The accessor is defined here so that the type still has a property, which a subclass may declare again.
+   */
+  #watchNamespace(): void {
+    let namespace: string | undefined;
+    let firstListeners = 0;
+    const set = (value: string | undefined): void => {
+      const previous = this.#namespace();
+      namespace = value;
+      firstListeners ||= this.listenerCount('error');
+      if (this.listenerCount('error') > firstListeners && this.#namespace() !== previous) {
+        // One warning is enough for an adapter.
+        firstListeners = Infinity;
+        process.emitWarning(
+          `Keyvs with the namespaces "${previous}" and "${this.#namespace()}" share one KeyvBraid. Both now use the second namespace, so clear() on one also clears the other. Give each Keyv its own KeyvBraid.`,
+          { code: 'BRAID_KEYV_SHARED' },
+        );
+      }
+    };
+    Object.defineProperty(this, 'namespace', { get: () => namespace, set, enumerable: true, configurable: true });
   }
 
   /** Keyv 6 reads this when it receives the adapter, and Keyv 5 never does. Nothing else tells the adapter which version calls it. */

@@ -85,11 +85,11 @@ export class Announcer {
     let starts: number | undefined;
     const attempt = async (): Promise<void> => {
       // A start is counted only if the service can check it. Otherwise an older copy of the disk would catch up by restarts.
-      if (await pd.isBootstrapped()) {
-        await this.#refuseTwin(await pd.listStores());
-      }
+      const listed = (await pd.isBootstrapped()) ? await pd.listStores() : [];
+      await this.#refuseTwin(listed);
       starts ??= await countStart(engine);
       await announceStore(env, pd, store, starts);
+      this.#reportKeptLabels(listed);
       this.introduction = { address: store.address, starts, isAnnounced: true };
       this.hasJoined = true;
       await onAnnounced();
@@ -122,6 +122,19 @@ export class Announcer {
       this.#wasListed = true;
     } else if (this.#wasListed && startTimestamp >= store.startTimestamp) {
       onRefused(storeTwinError(store.id, address));
+    }
+  }
+
+  /** PD adds the labels of a start to those that it has, and removes none. */
+  #reportKeptLabels(stores: readonly Store[]): void {
+    const { env, store } = this.#options;
+    for (const { key, value } of stores.find(({ id }) => id === store.id)?.labels ?? []) {
+      if (!store.labels.some((own) => own.key.toLowerCase() === key.toLowerCase())) {
+        env.log.warn(
+          { label: `${key}=${value}`, hint: `to remove it, run: braid ctl store label ${store.id} ${key}=` },
+          'the store keeps a label that is not in its --labels',
+        );
+      }
     }
   }
 

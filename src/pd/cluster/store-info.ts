@@ -17,7 +17,7 @@ export interface StoreRecord {
   readonly starts?: number;
   /** Absent = the defaults. */
   readonly settings?: StoreSettings;
-  /** The labels that the store has announced. Absent until an administrator changes a label, because `store.labels` are the same. */
+  /** The labels that the store has announced. Absent while `store.labels` are the same. */
   readonly ownLabels?: readonly StoreLabel[];
 }
 

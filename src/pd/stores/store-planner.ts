@@ -106,6 +106,12 @@ export class StorePlanner {
     this.#claims.delete(store.id);
     const latestStarts = starts ?? known?.starts;
     const labels = known === undefined ? store.labels : mergeLabels(known.store.labels, newLabels);
+    // A label that the store has dropped counts as new when it returns, unless an administrator has given it another value.
+    const announced = known?.ownLabels ?? known?.store.labels ?? [];
+    const own = announced.filter(
+      ({ key, value }) => labelOf(store.labels, key) !== undefined || (labelOf(labels, key) ?? value) !== value,
+    );
+    const hasOwn = known?.ownLabels !== undefined || own.length < announced.length;
     const settings =
       known === undefined || labelsEqual(known.store.labels, labels) ? known?.settings : changedSettings(known, {});
     return ok({
@@ -114,7 +120,7 @@ export class StorePlanner {
       lastHeartbeatWallMs: known?.lastHeartbeatWallMs ?? 0,
       ...(latestStarts === undefined ? {} : { starts: latestStarts }),
       ...(settings === undefined ? {} : { settings }),
-      ...(known?.ownLabels !== undefined && { ownLabels: mergeLabels(known.ownLabels, newLabels) }),
+      ...(hasOwn && { settings: settings ?? DEFAULT_STORE_SETTINGS, ownLabels: mergeLabels(own, newLabels) }),
     });
   }
 

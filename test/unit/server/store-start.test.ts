@@ -15,7 +15,8 @@ import { realClock } from '../../../src/env/real/index.ts';
 import { createRng } from '../../../src/env/rng.ts';
 import type { RegionHeartbeat, RegionHeartbeatReply, StoreHeartbeat } from '../../../src/meta/heartbeat.ts';
 import type { Region, Store } from '../../../src/meta/region.ts';
-import { DEFAULT_STORE_CONFIG } from '../../../src/server/settings.ts';
+import { DEFAULT_STORE_CONFIG, parseLabel } from '../../../src/server/settings.ts';
+import { Announcer } from '../../../src/server/store-announce.ts';
 import { startStore } from '../../../src/server/store-process.ts';
 import { countStart, readStoreIdent, StoreRolledBackError } from '../../../src/store/bootstrap.ts';
 import { type GrpcNet, createGrpcNet } from '../../../src/rpc/grpc/grpc-net.ts';
@@ -385,6 +386,43 @@ describe('the placement service as seen by a store', () => {
       codes.push(await codeOf(starting.then((store) => store.close({ graceful: false }))));
     }
     expect(codes).toEqual(['Listen', 'StoreRolledBack', 'EngineOpen']);
+  });
+
+  test('a store reports a label that it no longer has, which can be removed and given again', async () => {
+    const service = await bootstrapped();
+    const { engine, ident } = await openDir(service);
+    const start = async (...labels: string[]): Promise<unknown[]> => {
+      const warnings: unknown[] = [];
+      await new Announcer({
+        env: { clock, log: { ...SILENT_LOGGER, warn: (fields) => void warnings.push(fields) } },
+        pd: service,
+        store: { ...storeOf(ident.storeId), labels: labels.flatMap((label) => parseLabel(label) ?? []) },
+        savedStores: [],
+        hasTwinAt: () => Promise.resolve(false),
+        hasJoined: false,
+        onAnnounced: () => Promise.resolve(),
+        onRefused: () => undefined,
+      }).announce(engine);
+      return warnings;
+    };
+    const labels = async (): Promise<string[]> =>
+      (await service.getStore(storeId(ident.storeId))).labels.map(({ key, value }) => `${key}=${value}`).toSorted();
+    const label = (key: string, value: string): Promise<unknown> =>
+      pd.node.stores.setStoreSettings(storeId(ident.storeId), { labels: [{ key, value }] }, { actor: 'test' });
+
+    expect(await start('zone=a', 'rack=r1')).toEqual([]);
+    expect(await start('zone=b')).toEqual([
+      { label: 'rack=r1', hint: `to remove it, run: braid ctl store label ${ident.storeId} rack=` },
+    ]);
+    expect(await labels()).toEqual(['rack=r1', 'zone=b']);
+    await label('rack', '');
+    expect(await labels()).toEqual(['zone=b']);
+    expect([await start('zone=b', 'rack=r1'), await labels()]).toEqual([[], ['rack=r1', 'zone=b']]);
+    // A correction outlasts a start without the label.
+    await label('rack', 'r2');
+    await start('zone=b');
+    expect([await start('zone=b', 'rack=r1'), await labels()]).toEqual([[], ['rack=r2', 'zone=b']]);
+    await engine.close();
   });
 
   test('a removed store is told so', async () => {

@@ -190,8 +190,9 @@ export async function recognise(source: ImportSource, options: ReadingOptions, f
 
 /** The output of `braid scan` and of etcdctl can be one object too. It is read as members only with `--format json`. */
 const startsLikeMembers = (head: string, { format }: ReadingOptions): boolean =>
-  /^\s*(?:(?:```|~~~)\w*\s*)?\{/.test(head) &&
-  (format === 'json' || !(/^[^"]*"(?:key|apiVersion)"/.test(head) || startsLikeEtcd(head)));
+  format === 'json'
+    ? /^[^[]*\{/.test(head)
+    : /^\s*(?:(?:```|~~~)\w*\s*)?\{/.test(head) && !/^[^"]*"(?:key|apiVersion)"/.test(head) && !startsLikeEtcd(head);
 
 function startsLikeConsul(
   lines: readonly SourceLine[],

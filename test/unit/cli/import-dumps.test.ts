@@ -219,6 +219,10 @@ describe('one JSON object of keys and values', () => {
     expect([code, stdout]).toEqual([0, expect.stringMatching(/100.?001/)]);
   });
 
+  test('is refused for a comment above it, which the error names', async () => {
+    expect((await printed('// cache\n{"a":1}', '--format', 'json')).stderr).toContain('line 1 has text outside');
+  });
+
   test('loses only a member that is invalid', async () => {
     expect(await printed('{"a":NaN,"":1,"b":2}')).toMatchObject({ code: 2, entries: hexOf({ b: '2' }) });
   });

@@ -103,6 +103,8 @@ export interface SnapshotSource {
   readonly onDamage?: (error: CorruptionError) => void;
   /** The leader's estimate of the region's size. It is 0 or undefined if the size is unknown. */
   readonly sizeBytes?: number;
+  /** Whether the region is so large that its transfer must leave slots to others. */
+  readonly isLong?: boolean;
   /** Returns true once the follower could no longer use the snapshot. */
   readonly isOutdated?: () => boolean;
   close(): void;

@@ -409,8 +409,10 @@ const RAFTSTORE: readonly Setting[] = sectionOf('raftstore', DEFAULT_RAFTSTORE_C
   snapshotChunkBytes: 'Size of the chunks in which a snapshot is sent to another store.',
   snapshotRateBytes:
     'Bytes per second at which a store receives snapshots, all together. This limits how fast a new store is filled. 0 disables the limit.',
-  snapshotSendsMax: 'Maximum number of snapshots that a store sends simultaneously.',
-  snapshotReceivesMax: 'Maximum number of snapshots that a store receives simultaneously.',
+  snapshotSendsMax:
+    'Maximum number of snapshots that a store sends simultaneously. Regions above twice region-max-size take at most three quarters of these, or one.',
+  snapshotReceivesMax:
+    'Maximum number of snapshots that a store receives simultaneously. Regions above twice region-max-size take at most three quarters of these, or one.',
   cleanBatchKeys: 'Number of keys deleted per batch when the data of a removed replica is cleaned up.',
   abnormalLeaderMissingMs: 'After this long without a leader, a replica asks its peers whether it is still a member.',
   maxLeaderMissingMs: 'After this long without a leader, a replica asks PD whether it is still a member.',

@@ -5,6 +5,7 @@ import type { Message, Snapshot } from '../../raft/types.ts';
 import { onSnapshotSent } from '../merge/notices.ts';
 import type { Replica } from '../replica.ts';
 import { copyOf, endCopy, startCopy } from './catch-up.ts';
+import { isLongTransfer } from './slots.ts';
 import { snapshotsOf } from './state.ts';
 import { EMPTY_BYTES } from '../../base/bytes.ts';
 
@@ -66,7 +67,9 @@ export function sendSnapshot(replica: Replica, message: Message): void {
   const isOutdated = (): boolean => !replica.isActive || index + 1 < node.firstIndex || !isWanted();
   replica.log.debug({ to: to.id, toStore: to.storeId, index }, 'offering a snapshot');
   const envelope = replica.envelope(to, { type: 'raft', message }, true);
-  ctx.transport.sendSnapshot(envelope, { ...source, sizeBytes: replica.size.bytes, isOutdated }, done);
+  const sizeBytes = replica.size.bytes;
+  const isLong = isLongTransfer(ctx.config, sizeBytes);
+  ctx.transport.sendSnapshot(envelope, { ...source, sizeBytes, isLong, isOutdated }, done);
 }
 
 /** The transfer has ended. Only an entry after the snapshot shows when it is installed, so an idle region gets an empty one. */

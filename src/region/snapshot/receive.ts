@@ -26,6 +26,7 @@ import { isBiased } from '../bias.ts';
 import type { StoreContext } from '../context.ts';
 import type { StagedSnapshot } from '../messages.ts';
 import { isOutOfSpace } from '../maintenance/room.ts';
+import { isLongTransfer, longSlotsOf } from './slots.ts';
 import { StagingArea } from './staging-area.ts';
 
 /** Encoding overhead a chunk may have over its pairs. */
@@ -306,7 +307,7 @@ export class SnapshotInbox implements ReceiverOwner {
     // Transfers that run out of space together would leave only garbage. This one may have to write everything twice.
     const claimedBytes = this.#total((other) => other.bytesToCome(other.announcedBytes ?? config.regionMaxSizeBytes));
     const mustWait = claimedBytes > 0 && isOutOfSpace(region, cluster, to.storeId, claimedBytes + 2 * sizeBytes);
-    if (mustWait || this.#receivers.size >= config.snapshotReceivesMax) {
+    if (mustWait || !this.#hasSlotFor(sizeBytes)) {
       return refuse(RECEIVER_IS_BUSY);
     }
     if (isBiased(this.ctx.failpoints, 'bias::refuse-snapshot-transfer', regionId)) {
@@ -317,6 +318,17 @@ export class SnapshotInbox implements ReceiverOwner {
     receiver.announcedBytes = sizeBytes || undefined;
     this.#receivers.add(receiver);
     return { type: 'accepted', receiver };
+  }
+
+  #hasSlotFor(sizeBytes: number): boolean {
+    const { config } = this.ctx;
+    const long = [...this.#receivers].filter(({ announcedBytes = 0, progress }) =>
+      isLongTransfer(config, Math.max(announcedBytes, progress.bytes)),
+    );
+    return (
+      this.#receivers.size < config.snapshotReceivesMax &&
+      (!isLongTransfer(config, sizeBytes) || long.length < longSlotsOf(config.snapshotReceivesMax))
+    );
   }
 
   /** Called by receivers when they end. */

@@ -15,6 +15,7 @@ import type { SnapshotSource } from '../../region/context.ts';
 import type { StagedSnapshot } from '../../region/messages.ts';
 import { RECEIVER_IS_BUSY, type SnapshotReceiver } from '../../region/snapshot/receive.ts';
 import { SnapshotSender } from '../../region/snapshot/send.ts';
+import { longSlotsOf } from '../../region/snapshot/slots.ts';
 import { openStream, type TypedStream } from '../../rpc/call.ts';
 import { peerMethods } from '../../rpc/services/peer.ts';
 import type { StoreIdentity } from '../service/request-context.ts';
@@ -59,6 +60,8 @@ export class SnapshotSends {
   /** The transfers that run or wait for a slot. */
   readonly #transfers = new Set<Promise<void>>();
   readonly #cancels = new Set<() => void>();
+  /** How many of the transfers are long ones. */
+  #long = 0;
   #isClosed = false;
 
   constructor(options: SnapshotSendsOptions) {
@@ -77,10 +80,19 @@ export class SnapshotSends {
       this.#options.env.clock.defer(() => done(false), 'snapshot-not-sent');
       return;
     }
+    const long = source.isLong === true ? 1 : 0;
+    if (this.#long + long > longSlotsOf(this.#options.sendsMax)) {
+      // In the queue, it would pin a view of the engine and the region's log until another long transfer has ended.
+      source.close();
+      this.#options.env.clock.setTimer(REFUSAL_PAUSE_MS, () => done(false), 'snapshot-refused');
+      return;
+    }
+    this.#long += long;
     const transfer = this.#slots
       .runExclusive(() => this.#run(message, source))
       .then((problem) => {
         this.#transfers.delete(transfer);
+        this.#long -= long;
         if (problem?.startsWith(REFUSED) === true && !this.#isClosed) {
           this.#options.env.clock.setTimer(REFUSAL_PAUSE_MS, () => done(false), 'snapshot-refused');
         } else {

@@ -180,6 +180,15 @@ describe('the inbox', () => {
     expect(inbox.begin(message).type).toBe(type);
   });
 
+  test('long transfers leave a slot to the others', async () => {
+    const { inbox, receiver } = await receiving({ snapshotReceivesMax: 4 });
+    receiver.abort();
+    const answers = [2_001, 2_001, 2_001, 2_001, 2_000, 1].map(
+      (sizeBytes, i) => inbox.begin(announcing(i + 1, `k${i}`, `k${i}z`), sizeBytes).type,
+    );
+    expect(answers).toEqual(['accepted', 'accepted', 'accepted', 'refused', 'accepted', 'refused']);
+  });
+
   test.each([
     [2_230, 100, 'accepted', undefined],
     [2_229, 100, RECEIVER_IS_BUSY, undefined],

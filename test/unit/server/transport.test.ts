@@ -362,6 +362,18 @@ describe('snapshots', () => {
     expect([space.takeNeed(), receiver.discarded]).toEqual([9_001, []]);
   });
 
+  test('that are long leave a slot to the others, and do not wait in the queue', async () => {
+    const long = async () => {
+      const from = await source(3);
+      return { ...from, source: { ...from.source, isLong: true } };
+    };
+    const [first, second] = [await long(), await long()];
+    const sent = [send(first), send(second)];
+    expect([first.isClosed(), second.isClosed()]).toEqual([false, true]);
+    expect(await Promise.all(sent)).toEqual([true, false]);
+    expect(await send(await long())).toBe(true);
+  });
+
   test('of empty regions arrive, too', async () => {
     expect(await send(await source(0))).toBe(true);
     expect(receiver.snapshots).toMatchObject([{ keys: 0 }]);

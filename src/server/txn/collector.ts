@@ -4,6 +4,7 @@
  */
 import { compareBytes, EMPTY_BYTES, escapeKey } from '../../base/bytes.ts';
 import { compareEnds, type KeyRange } from '../../base/key-range.ts';
+import { DeadlineExceededError } from '../../client/core/errors.ts';
 import type { Collect, TxnResponse } from '../../codec/txn-request.ts';
 import type { Logger } from '../../env/log.ts';
 import type { CollectionOrder } from '../../meta/heartbeat.ts';
@@ -101,10 +102,27 @@ export class Collector {
     await pd.finishCollection({ safePoint: order.safePoint, skipped, oldestLock: this.#oldestLock });
   }
 
+  /**
+   * The pass over the key states of a large region can outlast the request, and then continues without it. The walk needs only to
+   * know the locks, which a quick request finds without that pass.
+   */
+  async #ask(key: Uint8Array, request: Collect): Promise<TxnResponse<Collect>> {
+    const { regions } = this.#options;
+    try {
+      return await regions.collect(key, request);
+    } catch (cause) {
+      const wasServing = cause instanceof DeadlineExceededError && cause.details?.['phase'] === 'in-flight';
+      if (!wasServing || request.isQuick === true || this.#isStopped) {
+        throw cause;
+      }
+      return regions.collect(key, { ...request, isQuick: true });
+    }
+  }
+
   /** Returns the key at which the walk continues, or the reason why the region was not collected. */
   async #collect(key: Uint8Array, request: Collect): Promise<Uint8Array | string> {
     try {
-      const answer = await this.#options.regions.collect(key, request);
+      const answer = await this.#ask(key, request);
       if (answer.type === 'failed') {
         const [error] = answer.errors;
         this.#oldestLock = olderLock(this.#oldestLock, error?.type === 'locked' ? error.lock : undefined);

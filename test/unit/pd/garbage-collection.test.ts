@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { EMPTY_BYTES, fromUtf8 } from '../../../src/base/bytes.ts';
 import { term } from '../../../src/base/ids.ts';
+import { DeadlineExceededError } from '../../../src/client/core/errors.ts';
 import { sleep } from '../../../src/env/clock.ts';
 import { SILENT_LOGGER } from '../../../src/env/log.ts';
 import { TRANSACTION_LEVEL } from '../../../src/meta/feature-level.ts';
@@ -135,6 +136,30 @@ describe('a walk', () => {
       asked: ['', 'f', 'm'],
       finished: [7n],
     });
+  });
+
+  test.each([
+    ['in-flight', [false, true], false],
+    ['routing', [false], true],
+  ])('after a timeout in the phase %s, sends the quick requests %j', async (phase, expected, isSkipped) => {
+    const asked: boolean[] = [];
+    const skips: boolean[] = [];
+    await new Collector({
+      log: SILENT_LOGGER,
+      pd: { finishCollection: async ({ skipped }) => void skips.push(skipped !== undefined) },
+      regions: {
+        collect: async (_, { isQuick = false }) => {
+          asked.push(isQuick);
+          if (!isQuick) {
+            throw new DeadlineExceededError('too slow', { details: { phase } });
+          }
+          return { type: 'versioning-state', range: { start: EMPTY_BYTES, end: EMPTY_BYTES }, isVersioned: true };
+        },
+        leaderOf: async () => 1,
+        endOf: async () => EMPTY_BYTES,
+      },
+    }).walk({ safePoint: 7n, outcomeSafePoint: 3n });
+    expect([asked, skips]).toEqual([expected, [isSkipped]]);
   });
 
   test('asks one region of each store at a time', async () => {

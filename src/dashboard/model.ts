@@ -38,6 +38,8 @@ export interface RegionRow extends Span, Traffic {
   readonly keys: number;
   /** Words for what is unusual, such as `merging` or `paused`. */
   readonly marks: readonly string[];
+  /** The progress of each replica that has been catching up for a while. */
+  readonly copies?: readonly string[];
   readonly partition: string | undefined;
   /** Why the region is versioned, if it is. */
   readonly versionedFor?: string | undefined;

@@ -2,6 +2,7 @@
 import { toHex } from '../../base/bytes.ts';
 import { keyLabel } from '../../base/readable-key.ts';
 import type { AdminPeer, OperatorInfo, RegionDetails } from '../../client/admin/admin-wire.ts';
+import { describeCopy } from '../../meta/replica-copy.ts';
 import { type ChangeKind, END_OF_KEYS, type OperatorRow, type RegionRow, type ReplicaRole } from '../model.ts';
 
 function roleOf(region: RegionDetails, { id, role }: AdminPeer): ReplicaRole {
@@ -40,6 +41,7 @@ export function regionRow(region: RegionDetails): RegionRow {
       region.pause !== undefined && 'scheduling paused',
       region.pinned && region.partition === undefined && 'pinned',
     ].filter((mark) => mark !== false),
+    ...(region.copies !== undefined && { copies: region.copies.map((copy) => describeCopy(copy)) }),
     partition: region.partition,
     versionedFor: region.versionedFor,
   };

@@ -2,6 +2,7 @@
 import { formatRange } from '../../base/key-range.ts';
 import { isPlain, maintenanceOf } from '../../meta/maintenance.ts';
 import { isInJointState } from '../../meta/region.ts';
+import { CANNOT_CATCH_UP_HINT, cannotCatchUp, describeCopy } from '../../meta/replica-copy.ts';
 import type { GroupProblem } from '../../meta/task-group.ts';
 import type { Cluster } from './cluster.ts';
 import { type RegionInfo, learnersOf, votersOf } from './region-info.ts';
@@ -17,6 +18,7 @@ export interface Problem {
     | 'StoreLowOnSpace'
     | 'RegionWithoutLeader'
     | 'RegionDownPeer'
+    | 'CannotCatchUp'
     | 'ReplicaDamaged'
     | 'RegionDamaged'
     | 'RegionUnderReplicated'
@@ -166,7 +168,7 @@ export function findProblems(cluster: Cluster, nowMs: number): Problem[] {
 
 function regionProblems(cluster: Cluster): Problem[] {
   const found: Problem[] = [];
-  const count = { leader: 0, down: 0, under: 0, damaged: 0 };
+  const count = { leader: 0, down: 0, under: 0, damaged: 0, slow: 0 };
   for (const info of cluster.tree.values()) {
     const wanted = cluster.wantedVotersOf(info);
     const regionId = info.region.id;
@@ -190,6 +192,11 @@ function regionProblems(cluster: Cluster): Problem[] {
         regionId,
         storeId: down.peer.storeId,
       });
+    }
+    const slow = info.copies?.find(cannotCatchUp);
+    if (slow !== undefined && ++count.slow <= PROBLEMS_PER_KIND_MAX) {
+      const message = `region ${regionId}: ${describeCopy(slow)}`;
+      found.push({ code: 'CannotCatchUp', message, hint: CANNOT_CATCH_UP_HINT, regionId, storeId: slow.storeId });
     }
     for (const peer of info.region.peers) {
       const damage = cluster.damageOf(regionId, peer);

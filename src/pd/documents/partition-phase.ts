@@ -10,6 +10,7 @@ import { type Peer, isInJointState } from '../../meta/region.ts';
 import type { Author } from '../cluster/events.ts';
 import { type RegionInfo, isPending, peerOn, votersOf } from '../cluster/region-info.ts';
 import type { WantedRole } from '../schedule/operator/builder.ts';
+import { checkCanCatchUp } from '../schedule/operator/copy-progress.ts';
 import type { Facts } from './facts.ts';
 import {
   type Condition,
@@ -212,10 +213,9 @@ interface Lead {
   readonly condition: Condition | undefined;
 }
 
-const notCaughtUp = (message: string): Lead => ({
-  operatorRequest: undefined,
-  condition: condition('NotCaughtUp', message),
-});
+/** Conditions are stored, so this one has only the rates of an abandoned copy, which no longer change. */
+const notCaughtUp = (region: RegionInfo, store: StoreId, subject: string): Condition =>
+  condition('NotCaughtUp', checkCanCatchUp(region, store)?.message ?? `${subject} is still catching up`);
 
 /**
  * Makes the replica on `store` the leader. `demoted` is the store whose replica becomes a learner when the new primary takes over
@@ -231,7 +231,8 @@ function bringPrimary(region: RegionInfo, store: StoreId, demoted: StoreId | und
   }
   const peer = peerOn(region, store);
   if (peer !== undefined && isPending(region, peer)) {
-    return notCaughtUp(`the replica of region ${id} on store ${store} is still catching up`);
+    const subject = `the replica of region ${id} on store ${store}`;
+    return { operatorRequest: undefined, condition: notCaughtUp(region, store, subject) };
   }
   if (peer?.role === 'voter') {
     return { operatorRequest: { type: 'transfer', region, to: store }, condition: undefined };
@@ -400,7 +401,7 @@ function planPods(
     return peer !== undefined && isPending(region, peer);
   });
   if (slow !== undefined) {
-    return operatorRequest(undefined, condition('NotCaughtUp', `pod ${slow.name} is still catching up`));
+    return operatorRequest(undefined, notCaughtUp(region, facts.storeOfPod(slow.name) as StoreId, `pod ${slow.name}`));
   }
   const plan = planLeaving(partition, region, before, facts);
   return { ...plan, conditions: [...sick, ...plan.conditions] };

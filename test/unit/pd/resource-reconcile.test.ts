@@ -395,6 +395,27 @@ describe('moving', () => {
     expect(made.map()[1]).toBe('[a,o) 1');
   });
 
+  test('a follower whose copy was abandoned is named with both rates', () => {
+    const made = world(3);
+    made.apply(
+      assigned('part1', 'a', 'o', [
+        [SRC, 'primary'],
+        [DST, 'follower'],
+      ]),
+    );
+    made.until('ready', () => made.regionAt('b').region.peers.length === 4 && made.partition('part1').status.ready);
+    const { id } = made.regionAt('b').region;
+    const rates = { bytesPerSecond: 5, logBytesPerSecond: 9, isFallingBehind: true };
+    const copy = { storeId: 4, phase: 'abandoned', doneBytes: 0, totalBytes: 1, ...rates } as const;
+    made.world.truth(id).pending.add(4);
+    made.world.placement.onRegionHeartbeat({ ...made.world.heartbeatOf(id), copies: [copy] });
+    made.tick();
+    made.tick();
+    expect(made.partition('part1').status.conditions).toMatchObject([
+      { type: 'NotCaughtUp', message: expect.stringMatching(/cannot catch up.* 5 B\/s.* 9 B\/s/) },
+    ]);
+  });
+
   test('by an Assignment plays all edits itself', () => {
     const made = world(3);
     made.apply(assignment('m1', { type: 'InterWorkerMove', moveParams: { partition: 'part1', from: SRC, to: DST } }));

@@ -142,6 +142,9 @@ export function Region(): VNode {
           ))}
         </p>
       )}
+      {region.copies?.map((copy) => (
+        <p key={copy}>Catching up: {copy}</p>
+      ))}
       <Card title="Adjacent regions" tools={<Actions region={region} neighbours={neighbours} />}>
         <RegionMap
           regions={regionRows.slice(Math.max(0, at - NEIGHBOURS_SHOWN), at + NEIGHBOURS_SHOWN + 1)}

@@ -28,7 +28,7 @@ export const cannotCatchUp = (copy: ReplicaCopy): boolean => copy.isFallingBehin
 export const isCatchingUp = (copy: ReplicaCopy): boolean => copy.bytesPerSecond > 0 && !cannotCatchUp(copy);
 
 export const CANNOT_CATCH_UP_HINT =
-  "write less to the region, split it, give the store a faster disk or link, or free space on the leader's store";
+  "write less to the region, split it, give the store a faster disk or link, or free space on the region's other stores";
 
 const formatRate = (bytesPerSecond: number): string => `${formatBytes(bytesPerSecond)}/s`;
 
@@ -43,11 +43,15 @@ export function describeCopy(copy: ReplicaCopy, series = { before: 0, count: 1 }
   const growth = `the region's log grows by ${formatRate(logBytesPerSecond)}`;
   const leftBytes = totalBytes - doneBytes;
   if (phase === 'abandoned') {
-    const cause = copy.isFallingBehind ? '' : ', and the leader has no space for more of it';
+    const cause = copy.isFallingBehind ? '' : ', and the other replicas have no space for more of it';
     return `${store} cannot catch up: it takes in ${rate}, while ${growth}${cause}; the copy is repeated after a pause, or when the writes slow down`;
   }
   if (phase === 'receiving' && totalBytes === 0) {
     return `copied ${formatBytes(doneBytes)} at ${rate} to ${store}; the region is still being measured`;
+  }
+  if (phase === 'receiving' && leftBytes <= 0) {
+    // A snapshot also holds the change history, which the size of a region leaves out.
+    return `copied ${formatBytes(doneBytes)} at ${rate} to ${store}; the snapshot has reached its estimated size, so the rest is unknown`;
   }
   if (phase === 'receiving') {
     const [copied, total] = [series.before * totalBytes + doneBytes, series.count * totalBytes];

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { KIB, MIB } from '../../src/base/units.ts';
 import { regionFindings } from '../../src/cli/ctl/check-findings.ts';
-import { operatorRow } from '../../src/dashboard/observe/rows.ts';
+import { operatorRow, regionRow } from '../../src/dashboard/observe/rows.ts';
 import { byDepth, longTest, soakTest } from '../support/depth.ts';
 import { CalmCluster } from './calm-cluster.ts';
 import type { Machine } from './full-cluster.ts';
@@ -189,6 +189,7 @@ test.each([
     large.limit(follower, 96 * KIB);
     reconnect();
     await calm.until(async () => (await large.copyTo(follower))?.phase === 'replaying');
+    expect(regionRow(await calm.region('a')).copies).toEqual([expect.stringContaining('of the log, and replays')]);
     await calm.until(async () => (await calm.region('a')).pendingPeers.length === 0);
     expect(large.installations).toBe(installations);
   }),
@@ -209,6 +210,9 @@ longTest('PD names both rates if a replica can never catch up, and the copy wait
     expect(shown).toContain('it cannot catch up at these rates');
     await calm.sleep(45_000);
     expect(await large.findings()).toMatchObject([{ code: 'CannotCatchUp', message: expect.stringMatching(rates) }]);
+    expect((await calm.admin.status()).problems).toMatchObject([
+      { code: 'CannotCatchUp', message: expect.stringMatching(rates) },
+    ]);
     await expect(large.move()).rejects.toThrow(rates);
     expect(large.stagedChunks).toBeLessThan(ONE_SNAPSHOT_CHUNKS);
     large.putEveryMs = 0;
@@ -234,6 +238,23 @@ soakTest('a voter that can never catch up gets its snapshots further and further
   }),
 );
 
+longTest('the pause after an abandoned copy ends when the region has no majority without that replica', () =>
+  LargeRegion.run(async (large) => {
+    const { calm } = large;
+    const [slow, other] = large.followers as [Machine, Machine];
+    large.write(64 * KIB);
+    large.limit(slow, 24 * KIB);
+    await calm.until(async () => (await large.copyTo(slow))?.phase === 'abandoned');
+    large.putEveryMs = 0;
+    large.limit(slow, 10 * MIB);
+    await calm.sleep(500);
+    const reconnect = calm.cutOff(other);
+    await calm.db.put('a0', new Uint8Array(1), { timeoutMs: 10_000 });
+    expect(large.installations).toBe(1);
+    reconnect();
+  }),
+);
+
 test('a leader that is short of space does not keep the log, and says so', () =>
   LargeRegion.run(async (large) => {
     const { space } = large.leader.store!.cluster;
@@ -244,6 +265,6 @@ test('a leader that is short of space does not keep the log, and says so', () =>
     const { operator } = await large.follow(await large.move());
     expect(operator).toMatchObject({
       reasonCode: 'CannotCatchUp',
-      reason: expect.stringContaining('the leader has no space'),
+      reason: expect.stringContaining('have no space for more of it'),
     });
   }));

@@ -1,4 +1,5 @@
 /** How much log a leader keeps for followers that lag. The limits follow the region's size, as far as the disk allows. */
+import type { Peer } from '../../meta/region.ts';
 import type { Replica } from '../replica.ts';
 import { reviewCopies } from '../snapshot/catch-up.ts';
 import { isLarge } from '../split/limits.ts';
@@ -17,6 +18,14 @@ export interface Retention {
   readonly neededAfter: number;
 }
 
+/** The log must never be the reason why a store refuses puts. The followers that do not lag store all of it, too. */
+function hasSpaceForLog({ ctx, region, snapshots }: Replica, bytes: number): boolean {
+  const { space } = ctx.cluster;
+  const hasSpace = ({ storeId }: Peer): boolean =>
+    storeId === ctx.storeId || snapshots.copies?.has(storeId) === true || space.allowanceOf(storeId) > bytes;
+  return space.measured.allowances.put > bytes && region.peers.every(hasSpace);
+}
+
 /** Call this at each check of the log. It abandons the copies that the log cannot wait for. */
 export function decideRetention(replica: Replica): Retention {
   const { ctx, appliedIndex, size } = replica;
@@ -24,8 +33,7 @@ export function decideRetention(replica: Replica): Retention {
   const { logSize } = replica.storage;
   const nowMs = ctx.clock.monoMs();
   const usualGraceBytes = GRACE_FACTOR * Math.max(logGcSizeLimitBytes, regionMaxSizeBytes);
-  // The log must never be the reason why this store refuses puts.
-  const hasSpace = ctx.cluster.space.measured.allowances.put > usualGraceBytes;
+  const hasSpace = hasSpaceForLog(replica, usualGraceBytes);
   const scale = hasSpace ? Math.max(1, size.bytes / regionMaxSizeBytes) : 1;
   const limits = {
     limitBytes: logGcSizeLimitBytes * scale,

@@ -10,7 +10,7 @@
  */
 import type { CopyProgressBody } from '../../codec/peer-message.ts';
 import { COPY_PROGRESS_LEVEL } from '../../meta/feature-level.ts';
-import type { Peer } from '../../meta/region.ts';
+import { isVoterRole, type Peer } from '../../meta/region.ts';
 import type { ReplicaCopy } from '../../meta/replica-copy.ts';
 import type { Replica } from '../replica.ts';
 import { isLarge } from '../split/limits.ts';
@@ -21,6 +21,8 @@ import { snapshotsOf } from './state.ts';
 const SILENT_TIMEOUTS_MAX = 10;
 /** A follower that responds, but comes no further for this many election timeouts, makes no progress. */
 const STALLED_TIMEOUTS = 60;
+/** A voter that has not responded for this many election timeouts does not count toward the majority. */
+const ABSENT_TIMEOUTS = 2;
 /** A report no longer holds after so many maintenance ticks without another one. */
 const REPORT_TICKS = 3;
 
@@ -127,6 +129,15 @@ export function isCatchingUp(replica: Replica, id: number, match: number): boole
   );
 }
 
+/** Whether the region cannot commit without a voter whose copy was abandoned. Its pause would then stop all writes. */
+function isNeededForMajority(replica: Replica, { peerId }: Copy): boolean {
+  const voters = replica.region.peers.filter(({ role }) => isVoterRole(role)).map(({ id }): number => id);
+  const isPresent = (id: number): boolean =>
+    id === replica.peer.id ||
+    (copyOf(replica, id)?.isAbandoned !== true && silenceMs(replica, id) < ABSENT_TIMEOUTS * timeoutMsOf(replica));
+  return voters.includes(peerId) && 2 * voters.filter(isPresent).length <= voters.length;
+}
+
 /** A follower for which the leader would have to keep more log than usual. */
 export interface AwaitedFollower {
   readonly copy: Copy;
@@ -162,7 +173,7 @@ export function reviewCopies(replica: Replica, isCovered: (index: number) => boo
     copy.sample(nowMs, storage.logSize.appendedBytes, storage.logSize.behind(applied ?? neededAfter));
     const hasCaughtUp = isInstalled && applied === undefined && isCovered(neededAfter);
     const isLost = match === undefined || neededAfter + 1 < node.firstIndex;
-    if (hasCaughtUp || (copy.isAbandoned ? !copy.isRemembered(nowMs) : isLost)) {
+    if (hasCaughtUp || (copy.isAbandoned ? !copy.isRemembered(nowMs) || isNeededForMajority(replica, copy) : isLost)) {
       endCopy(replica, copy);
     } else if (!copy.isAbandoned && !isSilent(replica, copy.peerId)) {
       const isProgressing = nowMs - copy.progressedMs < STALLED_TIMEOUTS * timeoutMsOf(replica);

@@ -74,6 +74,9 @@ test('the snapshot of a region that has not been measured has no total', () => {
   copy.sizeBytes = 900;
   copy.sample(2000, 0, 0);
   expect(describeCopy(copy.report())).toBe('copied 200 B of 900 B at 100 B/s, now to store 2; about 7.0s left');
+  copy.sizeBytes = 150;
+  copy.sample(2000, 0, 0);
+  expect(describeCopy(copy.report())).toMatch(/^copied 200 B at 100 B\/s to store 2; .* the rest is unknown$/);
 });
 
 test('a follower makes progress only while it comes further', () => {

@@ -15,7 +15,7 @@ import { confStateOf } from '../../../src/region/log/storage.ts';
 import type { StoreMeta } from '../../../src/region/region-map.ts';
 import type { Replica } from '../../../src/region/replica.ts';
 import { acceptSnapshot, onSnapshotInstalled, onSnapshotPersisted } from '../../../src/region/snapshot/accept.ts';
-import { isCatchingUp, reviewCopies } from '../../../src/region/snapshot/catch-up.ts';
+import { isCatchingUp, reviewCopies, startCopy } from '../../../src/region/snapshot/catch-up.ts';
 import { dropAccepted } from '../../../src/region/snapshot/notices.ts';
 import {
   onSnapshotGenerated,
@@ -102,6 +102,27 @@ describe('a leader', () => {
     const { replica, calls } = sending(state);
     const sent = calls('sendSnapshot')[0]?.[1] as SnapshotSource;
     expect([sent.isOutdated?.(), replica.merge.lastSentSnapshotIndex]).toEqual([isOutdated, 8]);
+  });
+
+  test.each([
+    [200, false],
+    [201, true],
+  ])('marks the transfer of %i bytes as long: %s', (bytes, isLong) => {
+    const { calls } = sending({ size: { bytes }, ctx: { config: { regionMaxSizeBytes: 100 } } });
+    expect(calls('sendSnapshot')[0]?.[1]).toMatchObject({ isLong });
+  });
+
+  test('pauses twice as long after the next copy to the same store is abandoned', () => {
+    const { replica } = recordedReplica();
+    const remembered = [0, 1].map(() => {
+      const copy = startCopy(replica, voter(12, 2), 8);
+      copy.abandon(0);
+      return [119_999, 120_000, 239_999, 240_000].map((nowMs) => copy.isRemembered(nowMs));
+    });
+    expect(remembered).toEqual([
+      [true, false, false, false],
+      [true, true, true, false],
+    ]);
   });
 
   test('reports a failure if the frozen data has expired', () => {
@@ -209,6 +230,23 @@ describe('a follower', () => {
     addRegions(replica, sketchRegion({ id: 4, start: 't', epoch: merged.epoch }));
     expect([isRefused(replica), calls('toReplica')]).toEqual([true, [[3, { type: 'region-overlapped' }]]]);
   });
+
+  test.each([
+    [5, 13, 101, { term: 6, from: 13 }],
+    [5, 13, 100, { term: 5, from: 12 }],
+    [5, 0, 101, { term: 5, from: 12 }],
+    [5, 11, 101, { term: 5, from: 12 }],
+    [7, 13, 101, { term: 7, from: 12 }],
+  ])(
+    'in term 6, takes a snapshot of term %i under the leader %i, with %i bytes, as %j',
+    (term, lead, sizeBytes, seen) => {
+      const step = vi.fn(() => ({ type: 'ok' }));
+      const { replica } = follower({ node: { step, lead }, ctx: { config: { regionMaxSizeBytes: 100 } } });
+      const message = { term, from: 12, to: 11, snapshot: snapshotOf(merged) };
+      acceptSnapshot(replica, stub({ body: { type: 'raft', message } }), stub({ sizeBytes }));
+      expect(step.mock.calls).toMatchObject([[seen]]);
+    },
+  );
 
   test('refuses a transfer into a range that is not free', () => {
     const { ctx } = follower().replica;

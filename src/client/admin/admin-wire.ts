@@ -12,6 +12,8 @@ import type { PeerRole, RegionEpoch } from '../../meta/region.ts';
 import { parseCopies, type ReplicaCopy } from '../../meta/replica-copy.ts';
 import { parseReason, type VersioningReason } from '../../meta/versioning.ts';
 
+export { describeCopy } from '../../meta/replica-copy.ts';
+
 type ReplyOf<M> = M extends Method<infer _Request, infer R> ? R : never;
 type Admin = typeof adminMethods;
 type WireStatus = ReplyOf<Admin['getStatus']>;

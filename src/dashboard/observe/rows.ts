@@ -1,8 +1,7 @@
 /** Regions and operators cut down to what the page draws. */
 import { toHex } from '../../base/bytes.ts';
 import { keyLabel } from '../../base/readable-key.ts';
-import type { AdminPeer, OperatorInfo, RegionDetails } from '../../client/admin/admin-wire.ts';
-import { describeCopy } from '../../meta/replica-copy.ts';
+import { type AdminPeer, describeCopy, type OperatorInfo, type RegionDetails } from '../../client/admin/admin-wire.ts';
 import { type ChangeKind, END_OF_KEYS, type OperatorRow, type RegionRow, type ReplicaRole } from '../model.ts';
 
 function roleOf(region: RegionDetails, { id, role }: AdminPeer): ReplicaRole {

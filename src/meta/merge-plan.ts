@@ -15,6 +15,8 @@ export interface PlanRegion {
   readonly stores: readonly number[];
   /** Whether other regions may move to its stores: all of them are usable, and it has the replicas that it should have. */
   readonly canAnchor: boolean;
+  /** The anchor is one of the regions with the highest value, even if another one needs fewer copies. The default is 0. */
+  readonly safety?: number;
   /** Whether the boundary to the next region may be removed. */
   readonly joinsNext: boolean;
 }
@@ -79,7 +81,7 @@ export function planMerges<R extends PlanRegion>(
   return runs.map(planGroup);
 }
 
-/** Chooses the anchor whose stores lack the fewest bytes. Ties go to the larger region, then to the first. */
+/** Of the safest anchors, chooses the one whose stores lack the fewest bytes. Ties go to the larger region, then to the first. */
 export function planGroup<R extends PlanRegion>(regions: readonly R[]): MergeGroup<R> {
   // An empty region weighs one byte, so that a group without data moves the fewest replicas.
   const weightOf = (region: R): number => Math.max(1, region.bytes);
@@ -91,7 +93,9 @@ export function planGroup<R extends PlanRegion>(regions: readonly R[]): MergeGro
     }
   }
   let best: { readonly region: R; readonly cost: number } | undefined;
-  for (const region of regions.filter(({ canAnchor }) => canAnchor)) {
+  const candidates = regions.filter(({ canAnchor }) => canAnchor);
+  const safest = candidates.reduce((max, { safety = 0 }) => Math.max(max, safety), 0);
+  for (const region of candidates.filter(({ safety = 0 }) => safety === safest)) {
     const cost = sumOf(region.stores, (store) => lacking.get(store) ?? total);
     if (best === undefined || cost < best.cost || (cost === best.cost && region.bytes > best.region.bytes)) {
       best = { region, cost };

@@ -32,7 +32,6 @@ import { proposeEvacuation } from './documents/evacuation.ts';
 import { ClusterRedirects } from './documents/redirects.ts';
 import { Reconciler } from './documents/reconciler.ts';
 import type { ResourceChange } from './documents/resource-store.ts';
-import type { Partition } from './documents/resource.ts';
 import { Resources } from './documents/resources.ts';
 import { Coordinator, type SplitCause } from './schedule/coordinator.ts';
 import {
@@ -42,7 +41,7 @@ import {
   explainScheduler,
   explainStore,
 } from './schedule/explain.ts';
-import { checkPeerTarget } from './schedule/filter/store-filter.ts';
+import { checkRelocation, relocationWarnings, rolesOf } from './schedule/filter/relocation.ts';
 import type { WantedRole } from './schedule/operator/builder.ts';
 import { OperatorController, type OutgoingCommand } from './schedule/operator/controller.ts';
 import { type Made, type MaintenanceWish, type Maker, OperatorFactory } from './schedule/operator/create.ts';
@@ -73,6 +72,7 @@ import { OperatorTally } from './schedule/operator/tally.ts';
 import { DrainedRegions } from './schedule/drained-regions.ts';
 import { refusedInError, refusedSplit } from './schedule/maintenance-rules.ts';
 import { DRAINED } from '../meta/maintenance.ts';
+import { ReturningRegions } from './schedule/returning-regions.ts';
 
 export interface PlacementOptions {
   readonly config: PlacementConfig;
@@ -127,6 +127,7 @@ export class Placement {
   readonly switches: Switches;
   readonly events: EventList;
   readonly tally: OperatorTally = new OperatorTally();
+  readonly returning: ReturningRegions = new ReturningRegions();
   readonly resources: Resources;
   readonly redirects: ClusterRedirects;
   readonly inherited: InheritedOperators;
@@ -370,8 +371,7 @@ export class Placement {
     if (!this.switches.isOn('assigner') || this.coordinator.idleReason('assigner') !== undefined) {
       return undefined;
     }
-    const regionOf = ({ spec }: Partition): RegionInfo | undefined => this.cluster.tree.find(spec.range.start);
-    return proposeMerge(store, this.coordinator.mergeContext(), regionOf);
+    return proposeMerge(store, this.coordinator.mergeContext(), this.resources.facts());
   }
 
   /** Everything to be carried out since the last call. */
@@ -432,6 +432,7 @@ export class Placement {
 
   #onOperatorEnd(operator: Operator): void {
     this.#outcomes.follow(operator);
+    this.returning.note(this.cluster, operator, this.#clock.monoMs());
     this.tally.add(operator, this.cluster.config);
     const end = operator.reason === undefined ? operator.status : `${operator.status}: ${operator.reason.text}`;
     this.#reportEnd(operator, `ended with ${end}`);
@@ -786,7 +787,14 @@ export class Placement {
     if (made.type === 'refused') {
       return made;
     }
-    return made.value === undefined ? ok({ operator: undefined }) : this.#submit(made.value, options);
+    if (made.value === undefined) {
+      return ok({ operator: undefined });
+    }
+    // Once the operator runs, its own bytes count as in flight.
+    const { roles } = made.value[0];
+    const warnings = roles === undefined ? [] : relocationWarnings(this.cluster, [[info, roles]], this.#clock.monoMs());
+    const result = this.#submit(made.value, options);
+    return result.type === 'ok' && warnings.length > 0 ? ok({ ...result.value, warnings }) : result;
   }
 
   #submit(group: OperatorGroup, options: RequestOptions): Result<Submitted> {
@@ -840,23 +848,21 @@ export class Placement {
 
   /** For every voter the usable store with the fewest peers, its own store winning ties. */
   #scattered(info: RegionInfo): Map<StoreId, WantedRole> {
-    const wanted = new Map<StoreId, WantedRole>();
+    let wanted = rolesOf(info);
     const nowMs = this.#clock.monoMs();
     const peersOn = (id: StoreId): number =>
       this.cluster.tree.ofStore(id).peers.size - (info.region.peers.some((peer) => peer.storeId === id) ? 1 : 0);
     for (const peer of info.region.peers) {
-      const candidates = this.cluster
+      const others = [...wanted].filter(([id]) => id !== peer.storeId);
+      const on = (id: StoreId): typeof wanted =>
+        new Map([...others, [id, peer.role === 'learner' ? 'learner' : 'voter']]);
+      const chosen = this.cluster
         .stores()
         .map(({ record }) => record.store.id)
-        .filter((id) => !wanted.has(id) && (id === peer.storeId || !info.region.peers.some((p) => p.storeId === id)))
-        .filter(
-          (id) =>
-            id === peer.storeId ||
-            (checkPeerTarget(this.cluster, id, nowMs) === undefined &&
-              this.cluster.rulesLetMove(info, peer.storeId, id)),
-        )
-        .sort((a, b) => peersOn(a) - peersOn(b) || Number(b === peer.storeId) - Number(a === peer.storeId) || a - b);
-      wanted.set(candidates[0] ?? peer.storeId, peer.role === 'learner' ? 'learner' : 'voter');
+        .filter((id) => id === peer.storeId || (!wanted.has(id) && !info.region.peers.some((p) => p.storeId === id)))
+        .sort((a, b) => peersOn(a) - peersOn(b) || Number(b === peer.storeId) - Number(a === peer.storeId) || a - b)
+        .find((id) => checkRelocation(this.cluster, info, on(id), 'optional', nowMs) === undefined);
+      wanted = on(chosen ?? peer.storeId);
     }
     return wanted;
   }

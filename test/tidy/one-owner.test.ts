@@ -140,3 +140,28 @@ test('decisions about a store use its judged state, and only questions about its
     'src/pd/stores/store-planner.ts',
   ]);
 });
+
+test('one function decides whether a region may go to other stores, and every change of replicas passes it', () => {
+  const [rule, factory] = ['src/pd/schedule/filter/relocation.ts', 'src/pd/schedule/operator/create.ts'];
+  const adders = sources.filter(({ path, text }) => isIn(path, 'src/pd') && text.includes("type: 'add-learner',"));
+  // The builder plans the step, and step.ts turns it into a command.
+  expect(adders.map(({ path }) => path)).toEqual([
+    'src/pd/schedule/operator/builder.ts',
+    'src/pd/schedule/operator/step.ts',
+  ]);
+  expect(filesWith(/(?<!function )\bbuildSteps\(|\bcontroller\.make\(|#controller\.make\(/)).toEqual([factory]);
+  const [before, ...after] = readText(factory).split('buildSteps(');
+  expect(after).toHaveLength(1);
+  expect(before).toMatch(
+    /= checkRelocation\(.*\);\s+if \(refusal !== undefined\) \{\s+return refused\(refusal\);\s+\}\s+return $/,
+  );
+  // The controller also cancels an operator whose copy is abandoned later.
+  expect(filesWith(/(?<!function )\bcheckCanCatchUp\(/)).toEqual([rule, 'src/pd/schedule/operator/controller.ts']);
+  expect(filesWith(/\bincomingBytes\.of\(/)).toEqual([rule, 'src/pd/schedule/filter/store-filter.ts']);
+  // These files only rank the stores that they propose.
+  expect(filesWith(/\bisolationScore\(/, 'src/pd/cluster', rule)).toEqual([
+    'src/pd/schedule/checker/placement-choice.ts',
+    'src/pd/schedule/checker/rule-checker.ts',
+    'src/pd/schedule/operator/migrate.ts',
+  ]);
+});

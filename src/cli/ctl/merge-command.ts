@@ -100,6 +100,9 @@ async function mergeRange(session: Session, flags: MergeFlags): Promise<ExitCode
       `warning: ${formatNumberOf(plan.newlyVersioned, 'plain region')} ${dryRun ? 'would' : 'will'} become versioned, where writes cost more and need PD; --keep-plain prevents that\n`,
     );
   }
+  for (const warning of plan.warnings ?? []) {
+    await session.io.stderr.write(`warning: ${warning}\n`);
+  }
   const result = dryRun ? plan : await request(false);
   if (result.obstacle !== undefined) {
     await session.io.stderr.write(

@@ -85,7 +85,7 @@ export interface OperatorRequestOptions extends CallOptions {
   readonly reason?: string | undefined;
 }
 
-/** The result of a request to start an operator. A merge has `warnings` if it will split again, or if the other direction is cheaper. */
+/** The result of a request to start an operator. Its `warnings` say what a move or merge costs, such as less isolation or another split. */
 export type Submission =
   | { readonly type: 'started'; readonly operator: OperatorInfo; readonly warnings?: readonly string[] }
   /** The result of a dry run. */

@@ -43,6 +43,8 @@ export interface MergeRangeResult {
   readonly bytesToCopy: number;
   /** The number of plain regions that merge with a versioned one, if any. Their writes then cost more, and need PD. */
   readonly newlyVersioned?: number;
+  /** What the plan costs, if anything: less isolation, a violated rule, or copies to a flapping or full store. */
+  readonly warnings?: readonly string[];
   /** In a dry run, why the plan cannot be completed now. */
   readonly obstacle?: { readonly code: string; readonly message: string; readonly hint: string };
   /** The boundaries that stay, in key order, and why. */
@@ -116,6 +118,7 @@ export class RangeMerge {
       });
     }
     const newlyVersioned = sumOf(before, 'newlyVersioned');
+    const warnings = [...new Set(before.flatMap((page) => page.warnings))];
     const [obstacle] = dryRun ? before.flatMap((page) => page.obstacle ?? []) : [];
     let after = before;
     if (!dryRun) {
@@ -134,6 +137,7 @@ export class RangeMerge {
       regionsAfter: dryRun ? kept.length + 1 : regionsOf(after),
       bytesToCopy: sumOf(before, 'bytesToCopy'),
       ...(newlyVersioned > 0 && { newlyVersioned }),
+      ...(warnings.length > 0 && { warnings }),
       ...(obstacle && { obstacle: { code: obstacle.code, message: obstacle.message, hint: obstacle.hint } }),
       kept,
     };

@@ -10,15 +10,7 @@ import { type Maintenance, maintenanceOf } from '../../meta/maintenance.ts';
 import { type Peer, type Region, epochsEqual, findPeer, findPeerOnStore } from '../../meta/region.ts';
 import type { PlacementConfig } from '../defaults.ts';
 import { NO_SETTINGS, type RunTimeSettings, effectiveSettings } from '../settings.ts';
-import {
-  type Fit,
-  type FitView,
-  fitRegion,
-  isMet,
-  mayLeadBy,
-  targetOf,
-  wantsLeadOn,
-} from '../schedule/placement/fit.ts';
+import { type Fit, type FitView, fitRegion, isMet, mayLeadBy, wantsLeadOn } from '../schedule/placement/fit.ts';
 import type { PlacementRule } from '../schedule/placement/rule.ts';
 import { RuleSet, type RuleSegment, wantedVoters } from '../schedule/placement/rule-set.ts';
 import { type SchedulerRecord, SchedulerSettings } from '../schedule/scheduler-settings.ts';
@@ -204,17 +196,6 @@ export class Cluster {
     const segment = this.rulesOf(info);
     const store = this.#stores.get(id)?.record.store;
     return segment.isDefault || (store !== undefined && wantsLeadOn(segment, store));
-  }
-
-  /** Whether the rules let the replica on `from` be on `to` instead. */
-  rulesLetMove(info: RegionInfo, from: StoreId, to: StoreId): boolean {
-    if (this.rulesOf(info).isDefault) {
-      return true;
-    }
-    const fit = this.fit(info);
-    const slot = fit.slots.find(({ peer }) => peer?.storeId === from);
-    const store = this.#stores.get(to)?.record.store;
-    return slot !== undefined && store !== undefined && targetOf(fit, slot, this.fitView()).accepts(store);
   }
 
   get bootstrapped(): boolean {

@@ -125,13 +125,14 @@ export interface PlannedRegion extends PlanRegion {
   readonly info: RegionInfo;
 }
 
-export const toPlanRegion = (info: RegionInfo, canAnchor: boolean): PlannedRegion => ({
+export const toPlanRegion = (info: RegionInfo, canAnchor: boolean, safety = 0): PlannedRegion => ({
   info,
   id: info.region.id,
   bytes: info.sizeBytes,
   keys: info.keys,
   stores: info.region.peers.map(({ storeId }) => storeId),
   canAnchor,
+  safety,
   joinsNext: true,
 });
 

@@ -22,6 +22,7 @@ export interface Problem {
     | 'ReplicaDamaged'
     | 'RegionDamaged'
     | 'RegionUnderReplicated'
+    | 'RegionKeepsReturning'
     | 'KeySpaceHole'
     | 'TooFewStores'
     | 'MemberSilent'

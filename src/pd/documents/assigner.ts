@@ -3,8 +3,9 @@
  * visible, can be deleted, and is executed like any other Assignment.
  */
 import { isLeftNeighbour } from '../../base/key-range.ts';
-import type { RegionInfo } from '../cluster/region-info.ts';
 import { type MergeCheckContext, mergeChecks } from '../schedule/checker/merge-checks.ts';
+import type { Facts } from './facts.ts';
+import { chooseMergeTarget } from './merge-phase.ts';
 import { isSameRange } from './partition-phase.ts';
 import { type Partition, primaryOf } from './resource.ts';
 import { type ResourceStore, servingPartitions } from './resource-store.ts';
@@ -16,18 +17,14 @@ export const ASSIGNER_PREFIX = 'auto-merge-';
 const PIN_CHECKS: ReadonlySet<string> = new Set(['source-not-pinned', 'target-not-pinned']);
 
 /** Returns the next Assignment to apply; undefined while an automatic merge is active, or if no Partitions are small enough. */
-export function proposeMerge(
-  store: ResourceStore,
-  merge: MergeCheckContext,
-  regionOf: (partition: Partition) => RegionInfo | undefined,
-): unknown {
+export function proposeMerge(store: ResourceStore, merge: MergeCheckContext, facts: Facts): unknown {
   if (store.activeAssignments().some(({ meta }) => meta.name.startsWith(ASSIGNER_PREFIX))) {
     return undefined;
   }
   const partitions = servingPartitions(store);
   for (const [i, left] of partitions.entries()) {
     const right = partitions[i + 1];
-    if (right !== undefined && fits(left, right, store, merge, regionOf)) {
+    if (right !== undefined && fits(left, right, store, merge, facts)) {
       return {
         kind: 'Assignment',
         metadata: { name: `${ASSIGNER_PREFIX}${store.version + 1}` },
@@ -47,9 +44,9 @@ function fits(
   right: Partition,
   store: ResourceStore,
   merge: MergeCheckContext,
-  regionOf: (partition: Partition) => RegionInfo | undefined,
+  facts: Facts,
 ): boolean {
-  const [source, target] = [regionOf(left), regionOf(right)];
+  const [first, second] = [left, right].map(({ spec }) => facts.regionAt(spec.range.start));
   return (
     isLeftNeighbour(left.spec.range, right.spec.range) &&
     primaryOf(left.spec) !== undefined &&
@@ -57,12 +54,13 @@ function fits(
     [left, right].every(
       ({ status, spec, meta }) => status.ready && spec.pods.length === 1 && store.lockOf(meta.name) === undefined,
     ) &&
-    source !== undefined &&
-    target !== undefined &&
-    isSameRange(source, left.spec.range) &&
-    isSameRange(target, right.spec.range) &&
-    mergeChecks(merge, source.region.id, target.region.id, true).every(
-      ({ name, refusal }) => refusal === undefined || PIN_CHECKS.has(name),
-    )
+    first !== undefined &&
+    second !== undefined &&
+    isSameRange(first, left.spec.range) &&
+    isSameRange(second, right.spec.range) &&
+    (chooseMergeTarget([left, right], [first, second], facts) === right
+      ? mergeChecks(merge, first.region.id, second.region.id, true)
+      : mergeChecks(merge, second.region.id, first.region.id, true)
+    ).every(({ name, refusal }) => refusal === undefined || PIN_CHECKS.has(name))
   );
 }

@@ -5,7 +5,7 @@
 import type { StoreId } from '../../base/ids.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import { type RegionInfo, isPending, peerOn } from '../cluster/region-info.ts';
-import { spareBytes } from '../cluster/store-info.ts';
+import { type Cost, accepts, movedRoles, relocationCosts } from '../schedule/filter/relocation.ts';
 import { checkLeaderTarget } from '../schedule/filter/store-filter.ts';
 import type { ClusterFacts } from './facts.ts';
 import { type Partition, primaryOf } from './resource.ts';
@@ -65,8 +65,12 @@ export function successorOf(view: EvacuationView, partition: Partition): string 
     const primary = primaryOf(spec) ?? '';
     served.set(primary, (served.get(primary) ?? 0) + 1);
   }
+  const costsOf = (pod: string): Cost[] =>
+    relocationCosts(cluster, region, movedRoles(region, store, facts.storeOfPod(pod)), view.nowMs).filter(
+      ({ kind }) => kind !== 'busy',
+    );
   const rank = (pod: string): readonly [number, number] => [
-    holdsData(region, facts.storeOfPod(pod)) ? 0 : hasSpaceFor(cluster, region, facts.storeOfPod(pod)) ? 1 : 2,
+    holdsData(region, facts.storeOfPod(pod)) ? 0 : 1 + costsOf(pod).length,
     served.get(pod) ?? 0,
   ];
   return facts.pods
@@ -76,15 +80,11 @@ export function successorOf(view: EvacuationView, partition: Partition): string 
         pod !== from &&
         other !== undefined &&
         checkLeaderTarget(cluster, other, view.nowMs) === undefined &&
-        cluster.rulesLetLead(region, other)
+        cluster.rulesLetLead(region, other) &&
+        costsOf(pod).every(({ kind }) => accepts('repair', kind))
       );
     })
     .sort((a, b) => rank(a)[0] - rank(b)[0] || rank(a)[1] - rank(b)[1])[0];
-}
-
-function hasSpaceFor(cluster: Cluster, region: RegionInfo, id: StoreId | undefined): boolean {
-  const store = id === undefined ? undefined : cluster.store(id);
-  return store !== undefined && spareBytes(store, cluster.config) >= region.sizeBytes;
 }
 
 function holdsData(region: RegionInfo, store: StoreId | undefined): boolean {

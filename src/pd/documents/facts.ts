@@ -8,6 +8,7 @@ import { isPaused, isUp } from '../cluster/store-info.ts';
 import type { PlacementConfig } from '../defaults.ts';
 import { findPeerOnStore } from '../../meta/region.ts';
 import { chooseTarget } from '../schedule/checker/placement-choice.ts';
+import { safetyOf } from '../schedule/filter/relocation.ts';
 import type { Result } from '../schedule/verdict.ts';
 import type { OperatorController } from '../schedule/operator/controller.ts';
 import type { Operator } from '../schedule/operator/operator.ts';
@@ -33,6 +34,8 @@ export interface Facts {
   /** How a pod was lost, if it was. A paused pod is expected to return. */
   lossOf(pod: string): 'removed' | 'down' | undefined;
   runningOn(info: RegionInfo): Operator | undefined;
+  /** Ranks the stores of the region as the destination of a merge. */
+  safetyOf(info: RegionInfo): number;
   /** Whether another store could take the replica that is on `store`. */
   hasSpareStore(info: RegionInfo, store: StoreId): boolean;
 }
@@ -133,6 +136,10 @@ export class ClusterFacts implements Facts {
 
   runningOn(info: RegionInfo): Operator | undefined {
     return this.#controller.runningOn(info.region.id);
+  }
+
+  safetyOf(info: RegionInfo): number {
+    return this.#cluster.isFullyReplicated(info) ? safetyOf(this.#cluster, info) : 0;
   }
 
   /** The store that would take the replica that is on `store`. */

@@ -9,7 +9,7 @@ import { compareBytes } from '../../base/bytes.ts';
 import { planGroup } from '../../meta/merge-plan.ts';
 import { isInJointState } from '../../meta/region.ts';
 import { type RegionInfo, peerOn, toPlanRegion } from '../cluster/region-info.ts';
-import type { WantedRole } from '../schedule/operator/builder.ts';
+import { rolesOf } from '../schedule/filter/relocation.ts';
 import { isAligned } from '../schedule/operator/merge-pair.ts';
 import { gapsBetween, mergedNameOf, newPartition, sortedParts } from './admission.ts';
 import {
@@ -88,7 +88,7 @@ function begin(assignment: Assignment, spec: MergeSpec, context: StepContext): A
     const text = `some regions of ${formatRange(range)} are unknown or have no leader`;
     return stay(assignment, context, [condition('WaitingForRegions', text)]);
   }
-  const target = chooseTarget(parts, regions, facts);
+  const target = chooseMergeTarget(parts, regions, facts);
   const targetLeader = regionOf(target, facts)?.leader?.storeId;
   const pod = primaryOf(target.spec) ?? (targetLeader === undefined ? undefined : facts.podOfStore(targetLeader)) ?? '';
   const encoding = parts.some((part) => part.spec.encoding === 'hex') ? 'hex' : 'text';
@@ -126,13 +126,17 @@ const NO_RANGE: KeyRange = { start: new Uint8Array([0]), end: new Uint8Array([0]
 
 const regionOf = (part: Partition, facts: Facts): RegionInfo | undefined => facts.regionAt(part.spec.range.start);
 
-/** Chooses the part whose stores need the fewest bytes copied to them. Ties go to the larger part, then to the leftmost. */
-function chooseTarget(parts: readonly Partition[], regions: readonly RegionInfo[], facts: Facts): Partition {
+/** Of the best isolated parts, chooses the one whose stores need the fewest bytes copied to them. Ties go to the larger part, then to the leftmost. */
+export function chooseMergeTarget(
+  parts: readonly Partition[],
+  regions: readonly RegionInfo[],
+  facts: Facts,
+): Partition {
   const partOf = new Map<number | undefined, Partition>(parts.map((part) => [regionOf(part, facts)?.region.id, part]));
   const own = regions.filter(({ region }) => partOf.has(region.id));
   const usable = own.filter(({ region }) => region.peers.every(({ storeId }) => facts.isUsable(storeId)));
   const candidates = new Set(usable.length > 0 ? usable : own);
-  const { anchor } = planGroup(regions.map((info) => toPlanRegion(info, candidates.has(info))));
+  const { anchor } = planGroup(regions.map((info) => toPlanRegion(info, candidates.has(info), facts.safetyOf(info))));
   return partOf.get(anchor?.id) ?? (parts[0] as Partition);
 }
 
@@ -243,14 +247,11 @@ function alignOne(
     return { type: 'NotCaughtUp', message: `region ${id} is being moved into place` };
   }
   if (target !== undefined && !isAligned(info.region, target.region)) {
-    const wanted = new Map<StoreId, WantedRole>(
-      target.region.peers.map((peer) => [peer.storeId, peer.role === 'learner' ? 'learner' : 'voter']),
-    );
     return {
       operatorRequest: {
         type: 'reshape',
         region: info,
-        wanted,
+        wanted: rolesOf(target),
         brief: `move region ${id} to the stores of region ${target.region.id}`,
       },
     };

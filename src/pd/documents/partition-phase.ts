@@ -9,6 +9,7 @@ import { type MaintenanceMode, maintenanceOf } from '../../meta/maintenance.ts';
 import { type Peer, isInJointState } from '../../meta/region.ts';
 import type { Author } from '../cluster/events.ts';
 import { type RegionInfo, isPending, peerOn, votersOf } from '../cluster/region-info.ts';
+import { rolesOf } from '../schedule/filter/relocation.ts';
 import type { WantedRole } from '../schedule/operator/builder.ts';
 import { checkCanCatchUp } from '../schedule/operator/copy-progress.ts';
 import type { Facts } from './facts.ts';
@@ -83,7 +84,8 @@ export function shapeOf(range: KeyRange, facts: Facts): Shape {
     return { type: 'one', region: first };
   }
   const second = regions[1] as RegionInfo;
-  const [source, target] = first.sizeBytes <= second.sizeBytes ? [first, second] : [second, first];
+  const order = facts.safetyOf(first) - facts.safetyOf(second) || first.sizeBytes - second.sizeBytes;
+  const [source, target] = order <= 0 ? [first, second] : [second, first];
   const busy = regions.find((info) => facts.runningOn(info) !== undefined || info.merging);
   return busy === undefined
     ? whenFree(source, facts, range, { type: 'merge', source, target })
@@ -250,9 +252,6 @@ function bringPrimary(region: RegionInfo, store: StoreId, demoted: StoreId | und
     condition: undefined,
   };
 }
-
-const rolesOf = (region: RegionInfo): Map<StoreId, WantedRole> =>
-  new Map(region.region.peers.map((peer) => [peer.storeId, peer.role === 'learner' ? 'learner' : 'voter']));
 
 // ------------------------------------------------------------------------------------------------------- assigned pods
 

@@ -8,6 +8,7 @@ import type { Maker, OperatorFactory } from '../schedule/operator/create.ts';
 import type { Operator } from '../schedule/operator/operator.ts';
 import type { OperatorGroup } from '../schedule/operator/waiting-queue.ts';
 import { type Refusal, type Result, ok } from '../schedule/verdict.ts';
+import { ASSIGNER_PREFIX } from './assigner.ts';
 import {
   type AssignmentStep,
   NOTHING,
@@ -219,7 +220,14 @@ export class Reconciler {
   // ----------------------------------------------------------------------------------------------- operator requests
 
   #startOperator(resource: Resource, operatorRequest: OperatorRequest, facts: ClusterFacts): void {
-    const refusal = this.#submit(operatorRequest, { name: makerOf(resource), kind: 'admin', priority: 'high' }, facts);
+    const { name, author } = resource.meta;
+    const isAutomatic = resource.kind === 'Assignment' && author === undefined && name.startsWith(ASSIGNER_PREFIX);
+    const purpose = isAutomatic ? 'merge' : 'request';
+    const refusal = this.#submit(
+      operatorRequest,
+      { name: makerOf(resource), kind: 'admin', priority: 'high', purpose },
+      facts,
+    );
     const { uid } = resource.meta;
     if (refusal === undefined) {
       this.#blocked.delete(uid);

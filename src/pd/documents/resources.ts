@@ -17,6 +17,7 @@ import { lockedByPeople } from '../schedule/maintenance-rules.ts';
 import type { RuleSet } from '../schedule/placement/rule-set.ts';
 import { type Refusal, refuse, versionConflict } from '../schedule/verdict.ts';
 import { type Admitted, type Outcome, admitDelete, admitDocument } from './admission.ts';
+import { assignmentWarnings } from './assignment-warnings.ts';
 import { type EvacuationView, successorOf } from './evacuation.ts';
 import { ClusterFacts } from './facts.ts';
 import { parseDocument } from './parse.ts';
@@ -123,7 +124,10 @@ export class Resources implements RegionClaims {
         };
       }
       const { kind, name, warnings } = parsed.value;
-      return { kind, name, warnings, ...resultOf(admitDocument(draft, parsed.value, admission)) };
+      const result = resultOf(admitDocument(draft, parsed.value, admission));
+      const isNew = result.before === undefined && result.after?.kind === 'Assignment';
+      const costs = isNew ? assignmentWarnings(result.after.spec, draft, this.evacuationView()) : [];
+      return { kind, name, warnings: [...warnings, ...costs], ...result };
     });
     return planOf(authored(results, draft, author), draft);
   }

@@ -2,7 +2,7 @@
  * Plans the merge of a key range that an administrator has requested. PD keeps no state of it: each request plans from the regions
  * as they are, so the client only repeats its request, also after an interruption or under a new PD leader.
  */
-import { type RegionId, regionId, storeId } from '../../base/ids.ts';
+import { type RegionId, type StoreId, regionId, storeId } from '../../base/ids.ts';
 import { compareEnds, type KeyRange } from '../../base/key-range.ts';
 import { formatBytes, formatNumberOf } from '../../base/units.ts';
 import {
@@ -13,11 +13,10 @@ import {
   nextMerges,
   planMerges,
 } from '../../meta/merge-plan.ts';
-import { type PlannedRegion, type RegionInfo, toPlanRegion } from '../cluster/region-info.ts';
+import { type PlannedRegion, type RegionInfo, peerOn, toPlanRegion } from '../cluster/region-info.ts';
 import { type PlacementConfig, SPLIT_SIZE_SHARE } from '../defaults.ts';
 import {
-  canReceive,
-  checkSpace,
+  canAnchor,
   checkVersioning,
   firstRefusal,
   mayAlign,
@@ -26,7 +25,8 @@ import {
   keptApart,
 } from './checker/merge-checks.ts';
 import { unsplitLimits } from './checker/merge-usage.ts';
-import { checkUsable } from './filter/store-filter.ts';
+import { isolationOf, relocationWarnings, rolesOf, safetyOf } from './filter/relocation.ts';
+import { checkRoom, checkUsable } from './filter/store-filter.ts';
 import { type Refusal, refuse } from './verdict.ts';
 
 /** One request plans this many regions, which bounds the time for which it blocks the event loop. */
@@ -49,10 +49,12 @@ export interface RangePlan {
 export function planRange(context: MergeCheckContext, range: KeyRange, keepsPlain = false): RangePlan {
   const { cluster } = context;
   const infos = [...cluster.tree.scan(range, PAGE_REGIONS)];
+  const anchors = anchorsAmong(context, infos);
   const members = infos.map((info, i): Member => {
     const next = infos[i + 1];
     const barrier = next && (keptApart(context, info, next) ?? (keepsPlain ? checkVersioning(info, next) : undefined));
-    return { ...toPlanRegion(info, canReceive(context, info)), joinsNext: barrier === undefined, barrier };
+    const region = toPlanRegion(info, anchors.has(info), safetyOf(cluster, info));
+    return { ...region, joinsNext: barrier === undefined, barrier };
   });
   const stores = [...new Set(infos.flatMap(({ region }) => region.peers.map((peer) => peer.storeId)))];
   const limitsAfter = (merges: number, share: number): MergeLimits => {
@@ -76,6 +78,39 @@ export function planRange(context: MergeCheckContext, range: KeyRange, keepsPlai
   return { groups, kept, nextStart: last && compareEnds(last.end, range.end) < 0 ? last.start : undefined };
 }
 
+const checkSpace = ({ cluster }: MergeCheckContext, { region }: RegionInfo): Refusal | undefined =>
+  region.peers.map(({ storeId: id }) => checkRoom(cluster, id)).find((refusal) => refusal?.code === 'StoreLowOnSpace');
+
+/** A store that is low on space receives regions only if that saves their isolation, and if they take at most half of its free space. */
+function anchorsAmong(context: MergeCheckContext, infos: readonly RegionInfo[]): Set<RegionInfo> {
+  const { cluster } = context;
+  const usable = infos.filter((info) => canAnchor(context, info));
+  const roomy = new Set(usable.filter((info) => checkSpace(context, info) === undefined));
+  if (roomy.size === 0 || roomy.size === usable.length) {
+    return roomy;
+  }
+  const best = Math.max(...[...roomy].map((info) => isolationOf(cluster, info)));
+  const lackingBytes = (id: StoreId): number =>
+    infos.reduce((sum, info) => sum + (peerOn(info, id) === undefined ? info.sizeBytes : 0), 0);
+  const tooFull = cluster
+    .stores()
+    .filter(
+      ({ record, stats }) =>
+        stats && (stats.isFull === true || 2 * lackingBytes(record.store.id) > stats.availableBytes),
+    );
+  const isWorthIt = (info: RegionInfo): boolean =>
+    isolationOf(cluster, info) > best && tooFull.every(({ record }) => peerOn(info, record.store.id) === undefined);
+  return new Set([...roomy, ...usable.filter(isWorthIt)]);
+}
+
+/** Describes what it costs to bring the regions to the stores of their anchors. */
+export function rangeWarnings({ cluster, nowMs }: MergeCheckContext, groups: RangePlan['groups']): string[] {
+  const moves = groups.flatMap(({ anchor, regions }) =>
+    anchor === undefined ? [] : regions.map(({ info }) => [info, rolesOf(anchor.info)] as const),
+  );
+  return relocationWarnings(cluster, moves, nowMs);
+}
+
 /** Returns the number of plain regions that the merge of this group makes versioned. */
 export function newlyVersioned({ regions }: MergeGroup<Member>): number {
   const plain = regions.filter(({ info }) => info.versionedFor === undefined).length;
@@ -96,8 +131,7 @@ function checkAnchorSpace(context: MergeCheckContext, { anchor, regions }: Merge
   if (anchor !== undefined || regions.every((region) => haveSameStores(region, regions[0] ?? region))) {
     return undefined;
   }
-  const peers = regions.flatMap(({ info }) => info.region.peers);
-  return checkSpace(context, peers);
+  return regions.map(({ info }) => checkSpace(context, info)).find((refusal) => refusal !== undefined);
 }
 
 export interface RangeRound {

@@ -107,6 +107,7 @@ export const REFUSAL_CODES = [
   'TooManyRules',
   'RuleBorder',
   'RuleBroken',
+  'LessIsolated',
   // Task groups.
   'GroupNotFound',
   'GroupDiffers',

@@ -122,7 +122,7 @@ export function lowSpaceHint(scheduling: Scheduling, id: StoreId, nowMs: number)
       const obstacle =
         info.sizeBytes > balancingSpaceBytes(cluster, target)
           ? 'does not fit there'
-          : moveObstacle(cluster, info, id, to);
+          : moveObstacle(cluster, info, id, to, nowMs);
       if (obstacle === undefined) {
         return (
           inactivity(scheduling, 'balance-region') ??

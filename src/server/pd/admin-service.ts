@@ -162,6 +162,7 @@ export function problemsOf(context: ServiceContext): Problem[] {
   const nowMs = context.clock.monoMs();
   return [
     ...findProblems(placement.cluster, nowMs).map((problem) => withWaitReason(placement, problem, nowMs)),
+    ...placement.returning.problems(placement.cluster, nowMs),
     ...documentProblems(placement.resources.store),
     ...memberProblems(context.members()),
     ...node.distances.problems(context.members().members, nowMs),
@@ -430,7 +431,9 @@ function addChangeCalls(builder: ServiceBuilder, context: ServiceContext): void 
         const [source, target] = [id(regionId, request.sourceId), id(regionId, request.targetId)];
         const warnings = mergeWarnings(placement.coordinator.mergeContext(), source, target);
         const result = placement.mergeRegions(source, target, options);
-        return result.type === 'ok' ? ok({ ...result.value, warnings }) : result;
+        return result.type === 'ok'
+          ? ok({ ...result.value, warnings: [...(result.value.warnings ?? []), ...warnings] })
+          : result;
       }),
     )
     .unary(adminMethods.splitRegion, (request, call) =>

@@ -4,7 +4,14 @@ import { formatRange, type KeyRange } from '../../base/key-range.ts';
 import { formatNumberOf } from '../../base/units.ts';
 import type { Author } from '../../pd/cluster/events.ts';
 import type { Placement } from '../../pd/placement.ts';
-import { newlyVersioned, nextRound, planRange, type RangePlan, storeObstacle } from '../../pd/schedule/range-merge.ts';
+import {
+  newlyVersioned,
+  nextRound,
+  planRange,
+  type RangePlan,
+  rangeWarnings,
+  storeObstacle,
+} from '../../pd/schedule/range-merge.ts';
 import type { Refusal } from '../../pd/schedule/verdict.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
@@ -57,6 +64,7 @@ export function addRangeMergeCall(builder: ServiceBuilder, context: ServiceConte
       bytesToCopy: groups.reduce((sum, { bytesToCopy }) => sum + bytesToCopy, 0),
       kept: plan.kept.map(({ key, reason }) => ({ key, reason: refusalToWire(reason) })),
       newlyVersioned: groups.reduce((sum, group) => sum + newlyVersioned(group), 0),
+      warnings: request.dryRun ? rangeWarnings(coordinator.mergeContext(), groups) : [],
       nextStart: plan.nextStart,
       operatorIds: runningMerges(),
       obstacle: obstacle && refusalToWire(obstacle),

@@ -363,7 +363,7 @@ export class FakeAdmin {
         if (!dryRun) {
           throw new Error('this PD only plans the merge of a range');
         }
-        return { merges: 2, bytesToCopy: 0, kept: [], operatorIds: [], newlyVersioned: 2 };
+        return { merges: 2, bytesToCopy: 0, kept: [], operatorIds: [], warnings: [], newlyVersioned: 2 };
       })
       .unary(adminMethods.splitRegion, submit)
       .unary(adminMethods.scatterRegion, submit)

@@ -17,7 +17,7 @@ import type { Peer } from '../../../src/meta/region.ts';
 import { type RegionInfo, toPlanRegion } from '../../../src/pd/cluster/region-info.ts';
 import { DEFAULT_PLACEMENT_CONFIG, type PlacementConfig } from '../../../src/pd/defaults.ts';
 import {
-  canReceive,
+  canAnchor,
   firstRefusal,
   keptApart,
   mayJoin,
@@ -252,7 +252,7 @@ test.each<[Shape, Change, number, string[]]>([
   const p = planning([source, [150, THERE]]);
   change(p, store);
   expect(p.failed().filter((name) => name.includes('-stores-'))).toEqual(names);
-  expect(canReceive(p.context, p.info(2))).toBe(store === 2);
+  expect(canAnchor(p.context, p.info(2))).toBe(store === 2 || change === full);
 });
 
 test.each<[Shape[], number[] | string]>([

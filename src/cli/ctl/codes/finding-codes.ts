@@ -41,6 +41,11 @@ export const STATUS_CODES: readonly CodeEntry[] = entriesOf('ctl status', 'none 
   ['CannotCatchUp', "A region's log grows faster than a replica catches up. The message has both rates.", READ],
   ['RegionUnderReplicated', 'A region has fewer replicas than required.', 'braid ctl explain region ID.'],
   [
+    'RegionKeepsReturning',
+    'PD keeps copying a region back to a store, because two checkers or schedulers undo each other. The message names both.',
+    'Pause one of them with braid ctl scheduler pause NAME, and report the bug.',
+  ],
+  [
     'ReplicaDamaged',
     'The data of a replica differs from the other replicas.',
     'Wait until the replica is replaced, and check its disk.',

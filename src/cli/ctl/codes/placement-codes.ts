@@ -155,6 +155,11 @@ export const PLACEMENT_CODES: readonly CodeEntry[] = entriesOf('placement servic
   ['TooManyOperators', 'The limit of running operators has been reached.', 'Wait until some have finished.'],
   ['TooManyWaiting', 'Too many operators of this kind are waiting.', 'Wait until some have finished.'],
   ['StoreLimit', 'The store has reached its limit of replica moves per minute.', 'Wait, or see braid ctl store limit.'],
+  [
+    'LessIsolated',
+    'A move or merge would put the replicas of some keys into fewer failure domains.',
+    'Add a store or free space in the other domains.',
+  ],
   ['CheaperMerge', 'PD plans another merge, which copies less data.', 'Wait, or merge manually.'],
   ['MergeLimit', 'The limit of running merges has been reached.', 'Wait, or raise the limit of merge-checker.'],
   ['NoLeaderCandidate', 'No store is eligible to hold the leader of the region.', 'Check that its stores are up.'],

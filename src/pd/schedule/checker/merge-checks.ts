@@ -3,12 +3,13 @@
  * by the automatic merge checker and by the explanation of both (tikv/pd pkg/schedule/checker/merge_checker.go).
  */
 import type { RegionId } from '../../../base/ids.ts';
-import { type Peer, areSiblings, isInJointState } from '../../../meta/region.ts';
+import { areSiblings, isInJointState } from '../../../meta/region.ts';
 import { compareBytes, escapeKey } from '../../../base/bytes.ts';
 import { formatBytes } from '../../../base/units.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
 import type { RegionInfo } from '../../cluster/region-info.ts';
-import { checkRoom, checkUsable } from '../filter/store-filter.ts';
+import { checkRelocation, rolesOf } from '../filter/relocation.ts';
+import { checkUsable } from '../filter/store-filter.ts';
 import type { OperatorController } from '../operator/controller.ts';
 import { isAligned } from '../operator/merge-pair.ts';
 import { ruleName } from '../placement/rule.ts';
@@ -88,6 +89,8 @@ const BUSY_TARGET_CHECKS: ReadonlySet<string> = new Set([
   'target-not-merging',
   'target-no-operator',
   'target-fully-replicated',
+  'target-stores-have-space',
+  'source-may-move',
 ]);
 
 /** Whether a region may move to the anchor's stores now. It must be able to merge into the neighbor there, or the copy would be wasted. */
@@ -98,7 +101,8 @@ export function mayAlign(
 ): boolean {
   const isBusy = context.controller.runningOn(neighbor.region.id)?.kinds.includes('merge') === true;
   return (
-    canReceive(context, anchor) &&
+    canAnchor(context, anchor) &&
+    (!automatic || checkMove(context, info, anchor) === undefined) &&
     mergeChecks(context, info.region.id, neighbor.region.id, automatic).every(
       ({ name, refusal }) => refusal === undefined || (isBusy && BUSY_TARGET_CHECKS.has(name)),
     )
@@ -107,6 +111,8 @@ export function mayAlign(
 
 /** Checks that protect against merging what was just split, or what would be split again. */
 function automaticChecks(context: MergeCheckContext, source: RegionInfo, target: RegionInfo): Check[] {
+  const move = checkMove(context, source, target);
+  const lacksSpace = move?.code === 'StoreLowOnSpace';
   return [
     { name: 'source-not-pinned', refusal: context.cluster.claims.pinnedReason(source) },
     { name: 'target-not-pinned', refusal: context.cluster.claims.pinnedReason(target) },
@@ -123,6 +129,8 @@ function automaticChecks(context: MergeCheckContext, source: RegionInfo, target:
     { name: 'not-split-again', refusal: checkSplitAgain(context, source, target) },
     { name: 'not-busy', refusal: checkLoad(context, source, target) },
     { name: 'same-versioning', refusal: checkVersioning(source, target) },
+    { name: 'target-stores-have-space', refusal: lacksSpace ? move : undefined },
+    { name: 'source-may-move', refusal: lacksSpace ? undefined : move },
   ];
 }
 
@@ -157,14 +165,16 @@ export function keptApart(context: MergeCheckContext, left: RegionInfo, right: R
   return claimOf(left) ?? claimOf(right) ?? checkRuleBorder(context, left, right);
 }
 
-/** Whether the data of other regions may be copied to the stores of this one. */
-export const canReceive = (context: MergeCheckContext, info: RegionInfo): boolean =>
+/** Whether other regions may be aligned with this one. `checkMove` decides for each of them. */
+export const canAnchor = (context: MergeCheckContext, info: RegionInfo): boolean =>
   context.cluster.isFullyReplicated(info) &&
-  checkSpace(context, info.region.peers) === undefined &&
   info.region.peers.every(({ storeId }) => checkUsable(context.cluster, storeId, context.nowMs) === undefined);
 
-export const checkSpace = ({ cluster }: MergeCheckContext, peers: readonly Peer[]): Refusal | undefined =>
-  peers.map(({ storeId }) => checkRoom(cluster, storeId)).find((refusal) => refusal?.code === 'StoreLowOnSpace');
+/** Returns why an automatic merge may not bring the source to the stores of the target. */
+export const checkMove = (context: MergeCheckContext, source: RegionInfo, target: RegionInfo): Refusal | undefined =>
+  isAligned(source.region, target.region)
+    ? undefined
+    : checkRelocation(context.cluster, source, rolesOf(target), 'merge', context.nowMs);
 
 const about = (info: RegionInfo): Record<string, number> => ({ region_id: info.region.id });
 

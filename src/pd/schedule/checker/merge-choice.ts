@@ -8,7 +8,6 @@ import { type Refusal, type Result, ok, refuse, refused } from '../verdict.ts';
 import {
   type Check,
   type MergeCheckContext,
-  checkSpace,
   firstRefusal,
   isSmall,
   mayAlign,
@@ -36,11 +35,9 @@ export function mergeCheckerChecks(context: MergeCheckerContext, sourceId: Regio
   if (source === undefined || target === undefined) {
     return checks;
   }
-  const receivers = source.sizeBytes > 1 ? newReplicas(source, target) : [];
   checks.push(
     { name: 'source-needs-no-repair', refusal: context.blockedRepair(sourceId) },
     { name: 'source-stores-connected', refusal: checkConnected(context, source) },
-    { name: 'target-stores-have-space', refusal: checkSpace(context, receivers) },
     { name: 'store-limits', refusal: controller.storeRefusalOfMerge(source, target) },
   );
   // Only regions that can merge have a plan.
@@ -65,7 +62,12 @@ function checkPlan(context: MergeCheckerContext, from: RegionInfo, into: RegionI
   }
   const group = context.runs.groupOf(context, from);
   const destination = group.anchor ?? source;
-  const targetDestination = context.runs.groupOf(context, into).anchor ?? target;
+  const targetGroup = context.runs.groupOf(context, into);
+  // No plan includes either region, so no other merge can be cheaper.
+  if (group.regions.length === 1 && targetGroup.regions.length === 1) {
+    return undefined;
+  }
+  const targetDestination = targetGroup.anchor ?? target;
   return haveSameStores(destination, targetDestination) && followsPlan(group, { source, target })
     ? undefined
     : refuse(

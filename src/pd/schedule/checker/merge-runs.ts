@@ -5,7 +5,8 @@
 import { type RegionId, regionId } from '../../../base/ids.ts';
 import { type MergeGroup, planGroup } from '../../../meta/merge-plan.ts';
 import { type PlannedRegion, type RegionInfo, toPlanRegion } from '../../cluster/region-info.ts';
-import { type MergeCheckContext, canReceive, isSmall, mayJoin } from './merge-checks.ts';
+import { safetyOf } from '../filter/relocation.ts';
+import { type MergeCheckContext, canAnchor, checkMove, isSmall, mayJoin } from './merge-checks.ts';
 import { type Usage, addUsage, isQuiet, leavesRoom, usageOf } from './merge-usage.ts';
 
 /** A run is planned again if none of its merges has been running for this long. */
@@ -117,33 +118,46 @@ export class MergeRuns {
         if (this.#runOf(info, nowMs) !== undefined) {
           break;
         }
-        members.push(info);
+        members[side === 'next' ? 'push' : 'unshift'](info);
         total = addUsage(total, usageOf(info, nowMs));
         last = info;
       }
     }
-    const group = chooseAnchor(context, members, largeNeighbors.filter(fits));
+    const groups = planRun(context, members, largeNeighbors.filter(fits));
     // A single region stays free to join the next plan of a neighbor.
-    if (members.length > 1) {
+    for (const group of members.length > 1 ? groups : []) {
       const run: Run = { group, untilMs: nowMs + PLAN_MS, hasStarted: false, cursor: 0 };
-      members.forEach(({ region }) => this.#runs.set(region.id, run));
+      group.regions.filter(({ info }) => isSmall(context, info)).forEach(({ id }) => this.#runs.set(regionId(id), run));
     }
-    return group;
+    return groups.find(({ regions }) => regions.some(({ info }) => info === start)) as MergeGroup<PlannedRegion>;
   }
 }
 
-/** A run that fits into a large neighbor goes directly to that neighbor's stores. An empty region is no anchor, because it merges anywhere. */
-function chooseAnchor(
+/** Members that may not go to the anchor's stores divide the run, and each part gets its own plan. */
+function planRun(
   context: MergeCheckContext,
   members: readonly RegionInfo[],
   largeNeighbors: readonly RegionInfo[],
-): MergeGroup<PlannedRegion> {
+): MergeGroup<PlannedRegion>[] {
+  const planned = (info: RegionInfo, isAnchor: boolean): PlannedRegion =>
+    isAnchor ? toPlanRegion(info, true, safetyOf(context.cluster, info)) : toPlanRegion(info, false);
+  // A member with an operator is between two sets of stores. It is checked when its own merge starts.
+  const mayMove = (info: RegionInfo, anchor: RegionInfo): boolean =>
+    context.controller.runningOn(info.region.id) !== undefined || checkMove(context, info, anchor) === undefined;
+  // A run that fits into a large neighbor goes directly to that neighbor's stores.
   const [intoNeighbor] = largeNeighbors
-    .filter((large) => canReceive(context, large))
-    .map((large) => planGroup([...members, large].map((info) => toPlanRegion(info, info === large))))
-    .sort((a, b) => a.bytesToCopy - b.bytesToCopy);
-  return (
-    intoNeighbor ??
-    planGroup(members.map((info) => toPlanRegion(info, info.sizeBytes > 1 && canReceive(context, info))))
-  );
+    .filter((large) => canAnchor(context, large) && members.every((info) => mayMove(info, large)))
+    .map((large) => planGroup([...members, large].map((info) => planned(info, info === large))))
+    .sort((a, b) => (b.anchor?.safety ?? 0) - (a.anchor?.safety ?? 0) || a.bytesToCopy - b.bytesToCopy);
+  if (intoNeighbor !== undefined) {
+    return [intoNeighbor];
+  }
+  // An empty region is no anchor, because its merge copies nothing.
+  const group = planGroup(members.map((info) => planned(info, info.sizeBytes > 1 && canAnchor(context, info))));
+  const { anchor } = group;
+  const moves = members.map((info) => anchor === undefined || mayMove(info, anchor.info));
+  const starts = moves.flatMap((may, i) => (may === moves[i - 1] ? [] : i));
+  return starts.length === 1
+    ? [group]
+    : starts.flatMap((start, i) => planRun(context, members.slice(start, starts[i + 1]), []));
 }

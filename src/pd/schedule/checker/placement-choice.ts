@@ -2,12 +2,19 @@
 import type { StoreId } from '../../../base/ids.ts';
 import type { Peer, Store } from '../../../meta/region.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
-import type { RegionInfo } from '../../cluster/region-info.ts';
-import { type StoreInfo, dataWeights, isLowOnSpace, isolationScore, spareBytes } from '../../cluster/store-info.ts';
-import { checkPeerTarget, checkRoom } from '../filter/store-filter.ts';
-import { checkCanCatchUp } from '../operator/copy-progress.ts';
+import { type RegionInfo, peerOn } from '../../cluster/region-info.ts';
+import { type StoreInfo, dataWeights, isLowOnSpace, isolationScore } from '../../cluster/store-info.ts';
+import {
+  type Cost,
+  type Purpose,
+  accepts,
+  isolationOf,
+  keepsRules,
+  movedRoles,
+  relocationCosts,
+} from '../filter/relocation.ts';
 import type { SlotTarget } from '../placement/fit.ts';
-import { type Refusal, type Result, ok, refuse, refused } from '../verdict.ts';
+import { type Result, ok, refuse, refused } from '../verdict.ts';
 
 /**
  * The store for one more replica of a region; `leaving` is the peer it replaces, if any, and `wanted` what a placement
@@ -21,37 +28,36 @@ export function chooseTarget(
   leaving: Peer | undefined,
   nowMs: number,
   canTake: (store: StoreId) => boolean,
-  wanted: SlotTarget = { accepts: () => true, locationLabels: cluster.config.locationLabels },
+  wanted: SlotTarget = {
+    accepts: ({ id }) => keepsRules(cluster, info, movedRoles(info, leaving?.storeId, id)),
+    locationLabels: cluster.config.locationLabels,
+  },
+  purpose: Purpose = 'repair',
 ): Result<StoreId> {
   const staying = stayingStores(cluster, info, leaving);
-  const { locationLabels } = wanted;
-  let bestScore = -1;
+  const lessLoaded = byLoad(cluster);
+  const candidates = cluster
+    .stores()
+    .filter(({ record: { store } }) => peerOn(info, store.id) === undefined && wanted.accepts(store))
+    .map((store) => ({ store, score: isolationScore(store.record.store, staying, wanted.locationLabels) }))
+    .sort((a, b) => b.score - a.score || lessLoaded(a.store, b.store));
+  const best: { readonly id: StoreId; readonly score: number; readonly costs: readonly Cost[] }[] = [];
   let lowOnSpace: StoreId | undefined;
-  let best: StoreInfo[] = [];
-  for (const candidate of cluster.stores()) {
-    const { store } = candidate.record;
-    if (
-      checkPeerTarget(cluster, store.id, nowMs) !== undefined ||
-      checkCanCatchUp(info, store.id) !== undefined ||
-      info.region.peers.some((peer) => peer.storeId === store.id) ||
-      !wanted.accepts(store)
-    ) {
-      continue;
+  for (const { store, score } of candidates) {
+    if (score < (best[0]?.score ?? score)) {
+      break;
     }
-    if (isLowOnSpace(candidate, cluster.config) || cannotHold(candidate, info)) {
-      lowOnSpace = store.id;
-      continue;
-    }
-    const score = isolationScore(store, staying, locationLabels);
-    if (score > bestScore) {
-      bestScore = score;
-      best = [];
-    }
-    if (score === bestScore) {
-      best.push(candidate);
+    const { id } = store.record.store;
+    const costs = relocationCosts(cluster, info, movedRoles(info, leaving?.storeId, id), nowMs);
+    const obstacle = costs.find(({ kind }) => kind !== 'busy' && !accepts(purpose, kind));
+    if (obstacle !== undefined) {
+      lowOnSpace = obstacle.kind === 'full' ? id : lowOnSpace;
+    } else if (costs.length === 0 && canTake(id)) {
+      return ok(id);
+    } else {
+      best.push({ id, score, costs });
     }
   }
-  best.sort(byLoad(cluster));
   const [first] = best;
   if (first === undefined) {
     return refused(
@@ -63,22 +69,13 @@ export function chooseTarget(
       ),
     );
   }
-  const open = best.filter(({ record }) => checkRoom(cluster, record.store.id) === undefined);
-  // A missing replica is worse than a store that is low on space, so a region that leaves no store enough space is still placed.
-  const fitting = open.filter(
-    (store) => spareBytes(store, cluster.config) - cluster.incomingBytes.of(store.record.store.id) >= info.sizeBytes,
-  );
-  const preferred = fitting.length > 0 ? fitting : open;
-  const chosen = preferred.find(({ record }) => canTake(record.store.id)) ?? preferred[0];
+  const open = best.filter(({ costs }) => costs.every(({ kind }) => kind !== 'busy'));
+  const sound = open.filter(({ costs }) => costs.every(({ kind }) => kind !== 'tight' && kind !== 'flapping'));
+  const preferred = sound.length > 0 ? sound : open;
   // Without tokens anywhere the first is named: admission says then what it waits for.
-  return chosen === undefined
-    ? refused(checkRoom(cluster, first.record.store.id) as Refusal)
-    : ok(chosen.record.store.id);
+  const chosen = preferred.find(({ id }) => canTake(id)) ?? preferred[0];
+  return chosen === undefined ? refused((first.costs.at(-1) as Cost).refusal) : ok(chosen.id);
 }
-
-/** Such a store would receive the region until its disk is full, and take no other replica meanwhile. */
-const cannotHold = ({ stats }: StoreInfo, { sizeBytes }: RegionInfo): boolean =>
-  stats !== undefined && stats.capacityBytes > 0 && stats.availableBytes < sizeBytes;
 
 /** The peer whose loss hurts least: the worst separated one, on the fullest store. The leader is spared if possible. */
 export function chooseSurplus(cluster: Cluster, info: RegionInfo): Peer | undefined {
@@ -87,10 +84,8 @@ export function chooseSurplus(cluster: Cluster, info: RegionInfo): Peer | undefi
   );
   const fullnessOf = fullness(cluster);
   const rank = (peer: Peer): readonly [number, number, number, number] => {
-    const store = cluster.store(peer.storeId)?.record.store;
-    const others = stayingStores(cluster, info, peer);
     return [
-      store === undefined ? -1 : isolationScore(store, others, cluster.config.locationLabels),
+      -isolationOf(cluster, info, movedRoles(info, peer.storeId, undefined)),
       peer.id === info.leader?.id ? 1 : 0,
       -fullnessOf(peer.storeId),
       -peer.id,
@@ -120,18 +115,22 @@ export function findBetterPlace(
   if (worst === undefined || worst.score >= (info.region.peers.length - 1) * cluster.bestIsolation) {
     return undefined;
   }
-  const target = chooseTarget(cluster, info, worst.peer, nowMs, canTake);
-  if (target.type === 'refused') {
-    return undefined;
-  }
-  const store = cluster.store(target.value)?.record.store;
   const others = stayingStores(cluster, info, worst.peer);
-  return store !== undefined && isolationScore(store, others, cluster.config.locationLabels) > worst.score
-    ? { from: worst.peer.storeId, to: target.value }
-    : undefined;
+  const { locationLabels } = cluster.config;
+  const isBetter = (store: Store): boolean => isolationScore(store, others, locationLabels) > worst.score;
+  const target = chooseTarget(
+    cluster,
+    info,
+    worst.peer,
+    nowMs,
+    canTake,
+    { accepts: isBetter, locationLabels },
+    'optional',
+  );
+  return target.type === 'ok' ? { from: worst.peer.storeId, to: target.value } : undefined;
 }
 
-export function scoreOf(cluster: Cluster, info: RegionInfo, peer: Peer): number {
+function scoreOf(cluster: Cluster, info: RegionInfo, peer: Peer): number {
   const store = cluster.store(peer.storeId)?.record.store;
   return store === undefined
     ? 0

@@ -4,11 +4,11 @@
  * of the leader, better places. A replica is never removed while a rule lacks one, except together with its replacement.
  */
 import type { StoreId } from '../../../base/ids.ts';
-import type { Peer } from '../../../meta/region.ts';
-import { type RegionInfo, isDown, isPending } from '../../cluster/region-info.ts';
+import type { Peer, Store } from '../../../meta/region.ts';
+import { type RegionInfo, isDown, isHealthy, isPending } from '../../cluster/region-info.ts';
 import { isolationScore } from '../../cluster/store-info.ts';
+import { brokenRules, isolationOf, movedRoles, rolesOf } from '../filter/relocation.ts';
 import { checkOptionalLeaderTarget } from '../filter/store-filter.ts';
-import type { WantedRole } from '../operator/builder.ts';
 import type { Made, Maker } from '../operator/create.ts';
 import { type Fit, type Slot, fitRegion, hasRole, roleOf, targetOf } from '../placement/fit.ts';
 import { isVoting, meetsConstraints, ruleName } from '../placement/rule.ts';
@@ -66,10 +66,6 @@ export function checkRules(info: RegionInfo, context: CheckerContext, view: Rule
 }
 
 const NOTHING: Result<Made> = ok(undefined);
-
-/** Roles of all peers as they are. */
-const rolesNow = (info: RegionInfo): Map<StoreId, WantedRole> =>
-  new Map(info.region.peers.map((peer) => [peer.storeId, peer.role === 'learner' ? 'learner' : 'voter']));
 
 /** A store for the replica of a slot. */
 function placeFor(
@@ -139,7 +135,7 @@ function replaceLost(
     const allowed = fit.orphans.filter((peer) => isVoting(goal.rule.role) && isAllowed(goal, peer, context));
     return lastStandIn(target.refusal, info, allowed, slot.peer, context, view.maker) ?? target;
   }
-  const wanted = rolesNow(info);
+  const wanted = rolesOf(info);
   wanted.delete(slot.peer.storeId);
   wanted.set(target.value, roleOf(goal.rule));
   return context.factory.reshape(
@@ -209,7 +205,7 @@ function fillSlot(
   if (target.type === 'refused') {
     return target;
   }
-  const wanted = rolesNow(info).set(target.value, roleOf(slot.rule));
+  const wanted = rolesOf(info).set(target.value, roleOf(slot.rule));
   const what = `add ${slot.rule.role} of region ${info.region.id} on store ${target.value}`;
   if (leaving !== undefined) {
     const swapped = new Map(wanted);
@@ -238,7 +234,7 @@ function correctRoles(
   if (wrong.length === 0) {
     return NOTHING;
   }
-  const wanted = rolesNow(info);
+  const wanted = rolesOf(info);
   for (const { peer, rule } of wrong as readonly { peer: Peer; rule: Slot['rule'] }[]) {
     if (isPending(info, peer) || isDown(info, peer)) {
       // Without its data it could not vote; without it the others would.
@@ -253,7 +249,26 @@ function removeOrphan(info: RegionInfo, fit: Fit, context: CheckerContext, view:
   const removable = fit.orphans.filter((peer) => !context.cluster.claims.protects(info, peer.storeId));
   // The leader goes last: its removal moves the lead.
   const orphan = removable.find((peer) => peer.id !== info.leader?.id) ?? removable[0];
-  return orphan === undefined ? NOTHING : context.factory.removePeer(info, orphan.storeId, view.maker);
+  return orphan === undefined
+    ? NOTHING
+    : context.factory.removePeer(info, leastUseful(info, orphan, context), view.maker);
+}
+
+/** The fit ignores isolation, so the orphan may be the only voter in its zone. Another voter then leaves, if all of them are healthy. */
+function leastUseful(info: RegionInfo, orphan: Peer, context: CheckerContext): StoreId {
+  const { cluster } = context;
+  const { peers } = info.region;
+  if (orphan.role !== 'voter' || !isHealthy(info) || peers.some((peer) => removalPriority(info, peer, context) > 0)) {
+    return orphan.storeId;
+  }
+  const [least = orphan] = [orphan, ...peers]
+    .filter(({ role, storeId }) => role === 'voter' && !cluster.claims.protects(info, storeId))
+    .map(({ storeId }) => {
+      const rest = movedRoles(info, storeId, undefined);
+      return { storeId, broken: brokenRules(cluster, info, rest).length, isolation: isolationOf(cluster, info, rest) };
+    })
+    .sort((a, b) => a.broken - b.broken || b.isolation - a.isolation);
+  return least.storeId;
 }
 
 /** The lead belongs to the slot of the rule that asks for it, and never to a follower. */
@@ -307,13 +322,9 @@ export function demoteFollower(
     const fit = fitRegion(info, cluster.rulesOf(info), fitView);
     const slot = fit.slots.find((one) => one.peer?.id === peer.id);
     const wanted = slot && targetOf(fit, slot, fitView);
-    const target = chooseTarget(cluster, info, peer, nowMs, canTake, wanted);
-    const score = (id: StoreId): number => {
-      const store = fitView.store(id);
-      return store && wanted ? isolationScore(store, stayingStores(cluster, info, peer), wanted.locationLabels) : 0;
-    };
-    if (slot !== undefined && target.type === 'ok' && score(target.value) >= score(peer.storeId)) {
-      const roles = rolesNow(info).set(peer.storeId, 'learner').set(target.value, 'voter');
+    const target = chooseTarget(cluster, info, peer, nowMs, canTake, wanted, 'optional');
+    if (slot !== undefined && target.type === 'ok') {
+      const roles = rolesOf(info).set(peer.storeId, 'learner').set(target.value, 'voter');
       const brief = `move the vote of region ${info.region.id} from store ${peer.storeId} to store ${target.value}`;
       return factory.reshape(info, roles, brief, { ...maker, priority: 'medium' });
     }
@@ -337,15 +348,13 @@ function improve(info: RegionInfo, fit: Fit, context: CheckerContext, view: Rule
     ) {
       continue;
     }
-    const target = chooseTarget(cluster, info, peer, context.nowMs, view.canTake, wanted);
-    const better = target.type === 'ok' ? fitView.store(target.value) : undefined;
     const others = stayingStores(cluster, info, peer);
-    if (
-      better !== undefined &&
-      (!wanted.accepts(store) ||
-        isolationScore(better, others, wanted.locationLabels) > isolationScore(store, others, wanted.locationLabels))
-    ) {
-      return context.factory.move(info, peer.storeId, better.id, { ...view.maker, priority: 'medium' });
+    const scoreOf = (one: Store): number => isolationScore(one, others, wanted.locationLabels);
+    const least = wanted.accepts(store) ? scoreOf(store) : -1;
+    const better = { ...wanted, accepts: (one: Store) => wanted.accepts(one) && scoreOf(one) > least };
+    const target = chooseTarget(cluster, info, peer, context.nowMs, view.canTake, better, 'optional');
+    if (target.type === 'ok') {
+      return context.factory.move(info, peer.storeId, target.value, { ...view.maker, priority: 'medium' });
     }
   }
   return NOTHING;

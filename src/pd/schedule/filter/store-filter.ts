@@ -50,7 +50,7 @@ export function checkConnected(cluster: Cluster, id: StoreId): Refusal | undefin
     : undefined;
 }
 
-/** Balancing gives a flapping store no replicas, because the copies would fail again and again. A slow store gets its share. */
+/** A flapping store gets only the replicas that a repair needs, because the copies would fail again and again. A slow store gets its share. */
 export const checkStable = (cluster: Cluster, id: StoreId): Refusal | undefined =>
   cluster.health.get(id)?.state === 'flapping' ? checkHealthy(cluster, id) : undefined;
 

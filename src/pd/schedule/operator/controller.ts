@@ -410,10 +410,7 @@ export class OperatorController {
       return refuse('Expired', 'the plan is too old', 'try again');
     }
     assert(operator.status === 'created', 'an operator is admitted once', { operator: operator.id });
-    const refusals = operator.steps.map((step) =>
-      step.type === 'add-learner' ? checkCanCatchUp(info, step.storeId) : undefined,
-    );
-    return refusals.find((refusal) => refusal !== undefined) ?? this.#guard(operator, info);
+    return this.#guard(operator, info);
   }
 
   /** A merge that may have been prepared is never replaced: the stores go on with it anyway. */

@@ -18,6 +18,7 @@ import type { Cluster } from '../../cluster/cluster.ts';
 import { type RegionInfo, isDown, isPending, votersOf } from '../../cluster/region-info.ts';
 import { distance } from '../../cluster/store-info.ts';
 import { isSilent } from '../checker/peer-condition.ts';
+import { type Purpose, type Roles, checkRelocation, rolesOf } from '../filter/relocation.ts';
 import { checkHealthy, checkLeaderTarget, checkPeerTarget } from '../filter/store-filter.ts';
 import { maintenanceRefusal, refusedMerge, refusedSteps } from '../maintenance-rules.ts';
 import type { RoleChange } from '../outcome/goal.ts';
@@ -34,6 +35,8 @@ export interface Maker {
   readonly name: string;
   readonly kind: OperatorKind;
   readonly priority: Priority;
+  /** Decides which costs a move may have. By default, it follows from the kind and the priority. */
+  readonly purpose?: Purpose | undefined;
   /** Given by whoever asked. */
   readonly note?: string;
   /** The id of the operator that is resumed. */
@@ -95,7 +98,7 @@ export class OperatorFactory {
     if (refusal !== undefined) {
       return refused(refusal);
     }
-    const wanted = rolesOf(info.region);
+    const wanted = rolesOf(info);
     wanted.delete(from);
     wanted.set(to, peer.role === 'learner' ? 'learner' : 'voter');
     return this.#reshape(info, wanted, `move region ${info.region.id} from store ${from} to store ${to}`, maker);
@@ -113,7 +116,7 @@ export class OperatorFactory {
     if (refusal !== undefined) {
       return refused(refusal);
     }
-    const wanted = rolesOf(info.region).set(store, role);
+    const wanted = rolesOf(info).set(store, role);
     return this.#reshape(info, wanted, `add ${role} of region ${info.region.id} on store ${store}`, maker);
   }
 
@@ -121,7 +124,7 @@ export class OperatorFactory {
     if (findPeerOnStore(info.region, store) === undefined) {
       return refused(peerNotFound(info.region, store));
     }
-    const wanted = rolesOf(info.region);
+    const wanted = rolesOf(info);
     wanted.delete(store);
     return this.#reshape(info, wanted, `remove peer of region ${info.region.id} from store ${store}`, maker);
   }
@@ -203,7 +206,7 @@ export class OperatorFactory {
 
   /** Gives the replicas on these stores their roles, and leaves the others as they are. */
   changeRoles(info: RegionInfo, changes: readonly RoleChange[], brief: string, maker: Maker): Result<Made> {
-    const wanted = rolesOf(info.region);
+    const wanted = rolesOf(info);
     for (const [store, role] of changes) {
       if (role === 'none') {
         wanted.delete(store);
@@ -286,12 +289,12 @@ export class OperatorFactory {
 
   /** Moves a region to the stores of the anchor, for a later merge. It counts against the limits of merges. */
   align(info: RegionInfo, anchor: RegionInfo, maker: Maker): Result<Made> {
-    const wanted = rolesOf(anchor.region);
-    const built = this.#build(info, wanted);
+    const wanted = rolesOf(anchor);
+    const built = this.#build(info, wanted, maker);
     const brief = `align region ${info.region.id} with stores ${[...wanted.keys()].join(', ')}`;
     return built.type === 'refused'
       ? built
-      : this.#single(info, built.value, ['merge', ...kindsOf(built.value)], brief, maker);
+      : this.#single(info, built.value, ['merge', ...kindsOf(built.value)], brief, maker, wanted);
   }
 
   /** The two operators of a merge. The caller has made sure that the regions may be merged. */
@@ -308,7 +311,7 @@ export class OperatorFactory {
     const kinds = new Set<OperatorKind>(['merge']);
     let align: readonly Step[] = [];
     if (!isAligned(source.region, target.region)) {
-      const built = this.#build(source, rolesOf(target.region));
+      const built = this.#build(source, rolesOf(target), maker);
       if (built.type === 'refused') {
         return built;
       }
@@ -320,6 +323,7 @@ export class OperatorFactory {
     const sourceOperator = this.#make(
       {
         ...plan(source, maker, brief, [...kinds]),
+        roles: rolesOf(target),
         steps: [...align, { type: 'merge-region', ...ends }],
       },
       maker.operatorId,
@@ -337,17 +341,21 @@ export class OperatorFactory {
     if (info.leader === undefined) {
       return refused(noLeader(info.region));
     }
-    const built = this.#build(info, wanted);
+    const built = this.#build(info, wanted, maker);
     if (built.type === 'refused') {
       return built;
     }
     return built.value.length === 0
       ? ok(undefined)
-      : this.#single(info, built.value, kindsOf(built.value), brief, maker);
+      : this.#single(info, built.value, kindsOf(built.value), brief, maker, wanted);
   }
 
-  #build(info: RegionInfo, wanted: ReadonlyMap<StoreId, WantedRole>): Result<Step[]> {
+  #build(info: RegionInfo, wanted: ReadonlyMap<StoreId, WantedRole>, maker: Maker): Result<Step[]> {
     const cluster = this.#cluster;
+    const refusal = checkRelocation(cluster, info, wanted, maker.purpose ?? purposeOf(maker), this.#nowMs());
+    if (refusal !== undefined) {
+      return refused(refusal);
+    }
     return buildSteps(
       { region: info, wanted, joint: cluster.config.jointConsensus },
       {
@@ -375,6 +383,7 @@ export class OperatorFactory {
     kinds: readonly OperatorKind[],
     brief: string,
     maker: Maker,
+    wanted?: Roles,
   ): Result<Made> {
     if (info.leader === undefined) {
       return refused(noLeader(info.region));
@@ -383,8 +392,9 @@ export class OperatorFactory {
     if (untouchable !== undefined) {
       return refused(untouchable);
     }
+    const roles = steps.some(({ type }) => type === 'add-learner') ? wanted : undefined;
     const operator = this.#make(
-      { ...plan(info, maker, brief, [...new Set([maker.kind, ...kinds])]), steps },
+      { ...plan(info, maker, brief, [...new Set([maker.kind, ...kinds])]), steps, roles },
       maker.operatorId,
     );
     return operator === undefined ? refused(noIds()) : ok([operator]);
@@ -412,9 +422,12 @@ function plan(
   };
 }
 
-/** The region's peers as wanted roles; a region between two memberships is refused elsewhere. */
-function rolesOf(region: Region): Map<StoreId, WantedRole> {
-  return new Map(region.peers.map((peer) => [peer.storeId, peer.role === 'learner' ? 'learner' : 'voter']));
+/** A checker gives a high priority to what a region needs, and a lower one to improvements. */
+function purposeOf({ kind, priority }: Maker): Purpose {
+  if (kind === 'replica' && priority === 'high') {
+    return 'repair';
+  }
+  return kind === 'admin' ? 'request' : kind === 'merge' ? 'merge' : 'optional';
 }
 
 function kindsOf(steps: readonly Step[]): OperatorKind[] {

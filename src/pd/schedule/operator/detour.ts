@@ -1,10 +1,8 @@
 /** Balancing starts as soon as a store joins, which is often just before the administrator drains the store that it replaces. */
-import type { Store } from '../../../meta/region.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
 import { type RegionInfo, votersOf } from '../../cluster/region-info.ts';
-import { isolationScore } from '../../cluster/store-info.ts';
 import { isLost } from '../checker/peer-condition.ts';
-import { stayingStores } from '../checker/placement-choice.ts';
+import { checkRelocation, movedRoles } from '../filter/relocation.ts';
 import type { Operator } from './operator.ts';
 import type { EndReason } from './status.ts';
 
@@ -25,16 +23,13 @@ export function checkDetour(
   }
   const lost = votersOf(info.region).filter((peer) => isLost(info, peer, { cluster, nowMs }));
   const [first] = lost;
-  const target = cluster.store(copy.storeId)?.record.store;
   const removesLost = steps.some(
     (step) => step.type === 'remove-peer' && lost.some(({ storeId }) => storeId === step.storeId),
   );
-  if (first === undefined || target === undefined || removesLost || !cluster.rulesOf(info).isDefault) {
+  if (first === undefined || removesLost || !cluster.rulesOf(info).isDefault) {
     return undefined;
   }
-  const others = stayingStores(cluster, info, first).filter(({ id }) => id !== target.id);
-  const scoreOf = (store: Store = target): number => isolationScore(store, others, cluster.config.locationLabels);
-  return scoreOf(target) < scoreOf(cluster.store(first.storeId)?.record.store)
+  return checkRelocation(cluster, info, movedRoles(info, first.storeId, copy.storeId), 'optional', nowMs) !== undefined
     ? undefined
     : { code: 'Replaced', text: `its new replica replaces the one on store ${first.storeId} instead`, hint: '' };
 }

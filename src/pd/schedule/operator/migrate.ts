@@ -8,6 +8,7 @@ import type { Cluster } from '../../cluster/cluster.ts';
 import { type RegionInfo, peerOn } from '../../cluster/region-info.ts';
 import { isolationScore } from '../../cluster/store-info.ts';
 import { chooseTarget, stayingStores } from '../checker/placement-choice.ts';
+import { keepsRules, movedRoles } from '../filter/relocation.ts';
 import { checkPeerTarget } from '../filter/store-filter.ts';
 import { type Refusal, type Result, ok, refuse, refused } from '../verdict.ts';
 
@@ -67,7 +68,7 @@ function toStore(
   const engine = engineOf(cluster, to);
   /** Smaller goes first: whom the rules let go, who has another engine, whose place is worse, and the leader last. */
   const rank = (peer: Peer): readonly number[] => [
-    cluster.rulesLetMove(info, peer.storeId, to) ? 0 : 1,
+    keepsRules(cluster, info, movedRoles(info, peer.storeId, to)) ? 0 : 1,
     engineOf(cluster, peer.storeId) === engine ? 1 : 0,
     -isolationScore(target, stayingStores(cluster, info, peer), cluster.config.locationLabels),
     peer.id === info.leader?.id ? 1 : 0,
@@ -98,7 +99,7 @@ function toEngine(cluster: Cluster, info: RegionInfo, engine: string, nowMs: num
   let refusal: Refusal | undefined;
   for (const peer of leaving) {
     const target = chooseTarget(cluster, info, peer, nowMs, () => true, {
-      accepts: ({ id }) => isThere(id) && cluster.rulesLetMove(info, peer.storeId, id),
+      accepts: ({ id }) => isThere(id) && keepsRules(cluster, info, movedRoles(info, peer.storeId, id)),
       locationLabels: cluster.config.locationLabels,
     });
     if (target.type === 'ok') {

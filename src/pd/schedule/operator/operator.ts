@@ -8,6 +8,7 @@ import type { RegionEpoch } from '../../../meta/region.ts';
 import type { StepRefusal } from '../../../meta/step-refusal.ts';
 import type { RegionInfo } from '../../cluster/region-info.ts';
 import type { PlacementConfig } from '../../defaults.ts';
+import type { Roles } from '../filter/relocation.ts';
 import { ROLLED_BACK_HINT, type SourceReport } from './merge-pair.ts';
 import { type EndReason, type EndStatus, type OperatorStatus, type Outcome, isEnd, mayBecome } from './status.ts';
 import { type Step, confVerChanged, isFinished, timeoutMsOf } from './step.ts';
@@ -30,6 +31,8 @@ export interface OperatorPlan {
   readonly kinds: readonly OperatorKind[];
   readonly priority: Priority;
   readonly steps: readonly Step[];
+  /** The replicas that the region gets, if it is copied or merged. */
+  readonly roles?: Roles | undefined;
   /** Given by whoever asked; empty for none. */
   readonly note?: string;
 }
@@ -78,6 +81,7 @@ export class Operator {
   readonly kinds: readonly OperatorKind[];
   readonly priority: Priority;
   readonly steps: readonly Step[];
+  readonly roles: Roles | undefined;
   readonly note: string;
   readonly created: Times;
   readonly sizeBytes: number;
@@ -108,6 +112,7 @@ export class Operator {
     this.kinds = plan.kinds;
     this.priority = plan.priority;
     this.steps = plan.steps;
+    this.roles = plan.roles;
     this.note = plan.note ?? '';
     this.created = now;
     this.stores = plan.region.region.peers.map(({ storeId }) => storeId);

@@ -3,8 +3,9 @@ import type { StoreId } from '../../../base/ids.ts';
 import { GIB } from '../../../base/units.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
 import { type RegionInfo, isHealthy, peerOn } from '../../cluster/region-info.ts';
-import { type StoreInfo, isPaused, isolationScore, spareBytes } from '../../cluster/store-info.ts';
-import { scoreOf, stayingStores } from '../checker/placement-choice.ts';
+import { type StoreInfo, isPaused, spareBytes } from '../../cluster/store-info.ts';
+import { stayingStores } from '../checker/placement-choice.ts';
+import { movedRoles, relocationCosts } from '../filter/relocation.ts';
 import { checkPeerTarget, checkRoom, checkStable } from '../filter/store-filter.ts';
 import type { LimitDirection } from '../operator/store-limit.ts';
 import type { OperatorGroup } from '../operator/waiting-queue.ts';
@@ -133,7 +134,7 @@ function moveOneReplica(
       info.sizeBytes > sizeBytesMax ||
       context.runs.isMerging(info, nowMs) ||
       moves.hasLeft('replica', id, to, nowMs) ||
-      moveObstacle(cluster, info, from, to) !== undefined
+      moveObstacle(cluster, info, from, to, nowMs) !== undefined
     ) {
       continue;
     }
@@ -146,30 +147,27 @@ function moveOneReplica(
 }
 
 /** Returns why balancing does not move a replica to a store that has none, as the predicate of a sentence about the region. */
-export function moveObstacle(cluster: Cluster, info: RegionInfo, from: StoreId, to: StoreId): string | undefined {
+export function moveObstacle(
+  cluster: Cluster,
+  info: RegionInfo,
+  from: StoreId,
+  to: StoreId,
+  nowMs: number,
+): string | undefined {
   const leaving = peerOn(info, from);
-  const store = cluster.store(to)?.record.store;
-  if (
-    leaving === undefined ||
-    store === undefined ||
-    !isHealthy(info) ||
-    info.merging ||
-    !cluster.isFullyReplicated(info)
-  ) {
+  if (leaving === undefined || !isHealthy(info) || info.merging || !cluster.isFullyReplicated(info)) {
     return 'is being repaired or merged';
   }
   if (cluster.claims.protects(info, from) || cluster.claims.pausedReason(info) !== undefined) {
     return 'is paused, or placed by a Partition';
   }
-  if (!cluster.rulesLetMove(info, from, to)) {
-    return 'is bound by a placement rule';
-  }
-  const others = stayingStores(cluster, info, leaving);
   // The drain might have to copy the region back to the store that it would leave now.
-  if (others.some(({ state }) => state === 'offline')) {
+  if (stayingStores(cluster, info, leaving).some(({ state }) => state === 'offline')) {
     return 'first has to leave a store that is being drained';
   }
-  return isolationScore(store, others, cluster.config.locationLabels) < scoreOf(cluster, info, leaving)
-    ? 'would have its replicas in fewer failure domains'
-    : undefined;
+  const cost = relocationCosts(cluster, info, movedRoles(info, from, to), nowMs).find(({ kind }) => kind !== 'busy');
+  if (cost?.kind === 'isolation') {
+    return 'would have its replicas in fewer failure domains';
+  }
+  return cost && (cost.kind === 'rule' ? 'is bound by a placement rule' : `has to wait: ${cost.refusal.message}`);
 }

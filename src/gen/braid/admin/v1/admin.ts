@@ -849,7 +849,11 @@ export interface MergeRangeResponse {
     | Refusal
     | undefined;
   /** The plain regions that merge with a versioned one. Absent if PD does not know keep_plain. */
-  newlyVersioned?: number | undefined;
+  newlyVersioned?:
+    | number
+    | undefined;
+  /** What the plan costs in isolation, space, health and rules. Only a dry run has them. */
+  warnings: string[];
 }
 
 export interface KeptBoundary {
@@ -7224,6 +7228,7 @@ function createBaseMergeRangeResponse(): MergeRangeResponse {
     operatorIds: [],
     obstacle: undefined,
     newlyVersioned: undefined,
+    warnings: [],
   };
 }
 
@@ -7253,6 +7258,9 @@ export const MergeRangeResponse: MessageFns<MergeRangeResponse> = {
     }
     if (message.newlyVersioned !== undefined) {
       writer.uint32(56).uint32(message.newlyVersioned);
+    }
+    for (const v of message.warnings) {
+      writer.uint32(66).string(v!);
     }
     return writer;
   },
@@ -7334,6 +7342,14 @@ export const MergeRangeResponse: MessageFns<MergeRangeResponse> = {
             }
 
             message.newlyVersioned = reader.uint32();
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.warnings.push(reader.string());
             continue;
           }
         }

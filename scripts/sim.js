@@ -92,6 +92,7 @@ const PROFILES = [
   'pd',
   'pd-members',
   'pd-rules',
+  'placement',
   'group',
   'group-large',
   'transactions',

@@ -21,6 +21,7 @@ import { HISTORY_DEFECTS } from './history-defects.js';
 import { JEPSEN_DEFECTS } from './jepsen-defects.js';
 import { MAINTENANCE_DEFECTS } from './maintenance-defects.js';
 import { NEAREST_DEFECTS } from './nearest-defects.js';
+import { PLACEMENT_DEFECTS } from './placement-defects.js';
 import { RAFT_DEFECTS, raftEdits } from './raft-defects.js';
 import { STORAGE_DEFECTS } from './storage-defects.js';
 import { SWARM_DEFECTS } from './sim-swarm-defects.js';
@@ -785,6 +786,7 @@ export const DEFECTS = [
   ...SWARM_DEFECTS,
   ...BACKUP_DEFECTS,
   ...UNHEALED_DEFECTS,
+  ...PLACEMENT_DEFECTS,
   ...CALL_DEFECTS,
   ...LOST_WRITE_DEFECTS,
   ...NEAREST_DEFECTS,

@@ -67,7 +67,10 @@ describe('planted defects', () => {
 
   // The search stops at the first finding. It begins at a seed that is likely to have one, but any change of timing may move that.
   // CI has no time for the last ones, which search the longest.
-  for (const [name, firstSeed, checker, profile = 'swarm'] of firstInCi(18, [
+  for (const [name, firstSeed, checker, profile = 'swarm'] of firstInCi(21, [
+    ['merge-undoes-a-repair', 1, 'PL1', 'placement'],
+    ['merge-leaves-a-full-zone', 1, 'PL1', 'placement'],
+    ['merge-fills-a-flapping-store', 1, 'PL3', 'placement'],
     ['reset-ends-a-promise', 1, 'L2|L4', 'promises'],
     ['restart-forgets-a-longer-promise', 9, 'L2|L4', 'promises'],
     ['split-forgets-a-promise', 46, 'L4', 'stalls'],

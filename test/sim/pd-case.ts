@@ -1,5 +1,6 @@
 /** Cases of the world that holds nothing but the placement service: a minute of wishes, faults and scripted stores. */
 import { createRng, type Rng } from '../../src/env/rng.ts';
+import type { Layout } from './placement-case.ts';
 
 export const PD_KINDS = [
   // Wishes of administrators
@@ -62,7 +63,7 @@ export type PdKind =
 
 export interface PdAction {
   readonly atMs: number;
-  readonly kind: PdKind | 'stall-link';
+  readonly kind: PdKind | 'stall-link' | 'join-store' | 'fill-disk' | 'flap-store';
   readonly a: number;
   readonly b: number;
   readonly c: number;
@@ -94,9 +95,11 @@ export interface PdWorldConfig {
   readonly balance: boolean;
   readonly automaticMerge: boolean;
   readonly storeDownMs: number;
+  /** Only the profile `placement` has one. Its balancing and merges continue after the faults, and must come to rest. */
+  readonly layout?: Layout;
 }
 
-export const PD_PROFILES = ['pd', 'pd-members', 'pd-rules'] as const;
+export const PD_PROFILES = ['pd', 'pd-members', 'pd-rules', 'placement'] as const;
 export type PdProfile = (typeof PD_PROFILES)[number];
 
 export interface PdCase {

@@ -6,8 +6,10 @@ import type { ClusterReport, RegionHeartbeatReply, RegionStep } from '../../src/
 import { epochsEqual, formatRegion, type Peer, type Region } from '../../src/meta/region.ts';
 import type { RegionInfo } from '../../src/pd/cluster/region-info.ts';
 import type { PdNode } from '../../src/pd/pd-node.ts';
+import type { Operator } from '../../src/pd/schedule/operator/operator.ts';
 import type { Placement } from '../../src/pd/placement.ts';
 import { InvariantError } from './invariants.ts';
+import { checkAutomaticOperator } from './invariants/placement.ts';
 
 const fail = (text: string): never => {
   throw new InvariantError('PD1', text);
@@ -77,6 +79,7 @@ export class PdChecks {
   #newestCluster: { readonly timeMs: number; readonly featureLevel: number } = { timeMs: 0, featureLevel: 0 };
   #ruleVersion = 0;
   readonly #stamps: Set<string> = new Set();
+  readonly #judged = new WeakSet<Operator>();
   #node: PdNode | undefined;
   /** The node's own monotonic clock. */
   #nowMs: () => number = () => 0;
@@ -219,6 +222,17 @@ export class PdChecks {
   #afterAct(node: PdNode): void {
     this.#checkMap(node.placement);
     this.#checkOperators(node.placement);
+    this.#checkPlans(node.placement);
+  }
+
+  #checkPlans({ cluster, controller }: Placement): void {
+    for (const operator of [...controller.running(), ...controller.waiting()]) {
+      const info = this.#judged.has(operator) ? undefined : cluster.tree.get(operator.regionId);
+      this.#judged.add(operator);
+      if (info !== undefined && checkAutomaticOperator(cluster, info, operator, this.#nowMs())) {
+        this.#count('automatic-moves');
+      }
+    }
   }
 
   #checkMap({ cluster }: Placement): void {

@@ -6,7 +6,7 @@
  */
 import { AppError } from '../../src/base/app-error.ts';
 import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
-import { type RegionId, type StoreId, storeId } from '../../src/base/ids.ts';
+import { peerId, type RegionId, regionId as toRegionId, type StoreId, storeId } from '../../src/base/ids.ts';
 import { rangeContains } from '../../src/base/key-range.ts';
 import { createRng, type Rng } from '../../src/env/rng.ts';
 import { FEATURE_LEVEL, FIRST_FEATURE_LEVEL } from '../../src/meta/feature-level.ts';
@@ -17,10 +17,12 @@ import type { PdNode, PdNodeConfig } from '../../src/pd/pd-node.ts';
 import type { Placement } from '../../src/pd/placement.ts';
 import { primaryOf, toJson } from '../../src/pd/documents/resource.ts';
 import type { DocumentPlan } from '../../src/pd/documents/resources.ts';
-import type { PlacementRule } from '../../src/pd/schedule/placement/rule.ts';
+import { defaultRule, type PlacementRule } from '../../src/pd/schedule/placement/rule.ts';
 import type { Refusal } from '../../src/pd/schedule/verdict.ts';
 import type { SwitchName } from '../../src/pd/schedule/switches.ts';
 import { InvariantError } from './invariants.ts';
+import { checkComesToRest } from './invariants/placement.ts';
+import type { Layout } from './placement-case.ts';
 import type { PdAction, PdCase, PdWorldConfig } from './pd-case.ts';
 import { pickLink } from './nemesis/stalled-links.ts';
 import { PdChecks } from './pd-checks.ts';
@@ -54,6 +56,11 @@ const PATIENCE_MS = 40_000;
 const REST_MS = 5_000;
 /** Longer than the longest pause between two attempts. */
 const RETRY_MS = 70_000;
+/** Balancing waits for 30 s before it moves a replica, and a store that has flapped is on probation for 20 s. */
+const PLACEMENT_REST_MS = 40_000;
+/** A replica may return to its store after five minutes, and a leader after one. */
+const PLACEMENT_SETTLE_MS = 480_000;
+const CAPACITY_BYTES = 2 ** 40;
 const SWITCHES: readonly SwitchName[] = [
   'scheduling',
   'joint-state-checker',
@@ -137,6 +144,9 @@ class PdWorld {
   #documentNumber = 0;
   /** Stores that were too old to join and came back with a newer program. */
   readonly #upgraded: Set<StoreId> = new Set();
+  readonly #zones: Map<StoreId, number> = new Map();
+  readonly #full: Set<StoreId> = new Set();
+  readonly #flapping: Set<StoreId> = new Set();
   #mayStop = false;
   #isHealed = false;
 
@@ -178,8 +188,8 @@ class PdWorld {
     }
   }
 
-  #count(action: string): void {
-    this.#actions[action] = (this.#actions[action] ?? 0) + 1;
+  #count(action: string, times = 1): void {
+    this.#actions[action] = (this.#actions[action] ?? 0) + times;
   }
 
   #sleep(ms: number): Promise<void> {
@@ -323,7 +333,7 @@ class PdWorld {
       return;
     }
     const mood = this.#mood(leader.storeId);
-    const report = this.#model.heartbeat(truth, this.#scheduler.nowMs, MAX_PEER_DOWN_MS);
+    const report = this.#sized(this.#model.heartbeat(truth, this.#scheduler.nowMs, MAX_PEER_DOWN_MS));
     if (report === undefined || mood.isCut || mood.losesReports) {
       return;
     }
@@ -336,6 +346,16 @@ class PdWorld {
       leader.storeId,
       'pd',
     ]);
+  }
+
+  #sized(report: RegionHeartbeat | undefined): RegionHeartbeat | undefined {
+    const { layout } = this.#case.config;
+    if (report === undefined || layout === undefined) {
+      return report;
+    }
+    const { start, end } = report.region.range;
+    const keys = Number(fromUtf8(end).slice(1) || 1000) - Number(fromUtf8(start).slice(1));
+    return { ...report, approximateKeys: keys, approximateSizeBytes: Math.max(1, keys * layout.keyBytes) };
   }
 
   #bind(id: StoreId): void {
@@ -530,6 +550,7 @@ class PdWorld {
 
   /** Store heartbeats, region heartbeats and elections, for ever. */
   #live(id: StoreId): void {
+    let incarnation = 1;
     const beat = (): void => {
       const store = this.#model.stores.get(id);
       if (store === undefined || store.isGone) {
@@ -537,6 +558,9 @@ class PdWorld {
       }
       if (store.downSinceMs === undefined && !this.#mood(id).isCut) {
         const startedSeconds = 1;
+        // A flapping store has crashed before each heartbeat.
+        incarnation += Number(this.#flapping.has(id));
+        const health = { incarnation, cpuPercent: 0, observations: [], wasStarved: false };
         const level = this.#levelOf(id);
         const report = { wallMs: this.#wallOf(id), featureLevel: level, version: '' };
         this.#carry(
@@ -546,8 +570,9 @@ class PdWorld {
               const refusal = node.stores.onStoreHeartbeat({
                 ...(level === FIRST_FEATURE_LEVEL ? {} : { process: report }),
                 storeId: id,
-                capacityBytes: 2 ** 40,
-                availableBytes: 2 ** 39,
+                ...(this.#case.config.layout && { health }),
+                capacityBytes: CAPACITY_BYTES,
+                availableBytes: Math.floor(CAPACITY_BYTES * (this.#full.has(id) ? 0.19 : 0.5)),
                 usedBytes: 2 ** 30,
                 regionCount: 1,
                 sendingSnapshots: 0,
@@ -614,6 +639,10 @@ class PdWorld {
     }
     const id = storeId(result.value);
     this.#checks.onIds([id], 'a store');
+    const zones = this.#case.config.layout?.zones;
+    if (zones !== undefined) {
+      this.#zones.set(id, pick(zones, this.#zones.size) ?? 0);
+    }
     return id;
   }
 
@@ -627,6 +656,7 @@ class PdWorld {
         { key: 'host', value: `h${id}` },
         { key: 'name', value: `p${id}` },
         ...(this.#case.config.rules ? [{ key: 'zone', value: zoneOf(id) }] : []),
+        ...(this.#zones.has(id) ? [{ key: 'zone', value: `z${this.#zones.get(id)}` }] : []),
       ],
       version: '1',
       startTimestamp: 1,
@@ -664,6 +694,9 @@ class PdWorld {
     await this.#scheduler.pump(() => false, endMs);
     this.#assertNoFailStop();
     this.#heal();
+    if (config.layout !== undefined) {
+      await this.#comeToRest();
+    }
     let reason = '';
     let nextLookMs = 0;
     const isInOrder = (): boolean => {
@@ -692,9 +725,61 @@ class PdWorld {
     if (config.documents) {
       await this.#restartAll(isInOrder, () => reason);
     }
-    if (this.#checks.counts['commands'] === undefined) {
+    if (this.#checks.counts['commands'] === undefined && config.layout === undefined) {
       throw new WorldError('vacuous', 'the placement service never sent a command');
     }
+  }
+
+  async #comeToRest(): Promise<void> {
+    const model = this.#model;
+    let isOver = false;
+    const rest = checkComesToRest({
+      regions: () => model.inOrder().map((truth) => ({ region: truth.region, leader: model.leaderOf(truth)?.storeId })),
+      sleep: (ms) => this.#sleep(ms),
+      settleMs: PLACEMENT_SETTLE_MS,
+      restMs: PLACEMENT_REST_MS,
+    });
+    const end = (): void => void (isOver = true);
+    rest.then(end, end);
+    await this.#pump(
+      () => isOver,
+      2 * PLACEMENT_SETTLE_MS,
+      () => 'the wait for rest did not end',
+    );
+    this.#count('copies-until-rest', await rest);
+    for (const { region } of model.inOrder()) {
+      this.#count(`regions-in-${new Set(region.peers.map((peer) => this.#zones.get(peer.storeId))).size}-zones`);
+    }
+  }
+
+  /** Replaces the first region with those of the layout. PD learns of them from their reports, as after a split. */
+  async #lay({ regions, full, flapping, hasZoneRule }: Layout): Promise<void> {
+    const stores = [...this.#model.stores.keys()];
+    full.forEach((at) => this.#full.add(stores[at] as StoreId));
+    flapping.forEach((at) => this.#flapping.add(stores[at] as StoreId));
+    if (hasZoneRule) {
+      const rule = { ...defaultRule(3), locationLabels: ['zone', 'host'], isolationLevel: 'zone' };
+      await this.#insist((node) => this.#writeRule(node, rule, 'set-rule'));
+    }
+    const boundary = (i: number): Uint8Array =>
+      i % regions.length === 0 ? new Uint8Array(0) : keyOf(Math.floor((1000 * i) / regions.length));
+    const laid: Region[] = [];
+    for (const [i, on] of regions.entries()) {
+      const ids = await this.#insist((node) => node.ids.allocate(1 + on.length));
+      if (ids.type === 'refused') {
+        throw new WorldError('crash', ids.refusal.message);
+      }
+      laid.push({
+        id: toRegionId(ids.value),
+        range: { start: boundary(i), end: boundary(i + 1) },
+        epoch: { confVer: 1, version: 2 },
+        peers: on.map((at, n) => ({ id: peerId(ids.value + 1 + n), storeId: stores[at] as StoreId, role: 'voter' })),
+      });
+    }
+    this.#model.regions.clear();
+    laid.forEach((region) => this.#model.found(region));
+    // PD needs a few heartbeats to call a store flapping.
+    await this.#sleep(5 * HEARTBEAT_MS);
   }
 
   /** All members that the case begins with are there and vote. */
@@ -749,9 +834,15 @@ class PdWorld {
       throw new WorldError('crash', refusal.message);
     }
     this.#model.found(region);
+    if (config.layout !== undefined) {
+      await this.#insist((node) => node.controls.setSwitch('scheduling', false, 'case'));
+    }
     await this.#admit(first);
     for (let i = 1; i < config.stores; i++) {
       await this.#admit(await this.#joinStore());
+    }
+    if (config.layout !== undefined) {
+      await this.#lay(config.layout);
     }
     this.#electWhereNeeded();
     for (const name of SWITCHES) {
@@ -786,12 +877,9 @@ class PdWorld {
   }
 
   #defaultOf(name: SwitchName): boolean {
-    const { balance, automaticMerge } = this.#case.config;
-    return name === 'merge-checker'
-      ? automaticMerge && !this.#isHealed
-      : name.startsWith('balance')
-        ? balance && !this.#isHealed
-        : true;
+    const { balance, automaticMerge, layout } = this.#case.config;
+    const isOn = !this.#isHealed || layout !== undefined;
+    return name === 'merge-checker' ? automaticMerge && isOn : name.startsWith('balance') ? balance && isOn : true;
   }
 
   async #askForStamps(): Promise<void> {
@@ -823,6 +911,7 @@ class PdWorld {
     }
     this.#undo.clear();
     this.#moods.clear();
+    this.#flapping.clear();
     for (const { disk } of this.#service.machines) {
       disk.setBehavior({ writeDelayMs: [0.1, 1] });
     }
@@ -942,6 +1031,21 @@ class PdWorld {
         this.#later(kind === 'stop-store' ? forMs * 4 : forMs, () => {
           store.downSinceMs = undefined;
         });
+        return;
+      case 'join-store':
+        this.#count(kind);
+        void this.#joinStore().then((id) => this.#admit(id));
+        return;
+      case 'fill-disk':
+        this.#count(kind);
+        this.#full.add(store.id);
+        // Every other disk stays full.
+        this.#later(forMs, () => b % 2 === 0 && this.#full.delete(store.id));
+        return;
+      case 'flap-store':
+        this.#count(kind);
+        this.#flapping.add(store.id);
+        this.#later(forMs + 3 * HEARTBEAT_MS, () => this.#flapping.delete(store.id));
         return;
       case 'wipe-store':
         this.#wipe(store.id);

@@ -8,6 +8,7 @@ import { runLite } from './lite-world.ts';
 import { withStalls } from './nemesis/stalled-links.ts';
 import { drawPdCase, PD_PROFILES, type PdCase, type PdProfile } from './pd-case.ts';
 import { runPd } from './pd-world.ts';
+import { drawPlacementCase } from './placement-case.ts';
 import type { RunResult } from './run-result.ts';
 import { drawSwarmCase } from './swarm/case.ts';
 import { runSwarm } from './swarm/world.ts';
@@ -68,7 +69,9 @@ const drawOwn = (profile: Exclude<AnyProfile, 'sweep'>, seed: number): WorldCase
     : isGroup(profile)
       ? drawGroupCase(profile, seed)
       : isPd(profile)
-        ? drawPdCase(seed, profile)
+        ? profile === 'placement'
+          ? drawPlacementCase(seed)
+          : drawPdCase(seed, profile)
         : isFull(profile)
           ? withLargeRegion(drawFullCase(profile, seed))
           : drawCase(profile, seed);

@@ -7,6 +7,7 @@
  * - K3: An operator that needs a dead store ends, unless its merge is prepared.
  * - K4: Within a bounded time, all regions are repaired and merge into one.
  * - K5: That region accepts writes, and has every acknowledged one.
+ * - PL2: Its replicas and its leader then come to rest.
  */
 import { utf8 } from '../../../src/base/bytes.ts';
 import type { StoreId } from '../../../src/base/ids.ts';
@@ -18,6 +19,7 @@ import type { FullAction, FullCase } from '../full-case.ts';
 import { errorCode, registerKeys } from '../full-clients.ts';
 import { FullNemesis, ledRegions } from '../full-nemesis.ts';
 import { type FullRunOptions, FullWorld } from '../full-world.ts';
+import { checkComesToRest, type LedRegion } from '../invariants/placement.ts';
 import { LoggedStaleReads } from '../logged-stale-reads.ts';
 import type { RunResult } from '../run-result.ts';
 import { hasStaleReaders } from '../stale-readers.ts';
@@ -29,6 +31,7 @@ const REPAIR_MS = 45_000;
 const CHECK_MS = 100;
 const SETUP_MS = 30_000;
 const ZONES = 3;
+const REST = { settleMs: 30_000, restMs: 3_000 };
 
 class UnhealedWorld extends FullWorld {
   readonly #deaths = new Deaths(this.cluster);
@@ -71,6 +74,16 @@ class UnhealedWorld extends FullWorld {
       'the last reads',
     );
     this.#staleReads?.judge();
+    const rest = { regions: () => this.#ledRegions(), sleep: (ms: number) => this.sleep(ms), ...REST };
+    await this.pump(checkComesToRest(rest), 2 * REST.settleMs, 'the wait for rest');
+  }
+
+  #ledRegions(): LedRegion[] {
+    return [...this.cluster.machines.values()].flatMap(({ store, storeId }) =>
+      (store?.status() ?? [])
+        .filter(({ role }) => role === 'leader')
+        .map(({ region }) => ({ region, leader: storeId })),
+    );
   }
 
   async #checkUntil(isDone: () => boolean, limitMs: number): Promise<boolean> {

@@ -6,7 +6,7 @@ import { copyBytes } from '../../base/bytes.ts';
 import { MIB } from '../../base/units.ts';
 import { processWide, warnOnce } from '../../env/real/real-process.ts';
 import type { Codec } from './codecs.ts';
-import { type Difference, differences, fieldText } from './differences.ts';
+import { type Difference, differences, fieldText, groupInto } from './differences.ts';
 import { isPromise } from './promises.ts';
 
 /** Holds the {@link Conversions} of a codec whose writes need the checks of `write-back.ts`. */
@@ -89,13 +89,12 @@ export class Conversions {
     if (changed.length > 0) {
       this.#untried?.splice(0, this.#untried.push(copyBytes(bytes)) - Math.min(SAMPLES, Math.ceil(MIB / bytes.length)));
     }
+    // A function may return the same object from many reads, and only the latest one counts.
+    changed.forEach(({ owner }) => convertedFields.delete(owner));
     // A field that the input lacks is computed, and not converted.
-    for (const field of changed.filter(({ before, after }) => before !== undefined && after !== undefined)) {
-      this.converts = true;
-      if (convertedFields.get(field.owner)?.push(field) === undefined) {
-        convertedFields.set(field.owner, [field]);
-      }
-    }
+    const converted = changed.filter(({ before, after }) => before !== undefined && after !== undefined);
+    this.converts ||= converted.length > 0;
+    groupInto(convertedFields, converted, ({ owner }) => owner);
     return output;
   }
 

@@ -18,7 +18,7 @@ const isOpaque = (item: unknown): item is { toJSON(): unknown } =>
   typeof (item as Fields | undefined)?.['toJSON'] === 'function' && Object.keys(item as object).length === 0;
 
 /** Returns undefined for a value that is compared as a whole. */
-function fieldsOf(item: unknown): object | undefined {
+export function fieldsOf(item: unknown): object | undefined {
   if (typeof item !== 'object' || item === null) {
     return undefined;
   }
@@ -41,59 +41,35 @@ function areEqualAsWholes(a: unknown, b: unknown): boolean {
   return isOpaque(a) && isOpaque(b) ? isDeepStrictEqual(a.toJSON(), b.toJSON()) : isDeepStrictEqual(a, b);
 }
 
-/** A quick test for plain data, which every read through a schema takes. The depth is limited because a value can contain itself. */
-function areEvidentlySame(a: unknown, b: unknown, depth: number = 6): boolean {
-  if (typeof a !== 'object' || typeof b !== 'object' || a === null || b === null || a === b || depth === 0) {
-    return a === b;
-  }
-  if (Array.isArray(a)) {
-    return (
-      Array.isArray(b) &&
-      a.length === b.length &&
-      a.findIndex((item, i) => !areEvidentlySame(item, b[i], depth - 1)) < 0
-    );
-  }
-  if (a.constructor !== Object || b.constructor !== Object) {
-    return false;
-  }
-  let count = 0;
-  for (const name in a) {
-    const field = (a as Fields)[name];
-    if (field === undefined || !areEvidentlySame(field, (b as Fields)[name], depth - 1)) {
-      return false;
-    }
-    count++;
-  }
-  return count === Object.keys(b).length;
-}
-
 export function differences(first: unknown, second: unknown): Difference[] {
   const found: Difference[] = [];
   const ancestors: unknown[] = [];
-  const visit = (before: unknown, after: unknown, owner: object, ownerPath: string, name: string): void => {
-    if (areEvidentlySame(before, after) || ancestors.includes(before)) {
+  const visit = (before: unknown, after: unknown, owner: object, ownerPath: string, name: string | number): void => {
+    if (before === after || ancestors.includes(before)) {
       return;
     }
-    const path = ownerPath === '' ? name : `${ownerPath}.${name}`;
-    const a = fieldsOf(before) as Fields | undefined;
-    const b = fieldsOf(after) as Fields | undefined;
-    if (a !== undefined && b !== undefined && Array.isArray(a) === Array.isArray(b)) {
-      ancestors.push(before);
+    const path = ownerPath === '' ? `${name}` : `${ownerPath}.${name}`;
+    const a = fieldsOf(before);
+    const b = fieldsOf(after);
+    ancestors.push(before);
+    if (Array.isArray(a) && Array.isArray(b)) {
+      for (let i = 0; i < a.length || i < b.length; i++) {
+        visit(a[i], b[i], before as object, path, i);
+      }
+      visit(a.length, b.length, before as object, path, 'length');
+    } else if (a !== undefined && b !== undefined && !Array.isArray(a) && !Array.isArray(b)) {
       for (const field in a) {
-        visit(a[field], b[field], before as object, path, field);
+        visit((a as Fields)[field], (b as Fields)[field], before as object, path, field);
       }
       for (const field in b) {
         if (!(field in a)) {
-          visit(undefined, b[field], before as object, path, field);
+          visit(undefined, (b as Fields)[field], before as object, path, field);
         }
       }
-      if (Array.isArray(a)) {
-        visit(a.length, b['length'], before as object, path, 'length');
-      }
-      ancestors.pop();
     } else if (!areEqualAsWholes(before, after)) {
-      found.push({ path, owner, name, before, after });
+      found.push({ path, owner, name: `${name}`, before, after });
     }
+    ancestors.pop();
   };
   visit(first, second, {}, '', '');
   return found;
@@ -106,6 +82,16 @@ export const changedPaths = (first: unknown, second: unknown): Set<string> =>
       path.split('.').map((_, i, names) => names.slice(0, i + 1).join('.')),
     ),
   );
+
+/** Appends each item to the group of its key. */
+export function groupInto<K, V, M extends { get(key: K): V[] | undefined; set(key: K, group: V[]): unknown }>(
+  groups: M,
+  items: readonly V[],
+  keyOf: (item: V) => K,
+): M {
+  items.forEach((item) => groups.get(keyOf(item))?.push(item) ?? groups.set(keyOf(item), [item]));
+  return groups;
+}
 
 export const areSame = (first: unknown, second: unknown): boolean => differences(first, second).length === 0;
 

@@ -4,9 +4,7 @@
  */
 import { types } from 'node:util';
 import { warnOnce } from '../../env/real/real-process.ts';
-import type { Codec } from './codecs.ts';
-import { tryRead } from './conversions.ts';
-import { changedPaths, type Difference, fieldText } from './differences.ts';
+import { type Difference, fieldText, groupInto } from './differences.ts';
 
 export const isAdded = ({ before, after, owner }: Difference): boolean =>
   before === undefined && after !== undefined && !Array.isArray(owner);
@@ -30,49 +28,75 @@ function nearMiss(value: unknown): unknown {
   return typeof value === 'number' ? value + 1 : !value;
 }
 
+type Field = Omit<Difference, 'before'>;
+
+const fill = (fields: readonly Field[], make = (value: unknown): unknown => value): void =>
+  fields.forEach(({ owner, name, after }) => Reflect.set(owner, name, make(after)));
+
+const omit = (fields: readonly Field[]): void =>
+  fields.forEach(({ owner, name }) => Reflect.deleteProperty(owner, name));
+
+/** The same field of all elements is tried at once, so that a long list takes linear time. */
+const groupsOf = (fields: readonly Field[]): Iterable<Field[]> =>
+  groupInto(new Map<string, Field[]>(), fields, ({ owner, name }) =>
+    Array.isArray(owner) ? '' : `${name} ${Object.keys(owner).join()}`,
+  ).values();
+
+/** Returns the fields within a default. They belong to a copy, because the schema may still use the default itself. */
+function fieldsWithin({ path, owner, name, after }: Field): Field[] {
+  const copy = Array.isArray(after) ? after.slice() : after?.constructor === Object ? { ...after } : undefined;
+  Reflect.set(owner, name, copy ?? after);
+  return Object.entries(copy ?? {}).map(([key, value]) => ({
+    path: `${path}.${key}`,
+    owner: copy as object,
+    name: key,
+    after: value,
+  }));
+}
+
 /**
- * Returns the encoding of `input` with those of the added fields that are defaults.
- * @param trial writes the input of the schema as it is, and reads through the schema
+ * Sets those fields of an input that the schema reads, at any depth, and removes the others.
+ * @param changes returns the paths at which the output has changed, or the empty path if the schema refuses the input
+ * @param isSteady the input has all its defaults, so every change counts, also that of a field with another name
  */
-export function withDefaults(trial: Codec<unknown>, input: unknown, added: Difference[], output: unknown): Uint8Array {
-  const encodeWith = (fields: readonly Difference[]): Uint8Array => {
-    fields.forEach(({ owner, name, after }) => Reflect.set(owner, name, after));
-    try {
-      return trial.encode(input);
-    } finally {
-      fields.forEach(({ owner, name }) => Reflect.deleteProperty(owner, name));
+export function keepDefaults(fields: readonly Field[], changes: () => Set<string>, isSteady: boolean): void {
+  for (const group of groupsOf(fields)) {
+    fill(group, nearMiss);
+    let probed = changes();
+    if (probed.has('')) {
+      fill(group, () => [[]]);
+      probed = changes();
     }
-  };
-  /** The empty path means that the schema refuses the value. */
-  const changedWith = (fields: readonly Difference[]): Set<string> =>
-    changedPaths(
-      output,
-      tryRead(trial, () => encodeWith(fields)),
-    );
-  // The same field of all elements is tried at once, so that a long list takes linear time.
-  const groups = new Map<string, Difference[]>();
-  for (const field of added) {
-    const key = `${field.name} ${Object.keys(field.owner).join()}`;
-    groups
-      .set(key, groups.get(key) ?? [])
-      .get(key)
-      ?.push(field);
+    const isRead = (changed: Set<string>, { path }: Field): boolean =>
+      changed.has('') || changed.has(path) || (isSteady && changed.size > 0);
+    const ignored = group.filter((field) => !isRead(probed, field));
+    fill(group);
+    omit(ignored);
+    // The schema may need a field although it has ignored the probe, for example because it limits a number.
+    const without = ignored.length === 0 ? probed : changes();
+    const defaults = group.filter((field) => isRead(probed, field) || isRead(without, field));
+    keepDefaults(defaults.flatMap(fieldsWithin), changes, isSteady);
   }
-  let kept: Difference[] = [];
-  for (const group of groups.values()) {
-    const probe = (make: (value: unknown) => unknown): Set<string> =>
-      changedWith(group.map((field) => ({ ...field, after: make(field.after) })));
-    const missed = probe(nearMiss);
-    const probed = missed.has('') ? probe(() => [[]]) : missed;
-    const defaults = group.filter(({ path }) => probed.has('') || probed.has(path));
+}
+
+/** Adds those of the fields to their input that are defaults and can be stored. */
+export function addDefaults(added: readonly Field[], changes: () => Set<string>): void {
+  for (const group of groupsOf(added)) {
+    keepDefaults(group, changes, false);
+    const defaults = group
+      .filter(({ owner, name }) => Object.hasOwn(owner, name))
+      .map((field) => ({ ...field, after: Reflect.get(field.owner, field.name) as unknown }));
     // A default may be no valid input, or be converted again. It is stored if that changes nothing that is steady without it.
-    const changed = defaults.length === 0 ? [] : [...changedWith([...kept, ...defaults])];
-    const unsteady = changed.length === 0 ? new Set() : changedWith(kept);
-    defaults.forEach(({ path }) => unsteady.delete(path));
-    kept = changed.every((path) => unsteady.has(path)) ? [...kept, ...defaults] : kept;
+    const changed = defaults.length === 0 ? [] : [...changes()];
+    if (changed.length > 0) {
+      omit(defaults);
+      const unsteady = changes();
+      defaults.forEach(({ path }) => unsteady.delete(path));
+      fill(changed.every((path) => unsteady.has(path)) ? defaults : []);
+    }
   }
   // Standard Schema shows only the output, so the input of a default that is converted further cannot be known.
-  const unstable = kept.length === added.length ? new Set() : changedWith(kept);
+  const unstable = added.every(({ owner, name }) => Object.hasOwn(owner, name)) ? new Set() : changes();
   const lost = added.find(({ path }) => unstable.has(path))?.path;
   if (lost !== undefined) {
     warnOnce(
@@ -80,5 +104,4 @@ export function withDefaults(trial: Codec<unknown>, input: unknown, added: Diffe
       `A schema generates ${fieldText(lost)} in a form that cannot be stored, so each read returns another value: write the field yourself.`,
     );
   }
-  return encodeWith(kept);
 }

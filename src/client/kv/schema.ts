@@ -6,7 +6,7 @@ import { briefOf, CodecError, InvalidArgumentError } from '../core/errors.ts';
 import { requireFlag } from '../core/stray-fields.ts';
 import { type Codec, encodeWith } from './codecs.ts';
 import { CONVERSIONS, Conversions, tryRead } from './conversions.ts';
-import { isAdded, withDefaults } from './schema-defaults.ts';
+import { addDefaults, isAdded, keepDefaults } from './schema-defaults.ts';
 import { changedPaths, type Difference, differences, fieldText } from './differences.ts';
 import { isPromise } from './promises.ts';
 
@@ -152,8 +152,10 @@ export function withSchema<T>(
       });
     }
   };
-  const plain: Codec<unknown> = { ...quiet, decode: (bytes) => outputOf(schema, format.decode(bytes), 'trial') };
-  const trial: Codec<unknown> = { ...plain, encode: (value) => quiet.encode(inputOf(value as T)) };
+  const trial: Codec<unknown> = {
+    encode: (value) => quiet.encode(inputOf(value as T)),
+    decode: (bytes) => outputOf(schema, format.decode(bytes), 'trial'),
+  };
   const conversions = new Conversions(format, trial, isExact);
   const checked: Codec<T> = {
     encode(value) {
@@ -165,29 +167,29 @@ export function withSchema<T>(
         return bytes;
       }
       conversions.examine(bytes);
+      const changesOf = (input: unknown) => (): Set<string> =>
+        changedPaths(
+          output,
+          tryRead(trial, () => quiet.encode(input)),
+        );
       if (!isExact) {
         const input = changed.some(isAdded) ? given() : output;
         const added = differences(input, output).filter(isAdded);
-        return added.length === 0 ? bytes : withDefaults(plain, input, added, output);
+        addDefaults(added, changesOf(input));
+        return added.length === 0 ? bytes : quiet.encode(input);
       }
       // A field that looks normalized may come from a read that cannot be written back.
       refuseChange(changed.find(({ before }) => conversions.isUnrepeatable && before !== undefined));
       refuseChange(findAltered(schema, value, given(), output));
-      refuseChange(
-        differences(
-          output,
-          tryRead(trial, () => trial.encode(output)),
-        )[0],
-      );
+      const again = tryRead(trial, () => trial.encode(output));
+      refuseChange(differences(output, again)[0]);
       const normalized = trial.encode(output);
       const input = format.decode(copyBytes(normalized));
       const added = differences(input, given())
         .map((one) => ({ ...one, before: one.after, after: one.before }))
         .filter(isAdded);
-      added.forEach(({ owner, name }) => Reflect.deleteProperty(owner, name));
-      const stored = added.length === 0 ? normalized : withDefaults(plain, input, added, output);
-      // If no field is left out, the fields keep their order.
-      return stored.length === normalized.length ? normalized : stored;
+      keepDefaults(added, changesOf(input), true);
+      return added.length === 0 ? normalized : quiet.encode(input);
     },
     decode: (bytes) => conversions.read(bytes, (input) => outputOf(schema, input, 'read')),
   };

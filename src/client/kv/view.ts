@@ -7,13 +7,12 @@ import { ENTRY_BYTES_MAX, KEY_BYTES_MAX } from '../core/defaults.ts';
 import { EntryTooLargeError, emptyKey, InvalidArgumentError } from '../core/errors.ts';
 import { isArrayKey } from './array-key.ts';
 import { type Codec, encodeKey, encodeWith } from './codecs.ts';
-import { CONVERSIONS, convertedFields } from './conversions.ts';
+import { CONVERSIONS } from './conversions.ts';
 import type { EntryCodecs } from './entry-codec.ts';
 import type { Input } from './kv-types.ts';
-import { findNested } from './promises.ts';
 import { rangeFor } from './ranges.ts';
 import { isMismatch } from './schema.ts';
-import { requirePreserved } from './write-back.ts';
+import { mayHoldConverted, requirePreserved } from './write-back.ts';
 
 /** A value that is only compared with the stored one may come straight from a read. */
 type Use = 'write' | 'compare';
@@ -43,7 +42,7 @@ export function rawKeyOf<K>(view: EntryCodecs<K, unknown>, key: Input<K>): Uint8
 export function encodeValue<V>(codec: Codec<V>, value: V, key: Uint8Array, use: Use = 'write'): Uint8Array {
   try {
     const encoded = encodeWith(codec, value, 'the value');
-    if (CONVERSIONS in codec && use === 'write' && findNested(value, (part) => convertedFields.has(part as object))) {
+    if (CONVERSIONS in codec && use === 'write' && mayHoldConverted(codec, value)) {
       requirePreserved(codec, { key, value, encoded });
     }
     return encoded;

@@ -4,7 +4,7 @@
  * Elements of arrays may also have moved, provided that the write has no new input at all. A transaction also knows the copy of an
  * object with several fields. Every other field counts as the schema's input.
  */
-import { inspect } from 'node:util';
+import { inspect, types } from 'node:util';
 import { escapeKey, toLatin1 } from '../../base/bytes.ts';
 import { MIB } from '../../base/units.ts';
 import { keyText } from '../core/call.ts';
@@ -18,7 +18,8 @@ import {
   tryRead,
   WAYS_OUT,
 } from './conversions.ts';
-import { areSame, changedPaths, type Difference, differences, fieldText } from './differences.ts';
+import { areSame, changedPaths, type Difference, differences, fieldsOf, fieldText, groupInto } from './differences.ts';
+import { findNested } from './promises.ts';
 
 /** A value that is about to be written. */
 export interface Written {
@@ -36,6 +37,14 @@ export function convertedBy(codec: Codec<unknown>, { value, encoded }: Omit<Writ
   return result === undefined ? [] : differences(value, result);
 }
 
+/** A quick test before the trials. The search does not enter a Map, a Set or an object with `toJSON`, so these may hold such a field. */
+export function mayHoldConverted(codec: Codec<unknown>, value: unknown): boolean {
+  const isClosed = (part: unknown): boolean =>
+    fieldsOf(part) !== undefined && (fieldsOf(part) !== part || 'toJSON' in (part as object));
+  const converts = conversionsOf(codec)?.converts === true;
+  return findNested(value, (part) => convertedFields.has(part as object) || (converts && isClosed(part))) !== undefined;
+}
+
 /**
  * Returns the path of a field that is still in an object from a read, and that the codec would convert again. If the codec does not make
  * the same field from the input of that read, it has another schema, for which the field is input.
@@ -47,21 +56,39 @@ function findInReadObjects(
 ): string | undefined {
   const changedIn = (bytes: () => Uint8Array): Set<string> => changedPaths(value, tryRead(trial, bytes));
   const changed = changedIn(() => encoded);
-  const input = tryRead(format, () => encoded);
   const moved = new Map<string, boolean>();
-  const visit = (part: object, stored: object, prefix: string): void => {
-    const fields = new Map(convertedFields.get(part)?.map((one) => [one.name, one]));
+  /** Returns `stored`, the input for `part`, with the fields as they were before the read converted them. */
+  const restore = (part: unknown, stored: unknown, prefix: string): unknown => {
+    const fields = new Map(convertedFields.get(part as object)?.map((one) => [one.name, one]));
     const elements = new Map([...(Array.isArray(part) ? fields.values() : [])].map((one) => [one.before, one]));
-    for (const [name, field] of Object.entries(part).filter(([other]) => changed.has(prefix + other))) {
+    const inputs = (fieldsOf(stored) ?? {}) as unknown[];
+    for (const [name, field] of Object.entries(fieldsOf(part) ?? {})) {
+      if (!changed.has(prefix + name) || !Object.hasOwn(inputs, name)) {
+        continue;
+      }
       const read = areSame(fields.get(name)?.before, field) ? fields.get(name) : elements.get(field);
-      if (read === undefined) {
-        visit(new Object(field), new Object(Reflect.get(stored, name)), `${prefix}${name}.`);
-      } else if (Reflect.set(stored, name, read.after)) {
+      Reflect.set(inputs, name, read ? read.after : restore(field, Reflect.get(inputs, name), `${prefix}${name}.`));
+      if (read !== undefined) {
         moved.set(prefix + name, read.name !== name);
       }
     }
+    // Elements that the read has appended are no part of its input.
+    const length = Array.isArray(part) && changed.has(`${prefix}length`) ? fields.get('length') : undefined;
+    if (length?.before === inputs.length && Number(length?.after) < inputs.length) {
+      inputs.length = Number(length?.after);
+      moved.set(`${prefix}length`, false);
+    }
+    return types.isMap(stored)
+      ? new Map(inputs.flatMap((key, i) => (i % 2 === 0 ? [[key, inputs[i + 1]] as const] : [])))
+      : types.isSet(stored)
+        ? new Set(inputs)
+        : stored;
   };
-  visit(new Object(value), new Object(input), '');
+  const input = restore(
+    value,
+    tryRead(format, () => encoded),
+    '',
+  );
   const still = moved.size === 0 ? changed : changedIn(() => trial.encode(input));
   const hasNewInput = converted.some(({ path }) => !moved.has(path));
   return [...moved.keys()].find((path) => !still.has('') && !still.has(path) && !(hasNewInput && moved.get(path)));
@@ -143,12 +170,7 @@ export class ValuesRead {
   #isCopied(field: Difference): boolean {
     for (const read of [...this.#untried].map((key) => this.#byKey?.get(key))) {
       const changed = read && conversionsOf(read.codec)?.converts ? changedByWriteBack(read.codec, read.stored) : [];
-      for (const one of changed ?? []) {
-        this.#converted
-          .set(nameAndValue(one), this.#converted.get(nameAndValue(one)) ?? [])
-          .get(nameAndValue(one))
-          ?.push(one);
-      }
+      groupInto(this.#converted, changed ?? [], nameAndValue);
     }
     this.#untried.clear();
     return this.#converted.get(nameAndValue(field))?.some((read) => isCopyOf(read, field)) === true;

@@ -3,6 +3,7 @@ import { randomUUID } from 'node:crypto';
 import * as v from 'valibot';
 import { describe, expect, test, vi } from 'vitest';
 import { z } from 'zod';
+import { convertedFields } from '../../../src/client/kv/conversions.ts';
 import { msgpack } from '../../../src/client/kv/msgpack-codec.ts';
 import { all, type Codec, json } from '../../../src/index.ts';
 import { withView } from './fake-view.ts';
@@ -52,6 +53,60 @@ describe('a read calls the function once, with the stored value', () => {
     }),
   );
 
+  class Order {
+    readonly lines: unknown[];
+    constructor(row: unknown) {
+      this.lines = (row as { lines: unknown[] }).lines.map((line) => Item.parse(line));
+    }
+    toJSON(): unknown {
+      return { lines: this.lines };
+    }
+  }
+  const cents = Item.shape.price;
+
+  test.each<[string, Codec<unknown>, unknown]>([
+    ['an object with toJSON', json<unknown>((row) => new Order(row)), { lines: [{ price: 3 }] }],
+    ['a Map', msgpack<unknown>(z.object({ m: z.map(z.string(), cents) })), { m: new Map([['a', 3]]) }],
+    ['a Set', msgpack<unknown>(z.object({ s: z.set(cents) })), { s: new Set([3]) }],
+    ['a list that it extends', json<unknown>(z.array(z.number()).transform((list) => [...list, 0])), [1]],
+  ])('neither is what a read has converted in %s', (_, value, input) =>
+    withView(async (root) => {
+      const db = root.withCodec({ value });
+      await db.put('k', input);
+      await expect(db.put('copy', await db.get('k'))).rejects.toThrow('convert it a second time');
+      await db.put('copy', input);
+    }),
+  );
+
+  test('a conversion in place is still noticed after many reads', () =>
+    withView(async (root) => {
+      const codec = json((row) => Object.assign(row as object, Item.parse(row)));
+      Array.from({ length: 200 }, () => codec.decode(json().encode({ price: 3 })));
+      await root.put('k', '{"price":3}');
+      const db = root.withCodec({ value: codec });
+      await expect(db.put('copy', (await db.get('k'))!)).rejects.toThrow('convert it a second time');
+    }));
+
+  test('a transaction remembers a converted value after it has read many megabytes', () =>
+    withView(async (root) => {
+      const keys = Array.from({ length: 10 }, (_, i) => `large${i}`);
+      await Promise.all(keys.map((key) => root.put(key, JSON.stringify({ price: 0, text: 'x'.repeat(500_000) }))));
+      await root.put('k', '{"price":3}');
+      const written = root.withCodec({ value: json(z.object(Item.shape)) }).transaction(async (tx) => {
+        const item = await tx.get('k');
+        await tx.getMany(keys);
+        tx.put('k', { ...item! });
+      });
+      await expect(written).rejects.toThrow('convert it a second time');
+    }));
+
+  test('only the latest read of an object is remembered', () => {
+    const known = {};
+    const codec = json((row) => Object.assign(known, Item.parse(row)));
+    [1, 2, 3].forEach((price) => codec.decode(json().encode({ price })));
+    expect(convertedFields.get(known)).toMatchObject([{ name: 'price', before: 300, after: 3 }]);
+  });
+
   test('an object from one schema is input for another that converts the same field', () =>
     withView(async (root) => {
       await root.put('old', '{"price":"3"}');
@@ -95,6 +150,33 @@ describe('a write stores what the program gave, and the defaults of omitted fiel
   test.each([{ strict: true }, { encode: (row: unknown) => row }])('neither does one with %o', (options) => {
     const codec = json<unknown>({ schema: SCHEMAS['keeps unknown fields'], ...options });
     expect(storedBy(codec, { cipher })).toEqual({ cipher, role: 'user' });
+  });
+
+  describe.each([{}, { strict: true }])('with the options %o', (options) => {
+    const stored = (schema: z.ZodType, value: unknown) => storedBy(json<unknown>({ schema, ...options }), value);
+
+    test('a secret that is computed from a generated default is not stored', () => {
+      const schema = z.object({ id: z.uuid().default(randomUUID) }).transform((row) => ({ ...row, key: btoa(row.id) }));
+      expect(stored(schema, {})).toEqual({ id: expect.any(String) });
+    });
+
+    test('a secret within a default is not stored', () => {
+      const login = z.object({ ...fields, cipher: z.string().default(cipher) }).transform(decrypt);
+      const schema = z.object({ login: login.prefault({}), others: z.array(login).prefault([{}]) });
+      expect(stored(schema, {})).toEqual({ login: { cipher, role: 'user' }, others: [{ cipher, role: 'user' }] });
+    });
+
+    test('a default keeps a field that the schema limits', () => {
+      const limits = z.object({ id: z.string(), n: z.number().transform((n) => Math.min(n, 10)) });
+      const schema = z.object({ limits: limits.prefault(() => ({ id: randomUUID(), n: 10 })) });
+      expect(stored(schema, {})).toEqual({ limits: { id: expect.any(String), n: 10 } });
+    });
+  });
+
+  test('encode stores a generated default that the schema renames', () => {
+    const schema = z.object({ user_id: z.uuid().default(randomUUID) }).transform((row) => ({ userId: row.user_id }));
+    const codec = json({ schema, encode: ({ userId }) => ({ user_id: userId }) });
+    expect(storedBy(codec, {})).toEqual({ user_id: expect.any(String) });
   });
 
   test('a computed field may have the name of a default elsewhere', () => {

@@ -57,9 +57,9 @@ function fieldsWithin({ path, owner, name, after }: Field): Field[] {
 /**
  * Sets those fields of an input that the schema reads, at any depth, and removes the others.
  * @param changes returns the paths at which the output has changed, or the empty path if the schema refuses the input
- * @param isSteady the input has all its defaults, so every change counts, also that of a field with another name
+ * @param hasAllDefaults no default is generated anymore, so the change of a field with another name counts too
  */
-export function keepDefaults(fields: readonly Field[], changes: () => Set<string>, isSteady: boolean): void {
+export function keepDefaults(fields: readonly Field[], changes: () => Set<string>, hasAllDefaults: boolean): void {
   for (const group of groupsOf(fields)) {
     fill(group, nearMiss);
     let probed = changes();
@@ -67,15 +67,18 @@ export function keepDefaults(fields: readonly Field[], changes: () => Set<string
       fill(group, () => [[]]);
       probed = changes();
     }
-    const isRead = (changed: Set<string>, { path }: Field): boolean =>
-      changed.has('') || changed.has(path) || (isSteady && changed.size > 0);
-    const ignored = group.filter((field) => !isRead(probed, field));
-    fill(group);
-    omit(ignored);
     // The schema may need a field although it has ignored the probe, for example because it limits a number.
-    const without = ignored.length === 0 ? probed : changes();
-    const defaults = group.filter((field) => isRead(probed, field) || isRead(without, field));
-    keepDefaults(defaults.flatMap(fieldsWithin), changes, isSteady);
+    if (!probed.has('') && group.some(({ path }) => !probed.has(path))) {
+      omit(group);
+      changes().forEach((path) => probed.add(path));
+    }
+    fill(group);
+    // The control comes last, so that it shows every change that the clock has caused in a probe.
+    const control = hasAllDefaults && probed.size > 0 ? changes() : undefined;
+    const isRead = ({ path }: Field): boolean =>
+      control === undefined ? probed.has('') || probed.has(path) : [...probed].some((other) => !control.has(other));
+    omit(group.filter((field) => !isRead(field)));
+    keepDefaults(group.filter(isRead).flatMap(fieldsWithin), changes, hasAllDefaults);
   }
 }
 

@@ -173,6 +173,21 @@ describe('a write stores what the program gave, and the defaults of omitted fiel
     });
   });
 
+  test('strict stores no computed field, whenever the clock advances', () => {
+    const outcomes = Array.from({ length: 30 }, (_, tickAt) => {
+      let calls = 0;
+      const schema = z.object(fields).transform((row) => ({ ...decrypt(row), readAt: Number(calls++ > tickAt) }));
+      try {
+        return JSON.stringify(storedBy(json({ schema, strict: true }), { cipher }));
+      } catch (error) {
+        return (error as Error).message;
+      }
+    });
+    expect(new Set(outcomes)).toEqual(
+      new Set([JSON.stringify({ cipher, role: 'user' }), 'the field readAt would not read back unchanged']),
+    );
+  });
+
   test('encode stores a generated default that the schema renames', () => {
     const schema = z.object({ user_id: z.uuid().default(randomUUID) }).transform((row) => ({ userId: row.user_id }));
     const codec = json({ schema, encode: ({ userId }) => ({ user_id: userId }) });

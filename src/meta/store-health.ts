@@ -9,6 +9,8 @@ export interface StoreObservation {
   readonly fastestMs?: number | undefined;
   readonly typicalMs?: number | undefined;
   readonly baselineMs?: number | undefined;
+  readonly sentBytesPerSecond?: number | undefined;
+  readonly inboundDelayMs?: number | undefined;
   readonly silentMs: number;
   readonly unreachableMs: number;
   readonly lapses: number;

@@ -89,6 +89,8 @@ export interface PeerTransport {
   send(message: PeerMessage): void;
   /** Streams a generated snapshot; `done` is called exactly once. The message is the MsgSnap envelope. */
   sendSnapshot(message: PeerMessage, source: SnapshotSource, done: (ok: boolean) => void): void;
+  /** Returns the size of all messages that have left for a store. */
+  sentBytes?(storeId: number): number;
   /** Store loop calls this at the end of each round: everything sent so far may leave. */
   flush(): void;
 }

@@ -15,10 +15,22 @@ const OUTAGE_TIMEOUTS = 2.5;
 /** Beyond the second one, lapses that follow each other faster count as one, so that a bad minute does not cost the longest probation. */
 const RELAPSE_AFTER_MS = 10_000;
 
+/** The clocks of two stores may drift apart this fast, so the shortest transit time is forgotten at this rate. */
+const DRIFT = 0.0002;
+
+interface Sample {
+  readonly atMs: number;
+  readonly roundTripMs: number;
+  readonly inboundDelayMs: number;
+  readonly sentBytes: number;
+}
+
 class Link {
   last: StoreLivenessBody | undefined;
-  samples: { readonly atMs: number; readonly roundTripMs: number }[] = [];
+  samples: Sample[] = [];
   baselineMs: number | undefined;
+  /** The least difference between the arrival of a heartbeat and the time on its sender's clock. */
+  transitMs = Infinity;
   silentMs = 0;
   unansweredMs = 0;
   unreachableMs = 0;
@@ -29,7 +41,10 @@ class Link {
   recoveredAtMs = -Infinity;
 }
 
-type Context = Pick<StoreContext, 'config' | 'liveness'> & { readonly leaseClock: { nowMs(): number } };
+type Context = Pick<StoreContext, 'config' | 'liveness'> & {
+  readonly leaseClock: { nowMs(): number };
+  readonly transport?: Pick<StoreContext['transport'], 'sentBytes'>;
+};
 
 export class LinkMonitor {
   readonly #ctx: Context;
@@ -54,6 +69,7 @@ export class LinkMonitor {
       link.isExcused ||= isIsolated && !this.#isLapsing(link);
       link.unansweredMs += config.tickMs;
       link.silentMs += config.tickMs;
+      link.transitMs += DRIFT * config.tickMs;
       link.unreachableMs = link.silentMs < OUTAGE_TIMEOUTS * this.#timeoutMs ? link.unreachableMs + config.tickMs : 0;
     }
   }
@@ -78,7 +94,10 @@ export class LinkMonitor {
     const roundTripMs = roundTripOf(heartbeat, nowMs);
     if (roundTripMs !== undefined) {
       link.baselineMs = Math.min(link.baselineMs ?? Infinity, roundTripMs);
-      link.samples = [...recentSamples(link, nowMs), { atMs: nowMs, roundTripMs }];
+      link.transitMs = Math.min(link.transitMs, nowMs - heartbeat.sentAtMs);
+      const inboundDelayMs = Math.floor(nowMs - heartbeat.sentAtMs - link.transitMs);
+      const sentBytes = this.#ctx.transport?.sentBytes?.(from) ?? 0;
+      link.samples = [...recentSamples(link, nowMs), { atMs: nowMs, roundTripMs, inboundDelayMs, sentBytes }];
     }
   }
 
@@ -117,15 +136,26 @@ export class LinkMonitor {
       : undefined;
   }
 
+  #summarize(samples: readonly Sample[]): Partial<StoreObservation> {
+    const [first, last] = [samples[0] as Sample, samples.at(-1) as Sample];
+    const sorted = (of: keyof Sample): number[] => samples.map((sample) => sample[of]).sort((a, b) => a - b);
+    // A store that is late itself cannot tell whose fault a wait is.
+    const typical = this.#ctx.liveness.health().lateMs > 0 ? 0 : Math.ceil(0.75 * samples.length) - 1;
+    const roundTrips = sorted('roundTripMs');
+    return {
+      fastestMs: roundTrips[0],
+      typicalMs: roundTrips[typical],
+      inboundDelayMs: sorted('inboundDelayMs')[typical],
+      sentBytesPerSecond: Math.round((1000 * (last.sentBytes - first.sentBytes)) / Math.max(1, last.atMs - first.atMs)),
+    };
+  }
+
   observations(): StoreObservation[] {
     const nowMs = this.#ctx.leaseClock.nowMs();
     return Array.from(this.#links, ([storeId, link]) => {
       const { baselineMs, silentMs, unreachableMs, lapses, outages } = link;
-      const roundTrips = recentSamples(link, nowMs).map(({ roundTripMs }) => roundTripMs);
-      // A store that is late itself cannot tell whose fault a wait is.
-      const typical = this.#ctx.liveness.health().lateMs > 0 ? 0 : Math.ceil(0.75 * roundTrips.length) - 1;
-      const typicalMs = roundTrips.sort((a, b) => a - b)[typical];
-      const times = roundTrips.length >= SAMPLES_MIN && { fastestMs: roundTrips[0], typicalMs, baselineMs };
+      const samples = recentSamples(link, nowMs);
+      const times = samples.length >= SAMPLES_MIN && { ...this.#summarize(samples), baselineMs };
       const stableMs = this.#isLapsing(link) ? 0 : lapses > 0 ? Math.floor(nowMs - link.recoveredAtMs) : undefined;
       const incarnation = link.last?.life ?? 0;
       return { storeId, incarnation, ...times, silentMs, unreachableMs, lapses, outages, stableMs };

@@ -815,6 +815,7 @@ function biasedTransport(transport: PeerTransport, failpoints: Failpoints): Peer
       }
     },
     sendSnapshot: (message, source, done) => transport.sendSnapshot(message, source, done),
+    sentBytes: (storeId) => transport.sentBytes?.(storeId) ?? 0,
     flush: () => transport.flush(),
   };
 }

@@ -825,6 +825,7 @@ export class FullCluster {
         transport.send(message);
       },
       sendSnapshot: (message, source, done) => transport.sendSnapshot(message, source, done),
+      sentBytes: (storeId) => transport.sentBytes(storeId),
       flush: () => transport.flush(),
     };
   }

@@ -62,6 +62,7 @@ const ALSO_LONG = files(
   'scenario/txn-regions',
   'sim/defects',
   'sim/each-profile',
+  'sim/full-links',
   'sim/group',
   'sim/large-copy',
   'sim/nearest',

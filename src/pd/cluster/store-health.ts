@@ -26,6 +26,10 @@ const RELAPSE_MS = 3_000;
 const STARVATION_GAP_MS = 3_000;
 /** Slow syncs are confirmed sooner, because the store has measured every one of them. */
 const SLOW_DISK_MS = 5_000;
+/** A store that sends less than this cannot fill a link that is fit for a cluster. */
+const FULL_LINK_BYTES_MIN = 50_000;
+/** A store sends far more than another one if it sends this many times as much. */
+const TRAFFIC_FACTOR = 2;
 const CPU_HINT = 'check its CPU quota and its network';
 const PROBATION_MIN_MS = 20_000;
 const PROBATION_MAX_MS = 600_000;
@@ -73,6 +77,8 @@ interface History {
   /** When the store last was slow or shed its leaders, and how often that began again after a probation. */
   faults?: { readonly lastMs: number; readonly episodes: number };
   slowness?: Cause | undefined;
+  /** The highest rate at which it has lately sent on one link. It no longer counts once the store has become slow itself. */
+  peak?: { readonly bytesPerSecond: number; readonly atMs: number };
 }
 
 export interface StoreHealth {
@@ -108,6 +114,8 @@ interface Subject {
   readonly seen: readonly StoreObservation[];
   /** How much longer than at their best its round trips take, for every observer. Distance is therefore no delay. */
   readonly delayMs: number | undefined;
+  /** The rate on its busiest link. */
+  readonly sentBytesPerSecond: number;
   readonly history: History;
   readonly nowMs: number;
 }
@@ -188,12 +196,17 @@ function subjectOf(
   );
   const isStopExpected = isStopping === true || storageError !== undefined || isPaused(info);
   const crashesAtMs = old?.incarnation === undefined || old.isStopExpected ? [] : [...old.crashesAtMs, nowMs];
-  const history =
+  const history: History =
     old !== undefined && old.incarnation === incarnation
       ? { ...old, isStopExpected }
       : { incarnation, isStopExpected, crashesAtMs: crashesAtMs.slice(-CRASH_LOOP_RESTARTS), absentAtMs: nowMs };
   const delayMs = delays.length > 0 ? Math.min(...delays) : undefined;
-  return { id: idOf(info), info, links, seen, delayMs, history, nowMs };
+  const sentBytesPerSecond = Math.max(0, ...links.map(({ ours }) => ours.sentBytesPerSecond ?? 0));
+  const { bytesPerSecond = 0, atMs = nowMs } = history.peak ?? {};
+  if (sentBytesPerSecond >= bytesPerSecond || history.slowness !== undefined || nowMs - atMs > HEALTH_MEMORY_MS) {
+    history.peak = { bytesPerSecond: sentBytesPerSecond, atMs: nowMs };
+  }
+  return { id: idOf(info), info, links, seen, delayMs, sentBytesPerSecond, history, nowMs };
 }
 
 function absence(
@@ -328,10 +341,26 @@ function slowDisk({ id, info, nowMs }: Subject, all: readonly Subject[]): Cause 
     : undefined;
 }
 
-function confirmedDelay(
-  { id, info, links, delayMs = 0, history, nowMs }: Subject,
-  all: readonly Subject[],
-): Cause | undefined {
+/**
+ * Returns the delay that the store's own traffic does not explain. The busiest leader queues on all of its links, as any other store
+ * would in its place. Unless another store has sent far faster, only the other direction therefore says something about its line.
+ */
+function unexplainedDelayMs({ id, links, delayMs = 0, sentBytesPerSecond }: Subject, all: readonly Subject[]): number {
+  if (delayMs <= LATE_MS / 2 || sentBytesPerSecond < FULL_LINK_BYTES_MIN) {
+    return delayMs;
+  }
+  const others = all.filter((other) => other.id !== id);
+  const isBusiest = sentBytesPerSecond > TRAFFIC_FACTOR * ofMajority(others.map((other) => other.sentBytesPerSecond));
+  const isBeaten = others.some(
+    ({ history }) => (history.peak?.bytesPerSecond ?? 0) > TRAFFIC_FACTOR * sentBytesPerSecond,
+  );
+  const inboundMs = links.map(({ ours }) => ours.inboundDelayMs ?? Infinity);
+  return isBusiest && !isBeaten ? Math.min(delayMs, 2 * Math.min(...inboundMs)) : delayMs;
+}
+
+function confirmedDelay(subject: Subject, all: readonly Subject[]): Cause | undefined {
+  const { id, info, links, history, nowMs } = subject;
+  const delayMs = unexplainedDelayMs(subject, all);
   const isSlow = history.slowness !== undefined;
   // Snapshots fill the line of a healthy store.
   const isCopying = (info.stats?.receivingSnapshots ?? 0) + (info.stats?.sendingSnapshots ?? 0) > 0;

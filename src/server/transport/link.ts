@@ -110,6 +110,7 @@ function inFairOrder(queue: readonly PeerMessage[]): PeerMessage[] {
 
 export class Link {
   readonly stats: LinkStats = { sentMessages: 0, sentFrames: 0, droppedMessages: 0, connects: 0 };
+  sentBytes = 0;
   readonly #options: LinkOptions;
   readonly #acks: AckWatch;
   #state: LinkState = { type: 'idle' };
@@ -310,6 +311,7 @@ export class Link {
       }
       const frame = from === 0 && at === this.#queue.length ? this.#queue : this.#queue.slice(from, at);
       this.#framesSent++;
+      this.sentBytes += bytes;
       this.stats.sentFrames++;
       this.stats.sentMessages += frame.length;
       this.#isFull = !stream.send(frame);

@@ -76,6 +76,10 @@ export class StoreTransport implements PeerTransport {
     this.#snapshots.send(message, source, done);
   }
 
+  sentBytes(storeId: number): number {
+    return this.#links.get(storeId)?.sentBytes ?? 0;
+  }
+
   flush(): void {
     for (const link of this.#dirty) {
       link.flush();

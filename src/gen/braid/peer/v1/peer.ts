@@ -114,7 +114,7 @@ export interface SizeReport {
   keysDeleted: number;
 }
 
-/** From a follower that is catching up, in answer to each heartbeat, from feature level 12 on. */
+/** From a follower that is catching up, about once a second, from feature level 12 on. */
 export interface CopyProgress {
   /** 0: it receives a snapshot. 1: it installs one. 2: it has many committed entries to apply. */
   phase: number;

@@ -253,6 +253,12 @@ export interface StoreObservation {
   silentMs: number;
   /** Like `outages`, but it includes every silence that is long enough to cause an election. */
   lapses: number;
+  /** What the reporting store has recently sent to it. Both fields are absent if `typical_ms` is, and before 0.14.0. */
+  sentBytesPerSecond?:
+    | number
+    | undefined;
+  /** How much longer than at their best its pulses typically take to arrive. A queue in the other direction does not add to it. */
+  inboundDelayMs?: number | undefined;
 }
 
 /** The shortest recent round trips from a store to the PD members. */
@@ -1830,6 +1836,8 @@ function createBaseStoreObservation(): StoreObservation {
     baselineMs: undefined,
     silentMs: 0,
     lapses: 0,
+    sentBytesPerSecond: undefined,
+    inboundDelayMs: undefined,
   };
 }
 
@@ -1864,6 +1872,12 @@ export const StoreObservation: MessageFns<StoreObservation> = {
     }
     if (message.lapses !== 0) {
       writer.uint32(80).uint32(message.lapses);
+    }
+    if (message.sentBytesPerSecond !== undefined) {
+      writer.uint32(88).uint64(message.sentBytesPerSecond);
+    }
+    if (message.inboundDelayMs !== undefined) {
+      writer.uint32(96).uint64(message.inboundDelayMs);
     }
     return writer;
   },
@@ -1959,6 +1973,22 @@ export const StoreObservation: MessageFns<StoreObservation> = {
             }
 
             message.lapses = reader.uint32();
+            continue;
+          }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.sentBytesPerSecond = longToNumber(reader.uint64());
+            continue;
+          }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.inboundDelayMs = longToNumber(reader.uint64());
             continue;
           }
         }

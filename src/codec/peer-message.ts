@@ -91,7 +91,7 @@ export interface SizeReport extends KnownSize {
 }
 
 /** The phases in the order of their numbers on the wire. */
-export const COPY_PHASES = ['receiving', 'installing', 'replaying'] as const;
+export const COPY_PHASES = ['receiving', 'installing', 'replaying', 'installed'] as const;
 
 /** To the leader, from a follower that is catching up. `CopyProgress` in `peer.proto` describes the fields. */
 export interface CopyProgressBody {

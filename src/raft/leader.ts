@@ -399,9 +399,9 @@ export function reportSnapshot(r: Raft, id: number, ok: boolean): void {
 
 // ------------------------------------------------------------------------------------------------ heartbeats
 
-/** A heartbeat to every other member; repeats the newest read position while reads wait. */
-export function bcastHeartbeat(r: Raft): void {
-  sendHeartbeats(r, r.reads === null ? EMPTY_BYTES : r.reads.heartbeatContext());
+/** Sends a heartbeat to every other member, or to one. It repeats the newest read position while reads wait. */
+export function bcastHeartbeat(r: Raft, to?: number): void {
+  sendHeartbeats(r, r.reads === null ? EMPTY_BYTES : r.reads.heartbeatContext(), to);
 }
 
 /** Sends heartbeats with a new read position and returns it. A member that echoes it was running after this call. */
@@ -412,11 +412,11 @@ export function pollMembers(r: Raft): number {
   return position;
 }
 
-function sendHeartbeats(r: Raft, context: Uint8Array): void {
+function sendHeartbeats(r: Raft, context: Uint8Array, to?: number): void {
   const { progress } = r.tracker;
   for (let i = 0; i < progress.length; i++) {
     const p = progress[i] as Progress;
-    if (p.id === r.id) {
+    if (p.id === r.id || p.id !== (to ?? p.id)) {
       continue;
     }
     // Never beyond what is known to match: the member's log may diverge there.

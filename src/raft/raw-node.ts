@@ -282,11 +282,11 @@ export class RawNode {
     this.#busy = false;
   }
 
-  /** A leader sends heartbeats now, to renew a lease or to wake its followers. */
-  ping(): void {
+  /** A leader sends heartbeats now, to renew a lease or to wake its followers. @param to the only member that needs one */
+  ping(to?: number): void {
     const r = this.#enter();
     if (r.role === 'leader') {
-      bcastHeartbeat(r);
+      bcastHeartbeat(r, to);
     }
     this.#busy = false;
   }

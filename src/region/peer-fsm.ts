@@ -31,7 +31,7 @@ import type { Replica } from './replica.ts';
 import { addRead, repeatReadIndex, sendReadIndex, serveReads } from './read/read.ts';
 import { noteRefusal, onReportTick, reportCopiesIfDue, reportIfDue } from './report/heartbeat.ts';
 import { reportProgress } from './snapshot/catch-up.ts';
-import { onSnapshotGenerated, onTransferEnded } from './snapshot/offer.ts';
+import { confirmInstallations, onSnapshotGenerated, onTransferEnded } from './snapshot/offer.ts';
 import { acceptSnapshot, onSnapshotInstalled, onSnapshotPersisted } from './snapshot/accept.ts';
 import { advanceQueue, expireFetch, onFetchFailed, onTimestamps } from './txn/release.ts';
 
@@ -235,6 +235,7 @@ function maintain(peer: Replica): void {
   maybeCompactLog(peer);
   reportCopiesIfDue(peer);
   reportProgress(peer);
+  confirmInstallations(peer);
   tickConsistencyCheck(peer);
   leaveLead(peer);
   resumeMerge(peer);

@@ -161,7 +161,7 @@ const body: fc.Arbitrary<PeerMessageBody> = fc.oneof(
   }),
   fc.record({
     type: fc.constant('copy-progress' as const),
-    phase: fc.constantFrom('receiving' as const, 'installing' as const, 'replaying' as const),
+    phase: fc.constantFrom('receiving' as const, 'installing' as const, 'replaying' as const, 'installed' as const),
     index: safeInt,
     bytes: safeInt,
     sizeBytes: safeInt,

@@ -144,6 +144,29 @@ test('a learner of an idle region is promoted only after it has installed its sn
     { ...DEFAULTS, stores: 4 },
   ));
 
+test('a learner of an idle region is promoted although the report of its installation is lost', () =>
+  CalmCluster.run(
+    ['m'],
+    async (calm) => {
+      await calm.admin.setSwitch('balance-region', false);
+      const { id, peers } = await calm.region('a');
+      const to = [...calm.cluster.machines.values()].find((one) => peers.every((p) => p.storeId !== one.storeId))!;
+      const fromStore = (await aFollower(calm)).storeId;
+      const lost: unknown[] = [];
+      for (const { store } of calm.cluster.machines.values()) {
+        const receive = store!.receive.bind(store);
+        store!.receive = (message) =>
+          message.body.type === 'copy-progress' ? void lost.push(message) : receive(message);
+      }
+      await calm.carryOut(calm.admin.moveRegion(id, { fromStore, toStore: to.storeId }));
+      expect(lost).toMatchObject([{ body: { phase: 'installed' } }]);
+      expect((await calm.region('a')).peers).toContainEqual(
+        expect.objectContaining({ storeId: to.storeId, role: 'voter' }),
+      );
+    },
+    { ...DEFAULTS, stores: 4, raftstore: { hibernateFromRegions: 1 } },
+  ));
+
 test('a client connects although the first answer of PD takes three seconds', () =>
   CalmCluster.run(['m'], async ({ cluster }) => {
     const line = cluster.network.line('pd', 'client-2');

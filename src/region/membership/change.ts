@@ -165,9 +165,9 @@ export function onChangePeerApplied(
     askForReport(replica);
     replica.contacts.follow(region.peers, ctx.clock.monoMs());
     onMembersChanged(replica);
-    if (region.peers.length > before.peers.length) {
+    for (const added of region.peers.filter(({ id }) => !before.peers.some((peer) => peer.id === id))) {
       // A store creates the new replica when it gets a heartbeat.
-      replica.node.ping();
+      replica.node.ping(added.id);
     }
   }
   for (const removed of before.peers) {

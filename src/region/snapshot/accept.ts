@@ -15,6 +15,7 @@ import { liftFence } from '../consistency/fence.ts';
 import { onSnapshotReplacedSource } from '../merge/notices.ts';
 import type { Replica } from '../replica.ts';
 import { adoptSnapshotSize } from '../split/known-size.ts';
+import { reportInstalled } from './catch-up.ts';
 import { stagedFor } from './install.ts';
 import { snapshotsOf } from './state.ts';
 
@@ -212,5 +213,6 @@ export function onSnapshotInstalled(replica: Replica, sizeBytes: number, keys: n
     applyState: replica.storage.applyState,
     isMerging: false,
   });
+  reportInstalled(replica);
   endAfterInstall(replica);
 }

@@ -30,16 +30,23 @@ const timeoutMsOf = ({ ctx: { config } }: Replica): number => config.electionTic
 
 // ---------------------------------------------------------------------------------------------- the follower
 
+type Progress = Omit<CopyProgressBody, 'type'>;
+
 /** Call this at each maintenance tick. */
-export function reportProgress(replica: Replica): void {
-  const progress = replica.isLeader || !replica.isActive ? undefined : ownProgress(replica);
+export const reportProgress = (replica: Replica): void =>
+  sendReport(replica, replica.isLeader || !replica.isActive ? undefined : ownProgress(replica));
+
+export const reportInstalled = (replica: Replica): void =>
+  sendReport(replica, { phase: 'installed', index: replica.appliedIndex, bytes: 0, sizeBytes: 0 });
+
+function sendReport(replica: Replica, progress: Progress | undefined): void {
   const leader = progress && replica.leaderPeer();
   if (progress !== undefined && leader !== undefined && replica.ctx.cluster.featureLevel >= COPY_PROGRESS_LEVEL) {
     replica.send(leader, { type: 'copy-progress', ...progress });
   }
 }
 
-function ownProgress(replica: Replica): Omit<CopyProgressBody, 'type'> | undefined {
+function ownProgress(replica: Replica): Progress | undefined {
   const { ctx, node, regionId, appliedIndex } = replica;
   const { installing } = replica.snapshots;
   if (installing.type !== 'none') {
@@ -86,6 +93,10 @@ export function endCopy(replica: Replica, { storeId }: Copy): void {
 export function onCopyProgress(replica: Replica, from: Peer, body: CopyProgressBody): void {
   const { phase, index, bytes, sizeBytes } = body;
   const known = replica.snapshots.copies?.get(from.storeId);
+  if (phase === 'installed') {
+    known?.noteInstalled(from.id, index);
+    return;
+  }
   const isMember = replica.region.peers.some(({ id }) => id === from.id);
   const isUseless = phase !== 'replaying' && index + 1 < replica.node.firstIndex;
   if (!replica.isLeader || !isMember || isUseless || known?.isPaused(replica.ctx.clock.monoMs()) === true) {
@@ -123,7 +134,7 @@ export function isCatchingUp(replica: Replica, id: number, match: number): boole
   const copy = copyOf(replica, id);
   return (
     copy !== undefined &&
-    (match <= copy.index ||
+    (!copy.isInstalledAt(match) ||
       hasMuchToApply(replica, id) ||
       replica.storage.logSize.exceeds(match, replica.ctx.config.maxInflightBytes))
   );
@@ -165,7 +176,7 @@ export function reviewCopies(replica: Replica, isCovered: (index: number) => boo
   for (const copy of replica.snapshots.copies?.values() ?? []) {
     const match = matches.get(copy.peerId);
     const neededAfter = Math.max(copy.index, match ?? 0);
-    const isInstalled = match !== undefined && match > copy.index;
+    const isInstalled = match !== undefined && copy.isInstalledAt(match);
     if (isInstalled && !copy.isAbandoned) {
       copy.enter('replaying');
     }

@@ -47,6 +47,7 @@ export class Copy {
   readonly #timeoutMs: number;
   #samples: Sample[] = [];
   #leftBytes = 0;
+  #installedIndex = -1;
   /** The first sample of the phase. */
   #start: Sample | undefined;
   /** The length of the pause after the last abandoned copy to the same store. */
@@ -97,6 +98,15 @@ export class Copy {
     while (nowMs - (this.#samples[1]?.atMs ?? nowMs) >= WINDOW_TIMEOUTS * this.#timeoutMs) {
       this.#samples.shift();
     }
+  }
+
+  noteInstalled(peerId: number, index: number): void {
+    this.#installedIndex = peerId === this.peerId ? index : this.#installedIndex;
+  }
+
+  /** A follower acknowledges its snapshot before it installs it, so only its report or a later entry shows the installation. */
+  isInstalledAt(match: number): boolean {
+    return match > this.index || (match === this.index && match === this.#installedIndex);
   }
 
   enter(phase: CopyPhase): void {

@@ -1,13 +1,15 @@
 /** The leader's side: a follower asks, the applier freezes the region, and the data leave with the core's message. */
 import { assert } from '../../base/assert.ts';
+import { EMPTY_BYTES } from '../../base/bytes.ts';
 import { decodeSnapshotDescriptor } from '../../codec/snapshot-record.ts';
+import { COPY_PROGRESS_LEVEL } from '../../meta/feature-level.ts';
 import type { Message, Snapshot } from '../../raft/types.ts';
+import { disturb } from '../hibernation/hibernation.ts';
 import { onSnapshotSent } from '../merge/notices.ts';
 import type { Replica } from '../replica.ts';
 import { copyOf, endCopy, startCopy } from './catch-up.ts';
 import { isLongTransfer } from './slots.ts';
 import { snapshotsOf } from './state.ts';
-import { EMPTY_BYTES } from '../../base/bytes.ts';
 
 /** Asks the applier for a snapshot behind everything handed to it so far. */
 export function requestWanted(replica: Replica): void {
@@ -29,8 +31,8 @@ export function onSnapshotGenerated(replica: Replica, requestId: number, snapsho
     const { toPeer } = state.generating;
     state.generating = snapshot === undefined ? { type: 'none' } : { type: 'ready', toPeer, snapshot };
     if (replica.isLeader && replica.isActive) {
-      // Heartbeat answers make the core try again and find the snapshot.
-      replica.node.ping();
+      // The answer to a heartbeat makes the core try again and find the snapshot.
+      replica.node.ping(toPeer);
     }
   } else if (snapshot !== undefined) {
     replica.ctx.snapshots.dropOf(snapshot);
@@ -72,13 +74,31 @@ export function sendSnapshot(replica: Replica, message: Message): void {
   ctx.transport.sendSnapshot(envelope, { ...source, sizeBytes, isLong, isOutdated }, done);
 }
 
-/** The transfer has ended. Only an entry after the snapshot shows when it is installed, so an idle region gets an empty one. */
+/** The transfer has ended. A follower of an older version does not report its installation, so an entry after the snapshot must show it. */
 export function onTransferEnded(replica: Replica, toPeer: number, index: number, isSent: boolean): void {
-  const { node } = replica;
-  node.reportSnapshot(toPeer, isSent);
-  const isAwaited = isSent && (node.lastIndex > index || node.propose(EMPTY_BYTES).type === 'proposed');
+  replica.node.reportSnapshot(toPeer, isSent);
+  const isReported = replica.ctx.cluster.featureLevel >= COPY_PROGRESS_LEVEL;
+  const isAwaited = isSent && (isReported || ensureEntryAfter(replica, index));
   const copy = copyOf(replica, toPeer);
   if (!isAwaited && copy?.index === index && !copy.isAbandoned) {
     endCopy(replica, copy);
+  }
+}
+
+/** A follower acknowledges an entry only after it has installed its snapshot, so an idle region gets an empty one. */
+const ensureEntryAfter = ({ node }: Replica, index: number): boolean =>
+  node.lastIndex > index || node.propose(EMPTY_BYTES).type === 'proposed';
+
+/** Call this at each maintenance tick, because the report of an installation may be lost. */
+export function confirmInstallations(replica: Replica): void {
+  const { node, snapshots, ctx } = replica;
+  for (const { id, match } of snapshots.copies !== undefined && replica.isLeader && replica.isActive
+    ? node.progress()
+    : []) {
+    const copy = copyOf(replica, id);
+    if (match === node.lastIndex && copy?.isInstalledAt(match) === false && !copy.hasFreshReport(ctx.clock.monoMs())) {
+      disturb(replica);
+      ensureEntryAfter(replica, match);
+    }
   }
 }

@@ -116,7 +116,7 @@ export interface SizeReport {
 
 /** From a follower that is catching up, about once a second, from feature level 12 on. */
 export interface CopyProgress {
-  /** 0: it receives a snapshot. 1: it installs one. 2: it has many committed entries to apply. */
+  /** 0: it receives a snapshot. 1: it installs one. 2: it has many committed entries to apply. 3, once: it has installed one. */
   phase: number;
   /** The index of the snapshot, or in phase 2 the applied index. */
   index: number;

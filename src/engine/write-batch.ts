@@ -10,6 +10,8 @@ export class EngineWriteBatch implements WriteBatch {
   readonly keys: Uint8Array[] = [];
   /** Values by position; undefined deletes the key. */
   readonly values: (Uint8Array | undefined)[] = [];
+  /** One bit for each first byte among the keys, as `level/unused-families.ts` reads it. */
+  firstBytes = 0;
   #emptied: readonly Emptied[] = NO_ITEMS;
   #bytes = 0;
   #raftKeys = 0;
@@ -72,6 +74,7 @@ export class EngineWriteBatch implements WriteBatch {
     assert(!this.#taken, 'a batch changes after it was given to the engine');
     assert(key.length > 0 && key[0] !== ENGINE_PREFIX, 'a key is empty or lies in the room of the engine');
     this.#raftKeys += isRaftKey(key) ? 1 : 0;
+    this.firstBytes |= 1 << ((key[0] as number) & 31);
     this.keys.push(key);
     this.values.push(value);
     this.#bytes += key.length + (value === undefined ? 0 : value.length);

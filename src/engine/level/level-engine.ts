@@ -56,6 +56,7 @@ import {
 import { openChecked } from './open.ts';
 import { journalPage, mergePages, type PageShape, readPage } from './page.ts';
 import type { OpenedDatabase } from './recovery.ts';
+import { UnusedFamilies } from './unused-families.ts';
 import { LevelSnapshot, readOptions } from './snapshot.ts';
 import { answers, decodePointer, pointedBytes, type Pointer, POINTER_BYTES_MAX } from './values/pointer.ts';
 import type { ValueReaders } from './values/readers.ts';
@@ -100,6 +101,7 @@ export class LevelEngine implements Engine {
   readonly #readers: ValueReaders;
   readonly #cached: CachedReads;
   readonly #ahead: ReadAhead;
+  readonly #unused = new UnusedFamilies();
   readonly #snapshots = new Set<LevelSnapshot>();
   /** The gets and scans that wait for the disk, oldest first. */
   readonly #diskReads = new Set<object>();
@@ -148,6 +150,7 @@ export class LevelEngine implements Engine {
     for (const emptied of batch.emptied) {
       this.garbage.emptied(emptied);
     }
+    this.#unused.noteWrite(batch);
     const refusal = this.#gate.refusal();
     return refusal === undefined
       ? batch.announce(this.observers, this.#writer.write(batch, order))
@@ -314,7 +317,7 @@ export class LevelEngine implements Engine {
       const { snapshot, admit, expiriesOnly = false } = options;
       const { mark } = snapshot instanceof LevelSnapshot ? snapshot : this.#cached;
       const range = this.#cached.empty.trim(userScanRange(options.range), mark);
-      if (range === undefined || isEmptyRange(range)) {
+      if (range === undefined || isEmptyRange(range) || this.#unused.covers(range)) {
         return { entries: [], more: false };
       }
       const measuresValueFiles = options.measuresValueFiles === true && this.#writer.values.lengths.size > 0;
@@ -322,7 +325,11 @@ export class LevelEngine implements Engine {
       const view = readOptions(snapshot);
       const read = (): Promise<ScanPage> => this.#page(range, shape, view);
       if (!rangeCovers(DATA_ROOM, range)) {
-        return read();
+        const page = await read();
+        if (page.entries.length === 0 && !page.more && admit === undefined && !expiriesOnly) {
+          this.#unused.noteEmpty(range);
+        }
+        return page;
       }
       const isCacheable = options.isCacheable === true && !keysOnly && !lengthsOnly && !expiriesOnly;
       const load = isCacheable ? (): Promise<ScanPage> => this.#cached.page(range, shape, mark, read) : read;

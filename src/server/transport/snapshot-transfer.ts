@@ -1,6 +1,6 @@
 /**
- * Sending and receiving region snapshots, each on a call and a connection of its own so that a large copy never delays
- * heartbeats. The sender keeps a window of chunks in flight; the receiver answers each one when it has taken it.
+ * Sending and receiving region snapshots, each on a call of its own. They never share the connection of Raft's messages, so that a large
+ * copy does not delay heartbeats. The sender keeps a window of chunks in flight; the receiver answers each one when it has taken it.
  */
 import { Semaphore } from 'async-mutex';
 import type { PeerMessage } from '../../codec/peer-message.ts';
@@ -9,7 +9,7 @@ import type { SnapshotChunk } from '../../codec/snapshot-record.ts';
 import type { Clock, TimerId } from '../../env/clock.ts';
 import type { Engine } from '../../env/engine.ts';
 import type { Logger } from '../../env/log.ts';
-import { type Net, RpcStatus } from '../../env/net.ts';
+import { type Channel, type Net, RpcStatus } from '../../env/net.ts';
 import type { SnapshotReply } from '../../gen/braid/peer/v1/peer.ts';
 import type { SnapshotSource } from '../../region/context.ts';
 import type { StagedSnapshot } from '../../region/messages.ts';
@@ -20,6 +20,7 @@ import { openStream, type TypedStream } from '../../rpc/call.ts';
 import { peerMethods } from '../../rpc/services/peer.ts';
 import type { StoreIdentity } from '../service/request-context.ts';
 import { callMetadata } from './identity.ts';
+import { SharedChannels } from './shared-channels.ts';
 import { SNAPSHOT_WINDOW_LEVEL } from '../../meta/feature-level.ts';
 import type { Region } from '../../meta/region.ts';
 import { CHUNKS_MIN, STORE_WINDOW_BYTES, TransferWindow } from './transfer-window.ts';
@@ -59,6 +60,7 @@ export class SnapshotSends {
   readonly #slots: Semaphore;
   /** The transfers that run or wait for a slot. */
   readonly #transfers = new Set<Promise<void>>();
+  readonly #channels: SharedChannels;
   readonly #cancels = new Set<() => void>();
   /** How many of the transfers are long ones. */
   #long = 0;
@@ -66,6 +68,7 @@ export class SnapshotSends {
 
   constructor(options: SnapshotSendsOptions) {
     this.#options = options;
+    this.#channels = new SharedChannels(options.env.clock, (storeId) => this.#dial(storeId));
     this.#slots = new Semaphore(options.sendsMax);
   }
 
@@ -109,6 +112,11 @@ export class SnapshotSends {
       cancel();
     }
     await Promise.all([...this.#transfers]);
+    this.#channels.close();
+  }
+
+  async #dial(storeId: number): Promise<Channel> {
+    return this.#options.env.net.dial(await this.#options.resolve(storeId));
   }
 
   /** Returns what went wrong, if anything. It never rejects. */
@@ -124,8 +132,7 @@ export class SnapshotSends {
     const startMs = env.clock.monoMs();
     try {
       env.log.debug(fields, 'sending a region snapshot');
-      const address = await this.#options.resolve(toStore);
-      const problem = await this.#transfer(address, message, sender, source);
+      const problem = await this.#transfer(message, sender, source);
       if (problem === undefined) {
         env.log.info({ ...fields, tookMs: Math.round(env.clock.monoMs() - startMs) }, 'a region snapshot was sent');
       } else {
@@ -141,18 +148,17 @@ export class SnapshotSends {
   }
 
   /** Undefined if the receiver has everything, else what went wrong. */
-  async #transfer(
-    address: string,
-    message: PeerMessage,
-    sender: SnapshotSender,
-    source: SnapshotSource,
-  ): Promise<string | undefined> {
-    const { env, self, featureLevel } = this.#options;
+  async #transfer(message: PeerMessage, sender: SnapshotSender, source: SnapshotSource): Promise<string | undefined> {
+    const { env, self, featureLevel, chunkBytes } = this.#options;
     const hasGrants = featureLevel() >= SNAPSHOT_WINDOW_LEVEL;
-    const channel = env.net.dial(address);
+    const { sizeBytes = 0 } = source;
+    // A direct stream moves many bytes faster, but needs a connection of its own.
+    const shared =
+      sizeBytes > 0 && sizeBytes <= chunkBytes ? await this.#channels.borrow(message.to.storeId) : undefined;
+    const channel = shared?.channel ?? (await this.#dial(message.to.storeId));
     const stream = openStream(channel, peerMethods.snapshot, {
       metadata: callMetadata(self, message.to.storeId, featureLevel()),
-      isDirect: hasGrants,
+      isDirect: hasGrants && shared === undefined,
     });
     const events = new Events(env.clock);
     let outcome: { readonly problem: string | undefined } | undefined;
@@ -177,7 +183,7 @@ export class SnapshotSends {
     const cancel = (): void => finish('this store is stopping');
     this.#cancels.add(cancel);
     try {
-      stream.send({ type: 'message', message, sizeBytes: source.sizeBytes ?? 0 });
+      stream.send({ type: 'message', message, sizeBytes });
       let isAllSent = false;
       while (outcome === undefined) {
         if (!isAllSent && source.isOutdated?.() === true) {
@@ -197,7 +203,10 @@ export class SnapshotSends {
     } finally {
       this.#cancels.delete(cancel);
       stream.cancel(RpcStatus.CANCELLED, 'the transfer has ended');
-      channel.close();
+      if (shared === undefined) {
+        channel.close();
+      }
+      shared?.release(outcome?.problem?.startsWith(REFUSED) === false);
     }
   }
 }

@@ -351,6 +351,25 @@ describe('snapshots', () => {
     expect(transport.sendingSnapshots).toBe(0);
   });
 
+  test('share a connection if they are small, until one fails', async () => {
+    const sendOf = async (sizeBytes: number): Promise<[boolean, number]> => {
+      const from = await source(1);
+      return [await send({ ...from, source: { ...from.source, sizeBytes } }), resolved];
+    };
+    expect([await sendOf(64), await sendOf(1), await sendOf(65), await sendOf(64)]).toEqual([
+      [true, 1],
+      [true, 1],
+      [true, 2],
+      [true, 2],
+    ]);
+    await listener.close(0);
+    await listen();
+    expect([await sendOf(1), await sendOf(1)]).toEqual([
+      [false, 2],
+      [true, 3],
+    ]);
+  });
+
   test('that can never fit are refused before their first chunk', async () => {
     const { space } = receiver.inbox.ctx.cluster;
     space.measured = { ...space.measured, allowances: { ...space.measured.allowances, minority: 9_000 } };

@@ -105,6 +105,17 @@ describe('copies', () => {
     expect(world.copiedBytes).toBe(missing.length * 16 * KIB);
   });
 
+  test('the leaders of a run are not balanced while it merges', () => {
+    const world = new MergingWorld(repeated(300, [16 * KIB, HERE]), { storeMergeLimit: 1 });
+    const makers = new Set<string>();
+    for (let round = 0; round < 30; round++) {
+      world.step(1_000);
+      world.placement.tickSchedulers();
+      world.placement.controller.running().forEach(({ maker }) => makers.add(maker));
+    }
+    expect([world.regions.size > 200, makers.has('balance-leader')]).toEqual([true, false]);
+  });
+
   test('a run keeps its plan during a slow copy', () => {
     const world = new MergingWorld([
       [MIB, THERE],

@@ -79,6 +79,7 @@ function moveOneLeader(context: SchedulerContext, from: StoreId, to: StoreId): O
     if (
       cluster.claims.pinnedReason(info) !== undefined ||
       cluster.claims.pausedReason(info) !== undefined ||
+      context.runs.isMerging(info, context.nowMs) ||
       context.moves.hasLeft('lead', id, to, context.nowMs) ||
       !cluster.rulesWantLeadOn(info, to)
     ) {

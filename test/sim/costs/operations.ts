@@ -104,6 +104,15 @@ const transactions = (distance: number): Operation => ({
 const MERGES = 8;
 const MOVES = 4;
 
+/** Moves one replica of the first region to the store that has none. */
+const moves = calling(async (calm) => {
+  const { id, peers } = await calm.region('');
+  const free = [...calm.cluster.machines.values()].find((machine) =>
+    peers.every(({ storeId }) => storeId !== machine.storeId),
+  )!;
+  await calm.carryOut(calm.admin.moveRegion(id, { fromStore: peers.at(-1)!.storeId, toStore: free.storeId }));
+});
+
 export const DEFINITIONS: Readonly<Record<OperationName, Operation>> = {
   get: {
     ...loadsOf(128, 512),
@@ -156,15 +165,18 @@ export const DEFINITIONS: Readonly<Record<OperationName, Operation>> = {
     warmUp: { count: REGION_ROWS },
     loads: [{ count: MOVES * REGION_ROWS }],
     periodMs: 30_000,
-    run: async (calm, { count }) => {
-      for (let moved = 0; moved < count; moved += REGION_ROWS) {
-        const { id, peers } = await calm.region('');
-        const free = [...calm.cluster.machines.values()].find((machine) =>
-          peers.every(({ storeId }) => storeId !== machine.storeId),
-        )!;
-        await calm.carryOut(calm.admin.moveRegion(id, { fromStore: peers.at(-1)!.storeId, toStore: free.storeId }));
-      }
+    run: (calm, { count }) => moves(calm, { count: count / REGION_ROWS }),
+  },
+  'tiny-move': {
+    stores: 4,
+    warmUp: { count: MOVES },
+    loads: [{ count: 2 * MOVES }],
+    periodMs: 30_000,
+    prepare: async (calm) => {
+      await calm.carryOut(calm.admin.splitRegion((await calm.region('')).id, [Buffer.from(KEYS[4]!)]));
+      await calm.sleep(2_000);
     },
+    run: moves,
   },
   merge: {
     warmUp: { count: 1 },

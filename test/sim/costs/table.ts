@@ -12,6 +12,7 @@ export const OPERATIONS = [
   'txn-one-region',
   'txn-two-regions',
   'moved-row',
+  'tiny-move',
   'merge',
   'idle-minute',
 ] as const;

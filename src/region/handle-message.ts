@@ -84,6 +84,7 @@ export function onPeerMessage(replica: Replica, message: PeerMessage): void {
   }
   if (!replica.isInitialized) {
     replica.contacts.hear(message);
+    replica.contacts.noteHeard(from.id, replica.ctx.clock.monoMs());
   } else if (replica.region.peers.some((p) => p.id === from.id)) {
     replica.contacts.noteHeard(from.id, replica.ctx.clock.monoMs());
   } else {

@@ -8,7 +8,6 @@ import type { Machine } from './full-cluster.ts';
 /** Links carry 4 MB/s in the soak suite. Elsewhere, links and values are a sixteenth as large. */
 const SCALE = bySoak(1 / 16, 1);
 const LINK_BYTES_PER_SECOND = 4e6 * SCALE;
-const CALLERS = 16;
 const BOUNDARIES = 'bcdefghijkl'.split('');
 
 const CONFIG = {
@@ -35,11 +34,11 @@ function shape({ cluster }: CalmCluster, only: Machine | undefined, delayMs: num
 }
 
 /** Writes into the last region as fast as the callers can. Returns the stores that PD has called slow, and the region's leaders. */
-async function flood(calm: CalmCluster, forMs: number, isOver = (_slow: Set<number>) => false) {
+async function flood(calm: CalmCluster, forMs: number, callerCount = 16, isOver = (_slow: Set<number>) => false) {
   const untilMs = calm.cluster.scheduler.nowMs + forMs;
   const [slow, leaders] = [new Set<number>(), new Set<number>()];
   const isRunning = () => calm.cluster.scheduler.nowMs < untilMs && !isOver(slow);
-  const callers = Array.from({ length: CALLERS }, async (_, caller) => {
+  const callers = Array.from({ length: callerCount }, async (_, caller) => {
     while (isRunning()) {
       await calm.db.put(`z${caller}`, new Uint8Array(128 * KIB * SCALE), { timeoutMs: 30_000 });
     }
@@ -83,6 +82,8 @@ longTest('the busiest leader is blamed for a narrow line if another store has se
     const narrow = calm.machineOf(peers.find(({ storeId }) => storeId !== first.storeId));
     await calm.carryOut(calm.admin.transferLeader(id, narrow.storeId));
     shape(calm, narrow, 1, LINK_BYTES_PER_SECOND / 4);
-    expect((await flood(calm, 60_000, (slow) => slow.size > 0)).slow).toEqual([narrow.storeId]);
+    // A longer queue would delay the heartbeats so much that the followers elect another leader.
+    const { slow, leaders } = await flood(calm, 60_000, 4, ({ size }) => size > 0);
+    expect([slow, leaders[0]]).toEqual([[narrow.storeId], narrow.storeId]);
   }),
 );

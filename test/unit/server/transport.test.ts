@@ -362,7 +362,7 @@ describe('snapshots', () => {
       [true, 2],
       [true, 2],
     ]);
-    await listener.close(0);
+    await listener!.close(0);
     await listen();
     expect([await sendOf(1), await sendOf(1)]).toEqual([
       [false, 2],

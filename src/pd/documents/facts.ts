@@ -6,7 +6,7 @@ import type { Cluster } from '../cluster/cluster.ts';
 import type { RegionInfo } from '../cluster/region-info.ts';
 import { isPaused, isUp } from '../cluster/store-info.ts';
 import type { PlacementConfig } from '../defaults.ts';
-import { findPeerOnStore } from '../../meta/region.ts';
+import { findPeerOnStore, isInJointState } from '../../meta/region.ts';
 import { chooseTarget } from '../schedule/checker/placement-choice.ts';
 import { safetyOf } from '../schedule/filter/relocation.ts';
 import type { Result } from '../schedule/verdict.ts';
@@ -139,7 +139,7 @@ export class ClusterFacts implements Facts {
   }
 
   safetyOf(info: RegionInfo): number {
-    return this.#cluster.isFullyReplicated(info) ? safetyOf(this.#cluster, info) : 0;
+    return this.#cluster.isFullyReplicated(info) && !isInJointState(info.region) ? safetyOf(this.#cluster, info) : 0;
   }
 
   /** The store that would take the replica that is on `store`. */

@@ -135,6 +135,13 @@ test.each([
   expect(rangeWarnings(context, groups)).toEqual(warnings);
 });
 
+test('a region in a joint state is no anchor, because the others would get its surplus replica too', () => {
+  const { coordinator, cluster } = zoned(['1 2 3', '1 2 3- 5+', '1 2 3']).placement;
+  const context = coordinator.mergeContext();
+  expect(context.runs.groupOf(context, cluster.tree.get(R(1))!).anchor?.stores).toEqual([1, 2, 3]);
+  expect(planRange(context, FULL_RANGE).groups[0]?.anchor?.stores).toEqual([1, 2, 3]);
+});
+
 test('a repair takes a flapping store only if no other is as well isolated', () => {
   const shapes = [[3], [3, 5]].map((flapping) => {
     const world = zoned(['1 2']);

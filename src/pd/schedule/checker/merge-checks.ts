@@ -167,6 +167,8 @@ export function keptApart(context: MergeCheckContext, left: RegionInfo, right: R
 
 /** Whether other regions may be aligned with this one. `checkMove` decides for each of them. */
 export const canAnchor = (context: MergeCheckContext, info: RegionInfo): boolean =>
+  // A joint state has the right number of voters, and also the replicas that are leaving.
+  !isInJointState(info.region) &&
   context.cluster.isFullyReplicated(info) &&
   info.region.peers.every(({ storeId }) => checkUsable(context.cluster, storeId, context.nowMs) === undefined);
 

@@ -22,6 +22,10 @@ export const UNHEALED_DEFECTS = [
     'checkVotersKnown(info, context)',
     'undefined',
   ]),
-  defect('rules-keep-dead-replicas', ['pd/schedule/checker/rule-checker', 'removalPriority(info, peer, context)', '0']),
+  defect('rules-keep-dead-replicas', [
+    'pd/schedule/checker/rule-checker',
+    '(peer) => removalPriority(info, peer, context));',
+    '() => 0);',
+  ]),
   defect('sent-merge-waits-for-a-dead-store', ['pd/schedule/operator/controller', 'unhealthy !== undefined', 'false']),
 ];

@@ -16,6 +16,8 @@ import { BridgedEntries } from './keyv-bridged.ts';
 import { FEW_KEYS, getEach, hasEach } from './reads.ts';
 import { deleteEach, queuePut } from './writes.ts';
 
+const SHARED_WARNING = 'BRAID_KEYV_SHARED';
+
 export interface KeyvBraidOptions {
   /** The start of every stored key. Default: `keyv/`. */
   readonly prefix?: string | undefined;
@@ -94,7 +96,7 @@ export class KeyvBraid extends EventEmitter {
         firstListeners = Infinity;
         process.emitWarning(
           `Keyvs with the namespaces "${previous}" and "${this.#namespace()}" share one KeyvBraid. Both now use the second namespace, so clear() on one also clears the other. Give each Keyv its own KeyvBraid.`,
-          { code: 'BRAID_KEYV_SHARED' },
+          { code: SHARED_WARNING },
         );
       }
     };

@@ -155,8 +155,12 @@ test('one function decides whether a region may go to other stores, and every ch
   expect(before).toMatch(
     /= checkRelocation\(.*\);\s+if \(refusal !== undefined\) \{\s+return refused\(refusal\);\s+\}\s+return $/,
   );
-  // The controller also cancels an operator whose copy is abandoned later.
-  expect(filesWith(/(?<!function )\bcheckCanCatchUp\(/)).toEqual([rule, 'src/pd/schedule/operator/controller.ts']);
+  // A Partition's condition quotes the reason, and the controller cancels an operator whose copy is abandoned later.
+  expect(filesWith(/(?<!function )\bcheckCanCatchUp\(/)).toEqual([
+    'src/pd/documents/partition-phase.ts',
+    rule,
+    'src/pd/schedule/operator/controller.ts',
+  ]);
   expect(filesWith(/\bincomingBytes\.of\(/)).toEqual([rule, 'src/pd/schedule/filter/store-filter.ts']);
   // These files only rank the stores that they propose.
   expect(filesWith(/\bisolationScore\(/, 'src/pd/cluster', rule)).toEqual([

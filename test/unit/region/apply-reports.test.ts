@@ -45,7 +45,7 @@ test.each(['a full disk', 'a failpoint'])(
     const { s } = await started();
     const wish = { keepsPrevious: true, retentionMs: 10, untilMs: 0 };
     s.points.held.add('apply::before-rollback-merge');
-    Object.assign(s.ctx.cluster, { space: { measured: { allowances: { minority: -1 } } } });
+    Object.assign(s.ctx.cluster, { space: { measured: { allowances: { minority: -1 } }, noteNeed() {} } });
     const waiting =
       cause === 'a full disk'
         ? stampedEntry(7, epoch, 60, [put('a', '')])

@@ -135,15 +135,18 @@ describe('a leader', () => {
     [8, true, 8, 1, [12, 13]],
     [8, false, 8, 0, [13]],
     [7, false, 8, 0, [12, 13]],
-  ])('awaits an entry after a snapshot that an older version has received (%#)', (index, isSent, lastIndex, proposals, ids) => {
-    const { replica, calls } = sending({ node: { lastIndex }, ctx: { cluster: { featureLevel: 11 } } });
-    onTransferEnded(replica, 12, index, isSent);
-    expect([calls('reportSnapshot'), calls('propose').length, awaited(replica)]).toEqual([
-      [[12, isSent]],
-      proposals,
-      ids,
-    ]);
-  });
+  ])(
+    'awaits an entry after a snapshot that an older version has received (%#)',
+    (index, isSent, lastIndex, proposals, ids) => {
+      const { replica, calls } = sending({ node: { lastIndex }, ctx: { cluster: { featureLevel: 11 } } });
+      onTransferEnded(replica, 12, index, isSent);
+      expect([calls('reportSnapshot'), calls('propose').length, awaited(replica)]).toEqual([
+        [[12, isSent]],
+        proposals,
+        ids,
+      ]);
+    },
+  );
 
   test.each([
     [12, 8, 0, true],

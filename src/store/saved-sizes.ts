@@ -6,6 +6,7 @@ import type { SavedSize } from '../codec/size-record.ts';
 import { familiesOf } from '../engine/families.ts';
 import type { StoreContext } from '../region/context.ts';
 import { adoptSize, sizeToPass } from '../region/split/known-size.ts';
+import { isLarge } from '../region/split/limits.ts';
 import { savedSizes } from '../storage/region-records.ts';
 import type { Mailboxes, ReplicaSlot } from './mailboxes.ts';
 
@@ -16,11 +17,11 @@ function sizeToSave(
 ): SavedSize | undefined {
   const { regionId, region, storage } = fsm.replica;
   const known = sizeToPass(fsm.replica);
-  if (
-    known === undefined ||
-    // Only another scan would tell the engine about this garbage.
-    familiesOf(region).some((family) => engine.garbage?.isPending(family.storedRange(region.range)) === true)
-  ) {
+  // Only another scan would tell the engine about this garbage. The scan of a large region takes too long to do without its size.
+  const needsScan = familiesOf(region).some(
+    (family) => engine.garbage?.isPending(family.storedRange(region.range)) === true,
+  );
+  if (known === undefined || (needsScan && !isLarge(fsm.replica))) {
     return undefined;
   }
   // The plain writes in flight can be counted if the replica has been told of all earlier ones.
@@ -28,6 +29,7 @@ function sizeToSave(
   const isTold = applier?.canLend === true && applier.pipeline.durable.appliedIndex === storage.applyState.appliedIndex;
   const pipeline = isTold ? applier.pipeline : fastPath?.pipeline;
   const saved = { ...known, regionId, version: region.epoch.version };
+  saved.bytesWritten += needsScan ? known.bytes : 0;
   for (const writes of pipeline?.unwritten ?? []) {
     saved.bytesWritten += writes.bytes;
     saved.keysWritten += writes.count;

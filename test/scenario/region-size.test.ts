@@ -115,6 +115,16 @@ describe('the size of a region after a restart or a change of its leader', () =>
     expect(await keysAfterRestart(cluster, 'crash')).toBe(KEYS);
   });
 
+  scenario('is known during the scan that finds the garbage of a large region again', SAVING, async (s) => {
+    const { cluster } = s;
+    await fill(s);
+    const replica = cluster.store(1).mailboxes.replicaOf(regionId(1)) as Replica;
+    replica.size.setMeasured(2 * SMALL.regionMaxSizeBytes, 5 * KEYS);
+    Object.assign(replica.ctx.engine, { garbage: { isPending: () => true, measured() {}, logTruncated() {} } });
+    expect(await keysAfterRestart(cluster, 'stop')).toBe(5 * KEYS);
+    await cluster.until('the region is measured', () => reported(cluster)?.approximateKeys === KEYS);
+  });
+
   scenario('is measured again if a crash follows later writes', SAVING, async (s) => {
     const { cluster } = s;
     await fill(s);

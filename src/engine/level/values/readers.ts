@@ -10,8 +10,11 @@ const GAP_BYTES_MAX = 20_000;
 /** A larger read always runs in the thread pool. */
 const SMALL_READ_BYTES_MAX = 65_536;
 
-/** One call has at most this many reads in the thread pool. The writes of the Raft log wait in the same queue. */
-const POOLED_READS_MAX = 8;
+/** One call usually has this many reads in the thread pool. The writes of the Raft log wait in the same queue. */
+const POOLED_READS = 8;
+/** A read is followed by the next one only in a later turn of the event loop, so a long list needs more on a busy store. */
+const POOLED_READS_MAX = 64;
+const POOLED_TURNS = 16;
 
 export const valueFileName = (file: number): string => `${String(file).padStart(6, '0')}.values`;
 
@@ -131,9 +134,9 @@ export class ValueReaders {
       }
     };
     if (pooled.length > 0) {
-      await Promise.all(Array.from({ length: Math.min(pooled.length, POOLED_READS_MAX) }, readPooled)).finally(() =>
-        pooled.splice(0),
-      );
+      const wanted = Math.max(POOLED_READS, Math.floor(pooled.length / POOLED_TURNS));
+      const length = Math.min(pooled.length, wanted, POOLED_READS_MAX);
+      await Promise.all(Array.from({ length }, readPooled)).finally(() => pooled.splice(0));
     }
     return values;
   }

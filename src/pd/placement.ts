@@ -341,7 +341,7 @@ export class Placement {
 
   /** Balances. Call it every `schedulerIntervalMs`. */
   tickSchedulers(): void {
-    this.#drained.offer(this.cluster.tree, ({ region }, target) => {
+    this.#drained.offer(this.cluster, ({ region }, target) => {
       const options = { actor: region.maintenance?.by ?? '', note: DRAINED };
       return this.mergeRegions(region.id, target.region.id, options).type !== 'refused';
     });

@@ -4,8 +4,9 @@
  */
 import type { RegionId } from '../../base/ids.ts';
 import { isPlain, maintenanceOf } from '../../meta/maintenance.ts';
+import type { Cluster } from '../cluster/cluster.ts';
 import type { RegionInfo } from '../cluster/region-info.ts';
-import type { RegionTree } from '../cluster/region-tree.ts';
+import { isolationOf } from './filter/relocation.ts';
 
 const isToBeMerged = ({ isDrained, region }: RegionInfo): boolean =>
   isDrained && maintenanceOf(region).afterDrain === 'merge';
@@ -19,8 +20,9 @@ export class DrainedRegions {
     }
   }
 
-  /** Offers each to its available neighbours; a run of them goes from its ends. @param merge true if it has begun */
-  offer(tree: RegionTree, merge: (source: RegionInfo, target: RegionInfo) => boolean): void {
+  /** Offers each to its available neighbours, the better isolated one first; a run of them goes from its ends. @param merge true if it has begun */
+  offer(cluster: Cluster, merge: (source: RegionInfo, target: RegionInfo) => boolean): void {
+    const { tree } = cluster;
     for (const id of this.#ids) {
       const source = tree.get(id);
       if (source === undefined || !isToBeMerged(source)) {
@@ -28,8 +30,9 @@ export class DrainedRegions {
         continue;
       }
       const { previous, next } = tree.neighbours(source);
-      for (const target of [next, previous]) {
-        if (target !== undefined && isPlain(maintenanceOf(target.region)) && merge(source, target)) {
+      const targets = [next, previous].filter((info) => info !== undefined);
+      for (const target of targets.sort((a, b) => isolationOf(cluster, b) - isolationOf(cluster, a))) {
+        if (isPlain(maintenanceOf(target.region)) && merge(source, target)) {
           break;
         }
       }

@@ -2,7 +2,9 @@
 import type { RegionId, StoreId } from '../../base/ids.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import type { Problem } from '../cluster/statistics.ts';
+import { settingsOf } from '../cluster/store-info.ts';
 import type { Operator } from './operator/operator.ts';
+import type { RuleSet } from './placement/rule-set.ts';
 
 const RETURNS_MIN = 3;
 /** This is longer than the time for which balancing avoids a store that a region has left. */
@@ -24,9 +26,12 @@ interface Trips {
 export class ReturningRegions {
   /** The oldest entry is first. */
   readonly #trips = new Map<string, Trips>();
+  #rules: RuleSet | undefined;
+  #storeVersions = 0;
 
   /** Call when an operator has ended. Its finished steps count even if it has failed. */
   note(cluster: Cluster, { regionId, maker, kinds, steps, currentIndex }: Operator, atMs: number): void {
+    this.#forgetIfReconfigured(cluster);
     for (const step of steps.slice(0, currentIndex)) {
       if (step.type !== 'add-learner' && step.type !== 'remove-peer') {
         continue;
@@ -51,6 +56,16 @@ export class ReturningRegions {
         return;
       }
       this.#trips.delete(key);
+    }
+  }
+
+  /** An administrator also moves regions by changing the rules, or the labels and weights of stores. */
+  #forgetIfReconfigured(cluster: Cluster): void {
+    const storeVersions = cluster.stores().reduce((sum, store) => sum + settingsOf(store).version, 0);
+    if (cluster.rules !== this.#rules || storeVersions !== this.#storeVersions) {
+      this.#trips.clear();
+      this.#rules = cluster.rules;
+      this.#storeVersions = storeVersions;
     }
   }
 

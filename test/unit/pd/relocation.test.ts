@@ -2,10 +2,13 @@
 import { describe, expect, test } from 'vitest';
 import { FULL_RANGE } from '../../../src/base/key-range.ts';
 import { GIB, MIB } from '../../../src/base/units.ts';
+import { maintenanceOf } from '../../../src/meta/maintenance.ts';
+import { changedRecord } from '../../../src/pd/cluster/store-settings.ts';
 import type { Submitted } from '../../../src/pd/placement.ts';
+import { DrainedRegions } from '../../../src/pd/schedule/drained-regions.ts';
 import { type Purpose, checkRelocation, movedRoles } from '../../../src/pd/schedule/filter/relocation.ts';
 import { OperatorFactory } from '../../../src/pd/schedule/operator/create.ts';
-import { defaultRule } from '../../../src/pd/schedule/placement/rule.ts';
+import { type PlacementRule, defaultRule } from '../../../src/pd/schedule/placement/rule.ts';
 import { planRange, rangeWarnings } from '../../../src/pd/schedule/range-merge.ts';
 import type { Result } from '../../../src/pd/schedule/verdict.ts';
 import { R, S, World, accepted } from './world.ts';
@@ -142,6 +145,55 @@ test('a region in a joint state is no anchor, because the others would get its s
   expect(planRange(context, FULL_RANGE).groups[0]?.anchor?.stores).toEqual([1, 2, 3]);
 });
 
+describe('under a rule whose isolation level cannot be met', () => {
+  /** Returns the code with which balancing refuses a move. Each store is given as `zone/host`, and the region is on the first ones. */
+  function refusalOf(places: readonly string[], rule: PlacementRule, from: number): string | undefined {
+    const world = new World({ warmupMaxMs: 0 }, []);
+    for (const [i, place] of places.entries()) {
+      world.addStore(
+        i + 1,
+        place.split('/').map((value, level) => ({ key: level === 0 ? 'zone' : 'host', value })),
+      );
+    }
+    world.region({ id: 1, on: places.slice(0, rule.count).map((_, i) => `${i + 1}`), sizeBytes: MIB });
+    const { cluster } = world.placement;
+    cluster.setRules([{ ...rule, locationLabels: ['zone', 'host'] }]);
+    const info = cluster.tree.get(R(1))!;
+    return checkRelocation(cluster, info, movedRoles(info, S(from), S(places.length)), 'optional', 0)?.code;
+  }
+
+  test.each([
+    ['b/1', 'RuleBroken'],
+    ['a/2', undefined],
+    ['a/3', undefined],
+  ])('a replica stays within the constraints (to %s: %s)', (to, code) => {
+    const constraints = [{ key: 'zone', op: 'in', values: ['a'] }] as const;
+    const rule = { ...defaultRule(3), constraints, isolationLevel: 'host' };
+    expect(refusalOf(['a/1', 'a/1', 'a/2', to], rule, 1)).toBe(code);
+  });
+
+  test.each([
+    ['a/3', 'RuleBroken'],
+    ['b/3', undefined],
+    ['d/1', undefined],
+  ])('no zone gets a majority of five replicas (to %s: %s)', (to, code) => {
+    const rule = { ...defaultRule(5), isolationLevel: 'zone' };
+    expect(refusalOf(['a/1', 'a/2', 'b/1', 'b/2', 'c/1', to], rule, 3)).toBe(code);
+  });
+});
+
+test('a drained region merges into its better isolated neighbor', () => {
+  const world = zoned(['1 2 3', '1 2 3', '1 2 4']);
+  const info = world.placement.cluster.tree.get(R(2))!;
+  const drained = new DrainedRegions();
+  const maintenance = { ...maintenanceOf(info.region), afterDrain: 'merge' } as const;
+  const source = Object.assign(info, { isDrained: true, region: { ...info.region, maintenance } });
+  drained.note(source);
+  const offered: number[] = [];
+  drained.offer(world.placement.cluster, (_, target) => offered.push(target.region.id) < 0);
+  expect(offered).toEqual([1, 3]);
+});
+
 test('a repair takes a flapping store only if no other is as well isolated', () => {
   const shapes = [[3], [3, 5]].map((flapping) => {
     const world = zoned(['1 2']);
@@ -179,13 +231,19 @@ test('a region that keeps returning to a store is reported with both causes, unl
     expect(made.type === 'ok' && made.value && controller.submit(made.value)).toBeUndefined();
     world.settle();
   };
-  const afterTrips = (first: string, home: number, away: number): string[][] =>
+  const afterTrips = (first: string, home: number, away: number, request?: Change): string[][] =>
     [1, 2, 3].map(() => {
+      request?.(world);
       move(home, away, first);
       move(away, home, 'replica-checker');
       return returning.problems(cluster, 0).map(({ message }) => message);
     });
   expect(afterTrips('admin', 1, 4)).toEqual([[], [], []]);
+  const changeStore = (): void =>
+    cluster.applyStoreRecord(changedRecord(cluster.store(S(4))!.record, { regionWeight: 2 }), 0);
+  expect(afterTrips('replica-checker', 1, 4, setZoneRule)).toEqual([[], [], []]);
+  expect(afterTrips('balance-region', 1, 4, changeStore)).toEqual([[], [], []]);
+  cluster.setRules([]);
   expect(afterTrips('merge-checker', 3, 5)).toEqual([
     [],
     [],

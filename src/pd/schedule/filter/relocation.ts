@@ -110,7 +110,10 @@ function spaceCost(cluster: Cluster, id: StoreId, bytes: number): Cost | undefin
   );
 }
 
-/** Returns the name of a rule for each of its replicas that is missing, has the wrong role, or violates its isolation level. */
+/**
+ * Returns the name of a rule once for each pair of replicas that violates its isolation level. A replica that is missing or has the
+ * wrong role counts more than all pairs that it could form, so that leaving the stores of a rule never looks like an improvement.
+ */
 export function brokenRules(cluster: Cluster, info: RegionInfo, roles: Roles): string[] {
   const { isDefault, rules } = cluster.rulesOf(info);
   if (isDefault) {
@@ -121,9 +124,13 @@ export function brokenRules(cluster: Cluster, info: RegionInfo, roles: Roles): s
   const region = { ...info.region, peers };
   const fit = cluster.fit({ ...info, region, leader: undefined, downPeers: [], pendingPeers: [] });
   const view = cluster.fitView();
-  return fit.slots.flatMap((slot) => {
+  return fit.slots.flatMap((slot, i) => {
     const store = slot.peer && hasRole(slot.peer, slot.rule) ? view.store(slot.peer.storeId) : undefined;
-    return store !== undefined && targetOf(fit, slot, view).accepts(store) ? [] : ruleName(slot.rule);
+    const violations =
+      store === undefined
+        ? fit.slots
+        : fit.slots.slice(0, i).filter((other) => !targetOf({ ...fit, slots: [other] }, slot, view).accepts(store));
+    return violations.map(() => ruleName(slot.rule));
   });
 }
 

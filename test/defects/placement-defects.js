@@ -1,4 +1,4 @@
-/** Planted defects that let a merge choose its stores without the rule that all other operators obey. */
+/** Planted defects that let a merge choose its stores without the rule that all other operators obey, or that keep leaders moving. */
 const RULE = 'src/pd/schedule/filter/relocation.ts';
 
 const accepting = (costs) => ({ file: RULE, find: "merge: ['busy'],", replace: `merge: ['busy', ${costs}],` });
@@ -20,4 +20,12 @@ export const PLACEMENT_DEFECTS = [
     ranking('isOpen ? 1 + isolationOf(cluster, info) : 0'),
   ),
   defect('merge-fills-a-flapping-store', accepting("'flapping'"), ranking('isolationOf(cluster, info)')),
+  {
+    ...defect('full-link-is-a-slow-store', {
+      file: 'src/pd/cluster/store-health.ts',
+      find: 'return isBusiest && !isBeaten ? Math.min(delayMs, 2 * Math.min(...inboundMs)) : delayMs;',
+      replace: 'return delayMs;',
+    }),
+    test: 'test/sim/full-links.test.ts',
+  },
 ];

@@ -1,5 +1,6 @@
 /** Documents come true: every phase in its order, whatever is in the way, and the same after a restart at any point. */
 import { describe, expect, test } from 'vitest';
+import { GIB } from '../../../src/base/units.ts';
 import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import { type RegionId, regionId, storeId } from '../../../src/base/ids.ts';
 import { isServed } from '../../../src/pd/documents/resource.ts';
@@ -618,6 +619,27 @@ describe('the assigner', () => {
       made.tick();
     }
     expect(made.store.list('Assignment')).toHaveLength(1);
+  });
+
+  test.each([
+    ['its own merge waits', true],
+    ['a requested merge continues', false],
+  ])('%s if a store runs low on space before the copy', (_, isAutomatic) => {
+    const made = new DocumentWorld(['pod1', 'pod2', 'pod3', 'pod4'], small);
+    made.world.region({ id: 1, end: 'c', on: ['1', '2', '3'], sizeBytes: 1024 });
+    made.world.region({ id: 2, start: 'c', on: ['1', '2', '4'], sizeBytes: 1024 });
+    made.apply(partition('p1', '', 'c'), partition('p2', 'c', ''));
+    made.until('served', () => made.store.partitions().every(({ status }) => status.ready));
+    made.world.placement.switches.set('assigner', isAutomatic);
+    const requested = assignment('m1', { type: 'InWorkerMerge', mergeParams: { partitions: ['p1', 'p2'] } });
+    made.apply(isAutomatic ? made.world.placement.proposeAssignment() : requested);
+    const beat = made.world.beat.bind(made.world);
+    made.world.beat = (id, stats) => beat(id, { ...stats, capacityBytes: 100 * GIB, availableBytes: 19 * GIB });
+    made.world.beatAll();
+    for (let i = 0; i < 20; i++) {
+      made.tick();
+    }
+    expect(made.world.regions.size).toBe(isAutomatic ? 2 : 1);
   });
 
   test('leaves large ones alone', () => {

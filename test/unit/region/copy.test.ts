@@ -35,6 +35,17 @@ test.each([
   });
 });
 
+test('only the report of its own replica and snapshot, or a later entry, shows that a copy is installed', () => {
+  const copy = new Copy(TO, 8, { nowMs: 0, timeoutMs: 1000 }, undefined);
+  const afterReport = (peerId: number, index: number): boolean[] => {
+    copy.noteInstalled(peerId, index);
+    return [7, 8, 9].map((match) => copy.isInstalledAt(match));
+  };
+  expect(afterReport(TO.id - 1, 8)).toEqual([false, false, true]);
+  expect(afterReport(TO.id, 7)).toEqual([false, false, true]);
+  expect(afterReport(TO.id, 8)).toEqual([false, true, true]);
+});
+
 test('each pause is twice as long as the one before, and at least as long as its copy', () => {
   let copy: Copy | undefined;
   for (const [seconds, pauseSeconds] of [

@@ -85,7 +85,7 @@ test('a move and the wait for it outlast the timeout of its operator while the c
     async (calm) => {
       await addLarge(calm, 'a', 'b');
       const { fromStore, to } = await endsOfMove(calm, 'a');
-      slowDown(calm, to, 150_000);
+      slowDown(calm, to, 120_000);
       const made = await calm.admin.moveRegion((await calm.region('a')).id, { fromStore, toStore: to.storeId });
       const { id, timeoutMs } = made.type === 'started' ? made.operator : expect.unreachable();
       await underWrites(calm, ['a/hot'], () => calm.admin.waitOperator(id));

@@ -1,5 +1,5 @@
 /** Small requests that replace or commit many large values are applied in small batches. The regions meet at `m`. */
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { fromUtf8 } from '../../src/base/bytes.ts';
 import { regionId } from '../../src/base/ids.ts';
 import { KIB, MIB } from '../../src/base/units.ts';
@@ -52,8 +52,11 @@ test.each([
     await snapshot?.get('a');
     const watch = db.watch(prefix('a'), { previous: true });
     await watch.ready;
-    // TX7 does not model old values that precede their entry's last batch, so no periodic disk check may fall between the pages.
-    await calm.sleep(700);
+    // TX7 does not model old values that precede their entry's last batch, so the deletion begins just after a periodic disk check.
+    const checks = vi.spyOn(calm.cluster.invariants, 'checkDisks');
+    for (let ms = 0; checks.mock.calls.length === 0 && ms < 10_000; ms++) {
+      await calm.sleep(1);
+    }
     const crashAll = () => calm.cluster.machines.forEach((_, id) => calm.cluster.crashStore(id, 'kill'));
     const sizes = await batchesOf(calm, (count) => crashes && count === 7 && void calm.sleep(0).then(crashAll));
 

@@ -14,6 +14,9 @@ import { lineMap } from './line-map.js';
  */
 export const COMPACT = { minifyWhitespace: true, minifySyntax: true, lineLimit: 500 };
 
+/** The test cluster contains a whole server, which its users do not step through. */
+const layoutOf = (path) => (basename(dirname(path)) === 'testing' ? { minifyWhitespace: true, lineLimit: 500 } : {});
+
 /** The bundler renames some classes, for example `Braid` to `_Braid`. Its option `keepNames` would slow down every closure. */
 const ENTRY_FOOTER = `for (const [name, value] of Object.entries(module.exports))
   if (typeof value === 'function' && name !== 'default') Object.defineProperty(value, 'name', { value: name });`;
@@ -68,6 +71,7 @@ export async function bundleLibrary(root, directory, entries, packages) {
     const isEntry = entries.some((entry) => join(outdir, entry) === path);
     const { code, map } = await transform(requireOwnChunks(text), {
       ...common,
+      ...layoutOf(path),
       format: 'cjs',
       // With this extension, a default import has the meaning that it has in Node.
       sourcefile: 'chunk.mjs',

@@ -76,3 +76,4 @@ export type { GroupSettings } from '../taskgroup/settings.ts';
 export type { Sink, SinkChange, SinkRecord, SinkReset } from '../taskgroup/sink.ts';
 export type { Encoding, Format } from '../taskgroup/sinks/format-names.ts';
 export type { RunningTask } from '../taskgroup/task-options.ts';
+export type { ReplicaCopy } from '../meta/replica-copy.ts';

@@ -48,6 +48,7 @@ export type { DeliveryFailure, RefusedRecord } from '../meta/delivery-failure.ts
 export type { Maintenance as MaintenanceState, MaintenanceLock } from '../meta/maintenance.ts';
 export type { PartitionProgress, PartitionRecord } from '../meta/partition-record.ts';
 export type { Peer, PeerRole, Region, RegionEpoch } from '../meta/region.ts';
+export type { ReplicaCopy } from '../meta/replica-copy.ts';
 export type { SkippedRecords } from '../meta/skipped-records.ts';
 export type {
   GroupDefinition,
@@ -76,4 +77,3 @@ export type { GroupSettings } from '../taskgroup/settings.ts';
 export type { Sink, SinkChange, SinkRecord, SinkReset } from '../taskgroup/sink.ts';
 export type { Encoding, Format } from '../taskgroup/sinks/format-names.ts';
 export type { RunningTask } from '../taskgroup/task-options.ts';
-export type { ReplicaCopy } from '../meta/replica-copy.ts';

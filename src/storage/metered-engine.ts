@@ -144,7 +144,13 @@ export class MeteredEngine implements ReadEngine {
     const fresh = keys.map((key) => WriteBuffer.newestIn(buffers, key));
     const freshBytes = fresh.reduce((sum, write) => sum + (write?.value?.length ?? 0), 0);
     this.checkSize(keys, freshBytes);
-    const stored = await this.getMany(keys.filter((_, i) => fresh[i] === undefined).map(dataKey));
+    const rest = keys.filter((_, i) => fresh[i] === undefined);
+    const reading = this.getMany(rest.map(dataKey));
+    if (rest.length > 0 && rest.length < keys.length) {
+      // A later write of this turn must not show in the engine while the buffers lack it.
+      this.#batcher.flush();
+    }
+    const stored = await reading;
     await this.take(freshBytes);
     let next = 0;
     return fresh.map((write) => (write === undefined ? stored[next++] : write.value));

@@ -59,17 +59,18 @@ export class ReadBatcher {
 
   #flushSoon(): void {
     if (this.#keys.length >= READ_BATCH_KEYS_MAX) {
-      this.#flush();
+      this.flush();
     } else if (!this.#scheduled) {
       this.#scheduled = true;
       void Promise.resolve().then(() => {
         this.#scheduled = false;
-        this.#flush();
+        this.flush();
       });
     }
   }
 
-  #flush(): void {
+  /** Starts the waiting reads now, for a caller that combines them with what it has read in this very moment. */
+  flush(): void {
     if (this.#keys.length === 0) {
       return;
     }

@@ -4,7 +4,7 @@
  */
 import type { KeyRange } from '../base/key-range.ts';
 import type { Revision } from '../meta/revision.ts';
-import type { KeyError, LockInfo } from '../meta/txn.ts';
+import type { KeyError, LockInfo, TimestampReason } from '../meta/txn.ts';
 import type { CommandResults, Done, ForgetKeys, TxnCommand, TxnFailure } from './txn-command.ts';
 import type { VersionReader } from '../meta/versioning.ts';
 
@@ -22,6 +22,8 @@ export interface ReadOptions {
 export interface GetAt extends ReadOptions {
   readonly type: 'get';
   readonly keys: readonly Uint8Array[];
+  /** The reader can also do without versions, so it neither makes nor keeps the region versioned. A plain one answers `too-early`. */
+  readonly isOptional?: true;
 }
 
 /** The range is cut to the region. It is ascending even if the scan is reversed. */
@@ -74,6 +76,8 @@ export interface AskVersioning {
   readonly enables: boolean;
   /** Who asks, unless it is a transaction. Without `enables`, a backup ends the versioning that only it has used. */
   readonly reader?: VersionReader | undefined;
+  /** Without `enables`, a region also counts as used if a transaction without timestamps has committed in it within this time. */
+  readonly withinMs?: number | undefined;
 }
 
 /**
@@ -177,4 +181,6 @@ export interface TxnCallOptions {
   readonly mayWrite?: (key: Uint8Array) => boolean;
   /** A commit or a one-phase prewrite commits only if the cluster time of its commit timestamp is earlier. */
   readonly commitBeforeMs?: number | undefined;
+  /** A prewrite says why its transaction needs timestamps. */
+  readonly reason?: TimestampReason | undefined;
 }

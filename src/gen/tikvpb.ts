@@ -11,6 +11,10 @@ import {
   GetRequest as GetRequest1,
   LockReply,
   LockRequest,
+  TxnCommitReply,
+  TxnCommitRequest,
+  TxnReadReply,
+  TxnReadRequest,
   WriteOutcomeReply,
   WriteOutcomeRequest,
   WriteReply,
@@ -121,7 +125,9 @@ export interface BatchCommandsRequest_Request {
     | { $case: "Empty"; value: BatchCommandsEmptyRequest }
     | //
     /** braid's own commands, far from the numbers that TiKV uses. */
-    { $case: "BraidWriteOutcome"; value: WriteOutcomeRequest }
+    { $case: "BraidTxnRead"; value: TxnReadRequest }
+    | { $case: "BraidTxnCommit"; value: TxnCommitRequest }
+    | { $case: "BraidWriteOutcome"; value: WriteOutcomeRequest }
     | { $case: "BraidCount"; value: CountRequest }
     | { $case: "RawCompareAndSwap"; value: RawCASRequest }
     | { $case: "BraidTxn"; value: Call }
@@ -182,6 +188,8 @@ export interface BatchCommandsResponse_Response {
     | { $case: "RawCoprocessor"; value: RawCoprocessorResponse }
     | { $case: "GetHealthFeedback"; value: GetHealthFeedbackResponse }
     | { $case: "Empty"; value: BatchCommandsEmptyResponse }
+    | { $case: "BraidTxnRead"; value: TxnReadReply }
+    | { $case: "BraidTxnCommit"; value: TxnCommitReply }
     | { $case: "BraidWriteOutcome"; value: WriteOutcomeReply }
     | { $case: "BraidCount"; value: CountReply }
     | { $case: "RawCompareAndSwap"; value: RawCASResponse }
@@ -433,6 +441,12 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
       case "Empty":
         BatchCommandsEmptyRequest.encode(message.cmd.value, writer.uint32(2042).fork()).join();
         break;
+      case "BraidTxnRead":
+        TxnReadRequest.encode(message.cmd.value, writer.uint32(1962).fork()).join();
+        break;
+      case "BraidTxnCommit":
+        TxnCommitRequest.encode(message.cmd.value, writer.uint32(1970).fork()).join();
+        break;
       case "BraidWriteOutcome":
         WriteOutcomeRequest.encode(message.cmd.value, writer.uint32(1978).fork()).join();
         break;
@@ -640,6 +654,22 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
             }
 
             message.cmd = { $case: "Empty", value: BatchCommandsEmptyRequest.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 245: {
+            if (tag !== 1962) {
+              break;
+            }
+
+            message.cmd = { $case: "BraidTxnRead", value: TxnReadRequest.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 246: {
+            if (tag !== 1970) {
+              break;
+            }
+
+            message.cmd = { $case: "BraidTxnCommit", value: TxnCommitRequest.decode(reader, reader.uint32()) };
             continue;
           }
           case 247: {
@@ -1056,6 +1086,12 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
       case "Empty":
         BatchCommandsEmptyResponse.encode(message.cmd.value, writer.uint32(2042).fork()).join();
         break;
+      case "BraidTxnRead":
+        TxnReadReply.encode(message.cmd.value, writer.uint32(1962).fork()).join();
+        break;
+      case "BraidTxnCommit":
+        TxnCommitReply.encode(message.cmd.value, writer.uint32(1970).fork()).join();
+        break;
       case "BraidWriteOutcome":
         WriteOutcomeReply.encode(message.cmd.value, writer.uint32(1978).fork()).join();
         break;
@@ -1263,6 +1299,22 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
             }
 
             message.cmd = { $case: "Empty", value: BatchCommandsEmptyResponse.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 245: {
+            if (tag !== 1962) {
+              break;
+            }
+
+            message.cmd = { $case: "BraidTxnRead", value: TxnReadReply.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 246: {
+            if (tag !== 1970) {
+              break;
+            }
+
+            message.cmd = { $case: "BraidTxnCommit", value: TxnCommitReply.decode(reader, reader.uint32()) };
             continue;
           }
           case 247: {

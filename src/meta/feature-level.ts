@@ -15,7 +15,7 @@
  * | 9 | users that are accepted by name; the keys and expiry times of users' certificates; forwarded calls name their user; users' task groups; writes carry ids; leader priorities of PD members |
  * | 10 | snapshots travel in flat frames, and are staged in value files |
  * | 11 | the pointer to a large value holds its expiry time; a key state holds the outcome of its commit; commits keep old values only for readers; stores ask leaders how fresh their replicas are |
- * | 12 | followers report how far they have come with a snapshot and the log after it |
+ * | 12 | followers report how far they have come with a snapshot and the log after it; transactions within one region commit without timestamps |
  */
 export const FIRST_FEATURE_LEVEL = 1;
 /** What this program understands. */
@@ -80,6 +80,8 @@ export const REGISTRATION_TIME_LEVEL = 11;
 export const NEAREST_READ_LEVEL = 11;
 /** Followers report how far they have come with a snapshot and the log after it. */
 export const COPY_PROGRESS_LEVEL = 12;
+/** Log entries mark the commits of transactions within one region, and the replicas store their ids. */
+export const ONE_REGION_LEVEL = 12;
 
 /** Returns the newest format of the engine that every version with this level can open. The level must have the Raft log files. */
 export const engineFormatAt = (level: number): 2 | 3 => (level >= POINTER_EXPIRY_LEVEL ? 3 : 2);

@@ -143,3 +143,28 @@ export interface ReaderClaim {
   /** Whether plain writes must keep the values that they replace. */
   readonly needsOldValues: boolean;
 }
+
+/**
+ * Why a transaction takes timestamps instead of committing with one conditional write. Requests carry the position in this list,
+ * so a new reason goes at its end. `client` stands for a client that gives no reason.
+ */
+export const TIMESTAMP_REASONS = [
+  'client',
+  'regions',
+  'range',
+  'size',
+  'details',
+  'if-holding',
+  'locks',
+  'watched',
+  'old-store',
+  'old-value',
+  'changed',
+  'isolation',
+  'ttl',
+] as const;
+
+export type TimestampReason = (typeof TIMESTAMP_REASONS)[number];
+
+/** A backup is consistent if a transaction has committed in one of its regions within this time before it began. */
+export const RECENT_USE_MS = 60_000;

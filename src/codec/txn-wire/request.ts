@@ -20,6 +20,7 @@ import {
   writeEach,
   writeRange,
 } from './fields.ts';
+import { TIMESTAMP_REASONS } from '../../meta/txn.ts';
 
 const TYPES: readonly (TxnRequest['type'] | undefined)[] = [
   undefined,
@@ -68,6 +69,7 @@ const RESOLVED_LOCKS = fixed(16);
 const COMMITTED_LOCKS = fixed(17);
 const FOR_UPDATE_TS = fixed(18);
 const COMMIT_BEFORE_MS = varint(19);
+const REASON = varint(20);
 
 const MUTATION_OP = varint(1);
 const MUTATION_KEY = section(2);
@@ -92,6 +94,7 @@ const FIXED_BYTES_GUESS = 160;
 /** @param payloadBytes about how many bytes its keys and values have */
 export function encodeTxnRequest(request: TxnRequest, options: TxnCallOptions, payloadBytes: number = 0): Uint8Array {
   const w = new WireWriter(FIXED_BYTES_GUESS + payloadBytes);
+  w.optionalNumber(REASON, options.reason === undefined ? 0 : TIMESTAMP_REASONS.indexOf(options.reason));
   w.optionalNumber(COMMIT_BEFORE_MS, options.commitBeforeMs ?? 0);
   w.optionalNumber(LOCK_WAIT_MS, Math.ceil(options.lockWaitMs ?? 0));
   const flags = writeFields(w, request);
@@ -106,7 +109,7 @@ function writeFields(w: WireWriter, request: TxnRequest): number {
     case 'get':
       writeByteStrings(w, KEYS, request.keys);
       writeReadOptions(w, request);
-      return 0;
+      return flag(request.isOptional === true, FIRST);
     case 'scan':
       w.optionalNumber(MAX_BYTES, request.maxBytes === Infinity ? 0 : request.maxBytes);
       w.optionalNumber(LIMIT, request.limit);
@@ -187,6 +190,7 @@ function writeFields(w: WireWriter, request: TxnRequest): number {
       }
       return 0;
     case 'versioning':
+      w.optionalNumber(TTL_MS, request.withinMs ?? 0);
       writeTimestamps(w, request.reader?.id ?? 0n);
       return (
         flag(request.enables, FIRST) |
@@ -238,6 +242,7 @@ class Fields {
   limit = 0;
   lockWaitMs = 0;
   commitBeforeMs = 0;
+  reason = 0;
   ranges: readonly KeyRange[] = NO_ITEMS;
   maxBytes = 0;
   secondaries: readonly Uint8Array[] = NO_ITEMS;
@@ -261,7 +266,9 @@ export function decodeTxnRequest(bytes: Uint8Array): {
   try {
     const m = readFields(new WireReader(bytes, REQUEST_FIELDS_MAX));
     const commitBeforeMs = m.commitBeforeMs === 0 ? undefined : m.commitBeforeMs;
-    return { request: requestOf(m), options: { lockWaitMs: m.lockWaitMs, isStrict: m.has(STRICT), commitBeforeMs } };
+    const reason = m.reason === 0 ? undefined : TIMESTAMP_REASONS[m.reason];
+    const options = { lockWaitMs: m.lockWaitMs, isStrict: m.has(STRICT), commitBeforeMs, reason };
+    return { request: requestOf(m), options };
   } catch (cause) {
     throw new BadMessageError('braid.txn.v1.Request', cause);
   }
@@ -310,6 +317,9 @@ function readFields(r: WireReader): Fields {
         break;
       case COMMIT_BEFORE_MS:
         m.commitBeforeMs = r.uint64();
+        break;
+      case REASON:
+        m.reason = r.uint32();
         break;
       case RANGES:
         m.ranges = withItem(m.ranges, readRange(r));
@@ -383,7 +393,7 @@ function requestOf(m: Fields): TxnRequest {
   const isolation = named(ISOLATIONS, m.isolation, 'isolation level');
   switch (type) {
     case 'get':
-      return { type, ts, keys, isolation, resolvedLocks, committedLocks };
+      return { type, ts, keys, isolation, resolvedLocks, committedLocks, ...(m.has(FIRST) && { isOptional: true }) };
     case 'scan':
       return {
         type,
@@ -477,6 +487,7 @@ function requestOf(m: Fields): TxnRequest {
       return {
         type,
         enables: m.has(FIRST),
+        ...(m.ttlMs !== 0 && { withinMs: m.ttlMs }),
         ...(m.has(SECOND) && { reader: { type: 'snapshot', id: 0n } }),
         ...(m.has(THIRD) && { reader: { type: 'backup', id: ts } }),
       };

@@ -4,4 +4,13 @@ import { type MethodsOf, methodsOf } from '../method.ts';
 
 export const dataMethods: MethodsOf<typeof DataDefinition> = methodsOf(DataDefinition);
 
-export type { CountedPage, LockReply, LockRequest, WriteOutcomeReply } from '../../gen/braid/data/v1/data.ts';
+export type {
+  Check,
+  CountedPage,
+  LockReply,
+  LockRequest,
+  StoredCommit,
+  TxnCommitReply,
+  TxnReadReply,
+  WriteOutcomeReply,
+} from '../../gen/braid/data/v1/data.ts';

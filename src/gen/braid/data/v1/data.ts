@@ -131,6 +131,59 @@ export interface WriteReply {
   deleted?: DeletedPart | undefined;
 }
 
+/**
+ * Reads keys of one region as of one moment, for a transaction that has no timestamp. It travels only in the batch stream, as
+ * `BraidTxnRead`. A store before 0.14.0 answers that command with an empty response.
+ */
+export interface TxnReadRequest {
+  context?: Context | undefined;
+  keys: Uint8Array[];
+  /** The values of these keys stay empty in the reply. */
+  keysWithoutValues: Uint8Array[];
+}
+
+export interface TxnReadReply {
+  regionError?: Error | undefined;
+  error: string;
+  /** If it is "versioned" or "old-store", nothing was read, and the transaction needs a timestamp. */
+  obstacle: string;
+  /** One for each of `keys`, and then one for each of `keys_without_values`. The entries have no keys. */
+  found: Previous[];
+  /** The read has seen every write of the region up to this revision. */
+  revision: string;
+}
+
+/**
+ * Commits a transaction in one region if all of its checks hold. It travels only in the batch stream, as `BraidTxnCommit`, and needs
+ * a `write_id`. The replicas store that id, so `BraidWriteOutcome` finds it after restarts and moves.
+ */
+export interface TxnCommitRequest {
+  context?: Context | undefined;
+  checks: Check[];
+  /** They have no conditions of their own. */
+  ops: WriteOp[];
+}
+
+export interface Check {
+  key: Uint8Array;
+  condition?: Condition | undefined;
+}
+
+export interface TxnCommitReply {
+  regionError?: Error | undefined;
+  error: string;
+  /** If it is "watched", "locks" or "old-store", nothing was written, and the transaction needs a timestamp. */
+  obstacle: string;
+  /** The revision of the writes, or 0 if nothing was written. */
+  revision: string;
+  /** The position of the first check that did not hold. */
+  failedCheck?:
+    | number
+    | undefined;
+  /** If the key of that check has no value, the cluster time in Unix milliseconds. Otherwise 0. */
+  absentAtMs: number;
+}
+
 export interface AdjustRequest {
   context?: Context | undefined;
   key: Uint8Array;
@@ -168,6 +221,15 @@ export interface WriteOutcomeRequest {
   writeId: number;
   /** The version of the epoch with which the write was sent. */
   sentVersion: number;
+  /** Searches the stored ids of `BraidTxnCommit` instead of the store's memory. The request goes to the region of `region_start`. */
+  storedCommit?: StoredCommit | undefined;
+}
+
+export interface StoredCommit {
+  /** The start key of the region to which the commit was sent. */
+  regionStart: Uint8Array;
+  /** A revision that the region had given before the commit was sent, or 0. */
+  afterRevision: string;
 }
 
 export interface WriteOutcomeReply {
@@ -1208,6 +1270,390 @@ export const WriteReply: MessageFns<WriteReply> = {
   },
 };
 
+function createBaseTxnReadRequest(): TxnReadRequest {
+  return { context: undefined, keys: [], keysWithoutValues: [] };
+}
+
+export const TxnReadRequest: MessageFns<TxnReadRequest> = {
+  encode(message: TxnReadRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.context !== undefined) {
+      Context.encode(message.context, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.keys) {
+      writer.uint32(18).bytes(v!);
+    }
+    for (const v of message.keysWithoutValues) {
+      writer.uint32(26).bytes(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TxnReadRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTxnReadRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.context = Context.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.keys.push(reader.bytes());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.keysWithoutValues.push(reader.bytes());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseTxnReadReply(): TxnReadReply {
+  return { regionError: undefined, error: "", obstacle: "", found: [], revision: "0" };
+}
+
+export const TxnReadReply: MessageFns<TxnReadReply> = {
+  encode(message: TxnReadReply, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.regionError !== undefined) {
+      Error.encode(message.regionError, writer.uint32(10).fork()).join();
+    }
+    if (message.error !== "") {
+      writer.uint32(18).string(message.error);
+    }
+    if (message.obstacle !== "") {
+      writer.uint32(26).string(message.obstacle);
+    }
+    for (const v of message.found) {
+      Previous.encode(v!, writer.uint32(34).fork()).join();
+    }
+    if (message.revision !== "0") {
+      writer.uint32(40).uint64(message.revision);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TxnReadReply {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTxnReadReply();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.regionError = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.error = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.obstacle = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.found.push(Previous.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.revision = reader.uint64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseTxnCommitRequest(): TxnCommitRequest {
+  return { context: undefined, checks: [], ops: [] };
+}
+
+export const TxnCommitRequest: MessageFns<TxnCommitRequest> = {
+  encode(message: TxnCommitRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.context !== undefined) {
+      Context.encode(message.context, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.checks) {
+      Check.encode(v!, writer.uint32(18).fork()).join();
+    }
+    for (const v of message.ops) {
+      WriteOp.encode(v!, writer.uint32(26).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TxnCommitRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTxnCommitRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.context = Context.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.checks.push(Check.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.ops.push(WriteOp.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseCheck(): Check {
+  return { key: new Uint8Array(0), condition: undefined };
+}
+
+export const Check: MessageFns<Check> = {
+  encode(message: Check, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key.length !== 0) {
+      writer.uint32(10).bytes(message.key);
+    }
+    if (message.condition !== undefined) {
+      Condition.encode(message.condition, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Check {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCheck();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.condition = Condition.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseTxnCommitReply(): TxnCommitReply {
+  return { regionError: undefined, error: "", obstacle: "", revision: "0", failedCheck: undefined, absentAtMs: 0 };
+}
+
+export const TxnCommitReply: MessageFns<TxnCommitReply> = {
+  encode(message: TxnCommitReply, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.regionError !== undefined) {
+      Error.encode(message.regionError, writer.uint32(10).fork()).join();
+    }
+    if (message.error !== "") {
+      writer.uint32(18).string(message.error);
+    }
+    if (message.obstacle !== "") {
+      writer.uint32(26).string(message.obstacle);
+    }
+    if (message.revision !== "0") {
+      writer.uint32(32).uint64(message.revision);
+    }
+    if (message.failedCheck !== undefined) {
+      writer.uint32(40).uint32(message.failedCheck);
+    }
+    if (message.absentAtMs !== 0) {
+      writer.uint32(48).uint64(message.absentAtMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TxnCommitReply {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTxnCommitReply();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.regionError = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.error = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.obstacle = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.revision = reader.uint64().toString();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.failedCheck = reader.uint32();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.absentAtMs = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
 function createBaseAdjustRequest(): AdjustRequest {
   return { context: undefined, key: new Uint8Array(0), by: undefined, ttlMs: 0 };
 }
@@ -1378,7 +1824,7 @@ export const AdjustReply: MessageFns<AdjustReply> = {
 };
 
 function createBaseWriteOutcomeRequest(): WriteOutcomeRequest {
-  return { context: undefined, key: new Uint8Array(0), writeId: 0, sentVersion: 0 };
+  return { context: undefined, key: new Uint8Array(0), writeId: 0, sentVersion: 0, storedCommit: undefined };
 }
 
 export const WriteOutcomeRequest: MessageFns<WriteOutcomeRequest> = {
@@ -1394,6 +1840,9 @@ export const WriteOutcomeRequest: MessageFns<WriteOutcomeRequest> = {
     }
     if (message.sentVersion !== 0) {
       writer.uint32(32).uint64(message.sentVersion);
+    }
+    if (message.storedCommit !== undefined) {
+      StoredCommit.encode(message.storedCommit, writer.uint32(42).fork()).join();
     }
     return writer;
   },
@@ -1441,6 +1890,71 @@ export const WriteOutcomeRequest: MessageFns<WriteOutcomeRequest> = {
             }
 
             message.sentVersion = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.storedCommit = StoredCommit.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseStoredCommit(): StoredCommit {
+  return { regionStart: new Uint8Array(0), afterRevision: "0" };
+}
+
+export const StoredCommit: MessageFns<StoredCommit> = {
+  encode(message: StoredCommit, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.regionStart.length !== 0) {
+      writer.uint32(10).bytes(message.regionStart);
+    }
+    if (message.afterRevision !== "0") {
+      writer.uint32(16).uint64(message.afterRevision);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StoredCommit {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStoredCommit();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.regionStart = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.afterRevision = reader.uint64().toString();
             continue;
           }
         }

@@ -470,6 +470,8 @@ export interface StreamOrder {
   keepPrevious: boolean;
   /** Changes stay so long: the retention, or longer for a consumer that is behind. */
   keepMs: number;
+  /** The stream belongs to an archive, which needs no commit timestamps for transactions within one region. */
+  isArchive?: boolean | undefined;
 }
 
 /** Regions that are gone or changed, for which the store sends old requests on. */
@@ -3632,7 +3634,13 @@ export const ClusterReport_CrowdedStoresEntry: MessageFns<ClusterReport_CrowdedS
 };
 
 function createBaseStreamOrder(): StreamOrder {
-  return { startKey: new Uint8Array(0), endKey: new Uint8Array(0), keepPrevious: false, keepMs: 0 };
+  return {
+    startKey: new Uint8Array(0),
+    endKey: new Uint8Array(0),
+    keepPrevious: false,
+    keepMs: 0,
+    isArchive: undefined,
+  };
 }
 
 export const StreamOrder: MessageFns<StreamOrder> = {
@@ -3648,6 +3656,9 @@ export const StreamOrder: MessageFns<StreamOrder> = {
     }
     if (message.keepMs !== 0) {
       writer.uint32(32).uint64(message.keepMs);
+    }
+    if (message.isArchive !== undefined) {
+      writer.uint32(40).bool(message.isArchive);
     }
     return writer;
   },
@@ -3695,6 +3706,14 @@ export const StreamOrder: MessageFns<StreamOrder> = {
             }
 
             message.keepMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.isArchive = reader.bool();
             continue;
           }
         }

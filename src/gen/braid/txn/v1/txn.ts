@@ -61,11 +61,12 @@ export interface Mutation {
 
 /**
  * The fields that each type of request uses. Flags are listed from bit 1 upwards. Bit 0 makes any request fail with
- * "too early" if its keys were not yet versioned at `ts`.
+ * "too early" if its keys were not yet versioned at `ts`. An optional get fails in the same way instead of making its region
+ * versioned, and does not keep it versioned.
  *
  * | type | fields | flags |
  * |---|---|---|
- * | 1 get | ts, keys, isolation, resolved_locks, committed_locks | |
+ * | 1 get | ts, keys, isolation, resolved_locks, committed_locks | optional |
  * | 2 scan | the same without keys; one range, limit, max_bytes | reverse, keys only |
  * | 3 prewrite | ts, primary, mutations, keys (read, not written), secondaries, ttl_ms, limit (size of the transaction), second_ts (minimum commit), third_ts (maximum commit), for_update_ts (if pessimistic), ranges (scanned) | one phase, async, one phase if the store can check the ranges |
  * | 4 commit, 6 resolve | ts, second_ts (commit), keys | |
@@ -76,7 +77,7 @@ export interface Mutation {
  * | 11 validate | ts, second_ts (commit), third_ts (of the reads, if later than ts), keys, ranges | |
  * | 12 scan locks | ts (maximum), one range, limit | |
  * | 13 resolve region | resolved_locks (start timestamps), committed_locks (their commit timestamps, or 0) | |
- * | 14 versioning | ts (id of the backup) | switch on, for a snapshot, for a backup (switches off without the first) |
+ * | 14 versioning | ts (id of the backup), ttl_ms (how far back transactions within one region count as a use) | switch on, for a snapshot, for a backup (switches off without the first) |
  * | 15 collect | ts (safe point), second_ts (outcome safe point) | quick |
  * | 16 pessimistic lock | ts, for_update_ts, primary, keys, secondaries (keys that must be absent), ttl_ms, second_ts (minimum commit) | return values, skip absent keys, force |
  * | 17 pessimistic rollback | ts, for_update_ts, keys | |
@@ -110,6 +111,8 @@ export interface Request {
    * commit timestamp. 0 means no limit.
    */
   commitBeforeMs: number;
+  /** For the metrics, a prewrite says why its transaction needs timestamps. It is a position in `TIMESTAMP_REASONS`. */
+  reason: number;
 }
 
 export interface Lock {
@@ -513,6 +516,7 @@ function createBaseRequest(): Request {
     committedLocks: [],
     forUpdateTs: "0",
     commitBeforeMs: 0,
+    reason: 0,
   };
 }
 
@@ -574,6 +578,9 @@ export const Request: MessageFns<Request> = {
     }
     if (message.commitBeforeMs !== 0) {
       writer.uint32(152).uint64(message.commitBeforeMs);
+    }
+    if (message.reason !== 0) {
+      writer.uint32(160).uint32(message.reason);
     }
     return writer;
   },
@@ -761,6 +768,14 @@ export const Request: MessageFns<Request> = {
             }
 
             message.commitBeforeMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 20: {
+            if (tag !== 160) {
+              break;
+            }
+
+            message.reason = reader.uint32();
             continue;
           }
         }

@@ -168,4 +168,6 @@ export interface WriteStamp extends Stamp, Savings {
   readonly timestamps?: readonly bigint[];
   /** The id of each request, or 0 if it has none. It is absent if no request has one. */
   readonly ids?: readonly number[] | undefined;
+  /** The positions of the requests that commit a transaction. They have ids, which the replicas store. */
+  readonly commits?: readonly number[] | undefined;
 }

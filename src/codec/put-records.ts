@@ -51,7 +51,7 @@ export function encodeApplyState(state: ApplyState): Uint8Array {
 
 /** Undefined for any other write. */
 export function encodePlainPuts({ epoch, ops, stamp }: WriteCommand): Uint8Array | undefined {
-  if (stamp === undefined || stamp.timestamps !== undefined || !ops.every(isPlainPut)) {
+  if (stamp === undefined || (stamp.timestamps ?? stamp.commits) !== undefined || !ops.every(isPlainPut)) {
     return undefined;
   }
   const { nowMs, requests, ids } = stamp;

@@ -13,6 +13,7 @@ import {
 } from '../codec/txn-records.ts';
 import { isBeyondReach, isOutcomeCollected, type Versioning } from '../meta/versioning.ts';
 import {
+  commitIdsRange,
   dataRange,
   historyRange,
   keyOfKeyState,
@@ -120,8 +121,14 @@ const OLD_VALUES: Family = {
   isGarbage: (stored, versioning) => isBeyondReach(versioning, keyOfTimedKey(stored), tsOfTimedKey(stored)),
 };
 
+const COMMIT_IDS: Family = {
+  ...SUMMARY,
+  storedRange: commitIdsRange,
+  userKeyOf: keyOfTimedKey,
+};
+
 /** The families are listed in the order of their stored keys, which is also their order in a snapshot and in a hash. */
-export const FAMILIES: readonly Family[] = [HISTORY, KEY_STATES, OUTCOMES, SUMMARY, OLD_VALUES, DATA];
+export const FAMILIES: readonly Family[] = [HISTORY, KEY_STATES, OUTCOMES, SUMMARY, OLD_VALUES, COMMIT_IDS, DATA];
 
 /** Returns the families in which a region can have valid records. */
 export const familiesOf = (region: { readonly capture?: unknown; readonly versioning?: unknown }): readonly Family[] =>

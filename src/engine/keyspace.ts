@@ -23,6 +23,7 @@
  * 't' staging 0x02 sequence      one chunk of a staged snapshot
  * 'u' start key                  the change summary of the region that begins there
  * 'v' user key, commit timestamp the value that this commit replaced
+ * 'w' start key, revision        the ids of the transactions that one log entry has committed without timestamps
  * 'z' user key                   user data
  * ```
  *
@@ -47,6 +48,7 @@ const REGION_STATE_PREFIX = 0x73;
 const STAGING_PREFIX = 0x74;
 const SUMMARY_PREFIX = 0x75;
 const OLD_VALUE_PREFIX = 0x76;
+const COMMIT_IDS_PREFIX = 0x77;
 const DATA_PREFIX = 0x7a;
 
 const RAFT_LOG_KIND = 0x01;
@@ -398,7 +400,12 @@ export const oldValueKey = (userKey: Uint8Array, commitTs: bigint): Uint8Array =
 
 export const oldValueRange = (range: KeyRange): KeyRange => timedRange(OLD_VALUE_PREFIX, range);
 
-/** Returns the user key of an {@link outcomeKey} or an {@link oldValueKey}. It may be a view of the same memory. */
+export const commitIdsKey = (regionStart: Uint8Array, revision: bigint): Uint8Array =>
+  timedKey(COMMIT_IDS_PREFIX, regionStart, revision);
+
+export const commitIdsRange = (range: KeyRange): KeyRange => timedRange(COMMIT_IDS_PREFIX, range);
+
+/** Returns the user key of an outcome, an old value or a record of commit ids. It may be a view of the same memory. */
 export function keyOfTimedKey(stored: Uint8Array): Uint8Array {
   const end = stored.length - ID_BYTES - 2;
   return stored.indexOf(0) === end ? stored.subarray(1, end) : readEndedKey(stored, 1).key;

@@ -39,6 +39,8 @@ export interface RequestHeader {
   /** The id and the token of a write whose client may ask for its outcome later. See `write/write-tokens.ts`. */
   readonly writeId?: number | undefined;
   readonly writeToken?: number | undefined;
+  /** The write commits a transaction that has no timestamps. It has an id. */
+  readonly isCommit?: true;
 }
 
 /** Result of one WriteOp. */

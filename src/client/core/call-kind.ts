@@ -83,6 +83,13 @@ export interface CallKind<Args = unknown, Answer = unknown> {
    * store remembers, and returns undefined if that is not enough.
    */
   recover?(args: Args, write: AppliedWrite, regionRange: KeyRange): Reply<Answer> | undefined;
+  /**
+   * Marks a write whose id the replicas store, so that its outcome does not depend on their memory. It returns a revision that the
+   * keys' region had given before the write was sent.
+   */
+  storedAfter?(args: Args): bigint;
+  /** A key that the write changes, if it may only read its routing key. */
+  writtenKey?(args: Args): Uint8Array;
   /** `recover` needs the value that the first condition has matched. */
   readonly needsPrevious?: boolean;
   /** If true, a follower read does not go to this store. */

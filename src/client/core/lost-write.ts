@@ -16,10 +16,13 @@
  *
  * A store's memory has gaps: it begins at the start of the process, loses its oldest writes, and lacks those that came in a snapshot. The
  * answer therefore says how far back the memory is complete. Only durations are compared, so no clocks have to agree.
+ *
+ * The replicas also store the id of a transaction's commit (storage/commit-ids.ts). If the memory cannot tell, a leader searches
+ * those records, and no follower is asked.
  */
 import type { StoreId } from '../../base/ids.ts';
 import type { Clock } from '../../env/clock.ts';
-import type { WriteOutcomeReply } from '../../rpc/services/data.ts';
+import type { StoredCommit, WriteOutcomeReply } from '../../rpc/services/data.ts';
 import type { AppliedWrite, CallKind } from './call-kind.ts';
 import { Call, type ReadMode } from './call.ts';
 import type { CachedRegion } from './region-cache.ts';
@@ -37,21 +40,23 @@ interface Question {
   readonly write: Call;
   /** The stores that have answered, but could not tell. */
   readonly asked: Set<StoreId>;
+  readonly storedCommit: StoredCommit | undefined;
 }
 
 const WRITE_OUTCOME: CallKind<Question, WriteOutcomeReply> = {
   method: '/braid.data.v1/writeOutcome',
   isWrite: false,
-  routingKey: ({ write }) => write.kind.routingKey(write.args),
+  routingKey: ({ write, storedCommit }) => storedCommit?.regionStart ?? write.kind.routingKey(write.args),
   avoids: ({ asked }, store) => asked.has(store),
   payloadBytes: () => 0,
   describe: () => 'the query for its outcome',
   ...batched(
     'BraidWriteOutcome',
     undefined,
-    ({ write: { kind, args, writeId = 0, entry } }: Question, context) => ({
+    ({ write: { kind, args, writeId = 0, entry }, storedCommit }: Question, context) => ({
       context,
-      key: kind.routingKey(args),
+      key: kind.writtenKey?.(args) ?? kind.routingKey(args),
+      storedCommit,
       writeId,
       sentVersion: (entry as CachedRegion).region.epoch.version,
     }),
@@ -75,7 +80,8 @@ export function findOutcome(
 ): void {
   const { dueMs, timeoutMs, signal, isKeepAlive } = write;
   const asked = new Set<StoreId>();
-  const ask = (read: ReadMode): void => {
+  const afterRevision = write.kind.storedAfter?.(write.args);
+  const ask = (read: ReadMode, storedCommit?: StoredCommit): void => {
     const onAnswer = (answer: unknown): void => {
       const { applied, completeForMs } = answer as WriteOutcomeReply;
       const store = query.peer?.storeId as StoreId;
@@ -83,7 +89,10 @@ export function findOutcome(
         decided({ type: 'applied', write: applied });
       } else if (completeForMs > CLOCK_RATE_MARGIN * ageMs(clock, write)) {
         decided({ type: 'not-applied' });
-      } else if (asked.has(store)) {
+      } else if (afterRevision !== undefined && storedCommit === undefined) {
+        const { start } = (write.entry as CachedRegion).region.range;
+        ask('leader', { regionStart: start, afterRevision: String(afterRevision) });
+      } else if (asked.has(store) || storedCommit !== undefined) {
         decided({ type: 'unknown', cause: 'no reachable replica remembers the time at which it was sent' });
       } else {
         asked.add(store);
@@ -91,7 +100,7 @@ export function findOutcome(
       }
     };
     const limits = { dueMs, timeoutMs, signal, isKeepAlive, read };
-    const query: Call = new Call(WRITE_OUTCOME, { write, asked }, limits, onAnswer, (cause) =>
+    const query: Call = new Call(WRITE_OUTCOME, { write, asked, storedCommit }, limits, onAnswer, (cause) =>
       decided({ type: 'unknown', cause }),
     );
     start(query);

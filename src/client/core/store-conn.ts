@@ -613,7 +613,8 @@ export class StoreConn {
   }
 
   #identify(write: Call): void {
-    const hasId = this.#writeToken !== 0;
+    // A store refuses the token 0 and sends a valid one.
+    const hasId = this.#writeToken !== 0 || write.kind.storedAfter !== undefined;
     write.writeId = hasId
       ? writeIdOf(this.#writeIdBase, write.requestId, write.kind.needsPrevious === true)
       : undefined;

@@ -28,8 +28,15 @@ function readValue(buffer: WriteTarget, key: Uint8Array): DataValue | undefined 
 /**
  * What a condition sees. Whoever asked is told that an expired value is gone, so it goes: a later leader may see an earlier
  * time. Entries of format 1 leave it, as the programs do that know no other.
+ * @param isReturned false if the caller needs only the revision, or the bytes only in this turn
  */
-function liveValue(buffer: WriteTarget, key: Uint8Array, nowMs: number, isStamped: boolean): DataValue | undefined {
+function liveValue(
+  buffer: WriteTarget,
+  key: Uint8Array,
+  nowMs: number,
+  isStamped: boolean,
+  isReturned = true,
+): DataValue | undefined {
   const found = readValue(buffer, key);
   if (found === undefined) {
     return undefined;
@@ -40,7 +47,7 @@ function liveValue(buffer: WriteTarget, key: Uint8Array, nowMs: number, isStampe
     }
     return undefined;
   }
-  return { ...found, value: copyBytes(found.value) };
+  return isReturned ? { ...found, value: copyBytes(found.value) } : found;
 }
 
 function compareAndSwap(
@@ -76,7 +83,7 @@ function holds(expects: Expectation, current: DataValue | undefined): boolean {
   }
 }
 
-function execute(op: WriteOp, buffer: WriteTarget, revision: Revision, isStamped: boolean): OpResult {
+function execute(op: WriteOp, buffer: WriteTarget, revision: Revision, isStamped: boolean, isCommit = false): OpResult {
   switch (op.type) {
     case 'put':
       buffer.put(op.key, encodeDataValue(op.value, op.expireAtMs, revision));
@@ -100,7 +107,8 @@ function execute(op: WriteOp, buffer: WriteTarget, revision: Revision, isStamped
       return found === undefined ? DONE : { type: 'kept', revision: found.revision };
     }
     case 'check': {
-      const previous = liveValue(buffer, op.key, op.nowMs, isStamped);
+      // The answer to a commit contains no values.
+      const previous = liveValue(buffer, op.key, op.nowMs, isStamped, !isCommit);
       return { type: 'checked', holds: holds(op.expects, previous), previous };
     }
     case 'increment':
@@ -119,11 +127,12 @@ function executeUpTo(
   revision: Revision,
   results: OpResult[],
   wasAllowed: boolean,
+  isCommit = false,
 ): boolean {
   let isAllowed = wasAllowed;
   while (results.length < end) {
     const op = ops[results.length] as WriteOp;
-    const result: OpResult = isAllowed || op.type === 'check' ? execute(op, buffer, revision, true) : DONE;
+    const result: OpResult = isAllowed || op.type === 'check' ? execute(op, buffer, revision, true, isCommit) : DONE;
     isAllowed &&= result.type !== 'checked' || result.holds;
     results.push(result);
   }
@@ -177,12 +186,15 @@ export function* executeWrite(
     return { results, firstRevision: NO_REVISION, maxRevision: newest };
   }
   const results: OpResult[] = [];
-  for (const count of stamp.requests) {
+  for (let i = 0, commits = 0; i < stamp.requests.length; i++) {
+    const count = stamp.requests[i] as number;
+    const isCommit = stamp.commits?.[commits] === i;
+    commits += Number(isCommit);
     buffer.beginCommit?.(revision);
     if (count > STEP_ITEMS) {
       yield* executeRequest(count, ops, buffer, revision, results);
     } else {
-      executeUpTo(results.length + count, ops, buffer, revision, results, true);
+      executeUpTo(results.length + count, ops, buffer, revision, results, true, isCommit);
     }
     newest = revision;
     revision = revisionAfter(revision);

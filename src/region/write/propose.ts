@@ -165,6 +165,16 @@ function answerAll(requests: readonly WriteRequest[], outcome: WriteOutcome): vo
 
 const hasId = ({ header }: WriteRequest): boolean => header.writeId !== undefined;
 
+function positionsOfCommits(requests: readonly WriteRequest[]): number[] | undefined {
+  let positions: number[] | undefined;
+  for (let i = 0; i < requests.length; i++) {
+    if (requests[i]?.header.isCommit === true) {
+      (positions ??= []).push(i);
+    }
+  }
+  return positions;
+}
+
 const withOpsOf = (ops: readonly WriteOp[], request: WriteRequest): readonly WriteOp[] =>
   request.ops.reduce(withItem, ops);
 
@@ -178,6 +188,7 @@ export function commandOf(
   const ops = requests.reduce(withOpsOf, NO_ITEMS);
   const counts = requests.map((r) => r.ops.length);
   const ids = requests.some(hasId) ? requests.map(({ header }) => header.writeId ?? 0) : undefined;
+  const commits = ids && positionsOfCommits(requests);
   if (requests[0]?.ts !== undefined) {
     const timestamps = requests.map(({ ts }) => ts as bigint);
     const { dropsOldValues, defersOutcomes, unreadThroughTs } = savings ?? {};
@@ -193,12 +204,13 @@ export function commandOf(
         defersOutcomes,
         unreadThroughTs,
         ids,
+        commits,
       },
     };
   }
   return stamp === undefined
     ? { type: 'write', epoch, ops }
-    : { type: 'write', epoch, ops, stamp: { nowMs: stamp.nowMs, requests: counts, ids } };
+    : { type: 'write', epoch, ops, stamp: { nowMs: stamp.nowMs, requests: counts, ids, commits } };
 }
 
 function savingsOf(ctx: Replica['ctx']): Savings {

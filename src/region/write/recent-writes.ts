@@ -8,7 +8,7 @@ import { BoundedQueue } from '../../base/bounded-queue.ts';
 import { copyBytes } from '../../base/bytes.ts';
 import { type KeyRange, rangeContains } from '../../base/key-range.ts';
 import { MIB } from '../../base/units.ts';
-import type { WriteCommand, WriteOp } from '../../codec/command.ts';
+import type { WriteCommand, WriteOp, WriteStamp } from '../../codec/command.ts';
 import type { DataValue } from '../../codec/data-value.ts';
 import type { Clock } from '../../env/clock.ts';
 import { revisionAfter, revisionBits } from '../../meta/revision.ts';
@@ -70,6 +70,13 @@ function tookEffect(results: readonly OpResult[], first: number): boolean {
     result = results[++at];
   }
   return result?.type === 'compared' ? result.swapped : result?.type === 'done' || result?.type === 'adjusted';
+}
+
+/** Returns the ids of the transactions that an executed entry has committed. */
+export function committedIds({ requests, ids, commits }: WriteStamp, { results }: WriteResult): number[] {
+  let first = 0;
+  const firsts = requests.map((count) => (first += count) - count);
+  return (commits ?? []).filter((i) => tookEffect(results, firsts[i] as number)).map((i) => ids?.[i] as number);
 }
 
 export class RecentWrites {

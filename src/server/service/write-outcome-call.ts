@@ -4,12 +4,15 @@ import type { Handler } from './call.ts';
 import { entryOf } from './data-calls.ts';
 import { headerOf, NO_CONTEXT } from './request-context.ts';
 import { failWith } from './wire-access.ts';
+import { COMMIT_IDS_KEPT_MS, findCommitId } from '../../storage/commit-ids.ts';
+import { withSnapshot } from '../../storage/pages.ts';
+import type { StoredCommit } from '../../gen/braid/data/v1/data.ts';
 
 /** A search visits every table of the store's memory, and the snapshots that it has installed. */
 const SEARCH_US = 100;
 
-export const writeOutcome: Handler<'BraidWriteOutcome'> = ({ backend }, request, call, respond, fail) => {
-  const { context = NO_CONTEXT, key, writeId, sentVersion } = request;
+export const writeOutcome: Handler<'BraidWriteOutcome'> = ({ backend, access }, request, call, respond, fail) => {
+  const { context = NO_CONTEXT, key, writeId, sentVersion, storedCommit } = request;
   const { writeTokens, recentWrites } = backend;
   const { replicaRead } = context;
   const header = headerOf(context, call.nowMs, call.timeoutMs);
@@ -22,7 +25,7 @@ export const writeOutcome: Handler<'BraidWriteOutcome'> = ({ backend }, request,
   const read = (awaitsLog: boolean, allowed: () => void): void =>
     backend.read({
       header,
-      keys: [key],
+      keys: [storedCommit?.regionStart ?? key],
       replicaRead,
       awaitsLog,
       ignoresMaintenance: true,
@@ -41,10 +44,19 @@ export const writeOutcome: Handler<'BraidWriteOutcome'> = ({ backend }, request,
     };
     respond({ error: '', applied, completeForMs: Math.floor(recentWrites.completeForMs(key)) });
   };
+  const searchStored = ({ regionStart, afterRevision }: StoredCommit): void => {
+    withSnapshot(call.engine, (view) => findCommitId(view, regionStart, BigInt(afterRevision), writeId)).then(
+      (revision) => {
+        const applied = revision === undefined ? undefined : { revision: String(revision), count: 0 };
+        respond({ error: '', applied, completeForMs: COMMIT_IDS_KEPT_MS });
+      },
+      (failure: unknown) => fail(access.readFailure(failure), ''),
+    );
+  };
   if (replicaRead) {
     read(false, search);
   } else {
     writeTokens.bar(writeId);
-    read(true, () => read(false, search));
+    read(true, () => read(false, storedCommit === undefined ? search : () => searchStored(storedCommit)));
   }
 };

@@ -11,7 +11,7 @@ import type { TimerId } from '../../env/clock.ts';
 import { EngineClosedError, type WriteBatch } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
 import type { StoreContext, Workers } from '../../region/context.ts';
-import { deleteInJob } from '../../region/jobs/engine-steps.ts';
+import { deleteInJob, writeBatch } from '../../region/jobs/engine-steps.ts';
 import type { StagedSnapshot } from '../../region/messages.ts';
 import { installRegion, recordInstall, stagingOf } from '../../region/snapshot/install.ts';
 import { SnapshotInbox, type SnapshotReceiver } from '../../region/snapshot/receive.ts';
@@ -27,6 +27,7 @@ import { estimateLogBytes } from '../../storage/raft-log.ts';
 import { discardStagingArea, stagingAreas, stagingRecords } from '../../storage/region-records.ts';
 import { StateIndex } from '../../storage/state-index.ts';
 import { yielding } from '../../region/jobs/yielding.ts';
+import { COMMIT_IDS_KEPT_MS, CommitIdSweeper } from '../../storage/commit-ids.ts';
 
 /** How often generated snapshots nobody took are aged, and the age at which they are closed. */
 const SNAPSHOT_SWEEP_MS = 30_000;
@@ -64,6 +65,9 @@ export class StoreWorkers implements Workers {
   readonly #installedBytes = new Map<RegionId, number>();
   /** Where forgotten history may lie that no job knows of. */
   readonly #unswept: KeyRange[] = [FULL_RANGE];
+  readonly #commitIds = new CommitIdSweeper();
+  /** The monotonic time at which the commit ids are swept next. It is Infinity during a sweep. */
+  #commitIdsDueMs = 0;
   #sweepTimer: TimerId | undefined;
   #isStopped = false;
   /** Snapshots generated here and waiting to be sent. */
@@ -296,6 +300,22 @@ export class StoreWorkers implements Workers {
     }
   }
 
+  #sweepCommitIds(): void {
+    const { engine, clock, cluster } = this.#ctx;
+    if (clock.monoMs() >= this.#commitIdsDueMs) {
+      this.#commitIdsDueMs = Infinity;
+      this.#discards.push(async () => {
+        await this.#commitIds.sweep(engine, cluster.nowMs() ?? 0, async (batch) => {
+          if (batch.count > 0) {
+            await writeBatch(this.#ctx, batch);
+          }
+          await this.#discards.giveWay();
+        });
+        this.#commitIdsDueMs = clock.monoMs() + COMMIT_IDS_KEPT_MS;
+      });
+    }
+  }
+
   #armSweep(): void {
     this.#sweepTimer = this.#ctx.clock.setTimer(
       SNAPSHOT_SWEEP_MS,
@@ -303,6 +323,7 @@ export class StoreWorkers implements Workers {
         if (!this.#isStopped) {
           this.snapshots.sweep();
           this.#sweepHistory();
+          this.#sweepCommitIds();
           if (this.#ctx.meta.overlapping(FULL_RANGE).every(({ versioning }) => versioning === undefined)) {
             this.#states.forgetChanges();
           }

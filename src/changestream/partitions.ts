@@ -9,6 +9,7 @@ import { type Child, childrenIn, findBeginning, type LayoutContext } from './lay
 import { throughTs as wholeTsOf } from './position.ts';
 import { areUnchanged, outside } from './recovery.ts';
 import type { ChangeSource, Partition, PartitionStart, StreamInfo } from './source.ts';
+import { isArchiveStream } from '../meta/archive.ts';
 
 const partitionOf = (part: HistoryPart): Partition => ({
   token: tokenOf(part),
@@ -26,12 +27,18 @@ const startOf = (child: Child): PartitionStart => ({
 /** Stores hear of a stream with their next report; whoever needs it at once asks its regions to record. */
 export const layoutOf = (
   access: HistoryAccess,
-  { range, values }: StreamInfo,
+  { name, range, values }: StreamInfo,
   signal?: AbortSignal,
 ): LayoutContext => ({
   access,
   range,
-  terms: { range, keepsPrevious: values === 'old+new', retentionMs: STREAM_GRACE_MS, forMs: STREAM_GRACE_MS },
+  terms: {
+    range,
+    keepsPrevious: values === 'old+new',
+    retentionMs: STREAM_GRACE_MS,
+    forMs: STREAM_GRACE_MS,
+    isArchive: isArchiveStream(name) || undefined,
+  },
   signal,
 });
 

@@ -10,7 +10,15 @@ import { earlierTs, laterTs } from '../meta/timestamp.ts';
 import { behind, type ChangePosition, clip, type RawChange } from './change.ts';
 import { Connection, type StateListener } from './connection.ts';
 import { type Goal, Goals } from './goals.ts';
-import { type Closing, type HistoryAccess, nameOf, type PageOptions, type ReplyOfType, tokenOf } from './history.ts';
+import {
+  type CaptureTerms,
+  type Closing,
+  type HistoryAccess,
+  nameOf,
+  type PageOptions,
+  type ReplyOfType,
+  tokenOf,
+} from './history.ts';
 import { regionKeys, type Walk } from './lanes.ts';
 import {
   type Beginning,
@@ -44,6 +52,7 @@ export interface WatchOptions {
   readonly range: KeyRange;
   readonly start: WatchStart;
   readonly keepsPrevious: boolean;
+  readonly isArchive?: true;
   readonly signal: AbortSignal | undefined;
   readonly onState?: StateListener | undefined;
   /** A busy part is read only this often, in large pages, unless the reader waits for a mark or a revision. */
@@ -54,6 +63,8 @@ export interface WatchedChange {
   /** Shared with other watches. */
   readonly change: RawChange;
   readonly token: string;
+  /** The keys of the part of the history that has the change. */
+  readonly partRange: KeyRange;
 }
 
 interface Reading extends Reached {
@@ -94,7 +105,7 @@ const expectedOf = ({ parents, ...part }: Child): Expected => ({ ...part, missin
 
 export class RawWatch {
   readonly #walk: Walk;
-  readonly #keepsPrevious: boolean;
+  readonly #terms: Pick<CaptureTerms, 'range' | 'keepsPrevious' | 'isArchive'>;
   readonly #pauseMs: number;
   readonly #paused: Set<Reading> = new Set();
   #hasPauseTimer = false;
@@ -122,7 +133,7 @@ export class RawWatch {
   /** Resolves when every region of the range records its changes: whatever is written from then on is seen. */
   readonly ready: Promise<void>;
 
-  constructor({ access, range, start, keepsPrevious, signal, onState, pauseMs = 0 }: WatchOptions) {
+  constructor({ access, range, start, keepsPrevious, isArchive, signal, onState, pauseMs = 0 }: WatchOptions) {
     this.connection = new Connection(access.clock, (state, cause) => {
       try {
         onState?.(state, cause);
@@ -131,7 +142,7 @@ export class RawWatch {
       }
     });
     this.#walk = { access, range, signal: this.#stopped.signal };
-    this.#keepsPrevious = keepsPrevious;
+    this.#terms = { range, keepsPrevious, ...(isArchive && { isArchive }) };
     this.#pauseMs = pauseMs;
     this.#forgetSignal =
       signal === undefined ? undefined : onAbort(signal, () => this.fail(access.error('aborted', signal.reason)));
@@ -269,7 +280,7 @@ export class RawWatch {
     const { retentionMs, forMs } = this.#pace;
     return {
       ...this.#walk,
-      terms: { range: this.#walk.range, keepsPrevious: this.#keepsPrevious, retentionMs, forMs },
+      terms: { ...this.#terms, retentionMs, forMs },
     };
   }
 
@@ -465,7 +476,7 @@ export class RawWatch {
       }
       this.#queue(fetched);
       if (seen !== undefined && scanned !== undefined) {
-        return { token: part.token, change: seen };
+        return { token: part.token, partRange: part, change: seen };
       }
     }
     return undefined;

@@ -125,12 +125,18 @@ const VERSIONING_FIELDS = 3;
 
 /** @param next a further field, which came with the same feature level as `usesBlocks` */
 function packWish(
-  { keepsPrevious, retentionMs, untilMs, usesBlocks, keepsCommitTs }: CaptureWish,
+  { keepsPrevious, retentionMs, untilMs, usesBlocks, keepsCommitTs, watchedUntilMs }: CaptureWish,
   next: unknown,
 ): unknown[] {
   const fields = [keepsPrevious, retentionMs, untilMs];
   if (keepsCommitTs) {
-    return [...fields, usesBlocks === true, next ?? null, true];
+    return [
+      ...fields,
+      usesBlocks === true,
+      next ?? null,
+      true,
+      ...(watchedUntilMs === undefined ? [] : [watchedUntilMs]),
+    ];
   }
   if (next !== undefined) {
     return [...fields, usesBlocks === true, next];
@@ -145,12 +151,14 @@ const unpackWish = ([
   usesBlocks,
   ,
   keepsCommitTs,
+  watchedUntilMs,
 ]: readonly unknown[]): CaptureWish => ({
   keepsPrevious: keepsPrevious === true,
   retentionMs: fieldInt(retentionMs, 'retention'),
   untilMs: fieldInt(untilMs, 'time'),
   ...(usesBlocks === true && { usesBlocks }),
   ...(keepsCommitTs === true && { keepsCommitTs }),
+  ...(typeof watchedUntilMs === 'number' && { watchedUntilMs }),
 });
 
 const packCapture = (capture: Capture): unknown[] => [capture.openTs, ...packWish(capture, capture.rangeRecords)];
@@ -692,18 +700,19 @@ export function encodeRaftCommand(command: RaftCommand): Uint8Array {
       dropsOldValues = false,
       ids = null,
       defersOutcomes = false,
-      unreadThroughTs,
+      unreadThroughTs = null,
+      commits,
     } = command.stamp;
     // The optional fields end with the last one that is set.
-    const last = [dropsOldValues, ids, defersOutcomes, unreadThroughTs];
+    const last = [dropsOldValues, ids, defersOutcomes, unreadThroughTs, commits];
     last.length = last.findLastIndex(Boolean) + 1;
     return encodeRecord(VERSION_VERSIONED_WRITE, fields.concat([nowMs, packRequests(command.stamp), timestamps], last));
   }
   if (command.stamp === undefined) {
     return encodeRecord(version, fields);
   }
-  const { nowMs, ids } = command.stamp;
-  return encodeRecord(version, [...fields, nowMs, packRequests(command.stamp), ...(ids === undefined ? [] : [ids])]);
+  const { nowMs, ids, commits } = command.stamp;
+  return encodeRecord(version, [...fields, nowMs, packRequests(command.stamp), ...[ids, commits].filter(Boolean)]);
 }
 
 /** Whether the command cannot be said in format 1. */
@@ -740,6 +749,10 @@ function unpackStamp(version: number, f: readonly unknown[], ops: number): Write
   const requests = unpackRequests(f[5], ops);
   const ids = unpackIds(version < VERSION_VERSIONED_WRITE ? f[6] : f[8], requests.length);
   const stamp: Writable<WriteStamp> = { nowMs: fieldInt(f[4], 'time'), requests, ...ids };
+  const commits = version < VERSION_VERSIONED_WRITE ? f[7] : f[11];
+  if (Array.isArray(commits)) {
+    stamp.commits = commits.map((position) => fieldInt(position, 'position of a commit'));
+  }
   if (version < VERSION_VERSIONED_WRITE) {
     return stamp;
   }
@@ -753,7 +766,7 @@ function unpackStamp(version: number, f: readonly unknown[], ops: number): Write
   if (f[9] === true) {
     stamp.defersOutcomes = true;
   }
-  if (f[10] !== undefined) {
+  if ((f[10] ?? null) !== null) {
     stamp.unreadThroughTs = fieldTs(f[10], 'timestamp');
   }
   stamp.timestamps = timestamps;

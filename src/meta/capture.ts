@@ -1,6 +1,6 @@
 /** The recording of a region's changes, part of its descriptor while it is on. */
 import type { KeyRange } from '../base/key-range.ts';
-import { COMMIT_TS_LEVEL } from './feature-level.ts';
+import { COMMIT_TS_LEVEL, ONE_REGION_LEVEL } from './feature-level.ts';
 
 export interface Capture {
   /** Commit timestamp at which the open part of the history began; with the region's start key it names that part. */
@@ -15,6 +15,8 @@ export interface Capture {
   readonly usesBlocks?: true;
   /** The changes of a versioned region are recorded with their commit timestamps. The leader decides this too. */
   readonly keepsCommitTs?: true;
+  /** After this cluster time, only archives read the changes. The default is the end of the recording. */
+  readonly watchedUntilMs?: number;
   /** The number of records that list the recorded ranges of the open part. Without it, all keys are recorded. */
   readonly rangeRecords?: number;
 }
@@ -52,6 +54,13 @@ export interface ListedPart extends HistoryPart {
   readonly parents: readonly string[];
 }
 
+/** Returns the cluster time until which a reader needs the commit timestamps of all transactions, or 0 if none ever did. */
+export const watchedUntilOf = (wish: CaptureWish | undefined): number =>
+  wish === undefined ? 0 : (wish.watchedUntilMs ?? (wish.untilMs || Number.MAX_SAFE_INTEGER));
+
+export const forArchive = (wish: CaptureWish, featureLevel: number): CaptureWish =>
+  featureLevel < ONE_REGION_LEVEL ? wish : { ...wish, watchedUntilMs: 0 };
+
 /** The capture that serves both wishes. */
 export const unionOf = (a: CaptureWish, b: CaptureWish): CaptureWish => ({
   keepsPrevious: a.keepsPrevious || b.keepsPrevious,
@@ -59,6 +68,9 @@ export const unionOf = (a: CaptureWish, b: CaptureWish): CaptureWish => ({
   untilMs: a.untilMs === 0 || b.untilMs === 0 ? 0 : Math.max(a.untilMs, b.untilMs),
   ...((a.usesBlocks ?? b.usesBlocks) && { usesBlocks: true }),
   ...((a.keepsCommitTs ?? b.keepsCommitTs) && { keepsCommitTs: true }),
+  ...((a.watchedUntilMs ?? b.watchedUntilMs) !== undefined && {
+    watchedUntilMs: Math.max(watchedUntilOf(a), watchedUntilOf(b)),
+  }),
 });
 
 /** What a stream asks of the regions in its range. */
@@ -67,6 +79,7 @@ export interface StreamOrder {
   readonly keepsPrevious: boolean;
   /** Changes stay so long: its retention, or longer for a consumer that is behind. */
   readonly keepsMs: number;
+  readonly isArchive?: true;
 }
 
 /** What the placement service tells every store about history. */

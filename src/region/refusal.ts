@@ -171,3 +171,7 @@ export function epochNotMatchOf(
     ...[...others].filter((one): one is Region => one !== undefined && one.id !== region.id),
   ]);
 }
+
+/** These refuse a commit without timestamps. Its handler recognizes them, and tells the client to continue with timestamps. */
+export const WATCHED: RegionError = { type: 'message', message: 'a watch needs the commit timestamp' };
+export const LOCKED: RegionError = { type: 'message', message: 'a key is locked' };

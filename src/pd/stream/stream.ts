@@ -1,6 +1,7 @@
 /** Streams: ranges whose changes are kept while nobody listens, and the pins of consumers that are behind. */
 import type { KeyRange } from '../../base/key-range.ts';
 import type { StreamOrder } from '../../meta/capture.ts';
+import { isArchiveStream } from '../../meta/archive.ts';
 
 export const STREAM_VALUES = ['keys', 'new', 'old+new'] as const;
 /** A consumer that was not heard of for so long holds nothing back. */
@@ -62,6 +63,7 @@ export function orderOf(stream: Stream, nowMs: number): StreamOrder {
     range: stream.range,
     keepsPrevious: stream.values === 'old+new',
     keepsMs: Math.ceil(Math.min(wantedMs, stream.retentionMaxMs)),
+    ...(isArchiveStream(stream.name) && { isArchive: true }),
   };
 }
 

@@ -11,7 +11,7 @@ import { MIB } from '../../base/units.ts';
 import type { WriteCommand, WriteOp } from '../../codec/command.ts';
 import type { RegionError } from '../../codec/region-error.ts';
 import type { NeededRecord } from '../../env/engine.ts';
-import { isPartial } from '../../meta/capture.ts';
+import { isPartial, watchedUntilOf } from '../../meta/capture.ts';
 import type { Region } from '../../meta/region.ts';
 import type { Entry } from '../../raft/types.ts';
 import { CommandKeys } from '../../storage/command-keys.ts';
@@ -26,6 +26,9 @@ import { checkOpsInRegion, deletedRanges } from '../write/operations.ts';
 import { checkEpochAtApply } from './admin-commands.ts';
 import { isSmallTransaction, keysRead, NO_KEYS } from './keys-read.ts';
 import type { Pipeline } from './pipeline.ts';
+import { commitIdsRecord } from '../../storage/commit-ids.ts';
+import { staleCommand } from '../refusal.ts';
+import { committedIds } from '../write/recent-writes.ts';
 
 /** An entry that replaces more is a large write. A region also waits for the disk when its unwritten entries have read more. */
 const REPLACED_BYTES_MAX: number = 2 * MIB;
@@ -56,7 +59,13 @@ export type WaitReason =
 
 /** Returns the error with which all replicas refuse a write, because the region has changed since it was proposed. */
 export const checkWrite = (command: WriteCommand, region: Region): RegionError | undefined =>
-  checkEpochAtApply(command, region) ?? checkOpsInRegion(command.ops, region);
+  checkEpochAtApply(command, region) ?? checkOpsInRegion(command.ops, region) ?? checkCommits(command, region);
+
+/** A watch may have begun after the leader admitted a commit, and must not receive a transaction without its commit timestamp. */
+const checkCommits = ({ stamp }: WriteCommand, { capture, versioning }: Region): RegionError | undefined =>
+  stamp?.commits !== undefined && versioning === undefined && watchedUntilOf(capture) > stamp.nowMs
+    ? staleCommand()
+    : undefined;
 
 export function writeOf(entry: Entry, command: WriteCommand): Write {
   return { entry, command, keys: NO_KEYS, commandKeys: undefined, replaced: undefined };
@@ -145,7 +154,12 @@ export function startWrite(executor: WriteExecutor, { command, commandKeys, repl
   return executeObserved(executor, command, writes, applyState.maxRevision);
 }
 
-export function finishWrite({ ctx, pipeline }: WriteExecutor, write: Write, result: WriteResult): EntryOutcome {
+export function finishWrite({ ctx, region, pipeline }: WriteExecutor, write: Write, result: WriteResult): EntryOutcome {
+  const { stamp } = write.command;
+  const ids = stamp?.commits === undefined ? NO_ITEMS : committedIds(stamp, result);
+  if (ids.length > 0) {
+    pipeline.writes.addRecord(commitIdsRecord(region.range.start, result.firstRevision, ids));
+  }
   pipeline.writes.replaced = undefined;
   pipeline.writes.commandKeys = undefined;
   pipeline.advance(write.entry, result.maxRevision);

@@ -18,7 +18,7 @@
  */
 import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
 import type { AdminCommand } from '../../codec/command.ts';
-import { type CaptureWish, isPartial, lacksCommitTs, unionOf } from '../../meta/capture.ts';
+import { type CaptureWish, isPartial, lacksCommitTs, unionOf, watchedUntilOf } from '../../meta/capture.ts';
 import {
   COMMIT_TS_LEVEL,
   HISTORY_BLOCK_LEVEL,
@@ -112,10 +112,14 @@ export function captureForStreams(replica: Replica, orders: ToldOrders): void {
 }
 
 function serves(now: CaptureWish, wanted: CaptureWish, nowMs: number): boolean {
-  const isLongEnough =
-    now.untilMs === wanted.untilMs ||
-    (wanted.untilMs !== 0 && wanted.untilMs - now.untilMs < WORTH_RENEWING * (wanted.untilMs - nowMs));
-  return isLongEnough && now.keepsPrevious === wanted.keepsPrevious && now.retentionMs === wanted.retentionMs;
+  const lasts = (untilMs: number, wantedMs: number): boolean =>
+    untilMs === wantedMs || (wantedMs !== 0 && wantedMs - untilMs < WORTH_RENEWING * (wantedMs - nowMs));
+  return (
+    lasts(now.untilMs, wanted.untilMs) &&
+    lasts(watchedUntilOf(now), watchedUntilOf(wanted)) &&
+    now.keepsPrevious === wanted.keepsPrevious &&
+    now.retentionMs === wanted.retentionMs
+  );
 }
 
 /** The region is recorded in another way from now on. */

@@ -18,7 +18,7 @@ import type { WriteOp } from '../../codec/command.ts';
 import type { RegionError } from '../../codec/region-error.ts';
 import type { LockInfo } from '../../meta/txn.ts';
 import type { ReadRequest, WriteOutcome, WriteRequest } from '../messages.ts';
-import { serverIsBusy } from '../refusal.ts';
+import { LOCKED, serverIsBusy } from '../refusal.ts';
 import type { Replica } from '../replica.ts';
 import { keysOfOp } from '../write/operations.ts';
 import { describeLock, holdUntilMs } from './lock-waits.ts';
@@ -26,6 +26,7 @@ import { withRangesAsReads } from './scanned-ranges.ts';
 import { type Queued, txnOf, type TxnState } from './state.ts';
 import { hasOpenItems, noteUse } from './use.ts';
 import { type Message, MsgType } from '../../raft/types.ts';
+import { isWatched } from '../changes/outdated.ts';
 
 const OPEN_ITEMS_MAX = 20_000;
 
@@ -68,7 +69,9 @@ export function enqueueWrite(replica: Replica, admitted: WriteRequest): void {
     request.respond({ type: 'refused', error: serverIsBusy(`region ${replica.regionId} has too many writes waiting`) });
     return;
   }
-  if (first?.type === 'txn' && first.command.type !== 'forget-keys') {
+  // A commit without timestamps needs a versioned region only for the commit timestamp that watchers receive.
+  const isWatchedCommit = request.header.isCommit === true && isWatched(replica.ctx.cluster.history, replica.region);
+  if (isWatchedCommit || (first?.type === 'txn' && first.command.type !== 'forget-keys')) {
     noteUse(replica);
   }
   const keys = ops.some(deletesRange) ? undefined : keyTextsOf(ops);
@@ -148,6 +151,11 @@ export function answerQueued(replica: Replica, item: Queued, request: WriteReque
   const [op] = request.ops;
   const result = outcome.type === 'ok' ? outcome.results[0] : undefined;
   settle(replica, item);
+  if (result?.type === 'locked' && request.header.isCommit === true) {
+    // Only the protocol with timestamps knows which locks are conflicts.
+    request.respond({ type: 'refused', error: LOCKED });
+    return;
+  }
   if (result?.type === 'locked') {
     retryAfterLock(replica, request, result.locks);
     return;

@@ -8,7 +8,7 @@ import { DATA_CHECKS } from '../epoch.ts';
 import { opProblem } from '../log/gate.ts';
 import { refusedWrite } from '../maintenance/gate.ts';
 import { refusedForRoom } from '../maintenance/room.ts';
-import { entryTooLarge, mergingMode, messageOnly, serverIsBusy, staleCommand } from '../refusal.ts';
+import { entryTooLarge, mergingMode, messageOnly, serverIsBusy, staleCommand, WATCHED } from '../refusal.ts';
 import type { Replica } from '../replica.ts';
 import { checkOpsInRegion, opsBytes, singleValueBytes } from './operations.ts';
 import { isVersionedFor } from '../../meta/versioning.ts';
@@ -16,6 +16,7 @@ import { holdsWrites } from '../merge/close-gap.ts';
 import { READER_CLAIM_LEVEL } from '../../meta/feature-level.ts';
 import type { StoreContext } from '../context.ts';
 import type { RequestHeader, WriteRequest } from '../messages.ts';
+import { isWatched } from '../changes/outdated.ts';
 
 /** Call this after `headerObstacle` has found nothing. */
 export const writeObstacle = (replica: Replica, request: WriteRequest): Obstacle | undefined =>
@@ -77,7 +78,7 @@ function contentObstacle({ ctx, region }: Replica, ops: readonly WriteOp[]): Obs
 }
 
 /** Checks whether the region accepts these operations at the moment. */
-function stateObstacle(replica: Replica, { ops, noSpace }: WriteRequest): Obstacle | undefined {
+function stateObstacle(replica: Replica, { header, ops, noSpace }: WriteRequest): Obstacle | undefined {
   const { ctx, region } = replica;
   if (region.capture !== undefined && ctx.cluster.awaitsTime()) {
     // An entry without a timestamp would be below watermarks that readers have already received.
@@ -87,6 +88,9 @@ function stateObstacle(replica: Replica, { ops, noSpace }: WriteRequest): Obstac
   if (error !== undefined) {
     const isTemporary = error.type === 'maintenance' && error.code !== 'MaintenanceDraining';
     return isTemporary ? { error, waitsFor: 'resting' } : { error };
+  }
+  if (header.isCommit === true && region.versioning === undefined && isWatched(ctx.cluster.history, region)) {
+    return { error: WATCHED };
   }
   if (holdsWrites(replica.merge, ctx.clock)) {
     return { error: mergingMode(region.id), waitsFor: 'merging' };

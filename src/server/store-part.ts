@@ -99,9 +99,9 @@ export class StorePart implements LivingStore {
       keySizeMaxBytes: config.raftstore.keySizeMaxBytes,
       onDamage: (error) => disk.failed(error.message, error),
     };
-    const txn = new TxnAccess({ ...options, onAnswer: (request, response) => txnMetrics.count(request, response) });
+    const txn = new TxnAccess({ ...options, onAnswer: (...answer) => txnMetrics.count(...answer) });
     const served = { ...options, engine, callers, txn, history: store, redirector: this.#redirector, metrics };
-    this.calls = new CallRunner({ ...served, deletions });
+    this.calls = new CallRunner({ ...served, deletions, txnMetrics });
     this.streams = new StoreStreams(served, this.calls);
   }
 

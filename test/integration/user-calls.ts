@@ -87,6 +87,8 @@ export const METHOD_NEEDS: ReadonlyMap<string, Need> = new Map(
 export const COMMAND_NEEDS: Readonly<Record<string, Need>> = {
   Empty: 'open',
   BraidCount: 'read',
+  BraidTxnRead: 'read',
+  BraidTxnCommit: 'write',
   BraidWriteOutcome: 'write',
   BraidLock: 'write',
 };

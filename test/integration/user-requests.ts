@@ -3,7 +3,15 @@ import { readFileSync } from 'node:fs';
 import { inspect } from 'node:util';
 import { utf8 } from '../../src/base/bytes.ts';
 import type { Channel } from '../../src/env/net.ts';
-import { CountRequest, LockRequest, WriteOutcomeRequest, WriteOp } from '../../src/gen/braid/data/v1/data.ts';
+import {
+  Check,
+  CountRequest,
+  LockRequest,
+  TxnCommitRequest,
+  TxnReadRequest,
+  WriteOutcomeRequest,
+  WriteOp,
+} from '../../src/gen/braid/data/v1/data.ts';
 import { KvPair, Mutation } from '../../src/gen/kvrpcpb.ts';
 import { openStream } from '../../src/rpc/call.ts';
 import type { Method } from '../../src/rpc/method.ts';
@@ -50,6 +58,8 @@ export function keyFields(start: string, end: string): Fields[] {
     { pairs: each(KvPair) },
     { mutations: each(Mutation) },
     { ops: each(WriteOp) },
+    { keysWithoutValues: keys },
+    { checks: each(Check) },
   ];
 }
 
@@ -58,6 +68,8 @@ export const BATCHED: string = readFileSync(new URL('../../proto/tikvpb.proto', 
 export const REQUESTS: Record<string, unknown> = {
   BraidCount: CountRequest,
   BraidLock: LockRequest,
+  BraidTxnRead: TxnReadRequest,
+  BraidTxnCommit: TxnCommitRequest,
   BraidWriteOutcome: WriteOutcomeRequest,
   DataScan: dataMethods.scan.request,
 };

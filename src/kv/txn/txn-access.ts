@@ -26,6 +26,7 @@ import type {
   TxnRequest,
   TxnResponse,
   Validate,
+  VersioningState,
 } from '../../codec/txn-request.ts';
 import {
   COMMIT_TS_LEVEL,
@@ -36,7 +37,7 @@ import {
 } from '../../meta/feature-level.ts';
 import type { Region } from '../../meta/region.ts';
 import { laterTs } from '../../meta/timestamp.ts';
-import { type KeyError, LATEST_TS, type LockInfo } from '../../meta/txn.ts';
+import { type KeyError, LATEST_TS, type LockInfo, RECENT_USE_MS } from '../../meta/txn.ts';
 import {
   isFullyVersioned,
   isVersionedFor,
@@ -63,6 +64,9 @@ import type { RegionRefusal, TxnAccessOptions, TxnBackend } from './txn-backend.
 import { runTimed } from './expiry.ts';
 import { ttlProblem } from '../../region/log/limits.ts';
 import { MissingValueError } from './plain-reads.ts';
+import { keepsOldValues } from '../../region/maintenance/room.ts';
+import { hasCommitSince } from '../../storage/commit-ids.ts';
+import { withSnapshot } from '../../storage/pages.ts';
 
 const KEYS_PER_COMMAND = 256;
 
@@ -117,6 +121,8 @@ const addEntryBytes = (sum: number, { key, found }: EntryAt): number => sum + ke
 
 const hasExpiry = ({ found }: EntryAt): boolean => found !== undefined && found.expireAtMs !== 0;
 
+const isOptional = (request: TxnRequest): boolean => request.type === 'get' && request.isOptional === true;
+
 const readerOf = (request: TxnRequest): VersionReader | undefined =>
   request.type === 'versioning' ? request.reader : undefined;
 
@@ -160,7 +166,7 @@ export class TxnAccess implements TxnBackend {
     const ofCall = { identity, engine, clock, backend, cluster, enableTtl, keySizeMaxBytes, onDamage };
     try {
       const response = await new TxnCall(ofCall, this.#lines).serve(header, request, options);
-      onAnswer?.(request, response);
+      onAnswer?.(request, response, options);
       return response as TxnResponse<Request>;
     } catch (failure) {
       return { type: 'refused', error: readErrorOf(this.#options, failure) };
@@ -200,19 +206,30 @@ class TxnCall {
         }
         if (!request.enables) {
           return whenPermitted(this.#options.backend, { header: asked, keys: [] }, (region) =>
-            Promise.resolve(stateOf(region)),
+            this.#useOf(region, request.withinMs),
           );
         }
         break;
       default:
     }
     const known = this.#options.backend.regionById(asked.regionId);
+    if (isOptional(request) && known?.epoch.version === asked.epoch.version && !keepsOldValues(known)) {
+      return failed({ type: 'too-early', sinceTs: LATEST_TS });
+    }
     const isPlain =
       known?.epoch.version === asked.epoch.version && !canServe(known.versioning, request, options.isStrict);
     return (
       this.#refusalOf(request) ??
       (isPlain ? this.#startAndServe(asked, request, options, known) : this.#serveVersioned(asked, request, options))
     );
+  }
+
+  /** A backup must be consistent if transactions use its regions, also if they need no versions. */
+  async #useOf(region: Region, withinMs: number = RECENT_USE_MS): Promise<VersioningState> {
+    const { engine, cluster } = this.#options;
+    const sinceMs = (cluster.passedMs() ?? 0) - withinMs;
+    const isUsed = await withSnapshot(engine, (view) => hasCommitSince(view, region.range, sinceMs));
+    return isUsed ? { type: 'versioning-state', range: region.range, isVersioned: true } : stateOf(region);
   }
 
   async #startAndServe(
@@ -339,7 +356,7 @@ class TxnCall {
     const keys = request.type === 'scan' ? NO_ITEMS : request.keys;
     const ranges = request.type === 'get' ? NO_ITEMS : request.type === 'scan' ? [request.range] : request.ranges;
     const ts = request.type === 'validate' ? (request.readTs ?? request.startTs) : request.ts;
-    const permit = { header, keys, isPointRead: ranges.length === 0, isTransactional: true, hasWaited };
+    const permit = { header, keys, isPointRead: ranges.length === 0, isTransactional: !isOptional(request), hasWaited };
     return whenPermitted<TxnResponse>(this.#options.backend, permit, async (region) => {
       const { versioning } = region;
       if (versioning === undefined || !canServe(versioning, request, isStrict)) {

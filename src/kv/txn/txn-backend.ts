@@ -57,7 +57,7 @@ export interface TxnAccessOptions {
   readonly enableTtl: boolean;
   readonly keySizeMaxBytes: number;
   /** Called for every request that is not refused with a region error, so that its outcome can be counted. */
-  readonly onAnswer?: (request: TxnRequest, response: TxnResponse) => void;
+  readonly onAnswer?: (request: TxnRequest, response: TxnResponse, options: TxnCallOptions) => void;
   /** Called when the disk has returned corrupt data. The store must stop serving it. */
   readonly onDamage: (error: CorruptionError) => void;
 }

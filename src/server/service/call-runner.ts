@@ -38,7 +38,7 @@ const KEEP_ALIVE_US_MAX: number = 2 * SLICE_US;
 
 const SDK_CONTEXT: Context = { ...NO_CONTEXT, requestSource: SELF_ROUTING_SOURCE };
 
-export interface CallRunnerOptions extends KvOptions, Pick<CallStore, 'txn' | 'history'> {
+export interface CallRunnerOptions extends KvOptions, Pick<CallStore, 'txn' | 'txnMetrics' | 'history'> {
   readonly redirector: Pick<Redirector, 'serves' | 'run'>;
   readonly metrics: RequestMetrics;
   readonly engine: Engine;

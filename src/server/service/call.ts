@@ -16,6 +16,7 @@ import type { Route } from './redirector.ts';
 import type { RequestType } from './request-metrics.ts';
 import type { CallInfo, Fail, KvOptions, Respond, WireAccess } from './wire-access.ts';
 import type { Target } from '../access/rights.ts';
+import type { TransactionMetrics } from '../figures/transaction-metrics.ts';
 
 type Batched = {
   [Name in Command['$case']]: [
@@ -49,6 +50,7 @@ export type Replies = {
 /** The parts of a store that handlers use. The engine is not among them: a handler reads through its call, which is charged for that. */
 export interface CallStore extends KvOptions {
   readonly txn: TxnBackend;
+  readonly txnMetrics?: TransactionMetrics;
   readonly history: ChangesBackend;
   readonly access: WireAccess;
   readonly views: ScanViews;

@@ -40,6 +40,7 @@ import type { Fail } from './wire-access.ts';
 import { writeOutcome } from './write-outcome-call.ts';
 import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
 import type { KeyRange as WireRange } from '../../gen/kvrpcpb.ts';
+import { commitInRegion, NOT_COMMITTED, NOT_READ, readInRegion } from './txn/one-region.ts';
 
 const key = (request: { readonly key: Uint8Array }) => [request.key];
 const keyOf = (item: { readonly key: Uint8Array }): Uint8Array => item.key;
@@ -455,6 +456,20 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
     route: writesRange(),
     failed: notWritten,
     run: data.deleteRange,
+  },
+  BraidTxnRead: {
+    role: 'read',
+    keys: (request) => [...request.keys, ...request.keysWithoutValues],
+    metric: 'txn_get',
+    failed: withText(NOT_READ),
+    run: readInRegion,
+  },
+  BraidTxnCommit: {
+    role: 'write',
+    keys: ({ ops, checks }) => [...ops.map(keyOf), ...checks.map((check) => ({ read: check.key }))],
+    metric: 'txn_commit',
+    failed: withText(NOT_COMMITTED),
+    run: commitInRegion,
   },
   BraidWriteOutcome: {
     role: 'write',

@@ -2,7 +2,14 @@
 import { compareBytes, EMPTY_BYTES, toLatin1 } from '../../base/bytes.ts';
 import type { Expectation, WriteOp } from '../../codec/command.ts';
 import type { DataValue } from '../../codec/data-value.ts';
-import type { Condition, DeletedPart, Entry, Previous, WriteOp as WireOp } from '../../gen/braid/data/v1/data.ts';
+import type {
+  Check,
+  Condition,
+  DeletedPart,
+  Entry,
+  Previous,
+  WriteOp as WireOp,
+} from '../../gen/braid/data/v1/data.ts';
 import { firstPart } from '../../kv/first-part.ts';
 import { keepsOldValues } from '../../region/maintenance/room.ts';
 import { ADJUSTMENT_LEVEL, STAMPED_LEVEL } from '../../meta/feature-level.ts';
@@ -73,7 +80,7 @@ export const write: Handler<'BraidWrite'> = ({ access, cluster }, { context, ops
     return;
   }
   const nowMs = access.nowMs();
-  const commands = isStamped ? toStamped(ops, nowMs) : ops.map((op) => toCommand(op, nowMs));
+  const commands = isStamped ? toStamped(ops, ops, nowMs) : ops.map((op) => toCommand(op, nowMs));
   access.write(context, call, commands, (regionError, error, done) => {
     if (done === undefined) {
       fail(regionError, error);
@@ -144,7 +151,7 @@ export const deleteRange: Handler<'BraidDeleteRange'> = ({ access }, request, ca
   });
 };
 
-function writeProblem(access: WireAccess, ops: readonly WireOp[], isStamped: boolean): string | undefined {
+export function writeProblem(access: WireAccess, ops: readonly WireOp[], isStamped: boolean): string | undefined {
   if (ops.length > 1 && new Set(ops.map(({ key }) => toLatin1(key))).size < ops.length) {
     return 'two operations of the request have the same key';
   }
@@ -162,7 +169,7 @@ function writeProblem(access: WireAccess, ops: readonly WireOp[], isStamped: boo
 }
 
 /** @param isDecidable false if entries can say one condition only, and the request has several operations */
-function conditionProblem(condition: Condition | undefined, isDecidable: boolean): string | undefined {
+export function conditionProblem(condition: Condition | undefined, isDecidable: boolean): string | undefined {
   if (condition === undefined) {
     return undefined;
   }
@@ -193,8 +200,8 @@ function expectationOf({ is }: Condition): Expectation {
 }
 
 /** All conditions, then all operations. */
-function toStamped(ops: readonly WireOp[], nowMs: number): WriteOp[] {
-  const checks = ops.flatMap(({ key, condition }): WriteOp[] =>
+export function toStamped(conditions: readonly Check[], ops: readonly WireOp[], nowMs: number): WriteOp[] {
+  const checks = conditions.flatMap(({ key, condition }): WriteOp[] =>
     condition === undefined ? [] : [{ type: 'check', key, expects: expectationOf(condition), nowMs }],
   );
   return [

@@ -255,6 +255,14 @@ export const FLOODS: {
   BraidAdjust: { ...POINT, ...CHANGES, request: (data, n) => ({ key: pick(data, n), ttlMs: LOCK_TTL_MS }) },
   BraidDeleteRange: { ...CHANGES, request: (data) => ({ ...bounds(data), keysMax: ALL }) },
   BraidWriteOutcome: { ...POINT, request: (data, n) => ({ key: pick(data, n), writeId: n + 1, sentVersion: 1 }) },
+  BraidTxnRead: { request: ({ keys }) => ({ keys: [...keys], keysWithoutValues: [] }) },
+  // The checks make every replica read the stored values, and then fail.
+  BraidTxnCommit: {
+    request: (data, n) => ({
+      checks: data.keys.map((key) => ({ key, condition: { is: { $case: 'revision', value: '1' } } })),
+      ops: [{ key: pick(data, n), delete: true, value: EMPTY_BYTES, ttlMs: 0, expireAtMs: 0 }],
+    }),
+  },
   BraidCount: { request: (data) => ({ ...bounds(data), ts: String(data.snapshotTs) }) },
   // The requests fill the queues of a few locks, and each change writes the whole queue.
   BraidLock: {

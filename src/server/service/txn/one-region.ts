@@ -1,0 +1,93 @@
+/** The read and the commit of a transaction that stays within one region. `client/txn/one-region.ts` has the whole protocol. */
+import { EMPTY_BYTES } from '../../../base/bytes.ts';
+import { regionId } from '../../../base/ids.ts';
+import type { Previous, TxnCommitReply, TxnCommitRequest, TxnReadReply } from '../../../gen/braid/data/v1/data.ts';
+import { TIME_UNKNOWN } from '../../../kv/stored-value.ts';
+import { ONE_REGION_LEVEL } from '../../../meta/feature-level.ts';
+import { keepsOldValues } from '../../../region/maintenance/room.ts';
+import { LOCKED, WATCHED } from '../../../region/refusal.ts';
+import { SPLIT_READ_BYTES } from '../../callers/client.ts';
+import type { CallStore, Handler } from '../call.ts';
+import { conditionProblem, entryOf, toStamped, writeProblem } from '../data-calls.ts';
+import { headerOf, NO_CONTEXT } from '../request-context.ts';
+import { type Fail, failWith, type WireAccess } from '../wire-access.ts';
+
+export const NOT_READ: TxnReadReply = { error: '', obstacle: '', found: [], revision: '0' };
+export const NOT_COMMITTED: TxnCommitReply = { error: '', obstacle: '', revision: '0', absentAtMs: 0 };
+
+/** Returns true if it has refused the call. A store that has just started may not know the feature level yet. */
+function refuseIfOld({ cluster, access }: CallStore, fail: Fail, refuse: () => void): boolean {
+  const isOld = cluster.featureLevel < ONE_REGION_LEVEL;
+  if (isOld && !access.refuseForNow(cluster.awaitsTime() ? TIME_UNKNOWN : undefined, fail)) {
+    refuse();
+  }
+  return isOld;
+}
+
+export const readInRegion: Handler<'BraidTxnRead'> = (store, request, call, respond, fail) => {
+  const { context = NO_CONTEXT, keys, keysWithoutValues } = request;
+  if (refuseIfOld(store, fail, () => respond({ ...NOT_READ, obstacle: 'old-store' }))) {
+    return;
+  }
+  const id = regionId(context.regionId);
+  const region = store.backend.regionById(id);
+  if (region !== undefined && region.epoch.version === context.regionEpoch?.version && keepsOldValues(region)) {
+    respond({ ...NOT_READ, obstacle: 'versioned' });
+    return;
+  }
+  // The revision is taken first, so the read shows every write up to it.
+  const revision = String(store.history.historyTail(id)?.newestTs ?? 0n);
+  call.readBytesMax = SPLIT_READ_BYTES;
+  store.access.get(context, call, [...keys, ...keysWithoutValues], fail, (values) => {
+    const found = values.map(
+      (value, i): Previous => ({
+        exists: value !== undefined,
+        entry: value && entryOf(EMPTY_BYTES, value, i >= keys.length),
+      }),
+    );
+    respond({ error: '', obstacle: '', found, revision });
+  });
+};
+
+function commitProblem(access: WireAccess, { context, checks, ops }: TxnCommitRequest): string | undefined {
+  if (!context?.writeId || ops.some(({ condition }) => condition !== undefined)) {
+    return 'a commit needs a write id, and has its conditions in its checks';
+  }
+  let problem = writeProblem(access, ops, true);
+  for (const { condition = {} } of checks) {
+    problem ??= conditionProblem(condition, true);
+  }
+  return problem;
+}
+
+export const commitInRegion: Handler<'BraidTxnCommit'> = (store, request, call, respond, fail) => {
+  const { access, backend, txnMetrics } = store;
+  const { context = NO_CONTEXT, checks, ops } = request;
+  if (
+    refuseIfOld(store, fail, () => respond({ ...NOT_COMMITTED, obstacle: 'old-store' })) ||
+    access.refuseText(commitProblem(access, request), fail) ||
+    access.refuseUntimed({ hasTtl: ops.some(({ ttlMs }) => ttlMs !== 0), hasCondition: checks.length > 0 }, fail)
+  ) {
+    return;
+  }
+  const header = { ...headerOf(context, call.nowMs, call.timeoutMs), isCommit: true } as const;
+  backend.write({
+    header,
+    ops: toStamped(checks, ops, access.nowMs()),
+    respond: (outcome) => {
+      if (outcome.type === 'refused') {
+        const obstacle = outcome.error === WATCHED ? 'watched' : outcome.error === LOCKED ? 'locks' : undefined;
+        return obstacle === undefined ? failWith(outcome.error, fail) : respond({ ...NOT_COMMITTED, obstacle });
+      }
+      const failedCheck = outcome.results.findIndex((result) => result.type === 'checked' && !result.holds);
+      const failed = outcome.results[failedCheck];
+      if (failed?.type === 'checked') {
+        txnMetrics?.countConflict();
+        respond({ ...NOT_COMMITTED, failedCheck, absentAtMs: failed.previous === undefined ? access.nowMs() : 0 });
+      } else {
+        txnMetrics?.countOneRegion(backend.regionById(header.regionId)?.versioning !== undefined);
+        respond({ error: '', obstacle: '', revision: String(outcome.revision), absentAtMs: 0 });
+      }
+    },
+  });
+};

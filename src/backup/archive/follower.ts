@@ -21,6 +21,7 @@ import { withGap } from './gaps.ts';
 import { type ArchivedChange, archivedChangeOf, changeBytes, encodeBatch } from './segment.ts';
 import { checkTerms, raisePointPin } from './supervision.ts';
 import { Witnesses } from './witnesses.ts';
+import { WholeCommits } from './whole-commits.ts';
 
 const CHECK_MS_MIN = 5;
 const CHECK_MS_MAX = 200;
@@ -47,6 +48,7 @@ export class Follower {
   readonly #job: ArchiveJob;
   readonly #watch: RawWatch;
   readonly #witnesses: Witnesses;
+  readonly #wholeCommits: WholeCommits;
   #changes: ArchivedChange[] = [];
   #bytes = 0;
   #points: NewPoint[] = [];
@@ -69,6 +71,7 @@ export class Follower {
     this.#witnesses = new Witnesses(job);
     this.#newest = job.writer.draft.newest;
     this.#commitTsMax = startTs;
+    this.#wholeCommits = new WholeCommits(startTs);
     this.#lacking = job.writer.draft.hasLaterChanges === false ? undefined : { fromMs: 0, untilMs: 0 };
   }
 
@@ -102,6 +105,7 @@ export class Follower {
       const change = archivedChangeOf(next.change);
       this.#changes.push(change);
       this.#witnesses.note(change, next.token);
+      this.#wholeCommits.note(next, change);
       this.#bytes += changeBytes(change);
       this.#commitTsMax = laterTs(this.#commitTsMax, change.commitTs);
       const changeMs = revisionMs(asRevision(change.revision));
@@ -128,10 +132,19 @@ export class Follower {
       const wasComplete = isComplete();
       const startMs = clock.monoMs();
       this.#hasNews = false;
-      const mark = await job.persist(() => takeMark(core, range, core.options.timeoutMs, signal));
+      const mark = await job.persist(() => {
+        this.#wholeCommits.begin();
+        return takeMark(core, range, core.options.timeoutMs, signal);
+      });
+      this.#wholeCommits.expect(mark);
       const { ms: untilMs, jumps } = await job.now();
       for (let checkMs = CHECK_MS_MIN; !this.#watch.hasPassed(mark); checkMs = Math.min(2 * checkMs, CHECK_MS_MAX)) {
         await job.sleep(checkMs);
+      }
+      if (!this.#wholeCommits.end()) {
+        this.#hasNews = true;
+        await job.sleep(CHECK_MS_MAX);
+        continue;
       }
       await Promise.all([checkTerms(job), raisePointPin(job, untilMs)]);
       await this.#witnesses.check();

@@ -11,6 +11,7 @@ import { BackupError } from '../errors.ts';
 import type { BackupOrigin, RangeFile } from '../format/manifest.ts';
 import { type CopyJob, copyMissingRanges } from './copy.ts';
 import { openSnapshotReader, withRevisionMax } from './snapshot-reader.ts';
+import { RECENT_USE_MS } from '../../meta/txn.ts';
 
 export interface ConsistencyJob extends CopyJob {
   /** The origin of a backup that begins with this run. The output has an older one while it resumes an earlier run. */
@@ -56,9 +57,11 @@ async function copySnapshot(job: ConsistencyJob): Promise<readonly RangeFile[]> 
   }
 }
 
-async function isAnyVersioned({ cluster, newOrigin, retryBudget }: ConsistencyJob): Promise<boolean> {
+/** A transaction within one region leaves it plain, so the stores look for those that have committed since the backup began. */
+async function isAnyVersioned({ cluster, output, newOrigin, retryBudget }: ConsistencyJob): Promise<boolean> {
+  const ageMs = (): number => Math.max(0, Math.ceil(cluster.admin.clock.wallMs() - output.origin.startedAtMs));
   for (const range of newOrigin.ranges) {
-    if (await retryBudget.retrying(() => cluster.data.isVersioned(range))) {
+    if (await retryBudget.retrying(() => cluster.data.isVersioned(range, RECENT_USE_MS + ageMs()))) {
       return true;
     }
   }

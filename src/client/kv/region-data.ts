@@ -167,9 +167,12 @@ export class RegionData {
     }
   }
 
-  /** Returns whether any region of the range is used by transactions. Regions that are read one by one may then show half of one. */
-  isVersioned(range: KeyRange): Promise<boolean> {
-    return askVersioning(this.#core, range, () => this.#callLimits(), { enables: false });
+  /**
+   * Returns whether any region of the range is used by transactions. Regions that are read one by one may then show half of one.
+   * @param withinMs how far back the transactions count that have left their region plain
+   */
+  isVersioned(range: KeyRange, withinMs?: number): Promise<boolean> {
+    return askVersioning(this.#core, range, () => this.#callLimits(), { enables: false, withinMs });
   }
 
   /** Returns the timestamp below which the cluster no longer keeps the history of transactions. */

@@ -145,7 +145,7 @@ export async function replaceStores(options: SiteOptions, dataMib: number): Prom
 /** Only the link from the leader of a versioned region to PD is cut, while a client writes and holds a lock. */
 export async function cutFromPd(options: SiteOptions): Promise<Figures> {
   await using site = await Site.start(3, options);
-  await site.db.transaction((tx) => tx.put('a', '1'));
+  await site.db.transaction((tx) => tx.put('a', '1'), { details: true });
   const lock = await site.db.lock('lock');
   const { leader } = await site.region('a');
   const names = site.stores.filter(({ storeId }) => storeId === leader?.storeId).map(({ name }) => name);

@@ -20,7 +20,7 @@ beforeAll(async () => {
   cluster = await TestCluster.start({ stores: 3 });
   await cluster.waitReplicated(3);
   [db, other] = await Promise.all([open(), open()]);
-  await db.transaction((tx) => tx.put('ready', 'yes'));
+  await db.transaction((tx) => tx.put('ready', 'yes'), { details: true });
 }, 120_000);
 
 afterAll(() => cluster[Symbol.asyncDispose]());

@@ -44,7 +44,7 @@ test('a new leader commits the secondaries that a client has left', () =>
     await calm.db.transaction((tx) => tx.getMany(['a', 'x']));
     calm.cluster.interceptTxn = (request, _, serve) =>
       request.type === 'commit' && request.keys.length > 1 ? new Promise(() => {}) : serve();
-    await calm.db.transaction((tx) => ['a', 'b', 'c', 'x'].forEach((key) => tx.put(key, 'v')));
+    await calm.db.transaction((tx) => ['a', 'b', 'c', 'x'].forEach((key) => tx.put(key, 'v')), { details: true });
     const { id, peers, leader } = await calm.region('a');
     await calm.carryOut(
       calm.admin.transferLeader(id, peers.find(({ storeId }) => storeId !== leader?.storeId)!.storeId),
@@ -58,7 +58,7 @@ test('a new leader commits the secondaries that a client has left', () =>
 test('without PD, a versioned region reports expired values as absent', () =>
   run(async (calm) => {
     const { db } = calm;
-    await db.transaction((tx) => tx.put('b', 'v'));
+    await db.transaction((tx) => tx.put('b', 'v'), { details: true });
     await fill(calm, 2, 1, { ttlMs: 1_000 });
     expect(await db.scan(all()).toArray()).toHaveLength(3);
     calm.cluster.crashPd('kill');
@@ -78,7 +78,7 @@ test('a versioned region refuses deletions whose old values do not fit on the di
       });
     const refusal = { code: 'DiskFull', message: expect.stringContaining('transactions.history') };
     await fill(calm, 10, 1_000);
-    await db.transaction((tx) => tx.get('a'));
+    await db.transaction((tx) => tx.get('a'), { details: true });
     setBudget(5_000);
     await expect(db.deleteRange(prefix('a'), { timeoutMs: 1_000 })).rejects.toMatchObject(refusal);
     await db.deleteRange(prefix('a1'));

@@ -100,7 +100,7 @@ test.each([
   ['stays if every store', false],
 ])('leadership %s cannot reach PD', (_, isAlone) =>
   CalmCluster.run(['m'], async (calm) => {
-    await calm.db.transaction((tx) => tx.put('a', '1'));
+    await calm.db.transaction((tx) => tx.put('a', '1'), { details: true });
     const machine = calm.machineOf((await calm.region('a')).leader);
     const led = () =>
       machine.store

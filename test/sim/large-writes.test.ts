@@ -83,7 +83,7 @@ test('a commit of many large values enters the log in parts', () =>
     const db = calm.db.with({ timeoutMs: 30_000 });
     const keys = keysOf(56);
     const sizes = await batchesOf(calm);
-    await db.transaction((tx) => keys.forEach((key) => tx.put(key, valueOf(key))));
+    await db.transaction((tx) => keys.forEach((key) => tx.put(key, valueOf(key))), { details: true });
     for (const key of keys) {
       expect(isValueOf(key, await db.get(key))).toBe(true);
     }

@@ -27,7 +27,7 @@ async function oldValues(calm: CalmCluster) {
 test('plain writes keep old values only while a snapshot is open, and the regions become plain soon after it', () =>
   CalmCluster.run(['m'], async (calm) => {
     const db = viewOf(calm);
-    await db.transaction((tx) => tx.get('a'), { timeoutMs: 600_000 });
+    await db.transaction((tx) => tx.get('a'), { timeoutMs: 600_000, details: true });
     await calm.sleep(2_500);
     await db.put('a', '1');
     await db.put('b', '1');
@@ -35,7 +35,7 @@ test('plain writes keep old values only while a snapshot is open, and the region
     expect([await reasons(calm), await oldValues(calm)]).toEqual(['transaction,plain', 0]);
     const snapshot = await db.snapshot();
     await db.put('a', '2');
-    await db.transaction((tx) => tx.put('c', '1'));
+    await db.transaction((tx) => tx.put('c', '1'), { details: true });
     await calm.sleep(20_000);
     expect([await reasons(calm), await oldValues(calm), await snapshot.get('a')]).toEqual([
       'transaction,snapshot',
@@ -90,7 +90,7 @@ test.each(['serializable', 'snapshot'] as const)(
 test('a TiKV client reads old values in a region that it had not used, also after a restart of PD', () =>
   CalmCluster.run(['m'], async (calm) => {
     const db = viewOf(calm);
-    await db.transaction((tx) => tx.put('x', 'old'));
+    await db.transaction((tx) => tx.put('x', 'old'), { details: true });
     const { core } = await calm.cluster.connect('client-2');
     const seen = await tikvTransactor(core, calm.cluster.rng, () => {}).transact(async (tx) => {
       await calm.sleep(6_000);
@@ -109,7 +109,7 @@ test('a backup ends the versioning that nobody else has used', () =>
     const backup = await data.snapshot([FULL_RANGE]);
     await db.put('x', '1');
     expect([await reasons(calm), await data.isVersioned(FULL_RANGE)]).toEqual(['backup,backup,backup', false]);
-    await db.transaction((tx) => tx.put('a', '1'));
+    await db.transaction((tx) => tx.put('a', '1'), { details: true });
     await using snapshot = await db.snapshot({ range: range('g', 'm') });
     await db.put('h', '1');
     await backup.close();
@@ -128,10 +128,10 @@ test.each([
 ] as const)('after "%s" on a %s region, the regions become %s', (mode, state, expected) =>
   CalmCluster.run(['g', 'm'], async (calm) => {
     const db = viewOf(calm);
-    await (state === 'plain' ? db.put('x', '1') : db.transaction((tx) => tx.put('x', '1')));
+    await (state === 'plain' ? db.put('x', '1') : db.transaction((tx) => tx.put('x', '1'), { details: true }));
     await calm.set('x', mode);
-    await db.transaction((tx) => tx.put('a', '1'));
-    await db.transaction((tx) => tx.get('h'));
+    await db.transaction((tx) => tx.put('a', '1'), { details: true });
+    await db.transaction((tx) => tx.get('h'), { details: true });
     await calm.sleep(20_000);
     expect(await reasons(calm)).toBe(expected);
   }),
@@ -143,7 +143,7 @@ test.each(['serializable', 'snapshot'] as const)('after many writers, a %s reade
     const overwrite = (value: string) => Promise.all(['a', 'c'].map((key) => viewOf(calm).put(key, value)));
     await overwrite('old');
     for (let i = 0; i < 20; i++) {
-      await db.transaction(async (tx) => tx.put('b', (await tx.get('a')) ?? ''));
+      await db.transaction(async (tx) => tx.put('b', (await tx.get('a')) ?? ''), { details: true });
     }
     // The claims of the first writers expire.
     await calm.sleep(11_000);
@@ -168,7 +168,8 @@ test('commits keep old values only for a reader, also in a region whose store ha
     const { id, peers } = await calm.region('m');
     const left = (await calm.region('')).leader?.storeId;
     await calm.carryOut(calm.admin.transferLeader(id, peers.find(({ storeId }) => storeId !== left)!.storeId));
-    const write = (value: string, keys: string[]) => db.transaction((tx) => keys.forEach((key) => tx.put(key, value)));
+    const write = (value: string, keys: string[]) =>
+      db.transaction((tx) => keys.forEach((key) => tx.put(key, value)), { details: true });
     await write('1', ['a', 'x']);
     await calm.sleep(1_000);
     const before = await oldValues(calm);
@@ -188,7 +189,7 @@ test('a plain get is not repeated after a slow commit, and its claim ends', () =
     const { core } = await calm.cluster.connect('client-2');
     const now = () => core.timestamps.take(limitsOf(core, 5_000));
     const send = (command: Prewrite | Commit) => new TxnCalls(core).send(command, limitsOf(core, 5_000));
-    await db.transaction((tx) => tx.put('a', 'old'));
+    await db.transaction((tx) => tx.put('a', 'old'), { details: true });
     await calm.sleep(1_000);
     const startTs = await now();
     await send(prewrite(startTs, { a: 'new' }, { lockTtlMs: 10_000 }));
@@ -200,7 +201,7 @@ test('a plain get is not repeated after a slow commit, and its claim ends', () =
     await send(commit(startTs, commitTs, 'a'));
     expect(await got).toBe('old');
     for (let i = 0; i < 12; i++) {
-      await db.transaction((tx) => tx.put('a', String(i)));
+      await db.transaction((tx) => tx.put('a', String(i)), { details: true });
       await calm.sleep(1_000);
     }
     await now();

@@ -88,7 +88,7 @@ longTest.each(firstInCi(1, Object.keys(FAULTS)))('no queue grows while %s', (fau
     async (calm) => {
       const db = calm.db.with({ timeoutMs: TIMEOUT_MS });
       const options = { timeoutMs: TIMEOUT_MS };
-      await calm.db.transaction((tx) => tx.put('a', '1'));
+      await calm.db.transaction((tx) => tx.put('a', '1'), { details: true });
       await calm.db.lock('a-lock');
       const { peers, leader } = await calm.region('a');
       await FAULTS[fault]!(calm, calm.machineOf(peers.find(({ id }) => id !== leader?.id)));

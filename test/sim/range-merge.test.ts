@@ -34,7 +34,7 @@ test('scattered regions are aligned in parallel, and keep their keys', () => {
 test('the plan names a paused store and the regions that become versioned, which can be kept apart', () =>
   CalmCluster.run(['b', 'c'], async (calm) => {
     const { admin, db } = calm;
-    await db.transaction((tx) => tx.put('c', ''));
+    await db.transaction((tx) => tx.put('c', ''), { details: true });
     await calm.until(async () => (await admin.mergeRange(all(), { dryRun: true })).newlyVersioned === 2);
     const kept = await admin.mergeRange(all(), { keepPlain: true });
     expect(kept).toMatchObject({ regionsAfter: 2, kept: [{ code: 'WouldSpreadVersioning' }] });

@@ -13,12 +13,15 @@ import type { Session } from '../session.ts';
 import { formatKey, formatNumberOf, showValue } from '../text-form.ts';
 import { type Executed, execute, type Result } from './execute.ts';
 import { parseScript, type Script } from './script.ts';
+import type { Transaction } from '../../client/txn/transaction.ts';
 
 /** Escapes make the input longer than what it writes. */
 const INPUT_BYTES_MAX: number = 2 * TRANSACTION_BYTES_MAX;
 
 /** The table names at most this many conditions that did not hold. */
 const FAILED_LINES_SHOWN = 10;
+
+const DOCUMENT_MODES: readonly string[] = ['json', 'jsonl', 'yaml'];
 
 export function txnCommand(program: Command, app: App): Command {
   return addCommand<object>(program, app, {
@@ -83,8 +86,12 @@ async function run(session: Session, script: Script): Promise<ExitCode> {
   // The input may have been typed, or come from a slow program.
   session.restartTimeout();
   const db = await session.db();
-  const { value, commitTs } = await db.transaction((tx) => execute(tx, script), { details: true });
-  session.hasChanged = commitTs !== undefined;
+  const body = (tx: Transaction): Promise<Executed> => execute(tx, script);
+  // A document has the field commitTs, for which even a transaction within one region must take timestamps.
+  const { value, commitTs } = DOCUMENT_MODES.includes(session.options.output)
+    ? await db.transaction(body, { details: true })
+    : { value: await db.transaction(body), commitTs: undefined };
+  session.hasChanged = value.results.some(({ type }) => type !== 'get');
   // Keys in other regions than the first are committed in the background. Watches would see them late if the process exited now.
   await db.close();
   await print(session, value, commitTs);

@@ -69,6 +69,8 @@ export class ClientCore {
   readonly sharedHold: object = {};
   /** What acts for this connection's contenders for each lock, by the lock's key in Latin-1. */
   readonly lockQueues: Map<string, object> = new Map();
+  /** What transactions have learned about the cluster. The times are monotonic, and say when it is worth asking again. */
+  readonly txnHints = { supportsOneRegion: false, oldStoresUntilMs: 0, pdSilentUntilMs: 0 };
   /** The monotonic time from which `connectTimeoutMs` counts. */
   readonly createdMs: number;
   readonly #destroyed = new AbortController();

@@ -27,6 +27,10 @@ export class CachedRegion {
   used = true;
   /** How many entries the region had when a scan last read all of it, or 0 after this client has deleted all of it. */
   scannedEntries: number | undefined = undefined;
+  /** Whether the region was versioned when a transaction last read it. */
+  isVersioned = false;
+  /** The newest revision that the region has named to a transaction. */
+  revision = 0n;
 
   constructor(region: Region, leader: Peer | undefined) {
     this.region = region;

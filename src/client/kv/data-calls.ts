@@ -275,7 +275,7 @@ const copy = (bytes: Uint8Array): Uint8Array => owned(bytes, Infinity);
 /** 0 stands for a time that the store does not know. */
 const known = (nowMs: number): number | undefined => (nowMs === 0 ? undefined : nowMs);
 
-const toWire = ({ key, value, ttlMs, expireAtMs, condition }: DataWrite): WriteOp => ({
+export const toWire = ({ key, value, ttlMs, expireAtMs, condition }: DataWrite): WriteOp => ({
   key,
   delete: value === undefined,
   value: value ?? EMPTY_BYTES,
@@ -284,7 +284,7 @@ const toWire = ({ key, value, ttlMs, expireAtMs, condition }: DataWrite): WriteO
   ...(condition === undefined ? {} : { condition: conditionToWire(condition) }),
 });
 
-function conditionToWire(condition: WriteCondition): Condition {
+export function conditionToWire(condition: WriteCondition): Condition {
   switch (condition.type) {
     case 'revision':
       return { is: { $case: 'revision', value: String(condition.revision) } };

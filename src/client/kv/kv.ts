@@ -546,12 +546,12 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
         isSerializable: isSerializable(options?.isolation),
         hasDefaultTimeout: options?.timeoutMs === undefined && this.#view.hasDefaultTimeout,
         guard: options !== undefined && 'ifHolding' in options ? guardOf(options.ifHolding) : undefined,
+        hasDetails: wantsDetails(options),
       };
-      const hasDetails = wantsDetails(options);
       const run = new TransactionRun(this.#core, how, (attempt) =>
         body(new Transaction(attempt, this.#view, this.#codecsOf)),
       );
-      return hasDetails ? run.run() : run.run().then(({ value }) => value);
+      return how.hasDetails ? run.run() : run.run().then(({ value }) => value);
     });
   }
 

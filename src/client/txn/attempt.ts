@@ -1,6 +1,6 @@
 /**
  * One run of a transaction's function: its start timestamp, what it has read, and the writes that it has buffered. Reads see the
- * buffer. Nothing is sent to a store for a write before the commit.
+ * buffer. Nothing is sent to a store for a write before the commit. It begins on the path of `one-region.ts` if it may.
  */
 import { copyBytes, EMPTY_BYTES, keyAfter, utf8 } from '../../base/bytes.ts';
 import { KeyMap } from '../../base/key-map.ts';
@@ -8,7 +8,7 @@ import { type KeyRange, rangeContains, rangesOverlap } from '../../base/key-rang
 import type { Mutation } from '../../codec/txn-command.ts';
 import { addToCounter } from '../../meta/counter.ts';
 import { tsMs } from '../../meta/timestamp.ts';
-import { TRANSACTION_BYTES_MAX } from '../../meta/txn.ts';
+import { type TimestampReason, TRANSACTION_BYTES_MAX } from '../../meta/txn.ts';
 import { type CallLimits, keyText } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { InvalidArgumentError, TransactionTooLargeError } from '../core/errors.ts';
@@ -16,7 +16,6 @@ import type { Write } from '../core/outside-writes.ts';
 import { notIncremented } from '../kv/adjust.ts';
 import type { Change } from '../kv/compare.ts';
 import { remainingTtl } from '../kv/exact-ttl.ts';
-import type { StoredEntry } from '../kv/records.ts';
 import { ValuesRead } from '../kv/write-back.ts';
 import { TxnCalls } from './calls.ts';
 import { TooEarlyError } from './failures.ts';
@@ -31,8 +30,7 @@ import { SCAN_ASK_MAX } from '../core/defaults.ts';
 import { countRanges, tallyOf } from '../kv/count.ts';
 import type { CountResult } from '../kv/kv-types.ts';
 import type { OpenReader } from '../core/open-readers.ts';
-
-type Found = readonly (StoredEntry | undefined)[];
+import { type Found, OneRegion } from './one-region.ts';
 
 /** One move of the start timestamp is enough for a read, unless its regions keep becoming plain again. */
 const MOVES_MAX = 2;
@@ -47,6 +45,16 @@ interface Read<T> {
   readonly ranges?: readonly KeyRange[];
 }
 
+/** What earlier attempts, or the options of the transaction, say about the path of an attempt. */
+export interface Route {
+  /** It takes timestamps from the start. */
+  readonly reason: TimestampReason | undefined;
+  /** The keys that the previous attempt has asked for. */
+  readonly keys: readonly Uint8Array[];
+}
+
+const WITH_TIMESTAMPS: Route = { reason: 'client', keys: [] };
+
 export class Attempt implements Source {
   readonly #core: ClientCore;
   readonly #limits: CallLimits;
@@ -59,6 +67,7 @@ export class Attempt implements Source {
   /** The latest update of each key, which the next one waits for. */
   #updates: KeyMap<Promise<unknown>> | undefined;
   readonly readSet: ReadSet = new ReadSet();
+  readonly oneRegion: OneRegion;
   readonly valuesRead: ValuesRead = new ValuesRead();
   /** The ranges that stores have answered for, and the first expiry in them. A scan may not have shown all of that yet. */
   readonly #fetched: KeyRange[] = [];
@@ -73,7 +82,15 @@ export class Attempt implements Source {
   earlyKey: Uint8Array | undefined;
 
   /** @param hasRestarted an earlier attempt was too early for one of its regions */
-  constructor(core: ClientCore, limits: CallLimits, hasRestarted: boolean, reader?: OpenReader) {
+  constructor(
+    core: ClientCore,
+    limits: CallLimits,
+    hasRestarted: boolean,
+    reader?: OpenReader,
+    route: Route = WITH_TIMESTAMPS,
+  ) {
+    this.oneRegion = new OneRegion(core, limits, this.readSet, () => reader?.needOldValues(), route.keys);
+    this.oneRegion.reason = route.reason ?? this.oneRegion.reason;
     this.#reader = reader;
     this.#core = core;
     this.#limits = limits;
@@ -82,15 +99,52 @@ export class Attempt implements Source {
 
   /** Takes the start timestamp when it is first needed. The later it is taken, the fewer writes can conflict. */
   begin(): Promise<ReadsAt> {
-    if (this.#reads === undefined) {
-      this.startedMs = this.#core.env.clock.monoMs();
-      this.#reads = this.#core.timestamps.take(this.#limits).then((ts) => new ReadsAt(this.#core, ts));
-    }
+    // A read of keys and the commit have left the other path already, with their own reasons.
+    const left = this.oneRegion.leave('range');
+    this.#reads ??= this.oneRegion.hasRead ? left.then(() => this.#continueFromOneRegion()) : this.#takeStart();
     return this.#reads;
   }
 
+  #takeStart(): Promise<ReadsAt> {
+    this.startedMs = this.#core.env.clock.monoMs();
+    return this.#core.timestamps.take(this.#limits).then((ts) => new ReadsAt(this.#core, ts));
+  }
+
+  /** Returns a timestamp at which everything that was read without one is unchanged. @throws TooEarlyError if there is none */
+  async #continueFromOneRegion(): Promise<ReadsAt> {
+    const { start, changedKey } = this.oneRegion;
+    if (start !== undefined) {
+      this.startedMs = start.startedMs;
+      return start.reads;
+    }
+    this.#reader?.needOldValues();
+    // The first try makes the region versioned, and is therefore too early.
+    for (let tries = 0; tries <= MOVES_MAX && changedKey === undefined; tries++) {
+      const reads = await this.#takeStart();
+      const isSame = await this.#areKeysSameAt(reads).catch((error: unknown) =>
+        error instanceof TooEarlyError ? undefined : Promise.reject(error as Error),
+      );
+      if (isSame === true) {
+        return reads;
+      }
+      if (isSame === false) {
+        break;
+      }
+    }
+    this.mustRestart = true;
+    throw new TooEarlyError();
+  }
+
+  async #areKeysSameAt(reads: ReadsAt): Promise<boolean> {
+    const seen = [...this.readSet.keys.entries()];
+    const keys = seen.map(([key]) => key);
+    const found = await reads.get(keys, this.#limits);
+    return seen.every(([, revision], i) => revision === revisionOf(found[i]));
+  }
+
+  /** Whether the function has read, or the commit has taken the start timestamp. */
   get hasBegun(): boolean {
-    return this.#reads !== undefined;
+    return this.#reads !== undefined || this.oneRegion.hasRead;
   }
 
   /** An undefined `value` deletes the key. */
@@ -177,15 +231,22 @@ export class Attempt implements Source {
 
   /** A transaction cannot write an expiry time, so a value keeps its remaining time to live. Only its store knows that time. */
   async #readWithTtl(key: Uint8Array): Promise<Pick<Mutation, 'value' | 'ttlMs'> | undefined> {
-    let ttlMs = 0;
-    const [found] = await this.#readKeys([key], true, async (reads) => {
-      const entries = await reads.get([key], this.#limits);
-      const leftMs =
-        entries[0]?.expireAtMs === undefined ? Infinity : await remainingTtl(this.#core, key, this.#limits);
-      ttlMs = leftMs === Infinity ? 0 : Math.max(1, Math.floor(leftMs ?? 0));
-      return entries;
-    });
-    return found && { value: found.value, ttlMs };
+    const [found] = await this.#readKeys([key], true, (reads) => reads.get([key], this.#limits));
+    const leftMs =
+      found?.expireAtMs === undefined ? Infinity : await this.#asRead(remainingTtl(this.#core, key, this.#limits));
+    return found && { value: found.value, ttlMs: leftMs === Infinity ? 0 : Math.max(1, Math.floor(leftMs ?? 0)) };
+  }
+
+  /** The commit waits for the read, and takes over its failure if the function has returned meanwhile. */
+  async #asRead<T>(reading: Promise<T>): Promise<T> {
+    this.lifetime.beginRead();
+    try {
+      return await reading;
+    } catch (error) {
+      return await this.#failRead(error);
+    } finally {
+      this.lifetime.endRead();
+    }
   }
 
   deleteRange({ start, end }: KeyRange): void {
@@ -194,6 +255,7 @@ export class Attempt implements Source {
     writesIn(this.#writes, range).forEach(({ key }) => this.#buffer(key, undefined, 0));
     this.#deleted = [...this.#deleted, range];
     this.#reader?.needOldValues();
+    void this.oneRegion.leave('range');
     this.readSet.addRange(range);
   }
 
@@ -279,10 +341,8 @@ export class Attempt implements Source {
       return write.op === 'put';
     }
     const request = { range, limit: 1, reverse: false, keysOnly: true };
-    return (
-      (await this.#readKeys([range.start], false, async (reads) => (await reads.page(request, this.#limits)).entries))
-        .length > 0
-    );
+    const run = async (reads: ReadsAt): Promise<Found> => (await reads.page(request, this.#limits)).entries;
+    return (await this.#readKeys([range.start], false, run))[0] !== undefined;
   }
 
   noteDetails(): void {
@@ -296,7 +356,11 @@ export class Attempt implements Source {
         keys.forEach((key, i) => this.readSet.addKey(key, found[i], hasValues));
       }
     };
-    return this.#read({ run, note, firstKey: keys[0] as Uint8Array });
+    const withTimestamp = (): Promise<Found> => this.#read({ run, note, firstKey: keys[0] as Uint8Array });
+    const reading = this.oneRegion.read(keys, hasValues, note);
+    return reading === undefined
+      ? withTimestamp()
+      : this.#asRead(reading).then((found) => (found.length > 0 ? found : withTimestamp()));
   }
 
   /** A read counts only if the start timestamp has not moved while it was in flight. */
@@ -339,15 +403,11 @@ export class Attempt implements Source {
     const core = this.#core;
     const limits = this.#limits;
     const startedMs = core.env.clock.monoMs();
-    const seen = [...this.readSet.keys.entries()];
     try {
       const reads = new ReadsAt(core, await core.timestamps.take(limits));
       const span = { startTs: (await before).ts, commitTs: reads.ts };
-      const [found, rangeError] = await Promise.all([
-        reads.get(
-          seen.map(([key]) => key),
-          limits,
-        ),
+      const [areKeysSame, rangeError] = await Promise.all([
+        this.#areKeysSameAt(reads),
         validate(
           new TxnCalls(core),
           { type: 'validate', ...span, keys: [], ranges: this.#fetched },
@@ -357,7 +417,7 @@ export class Attempt implements Source {
       ]);
       // A timestamp is never behind the cluster time that it stands for.
       const areRangesSame = rangeError === undefined && tsMs(reads.ts) < this.#fetchedExpiryMs;
-      if (areRangesSame && seen.every(([, revision], i) => revision === revisionOf(found[i]))) {
+      if (areRangesSame && areKeysSame) {
         this.startedMs = startedMs;
         return reads;
       }

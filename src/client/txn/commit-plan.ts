@@ -5,9 +5,11 @@ import type { Mutation } from '../../codec/txn-command.ts';
 import type { CallLimits } from '../core/call.ts';
 import { withoutRanges } from './own-writes.ts';
 import type { ExpiringRead } from './read-set.ts';
+import type { TimestampReason } from '../../meta/txn.ts';
 
 export interface CommitPlan {
   readonly startTs: bigint;
+  readonly reason?: TimestampReason | undefined;
   /** The monotonic time at which `startTs` was requested. */
   readonly startedMs: number;
   /** In key order, and at least one. */

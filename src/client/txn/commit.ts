@@ -43,9 +43,11 @@ export interface Conflict {
   readonly key: Uint8Array | undefined;
   /** The other writer was not a transaction, so it never loses a conflict itself. */
   readonly isPlainWriter?: true;
+  /** A plain region does not know who has written a key. */
+  readonly mayBePlainWriter?: true;
 }
 
-/** Unless the transaction is committed, it never will be, and it may be run again with a new start timestamp. */
+/** Unless the transaction is committed, it never will be, and it may be run again. `commitTs` is 0 if it took no timestamps. */
 export type CommitOutcome =
   | { readonly type: 'committed'; readonly commitTs: bigint }
   | Conflict
@@ -164,6 +166,7 @@ export class Commit {
           isStrict: true,
           lockWaitMs: others.length === 0 ? COMMIT_LOCK_WAIT_MS : this.#lockWaitMs(),
           commitBeforeMs: this.#commitBeforeMs,
+          reason: this.#plan.reason,
           delivery,
         });
         if (response.type === 'failed') {
@@ -220,7 +223,12 @@ export class Commit {
     const { isContended } = this.#plan;
     const hadLocks = this.#locked.length > 0;
     const delivery: Delivery = { wasLost: false };
-    const options: SendOptions = { isStrict: true, lockWaitMs: this.#lockWaitMs(), delivery };
+    const options: SendOptions = {
+      isStrict: true,
+      lockWaitMs: this.#lockWaitMs(),
+      reason: this.#plan.reason,
+      delivery,
+    };
     const isInOrder = isContended && mutations.length <= IN_ORDER_KEYS_MAX;
     const answered = new Set<CachedRegion | undefined>();
     const accepted: (readonly Mutation[])[] = [];

@@ -13,6 +13,7 @@ import type { Attempt } from './attempt.ts';
 import type { Conflict } from './commit.ts';
 import { IN_ORDER_KEYS_MAX } from './limits.ts';
 import { Reservation } from './reservation.ts';
+import { quickTimestamp } from './one-region-calls.ts';
 
 /** A transaction that writes more keys takes its turn only on the key of its conflict. */
 const TURN_KEYS_MAX = 64;
@@ -46,6 +47,8 @@ export interface Loss {
   readonly conflict: Conflict;
   /** The function wrote without reading. */
   readonly isBlind: boolean;
+  /** The caller has set `attemptsMax`. */
+  readonly hasFewAttempts?: boolean;
   /** The monotonic times at which the function was called and returned. */
   readonly calledMs: number;
   readonly returnedMs: number;
@@ -59,6 +62,8 @@ export class Contention {
   #turn: Turn | undefined;
   /** When the first lost attempt began that would gain from locks. */
   #firstLossMs = Infinity;
+  /** Whether one of those attempts is known to have had a disadvantage, or the attempts are limited. */
+  #isUrgent = false;
   #shortestRunMs = Infinity;
   #reservation: Reservation | undefined;
   #overruns = 0;
@@ -120,11 +125,13 @@ export class Contention {
     await this.takeTurn(mutations, conflict.key, limits);
     const isStarving =
       (conflicts >= RESERVE_AFTER.conflicts && lostMs >= RESERVE_AFTER.ms) ||
-      (conflicts >= CONFLICTS_MAX && lostMs >= 0) ||
+      (conflicts >= CONFLICTS_MAX && this.#isUrgent) ||
       (conflicts > 0 && lostMs >= RESERVE_AFTER.share * limits.timeoutMs);
     const holdMs = Math.ceil(2 * this.#shortestRunMs) + HOLD_MARGIN_MS;
     const isWanted = this.#leftMs(limits) > 0 && limits.signal?.aborted !== true;
-    if (isStarving && isWanted && holdMs <= HOLD_MS_MAX && this.#overruns < OVERRUNS_MAX) {
+    const isDue = isStarving && isWanted && holdMs <= HOLD_MS_MAX && this.#overruns < OVERRUNS_MAX;
+    // While PD is down, a transaction that needs no timestamps has a better chance without locks.
+    if (isDue && (attempt.oneRegion.reason ?? (await quickTimestamp(this.#core, limits))) !== undefined) {
       const used = {
         written: mutations.map((write) => write.key),
         read: this.#isSerializable ? attempt.keysOnlyRead() : [],
@@ -136,14 +143,16 @@ export class Contention {
   }
 
   /** Short updates of a few keys have equal chances against each other, and together they are faster without locks. */
-  #noteLoss({ attempt, mutations, conflict, isBlind, calledMs, returnedMs }: Loss): void {
+  #noteLoss({ attempt, mutations, conflict, isBlind, hasFewAttempts, calledMs, returnedMs }: Loss): void {
     this.#shortestRunMs = Math.min(this.#shortestRunMs, returnedMs - calledMs);
     const commitMs = this.#core.env.clock.monoMs() - returnedMs;
     const isSlow =
       this.#contested.length > 0 && this.#shortestRunMs >= Math.max(SLOW_RUN_MS, SLOW_RUN_COMMITS * commitMs);
     const keys = mutations.length + attempt.keysOnlyRead().length + attempt.readSet.scannedKeys;
-    if (isBlind || isSlow || conflict.isPlainWriter === true || keys > IN_ORDER_KEYS_MAX) {
+    const hasDisadvantage = isBlind || isSlow || conflict.isPlainWriter === true || keys > IN_ORDER_KEYS_MAX;
+    if (hasDisadvantage || conflict.mayBePlainWriter === true) {
       this.#firstLossMs = Math.min(this.#firstLossMs, calledMs);
+      this.#isUrgent ||= hasDisadvantage || hasFewAttempts === true;
     }
   }
 

@@ -52,11 +52,11 @@ export class ReadsAt {
     this.ts = ts;
   }
 
-  /** Returns the entries in the order of `keys`, which may repeat. */
-  async get(keys: readonly Uint8Array[], limits: CallLimits): Promise<(StoredEntry | undefined)[]> {
+  /** Returns the entries in the order of `keys`, which may repeat. `isOptional` is described at {@link GetAt}. */
+  async get(keys: readonly Uint8Array[], limits: CallLimits, isOptional?: true): Promise<(StoredEntry | undefined)[]> {
     const [only] = keys;
     if (only !== undefined && keys.length === 1) {
-      const found = (await this.#getInRegion(keys, limits))[0]?.found;
+      const found = (await this.#getInRegion(keys, limits, isOptional))[0]?.found;
       return [found && stored(only, found)];
     }
     const results = new Array<StoredEntry | undefined>(keys.length).fill(undefined);
@@ -64,7 +64,7 @@ export class ReadsAt {
     const positions = keys.map((_, i) => i).sort((a, b) => compareBytes(keyAt(a), keyAt(b)));
     const send = async (group: readonly number[]): Promise<void> => {
       const distinct = group.map(keyAt).filter((key, i, all) => i === 0 || !equalBytes(key, all[i - 1] as Uint8Array));
-      const entries = await this.#getInRegion(distinct, limits);
+      const entries = await this.#getInRegion(distinct, limits, isOptional);
       let at = 0;
       for (const position of group) {
         const key = keyAt(position);
@@ -81,8 +81,8 @@ export class ReadsAt {
     return results;
   }
 
-  async #getInRegion(keys: readonly Uint8Array[], limits: CallLimits): Promise<readonly EntryAt[]> {
-    const request: GetAt = { type: 'get', ts: this.ts, keys };
+  async #getInRegion(keys: readonly Uint8Array[], limits: CallLimits, isOptional?: true): Promise<readonly EntryAt[]> {
+    const request: GetAt = { type: 'get', ts: this.ts, keys, ...(isOptional && { isOptional }) };
     try {
       for (;;) {
         const response = await this.#calls.send(request, limits, this.#waiting(limits));
@@ -99,8 +99,8 @@ export class ReadsAt {
       // This many values do not fit into one response.
       const half = keys.length >>> 1;
       return [
-        ...(await this.#getInRegion(keys.slice(0, half), limits)),
-        ...(await this.#getInRegion(keys.slice(half), limits)),
+        ...(await this.#getInRegion(keys.slice(0, half), limits, isOptional)),
+        ...(await this.#getInRegion(keys.slice(half), limits, isOptional)),
       ];
     }
   }

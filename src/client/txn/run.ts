@@ -1,6 +1,6 @@
 /** Runs a transaction's function and its commit until they succeed. `contention.ts` decides what happens after a conflict. */
 import { onAbort } from '../../base/abort.ts';
-import { commonPrefixLength, prefixEnd } from '../../base/bytes.ts';
+import { commonPrefixLength, keyAfter, prefixEnd } from '../../base/bytes.ts';
 import type { Mutation } from '../../codec/txn-command.ts';
 import type { Guard } from '../coordination/guard.ts';
 import type { CallLimits } from '../core/call.ts';
@@ -9,7 +9,7 @@ import { TIMEOUT_MS_MAX } from '../core/defaults.ts';
 import { AbortError, BraidError, ClientClosedError, DeadlineExceededError, TooOldError } from '../core/errors.ts';
 import type { Footprint, FunctionRun, Origin, Suspicion } from '../core/outside-writes.ts';
 import { type BatchWrite, type WriteResult } from '../kv/batch.ts';
-import { Attempt } from './attempt.ts';
+import { Attempt, type Route } from './attempt.ts';
 import { Commit, type CommitOutcome } from './commit.ts';
 import { type CommitPlan, toleratingRenewals } from './commit-plan.ts';
 import { Conflicts } from './conflicts.ts';
@@ -17,6 +17,8 @@ import { Contention } from './contention.ts';
 import { switchOn } from './reads.ts';
 import { safePointOf } from './safe-point-hold.ts';
 import type { Reservation } from './reservation.ts';
+import { INTERRUPTIONS_MAX } from './limits.ts';
+import { quickTimestamp } from './one-region-calls.ts';
 
 export interface RunOptions {
   readonly limits: CallLimits;
@@ -25,6 +27,8 @@ export interface RunOptions {
   readonly guard?: Guard | undefined;
   /** The application has set no timeout, so one run that is lost to a restart does not count towards it. */
   readonly hasDefaultTimeout?: boolean;
+  /** The caller receives the timestamps, so the transaction must take them. */
+  readonly hasDetails?: boolean;
 }
 
 /** What `db.transaction` returns with `details: true`. */
@@ -64,6 +68,11 @@ export class TransactionRun<R> {
   readonly #contention: Contention;
   #suspicion: Suspicion | undefined;
   #hasRestarted = false;
+  #hasExtendedDeadline = false;
+  #route: Route;
+  #interruptions = 0;
+  /** The attempts that were interrupted. They count as conflicts if the function turns out to write. */
+  readonly #uncounted: Attempt[] = [];
   /** The key at which the last restart was caused. */
   #earlyKey: Uint8Array | undefined;
 
@@ -73,6 +82,8 @@ export class TransactionRun<R> {
     const { dueMs, timeoutMs, signal, policy = {} } = options.limits;
     this.#limits = { dueMs, timeoutMs, signal, policy, read: 'leader', isStep: true };
     this.#body = body;
+    const reason = options.hasDetails === true ? 'details' : options.guard && 'if-holding';
+    this.#route = { reason, keys: [] };
     this.#origin = core.outsideWrites.origin();
     this.#conflicts = new Conflicts(options.attemptsMax, core.tracer);
     this.#contention = new Contention(core, options.isSerializable);
@@ -92,7 +103,8 @@ export class TransactionRun<R> {
           reader.close();
           reader = core.timestamps.readers.open(this.#limits.dueMs);
         }
-        const attempt = new Attempt(core, this.#limits, this.#hasRestarted, reader);
+        const route: Route = this.#contention.reservation === undefined ? this.#route : { reason: 'locks', keys: [] };
+        const attempt = new Attempt(core, this.#limits, this.#hasRestarted, reader, route);
         const footprint: Footprint = {
           hasBegun: () => attempt.hasBegun,
           conflictsWith: (write) => attempt.conflictsWith(write, this.#options.isSerializable),
@@ -104,6 +116,7 @@ export class TransactionRun<R> {
           if ('value' in result) {
             return result;
           }
+          this.#route = { reason: attempt.oneRegion.reason, keys: attempt.oneRegion.keys };
           if (this.#options.attemptsMax === Infinity) {
             // A run that ended early, at its first use of a region, has not cleared the function.
             this.#suspicion =
@@ -160,12 +173,16 @@ export class TransactionRun<R> {
         const check = await this.#options.guard([], this.#limits);
         await check(this.#limits);
       }
-      const startTs = attempt.hasBegun ? (await attempt.begin()).ts : undefined;
+      const startTs = attempt.hasBegun && this.#options.hasDetails === true ? (await attempt.begin()).ts : undefined;
       lifetime.requireNoLateUse(false);
+      this.#keepVersionsForReaders();
       return { value: value as R, attempts: this.#conflicts.attempts, startTs, commitTs: undefined };
     }
     this.#requireTime();
     outsideWrites.check(this.#origin, mutations);
+    for (const interrupted of this.#options.isSerializable ? this.#uncounted.splice(0) : []) {
+      this.#conflicts.note(interrupted, { type: 'conflict', reason: 'changed', key: interrupted.oneRegion.changedKey });
+    }
     const wanted = this.#conflicts.isLastAttempt ? undefined : this.#contention.keyThatOthersAwait(mutations);
     if (wanted !== undefined) {
       this.#conflicts.note(attempt, { type: 'conflict', reason: 'locked', key: wanted });
@@ -173,14 +190,26 @@ export class TransactionRun<R> {
     }
     const isBlind = !attempt.hasBegun;
     const returnedMs = clock.monoMs();
-    const { ts: readTs } = await attempt.begin();
-    const { reservation } = this.#contention;
-    const startTs = reservation?.startTs ?? readTs;
     lifetime.requireNoLateUse(false);
-    const outcome = await this.#commit(attempt, readTs, mutations, reservation);
+    let startTs: bigint | undefined;
+    let outcome =
+      attempt.oneRegion.reason === undefined ? await this.#commitInRegion(attempt, mutations, calledMs) : undefined;
+    if (outcome === undefined) {
+      const reads = await attempt.begin().catch((error: unknown) => {
+        if (!attempt.mustRestart) {
+          throw error;
+        }
+      });
+      const { reservation } = this.#contention;
+      startTs = reservation?.startTs ?? reads?.ts;
+      lifetime.requireNoLateUse(false);
+      outcome =
+        reads === undefined ? { type: 'too-early' } : await this.#commit(attempt, reads.ts, mutations, reservation);
+    }
     lifetime.requireNoLateUse(outcome.type === 'committed');
     if (outcome.type === 'committed') {
       this.#contention.noteCommitted();
+      this.#keepVersionsForReaders();
       outsideWrites.note(this.#origin, mutations);
       return { value: value as R, attempts: this.#conflicts.attempts, startTs, commitTs: outcome.commitTs };
     }
@@ -188,7 +217,8 @@ export class TransactionRun<R> {
       return { wait: () => this.#restartAfter(attempt, calledMs) };
     }
     this.#conflicts.note(attempt, outcome);
-    const loss = { attempt, mutations, conflict: outcome, isBlind, calledMs, returnedMs };
+    const hasFewAttempts = this.#options.attemptsMax < Infinity;
+    const loss = { attempt, mutations, conflict: outcome, isBlind, hasFewAttempts, calledMs, returnedMs };
     return { wait: () => this.#contention.afterLoss(loss, this.#limits) };
   }
 
@@ -227,19 +257,49 @@ export class TransactionRun<R> {
   async #restartAfter(attempt: Attempt, calledMs: number): Promise<void> {
     const nowMs = this.#core.env.clock.monoMs();
     const tookMs = nowMs - attempt.startedMs;
-    if (!this.#hasRestarted && this.#options.hasDefaultTimeout === true) {
+    if (!this.#hasExtendedDeadline && this.#options.hasDefaultTimeout === true) {
       this.#limits = { ...this.#limits, dueMs: this.#limits.dueMs + nowMs - calledMs };
+    }
+    this.#hasExtendedDeadline = true;
+    if (attempt.oneRegion.changedKey !== undefined) {
+      this.#uncounted.push(attempt);
+      if (
+        ++this.#interruptions >= INTERRUPTIONS_MAX &&
+        (await quickTimestamp(this.#core, this.#limits)) !== undefined
+      ) {
+        this.#route = { reason: 'changed', keys: [] };
+      }
+      return;
     }
     this.#hasRestarted = true;
     await this.#switchOnAround(attempt.earlyKey);
     if (tookMs >= LONG_ATTEMPT_MS) {
       this.#requireTime();
       const safePoint = await safePointOf(this.#core, this.#leftMs(), this.#limits.signal);
-      if ((await attempt.begin()).ts < safePoint) {
+      // An attempt that found no timestamp for its earlier reads has none that could be too old.
+      if (
+        await attempt.begin().then(
+          ({ ts }) => ts < safePoint,
+          () => false,
+        )
+      ) {
         throw new TooOldError(
           `the transaction took ${Math.round(tookMs)} ms, which is longer than the history that the cluster keeps`,
         );
       }
+    }
+  }
+
+  /** If a function had to run again without having a conflict, its region becomes versioned, so that the next one need not. */
+  #keepVersionsForReaders(): void {
+    const core = this.#core;
+    const start = this.#uncounted[0]?.oneRegion.changedKey;
+    if (start !== undefined) {
+      const limits = { ...this.#limits, dueMs: core.env.clock.monoMs() + 2 * SWITCH_ON_MS_MAX, signal: undefined };
+      // Without PD, the attempt to switch would delay the writes of the region.
+      void quickTimestamp(core, limits)
+        .then((ts) => (ts === undefined ? undefined : switchOn(core, { start, end: keyAfter(start) }, () => limits)))
+        .catch(() => {});
     }
   }
 
@@ -253,6 +313,26 @@ export class TransactionRun<R> {
     }
   }
 
+  #toleratesRenewals(startedMs: number): boolean {
+    const isSlow = this.#core.env.clock.monoMs() - startedMs >= RENEWAL_RISK_MS;
+    return this.#options.isSerializable && (this.#conflicts.attempts > 1 || isSlow);
+  }
+
+  #commitInRegion(
+    attempt: Attempt,
+    mutations: readonly Mutation[],
+    calledMs: number,
+  ): Promise<CommitOutcome | undefined> {
+    const isOnlyRead = (key: Uint8Array): boolean => !attempt.isWritten(key);
+    const expiring = this.#toleratesRenewals(calledMs) ? attempt.readSet.expiring() : [];
+    return attempt.oneRegion.commit(
+      mutations,
+      attempt.writtenBytes,
+      expiring.filter(({ key }) => isOnlyRead(key)),
+      (key) => !this.#options.isSerializable && isOnlyRead(key),
+    );
+  }
+
   async #commit(
     attempt: Attempt,
     startTs: bigint,
@@ -263,6 +343,7 @@ export class TransactionRun<R> {
     const { readSet } = attempt;
     const strict: CommitPlan = {
       startTs,
+      reason: attempt.oneRegion.reason,
       startedMs: attempt.startedMs,
       mutations,
       guard:
@@ -278,12 +359,9 @@ export class TransactionRun<R> {
       isContended: this.#conflicts.attempts > 1 || this.#conflicts.isLastAttempt,
       needsHeartbeats: this.#conflicts.wasRolledBack || this.#conflicts.isLastAttempt,
     };
-    const mayMeetRenewal =
-      this.#conflicts.attempts > 1 || this.#core.env.clock.monoMs() - attempt.startedMs >= RENEWAL_RISK_MS;
-    const plan =
-      isSerializable && mayMeetRenewal
-        ? toleratingRenewals(strict, readSet.expiring(), (key) => attempt.isWritten(key))
-        : strict;
+    const plan = this.#toleratesRenewals(attempt.startedMs)
+      ? toleratingRenewals(strict, readSet.expiring(), (key) => attempt.isWritten(key))
+      : strict;
     const reserved = reservation && {
       ...plan,
       startTs: reservation.startTs,

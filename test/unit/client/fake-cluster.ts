@@ -596,6 +596,9 @@ export class FakeCluster {
       }
       case 'RawScan':
         return { $case: 'RawScan', value: { kvs: this.#scan(region, cmd.value) } };
+      // The transactions of these tests take timestamps. The simulator tests the other path.
+      case 'BraidTxnRead':
+        return { $case: 'BraidTxnRead', value: { error: '', obstacle: 'old-store', found: [], revision: '0' } };
       default:
         throw new Error(`the fake store has no ${cmd.$case}`);
     }
@@ -673,6 +676,9 @@ function refuse(
           notFound: false,
           pairs: [],
           kvs: [],
+          found: [],
+          obstacle: '',
+          revision: '0',
         }
       : { error: how.error, value: new Uint8Array(0), notFound: false, pairs: [], kvs: [] };
   return { $case: cmd.$case, value: { ...value, response: new Uint8Array(0) } } as unknown as WireResponse;

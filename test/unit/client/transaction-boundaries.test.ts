@@ -590,7 +590,7 @@ describe('a run', () => {
   test('that only reads still asks its guard, and has a start timestamp only after a read', async () => {
     const run = (body: (attempt: Attempt) => unknown, more = {}) =>
       drive(new TransactionRun(core, { limits, attemptsMax: 1, isSerializable: true, ...more }, body).run());
-    expect([await run(() => 7), await run((attempt) => attempt.get([utf8('a')]))]).toMatchObject([
+    expect([await run(() => 7), await run((attempt) => attempt.get([utf8('a')]), { hasDetails: true })]).toMatchObject([
       { value: 7, startTs: undefined },
       { startTs: expect.any(BigInt), commitTs: undefined },
     ]);

@@ -67,6 +67,7 @@ const ALSO_LONG = files(
   'sim/large-copy',
   'sim/nearest',
   'sim/neighbors',
+  'sim/one-region',
   'sim/queues',
   'sim/replay',
   'unit/region/admission.isolated',

@@ -1,0 +1,418 @@
+/** A transaction within one region is one read and one conditional write. The random profiles add faults. */
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { FULL_RANGE, rangeContains } from '../../src/base/key-range.ts';
+import { connectWith } from '../../src/client/connect.ts';
+import { BATCH_METHOD } from '../../src/client/core/wire.ts';
+import { decodeBatchRequest } from '../../src/codec/batch-commands.ts';
+import { decodeTxnRequest } from '../../src/codec/txn-wire/request.ts';
+import { commitIdsRange } from '../../src/engine/keyspace.ts';
+import { all, range, type Transaction } from '../../src/index.ts';
+import { numbered } from '../support/stubs.ts';
+import { fill, keysOf, type Numbers, numbersOf } from '../support/txn-progress.ts';
+import { CalmCluster } from './calm-cluster.ts';
+import type { FullConfig } from './full-case.ts';
+import { type Intercepted, interceptSends } from './intercepted-net.ts';
+import { ClusterView } from '../../src/region/cluster-view.ts';
+import { longTest } from '../support/depth.ts';
+
+type Tx = Transaction<string, number>;
+
+interface Setup {
+  readonly calm: CalmCluster;
+  readonly db: Numbers;
+  readonly other: Numbers;
+  /** Returns the transactional commands that `db` has sent since the last call. A prewrite is shown with its reason. */
+  readonly sent: () => string[];
+  /** Says of each region whether it is versioned. */
+  readonly regions: () => Promise<string>;
+  /** Resolves with the next commit of `db`, and does not send it. */
+  readonly holdCommit: () => Promise<Intercepted>;
+}
+
+function namesIn(message: Uint8Array): string[] {
+  return decodeBatchRequest(message).requests.flatMap(({ cmd }) => {
+    if (cmd?.$case === 'BraidTxn') {
+      const { request, options } = decodeTxnRequest(cmd.value.request);
+      return [request.type === 'prewrite' ? `prewrite: ${options.reason}` : `${request.type} at a timestamp`];
+    }
+    return cmd?.$case === 'BraidTxnRead' ? ['read'] : cmd?.$case === 'BraidTxnCommit' ? ['commit'] : [];
+  });
+}
+
+/** The keys a, b and c are in the first of two regions, and have the value 1. */
+const scenario = (script: (setup: Setup) => Promise<void>, config: Partial<FullConfig> = {}, limitMs?: number) =>
+  CalmCluster.run(
+    ['m'],
+    async (calm) => {
+      const { core } = await calm.cluster.connect('client-2');
+      const names: string[] = [];
+      let hold: ((sent: Intercepted) => void) | undefined;
+      const net = interceptSends(core.env.net, BATCH_METHOD, (sent) => {
+        const found = namesIn(sent.message);
+        names.push(...found);
+        const take = found.includes('commit') ? hold : undefined;
+        hold = take === undefined ? hold : undefined;
+        take?.(sent);
+        return take !== undefined;
+      });
+      const db = numbersOf(await connectWith({ ...core.env, net }, { pd: core.options.pd }));
+      await fill(db, ['a', 'b', 'c', 'x']);
+      await script({
+        calm,
+        db,
+        other: numbersOf(calm.db),
+        sent: () => names.splice(0),
+        regions: async () => {
+          await calm.sleep(500);
+          return (await calm.admin.regions()).regions.map(({ versionedFor }) => versionedFor ?? 'plain').join();
+        },
+        holdCommit: () => new Promise((resolve) => (hold = resolve)),
+      });
+    },
+    { redirectsSdk: false, ...config },
+    limitMs === undefined ? {} : { limitMs },
+  );
+
+async function transfer(tx: Tx, from = 'a', to = 'b'): Promise<void> {
+  const [source = 0, target = 0] = [await tx.get(from), await tx.get(to)];
+  tx.put(from, source - 1);
+  tx.put(to, target + 1);
+}
+
+const reasonIn = (sent: readonly string[]) => sent.find((name) => name.startsWith('prewrite'));
+
+test('a transaction in a plain region sends only its reads and one write, also without PD', () =>
+  scenario(async ({ calm, db, sent, regions }) => {
+    calm.cluster.pdHost!.clock.stall(10_000);
+    await db.transaction(async (tx) => {
+      const [a, b] = await Promise.all([tx.get('a'), tx.getMany(['b', 'absent']), tx.has('c')]);
+      tx.put('a', a! + b[0]! + (await tx.get('a'))!);
+    });
+    expect(sent()).toEqual(['read', 'commit']);
+    await db.transaction(transfer);
+    expect(sent()).toEqual(['read', 'read', 'commit']);
+    expect(await db.transaction((tx) => tx.getMany(['a', 'b']))).toEqual([2, 2]);
+    expect(sent()).toEqual(['read']);
+    await db.writeMany(
+      [
+        { type: 'put', key: 'd', value: 4, ttlMs: 60_000 },
+        { type: 'delete', key: 'c' },
+      ],
+      { atomic: true },
+    );
+    expect(await db.transaction((tx) => tx.increment('d'))).toBe(5);
+    expect(sent()).toEqual(['commit', 'read', 'commit']);
+    expect([await db.get('c'), Math.round((await db.ttl('d'))! / 1000)]).toEqual([undefined, 60]);
+    await calm.sleep(12_000);
+    expect(await regions()).toBe('plain,plain');
+  }));
+
+test.each<[string, string, (other: Numbers) => Promise<unknown>]>([
+  ['changes', 'c', (other) => other.put('c', 1)],
+  ['is deleted', 'c', (other) => other.delete('c')],
+  ['is created', 'd', (other) => other.put('d', 1)],
+])('a key that was only read and %s is a conflict', (_, key, change) =>
+  scenario(async ({ db, other, regions }) => {
+    const body = async (tx: Tx) => {
+      await tx.has(key);
+      await change(other);
+      tx.put('a', 2);
+    };
+    await expect(db.transaction(body, { attemptsMax: 1 })).rejects.toMatchObject({
+      code: 'Conflict',
+      outcome: 'not-applied',
+      message: expect.stringContaining('was changed by another writer'),
+      details: { key, attempts: 1 },
+    });
+    expect([await db.get('a'), await regions()]).toEqual([1, 'plain,plain']);
+  }),
+);
+
+test('a value that expires before the commit is a conflict, and its renewal is none', () =>
+  scenario(async ({ calm, db, other, regions }) => {
+    const after = (meanwhile: () => Promise<unknown>) =>
+      db.transaction(
+        async (tx) => {
+          tx.put('a', (await tx.get('c'))!);
+          await calm.sleep(600);
+          await meanwhile();
+        },
+        { attemptsMax: 1 },
+      );
+    await other.put('c', 7, { ttlMs: 1000 });
+    await after(() => other.put('c', 7, { ttlMs: 300 }));
+    await other.put('c', 8, { ttlMs: 300 });
+    await expect(after(() => Promise.resolve())).rejects.toThrow('a value that it had read expired');
+    expect([await db.get('a'), await regions()]).toEqual([7, 'plain,plain']);
+  }));
+
+describe('every attempt sees one state', () => {
+  /** Reads a and then b. Another client changes some keys in between, during the first run only. */
+  const readBoth = async ({ db, other }: Setup, changed: string[], writes: boolean, options = {}) => {
+    const seen: unknown[] = [];
+    await db.transaction(async (tx) => {
+      const state = [await tx.get('a')];
+      if (seen.push(state) === 1) {
+        await other.writeMany(changed.map((key) => ({ type: 'put', key, value: state[0]! + 1 })));
+      }
+      state.push(await tx.get('b'));
+      if (writes) {
+        tx.put('c', 9);
+      }
+    }, options);
+    return seen;
+  };
+
+  test.each([
+    ['a', [[1, 1]]],
+    ['b', [[1, 2]]],
+  ])('a reader runs once if only %s changes', (key, seen) =>
+    scenario(async (setup) => {
+      expect([await readBoth(setup, [key], false), await setup.regions()]).toEqual([seen, 'plain,plain']);
+    }),
+  );
+
+  test('only the first reader that needs versions runs again', () =>
+    scenario(async (setup) => {
+      expect(await readBoth(setup, ['a', 'b'], false, { attemptsMax: 1 })).toEqual([[1], [2, 2]]);
+      expect(await setup.regions()).toBe('transaction,plain');
+      expect(await readBoth(setup, ['a', 'b'], false)).toEqual([[2, 2]]);
+    }));
+
+  test('a writer has a conflict, reads all of its keys at once, and leaves the region plain', () =>
+    scenario(async (setup) => {
+      expect(await readBoth(setup, ['a', 'b'], true)).toEqual([[1], [2, 2]]);
+      expect(setup.sent()).toEqual(['read', 'read', 'read', 'commit']);
+      await expect(readBoth(setup, ['a', 'b'], true, { attemptsMax: 1 })).rejects.toMatchObject({ code: 'Conflict' });
+      expect(await setup.regions()).toBe('plain,plain');
+    }));
+
+  test('a value from a merged neighbor does not count as old by its revision', () =>
+    scenario(async ({ calm, db, other }) => {
+      const seen: unknown[] = [];
+      await db.transaction(async (tx) => {
+        const state = [await tx.get('a')];
+        if (seen.push(state) === 1) {
+          await other.put('a', 2);
+          const [source, target] = [(await calm.region('x')).id, (await calm.region('a')).id];
+          await calm.carryOut(calm.admin.mergeRegions({ source, target }));
+          await db.getMany(['a', 'x']);
+        }
+        state.push(await tx.get('x'));
+      });
+      expect(seen).toEqual([[1], [2, 1]]);
+    }));
+
+  test('with snapshot isolation, a change of a key that was only read is no conflict', () =>
+    scenario(async (setup) => {
+      const options = { isolation: 'snapshot', attemptsMax: 1 };
+      expect(await readBoth(setup, ['a'], true, options)).toHaveLength(2);
+      expect(await readBoth(setup, ['a'], true, options)).toEqual([[2, 1]]);
+      expect(reasonIn(setup.sent())).toBe('prewrite: isolation');
+    }));
+});
+
+test.each<[string, (tx: Tx) => unknown, object?]>([
+  ['regions', (tx) => tx.get('x')],
+  ['range', (tx) => tx.scan(range('b', 'd')).toArray()],
+  ['range', (tx) => tx.deleteRange(range('c', 'd'))],
+  ['size', (tx) => tx.getMany(keysOf('k', 64))],
+  ['size', (tx) => keysOf('k', 64).forEach((key) => tx.put(key, 1))],
+  ['details', () => {}, { details: true }],
+])('a transaction continues with timestamps without running again, because of %s', (reason, step, options) =>
+  scenario(async ({ db, sent }) => {
+    let runs = 0;
+    await db.transaction(async (tx) => {
+      runs++;
+      const a = await tx.get('a');
+      await step(tx);
+      tx.put('a', a! + 1);
+    }, options);
+    expect([runs, reasonIn(sent()), await db.get('a')]).toEqual([1, `prewrite: ${reason}`, 2]);
+  }),
+);
+
+test('a transaction that leaves its region runs again if what it has read has changed', () =>
+  scenario(async ({ db, other }) => {
+    let runs = 0;
+    await db.transaction(async (tx) => {
+      const a = await tx.get('a');
+      if (runs++ === 0) {
+        await other.put('a', 5);
+      }
+      tx.put('x', a! + (await tx.get('x'))!);
+    });
+    expect([runs, await db.get('x')]).toEqual([2, 6]);
+  }));
+
+test('a versioned region becomes plain although transactions keep using it', () =>
+  scenario(async ({ calm, db, sent, regions }) => {
+    await db.transaction((tx) => tx.count(all()));
+    expect(await regions()).toBe('transaction,transaction');
+    let runs = 0;
+    for (let i = 0; i < 100; i++) {
+      await db.transaction((tx) => (runs++, transfer(tx)));
+      await calm.sleep(600);
+    }
+    expect([runs, reasonIn(sent()), await regions(), await db.get('b')]).toEqual([100, undefined, 'plain,plain', 101]);
+  }));
+
+test('a client that remembers a region as versioned uses it without PD once it is plain', () =>
+  scenario(async ({ calm, db, regions }) => {
+    await db.transaction((tx) => tx.count(all()));
+    await db.transaction(transfer);
+    await calm.sleep(60_000);
+    expect(await regions()).toBe('plain,plain');
+    calm.cluster.pdHost!.clock.stall(20_000);
+    await db.transaction(transfer);
+    expect(await db.get('b')).toBe(3);
+  }));
+
+test('clients that contend for one key all commit without PD', () =>
+  scenario(async ({ calm, db }) => {
+    const clients = await Promise.all(numbered(4, (i) => calm.cluster.connect(`client-${i + 3}`)));
+    await Promise.all(clients.map(({ braid }) => braid.get('a')));
+    calm.cluster.pdHost!.clock.stall(60_000);
+    const add = async ({ braid }: (typeof clients)[0]) => {
+      for (let i = 0; i < 50; i++) {
+        await numbersOf(braid).transaction(transfer);
+      }
+    };
+    await Promise.all(clients.map(add));
+    expect(await db.get('b')).toBe(201);
+  }));
+
+longTest('a watch gets the commit timestamp, and the region is plain again after it', () =>
+  scenario(
+    async ({ calm, db, other, sent, regions }) => {
+      const watch = other.watch(range('a', 'c'));
+      await watch.ready;
+      const events = watch[Symbol.asyncIterator]();
+      for (let i = 0; i < 5; i++) {
+        await db.transaction(transfer);
+        const [first, second] = [(await events.next()).value!, (await events.next()).value!];
+        expect([typeof first.commitTs, second.commitTs]).toEqual(['bigint', first.commitTs]);
+        expect(reasonIn(sent())).toBe(i === 0 ? 'prewrite: watched' : undefined);
+        await calm.sleep(1000);
+      }
+      watch.close();
+      await calm.sleep(1_200_000);
+      await db.transaction(transfer);
+      expect([sent().at(-1), await regions()]).toEqual(['commit', 'plain,plain']);
+    },
+    {},
+    2_000_000,
+  ),
+);
+
+test('a transaction takes timestamps while a store is too old', () =>
+  scenario(async ({ db, sent }) => {
+    const level = vi.spyOn(ClusterView.prototype, 'featureLevel', 'get').mockReturnValue(11);
+    onTestFinished(() => level.mockRestore());
+    await db.writeMany([{ type: 'put', key: 'c', value: 2 }], { atomic: true });
+    await db.transaction(transfer);
+    const [first, ...rest] = sent().filter((name) => !name.includes('timestamp'));
+    expect([first, ...new Set(rest)]).toEqual(['read', 'prewrite: old-store']);
+  }));
+
+describe('a commit whose answer is lost', () => {
+  const crashAll = async ({ calm }: Setup) => {
+    [...calm.cluster.machines.keys()].forEach((id) => calm.cluster.crashStore(id, 'keep-all'));
+    await calm.sleep(8000);
+  };
+  const splitAndCrash = async (setup: Setup) => {
+    const { calm } = setup;
+    await calm.carryOut(calm.admin.splitRegion((await calm.region('a')).id, [Buffer.from('a'), Buffer.from('b')]));
+    await crashAll(setup);
+  };
+  const mergeAndCrash = async (setup: Setup) => {
+    const { calm } = setup;
+    const [source, target] = [(await calm.region('a')).id, (await calm.region('x')).id];
+    await calm.carryOut(calm.admin.mergeRegions({ source, target }));
+    await crashAll(setup);
+  };
+  const EVENTS = { nothing: () => Promise.resolve(), crashAll, splitAndCrash, mergeAndCrash };
+
+  test.each(Object.entries(EVENTS).flatMap(([name, event]) => [true, false].map((is) => [name, is, event] as const)))(
+    'takes effect once, after %s (it had arrived: %s)',
+    (_, hasArrived, event) =>
+      scenario(async (setup) => {
+        const { calm, db, other, holdCommit } = setup;
+        await db.transaction((tx) => tx.get('a'));
+        const { network } = calm.cluster;
+        const holding = holdCommit();
+        const call = db.transaction(transfer, { timeoutMs: 60_000 });
+        const held = await holding;
+        if (hasArrived) {
+          held.deliver();
+          await calm.until(async () => (await other.get('b')) === 2);
+        }
+        const block = (from: string, to: string) => [from, to].includes('client-2');
+        network.blocks.add(block);
+        held.breakStream();
+        // The values no longer show who has written them.
+        await other.transaction(transfer);
+        await calm.sleep(1000);
+        await event(setup);
+        network.blocks.delete(block);
+        await call;
+        expect(await other.getMany(['a', 'b'])).toEqual([-1, 3]);
+      }),
+  );
+
+  longTest('is found for ten minutes, and then only the last record of its region stays', () =>
+    scenario(
+      async ({ calm, db }) => {
+        const stored = commitIdsRange(FULL_RANGE);
+        const counts = () =>
+          [...calm.cluster.machines.values()].map(
+            ({ disk }) =>
+              [...disk.database('db')!.view.entriesFrom(stored.start)].filter(([key]) => rangeContains(stored, key))
+                .length,
+          );
+        for (let i = 0; i < 5; i++) {
+          await db.transaction(transfer);
+          await db.transaction((tx) => transfer(tx, 'x', 'y'));
+        }
+        await calm.sleep(590_000);
+        expect(counts()).toEqual([10, 10, 10]);
+        await calm.sleep(700_000);
+        expect(counts()).toEqual([2, 2, 2]);
+      },
+      {},
+      2_000_000,
+    ),
+  );
+});
+
+test('a split during the commit costs no run', () =>
+  scenario(async ({ calm, db, sent }) => {
+    let runs = 0;
+    await db.transaction(async (tx) => {
+      runs++;
+      await transfer(tx);
+      await calm.carryOut(calm.admin.splitRegion((await calm.region('a')).id, [Buffer.from('b')]));
+    });
+    expect([runs, reasonIn(sent()), await db.getMany(['a', 'b'])]).toEqual([1, 'prewrite: regions', [0, 2]]);
+  }));
+
+test('a draining region refuses a put, and accepts a delete that has read', () =>
+  scenario(async ({ calm, db }) => {
+    await calm.set('a', 'draining');
+    await expect(db.transaction(transfer)).rejects.toMatchObject({
+      code: 'MaintenanceDraining',
+      outcome: 'not-applied',
+    });
+    await db.transaction(async (tx) => void ((await tx.has('b')) && tx.delete('a')));
+    expect(await db.getMany(['a', 'b'])).toEqual([undefined, 1]);
+  }));
+
+test('a backup learns that transactions have used a plain region', () =>
+  scenario(async ({ calm, db }) => {
+    const data = calm.admin.regionData();
+    expect(await data.isVersioned(FULL_RANGE)).toBe(false);
+    await db.transaction(transfer);
+    expect([await data.isVersioned(FULL_RANGE), await data.isVersioned(range('n', 'z'))]).toEqual([true, false]);
+    await calm.sleep(70_000);
+    expect([await data.isVersioned(FULL_RANGE), await data.isVersioned(FULL_RANGE, 80_000)]).toEqual([false, true]);
+  }));

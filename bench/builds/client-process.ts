@@ -31,7 +31,7 @@ function operationFor(load: SdkLoad): Operation {
 /** Keeps all regions versioned with transactions that read one key of each. */
 async function keepVersioned(regions: number): Promise<Disposable> {
   const firstKeys = Array.from({ length: regions }, (_, i) => data.key(Math.floor((i * Number(keys)) / regions)));
-  const touch = (): Promise<unknown> => db.transaction((tx) => tx.getMany(firstKeys));
+  const touch = (): Promise<unknown> => db.transaction((tx) => tx.getMany(firstKeys), { details: true });
   await touch();
   return setInterval(() => void touch(), TOUCH_MS);
 }

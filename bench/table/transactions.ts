@@ -19,6 +19,7 @@ import { readIntoPageCache } from './page-cache.ts';
 import type { Row } from './rows.ts';
 import { scaleOut } from './scale-out.ts';
 import { directoryOf, openStored, peerSet, prepare } from './stored.ts';
+import { putsBesideOneRegion } from './versioned.ts';
 
 const SMALL_KEYS = 20_000;
 const SMALL_VALUE_BYTES = 200;
@@ -53,6 +54,10 @@ const SMALL_CASES: readonly Case[] = [
   { text: 'one caller', clients: 1, atLeast: 1, keysOf: twoKeys },
   { text: '64 callers, within one region', clients: 64, atLeast: 3, keysOf: inOneRegion },
   { text: '16 callers on ten keys', clients: 16, atLeast: 1.5, keysOf: ofTenKeys },
+];
+const ONE_REGION_CASES: readonly Case[] = [
+  { text: '64 callers in one region', clients: 64, atLeast: 4, keysOf: twoKeys },
+  { text: 'one caller in one region', clients: 1, atLeast: 1.4, keysOf: twoKeys },
 ];
 const MAIN_CASE: Case = { text: '64 callers, on the main data set', clients: 64, atLeast: 1.5, keysOf: twoKeys };
 
@@ -137,6 +142,14 @@ export async function* transactionsPart(context: Context): AsyncIterable<Row> {
   yield* compare({ ...context, data }, REGIONS, SMALL_CASES);
   yield* compare(context, 1, [MAIN_CASE]);
   yield* scaleOut(context, ['transaction']);
+}
+
+/** The region is kept whole, whatever its load. */
+export async function* oneRegionPart(whole: Context): AsyncIterable<Row> {
+  const data = dataSet(Math.min(SMALL_KEYS, whole.keys), SMALL_VALUE_BYTES);
+  const context = { ...whole, data, set: ['raftstore.load-split-qps=0', ...whole.set] };
+  yield* compare(context, 1, ONE_REGION_CASES);
+  yield* putsBesideOneRegion(context);
 }
 
 /** The systems run one after the other, because pauses between rounds would give their garbage collection free time. */

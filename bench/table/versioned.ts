@@ -1,6 +1,7 @@
 /** What transactions cost plain puts, and for how long. */
 import { setTimeout as wait } from 'node:timers/promises';
-import { ongoingTransactions } from '../transactions/ongoing.ts';
+import { type Operation, operationOf } from '../../src/cli/bench/workload.ts';
+import { ongoingTransactions, rewrite, TRANSACTION_INTERVAL_MS, twoKeys } from '../transactions/ongoing.ts';
 import { type Cluster, openScratch } from './braid.ts';
 import { measure, ratioRow } from './compare.ts';
 import { type Context, secondsOf, transactionWarmupMs, untilQuiet } from './context.ts';
@@ -44,6 +45,29 @@ export async function* versionedPart(context: Context): AsyncIterable<Row> {
     detail: '',
   };
   yield* puts('afterwards', 0.9);
+}
+
+/** The data must be in one region. The transactions run only during the rounds of their own cluster. */
+export async function* putsBesideOneRegion(context: Context): AsyncIterable<Row> {
+  const { data } = context;
+  await using mixed = await openScratch(context, 'copy');
+  await using plain = await openScratch(context, 'copy');
+  const put = operationOf('put', mixed, data);
+  let dueMs = 0;
+  const operation: Operation = (random) => {
+    if (performance.now() < dueMs) {
+      return put(random);
+    }
+    dueMs = performance.now() + TRANSACTION_INTERVAL_MS;
+    return rewrite(mixed.db, twoKeys(data, random));
+  };
+  const sides = [
+    { label: 'with transactions', target: mixed, data, operation },
+    { label: 'without', target: plain, data },
+  ];
+  await untilQuiet(context);
+  const series = await measure(context, { workload: 'put', clients: 64 }, sides);
+  yield ratioRow('puts beside 50 transactions a second in one region, 64 clients', series, { atLeast: 0.9 });
 }
 
 export async function untilPlain({ admin }: Pick<Cluster, 'admin'>): Promise<void> {

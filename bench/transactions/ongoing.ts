@@ -2,7 +2,7 @@ import type { Braid } from '../../src/client/kv/kv.ts';
 import type { DataSet } from '../../src/cli/bench/workload.ts';
 import { note } from '../report.ts';
 
-const INTERVAL_MS = 20;
+export const TRANSACTION_INTERVAL_MS = 20;
 
 /** Evenly spaced keys of a data set. */
 interface Subset {
@@ -34,6 +34,6 @@ export function ongoingTransactions(db: Braid, data: DataSet): Disposable {
     void rewrite(db, twoKeys(data, Math.random)).catch((error: unknown) =>
       note(`a transaction failed: ${String(error)}`),
     );
-  const timer = setInterval(run, INTERVAL_MS);
+  const timer = setInterval(run, TRANSACTION_INTERVAL_MS);
   return { [Symbol.dispose]: () => clearInterval(timer) };
 }

@@ -24,8 +24,8 @@ const LIST = [
     name: 'outcome-ignores-own-proposals',
     room: 'region',
     file: 'src/server/service/write-outcome-call.ts',
-    find: 'read(true, () => read(false, search));',
-    replace: 'read(false, search);',
+    find: 'read(true, () => read(false, storedCommit === undefined ? search : () => searchStored(storedCommit)));',
+    replace: 'read(false, storedCommit === undefined ? search : () => searchStored(storedCommit));',
   },
   {
     name: 'restarted-store-claims-to-remember',

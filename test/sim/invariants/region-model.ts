@@ -23,6 +23,7 @@ import { keysOfOp } from '../../../src/region/write/operations.ts';
 import { type CommandContext, execute } from './txn/commands.ts';
 import type { ExpectedRecords } from './txn/disks.ts';
 import { type ChangeTime, TxnModel } from './txn/model.ts';
+import { combined, type ModelRecording, recordingOf } from './txn/recording.ts';
 import type { ModelVersioning } from './txn/versioning.ts';
 
 /** One value of a key: a write took effect. */
@@ -74,6 +75,7 @@ export interface ModelRegion {
   /** Its newest commit timestamp; 0 before its first stamped entry. */
   maxRevision: bigint;
   versioning: ModelVersioning | undefined;
+  recording: ModelRecording | undefined;
   readonly digest: RowDigest;
   readonly expected: Map<number, Expected>;
   readonly attempts: Map<number, 'prepared' | 'committed' | 'rolled-back'>;
@@ -143,6 +145,7 @@ export class RegionModel {
       mergedInto: undefined,
       maxRevision,
       versioning: undefined,
+      recording: undefined,
       digest: new RowDigest(),
       expected: new Map(),
       attempts: new Map(),
@@ -230,9 +233,13 @@ export class RegionModel {
         return;
       case 'drop-history':
         this.#tally.add('truncations of history');
+        if (admin.ends && (region.recording?.untilMs ?? 0) <= (command.stamp?.nowMs ?? 0)) {
+          region.recording = undefined;
+        }
         return;
       case 'set-capture':
         this.#mustBeFree(region, 'SetCapture');
+        region.recording = combined(region.recording, recordingOf(admin.wish));
         region.maxRevision = nextTs(region.maxRevision, command.stamp);
         return;
       case 'set-versioning': {
@@ -298,6 +305,12 @@ export class RegionModel {
     if (!isInside) {
       return;
     }
+    const isWatched = (region.recording?.watchedUntilMs ?? 0) > (stamp?.nowMs ?? 0);
+    if (isWatched && stamp?.commits !== undefined && region.versioning === undefined) {
+      // The whole entry is refused, because the watch would receive a transaction without a commit timestamp.
+      this.#tally.add('one-region commits that a watch overtook');
+      return;
+    }
     this.#mustBeFree(region, 'a write');
     this.upkeep.onWrite(region.descriptor, region.index, ops);
     this.txn.checkEntry(region, stamp?.timestamps);
@@ -313,6 +326,7 @@ export class RegionModel {
     let at = 0;
     for (const [n, count] of (stamp?.requests ?? ops.map(() => 1)).entries()) {
       region.maxRevision = at === 0 ? nextTs(region.maxRevision, stamp) : nextTs(region.maxRevision, undefined);
+      this.txn.beginRequest(stamp?.commits?.includes(n) === true);
       this.#request(region, ops.slice(at, at + count), stamp?.timestamps?.[n] ?? 0n, stamp?.nowMs ?? 0);
       this.#time = undefined;
       at += count;
@@ -352,6 +366,7 @@ export class RegionModel {
       }
     }
     if (ops.every((op) => op.type !== 'check' || this.#holds(op))) {
+      this.txn.noteEffect(region, ops);
       for (const op of ops) {
         this.#writeOne(region, op);
       }
@@ -523,6 +538,7 @@ export class RegionModel {
       }
       const child = this.#create(part, INIT_LOG_INDEX, commitTs);
       child.versioning = region.versioning;
+      child.recording = region.recording;
       this.upkeep.onBorn(part);
       for (const [key, versions] of this.versions) {
         const stored = versions[versions.length - 1]?.stored;
@@ -606,6 +622,7 @@ export class RegionModel {
     source.merging = undefined;
     source.mergedInto = { target: target.id, commit: command.commit };
     this.txn.join(target, source);
+    target.recording = combined(target.recording, source.recording);
     target.descriptor = descriptor;
     target.digest.a = (target.digest.a + source.digest.a) | 0;
     target.digest.b = (target.digest.b + source.digest.b) | 0;

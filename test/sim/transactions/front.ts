@@ -33,8 +33,11 @@ function rangesOf(request: TxnRequest, region: KeyRange | undefined): readonly K
       return [request.range];
     case 'validate':
       return [...request.ranges, ...request.keys.map(around)];
+    case 'get':
+      // The read of a one-region transaction must not make a region versioned.
+      return request.isOptional === true ? [] : request.keys.map(around);
     default:
-      return (request.type === 'get' ? request.keys : keysOfCommand(request)).map(around);
+      return keysOfCommand(request).map(around);
   }
 }
 

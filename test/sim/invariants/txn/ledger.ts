@@ -15,6 +15,11 @@ export interface Change {
   /** The start timestamp of its transaction, or 0 for a plain write. */
   readonly by: bigint;
   readonly stored: Uint8Array | undefined;
+  /** Numbers the requests of all regions in the order in which their entries were committed. */
+  readonly request: number;
+  readonly revision: bigint;
+  /** Its request is the commit of a transaction that took no timestamps. */
+  readonly isOneRegion: boolean;
 }
 
 /** `step` tells when a record was written, so that the records of a lagging replica can be reconstructed. */
@@ -49,6 +54,8 @@ export class Ledger {
   readonly outcomes: Map<bigint, bigint> = new Map();
   /** Counts the changes of records. */
   step = 0;
+  /** The number of the newest request. */
+  request = 0;
   /** What the entry that is being executed says. */
   dropsOldValues = false;
   defersOutcomes = false;
@@ -132,6 +139,9 @@ export class Ledger {
     if (!isSameRequest) {
       const isDropped = by === 0n ? this.dropsOldValues : ts <= this.unreadThroughTs;
       this.#tally.add('old values dropped', Number(isDropped));
+      if (by !== 0n) {
+        this.#tally.add(`old values that commits with timestamps ${isDropped ? 'dropped' : 'kept'}`);
+      }
       history.oldValues.set(ts, { step: ++this.step, changedTs: state.changedTs, stored, isDropped });
     }
     this.setState(history, { changedTs: ts, touchedTs: ts, touchedBy: by, lock: undefined });

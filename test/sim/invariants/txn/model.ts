@@ -5,11 +5,14 @@ import type { Region } from '../../../../src/meta/region.ts';
 import type { SafePoints } from '../../../../src/meta/versioning.ts';
 import { type Tally, textOf, violated } from '../observed.ts';
 import { Ledger } from './ledger.ts';
+import type { ModelRecording } from './recording.ts';
 import { advanced, later, merged, type ModelVersioning, sinceOf, switched } from './versioning.ts';
 
 export interface VersionedRegion {
   readonly descriptor: Region;
   readonly index: number;
+  readonly maxRevision: bigint;
+  readonly recording: ModelRecording | undefined;
   versioning: ModelVersioning | undefined;
 }
 
@@ -24,6 +27,7 @@ export class TxnModel {
   /** The ranges that transactional requests have addressed, by their text. */
   readonly #asked: Map<string, KeyRange> = new Map();
   readonly #tally: Tally;
+  #isOneRegion = false;
 
   constructor(tally: Tally) {
     this.#tally = tally;
@@ -48,6 +52,34 @@ export class TxnModel {
     }
   }
 
+  /** @param isOneRegion whether the request is the commit of a transaction without timestamps */
+  beginRequest(isOneRegion: boolean): void {
+    this.ledger.request++;
+    this.#isOneRegion = isOneRegion;
+  }
+
+  /** Call this before a plain request whose checks hold takes effect. It counts the situations that one-region commits meet. */
+  noteEffect({ versioning, recording }: VersionedRegion, ops: readonly WriteOp[]): void {
+    if (!this.#isOneRegion) {
+      return;
+    }
+    const keysOf = (isCheck: boolean): string[] =>
+      ops.flatMap((op) => ('key' in op && (op.type === 'check') === isCheck ? [textOf(op.key)] : []));
+    const [read, written] = [keysOf(true), keysOf(false)];
+    const isPlain = versioning === undefined;
+    const situations = {
+      'in the log': true,
+      'without reads': read.length === 0,
+      'with a key that was only read': read.some((key) => !written.includes(key)),
+      'with a TTL': ops.some((op) => op.type === 'put' && op.expireAtMs !== 0),
+      'in a region that is plain again': isPlain && written.some((key) => this.ledger.of(key).oldValues.size > 0),
+      'in a plain region with an archive': isPlain && recording?.watchedUntilMs === 0,
+    };
+    for (const [situation, isMet] of Object.entries(situations)) {
+      this.#tally.add(`one-region commits ${situation}`, Number(isMet));
+    }
+  }
+
   /** Returns whether a lock keeps a plain request from having any effect. */
   isBlocked(ops: readonly WriteOp[]): boolean {
     const isBlocked = ops.some((op) => {
@@ -65,17 +97,18 @@ export class TxnModel {
 
   /** Call this for every change of the data. `time` is undefined in a region that is not versioned. */
   onChange(
-    { versioning }: VersionedRegion,
+    { versioning, maxRevision: revision }: VersionedRegion,
     key: string,
     stored: Uint8Array | undefined,
     time: ChangeTime | undefined,
   ): void {
     const history = this.ledger.of(key);
+    const change = { stored, request: this.ledger.request, revision, isOneRegion: this.#isOneRegion };
     if (time === undefined || sinceOf(versioning, key) === 0n) {
-      history.changes.push({ ts: undefined, by: 0n, stored });
+      history.changes.push({ ts: undefined, by: 0n, ...change });
     } else if (time.by !== 0n || stored !== undefined || history.stored !== undefined) {
       this.ledger.beforeChange(history, time.ts, time.by);
-      history.changes.push({ ...time, stored });
+      history.changes.push({ ...time, ...change });
     }
   }
 

@@ -66,7 +66,7 @@ const CALLS: Record<Exclude<Method, Others>, (db: Braid) => Promise<unknown>> = 
   deleteRange: (db) => db.deleteRange(KEYS, OPTIONS),
   tryLock: (db) => db.tryLock('k', OPTIONS),
   snapshot: async (db) => (await db.snapshot(OPTIONS)).get('k'),
-  transaction: (db) => db.transaction((tx) => tx.put('k', 'v'), OPTIONS),
+  transaction: (db) => db.transaction((tx) => tx.put('k', 'v'), { ...OPTIONS, details: true }),
 };
 
 /** @param take returns true if the attempt is not to be sent. `lose` breaks its stream, or fails its unary call. */

@@ -26,6 +26,7 @@ const FORM = { rows: 4, value: new Uint8Array(16), batchRows: 4, loops: 1, point
 const CONFIG = { transactions: { tsoWindowMs: 5_000, historyMs: 600_000 } as TxnConfig };
 /** This is enough for a message to arrive. */
 const STEP_MS = 10;
+let writeId = 0;
 /** Stores accept any later term in a request. This one tells the test's writes from those of background work. */
 const MARKER_TERM = 1_000_000;
 const RELEASE_MS_MAX = 500;
@@ -126,6 +127,7 @@ test('no call starts after its deadline, a revocation or a disconnect, and none 
         writes.count = 0;
         const context = {
           ...flooder.context,
+          ...(flood.call === 'BraidTxnCommit' && { writeId: ++writeId }),
           term: MARKER_TERM,
           maxExecutionDurationMs: event === 'deadline' ? STEP_MS : 0,
         };

@@ -82,7 +82,8 @@ describe.each([5_000, 3_600_000])('after timestamps have jumped by %i ms', (jump
       await restartPd(calm);
       const client = await calm.cluster.connect('client-2');
       const arrived = delayCommits(calm, 'a', 60_000);
-      void putBoth(client.braid.withCodec(CODECS));
+      // Values with a TTL are committed in two phases, so both keys are locked.
+      void putBoth(client.braid.withCodec(CODECS), { ttlMs: 600_000 });
       await arrived;
       client.kill();
       await calm.sleep(2_000);

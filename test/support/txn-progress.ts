@@ -70,9 +70,12 @@ const REGIONS = keysOf('r/', 60);
 const DETAILS = { details: true } as const;
 
 const slowReader =
-  (expectedRuns: number): ProgressCase['run'] =>
+  (expectedRuns: number, isVersioned = false): ProgressCase['run'] =>
   async (db, other) => {
     await fill(other, ['a', 'x']);
+    if (isVersioned) {
+      await other.transaction((tx) => tx.get('a'), DETAILS);
+    }
     await using _ = steadily(other, 250, (n) => other.put(n % 2 === 0 ? 'a' : 'x', n + 1));
     let runs = 0;
     const gap = await db.transaction(async (tx) => {
@@ -100,7 +103,26 @@ async function getInManyRegions(db: Numbers): Promise<number> {
 }
 
 export const PROGRESS_CASES: readonly ProgressCase[] = [
-  { title: 'a slow reader of keys that are overwritten runs once', run: slowReader(1) },
+  { title: 'a slow reader of keys that are overwritten runs once in a versioned region', run: slowReader(1, true) },
+  { title: 'a slow reader that is the first to need versions keeps its default timeout', run: slowReader(2) },
+  {
+    title: 'a slow reader that has timed out in a plain region succeeds at its next call',
+    async run(db, other) {
+      await using _ = steadily(other, 250, (n) => other.put(n % 2 === 0 ? 'a' : 'x', n + 1));
+      const read = (): Promise<unknown> =>
+        db.transaction(
+          async (tx) => {
+            await tx.get('a');
+            await wait(db, 3_000);
+            return tx.get('x');
+          },
+          { timeoutMs: 5_000 },
+        );
+      await expect(read()).rejects.toMatchObject({ code: 'DeadlineExceeded' });
+      await wait(db, 500);
+      expect(await read()).toBeGreaterThan(0);
+    },
+  },
   {
     title: 'a slow reader that restarts for a plain region keeps its default timeout',
     splits: ['m'],

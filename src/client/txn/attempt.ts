@@ -73,6 +73,7 @@ export class Attempt implements Source {
   readonly #fetched: KeyRange[] = [];
   #fetchedExpiryMs = Infinity;
   #reads: Promise<ReadsAt> | undefined;
+  #couldNotContinue = false;
   readonly lifetime: Lifetime = new Lifetime();
   /** The monotonic time at which the start timestamp was requested. */
   startedMs = 0;
@@ -131,8 +132,13 @@ export class Attempt implements Source {
         break;
       }
     }
-    this.mustRestart = true;
+    this.mustRestart = this.#couldNotContinue = true;
     throw new TooEarlyError();
+  }
+
+  /** Whether the attempt must restart because a key that it had read without a timestamp has changed. */
+  get lostPlainReads(): boolean {
+    return this.#couldNotContinue || this.oneRegion.changedKey !== undefined;
   }
 
   async #areKeysSameAt(reads: ReadsAt): Promise<boolean> {
@@ -377,7 +383,9 @@ export class Attempt implements Source {
             return result;
           }
         } catch (error) {
-          await this.#switchOnIfEarly(error, ranges ?? []);
+          // If this read was not sent, it must still prepare its region for the next attempt.
+          const unsent = this.#couldNotContinue ? [{ start: firstKey, end: keyAfter(firstKey) }] : [];
+          await this.#switchOnIfEarly(error, ranges?.length ? ranges : unsent);
           if (
             !(error instanceof TooEarlyError) ||
             !this.lifetime.isRunning ||

@@ -137,6 +137,7 @@ export class TransactionRun<R> {
         this.#leftMs() <= FUNCTION_GRACE_MS;
       throw isOverdue && this.#conflicts.isRangeHot ? this.#timeout() : error;
     } finally {
+      this.#keepVersionsForReaders();
       this.#contention.close();
       reader.close();
     }
@@ -175,7 +176,6 @@ export class TransactionRun<R> {
       }
       const startTs = attempt.hasBegun && this.#options.hasDetails === true ? (await attempt.begin()).ts : undefined;
       lifetime.requireNoLateUse(false);
-      this.#keepVersionsForReaders();
       return { value: value as R, attempts: this.#conflicts.attempts, startTs, commitTs: undefined };
     }
     this.#requireTime();
@@ -209,7 +209,6 @@ export class TransactionRun<R> {
     lifetime.requireNoLateUse(outcome.type === 'committed');
     if (outcome.type === 'committed') {
       this.#contention.noteCommitted();
-      this.#keepVersionsForReaders();
       outsideWrites.note(this.#origin, mutations);
       return { value: value as R, attempts: this.#conflicts.attempts, startTs, commitTs: outcome.commitTs };
     }
@@ -257,10 +256,12 @@ export class TransactionRun<R> {
   async #restartAfter(attempt: Attempt, calledMs: number): Promise<void> {
     const nowMs = this.#core.env.clock.monoMs();
     const tookMs = nowMs - attempt.startedMs;
-    if (!this.#hasExtendedDeadline && this.#options.hasDefaultTimeout === true) {
+    // A run that was lost because it began without a timestamp does not use up the one extension.
+    const isFree = attempt.lostPlainReads && this.#interruptions < INTERRUPTIONS_MAX;
+    if ((isFree || !this.#hasExtendedDeadline) && this.#options.hasDefaultTimeout === true) {
       this.#limits = { ...this.#limits, dueMs: this.#limits.dueMs + nowMs - calledMs };
     }
-    this.#hasExtendedDeadline = true;
+    this.#hasExtendedDeadline ||= !isFree;
     if (attempt.oneRegion.changedKey !== undefined) {
       this.#uncounted.push(attempt);
       if (

@@ -46,6 +46,7 @@ export class Flooder {
   #content: 'rows' | 'locks' | 'history' | undefined;
   #snapshot: { close(): Promise<void> } | undefined;
   #context: object = NO_CONTEXT;
+  #writeId = 0;
 
   constructor(core: ClientCore, store: { readonly id: number; readonly address: string }, form: Form) {
     this.#core = core;
@@ -117,7 +118,8 @@ export class Flooder {
     const state = { sent: 0, isOver: false, isRouteStale: false };
     const loop = async (i: number): Promise<void> => {
       while (!state.isOver && !isEnough(result)) {
-        const fields = { ...request(this.#data as Data, state.sent++), context: this.#context };
+        const context = call === 'BraidTxnCommit' ? { ...this.#context, writeId: ++this.#writeId } : this.#context;
+        const fields = { ...request(this.#data as Data, state.sent++), context };
         const reply = await client.send(call, fields, i < loops && i % 2 === 1);
         const problem = problemOf(reply);
         if (problem === undefined) {

@@ -82,6 +82,8 @@ export const NEAREST_READ_LEVEL = 11;
 export const COPY_PROGRESS_LEVEL = 12;
 /** Log entries mark the commits of transactions within one region, and the replicas store their ids. */
 export const ONE_REGION_LEVEL = 12;
+/** PD stores the key ranges that transactions use together, and does not split them. */
+export const AFFINITY_LEVEL = 12;
 
 /** Returns the newest format of the engine that every version with this level can open. The level must have the Raft log files. */
 export const engineFormatAt = (level: number): 2 | 3 => (level >= POINTER_EXPIRY_LEVEL ? 3 : 2);

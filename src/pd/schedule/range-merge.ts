@@ -58,6 +58,9 @@ export function planRange(context: MergeCheckContext, range: KeyRange, keepsPlai
   });
   const stores = [...new Set(infos.flatMap(({ region }) => region.peers.map((peer) => peer.storeId)))];
   const limitsAfter = (merges: number, share: number): MergeLimits => {
+    if (context.affinitySizeMaxBytes !== undefined) {
+      return { bytes: context.affinitySizeMaxBytes, keys: Infinity };
+    }
     const { bytes, keys } = unsplitLimits(cluster, stores, merges);
     return { bytes: Math.min(share * bytes, cluster.config.mergedSizeMaxBytes), keys: Math.floor(share * keys) };
   };
@@ -172,6 +175,7 @@ class Slots {
 export function nextRound(context: MergeCheckContext, plan: RangePlan): RangeRound {
   const { config } = context.cluster;
   const slots = new Slots(config);
+  const isAutomatic = context.affinitySizeMaxBytes !== undefined;
   let obstacle: Refusal | undefined;
   const passes = (refusal: Refusal | undefined): boolean => {
     obstacle ??= refusal;
@@ -184,7 +188,7 @@ export function nextRound(context: MergeCheckContext, plan: RangePlan): RangeRou
         passes(
           repairOf(context, source) ??
             repairOf(context, target) ??
-            firstRefusal(mergeChecks(context, regionId(source.id), regionId(target.id), false)),
+            firstRefusal(mergeChecks(context, regionId(source.id), regionId(target.id), isAutomatic)),
         ),
       ),
     ),
@@ -199,7 +203,7 @@ export function nextRound(context: MergeCheckContext, plan: RangePlan): RangeRou
       const neighbor = (regions[regions.indexOf(member) - 1] ?? regions[1] ?? anchor).info;
       return (
         repairOf(context, member) === undefined &&
-        mayAlign(context, { info: member.info, neighbor, anchor: anchor.info }, false)
+        mayAlign(context, { info: member.info, neighbor, anchor: anchor.info }, isAutomatic)
       );
     };
     return nextAlignments(group, config.storeMergeLimit)

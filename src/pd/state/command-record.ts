@@ -18,6 +18,7 @@ import { streamChangeFields, streamChangeOf } from './stream-record.ts';
 import { decodePause, decodeResource, decodeStore, encodePause, encodeResource, encodeStore } from './record.ts';
 import { decodeJumps, encodeJumps } from './timeline-record.ts';
 import { decodeAccess, encodeAccess } from './access-record.ts';
+import { decodeAffinities, encodeAffinities } from './affinity-record.ts';
 
 const VERSION = 1;
 
@@ -48,6 +49,7 @@ const KIND = {
   audited: 32,
   'advance-outcome-safe-point': 36,
   'set-timeline': 40,
+  'set-affinities': 44,
 } as const satisfies Record<PdCommand['type'], number>;
 
 function fieldsOf(command: PdCommand): unknown[] {
@@ -66,6 +68,8 @@ function fieldsOf(command: PdCommand): unknown[] {
       return [command.expected, command.limit];
     case 'extend-tso':
       return command.readersMs === undefined ? [command.savedMs] : [command.savedMs, command.readersMs];
+    case 'set-affinities':
+      return [encodeAffinities(command.ranges)];
     case 'set-timeline':
       return [encodeJumps(command.jumps)];
     case 'set-switch':
@@ -241,6 +245,8 @@ function decodePlain(f: readonly unknown[]): PlainCommand {
       return { type: 'extend-ids', expected: int(f[1]), limit: int(f[2]) };
     case KIND['extend-tso']:
       return { type: 'extend-tso', savedMs: int(f[1]), ...(f[2] !== undefined && { readersMs: int(f[2]) }) };
+    case KIND['set-affinities']:
+      return { type: 'set-affinities', ranges: decodeAffinities(fieldBytes(f[1], 'affinities')) };
     case KIND['set-timeline']:
       return { type: 'set-timeline', jumps: decodeJumps(fieldBytes(f[1], 'timeline')) };
     case KIND['set-switch']:

@@ -63,6 +63,8 @@ export type PlainCommand =
   /** Refused unless it grows. `readersMs` is for how long the readers that the leader knows of may continue. */
   | { readonly type: 'extend-tso'; readonly savedMs: number; readonly readersMs?: number | undefined }
   | { readonly type: 'set-timeline'; readonly jumps: readonly Jump[] }
+  /** Replaces the key ranges that are not split, because transactions use them together. */
+  | { readonly type: 'set-affinities'; readonly ranges: readonly KeyRange[] }
   /** Refused unless the switch was set `expectVersion` times before, if that is given. */
   | ({ readonly type: 'set-switch'; readonly name: string; readonly expectVersion?: number } & SwitchSetting)
   /** Answers the effective value: safe points only grow. */
@@ -126,7 +128,7 @@ export type PdRecordKey =
   | { readonly type: 'first-region'; readonly region: Region }
   | GroupRecordKey
   | { readonly type: 'ids' }
-  | { readonly type: 'tso' | 'timeline' }
+  | { readonly type: 'tso' | 'timeline' | 'affinities' }
   | { readonly type: 'switches' }
   | { readonly type: 'gc' }
   | { readonly type: 'resource'; readonly kind: ResourceKind; readonly name: string }
@@ -163,6 +165,7 @@ export class PdState {
   #tsoSavedMs = 0;
   #readersMs: number | undefined;
   #jumps: readonly Jump[] = [];
+  #affinities: readonly KeyRange[] = [];
   readonly #switches = new Map<string, SwitchSetting>();
   readonly #switchVersions = new Map<string, number>();
   #gcSafePoint = 0n;
@@ -204,6 +207,10 @@ export class PdState {
 
   get jumps(): readonly Jump[] {
     return this.#jumps;
+  }
+
+  get affinities(): readonly KeyRange[] {
+    return this.#affinities;
   }
 
   get switches(): ReadonlyMap<string, SwitchSetting> {
@@ -343,6 +350,10 @@ export class PdState {
       case 'set-timeline':
         this.#jumps = command.jumps;
         touched.push({ type: 'timeline' });
+        return DONE;
+      case 'set-affinities':
+        this.#affinities = command.ranges;
+        touched.push({ type: 'affinities' });
         return DONE;
       case 'set-switch': {
         const version = this.#switchVersions.get(command.name) ?? 0;
@@ -570,6 +581,7 @@ export class PdState {
     this.#tsoSavedMs = saved.tsoSavedMs;
     this.#readersMs = saved.readersMs;
     this.#jumps = saved.jumps ?? [];
+    this.#affinities = saved.affinities ?? [];
     for (const [name, setting] of saved.switches) {
       this.#switches.set(name, setting);
     }
@@ -612,6 +624,7 @@ export interface SavedState {
   readonly tsoSavedMs: number;
   readonly readersMs?: number | undefined;
   readonly jumps?: readonly Jump[] | undefined;
+  readonly affinities?: readonly KeyRange[] | undefined;
   readonly switches: readonly (readonly [string, SwitchSetting])[];
   readonly switchVersions: readonly (readonly [string, number])[];
   readonly gcSafePoint: bigint;

@@ -57,6 +57,7 @@ import { STREAMS_KEY, decodeStreams, encodeStreams } from './stream-record.ts';
 import { SETTINGS_KEY, decodeSettings, encodeSettings } from './settings-record.ts';
 import { TIMELINE_KEY, decodeJumps, encodeJumps } from './timeline-record.ts';
 import { ACCESS_KEYS, accessKey, decodeAccess, encodeAccess } from './access-record.ts';
+import { AFFINITIES_KEY, decodeAffinities, encodeAffinities } from './affinity-record.ts';
 
 export interface StateLog {
   /**
@@ -105,6 +106,9 @@ export function writeRecord(state: PdState, key: PdRecordKey, batch: WriteBatch)
       return;
     case 'tso':
       batch.put(TSO_KEY, encodeTso(state.tsoSavedMs, state.readersMs));
+      return;
+    case 'affinities':
+      batch.put(AFFINITIES_KEY, encodeAffinities(state.affinities));
       return;
     case 'timeline':
       batch.put(TIMELINE_KEY, encodeJumps(state.jumps));
@@ -212,7 +216,7 @@ export async function loadState(engine: Engine): Promise<LoadedState> {
       TIME_KEY,
       LEVEL_KEY,
     ]);
-  const timeline = await engine.get(TIMELINE_KEY);
+  const [timeline, affinities] = await engine.getMany([TIMELINE_KEY, AFFINITIES_KEY]);
   const savedSwitches = switches === undefined ? { switches: [], versions: [] } : decodeSwitches(switches);
   const gcSaved = gc === undefined ? { safePoint: 0n, services: [], outcomeSafePoint: 0n } : decodeGc(gc);
   const state = new PdState();
@@ -222,6 +226,7 @@ export async function loadState(engine: Engine): Promise<LoadedState> {
     idLimit: ids === undefined ? 0 : decodeLimit(ids, 'id limit'),
     ...(tso === undefined ? { tsoSavedMs: 0 } : decodeTso(tso)),
     jumps: timeline && decodeJumps(timeline),
+    affinities: affinities && decodeAffinities(affinities),
     switches: savedSwitches.switches,
     switchVersions: savedSwitches.versions,
     gcSafePoint: gcSaved.safePoint,

@@ -25,6 +25,8 @@ export interface MergeCheckContext {
   readonly startedMs: number;
   /** When ids for a split of the region were handed out, monotonic; undefined = not remembered. */
   splitAtMs(id: RegionId): number | undefined;
+  /** It is set if the regions merge because transactions use them together, and then replaces all other limits of their size. */
+  readonly affinitySizeMaxBytes?: number;
 }
 
 export interface Check {
@@ -32,6 +34,15 @@ export interface Check {
   /** Undefined when it passed. */
   readonly refusal: Refusal | undefined;
 }
+
+/** An affinity has its own rules for size and load, and its transactions make all of its regions versioned anyway. */
+const REPLACED_BY_AFFINITY: ReadonlySet<string> = new Set([
+  'started-long-ago',
+  'source-small',
+  'not-split-again',
+  'not-busy',
+  'same-versioning',
+]);
 
 /** All checks with their outcome; later ones assume nothing about earlier ones except that both regions exist. */
 export function mergeChecks(
@@ -74,7 +85,9 @@ export function mergeChecks(
     { name: 'merged-size', refusal: checkMergedSize(context, source, target) },
   );
   if (automatic) {
-    checks.push(...automaticChecks(context, source, target));
+    const applies = ({ name }: Check): boolean =>
+      context.affinitySizeMaxBytes === undefined || !REPLACED_BY_AFFINITY.has(name);
+    checks.push(...automaticChecks(context, source, target).filter(applies));
   }
   return checks;
 }
@@ -317,7 +330,7 @@ function checkRuleBorder({ cluster }: MergeCheckContext, source: RegionInfo, tar
 
 function checkMergedSize(context: MergeCheckContext, source: RegionInfo, target: RegionInfo): Refusal | undefined {
   const sum = source.sizeBytes + target.sizeBytes;
-  const limit = context.cluster.config.mergedSizeMaxBytes;
+  const limit = context.affinitySizeMaxBytes ?? context.cluster.config.mergedSizeMaxBytes;
   return sum <= limit
     ? undefined
     : refuse(

@@ -10,6 +10,7 @@ import { NO_CONTEXT } from '../../../src/server/service/request-context.ts';
 import { type Data, LOCK_TTL_MS, type NamedFlood, prewriteOf, sdkRequest } from './floods.ts';
 import { QUIET_PREFIX } from './quiet.ts';
 import { isBatchable, problemOf, RawClient, type Reply } from './raw-client.ts';
+import { probeHealth } from '../../../src/client/core/wire.ts';
 
 const SETUP_MS_MAX = 60_000;
 const RETRY_MS = 20;
@@ -204,8 +205,11 @@ export class Flooder {
     const { id, epoch, peers } = (await this.#admin.region({ key: utf8(this.#prefix) })).region;
     const storeId = this.#store.id;
     const peer = { id: peers.find((one) => one.storeId === storeId)?.id, storeId, role: 0, isWitness: false };
+    const channel = this.#core.env.net.dial(this.#store.address);
+    const writeToken = await probeHealth(channel, 20_000).finally(() => channel.close());
     this.#context = {
       ...NO_CONTEXT,
+      writeToken,
       regionId: id,
       regionEpoch: epoch,
       peer,

@@ -102,6 +102,7 @@ export const toWireReport = (header: RequestHeader, heartbeat: RegionHeartbeat):
   maintenance: heartbeat.region.maintenance === undefined ? undefined : toWireMaintenance(heartbeat.region.maintenance),
   isDrained: heartbeat.isDrained ?? false,
   loadSplitObstacle: heartbeat.loadSplitObstacle,
+  transactions: heartbeat.transactions && { ...heartbeat.transactions, spans: [...heartbeat.transactions.spans] },
   copies: [...(heartbeat.copies ?? [])],
   ...(heartbeat.region.versioning === undefined
     ? {}
@@ -171,6 +172,7 @@ export function fromWireReport(report: RegionReport): RegionHeartbeat {
     keysRead: safeNumber(wire.keysRead, 'keys_read'),
     merging: report.merging,
     ...(report.loadSplitObstacle === undefined ? {} : { loadSplitObstacle: report.loadSplitObstacle }),
+    ...(report.transactions && { transactions: report.transactions }),
     ...(report.copies.length > 0 && { copies: parseCopies(report.copies) }),
     ...(report.isDrained ? { isDrained: true } : {}),
     ...(report.isVersioned === true ? { versionedFor: parseReason(report.versionedFor) } : {}),

@@ -183,4 +183,6 @@ export interface TxnCallOptions {
   readonly commitBeforeMs?: number | undefined;
   /** A prewrite says why its transaction needs timestamps. */
   readonly reason?: TimestampReason | undefined;
+  /** A get or a prewrite names a key that its transaction uses elsewhere, so that PD can merge their regions. */
+  readonly otherKey?: Uint8Array | undefined;
 }

@@ -501,6 +501,8 @@ export interface AskBatchSplitRequest {
   region?: Region1 | undefined;
   splitCount: number;
   reason: SplitReason;
+  /** Only in braid. The keys at which the store wants to split; none if it only asks whether it may. */
+  splitKeys: Uint8Array[];
 }
 
 /** Ids for one new region: one new peer id for each peer of the parent, in the parent's order. */
@@ -4907,7 +4909,7 @@ export const ReportSplitResponse: MessageFns<ReportSplitResponse> = {
 };
 
 function createBaseAskBatchSplitRequest(): AskBatchSplitRequest {
-  return { header: undefined, region: undefined, splitCount: 0, reason: 0 };
+  return { header: undefined, region: undefined, splitCount: 0, reason: 0, splitKeys: [] };
 }
 
 export const AskBatchSplitRequest: MessageFns<AskBatchSplitRequest> = {
@@ -4923,6 +4925,9 @@ export const AskBatchSplitRequest: MessageFns<AskBatchSplitRequest> = {
     }
     if (message.reason !== 0) {
       writer.uint32(32).int32(message.reason);
+    }
+    for (const v of message.splitKeys) {
+      writer.uint32(8002).bytes(v!);
     }
     return writer;
   },
@@ -4970,6 +4975,14 @@ export const AskBatchSplitRequest: MessageFns<AskBatchSplitRequest> = {
             }
 
             message.reason = reader.int32() as any;
+            continue;
+          }
+          case 1000: {
+            if (tag !== 8002) {
+              break;
+            }
+
+            message.splitKeys.push(reader.bytes());
             continue;
           }
         }

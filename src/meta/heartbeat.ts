@@ -8,6 +8,7 @@ import type { SplitSettings } from './split-phases.ts';
 import type { StepRefusal } from './step-refusal.ts';
 import type { HistoryOrders, ListedPart } from './capture.ts';
 import type { VersioningReason } from './versioning.ts';
+import type { TransactionSample } from './transaction-sample.ts';
 
 /** Report about one region by its leader; sent periodically and at once after every change. */
 export interface RegionHeartbeat {
@@ -34,6 +35,8 @@ export interface RegionHeartbeat {
   readonly isDrained?: boolean;
   /** Why the region is not split although its load is above the limits. */
   readonly loadSplitObstacle?: string | undefined;
+  /** It is absent if no transaction has used the region since the last sample. */
+  readonly transactions?: TransactionSample | undefined;
   /** Set on PD's side of the wire, which does not carry `region.versioning`. */
   readonly versionedFor?: VersioningReason;
   /** The history that a recorded region holds; empty until this leader has read it. */

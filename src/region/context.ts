@@ -120,7 +120,12 @@ export interface PdClient {
   probe?(): Promise<boolean>;
   regionHeartbeat(heartbeat: RegionHeartbeat): void;
   storeHeartbeat(heartbeat: StoreHeartbeat): Promise<RedirectOrders>;
-  askBatchSplit(region: Region, count: number, cause: SplitCause): Promise<readonly SplitIdsResult[]>;
+  askBatchSplit(
+    region: Region,
+    count: number,
+    cause: SplitCause,
+    keys?: readonly Uint8Array[],
+  ): Promise<readonly SplitIdsResult[]>;
   reportBatchSplit(regions: readonly Region[]): void;
   getRegionById(region: RegionId): Promise<Region | undefined>;
   /** Known regions in key order, from the one that contains the start of the range on. */

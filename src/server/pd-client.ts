@@ -375,12 +375,18 @@ export class StorePd implements PdClient {
     return routes.map(({ region }) => region);
   }
 
-  async askBatchSplit(region: Region, count: number, cause: SplitCause): Promise<readonly SplitIdsResult[]> {
+  async askBatchSplit(
+    region: Region,
+    count: number,
+    cause: SplitCause,
+    keys: readonly Uint8Array[] = [],
+  ): Promise<readonly SplitIdsResult[]> {
     const { ids } = await this.#ask(pdMethods.askBatchSplit, {
       header: this.#header(),
       region: toWireRegion(region),
       splitCount: count,
       reason: SPLIT_REASONS[cause],
+      splitKeys: [...keys],
     });
     return ids.map(fromWireSplitIds);
   }

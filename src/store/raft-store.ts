@@ -81,6 +81,7 @@ import { RecentWrites } from '../region/write/recent-writes.ts';
 import { WriteTokens } from '../region/write/write-tokens.ts';
 import { WriteCharger } from '../region/write/charge.ts';
 import { NearestReads } from './nearest-reads.ts';
+import type { TransactionWatch } from '../region/split/transaction-watch.ts';
 
 export type { RegionStatus } from './region-status.ts';
 
@@ -435,6 +436,11 @@ export class RaftStore {
 
   noteScanned(region: RegionId, rows: readonly ScannedRow[], bytes: number): void {
     this.#countRead(region, rows.length, bytes)?.noteScan(rows, bytes);
+  }
+
+  transactionsOf(region: RegionId): TransactionWatch | undefined {
+    const slot = this.mailboxes.replicas.get(region);
+    return (slot?.fastPath ?? slot?.fsm.replica)?.load?.watchTransactions(this.#ctx.clock);
   }
 
   /** Adds a read to the region's next heartbeat, and returns the statistics for its splits. */

@@ -108,7 +108,7 @@ export class Attempt implements Source {
 
   #takeStart(): Promise<ReadsAt> {
     this.startedMs = this.#core.env.clock.monoMs();
-    return this.#core.timestamps.take(this.#limits).then((ts) => new ReadsAt(this.#core, ts));
+    return this.#core.timestamps.take(this.#limits).then((ts) => new ReadsAt(this.#core, ts, true));
   }
 
   /** Returns a timestamp at which everything that was read without one is unchanged. @throws TooEarlyError if there is none */
@@ -412,7 +412,7 @@ export class Attempt implements Source {
     const limits = this.#limits;
     const startedMs = core.env.clock.monoMs();
     try {
-      const reads = new ReadsAt(core, await core.timestamps.take(limits));
+      const reads = new ReadsAt(core, await core.timestamps.take(limits), true);
       const span = { startTs: (await before).ts, commitTs: reads.ts };
       const [areKeysSame, rangeError] = await Promise.all([
         this.#areKeysSameAt(reads),

@@ -167,6 +167,7 @@ export class Commit {
           lockWaitMs: others.length === 0 ? COMMIT_LOCK_WAIT_MS : this.#lockWaitMs(),
           commitBeforeMs: this.#commitBeforeMs,
           reason: this.#plan.reason,
+          otherKey: others[0]?.key,
           delivery,
         });
         if (response.type === 'failed') {
@@ -227,6 +228,7 @@ export class Commit {
       isStrict: true,
       lockWaitMs: this.#lockWaitMs(),
       reason: this.#plan.reason,
+      otherKey: this.#plan.readKeys[0],
       delivery,
     };
     const isInOrder = isContended && mutations.length <= IN_ORDER_KEYS_MAX;

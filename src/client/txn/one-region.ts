@@ -196,7 +196,7 @@ export class OneRegion {
     const startedMs = this.#core.env.clock.monoMs();
     this.#needOldValues();
     const ts = await take();
-    const start = ts === undefined ? undefined : { reads: new ReadsAt(this.#core, ts), startedMs };
+    const start = ts === undefined ? undefined : { reads: new ReadsAt(this.#core, ts, true), startedMs };
     const earlier = this.#earlier();
     const found = start && earlier.length > 0 ? await this.#getAt(start, earlier) : [];
     if (start !== undefined && found !== undefined) {

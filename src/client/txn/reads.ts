@@ -23,6 +23,7 @@ import { errorOf } from './failures.ts';
 import { READ_LOCK_WAIT_MS } from './limits.ts';
 import { countAtStore, type CountStep, tallyOf } from '../kv/count.ts';
 import type { VersionReader } from '../../meta/versioning.ts';
+import { type Span, widened } from './one-region-calls.ts';
 
 export interface PageRequest {
   readonly range: KeyRange;
@@ -45,8 +46,12 @@ export class ReadsAt {
   readonly #core: ClientCore;
   readonly #calls: TxnCalls;
   readonly ts: bigint;
+  readonly #isTransaction: boolean;
+  /** The keys that a transaction has asked for. */
+  #span: Span | undefined;
 
-  constructor(core: ClientCore, ts: bigint) {
+  constructor(core: ClientCore, ts: bigint, isTransaction = false) {
+    this.#isTransaction = isTransaction;
     this.#core = core;
     this.#calls = new TxnCalls(core);
     this.ts = ts;
@@ -54,6 +59,7 @@ export class ReadsAt {
 
   /** Returns the entries in the order of `keys`, which may repeat. `isOptional` is described at {@link GetAt}. */
   async get(keys: readonly Uint8Array[], limits: CallLimits, isOptional?: true): Promise<(StoredEntry | undefined)[]> {
+    this.#span = this.#isTransaction ? keys.reduce(widened, this.#span) : undefined;
     const [only] = keys;
     if (only !== undefined && keys.length === 1) {
       const found = (await this.#getInRegion(keys, limits, isOptional))[0]?.found;
@@ -81,11 +87,21 @@ export class ReadsAt {
     return results;
   }
 
+  /** Returns a key of the transaction that is outside of these sorted keys. */
+  #otherKey(keys: readonly Uint8Array[]): Uint8Array | undefined {
+    const span = this.#span;
+    if (span !== undefined && compareBytes(span.first, keys[0] as Uint8Array) < 0) {
+      return span.first;
+    }
+    return span !== undefined && compareBytes(span.last, keys.at(-1) as Uint8Array) > 0 ? span.last : undefined;
+  }
+
   async #getInRegion(keys: readonly Uint8Array[], limits: CallLimits, isOptional?: true): Promise<readonly EntryAt[]> {
     const request: GetAt = { type: 'get', ts: this.ts, keys, ...(isOptional && { isOptional }) };
+    const otherKey = this.#otherKey(keys);
     try {
       for (;;) {
-        const response = await this.#calls.send(request, limits, this.#waiting(limits));
+        const response = await this.#calls.send(request, limits, this.#waiting(limits, otherKey));
         const obstacle = this.#obstacleIn(response);
         if (obstacle === undefined) {
           return (response as EntriesAt).entries;
@@ -174,9 +190,9 @@ export class ReadsAt {
     return response.entries.find(({ error }) => error !== undefined)?.error;
   }
 
-  #waiting({ dueMs }: CallLimits): SendOptions {
+  #waiting({ dueMs }: CallLimits, otherKey?: Uint8Array): SendOptions {
     const leftMs = dueMs - this.#core.env.clock.monoMs() - ANSWER_MARGIN_MS;
-    return { isStrict: true, lockWaitMs: Math.max(1, Math.min(READ_LOCK_WAIT_MS, leftMs)) };
+    return { isStrict: true, lockWaitMs: Math.max(1, Math.min(READ_LOCK_WAIT_MS, leftMs)), otherKey };
   }
 
   #requireWorthWaiting(obstacle: KeyError, { dueMs, timeoutMs }: CallLimits): void {

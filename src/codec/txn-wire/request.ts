@@ -70,6 +70,7 @@ const COMMITTED_LOCKS = fixed(17);
 const FOR_UPDATE_TS = fixed(18);
 const COMMIT_BEFORE_MS = varint(19);
 const REASON = varint(20);
+const OTHER_KEY = section(21);
 
 const MUTATION_OP = varint(1);
 const MUTATION_KEY = section(2);
@@ -94,6 +95,7 @@ const FIXED_BYTES_GUESS = 160;
 /** @param payloadBytes about how many bytes its keys and values have */
 export function encodeTxnRequest(request: TxnRequest, options: TxnCallOptions, payloadBytes: number = 0): Uint8Array {
   const w = new WireWriter(FIXED_BYTES_GUESS + payloadBytes);
+  w.optionalBytes(OTHER_KEY, options.otherKey ?? EMPTY_BYTES);
   w.optionalNumber(REASON, options.reason === undefined ? 0 : TIMESTAMP_REASONS.indexOf(options.reason));
   w.optionalNumber(COMMIT_BEFORE_MS, options.commitBeforeMs ?? 0);
   w.optionalNumber(LOCK_WAIT_MS, Math.ceil(options.lockWaitMs ?? 0));
@@ -243,6 +245,7 @@ class Fields {
   lockWaitMs = 0;
   commitBeforeMs = 0;
   reason = 0;
+  otherKey: Uint8Array | undefined = undefined;
   ranges: readonly KeyRange[] = NO_ITEMS;
   maxBytes = 0;
   secondaries: readonly Uint8Array[] = NO_ITEMS;
@@ -267,7 +270,7 @@ export function decodeTxnRequest(bytes: Uint8Array): {
     const m = readFields(new WireReader(bytes, REQUEST_FIELDS_MAX));
     const commitBeforeMs = m.commitBeforeMs === 0 ? undefined : m.commitBeforeMs;
     const reason = m.reason === 0 ? undefined : TIMESTAMP_REASONS[m.reason];
-    const options = { lockWaitMs: m.lockWaitMs, isStrict: m.has(STRICT), commitBeforeMs, reason };
+    const options = { lockWaitMs: m.lockWaitMs, isStrict: m.has(STRICT), commitBeforeMs, reason, otherKey: m.otherKey };
     return { request: requestOf(m), options };
   } catch (cause) {
     throw new BadMessageError('braid.txn.v1.Request', cause);
@@ -320,6 +323,9 @@ function readFields(r: WireReader): Fields {
         break;
       case REASON:
         m.reason = r.uint32();
+        break;
+      case OTHER_KEY:
+        m.otherKey = r.bytes();
         break;
       case RANGES:
         m.ranges = withItem(m.ranges, readRange(r));

@@ -67,6 +67,7 @@ import { MissingValueError } from './plain-reads.ts';
 import { keepsOldValues } from '../../region/maintenance/room.ts';
 import { hasCommitSince } from '../../storage/commit-ids.ts';
 import { withSnapshot } from '../../storage/pages.ts';
+import { noteUsedKeys } from './used-keys.ts';
 
 const KEYS_PER_COMMAND = 256;
 
@@ -166,6 +167,7 @@ export class TxnAccess implements TxnBackend {
     const ofCall = { identity, engine, clock, backend, cluster, enableTtl, keySizeMaxBytes, onDamage };
     try {
       const response = await new TxnCall(ofCall, this.#lines).serve(header, request, options);
+      noteUsedKeys(backend, header.regionId, request, options);
       onAnswer?.(request, response, options);
       return response as TxnResponse<Request>;
     } catch (failure) {

@@ -11,6 +11,7 @@ import type { LockWaits } from '../../region/txn/lock-waits.ts';
 import type { TxnServices } from '../../region/txn/services.ts';
 import type { ScannedRow } from '../../region/split/load-watch.ts';
 import type { MeteredEngine } from '../../storage/metered-engine.ts';
+import type { TransactionWatch } from '../../region/split/transaction-watch.ts';
 
 export type { LockResolver } from '../../region/txn/services.ts';
 
@@ -43,6 +44,8 @@ export interface TxnStore {
   /** Adds the result of a read to the statistics of its region. */
   noteBytesRead?(region: RegionId, bytes: number, keys: readonly Uint8Array[]): void;
   noteScanned?(region: RegionId, rows: readonly ScannedRow[], bytes: number): void;
+  /** Returns undefined unless this store leads the region. */
+  transactionsOf?(region: RegionId): TransactionWatch | undefined;
   readonly txn: TxnServices;
   readonly locks: LockWaits;
 }

@@ -90,6 +90,7 @@ export function regionHeartbeat(replica: Replica): RegionHeartbeat {
     keysRead: report.keysRead,
     merging: replica.merge.pending !== undefined,
     loadSplitObstacle: replica.load?.obstacle,
+    transactions: replica.load?.takeTransactions(nowMs),
     ...(replica.upkeep.drainedVersion === region.epoch.version ? { isDrained: true } : {}),
     ...(region.capture === undefined ? {} : { parts: listedParts(replica) }),
     ...(report.refusal === undefined ? {} : { refusal: report.refusal }),

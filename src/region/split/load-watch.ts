@@ -8,6 +8,9 @@ import { NO_ITEMS } from '../../base/short-list.ts';
 import { compareBytes, copyBytes, equalBytes, escapeKey, shortestSeparator } from '../../base/bytes.ts';
 import { type KeyRange, rangeContains } from '../../base/key-range.ts';
 import type { Rng } from '../../env/rng.ts';
+import type { Clock } from '../../env/clock.ts';
+import type { TransactionSample } from '../../meta/transaction-sample.ts';
+import { TransactionWatch } from './transaction-watch.ts';
 
 export interface LoadLimits {
   /** Keys read and written per second; 0 = no limit. */
@@ -46,8 +49,10 @@ export interface ScannedRow {
 export class LoadWatch {
   /** Why the last search found no key. It is undefined unless the load is above the limits. */
   obstacle: string | undefined;
+  transactions: TransactionWatch | undefined;
   readonly #limits: LoadLimits;
   readonly #rng: Rng;
+  #allKeys = 0;
   #keys = 0;
   #bytes = 0;
   #skip = 1;
@@ -90,9 +95,23 @@ export class LoadWatch {
     }
   }
 
+  watchTransactions(clock: Clock): TransactionWatch {
+    return (this.transactions ??= new TransactionWatch(this.#rng, clock.monoMs(), this.#allKeys));
+  }
+
+  /** Returns the sample for a report, and starts the next one. */
+  takeTransactions(nowMs: number): TransactionSample | undefined {
+    const sample = this.transactions?.isReady(nowMs) ? this.transactions.sample(nowMs, this.#allKeys) : undefined;
+    if (sample !== undefined) {
+      this.transactions = undefined;
+    }
+    return sample;
+  }
+
   /** Counts traffic, and returns how many samples to draw from it. Keys and bytes weigh by their share of their limit. */
   #count(keys: number, bytes: number): number {
     const { loadSplitQps, loadSplitFlowBytes, loadSplitDetectMs } = this.#limits;
+    this.#allKeys += keys;
     this.#keys += keys;
     this.#bytes += bytes;
     const rate = loadSplitQps || SAMPLES_MAX;

@@ -33,6 +33,9 @@ export function lookAtSize(replica: Replica): void {
     }
     return;
   }
+  if (load?.transactions?.isUrgent(ctx.clock.monoMs()) === true) {
+    askForReport(replica);
+  }
   const hotKey = load?.look(ctx.clock.monoMs(), replica.region.range);
   if (hotKey !== undefined && mayAskForSplit(replica)) {
     startSplit(replica, [hotKey], [], 'load');

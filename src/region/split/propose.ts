@@ -110,7 +110,7 @@ export function askForIds(
   const attempt = ++splits.attempt;
   splits.pending = { attempt, keys, epochVersion: replica.region.epoch.version, requests, cause };
   const { ctx, regionId } = replica;
-  ctx.pd.askBatchSplit(replica.region, Math.max(1, keys.length), cause).then(
+  ctx.pd.askBatchSplit(replica.region, Math.max(1, keys.length), cause, keys).then(
     (ids) => ctx.router.toReplica(regionId, { type: 'split-ids', attempt, ids, failure: '' }),
     (error: unknown) =>
       ctx.router.toReplica(regionId, { type: 'split-ids', attempt, ids: undefined, failure: String(error) }),

@@ -623,6 +623,7 @@ export class FakeAdmin {
         unmeasured: 0,
       },
       runningOperators: 1,
+      warnings: [],
       problems: this.problems,
       warmup: { done: true, reportedRegions: 2, knownRegions: 2, elapsedMs: 1, limitMs: 2 },
       maxReplicas: 3,

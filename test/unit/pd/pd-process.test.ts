@@ -840,6 +840,7 @@ describe('placement process', () => {
     const ids = await ask(pdMethods.askBatchSplit, {
       region: wireRegion({ id: 2, on: ['1', '2', '3'], version: 2 }),
       splitCount: 2,
+      splitKeys: [],
       reason: 0,
     });
     const [a, b] = ids.ids.map((id) => id.newRegionId) as [number, number];

@@ -38,7 +38,9 @@ export const readInRegion: Handler<'BraidTxnRead'> = (store, request, call, resp
   // The revision is taken first, so the read shows every write up to it.
   const revision = String(store.history.historyTail(id)?.newestTs ?? 0n);
   call.readBytesMax = SPLIT_READ_BYTES;
-  store.access.get(context, call, [...keys, ...keysWithoutValues], fail, (values) => {
+  const used = [...keys, ...keysWithoutValues];
+  store.access.get(context, call, used, fail, (values) => {
+    store.backend.transactionsOf?.(id)?.note(used.length, used);
     const found = values.map(
       (value, i): Previous => ({
         exists: value !== undefined,
@@ -79,6 +81,8 @@ export const commitInRegion: Handler<'BraidTxnCommit'> = (store, request, call, 
         const obstacle = outcome.error === WATCHED ? 'watched' : outcome.error === LOCKED ? 'locks' : undefined;
         return obstacle === undefined ? failWith(outcome.error, fail) : respond({ ...NOT_COMMITTED, obstacle });
       }
+      const used = [...checks, ...ops].map(({ key }) => key);
+      backend.transactionsOf?.(header.regionId)?.note(used.length, used);
       const failedCheck = outcome.results.findIndex((result) => result.type === 'checked' && !result.holds);
       const failed = outcome.results[failedCheck];
       if (failed?.type === 'checked') {

@@ -227,7 +227,11 @@ export interface GetStatusResponse {
   maxReplicas: number;
   uptimeMs: number;
   /** Absent from members of the first release. */
-  processes?: Processes | undefined;
+  processes?:
+    | Processes
+    | undefined;
+  /** What needs attention soon, although the cluster is healthy. */
+  warnings: Problem[];
 }
 
 /** What all processes have agreed on, and what each of them says of itself. */
@@ -596,6 +600,8 @@ export interface Region {
     | undefined;
   /** The replicas that have been catching up for a while. */
   copies: ReplicaCopy[];
+  /** Transactions use its keys together, so it may grow to `placement.affinity-size-max`. */
+  hasAffinity?: boolean | undefined;
 }
 
 /** What clients may do with a region. */
@@ -1992,6 +1998,7 @@ function createBaseGetStatusResponse(): GetStatusResponse {
     maxReplicas: 0,
     uptimeMs: 0,
     processes: undefined,
+    warnings: [],
   };
 }
 
@@ -2029,6 +2036,9 @@ export const GetStatusResponse: MessageFns<GetStatusResponse> = {
     }
     if (message.processes !== undefined) {
       Processes.encode(message.processes, writer.uint32(90).fork()).join();
+    }
+    for (const v of message.warnings) {
+      Problem.encode(v!, writer.uint32(322).fork()).join();
     }
     return writer;
   },
@@ -2132,6 +2142,14 @@ export const GetStatusResponse: MessageFns<GetStatusResponse> = {
             }
 
             message.processes = Processes.decode(reader, reader.uint32());
+            continue;
+          }
+          case 40: {
+            if (tag !== 322) {
+              break;
+            }
+
+            message.warnings.push(Problem.decode(reader, reader.uint32()));
             continue;
           }
         }
@@ -4870,6 +4888,7 @@ function createBaseRegion(): Region {
     maintenance: undefined,
     fault: undefined,
     copies: [],
+    hasAffinity: undefined,
   };
 }
 
@@ -4956,6 +4975,9 @@ export const Region: MessageFns<Region> = {
     }
     for (const v of message.copies) {
       ReplicaCopy.encode(v!, writer.uint32(330).fork()).join();
+    }
+    if (message.hasAffinity !== undefined) {
+      writer.uint32(336).bool(message.hasAffinity);
     }
     return writer;
   },
@@ -5189,6 +5211,14 @@ export const Region: MessageFns<Region> = {
             }
 
             message.copies.push(ReplicaCopy.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 42: {
+            if (tag !== 336) {
+              break;
+            }
+
+            message.hasAffinity = reader.bool();
             continue;
           }
         }

@@ -63,6 +63,25 @@ export interface RegionReport {
     | undefined;
   /** The replicas that have been catching up for a while. */
   copies: ReplicaCopy[];
+  /** It is absent if no transaction has used the region since the last sample. */
+  transactions?: TransactionSample | undefined;
+}
+
+/** The keys that transactions use together. */
+export interface TransactionSample {
+  /** All keys that were read and written. */
+  keysPerSecond: number;
+  /** The part of them that transactions have used. */
+  transactionKeysPerSecond: number;
+  spans: UsedSpan[];
+}
+
+/** One transaction has used both keys. They need not be in the reporting region. */
+export interface UsedSpan {
+  first: Uint8Array;
+  last: Uint8Array;
+  /** The work that this span stands for. */
+  keysPerSecond: number;
 }
 
 /** The parts of the history that a region holds; none until its leader has read them. */
@@ -559,6 +578,7 @@ function createBaseRegionReport(): RegionReport {
     versionedFor: undefined,
     loadSplitObstacle: undefined,
     copies: [],
+    transactions: undefined,
   };
 }
 
@@ -596,6 +616,9 @@ export const RegionReport: MessageFns<RegionReport> = {
     }
     for (const v of message.copies) {
       ReplicaCopy.encode(v!, writer.uint32(146).fork()).join();
+    }
+    if (message.transactions !== undefined) {
+      TransactionSample.encode(message.transactions, writer.uint32(154).fork()).join();
     }
     return writer;
   },
@@ -699,6 +722,150 @@ export const RegionReport: MessageFns<RegionReport> = {
             }
 
             message.copies.push(ReplicaCopy.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 19: {
+            if (tag !== 154) {
+              break;
+            }
+
+            message.transactions = TransactionSample.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseTransactionSample(): TransactionSample {
+  return { keysPerSecond: 0, transactionKeysPerSecond: 0, spans: [] };
+}
+
+export const TransactionSample: MessageFns<TransactionSample> = {
+  encode(message: TransactionSample, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.keysPerSecond !== 0) {
+      writer.uint32(9).double(message.keysPerSecond);
+    }
+    if (message.transactionKeysPerSecond !== 0) {
+      writer.uint32(17).double(message.transactionKeysPerSecond);
+    }
+    for (const v of message.spans) {
+      UsedSpan.encode(v!, writer.uint32(26).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TransactionSample {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTransactionSample();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 9) {
+              break;
+            }
+
+            message.keysPerSecond = reader.double();
+            continue;
+          }
+          case 2: {
+            if (tag !== 17) {
+              break;
+            }
+
+            message.transactionKeysPerSecond = reader.double();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.spans.push(UsedSpan.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseUsedSpan(): UsedSpan {
+  return { first: new Uint8Array(0), last: new Uint8Array(0), keysPerSecond: 0 };
+}
+
+export const UsedSpan: MessageFns<UsedSpan> = {
+  encode(message: UsedSpan, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.first.length !== 0) {
+      writer.uint32(10).bytes(message.first);
+    }
+    if (message.last.length !== 0) {
+      writer.uint32(18).bytes(message.last);
+    }
+    if (message.keysPerSecond !== 0) {
+      writer.uint32(25).double(message.keysPerSecond);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): UsedSpan {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseUsedSpan();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.first = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.last = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 25) {
+              break;
+            }
+
+            message.keysPerSecond = reader.double();
             continue;
           }
         }

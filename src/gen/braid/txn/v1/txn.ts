@@ -113,6 +113,8 @@ export interface Request {
   commitBeforeMs: number;
   /** For the metrics, a prewrite says why its transaction needs timestamps. It is a position in `TIMESTAMP_REASONS`. */
   reason: number;
+  /** A get or a prewrite names a key that its transaction uses elsewhere, so that PD can merge their regions. */
+  otherKey: Uint8Array;
 }
 
 export interface Lock {
@@ -517,6 +519,7 @@ function createBaseRequest(): Request {
     forUpdateTs: "0",
     commitBeforeMs: 0,
     reason: 0,
+    otherKey: new Uint8Array(0),
   };
 }
 
@@ -581,6 +584,9 @@ export const Request: MessageFns<Request> = {
     }
     if (message.reason !== 0) {
       writer.uint32(160).uint32(message.reason);
+    }
+    if (message.otherKey.length !== 0) {
+      writer.uint32(170).bytes(message.otherKey);
     }
     return writer;
   },
@@ -776,6 +782,14 @@ export const Request: MessageFns<Request> = {
             }
 
             message.reason = reader.uint32();
+            continue;
+          }
+          case 21: {
+            if (tag !== 170) {
+              break;
+            }
+
+            message.otherKey = reader.bytes();
             continue;
           }
         }

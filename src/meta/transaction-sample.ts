@@ -1,0 +1,25 @@
+/** What a leader reports about the keys that transactions use together. PD decides from it which regions should be one. */
+
+/** A report has at most this many spans. */
+export const SPANS_MAX = 64;
+/** Longer keys are cut, so keys that differ only after this many bytes do not count as different. */
+export const SPAN_KEY_BYTES_MAX = 128;
+/** A sample covers at least this time. A report that follows the last one sooner has none. */
+export const SAMPLE_MS_MIN = 5_000;
+
+/** One transaction has used both keys. They need not be in the reporting region. */
+export interface UsedSpan {
+  readonly first: Uint8Array;
+  /** It is greater than `first`. */
+  readonly last: Uint8Array;
+  /** The work that this span stands for. */
+  readonly keysPerSecond: number;
+}
+
+export interface TransactionSample {
+  /** All keys that were read and written. */
+  readonly keysPerSecond: number;
+  /** The part of them that transactions have used, including the requests that name only one key. */
+  readonly transactionKeysPerSecond: number;
+  readonly spans: readonly UsedSpan[];
+}

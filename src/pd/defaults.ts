@@ -68,6 +68,7 @@ export interface PlacementConfig {
   readonly mergeQpsMax: number;
   readonly mergeFlowMaxBytes: number;
   readonly mergedSizeMaxBytes: number;
+  readonly affinitySizeMaxBytes: number;
   readonly regionMaxSizeBytes: number;
   readonly regionMaxKeys: number;
 }
@@ -317,6 +318,12 @@ export const PLACEMENT_SETTINGS: SettingRows<PlacementConfig> = {
     description:
       'Regions are not merged above this combined size, except into a Partition. By default, 512 MiB or twice region-max-size, whichever is more.',
   },
+  affinitySizeMaxBytes: {
+    initial: 2048 * MIB,
+    range: [0, TIB],
+    description:
+      'Keys that transactions use together are kept in one region up to this size, and up to a sixteenth of the smallest disk. 0 disables that. If region-max-size is set, it is also the default of this setting.',
+  },
   regionMaxSizeBytes: {
     initial: 96 * MIB,
     description: 'Size at which stores split a region. Keep it equal to raftstore.region-max-size.',
@@ -341,6 +348,8 @@ export function withPlacementDefaults(given: Partial<PlacementConfig> = {}): Pla
     mergeSourceSizeMaxBytes: Math.max(4 * MIB, quarterOfSplit(regionMaxSizeBytes)),
     mergeSourceKeysMax: Math.max(40_000, quarterOfSplit(regionMaxKeys)),
     mergedSizeMaxBytes: Math.max(DEFAULT_PLACEMENT_CONFIG.mergedSizeMaxBytes, 2 * regionMaxSizeBytes),
+    affinitySizeMaxBytes: given.regionMaxSizeBytes ?? DEFAULT_PLACEMENT_CONFIG.affinitySizeMaxBytes,
+    ...(given.affinitySizeMaxBytes !== undefined && { isAffinitySizeGiven: true }),
     ...given,
   };
 }

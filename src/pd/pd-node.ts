@@ -43,6 +43,7 @@ import { StreamKeeper } from './stream/stream-keeper.ts';
 import { PeriodicTasks } from './time/periodic-tasks.ts';
 import type { MemberSight } from './time/process-sight.ts';
 import { TimestampService } from './tso/timestamp-service.ts';
+import { AffinityKeeper } from './affinity/keeper.ts';
 
 export interface PdNodeConfig {
   readonly placement: PlacementConfig;
@@ -191,6 +192,7 @@ export class PdNode implements LeaderContext {
     placement.inherited.load(state.audit.entries, this.env.clock.wallMs());
     placement.resources.store.load(state.resources.values(), state.resourceVersion);
     placement.resources.setPins(new Set(state.pins));
+    placement.affinities.load(state.affinities);
     placement.resources.pauses.set(state.pauses);
     this.#pump();
     await this.ids.start();
@@ -213,7 +215,11 @@ export class PdNode implements LeaderContext {
       this.inBackground(this.reloads.attend());
     });
     every('patrolIntervalMs', 'pd-patrol', () => placement.tickPatrol());
-    every('schedulerIntervalMs', 'pd-schedule', () => placement.tickSchedulers());
+    const affinities = new AffinityKeeper(this);
+    every('schedulerIntervalMs', 'pd-schedule', () => {
+      affinities.tick();
+      placement.tickSchedulers();
+    });
     every('schedulerIntervalMs', 'pd-assigner', () => this.inBackground(this.documents.assign()));
     every('reconcileIntervalMs', 'pd-documents', () => this.inBackground(this.documents.reconcile()));
     every('storeCheckMs', 'pd-stores', () => this.stores.tick());

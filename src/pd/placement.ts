@@ -73,6 +73,8 @@ import { DrainedRegions } from './schedule/drained-regions.ts';
 import { refusedInError, refusedSplit } from './schedule/maintenance-rules.ts';
 import { DRAINED } from '../meta/maintenance.ts';
 import { ReturningRegions } from './schedule/returning-regions.ts';
+import { Affinities } from './affinity/affinities.ts';
+import { affinityFindings } from './affinity/explain.ts';
 
 export interface PlacementOptions {
   readonly config: PlacementConfig;
@@ -128,6 +130,7 @@ export class Placement {
   readonly events: EventList;
   readonly tally: OperatorTally = new OperatorTally();
   readonly returning: ReturningRegions = new ReturningRegions();
+  readonly affinities: Affinities;
   readonly resources: Resources;
   readonly redirects: ClusterRedirects;
   readonly inherited: InheritedOperators;
@@ -197,6 +200,14 @@ export class Placement {
       nowMs,
       rng: options.rng.fork('schedulers'),
     });
+    this.affinities = new Affinities({
+      cluster: this.cluster,
+      controller: this.controller,
+      coordinator: this.coordinator,
+      factory: this.#factory,
+      nowMs,
+      event: (event) => this.event(event),
+    });
     this.#stores = new StorePlanner({
       cluster: this.cluster,
       clock,
@@ -242,6 +253,7 @@ export class Placement {
     const verdict = this.cluster.heartbeatRegion(heartbeat, this.#clock.monoMs());
     if (verdict.type === 'accepted') {
       this.#accept(verdict);
+      this.affinities.note(heartbeat);
       this.controller.onRegion(verdict.info, heartbeat.refusal !== undefined);
       if (heartbeat.refusal !== undefined) {
         this.controller.onRefusal(verdict.info, heartbeat.refusal);
@@ -610,7 +622,8 @@ export class Placement {
 
   explainRegion(id: RegionId): Finding[] | undefined {
     const info = this.cluster.tree.get(id);
-    return info === undefined ? undefined : explainRegion(this.#explainContext(), info);
+    const context = this.#explainContext();
+    return info && explainRegion(context, info, affinityFindings(this.affinities, this.cluster, info, context.nowMs));
   }
 
   explainStore(id: StoreId): Finding[] | undefined {
@@ -878,6 +891,7 @@ const SPLIT_CAUSES: Readonly<Record<SplitCause, string>> = {
   admin: 'it was requested',
   size: 'it was too large or had too many keys',
   load: 'its load was too high',
+  affinity: 'transactions do not cross that boundary',
 };
 
 const admin = (what: string, options: RequestOptions): Maker => ({

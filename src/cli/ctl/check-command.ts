@@ -122,7 +122,7 @@ export function checkCommand(ctl: Command, app: App): void {
 }
 
 async function checkHealth(session: Session, admin: AdminClient, noticeMs: number): Promise<ExitCode> {
-  const { bootstrapped, problems: reported } = await admin.status(session.limits());
+  const { bootstrapped, problems: reported, warnings } = await admin.status(session.limits());
   const problems = [...reported, ...certificateProblems(await certificateOwners(session, admin), Date.now(), noticeMs)];
   const isHealthy = bootstrapped && problems.length === 0;
   const suggestion = bootstrapped ? await suggestMerging(session, admin) : undefined;
@@ -130,7 +130,11 @@ async function checkHealth(session: Session, admin: AdminClient, noticeMs: numbe
     healthy: isHealthy,
     bootstrapped,
     ...(suggestion === undefined ? {} : { suggestions: [suggestion] }),
+    ...(warnings && { warnings }),
   });
+  for (const { code, message, hint } of warnings ?? []) {
+    await session.printer.note(`warning ${code}: ${message}; ${hint}`);
+  }
   if (suggestion !== undefined) {
     await session.printer.note(`suggestion: ${suggestion}`);
   }

@@ -129,8 +129,8 @@ function findingsOf(region: RegionDetails, facts: RegionFacts): readonly RegionF
     );
   }
   const { regionMaxSizeBytes: max } = facts;
-  // A region that is pinned or belongs to a Partition is meant to stay whole.
-  if (max !== undefined && !region.pinned && region.sizeBytes > max * OVERSIZED_FACTOR) {
+  // A region that is pinned, belongs to a Partition or has an affinity is meant to stay whole.
+  if (max !== undefined && !region.pinned && region.hasAffinity !== true && region.sizeBytes > max * OVERSIZED_FACTOR) {
     add(
       'Oversized',
       `its size is ${formatBytes(region.sizeBytes)}, and the split threshold is ${formatBytes(max)}`,

@@ -150,6 +150,8 @@ export interface ClusterStatus {
   readonly runningOperators: number;
   /** The current problems. The list is empty if the cluster is healthy. */
   readonly problems: readonly Problem[];
+  /** What needs attention soon, although the cluster is healthy. It is absent if there is nothing. */
+  readonly warnings?: readonly Problem[];
   /** The progress of PD's warm-up. PD schedules nothing until enough regions have reported. */
   readonly warmup: {
     readonly done: boolean;
@@ -319,6 +321,8 @@ export interface RegionDetails {
   readonly lastReportAgeMs: number | undefined;
   /** Whether the region is excluded from automatic splits and merges. */
   readonly pinned: boolean;
+  /** It is set if transactions use its keys together, so that it may grow to `placement.affinity-size-max`. */
+  readonly hasAffinity?: true;
   /** The name of the Partition that owns this range. */
   readonly partition: string | undefined;
   /** The latest comparison of the replicas. */
@@ -678,6 +682,7 @@ export function statusFromWire(status: WireStatus): ClusterStatus {
     },
     runningOperators: status.runningOperators,
     problems: status.problems.map(problemFromWire),
+    ...(status.warnings.length > 0 && { warnings: status.warnings.map(problemFromWire) }),
     warmup: {
       done: warmup?.done ?? false,
       reportedRegions: warmup?.reportedRegions ?? 0,
@@ -788,6 +793,7 @@ export const regionDetailsFromWire = (region: WireRegion): RegionDetails => ({
   bytesReadPerSecond: region.bytesReadPerSecond,
   lastReportAgeMs: region.reportSeen ? region.lastReportAgeMs : undefined,
   pinned: region.pinned,
+  ...(region.hasAffinity === true && { hasAffinity: true }),
   partition: region.partition === '' ? undefined : region.partition,
   consistency: region.consistency,
   damagedPeerIds: region.damagedPeerIds,

@@ -148,6 +148,11 @@ export class Cluster {
     return problem;
   }
 
+  /** Whether an administrator has set `affinity-size-max`, even if to its default. */
+  get isAffinitySizeGiven(): boolean {
+    return 'isAffinitySizeGiven' in this.#base || this.#settings.has('affinity-size-max');
+  }
+
   get rules(): RuleSet {
     return this.#rules;
   }

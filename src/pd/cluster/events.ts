@@ -29,6 +29,7 @@ export type EventType =
   | 'operator-ended'
   | 'operator-canceled'
   | 'step-refused'
+  | 'affinity-ended'
   | 'replica-damaged'
   | 'task-group'
   | 'switch'

@@ -23,6 +23,7 @@ export interface Problem {
     | 'RegionDamaged'
     | 'RegionUnderReplicated'
     | 'RegionKeepsReturning'
+    | 'AffinityNearLimit'
     | 'KeySpaceHole'
     | 'TooFewStores'
     | 'MemberSilent'

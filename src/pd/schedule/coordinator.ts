@@ -49,8 +49,8 @@ export interface CoordinatorOptions {
   readonly rng: Rng;
 }
 
-/** Why a store splits a region: somebody asked for it, it is too large, or it has too much to do. */
-export type SplitCause = 'admin' | 'size' | 'load';
+/** Why a store splits a region: somebody asked for it, it is too large, it is too busy, or PD has chosen a quiet boundary. */
+export type SplitCause = 'admin' | 'size' | 'load' | 'affinity';
 
 /** Remembered splits; the oldest are forgotten beyond this. */
 const SPLITS_MAX = 65_536;

@@ -56,7 +56,7 @@ function switchFinding(context: ExplainContext, name: SwitchName): Finding {
 }
 
 /** Health of a region, what every checker would do with it now, and merges with its neighbours. */
-export function explainRegion(context: ExplainContext, info: RegionInfo): Finding[] {
+export function explainRegion(context: ExplainContext, info: RegionInfo, affinity: readonly Finding[] = []): Finding[] {
   const { cluster, controller, coordinator } = context;
   const { id } = info.region;
   const details = { region_id: id };
@@ -111,7 +111,7 @@ export function explainRegion(context: ExplainContext, info: RegionInfo): Findin
   if (info.versionedFor !== undefined) {
     findings.push(fine('versioned', `${VERSIONING_REASONS[info.versionedFor]}, so its writes are slower and need PD`));
   }
-  findings.push(...loadFindings(cluster, info), ...ruleFindings(cluster, info));
+  findings.push(...affinity, ...loadFindings(cluster, info), ...ruleFindings(cluster, info));
   const merge = coordinator.mergeContext();
   const checker: CheckerContext = { cluster, factory: context.factory, nowMs: context.nowMs, merge };
   for (const one of CHECKERS) {

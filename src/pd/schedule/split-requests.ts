@@ -6,6 +6,7 @@ import type { IdService } from '../ids/id-service.ts';
 import type { LeaderContext } from '../leader-context.ts';
 import type { SplitCause } from './coordinator.ts';
 import { ok, type Refusal, refuse, refused, regionNotFound, type Result } from './verdict.ts';
+import { AFFINITY_MAKER } from '../affinity/operators.ts';
 
 /** Regions remembered so that their refused splits are noted once. */
 const SPLITS_REFUSED_MAX = 4_096;
@@ -23,9 +24,18 @@ export class SplitRequests {
     this.#ids = ids;
   }
 
-  /** Ids for `count` children of a region whose descriptor must be the current one. */
-  async askBatchSplit(region: Region, count: number, cause?: SplitCause): Promise<Result<SplitIds[]>> {
-    const checked = this.#checkSplit(region, count);
+  /** Returns ids for `count` children of a region, whose descriptor must be the current one. Older stores name no keys. */
+  async askBatchSplit(
+    region: Region,
+    count: number,
+    asked?: SplitCause,
+    keys: readonly Uint8Array[] = [],
+  ): Promise<Result<SplitIds[]>> {
+    const isChosenHere =
+      asked === 'admin' && this.#ctx.placement.controller.runningOn(region.id)?.maker === AFFINITY_MAKER;
+    const cause = isChosenHere ? 'affinity' : asked;
+    const isAutomatic = cause === 'size' || cause === 'load';
+    const checked = this.#checkSplit(region, count) ?? (isAutomatic ? this.#checkKeys(region.id, keys) : undefined);
     if (checked !== undefined) {
       return refused(checked);
     }
@@ -51,6 +61,13 @@ export class SplitRequests {
       this.#splitsRefused.add(region);
       this.#ctx.placement.event({ type: 'step-refused', message: `not split: ${refusal.message}`, regionId: region });
     }
+  }
+
+  #checkKeys(id: RegionId, keys: readonly Uint8Array[]): Refusal | undefined {
+    return this.#ctx.act(({ cluster, affinities }) => {
+      const info = cluster.tree.get(id);
+      return info && affinities.reviewSplit(info, keys);
+    });
   }
 
   #checkSplit(region: Region, count: number): Refusal | undefined {

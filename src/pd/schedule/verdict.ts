@@ -40,6 +40,7 @@ export const REFUSAL_CODES = [
   'TooLarge',
   'MergedTooLarge',
   'WouldSplitAgain',
+  'UsedTogether',
   'WouldSpreadVersioning',
   // People rest, drain, take away or reload the region.
   'MaintenanceConflict',

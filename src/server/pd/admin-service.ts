@@ -70,6 +70,7 @@ import { inheritedToWire } from './inherited-wire.ts';
 import { memberProblems, memberToWire } from './member-calls.ts';
 import { addRangeMergeCall } from './range-merge-call.ts';
 import { withWaitReason } from '../../pd/schedule/wait-reasons.ts';
+import { affinityWarnings } from '../../pd/affinity/explain.ts';
 
 /** Regions, events and operators in one answer at most. */
 const REGIONS_PER_ANSWER_MAX = 1_024;
@@ -118,6 +119,7 @@ function addStatusCalls(builder: ServiceBuilder, context: ServiceContext): void 
       },
       runningOperators: placement.controller.running().length,
       problems: problemsOf(context).map(problemToWire),
+      warnings: affinityWarnings(placement.affinities, placement.cluster).map(problemToWire),
       processes: processesToWire(processes),
       warmup: {
         done: warmup.done,

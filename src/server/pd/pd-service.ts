@@ -1,5 +1,5 @@
 /** pdpb.PD: cluster identity, stores, routing, splits, operators. Timestamps and safe points have files of their own. */
-import { utf8 } from '../../base/bytes.ts';
+import { copyBytes, utf8 } from '../../base/bytes.ts';
 import { toRegionId, toStoreId } from '../../codec/meta-wire.ts';
 import { toWireCluster, toWireSplitIds, toWireStats } from '../../codec/pd-wire.ts';
 import type { ServerCall } from '../../env/net.ts';
@@ -216,6 +216,7 @@ function addSplitCalls(builder: ServiceBuilder, context: ServiceContext): void {
         regionOf(request.region),
         request.splitCount,
         SPLIT_CAUSES.get(request.reason),
+        request.splitKeys.map(copyBytes),
       );
       return ids.type === 'refused'
         ? { header: context.refusal(ids.refusal), ids: [] }

@@ -46,6 +46,11 @@ export const STATUS_CODES: readonly CodeEntry[] = entriesOf('ctl status', 'none 
     'Pause one of them with braid ctl scheduler pause NAME, and report the bug.',
   ],
   [
+    'AffinityNearLimit',
+    'A region whose keys transactions use together is growing towards the size at which it is split. This warning does not fail the check.',
+    'Raise placement.affinity-size-max, or begin the keys that change together with a common prefix.',
+  ],
+  [
     'ReplicaDamaged',
     'The data of a replica differs from the other replicas.',
     'Wait until the replica is replaced, and check its disk.',

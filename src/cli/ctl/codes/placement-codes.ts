@@ -59,6 +59,11 @@ export const PLACEMENT_CODES: readonly CodeEntry[] = entriesOf('placement servic
   ['TooLarge', 'The region is too large, or has too many keys, to be merged automatically.', 'Merge it manually.'],
   ['MergedTooLarge', 'The merged region would be too large.', 'Do not merge these regions.'],
   [
+    'UsedTogether',
+    'PD has refused an automatic split, because many transactions would cross the new boundary.',
+    'Nothing needs to be done. Set placement.affinity-size-max to 0 to allow such splits.',
+  ],
+  [
     'WouldSplitAgain',
     'The stores would split the merged region again.',
     'No action is needed. The regions are large enough.',

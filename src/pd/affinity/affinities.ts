@@ -1,0 +1,214 @@
+/**
+ * The one owner of the decisions to keep a key range in one region, to merge its regions, and to let it be split again.
+ *
+ * ```text
+ * samples.ts ─► key-groups.ts ─► runs.ts ─► seen ─ a minute ─► held ─ too large, saturated, or unused for an hour ─► released
+ *                                            │                  │
+ *                       splits avoid it ◄────┴──────────────────┴────► its regions merge
+ * ```
+ *
+ * Stores only report, and ask before they split. The held ranges are stored, so no restart and no new leader ends one.
+ */
+import { equalBytes } from '../../base/bytes.ts';
+import { type KeyRange, rangeCovers, rangesEqual, rangesOverlap } from '../../base/key-range.ts';
+import { formatBytes } from '../../base/units.ts';
+import type { RegionHeartbeat } from '../../meta/heartbeat.ts';
+import type { Cluster } from '../cluster/cluster.ts';
+import type { EventInput } from '../cluster/events.ts';
+import type { RegionInfo } from '../cluster/region-info.ts';
+import { type Refusal, refuse } from '../schedule/verdict.ts';
+import { quietKeys, sharedEdges } from './boundaries.ts';
+import { type KeyGroup, keyGroups } from './key-groups.ts';
+import { type AffinityScheduling, mergeRun, splitAt } from './operators.ts';
+import { bytesOf, mergeObstacle, needsSpreading, PREFIX_HINT, type Run, runOf, sizeLimitOf } from './runs.ts';
+import { SAMPLE_AGE_MS_MAX, Samples, sumOf } from './samples.ts';
+
+const EVALUATION_MS = 2_500;
+/** Transactions must use a run for this long before it is merged. */
+const LASTING_MS = 60_000;
+/** A range is held for this long after its last use, and is not held again for this long after a release. */
+const HOUR_MS = 3_600_000;
+const SATURATED_MS = 15_000;
+const AFFINITIES_MAX = 512;
+
+/** The samples vary, so several of these may overlap. Each expires on its own, which lets a held range shrink. */
+export interface Affinity {
+  readonly range: KeyRange;
+  /** Transactions have used it without a break from `sinceMs` to `seenMs`. */
+  sinceMs: number;
+  seenMs: number;
+  heldUntilMs: number;
+  keysPerSecond: number;
+  /** Why it cannot be one region. */
+  obstacle?: Refusal | undefined;
+  /** Why its last round of merges did not start. */
+  delay?: Refusal | undefined;
+  saturatedSinceMs?: number | undefined;
+  /** Its number of keys at some time, and its growth in an hour before that time. */
+  growth?: { readonly atMs: number; readonly keys: number; readonly bytesPerHour: number } | undefined;
+}
+
+export interface AffinityOptions extends AffinityScheduling {
+  readonly cluster: Cluster;
+  readonly nowMs: () => number;
+  readonly event: (event: EventInput) => void;
+}
+
+export class Affinities {
+  readonly #options: AffinityOptions;
+  readonly #samples = new Samples();
+  #groups: readonly KeyGroup[] = [];
+  #all: Affinity[] = [];
+  /** The affinities that the last evaluation has seen. */
+  #current = new Map<Affinity, KeyGroup>();
+  #released: { readonly range: KeyRange; readonly untilMs: number; readonly why: Refusal }[] = [];
+  #evaluatedAtMs = -Infinity;
+  #limitBytes = 0;
+
+  constructor(options: AffinityOptions) {
+    this.#options = options;
+  }
+
+  /** The size up to which regions are kept together. */
+  get limitBytes(): number {
+    return sizeLimitOf(this.#options.cluster);
+  }
+
+  get held(): KeyRange[] {
+    return this.#all.filter((one) => this.isHeld(one)).map(({ range }) => range);
+  }
+
+  load(ranges: readonly KeyRange[]): void {
+    const heldUntilMs = this.#options.nowMs() + HOUR_MS;
+    this.#all = ranges.map((range) => ({ range, sinceMs: 0, seenMs: -Infinity, heldUntilMs, keysPerSecond: 0 }));
+  }
+
+  note(heartbeat: RegionHeartbeat): void {
+    this.#samples.note(heartbeat, this.#options.nowMs());
+  }
+
+  isHeld({ heldUntilMs }: Affinity): boolean {
+    return this.#options.nowMs() < heldUntilMs;
+  }
+
+  /** Returns the affinities of a region, the most recently seen one first. */
+  of({ region }: RegionInfo): Affinity[] {
+    return this.#all.filter(({ range }) => rangesOverlap(range, region.range)).sort((a, b) => b.seenMs - a.seenMs);
+  }
+
+  /** Returns the ranges in a region that no automatic split may cut. */
+  keptIn(info: RegionInfo): KeyRange[] {
+    return this.of(info)
+      .filter((one) => this.isHeld(one) || one.obstacle === undefined)
+      .map(({ range }) => range);
+  }
+
+  /** Returns why a store may not split a region at these keys, and starts a split at better ones if there are any. */
+  reviewSplit(info: RegionInfo, wanted: readonly Uint8Array[]): Refusal | undefined {
+    const { id, range } = info.region;
+    const work = this.#samples.workOf(info).all;
+    const keys = quietKeys(wanted, range, { groups: this.#groups, kept: this.keptIn(info), work });
+    if (keys.length === wanted.length && keys.every((key, i) => equalBytes(key, wanted[i] as Uint8Array))) {
+      return undefined;
+    }
+    splitAt(this.#options, info, keys);
+    return refuse(
+      'UsedTogether',
+      `transactions use the keys on both sides of that boundary in region ${id}`,
+      `see why: braid ctl explain region ${id}`,
+      { region_id: id },
+    );
+  }
+
+  /** Call this every `schedulerIntervalMs`. */
+  tick(): void {
+    const { cluster, nowMs } = this.#options;
+    if (nowMs() - this.#evaluatedAtMs >= EVALUATION_MS) {
+      this.#evaluate(nowMs());
+    }
+    for (const [affinity, group] of this.#current) {
+      if (this.isHeld(affinity) && affinity.obstacle === undefined) {
+        const edgesOf = ({ region }: RegionInfo): Uint8Array[] => sharedEdges(this.#groups, group, region.range);
+        const regions = cluster.tree.overlaps(affinity.range);
+        affinity.delay = regions.length > 1 ? mergeRun(this.#options, regions, this.#limitBytes, edgesOf) : undefined;
+      }
+    }
+  }
+
+  #evaluate(nowMs: number): void {
+    const { cluster } = this.#options;
+    const { limitBytes } = this;
+    // A higher limit is the administrator's answer to a release, so it takes effect at once.
+    this.#released = limitBytes > this.#limitBytes ? [] : this.#released.filter(({ untilMs }) => nowMs < untilMs);
+    this.#limitBytes = limitBytes;
+    this.#evaluatedAtMs = nowMs;
+    const isAlive = (one: Affinity): boolean => this.isHeld(one) || nowMs - one.seenMs <= SAMPLE_AGE_MS_MAX;
+    this.#all = limitBytes === 0 ? [] : this.#all.filter(isAlive);
+    this.#groups = limitBytes === 0 ? [] : keyGroups(this.#samples.spans(cluster.tree, nowMs));
+    this.#current = new Map();
+    this.#all.filter((one) => this.isHeld(one)).forEach((one) => this.#releaseIfDue(one, nowMs));
+    for (const group of this.#groups) {
+      const run = runOf(cluster, this.#samples, group);
+      if (run !== undefined) {
+        this.#see(group, run, nowMs);
+      }
+    }
+  }
+
+  #see(group: KeyGroup, { range, regions }: Run, nowMs: number): void {
+    const [oldest] = this.#all
+      .filter((one) => rangeCovers(one.range, range) && nowMs - one.seenMs <= SAMPLE_AGE_MS_MAX)
+      .sort((a, b) => a.sinceMs - b.sinceMs);
+    let affinity = this.#all.find((one) => rangesEqual(one.range, range));
+    if (affinity === undefined) {
+      if (this.#all.length >= AFFINITIES_MAX) {
+        return;
+      }
+      affinity = { range, sinceMs: nowMs, seenMs: nowMs, heldUntilMs: 0, keysPerSecond: 0 };
+      this.#all.push(affinity);
+    }
+    const keys = sumOf(regions, (info) => info.keys);
+    let growth = oldest?.growth ?? { atMs: nowMs, keys, bytesPerHour: 0 };
+    if (nowMs - growth.atMs >= LASTING_MS) {
+      // The bytes also count old values, which come and go.
+      const share = Math.max(0, keys - growth.keys) / Math.max(1, keys);
+      growth = {
+        atMs: nowMs,
+        keys,
+        bytesPerHour: Math.round((share * bytesOf(regions) * HOUR_MS) / (nowMs - growth.atMs)),
+      };
+    }
+    const context = this.#options.coordinator.mergeContext();
+    const obstacle =
+      this.#released.find((one) => rangesOverlap(one.range, range))?.why ??
+      mergeObstacle(context, this.#samples, regions, this.#limitBytes, growth.bytesPerHour);
+    const sinceMs = oldest?.sinceMs ?? nowMs;
+    Object.assign(affinity, { sinceMs, seenMs: nowMs, keysPerSecond: group.keysPerSecond, growth, obstacle });
+    this.#current.set(affinity, group);
+    if (obstacle === undefined && nowMs - sinceMs >= LASTING_MS) {
+      affinity.heldUntilMs = nowMs + HOUR_MS;
+      this.#all = this.#all.filter((one) => one === affinity || !rangeCovers(range, one.range));
+    }
+  }
+
+  #releaseIfDue(affinity: Affinity, nowMs: number): void {
+    const { cluster, event } = this.#options;
+    const regions = this.#all.includes(affinity) ? cluster.tree.overlaps(affinity.range) : [];
+    const large = regions.find(({ sizeBytes }) => sizeBytes > this.#limitBytes);
+    const busy = regions.find((info) => needsSpreading(cluster, this.#samples, info));
+    affinity.saturatedSinceMs = busy && (affinity.saturatedSinceMs ?? nowMs);
+    const region = (large ?? (nowMs - (affinity.saturatedSinceMs ?? nowMs) >= SATURATED_MS ? busy : undefined))?.region;
+    if (region === undefined) {
+      return;
+    }
+    const [cause, hint] =
+      large === undefined
+        ? ['had saturated its store with other work than transactions', PREFIX_HINT]
+        : [`had outgrown ${formatBytes(this.#limitBytes)}`, `raise placement.affinity-size-max, or ${PREFIX_HINT}`];
+    const why = refuse('WouldSplitAgain', `less than an hour ago, their region ${cause}`, hint);
+    this.#released.push({ range: region.range, untilMs: nowMs + HOUR_MS, why });
+    this.#all = this.#all.filter(({ range }) => !rangesOverlap(range, region.range));
+    const message = `region ${region.id} may be split although transactions use its keys together, because it ${cause}`;
+    event({ type: 'affinity-ended', message, regionId: region.id });
+  }
+}

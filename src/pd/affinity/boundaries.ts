@@ -1,0 +1,40 @@
+/** Chooses the keys at which a region is split without cutting the groups of keys that transactions use together. */
+import { compareBytes, equalBytes } from '../../base/bytes.ts';
+import { type KeyRange, rangeContains } from '../../base/key-range.ts';
+import type { End, KeyGroup } from './key-groups.ts';
+
+/** A split avoids a group that has this share of the region's work, if there is another boundary. */
+const AVOIDED_SHARE = 0.05;
+
+export const cuts = (key: Uint8Array, range: KeyRange): boolean =>
+  rangeContains(range, key) && !equalBytes(key, range.start);
+
+/** Returns the ends of a group's range that separate it from another group in this region. */
+export function sharedEdges(groups: readonly KeyGroup[], group: KeyGroup, region: KeyRange): Uint8Array[] {
+  const at = groups.indexOf(group);
+  const isInside = (end: End | undefined): boolean => end !== undefined && rangeContains(region, end.key);
+  return [
+    ...(isInside(groups[at - 1]?.ends.at(-1)) ? [group.range.start] : []),
+    ...(isInside(groups[at + 1]?.ends[0]) ? [group.range.end] : []),
+  ].filter((key) => cuts(key, region));
+}
+
+/**
+ * Returns the keys to use instead of the wanted ones, which may be none.
+ * @param kept these ranges are not cut at all
+ * @param work the keys per second of the region
+ */
+export function quietKeys(
+  wanted: readonly Uint8Array[],
+  region: KeyRange,
+  { groups, kept, work }: { groups: readonly KeyGroup[]; kept: readonly KeyRange[]; work: number },
+): Uint8Array[] {
+  const isAllowed = (key: Uint8Array): boolean => !kept.some((range) => cuts(key, range));
+  return wanted.flatMap((key) => {
+    const group = groups.find(({ range, keysPerSecond }) => cuts(key, range) && keysPerSecond >= AVOIDED_SHARE * work);
+    const edges = group === undefined ? [] : sharedEdges(groups, group, region);
+    const middle = group?.ends[group.ends.length / 2]?.key ?? key;
+    const nearestFirst = compareBytes(key, middle) < 0 ? edges : edges.toReversed();
+    return [...nearestFirst, key].filter(isAllowed).slice(0, 1);
+  });
+}

@@ -1,0 +1,59 @@
+/** Says why a region is large, why a run is not merged, and which affinities will soon end. It changes nothing. */
+import { formatRange } from '../../base/key-range.ts';
+import { formatBytes, formatDurationMs } from '../../base/units.ts';
+import type { Cluster } from '../cluster/cluster.ts';
+import type { RegionInfo } from '../cluster/region-info.ts';
+import type { Problem } from '../cluster/statistics.ts';
+import type { Finding } from '../schedule/explain.ts';
+import type { Affinities } from './affinities.ts';
+import { PREFIX_HINT } from './runs.ts';
+
+const WARNING_SHARE = 0.75;
+const WARNINGS_MAX = 8;
+/** An affinity that was seen this recently is described as being in use. */
+const RECENT_MS = 30_000;
+
+export function affinityFindings(
+  affinities: Affinities,
+  { tree }: Cluster,
+  info: RegionInfo,
+  nowMs: number,
+): Finding[] {
+  const [affinity] = affinities.of(info);
+  if (affinity === undefined) {
+    return [];
+  }
+  const { range, seenMs, heldUntilMs, keysPerSecond } = affinity;
+  const { length } = tree.overlaps(range);
+  const finding = (detail: string): Finding[] => [{ name: 'affinity', detail, refusal: undefined }];
+  const notSplit = `the range is not split below ${formatBytes(affinities.limitBytes)} (placement.affinity-size-max)`;
+  if (nowMs - seenMs > RECENT_MS) {
+    const left = formatDurationMs(Math.ceil((heldUntilMs - nowMs) / 60_000) * 60_000);
+    return finding(
+      `transactions have used ${formatRange(range)} together, so ${notSplit}; without them, that ends in ${left}`,
+    );
+  }
+  const use = `transactions use ${formatRange(range)} together, about ${Math.round(keysPerSecond)} keys per second`;
+  const refusal = affinity.obstacle ?? affinity.delay;
+  if (refusal !== undefined) {
+    const result = length === 1 ? 'they may be split' : `its ${length} regions are not merged`;
+    return [
+      { name: 'affinity', detail: '', refusal: { ...refusal, message: `${use}, but ${result}: ${refusal.message}` } },
+    ];
+  }
+  const merge = affinities.isHeld(affinity) ? 'are being merged' : 'are merged if that lasts for a minute';
+  return finding(length === 1 ? `${use}, so ${notSplit}` : `${use}, so its ${length} regions ${merge}`);
+}
+
+export function affinityWarnings(affinities: Affinities, { tree, claims }: Cluster): Problem[] {
+  const { limitBytes } = affinities;
+  return [...new Set(affinities.held.flatMap((range) => tree.overlaps(range)))]
+    .filter((info) => info.sizeBytes > WARNING_SHARE * limitBytes && claims.pinnedReason(info) === undefined)
+    .slice(0, WARNINGS_MAX)
+    .map(({ region, sizeBytes }) => ({
+      code: 'AffinityNearLimit',
+      message: `region ${region.id} holds ${formatBytes(sizeBytes)} that transactions use together; at ${formatBytes(limitBytes)} it is split, and each of them then costs several times as much`,
+      hint: `raise placement.affinity-size-max, which counts up to a sixteenth of the smallest disk, or ${PREFIX_HINT}`,
+      regionId: region.id,
+    }));
+}

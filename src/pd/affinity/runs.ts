@@ -1,0 +1,157 @@
+/** Finds the run of regions that a group of keys needs, and judges whether it can be one region. It changes nothing. */
+import { keyAfter } from '../../base/bytes.ts';
+import type { StoreId } from '../../base/ids.ts';
+import { intersectRanges, type KeyRange, rangeContains } from '../../base/key-range.ts';
+import { formatBytes } from '../../base/units.ts';
+import type { Cluster } from '../cluster/cluster.ts';
+import type { RegionInfo } from '../cluster/region-info.ts';
+import { DEFAULT_PLACEMENT_CONFIG } from '../defaults.ts';
+import { keptApart, type MergeCheckContext } from '../schedule/checker/merge-checks.ts';
+import { type Refusal, refuse } from '../schedule/verdict.ts';
+import type { End, KeyGroup } from './key-groups.ts';
+import { type Samples, sumOf } from './samples.ts';
+
+/** Transactions keep a run together only if they use this many keys per second, and this share of all its keys. */
+const NOTABLE = { keysPerSecond: 40, share: 0.2 } as const;
+/** A run need not cover this share of the used keys at each of its ends, so that a rare distant key does not stretch it. */
+const RARE_SHARE = 0.025;
+const RUN_REGIONS_MAX = 4_096;
+const DISK_SHARE = 1 / 16;
+/** A merge leaves this much room, so that the result is not split again soon. */
+const FILL_SHARE = 0.9;
+/** A transaction within one region costs about this share of one across regions. */
+const ONE_REGION_COST = 1 / 6;
+/** A merge may load a store with this much of a core, and a store is saturated from the second figure on. */
+const CPU_PERCENT = { fits: 70, saturated: 90 } as const;
+
+export const PREFIX_HINT = 'begin the keys that change together with a common prefix, so that they are neighbors';
+
+export interface Run {
+  /** The part of the regions that the transactions use. */
+  readonly range: KeyRange;
+  readonly regions: readonly RegionInfo[];
+}
+
+export const bytesOf = (regions: readonly RegionInfo[]): number => sumOf(regions, ({ sizeBytes }) => sizeBytes);
+
+/** Returns the size up to which regions are kept together. It is 0 if none are. */
+export function sizeLimitOf(cluster: Cluster): number {
+  const { affinitySizeMaxBytes, regionMaxSizeBytes } = DEFAULT_PLACEMENT_CONFIG;
+  const isGiven = cluster.isAffinitySizeGiven || cluster.config.affinitySizeMaxBytes !== affinitySizeMaxBytes;
+  let limit = cluster.config.affinitySizeMaxBytes;
+  for (const { record, stats } of cluster.stores()) {
+    if (stats !== undefined && record.store.state !== 'tombstone') {
+      const ofStore = stats.splitSettings?.regionMaxSizeBytes ?? regionMaxSizeBytes;
+      const explicit = isGiven || ofStore === regionMaxSizeBytes ? Infinity : ofStore;
+      limit = Math.min(limit, explicit, Math.floor(DISK_SHARE * stats.capacityBytes) || Infinity);
+    }
+  }
+  return limit;
+}
+
+/** Returns undefined unless the transactions of the group are a large part of the work of their regions. */
+export function runOf({ tree }: Cluster, samples: Samples, group: KeyGroup): Run | undefined {
+  if (group.keysPerSecond < NOTABLE.keysPerSecond) {
+    return undefined;
+  }
+  const { ends } = group;
+  const outermost = (inOrder: readonly End[]): Uint8Array => {
+    let rest = 2 * RARE_SHARE * group.keysPerSecond;
+    return (inOrder.find(({ span }) => (rest -= span.keysPerSecond) < 0) as End).key;
+  };
+  const regions = tree.scan({ start: outermost(ends), end: keyAfter(outermost(ends.toReversed())) }, RUN_REGIONS_MAX);
+  if (regions.length === 0) {
+    return undefined;
+  }
+  // A neighbor joins if its share of the transactions is not far below its share of the data.
+  const isWorthIt = ({ region, sizeBytes }: RegionInfo): boolean =>
+    sumOf(ends, ({ key, span }) => (rangeContains(region.range, key) ? span.keysPerSecond : 0)) >
+    (2 * RARE_SHARE * group.keysPerSecond * sizeBytes) / (sizeBytes + bytesOf(regions));
+  for (const side of ['previous', 'next'] as const) {
+    const outer = (): RegionInfo | undefined =>
+      tree.neighbours(regions.at(side === 'next' ? -1 : 0) as RegionInfo)[side];
+    for (let info = outer(); info !== undefined && isWorthIt(info); info = outer()) {
+      regions[side === 'next' ? 'push' : 'unshift'](info);
+    }
+  }
+  const range = intersectRanges(group.range, rangeOf(regions));
+  const work = sumOf(regions, (info) => samples.workOf(info).all);
+  return range !== undefined && group.keysPerSecond >= NOTABLE.share * work ? { range, regions } : undefined;
+}
+
+export const rangeOf = (regions: readonly RegionInfo[]): KeyRange => ({
+  start: (regions[0] as RegionInfo).region.range.start,
+  end: (regions.at(-1) as RegionInfo).region.range.end,
+});
+
+/**
+ * Returns the lasting reason for which the regions should not become one.
+ * @param growthBytes by how much they grow in an hour
+ */
+export function mergeObstacle(
+  context: MergeCheckContext,
+  samples: Samples,
+  regions: readonly RegionInfo[],
+  limitBytes: number,
+  growthBytes: number,
+): Refusal | undefined {
+  const bytes = bytesOf(regions);
+  const roomBytes = regions.length === 1 ? limitBytes : FILL_SHARE * limitBytes;
+  if (bytes + (regions.length === 1 ? 0 : growthBytes) > roomBytes) {
+    const growth = bytes > roomBytes ? '' : ` and grow by ${formatBytes(growthBytes)} an hour`;
+    return refuse(
+      'MergedTooLarge',
+      `they hold ${formatBytes(bytes)}${growth}, which leaves no room below ${formatBytes(limitBytes)}`,
+      `raise placement.affinity-size-max, which counts up to a sixteenth of the smallest disk, or ${PREFIX_HINT}`,
+      { limit: limitBytes },
+    );
+  }
+  const barrier = regions
+    .slice(1)
+    .map((right, i) => keptApart(context, regions[i] as RegionInfo, right))
+    .find((refusal) => refusal !== undefined);
+  return barrier ?? (regions.length === 1 ? undefined : checkLoad(context.cluster, samples, regions));
+}
+
+const cpuPercentOf = (cluster: Cluster, store: StoreId): number => cluster.store(store)?.stats?.health?.cpuPercent ?? 0;
+
+const ledWork = ({ tree }: Cluster, samples: Samples, store: StoreId): number =>
+  sumOf([...tree.ofStore(store).leaders], (id) => samples.workOf(tree.get(id) as RegionInfo).all);
+
+/** The leaders of the regions spend their CPU time in proportion to the keys that they serve. */
+function checkLoad(cluster: Cluster, samples: Samples, regions: readonly RegionInfo[]): Refusal | undefined {
+  const remaining = new Map<StoreId, number>();
+  for (const info of regions) {
+    const { all, transactions } = samples.workOf(info);
+    if (info.leader !== undefined) {
+      const { storeId } = info.leader;
+      remaining.set(storeId, (remaining.get(storeId) ?? 0) + all - (1 - ONE_REGION_COST) * transactions);
+    }
+  }
+  if (sumOf([...remaining.values()], (keys) => keys) <= cluster.config.mergeQpsMax) {
+    return undefined;
+  }
+  const percent = sumOf(
+    [...remaining],
+    ([store, keys]) => (cpuPercentOf(cluster, store) * keys) / Math.max(1, ledWork(cluster, samples, store)),
+  );
+  return percent <= CPU_PERCENT.fits
+    ? undefined
+    : refuse(
+        'WouldSplitAgain',
+        `one store would need about ${Math.round(percent)} % of a core for their load`,
+        PREFIX_HINT,
+      );
+}
+
+/** Whether the leader's store is saturated by work in this region that its parts could do on several stores. */
+export function needsSpreading(cluster: Cluster, samples: Samples, info: RegionInfo): boolean {
+  const { leader, loadSplitObstacle } = info;
+  const { all, transactions } = samples.workOf(info);
+  return (
+    leader !== undefined &&
+    loadSplitObstacle === undefined &&
+    cpuPercentOf(cluster, leader.storeId) >= CPU_PERCENT.saturated &&
+    all - transactions > Math.max(cluster.config.mergeQpsMax, ledWork(cluster, samples, leader.storeId) / 2)
+  );
+}

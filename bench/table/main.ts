@@ -32,7 +32,7 @@ import { regionsPart } from './regions.ts';
 import { restartPart } from './restart.ts';
 import { type Row, formatRow, isMet, withRow } from './rows.ts';
 import { type StoredSet, peerSet, prepare } from './stored.ts';
-import { oneRegionPart, steadyPart, transactionsPart } from './transactions.ts';
+import { affinityPart, oneRegionPart, steadyPart, transactionsPart } from './transactions.ts';
 import { versionedPart } from './versioned.ts';
 import { ycsbPart, ycsbSets } from './ycsb.ts';
 import { freshPart, mixedPart } from './mixed.ts';
@@ -46,6 +46,7 @@ const PARTS: Readonly<Record<string, Part>> = {
   transactions: transactionsPart,
   steady: steadyPart,
   'one-region': oneRegionPart,
+  affinity: affinityPart,
   production: productionPart,
   peers: peersPart,
   cache: cachePart,

@@ -12,8 +12,9 @@ import { twoKeys } from '../transactions/ongoing.ts';
 import { measure, ratioRow, type Series, type Workload } from './compare.ts';
 import { type Context, secondsOf, transactionWarmupMs, untilQuiet } from './context.ts';
 import { type System, Systems } from './production-systems.ts';
-import type { Row } from './rows.ts';
+import { formatRow, type Row } from './rows.ts';
 import { untilPlain } from './versioned.ts';
+import { untilMerged } from './affinity.ts';
 
 /** The keys of a tenant differ only in their last three digits. */
 const TENANT_KEYS = 1_000;
@@ -80,7 +81,7 @@ const PUTS: Case = { text: 'puts', goals: { bare: 0.8, etcd: 2.5 }, isCold: true
 const TRANSACTIONS: Case = {
   text: 'transactions on any two keys',
   operationOn: rewriteAnyKeys,
-  goals: { etcd: 0.7 },
+  goals: { etcd: 1.5 },
   isCold: true,
 };
 
@@ -112,6 +113,9 @@ async function measureCases(context: Context, system: System): Promise<Map<Case,
     const { workload = 'put', clients = 64, operationOn } = one;
     const warmup = one.isCold === true ? transactionWarmupMs(context) : context.warmup;
     const side = { ...system, data, ...(operationOn && { operation: await operationOn(system, data) }) };
+    if (one === TRANSACTIONS && admin !== undefined && (system.program ?? PROGRAM) === PROGRAM) {
+      note(formatRow(await untilMerged(context, admin, { ...side, operation: rewriteAnyKeys(system, data) })));
+    }
     const [series] = (await measure({ ...context, warmup }, { workload, clients }, [side])) as [Series];
     results.set(one, series);
     // An archiver that fell behind would make the archive look cheap.

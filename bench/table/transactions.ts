@@ -1,7 +1,7 @@
 /** Transactions that rewrite the values of two keys, beside etcd. */
 import { createRequire } from 'node:module';
 import { median } from '../../src/cli/bench/report.ts';
-import type { DataSet } from '../../src/cli/bench/workload.ts';
+import type { DataSet, Operation } from '../../src/cli/bench/workload.ts';
 import type { connect } from '../../src/client/real.ts';
 import { findPeers } from '../contenders.ts';
 import { startEtcd } from '../etcd/etcd-cluster.ts';
@@ -12,8 +12,9 @@ import { rewrite, twoKeys } from '../transactions/ongoing.ts';
 import { PROGRAM } from '../braid-cluster.ts';
 import { note } from '../report.ts';
 import type { Target } from '../target.ts';
-import { mainSet } from './braid.ts';
-import { measure, ratioRow, type Series } from './compare.ts';
+import { untilMerged } from './affinity.ts';
+import { mainSet, openScratch } from './braid.ts';
+import { measure, ratioRow, type Series, type Side } from './compare.ts';
 import { type Context, dataSet, transactionWarmupMs, untilQuiet } from './context.ts';
 import { readIntoPageCache } from './page-cache.ts';
 import type { Row } from './rows.ts';
@@ -67,7 +68,9 @@ async function openBuild(
   regions: number,
 ): Promise<System & { readonly target: Target }> {
   const sdk = createRequire(program)('../index.js') as { connect: typeof connect };
-  const set = ['placement.merge-schedule-limit=0', ...context.set];
+  // Earlier builds do not know the second setting.
+  const apart = ['placement.merge-schedule-limit=0', ...(program === PROGRAM ? ['placement.affinity-size-max=0'] : [])];
+  const set = [...apart, ...context.set];
   const { target, recache } = await openStored(context, mainSet({ ...context, program, set }));
   try {
     await cutIntoRegions(target.address, context.data, regions);
@@ -150,6 +153,40 @@ export async function* oneRegionPart(whole: Context): AsyncIterable<Row> {
   const context = { ...whole, data, set: ['raftstore.load-split-qps=0', ...whole.set] };
   yield* compare(context, 1, ONE_REGION_CASES);
   yield* putsBesideOneRegion(context);
+}
+
+/** The main data set with default settings. The systems run one after the other, so that each has the page cache. */
+export async function* affinityPart(context: Context): AsyncIterable<Row> {
+  const { data } = context;
+  const sideOf = (label: string, target: Target, run: System['rewrite']): Side & { operation: Operation } => ({
+    label,
+    target,
+    data,
+    operation: (random) => run(twoKeys(data, random)),
+  });
+  const measureBoth = async (side: Side): Promise<Series[]> => [
+    ...(await measure({ ...context, warmup: transactionWarmupMs(context) }, { workload: 'put', clients: 64 }, [side])),
+    ...(await measure(context, { workload: 'put', clients: 1 }, [side])),
+  ];
+  await using ours = await openScratch(context, 'copy');
+  await untilQuiet(context);
+  const side = sideOf('braid', ours, (keys) => rewrite(ours.db, keys));
+  yield await untilMerged(context, ours.admin, side);
+  const [many, one] = (await measureBoth(side)) as [Series, Series];
+  await using etcd = await openEtcd(context);
+  if (etcd !== undefined) {
+    await untilQuiet(context);
+    const theirs = (await measureBoth({ ...sideOf(etcd.label, ours, etcd.rewrite), recache: etcd.recache })) as [
+      Series,
+      Series,
+    ];
+    yield ratioRow(`transactions on any two keys, 64 callers, against ${etcd.label}`, [many, theirs[0]], {
+      atLeast: 3,
+    });
+    yield ratioRow(`transactions on any two keys, one caller, against ${etcd.label}`, [one, theirs[1]], {
+      atLeast: 1.2,
+    });
+  }
 }
 
 /** The systems run one after the other, because pauses between rounds would give their garbage collection free time. */

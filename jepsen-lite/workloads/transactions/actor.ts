@@ -29,6 +29,8 @@ export interface Actor extends Pick<Turn, 'rng' | 'db' | 'read' | 'unique' | 're
   readonly transactor: Transactor;
   /** The keys of the workload in ascending order. No other key lies between them. */
   readonly keys: readonly string[];
+  /** If it is set, a step uses only these keys, and neither scans nor takes a snapshot. They are a part of `keys`. */
+  readonly nearKeys?: readonly string[] | undefined;
   /** The share of steps that are plain calls. */
   readonly plainShare: number;
 }
@@ -58,7 +60,7 @@ export const READ_METHODS = ['get', 'scan', 'reverse'] as const;
 
 type SdkReader = Pick<Parameters<Parameters<Braid['transaction']>[0]>[0], 'getMany' | 'scan'>;
 
-const readerOf = (source: SdkReader): TextReader => ({
+export const readerOf = (source: SdkReader): TextReader => ({
   getMany: async (keys) => (await source.getMany(keys)).map(text),
   scan: async (start, end, reverse) => {
     const rows: Row[] = [];
@@ -72,13 +74,12 @@ const readerOf = (source: SdkReader): TextReader => ({
 export interface SdkHooks {
   /** The function of a transaction has written something and ended. Its commit is about to send the first message. */
   readonly onCommit?: () => void;
-  readonly onCommitted?: (startTs: bigint, commitTs: bigint) => void;
 }
 
 export const sdkTransactor = (db: Braid, isolation: Transactor['isolation'], hooks: SdkHooks = {}): Transactor => ({
   isolation,
-  transact: async (work) => {
-    const { value, startTs, commitTs } = await db.transaction(
+  transact: (work) =>
+    db.transaction(
       async (tx) => {
         let isWriting = false;
         const result = await work({
@@ -93,13 +94,8 @@ export const sdkTransactor = (db: Braid, isolation: Transactor['isolation'], hoo
         }
         return result;
       },
-      { isolation, details: true },
-    );
-    if (startTs !== undefined && commitTs !== undefined) {
-      hooks.onCommitted?.(startTs, commitTs);
-    }
-    return value;
-  },
+      { isolation },
+    ),
   look: async (work) => {
     await using snapshot = await db.snapshot();
     return await work(readerOf(snapshot));

@@ -11,16 +11,18 @@ const listOf = (value: string | null | undefined): string[] => value?.split(' ')
 const appended = (value: string | null | undefined, element: string): string => [...listOf(value), element].join(' ');
 const answer = (values: readonly (string | null)[]): Response => ({ f: 'lists', lists: values.map(listOf) });
 
-function transact({ rng, keys, unique, record, transactor }: Actor): Promise<unknown> {
+function transact({ rng, keys, nearKeys, unique, record, transactor }: Actor): Promise<unknown> {
   const steps = Array.from({ length: 1 + rng.below(STEPS_MAX) }, (): ListStep => {
-    const key = rng.pick(keys);
+    const key = rng.pick(nearKeys ?? keys);
     return rng.chance(0.5) ? { key } : { key, append: unique() };
   });
-  const scans = rng.chance(0.2);
+  // A scan after a get makes the SDK continue with timestamps from what it has read.
+  const scansFrom = nearKeys === undefined && rng.chance(0.3) ? rng.below(steps.length) : Infinity;
   return record({ f: 'lists', steps, isolation: transactor.isolation }, () =>
     transactor.transact(async (tx) => {
       const values: (string | null)[] = [];
-      for (const { key, append } of steps) {
+      for (const [n, { key, append }] of steps.entries()) {
+        const scans = n >= scansFrom;
         const value = scans ? (await tx.scan(key, `${key}\0`, false))[0]?.[1] : (await tx.getMany([key]))[0];
         if (append === undefined) {
           values.push(value ?? null);
@@ -61,7 +63,8 @@ const readAll: TransactionWorkload['readAll'] = (actor) => {
 export const APPEND: TransactionWorkload = {
   readAll,
   step: (actor) => {
-    const { rng, plainShare } = actor;
-    return (rng.chance(plainShare) ? callPlainly : rng.chance(READ_ALL_SHARE) ? readAll : transact)(actor);
+    const { rng, plainShare, nearKeys } = actor;
+    const readAllShare = nearKeys === undefined ? READ_ALL_SHARE : 0;
+    return (rng.chance(plainShare) ? callPlainly : rng.chance(readAllShare) ? readAll : transact)(actor);
   },
 };

@@ -17,8 +17,8 @@ export function drawTransfer(rng: Actor['rng'], keys: Actor['keys']): { from: st
   return { from, to: rng.pick(keys.filter((key) => key !== from)), amount: rng.pick(AMOUNTS) };
 }
 
-function transfer({ rng, keys, record, transactor }: Actor): Promise<unknown> {
-  const { from, to, amount } = drawTransfer(rng, keys);
+function transfer({ rng, keys, nearKeys = keys, record, transactor }: Actor): Promise<unknown> {
+  const { from, to, amount } = drawTransfer(rng, nearKeys);
   return record({ f: 'transfer', keys: [from, to], amount }, () =>
     transactor.transact(async (tx) => {
       const [source, target] = (await tx.getMany([from, to])).map(balanceOf) as [number, number];
@@ -53,9 +53,9 @@ function callPlainly({ rng, db, keys, read, unique, record }: Actor): Promise<un
 }
 
 const audit: TransactionWorkload['readAll'] = (actor) => {
-  const { rng, keys, record, transactor } = actor;
-  const how = rng.pick(READ_METHODS);
-  const run = rng.chance(0.5) ? 'look' : 'transact';
+  const { rng, keys, nearKeys, record, transactor } = actor;
+  const how = nearKeys === undefined ? rng.pick(READ_METHODS) : 'get';
+  const run = nearKeys === undefined && rng.chance(0.5) ? 'look' : 'transact';
   return record({ f: 'audit', keys }, async () =>
     answer(await transactor[run]((reader) => readKeys(reader, actor, how))),
   );
@@ -64,7 +64,10 @@ const audit: TransactionWorkload['readAll'] = (actor) => {
 export const BANK: TransactionWorkload = {
   readAll: audit,
   step: (actor) => {
-    const { rng, plainShare } = actor;
-    return (rng.chance(plainShare) ? callPlainly : rng.chance(AUDIT_SHARE) ? audit : transfer)(actor);
+    const { rng, plainShare, keys, nearKeys = keys } = actor;
+    if (rng.chance(plainShare) || nearKeys.length < 2) {
+      return callPlainly(actor);
+    }
+    return (nearKeys.length === keys.length && rng.chance(AUDIT_SHARE) ? audit : transfer)(actor);
   },
 };

@@ -1,7 +1,7 @@
 /**
  * What a long enough run of a profile must have reached at least once ("sometimes" goals), and what every run of some
  * length must contain to prove anything. A goal names a count: a mark (a line the stores would log), an action, a check, or a cell
- * of the matrix of faults against states of regions.
+ * of the matrix of faults against states of regions. A goal with `perHistory` needs that count for each history on average.
  */
 
 /** From this number of histories on unmet goals fail a run; `--goals` demands them of any. */
@@ -60,6 +60,9 @@ export const VACUITY = [
   {
     profiles: ['transactions'],
     checks: [
+      'path one-region: plain',
+      'path one-region: versioned',
+      'path timestamps: regions',
       'one-phase commits',
       'two-phase prewrites',
       'async prewrites',
@@ -102,7 +105,41 @@ export const VACUITY = [
   },
 ];
 
+/** The least average counts for a history. Each is a third of the usual count, or less. */
+const TRANSACTION_RATES = {
+  transactions: {
+    'path one-region: plain': 3,
+    'path one-region: versioned': 8,
+    'path timestamps: regions': 0.7,
+    'path timestamps: client': 1,
+    'path timestamps: details': 0.5,
+    'path timestamps: locks': 0.3,
+    'path timestamps: range': 0.1,
+    'path timestamps: watched': 0.1,
+    'path timestamps: isolation': 0.01,
+    'one-region commits with a key that was only read': 1,
+    'one-region commits without reads': 3,
+    'histories with one-region commits in a region that is plain again': 0.08,
+    'old values that commits with timestamps dropped': 0.5,
+    'attempts with several reads': 10,
+    'commit timestamps of a late watch': 1,
+  },
+  'lost-writes': { 'path one-region: plain': 5, 'path one-region: versioned': 3, 'path timestamps: regions': 0.3 },
+  backup: { 'path one-region: plain': 0.5, 'path timestamps: regions': 0.5 },
+  archive: { 'one-region commits in a plain region with an archive': 2, 'path timestamps: regions': 1 },
+  locks: { 'path one-region: versioned': 0.5, 'path timestamps: if-holding': 1 },
+  swarm: { 'path one-region: plain': 0.2, 'path one-region: versioned': 0.5, 'one-region commits with a TTL': 0.4 },
+};
+
 export const GOALS = [
+  ...Object.entries(TRANSACTION_RATES).flatMap(([profile, rates]) =>
+    Object.entries(rates).map(([checks, perHistory]) => ({
+      name: `${checks}, more than ${perHistory} for each history`,
+      profiles: [profile],
+      checks,
+      perHistory,
+    })),
+  ),
   { name: 'a merge is rolled back', profiles: ['lite', 'merge-storm'], checks: 'merges rolled back' },
   { name: 'a command is refused at apply', profiles: ['merge-storm', 'membership'], checks: 'refused at apply' },
   {
@@ -202,7 +239,7 @@ export function unmetGoals(profile, totals) {
   return GOALS.filter(({ profiles }) => profiles.includes(profile))
     .filter((goal) =>
       ['actions', 'checks', 'marks', 'cells'].every(
-        (group) => goal[group] === undefined || !(totals[group][goal[group]] > 0),
+        (group) => goal[group] === undefined || !(totals[group][goal[group]] > (goal.perHistory ?? 0) * totals.runs),
       ),
     )
     .map(({ name }) => name);
@@ -219,6 +256,24 @@ export function vacuous(profile, totals) {
     .flatMap(({ checks }) => checks)
     .concat(LITE.includes(profile) ? idle : [])
     .filter((name) => !(totals.checks[name] > 0));
+}
+
+/** How often transactions took each path and why, and what became of their old values. It is empty if none committed. */
+export function transactionSummary(checks) {
+  const lines = ['one-region', 'timestamps'].map((path) => {
+    const prefix = `path ${path}: `;
+    const reasons = Object.entries(checks)
+      .filter(([name]) => name.startsWith(prefix))
+      .sort((a, b) => b[1] - a[1]);
+    const total = reasons.reduce((sum, [, count]) => sum + count, 0);
+    const parts = reasons.map(([name, count]) => `${name.slice(prefix.length)} ${count}`).join(', ');
+    return { total, text: `commits on the path ${path}: ${total}${total === 0 ? '' : ` (${parts})`}\n` };
+  });
+  const [dropped, kept] = ['dropped', 'kept'].map(
+    (what) => checks[`old values that commits with timestamps ${what}`] ?? 0,
+  );
+  const oldValues = `old values that commits with timestamps dropped: ${dropped} of ${dropped + kept}\n`;
+  return lines.some(({ total }) => total > 0) ? lines.map(({ text }) => text).join('') + oldValues : '';
 }
 
 /** The matrix as text: a line for each kind of fault, a column for each state. */

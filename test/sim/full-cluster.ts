@@ -54,6 +54,7 @@ import { consoleLogger, FailStop } from './store-cluster.ts';
 import { watchGrants, watchReads } from './watch-reads.ts';
 import { type TxnInterceptor, watchedBackend } from './transactions/front.ts';
 import { LevelMachine, type StorageHost } from './storage/level-machine.ts';
+import { TransactionMetrics } from '../../src/server/figures/transaction-metrics.ts';
 import { CallRunner } from '../../src/server/service/call-runner.ts';
 import { METHOD_ROLES } from '../../src/server/service/calls.ts';
 import { StoreStreams } from '../../src/server/service/store-streams.ts';
@@ -157,6 +158,8 @@ export class FullCluster {
   /** The stores that an administrator has drained, and that PD may therefore remove while they run. */
   readonly drainedStores: Set<number> = new Set();
   interceptTxn: TxnInterceptor | undefined;
+  /** The metrics of every incarnation of every store. */
+  readonly #registries: Metrics[] = [];
   /** Tells all stores the rights of the users for whom calls are forwarded. */
   gate: AccessGate | undefined;
   readonly #callerLimits: CallerLimits | undefined;
@@ -699,13 +702,16 @@ export class FullCluster {
       keySizeMaxBytes: this.#raftstore.keySizeMaxBytes,
       onDamage: (error) => env.abort('storage', error.message, error),
     };
-    const metrics = new RequestMetrics(new Metrics());
-    const access = new TxnAccess(kvOptions);
+    const registry = new Metrics();
+    this.#registries.push(registry);
+    const metrics = new RequestMetrics(registry);
+    const txnMetrics = new TransactionMetrics(registry);
+    const access = new TxnAccess({ ...kvOptions, onAnswer: (...answer) => txnMetrics.count(...answer) });
     const backend = this.#isChecked ? watchedBackend(access, this.invariants, () => this.interceptTxn) : access;
     const callers = new Callers(clock, this.#callerLimits);
     machine.callers = callers;
     const served = { ...kvOptions, engine, callers, txn: backend, history: store, redirector, metrics };
-    const calls = new CallRunner(served);
+    const calls = new CallRunner({ ...served, txnMetrics });
     const tikv = new CallService({
       calls: () => calls,
       clock,
@@ -935,6 +941,18 @@ export class FullCluster {
   /** Whether an injected disk fault still waits for a write to strike. */
   get isFaultWaiting(): boolean {
     return this.pdMayStop || [...this.machines.values()].some(({ mayStop }) => mayStop);
+  }
+
+  /** Returns how many commits the stores have counted so far, by names such as `path one-region: plain`. */
+  txnPaths(): Record<string, number> {
+    const paths: Record<string, number> = {};
+    for (const [labels, count] of this.#registries.flatMap((one) => one.valuesOf('braid_txn_paths_total'))) {
+      const name = `path ${labels['path']}: ${labels['reason']}`;
+      if (count > 0) {
+        paths[name] = (paths[name] ?? 0) + count;
+      }
+    }
+    return paths;
   }
 
   describe(): string {

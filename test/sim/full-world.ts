@@ -592,7 +592,7 @@ export class FullWorld {
         failed: this.counts.failed,
         unknown: this.counts.unknown,
         actions: this.actions,
-        checks: { ...invariants.counts, ...pd, ...this.#checks },
+        checks: { ...invariants.counts, ...pd, ...this.cluster.txnPaths(), ...this.#checks },
         points: Object.fromEntries(this.cluster.hits),
       },
       traceHash: scheduler.trace.text,

@@ -50,6 +50,7 @@
  *   TX3  a read shows the newest change up to its time TX8  safe points never go back, and never pass a lock
  *   TX4  nothing changes between a check and a commit  TX10 in the end no lock, record or versioned region is left
  *   TX5  what clients saw has no dependency cycle      TX11 regions without transactions need no timestamps
+ *   TX12 every attempt of a transaction sees one state
  */
 import type { RegionCache } from '../../src/client/core/region-cache.ts';
 import type { PeerMessage } from '../../src/codec/peer-message.ts';

@@ -5,7 +5,7 @@
  * An entry is committed before anybody may act on it, so what a replica shows is never ahead of the model.
  */
 import { fromUtf8 } from '../../../src/base/bytes.ts';
-import { rangeContains, rangeCovers } from '../../../src/base/key-range.ts';
+import { type KeyRange, rangeContains, rangeCovers } from '../../../src/base/key-range.ts';
 import type { AdminType, RaftCommand, Stamp, WriteCommand, WriteOp } from '../../../src/codec/command.ts';
 import { decodeDataValue, encodeDataValue } from '../../../src/codec/data-value.ts';
 import { decodeRaftCommand } from '../../../src/codec/raft-records.ts';
@@ -127,6 +127,13 @@ export class RegionModel {
   mergesAt(id: number): number | undefined {
     const region = this.regions.get(id);
     return region?.merging?.commit ?? region?.mergedInto?.commit;
+  }
+
+  /** Returns the range of the region that has the key now. */
+  rangeOf(key: Uint8Array): KeyRange {
+    const hasKey = ({ descriptor, mergedInto }: ModelRegion): boolean =>
+      mergedInto === undefined && rangeContains(descriptor.range, key);
+    return ([...this.regions.values()].find(hasKey) as ModelRegion).descriptor.range;
   }
 
   /** The voters, in both halves, that the log up to `index` names. */

@@ -18,6 +18,20 @@ export interface KeyGroup {
 /** A client uses the SDK, or acts as TiKV's optimistic or pessimistic clients do. */
 export type Style = 'sdk' | 'tikv' | 'pessimistic';
 
+/**
+ * What the clients do for a while.
+ *
+ * - `mixed`: anything, and each client in its own style.
+ * - `one-region`: all use the SDK, and no transaction needs timestamps unless it meets an obstacle. Regions can become plain.
+ * - `blind`: all use the SDK, mostly for atomic writes across regions. Few of them read, so commits can drop old values.
+ */
+export type Load = 'mixed' | 'one-region' | 'blind';
+
+export interface Phase {
+  readonly load: Load;
+  readonly untilMs: number;
+}
+
 export interface TxnConfig {
   readonly groups: readonly KeyGroup[];
   /** One for each client. */
@@ -29,11 +43,19 @@ export interface TxnConfig {
   readonly tsoWindowMs: number;
   /** During this time all calls are plain, so that regions stop versioning and later start again. */
   readonly lullMs: readonly [from: number, to: number];
+  /** The load is mixed after the last of them. */
+  readonly phases?: readonly Phase[];
+  /** When a watch without resolved timestamps begins. */
+  readonly lateWatchMs?: number | undefined;
   /** The chance, for each message of a client, that the client dies. */
   readonly deathChance: number;
   /** The chance that a request arrives again later. A third as many are delayed and reported as lost. */
   readonly repeatChance: number;
 }
+
+/** The main load of a history is one of these. */
+const LOADS: readonly Load[] = ['mixed', 'mixed', 'one-region', 'one-region', 'one-region', 'blind'];
+const DURATIONS_MS: Readonly<Record<Load, number>> = { mixed: 2_400, 'one-region': 4_500, blind: 2_400 };
 
 const SPEC: Spec = {
   weights: {
@@ -75,15 +97,17 @@ const SPEC: Spec = {
 export const keysOf = ({ prefix }: KeyGroup, { keys }: FullConfig): string[] =>
   Array.from({ length: keys }, (_, n) => `${prefix}${n}`);
 
-function drawTransactions(rng: Rng, clients: number, durationMs: number): TxnConfig {
-  const workloads: WorkloadName[] = rng.pick([
+function drawTransactions(rng: Rng, clients: number, durationMs: number, load: Load): TxnConfig {
+  const choices: WorkloadName[][] = [
     ['append'],
     ['append'],
     ['bank'],
     ['phantom'],
     ['append', 'bank'],
     ['bank', 'phantom'],
-  ]);
+  ];
+  // The phantom workload mostly needs scans, so it never is the only one of another load.
+  const workloads = rng.pick(choices.filter(([first]) => load === 'mixed' || first !== 'phantom'));
   const groups = workloads.map((workload, n) => ({ prefix: `m${n}`, workload, plainShare: rng.pick([0.1, 0.3, 0.5]) }));
   const hasLull = rng.chance(0.25);
   return {
@@ -100,10 +124,36 @@ function drawTransactions(rng: Rng, clients: number, durationMs: number): TxnCon
   };
 }
 
-export function drawTxnCase(seed: number, durationMs: number = 2_400): FullCase {
+/** Alternates between a load and short mixed phases. The long phases leave a region the time to become plain under load. */
+function drawPhases(rng: Rng, load: Load, durationMs: number): Partial<TxnConfig> {
+  const phases: Phase[] = [{ load, untilMs: 400 + rng.below(900) }];
+  for (let untilMs = phases[0]!.untilMs; untilMs < durationMs; ) {
+    untilMs += 150 + rng.below(250);
+    phases.push({ load: 'mixed', untilMs });
+    untilMs += 1_300 + rng.below(800);
+    phases.push({ load, untilMs });
+  }
+  const lateWatchMs = rng.chance(0.3) ? durationMs * rng.pick([0.1 * rng.float(), 0.4 + 0.5 * rng.float()]) : undefined;
+  return {
+    phases,
+    lateWatchMs,
+    // A watch makes every transaction take a timestamp, and the locks of a dead client keep its regions versioned for seconds.
+    isWatched: lateWatchMs === undefined && rng.chance(0.15),
+    deathChance: rng.pick([0, 0.001, 0.005]),
+    historyMs: 300,
+    lullMs: [0, 0],
+  };
+}
+
+export function drawTxnCase(seed: number, fixedDurationMs?: number): FullCase {
   const rng = createRng(seed).fork('case-transactions');
+  const load = rng.fork('load').pick(LOADS);
+  const durationMs = fixedDurationMs ?? DURATIONS_MS[load];
   const drawn = drawConfig(SPEC, rng.fork('config'));
-  const transactions = drawTransactions(rng.fork('transactions'), drawn.clients, durationMs);
+  const transactions = {
+    ...drawTransactions(rng.fork('transactions'), drawn.clients, durationMs, load),
+    ...(load !== 'mixed' && drawPhases(rng.fork('phases'), load, durationMs)),
+  };
   const base: FullConfig = {
     ...drawn,
     durationMs,
@@ -111,6 +161,8 @@ export function drawTxnCase(seed: number, durationMs: number = 2_400): FullCase 
     keys: rng.pick([3, 4, 6]),
     roles: [],
     levelAtMs: 0,
+    // A region becomes plain after several collections, and PD orders each in its reply to a heartbeat.
+    ...(load !== 'mixed' && { raftstore: { ...drawn.raftstore, storeHeartbeatMs: 100 } }),
     splitKeys: 0,
     splitAtStart: rng.pick([1, 2, 2]),
     automaticMerge: false,

@@ -4,25 +4,30 @@
  */
 import { checkHistory } from '../../../jepsen-lite/checkers.ts';
 import { errorCode, outcomeOf } from '../../../jepsen-lite/perform.ts';
-import { type Actor, sdkTransactor, type Transactor } from '../../../jepsen-lite/workloads/transactions/actor.ts';
+import { type Actor, type Transactor } from '../../../jepsen-lite/workloads/transactions/actor.ts';
 import { APPEND } from '../../../jepsen-lite/workloads/transactions/append.ts';
 import { BANK } from '../../../jepsen-lite/workloads/transactions/bank.ts';
 import { PHANTOM } from '../../../jepsen-lite/workloads/transactions/phantom.ts';
 import { AppError } from '../../../src/base/app-error.ts';
+import { rangeContains } from '../../../src/base/key-range.ts';
 import type { Rng } from '../../../src/env/rng.ts';
 import type { FullCase } from '../full-case.ts';
 import { Failure, recordOutcome, toBytes } from '../full-clients.ts';
 import { ClientDiedError, type ClientProcess } from '../full-cluster.ts';
 import { FullNemesis, ledRegions } from '../full-nemesis.ts';
 import { type FullRunOptions, FullWorld } from '../full-world.ts';
+import { checkOneState, type KeyRead } from '../invariants/txn/attempts.ts';
 import { nameOf, recordsOn } from '../invariants/txn/disks.ts';
 import { LoggedStaleReads } from '../logged-stale-reads.ts';
 import type { RunResult } from '../run-result.ts';
 import { hasStaleReaders } from '../stale-readers.ts';
 import { WorldError } from '../world-error.ts';
-import { type KeyGroup, keysOf, type Style, type TxnConfig } from './case.ts';
+import { BlindWrites } from './blind-writes.ts';
+import { type KeyGroup, keysOf, type Load, type Style, type TxnConfig } from './case.ts';
 import { doomMerge, killClients, order, repeatRequests } from './faults.ts';
+import { watchCommits } from './late-watch.ts';
 import { ResolvedWatch } from './resolved-watch.ts';
+import { checkedTransactor } from './sdk-client.ts';
 import { tikvTransactor } from './tikv-client.ts';
 
 const WORKLOADS = { append: APPEND, bank: BANK, phantom: PHANTOM };
@@ -32,10 +37,18 @@ const LIMIT_MS = 120_000;
 const COLLECTION_MS_MAX = 400_000;
 const LOOK_MS = 100;
 const FINAL_READS_MAX = 20;
+/** The shares of steps that are atomic writes without reads, and that read those. */
+const BLIND_SHARES: Readonly<Record<Load, { readonly write: number; readonly read: number }>> = {
+  mixed: { write: 0.05, read: 0.03 },
+  'one-region': { write: 0.15, read: 0.12 },
+  blind: { write: 0.85, read: 0.4 },
+};
 
 export class TxnWorld extends FullWorld {
   readonly #txn: TxnConfig;
   readonly #staleReads = hasStaleReaders(this.simCase.seed) ? new LoggedStaleReads(this) : undefined;
+  readonly #blindWrites = new BlindWrites();
+  readonly #attempts: { readonly client: string; readonly atMs: number; readonly reads: readonly KeyRead[] }[] = [];
   #nextValue = 0;
   #beganMs = 0;
   protected isOver = false;
@@ -60,6 +73,9 @@ export class TxnWorld extends FullWorld {
     repeatRequests(cluster, own, { ...faults, rng: cluster.rng.fork('repeats'), chance: this.#txn.repeatChance });
     this.#beganMs = cluster.scheduler.nowMs;
     const clients = Promise.all(Array.from({ length: config.clients }, (_, n) => this.work(n)));
+    const endOfWatch = new AbortController();
+    const lateWatch = this.#watchLate(own, endOfWatch.signal);
+    lateWatch.catch(() => undefined);
     const staleReader = this.#staleReads?.readUntil(() => this.isOver);
     for (const action of schedule) {
       const act = (): void => {
@@ -78,12 +94,25 @@ export class TxnWorld extends FullWorld {
     this.story.note('all faults healed');
     await this.pump(Promise.all([clients, staleReader]), LIMIT_MS, 'the last answers of clients');
     await this.pump(this.readAll(own), LIMIT_MS, 'the last reads');
+    endOfWatch.abort();
+    await this.pump(lateWatch, LIMIT_MS, 'the end of the late watch');
     await this.pump(
       Promise.resolve(watch?.finish(cluster.invariants.model.txn.ledger)),
       LIMIT_MS,
       'the last resolved timestamp',
     );
     await this.finish();
+  }
+
+  async #watchLate({ braid }: ClientProcess, signal: AbortSignal): Promise<void> {
+    const { lateWatchMs } = this.#txn;
+    if (lateWatchMs !== undefined) {
+      await this.sleep(lateWatchMs);
+      const count = (): void => this.countCheck('commit timestamps of a late watch');
+      // The watch begins under faults, so a region may have no leader until they are healed.
+      const db = braid.with({ timeoutMs: LIMIT_MS });
+      await watchCommits(db, this.cluster.invariants.model.txn.ledger, signal, count);
+    }
   }
 
   /** Starts the cluster and makes the first splits. Returns a client that no fault kills. */
@@ -117,6 +146,12 @@ export class TxnWorld extends FullWorld {
     invariants.checkDisksAtRest();
     invariants.txnAnswers.judge();
     this.#staleReads?.judge();
+    const { ledger } = invariants.model.txn;
+    this.#blindWrites.judge(ledger);
+    for (const { client, atMs, reads } of this.#attempts.filter((attempt) => attempt.reads.length > 1)) {
+      checkOneState(ledger, `the attempt that ${client} began at ${atMs.toFixed(1)} ms`, reads);
+      this.countCheck('attempts with several reads');
+    }
     const [problem] = checkHistory(this.history.events).problems;
     if (problem !== undefined) {
       throw new WorldError('TX5', `${problem.promise}: ${problem.text}`);
@@ -129,6 +164,9 @@ export class TxnWorld extends FullWorld {
     const reached = {
       'collection under load': keyStates,
       'versioning stopped under load': stops,
+      'one-region commits in a region that is plain again':
+        counts['one-region commits in a region that is plain again'],
+      'a commit that dropped an old value': counts['old values that commits with timestamps dropped'],
       'a merge': counts['merges committed'],
       'a rollback of a merge': counts['merges rolled back'],
       'a move': this.actions['move'],
@@ -175,10 +213,18 @@ export class TxnWorld extends FullWorld {
     }
   }
 
+  /** Returns those of the keys that are now in the same region as a random one. */
+  protected keysOfOneRegion(keys: readonly string[], rng: Rng): string[] {
+    const range = this.cluster.invariants.model.rangeOf(toBytes(rng.pick(keys)));
+    return keys.filter((key) => rangeContains(range, toBytes(key)));
+  }
+
   /** Returns a client of the workloads whose operations are recorded in the history. */
-  actorOf(client: ClientProcess, group: KeyGroup, rng: Rng, style: Style = 'sdk'): Actor {
+  actorOf(client: ClientProcess, group: KeyGroup, rng: Rng, style: Style = 'sdk', load: Load = 'mixed'): Actor {
     const { history, cluster } = this;
-    const { txnAnswers } = cluster.invariants;
+    const { txnAnswers, model } = cluster.invariants;
+    const keys = keysOf(group, this.simCase.config);
+    const isNear = load === 'one-region' || (style === 'sdk' && load === 'mixed' && rng.chance(0.25));
     const onOutcome = (startTs: bigint, commitTs: bigint): void => {
       txnAnswers.claim(client.name, startTs, commitTs);
       this.#staleReads?.noteDecision(startTs);
@@ -186,13 +232,20 @@ export class TxnWorld extends FullWorld {
     const transactor: Transactor =
       style !== 'sdk'
         ? tikvTransactor(client.core, rng, onOutcome, style === 'pessimistic')
-        : sdkTransactor(client.braid, rng.chance(0.1) ? 'snapshot' : 'serializable', { onCommitted: onOutcome });
+        : checkedTransactor(client, {
+            rng,
+            ledger: model.txn.ledger,
+            isolation: rng.chance(0.15) ? 'snapshot' : 'serializable',
+            onOutcome: !isNear && rng.chance(0.5) ? onOutcome : undefined,
+            onAttempt: (reads) => this.#attempts.push({ client: client.name, atMs: cluster.scheduler.nowMs, reads }),
+          });
     return {
       rng,
       db: client.braid,
       // Snapshots are rare, because that of a dead client delays the end of the history.
       transactor: rng.chance(0.2) ? transactor : { ...transactor, look: transactor.transact },
-      keys: keysOf(group, this.simCase.config),
+      keys,
+      nearKeys: isNear ? this.keysOfOneRegion(keys, rng) : undefined,
       plainShare: group.plainShare,
       read: rng.chance(0.25) ? 'follower' : 'leader',
       unique: () => `v${this.#nextValue++}`,
@@ -214,25 +267,48 @@ export class TxnWorld extends FullWorld {
 
   protected async work(n: number): Promise<void> {
     const { cluster } = this;
-    const { groups, styles, lullMs } = this.#txn;
+    const { styles, phases = [] } = this.#txn;
     const rng = cluster.rng.fork(`client-${n}`);
-    let client: ClientProcess | undefined;
+    // A process that acts as TiKV's clients do claims the whole history with every timestamp, so each style has its own.
+    const clients = new Map<Style, ClientProcess>();
+    if (phases.length > 0) {
+      // The first splits would divide the first transactions, and so make the regions versioned from the start.
+      await this.sleep(LOOK_MS);
+    }
     for (let lives = 0; !this.isOver; ) {
+      const atMs = cluster.scheduler.nowMs - this.#beganMs;
+      const load = phases.find(({ untilMs }) => atMs < untilMs)?.load ?? 'mixed';
+      const style = load === 'mixed' ? (styles[n] ?? 'sdk') : 'sdk';
+      let client = clients.get(style);
       if (client === undefined || !cluster.clients.has(client)) {
         client = await cluster.connect(`client-${n}-${++lives}`, { timeoutMs: CLIENT_TIMEOUT_MS, lazy: true });
+        clients.set(style, client);
       }
-      const atMs = cluster.scheduler.nowMs - this.#beganMs;
-      // The last group has only plain calls.
-      const group = rng.chance(0.12) ? (groups.at(-1) as KeyGroup) : rng.pick(groups.slice(0, -1));
-      const isLull = atMs >= lullMs[0] && atMs < lullMs[1];
-      if (!isLull || group.workload !== 'phantom') {
-        await WORKLOADS[group.workload].step(
-          this.actorOf(client, isLull ? { ...group, plainShare: 1 } : group, rng, styles[n]),
-        );
-      }
-      await this.sleep(rng.float() * 2 * this.simCase.config.thinkMs);
+      await this.#step(client, rng, style, load);
+      // The steps of the other loads take few messages, and must be frequent to meet each other.
+      await this.sleep(rng.float() * (load === 'mixed' ? 2 : 0.7) * this.simCase.config.thinkMs);
     }
-    client?.kill();
+    clients.forEach((client) => client.kill());
+  }
+
+  async #step(client: ClientProcess, rng: Rng, style: Style, load: Load): Promise<unknown> {
+    const { groups, lullMs } = this.#txn;
+    const atMs = this.cluster.scheduler.nowMs - this.#beganMs;
+    // The last group has only plain calls.
+    const group = rng.chance(0.12) ? (groups.at(-1) as KeyGroup) : rng.pick(groups.slice(0, -1));
+    const isLull = atMs >= lullMs[0] && atMs < lullMs[1];
+    const actor = this.actorOf(client, isLull ? { ...group, plainShare: 1 } : group, rng, style, load);
+    if (group.workload === 'phantom') {
+      // It reads and deletes its whole range, so its keys can have no neighbors.
+      return isLull ? undefined : PHANTOM.step(actor);
+    }
+    const mayBeBlind = style === 'sdk' && actor.plainShare < 1;
+    if (mayBeBlind && rng.chance(BLIND_SHARES[load].write)) {
+      return this.#blindWrites.write(client, actor);
+    }
+    return mayBeBlind && rng.chance(BLIND_SHARES[load].read)
+      ? this.#blindWrites.read(client, actor)
+      : WORKLOADS[group.workload].step(actor);
   }
 
   protected async readAll(client: ClientProcess): Promise<void> {
@@ -240,7 +316,8 @@ export class TxnWorld extends FullWorld {
     const readAll = async (group: KeyGroup): Promise<void> => {
       for (
         let attempt = 1;
-        (await WORKLOADS[group.workload].readAll(this.actorOf(client, group, rng))) === undefined;
+        (await WORKLOADS[group.workload].readAll({ ...this.actorOf(client, group, rng), nearKeys: undefined })) ===
+        undefined;
         attempt++
       ) {
         if (attempt === FINAL_READS_MAX) {

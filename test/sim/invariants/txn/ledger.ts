@@ -18,6 +18,8 @@ export interface Change {
   /** Numbers the requests of all regions in the order in which their entries were committed. */
   readonly request: number;
   readonly revision: bigint;
+  /** The timestamp of its request. A region that has merged with a plain one has it also for keys that are not versioned. */
+  readonly requestTs: bigint | undefined;
   /** Its request is the commit of a transaction that took no timestamps. */
   readonly isOneRegion: boolean;
 }

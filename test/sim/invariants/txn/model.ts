@@ -103,7 +103,13 @@ export class TxnModel {
     time: ChangeTime | undefined,
   ): void {
     const history = this.ledger.of(key);
-    const change = { stored, request: this.ledger.request, revision, isOneRegion: this.#isOneRegion };
+    const change = {
+      stored,
+      request: this.ledger.request,
+      revision,
+      requestTs: time?.ts,
+      isOneRegion: this.#isOneRegion,
+    };
     if (time === undefined || sinceOf(versioning, key) === 0n) {
       history.changes.push({ ts: undefined, by: 0n, ...change });
     } else if (time.by !== 0n || stored !== undefined || history.stored !== undefined) {

@@ -2,8 +2,9 @@
 import { DELETE } from '../../../src/client/kv/forgotten-return.ts';
 import type { Lock } from '../../../src/client/coordination/lock.ts';
 import type { WriteOp } from '../../../src/client/kv/kv-types.ts';
-import type { TransactionOptions } from '../../../src/client/txn/transaction.ts';
+import type { Transaction, TransactionOptions } from '../../../src/client/txn/transaction.ts';
 import { toText } from '../full-clients.ts';
+import { withKnownOutcome } from '../transactions/sdk-client.ts';
 import { WorldError } from '../world-error.ts';
 import type { Read, Step, Write } from './model.ts';
 import { anyRead, drawScan, READS, scanned } from './reads.ts';
@@ -88,6 +89,46 @@ async function transaction(user: User, guard: TransactionOptions = {}): Promise<
       }
     }
   }, options);
+  await user.settle(() => step, done);
+}
+
+/** Reads a few keys of one region one after another, and increments or updates one. So it needs no timestamps. */
+async function smallTransaction(user: User): Promise<void> {
+  const { rng, model, client, habits } = user;
+  const options = user.option('isolation', rng.pick(['snapshot', 'serializable'] as const));
+  const fromMs = model.nowMs();
+  let step: Step | undefined;
+  const body = async (tx: Transaction<string, string>): Promise<void> => {
+    refuse(step);
+    const attempt = (step = user.begin('transaction', [], [], fromMs));
+    const [key, ttl] = [await user.expiringKey(), user.ttl()];
+    const reads: Read[] = [];
+    let current: string | undefined;
+    try {
+      for (let n = rng.below(3); n > 0; n--) {
+        const other = rng.pick(model.keysNear(key));
+        reads.push(rng.chance(0.3) ? exists(other, await tx.has(other)) : holds(other, await tx.get(other)));
+        await user.think(rng.pick([1, habits.thinkMs]));
+      }
+      current = await tx.get(key);
+      reads.push(holds(key, current));
+    } finally {
+      // An attempt that a read ends has still seen the earlier ones.
+      user.saw('the reads of a transaction', fromMs, reads);
+    }
+    if (rng.chance(0.2)) {
+      return;
+    }
+    const increments = rng.chance(0.5);
+    const keepsTtl = current !== undefined && (increments || ttl.ttlMs === undefined);
+    const write = user.newPut(key, keepsTtl ? 'remaining' : ttl.ttlMs);
+    attempt.writes.push(write);
+    attempt.reads.push(...(options.isolation === 'snapshot' ? [] : reads));
+    await (increments
+      ? tx.increment(key, write.value! - Number(current ?? 0), keepsTtl ? {} : ttl)
+      : tx.update(key, () => textOf(write), ttl));
+  };
+  const done = withKnownOutcome(client.host.clock, habits.timeoutMs, () => user.db.transaction(body, options));
   await user.settle(() => step, done);
 }
 
@@ -268,6 +309,7 @@ export const CALLS: Readonly<Record<string, Call>> = {
   },
 
   transaction,
+  smallTransaction,
 
   async snapshot(user: User): Promise<void> {
     const step = user.begin('snapshot');

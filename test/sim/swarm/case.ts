@@ -69,6 +69,8 @@ const WATCHING = [...Object.keys(WATCHES), 'lock', 'election'];
 const ENDINGS = [...LASTING_FAULTS, 'cost'] as const;
 /** Reads are cheap, and a wrong state may last for only a few milliseconds, so some clients do nothing else. */
 const OBSERVERS = 2;
+/** A quarter of the histories leave out these calls and the watches, so that their small transactions meet plain regions. */
+const VERSIONING = ['transaction', 'writeMany', 'snapshot', 'backup', 'lock', 'tryLock', 'election', 'lease'];
 const DURATION_MS = 3_000;
 const STORAGE: StorageConfig = {
   limits: { segmentBytes: 64 * KIB, zerosAheadBytes: 4 * KIB },
@@ -78,13 +80,16 @@ const STORAGE: StorageConfig = {
 
 function drawUsers(rng: Rng, count: number, mayWatch: boolean): SwarmConfig['users'] {
   const share = rng.pick([0.15, 0.3, 0.6]);
-  const calls = Object.keys(CALLS).filter((name) => rng.chance(share) && (mayWatch || !WATCHING.includes(name)));
+  let calls = Object.keys(CALLS).filter((name) => rng.chance(share) && (mayWatch || !WATCHING.includes(name)));
   // Most rules concern a writer, a reader, a transaction and an expiry, so these are enabled more often.
   calls.push(
     'put',
     rng.pick(['get', 'getMany', 'scan']),
-    ...['transaction', 'touch', 'getMany'].filter(() => rng.chance(0.7)),
+    ...['transaction', 'smallTransaction', 'touch', 'getMany'].filter(() => rng.chance(0.7)),
   );
+  if (rng.fork('plain').chance(0.25)) {
+    calls = [...calls.filter((name) => !VERSIONING.includes(name) && !(name in WATCHES)), 'smallTransaction'];
+  }
   const options = OPTIONS.filter((name) => rng.chance(name === 'ttlMs' || name === 'read' ? 0.8 : 0.6));
   // A watch occupies its client for long, so only the first client has any.
   const brief = calls.filter((name) => !(name in WATCHES));

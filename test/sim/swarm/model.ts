@@ -6,7 +6,9 @@
  *   W2  A value expires when its TTL says, and the values that a transaction writes with one TTL expire together.
  *   W3  One order of all steps explains every answer, and agrees with real time and with the commit timestamps (`order.ts`).
  */
+import { rangeContains } from '../../../src/base/key-range.ts';
 import { decodeDataValue } from '../../../src/codec/data-value.ts';
+import { toBytes } from '../full-clients.ts';
 import type { RegionModel } from '../invariants/region-model.ts';
 import { WorldError } from '../world-error.ts';
 
@@ -33,8 +35,8 @@ export interface Write {
   readonly type: 'put' | 'increment' | 'touch' | 'delete';
   /** The value of a put, or the amount of an increment. */
   readonly value?: number | undefined;
-  /** `kept` leaves the expiry as it is, and a lease sets its own. */
-  readonly ttlMs?: number | 'kept' | 'leased' | undefined;
+  /** `kept` leaves the expiry as it is, and a lease sets its own. A transaction writes the TTL that was `remaining` at its read. */
+  readonly ttlMs?: number | 'kept' | 'remaining' | 'leased' | undefined;
 }
 
 export interface Step {
@@ -52,7 +54,7 @@ export interface Change {
   readonly entry: Entry | undefined;
   readonly committedMs: number;
   readonly ts: bigint | undefined;
-  /** The start timestamp of its transaction, or 0. */
+  /** The start timestamp of its transaction, the negated number of the request of a one-region commit, or 0. */
   readonly by: bigint;
   /** Deletions and renewals of plain calls look alike, so they have none. */
   author?: Step | undefined;
@@ -70,10 +72,12 @@ export class Model {
   slackMs = 0;
   /** When PD had given out which timestamps, in ascending order. */
   readonly issued: { readonly ts: bigint; readonly atMs: number }[] = [];
+  readonly #log: RegionModel;
   #serial = 0;
 
   constructor(keys: readonly string[], log: RegionModel, nowMs: () => number) {
     this.nowMs = nowMs;
+    this.#log = log;
     this.changes = new Map(keys.map((key) => [key, [{ entry: undefined, committedMs: 0, ts: undefined, by: 0n }]]));
     const { watcher } = log;
     log.watcher = {
@@ -82,16 +86,22 @@ export class Model {
         const { key, stored, value, ts: revision } = version;
         const changes = this.changes.get(key);
         if (changes !== undefined && (stored ?? changes.at(-1)?.entry) !== undefined) {
-          const { ts, by } = log.txn.ledger.of(key).changes.at(-1)!;
+          const { ts, by, request, isOneRegion } = log.txn.ledger.of(key).changes.at(-1)!;
           const entry = stored && {
             value: Number(value),
             revision,
             expireAtMs: decodeDataValue(stored)!.expireAtMs || Infinity,
           };
-          changes.push({ entry, committedMs: nowMs(), ts, by });
+          changes.push({ entry, committedMs: nowMs(), ts, by: isOneRegion ? -BigInt(request) : by });
         }
       },
     };
+  }
+
+  /** Returns the keys that are now in the same region as this one. */
+  keysNear(key: string): string[] {
+    const range = this.#log.rangeOf(toBytes(key));
+    return [...this.changes.keys()].filter((one) => rangeContains(range, toBytes(one)));
   }
 
   unique(): number {
@@ -171,6 +181,9 @@ export class Model {
     const [oldMs, newMs] = [before?.expireAtMs ?? Infinity, change.entry!.expireAtMs];
     if (ttlMs === 'leased') {
       return newMs < Infinity;
+    }
+    if (ttlMs === 'remaining') {
+      return newMs >= oldMs - this.slackMs && newMs <= oldMs + change.committedMs - step.fromMs + this.slackMs;
     }
     if (ttlMs === 'kept' || (type === 'increment' && oldMs < Infinity)) {
       return newMs === oldMs;

@@ -3,6 +3,7 @@
  *
  *   A2  Each key shows a state that it really had, with its value, expiry and revision.
  *   A3  A change with a commit timestamp is present if and only if that is at most the point's. Transactions are therefore whole.
+ *       A transaction without a commit timestamp is whole too.
  *   A4  A write that was acknowledged before the point's mark began is present, and one that began after its end is absent.
  */
 import type { RestorePoint } from '../../../src/backup/archive/manifest.ts';
@@ -54,6 +55,8 @@ export class ArchiveModel {
     if (restored.size < entries.length) {
       throw new WorldError('A2', `the point ${point.untilMs} has a key twice`);
     }
+    // For each commit without timestamps, by its request: a key in which the point has it, and one in which it lacks it.
+    const [present, absent] = [new Map<number, string>(), new Map<number, string>()];
     for (const key of new Set([...restored.keys(), ...this.#ledger.keys.keys()])) {
       const history = this.#ledger.of(key);
       const states = [ABSENT, ...history.changes.map(({ stored }) => show(stored && decodeDataValue(stored)))];
@@ -75,6 +78,18 @@ export class ArchiveModel {
             `${key} is "${state}" instead of one of its states ${first} to ${last}, at ${JSON.stringify(point)}\n${all}`,
           );
         }
+      }
+      const [least, most] = [states.indexOf(state, first), states.lastIndexOf(state, last)];
+      for (const [i, { request, isOneRegion }] of isArchived(key) ? history.changes.entries() : []) {
+        if (isOneRegion && (i < least || i >= most)) {
+          (i < least ? present : absent).set(request, key);
+        }
+      }
+    }
+    for (const [request, key] of present) {
+      if (absent.has(request)) {
+        const message = `a one-region commit is present in ${key} and absent in ${absent.get(request)}`;
+        throw new WorldError('A3', `${message}, at ${JSON.stringify(point)}`);
       }
     }
   }

@@ -7,6 +7,7 @@
  *   A2 to A4  Every restore point matches the model of `archive-model.ts`, when it is new and again at the end.
  *   A5  After the faults have ended, the archive catches up, and an exact restore into the cluster returns its last point.
  *   A6  The archive has a hole only if changes were lost.
+ *   A7  An archive makes no transaction take timestamps.
  */
 import { isTemporary } from '../../../src/backup/archive/job.ts';
 import { ArchiveTakenOverError } from '../../../src/backup/archive/writer.ts';
@@ -51,7 +52,12 @@ export function drawArchiveCase(seed: number): FullCase {
       ...config,
       clients: 4,
       splitPoints: [...(config.splitPoints ?? []), ...KEYS, ...KEYS],
-      transactions: { ...config.transactions!, isWatched: false, styles: ['sdk', 'pessimistic'] },
+      transactions: {
+        ...config.transactions!,
+        isWatched: false,
+        lateWatchMs: undefined,
+        styles: ['sdk', 'pessimistic'],
+      },
     },
     // Each fault stops the restore points for a while, so with all of them there would be few.
     schedule: schedule.filter(({ kind }, i) => ['merge', 'split', 'retarget'].includes(kind) || i % 2 === 0),
@@ -123,6 +129,10 @@ class ArchiveWorld extends TxnWorld {
     const archive = (await newest()) as ArchiveReader;
     if (archive.manifest.holes.length > 0 && !this.#wasStreamDropped) {
       throw new WorldError('A6', JSON.stringify(archive.manifest.holes));
+    }
+    const watched = this.cluster.txnPaths()['path timestamps: watched'];
+    if (watched !== undefined) {
+      throw new WorldError('A7', `${watched} transactions took timestamps for a watch, but there is only an archive`);
     }
     await this.#checkPoints(archive);
     await stopArchive(own.braid, this.#store);
@@ -210,27 +220,37 @@ class ArchiveWorld extends TxnWorld {
   async #write(): Promise<void> {
     const client = await this.cluster.connect('writer', { timeoutMs: 1_500, lazy: true });
     const rng = this.cluster.rng.fork('writer');
-    const transactionShare = rng.pick([0, 0.05, 0.3]);
+    const transactionShare = rng.pick([0, 0.05, 0.3, 0.8]);
+    const isNear = rng.chance(0.6);
     for (let n = 0; !this.isOver; n++) {
-      await ignoringFailure(() => this.#writeOnce(client, rng, `w${n}`, rng.chance(transactionShare)));
+      await ignoringFailure(() => this.#writeOnce(client, rng, `w${n}`, rng.chance(transactionShare), isNear));
       await this.sleep(rng.below(40));
     }
     client.kill();
   }
 
-  #writeOnce({ braid }: ClientProcess, rng: Rng, value: string, isTransaction: boolean): Promise<void> {
+  /** @param isNear transactions stay within one region and delete no range, so they need no timestamps */
+  #writeOnce(
+    { braid }: ClientProcess,
+    rng: Rng,
+    value: string,
+    isTransaction: boolean,
+    isNear: boolean,
+  ): Promise<void> {
     const db = braid.withCodec({ value: utf8Codec });
-    const [key, other] = [rng.pick(KEYS), rng.pick(KEYS)].sort() as [string, string];
+    const keys = isTransaction && isNear ? this.keysOfOneRegion(KEYS, rng) : KEYS;
+    const [key, other] = [rng.pick(keys), rng.pick(keys)].sort() as [string, string];
     const range = { start: toBytes(key), end: toBytes(`${other}0`) };
     const covered = KEYS.filter((one) => one >= key && one <= other);
     const deleted = new Map<string, string | undefined>(covered.map((one) => [one, undefined]));
     const options = rng.chance(0.3) ? { ttlMs: rng.pick([50, 300, 100_000]) } : {};
     const kind = rng.pick(['put', 'put', 'put', 'put', 'put', 'delete', 'range']);
     if (isTransaction) {
-      const values = new Map(kind === 'range' ? deleted : []).set(key, value).set(other, value);
+      const deletesRange = kind === 'range' && !isNear;
+      const values = new Map(deletesRange ? deleted : []).set(key, value).set(other, value);
       return this.#model.record(values, () =>
         db.transaction(async (tx) => {
-          if (kind === 'range') {
+          if (deletesRange) {
             tx.deleteRange(range);
           }
           [key, other].forEach((one) => tx.put(one, value, options));

@@ -28,12 +28,14 @@ import { TxnWorld } from './world.ts';
 
 const DURATION_MS = 5_000;
 const PREFIX = 'd';
-/** Regions are split at these prefixes. Each has an account, a value that expires, and the keys that the writer inserts. */
+/** Regions are split at these prefixes. Each has two accounts, a value that expires, and the keys that the writer inserts. */
 const SHARDS = ['d0', 'd1', 'd2', 'd3', 'd4', 'd5'];
+const ACCOUNTS = SHARDS.flatMap((shard) => [`${shard}/account`, `${shard}/savings`]);
 const BALANCE = 100;
 const EXPIRY_AFTER_MS = 86_400_000;
 const STORE_FAILURE_CHANCE = 0.04;
 const ATTEMPTS_MAX = 200;
+const MERGE_MS = 30;
 const MANIFEST = 'manifest.json';
 
 export function drawBackupCase(seed: number): FullCase {
@@ -47,7 +49,13 @@ export function drawBackupCase(seed: number): FullCase {
       regionsMax: 8,
       splitAtStart: 0,
       splitPoints: SHARDS,
-      transactions: { ...config.transactions!, isWatched: false, historyMs: 1_500, deathChance: 0.003 },
+      transactions: {
+        ...config.transactions!,
+        isWatched: false,
+        lateWatchMs: undefined,
+        historyMs: 1_500,
+        deathChance: 0.003,
+      },
     },
     // With all faults, too few backups would finish.
     schedule: schedule.filter(
@@ -78,6 +86,7 @@ class BackupWorld extends TxnWorld {
     const expireAtMs = Math.floor(own.host.clock.wallMs()) + EXPIRY_AFTER_MS;
     const entries = SHARDS.flatMap((shard) => [
       { key: utf8(`${shard}/account`), value: utf8(String(BALANCE)) },
+      { key: utf8(`${shard}/savings`), value: utf8(String(BALANCE)) },
       { key: utf8(`${shard}/expiring`), value: utf8(shard), expireAtMs },
     ]);
     const outcomes = await this.pump(
@@ -100,15 +109,22 @@ class BackupWorld extends TxnWorld {
   protected override async work(n: number): Promise<void> {
     const rng = this.cluster.rng.fork(`client-${n}`);
     const firstTransactionMs = this.cluster.scheduler.nowMs + DURATION_MS * (0.3 + rng.float());
+    // Transactions within one region leave it plain, so nothing but their stored ids tells a backup about them.
+    const nearShare = rng.pick([0.3, 1, 1]);
+    let transfers = 0;
     while (!this.isOver) {
       if (n === 0) {
         await this.#createNext(n, rng);
       } else if (n === 1) {
         await this.#restoreNext(n, rng);
       } else {
+        const isTransfer = this.cluster.scheduler.nowMs > firstTransactionMs && rng.chance(0.7);
+        if (isTransfer && nearShare === 1 && (transfers++ === 0 || rng.chance(0.1))) {
+          await this.#mergeTwo(rng);
+        }
         await this.#attempt(n, (client) =>
-          this.cluster.scheduler.nowMs > firstTransactionMs && rng.chance(0.7)
-            ? transfer(client, rng)
+          isTransfer
+            ? transfer(client, rng, this.#accountsOfTransfer(rng, rng.chance(nearShare)))
             : this.#insert(client, rng),
         );
       }
@@ -165,6 +181,27 @@ class BackupWorld extends TxnWorld {
       }
       await this.sleep(20);
     }
+  }
+
+  /** A one-region transaction can divide a backup only if its region has merged after the backup read one of the two parts. */
+  async #mergeTwo(rng: Rng): Promise<void> {
+    const regions = ledRegions(this.cluster);
+    const at = rng.below(Math.max(1, regions.length - 1));
+    const [source, target] = [regions[at], regions[at + 1]];
+    if (source !== undefined && target !== undefined) {
+      order(this.cluster, source, { type: 'merge', target });
+      await this.sleep(MERGE_MS);
+    }
+  }
+
+  /** Returns accounts that are far apart, because a backup reads those at different times. */
+  #accountsOfTransfer(rng: Rng, isNear: boolean): readonly string[] {
+    if (!isNear) {
+      return [ACCOUNTS.slice(0, SHARDS.length), ACCOUNTS.slice(SHARDS.length)].map((half) => rng.pick(half));
+    }
+    const near = this.keysOfOneRegion(ACCOUNTS, rng);
+    // A split may have left an account alone.
+    return near.length > 1 ? [near[0]!, near.at(-1)!] : [];
   }
 
   async #insert({ braid }: ClientProcess, rng: Rng): Promise<void> {
@@ -256,26 +293,24 @@ class BackupWorld extends TxnWorld {
   }
 
   #compare({ name, required }: Backup, copy: ReadonlyMap<string, string>): void {
-    const accounts = SHARDS.map((shard) => `${shard}/account`);
-    const missing = [...accounts, ...required].filter((key) => !copy.has(key));
-    const wrong = [...copy].filter(([key, value]) => !accounts.includes(key) && this.#written.get(key) !== value);
+    const missing = [...ACCOUNTS, ...required].filter((key) => !copy.has(key));
+    const wrong = [...copy].filter(([key, value]) => !ACCOUNTS.includes(key) && this.#written.get(key) !== value);
     if (missing.length + wrong.length > 0) {
       throw new WorldError(
         'B2',
         `${name} lacks [${missing.join(', ')}], and has the wrong entries [${wrong.join('; ')}]`,
       );
     }
-    const balances = accounts.map((key) => Number.parseInt(copy.get(key) as string));
-    if (balances.reduce((sum, balance) => sum + balance) !== BALANCE * accounts.length) {
+    const balances = ACCOUNTS.map((key) => Number.parseInt(copy.get(key) as string));
+    if (balances.reduce((sum, balance) => sum + balance) !== BALANCE * ACCOUNTS.length) {
       throw new WorldError('B3', `the accounts of ${name} have the balances ${balances.join(', ')}`);
     }
     this.countCheck('restores compared');
   }
 }
 
-/** Moves money between the first half of the accounts and the second, which a backup reads at different times. */
-function transfer({ braid }: ClientProcess, rng: Rng): Promise<unknown> {
-  const keys = [SHARDS.slice(0, 3), SHARDS.slice(3)].map((half) => `${rng.pick(half)}/account`);
+/** Moves money from the first account to the second. */
+function transfer({ braid }: ClientProcess, rng: Rng, keys: readonly string[]): Promise<unknown> {
   const amount = 1 + rng.below(9);
   return braid.withCodec({ value: utf8Codec }).transaction(async (tx) => {
     const balances = await tx.getMany(keys);

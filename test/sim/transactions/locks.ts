@@ -34,7 +34,7 @@ export function drawLockCase(seed: number): FullCase {
   return {
     seed,
     profile: 'locks',
-    config: { ...config, transactions: { ...config.transactions!, isWatched: false } },
+    config: { ...config, transactions: { ...config.transactions!, isWatched: false, lateWatchMs: undefined } },
     schedule: [...faults, ...jumps],
   };
 }
@@ -62,7 +62,8 @@ class LockWorld extends TxnWorld {
     const holder = this.#holderOf(client, rng);
     if (rng.chance(0.2)) {
       return holder.record({ f: 'increment', key: COUNTER_KEY, by: 1 }, async () => {
-        await client.braid.increment(COUNTER_KEY);
+        const db = client.braid;
+        await (rng.chance(0.5) ? db.increment(COUNTER_KEY) : db.transaction((tx) => tx.increment(COUNTER_KEY)));
         return { f: 'done' };
       });
     }

@@ -4,28 +4,39 @@
  *
  *   X1  A counter is the number of its acknowledged additions, plus at most those whose outcome stayed unknown.
  *   X2  Every addition returns the value that it has written, so no two of them return the same one.
+ *
+ * In histories with transactions, all stores also lose power twice. They then remember no write, so only the commit ids that they have
+ * stored can tell an outcome (TX13).
  */
 import { AppError } from '../../../src/base/app-error.ts';
 import { connectWith } from '../../../src/client/connect.ts';
 import { BATCH_METHOD } from '../../../src/client/core/wire.ts';
 import type { Rng } from '../../../src/env/rng.ts';
 import { type Numbers, numbersOf } from '../../support/txn-progress.ts';
-import type { FullCase } from '../full-case.ts';
+import type { FullAction, FullCase } from '../full-case.ts';
 import type { ClientProcess } from '../full-cluster.ts';
 import type { FullRunOptions } from '../full-world.ts';
 import { interceptSends } from '../intercepted-net.ts';
 import type { RunResult } from '../run-result.ts';
 import { WorldError } from '../world-error.ts';
 import { drawTxnCase } from './case.ts';
+import { withKnownOutcome } from './sdk-client.ts';
 import { TxnWorld } from './world.ts';
 
 const DURATION_MS = 4_000;
 const TIMEOUT_MS = 20_000;
 const KEYS = ['c0', 'c1', 'c2', 'c3', 'c4', 'c5'];
 const LOSS_CHANCE = 0.08;
+const POWER_LOSSES_MS = [1_200, 3_600];
+
+/** Transactions may make regions versioned, which half of the histories avoid. */
+const hasTransactions = (seed: number): boolean => seed % 2 === 0;
 
 export function drawLostWritesCase(seed: number): FullCase {
   const { config, schedule } = drawTxnCase(seed, DURATION_MS);
+  const powerLosses = POWER_LOSSES_MS.filter(() => hasTransactions(seed)).map(
+    (atMs): FullAction => ({ atMs, kind: 'crash-all', a: 0, b: seed, c: 0, forMs: 100 }),
+  );
   return {
     seed,
     profile: 'lost-writes',
@@ -34,9 +45,15 @@ export function drawLostWritesCase(seed: number): FullCase {
       clients: 4,
       redirectsSdk: false,
       splitPoints: KEYS,
-      transactions: { ...config.transactions!, isWatched: false, deathChance: 0, repeatChance: 0 },
+      transactions: {
+        ...config.transactions!,
+        isWatched: false,
+        lateWatchMs: undefined,
+        deathChance: 0,
+        repeatChance: 0,
+      },
     },
-    schedule: schedule.filter(({ kind }) => kind !== 'wall-jump'),
+    schedule: [...schedule.filter(({ kind }) => kind !== 'wall-jump'), ...powerLosses],
   };
 }
 
@@ -57,13 +74,18 @@ const ADDITIONS: Record<string, (db: Numbers, key: string) => Promise<number | u
         : await db.compareAndSwap(key, { ifRevision: entry.revision, value: entry.value + 1 });
     return swapped ? previous + 1 : undefined;
   },
-  transaction: (db, key) =>
+};
+
+/** Each returns the new value of the counter. It may also read another one. */
+const TRANSACTIONS: readonly ((db: Numbers, key: string, other: string) => Promise<number>)[] = [
+  (db, key) => db.transaction((tx) => tx.increment(key, 1)),
+  (db, key, other) =>
     db.transaction(async (tx) => {
-      const value = ((await tx.get(key)) ?? 0) + 1;
+      const value = ((await tx.getMany([key, other]))[0] ?? 0) + 1;
       tx.put(key, value);
       return value;
     }),
-};
+];
 
 class LostWritesWorld extends TxnWorld {
   readonly #counters = new Map(KEYS.map((key) => [key, { returned: [] as number[], unknown: 0 }]));
@@ -72,10 +94,19 @@ class LostWritesWorld extends TxnWorld {
     const rng = this.cluster.rng.fork(`client-${n}`);
     const process = await this.cluster.connect(`client-${n}`, { lazy: true });
     const db = await this.#connectBadly(process, rng);
-    // Transactions make regions versioned, which half of the histories avoid.
-    const kinds = Object.keys(ADDITIONS).filter((kind) => kind !== 'transaction' || this.simCase.seed % 2 === 0);
+    const transactionShare = hasTransactions(this.simCase.seed) ? 0.6 : 0;
+    // Half of those histories have no transaction across regions, so their regions mostly stay plain.
+    const isNear = this.simCase.seed % 4 === 0;
     while (!this.isOver) {
-      await this.#add(db, rng.chance(0.5) ? 'increment' : rng.pick(kinds), rng.pick(KEYS));
+      const keys = isNear || rng.chance(0.8) ? this.keysOfOneRegion(KEYS, rng) : KEYS;
+      const [key, other] = [rng.pick(keys), rng.pick(keys)];
+      if (rng.chance(transactionShare)) {
+        const add = rng.pick(TRANSACTIONS);
+        await this.#add(key, () => withKnownOutcome(process.host.clock, TIMEOUT_MS, () => add(db, key, other)));
+      } else {
+        const add = ADDITIONS[rng.chance(0.5) ? 'increment' : rng.pick(Object.keys(ADDITIONS))]!;
+        await this.#add(key, () => add(db, key));
+      }
       await this.sleep(rng.below(30));
     }
     await db.close();
@@ -97,10 +128,10 @@ class LostWritesWorld extends TxnWorld {
     );
   }
 
-  async #add(db: Numbers, kind: string, key: string): Promise<void> {
+  async #add(key: string, add: () => Promise<number | undefined>): Promise<void> {
     const counter = this.#counters.get(key)!;
     try {
-      const value = await ADDITIONS[kind]!(db, key);
+      const value = await add();
       this.counts.ok++;
       if (value !== undefined) {
         counter.returned.push(value);

@@ -20,6 +20,7 @@ import { GROUP_DEFECTS } from './group-defects.js';
 import { HISTORY_DEFECTS } from './history-defects.js';
 import { JEPSEN_DEFECTS } from './jepsen-defects.js';
 import { MAINTENANCE_DEFECTS } from './maintenance-defects.js';
+import { ONE_REGION_DEFECTS } from './one-region-defects.js';
 import { NEAREST_DEFECTS } from './nearest-defects.js';
 import { PLACEMENT_DEFECTS } from './placement-defects.js';
 import { RAFT_DEFECTS, raftEdits } from './raft-defects.js';
@@ -790,6 +791,7 @@ export const DEFECTS = [
   ...CALL_DEFECTS,
   ...LOST_WRITE_DEFECTS,
   ...NEAREST_DEFECTS,
+  ...ONE_REGION_DEFECTS,
 ].map(({ name, room, profile, test, edits, file, find, replace }) => ({
   name,
   room,

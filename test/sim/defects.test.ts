@@ -67,7 +67,10 @@ describe('planted defects', () => {
 
   // The search stops at the first finding. It begins at a seed that is likely to have one, but any change of timing may move that.
   // CI has no time for the last ones, which search the longest.
-  for (const [name, firstSeed, checker, profile = 'swarm'] of firstInCi(21, [
+  for (const [name, firstSeed, checker, profile = 'swarm'] of firstInCi(24, [
+    ['commit-checks-only-written-keys', 9, 'TX5', 'transactions'],
+    ['later-read-ignores-earlier-reads', 8, 'TX12', 'transactions'],
+    ['stored-commit-id-is-not-found', 16, 'X1|X2', 'lost-writes'],
     ['merge-undoes-a-repair', 1, 'PL1', 'placement'],
     ['merge-leaves-a-full-zone', 1, 'PL1', 'placement'],
     ['merge-fills-a-flapping-store', 1, 'PL3', 'placement'],
@@ -78,10 +81,10 @@ describe('planted defects', () => {
     ['manifest-before-its-files', 1, 'B1', 'backup'],
     ['archive-cuts-by-revision-alone', 1, 'A3', 'archive'],
     ['guard-trusts-the-clock', 5, 'TX5', 'locks'],
-    ['timestamp-is-taken-for-a-time', 2, 'TX3|W3'],
+    ['timestamp-is-taken-for-a-time', 7, 'TX3|W3'],
     ['archive-point-before-its-changes', 1, 'A3|A4', 'archive'],
-    ['each-region-starts-its-own-ttl', 3, 'W2'],
-    ['read-misses-a-renewal', 5, 'W3'],
+    ['each-region-starts-its-own-ttl', 4, 'W2'],
+    ['read-misses-a-renewal', 12, 'W3'],
     ['merge-waits-for-a-quiet-moment', 6, 'V2'],
     ['log-is-truncated-under-a-snapshot', 7, 'V2|V4'],
     ['leader-without-pd-stays', 2, 'V1|V3'],

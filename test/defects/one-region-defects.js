@@ -1,0 +1,72 @@
+/** Planted defects of transactions that stay within one region; see `sim-defects.js`. */
+
+const CLIENT = 'src/client/txn/one-region.ts';
+const CHECKS = 'const checks = this.#checks(compared);';
+
+const LIST = [
+  // The commit checks everything that was read.
+  {
+    name: 'commit-checks-only-written-keys',
+    file: CLIENT,
+    find: CHECKS,
+    replace:
+      'const checks = this.#checks(compared).filter(({ key }) => keys.some((one) => toLatin1(one) === toLatin1(key)));',
+  },
+  {
+    name: 'commit-ignores-absent-keys',
+    file: CLIENT,
+    find: CHECKS,
+    replace: 'const checks = this.#checks(compared).filter(({ key }) => this.#readSet.keys.get(key) >= 0n);',
+  },
+  // Every attempt sees one state.
+  {
+    name: 'later-read-ignores-earlier-reads',
+    file: CLIENT,
+    find: 'this.#advance(earlier, present);',
+    replace: '',
+  },
+  {
+    name: 'timestamp-ignores-earlier-reads',
+    file: 'src/client/txn/attempt.ts',
+    find: 'if (isSame === true) {',
+    replace: 'if (isSame !== undefined) {',
+  },
+  // A commit whose answer was lost has a known outcome, and is applied once.
+  {
+    name: 'stored-commit-id-is-not-found',
+    profile: 'lost-writes',
+    file: 'src/storage/commit-ids.ts',
+    find: 'if (ids.getFloat64(at) === id) {',
+    replace: 'if (false) {',
+  },
+  {
+    name: 'stored-commit-ids-are-not-searched',
+    profile: 'lost-writes',
+    file: 'src/client/core/lost-write.ts',
+    find: 'afterRevision !== undefined && storedCommit === undefined',
+    replace: 'false',
+  },
+  // Watches receive commit timestamps, and archives and backups need none.
+  {
+    name: 'watch-counts-as-an-archive',
+    file: 'src/server/service/changes-calls.ts',
+    find: 'isArchive === true ?',
+    replace: 'true ?',
+  },
+  {
+    name: 'archive-counts-as-a-watch',
+    profile: 'archive',
+    file: 'src/meta/capture.ts',
+    find: '{ ...wish, watchedUntilMs: 0 }',
+    replace: 'wish',
+  },
+  {
+    name: 'backup-ignores-one-region-commits',
+    profile: 'backup',
+    file: 'src/kv/txn/txn-access.ts',
+    find: 'return isUsed ? {',
+    replace: 'return false ? {',
+  },
+];
+
+export const ONE_REGION_DEFECTS = LIST.map((defect) => ({ room: 'transactions', profile: 'transactions', ...defect }));

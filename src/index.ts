@@ -240,6 +240,7 @@ export type {
   RegionNeighbourhood,
   RegionMaintenance,
   RegionPause,
+  KeptRange,
   RegionsSummary,
   StepState,
   StoreInfo,

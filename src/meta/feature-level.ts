@@ -78,6 +78,8 @@ export const LEAN_COMMIT_LEVEL = 11;
 export const REGISTRATION_TIME_LEVEL = 11;
 /** Stores ask leaders how fresh their replicas are, for reads at the nearest replica. */
 export const NEAREST_READ_LEVEL = 11;
+/** PD stores the key ranges whose boundaries are kept. */
+export const KEPT_RANGES_LEVEL = 12;
 /** Followers report how far they have come with a snapshot and the log after it. */
 export const COPY_PROGRESS_LEVEL = 12;
 /** Log entries mark the commits of transactions within one region, and the replicas store their ids. */

@@ -190,26 +190,18 @@ export class PdNode implements LeaderContext {
     this.schedulers.load();
     placement.load([...state.stores.values()], regions, state.meta.bootstrapped);
     placement.inherited.load(state.audit.entries, this.env.clock.wallMs());
-    placement.resources.store.load(state.resources.values(), state.resourceVersion);
-    placement.resources.setPins(new Set(state.pins));
+    placement.resources.load(state);
     placement.affinities.load(state.affinities);
-    placement.resources.pauses.set(state.pauses);
     this.#pump();
     await this.ids.start();
     this.processes.follow();
     await this.timestamps.start();
     const every = (setting: IntervalSetting, tag: string, run: () => void): void =>
       this.#periodic.add(() => placement.cluster.config[setting], tag, run);
-    this.#periodic.add(
-      () => CLOCKS_MS,
-      'pd-clocks',
-      () => this.processes.follow(),
-    );
-    this.#periodic.add(
-      () => this.#config.allocation.tsoUpdateMs,
-      'pd-tso',
-      () => this.timestamps.tick(),
-    );
+    const followClocks = (): void => this.processes.follow();
+    this.#periodic.add(() => CLOCKS_MS, 'pd-clocks', followClocks);
+    const advanceTimestamps = (): void => this.timestamps.tick();
+    this.#periodic.add(() => this.#config.allocation.tsoUpdateMs, 'pd-tso', advanceTimestamps);
     every('pushIntervalMs', 'pd-push', () => {
       placement.tickOperators();
       this.inBackground(this.reloads.attend());

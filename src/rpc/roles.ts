@@ -32,7 +32,7 @@ const OPEN_METHODS: Readonly<Record<string, { readonly read: string; readonly wr
   'braid.process.v1.Process': { read: 'GetSettings GetLoad GetCallers' },
   'braid.admin.v1.Admin': {
     read: `GetStatus ListStores GetStore ListRegions GetRegion GetReload ListOperators GetOperator FinishedOperators ExplainMerge
-      Explain ListSwitches ListSchedulers ListMembers ListEvents ListAudit ListDocuments WatchDocuments ListRules
+      Explain ListSwitches ListSchedulers ListMembers ListEvents ListAudit ListDocuments WatchDocuments ListRules ListKeptRanges
       ListPartitions GetTransactions`,
     write: 'PinStream ReportArchive AuditRestore',
   },

@@ -16,7 +16,7 @@ const BY_SERVICE: Readonly<Record<string, Partial<Record<Need, string>>>> = {
       ListSwitches SetSwitch ListSchedulers ChangeScheduler ListMembers RemoveMember TransferMemberLeader SetMemberPriority
       ListEvents ListAudit ApplyDocuments DeleteDocument RetryAssignment WatchDocuments ListPartitions
       PinRegion PauseRegion ResumeRegion SetMaintenance StartReload GetReload CancelReload ListRules
-      SetRule DeleteRule ReleaseSafePoint ReportArchive`,
+      SetRule DeleteRule ReleaseSafePoint ReportArchive KeepRange ListKeptRanges ReleaseRange`,
   },
   'braid.changes.v1.Changes': {
     read: 'Capture Read ReadMany ListParts CheckUnchanged',

@@ -60,6 +60,8 @@ const argumentsOf = (store: { readonly id: number; readonly address: string }): 
   pinRegion: [ID, true],
   pauseRegion: [ID],
   resumeRegion: [ID],
+  keepRange: ['none', { prefix: 'none' }],
+  releaseRange: ['none'],
   auditRestore: ['a restore'],
   'documents.apply': [[{ kind: 'User', metadata: { name: 'new' }, spec: { read: ['a/'] } }]],
   'documents.delete': ['User', 'old'],
@@ -98,8 +100,11 @@ const argumentsOf = (store: { readonly id: number; readonly address: string }): 
   'transactions.release': ['none'],
 });
 
-/** With these options, PD asks a store before it acts. */
-const MORE_OPTIONS: Record<string, object> = { setStoreState: { physicallyDestroyed: true } };
+/** With the first of these options, PD asks a store before it acts. The others are required. */
+const MORE_OPTIONS: Record<string, object> = {
+  setStoreState: { physicallyDestroyed: true },
+  keepRange: { forMs: 1 },
+};
 
 const methodsOf = (owner: object): string[] =>
   Object.entries(Object.getOwnPropertyDescriptors(Object.getPrototypeOf(owner)))

@@ -61,6 +61,7 @@ const JOBS = [
 /** These parts of PD wait for its log, so that the logic beside them can be synchronous. */
 const PD_MANAGERS = [
   'src/pd/documents/document-manager.ts',
+  'src/pd/documents/kept-range-manager.ts',
   'src/pd/documents/pause-manager.ts',
   'src/pd/schedule/controls.ts',
   'src/pd/schedule/operator-waits.ts',

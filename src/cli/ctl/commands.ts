@@ -38,6 +38,7 @@ import { txnCommands } from './txn-commands.ts';
 import { ruleCommands } from './rule-commands.ts';
 import { operatorCommands } from './operator-commands.ts';
 import { type OperatorFlags, finishOperator, operatorFlags, requestOptions } from './operator-request.ts';
+import { regionKeepCommands } from './keep-commands.ts';
 import { regionPauseCommands } from './pause-commands.ts';
 import { schedulerCommands } from './scheduler-commands.ts';
 import { regionViewCommands } from './region-views.ts';
@@ -97,6 +98,7 @@ export function registerCtlCommands(program: Command, app: App): void {
   regionCommands(region, app);
   regionViewCommands(region, app);
   regionPauseCommands(region, app);
+  regionKeepCommands(region, app);
   operatorCommands(
     ctl
       .command('operator')

@@ -1,5 +1,6 @@
 /** `braid ctl region merge`: two regions, or all regions of a key range. */
 import type { Command } from 'commander';
+import type { KeyRange } from '../../base/key-range.ts';
 import { formatBytes, formatNumberOf } from '../../base/units.ts';
 import type { MergeRangeResult } from '../../client/admin/merge-range.ts';
 import { type App, addCommand } from '../command.ts';
@@ -67,16 +68,21 @@ and you can repeat it after an interruption. --dry-run shows the bytes to copy.`
   });
 }
 
-async function mergeRange(session: Session, flags: MergeFlags): Promise<ExitCode> {
-  const { prefix, start, end, reason, keepPlain, dryRun = false } = flags;
-  if ((flags.detach ?? flags.expectEpoch ?? flags.expectVersion) !== undefined) {
-    throw new UsageError('--detach and --expect-version apply only to a merge of two regions', 'omit the flag');
-  }
+export function rangeOfFlags(session: Session, flags: BoundFlags): KeyRange {
+  const { prefix, start, end } = flags;
   if (prefix !== undefined && (start ?? end) !== undefined) {
     throw new UsageError('--prefix cannot be used together with --start or --end', 'omit one of them');
   }
   refuseEmptyBounds(flags);
-  const range = rangeArgument(session, start, end, prefix);
+  return rangeArgument(session, start, end, prefix);
+}
+
+async function mergeRange(session: Session, flags: MergeFlags): Promise<ExitCode> {
+  const { reason, keepPlain, dryRun = false } = flags;
+  if ((flags.detach ?? flags.expectEpoch ?? flags.expectVersion) !== undefined) {
+    throw new UsageError('--detach and --expect-version apply only to a merge of two regions', 'omit the flag');
+  }
+  const range = rangeOfFlags(session, flags);
   const admin = await session.admin();
   const print = progressPrinter(session, { redraws: true });
   let printedMs = -Infinity;

@@ -32,6 +32,7 @@ export type WireRefusal = NonNullable<WireSubmission['refusal']>;
 type WireExplanation = ReplyOf<Admin['explainMerge']>;
 type WireFinding = ReplyOf<Admin['explain']>['findings'][number];
 type WireSwitch = ReplyOf<Admin['listSwitches']>['switches'][number];
+type WireKeptRange = ReplyOf<Admin['listKeptRanges']>['ranges'][number];
 type WirePauseAnswer = ReplyOf<Admin['pauseRegion']>;
 type WireSettings = ReplyOf<(typeof processMethods)['getSettings']>;
 type WireEvents = ReplyOf<Admin['listEvents']>;
@@ -937,3 +938,16 @@ export const auditFromWire = ({ entries, oldestSequence, lastSequence }: WireAud
   oldestSequence,
   lastSequence,
 });
+
+/** A key range whose region boundaries no merge removes. */
+export interface KeptRange {
+  readonly name: string;
+  readonly range: KeyRange;
+  readonly untilUnixMs: number;
+  readonly actor: string;
+  readonly reason: string;
+}
+
+export function keptRangeFromWire({ name, start, end, untilUnixMs, actor, reason }: WireKeptRange): KeptRange {
+  return { name, range: { start: copyBytes(start), end: copyBytes(end) }, untilUnixMs, actor, reason };
+}

@@ -17,6 +17,8 @@ import {
   type ClusterStatus,
   type MergeExplanation,
   type OperatorInfo,
+  type KeptRange,
+  keptRangeFromWire,
   type PauseAnswer,
   type PlacementMember,
   type ProcessSettings,
@@ -55,7 +57,13 @@ import { rethrowWithCaller } from '../core/caller-stack.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { type DocumentCalls, Documents } from './documents.ts';
 import { Maintenance } from './maintenance.ts';
-import { type MergeRangeOptions, type MergeRangeResult, type MergeRangeTarget, RangeMerge } from './merge-range.ts';
+import {
+  type MergeRangeOptions,
+  type MergeRangeResult,
+  type MergeRangeTarget,
+  RangeMerge,
+  rangeOf,
+} from './merge-range.ts';
 import { rememberRequest, waitForOperator, type WaitOperatorOptions } from './operator-wait.ts';
 import { RegionData, type RegionDataLimits } from '../kv/region-data.ts';
 import { Rules } from './rules.ts';
@@ -71,6 +79,7 @@ import {
   InvalidArgumentError,
   UnavailableError,
   tlsErrorOf,
+  UnsupportedError,
 } from '../core/errors.ts';
 import { Groups } from '../group/groups.ts';
 import { type CallOptions, parseEndpoint, requireKnownOptions, requireTimeoutMs } from '../core/options.ts';
@@ -833,6 +842,43 @@ export class AdminClient implements AsyncDisposable {
   async resumeRegion(regionId: number, options: CallOptions & ExpectEpoch = {}): Promise<PauseAnswer> {
     const request = { header: this.#header(), regionId, ...expectedEpoch(options) };
     return pauseAnswerFromWire(await this.#change(adminMethods.resumeRegion, request, options, ['expectEpoch']));
+  }
+
+  /**
+   * Keeps the region boundaries inside a key range and at its ends for `forMs`, at most 366 days. Only a Partition merges across them.
+   * Splits, repairs and balancing continue. A call with the same name replaces the range and its end time.
+   */
+  async keepRange(
+    name: string,
+    target: MergeRangeTarget,
+    options: CallOptions & { readonly forMs: number; readonly reason?: string | undefined },
+  ): Promise<KeptRange> {
+    if (!Number.isSafeInteger(options?.forMs) || options.forMs < 1) {
+      throw new InvalidArgumentError('keepRange needs forMs, a positive whole number');
+    }
+    const header = this.withReason(options.reason ?? this.#reason).#header();
+    const request = { header, name, ...rangeOf('keepRange', target), forMs: options.forMs };
+    const { kept } = await this.#change(adminMethods.keepRange, request, options, ['forMs', 'reason']).catch(
+      (error: unknown) => {
+        throw error instanceof ServerRefusedError && error.details['status'] === RpcStatus.UNIMPLEMENTED
+          ? new UnsupportedError('this version of PD cannot keep a range', {
+              hint: 'finish the upgrade; see braid ctl status',
+            })
+          : error;
+      },
+    );
+    return keptRangeFromWire(present(kept, 'kept range'));
+  }
+
+  /** Returns the ranges that are kept now. The one that ends last comes first. */
+  async keptRanges(options?: CallOptions): Promise<readonly KeptRange[]> {
+    const { ranges } = await this.#read(adminMethods.listKeptRanges, { header: this.#header() }, options);
+    return ranges.map(keptRangeFromWire);
+  }
+
+  /** Ends a kept range early, and returns whether one of this name was kept. Ranges that overlap it stay. */
+  async releaseRange(name: string, options?: CallOptions): Promise<boolean> {
+    return (await this.#change(adminMethods.releaseRange, { header: this.#header(), name }, options)).changed;
   }
 
   /**

@@ -58,15 +58,16 @@ const BLOCKED_MS = 500;
 /** The call gives up if the range has not become fewer regions for this long, and no merge runs. */
 const STALL_MS = 60_000;
 
-function rangeOf(target: MergeRangeTarget): KeyRange {
+/** @param call the name of the call, for errors */
+export function rangeOf(call: string, target: MergeRangeTarget): KeyRange {
   if (typeof target !== 'object' || target === null || Object.values(target).every((bound) => bound === undefined)) {
-    throw new InvalidArgumentError(`${NAME} needs a prefix or a range`, {
+    throw new InvalidArgumentError(`${call} needs a prefix or a range`, {
       hint: "for example { prefix: 'logs/' }, or all() for all keys",
     });
   }
-  requireKnownOptions(`the range of ${NAME}`, target, ['prefix', 'start', 'end']);
-  refuseAmbiguity(NAME, target, ['prefix', 'start']);
-  refuseAmbiguity(NAME, target, ['prefix', 'end']);
+  requireKnownOptions(`the range of ${call}`, target, ['prefix', 'start', 'end']);
+  refuseAmbiguity(call, target, ['prefix', 'start']);
+  refuseAmbiguity(call, target, ['prefix', 'end']);
   const {
     prefix,
     start = '',
@@ -74,7 +75,7 @@ function rangeOf(target: MergeRangeTarget): KeyRange {
   }: { prefix?: string | Uint8Array | PartialKey; start?: RawKey | undefined; end?: RawKey | undefined } = target;
   const range = prefix === undefined ? { start: encodeRawKey(start), end: encodeRawKey(end) } : prefixRange(prefix);
   if (isEmptyRange(range)) {
-    throw new InvalidArgumentError(`the range of ${NAME} is empty`, { hint: 'give an end that sorts after the start' });
+    throw new InvalidArgumentError(`the range of ${call} is empty`, { hint: 'give an end that sorts after the start' });
   }
   return range;
 }
@@ -103,7 +104,7 @@ export class RangeMerge {
   constructor(admin: AdminClient, calls: DocumentCalls, target: MergeRangeTarget) {
     this.#admin = admin;
     this.#calls = calls;
-    this.#range = rangeOf(target);
+    this.#range = rangeOf(NAME, target);
     this.#start = this.#range.start;
   }
 

@@ -68,6 +68,8 @@ export interface RegionClaims {
   pausedReason(info: RegionInfo): Refusal | undefined;
   /** Why nobody but a document may split or merge a region, naming the document; undefined if none holds it. */
   heldReason(info: RegionInfo): Refusal | undefined;
+  /** Why only a document may remove the boundary between two neighbors; undefined if it is not kept. */
+  keptReason(a: Region, b: Region): Refusal | undefined;
 }
 
 export class Cluster {
@@ -79,6 +81,7 @@ export class Cluster {
     isHandingOver: () => false,
     pausedReason: () => undefined,
     heldReason: () => undefined,
+    keptReason: () => undefined,
   };
   readonly tree: RegionTree = new RegionTree();
   readonly incomingBytes: IncomingBytes = new IncomingBytes();

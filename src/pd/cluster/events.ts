@@ -37,6 +37,7 @@ export type EventType =
   | 'replica-count'
   | 'region-pinned'
   | 'region-paused'
+  | 'range-kept'
   | 'maintenance'
   | 'rule-changed'
   | 'config-changed'

@@ -444,3 +444,5 @@ function abort(assignment: Assignment, plan: MergePlan, seen: Seen, context: Ste
 
 export const makerOf = ({ kind, meta }: { readonly kind: string; readonly meta: { readonly name: string } }): string =>
   `${kind.toLowerCase()}/${meta.name}`;
+
+export const isDocumentMaker = (maker: string): boolean => maker.includes('/');

@@ -6,9 +6,12 @@ import type { RegionId, StoreId } from '../../base/ids.ts';
 import { rangesEqual, rangesOverlap } from '../../base/key-range.ts';
 import type { Clock } from '../../env/clock.ts';
 import type { Rng } from '../../env/rng.ts';
+import type { Region } from '../../meta/region.ts';
 import type { Cluster, RegionClaims } from '../cluster/cluster.ts';
 import type { Author } from '../cluster/events.ts';
+import { type KeptRange, keptRefusal } from '../cluster/kept-ranges.ts';
 import { Pauses } from '../cluster/pauses.ts';
+import type { PdState } from '../state/pd-state.ts';
 import type { RegionInfo } from '../cluster/region-info.ts';
 import type { MaintenanceWish } from '../schedule/operator/create.ts';
 import type { OperatorController } from '../schedule/operator/controller.ts';
@@ -64,6 +67,8 @@ export interface ResourcesOptions {
 export class Resources implements RegionClaims {
   readonly store: ResourceStore = new ResourceStore();
   readonly pauses: Pauses;
+  /** As the replicated state holds them. */
+  keptRanges: readonly KeptRange[] = [];
   readonly #cluster: Cluster;
   readonly #controller: OperatorController;
   readonly #clock: ResourcesOptions['clock'];
@@ -77,6 +82,14 @@ export class Resources implements RegionClaims {
     this.#clock = options.clock;
     this.#rng = options.rng;
     this.pauses = new Pauses(options.clock);
+  }
+
+  /** Takes over the state of earlier leaders. */
+  load(state: PdState): void {
+    this.store.load(state.resources.values(), state.resourceVersion);
+    this.setPins(new Set(state.pins));
+    this.pauses.set(state.pauses);
+    this.keptRanges = state.keptRanges;
   }
 
   facts(): ClusterFacts {
@@ -377,6 +390,10 @@ export class Resources implements RegionClaims {
           `wait until it is completed, or delete Assignment ${lock.meta.name}`,
           { region_id: info.region.id, assignment: lock.meta.name },
         );
+  }
+
+  keptReason(a: Region, b: Region): Refusal | undefined {
+    return keptRefusal(this.keptRanges, a, b, this.#clock.wallMs());
   }
 
   pausedReason(info: RegionInfo): Refusal | undefined {

@@ -96,6 +96,8 @@ export const REFUSAL_CODES = [
   'RegionLocked',
   'RegionPaused',
   'TooManyPauses',
+  'BoundaryKept',
+  'TooManyKeptRanges',
   'DuplicatePod',
   'NotStalled',
   'NeedsRestart',

@@ -10,6 +10,7 @@ import type { SettingsChange } from '../settings.ts';
 import { groupCommandFields, groupCommandOf } from '../taskgroup/record.ts';
 import { packAudit, unpackAudit } from './audit-log.ts';
 import type { DocumentChanges, PdCommand, PlainCommand, SchedulerWrite } from './pd-state.ts';
+import { packKeptRange, unpackKeptRange } from './kept-range-record.ts';
 import { ruleFields, ruleOfFields } from './rule-record.ts';
 import { decodeReload, encodeReload } from './reload-record.ts';
 import { schedulerFields, schedulerOfFields } from './scheduler-record.ts';
@@ -50,6 +51,7 @@ const KIND = {
   'advance-outcome-safe-point': 36,
   'set-timeline': 40,
   'set-affinities': 44,
+  'keep-range': 48,
 } as const satisfies Record<PdCommand['type'], number>;
 
 function fieldsOf(command: PdCommand): unknown[] {
@@ -94,6 +96,8 @@ function fieldsOf(command: PdCommand): unknown[] {
       return [command.id, command.pinned];
     case 'pause-range':
       return [encodePause(command.pause)];
+    case 'keep-range':
+      return [packKeptRange(command.kept), command.wallMs];
     case 'put-reload':
       return [encodeReload(command.job)];
     case 'resume-range':
@@ -274,6 +278,8 @@ function decodePlain(f: readonly unknown[]): PlainCommand {
       return { type: 'pin-region', id: regionId(int(f[1])), pinned: f[2] === true };
     case KIND['pause-range']:
       return { type: 'pause-range', pause: decodePause(bytesOf(f[1])) };
+    case KIND['keep-range']:
+      return { type: 'keep-range', kept: unpackKeptRange(f[1]), wallMs: int(f[2]) };
     case KIND['put-reload']:
       return { type: 'put-reload', job: decodeReload(bytesOf(f[1])) };
     case KIND['resume-range']:

@@ -8,6 +8,7 @@ import type { RegionId, StoreId } from '../../base/ids.ts';
 import { FULL_RANGE, type KeyRange, rangesEqual } from '../../base/key-range.ts';
 import { FIRST_FEATURE_LEVEL } from '../../meta/feature-level.ts';
 import type { Region } from '../../meta/region.ts';
+import { KEPT_RANGES_MAX, type KeptRange, withKeptRange } from '../cluster/kept-ranges.ts';
 import { PAUSES_MAX, type RegionPause, isPauseOver, withPause, withoutRange } from '../cluster/pauses.ts';
 import type { StoreRecord } from '../cluster/store-info.ts';
 import type { ReloadJob } from '../reload/job.ts';
@@ -83,6 +84,8 @@ export type PlainCommand =
   | { readonly type: 'resume-range'; readonly range: KeyRange }
   /** Pauses that are over at `wallMs` are forgotten. */
   | { readonly type: 'forget-pauses'; readonly wallMs: number }
+  /** Replaces the kept range of this name, and drops those that have ended at `wallMs`. Refused when there are too many. */
+  | { readonly type: 'keep-range'; readonly kept: KeptRange; readonly wallMs: number }
   /** Replaces what is known of the reload. */
   | { readonly type: 'put-reload'; readonly job: ReloadJob }
   /** Placement rules. Refused unless nothing changed since it was planned. */
@@ -134,7 +137,7 @@ export type PdRecordKey =
   | { readonly type: 'resource'; readonly kind: ResourceKind; readonly name: string }
   | { readonly type: 'resource-version' }
   | { readonly type: 'pins' }
-  | { readonly type: 'pauses' }
+  | { readonly type: 'pauses' | 'kept-ranges' }
   | { readonly type: 'reload' }
   | { readonly type: 'rules' }
   | { readonly type: 'streams' }
@@ -175,6 +178,7 @@ export class PdState {
   #resourceVersion = 0;
   readonly #pins = new Set<RegionId>();
   #pauses: readonly RegionPause[] = [];
+  #keptRanges: readonly KeptRange[] = [];
   #reload: ReloadJob | undefined;
   readonly #rules = new Map<string, PlacementRule>();
   #ruleVersion = 0;
@@ -251,6 +255,10 @@ export class PdState {
   /** In key order, without overlaps. */
   get pauses(): readonly RegionPause[] {
     return this.#pauses;
+  }
+
+  get keptRanges(): readonly KeptRange[] {
+    return this.#keptRanges;
   }
 
   /** The one that runs, or ran last. */
@@ -401,6 +409,15 @@ export class PdState {
           return { type: 'refused', reason: 'too-many' };
         }
         return this.#setPauses(pauses, touched);
+      }
+      case 'keep-range': {
+        const ranges = withKeptRange(this.#keptRanges, command.kept, command.wallMs);
+        if (ranges.length > KEPT_RANGES_MAX) {
+          return { type: 'refused', reason: 'too-many' };
+        }
+        this.#keptRanges = ranges;
+        touched.push({ type: 'kept-ranges' });
+        return DONE;
       }
       case 'put-reload':
         this.#reload = command.job;
@@ -601,6 +618,7 @@ export class PdState {
       this.#pins.add(id);
     }
     this.#pauses = saved.pauses;
+    this.#keptRanges = saved.keptRanges ?? [];
     this.#reload = saved.reload;
     for (const rule of saved.rules.rules) {
       this.#rules.set(ruleName(rule), rule);
@@ -635,6 +653,7 @@ export interface SavedState {
   readonly resourceVersion: number;
   readonly pins: readonly RegionId[];
   readonly pauses: readonly RegionPause[];
+  readonly keptRanges?: readonly KeptRange[] | undefined;
   readonly reload?: ReloadJob | undefined;
   readonly rules: SavedRules;
   readonly streams?: StreamSet | undefined;

@@ -55,6 +55,7 @@ import { RULES_KEY, decodeRules, encodeRules } from './rule-record.ts';
 import { SCHEDULERS_KEY, decodeSchedulers, encodeSchedulers } from './scheduler-record.ts';
 import { STREAMS_KEY, decodeStreams, encodeStreams } from './stream-record.ts';
 import { SETTINGS_KEY, decodeSettings, encodeSettings } from './settings-record.ts';
+import { KEPT_RANGES_KEY, decodeKeptRanges, encodeKeptRanges } from './kept-range-record.ts';
 import { TIMELINE_KEY, decodeJumps, encodeJumps } from './timeline-record.ts';
 import { ACCESS_KEYS, accessKey, decodeAccess, encodeAccess } from './access-record.ts';
 import { AFFINITIES_KEY, decodeAffinities, encodeAffinities } from './affinity-record.ts';
@@ -137,6 +138,9 @@ export function writeRecord(state: PdState, key: PdRecordKey, batch: WriteBatch)
     case 'pauses':
       batch.put(PAUSES_KEY, encodePauses(state.pauses));
       return;
+    case 'kept-ranges':
+      batch.put(KEPT_RANGES_KEY, encodeKeptRanges(state.keptRanges));
+      return;
     case 'reload':
       if (state.reload !== undefined) {
         batch.put(RELOAD_KEY, encodeReload(state.reload));
@@ -216,7 +220,7 @@ export async function loadState(engine: Engine): Promise<LoadedState> {
       TIME_KEY,
       LEVEL_KEY,
     ]);
-  const [timeline, affinities] = await engine.getMany([TIMELINE_KEY, AFFINITIES_KEY]);
+  const [timeline, affinities, keptRanges] = await engine.getMany([TIMELINE_KEY, AFFINITIES_KEY, KEPT_RANGES_KEY]);
   const savedSwitches = switches === undefined ? { switches: [], versions: [] } : decodeSwitches(switches);
   const gcSaved = gc === undefined ? { safePoint: 0n, services: [], outcomeSafePoint: 0n } : decodeGc(gc);
   const state = new PdState();
@@ -236,6 +240,7 @@ export async function loadState(engine: Engine): Promise<LoadedState> {
     resourceVersion: documents === undefined ? 0 : decodeLimit(documents, 'document version'),
     pins: pins === undefined ? [] : decodePins(pins),
     pauses: pauses === undefined ? [] : decodePauses(pauses),
+    keptRanges: keptRanges && decodeKeptRanges(keptRanges),
     reload: reload === undefined ? undefined : decodeReload(reload),
     rules: rules === undefined ? { version: 0, rules: [] } : decodeRules(rules),
     streams: streams === undefined ? undefined : decodeStreams(streams),

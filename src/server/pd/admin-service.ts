@@ -67,6 +67,7 @@ import type { ServiceContext } from './context.ts';
 import { runningStoreRefusal } from './destroyed-store.ts';
 import { groupSummaries, lagTimeOf } from './group-summary.ts';
 import { inheritedToWire } from './inherited-wire.ts';
+import { addKeptRangeCalls } from './kept-range-calls.ts';
 import { memberProblems, memberToWire } from './member-calls.ts';
 import { addRangeMergeCall } from './range-merge-call.ts';
 import { withWaitReason } from '../../pd/schedule/wait-reasons.ts';
@@ -86,6 +87,7 @@ export function addAdminService(builder: ServiceBuilder, context: ServiceContext
   addRegionCalls(builder, context);
   addChangeCalls(builder, context);
   addRangeMergeCall(builder, context);
+  addKeptRangeCalls(builder, context);
   addOperatorCalls(builder, context);
   addSettingCalls(builder, context);
 }

@@ -517,6 +517,15 @@ export class FakeAdmin {
           ? { changed: true, stoppedOperatorIds: [95], goingOperatorIds: [97] }
           : { refusal: refusal(this.refuse), changed: false, stoppedOperatorIds: [], goingOperatorIds: [] };
       })
+      .unary(adminMethods.keepRange, ({ name, start, end, forMs, header }) =>
+        this.refuse === undefined
+          ? { kept: { name, start, end, untilUnixMs: T0 + forMs, actor: 'cli', reason: header?.reason ?? '' } }
+          : { refusal: refusal(this.refuse) },
+      )
+      .unary(adminMethods.listKeptRanges, () => ({
+        ranges: [{ name: 'load-1', start: utf8('a'), end: utf8(''), untilUnixMs: T0, actor: 'cli', reason: 'import' }],
+      }))
+      .unary(adminMethods.releaseRange, ({ name }) => ({ changed: name === 'sale' }))
       .unary(adminMethods.resumeRegion, (request) => {
         this.pauses.push(request);
         const changed = this.pause !== undefined;

@@ -84,6 +84,7 @@ const claimed =
       pinnedReason: none,
       pausedReason: none,
       heldReason: none,
+      keptReason: none,
       [reason]: ({ region }: RegionInfo) => (region.id === id ? REFUSAL : undefined),
     };
     Object.assign(cluster, { claims });

@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest';
+import { FULL_RANGE } from '../../../src/base/key-range.ts';
 import { MIB } from '../../../src/base/units.ts';
 import { DEFAULT_PLACEMENT_CONFIG, withPlacementDefaults } from '../../../src/pd/defaults.ts';
 import { parametersOf } from '../../../src/pd/schedule/parameters.ts';
@@ -461,6 +462,12 @@ describe('schedulers that are added and removed', () => {
     world.placement.tickSchedulers();
     expect(makers(world)).toEqual([]);
     settings.change('merge-checker', configure({}, 'all'));
+    world.placement.resources.keptRanges = [
+      { name: 'all', range: FULL_RANGE, reason: '', actor: 'me', untilWallMs: 4_000_000_000_000 },
+    ];
+    world.placement.tickSchedulers();
+    expect(makers(world)).toEqual([]);
+    world.placement.resources.keptRanges = [];
     world.placement.tickSchedulers();
     expect(makers(world)).toEqual(['random-merge']);
     expect(world.placement.controller.running()).toHaveLength(2);

@@ -16,6 +16,8 @@ import { type Engine, EngineOpenError } from '../../../src/env/engine.ts';
 import { formatRegion } from '../../../src/meta/region.ts';
 import { encodeRecord } from '../../../src/codec/record.ts';
 import { createRng } from '../../../src/env/rng.ts';
+import type { KeptRange } from '../../../src/pd/cluster/kept-ranges.ts';
+import { decodeKeptRanges, encodeKeptRanges } from '../../../src/pd/state/kept-range-record.ts';
 import type { RegionPause } from '../../../src/pd/cluster/pauses.ts';
 import type { StoreRecord } from '../../../src/pd/cluster/store-info.ts';
 import type { SchedulerRecord } from '../../../src/pd/schedule/scheduler-settings.ts';
@@ -128,6 +130,13 @@ const inHex = (value: unknown): unknown =>
         ? Object.fromEntries(Object.entries(value).map(([name, one]) => [name, inHex(one)]))
         : value;
 
+const KEPT: KeptRange = {
+  name: 'sale',
+  range: { start: utf8('a'), end: utf8('m') },
+  reason: 'why',
+  actor: 'me',
+  untilWallMs: 1_700_000_005_000,
+};
 const PAUSE: RegionPause = {
   range: { start: utf8('a'), end: utf8('m') },
   regionId: R(2),
@@ -429,6 +438,13 @@ describe('persistence', () => {
       '92019295ae62616c616e63652d6c65616465720102909392a562617463680392a8696e74657276616ccd07d092a5726174696fcb3ff400000000000095ac6772616e742d6c656164657201019202079392a562617463680392a8696e74657276616ccd07d092a5726174696fcb3ff4000000000000',
     ],
     [
+      'kept ranges',
+      encodeKeptRanges([KEPT]),
+      decodeKeptRanges,
+      [KEPT],
+      '92019196a473616c65c40161c4016da3776879a26d65cb4278bcfe57b88000',
+    ],
+    [
       'pauses',
       encodePauses([PAUSE]),
       decodePauses,
@@ -470,6 +486,7 @@ describe('persistence', () => {
     { type: 'pause-range', pause: PAUSE },
     { type: 'pause-range', pause: { ...PAUSE, untilWallMs: undefined } },
     { type: 'resume-range', range: PAUSE.range },
+    { type: 'keep-range', kept: KEPT, wallMs: 1_700_000_000_000 },
     { type: 'forget-pauses', wallMs: 1_700_000_005_000 },
     { type: 'advance-gc-safe-point', safePoint: 2n ** 60n },
     { type: 'put-service-safe-point', point: service },

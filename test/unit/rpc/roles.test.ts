@@ -53,7 +53,7 @@ const OPEN: readonly (readonly [service: string, role: Role, methods: string])[]
     'braid.admin.v1.Admin',
     'read',
     `GetStatus ListStores GetStore ListRegions GetRegion GetReload ListOperators GetOperator FinishedOperators ExplainMerge
-      Explain ListSwitches ListSchedulers ListMembers ListEvents ListAudit ListDocuments WatchDocuments ListRules
+      Explain ListSwitches ListSchedulers ListMembers ListEvents ListAudit ListDocuments WatchDocuments ListRules ListKeptRanges
       ListPartitions GetTransactions`,
   ],
   ['braid.admin.v1.Admin', 'write', 'PinStream ReportArchive AuditRestore'],

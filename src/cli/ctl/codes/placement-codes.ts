@@ -99,11 +99,7 @@ export const PLACEMENT_CODES: readonly CodeEntry[] = entriesOf('placement servic
     'The region is unavailable for maintenance, so its data cannot be read.',
     'braid ctl maintenance resume ID.',
   ],
-  [
-    'MaintenanceNotReady',
-    'A process runs a version that does not support maintenance states.',
-    'Upgrade all processes.',
-  ],
+  ['MaintenanceNotReady', 'A process runs a version that does not support the request.', 'Upgrade all processes.'],
   [
     'StorageError',
     'The region has lost its majority because of disk failures.',
@@ -113,6 +109,8 @@ export const PLACEMENT_CODES: readonly CodeEntry[] = entriesOf('placement servic
   ['RegionPinned', 'The region belongs to a Partition, or was pinned.', 'Change the Partition, or use an Assignment.'],
   ['RegionLocked', 'An Assignment is changing the region.', 'Wait until it has finished.'],
   ['RegionPaused', 'An administrator paused the region.', 'braid ctl region resume ID.'],
+  ['BoundaryKept', 'An administrator, an import or a restore keeps the boundary.', 'braid ctl region kept.'],
+  ['TooManyKeptRanges', 'The limit of 256 kept ranges has been reached.', 'braid ctl region release NAME.'],
   ['TooManyPauses', 'The limit of 1024 paused ranges has been reached.', 'Resume some regions first.'],
   // The store cannot take part.
   ['StoreRemoving', 'The store is being drained.', 'Choose another store, or cancel the drain.'],

@@ -61,7 +61,10 @@ export function mergeChecks(
   if (source === undefined || target === undefined || sourceId === targetId) {
     return checks;
   }
-  checks.push({ name: 'neighbors', refusal: checkNeighbors(source, target) });
+  checks.push(
+    { name: 'neighbors', refusal: checkNeighbors(source, target) },
+    { name: 'boundary-not-kept', refusal: checkKept(context, source, target) },
+  );
   for (const [side, info] of [
     ['source', source],
     ['target', target],
@@ -166,6 +169,7 @@ export function mayJoin(context: MergeCheckContext, info: RegionInfo, neighbor: 
     checkDamage(context, neighbor) ??
     (isChanging ? undefined : checkReplicated(context, neighbor)) ??
     checkRuleBorder(context, info, neighbor) ??
+    checkKept(context, info, neighbor) ??
     checkVersioning(info, neighbor);
   return refusal === undefined && neighbor.sizeBytes > 0;
 }
@@ -175,7 +179,7 @@ export function keptApart(context: MergeCheckContext, left: RegionInfo, right: R
   const { claims } = context.cluster;
   const claimOf = (info: RegionInfo): Refusal | undefined =>
     claims.pinnedReason(info) ?? claims.pausedReason(info) ?? claims.heldReason(info) ?? leftAsItIs(info);
-  return claimOf(left) ?? claimOf(right) ?? checkRuleBorder(context, left, right);
+  return claimOf(left) ?? claimOf(right) ?? checkRuleBorder(context, left, right) ?? checkKept(context, left, right);
 }
 
 /** Whether other regions may be aligned with this one. `checkMove` decides for each of them. */
@@ -210,6 +214,10 @@ function checkNeighbors(source: RegionInfo, target: RegionInfo): Refusal | undef
         'merge adjacent regions one at a time; show a region to see its neighbors',
         { source_id: source.region.id, target_id: target.region.id },
       );
+}
+
+function checkKept({ cluster }: MergeCheckContext, a: RegionInfo, b: RegionInfo): Refusal | undefined {
+  return areSiblings(a.region, b.region) ? cluster.claims.keptReason(a.region, b.region) : undefined;
 }
 
 function checkLeader(info: RegionInfo): Refusal | undefined {

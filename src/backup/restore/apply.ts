@@ -1,6 +1,7 @@
 /** The second half of a restore. It executes a plan, or in a dry run asks the cluster what that would do. */
 import { escapeKey } from '../../base/bytes.ts';
 import { isoTime } from '../../base/iso-time.ts';
+import { BoundaryLease } from '../../client/admin/boundary-lease.ts';
 import { PermissionDeniedError } from '../../client/core/errors.ts';
 import { RestoreConflictError } from '../errors.ts';
 import { splitAhead } from './boundaries.ts';
@@ -64,13 +65,18 @@ export async function applyRestore(job: RestoreJob, plan: RestorePlan): Promise<
 }
 
 async function writeEntries(job: RestoreJob): Promise<EntryReport> {
-  await splitAhead(job.cluster.admin, job.files, job.keys, job.cluster.limits).catch((error: unknown) => {
-    // A user may not list the regions. They then split as they grow.
-    if (!(error instanceof PermissionDeniedError)) {
-      throw error;
-    }
-  });
-  return passOverEntries(job, 'restore');
+  const lease = new BoundaryLease();
+  try {
+    await splitAhead(job.cluster.admin, job.files, job.keys, lease, job.cluster.limits).catch((error: unknown) => {
+      // A user may not list the regions. They then split as they grow.
+      if (!(error instanceof PermissionDeniedError)) {
+        throw error;
+      }
+    });
+    return await passOverEntries(job, 'restore');
+  } finally {
+    await lease.release();
+  }
 }
 
 function auditText({ backup, options, onConflict, keys }: RestoreJob): string {

@@ -1,5 +1,6 @@
 /** Recreates the region boundaries of a large backup before its entries are written, so that the load is spread from the start. */
 import type { AdminClient } from '../../client/admin/admin.ts';
+import type { BoundaryLease } from '../../client/admin/boundary-lease.ts';
 import type { CallOptions } from '../../client/core/options.ts';
 import { regionLimitsOf, splitRegions } from '../../client/admin/split-ahead.ts';
 import type { RangeFile } from '../format/manifest.ts';
@@ -34,11 +35,12 @@ export async function splitAhead(
   admin: AdminClient,
   files: readonly RangeFile[],
   keys: KeyMapping,
+  lease: BoundaryLease,
   limits: CallOptions,
 ): Promise<number> {
   const boundaries = boundariesOf(files, keys, (await regionLimitsOf(admin, limits)).bytes);
   const [start] = boundaries;
   return start === undefined
     ? 0
-    : splitRegions(admin, { start, bordersFor: () => boundaries, reason: 'restore of a backup' }, limits);
+    : splitRegions(admin, { start, bordersFor: () => boundaries, reason: 'restore of a backup', lease }, limits);
 }

@@ -1,6 +1,7 @@
 /** One import from the flags to the exit code: read the file and check it, store its rows, tell what became of them. */
 import { EMPTY_BYTES } from '../../base/bytes.ts';
 import { KIB, MIB } from '../../base/units.ts';
+import { BoundaryLease } from '../../client/admin/boundary-lease.ts';
 import { ENTRY_BYTES_MAX, KEY_BYTES_MAX } from '../../client/core/defaults.ts';
 import { BraidError } from '../../client/core/errors.ts';
 import type { Braid } from '../../client/kv/kv.ts';
@@ -58,15 +59,17 @@ export async function runImport(session: Session, job: ImportJob): Promise<ExitC
   };
   const source = await beforeStoring(session, openSource(session.io, job.file, connect));
   let rejectFile: RejectFile | undefined;
+  const lease = new BoundaryLease();
   try {
     rejectFile = job.rejects === undefined ? undefined : await RejectFile.open(job.rejects);
     const mapperOf = mappersOf(session, job, time.now());
     const checked = await beforeStoring(session, check(session, source, job, mapperOf));
     if (!job.isDryRun && checked.sample.totalBytes >= SPLIT_AHEAD_FROM_BYTES) {
-      await beforeStoring(session, splitAhead(session, checked));
+      await beforeStoring(session, splitAhead(session, checked, lease));
     }
     return await load(session, { job, checked, rejectFile, db, time });
   } finally {
+    await lease.release();
     await source.close();
     await rejectFile?.close();
   }
@@ -168,13 +171,18 @@ async function check(
 }
 
 /** The rows are stored even if this fails, for example because the client's role may not split regions. */
-async function splitAhead(session: Session, { sample }: CheckedFile): Promise<void> {
+async function splitAhead(session: Session, { sample }: CheckedFile, lease: BoundaryLease): Promise<void> {
   try {
     const admin = await session.admin();
     const limits = await regionLimitsOf(admin, session.limits());
     await splitRegions(
       admin,
-      { start: EMPTY_BYTES, bordersFor: (range) => sample.bordersFor(range, limits), reason: 'import of a large file' },
+      {
+        start: EMPTY_BYTES,
+        bordersFor: (range) => sample.bordersFor(range, limits),
+        reason: 'import of a large file',
+        lease,
+      },
       session.limits(),
     );
   } catch (error) {

@@ -1,8 +1,9 @@
 /** Splits regions before a bulk load, so that the load is spread from the start and no store has to find the boundaries. */
 import { compareBytes } from '../../base/bytes.ts';
-import { isBeforeEnd, type KeyRange } from '../../base/key-range.ts';
+import { type KeyRange, rangeContains } from '../../base/key-range.ts';
 import { MIB } from '../../base/units.ts';
 import type { AdminClient } from './admin.ts';
+import type { BoundaryLease } from './boundary-lease.ts';
 import { OperatorFailedError, PermissionDeniedError, RefusedError } from '../core/errors.ts';
 import type { CallOptions } from '../core/options.ts';
 
@@ -23,6 +24,8 @@ export interface SplitPlan {
   /** Returns the keys at which a region is split, in ascending order. Keys outside the region are ignored. */
   readonly bordersFor: (range: KeyRange) => readonly Uint8Array[];
   readonly reason: string;
+  /** Keeps the range of the regions that hold a boundary of the plan. The caller releases it after the load. */
+  readonly lease: BoundaryLease;
 }
 
 /** Returns how many splits were made. A region that cannot be split now is split later, by its size. */
@@ -30,10 +33,16 @@ export async function splitRegions(admin: AdminClient, plan: SplitPlan, limits: 
   let splits = 0;
   const { regions } = await admin.regions({ ...limits, start: plan.start });
   // PD would obey a request to split a pinned region or a Partition, but their boundaries are the administrator's choice.
-  for (const { id, range } of regions.filter(({ pinned, partition }) => !pinned && partition === undefined)) {
-    const inside = plan
-      .bordersFor(range)
-      .filter((key) => compareBytes(range.start, key) < 0 && isBeforeEnd(key, range.end));
+  const planned = regions
+    .filter(({ pinned, partition }) => !pinned && partition === undefined)
+    .map(({ id, range }) => ({ id, range, keys: plan.bordersFor(range).filter((key) => rangeContains(range, key)) }))
+    .filter(({ keys }) => keys.length > 0);
+  const [first, last] = [planned[0], planned.at(-1)];
+  if (first !== undefined && last !== undefined) {
+    await plan.lease.keep(admin, { start: first.range.start, end: last.range.end }, plan.reason, limits);
+  }
+  for (const { id, range, keys } of planned) {
+    const inside = keys.filter((key) => compareBytes(range.start, key) < 0);
     for (let end = inside.length; end > 0; end -= KEYS_MAX) {
       if (await split(admin, id, inside.slice(Math.max(0, end - KEYS_MAX), end), plan.reason, limits)) {
         splits++;

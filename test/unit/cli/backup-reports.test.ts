@@ -1,9 +1,11 @@
 /** What `backup` and `restore` report, and what they ask of the control plane: sizes, splits and documents. */
 import { describe, expect, test } from 'vitest';
 import { EMPTY_BYTES, fromUtf8, utf8 } from '../../../src/base/bytes.ts';
+import type { KeyRange } from '../../../src/base/key-range.ts';
 import { MIB } from '../../../src/base/units.ts';
 import { positionBehind } from '../../../src/changestream/position.ts';
 import type { AdminClient } from '../../../src/client/admin/admin.ts';
+import type { BoundaryLease } from '../../../src/client/admin/boundary-lease.ts';
 import { OperatorFailedError, PermissionDeniedError, RefusedError } from '../../../src/client/core/errors.ts';
 import { contentSingle } from '../../../src/cli/backup/content.ts';
 import { estimateBytes } from '../../../src/backup/create/estimate.ts';
@@ -11,6 +13,7 @@ import type { Manifest, RangeFile } from '../../../src/backup/format/manifest.ts
 import { KeyMapping } from '../../../src/backup/restore/key-mapping.ts';
 import { boundariesOf, splitAhead } from '../../../src/backup/restore/boundaries.ts';
 import { brokenOff } from '../../support/region-fake.ts';
+import { stub } from '../../support/stubs.ts';
 import { backupDirectory, ENTRIES, NEVER, RULE, World } from './backup-world.ts';
 
 const { fresh, backupOf } = backupDirectory();
@@ -166,7 +169,9 @@ describe('splitting ahead of a restore', () => {
       },
       ...more,
     } as unknown as AdminClient;
-    return { calls, split: (files: RangeFile[]) => splitAhead(admin, files, ALL_KEYS, { signal: NEVER }) };
+    const kept: KeyRange[] = [];
+    const lease = stub<BoundaryLease>({ keep: async (_: AdminClient, range: KeyRange) => void kept.push(range) });
+    return { calls, kept, split: (files: RangeFile[]) => splitAhead(admin, files, ALL_KEYS, lease, { signal: NEVER }) };
   }
 
   test('draws a boundary after a third of a region, and never inside a region of the backup', () => {
@@ -190,6 +195,15 @@ describe('splitting ahead of a restore', () => {
   test.each([{ pinned: true }, { partition: 'orders' }])('leaves a region whole that has %o', async (claim) => {
     const { split } = adminOf({ regions: async () => ({ regions: [{ id: 1, range: rangeOf('', ''), ...claim }] }) });
     expect(await split(filesOf(5, 10))).toBe(0);
+  });
+
+  test('keeps the regions of its boundaries, also if an earlier attempt has made them all', async () => {
+    const regions = [rangeOf('', 'k101'), rangeOf('k101', 'k102'), rangeOf('k102', 'x'), rangeOf('x', '')];
+    const { kept, split } = adminOf({
+      regions: async () => ({ regions: regions.map((range, id) => ({ id, range })) }),
+    });
+    expect([await split(filesOf(1, 10)), kept.length]).toEqual([0, 0]);
+    expect([await split(filesOf(3, 10)), kept]).toEqual([0, [rangeOf('k101', 'x')]]);
   });
 
   test('skips boundaries that exist', async () => {

@@ -16,6 +16,7 @@ import type { KeyRead } from '../invariants/txn/attempts.ts';
 import type { Ledger } from '../invariants/txn/ledger.ts';
 import { WorldError } from '../world-error.ts';
 import type { OnOutcome } from './tikv-client.ts';
+import { TooOldError } from '../../../src/client/core/errors.ts';
 
 type SdkTransaction = Parameters<Parameters<Braid['transaction']>[0]>[0];
 
@@ -24,14 +25,18 @@ const PAUSE_MS_MAX = 60;
 /** Timers of the SDK are rounded to whole milliseconds. */
 const DEADLINE_SLACK_MS = 1;
 
-/** TX13: the outcome of a transaction is unknown only if its deadline has passed. `run` must have no signal. */
+/**
+ * TX13: the outcome of a transaction is unknown only if its deadline has passed, or if its timestamps are older than the history, whose
+ * end also removes the record of the outcome. `run` must have no signal.
+ */
 export async function withKnownOutcome<T>(clock: Clock, timeoutMs: number, run: () => Promise<T>): Promise<T> {
   const calledMs = clock.monoMs();
   try {
     return await run();
   } catch (error) {
     const tookMs = clock.monoMs() - calledMs;
-    if (error instanceof AppError && error.outcome === 'unknown' && tookMs < timeoutMs - DEADLINE_SLACK_MS) {
+    const isUnknown = error instanceof AppError && error.outcome === 'unknown' && !(error.cause instanceof TooOldError);
+    if (isUnknown && tookMs < timeoutMs - DEADLINE_SLACK_MS) {
       const message = `a transaction has an unknown outcome after ${tookMs.toFixed(1)} of ${timeoutMs} ms`;
       throw new WorldError('TX13', `${message}: ${error.code}: ${error.message}`);
     }

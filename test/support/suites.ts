@@ -23,6 +23,8 @@ const LONG_ONLY = files(
   'property/lock-resolution',
   'sim/archive-health',
   'sim/client-outage',
+  'sim/affinity',
+  'unit/pd/affinity',
   'sim/coordination',
   'sim/costs-planted',
   'sim/crash-sweep',

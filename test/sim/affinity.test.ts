@@ -1,0 +1,182 @@
+/** Regions that transactions use together are merged and stay whole, in the whole stack on virtual time. */
+import { expect, test } from 'vitest';
+import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
+import { KIB } from '../../src/base/units.ts';
+import { createRng, type Rng } from '../../src/env/rng.ts';
+import { longTest } from '../support/depth.ts';
+import { numbered } from '../support/stubs.ts';
+import { CalmCluster } from './calm-cluster.ts';
+import type { FullConfig } from './full-case.ts';
+
+const KEYS = 100;
+const VALUE = 'v'.repeat(800);
+const SMALL_REGIONS = { regionMaxSizeBytes: 40 * KIB, regionSplitSizeBytes: 24 * KIB, splitCheckMs: 2_000 };
+
+const keyOf = (prefix: string, n: number): string => `${prefix}/${String(n).padStart(3, '0')}`;
+const anyIn = (prefix: string, rng: Rng): string => keyOf(prefix, rng.below(KEYS));
+const recordAndIndex = (rng: Rng): string[] => [anyIn('index', rng), anyIn('record', rng)];
+
+function run(script: (world: World) => Promise<void>, config: Partial<FullConfig> = {}): Promise<void> {
+  const placement = { affinitySizeMaxBytes: 1024 * KIB, mergeSourceSizeMaxBytes: 1, ...config.placement };
+  const raftstore = { ...SMALL_REGIONS, ...config.raftstore };
+  const all = { automaticMerge: true, ...config, placement, raftstore };
+  return CalmCluster.run(['~'], (calm) => script(new World(calm)), all, { limitMs: 5_000_000 });
+}
+
+class World {
+  readonly calm: CalmCluster;
+  readonly #rng = createRng(1);
+
+  constructor(calm: CalmCluster) {
+    this.calm = calm;
+  }
+
+  async fill(...prefixes: string[]): Promise<void> {
+    for (const prefix of prefixes) {
+      const puts = numbered(KEYS, (n) => ({ type: 'put' as const, key: keyOf(prefix, n), value: VALUE }));
+      await this.calm.db.writeMany(puts, { timeoutMs: 60_000 });
+    }
+    await this.calm.sleep(10_000);
+  }
+
+  /** Starts transactions at a steady rate. All of them must succeed. */
+  async transact(seconds: number, keysOf: (rng: Rng) => string[], perSecond = 10): Promise<void> {
+    const running: Promise<unknown>[] = [];
+    for (let n = 0; n < seconds * perSecond; n++) {
+      const keys = keysOf(this.#rng);
+      const done = this.calm.db.transaction(
+        async (tx) => (await tx.getMany(keys)).forEach((_, i) => tx.put(keys[i]!, VALUE)),
+        { timeoutMs: 20_000 },
+      );
+      running.push(done.catch(String));
+      await this.calm.sleep(1000 / perSecond);
+    }
+    expect((await Promise.all(running)).filter((failure) => failure !== undefined)).toEqual([]);
+  }
+
+  /** Returns the boundaries of the regions after `from`, up to `to`. */
+  async boundaries(from = 'index/000', to = 'record/099'): Promise<string[]> {
+    const { regions } = await this.calm.admin.regions();
+    return regions.map(({ range }) => fromUtf8(range.start)).filter((key) => key > from && key <= to);
+  }
+
+  async explanation(key = 'index/050'): Promise<string> {
+    const findings = await this.calm.admin.explain({ regionId: (await this.calm.region(key)).id });
+    const finding = findings.find(({ name }) => name === 'affinity');
+    return finding?.refusal === undefined
+      ? (finding?.detail ?? '')
+      : `${finding.refusal.message}; ${finding.refusal.hint}`;
+  }
+}
+
+test('records and their index become one region after a minute, and stay one through restarts', () =>
+  run(async (world) => {
+    const { calm } = world;
+    await world.fill('cold', 'index', 'record', 'unused');
+    const [before, cold] = [await world.boundaries(), await world.boundaries('cold/000', 'cold/060')];
+    expect(Math.min(before.length - 4, cold.length)).toBeGreaterThan(0);
+    await world.transact(40, recordAndIndex);
+    expect(await world.boundaries()).toEqual(before);
+    expect(await world.explanation()).toContain('are merged if that lasts for a minute');
+    await world.transact(50, recordAndIndex);
+    expect(await world.boundaries()).toEqual([]);
+    expect(await world.boundaries('cold/000', 'cold/060')).toEqual(cold);
+    expect(await world.explanation()).toMatch(/^transactions use .* together.* not split below 1.0 MiB/);
+
+    calm.cluster.crashPd('kill');
+    await calm.cluster.startPd();
+    await calm.until(async () => (await calm.region('index/050')).leader !== undefined);
+    const { id, peers, leader } = await calm.region('index/050');
+    await calm.carryOut(calm.admin.transferLeader(id, peers.find((peer) => peer.id !== leader?.id)!.storeId));
+    await calm.sleep(40_000);
+    expect(await world.boundaries()).toEqual([]);
+    expect(await world.explanation()).toContain('without them, that ends in');
+    expect((await calm.region('index/050')).hasAffinity).toBe(true);
+  }));
+
+longTest.each<[string, number, number, Partial<FullConfig>]>([
+  ['a short job', 45, 10, {}],
+  ['a job with few transactions', 100, 2, {}],
+  ['a limit of 0', 80, 10, { placement: { affinitySizeMaxBytes: 0 } }],
+  ['a paused merge checker', 80, 10, { automaticMerge: false }],
+])('nothing is merged for %s', (_, seconds, perSecond, config) =>
+  run(async (world) => {
+    await world.fill('index', 'record');
+    const before = await world.boundaries();
+    await world.transact(seconds, recordAndIndex, perSecond);
+    await world.calm.sleep(30_000);
+    expect(await world.boundaries()).toEqual(expect.arrayContaining(before));
+  }, config),
+);
+
+longTest('a run that is too large or has a pinned region says why it is not merged', () =>
+  run(async (world) => {
+    await world.fill('index', 'record', ...numbered(12, (i) => `m${i}`));
+    await world.transact(80, recordAndIndex);
+    expect(await world.explanation()).toMatch(/are not merged: they hold .*affinity-size-max.*common prefix/);
+    const inIndex = (rng: Rng): string[] => [anyIn('index', rng), anyIn('index', rng)];
+    const { id } = await world.calm.region('index/050');
+    await world.calm.admin.pinRegion(id, true);
+    const before = await world.boundaries('index/000', 'index/099');
+    await world.transact(90, inIndex);
+    expect(await world.explanation()).toMatch(/are not merged: .*pinned/);
+    expect(await world.boundaries('index/000', 'index/099')).toEqual(before);
+  }),
+);
+
+longTest('growth is announced, and then ends the affinity', () =>
+  run(async (world) => {
+    const { admin } = world.calm;
+    await world.fill('index', 'record');
+    await world.transact(90, recordAndIndex);
+    expect((await admin.status()).warnings).toBeUndefined();
+    await world.fill(...numbered(7, (i) => `m${i}`));
+    await world.calm.until(async () => (await admin.status()).warnings !== undefined);
+    expect(await admin.status()).toMatchObject({
+      problems: [],
+      warnings: [{ code: 'AffinityNearLimit', hint: expect.stringMatching(/affinity-size-max.*common prefix/) }],
+    });
+    expect(await world.boundaries()).toEqual([]);
+    await world.fill(...numbered(5, (i) => `n${i}`));
+    await world.transact(90, recordAndIndex);
+    expect((await world.boundaries()).length).toBeGreaterThan(20);
+  }),
+);
+
+const BY_LOAD = {
+  raftstore: { regionMaxSizeBytes: 96 * KIB * KIB, regionSplitSizeBytes: 64 * KIB * KIB, loadSplitQps: 30 },
+};
+
+test('a busy region is not cut where its transactions would cross', () =>
+  run(async (world) => {
+    await world.fill('index', 'record');
+    await world.transact(40, recordAndIndex);
+    expect(await world.boundaries()).toEqual([]);
+  }, BY_LOAD));
+
+longTest('a busy region is split between its tenants', () =>
+  run(async (world) => {
+    const tenants = ['t1', 't2', 't3', 't4', 't5'];
+    await world.fill(...tenants);
+    const inTenant = (rng: Rng): string[] => [rng.pick(tenants)].flatMap((one) => [anyIn(one, rng), anyIn(one, rng)]);
+    await world.transact(90, inTenant, 40);
+    const boundaries = await world.boundaries('t1', 't6');
+    expect(boundaries.map((key) => key.replace('/', ''))).toEqual(['t2', 't3', 't4', 't5']);
+  }, BY_LOAD),
+);
+
+longTest('a boundary inside a tenant moves to its edge', () =>
+  run(
+    async (world) => {
+      const { calm } = world;
+      const tenants = ['t1', 't2', 't3'];
+      await world.fill(...tenants);
+      await calm.carryOut(calm.admin.splitRegion((await calm.region('t1')).id, [utf8('t2/050')]));
+      const inTenant = (rng: Rng): string[] => [rng.pick(tenants)].flatMap((one) => [anyIn(one, rng), anyIn(one, rng)]);
+      await world.transact(120, inTenant, 40);
+      expect(await world.boundaries('t2/000', 't2/099')).toEqual([]);
+      expect((await world.boundaries('t1/099', 't3/000')).length).toBe(2);
+    },
+    { raftstore: { ...BY_LOAD.raftstore, loadSplitQps: 0 } },
+  ),
+);

@@ -1,0 +1,248 @@
+/** PD's decisions about affinities, with default settings and real sizes. */
+import { expect, test } from 'vitest';
+import { utf8 } from '../../../src/base/bytes.ts';
+import { GIB, MIB } from '../../../src/base/units.ts';
+import { createRng } from '../../../src/env/rng.ts';
+import { affinityWarnings } from '../../../src/pd/affinity/explain.ts';
+import { type PlacementConfig, withPlacementDefaults } from '../../../src/pd/defaults.ts';
+import { bySoak, longTest } from '../../support/depth.ts';
+import { numbered } from '../../support/stubs.ts';
+import { AffinityWorld, type Area, HOUR, type Load, MINUTE } from './affinity-world.ts';
+import { accepted } from './world.ts';
+
+const [INDEX, RECORDS, ARCHIVE]: [Area, Area, Area] = [
+  [100_000, 200_000],
+  [200_000, 300_000],
+  [500_000, 900_000],
+];
+const BOTH: Area = [INDEX[0], RECORDS[1]];
+const ORDERS: Load = { areas: [INDEX, RECORDS], keysPerSecond: 8_000 };
+const TENANTS = numbered(4, (i): Area => [500_000 + i * 100_000, 600_000 + i * 100_000]);
+const inTenants = (keysPerSecond: number): Load[] => TENANTS.map((area) => ({ areas: [area, area], keysPerSecond }));
+
+function loaded(config: Partial<PlacementConfig> = {}, seed?: number): AffinityWorld {
+  const world = new AffinityWorld(withPlacementDefaults(config), seed);
+  world.data.push(
+    { area: INDEX, bytes: 200 * MIB },
+    { area: RECORDS, bytes: 800 * MIB },
+    { area: ARCHIVE, bytes: 1.25 * GIB },
+  );
+  world.run(10 * MINUTE);
+  return world;
+}
+
+function merged(): AffinityWorld {
+  const world = loaded();
+  expect(world.regionsIn(BOTH)).toBeGreaterThan(12);
+  world.loads = [ORDERS];
+  world.run(5 * MINUTE);
+  expect(world.regionsIn(BOTH)).toBe(1);
+  return world;
+}
+
+const mergesIn = ({ changes }: AffinityWorld): number => changes.filter(({ type }) => type === 'merge').length;
+
+test('a region stays whole for an hour after its last transactions, also under a new leader of PD', () => {
+  const world = merged();
+  expect(world.regionsIn(ARCHIVE)).toBeGreaterThan(12);
+  world.loads = [];
+  world.restart();
+  world.run(58 * MINUTE);
+  expect(world.regionsIn(BOTH)).toBe(1);
+  world.run(3 * MINUTE);
+  expect(world.regionsIn(BOTH)).toBeGreaterThan(12);
+});
+
+test('a region shrinks to what its transactions still use', () => {
+  const world = merged();
+  world.loads = [{ areas: [INDEX, INDEX], keysPerSecond: 2_000 }];
+  world.run(70 * MINUTE);
+  expect([world.regionsIn(INDEX), world.regionsIn(RECORDS) > 8]).toEqual([1, true]);
+});
+
+test('a rare distant key neither prevents a merge nor extends it', () => {
+  const world = loaded();
+  world.loads = [ORDERS, { areas: [INDEX, [890_000, 900_000]], keysPerSecond: 80 }];
+  world.run(10 * MINUTE);
+  expect([world.regionsIn(BOTH), world.regionsIn(ARCHIVE) > 12]).toEqual([1, true]);
+});
+
+test.each<[string, number, Load[]]>([
+  ['a short job', 40_000, [ORDERS]],
+  ['a job with few transactions', HOUR, [{ ...ORDERS, keysPerSecond: 20 }]],
+  [
+    'transactions beside many gets',
+    10 * MINUTE,
+    [
+      { ...ORDERS, keysPerSecond: 400 },
+      { areas: [BOTH], keysPerSecond: 8_000 },
+    ],
+  ],
+])('nothing is merged for %s', (_, ms, loads) => {
+  const world = loaded();
+  world.loads = loads;
+  world.run(ms);
+  world.loads = [];
+  world.run(2 * MINUTE);
+  expect(mergesIn(world)).toBe(0);
+});
+
+test.each<[string, RegExp, (world: AffinityWorld) => void, (() => void)?]>([
+  [
+    'are too large',
+    /they hold 2\.\d GiB, which leaves no room below 2\.0 GiB/,
+    (world) => (world.data[0]!.bytes = 1.5 * GIB),
+  ],
+  [
+    'exceed a sixteenth of a disk',
+    /no room below 640\.0 MiB/,
+    (world) => (world.stats = { capacityBytes: 10 * GIB, availableBytes: 9 * GIB }),
+  ],
+  [
+    'would overload one store',
+    /would need about \d+ % of a core/,
+    (world) =>
+      (world.loads = [
+        { ...ORDERS, keysPerSecond: 20_000 },
+        { areas: [BOTH], keysPerSecond: 60_000 },
+      ]),
+  ],
+])('regions that %s are not merged, and PD says so', (_, reason, change) => {
+  const world = loaded();
+  world.loads = [ORDERS];
+  change(world);
+  world.run(10 * MINUTE);
+  expect(world.placement.affinities.held).toEqual([]);
+  expect(world.explanation(250_000)).toMatch(reason);
+});
+
+test('regions that would outgrow the limit within an hour are not merged', () => {
+  const world = loaded();
+  world.loads = [ORDERS];
+  let explanations = '';
+  world.run(10 * MINUTE, () => {
+    world.data[1]!.bytes += 10 * MIB;
+    explanations += world.explanation(250_000);
+  });
+  expect(mergesIn(world)).toBe(0);
+  expect(explanations).toMatch(/grow by 1\.\d GiB an hour/);
+});
+
+test('growth is announced, ends the affinity, and a higher limit restores it', () => {
+  const world = merged();
+  const warnings = (): string[] =>
+    affinityWarnings(world.placement.affinities, world.placement.cluster).map(({ code }) => code);
+  expect(warnings()).toEqual([]);
+  world.data[1]!.bytes = 1.5 * GIB;
+  world.run(MINUTE);
+  expect([warnings(), world.regionsIn(BOTH)]).toEqual([['AffinityNearLimit'], 1]);
+  world.data[1]!.bytes = 2 * GIB;
+  world.run(MINUTE);
+  expect([warnings(), world.regionsIn(BOTH) > 30]).toEqual([[], true]);
+  world.placement.cluster.setSettings(new Map([['affinity-size-max', 4 * GIB]]));
+  world.run(10 * MINUTE);
+  expect(world.regionsIn(BOTH)).toBe(1);
+});
+
+test('a store that gets saturate lets the region split, and it stays split for an hour', () => {
+  const world = merged();
+  world.loads = [ORDERS, { areas: [BOTH], keysPerSecond: 20_000 }];
+  world.run(5 * MINUTE);
+  expect(world.regionsIn(BOTH)).toBe(1);
+  world.loads = [ORDERS, { areas: [BOTH], keysPerSecond: 50_000 }];
+  world.run(2 * MINUTE);
+  world.loads = [ORDERS];
+  world.run(55 * MINUTE);
+  expect(world.regionsIn(BOTH)).toBeGreaterThan(8);
+  expect(world.explanation(250_000)).toContain('had saturated its store');
+  world.run(10 * MINUTE);
+  expect(world.regionsIn(BOTH)).toBe(1);
+});
+
+test('a store that the transactions themselves saturate keeps the region', () => {
+  const world = merged();
+  world.loads = [{ ...ORDERS, keysPerSecond: 50_000 }];
+  world.run(10 * MINUTE);
+  expect(world.regionsIn(BOTH)).toBe(1);
+});
+
+test('each tenant gets a region of its own', () => {
+  const world = loaded();
+  world.loads = inTenants(2_000);
+  world.run(10 * MINUTE);
+  expect([
+    TENANTS.map(([from, to]) => world.regionsIn([from + 2_000, to - 2_000])),
+    world.regionsIn([502_000, 900_000]),
+  ]).toEqual([[1, 1, 1, 1], 4]);
+});
+
+test('a requested split lasts for split-merge-interval', () => {
+  const world = merged();
+  const { id } = world.placement.cluster.tree.find(utf8('2'))!.region;
+  accepted(world.placement.splitRegion(id, [utf8('2')]));
+  world.placement.coordinator.noteSplit([id], 'admin');
+  world.run(4 * MINUTE);
+  expect(world.regionsIn(BOTH)).toBe(2);
+  world.run(2 * MINUTE);
+  expect(world.regionsIn(BOTH)).toBe(1);
+});
+
+const STORE_LIMIT = {
+  splitSettings: { regionInitialSizeBytes: 0, regionMaxSizeBytes: 256 * MIB, regionMaxKeys: 960_000 },
+};
+
+test.each<[Partial<PlacementConfig>, AffinityWorld['stats'], number]>([
+  [{}, {}, 2 * GIB],
+  [{ affinitySizeMaxBytes: 0 }, {}, 0],
+  [{ regionMaxSizeBytes: 96 * MIB }, {}, 96 * MIB],
+  [{}, STORE_LIMIT, 256 * MIB],
+  [{ affinitySizeMaxBytes: 2 * GIB }, STORE_LIMIT, 2 * GIB],
+  [{ regionMaxSizeBytes: 256 * MIB, affinitySizeMaxBytes: GIB }, STORE_LIMIT, GIB],
+  [{ affinitySizeMaxBytes: 100 * GIB }, {}, 6.25 * GIB],
+])('with %j and stores of %j, the limit is %d', (config, stats, limit) => {
+  const world = new AffinityWorld(withPlacementDefaults(config));
+  world.beat(2, stats);
+  expect(world.placement.affinities.limitBytes).toBe(limit);
+});
+
+const PATTERNS: readonly Load[][] = [
+  [],
+  [ORDERS],
+  [ORDERS, ...inTenants(500)],
+  [{ areas: [ARCHIVE, ARCHIVE], keysPerSecond: 4_000 }],
+  [{ areas: [RECORDS, ARCHIVE], keysPerSecond: 4_000 }],
+  [ORDERS, { areas: [BOTH], keysPerSecond: 60_000 }],
+  inTenants(2_000),
+];
+
+longTest.each(numbered(bySoak(1, 4), (i) => i + 1))(
+  'no boundary is merged and split again within an hour, in days of waves, growth and changing patterns (seed %i)',
+  (seed) => {
+    const [world, rng, days] = [loaded({}, seed), createRng(seed), bySoak(2, 7)];
+    for (let hours = 0; hours < 24 * days; hours += 3) {
+      const pattern = PATTERNS[(seed + hours / 3 + Math.floor(hours / 21)) % PATTERNS.length]!;
+      const periodMs = rng.pick([4, 20, 50]) * MINUTE;
+      world.run(3 * HOUR, () => {
+        const wave = Math.max(0, 0.6 + 0.7 * Math.cos((2 * Math.PI * world.time.nowMs) / periodMs));
+        world.loads = wave === 0 ? [] : pattern.map((load) => ({ ...load, keysPerSecond: wave * load.keysPerSecond }));
+        // The records pass the limit after two thirds of the time.
+        world.data[1]!.bytes += (1.5 * GIB) / (days * 24 * 180);
+      });
+      if (rng.chance(0.3)) {
+        world.restart();
+      }
+    }
+    const merges = world.changes.filter(({ type }) => type === 'merge');
+    // A store does not split at exactly the old key, so any nearby one counts.
+    const undone = merges.filter((merge) =>
+      world.changes.some(
+        ({ type, place, atMs }) =>
+          type === 'split' && atMs > merge.atMs && atMs < merge.atMs + HOUR && Math.abs(place - merge.place) < 5_000,
+      ),
+    );
+    expect(undone.map(({ place, atMs }) => `${place} after ${Math.round(atMs / MINUTE)} min`)).toEqual([]);
+    expect(merges.length).toBeGreaterThan(50);
+    expect(world.regionsIn(BOTH)).toBeGreaterThan(30);
+  },
+  600_000,
+);

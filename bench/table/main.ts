@@ -38,6 +38,7 @@ import { ycsbPart, ycsbSets } from './ycsb.ts';
 import { freshPart, mixedPart } from './mixed.ts';
 import { scaleOutPart } from './scale-out.ts';
 import { smallSets, writtenPart } from './written.ts';
+import { tenantsPart } from './tenants.ts';
 
 const PARTS: Readonly<Record<string, Part>> = {
   load: loadPart,
@@ -47,6 +48,7 @@ const PARTS: Readonly<Record<string, Part>> = {
   steady: steadyPart,
   'one-region': oneRegionPart,
   affinity: affinityPart,
+  tenants: tenantsPart,
   production: productionPart,
   peers: peersPart,
   cache: cachePart,
@@ -134,7 +136,10 @@ export function define(command: Command): void {
       .argParser((setting: string, earlier: readonly string[]) => [...earlier, setting]),
     new Option('--profiles <directory>', 'save a CPU profile of each braid process, which slows it down a little'),
     new Option('--program <file>', 'the dist/cli/main.js of another build, except in "braid dev"'),
-    new Option('--baseline <file>', 'the dist/cli/main.js that the parts "restart" and "production" compare with'),
+    new Option(
+      '--baseline <file>',
+      'the dist/cli/main.js that the parts "restart", "production" and "tenants" compare with',
+    ),
     new Option('--store-cpu <percent>', 'of a core for each store in the part "scale-out"')
       .default(20)
       .argParser(count(1, 1_000)),

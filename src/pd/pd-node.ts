@@ -200,7 +200,7 @@ export class PdNode implements LeaderContext {
       this.#periodic.add(() => placement.cluster.config[setting], tag, run);
     const followClocks = (): void => this.processes.follow();
     this.#periodic.add(() => CLOCKS_MS, 'pd-clocks', followClocks);
-    const advanceTimestamps = (): void => this.timestamps.tick();
+    const advanceTimestamps = (): void => void this.timestamps.tick();
     this.#periodic.add(() => this.#config.allocation.tsoUpdateMs, 'pd-tso', advanceTimestamps);
     every('pushIntervalMs', 'pd-push', () => {
       placement.tickOperators();

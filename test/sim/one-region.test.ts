@@ -146,6 +146,74 @@ test('a value that expires before the commit is a conflict, and its renewal is n
     expect([await db.get('a'), await regions()]).toEqual([7, 'plain,plain']);
   }));
 
+describe('a lease that is written between two reads', () => {
+  type Step = (tx: Tx) => Promise<unknown>;
+  const get: Step = (tx) => tx.get('c');
+  const has: Step = (tx) => tx.has('c');
+  const near: Step = (tx) => tx.has('job');
+  const far: Step = (tx) => tx.has('y');
+  const nothing: Step = () => Promise.resolve();
+  const update: Step = (tx) => tx.update('c', () => 7);
+  const RENEWAL = { value: 7, ttlMs: 9000 };
+
+  test.each<[string, number, Step, Step, { value: number; ttlMs?: number }]>([
+    ['a renewal', 1, get, near, RENEWAL],
+    ['a renewal after has', 1, has, near, RENEWAL],
+    ['a renewal between has and the commit', 1, has, nothing, RENEWAL],
+    ['a renewal before a read of another region', 1, get, far, RENEWAL],
+    ['another value', 2, get, near, { value: 8, ttlMs: 9000 }],
+    ['another value before a read of another region', 2, get, far, { value: 8, ttlMs: 9000 }],
+    ['a renewal after details', 2, (tx) => tx.get('c', { details: true }), near, RENEWAL],
+    ['a renewal after an update', 2, update, near, RENEWAL],
+    ['a renewal after an update, before a read of another region', 2, update, far, RENEWAL],
+  ])('%s: %d runs', (_, expected, first, second, { value, ...options }) =>
+    scenario(async ({ calm, db, other }) => {
+      await other.put('c', 7, { ttlMs: 1000 });
+      let runs = 0;
+      const body = async (tx: Tx) => {
+        await first(tx);
+        if (++runs === 1) {
+          await other.put('c', value, options);
+          // The value that was read expires meanwhile.
+          await calm.sleep(3000);
+        }
+        await second(tx);
+        tx.put('job', 1);
+      };
+      await db.transaction(body, { timeoutMs: 5000 });
+      expect([runs, await db.get('job'), (await db.ttl('c'))! > 4000]).toEqual([expected, 1, true]);
+    }),
+  );
+
+  test('shows its new details afterwards, and leaves the region plain', () =>
+    scenario(async ({ db, other, regions }) => {
+      await other.put('c', 7, { ttlMs: 9000 });
+      let runs = 0;
+      const details = await db.transaction(async (tx) => {
+        runs++;
+        await tx.getMany(['a', 'c']);
+        await other.put('c', 7, { ttlMs: 60_000 });
+        await other.put('b', 2);
+        expect(await tx.getMany(['b', 'a'])).toEqual([2, 1]);
+        return tx.get('c', { details: true });
+      });
+      expect([runs, details, await regions()]).toEqual([1, await other.get('c', { details: true }), 'plain,plain']);
+    }));
+
+  test('counts with its new expiry, also if that is earlier', () =>
+    scenario(async ({ calm, db, other }) => {
+      await other.put('c', 7, { ttlMs: 60_000 });
+      const body = async (tx: Tx) => {
+        await get(tx);
+        await other.put('c', 7, { ttlMs: 100 });
+        await far(tx);
+        await calm.sleep(150);
+        tx.put('job', 1);
+      };
+      await expect(db.transaction(body, { attemptsMax: 1 })).rejects.toThrow('a value that it had read expired');
+    }));
+});
+
 describe('every attempt sees one state', () => {
   /** Reads a and then b. Another client changes some keys in between, during the first run only. */
   const readBoth = async ({ db, other }: Setup, changed: string[], writes: boolean, options = {}) => {
@@ -185,6 +253,42 @@ describe('every attempt sees one state', () => {
       expect(setup.sent()).toEqual(['read', 'read', 'read', 'commit']);
       await expect(readBoth(setup, ['a', 'b'], true, { attemptsMax: 1 })).rejects.toMatchObject({ code: 'Conflict' });
       expect(await setup.regions()).toBe('plain,plain');
+    }));
+
+  test('an absent key does not count as old, because it may have just been deleted', () =>
+    scenario(async ({ db, other }) => {
+      let runs = 0;
+      const state = await db.transaction(async (tx) => {
+        const a = await tx.get('a');
+        if (++runs === 1) {
+          await other.writeMany(
+            ['a', 'b'].map((key) => ({ type: 'delete', key })),
+            { atomic: true },
+          );
+        }
+        return [a, await tx.get('b')];
+      });
+      expect(state).toEqual([undefined, undefined]);
+    }));
+
+  test('a key that was read ahead is read again when the attempt moves to a later state', () =>
+    scenario(async ({ db, other }) => {
+      let runs = 0;
+      const state = await db.transaction(async (tx) => {
+        await tx.get('a');
+        if (++runs === 1) {
+          // This run is interrupted, so the next one reads b together with a.
+          await tx.get('b');
+          await other.put('a', 2);
+          await tx.get('absent');
+        }
+        await other.writeMany(
+          ['b', 'c'].map((key) => ({ type: 'put', key, value: 2 })),
+          { atomic: true },
+        );
+        return [await tx.get('c'), await tx.get('b')];
+      });
+      expect([runs, state]).toEqual([2, [2, 2]]);
     }));
 
   test('a value from a merged neighbor does not count as old by its revision', () =>
@@ -305,6 +409,24 @@ longTest('a watch gets the commit timestamp, and the region is plain again after
   ),
 );
 
+test('a watch that begins between the admission of a commit and its log entry gets the commit timestamp', () =>
+  scenario(async ({ calm, db, other, sent }) => {
+    await db.transaction((tx) => tx.get('a'));
+    // The leader appends the beginning of the watch and then the commit, but can apply neither without its followers.
+    const reconnect = calm.cutOff(calm.machineOf((await calm.region('a')).leader));
+    const watch = other.watch(range('a', 'c'));
+    await calm.sleep(100);
+    const call = db.transaction((tx) => ['a', 'b'].forEach((key) => tx.put(key, 2)));
+    await calm.sleep(100);
+    reconnect();
+    await Promise.all([call, watch.ready]);
+    expect(reasonIn(sent())).toBe('prewrite: watched');
+    const events = watch[Symbol.asyncIterator]();
+    const [first, second] = [(await events.next()).value!, (await events.next()).value!];
+    expect([typeof first.commitTs, second.commitTs]).toEqual(['bigint', first.commitTs]);
+    watch.close();
+  }));
+
 test('a transaction takes timestamps while a store is too old', () =>
   scenario(async ({ db, sent }) => {
     const level = vi.spyOn(ClusterView.prototype, 'featureLevel', 'get').mockReturnValue(11);
@@ -359,6 +481,25 @@ describe('a commit whose answer is lost', () => {
         expect(await other.getMany(['a', 'b'])).toEqual([-1, 3]);
       }),
   );
+
+  test('does not count as committed after a crash if its check has failed', () =>
+    scenario(async (setup) => {
+      const { calm, db, other, holdCommit } = setup;
+      const holding = holdCommit();
+      const call = db.transaction(transfer, { timeoutMs: 60_000 });
+      const held = await holding;
+      await other.put('a', 10);
+      held.deliver();
+      // A failed check changes nothing that could be awaited.
+      await calm.sleep(200);
+      const block = (from: string, to: string) => [from, to].includes('client-2');
+      calm.cluster.network.blocks.add(block);
+      held.breakStream();
+      await crashAll(setup);
+      calm.cluster.network.blocks.delete(block);
+      await call;
+      expect(await other.getMany(['a', 'b'])).toEqual([9, 2]);
+    }));
 
   longTest('is found for ten minutes, and then only the last record of its region stays', () =>
     scenario(

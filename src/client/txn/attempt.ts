@@ -145,7 +145,9 @@ export class Attempt implements Source {
     const seen = [...this.readSet.keys.entries()];
     const keys = seen.map(([key]) => key);
     const found = await reads.get(keys, this.#limits);
-    return seen.every(([, revision], i) => revision === revisionOf(found[i]));
+    return seen.every(
+      ([key, revision], i) => revision === revisionOf(found[i]) || this.readSet.acceptRenewal(key, found[i]),
+    );
   }
 
   /** Whether the function has read, or the commit has taken the start timestamp. */
@@ -238,6 +240,9 @@ export class Attempt implements Source {
   /** A transaction cannot write an expiry time, so a value keeps its remaining time to live. Only its store knows that time. */
   async #readWithTtl(key: Uint8Array): Promise<Pick<Mutation, 'value' | 'ttlMs'> | undefined> {
     const [found] = await this.#readKeys([key], true, (reads) => reads.get([key], this.#limits));
+    if (found?.expireAtMs !== undefined) {
+      this.readSet.noteTtlUsed(key);
+    }
     const leftMs =
       found?.expireAtMs === undefined ? Infinity : await this.#asRead(remainingTtl(this.#core, key, this.#limits));
     return found && { value: found.value, ttlMs: leftMs === Infinity ? 0 : Math.max(1, Math.floor(leftMs ?? 0)) };

@@ -234,9 +234,13 @@ export class OneRegion {
     const ahead = this.#keysAhead.filter((key) => cached?.contains(key) === true && !this.#asked.has(toLatin1(key)));
     const withValues = [...missing.filter((one) => one.hasValue), ...ahead.map((key) => ({ key, hasValue: true }))];
     const wanted = [...withValues, ...missing.filter((one) => !one.hasValue)];
+    // Only its value shows whether a key with a TTL was changed or merely renewed.
+    const mayRenew = this.#readSet.expiring().length > 0;
+    const isCompared = ({ hasValue, entry }: Seen): boolean => mayRenew && hasValue && entry?.expireAtMs !== undefined;
     const earlier = this.#earlier();
-    const keys = [...wanted, ...earlier].map(({ key }) => key);
-    const keysWithoutValues = keys.splice(withValues.length);
+    const [compared, checked] = [earlier.filter(isCompared), earlier.filter((seen) => !isCompared(seen))];
+    const keys = [...compared, ...wanted, ...checked].map(({ key }) => key);
+    const keysWithoutValues = keys.splice(compared.length + withValues.length);
     const args = { span: ahead.reduce(widened, this.#span) as Span, keys, keysWithoutValues };
     const [reply, region] = await core.run(READ_IN_REGION, args, this.#limits, (...answer) => answer);
     core.txnHints.supportsOneRegion ||= reply.obstacle !== 'old-store';
@@ -247,13 +251,13 @@ export class OneRegion {
     if (reply.obstacle !== '') {
       return this.#leaveFor(reply.obstacle);
     }
-    const found = reply.found.map(({ entry }) => entry && storedEntryOf(entry));
+    const present = reply.found.map(({ entry }) => entry && storedEntryOf(entry));
+    const found = present.splice(compared.length, wanted.length);
     const revision = BigInt(reply.revision);
-    const present = found.splice(wanted.length);
     const moment = this.#moment;
     // A value that is not newer than the earlier reads belongs to their state, whatever has happened to their keys since.
     if (moment?.region !== region || !found.every((entry) => (entry?.revision ?? Infinity) <= moment.revision)) {
-      this.#advance(earlier, present);
+      this.#advance([...compared, ...checked], present);
       this.#moment = { region, revision };
     }
     region.revision = laterTs(region.revision, revision);
@@ -268,12 +272,18 @@ export class OneRegion {
 
   /** Moves to a later state, in which the keys that were read ahead may have other values. */
   #advance(earlier: readonly Seen[], present: Found): void {
-    this.changedKey ??= earlier.find(({ entry }, i) => revisionOf(entry) !== revisionOf(present[i]))?.key;
+    const isSame = ({ entry }: Seen, i: number): boolean => revisionOf(entry) === revisionOf(present[i]);
+    this.changedKey ??= earlier.find(
+      (seen, i) => !isSame(seen, i) && !this.#readSet.acceptRenewal(seen.key, present[i]),
+    )?.key;
     if (this.changedKey !== undefined) {
       throw new TooEarlyError();
     }
     this.#seen.clear();
-    earlier.forEach((seen) => this.#seen.set(toLatin1(seen.key), seen));
+    // The function may still ask for the details of a renewed key, and they must fit the later state.
+    earlier.forEach((seen, i) =>
+      this.#seen.set(toLatin1(seen.key), isSame(seen, i) ? seen : { ...seen, entry: present[i] }),
+    );
   }
 
   #add(wanted: readonly Wanted[], found: Found): void {

@@ -1,5 +1,5 @@
 /** What one attempt has read. Its commit must find all of that unchanged. */
-import { copyBytes, keyAfter } from '../../base/bytes.ts';
+import { copyBytes, equalBytes, keyAfter } from '../../base/bytes.ts';
 import { KeyMap } from '../../base/key-map.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { KIB } from '../../base/units.ts';
@@ -38,6 +38,8 @@ export class ReadSet {
   readonly #scans: ScanProgress[] = [];
   #expiring: KeyMap<ExpiringRead> | undefined;
   #isComparable = true;
+  /** The keys whose remaining time to live the attempt may write back. */
+  #ttlsUsed: KeyMap<true> | undefined;
 
   addKey(key: Uint8Array, found: StoredEntry | undefined, hasValue: boolean): void {
     this.keys.set(key, revisionOf(found));
@@ -72,6 +74,26 @@ export class ReadSet {
   /** The function has seen revisions or expiry times, which a renewal changes. */
   noteDetails(): void {
     this.#isComparable = false;
+  }
+
+  /** An update keeps the time to live of its key, and would undo a renewal that it has missed. */
+  noteTtlUsed(key: Uint8Array): void {
+    (this.#ttlsUsed ??= new KeyMap()).set(key, true);
+  }
+
+  /**
+   * Returns whether a newer entry of a key only renews its time to live, so that the function cannot tell it from the one that it has
+   * read. The new entry then counts as the one that was read.
+   */
+  acceptRenewal(key: Uint8Array, found: StoredEntry | undefined): boolean {
+    const read = this.#isComparable && this.#ttlsUsed?.has(key) !== true ? this.#expiring?.get(key) : undefined;
+    if (read === undefined || found?.expireAtMs === undefined || !equalBytes(read.value ?? found.value, found.value)) {
+      return false;
+    }
+    this.keys.set(read.key, revisionOf(found));
+    this.#expiring?.set(read.key, { ...read, expireAtMs: found.expireAtMs });
+    this.firstExpiryMs = Math.min(...this.expiring().map(({ expireAtMs }) => expireAtMs));
+    return true;
   }
 
   /** Returns what each scan has shown: its range up to the last key that it handed out, or all of it if it ended. */

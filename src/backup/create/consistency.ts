@@ -7,11 +7,13 @@
  *              │ otherwise                                             │ otherwise
  *              └───────► discard the files, and copy as of one timestamp ◄┘
  */
+import { EMPTY_BYTES } from '../../base/bytes.ts';
+import type { KeyRange } from '../../base/key-range.ts';
+import { RECENT_USE_MS } from '../../meta/txn.ts';
 import { BackupError } from '../errors.ts';
 import type { BackupOrigin, RangeFile } from '../format/manifest.ts';
 import { type CopyJob, copyMissingRanges } from './copy.ts';
 import { openSnapshotReader, withRevisionMax } from './snapshot-reader.ts';
-import { RECENT_USE_MS } from '../../meta/txn.ts';
 
 export interface ConsistencyJob extends CopyJob {
   /** The origin of a backup that begins with this run. The output has an older one while it resumes an earlier run. */
@@ -28,6 +30,7 @@ export async function copyConsistently(job: ConsistencyJob): Promise<readonly Ra
     // The cluster does not support transactions.
     return copyMissingRanges(job, cluster.data);
   }
+  const isAnyVersioned = transactionCheck();
   if (job.isSnapshotRequested || output.origin.consistentAt !== undefined || (await isAnyVersioned(job))) {
     if (output.earlierFiles.length > 0) {
       await restart(job, 'all of its keys must be read as of one timestamp');
@@ -57,20 +60,41 @@ async function copySnapshot(job: ConsistencyJob): Promise<readonly RangeFile[]> 
   }
 }
 
-/** A transaction within one region leaves it plain, so the stores look for those that have committed since the backup began. */
-async function isAnyVersioned({ cluster, output, newOrigin, retryBudget }: ConsistencyJob): Promise<boolean> {
-  const ageMs = (): number => Math.max(0, Math.ceil(cluster.admin.clock.wallMs() - output.origin.startedAtMs));
-  for (const range of newOrigin.ranges) {
-    if (await retryBudget.retrying(() => cluster.data.isVersioned(range, RECENT_USE_MS + ageMs()))) {
-      return true;
+/**
+ * Returns a function that says whether transactions use the keys. Call it before and after the copy.
+ *
+ * A transaction within one region leaves it plain, so the stores look for those that have committed since the backup began. Their
+ * record stays under the start key that the region had, and a split can leave that key outside of all regions of a range. So all
+ * keys before a range count too, unless its first region is known to be the same as before the copy.
+ */
+function transactionCheck(): (job: ConsistencyJob) => Promise<boolean> {
+  /** The epoch version that the first region of each range had at the previous call. Every split and merge raises it. */
+  const versions = new Map<KeyRange, number | undefined>();
+  return async ({ cluster, output, newOrigin, retryBudget }) => {
+    const ageMs = (): number => Math.max(0, Math.ceil(cluster.admin.clock.wallMs() - output.origin.startedAtMs));
+    const isUsed = (range: KeyRange): Promise<boolean> =>
+      retryBudget.retrying(() => cluster.data.isVersioned(range, RECENT_USE_MS + ageMs()));
+    const mayHaveSplit = (range: KeyRange): boolean => {
+      // The store has just confirmed the cached region, whereas PD may not have heard of a split yet.
+      const version = cluster.admin.core.router.cache.locate(range.start)?.region.epoch.version;
+      const hasCopied = versions.has(range) || output.earlierFiles.length > 0;
+      const isSame = version !== undefined && version === versions.get(range);
+      versions.set(range, version);
+      return hasCopied && !isSame;
+    };
+    for (const range of newOrigin.ranges) {
+      const before = { start: EMPTY_BYTES, end: range.start };
+      if ((await isUsed(range)) || (range.start.length > 0 && mayHaveSplit(range) && (await isUsed(before)))) {
+        return true;
+      }
     }
-  }
-  return false;
+    return false;
+  };
 }
 
 /**
  * Whether a region may have had a transaction since the backup began, and have stopped versioning again. It can stop only after the
- * safe point has passed the start of the backup, so ask this after {@link isAnyVersioned}.
+ * safe point has passed the start of the backup, so ask this after {@link transactionCheck}.
  */
 async function mayHaveBeenVersioned({ cluster, output, retryBudget }: ConsistencyJob): Promise<boolean> {
   return (await retryBudget.retrying(() => cluster.data.safePoint())) > (output.origin.startedTs ?? 0n);

@@ -40,3 +40,29 @@ test.each<[string, number, number, Step[]]>([
   expect(metrics.text()).toContain(`\nbraid_txn_commits_total ${commits}\n`);
   expect(metrics.text()).toContain(`\nbraid_txn_conflicts_total ${conflicts}\n`);
 });
+
+test('each commit counts once under its path and its reason', () => {
+  const metrics = new Metrics();
+  const transactions = new TransactionMetrics(metrics);
+  [false, false, false, true].forEach((isVersioned) => transactions.countOneRegion(isVersioned));
+  transactions.countConflict();
+  transactions.count(...lock('a', COMMITTED));
+  transactions.count(...lock('a', COMMITTED), { reason: 'watched' });
+  transactions.count(...lock('a', COMMITTED), { reason: 'watched' });
+  transactions.count(...lock('a', CHANGED), { reason: 'size' });
+  // Only the prewrite carries the reason.
+  transactions.count(...lock('a'), { reason: 'regions' });
+  transactions.count(...lock('b'), { reason: 'regions' });
+  [finish('a'), finish('b')].forEach((step) => transactions.count(...step));
+  transactions.count(...lock('a'), { reason: 'range' });
+  transactions.count(rollback(5n, 'a'), DONE);
+  const lines = metrics.text().split('\n');
+  expect(lines.filter((line) => line.startsWith('braid_txn_paths_total') && !line.endsWith(' 0'))).toEqual([
+    'braid_txn_paths_total{path="one-region",reason="plain"} 3',
+    'braid_txn_paths_total{path="one-region",reason="versioned"} 1',
+    'braid_txn_paths_total{path="timestamps",reason="client"} 1',
+    'braid_txn_paths_total{path="timestamps",reason="regions"} 1',
+    'braid_txn_paths_total{path="timestamps",reason="watched"} 2',
+  ]);
+  expect(lines).toEqual(expect.arrayContaining(['braid_txn_commits_total 8', 'braid_txn_conflicts_total 2']));
+});

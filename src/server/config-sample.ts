@@ -55,6 +55,9 @@ export const BUDGET_SHARES: Readonly<Record<string, string>> = {
   'raftstore.max-inflight': '1/32',
 };
 
+/** Setting one of these, even to its default, changes the limit of affinities. */
+const CHANGE_EACH_OTHER: ReadonlySet<string> = new Set(['placement.region-max-size', 'placement.affinity-size-max']);
+
 /** Every key of a role with its meaning, default and environment variable. Loading it changes nothing. */
 export function configSample(role: Role): string {
   const out: string[] = [];
@@ -74,7 +77,7 @@ export function configSample(role: Role): string {
     }
     out.push(
       `# Environment: ${settingVariable(setting)}`,
-      `${share === undefined ? '' : '# '}${setting.key} = ${formatSetting(setting, setting.initial)}`,
+      `${share === undefined && !CHANGE_EACH_OTHER.has(settingName(setting)) ? '' : '# '}${setting.key} = ${formatSetting(setting, setting.initial)}`,
     );
   }
   return `${out.join('\n')}\n`;

@@ -233,9 +233,9 @@ describe('every command of ctl that changes something', () => {
   const ctl = program.commands.find((command) => command.name() === 'ctl') as Command;
   /** Change nothing, or only a file of the user. A command that is in neither list has to take a reason. */
   const READS =
-    /^(status|check|completion|diff|get|describe|export|heat|events|maintenance log|maintenance status|txn (locks|waiters|safe-points)|context .*|explain .*|.* (list|show|get|locate|siblings|top|holes|callers|history))$/;
+    /^(status|check|completion|diff|get|describe|export|heat|events|region kept|maintenance log|maintenance status|txn (locks|waiters|safe-points)|context .*|explain .*|.* (list|show|get|locate|siblings|top|holes|callers|history))$/;
   /** What they change has no version, or the document says which one it was made for. */
-  const UNVERSIONED = ['apply', 'move', 'operator cancel', 'txn release', 'user add'];
+  const UNVERSIONED = ['apply', 'move', 'operator cancel', 'region keep', 'region release', 'txn release', 'user add'];
   const changing = leaves(ctl, '').filter(([path]) => !READS.test(path));
 
   test('is found', () => {

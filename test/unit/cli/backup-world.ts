@@ -14,6 +14,7 @@ import type { Connector } from '../../../src/cli/session.ts';
 import { InstantClock } from '../../support/instant-clock.ts';
 import { RegionFake } from '../../support/region-fake.ts';
 import { type RunOptions, type RunOutcome, runWith } from './harness.ts';
+import { createRng } from '../../../src/env/rng.ts';
 
 export const ENTRIES: Readonly<Record<string, string>> = { a: '1', b: '2', 'user:ada': 'Ada', 'user:bob': 'Bob' };
 
@@ -53,6 +54,9 @@ export class World {
     const admin = {
       clusterId,
       clock: realClock(),
+      core: { env: { clock: realClock(), rng: createRng(1) } },
+      keepRange: () => Promise.resolve(),
+      releaseRange: () => Promise.resolve(),
       withActor: () => admin,
       auditRestore: () => Promise.resolve(),
       status: () =>

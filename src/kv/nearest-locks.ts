@@ -10,6 +10,8 @@ import { mayCommitBy } from './txn/plain-reads.ts';
 export interface LockJudge {
   /** Returns the refusal of a read that has met a lock of this transaction, unless the lock is recent enough. */
   staleLockError(region: RegionId, startTs: bigint, maxStaleMs: number): RegionError | undefined;
+  /** Returns how old the data of the replica may be now. */
+  dataAgeMs(region: RegionId): number;
 }
 
 /** @throws NotNowError if one of the keys has a lock whose transaction may have been acknowledged before the bound */

@@ -30,6 +30,7 @@ import { hasLock, PlainReads } from './txn/plain-reads.ts';
 import type { TxnStore } from './txn/txn-backend.ts';
 import { regionId } from '../base/ids.ts';
 import { type LockJudge, requireRecentLocks } from './nearest-locks.ts';
+import type { RegionId } from '../base/ids.ts';
 
 /** The part of the store that reads and writes need. */
 export interface KvBackend
@@ -68,7 +69,7 @@ export interface PageRequest {
   readonly maxBytes: number;
   readonly isCacheable: boolean;
   readonly snapshot: EngineSnapshot;
-  /** The time at which the snapshot was taken. */
+  /** The result of {@link timeOfRead} when the snapshot was taken. */
   readonly time: ReadTime;
   /** The bound of a read at the nearest replica. Such a read waits for no lock, and hides expired values without removing them. */
   readonly maxStaleMs?: number | undefined;
@@ -91,6 +92,16 @@ const EXPIRED_PAGE_KEYS = 1024;
 
 type Stored = readonly (Uint8Array | undefined)[];
 export type Values = readonly (DataValue | undefined)[];
+
+/** Returns the time that judges what the engine shows in this turn. */
+export const timeOfRead = (
+  { cluster, backend }: Pick<RegionAccessOptions, 'cluster' | 'backend'>,
+  region: RegionId,
+  maxStaleMs: number | undefined,
+): ReadTime =>
+  maxStaleMs === undefined
+    ? fixedTime(cluster)
+    : timeWithin(cluster, maxStaleMs, backend.dataAgeMs?.(region) ?? maxStaleMs);
 
 /** The reads of one call. */
 export class RegionAccess {
@@ -123,8 +134,9 @@ export class RegionAccess {
       failure instanceof RepeatReadError
         ? this.get(header, replicaRead, keys, refused, found, maxStaleMs)
         : refused(readErrorOf(this.#options, failure));
-    const onStored = (stored: Stored, time = cluster): void =>
-      this.#answerGet(header, keys, stored, timeWithin(time, maxStaleMs), maxStaleMs === undefined, failed, found);
+    let time: ReadTime = cluster;
+    const onStored = (stored: Stored): void =>
+      this.#answerGet(header, keys, stored, time, maxStaleMs === undefined, failed, found);
     backend.read({
       header,
       keys,
@@ -135,13 +147,17 @@ export class RegionAccess {
       respond: (outcome) => {
         if (outcome.type !== 'ok') {
           refused(outcome.error);
-        } else if (outcome.region.versioning !== undefined) {
-          const time = fixedTime(cluster);
+          return;
+        }
+        if (maxStaleMs !== undefined || outcome.region.versioning !== undefined) {
+          time = timeOfRead(this.#options, header.regionId, maxStaleMs);
+        }
+        if (outcome.region.versioning !== undefined) {
           const read =
             maxStaleMs === undefined
               ? this.#versioned.get(header, keys)
               : this.#readPastLocks(header, keys, maxStaleMs);
-          read.then((stored) => onStored(stored, time), failed);
+          read.then(onStored, failed);
         } else if (keys.length === 1 && outcome.unwritten === undefined) {
           this.#engine.readValue(keys[0] as Uint8Array, (stored, failure) =>
             failure === undefined ? onStored([stored]) : failed(failure),
@@ -207,8 +223,7 @@ export class RegionAccess {
     entryOf: (key: Uint8Array, value: DataValue) => Entry,
   ): Promise<Page<Entry>> {
     const engine = this.#engine;
-    const { range, reverse, maxBytes, isCacheable, snapshot, maxStaleMs } = request;
-    const time = timeWithin(request.time, maxStaleMs);
+    const { range, reverse, maxBytes, isCacheable, snapshot, maxStaleMs, time } = request;
     const limit = Math.max(request.limit, Math.min(EXPIRED_PAGE_KEYS, (range.expired ?? 0) * EXPIRED_PAGE_GROWTH));
     const page =
       typeof range.readsAt === 'bigint'

@@ -8,6 +8,7 @@ import { decodeDataValue } from '../../src/codec/data-value.ts';
 import type { FullWorld } from './full-world.ts';
 import { keepReading } from './stale-readers.ts';
 import { WorldError } from './world-error.ts';
+import { revisionMs } from '../../src/meta/revision.ts';
 
 /** These histories last only seconds, so the reader neither pauses for long nor waits for a fault to end. */
 const PACE = { pauseMs: 40, timeoutMs: 300 };
@@ -15,6 +16,7 @@ const PACE = { pauseMs: 40, timeoutMs: 300 };
 export class LoggedStaleReads {
   readonly #world: FullWorld;
   readonly #writes = new Map<string, KeyWrite[]>();
+  readonly #expiries = new Map<string, number>();
   readonly #decidedNs = new Map<bigint, number>();
   #reads: readonly StaleRead[] = [];
 
@@ -31,9 +33,15 @@ export class LoggedStaleReads {
         const atNs = startTs === 0n ? world.history.nowNs() : this.noteDecision(startTs);
         const writes = this.#writes.get(key) ?? [];
         this.#writes.set(key, writes);
+        const decoded = stored && decodeDataValue(stored);
+        const expireAtMs = decoded?.expireAtMs ?? 0;
+        // A replica hides an expired value without a write, but not one that was replaced in time.
+        if (decoded !== undefined && revisionMs(decoded.revision) < (this.#expiries.get(key) ?? 0)) {
+          writes.pop();
+        }
+        this.#expiries.set(key, expireAtMs);
         writes.push({ value, callNs: atNs, returnNs: atNs });
-        // A replica hides an expired value without a write.
-        if (stored !== undefined && decodeDataValue(stored)!.expireAtMs !== 0) {
+        if (expireAtMs !== 0) {
           writes.push({ value: null, callNs: atNs, returnNs: atNs });
         }
       },

@@ -238,7 +238,13 @@ describe('in a zone that is cut off', () => {
       const db = await warmView(zones);
       zones.cutZone();
       await calm.sleep(2_000);
-      expect([await db.get('a'), await db.scan(all()).toArray()]).toEqual([undefined, [{ key: 'x', value: '2' }]]);
+      // Only the leader knows whether the value was renewed since the cut.
+      await expect(db.get('a', { timeoutMs: 200 })).rejects.toThrow(/200 ms/);
+      const anyAge = db.with(ANY_AGE);
+      expect([await anyAge.get('a'), await anyAge.scan(all()).toArray()]).toEqual([
+        undefined,
+        [{ key: 'x', value: '2' }],
+      ]);
       const before = near.store;
       calm.cluster.network.blocks.clear();
       calm.cluster.network.blocks.add(

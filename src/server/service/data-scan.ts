@@ -15,7 +15,6 @@ import type { EngineSnapshot } from '../../env/engine.ts';
 import { RpcStatus, type RpcStatusCode, type ServerCall } from '../../env/net.ts';
 import type { Entry, ScanPage, ScanRequest } from '../../gen/braid/data/v1/data.ts';
 import type { Page, PageRequest } from '../../kv/region-access.ts';
-import { fixedTime } from '../../kv/stored-value.ts';
 import { NO_REVISION, revisionBits } from '../../meta/revision.ts';
 import { hasGrace, refusedRead } from '../../region/maintenance/gate.ts';
 import type { TypedStream } from '../../rpc/call.ts';
@@ -217,7 +216,7 @@ class DataScan {
     snapshot: EngineSnapshot,
   ): Promise<void> {
     const { kv, access, stream } = this.#call;
-    const time = fixedTime(kv.cluster);
+    const time = access.timeOf(request.context, region);
     const empty: ScanPage = { ...NO_PAGE, nowMs: kv.cluster.nowMs() ?? 0 };
     let page: ScanPage;
     try {

@@ -33,6 +33,9 @@ import {
 import type { Ticket } from '../callers/ticket.ts';
 import { STAMPED_LEVEL } from '../../meta/feature-level.ts';
 import { keyProblem, ttlProblem } from '../../region/log/limits.ts';
+import type { RegionId } from '../../base/ids.ts';
+import { timeOfRead } from '../../kv/region-access.ts';
+import type { ReadTime } from '../../kv/stored-value.ts';
 
 export interface KvOptions extends RegionAccessOptions {
   readonly identity: StoreIdentity;
@@ -187,6 +190,11 @@ export class WireAccess {
       found,
       maxStaleMsOf(context),
     );
+  }
+
+  /** See {@link timeOfRead}. */
+  timeOf(context: Context | undefined, region: RegionId): ReadTime {
+    return timeOfRead(this.#options, region, maxStaleMsOf(context));
   }
 
   /** See {@link RegionAccess.readPage}. A scan may run for a long time, so each page has a deadline of its own. */

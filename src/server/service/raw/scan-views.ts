@@ -7,7 +7,6 @@ import type { Context, KvPair } from '../../../gen/kvrpcpb.ts';
 import type { Page } from '../../../kv/region-access.ts';
 import type { CallInfo, Fail, WireAccess } from '../wire-access.ts';
 import type { Region } from '../../../meta/region.ts';
-import { fixedTime, type ReadTime } from '../../../kv/stored-value.ts';
 
 /** Pairs and bytes of one engine page; bounds the work between two turns of the event loop. */
 const SCAN_PAGE_PAIRS = 512;
@@ -27,7 +26,6 @@ const pairOf = (key: Uint8Array, { value }: DataValue): KvPair => ({ key, value 
 
 export interface ScanViewsOptions {
   readonly access: WireAccess;
-  readonly cluster: ReadTime;
 }
 
 export class ScanViews {
@@ -56,7 +54,7 @@ export class ScanViews {
       return;
     }
     const release = (): void => snapshot.close();
-    const time = fixedTime(this.#options.cluster);
+    const time = access.timeOf(context, region.id);
     const isVersioned = region.versioning !== undefined;
     const page: ScanView['page'] = (range, reverse, pairsMax, mayCache = true) => {
       const limit = Math.min(SCAN_PAGE_PAIRS, pairsMax);

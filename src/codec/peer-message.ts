@@ -26,6 +26,8 @@ export type PeerMessageBody =
   | CopyProgressBody
   | FreshnessRequest
   | FreshnessReply
+  /** It belongs to no region. `ReplicaReads` in `peer.proto` describes the fields. */
+  | { readonly type: 'replica-reads'; readonly regions: RegionReads[] }
   /** Start ticking and campaign if there is no leader. */
   | { readonly type: 'wake-up' };
 
@@ -39,6 +41,13 @@ interface FreshnessBody<Type> {
 
 export type FreshnessRequest = FreshnessBody<'freshness-request'>;
 export type FreshnessReply = FreshnessBody<'freshness-reply'>;
+
+export interface RegionReads {
+  readonly regionId: number;
+  readonly keys: number;
+  readonly bytes: number;
+  readonly samples: Uint8Array[];
+}
 
 export interface RegionPosition {
   readonly regionId: number;

@@ -7,7 +7,16 @@
 import { EMPTY_BYTES } from '../base/bytes.ts';
 import { peerId, regionId, storeId } from '../base/ids.ts';
 import type { KeyRange } from '../base/key-range.ts';
-import { CopyProgress, Freshness, PdReach, Probe, Pulse, SizeReport, Sleep } from '../gen/braid/peer/v1/peer.ts';
+import {
+  CopyProgress,
+  Freshness,
+  PdReach,
+  Probe,
+  Pulse,
+  ReplicaReads,
+  SizeReport,
+  Sleep,
+} from '../gen/braid/peer/v1/peer.ts';
 import type { ProcessReport } from '../meta/heartbeat.ts';
 import type { Peer, PeerRole, Region, RegionEpoch } from '../meta/region.ts';
 import { type ConfState, type Entry, type EntryType, type Message, MsgType, type Snapshot } from '../raft/types.ts';
@@ -72,6 +81,7 @@ const ENVELOPE_PROBE = section(21);
 const ENVELOPE_FRESHNESS_REQUEST = section(22);
 const ENVELOPE_FRESHNESS_REPLY = section(23);
 const ENVELOPE_COPY_PROGRESS = section(24);
+const ENVELOPE_REPLICA_READS = section(25);
 
 const FIELD_1_VARINT = varint(1);
 const FIELD_2_VARINT = varint(2);
@@ -281,6 +291,10 @@ function writeBody(w: WireWriter, body: PeerMessageBody): void {
     case 'freshness-reply':
       w.raw(Freshness.encode(body).finish());
       w.section(body.type === 'freshness-request' ? ENVELOPE_FRESHNESS_REQUEST : ENVELOPE_FRESHNESS_REPLY, before);
+      return;
+    case 'replica-reads':
+      w.raw(ReplicaReads.encode(body).finish());
+      w.section(ENVELOPE_REPLICA_READS, before);
       return;
     case 'size-report':
       w.raw(SizeReport.encode(body).finish());
@@ -731,6 +745,9 @@ function readEnvelope(r: WireReader): PeerMessage | undefined {
         break;
       case ENVELOPE_FRESHNESS_REPLY:
         body = { type: 'freshness-reply', ...Freshness.decode(r.bytes()) };
+        break;
+      case ENVELOPE_REPLICA_READS:
+        body = { type: 'replica-reads', ...ReplicaReads.decode(r.bytes()) };
         break;
       case ENVELOPE_SIZE_REPORT:
         body = { type: 'size-report', ...SizeReport.decode(r.bytes()) };

@@ -86,6 +86,8 @@ export const COPY_PROGRESS_LEVEL = 12;
 export const ONE_REGION_LEVEL = 12;
 /** PD stores the key ranges that transactions use together, and does not split them. */
 export const AFFINITY_LEVEL = 12;
+/** Stores tell leaders what their other replicas have read. */
+export const REPLICA_LOAD_LEVEL = 12;
 
 /** Returns the newest format of the engine that every version with this level can open. The level must have the Raft log files. */
 export const engineFormatAt = (level: number): 2 | 3 => (level >= POINTER_EXPIRY_LEVEL ? 3 : 2);

@@ -52,6 +52,7 @@ export function onPeerMessage(replica: Replica, message: PeerMessage): void {
     case 'probe':
     case 'freshness-request':
     case 'freshness-reply':
+    case 'replica-reads':
     case 'wake-up':
       return;
     case 'hash-report':

@@ -141,6 +141,18 @@ const body: fc.Arbitrary<PeerMessageBody> = fc.oneof(
     askedAtMs: safeInt,
     regions: fc.array(fc.record({ regionId: safeInt, version: safeInt, index: safeInt }), { maxLength: 3 }),
   }),
+  fc.record({
+    type: fc.constant('replica-reads' as const),
+    regions: fc.array(
+      fc.record({
+        regionId: safeInt,
+        keys: safeInt,
+        bytes: safeInt,
+        samples: fc.array(fc.uint8Array(), { maxLength: 2 }),
+      }),
+      { maxLength: 3 },
+    ),
+  }),
   fc.record({ type: fc.constant('pd-reach' as const), reachesPd: fc.boolean() }),
   fc.record({
     type: fc.constant('probe' as const),

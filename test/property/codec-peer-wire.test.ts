@@ -77,6 +77,8 @@ function wireBody({ body }: PeerMessage): NonNullable<RaftEnvelope['body']> {
       return { $case: 'freshnessRequest', value: body };
     case 'freshness-reply':
       return { $case: 'freshnessReply', value: body };
+    case 'replica-reads':
+      return { $case: 'replicaReads', value: body };
     case 'copy-progress':
       return { $case: 'copyProgress', value: { ...body, phase: COPY_PHASES.indexOf(body.phase) } };
     case 'size-report':

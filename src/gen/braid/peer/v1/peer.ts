@@ -61,6 +61,7 @@ export interface RaftEnvelope {
     | { $case: "freshnessRequest"; value: Freshness }
     | { $case: "freshnessReply"; value: Freshness }
     | { $case: "copyProgress"; value: CopyProgress }
+    | { $case: "replicaReads"; value: ReplicaReads }
     | undefined;
 }
 
@@ -208,6 +209,20 @@ export interface Freshness {
   incarnation: number;
   askedAtMs: number;
   regions: RegionPosition[];
+}
+
+/** From store to store, from feature level 12 on; region and peer ids are 0. The receiver leads these regions. */
+export interface ReplicaReads {
+  regions: RegionReads[];
+}
+
+/** What the sender's replica has read for clients since the last message. */
+export interface RegionReads {
+  regionId: number;
+  keys: number;
+  bytes: number;
+  /** A few of the keys. */
+  samples: Uint8Array[];
 }
 
 /** The epoch version and the commit index of the sender's replica. */
@@ -470,6 +485,9 @@ export const RaftEnvelope: MessageFns<RaftEnvelope> = {
       case "copyProgress":
         CopyProgress.encode(message.body.value, writer.uint32(194).fork()).join();
         break;
+      case "replicaReads":
+        ReplicaReads.encode(message.body.value, writer.uint32(202).fork()).join();
+        break;
     }
     return writer;
   },
@@ -648,6 +666,14 @@ export const RaftEnvelope: MessageFns<RaftEnvelope> = {
             }
 
             message.body = { $case: "copyProgress", value: CopyProgress.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 25: {
+            if (tag !== 202) {
+              break;
+            }
+
+            message.body = { $case: "replicaReads", value: ReplicaReads.decode(reader, reader.uint32()) };
             continue;
           }
         }
@@ -1752,6 +1778,131 @@ export const Freshness: MessageFns<Freshness> = {
             }
 
             message.regions.push(RegionPosition.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseReplicaReads(): ReplicaReads {
+  return { regions: [] };
+}
+
+export const ReplicaReads: MessageFns<ReplicaReads> = {
+  encode(message: ReplicaReads, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.regions) {
+      RegionReads.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReplicaReads {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReplicaReads();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.regions.push(RegionReads.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseRegionReads(): RegionReads {
+  return { regionId: 0, keys: 0, bytes: 0, samples: [] };
+}
+
+export const RegionReads: MessageFns<RegionReads> = {
+  encode(message: RegionReads, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.regionId !== 0) {
+      writer.uint32(8).uint64(message.regionId);
+    }
+    if (message.keys !== 0) {
+      writer.uint32(16).uint64(message.keys);
+    }
+    if (message.bytes !== 0) {
+      writer.uint32(24).uint64(message.bytes);
+    }
+    for (const v of message.samples) {
+      writer.uint32(34).bytes(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RegionReads {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRegionReads();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.regionId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.keys = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.bytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.samples.push(reader.bytes());
             continue;
           }
         }

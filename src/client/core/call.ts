@@ -13,6 +13,8 @@ import type { WheelItem } from './timer-wheel.ts';
 import type { TimerId } from '../../env/clock.ts';
 import type { Scope } from './trace.ts';
 import type { MaintenancePolicy } from './maintenance-policy.ts';
+import type { StoreId } from '../../base/ids.ts';
+import { NO_ITEMS } from '../../base/short-list.ts';
 
 export type ReadMode = 'leader' | 'follower' | 'nearest';
 
@@ -48,10 +50,12 @@ export class Call implements WheelItem {
   readonly timeoutMs: number;
   readonly signal: AbortSignal | undefined;
   readonly policy: MaintenancePolicy | undefined;
-  /** Which replica serves a read. It changes to `leader` when another replica refuses the call. */
+  /** Which replica serves a read. It changes to `leader` when the other replicas have refused the call. */
   read: ReadMode;
   /** It is set if the call began as a read at the nearest replica, to which it returns whenever the leader fails. */
   readonly maxStaleMs: number | undefined;
+  /** The stores whose replicas have refused this read since its last backoff. */
+  refusedBy: readonly StoreId[] = NO_ITEMS;
   /** The last refusal of the nearest replica, which names the age of its data. */
   nearestRefusal: unknown = undefined;
   /** Called once with the answer and the region it came from. If it throws, the call fails with that error. */

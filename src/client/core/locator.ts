@@ -12,6 +12,7 @@ import type { PdClient } from './pd-client.ts';
 import { type CachedRegion, RegionCache } from './region-cache.ts';
 import type { ClientEnv } from './store-conn.ts';
 import type { Tracer } from './trace.ts';
+import { warnOnce } from '../../env/real/real-process.ts';
 
 /** A region whose leader is unknown is asked for again no sooner than this. */
 const RELOAD_INTERVAL_MS = 100;
@@ -65,6 +66,7 @@ export class Locator {
   /** The calls whose region is being asked for at the stores. */
   readonly #storeLookups = new Set<Call>();
   #isPrefetching = false;
+  #isZoneChecked = false;
   #hasReloadFailed = false;
   #probeAtMs = 0;
   /** Routes that a store has refuted. They are better than none if PD turns out to be down. */
@@ -362,6 +364,25 @@ export class Locator {
     }
     this.#noteStore(store, found);
     return found.address;
+  }
+
+  /** Warns once if no store has the client's zone. Nearest reads would otherwise silently go to other zones. */
+  checkZone(): void {
+    if (this.#isZoneChecked) {
+      return;
+    }
+    this.#isZoneChecked = true;
+    const warn = (stores: readonly Store[]): void => {
+      stores.filter(({ state }) => state !== 'tombstone').forEach((store) => this.#noteStore(store.id, store));
+      const zones = new Set([...this.#zones.values()].filter((zone) => zone !== undefined));
+      if (!zones.has(this.#zone ?? '')) {
+        const known =
+          zones.size === 0 ? 'No store has a label "zone"' : `The zones are ${[...zones].sort().join(', ')}`;
+        const text = `No store is in the zone "${this.#zone}", so nearest reads choose a replica by its round trip. ${known}.`;
+        warnOnce('BRAID_UNKNOWN_ZONE', text);
+      }
+    };
+    this.#pd.getAllStores(PD_TRY_TIMEOUT_MS).then(warn, () => {});
   }
 
   #noteStore(id: StoreId, { address, labels }: Store): void {

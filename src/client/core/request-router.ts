@@ -57,7 +57,8 @@ import type { ClientEnv, StoreConnOwner } from './store-conn.ts';
 import { TimerWheel } from './timer-wheel.ts';
 import { type Tracer, outcomeOf } from './trace.ts';
 import { givesUp, type MaintenanceHook, MaintenanceNotices } from './maintenance-policy.ts';
-import { NearestReplicas } from './nearest.ts';
+import { ReplicaRanking } from './replica-ranking.ts';
+import { NO_ITEMS } from '../../base/short-list.ts';
 
 /** Asks stores for the region of a call. It never rejects. */
 export type RegionSearch = (pool: ChannelPool, stores: readonly StoreId[], call: Call) => Promise<Region | undefined>;
@@ -116,7 +117,7 @@ export class RequestRouter implements StoreConnOwner {
   readonly #failures: FailureQueue;
   readonly #sharedRetries: SharedRetries;
   readonly #leaderWaits: LeaderWaits;
-  readonly #nearest: NearestReplicas;
+  readonly #ranking: ReplicaRanking;
   #active = 0;
   /** How many of the active calls are keep-alives. */
   #keepAlives = 0;
@@ -165,7 +166,7 @@ export class RequestRouter implements StoreConnOwner {
       });
     this.#pool = createPool(options.maxInFlightPerStore, options.queueMax);
     this.#keepAlivePool = createPool(IN_FLIGHT_PER_STORE_DEFAULT, KEEP_ALIVES_MAX);
-    this.#nearest = new NearestReplicas(env.clock, options.zone, this.#pool, this.locator);
+    this.#ranking = new ReplicaRanking(env, options.zone, this.#pool, this.locator);
     // These requests do not count as active, so they neither fill the queue nor delay `close`.
     this.#leaderWaits = new LeaderWaits(env.clock, this.#pool, (call) => {
       this.#deadlines.add(call, env.clock.monoMs());
@@ -288,10 +289,11 @@ export class RequestRouter implements StoreConnOwner {
   #choosePeer(entry: CachedRegion, call: Call): Peer | undefined {
     const { leader } = entry;
     if (call.read !== 'leader') {
-      const replica = call.read === 'nearest' ? this.#nearest.choose(entry) : this.#chooseFollower(entry, call);
+      const replica = this.#ranking.choose(entry, call);
       if (replica !== undefined) {
         return replica;
       }
+      call.read = call.refusedBy.length > 0 ? 'leader' : call.read;
     }
     if (leader !== undefined) {
       const conn = this.#poolOf(call).conn(leader.storeId);
@@ -315,19 +317,6 @@ export class RequestRouter implements StoreConnOwner {
       conn.probeIfDue();
     }
     return undefined;
-  }
-
-  #chooseFollower(entry: CachedRegion, call: Call): Peer | undefined {
-    const followers = entry.region.peers.filter(
-      (peer) =>
-        peer !== entry.leader &&
-        isVoterRole(peer.role) &&
-        this.#poolOf(call).isAvailable(peer.storeId) &&
-        call.kind.avoids?.(call.args, peer.storeId) !== true,
-    );
-    // The reads of one message share a read index, so the reads of one turn go to the same follower.
-    const shared = followers.find(({ storeId }) => this.#poolOf(call).conn(storeId).isAboutToSend);
-    return shared ?? (followers.length === 0 ? undefined : this.#env.rng.pick(followers));
   }
 
   #tlsErrorOfVoters(entry: CachedRegion, call: Call): TlsError | undefined {
@@ -379,11 +368,7 @@ export class RequestRouter implements StoreConnOwner {
           this.#answer(call, entry, reply.error);
           return;
         }
-        this.#onRefused(call, entry, reply.error);
-        if (reply.error.type === 'maintenance') {
-          // This comes last because the listener may abort the call.
-          this.#notices?.tell(reply.error, call.scope);
-        }
+        this.#onRefusal(call, entry, reply.error);
         return;
       case 'failed':
         this.#fail(call, serverRefusal(`${call.describe()} was refused by ${call.where()}`, reply.message));
@@ -573,7 +558,17 @@ export class RequestRouter implements StoreConnOwner {
     return this.locator.addressOf(store, refresh);
   }
 
-  #onRefused(call: Call, entry: CachedRegion, error: RegionError): void {
+  #onRefusal(call: Call, entry: CachedRegion, error: RegionError): void {
+    // A replica that is cut off may show a pause that has ended, so it is believed only after the leader has been tried.
+    const isDoubtful = call.read !== 'leader' && call.backoffs === 0;
+    this.#onRefused(call, entry, error, isDoubtful);
+    if (error.type === 'maintenance' && !isDoubtful) {
+      // This comes last because the listener may abort the call.
+      this.#notices?.tell(error, call.scope);
+    }
+  }
+
+  #onRefused(call: Call, entry: CachedRegion, error: RegionError, isDoubtful: boolean): void {
     const peer = call.peer as Peer;
     const cause = withoutStack(() => new RegionRefusalError(error, call.where()));
     if (error.type === 'raft-entry-too-large') {
@@ -598,7 +593,7 @@ export class RequestRouter implements StoreConnOwner {
       this.#retryNow(call, cause);
       return;
     }
-    if (error.type === 'maintenance' && isFinalFor(call, error.code)) {
+    if (error.type === 'maintenance' && !isDoubtful && isFinalFor(call, error.code)) {
       this.#fail(call, new MaintenanceError(error.code, `${call.describe()}: ${cause.message}`, { cause }));
       return;
     }
@@ -611,7 +606,13 @@ export class RequestRouter implements StoreConnOwner {
       return;
     }
     if (call.read === 'follower') {
-      // Whatever the follower's reason for refusing was, the retry goes to the leader.
+      if (call.kind.avoids === undefined) {
+        this.#ranking.noteRefusal(entry, call, peer);
+        if (!ROUTE_ERRORS.has(error.type)) {
+          this.#retryNow(call, cause);
+          return;
+        }
+      }
       call.read = 'leader';
     }
     if (!entry.inCache) {
@@ -683,7 +684,7 @@ export class RequestRouter implements StoreConnOwner {
     }
   }
 
-  /** A replica that names newer regions is asked again. After any other refusal the call goes to the leader without a delay. */
+  /** A replica that names newer regions is asked again. After any other refusal the call goes to the next replica without a delay. */
   #onNearestRefused(call: Call, entry: CachedRegion, error: RegionError, cause: RegionRefusalError): void {
     const asked = call.peer as Peer;
     const leaderStore = (entry.leader ?? asked).storeId;
@@ -692,7 +693,12 @@ export class RequestRouter implements StoreConnOwner {
       error.currentRegions.length > 0 &&
       (entry.inCache ? this.cache.learnEpochs(entry, error.currentRegions, leaderStore) === 'updated' : true);
     if (!isRerouted) {
-      call.read = 'leader';
+      if (error.type === 'stale-command') {
+        // Only the leader knows whether a value that has just expired was renewed.
+        call.read = 'leader';
+      } else {
+        this.#ranking.noteRefusal(entry, call, asked);
+      }
       call.nearestRefusal = cause;
       if (ROUTE_ERRORS.has(error.type)) {
         entry.needsReload = true;
@@ -822,6 +828,7 @@ export class RequestRouter implements StoreConnOwner {
     if (call.maxStaleMs !== undefined) {
       // The nearest replica may have been renewed by the next attempt.
       call.read = 'nearest';
+      call.refusedBy = NO_ITEMS;
     }
     call.kind.onRetry?.(call.args, cause);
     this.#retrying += call.backoffs === 0 ? 1 : 0;

@@ -1,6 +1,7 @@
 /**
- * Decides when the followers of one process may replace the leaders of another without waiting for their election timeout. A closed
- * connection proves nothing, because a proxy can reset it. So a process is lost only when every promise that it asked for has ended.
+ * Decides when the followers of one process may replace the leaders of another without waiting for their random election timeouts:
+ * after its connection has closed, or after it has been silent for one election timeout. Neither proves that it has stopped, so a
+ * process is lost only when every promise that it asked for has ended.
  */
 import { CLOCK_RATIO_MIN, electionTimeoutMs, type Timing } from './lease-length.ts';
 
@@ -12,6 +13,7 @@ interface Watched {
   promisedUntilMs: number;
   closedAtMs: number;
   hasTimer: boolean;
+  silentTicks: number;
 }
 
 interface Timers {
@@ -48,13 +50,32 @@ export class LeaderWatch {
   promise(id: number, askedMs: number): void {
     let other = this.#watched.get(id);
     if (other === undefined) {
-      other = { heardAtMs: 0, promisedUntilMs: this.#inheritedUntilMs, closedAtMs: 0, hasTimer: false };
+      other = { heardAtMs: 0, promisedUntilMs: this.#inheritedUntilMs, closedAtMs: 0, hasTimer: false, silentTicks: 0 };
       this.#watched.set(id, other);
     }
     const lengthMs = askedMs === 0 ? electionTimeoutMs(this.#timing) : askedMs / CLOCK_RATIO_MIN;
     other.heardAtMs = this.#clock.monoMs();
     other.promisedUntilMs = Math.max(other.promisedUntilMs, other.heardAtMs + lengthMs);
+    other.silentTicks = 0;
     this.#lost.delete(id);
+  }
+
+  /** Silence is counted in ticks, so that a pause of this process does not count. */
+  tick(): void {
+    for (const [id, other] of this.#watched) {
+      // The first tick may have come at once, so a timer waits for the rest of the election timeout.
+      if (++other.silentTicks === this.#timing.electionTicks) {
+        const { heardAtMs } = other;
+        const dueMs = Math.max(other.promisedUntilMs, heardAtMs + electionTimeoutMs(this.#timing));
+        const lose = (): void => (other.heardAtMs === heardAtMs && !this.#lost.has(id) ? this.#lose(id) : undefined);
+        this.#clock.setTimer(Math.ceil(Math.max(0, dueMs - this.#clock.monoMs())), lose, 'leader-watch');
+      }
+    }
+  }
+
+  #lose(id: number): void {
+    this.#lost.add(id);
+    this.#onLost(id);
   }
 
   /** Call this when the connection to a process has broken, or could not be opened. */
@@ -83,8 +104,7 @@ export class LeaderWatch {
     const silentAtMs = other.heardAtMs + SILENT_INTERVALS * heartbeatTicks * tickMs;
     const leftMs = Math.max(other.promisedUntilMs, silentAtMs) - this.#clock.monoMs();
     if (leftMs <= 0) {
-      this.#lost.add(id);
-      this.#onLost(id);
+      this.#lose(id);
     } else if (leftMs <= electionTimeoutMs(this.#timing)) {
       this.#checkAfter(Math.ceil(leftMs), id, other);
     }

@@ -28,7 +28,7 @@ import { retryHeld } from './retry-held.ts';
 import { replaceLostLeader, stepDownIfCutOff } from './role.ts';
 import { addWrite, proposeBatch } from './write/propose.ts';
 import type { Replica } from './replica.ts';
-import { addRead, repeatReadIndex, sendReadIndex, serveReads } from './read/read.ts';
+import { addRead, renewWithHeartbeat, repeatReadIndex, sendReadIndex, serveReads } from './read/read.ts';
 import { noteRefusal, onReportTick, reportCopiesIfDue, reportIfDue } from './report/heartbeat.ts';
 import { reportProgress } from './snapshot/catch-up.ts';
 import { confirmInstallations, onSnapshotGenerated, onTransferEnded } from './snapshot/offer.ts';
@@ -78,6 +78,7 @@ export class PeerFsm {
         return;
       case 'raft-tick':
         if (peer.isActive && !onTicks(peer, msg.ticks)) {
+          renewWithHeartbeat(peer, msg.ticks);
           peer.node.advanceTicks(msg.ticks);
           stepDownIfCutOff(peer);
           expireFetch(peer);

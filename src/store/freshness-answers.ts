@@ -7,9 +7,15 @@ import type { FreshnessReply, FreshnessRequest, RegionPosition } from '../codec/
 import type { StoreContext } from '../region/context.ts';
 import type { Mailboxes, ReplicaSlot } from './mailboxes.ts';
 import { accept } from './requests.ts';
+import { hasStoreLease } from '../region/hibernation/lease.ts';
 
 /** A later answer would be useless, because the next request has arrived by then. */
 const ANSWER_WITHIN_MS = 2_000;
+/**
+ * A read wakes a hibernating leader that has no lease. After a pause of a store, thousands lack one until its next heartbeat, so
+ * one request wakes only this many. The others are asked again a second later.
+ */
+const WAKES_MAX = 16;
 
 export const commitIndexOf = ({ fastPath, fsm }: ReplicaSlot): number =>
   fastPath?.raft.committed ?? fsm.replica.node.committed;
@@ -29,10 +35,17 @@ export class FreshnessAnswers {
     const { incarnation, askedAtMs } = request;
     const confirmed: RegionPosition[] = [];
     const send = (): void => reply({ type: 'freshness-reply', incarnation, askedAtMs, regions: confirmed.splice(0) });
+    const nowMs = this.#ctx.leaseClock.nowMs();
+    let wakes = 0;
+    const mayRead = ({ fsm: { replica } }: ReplicaSlot): boolean =>
+      !replica.hibernation.isHibernating ||
+      replica.lease.isValid(nowMs) ||
+      hasStoreLease(replica, nowMs) ||
+      wakes++ < WAKES_MAX;
     for (const asked of request.regions) {
       const slot = this.#mailboxes.replicas.get(regionId(asked.regionId));
       // A read would wake a hibernating follower.
-      if (slot?.fsm.replica.isLeader === true) {
+      if (slot?.fsm.replica.isLeader === true && mayRead(slot)) {
         this.#announceCommit(slot, store, asked.index);
         this.#confirm(slot, (position) => {
           if (confirmed.push(position) === 1) {

@@ -82,6 +82,7 @@ import { WriteTokens } from '../region/write/write-tokens.ts';
 import { WriteCharger } from '../region/write/charge.ts';
 import { NearestReads } from './nearest-reads.ts';
 import type { TransactionWatch } from '../region/split/transaction-watch.ts';
+import { ReplicaLoad } from './replica-load.ts';
 
 export type { RegionStatus } from './region-status.ts';
 
@@ -127,6 +128,7 @@ export class RaftStore {
   readonly #abandoned: AbandonedLocks;
   readonly #sweepers: readonly (TtlSweeper | WatchedExpiry)[];
   #nearestReads: NearestReads | undefined;
+  readonly #replicaLoad: ReplicaLoad;
   #isStopped = false;
   /** Why the store can use its disk no more. */
   #failure: string | undefined;
@@ -195,6 +197,8 @@ export class RaftStore {
         this.fitness.tick(nowMs);
         this.#truncateOldLogs();
         this.#nearestReads?.tick();
+        this.#replicaLoad.tick(nowMs);
+        this.#ctx.leaderWatch.tick();
       },
       onMaintenance: (nowMs) => {
         this.#maintainRedirects(nowMs);
@@ -256,6 +260,7 @@ export class RaftStore {
       leaderStoreOf: (region) => this.mailboxes.replicaOf(region)?.leaderPeer()?.storeId,
       onReadFailure: (cause) => this.#isStopped || stopOnReadFailure(this.#ctx, 'old values', cause),
     });
+    this.#replicaLoad = new ReplicaLoad(this.#ctx, this.mailboxes);
     this.fitness = new LeaderFitness(this.#ctx, {
       replicas: () => Array.from(this.mailboxes.replicas.values(), ({ fsm }) => fsm.replica),
       transfer: (mayLead) => this.transferAllLeaders(mayLead),
@@ -399,13 +404,22 @@ export class RaftStore {
     if (request.maxStaleMs === undefined || this.#isStopped) {
       this.#accept({ type: 'read', request });
     } else {
-      request.respond(this.#nearest.admit(request, request.maxStaleMs));
+      const outcome = this.#nearest.admit(request, request.maxStaleMs);
+      const { header, keys } = request;
+      if (outcome.type === 'ok') {
+        this.#countRead(header.regionId, keys.length, 0)?.noteBytes(0, keys, keys.length);
+      }
+      request.respond(outcome);
     }
   }
 
   /** See {@link NearestReads.lockError}. */
   staleLockError(region: RegionId, startTs: bigint, maxStaleMs: number): RegionError | undefined {
     return this.#nearest.lockError(region, startTs, maxStaleMs);
+  }
+
+  dataAgeMs(region: RegionId): number {
+    return this.#nearest.ageOf(region);
   }
 
   get #nearest(): NearestReads {
@@ -431,11 +445,23 @@ export class RaftStore {
 
   /** What a read that was allowed found. */
   noteBytesRead(region: RegionId, bytes: number, keys: readonly Uint8Array[]): void {
-    this.#countRead(region, 0, bytes)?.noteBytes(bytes, keys);
+    if (this.#leads(region)) {
+      this.#countRead(region, 0, bytes)?.noteBytes(bytes, keys);
+    } else {
+      this.#replicaLoad.note(region, keys.length, bytes, keys[0]);
+    }
   }
 
   noteScanned(region: RegionId, rows: readonly ScannedRow[], bytes: number): void {
-    this.#countRead(region, rows.length, bytes)?.noteScan(rows, bytes);
+    if (this.#leads(region)) {
+      this.#countRead(region, rows.length, bytes)?.noteScan(rows, bytes);
+    } else {
+      this.#replicaLoad.note(region, rows.length, bytes, rows[0]?.key);
+    }
+  }
+
+  #leads(region: RegionId): boolean {
+    return this.mailboxes.replicaOf(region)?.isLeader === true;
   }
 
   transactionsOf(region: RegionId): TransactionWatch | undefined {
@@ -446,16 +472,17 @@ export class RaftStore {
   /** Adds a read to the region's next heartbeat, and returns the statistics for its splits. */
   #countRead(region: RegionId, keys: number, bytes: number): LoadWatch | undefined {
     const slot = this.mailboxes.replicas.get(region);
-    if (slot?.fastPath !== undefined) {
+    if (slot?.fsm.replica.isLeader !== true) {
+      return undefined;
+    }
+    if (slot.fastPath !== undefined) {
       slot.fastPath.keysRead += keys;
       slot.fastPath.bytesRead += bytes;
       return slot.fastPath.load;
     }
-    if (slot !== undefined) {
-      countKeysRead(slot.fsm.replica, keys);
-      countBytesRead(slot.fsm.replica, bytes);
-    }
-    return slot?.fsm.replica.load;
+    countKeysRead(slot.fsm.replica, keys);
+    countBytesRead(slot.fsm.replica, bytes);
+    return slot.fsm.replica.load;
   }
 
   regionById(region: RegionId): Region | undefined {
@@ -525,6 +552,11 @@ export class RaftStore {
       liveness.leaseLength.notePromise(body.message.promiseMs);
     } else if (body.type === 'freshness-request' || body.type === 'freshness-reply') {
       this.#nearest.hear(message.from.storeId, body);
+      return;
+    } else if (body.type === 'replica-reads') {
+      for (const { regionId: id, keys, bytes, samples } of body.regions) {
+        this.#countRead(id as RegionId, keys, bytes)?.noteBytes(bytes, samples, keys);
+      }
       return;
     }
     if (this.fitness.hear(message.from.storeId, message.body)) {
@@ -607,12 +639,20 @@ export class RaftStore {
     if (this.#isStopped) {
       return;
     }
-    this.#ctx.log.info({ lostStore: storeId }, 'the connection to a store is closed, and its leases have ended');
     this.#ctx.liveness.noteLost(storeId);
+    let regions = 0;
     for (const [region, { fsm }] of this.mailboxes.replicas) {
       if (!fsm.replica.hibernation.isHibernating && fsm.replica.leaderPeer()?.storeId === storeId) {
         this.mailboxes.toReplica(region, { type: 'unreachable', storeId });
+        regions++;
       }
+    }
+    // A store also falls silent when it no longer leads any region here.
+    if (regions > 0) {
+      this.#ctx.log.info(
+        { lostStore: storeId, regions },
+        'a store is silent or disconnected, and its leases have ended',
+      );
     }
   }
 

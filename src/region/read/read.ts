@@ -19,7 +19,7 @@ import type { ReadOutcome, ReadRequest } from '../messages.ts';
 import { epochNotMatchOf, notLeader, readIndexNotReady, staleCommand } from '../refusal.ts';
 import { fencedError } from '../consistency/fence.ts';
 import { hasStoreLease } from '../hibernation/lease.ts';
-import { countKeysRead } from '../report/heartbeat.ts';
+import { countKeysRead, hasReaders } from '../report/heartbeat.ts';
 import type { Replica } from '../replica.ts';
 import { headerObstacle } from '../admission.ts';
 import { injectedObstacle, waitOrRefuse } from '../obstacles.ts';
@@ -34,6 +34,11 @@ import type { WriteBuffer } from '../../storage/values.ts';
 const PENDING_READS_MAX = 20_000;
 /** A follower asks again for a read index after so many heartbeats of its leader. */
 const READ_INDEX_REPEAT_HEARTBEATS = 2;
+/** A follower refuses a read after this time, or after the length of a lease, which grows with the round trip. */
+const FOLLOWER_WAIT_MS = 300;
+/** It then refuses further reads at once, until it could have served one in time, but at most for this long. */
+const LAGGING_MS = 10_000;
+const LAGGING = 'this replica lags behind its leader';
 
 /**
  * Whether a leader may answer without asking anybody. Until it has applied an entry of its own term it may lack what
@@ -43,6 +48,13 @@ export const mayUseLease = (replica: Replica, leaseNowMs: number): boolean =>
   replica.isLeader &&
   replica.node.appliedInTerm() &&
   (replica.lease.isValid(leaseNowMs) || hasStoreLease(replica, leaseNowMs));
+
+/** A reader of the history has chosen this replica for its history, and waits for it. */
+const mayGoElsewhere = (replica: Replica, request: ReadRequest): boolean =>
+  !replica.isLeader && request.replicaRead && request.isHistory !== true;
+
+const isLagging = (replica: Replica): boolean =>
+  replica.snapshots.installing.type !== 'none' || replica.ctx.clock.monoMs() < readsOf(replica).laggingUntilMs;
 
 /** Serves a read now if the lease allows it, and otherwise queues it for the read index of this round. */
 export function addRead(replica: Replica, request: ReadRequest, wasHeld: boolean): void {
@@ -86,6 +98,14 @@ export function addRead(replica: Replica, request: ReadRequest, wasHeld: boolean
     return;
   }
   const reads = readsOf(replica);
+  if (mayGoElsewhere(replica, request) && isLagging(replica)) {
+    if (reads.pending.length === 0 && replica.lead !== 0) {
+      // The answer shows when the replica has caught up.
+      askReadIndex(replica, []);
+    }
+    request.respond({ type: 'refused', error: readIndexNotReady(replica.regionId, LAGGING) });
+    return;
+  }
   if (reads.fresh.length >= PENDING_READS_MAX) {
     request.respond({ type: 'refused', error: readIndexNotReady(replica.regionId, 'too many reads are waiting') });
     return;
@@ -169,6 +189,18 @@ function maybeRenew(replica: Replica, leaseNowMs: number): void {
     !replica.isSplitting
   ) {
     reads.renewAskedAtMs = nowMs;
+    askReadIndex(replica, []);
+  }
+}
+
+/**
+ * Call this before the ticks are given to the Raft core. While a region has readers, each heartbeat of its leader asks for a
+ * confirmation, so that the lease is also valid for a read that comes after a pause.
+ */
+export function renewWithHeartbeat(replica: Replica, ticks: number): void {
+  const { node } = replica;
+  if (replica.isLeader && hasReaders(replica) && ticks >= node.ticksToNextEvent() && !replica.isSplitting) {
+    readsOf(replica).renewAskedAtMs = replica.ctx.clock.monoMs();
     askReadIndex(replica, []);
   }
 }
@@ -300,6 +332,7 @@ export function serveReads(replica: Replica): void {
   const leaseNowMs = replica.ctx.leaseClock.nowMs();
   let rest: readonly PendingRead[] = NO_ITEMS;
   for (const read of pending) {
+    const isLate = leaseNowMs - read.sentAtMs >= Math.max(FOLLOWER_WAIT_MS, replica.ctx.liveness.leaseLength.ms);
     // A starved store may need seconds to apply what its reads wait for, so it sends them to its successor.
     const isRedirected =
       read.term !== replica.node.term && !replica.isLeader && replica.ctx.liveness.health().lateMs > 0;
@@ -314,6 +347,9 @@ export function serveReads(replica: Replica): void {
       !replica.isMerging &&
       replica.snapshots.installing.type === 'none'
     ) {
+      if (!isLate) {
+        readsOf(replica).laggingUntilMs = 0;
+      }
       // While a snapshot is installed the applied index is already the snapshot's, the data is not.
       for (const request of read.requests) {
         serve(replica, request);
@@ -323,14 +359,16 @@ export function serveReads(replica: Replica): void {
         request.respond({ type: 'refused', error: notLeader(replica.regionId, replica.leaderPeer()) });
       }
     } else {
+      if (isLate && !replica.isLeader) {
+        readsOf(replica).laggingUntilMs = nowMs + LAGGING_MS;
+      }
       const waiting = read.requests.filter((request) => {
-        if (nowMs < request.header.deadlineMonoMs) {
+        const isGivenUp = isLate && mayGoElsewhere(replica, request);
+        if (nowMs < request.header.deadlineMonoMs && !isGivenUp) {
           return true;
         }
-        request.respond({
-          type: 'refused',
-          error: readIndexNotReady(replica.regionId, 'no quorum confirmed the read in time'),
-        });
+        const reason = isGivenUp ? LAGGING : 'no quorum confirmed the read in time';
+        request.respond({ type: 'refused', error: readIndexNotReady(replica.regionId, reason) });
         return false;
       });
       if (
@@ -364,13 +402,10 @@ export function refuseReads(replica: Replica, error: RegionError): void {
   }
 }
 
-/** Counts a read before it is served; a leader's count says how busy the region is. */
+/** Counts a read before it is served. The reads of other replicas reach the leader through `store/replica-load.ts`. */
 function noteRead(replica: Replica, { keys, isHistory }: ReadRequest): void {
-  if (isHistory === true) {
-    return;
-  }
-  countKeysRead(replica, keys.length);
-  if (replica.isLeader) {
+  if (isHistory !== true && replica.isLeader) {
+    countKeysRead(replica, keys.length);
     for (const key of keys) {
       replica.load?.noteKey(key);
     }

@@ -30,6 +30,8 @@ export class Reads implements ReadsView {
   nextId: number;
   /** Monotonic time of the newest read index asked for only to renew the lease. */
   renewAskedAtMs = 0;
+  /** A follower has failed to serve a read in time, and refuses reads until this monotonic time. */
+  laggingUntilMs = 0;
 
   /**
    * @param firstId random: answers to an earlier life of this replica, or to another replica, must not look like answers to

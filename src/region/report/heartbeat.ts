@@ -99,6 +99,7 @@ export function regionHeartbeat(replica: Replica): RegionHeartbeat {
     intervalEndSeconds: wallSeconds,
   };
   report.hadNews = isNotable(ctx, report) || pending.length + down.length > 0;
+  report.hadReads = report.keysRead > 0;
   report.bytesWritten = 0;
   report.keysWritten = 0;
   report.bytesRead = 0;
@@ -201,6 +202,12 @@ export function countWritten(replica: Replica, keys: number, bytes: number): voi
     report.keysWritten += keys;
     report.bytesWritten += bytes;
   }
+}
+
+/** Whether keys were read since the report before the last one. */
+export function hasReaders(replica: Replica): boolean {
+  const { keysRead, hadReads } = reportOf(replica);
+  return keysRead > 0 || hadReads;
 }
 
 export function countKeysRead(replica: Replica, keys: number): void {

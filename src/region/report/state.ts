@@ -12,6 +12,8 @@ export class Report implements ReportView {
   hadPending = false;
   /** The last one told of traffic, or of peers that lag or are down. */
   hadNews = false;
+  /** The last one counted reads. */
+  hadReads = false;
   /** Monotonic time of the last one. */
   lastMs = 0;
   /** The last step of an operator that was refused and not reported yet. */

@@ -77,9 +77,9 @@ export class LoadWatch {
     }
   }
 
-  /** Adds the bytes of keys that were already noted. */
-  noteBytes(bytes: number, keys: readonly Uint8Array[]): void {
-    for (let draws = this.#count(0, bytes); draws > 0 && keys.length > 0; draws--) {
+  /** Adds the bytes of keys that were already noted, or of `count` further keys of which these are a sample. */
+  noteBytes(bytes: number, keys: readonly Uint8Array[], count = 0): void {
+    for (let draws = this.#count(count, bytes); draws > 0 && keys.length > 0; draws--) {
       this.#sample(keys[this.#rng.below(keys.length)] as Uint8Array, undefined);
     }
   }

@@ -24,6 +24,7 @@ const LONG_ONLY = files(
   'sim/archive-health',
   'sim/client-outage',
   'sim/affinity',
+  'sim/replica-reads',
   'unit/pd/affinity',
   'sim/coordination',
   'sim/costs-planted',

@@ -1,0 +1,244 @@
+/** Follower and nearest reads in the situations for which people choose them, on the whole stack. */
+import { expect, test, vi } from 'vitest';
+import { utf8 } from '../../src/base/bytes.ts';
+import { all, type Braid, utf8 as text } from '../../src/index.ts';
+import { longTest } from '../support/depth.ts';
+import { numbered } from '../support/stubs.ts';
+import type { Machine } from './full-cluster.ts';
+import { Zones } from './nearest-scripts.ts';
+
+const NEAREST = { read: 'nearest', maxStaleMs: 5_000 } as const;
+const FOLLOWER = { read: 'follower' } as const;
+const TWO_IN_ZONE = { zones: ['z1', 'z3', 'z3'] };
+
+const viewOf = async (zones: Zones, options: typeof NEAREST | typeof FOLLOWER, zone?: string) =>
+  (await zones.connect(zone)).withCodec({ key: text, value: text }).with(options);
+const machine = ({ calm }: Zones, n: number): Machine => calm.cluster.machines.get(n)!;
+const replicasOn = ({ store }: Machine) => [...store!.inspect().replicas.values()].map(({ fsm }) => fsm.replica);
+
+/** Reads every 50 ms, and returns how long each read took and the machines that served them. */
+async function readFor(zones: Zones, db: Braid<string, string>, ms: number) {
+  const { scheduler, machines } = zones.calm.cluster;
+  zones.sent.length = 0;
+  const reads: Promise<number>[] = [];
+  for (let left = ms; left > 0; left -= 50) {
+    const startMs = scheduler.nowMs;
+    reads.push(db.get('a').then(() => scheduler.nowMs - startMs));
+    await zones.calm.sleep(50);
+  }
+  const tookMs = await Promise.all(reads);
+  const served = new Set(zones.sent.filter(({ outcome }) => outcome === 'ok').map(({ storeId }) => storeId));
+  return { tookMs, servedBy: [1, 2, 3].filter((n) => served.has(machines.get(n)!.storeId)) };
+}
+
+test.each([0, 2_000])('a value that is always renewed in time is never absent, with a delay of %i ms', (delayMs) =>
+  Zones.run(async (zones) => {
+    const { calm } = zones;
+    const db = await viewOf(zones, NEAREST);
+    zones.delayToNear(delayMs);
+    const seen = new Set<unknown>();
+    for (let n = 0; n < 100; n++) {
+      if (n % 10 === 0) {
+        await calm.db.put('a', '1', { ttlMs: 1_500 });
+      }
+      const reads = [
+        db.get('a'),
+        ...[{ limit: 9 }, { limit: 9, details: true }].map(
+          async (how) => (await db.scan(all(), how).toArray())[0]?.value,
+        ),
+      ];
+      reads.forEach((read) => void read.then((value) => seen.add(value)));
+      await calm.sleep(100);
+    }
+    expect([...seen]).toEqual(['1']);
+  }),
+);
+
+test('a replica hides a value by itself once it is fresh as of its expiry', () =>
+  Zones.run(async (zones) => {
+    await zones.calm.db.put('a', '1', { ttlMs: 500 });
+    const db = await viewOf(zones, NEAREST);
+    await readFor(zones, db, 2_500);
+    zones.cutZone();
+    expect(await db.get('a')).toBeUndefined();
+  }));
+
+test('follower reads leave a lagging replica promptly, and return to it', () =>
+  Zones.run(async (zones) => {
+    const db = await viewOf(zones, FOLLOWER);
+    zones.delayToNear(700);
+    const [{ tookMs, servedBy }] = await Promise.all([readFor(zones, db, 8_000), zones.keepWriting('a', 8_000)]);
+    expect(servedBy).toEqual([2]);
+    expect(Math.max(...tookMs)).toBeLessThan(1_000);
+    expect(Math.max(...tookMs.slice(30))).toBeLessThan(100);
+    zones.delayToNear(0);
+    await readFor(zones, db, 6_000);
+    expect((await readFor(zones, db, 2_000)).servedBy).toEqual([2, 3]);
+  }));
+
+test('a store that has restarted gets follower reads again from a program that only reads', () =>
+  Zones.run(async (zones) => {
+    const db = await viewOf(zones, FOLLOWER);
+    await readFor(zones, db, 1_000);
+    zones.calm.cluster.crashStore(3, 'keep-all');
+    await readFor(zones, db, 10_000);
+    expect((await readFor(zones, db, 2_000)).servedBy).toEqual([2, 3]);
+  }));
+
+test('clients share the replicas of their zone, and use the other one if theirs lags or fails', () =>
+  Zones.run(async (zones) => {
+    const [views, chosen] = [[] as Braid<string, string>[], [] as string[]];
+    for (let n = 0; n < 8; n++) {
+      views.push(await viewOf(zones, { ...NEAREST }));
+      await readFor(zones, views[n]!, n === 0 ? 3_000 : 100);
+      chosen.push((await readFor(zones, views[n]!, 200)).servedBy.join());
+    }
+    expect(new Set(chosen)).toEqual(new Set(['2', '3']));
+    const db = views[chosen.indexOf('3')]!.with({ ...NEAREST, maxStaleMs: 2_500 });
+    zones.delayToNear(3_000);
+    await readFor(zones, db, 3_000);
+    expect((await readFor(zones, db, 3_000)).servedBy).toEqual([2]);
+    zones.delayToNear(0);
+    await readFor(zones, db, 6_000);
+    expect((await readFor(zones, db, 500)).servedBy).toEqual([3]);
+    zones.calm.cluster.network.blocks.add((from, to) => [from, to].includes('store-1'));
+    zones.calm.failDisk(zones.near);
+    expect((await readFor(zones, db.with({ ...NEAREST, maxStaleMs: 60_000 }), 1_000)).servedBy).toEqual([2]);
+  }, TWO_IN_ZONE));
+
+test('a pause that only a replica that is cut off still shows does not fail a read', () =>
+  Zones.run(async (zones) => {
+    const { calm } = zones;
+    await calm.db.put('a', '1');
+    const db = (await viewOf(zones, NEAREST)).with({ onPaused: 'fail' });
+    await calm.set('a', 'paused');
+    await calm.sleep(1_000);
+    await expect(db.get('a')).rejects.toMatchObject({ code: 'MaintenancePaused' });
+    calm.cutOff(zones.near);
+    await calm.set('a', 'resume');
+    expect(await db.get('a')).toBe('1');
+  }));
+
+test('a misspelled zone causes a warning that names the zones', () =>
+  Zones.run(async (zones) => {
+    using warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {});
+    await readFor(zones, await viewOf(zones, NEAREST, 'z2'), 500);
+    expect(warn).not.toHaveBeenCalled();
+    await readFor(zones, await viewOf(zones, NEAREST, 'z-2'), 500);
+    expect(warn.mock.calls).toEqual([[expect.stringMatching(/"z-2".*z1, z2, z3/), { code: 'BRAID_UNKNOWN_ZONE' }]]);
+  }));
+
+test('five gets a second in a region that is awake do not wait for a quorum', () =>
+  Zones.run(
+    async (zones) => {
+      const { calm } = zones;
+      const { scheduler, network, rng } = calm.cluster;
+      for (const to of ['store-2', 'store-3']) {
+        network.line('store-1', to).shape = { delayMs: 20, bytesPerSecond: Infinity };
+      }
+      let waited = 0;
+      for (let n = 0; n < 100; n++) {
+        await calm.sleep(-200 * Math.log(1 - rng.float()));
+        const startMs = scheduler.nowMs;
+        await calm.db.get('a');
+        waited += Number(scheduler.nowMs - startMs >= 20);
+      }
+      expect(waited).toBeLessThanOrEqual(3);
+    },
+    { leaderLeaseMs: 250, raftstore: { hibernateFromRegions: 0 } },
+  ));
+
+test.each([FOLLOWER, NEAREST])('reads with %j count for statistics, merges and splits', (options) =>
+  Zones.run(
+    async (zones) => {
+      const { calm } = zones;
+      const keys = numbered(40, (i) => `k${String(i).padStart(2, '0')}`);
+      await calm.db.writeMany([...keys, 'x'].map((key) => ({ type: 'put', key, value: 'v' })));
+      const db = await viewOf(zones, options);
+      const read = async (seconds: number, perTurn: number): Promise<void> => {
+        for (let n = 0; n < 10 * seconds; n++) {
+          await Promise.all([...numbered(perTurn, () => db.get(calm.cluster.rng.pick(keys))), calm.sleep(100)]);
+        }
+      };
+      await read(4, 4);
+      await calm.admin.setSwitch('merge-checker', true);
+      await read(6, 4);
+      expect((await calm.admin.regions()).regions.length).toBe(2);
+      expect((await calm.region('a')).bytesReadPerSecond).toBeGreaterThan(100);
+      await read(14, 12);
+      expect((await calm.region('k00')).id).not.toBe((await calm.region('k39')).id);
+    },
+    {
+      placement: { mergeQpsMax: 8, splitMergeIntervalMs: 5_000 },
+      raftstore: { loadSplitQps: 80, loadSplitDetectMs: 6_000, splitCheckMs: 2_000 },
+    },
+  ),
+);
+
+longTest('renewals after a short pause of a store wake few regions', () =>
+  Zones.run(
+    async (zones) => {
+      const { calm } = zones;
+      const keys = numbered(200, (i) => `k${String(i).padStart(3, '0')}`);
+      await calm.carryOut(calm.admin.splitRegion((await calm.region('a')).id, keys.map(utf8)));
+      const db = await viewOf(zones, NEAREST);
+      const leader = machine(zones, 1);
+      const awake = (): number => replicasOn(leader).filter(({ hibernation }) => !hibernation.isHibernating).length;
+      await db.getMany(keys);
+      await calm.until(() => Promise.resolve(awake() < 5));
+      let most = 0;
+      for (let pause = 0; pause < 5; pause++) {
+        leader.host!.clock.stall(600);
+        for (let n = 0; n < 120; n++) {
+          await calm.sleep(10);
+          most = Math.max(most, awake());
+        }
+      }
+      expect(most).toBeGreaterThan(5);
+      expect(most).toBeLessThan(60);
+    },
+    {
+      leaderLeaseMs: 250,
+      raftstore: { hibernateFromRegions: 1, abnormalLeaderMissingMs: 600_000, maxLeaderMissingMs: 1_200_000 },
+    },
+  ),
+);
+
+const termsOf = (zones: Zones): number[] => replicasOn(machine(zones, 2)).map(({ node }) => node.term);
+
+test.each([0, 1])(
+  'the regions of a frozen store serve after one election timeout (hibernation from %i regions)',
+  (hibernateFromRegions) =>
+    Zones.run(
+      async (zones) => {
+        const { calm } = zones;
+        const { scheduler } = calm.cluster;
+        await calm.carryOut(
+          calm.admin.splitRegion((await calm.region('a')).id, ['b', 'c', 'd', 'e', 'f', 'g'].map(utf8)),
+        );
+        await calm.sleep(3_000);
+        const startMs = scheduler.nowMs;
+        machine(zones, 1).host!.clock.stall(10_000);
+        const leaders = (): number =>
+          [2, 3].flatMap((n) => replicasOn(machine(zones, n))).filter(({ isLeader }) => isLeader).length;
+        await calm.until(() => Promise.resolve(leaders() === 8));
+        expect(scheduler.nowMs - startMs).toBeLessThanOrEqual(1_200);
+      },
+      { raftstore: { hibernateFromRegions } },
+    ),
+);
+
+test('neither a short pause of the leader nor a long one of its followers causes an election', () =>
+  Zones.run(async (zones) => {
+    const before = termsOf(zones);
+    for (const [paused, ms] of [
+      [[1], 700],
+      [[2], 3_000],
+      [[3], 3_000],
+      [[2, 3], 900],
+    ] as const) {
+      paused.forEach((n) => machine(zones, n).host!.clock.stall(ms));
+      await zones.calm.sleep(ms + 2_000);
+    }
+    expect(termsOf(zones)).toEqual(before);
+  }));

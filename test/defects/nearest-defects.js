@@ -19,8 +19,8 @@ export const NEAREST_DEFECTS = [
   [
     'frozen-source-stays-fresh',
     READS,
-    'replica.freshness?.asOfMs ?? -Infinity',
-    'replica.isMerging ? nowMs : (replica.freshness?.asOfMs ?? -Infinity)',
+    'this.ageOf(replica.regionId)',
+    'replica.isMerging ? 0 : this.ageOf(replica.regionId)',
   ],
   ['locked-key-is-as-fresh-as-its-replica', 'src/kv/nearest-locks.ts', 'if (error !== undefined) {', 'if (false) {'],
 ].map(([name, file, find, replace]) => ({

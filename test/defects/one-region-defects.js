@@ -22,7 +22,7 @@ const LIST = [
   {
     name: 'later-read-ignores-earlier-reads',
     file: CLIENT,
-    find: 'this.#advance(earlier, present);',
+    find: 'this.#advance([...compared, ...checked], present);',
     replace: '',
   },
   {

@@ -32,7 +32,7 @@ export const SWARM_DEFECTS = [
   ]),
   defect(
     'read-misses-a-renewal',
-    ['kv/region-access', 'const time = fixedTime(cluster);', 'const time = cluster;'],
+    ['kv/region-access', 'time = timeOfRead(this.#options, header.regionId, maxStaleMs);', ''],
     ['kv/region-access', 'outcome.results.some(wasRenewed)', 'false'],
   ),
   defect('follower-read-passes-the-queue', ['region/txn/queue', 'message.type === MsgType.ReadIndex ?', 'false ?']),

@@ -2,8 +2,6 @@
 
 /** A report has at most this many spans. */
 export const SPANS_MAX = 64;
-/** Longer keys are cut, so keys that differ only after this many bytes do not count as different. */
-export const SPAN_KEY_BYTES_MAX = 128;
 /** A sample covers at least this time. A report that follows the last one sooner has none. */
 export const SAMPLE_MS_MIN = 5_000;
 

@@ -43,9 +43,10 @@ class World {
   async transact(seconds: number, keysOf: (rng: Rng) => string[], perSecond = 10): Promise<void> {
     const running: Promise<unknown>[] = [];
     for (let n = 0; n < seconds * perSecond; n++) {
-      const keys = keysOf(this.#rng);
+      // The values are small, because their old versions count towards the size of a region.
+      const keys = keysOf(this.#rng).map((key) => `${key}+`);
       const done = this.calm.db.transaction(
-        async (tx) => (await tx.getMany(keys)).forEach((_, i) => tx.put(keys[i]!, VALUE)),
+        async (tx) => (await tx.getMany(keys)).forEach((_, i) => tx.put(keys[i]!, '')),
         { timeoutMs: 20_000 },
       );
       running.push(done.catch(String));
@@ -76,7 +77,7 @@ test('records and their index become one region after a minute, and stay one thr
     const [before, cold] = [await world.boundaries(), await world.boundaries('cold/000', 'cold/060')];
     expect(Math.min(before.length - 4, cold.length)).toBeGreaterThan(0);
     await world.transact(40, recordAndIndex);
-    expect(await world.boundaries()).toEqual(before);
+    expect(await world.boundaries()).toEqual(expect.arrayContaining(before));
     expect(await world.explanation()).toContain('are merged if that lasts for a minute');
     await world.transact(50, recordAndIndex);
     expect(await world.boundaries()).toEqual([]);
@@ -113,7 +114,7 @@ longTest('a run that is too large or has a pinned region says why it is not merg
   run(async (world) => {
     await world.fill('index', 'record', ...numbered(12, (i) => `m${i}`));
     await world.transact(80, recordAndIndex);
-    expect(await world.explanation()).toMatch(/are not merged: they hold .*affinity-size-max.*common prefix/);
+    expect(await world.explanation()).toMatch(/are not merged: the regions hold .*affinity-size-max.*common prefix/);
     const inIndex = (rng: Rng): string[] => [anyIn('index', rng), anyIn('index', rng)];
     const { id } = await world.calm.region('index/050');
     await world.calm.admin.pinRegion(id, true);

@@ -167,7 +167,6 @@ export class Commit {
           lockWaitMs: others.length === 0 ? COMMIT_LOCK_WAIT_MS : this.#lockWaitMs(),
           commitBeforeMs: this.#commitBeforeMs,
           reason: this.#plan.reason,
-          otherKey: others[0]?.key,
           delivery,
         });
         if (response.type === 'failed') {

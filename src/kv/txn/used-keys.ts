@@ -19,10 +19,10 @@ export function noteUsedKeys(
     const { keys } = request;
     store.transactionsOf?.(region)?.note(keys.length, otherKey === undefined ? keys : [...keys, otherKey]);
   } else if (request.type === 'prewrite') {
-    const { primary } = request;
     const keys = keysOfCommand(request);
-    const others = [primary, otherKey ?? primary].filter((key) => !equalBytes(key, keys[0] ?? key));
-    store.transactionsOf?.(region)?.note(keys.length, [...keys, ...others], PREWRITE_WEIGHT * keys.length);
+    const other = [request.primary, otherKey].find((key) => key && !keys.some((own) => equalBytes(own, key)));
+    const used = other === undefined ? keys : [...keys, other];
+    store.transactionsOf?.(region)?.note(keys.length, used, PREWRITE_WEIGHT * used.length);
   } else if (request.type === 'commit' || request.type === 'validate' || request.type === 'pessimistic-lock') {
     store.transactionsOf?.(region)?.note(request.keys.length, NO_ITEMS);
   }

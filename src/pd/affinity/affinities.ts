@@ -20,8 +20,18 @@ import { type Refusal, refuse } from '../schedule/verdict.ts';
 import { quietKeys, sharedEdges } from './boundaries.ts';
 import { type KeyGroup, keyGroups } from './key-groups.ts';
 import { type AffinityScheduling, mergeRun, splitAt } from './operators.ts';
-import { bytesOf, mergeObstacle, needsSpreading, PREFIX_HINT, type Run, runOf, sizeLimitOf } from './runs.ts';
-import { SAMPLE_AGE_MS_MAX, Samples, sumOf } from './samples.ts';
+import {
+  type Growth,
+  growthOf,
+  mergeObstacle,
+  needsSpreading,
+  PREFIX_HINT,
+  type Run,
+  runOf,
+  sizeLimitOf,
+} from './runs.ts';
+import { SAMPLE_AGE_MS_MAX, Samples } from './samples.ts';
+import type { SavedAffinities } from '../state/affinity-record.ts';
 
 const EVALUATION_MS = 2_500;
 /** Transactions must use a run for this long before it is merged. */
@@ -44,9 +54,14 @@ export interface Affinity {
   /** Why its last round of merges did not start. */
   delay?: Refusal | undefined;
   saturatedSinceMs?: number | undefined;
-  /** Its number of keys at some time, and its growth in an hour before that time. */
-  growth?: { readonly atMs: number; readonly keys: number; readonly bytesPerHour: number } | undefined;
+  growth?: Growth | undefined;
 }
+
+const SATURATED: Refusal = refuse(
+  'WouldSplitAgain',
+  'less than an hour ago, a region with these keys saturated its store with other work than transactions',
+  PREFIX_HINT,
+);
 
 export interface AffinityOptions extends AffinityScheduling {
   readonly cluster: Cluster;
@@ -78,9 +93,15 @@ export class Affinities {
     return this.#all.filter((one) => this.isHeld(one)).map(({ range }) => range);
   }
 
-  load(ranges: readonly KeyRange[]): void {
-    const heldUntilMs = this.#options.nowMs() + HOUR_MS;
-    this.#all = ranges.map((range) => ({ range, sinceMs: 0, seenMs: -Infinity, heldUntilMs, keysPerSecond: 0 }));
+  get toSave(): SavedAffinities {
+    const saturated = this.#released.filter(({ why }) => why === SATURATED).map(({ range }) => range);
+    return { held: this.held, saturated };
+  }
+
+  load({ held, saturated }: SavedAffinities): void {
+    const untilMs = this.#options.nowMs() + HOUR_MS;
+    this.#all = held.map((range) => ({ range, sinceMs: 0, seenMs: -Infinity, heldUntilMs: untilMs, keysPerSecond: 0 }));
+    this.#released = saturated.map((range) => ({ range, untilMs, why: SATURATED }));
   }
 
   note(heartbeat: RegionHeartbeat): void {
@@ -96,10 +117,18 @@ export class Affinities {
     return this.#all.filter(({ range }) => rangesOverlap(range, region.range)).sort((a, b) => b.seenMs - a.seenMs);
   }
 
-  /** Returns the ranges in a region that no automatic split may cut. */
+  /** Whether no automatic split may cut it: it is held and in one region, or it is on its way there. */
+  isKept(affinity: Affinity): boolean {
+    const { cluster, nowMs } = this.#options;
+    return (
+      (affinity.obstacle === undefined && nowMs() - affinity.seenMs <= SAMPLE_AGE_MS_MAX) ||
+      (this.isHeld(affinity) && cluster.tree.scan(affinity.range, 2).length === 1)
+    );
+  }
+
   keptIn(info: RegionInfo): KeyRange[] {
     return this.of(info)
-      .filter((one) => this.isHeld(one) || one.obstacle === undefined)
+      .filter((one) => this.isKept(one))
       .map(({ range }) => range);
   }
 
@@ -139,7 +168,8 @@ export class Affinities {
     const { cluster } = this.#options;
     const { limitBytes } = this;
     // A higher limit is the administrator's answer to a release, so it takes effect at once.
-    this.#released = limitBytes > this.#limitBytes ? [] : this.#released.filter(({ untilMs }) => nowMs < untilMs);
+    const isRaised = limitBytes > this.#limitBytes;
+    this.#released = this.#released.filter(({ untilMs, why }) => nowMs < untilMs && (why === SATURATED || !isRaised));
     this.#limitBytes = limitBytes;
     this.#evaluatedAtMs = nowMs;
     const isAlive = (one: Affinity): boolean => this.isHeld(one) || nowMs - one.seenMs <= SAMPLE_AGE_MS_MAX;
@@ -156,9 +186,13 @@ export class Affinities {
   }
 
   #see(group: KeyGroup, { range, regions }: Run, nowMs: number): void {
+    // The range moves with appended keys, so an affinity continues an earlier one that reached the same regions.
+    const reached = [range, ...[regions[0], regions.at(-1)].map((info) => (info as RegionInfo).region.range)];
     const [oldest] = this.#all
-      .filter((one) => rangeCovers(one.range, range) && nowMs - one.seenMs <= SAMPLE_AGE_MS_MAX)
-      .sort((a, b) => a.sinceMs - b.sinceMs);
+      .filter(
+        (one) => nowMs - one.seenMs <= SAMPLE_AGE_MS_MAX && reached.every((part) => rangesOverlap(one.range, part)),
+      )
+      .sort((a, b) => a.sinceMs - b.sinceMs || b.seenMs - a.seenMs);
     let affinity = this.#all.find((one) => rangesEqual(one.range, range));
     if (affinity === undefined) {
       if (this.#all.length >= AFFINITIES_MAX) {
@@ -167,17 +201,7 @@ export class Affinities {
       affinity = { range, sinceMs: nowMs, seenMs: nowMs, heldUntilMs: 0, keysPerSecond: 0 };
       this.#all.push(affinity);
     }
-    const keys = sumOf(regions, (info) => info.keys);
-    let growth = oldest?.growth ?? { atMs: nowMs, keys, bytesPerHour: 0 };
-    if (nowMs - growth.atMs >= LASTING_MS) {
-      // The bytes also count old values, which come and go.
-      const share = Math.max(0, keys - growth.keys) / Math.max(1, keys);
-      growth = {
-        atMs: nowMs,
-        keys,
-        bytesPerHour: Math.round((share * bytesOf(regions) * HOUR_MS) / (nowMs - growth.atMs)),
-      };
-    }
+    const growth = growthOf(regions, oldest?.growth, nowMs);
     const context = this.#options.coordinator.mergeContext();
     const obstacle =
       this.#released.find((one) => rangesOverlap(one.range, range))?.why ??
@@ -201,11 +225,12 @@ export class Affinities {
     if (region === undefined) {
       return;
     }
-    const [cause, hint] =
-      large === undefined
-        ? ['had saturated its store with other work than transactions', PREFIX_HINT]
-        : [`had outgrown ${formatBytes(this.#limitBytes)}`, `raise placement.affinity-size-max, or ${PREFIX_HINT}`];
-    const why = refuse('WouldSplitAgain', `less than an hour ago, their region ${cause}`, hint);
+    const outgrown = `outgrew ${formatBytes(this.#limitBytes)}`;
+    const hint = `raise placement.affinity-size-max, or ${PREFIX_HINT}`;
+    const why = large
+      ? refuse('WouldSplitAgain', `less than an hour ago, a region with these keys ${outgrown}`, hint)
+      : SATURATED;
+    const cause = large ? outgrown : 'saturated its store with other work';
     this.#released.push({ range: region.range, untilMs: nowMs + HOUR_MS, why });
     this.#all = this.#all.filter(({ range }) => !rangesOverlap(range, region.range));
     const message = `region ${region.id} may be split although transactions use its keys together, because it ${cause}`;

@@ -1,33 +1,31 @@
 /** Says why a region is large, why a run is not merged, and which affinities will soon end. It changes nothing. */
-import { formatRange } from '../../base/key-range.ts';
+import { formatRange, rangesOverlap } from '../../base/key-range.ts';
 import { formatBytes, formatDurationMs } from '../../base/units.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import type { RegionInfo } from '../cluster/region-info.ts';
 import type { Problem } from '../cluster/statistics.ts';
 import type { Finding } from '../schedule/explain.ts';
-import type { Affinities } from './affinities.ts';
+import type { Affinities, Affinity } from './affinities.ts';
 import { PREFIX_HINT } from './runs.ts';
+import { SAMPLE_AGE_MS_MAX } from './samples.ts';
 
 const WARNING_SHARE = 0.75;
-const WARNINGS_MAX = 8;
-/** An affinity that was seen this recently is described as being in use. */
-const RECENT_MS = 30_000;
+const SHOWN_MAX = 8;
 
-export function affinityFindings(
-  affinities: Affinities,
-  { tree }: Cluster,
-  info: RegionInfo,
-  nowMs: number,
-): Finding[] {
-  const [affinity] = affinities.of(info);
-  if (affinity === undefined) {
-    return [];
-  }
+export function affinityFindings(affinities: Affinities, cluster: Cluster, info: RegionInfo, nowMs: number): Finding[] {
+  const all = affinities.of(info).filter((one) => nowMs - one.seenMs <= SAMPLE_AGE_MS_MAX || affinities.isKept(one));
+  return all
+    .filter((one) => all.find(({ range }) => rangesOverlap(range, one.range)) === one)
+    .slice(0, SHOWN_MAX)
+    .flatMap((affinity) => describe(affinities, cluster, affinity, nowMs));
+}
+
+function describe(affinities: Affinities, { tree }: Cluster, affinity: Affinity, nowMs: number): Finding[] {
   const { range, seenMs, heldUntilMs, keysPerSecond } = affinity;
   const { length } = tree.overlaps(range);
   const finding = (detail: string): Finding[] => [{ name: 'affinity', detail, refusal: undefined }];
   const notSplit = `the range is not split below ${formatBytes(affinities.limitBytes)} (placement.affinity-size-max)`;
-  if (nowMs - seenMs > RECENT_MS) {
+  if (nowMs - seenMs > SAMPLE_AGE_MS_MAX) {
     const left = formatDurationMs(Math.ceil((heldUntilMs - nowMs) / 60_000) * 60_000);
     return finding(
       `transactions have used ${formatRange(range)} together, so ${notSplit}; without them, that ends in ${left}`,
@@ -36,7 +34,7 @@ export function affinityFindings(
   const use = `transactions use ${formatRange(range)} together, about ${Math.round(keysPerSecond)} keys per second`;
   const refusal = affinity.obstacle ?? affinity.delay;
   if (refusal !== undefined) {
-    const result = length === 1 ? 'they may be split' : `its ${length} regions are not merged`;
+    const result = length === 1 ? 'its region may be split' : `its ${length} regions are not merged`;
     return [
       { name: 'affinity', detail: '', refusal: { ...refusal, message: `${use}, but ${result}: ${refusal.message}` } },
     ];
@@ -49,7 +47,7 @@ export function affinityWarnings(affinities: Affinities, { tree, claims }: Clust
   const { limitBytes } = affinities;
   return [...new Set(affinities.held.flatMap((range) => tree.overlaps(range)))]
     .filter((info) => info.sizeBytes > WARNING_SHARE * limitBytes && claims.pinnedReason(info) === undefined)
-    .slice(0, WARNINGS_MAX)
+    .slice(0, SHOWN_MAX)
     .map(({ region, sizeBytes }) => ({
       code: 'AffinityNearLimit',
       message: `region ${region.id} holds ${formatBytes(sizeBytes)} that transactions use together; at ${formatBytes(limitBytes)} it is split, and each of them then costs several times as much`,

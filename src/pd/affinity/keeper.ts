@@ -1,10 +1,13 @@
 /** Runs the affinities of one leadership, and keeps their ranges in PD's log. */
-import { rangesEqual } from '../../base/key-range.ts';
+import { type KeyRange, rangesEqual } from '../../base/key-range.ts';
 import { AFFINITY_LEVEL } from '../../meta/feature-level.ts';
 import type { LeaderContext } from '../leader-context.ts';
 
 /** The edges of the ranges vary with the samples, so changes are collected for this long. */
 const SAVE_MS = 5_000;
+
+const areEqual = (a: readonly KeyRange[], b: readonly KeyRange[]): boolean =>
+  a.length === b.length && a.every((range, i) => rangesEqual(range, b[i] as KeyRange));
 
 export class AffinityKeeper {
   readonly #ctx: LeaderContext;
@@ -22,8 +25,9 @@ export class AffinityKeeper {
       return;
     }
     placement.affinities.tick();
-    const [ranges, saved] = [placement.affinities.held, log.state.affinities];
-    const isSaved = ranges.length === saved.length && saved.every((range, i) => rangesEqual(range, ranges[i] ?? range));
+    const ranges = placement.affinities.toSave;
+    const { held, saturated } = log.state.affinities;
+    const isSaved = areEqual(ranges.held, held) && areEqual(ranges.saturated, saturated);
     if (!isSaved && env.clock.monoMs() - this.#savedAtMs >= SAVE_MS) {
       this.#savedAtMs = env.clock.monoMs();
       this.#ctx.inBackground(log.propose({ type: 'set-affinities', ranges }));

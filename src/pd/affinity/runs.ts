@@ -1,7 +1,7 @@
 /** Finds the run of regions that a group of keys needs, and judges whether it can be one region. It changes nothing. */
 import { keyAfter } from '../../base/bytes.ts';
 import type { StoreId } from '../../base/ids.ts';
-import { intersectRanges, type KeyRange, rangeContains } from '../../base/key-range.ts';
+import { intersectRanges, type KeyRange, rangeContains, rangesEqual } from '../../base/key-range.ts';
 import { formatBytes } from '../../base/units.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import type { RegionInfo } from '../cluster/region-info.ts';
@@ -16,6 +16,7 @@ const NOTABLE = { keysPerSecond: 40, share: 0.2 } as const;
 /** A run need not cover this share of the used keys at each of its ends, so that a rare distant key does not stretch it. */
 const RARE_SHARE = 0.025;
 const RUN_REGIONS_MAX = 4_096;
+const GROWTH_MS = 50_000;
 const DISK_SHARE = 1 / 16;
 /** A merge leaves this much room, so that the result is not split again soon. */
 const FILL_SHARE = 0.9;
@@ -84,6 +85,27 @@ export const rangeOf = (regions: readonly RegionInfo[]): KeyRange => ({
   end: (regions.at(-1) as RegionInfo).region.range.end,
 });
 
+/** The number of keys that some regions had at one time, and their growth in the minute before it. */
+export interface Growth {
+  readonly range: KeyRange;
+  readonly atMs: number;
+  readonly keys: number;
+  readonly bytesPerHour: number;
+}
+
+/** It follows the keys, because the bytes also count old values, which come and go. */
+export function growthOf(regions: readonly RegionInfo[], before: Growth | undefined, atMs: number): Growth {
+  const now = { range: rangeOf(regions), atMs, keys: sumOf(regions, ({ keys }) => keys) };
+  if (before === undefined || !rangesEqual(before.range, now.range)) {
+    return { ...now, bytesPerHour: before?.bytesPerHour ?? 0 };
+  }
+  const share = Math.max(0, now.keys - before.keys) / Math.max(1, now.keys);
+  const hours = (atMs - before.atMs) / 3_600_000;
+  return atMs - before.atMs < GROWTH_MS
+    ? before
+    : { ...now, bytesPerHour: Math.round((share * bytesOf(regions)) / hours) };
+}
+
 /**
  * Returns the lasting reason for which the regions should not become one.
  * @param growthBytes by how much they grow in an hour
@@ -101,7 +123,7 @@ export function mergeObstacle(
     const growth = bytes > roomBytes ? '' : ` and grow by ${formatBytes(growthBytes)} an hour`;
     return refuse(
       'MergedTooLarge',
-      `they hold ${formatBytes(bytes)}${growth}, which leaves no room below ${formatBytes(limitBytes)}`,
+      `the regions hold ${formatBytes(bytes)}${growth}, which leaves no room below ${formatBytes(limitBytes)}`,
       `raise placement.affinity-size-max, which counts up to a sixteenth of the smallest disk, or ${PREFIX_HINT}`,
       { limit: limitBytes },
     );

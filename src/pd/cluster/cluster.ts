@@ -153,7 +153,10 @@ export class Cluster {
 
   /** Whether an administrator has set `affinity-size-max`, even if to its default. */
   get isAffinitySizeGiven(): boolean {
-    return 'isAffinitySizeGiven' in this.#base || this.#settings.has('affinity-size-max');
+    const base = this.#base;
+    return (
+      ('isAffinitySizeGiven' in base && base.isAffinitySizeGiven === true) || this.#settings.has('affinity-size-max')
+    );
   }
 
   get rules(): RuleSet {

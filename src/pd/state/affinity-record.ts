@@ -7,11 +7,27 @@ const VERSION = 1;
 
 export const AFFINITIES_KEY: Uint8Array = utf8('pd/affinities');
 
-export const encodeAffinities = (ranges: readonly KeyRange[]): Uint8Array =>
-  encodeRecord(VERSION, [ranges.map(({ start, end }) => [start, end])]);
+export interface SavedAffinities {
+  /** These ranges are not split. */
+  readonly held: readonly KeyRange[];
+  /** These have recently saturated a store, and are not merged. */
+  readonly saturated: readonly KeyRange[];
+}
 
-export const decodeAffinities = (bytes: Uint8Array): KeyRange[] =>
-  fieldArray(decodeRecord(bytes, 'affinities', VERSION, 1).fields[0], 'affinities').map((range) => {
-    const field = (i: number): Uint8Array => fieldBytes(fieldArray(range, 'affinity')[i], 'key of an affinity');
-    return { start: field(0), end: field(1) };
-  });
+export const NO_AFFINITIES: SavedAffinities = { held: [], saturated: [] };
+
+export const encodeAffinities = ({ held, saturated }: SavedAffinities): Uint8Array =>
+  encodeRecord(
+    VERSION,
+    [held, saturated].map((ranges) => ranges.map(({ start, end }) => [start, end])),
+  );
+
+export function decodeAffinities(bytes: Uint8Array): SavedAffinities {
+  const { fields } = decodeRecord(bytes, 'affinities', VERSION, 2);
+  const rangesAt = (index: number): KeyRange[] =>
+    fieldArray(fields[index], 'affinities').map((range) => {
+      const field = (i: number): Uint8Array => fieldBytes(fieldArray(range, 'affinity')[i], 'key of an affinity');
+      return { start: field(0), end: field(1) };
+    });
+  return { held: rangesAt(0), saturated: rangesAt(1) };
+}

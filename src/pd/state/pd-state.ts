@@ -24,6 +24,7 @@ import { type GroupCommand, type GroupRecordKey, TaskGroupState } from '../taskg
 import { type AuditEntry, type AuditInput, AuditLog } from './audit-log.ts';
 import type { Jump } from '../../meta/timeline.ts';
 import { type AccessEntry, AccessTable } from '../../meta/access.ts';
+import { NO_AFFINITIES, type SavedAffinities } from './affinity-record.ts';
 
 export interface ClusterMeta {
   readonly clusterId: bigint;
@@ -65,7 +66,7 @@ export type PlainCommand =
   | { readonly type: 'extend-tso'; readonly savedMs: number; readonly readersMs?: number | undefined }
   | { readonly type: 'set-timeline'; readonly jumps: readonly Jump[] }
   /** Replaces the key ranges that are not split, because transactions use them together. */
-  | { readonly type: 'set-affinities'; readonly ranges: readonly KeyRange[] }
+  | { readonly type: 'set-affinities'; readonly ranges: SavedAffinities }
   /** Refused unless the switch was set `expectVersion` times before, if that is given. */
   | ({ readonly type: 'set-switch'; readonly name: string; readonly expectVersion?: number } & SwitchSetting)
   /** Answers the effective value: safe points only grow. */
@@ -168,7 +169,7 @@ export class PdState {
   #tsoSavedMs = 0;
   #readersMs: number | undefined;
   #jumps: readonly Jump[] = [];
-  #affinities: readonly KeyRange[] = [];
+  #affinities: SavedAffinities = NO_AFFINITIES;
   readonly #switches = new Map<string, SwitchSetting>();
   readonly #switchVersions = new Map<string, number>();
   #gcSafePoint = 0n;
@@ -213,7 +214,7 @@ export class PdState {
     return this.#jumps;
   }
 
-  get affinities(): readonly KeyRange[] {
+  get affinities(): SavedAffinities {
     return this.#affinities;
   }
 
@@ -598,7 +599,7 @@ export class PdState {
     this.#tsoSavedMs = saved.tsoSavedMs;
     this.#readersMs = saved.readersMs;
     this.#jumps = saved.jumps ?? [];
-    this.#affinities = saved.affinities ?? [];
+    this.#affinities = saved.affinities ?? NO_AFFINITIES;
     for (const [name, setting] of saved.switches) {
       this.#switches.set(name, setting);
     }
@@ -642,7 +643,7 @@ export interface SavedState {
   readonly tsoSavedMs: number;
   readonly readersMs?: number | undefined;
   readonly jumps?: readonly Jump[] | undefined;
-  readonly affinities?: readonly KeyRange[] | undefined;
+  readonly affinities?: SavedAffinities | undefined;
   readonly switches: readonly (readonly [string, SwitchSetting])[];
   readonly switchVersions: readonly (readonly [string, number])[];
   readonly gcSafePoint: bigint;

@@ -1,18 +1,20 @@
 /** Samples which keys the transactions of a region use together. It exists only from a transaction until the next report. */
-import { compareBytes, copyBytes, equalBytes } from '../../base/bytes.ts';
+import { commonPrefixLength, compareBytes, copyBytes, equalBytes } from '../../base/bytes.ts';
 import type { Rng } from '../../env/rng.ts';
-import { SAMPLE_MS_MIN, SPAN_KEY_BYTES_MAX, SPANS_MAX, type TransactionSample } from '../../meta/transaction-sample.ts';
+import { SAMPLE_MS_MIN, SPANS_MAX, type TransactionSample } from '../../meta/transaction-sample.ts';
 
 /** A busy region reports early, so that PD knows its transactions before the region asks for a split by load. */
 const BUSY_REQUESTS = 1_000;
+/** The two keys of a span are cut this many bytes after their common prefix. */
+const DIFFERENT_BYTES_MAX = 128;
+/** A report has fewer spans if their keys are long. */
+const SAMPLE_BYTES_MAX = 32_768;
 
 interface Drawn {
   readonly first: Uint8Array;
   readonly last: Uint8Array;
   readonly weight: number;
 }
-
-const shortened = (key: Uint8Array): Uint8Array => copyBytes(key.subarray(0, SPAN_KEY_BYTES_MAX));
 
 export class TransactionWatch {
   readonly #rng: Rng;
@@ -43,9 +45,14 @@ export class TransactionWatch {
     }
     const at = this.#requests++ < SPANS_MAX ? this.#drawn.length : this.#rng.below(this.#requests);
     if (at < SPANS_MAX) {
-      const first = shortened(used.reduce((a, b) => (compareBytes(a, b) <= 0 ? a : b)));
-      const last = shortened(used.reduce((a, b) => (compareBytes(a, b) >= 0 ? a : b)));
-      this.#drawn[at] = { first, last, weight };
+      const first = used.reduce((a, b) => (compareBytes(a, b) <= 0 ? a : b));
+      const last = used.reduce((a, b) => (compareBytes(a, b) >= 0 ? a : b));
+      const length = equalBytes(first, last) ? 0 : commonPrefixLength(first, last) + DIFFERENT_BYTES_MAX;
+      this.#drawn[at] = {
+        first: copyBytes(first.subarray(0, length)),
+        last: copyBytes(last.subarray(0, length)),
+        weight,
+      };
     }
   }
 
@@ -60,11 +67,13 @@ export class TransactionWatch {
   /** @param keys the keys that the leader has served until now */
   sample(nowMs: number, keys: number): TransactionSample {
     const perSecond = 1000 / (nowMs - this.#sinceMs);
-    const scale = (perSecond * this.#requests) / this.#drawn.length;
+    let bytes = 0;
+    const drawn = this.#drawn.filter(({ first, last }) => (bytes += first.length + last.length) <= SAMPLE_BYTES_MAX);
+    const scale = (perSecond * this.#requests) / drawn.length;
     return {
       keysPerSecond: perSecond * Math.max(keys - this.#keysBefore, this.#transactionKeys),
       transactionKeysPerSecond: perSecond * this.#transactionKeys,
-      spans: this.#drawn
+      spans: drawn
         .filter(({ first, last }) => !equalBytes(first, last))
         .map(({ first, last, weight }) => ({ first, last, keysPerSecond: scale * weight })),
     };

@@ -7,6 +7,7 @@ import type { UsedSpan } from '../../../src/meta/transaction-sample.ts';
 import type { PlacementConfig } from '../../../src/pd/defaults.ts';
 import { numbered } from '../../support/stubs.ts';
 import { type TrueRegion, World } from './world.ts';
+import { decodeAffinities, encodeAffinities } from '../../../src/pd/state/affinity-record.ts';
 
 export const MINUTE = 60_000;
 export const HOUR: number = 60 * MINUTE;
@@ -75,10 +76,10 @@ export class AffinityWorld extends World {
   }
 
   override restart(): void {
-    const { held } = this.placement.affinities;
+    const saved = decodeAffinities(encodeAffinities(this.placement.affinities.toSave));
     super.restart();
     this.placement.switches.set('merge-checker', true);
-    this.placement.affinities.load(held);
+    this.placement.affinities.load(saved);
   }
 
   override splitTruth(id: number, keys: readonly Uint8Array[]): ReturnType<World['splitTruth']> {

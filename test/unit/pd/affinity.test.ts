@@ -9,6 +9,11 @@ import { bySoak, longTest } from '../../support/depth.ts';
 import { numbered } from '../../support/stubs.ts';
 import { AffinityWorld, type Area, HOUR, type Load, MINUTE } from './affinity-world.ts';
 import { accepted } from './world.ts';
+import { FULL_RANGE } from '../../../src/base/key-range.ts';
+import { FEATURE_LEVEL } from '../../../src/meta/feature-level.ts';
+import { AffinityKeeper } from '../../../src/pd/affinity/keeper.ts';
+import type { LeaderContext } from '../../../src/pd/leader-context.ts';
+import { NO_AFFINITIES, type SavedAffinities } from '../../../src/pd/state/affinity-record.ts';
 
 const [INDEX, RECORDS, ARCHIVE]: [Area, Area, Area] = [
   [100_000, 200_000],
@@ -90,7 +95,7 @@ test.each<[string, number, Load[]]>([
 test.each<[string, RegExp, (world: AffinityWorld) => void, (() => void)?]>([
   [
     'are too large',
-    /they hold 2\.\d GiB, which leaves no room below 2\.0 GiB/,
+    /the regions hold 2\.\d GiB, which leaves no room below 2\.0 GiB/,
     (world) => (world.data[0]!.bytes = 1.5 * GIB),
   ],
   [
@@ -152,9 +157,10 @@ test('a store that gets saturate lets the region split, and it stays split for a
   world.loads = [ORDERS, { areas: [BOTH], keysPerSecond: 50_000 }];
   world.run(2 * MINUTE);
   world.loads = [ORDERS];
+  world.restart();
   world.run(55 * MINUTE);
   expect(world.regionsIn(BOTH)).toBeGreaterThan(8);
-  expect(world.explanation(250_000)).toContain('had saturated its store');
+  expect(world.explanation(250_000)).toContain('saturated its store');
   world.run(10 * MINUTE);
   expect(world.regionsIn(BOTH)).toBe(1);
 });
@@ -187,6 +193,37 @@ test('a requested split lasts for split-merge-interval', () => {
   expect(world.regionsIn(BOTH)).toBe(1);
 });
 
+test('records with growing keys are merged with their index', () => {
+  const world = loaded();
+  let newest = 296_000;
+  world.run(4 * MINUTE, () => (world.loads = [{ ...ORDERS, areas: [INDEX, [newest, (newest += 100)]] }]));
+  expect(world.regionsIn([INDEX[0], newest])).toBe(1);
+});
+
+test('the parts of a range that is no longer used split as usual', () => {
+  const world = merged();
+  world.loads = [];
+  accepted(world.placement.splitRegion(world.placement.cluster.tree.find(utf8('2'))!.region.id, [utf8('2')]));
+  world.run(2 * MINUTE);
+  expect([world.regionsIn(BOTH) > 12, world.explanation(250_000)]).toEqual([true, '']);
+});
+
+test('the stored ranges follow the held ones, also if their number stays the same', () => {
+  const world = loaded();
+  const state = { featureLevel: FEATURE_LEVEL, affinities: NO_AFFINITIES };
+  const log = { state, propose: ({ ranges }: { ranges: SavedAffinities }) => void (state.affinities = ranges) };
+  const context = { env: { clock: world.time }, log, placement: world.placement, inBackground: () => {} };
+  const keeper = new AffinityKeeper(context as unknown as LeaderContext);
+  for (const area of [INDEX, BOTH]) {
+    world.loads = [{ ...ORDERS, areas: [area, area] }];
+    world.run(5 * MINUTE);
+    state.affinities = { ...state.affinities, held: world.placement.affinities.held.map(() => FULL_RANGE) };
+    keeper.tick();
+    expect(state.affinities.held).toEqual(world.placement.affinities.held);
+    expect(state.affinities.held.length).toBeGreaterThan(0);
+  }
+});
+
 const STORE_LIMIT = {
   splitSettings: { regionInitialSizeBytes: 0, regionMaxSizeBytes: 256 * MIB, regionMaxKeys: 960_000 },
 };
@@ -200,7 +237,8 @@ test.each<[Partial<PlacementConfig>, AffinityWorld['stats'], number]>([
   [{ regionMaxSizeBytes: 256 * MIB, affinitySizeMaxBytes: GIB }, STORE_LIMIT, GIB],
   [{ affinitySizeMaxBytes: 100 * GIB }, {}, 6.25 * GIB],
 ])('with %j and stores of %j, the limit is %d', (config, stats, limit) => {
-  const world = new AffinityWorld(withPlacementDefaults(config));
+  // PD completes its settings once for the file, and once more when it starts.
+  const world = new AffinityWorld(withPlacementDefaults(withPlacementDefaults(config)));
   world.beat(2, stats);
   expect(world.placement.affinities.limitBytes).toBe(limit);
 });

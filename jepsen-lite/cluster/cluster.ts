@@ -2,6 +2,7 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { buildLedger } from '../../test/support/sync-ledger.ts';
+import { AFFINITY_SETTINGS } from '../faults/affinity.ts';
 import { needs } from '../faults/catalogue.ts';
 import { aimsAtMerges } from '../merge/coverage.ts';
 import { Namespaces } from '../network/namespaces.ts';
@@ -12,6 +13,7 @@ import type { Plan } from '../run/plan.ts';
 import { dataOf } from '../run/record.ts';
 import { RunFailure } from '../run/verdict.ts';
 import { workloadNamed } from '../workloads/catalogue.ts';
+import { hasAffinities } from '../workloads/transactions/affinity.ts';
 import { Disk, hasLedger } from './disk.ts';
 import { Member } from './member.ts';
 import { install } from './programs.ts';
@@ -101,10 +103,12 @@ export class Cluster {
     // Older versions have no such port.
     const hasTxnPorts = plan.workloads.some((name) => workloadNamed(name).needsCompiler);
     const txnPorts = hasTxnPorts ? await reservePorts(placement.length) : [];
+    const placementSettings = [...PLACEMENT_SETTINGS, ...(hasAffinities(plan) ? AFFINITY_SETTINGS : [])];
+    const splitsEarly = plan.hasLargeRegion === true || hasAffinities(plan);
     for (const [i, name] of placement.entries()) {
       const txnArgs = hasTxnPorts ? ['--txn-addr', network.addressOf(name).replace(/\d+$/, String(txnPorts[i]))] : [];
       cluster.txnEndpoints.push(...txnArgs.slice(1));
-      const founder = member(name, ['pd', '--name', name, ...txnArgs, ...flagsOf(PLACEMENT_SETTINGS)]);
+      const founder = member(name, ['pd', '--name', name, ...txnArgs, ...flagsOf(placementSettings)]);
       founder.firstArgs = [
         '--initial-cluster',
         placement.map((one) => `${one}=http://${network.addressOf(one)}`).join(),
@@ -117,7 +121,7 @@ export class Cluster {
       cluster.endpoints.join(),
       '--status-addr',
       '',
-      ...flagsOf([...STORE_SETTINGS, ...(plan.hasLargeRegion === true ? LARGE_REGION_SETTINGS : []), ...plan.settings]),
+      ...flagsOf([...STORE_SETTINGS, ...(splitsEarly ? LARGE_REGION_SETTINGS : []), ...plan.settings]),
       // Another version may not know this setting.
       ...flagsOf(plan.program === undefined && program === cluster.program ? ['storage.ballast-max=1MiB'] : []),
     ];

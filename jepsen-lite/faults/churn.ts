@@ -9,6 +9,7 @@ import { errorCode } from '../perform.ts';
 import { type Plan, REPLICAS } from '../run/plan.ts';
 import type { Stage } from '../run/stage.ts';
 import { within } from '../run/waiting.ts';
+import { AFFINITY_CHANGES } from '../workloads/transactions/affinity.ts';
 import { ASSIGNMENTS } from './assignments.ts';
 
 export const CHANGES = ['split', 'merge', 'move', 'transfer'] as const;
@@ -17,7 +18,8 @@ type Kind = (typeof CHANGES)[number];
 const OPERATOR_LIMIT_MS = 20_000;
 const PAUSE_MS_MAX = 600;
 
-export const isChange = (what: string): boolean => [...CHANGES, ...ASSIGNMENTS].some((kind) => kind === what);
+export const isChange = (what: string): boolean =>
+  [...CHANGES, ...ASSIGNMENTS, ...AFFINITY_CHANGES].some((kind) => kind === what);
 
 /** Three stores with three replicas leave nothing to move to. */
 export const changesOf = ({ stores }: Plan): Kind[] => CHANGES.filter((kind) => kind !== 'move' || stores > REPLICAS);

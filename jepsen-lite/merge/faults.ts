@@ -16,6 +16,7 @@ import type { Member } from '../cluster/member.ts';
 import { type Effect, type Fault, namesOf, type Strike } from '../faults/fault.ts';
 import { bothWays, CLIENTS } from '../network/network.ts';
 import { demand, within } from '../run/waiting.ts';
+import { hasAffinities } from '../workloads/transactions/affinity.ts';
 import { type Aim, AIMS, type MergePhase, type Outage, OUTAGES, PHASES } from './coverage.ts';
 import { arrangePair, type Pair, splitAt } from './pair.ts';
 import { LOG_LIMIT_KIB } from './plan.ts';
@@ -30,6 +31,8 @@ const ROLES = ["the source's leader", "the target's leader", 'a follower'] as co
 const REACH_LIMIT_MS = 20_000;
 /** A source refuses to merge without a store that lacks one of its admin entries, and waiting longer does not help. */
 const MERGE_WITHOUT_LIMIT_MS = 5000;
+/** PD starts an automatic merge within this time, unless something is in its way. */
+const AUTOMATIC_START_MS = 5000;
 const GAP_ENTRIES = 3;
 /** Together, these entries are twice the size limit of a log. */
 const TRUNCATING_ENTRIES = 8;
@@ -55,12 +58,31 @@ function watchPaths({ cluster }: Strike, pair: Pair): (store: Member) => MergePa
       .find(({ source }) => source === pair.source.id);
 }
 
+/** Lets PD start one merge for the affinity. Returns false if it starts none, or one in the other direction. */
+async function allowMerge({ admin }: Strike, { source }: Pair): Promise<boolean> {
+  const sinceUnixMs = Date.now();
+  await demand('the merge checker to start', () => admin.setSwitch('merge-checker', true));
+  const operator = await within(AUTOMATIC_START_MS, async () => {
+    const running = await admin.operator({ regionId: source.id });
+    return (
+      running.relatedRegionId !== undefined &&
+      running.createdUnixMs !== undefined &&
+      running.createdUnixMs >= sinceUnixMs &&
+      running
+    );
+  });
+  await demand('the merge checker to stop', () => admin.setSwitch('merge-checker', false));
+  return operator?.isMergeSource === true;
+}
+
 /** Returns false if PD refuses, for example because a replica has begun to lag. */
-const requestMerge = ({ admin }: Strike, { source, target }: Pair): Promise<boolean> =>
-  admin.mergeRegions({ source: source.id, target: target.id }).then(
-    () => true,
-    () => false,
-  );
+const requestMerge = (strike: Strike, pair: Pair): Promise<boolean> =>
+  hasAffinities(strike.plan)
+    ? allowMerge(strike, pair)
+    : strike.admin.mergeRegions({ source: pair.source.id, target: pair.target.id }).then(
+        () => true,
+        () => false,
+      );
 
 /** The operator may have ended already. */
 const cancelMerge = ({ admin }: Strike, { target }: Pair): Promise<unknown> =>

@@ -5,8 +5,10 @@ import type { RegionDetails } from '../../src/client/admin/admin-wire.ts';
 import type { Member } from '../cluster/member.ts';
 import { endOf } from '../faults/churn.ts';
 import type { Strike } from '../faults/fault.ts';
+import type { Stage } from '../run/stage.ts';
 import { demand } from '../run/waiting.ts';
 import { generationOf, plainKey, prefixOf, workloadOf } from '../workloads/keys.ts';
+import { currentBank, hasAffinities } from '../workloads/transactions/affinity.ts';
 
 /** These would undo the arrangement. */
 const AUTOMATIC_CHANGES = ['balance-leader', 'balance-region', 'merge-checker'];
@@ -21,7 +23,7 @@ export interface Pair {
 }
 
 async function change(
-  { admin, record }: Strike,
+  { admin, record }: Stage,
   what: string,
   target: string,
   request: Promise<Submission>,
@@ -34,17 +36,17 @@ async function change(
   }
 }
 
-export async function splitAt(strike: Strike, key: string): Promise<void> {
-  const { admin, plan } = strike;
+export async function splitAt(stage: Stage, key: string, limitMs: number = stage.plan.firstSuccessMs): Promise<void> {
+  const { admin } = stage;
   const step = async (): Promise<boolean> => {
     const { id, range } = (await admin.region({ key })).region;
     if (fromUtf8(range.start) === key) {
       return true;
     }
-    await change(strike, 'split', `region ${id} at ${key}`, admin.splitRegion(id, [key]));
+    await change(stage, 'split', `region ${id} at ${key}`, admin.splitRegion(id, [key]));
     return false;
   };
-  await demand(`a split at ${key}`, step, plan.firstSuccessMs);
+  await demand(`a split at ${key}`, step, limitMs);
 }
 
 async function mergeAll(strike: Strike): Promise<void> {
@@ -68,15 +70,24 @@ function hotPrefix({ plan, record, rng }: Strike): string {
   return latest === undefined ? prefixOf(workload, 0) : `${generationOf(latest)}/`;
 }
 
+/** Whether PD has seen transactions across the boundary, and would merge the region if the merge checker were on. */
+async function awaitsSwitch({ admin }: Strike, { id }: RegionDetails): Promise<boolean> {
+  const findings = await admin.explain({ regionId: id });
+  const message = findings.find(({ name }) => name === 'affinity')?.refusal?.message ?? '';
+  return message.includes('regions are not merged') && message.includes('merge-checker');
+}
+
 export async function arrangePair(strike: Strike): Promise<Pair> {
   const { admin, cluster, layout, plan, rng } = strike;
-  const prefix = hotPrefix(strike);
+  const isAutomatic = hasAffinities(plan);
+  const prefix = isAutomatic ? currentBank(strike.record) : hotPrefix(strike);
   const isLeftward = rng.chance(0.5);
   for (const name of AUTOMATIC_CHANGES) {
     await demand(`${name} to stop`, () => admin.setSwitch(name, false));
   }
   await mergeAll(strike);
-  await splitAt(strike, plainKey(prefix, 4));
+  // PD merges the smaller region into the larger one.
+  await splitAt(strike, plainKey(prefix, isAutomatic ? (isLeftward ? 5 : 2) : 4));
   const step = async (): Promise<Pair | false> => {
     const regions = await layout.look();
     const [source, target] = (isLeftward ? regions.toReversed() : regions) as [RegionDetails, RegionDetails];
@@ -99,6 +110,9 @@ export async function arrangePair(strike: Strike): Promise<Pair> {
       return false;
     }
     const { allowed } = await admin.explainMerge({ source: source.id, target: target.id });
+    if (isAutomatic && !(await awaitsSwitch(strike, source))) {
+      return false;
+    }
     const targetKey = plainKey(prefix, isLeftward ? 1 : 7);
     return allowed && { source, target, targetKey, stores: [sourceLeader, targetLeader, follower] };
   };

@@ -1,6 +1,7 @@
 /** The course of a run: load, faults, healing, reading everything back, the power of all machines, reading it again. */
 import { setTimeout as wait } from 'node:timers/promises';
 import { createRng } from '../../src/env/rng.ts';
+import { cycleAffinities, mergeAndKeep, openBank, outgrow, watchAffinities } from '../faults/affinity.ts';
 import { runAssignments } from '../faults/assignments.ts';
 import { churn } from '../faults/churn.ts';
 import { checkLargeRegion, loadLargeRegion, reshapeLargeRegion } from '../faults/large-region.ts';
@@ -9,10 +10,13 @@ import { operationsOf } from '../history.ts';
 import { aimsAtMerges } from '../merge/coverage.ts';
 import { workloadNamed } from '../workloads/catalogue.ts';
 import { Load } from '../workloads/load.ts';
+import { hasAffinities } from '../workloads/transactions/affinity.ts';
 import { judge } from './judge.ts';
 import type { Phase } from './record.ts';
 import type { Stage } from './stage.ts';
 import { ANSWERS_MIN, unproven } from './vacuity.ts';
+import { RunFailure } from './verdict.ts';
+import { PATIENCE_MS } from './waiting.ts';
 
 /** Without faults, before and after them: something to compare with in the report. */
 const QUIET_MS = 2000;
@@ -37,6 +41,10 @@ export async function playPhases(stage: Stage): Promise<void> {
   if (isLarge) {
     await loadLargeRegion(stage, rng.fork('large'));
   }
+  const hasBanks = hasAffinities(plan);
+  if (hasBanks) {
+    await openBank(stage);
+  }
 
   enter('before', `${plan.stores} stores are up; load without faults`);
   const load = await Load.start(stage, workloads, rng.fork('load'));
@@ -56,6 +64,11 @@ export async function playPhases(stage: Stage): Promise<void> {
   const reshaping = isLarge
     ? reshapeLargeRegion(stage, rng.fork('reshaping'), healing.signal).catch(stage.fail)
     : undefined;
+  const watching = hasBanks ? watchAffinities(stage, healing.signal).catch(stage.fail) : undefined;
+  const cycling = hasBanks && !isAimed ? cycleAffinities(stage, healing.signal).catch(stage.fail) : undefined;
+  if (hasBanks && isAimed && !(await mergeAndKeep(stage, AbortSignal.timeout(OVERTIME_MS)))) {
+    throw new RunFailure('vacuous', 'PD did not merge the regions of txn-affinity, which needs 40 keys a second');
+  }
   const nemesis = new Nemesis(stage, rng.fork('nemesis'));
   await nemesis.strikeFor(plan.faultsMs);
   // A planted defect that has shown needs no further proof.
@@ -63,6 +76,9 @@ export async function playPhases(stage: Stage): Promise<void> {
   await nemesis.strikeWhatIsOwed(() => isAimed && hasShown());
   if (hasShown()) {
     return;
+  }
+  if (hasBanks && isAimed) {
+    await outgrow(stage, AbortSignal.timeout(PATIENCE_MS));
   }
   const overtimeEndMs = record.nowMs() + OVERTIME_MS;
   for (
@@ -73,7 +89,7 @@ export async function playPhases(stage: Stage): Promise<void> {
     await (looks % (OVERTIME_GAP_MS / LOOK_MS) === 0 ? nemesis.strikeOnceIfDue() : wait(LOOK_MS));
   }
   healing.abort();
-  await Promise.all([churning, assigning, reshaping]);
+  await Promise.all([churning, assigning, reshaping, watching, cycling]);
 
   enter('after', 'everything is healed');
   await layout.writable(plan.firstSuccessMs);

@@ -37,6 +37,8 @@ type NoteContent =
   | { readonly type: 'phase'; readonly phase: Phase }
   /** Noted at once, so that a strike which ends the run is known, too. */
   | { readonly type: 'strike'; readonly what: string; readonly target: string }
+  /** From now on, the workload `txn-affinity` uses the accounts with this prefix. */
+  | { readonly type: 'bank'; readonly prefix: string }
   | { readonly type: 'layout'; readonly regions: readonly RegionSpan[] }
   | ({ readonly type: 'merge-path'; readonly store: string } & MergePathFields)
   | ({ readonly type: 'finding' } & Finding)

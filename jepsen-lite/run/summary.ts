@@ -2,6 +2,7 @@
 import { type LatencySummary, summarize } from '../../src/cli/bench/driver.ts';
 import { Histogram } from '../../src/cli/bench/histogram.ts';
 import { groupBy } from '../checker/problem.ts';
+import { affinityChangesOf } from '../workloads/transactions/affinity.ts';
 import { assignmentsOf } from '../faults/assignments.ts';
 import { CHANGES, isChange } from '../faults/churn.ts';
 import type { Operation } from '../history.ts';
@@ -108,7 +109,11 @@ export function summaryOf(
     keys,
     undecided,
     outages: nemesis.filter(({ what }) => !isChange(what)).length,
-    changes: [...CHANGES, 'maintenance', ...(plan === undefined ? [] : assignmentsOf(plan))].map((kind) => ({
+    changes: [
+      ...CHANGES,
+      'maintenance',
+      ...(plan === undefined ? [] : [...assignmentsOf(plan), ...affinityChangesOf(plan)]),
+    ].map((kind) => ({
       kind,
       done: effectsOf(record, kind),
       other: named(kind).length - effectsOf(record, kind),

@@ -1,5 +1,6 @@
 /** What must have happened for a run to prove anything. The conductor goes on until it has; the judge demands it. */
 import { inRange } from '../checker/problem.ts';
+import { affinityChangesOf } from '../workloads/transactions/affinity.ts';
 import { assignmentsOf } from '../faults/assignments.ts';
 import { changesOf } from '../faults/churn.ts';
 import type { AnyRequest, Operation } from '../history.ts';
@@ -44,7 +45,10 @@ const between = (operations: readonly Operation[], fromMs: number, toMs: number)
 /** What workloads and regions have not shown while the faults lasted. */
 export function unproven(plan: Plan, record: RunRecord, operations: readonly Operation[]): string[] {
   const during = between(operations, startOf(record, 'during'), startOf(record, 'after'));
-  const changes = aimsAtMerges(plan) ? [] : [...changesOf(plan), ...assignmentsOf(plan)];
+  const changes = [
+    ...(aimsAtMerges(plan) ? [] : [...changesOf(plan), ...assignmentsOf(plan)]),
+    ...affinityChangesOf(plan),
+  ];
   return [
     ...changes.map((kind) => effectsOf(record, kind) === 0 && `no ${kind} was executed`),
     ...plan.workloads.flatMap((name) => {

@@ -8,6 +8,7 @@ import { NEAREST_WORKLOAD } from './nearest.ts';
 import { RANGE_WORKLOADS } from './ranges.ts';
 import { RAW_WORKLOADS } from './raw.ts';
 import { REGISTER_WORKLOADS } from './registers.ts';
+import { AFFINITY_WORKLOAD } from './transactions/affinity.ts';
 import { TRANSACTION_WORKLOADS } from './transactions/on-cluster.ts';
 import { TIKV_WORKLOADS } from './transactions/tikv-bank.ts';
 import { WATCH_WORKLOAD } from './watch.ts';
@@ -22,6 +23,7 @@ export const WORKLOADS: readonly Workload[] = [
   WATCH_WORKLOAD,
   GROUP_WORKLOAD,
   ...TRANSACTION_WORKLOADS,
+  AFFINITY_WORKLOAD,
   LOCK_WORKLOAD,
   ARCHIVE_WORKLOAD,
   ...TIKV_WORKLOADS,

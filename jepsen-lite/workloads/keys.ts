@@ -5,6 +5,8 @@
 import type { AnyRequest } from '../history.ts';
 
 export const KEYS = 8;
+/** Keys with this mark before their workload sort after those whose regions the run splits and merges at random. */
+export const ASIDE = '~';
 
 export const prefixOf = (workload: string, generation: number): string =>
   `${workload}/${String(generation).padStart(4, '0')}/`;
@@ -24,5 +26,5 @@ export function keysOf(request: AnyRequest): readonly string[] {
 }
 
 const head = (request: AnyRequest, parts: number): string => (keysOf(request)[0] ?? '').split('/', parts).join('/');
-export const workloadOf = (request: AnyRequest): string => head(request, 1);
+export const workloadOf = (request: AnyRequest): string => head(request, 1).replace(ASIDE, '');
 export const generationOf = (request: AnyRequest): string => head(request, 2);

@@ -57,13 +57,15 @@ async function stepAndDie(turn: Turn, workload: TransactionWorkload): Promise<vo
   db.destroy();
 }
 
+export const stepOnCluster = (turn: Turn, workload: TransactionWorkload): Promise<unknown> =>
+  turn.stage.victims.areWanted && turn.rng.chance(0.5) ? stepAndDie(turn, workload) : workload.step(actorOf(turn));
+
 const onCluster = (name: string, about: string, workload: TransactionWorkload): Workload => ({
   name,
   about,
   isRecent: true,
   hasTransactions: true,
-  step: (turn) =>
-    turn.stage.victims.areWanted && turn.rng.chance(0.5) ? stepAndDie(turn, workload) : workload.step(actorOf(turn)),
+  step: (turn) => stepOnCluster(turn, workload),
   readBack: (turn) => workload.readAll(actorOf(turn)),
 });
 

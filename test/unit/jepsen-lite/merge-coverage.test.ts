@@ -2,8 +2,10 @@
 import { expect, test } from 'vitest';
 import { mergeCoverage, untakenPaths } from '../../../jepsen-lite/merge/coverage.ts';
 import { MERGE_DEFAULTS, mergePlan } from '../../../jepsen-lite/merge/plan.ts';
+import { LIGHT_PLAN } from '../../../jepsen-lite/run/plan.ts';
 import type { Note, RunRecord } from '../../../jepsen-lite/run/record.ts';
 import { vacuities } from '../../../jepsen-lite/run/vacuity.ts';
+import { AFFINITY_CHANGES } from '../../../jepsen-lite/workloads/transactions/affinity.ts';
 import { MERGE_PATHS, type MergePath } from '../../../src/meta/merge-path.ts';
 
 const plan = mergePlan(MERGE_DEFAULTS);
@@ -22,6 +24,17 @@ const recordOf = (notes: readonly Note[]): RunRecord => ({ plan, events: [], nem
 test.each(MERGE_PATHS)('a campaign without the path %s is inconclusive', (path) => {
   const record = recordOf(MERGE_PATHS.filter((other) => other !== path).map((other) => took(other)));
   expect(vacuities(plan, record, [])).toContain(`no store took the path ${path} through a merge`);
+});
+
+test.each(AFFINITY_CHANGES)('a run with affinities is inconclusive without an %s', (what) => {
+  const problem = `no ${what} was executed`;
+  const nemesis = [{ atMs: 0, what, target: '', result: 'success', tookMs: 0, hadEffect: true }];
+  for (const base of [plan, LIGHT_PLAN]) {
+    const withBanks = { ...base, workloads: ['txn-affinity'] };
+    expect(vacuities(withBanks, recordOf([]), [])).toContain(problem);
+    expect(vacuities(withBanks, { ...recordOf([]), nemesis }, [])).not.toContain(problem);
+    expect(vacuities(base, recordOf([]), [])).not.toContain(problem);
+  }
 });
 
 test('a catch-up counts only if it needed the entries of CommitMerge', () => {

@@ -97,6 +97,8 @@ export interface ReadRequest {
   readonly keys: readonly Uint8Array[];
   /** Serve from a follower after a read index. */
   readonly replicaRead: boolean;
+  /** The reader needs this very replica, so a follower that lags lets it wait instead of refusing it. */
+  readonly waitsForReplica?: true;
   /** Any replica serves the read immediately if its data are at most this old. It may be Infinity. */
   readonly maxStaleMs?: number | undefined;
   /** Nothing but `keys` is read. Default false: anything of the region may be. */

@@ -67,6 +67,7 @@ export class CatchUp {
         header,
         keys: [],
         replicaRead: true,
+        waitsForReplica: true,
         respond: (outcome) => {
           // A region under maintenance serves no reads, but it also takes no writes that the replica could miss.
           if (outcome.type === 'ok' || (outcome.error.type === 'maintenance' && appliedIndex >= commitIndex)) {

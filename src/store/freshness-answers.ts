@@ -42,7 +42,10 @@ export class FreshnessAnswers {
       replica.lease.isValid(nowMs) ||
       hasStoreLease(replica, nowMs) ||
       wakes++ < WAKES_MAX;
-    for (const asked of request.regions) {
+    // The start moves, so that the same regions do not get all wakes every time.
+    const { regions } = request;
+    const start = Math.floor(((askedAtMs * Math.SQRT2) % 1) * regions.length);
+    for (const asked of [...regions.slice(start), ...regions.slice(0, start)]) {
       const slot = this.#mailboxes.replicas.get(regionId(asked.regionId));
       // A read would wake a hibernating follower.
       if (slot?.fsm.replica.isLeader === true && mayRead(slot)) {

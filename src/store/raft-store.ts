@@ -448,7 +448,8 @@ export class RaftStore {
     if (this.#leads(region)) {
       this.#countRead(region, 0, bytes)?.noteBytes(bytes, keys);
     } else {
-      this.#replicaLoad.note(region, keys.length, bytes, keys[0]);
+      const key = keys[keys.length > 1 ? this.#ctx.sampling.below(keys.length) : 0];
+      this.#replicaLoad.note(region, keys.length, bytes, key);
     }
   }
 

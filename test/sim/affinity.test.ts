@@ -20,7 +20,7 @@ function run(script: (world: World) => Promise<void>, config: Partial<FullConfig
   const placement = { affinitySizeMaxBytes: 1024 * KIB, mergeSourceSizeMaxBytes: 1, ...config.placement };
   const raftstore = { ...SMALL_REGIONS, ...config.raftstore };
   const all = { automaticMerge: true, ...config, placement, raftstore };
-  return CalmCluster.run(['~'], (calm) => script(new World(calm)), all, { limitMs: 5_000_000 });
+  return CalmCluster.run(['~'], (calm) => script(new World(calm)), all, { limitMs: 400_000 });
 }
 
 class World {
@@ -34,7 +34,8 @@ class World {
   async fill(...prefixes: string[]): Promise<void> {
     for (const prefix of prefixes) {
       const puts = numbered(KEYS, (n) => ({ type: 'put' as const, key: keyOf(prefix, n), value: VALUE }));
-      await this.calm.db.writeMany(puts, { timeoutMs: 60_000 });
+      const small = puts.map((put) => ({ ...put, key: `${put.key}+`, value: '' }));
+      await this.calm.db.writeMany([...puts, ...small], { timeoutMs: 60_000 });
     }
     await this.calm.sleep(10_000);
   }
@@ -131,7 +132,7 @@ longTest('growth is announced, and then ends the affinity', () =>
     await world.fill('index', 'record');
     await world.transact(90, recordAndIndex);
     expect((await admin.status()).warnings).toBeUndefined();
-    await world.fill(...numbered(7, (i) => `m${i}`));
+    await world.fill(...numbered(8, (i) => `m${i}`));
     await world.calm.until(async () => (await admin.status()).warnings !== undefined);
     expect(await admin.status()).toMatchObject({
       problems: [],

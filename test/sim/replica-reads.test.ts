@@ -76,6 +76,37 @@ test('follower reads leave a lagging replica promptly, and return to it', () =>
     expect((await readFor(zones, db, 2_000)).servedBy).toEqual([2, 3]);
   }));
 
+test('a follower read that cannot reach the leader succeeds once the followers have caught up', () =>
+  Zones.run(async (zones) => {
+    const { calm } = zones;
+    const { network } = calm.cluster;
+    await calm.db.put('a', '1');
+    const db = await viewOf(zones, FOLLOWER);
+    await db.get('a');
+    network.blocks.add(
+      (from, to) => [from, to].includes('store-1') && [from, to].some((name) => name.startsWith('client-near')),
+    );
+    await readFor(zones, db, 500);
+    machine(zones, 1).host!.clock.stall(600);
+    expect(await db.get('a')).toBe('1');
+  }));
+
+test('a nearest read reaches the leader after many replicas of its zone have refused', () =>
+  Zones.run(
+    async (zones) => {
+      const { calm } = zones;
+      const { id } = await calm.region('a');
+      await calm.admin.setSwitch('learner-checker', false);
+      for (const n of [4, 5]) {
+        await calm.carryOut(calm.admin.addPeer(id, machine(zones, n).storeId, { learner: true }));
+      }
+      const db = (await viewOf(zones, NEAREST)).with({ ...NEAREST, maxStaleMs: 0 });
+      expect(await db.get('a')).toBeUndefined();
+      expect(zones.sent.length).toBe(5);
+    },
+    { stores: 5, zones: ['z1', 'z3', 'z3', 'z3', 'z3'] },
+  ));
+
 test('a store that has restarted gets follower reads again from a program that only reads', () =>
   Zones.run(async (zones) => {
     const db = await viewOf(zones, FOLLOWER);

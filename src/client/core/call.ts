@@ -54,6 +54,10 @@ export class Call implements WheelItem {
   read: ReadMode;
   /** It is set if the call began as a read at the nearest replica, to which it returns whenever the leader fails. */
   readonly maxStaleMs: number | undefined;
+  /** The call returns to this mode after each backoff, because the replicas may be able to serve it by then. */
+  readonly firstRead: ReadMode;
+  /** The leader has failed to serve it, or was out of reach. */
+  hasTriedLeader = false;
   /** The stores whose replicas have refused this read since its last backoff. */
   refusedBy: readonly StoreId[] = NO_ITEMS;
   /** The last refusal of the nearest replica, which names the age of its data. */
@@ -115,6 +119,7 @@ export class Call implements WheelItem {
     this.timeoutMs = limits.timeoutMs;
     this.signal = limits.signal;
     this.read = this.isWrite ? 'leader' : limits.read;
+    this.firstRead = this.read;
     this.maxStaleMs = this.read === 'nearest' ? limits.maxStaleMs : undefined;
     this.onAnswer = onAnswer;
     this.onError = onError;

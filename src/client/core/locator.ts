@@ -25,6 +25,8 @@ const LOOKUP_LATE_MS = 250;
 
 const DROPPED_ROUTES_MAX = 1024;
 
+const ZONE_RETRY_MS = 10_000;
+
 export interface LocatorOptions {
   readonly env: ClientEnv;
   readonly pd: PdClient;
@@ -66,7 +68,7 @@ export class Locator {
   /** The calls whose region is being asked for at the stores. */
   readonly #storeLookups = new Set<Call>();
   #isPrefetching = false;
-  #isZoneChecked = false;
+  #zoneCheckAtMs = 0;
   #hasReloadFailed = false;
   #probeAtMs = 0;
   /** Routes that a store has refuted. They are better than none if PD turns out to be down. */
@@ -368,11 +370,13 @@ export class Locator {
 
   /** Warns once if no store has the client's zone. Nearest reads would otherwise silently go to other zones. */
   checkZone(): void {
-    if (this.#isZoneChecked) {
+    const nowMs = this.#env.clock.monoMs();
+    if (nowMs < this.#zoneCheckAtMs) {
       return;
     }
-    this.#isZoneChecked = true;
+    this.#zoneCheckAtMs = nowMs + ZONE_RETRY_MS;
     const warn = (stores: readonly Store[]): void => {
+      this.#zoneCheckAtMs = Infinity;
       stores.filter(({ state }) => state !== 'tombstone').forEach((store) => this.#noteStore(store.id, store));
       const zones = new Set([...this.#zones.values()].filter((zone) => zone !== undefined));
       if (!zones.has(this.#zone ?? '')) {

@@ -4,7 +4,7 @@
  *   follower: the voters other than the leader, in random order
  *   nearest:  the replicas in the client's zone; without any, those whose round trip is shorter than the leader's, or else the leader
  *
- * A replica that has refused a read is avoided for a while. Follower reads skip it, and nearest reads try it last.
+ * A replica that has refused a read is avoided for a while. A nearest read still tries one of them if all are avoided, because its bound may be larger.
  */
 import type { StoreId } from '../../base/ids.ts';
 import { isVoterRole, type Peer } from '../../meta/region.ts';
@@ -54,9 +54,12 @@ export class ReplicaRanking {
     const nowMs = avoidedUntilMs === undefined ? 0 : this.#env.clock.monoMs();
     const ranked = call.read === 'nearest' ? this.#near(entry) : this.#followers(entry, call);
     const untried = ranked.filter(({ storeId }) => !call.refusedBy.includes(storeId));
-    const usable = untried.filter(({ storeId }) => nowMs >= (avoidedUntilMs?.get(storeId) ?? 0));
+    const untilMs = ({ storeId }: Peer): number => avoidedUntilMs?.get(storeId) ?? 0;
+    const usable = untried.filter((peer) => nowMs >= untilMs(peer));
     if (call.read === 'nearest') {
-      return usable[0] ?? untried[0];
+      return (
+        usable[0] ?? (call.refusedBy.length === 0 ? untried.sort((a, b) => untilMs(a) - untilMs(b))[0] : undefined)
+      );
     }
     // The reads of one message share a read index, so the reads of one turn go to the same follower.
     const shared = usable.find(({ storeId }) => this.#pool.conn(storeId).isAboutToSend);
@@ -67,6 +70,8 @@ export class ReplicaRanking {
     const avoidedUntilMs = this.#avoidedUntilMs.get(entry) ?? new Map<StoreId, number>();
     this.#avoidedUntilMs.set(entry, avoidedUntilMs.set(storeId, this.#env.clock.monoMs() + AVOID_MS));
     call.refusedBy = [...call.refusedBy, storeId];
+    // Each replica is tried only once, so these retries cannot go round in a circle.
+    call.immediate = 0;
   }
 
   #followers({ region, leader }: CachedRegion, { kind, args }: Call): Peer[] {

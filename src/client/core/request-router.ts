@@ -560,7 +560,7 @@ export class RequestRouter implements StoreConnOwner {
 
   #onRefusal(call: Call, entry: CachedRegion, error: RegionError): void {
     // A replica that is cut off may show a pause that has ended, so it is believed only after the leader has been tried.
-    const isDoubtful = call.read !== 'leader' && call.backoffs === 0;
+    const isDoubtful = call.read !== 'leader' && !call.hasTriedLeader;
     this.#onRefused(call, entry, error, isDoubtful);
     if (error.type === 'maintenance' && !isDoubtful) {
       // This comes last because the listener may abort the call.
@@ -825,9 +825,9 @@ export class RequestRouter implements StoreConnOwner {
     call.attempts++;
     call.immediate = 0;
     call.phase = 'backoff';
-    if (call.maxStaleMs !== undefined) {
-      // The nearest replica may have been renewed by the next attempt.
-      call.read = 'nearest';
+    call.hasTriedLeader ||= call.read === 'leader';
+    if (call.kind.avoids === undefined) {
+      call.read = call.firstRead;
       call.refusedBy = NO_ITEMS;
     }
     call.kind.onRetry?.(call.args, cause);

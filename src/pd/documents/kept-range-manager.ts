@@ -64,7 +64,7 @@ function checkRequest({ name, range, forMs }: KeepRequest, featureLevel: number)
   const hint = `give between 1 ms and ${PAUSE_MAX_MS / 86_400_000} days`;
   return Number.isSafeInteger(forMs) && forMs > 0 && forMs <= PAUSE_MAX_MS
     ? undefined
-    : refuse('InvalidArgument', `a range cannot be kept for ${forMs} ms`, hint);
+    : refuse('InvalidArgument', 'the time for which to keep the range is too short or too long', hint);
 }
 
 async function write(node: LeaderContext, kept: KeptRange, message: string, author: Author): Promise<boolean> {

@@ -51,7 +51,7 @@ export const mayUseLease = (replica: Replica, leaseNowMs: number): boolean =>
 
 /** A reader of the history has chosen this replica for its history, and waits for it. */
 const mayGoElsewhere = (replica: Replica, request: ReadRequest): boolean =>
-  !replica.isLeader && request.replicaRead && request.isHistory !== true;
+  !replica.isLeader && request.replicaRead && request.isHistory !== true && request.waitsForReplica !== true;
 
 const isLagging = (replica: Replica): boolean =>
   replica.snapshots.installing.type !== 'none' || replica.ctx.clock.monoMs() < readsOf(replica).laggingUntilMs;
@@ -198,8 +198,9 @@ function maybeRenew(replica: Replica, leaseNowMs: number): void {
  * confirmation, so that the lease is also valid for a read that comes after a pause.
  */
 export function renewWithHeartbeat(replica: Replica, ticks: number): void {
-  const { node } = replica;
-  if (replica.isLeader && hasReaders(replica) && ticks >= node.ticksToNextEvent() && !replica.isSplitting) {
+  // With distant followers, one question after another would never let the region hibernate.
+  const isDue = replica.isLeader && replica.reads.pending.length === 0 && ticks >= replica.node.ticksToNextEvent();
+  if (isDue && hasReaders(replica) && !replica.isSplitting) {
     readsOf(replica).renewAskedAtMs = replica.ctx.clock.monoMs();
     askReadIndex(replica, []);
   }

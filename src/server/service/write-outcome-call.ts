@@ -27,6 +27,7 @@ export const writeOutcome: Handler<'BraidWriteOutcome'> = ({ backend, access }, 
       header,
       keys: [storedCommit?.regionStart ?? key],
       replicaRead,
+      waitsForReplica: true,
       awaitsLog,
       ignoresMaintenance: true,
       // The writes in the queue of a versioned region are admitted again before they enter the log.

@@ -45,6 +45,10 @@ export function replaceLostLeader(replica: Replica): void {
     return;
   }
   const voters = replica.region.peers.filter(({ id, role }) => id !== leader.id && role !== 'learner');
+  if (!voters.some(({ id }) => id === replica.peer.id)) {
+    // A learner has no vote. Its link may merely be full of a snapshot, whose progress it must keep reporting to the leader.
+    return;
+  }
   // Region ids often grow in equal steps, so a remainder would always choose the same store.
   const start = Math.floor(((replica.regionId * Math.SQRT2) % 1) * voters.length);
   const successors = [...voters.slice(start), ...voters.slice(0, start)];

@@ -51,6 +51,8 @@ export interface Affinity {
   keysPerSecond: number;
   /** Why it cannot be one region. */
   obstacle?: Refusal | undefined;
+  /** When it last had an obstacle. */
+  blockedMs?: number;
   /** Why its last round of merges did not start. */
   delay?: Refusal | undefined;
   saturatedSinceMs?: number | undefined;
@@ -188,11 +190,12 @@ export class Affinities {
   #see(group: KeyGroup, { range, regions }: Run, nowMs: number): void {
     // The range moves with appended keys, so an affinity continues an earlier one that reached the same regions.
     const reached = [range, ...[regions[0], regions.at(-1)].map((info) => (info as RegionInfo).region.range)];
-    const [oldest] = this.#all
+    const earlier = this.#all
       .filter(
         (one) => nowMs - one.seenMs <= SAMPLE_AGE_MS_MAX && reached.every((part) => rangesOverlap(one.range, part)),
       )
       .sort((a, b) => a.sinceMs - b.sinceMs || b.seenMs - a.seenMs);
+    const [oldest] = earlier;
     let affinity = this.#all.find((one) => rangesEqual(one.range, range));
     if (affinity === undefined) {
       if (this.#all.length >= AFFINITIES_MAX) {
@@ -207,9 +210,18 @@ export class Affinities {
       this.#released.find((one) => rangesOverlap(one.range, range))?.why ??
       mergeObstacle(context, this.#samples, regions, this.#limitBytes, growth.bytesPerHour);
     const sinceMs = oldest?.sinceMs ?? nowMs;
-    Object.assign(affinity, { sinceMs, seenMs: nowMs, keysPerSecond: group.keysPerSecond, growth, obstacle });
+    // One sample that misses some regions must not start a merge that the next one finds too large.
+    const blockedMs = obstacle ? nowMs : Math.max(...earlier.map((one) => one.blockedMs ?? -Infinity));
+    Object.assign(affinity, {
+      sinceMs,
+      blockedMs,
+      seenMs: nowMs,
+      keysPerSecond: group.keysPerSecond,
+      growth,
+      obstacle,
+    });
     this.#current.set(affinity, group);
-    if (obstacle === undefined && nowMs - sinceMs >= LASTING_MS) {
+    if (nowMs - Math.max(sinceMs, blockedMs) >= LASTING_MS) {
       affinity.heldUntilMs = nowMs + HOUR_MS;
       this.#all = this.#all.filter((one) => one === affinity || !rangeCovers(range, one.range));
     }

@@ -349,8 +349,6 @@ export function withPlacementDefaults(given: Partial<PlacementConfig> = {}): Pla
     mergeSourceKeysMax: Math.max(40_000, quarterOfSplit(regionMaxKeys)),
     mergedSizeMaxBytes: Math.max(DEFAULT_PLACEMENT_CONFIG.mergedSizeMaxBytes, 2 * regionMaxSizeBytes),
     affinitySizeMaxBytes: given.regionMaxSizeBytes ?? DEFAULT_PLACEMENT_CONFIG.affinitySizeMaxBytes,
-    // A second call keeps this flag, because it is then among the given settings.
-    ...{ isAffinitySizeGiven: given.affinitySizeMaxBytes !== undefined },
     ...given,
   };
 }

@@ -63,7 +63,9 @@ export function loadPdConfig(sources: ConfigSources): LoadedConfig<PdProcessConf
   const given = Object.entries(loaded.config.placement).filter(
     ([property]) => loaded.origins.get(`placement.${keyOf(property)}`) !== 'default',
   );
-  const config = { ...loaded.config, placement: withPlacementDefaults(Object.fromEntries(given)) };
+  // Only here does the default of this setting differ from the same value in a file. It then overrides the limit of the stores.
+  const marks = given.some(([property]) => property === 'affinitySizeMaxBytes') ? { isAffinitySizeGiven: true } : {};
+  const config = { ...loaded.config, placement: { ...withPlacementDefaults(Object.fromEntries(given)), ...marks } };
   refuseProblem(checkPlacementConfig(config.placement));
   refuseProblem(checkGroupConfig(config.group));
   refuseWildcard('pd', config.pd.addr, config.pd.advertiseAddr);

@@ -14,6 +14,7 @@ import { FEATURE_LEVEL } from '../../../src/meta/feature-level.ts';
 import { AffinityKeeper } from '../../../src/pd/affinity/keeper.ts';
 import type { LeaderContext } from '../../../src/pd/leader-context.ts';
 import { NO_AFFINITIES, type SavedAffinities } from '../../../src/pd/state/affinity-record.ts';
+import { loadPdConfig } from '../../../src/server/config.ts';
 
 const [INDEX, RECORDS, ARCHIVE]: [Area, Area, Area] = [
   [100_000, 200_000],
@@ -232,11 +233,11 @@ test.each<[Partial<PlacementConfig>, AffinityWorld['stats'], number]>([
   [{}, {}, 2 * GIB],
   [{ affinitySizeMaxBytes: 0 }, {}, 0],
   [{ regionMaxSizeBytes: 96 * MIB }, {}, 96 * MIB],
-  [{}, STORE_LIMIT, 256 * MIB],
-  [{ affinitySizeMaxBytes: 2 * GIB }, STORE_LIMIT, 2 * GIB],
+  [loadPdConfig({}).config.placement, STORE_LIMIT, 256 * MIB],
+  [loadPdConfig({ env: { BRAID_PLACEMENT__AFFINITY_SIZE_MAX: '2GiB' } }).config.placement, STORE_LIMIT, 2 * GIB],
   [{ regionMaxSizeBytes: 256 * MIB, affinitySizeMaxBytes: GIB }, STORE_LIMIT, GIB],
   [{ affinitySizeMaxBytes: 100 * GIB }, {}, 6.25 * GIB],
-])('with %j and stores of %j, the limit is %d', (config, stats, limit) => {
+])('the limit follows the settings and the stores (case %#)', (config, stats, limit) => {
   // PD completes its settings once for the file, and once more when it starts.
   const world = new AffinityWorld(withPlacementDefaults(withPlacementDefaults(config)));
   world.beat(2, stats);

@@ -113,7 +113,7 @@ describe('the table of settings', () => {
       const name =
         setting?.name ?? property.replace(/(?:Ms|Bytes)$/, '').replaceAll(/[A-Z]/g, (x) => `-${x.toLowerCase()}`);
       expect(setting !== undefined || restartHint(name) !== undefined, property).toBe(true);
-      expect(text, 'a file writes it the same way').toContain(`\n${name} = `);
+      expect(text.replaceAll('\n# ', '\n'), 'a file writes it the same way').toContain(`\n${name} = `);
     }
   });
 

@@ -747,7 +747,7 @@ function readEnvelope(r: WireReader): PeerMessage | undefined {
         body = { type: 'freshness-reply', ...Freshness.decode(r.bytes()) };
         break;
       case ENVELOPE_REPLICA_READS:
-        body = { type: 'replica-reads', ...ReplicaReads.decode(r.bytes()) };
+        body = { type: 'replica-reads', ...ReplicaReads.decode(Uint8Array.from(r.bytes())) };
         break;
       case ENVELOPE_SIZE_REPORT:
         body = { type: 'size-report', ...SizeReport.decode(r.bytes()) };

@@ -650,10 +650,7 @@ export class RaftStore {
     }
     // A store also falls silent when it no longer leads any region here.
     if (regions > 0) {
-      this.#ctx.log.info(
-        { lostStore: storeId, regions },
-        'a store is silent or disconnected, and its leases have ended',
-      );
+      this.#ctx.log.info({ lostStore: storeId, regions }, 'a store is unreachable, and its leases have ended');
     }
   }
 

@@ -1233,6 +1233,7 @@ export class StoreCluster {
         },
         keys: [utf8(key)],
         replicaRead,
+        waitsForReplica: true,
         isPointRead,
         respond: (outcome) => {
           if (outcome.type === 'refused' || engine === undefined) {

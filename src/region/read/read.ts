@@ -38,7 +38,7 @@ const READ_INDEX_REPEAT_HEARTBEATS = 2;
 const FOLLOWER_WAIT_MS = 300;
 /** It then refuses further reads at once, until it could have served one in time, but at most for this long. */
 const LAGGING_MS = 10_000;
-const LAGGING = 'this replica lags behind its leader';
+const LAGGING = 'this replica has not caught up with the leader';
 
 /**
  * Whether a leader may answer without asking anybody. Until it has applied an entry of its own term it may lack what

@@ -44,6 +44,8 @@ export class Requests extends Faults {
       header: this.#header(store, region),
       keys: [utf8(key)],
       replicaRead,
+      // These scenarios examine what a read shows after it has waited at a follower.
+      waitsForReplica: true,
       respond: (outcome) => {
         ticket.answers.push(outcome.type === 'ok' ? 'ok' : outcome.error.type);
       },

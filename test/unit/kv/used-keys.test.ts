@@ -21,11 +21,14 @@ function spansOf(boundary: string, keysOf: (rng: Rng) => string[]) {
     for (const keys of numbered(500, () => keysOf(rng))) {
       for (const id of [1, 2]) {
         const own = keys.filter((key) => key < boundary === (id === 1));
+        if (own.length === 0) {
+          continue;
+        }
         const requests: TxnRequest[] = [
           { type: 'get', ts: 5n, keys: own.map(utf8) },
           prewrite(5n, Object.fromEntries(own.map((key) => [key, 'v'])), { primary: utf8(keys[0]!) }),
         ];
-        requests.filter(() => own.length > 0).forEach((request) => noteUsedKeys(store, regionId(id), request, {}));
+        requests.forEach((request) => noteUsedKeys(store, regionId(id), request, {}));
       }
     }
     return watches.flatMap((watch) => watch.sample(10_000, 0).spans);

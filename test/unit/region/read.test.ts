@@ -28,7 +28,7 @@ function peerWithRead(answer: StepResult): { replica: Replica; answers: ReadOutc
     lead: 3,
     reads,
     node: { term: 5, readIndex: () => answer },
-    ctx: { clock: { monoMs: () => 100 }, leaseClock: { nowMs: () => 100 } },
+    ctx: { clock: { monoMs: () => 100 }, leaseClock: { nowMs: () => 100 }, liveness: { leaseLength: { ms: 250 } } },
   } as unknown as Replica;
   return { replica, answers, reads };
 }

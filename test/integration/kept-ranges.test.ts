@@ -10,6 +10,17 @@ import { numbered } from '../support/stubs.ts';
 import { braid, ensureBuilt, Program, TemporaryDirectory, waitFor } from './cluster.ts';
 
 const ROWS = 9_000;
+const STEP_MS = 25;
+
+/**
+ * Lets the program run while this thread, and thus the cluster, is blocked. The program gets at most one round of answers
+ * in each step, so it cannot finish its load between two checks of the test.
+ */
+function step(program: Program): void {
+  program.child.kill('SIGCONT');
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, STEP_MS);
+  program.child.kill('SIGSTOP');
+}
 
 test('a stalled import and restore keep their regions, and release only their own ranges', async () => {
   ensureBuilt();
@@ -32,10 +43,10 @@ test('a stalled import and restore keep their regions, and release only their ow
   };
 
   async function stall(args: readonly string[], under: string, reason: string): Promise<void> {
+    await admin.setSwitch('merge-checker', true);
     const program = new Program([...args, '--concurrency', '1', ...pd]);
     try {
-      await waitFor('the splits', async () => (await starts(under)).length > 2, 60_000);
-      program.child.kill('SIGSTOP');
+      await waitFor('the splits', async () => (step(program), (await starts(under)).length > 2), 90_000);
       const planned = await starts(under);
       expect(await admin.keptRanges()).toMatchObject([{ name: 'mine' }, { reason }]);
       // This boundary is younger and not kept. Once it is gone, the checker has had its chance at the others.
@@ -45,6 +56,8 @@ test('a stalled import and restore keep their regions, and release only their ow
       const ids = await Promise.all(planned.slice(-2).map(async (key) => (await admin.region({ key })).region.id));
       const explained = await braid(['ctl', 'explain', 'merge', ...ids.map(String), ...pd]);
       expect(explained.stdout).toMatch(new RegExp(`BoundaryKept.* until 2\\S+: ${reason}`));
+      // The load ends before the next report of sizes, so PD would merge the regions that the backup must record.
+      await admin.setSwitch('merge-checker', false);
       program.child.kill('SIGCONT');
       expect(await program.ended).toMatchObject({ code: 0 });
     } finally {
@@ -54,7 +67,6 @@ test('a stalled import and restore keep their regions, and release only their ow
     expect(await admin.keptRanges()).toMatchObject([{ name: 'mine' }]);
   }
 
-  await admin.setSwitch('merge-checker', true);
   const kept = await braid([
     'ctl',
     'region',
@@ -77,6 +89,7 @@ test('a stalled import and restore keep their regions, and release only their ow
   await stall(['import', file, '--key-column', 'key', '--batch', '20'], 'k/', 'import of a large file');
   expect(await braid(['backup', backup, ...pd])).toMatchObject({ code: 0 });
   await stall(['restore', backup, '--prefix', 'k/', '--to-prefix', 'r/'], 'r/', 'restore of a backup');
+  await admin.setSwitch('merge-checker', true);
   expect(await braid(['ctl', 'region', 'release', 'mine', ...pd])).toMatchObject({ code: 0 });
   await waitFor('the merge of the released boundary', async () => (await starts('j')).length === 0);
 });

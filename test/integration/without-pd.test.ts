@@ -131,6 +131,7 @@ test('without PD the other stores refuse a store whose disk is an older copy', a
     Number(JSON.parse(readFileSync(`${dataDir}/STORES`, 'utf8')).starts[old.id] ?? 0);
   const before = Math.max(knownStarts(second), knownStarts(third));
   await old.start();
+  const startedSeconds = Math.floor(Date.now() / 1000);
   await whenReady(old);
   await waitFor('both stores to learn of the start', () => Math.min(knownStarts(second), knownStarts(third)) > before);
   await cluster.pd.kill();
@@ -139,6 +140,8 @@ test('without PD the other stores refuse a store whose disk is an older copy', a
   renameSync(`${old.dataDir}.copy`, old.dataDir);
   await put('k', 'newest');
   await third.kill();
+  // PD tells two processes with the same number of starts apart by the second in which they started.
+  await waitFor('the next second', () => Math.floor(Date.now() / 1000) > startedSeconds);
   await old.start();
   await waitFor('the refusal', () => cluster.logs().includes('the disk is an older copy'));
   expect(await readiness(old)).toBe(503);

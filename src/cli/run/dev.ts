@@ -90,7 +90,7 @@ export function registerDev(program: Command, app: App): void {
     .summary('Run a local cluster for development')
     .description(
       'Run PD (the placement driver) and several stores as processes on this machine. Data is kept between ' +
-        `starts. The first regions split at ${formatBytes(REGION_INITIAL_BYTES)}, so a small data set is enough to show splits. The split size grows to the usual ${formatBytes(DEFAULT_STORE_CONFIG.raftstore.regionMaxSizeBytes)} with the number of regions.`,
+        `starts. The first regions split at ${formatBytes(REGION_INITIAL_BYTES)}, so a small data set is enough to show splits. The maximum region size then grows to the usual ${formatBytes(DEFAULT_STORE_CONFIG.raftstore.regionMaxSizeBytes)} with the number of regions.`,
     )
     .addOption(flag('--data-dir <directory>', 'directory for data, settings and logs').default('./braid-data'))
     .addOption(

@@ -114,7 +114,7 @@ export const STATUS_CODES: readonly CodeEntry[] = entriesOf('ctl status', 'none 
   ],
   [
     'ArchiveCorrupt',
-    'An archiver misses its archive, or has found objects missing or corrupt in the last hour.',
+    'An archiver cannot find its archive, or has found objects missing or corrupt in the last hour.',
     'Check the storage, and run "braid archive verify".',
   ],
   [

@@ -247,6 +247,30 @@ describe('every attempt sees one state', () => {
       expect(await readBoth(setup, ['a', 'b'], false)).toEqual([[2, 2]]);
     }));
 
+  test.each([
+    ['a reader', false, {}, 'done'],
+    ['a writer with snapshot isolation', true, { isolation: 'snapshot' }, 'done'],
+    ['a serializable writer', true, {}, 'DeadlineExceeded'],
+  ])('the timeout of %s passes during its second run', (_, writes, options, outcome) =>
+    scenario(async (setup) => {
+      const slow = {
+        ...setup.other,
+        writeMany: (...args) => setup.calm.sleep(600).then(() => setup.other.writeMany(...args)),
+      };
+      const db = {
+        transaction: (body, more) => setup.db.transaction((tx) => body(tx).then(() => setup.calm.sleep(600)), more),
+      };
+      const call = readBoth({ ...setup, db, other: slow }, ['a', 'b'], writes, { ...options, timeoutMs: 1000 });
+      expect(
+        await call.then(
+          () => 'done',
+          ({ code }) => code,
+        ),
+      ).toBe(outcome);
+      expect(await setup.db.get('c')).toBe(writes && outcome === 'done' ? 9 : 1);
+    }),
+  );
+
   test('a writer has a conflict, reads all of its keys at once, and leaves the region plain', () =>
     scenario(async (setup) => {
       expect(await readBoth(setup, ['a', 'b'], true)).toEqual([[1], [2, 2]]);

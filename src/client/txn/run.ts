@@ -69,6 +69,8 @@ export class TransactionRun<R> {
   #suspicion: Suspicion | undefined;
   #hasRestarted = false;
   #hasExtendedDeadline = false;
+  /** How much later the deadline is than the application has asked for. */
+  #graceMs = 0;
   #route: Route;
   #interruptions = 0;
   /** The attempts that were interrupted. They count as conflicts if the function turns out to write. */
@@ -178,6 +180,11 @@ export class TransactionRun<R> {
       lifetime.requireNoLateUse(false);
       return { value: value as R, attempts: this.#conflicts.attempts, startTs, commitTs: undefined };
     }
+    if (this.#options.isSerializable && this.#graceMs > 0) {
+      // The lost runs of a function that writes were conflicts, and those count towards the deadline.
+      this.#limits = { ...this.#limits, dueMs: this.#limits.dueMs - this.#graceMs };
+      this.#graceMs = 0;
+    }
     this.#requireTime();
     outsideWrites.check(this.#origin, mutations);
     for (const interrupted of this.#options.isSerializable ? this.#uncounted.splice(0) : []) {
@@ -256,10 +263,12 @@ export class TransactionRun<R> {
   async #restartAfter(attempt: Attempt, calledMs: number): Promise<void> {
     const nowMs = this.#core.env.clock.monoMs();
     const tookMs = nowMs - attempt.startedMs;
-    // A run that was lost because it began without a timestamp does not use up the one extension.
+    // The SDK chose to begin without a timestamp, so a run that is lost for that reason counts towards no timeout.
     const isFree = attempt.lostPlainReads && this.#interruptions < INTERRUPTIONS_MAX;
-    if ((isFree || !this.#hasExtendedDeadline) && this.#options.hasDefaultTimeout === true) {
+    const hasDefaultTimeout = this.#options.hasDefaultTimeout === true;
+    if (isFree || (hasDefaultTimeout && !this.#hasExtendedDeadline)) {
       this.#limits = { ...this.#limits, dueMs: this.#limits.dueMs + nowMs - calledMs };
+      this.#graceMs += hasDefaultTimeout ? 0 : nowMs - calledMs;
     }
     this.#hasExtendedDeadline ||= !isFree;
     if (attempt.oneRegion.changedKey !== undefined) {

@@ -252,22 +252,24 @@ describe('every attempt sees one state', () => {
     ['a writer with snapshot isolation', true, { isolation: 'snapshot' }, 'done'],
     ['a serializable writer', true, {}, 'DeadlineExceeded'],
   ])('the timeout of %s passes during its second run', (_, writes, options, outcome) =>
-    scenario(async (setup) => {
-      const slow = {
-        ...setup.other,
-        writeMany: (...args) => setup.calm.sleep(600).then(() => setup.other.writeMany(...args)),
+    scenario(async ({ calm, db, other }) => {
+      let runs = 0;
+      const body = async (tx: Tx) => {
+        await tx.get('a');
+        await calm.sleep(600);
+        if (++runs === 1) {
+          await Promise.all([other.put('a', 2), other.put('b', 2)]);
+        }
+        await tx.get('b');
+        if (writes) {
+          tx.put('c', 9);
+        }
       };
-      const db = {
-        transaction: (body, more) => setup.db.transaction((tx) => body(tx).then(() => setup.calm.sleep(600)), more),
-      };
-      const call = readBoth({ ...setup, db, other: slow }, ['a', 'b'], writes, { ...options, timeoutMs: 1000 });
-      expect(
-        await call.then(
-          () => 'done',
-          ({ code }) => code,
-        ),
-      ).toBe(outcome);
-      expect(await setup.db.get('c')).toBe(writes && outcome === 'done' ? 9 : 1);
+      const result = await db.transaction(body, { ...options, timeoutMs: 1000 }).then(
+        () => 'done',
+        ({ code }) => code,
+      );
+      expect([result, runs, await db.get('c')]).toEqual([outcome, 2, writes && outcome === 'done' ? 9 : 1]);
     }),
   );
 

@@ -5,6 +5,7 @@
  *
  * A plan is not stored. Every copy makes the anchor's stores a still better choice, so a caller can plan again at any time.
  */
+import { sumOf } from '../base/sum.ts';
 
 export interface PlanRegion {
   readonly id: number;
@@ -40,9 +41,6 @@ export interface PlannedMerge<R extends PlanRegion = PlanRegion> {
   readonly source: R;
   readonly target: R;
 }
-
-const sumOf = <T>(items: readonly T[], valueOf: (item: T) => number): number =>
-  items.reduce((sum, item) => sum + valueOf(item), 0);
 
 export const isEmpty = (region: PlanRegion): boolean => region.bytes <= 1;
 

@@ -11,6 +11,8 @@ export interface SplitSettings {
   readonly regionInitialSizeBytes: number;
   readonly regionMaxSizeBytes: number;
   readonly regionMaxKeys: number;
+  /** An administrator has set `region-max-size`, even if to its default. */
+  readonly isMaxSizeGiven?: boolean | undefined;
 }
 
 /** Returns the phase of a store with this many regions, or undefined after the early phases. */

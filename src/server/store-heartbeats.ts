@@ -48,6 +48,7 @@ export interface HeartbeatSource {
   readonly ballast?: Ballast;
   readonly pd: StorePd;
   readonly startSeconds: number;
+  readonly isMaxSizeGiven?: boolean;
 }
 
 export class StoreHeartbeats {
@@ -207,7 +208,7 @@ export class StoreHeartbeats {
   }
 
   async #figures(): Promise<StoreHeartbeat> {
-    const { config, part, startSeconds } = this.#options;
+    const { config, part, startSeconds, isMaxSizeGiven } = this.#options;
     const { engine, store, transport } = part();
     const [space, usedBytes, reclaimableBytes = 0] = await Promise.all([
       this.#freeSpace.measure(engine),
@@ -235,7 +236,12 @@ export class StoreHeartbeats {
       sendingSnapshots: transport.sendingSnapshots,
       receivingSnapshots: receiving,
       applyingSnapshots: installing,
-      splitSettings: { regionInitialSizeBytes, regionMaxSizeBytes, regionMaxKeys },
+      splitSettings: {
+        regionInitialSizeBytes,
+        regionMaxSizeBytes,
+        regionMaxKeys,
+        ...(isMaxSizeGiven === true && { isMaxSizeGiven }),
+      },
       startTimeSeconds: startSeconds,
       isBusy: false,
       isStopping: this.isStopping,

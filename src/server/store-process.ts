@@ -425,6 +425,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     cluster,
     pd,
     startSeconds,
+    isMaxSizeGiven: (options.origins?.get('raftstore.region-max-size') ?? 'default') !== 'default',
   });
   closers.add(() => heartbeats.stop());
   // What has expired, and what may be written, is known before the first request.

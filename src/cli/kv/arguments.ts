@@ -91,7 +91,7 @@ export function rangeArgument(
     if (order > 0) {
       throw new UsageError(
         `the range ${formatRange(range)} is reversed: START sorts after END`,
-        'swap START and END; --reverse prints a range in descending order',
+        'swap START and END; to print a range in descending order, use scan --reverse',
       );
     }
   }

@@ -2,6 +2,7 @@
 import { keyAfter } from '../../base/bytes.ts';
 import type { StoreId } from '../../base/ids.ts';
 import { intersectRanges, type KeyRange, rangeContains, rangesEqual } from '../../base/key-range.ts';
+import { sumOf } from '../../base/sum.ts';
 import { formatBytes } from '../../base/units.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import type { RegionInfo } from '../cluster/region-info.ts';
@@ -9,7 +10,7 @@ import { DEFAULT_PLACEMENT_CONFIG } from '../defaults.ts';
 import { keptApart, type MergeCheckContext } from '../schedule/checker/merge-checks.ts';
 import { type Refusal, refuse } from '../schedule/verdict.ts';
 import type { End, KeyGroup } from './key-groups.ts';
-import { type Samples, sumOf } from './samples.ts';
+import type { Samples } from './samples.ts';
 
 /** Transactions keep a run together only if they use this many keys per second, and this share of all its keys. */
 const NOTABLE = { keysPerSecond: 40, share: 0.2 } as const;
@@ -43,7 +44,8 @@ export function sizeLimitOf(cluster: Cluster): number {
   for (const { record, stats } of cluster.stores()) {
     if (stats !== undefined && record.store.state !== 'tombstone') {
       const ofStore = stats.splitSettings?.regionMaxSizeBytes ?? regionMaxSizeBytes;
-      const explicit = isGiven || ofStore === regionMaxSizeBytes ? Infinity : ofStore;
+      const isDefault = ofStore === regionMaxSizeBytes && stats.splitSettings?.isMaxSizeGiven !== true;
+      const explicit = isGiven || isDefault ? Infinity : ofStore;
       limit = Math.min(limit, explicit, Math.floor(DISK_SHARE * stats.capacityBytes) || Infinity);
     }
   }

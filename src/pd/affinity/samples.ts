@@ -5,6 +5,7 @@ import type { RegionHeartbeat } from '../../meta/heartbeat.ts';
 import { SAMPLE_MS_MIN, SPANS_MAX, type TransactionSample, type UsedSpan } from '../../meta/transaction-sample.ts';
 import type { RegionInfo } from '../cluster/region-info.ts';
 import type { RegionTree } from '../cluster/region-tree.ts';
+import { sumOf } from '../../base/sum.ts';
 
 /** A sample is forgotten after this time, which is more than two reports. */
 export const SAMPLE_AGE_MS_MAX = 25_000;
@@ -27,9 +28,6 @@ export interface Work {
   /** The part of them that transactions use. */
   readonly transactions: number;
 }
-
-export const sumOf = <T>(items: readonly T[], valueOf: (item: T) => number): number =>
-  items.reduce((sum, item) => sum + valueOf(item), 0);
 
 export const weightOf = (spans: readonly UsedSpan[]): number => sumOf(spans, ({ keysPerSecond }) => keysPerSecond);
 

@@ -358,7 +358,8 @@ export const storeConflict = (info: StoreInfo, expected: number | undefined): Re
 
 /**
  * Whether the store's directory was restored to an earlier state, from which its start count then continues. Normally each start has
- * a larger count than all earlier ones, unless the same process repeats its announcement.
+ * a larger count than all earlier ones, unless the same process repeats its announcement. A copy that starts within the same
+ * second as its original cannot be told from that.
  */
 const isRolledBack = (known: StoreRecord, store: Store, starts: number): boolean =>
   known.starts !== undefined &&

@@ -236,6 +236,11 @@ test.each<[Partial<PlacementConfig>, AffinityWorld['stats'], number]>([
   [loadPdConfig({}).config.placement, STORE_LIMIT, 256 * MIB],
   [loadPdConfig({ env: { BRAID_PLACEMENT__AFFINITY_SIZE_MAX: '2GiB' } }).config.placement, STORE_LIMIT, 2 * GIB],
   [{ regionMaxSizeBytes: 256 * MIB, affinitySizeMaxBytes: GIB }, STORE_LIMIT, GIB],
+  [
+    {},
+    { splitSettings: { ...STORE_LIMIT.splitSettings, regionMaxSizeBytes: 96 * MIB, isMaxSizeGiven: true } },
+    96 * MIB,
+  ],
   [{ affinitySizeMaxBytes: 100 * GIB }, {}, 6.25 * GIB],
 ])('the limit follows the settings and the stores (case %#)', (config, stats, limit) => {
   // PD completes its settings once for the file, and once more when it starts.

@@ -227,6 +227,8 @@ export interface SplitSettings {
   regionInitialSizeBytes: number;
   regionMaxSizeBytes: number;
   regionMaxKeys: number;
+  /** An administrator has set region-max-size, even if to its default. */
+  isMaxSizeGiven?: boolean | undefined;
 }
 
 export interface HealthReport {
@@ -1806,7 +1808,7 @@ export const StoreReport: MessageFns<StoreReport> = {
 };
 
 function createBaseSplitSettings(): SplitSettings {
-  return { regionInitialSizeBytes: 0, regionMaxSizeBytes: 0, regionMaxKeys: 0 };
+  return { regionInitialSizeBytes: 0, regionMaxSizeBytes: 0, regionMaxKeys: 0, isMaxSizeGiven: undefined };
 }
 
 export const SplitSettings: MessageFns<SplitSettings> = {
@@ -1819,6 +1821,9 @@ export const SplitSettings: MessageFns<SplitSettings> = {
     }
     if (message.regionMaxKeys !== 0) {
       writer.uint32(24).uint64(message.regionMaxKeys);
+    }
+    if (message.isMaxSizeGiven !== undefined) {
+      writer.uint32(32).bool(message.isMaxSizeGiven);
     }
     return writer;
   },
@@ -1858,6 +1863,14 @@ export const SplitSettings: MessageFns<SplitSettings> = {
             }
 
             message.regionMaxKeys = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.isMaxSizeGiven = reader.bool();
             continue;
           }
         }

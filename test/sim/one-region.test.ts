@@ -247,7 +247,7 @@ describe('every attempt sees one state', () => {
       expect(await readBoth(setup, ['a', 'b'], false)).toEqual([[2, 2]]);
     }));
 
-  test.each([
+  test.each<[string, boolean, object, string]>([
     ['a reader', false, {}, 'done'],
     ['a writer with snapshot isolation', true, { isolation: 'snapshot' }, 'done'],
     ['a serializable writer', true, {}, 'DeadlineExceeded'],

@@ -345,6 +345,18 @@ describe('a cluster of processes', () => {
 
     rmSync(join(store.dataDir, 'DAMAGED'));
     await expect(store.start()).rejects.toThrow(/is corrupt: the table \d+\.ldb has a block at byte 0/);
+    expect((await store.program.ended).code).toBe(1);
+    const flags = [
+      '--pd',
+      cluster.pdAddress,
+      '--data-dir',
+      store.dataDir,
+      '--addr',
+      store.address,
+      '--status-addr',
+      '',
+    ];
+    expect(await braid(['server', ...flags, '--supervised'])).toMatchObject({ code: EXIT_CODE_STORAGE });
     expect((await client.admin().status()).problems).toContainEqual(
       expect.objectContaining({ code: 'StoreDown', message: expect.stringContaining('has corrupt files') }),
     );

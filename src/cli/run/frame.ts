@@ -1,5 +1,6 @@
 /** What the commands of this folder share: flags, the form of errors, examples in help. */
 import { type Command, InvalidArgumentError, Option } from 'commander';
+import { AppError } from '../../base/app-error.ts';
 import { EXIT_CODE_STORAGE } from '../../base/assert.ts';
 import { CorruptionError } from '../../env/engine.ts';
 import { LOG_LEVELS } from '../../env/log.ts';
@@ -58,14 +59,38 @@ export function addExamples(command: Command, examples: readonly string[]): void
   command.addHelpText('after', `\nExamples:\n${examples.map((example) => `  ${example}`).join('\n')}`);
 }
 
+/** Has no environment twin, because `BRAID_SUPERVISED` belongs to the archiver, which may share its environment with a server. */
+export const supervisedFlag = (): Option =>
+  new Option(
+    '--supervised',
+    'exit with 74 if the start finds corrupt data, and with 78 after a removal from the cluster',
+  );
+
+/** Process exit code of a supervised server that was removed from its cluster. */
+const EXIT_CODE_REMOVED = 78;
+
+/** Returns the code that tells a supervisor that no restart can help. */
+async function finalCodeOf(error: unknown): Promise<number | undefined> {
+  const { isFencing } = await import('../../server/damage/damage-guard.ts');
+  const isRemoved = error instanceof AppError && ['StoreRemoved', 'MemberRemoved'].includes(error.code);
+  return isFencing(error) ? EXIT_CODE_STORAGE : isRemoved ? EXIT_CODE_REMOVED : undefined;
+}
+
 /** Runs a command and turns an error into its three lines and an exit code. */
-export async function runReported(app: App, task: string, run: () => Promise<ExitCode>): Promise<ExitCode> {
+export async function runReported(
+  app: App,
+  task: string,
+  run: () => Promise<ExitCode>,
+  isSupervised: boolean = false,
+): Promise<ExitCode> {
   try {
     return await run();
   } catch (error) {
     const code = await endOf(app.io, task, error, false);
-    // The same code as for damage found later: whoever restarts processes must not restart this one.
-    return error instanceof CorruptionError ? (EXIT_CODE_STORAGE as ExitCode) : code;
+    if (error instanceof CorruptionError) {
+      return EXIT_CODE_STORAGE as ExitCode;
+    }
+    return ((isSupervised ? await finalCodeOf(error) : undefined) ?? code) as ExitCode;
   }
 }
 

@@ -7,7 +7,17 @@ import { packageVersion } from '../package-version.ts';
 import { type ExitCode, EXIT_DONE } from '../exit-code.ts';
 import { announceReady, announceRemoved, StopRequests } from './control.ts';
 import { runUnlessFirstProcess } from './thread-pool.ts';
-import { addExamples, announce, assignments, LOG_FLAGS, logFlags, runReported, TLS_FLAGS, tlsFlags } from './frame.ts';
+import {
+  addExamples,
+  announce,
+  assignments,
+  LOG_FLAGS,
+  logFlags,
+  runReported,
+  supervisedFlag,
+  TLS_FLAGS,
+  tlsFlags,
+} from './frame.ts';
 import { registerPdRecover } from './pd-recover.ts';
 import { makeDirectories } from '../../env/real/directories.ts';
 
@@ -28,6 +38,7 @@ interface PdFlags {
   readonly tlsKey?: string;
   readonly logLevel?: string;
   readonly logFile?: string;
+  readonly supervised?: true;
   readonly set: readonly string[];
 }
 
@@ -62,7 +73,7 @@ export function registerPd(program: Command, app: App): void {
     .addOption(flag('--dashboard-addr <address>', 'listen address of the dashboard, such as 127.0.0.1:2390 (off)'))
     .addOption(flag('--join <endpoints>', 'members of the cluster to join, separated by commas'))
     .addOption(flag('--initial-cluster <list>', 'all members of a new cluster: pd1=host:port,pd2=...'));
-  for (const option of [...TLS_FLAGS(), ...LOG_FLAGS()]) {
+  for (const option of [supervisedFlag(), ...TLS_FLAGS(), ...LOG_FLAGS()]) {
     command.addOption(option);
   }
   addExamples(command, [
@@ -73,7 +84,7 @@ export function registerPd(program: Command, app: App): void {
   registerPdRecover(command, app);
   command.action(async () => {
     const flags = command.opts<PdFlags>();
-    app.exitCode = await runReported(app, 'run PD', () => runPd(app, flags));
+    app.exitCode = await runReported(app, 'run PD', () => runPd(app, flags), flags.supervised);
   });
 }
 

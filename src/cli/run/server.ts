@@ -10,7 +10,17 @@ import { count, flag, positive } from '../common-options.ts';
 import { packageVersion } from '../package-version.ts';
 import { type ExitCode, EXIT_DONE, EXIT_FAILURE } from '../exit-code.ts';
 import { announceReady, announceRemoved, StopRequests } from './control.ts';
-import { addExamples, announce, assignments, LOG_FLAGS, logFlags, runReported, TLS_FLAGS, tlsFlags } from './frame.ts';
+import {
+  addExamples,
+  announce,
+  assignments,
+  LOG_FLAGS,
+  logFlags,
+  runReported,
+  supervisedFlag,
+  TLS_FLAGS,
+  tlsFlags,
+} from './frame.ts';
 import { runWithThreadPool } from './thread-pool.ts';
 import { credentialsOf } from './credentials.ts';
 
@@ -29,6 +39,7 @@ interface ServerFlags {
   readonly logLevel?: string;
   readonly logFile?: string;
   readonly memoryShares?: number;
+  readonly supervised?: true;
   readonly set: readonly string[];
 }
 
@@ -58,7 +69,7 @@ export function registerServer(program: Command, app: App): void {
         positive,
       ),
     );
-  for (const option of [...TLS_FLAGS(), ...LOG_FLAGS()]) {
+  for (const option of [supervisedFlag(), ...TLS_FLAGS(), ...LOG_FLAGS()]) {
     command.addOption(option);
   }
   addExamples(command, [
@@ -69,7 +80,7 @@ export function registerServer(program: Command, app: App): void {
   ]);
   command.action(async () => {
     const flags = command.opts<ServerFlags>();
-    app.exitCode = await runReported(app, 'run the store', () => runServer(app, flags));
+    app.exitCode = await runReported(app, 'run the store', () => runServer(app, flags), flags.supervised);
   });
 }
 

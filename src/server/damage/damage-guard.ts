@@ -37,6 +37,10 @@ export interface DamageGuardOptions {
   readonly startSeconds: number;
 }
 
+/** Whether the directory must not serve again. An older copy counts each refused start, and would soon pass for the newest. */
+export const isFencing = (error: unknown): boolean =>
+  isDamage(error) || error instanceof SuspectDatabaseError || error instanceof StoreRolledBackError;
+
 export class DamageGuard implements EngineFactory {
   readonly #options: DamageGuardOptions;
   readonly #mark: string;
@@ -90,8 +94,7 @@ export class DamageGuard implements EngineFactory {
 
   /** For a store that serves no more; does nothing unless the error tells of damage. Never rejects. */
   async fence(error: unknown): Promise<void> {
-    // An older copy counts each refused start, too, and would soon pass for the newest.
-    if (!(isDamage(error) || error instanceof SuspectDatabaseError || error instanceof StoreRolledBackError)) {
+    if (!isFencing(error)) {
       return;
     }
     const { clock, log } = this.#options.env;

@@ -22,7 +22,8 @@ x-server: &server
   ulimits:
     nofile: 65536
   healthcheck:
-    test: [CMD, node, -e, "fetch('http://127.0.0.1:20180/readyz').then(({ ok }) => process.exit(ok ? 0 : 1))"]
+    # The script has no spaces, because podman would split it into several arguments.
+    test: [CMD, node, -e, "fetch('http://127.0.0.1:20180/readyz').then(({ok})=>process.exit(ok?0:1))"]
     interval: 10s
     timeout: 5s
     start_period: 2m

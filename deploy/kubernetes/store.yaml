@@ -64,6 +64,8 @@ spec:
             - --advertise-addr=$(POD).braid-store.$(NAMESPACE).svc:20160
             - --status-addr=0.0.0.0:20180
             - --set=server.status-probes-only=true
+            # DNS may remember for 30 s that a new PD pod had no name yet.
+            - --set=server.start-timeout=3m
             - --data-dir=/var/lib/braid/store
             - --labels=name=$(POD),host=$(NODE)
           envFrom:

@@ -2,6 +2,7 @@
  * A command and the processes that it has started. The command leads a session of its own. On Linux, the family is that session, which
  * includes the process groups that programs such as `timeout` create. Elsewhere it is the command's process group.
  */
+import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, write } from 'node:fs';
 
 interface ProcessStatus {
@@ -16,6 +17,7 @@ const HAS_PROC = process.platform === 'linux' && existsSync('/proc/self/stat');
 /** The position of the number of threads among the fields after the name. */
 const THREADS_FIELD = 17;
 const POLL_MS = 25;
+const TASKKILL = `${process.env['SystemRoot'] ?? 'C:\\Windows'}\\System32\\taskkill.exe`;
 
 /** Returns undefined if the process has exited. That includes zombies, which a container without an init process never removes. */
 function statusOf(pid: number): ProcessStatus | undefined {
@@ -73,6 +75,10 @@ export class ProcessFamily {
   /** Descendants in other sessions get the signal too, and belong to the family from then on. */
   signal(signal: NodeJS.Signals): void {
     this.#isKilled ||= signal === 'SIGKILL';
+    if (!HAS_GROUPS && signalGroup(this.#leader, 0)) {
+      // Every signal kills on Windows, and the program that a batch file has started would outlive its `cmd.exe`.
+      spawnSync(TASKKILL, ['/pid', String(this.#leader), '/t', '/f'], { stdio: 'ignore' });
+    }
     const members = HAS_PROC ? this.#withDescendants() : [];
     // A signal to a group succeeds if it reaches any of its processes, so each process is checked.
     const targets = members.length > 0 ? members.map(({ pid }) => pid) : [HAS_GROUPS ? -this.#leader : this.#leader];

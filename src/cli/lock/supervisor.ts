@@ -9,6 +9,7 @@
  */
 import { spawn } from 'node:child_process';
 import { constants } from 'node:os';
+import { type Launch, throughCmd } from './batch-file.ts';
 import { HAS_GROUPS, ProcessFamily } from './process-family.ts';
 import { SignalRelay } from './signal-relay.ts';
 
@@ -104,7 +105,9 @@ class Supervisor {
       return { type: 'expired' };
     }
     this.#graceMs = graceMs;
-    const child = spawn(program, args, { stdio: COMMAND_STDIO, env, detached: HAS_GROUPS });
+    const wanted: Launch = { program, args, env };
+    const { program: file, args: words, ...options } = process.platform === 'win32' ? throughCmd(wanted) : wanted;
+    const child = spawn(file, words, { ...options, stdio: COMMAND_STDIO, detached: HAS_GROUPS });
     if (child.pid !== undefined) {
       this.#family = new ProcessFamily(child.pid, COMMAND_STDERR);
       void report({ type: 'started', pid: child.pid });

@@ -71,8 +71,10 @@ function setLongTypes(message) {
   }
 }
 
+/** Runs a script of a package with this Node.js, because Windows cannot start the files in `node_modules/.bin` directly. */
 function run(command, args, input) {
-  const result = spawnSync(command, args, { cwd: root, input, maxBuffer: 256 * 1024 * 1024 });
+  const script = join(root, 'node_modules', command);
+  const result = spawnSync(process.execPath, [script, ...args], { cwd: root, input, maxBuffer: 256 * 1024 * 1024 });
   if (result.error !== undefined || result.status !== 0) {
     process.stderr.write(result.stderr ?? '');
     throw new Error(`${command} failed`, { cause: result.error });
@@ -87,8 +89,7 @@ export { BinaryReader } from '@bufbuild/protobuf/wire';
 
 /** Relative path of each generated file, and its text. */
 function generate() {
-  const bin = join(root, 'node_modules', '.bin');
-  const image = run(join(bin, 'buf'), ['build', protoDir, '--as-file-descriptor-set', '-o', '-#format=binpb']);
+  const image = run('@bufbuild/buf/bin/buf', ['build', protoDir, '--as-file-descriptor-set', '-o', '-#format=binpb']);
   const { file } = fromBinary(FileDescriptorSetSchema, image);
   for (const { messageType } of file) {
     messageType.forEach(setLongTypes);
@@ -98,7 +99,7 @@ function generate() {
     parameter: TS_PROTO_OPTIONS,
     protoFile: file,
   });
-  const output = run(join(bin, 'protoc-gen-ts_proto'), [], toBinary(CodeGeneratorRequestSchema, request));
+  const output = run('ts-proto/protoc-gen-ts_proto', [], toBinary(CodeGeneratorRequestSchema, request));
   const response = fromBinary(CodeGeneratorResponseSchema, output);
   if (response.error !== '') {
     throw new Error(response.error);

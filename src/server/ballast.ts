@@ -3,7 +3,7 @@
  * space deletes this file, opens its engine, and then takes a part of the space back for the next start.
  */
 import { randomBytes } from 'node:crypto';
-import { open, rm, stat } from 'node:fs/promises';
+import { open, rm, stat, truncate } from 'node:fs/promises';
 import { join } from 'node:path';
 import { MIB } from '../base/units.ts';
 import type { Engine, EngineFactory, EngineOptions, EngineSpace } from '../env/engine.ts';
@@ -136,7 +136,8 @@ export class Ballast implements EngineFactory {
     try {
       await using file = await open(this.#path, 'a');
       this.#bytes = Math.min(Math.ceil(bytes), (await file.stat()).size);
-      await file.truncate(this.#bytes);
+      // Windows cannot truncate through a handle that appends.
+      await truncate(this.#path, this.#bytes);
       while (this.#bytes < bytes && !this.#isClosed) {
         const { bytesWritten } = await file.write(randomBytes(Math.ceil(Math.min(STEP_BYTES, bytes - this.#bytes))));
         this.#bytes += bytesWritten;

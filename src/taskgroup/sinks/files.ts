@@ -1,5 +1,5 @@
 /** JSON lines in numbered files, `<task id>-000001.jsonl` and on. A file is complete once the next one exists. */
-import { type FileHandle, open, rm, writeFile } from 'node:fs/promises';
+import { type FileHandle, open, rm, truncate, writeFile } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { MIB } from '../../base/units.ts';
 import type { Clock } from '../../env/clock.ts';
@@ -113,7 +113,10 @@ export class FileOutlet implements Outlet {
 
   /** The file is given up without its torn line: after a failed sync, a later one would vouch for pages that were dropped. */
   async #abandonFile(cause: unknown): Promise<SinkError> {
-    await this.#file?.handle.truncate(this.#file.bytes).catch(() => {});
+    if (this.#file !== undefined) {
+      // Windows cannot truncate through a handle that appends.
+      await truncate(this.#file.path, this.#file.bytes).catch(() => {});
+    }
     await this.close().catch(() => {});
     const { code = '', message } = cause as NodeJS.ErrnoException;
     return new SinkError(`cannot write to the directory ${this.#target.directory}: ${message}`, {

@@ -132,7 +132,7 @@ export class WireWriter {
 
   /** A varint without a tag, for packed fields. */
   number(value: number): void {
-    assert(Number.isSafeInteger(value) && value >= 0, 'only non-negative safe integers are written');
+    assert(Number.isSafeInteger(value) && value >= 0, 'only non-negative safe integers are written', { value });
     if (value < TWO_28) {
       this.#uint32(value);
       return;

@@ -72,7 +72,9 @@ export class EngineWriteBatch implements WriteBatch {
 
   #add(key: Uint8Array, value: Uint8Array | undefined): void {
     assert(!this.#taken, 'a batch changes after it was given to the engine');
-    assert(key.length > 0 && key[0] !== ENGINE_PREFIX, 'a key is empty or lies in the room of the engine');
+    assert(key.length > 0 && key[0] !== ENGINE_PREFIX, 'a key is empty or lies in the room of the engine', {
+      first: key[0],
+    });
     this.#raftKeys += isRaftKey(key) ? 1 : 0;
     this.firstBytes |= 1 << ((key[0] as number) & 31);
     this.keys.push(key);

@@ -93,7 +93,7 @@ export class WriteQueue {
       return Promise.reject(refusal);
     }
     batch.take();
-    assert(this.#waiting < WAITING_WRITES_MAX, 'too many writes wait for the engine');
+    assert(this.#waiting < WAITING_WRITES_MAX, 'too many writes wait for the engine', { waiting: this.#waiting });
     return new Promise((resolve, reject) => {
       try {
         const group = this.#groupFor(batch);

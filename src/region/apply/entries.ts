@@ -1,4 +1,5 @@
 /** Applies committed entries in log order: it decodes each one, checks its epoch, and dispatches it. */
+import { assert } from '../../base/assert.ts';
 import { NO_ITEMS, withoutFirst } from '../../base/short-list.ts';
 import type { AdminEnvelope, RaftCommand, WriteCommand } from '../../codec/command.ts';
 import type { FailpointName } from '../../env/failpoint-names.ts';
@@ -89,6 +90,11 @@ function decode(applier: Applier, entry: Entry): Payload {
   }
   const ahead = decodedAhead[0];
   if (ahead !== undefined) {
+    const index = applier.readAheadIndex - decodedAhead.length + 1;
+    assert(index === entry.index, 'the command that was decoded ahead is of another entry', {
+      region: region.id,
+      index,
+    });
     applier.decodedAhead = withoutFirst(decodedAhead);
     return { type: 'command', command: ahead };
   }

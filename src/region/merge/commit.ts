@@ -4,6 +4,7 @@
  */
 import { assert } from '../../base/assert.ts';
 import type { RegionId } from '../../base/ids.ts';
+import { rangeCovers } from '../../base/key-range.ts';
 import type { AdminCommand } from '../../codec/command.ts';
 import { epochsEqual, findPeerOnStore, type Peer, type Region, type RegionEpoch } from '../../meta/region.ts';
 import { startDestroy } from '../ending/life-cycle.ts';
@@ -65,6 +66,11 @@ export function onCommitMergeApplied(replica: Replica, region: Region, source: R
   const { meta } = ctx;
   const localSource = meta.regions.get(source.id);
   assert(localSource !== undefined, 'the merged source is not in the region map', { source: source.id });
+  assert(
+    rangeCovers(region.range, localSource.range) && rangeCovers(region.range, replica.region.range),
+    'the merged region does not cover its source and its target',
+    { region: region.id, source: source.id },
+  );
   meta.removeRange(localSource);
   meta.removeRange(replica.region);
   meta.regions.delete(source.id);

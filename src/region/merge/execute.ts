@@ -31,6 +31,15 @@ export function execPrepareMerge(
     );
   }
   assert(!input.isMerging, 'PrepareMerge passed its epoch check while merging', { region: input.region.id });
+  assert(
+    command.minIndex <= entry.index && command.target.id !== input.region.id,
+    'PrepareMerge has no valid gap or target',
+    {
+      region: input.region.id,
+      minIndex: command.minIndex,
+      target: command.target.id,
+    },
+  );
   const region = prepareMergeRegion(input.region);
   const revision = nextRevision(applyState.maxRevision, input.stamp?.nowMs);
   const state: MergeState = {
@@ -56,6 +65,12 @@ export function* execCommitMerge(input: AdminInput, command: CommitMerge): Apply
   if (extended.type === 'refused') {
     return refusedBy(extended.refusal);
   }
+  assert(!input.isMerging, 'CommitMerge passed its epoch check on a frozen target', { region: target.id });
+  assert(
+    entries.every(({ index }, i) => index === commit - entries.length + 1 + i),
+    'the entries of CommitMerge do not lead up to PrepareMerge',
+    { source: source.id, commit, first: entries[0]?.index, count: entries.length },
+  );
   yield* durable(input);
   askToCatchUp(ctx, { targetId: target.id, source, commit, entries });
   const { sourceId } = yield* message('released');

@@ -7,6 +7,7 @@
  * replica that sees it ── want-rollback-merge (index of PrepareMerge) ──▶ leader: a quorum? RollbackMerge ──▶ all replicas
  * ```
  */
+import { assert } from '../../base/assert.ts';
 import { NO_ITEMS } from '../../base/short-list.ts';
 import { isVoterRole, type Region } from '../../meta/region.ts';
 import { checkAdmin, proposeAdmin } from '../admin-proposal.ts';
@@ -68,6 +69,11 @@ function maybeRollback(replica: Replica): void {
 
 /** RollbackMerge is applied. */
 export function onRollbackMergeApplied(replica: Replica, region: Region): void {
+  const { pending, catchUp } = replica.merge;
+  // The target may already wait for a later attempt, but never for this one.
+  assert(pending === undefined || catchUp?.commit !== pending.commit, 'a committed merge was rolled back', {
+    region: region.id,
+  });
   for (const before of [replica.region, beforePrepare(replica.region)]) {
     replica.ctx.meta.redirects.changed(before, replica.regionId, replica.ctx.clock.monoMs());
   }

@@ -52,6 +52,14 @@ export function replaceBySnapshot(
     described.id === region.id && equalBytes(described.range.start, region.range.start),
     'the accepted snapshot is not the one Raft took',
   );
+  assert(
+    replica.progress.handedTo === replica.appliedIndex && index >= replica.appliedIndex,
+    'a snapshot replaces entries that are newer or still being applied',
+    { region: region.id, index, applied: replica.appliedIndex, handedTo: replica.progress.handedTo },
+  );
+  assert(!replica.ctx.meta.arrivals.isWaiting(replica.regionId), 'a snapshot replaces a source that still applies', {
+    region: region.id,
+  });
   const oldRegion = replica.region;
   const old = replica.storage;
   deleteEntries(batch, replica.regionId, old.firstIndex(), old.lastIndex());

@@ -59,7 +59,8 @@ function takeCalls(): ByFunction {
     for (const { functionName, ranges } of functions) {
       const { startOffset, count } = ranges[0]!;
       const module = moduleAt(url, 'offset', startOffset);
-      if (count > 0 && module?.isProduct === true) {
+      // The table must not reward the removal of a check.
+      if (count > 0 && module?.isProduct === true && module.path !== 'src/base/assert.ts') {
         const label = labelOf(module.path, functionName);
         calls[label] = (calls[label] ?? 0) + count;
       }

@@ -366,3 +366,15 @@ describe('a pessimistic lock', () => {
     expect(run(checkStatus(10n, 'a', { currentTs: EXPIRED }))).toMatchObject({ commitTs: 20n });
   });
 });
+
+test('an outcome is found in any earlier batch that is not written yet', () => {
+  const [withOutcome, empty] = [buffer, new WriteBuffer(buffer.engine)];
+  withOutcome.addOutcome(new CommandKeys().of(utf8('a')), 10n, 20n);
+  for (const below of [
+    [withOutcome, empty],
+    [empty, withOutcome],
+  ]) {
+    const newest = new WriteBuffer(buffer.engine, () => below);
+    expect([newest.bufferedOutcome('a', 10n), newest.bufferedOutcome('a', 11n)]).toEqual([20n, undefined]);
+  }
+});

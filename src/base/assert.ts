@@ -21,7 +21,7 @@ export class InvariantError extends Error {
   }
 }
 
-/** Throws {@link InvariantError} unless `condition` holds. */
+/** Throws {@link InvariantError} unless `condition` holds. A check that runs for every key throws it directly, to spare the details. */
 export function assert(
   condition: unknown,
   what: string,

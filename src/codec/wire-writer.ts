@@ -5,7 +5,7 @@
  * The writer of the protobuf runtime goes forward, keeps a stack of open messages and moves their content when a length
  * turns out longer than expected, which costs several times as much (`npm run bench -- codec`).
  */
-import { assert } from '../base/assert.ts';
+import { assert, InvariantError } from '../base/assert.ts';
 import { EMPTY_BYTES, utf8 } from '../base/bytes.ts';
 
 const TWO_32: number = 2 ** 32;
@@ -132,7 +132,9 @@ export class WireWriter {
 
   /** A varint without a tag, for packed fields. */
   number(value: number): void {
-    assert(Number.isSafeInteger(value) && value >= 0, 'only non-negative safe integers are written', { value });
+    if (!Number.isSafeInteger(value) || value < 0) {
+      throw new InvariantError('only non-negative safe integers are written', { value });
+    }
     if (value < TWO_28) {
       this.#uint32(value);
       return;

@@ -29,7 +29,7 @@
  *
  * This file only builds and takes apart keys; `src/storage` joins them with the codecs of their values.
  */
-import { assert } from '../base/assert.ts';
+import { assert, InvariantError } from '../base/assert.ts';
 import { EMPTY_BYTES, readBigUint64, writeBigUint64 } from '../base/bytes.ts';
 import { fromHalves, logIndex, regionId, type LogIndex, type RegionId } from '../base/ids.ts';
 import type { KeyRange } from '../base/key-range.ts';
@@ -69,7 +69,9 @@ const RAFT_LOG_KEY_BYTES = LOCAL_KEY_BYTES + ID_BYTES;
 export const DATA_KEY_OVERHEAD_BYTES = 1;
 
 function writeUint64(out: Uint8Array, at: number, value: number): void {
-  assert(Number.isSafeInteger(value) && value >= 0, 'number in a key is not a non-negative safe integer', { value });
+  if (!Number.isSafeInteger(value) || value < 0) {
+    throw new InvariantError('number in a key is not a non-negative safe integer', { value });
+  }
   const high = Math.floor(value / 2 ** 32);
   const low = value >>> 0;
   out[at] = high >>> 24;
@@ -205,7 +207,9 @@ export const isRaftKey = (key: Uint8Array): boolean =>
   (isRaftLogKey(key) || (key.length === LOCAL_KEY_BYTES && key[1 + ID_BYTES] === RAFT_STATE_KIND));
 
 export function logIndexOfKey(key: Uint8Array): LogIndex {
-  assert(isRaftLogKey(key), 'not a raft log key', { length: key.length, first: key[0] });
+  if (!isRaftLogKey(key)) {
+    throw new InvariantError('not a raft log key', { length: key.length, first: key[0] });
+  }
   return logIndex(readUint64(key, LOCAL_KEY_BYTES));
 }
 
@@ -354,7 +358,9 @@ export function dataKey(userKey: Uint8Array): Uint8Array {
 
 /** The user key inside a {@link dataKey}; a view of the same memory. */
 export function userKeyOf(key: Uint8Array): Uint8Array {
-  assert(key[0] === DATA_PREFIX, 'not a data key', { first: key[0] });
+  if (key[0] !== DATA_PREFIX) {
+    throw new InvariantError('not a data key', { first: key[0] });
+  }
   return key.subarray(DATA_KEY_OVERHEAD_BYTES);
 }
 

@@ -1,5 +1,5 @@
 /** The write batch of every engine: operations in order, collected as plain references until the queue takes them. */
-import { assert } from '../base/assert.ts';
+import { assert, InvariantError } from '../base/assert.ts';
 import type { KeyRange } from '../base/key-range.ts';
 import { NO_ITEMS, withItem } from '../base/short-list.ts';
 import type { Emptied, WriteBatch, WriteObserver } from '../env/engine.ts';
@@ -72,9 +72,11 @@ export class EngineWriteBatch implements WriteBatch {
 
   #add(key: Uint8Array, value: Uint8Array | undefined): void {
     assert(!this.#taken, 'a batch changes after it was given to the engine');
-    assert(key.length > 0 && key[0] !== ENGINE_PREFIX, 'a key is empty or lies in the room of the engine', {
-      first: key[0],
-    });
+    if (key.length === 0 || key[0] === ENGINE_PREFIX) {
+      throw new InvariantError('a key is empty or lies in the room of the engine', {
+        first: key[0],
+      });
+    }
     this.#raftKeys += isRaftKey(key) ? 1 : 0;
     this.firstBytes |= 1 << ((key[0] as number) & 31);
     this.keys.push(key);

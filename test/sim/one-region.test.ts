@@ -267,7 +267,7 @@ describe('every attempt sees one state', () => {
       };
       const result = await db.transaction(body, { ...options, timeoutMs: 1000 }).then(
         () => 'done',
-        ({ code }) => code,
+        ({ code }: { code: string }) => code,
       );
       expect([result, runs, await db.get('c')]).toEqual([outcome, 2, writes && outcome === 'done' ? 9 : 1]);
     }),

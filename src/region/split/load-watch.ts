@@ -99,6 +99,12 @@ export class LoadWatch {
     return (this.transactions ??= new TransactionWatch(this.#rng, clock.monoMs(), this.#allKeys));
   }
 
+  /** PD must know the transactions of a hot region before it is asked for a split. A few large ones can make a region hot. */
+  isReportUrgent(nowMs: number): boolean {
+    const { transactions } = this;
+    return transactions?.isReady(nowMs) === true && (transactions.isBusy || this.#hotSinceMs !== undefined);
+  }
+
   /** Returns the sample for a report, and starts the next one. */
   takeTransactions(nowMs: number): TransactionSample | undefined {
     const sample = this.transactions?.isReady(nowMs) ? this.transactions.sample(nowMs, this.#allKeys) : undefined;

@@ -33,7 +33,7 @@ export function lookAtSize(replica: Replica): void {
     }
     return;
   }
-  if (load?.transactions?.isUrgent(ctx.clock.monoMs()) === true) {
+  if (load?.isReportUrgent(ctx.clock.monoMs()) === true) {
     askForReport(replica);
   }
   const hotKey = load?.look(ctx.clock.monoMs(), replica.region.range);

@@ -60,8 +60,8 @@ export class TransactionWatch {
     return nowMs - this.#sinceMs >= SAMPLE_MS_MIN;
   }
 
-  isUrgent(nowMs: number): boolean {
-    return this.#requests >= BUSY_REQUESTS && this.isReady(nowMs);
+  get isBusy(): boolean {
+    return this.#requests >= BUSY_REQUESTS;
   }
 
   /** @param keys the keys that the leader has served until now */

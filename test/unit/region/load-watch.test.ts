@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import { FULL_RANGE, type KeyRange } from '../../../src/base/key-range.ts';
+import type { Clock } from '../../../src/env/clock.ts';
 import { createRng } from '../../../src/env/rng.ts';
 import { type LoadLimits, LoadWatch, SAMPLES_MIN } from '../../../src/region/split/load-watch.ts';
 
@@ -37,6 +38,23 @@ describe('LoadWatch', () => {
     expect(found?.atMs).toBe(3_000);
     expect(Number(found?.key.slice(1).padEnd(3, '0'))).toBeGreaterThan(350);
     expect(Number(found?.key.slice(1).padEnd(3, '0'))).toBeLessThan(650);
+  });
+
+  test.each([
+    [1, 200, 5_000],
+    [1, 20, undefined],
+    [200, 0, 5_000],
+  ])('%i transactions a second with %i keys make a report urgent at %s ms', (perSecond, keys, atMs) => {
+    let urgentAtMs: number | undefined;
+    const second = (load: LoadWatch, n: number): void => {
+      urgentAtMs ??= load.isReportUrgent((n - 1) * 1_000) ? (n - 1) * 1_000 : undefined;
+      for (let i = 0; i < perSecond; i++) {
+        load.watchTransactions({ monoMs: () => 0 } as Clock).note(keys, [keyOf(0), keyOf(999)]);
+        spread(keys)(load);
+      }
+    };
+    watch(second, { loadSplitDetectMs: 10_000 });
+    expect(urgentAtMs).toBe(atMs);
   });
 
   test('halves the load, not the keys', () => {

@@ -8,6 +8,7 @@ import { createRng, type Rng } from '../../../src/env/rng.ts';
 import type { TxnStore } from '../../../src/kv/txn/txn-backend.ts';
 import { noteUsedKeys } from '../../../src/kv/txn/used-keys.ts';
 import { keyGroups } from '../../../src/pd/affinity/key-groups.ts';
+import { weightOf } from '../../../src/pd/affinity/samples.ts';
 import { TransactionWatch } from '../../../src/region/split/transaction-watch.ts';
 import { numbered } from '../../support/stubs.ts';
 import { prewrite } from '../../support/txn-requests.ts';
@@ -58,4 +59,12 @@ test.each([300, 4_000])('keys with a common prefix of %i bytes form a group, and
   expect(spans.map(({ first, last }) => fromUtf8(first) + fromUtf8(last)).join('').length).toBeLessThanOrEqual(
     6 * 32_768,
   );
+});
+
+test('a report that omits spans with long keys still stands for all the work', () => {
+  const watch = new TransactionWatch(createRng(1), 0, 0);
+  const keys = ['a', 'b'].map((end) => utf8('x'.repeat(4_000) + end));
+  numbered(500, () => watch.note(2, keys));
+  const { spans } = watch.sample(10_000, 0);
+  expect([spans.length, weightOf(spans)]).toEqual([4, 100]);
 });

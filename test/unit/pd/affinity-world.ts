@@ -51,6 +51,8 @@ const draw = ([from, to]: Area, rng: Rng): number => from + rng.below(to - from)
 export class AffinityWorld extends World {
   readonly data: { readonly area: Area; bytes: number }[] = [];
   loads: readonly Load[] = [];
+  /** Every region reports this as the reason why no key divides its load. */
+  loadSplitObstacle: string | undefined;
   stats: Partial<StoreHeartbeat> = {};
   /** The boundaries that merges have removed and splits have made. */
   readonly changes: { readonly type: 'merge' | 'split'; readonly place: number; readonly atMs: number }[] = [];
@@ -169,6 +171,7 @@ export class AffinityWorld extends World {
       this.placement.onRegionHeartbeat({
         ...this.heartbeatOf(truth.region.id),
         keysRead: Math.round(all),
+        loadSplitObstacle: this.loadSplitObstacle,
         transactions: hasSamples && transactions > 0 ? sample : undefined,
       });
     }

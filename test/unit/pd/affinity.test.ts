@@ -150,7 +150,7 @@ test('growth is announced, ends the affinity, and a higher limit restores it', (
   expect(world.regionsIn(BOTH)).toBe(1);
 });
 
-test('a store that gets saturate lets the region split, and it stays split for an hour', () => {
+test('a store that gets saturated lets the region split, and it stays split for an hour', () => {
   const world = merged();
   world.loads = [ORDERS, { areas: [BOTH], keysPerSecond: 20_000 }];
   world.run(5 * MINUTE);
@@ -170,6 +170,14 @@ test('a store that the transactions themselves saturate keeps the region', () =>
   const world = merged();
   world.loads = [{ ...ORDERS, keysPerSecond: 50_000 }];
   world.run(10 * MINUTE);
+  expect(world.regionsIn(BOTH)).toBe(1);
+});
+
+test('a store that is saturated by a load that no split would spread keeps the region', () => {
+  const world = merged();
+  world.loadSplitObstacle = 'the load is concentrated on one key';
+  world.loads = [ORDERS, { areas: [BOTH], keysPerSecond: 50_000 }];
+  world.run(2 * MINUTE);
   expect(world.regionsIn(BOTH)).toBe(1);
 });
 

@@ -15,6 +15,7 @@ import { ExpiryQueue } from './changes/expiry-queue.ts';
 import { Feeds } from './changes/feeds.ts';
 import { Summaries } from './changes/summaries.ts';
 import { StoreCounters } from './counters.ts';
+import { EndedMerges } from './merge/ended-merges.ts';
 import { HeardMerges } from './merge/heard-merges.ts';
 import { MergedAway } from './merge/merged-away.ts';
 import { Redirects } from './redirect/records.ts';
@@ -30,6 +31,7 @@ export class StoreMeta {
   readonly #byStart: KeyMap<RegionId> = new KeyMap();
   readonly arrivals: Arrivals = new Arrivals();
   readonly mergedAway: MergedAway = new MergedAway();
+  readonly endedMerges: EndedMerges = new EndedMerges();
   readonly heardMerges: HeardMerges = new HeardMerges();
   readonly counters: StoreCounters = new StoreCounters();
   readonly redirects: Redirects = new Redirects();

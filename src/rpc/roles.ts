@@ -29,7 +29,7 @@ const OPEN_METHODS: Readonly<Record<string, { readonly read: string; readonly wr
     read: 'List Read ReadCheckpoints',
     write: 'Open Join Heartbeat Leave Report Append Truncate WriteCheckpoints',
   },
-  'braid.process.v1.Process': { read: 'GetSettings GetLoad GetCallers' },
+  'braid.process.v1.Process': { read: 'GetSettings GetLoad GetCallers GetMerge' },
   'braid.admin.v1.Admin': {
     read: `GetStatus ListStores GetStore ListRegions GetRegion GetReload ListOperators GetOperator FinishedOperators ExplainMerge
       Explain ListSwitches ListSchedulers ListMembers ListEvents ListAudit ListDocuments WatchDocuments ListRules ListKeptRanges

@@ -16,6 +16,7 @@ import { storeId as brandStoreId } from '../base/ids.ts';
 import { isDamage } from '../engine/index.ts';
 import { unlessDiskHangs } from '../engine/disk-watch.ts';
 import { type Engine, EngineOpenError } from '../env/engine.ts';
+import type { PeerMessage } from '../codec/peer-message.ts';
 import type { Env } from '../env/env.ts';
 import { type Listener, type Page, textPage } from '../env/net.ts';
 import type { Store } from '../meta/region.ts';
@@ -84,6 +85,8 @@ export interface StoreOptions {
   readonly metrics?: Metrics;
   /** The id of a new store, if the caller has already taken one from PD. */
   readonly reservedId?: number | undefined;
+  /** Loses the messages from other stores for which it returns true. Only test clusters set it. */
+  readonly dropsMessage?: (message: PeerMessage) => boolean;
   /** Gives up waiting for the placement service. */
   readonly signal?: AbortSignal;
   /** The store cannot go on although its data is sound; the owner of the process stops it. */
@@ -391,6 +394,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     services.unary(processMethods.getLoad, () =>
       storeLoad(metrics, { storeId: ident.storeId, startUnixMs, monotonicMs: clock.monoMs() }),
     );
+    services.unary(processMethods.getMerge, (attempt) => part().store.mergeReport(attempt));
     services.unary(processMethods.getCallers, () => reportCallers(callers));
     services.unary(processMethods.getIdentity, () => ({
       ...identity,
@@ -404,7 +408,11 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
       env: storeEnv,
       self: identity,
       target: {
-        receive: (message) => part().store.receive(message),
+        receive: (message) => {
+          if (options.dropsMessage?.(message) !== true) {
+            part().store.receive(message);
+          }
+        },
         receiveSnapshot: (message, sizeBytes) => part().store.receiveSnapshot(message, sizeBytes),
         snapshotObstacle: (region, peerId) => part().store.snapshotObstacle(region, peerId),
         snapshotReceived: (message, staged) => part().store.snapshotReceived(message, staged),

@@ -60,6 +60,8 @@ import { answerLost } from './answer-lost.ts';
 import { accept, bodyOfStep, removalOf } from './requests.ts';
 import { restoreReplica } from './restore.ts';
 import { restoreSizes, saveSizes } from './saved-sizes.ts';
+import type { MergeAttempt, StoreMergeReport } from '../meta/merge-progress.ts';
+import { reportMerge } from './merge-report.ts';
 import { regionStatus, type RegionStatus } from './region-status.ts';
 import { onMessageForUnknown } from './unknown-region.ts';
 import { engineFormatAt, JOURNAL_LEVEL } from '../meta/feature-level.ts';
@@ -780,6 +782,10 @@ export class RaftStore {
   status(): RegionStatus[] {
     this.mailboxes.informAll();
     return Array.from(this.mailboxes.replicas.values(), ({ fsm }) => regionStatus(fsm.replica));
+  }
+
+  mergeReport(attempt: MergeAttempt): StoreMergeReport {
+    return reportMerge(this.#ctx, this.mailboxes, attempt);
   }
 
   /** Replicas here whose data differ from the others', for store reports. */

@@ -46,7 +46,7 @@ export function regionStatus(replica: Replica): RegionStatus {
   };
 }
 
-function stateOf(replica: Replica): RegionStatus['state'] {
+export function stateOf(replica: Replica): RegionStatus['state'] {
   if (!replica.isActive) {
     return 'leaving';
   }

@@ -40,7 +40,7 @@ const BY_SERVICE: Readonly<Record<string, Partial<Record<Need, string>>>> = {
     closed: 'RegionReports ReportStore GetSafePoints FinishCollection ReportWait GetTimeline ReportAccess',
   },
   'braid.process.v1.Process': {
-    closed: 'GetSettings GetInventory GetLoad GetCallers GetIdentity',
+    closed: 'GetSettings GetInventory GetLoad GetCallers GetIdentity GetMerge',
   },
   'etcdserverpb.KV': {
     open: 'Range',

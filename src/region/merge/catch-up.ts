@@ -35,6 +35,7 @@ export function onCatchUpLogs(replica: Replica, request: CatchUpLogs): void {
     entries: request.commit - replica.appliedIndex,
     missing: Math.max(0, request.commit - replica.node.lastIndex),
   };
+  merge.backlogSinceMs = replica.ctx.clock.monoMs();
   replica.log.info({ target: request.targetId, ...merge.backlog }, 'CatchUpLogs: the target waits for this source');
   // PrepareMerge is committed, and so is everything before it: nothing else can ever stand in the place of these entries.
   replica.node.appendCommitted(request.entries, request.commit);

@@ -18,6 +18,8 @@ export interface MergeView {
   readonly catchUp: CatchUpLogs | undefined;
   /** How far this replica lagged when CatchUpLogs arrived. It is undefined if PrepareMerge was already applied. */
   readonly backlog: Backlog | undefined;
+  /** The monotonic time at which that CatchUpLogs arrived. */
+  readonly backlogSinceMs: number;
   /** Voters that have seen for good that the merge cannot succeed (leader only). */
   readonly rollbackVotes: readonly number[];
   /** Where this leader's latest PrepareMerge stands; committed, and perhaps not applied yet. */
@@ -35,6 +37,7 @@ export class Merge implements MergeView {
   pending: MergeState | undefined;
   catchUp: CatchUpLogs | undefined;
   backlog: Backlog | undefined;
+  backlogSinceMs = 0;
   rollbackVotes: readonly number[] = NO_ITEMS;
   committedPrepareIndex = 0;
   lastSentSnapshotIndex = 0;

@@ -74,7 +74,7 @@ export function recordedReplica(...changes: readonly ReplicaChange[]): RecordedR
       meta: new StoreMeta(),
       claims: noting('of', 'forSnapshot', 'release'),
       engine: noting('getSync'),
-      clock: { ...returning(1, 'setTimer', 'clearTimer'), monoMs: () => NOW_MS },
+      clock: { ...returning(1, 'setTimer', 'clearTimer'), monoMs: () => NOW_MS, wallMs: () => NOW_MS },
       router: { ...returning(true, 'toReplica', 'toApply', 'hasApply'), ...noting('replicaOf', 'registerApply') },
       transport: noting('sendSnapshot'),
       recentWrites: noting('noteSnapshot'),

@@ -48,7 +48,7 @@ const OPEN: readonly (readonly [service: string, role: Role, methods: string])[]
   ['braid.changes.v1.Changes', 'read', 'Capture Read ReadMany ListParts CheckUnchanged'],
   ['braid.groups.v1.TaskGroups', 'read', 'List Read ReadCheckpoints'],
   ['braid.groups.v1.TaskGroups', 'write', 'Open Join Heartbeat Leave Report Append Truncate WriteCheckpoints'],
-  ['braid.process.v1.Process', 'read', 'GetSettings GetLoad GetCallers'],
+  ['braid.process.v1.Process', 'read', 'GetSettings GetLoad GetCallers GetMerge'],
   [
     'braid.admin.v1.Admin',
     'read',

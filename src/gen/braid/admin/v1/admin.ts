@@ -3,6 +3,7 @@
 
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import { Certificate } from "../../access/v1/access.ts";
+import { MergeProgress } from "../../merge/v1/merge.ts";
 import { ReplicaCopy } from "../../replica/v1/copy.ts";
 import { TimestampJump } from "../../txn/v1/timeline.ts";
 
@@ -909,7 +910,11 @@ export interface Operator {
     | StepRefusal
     | undefined;
   /** What the regions show of an operator that ended early: `pending`, `applied`, `partial`, `not-applied` or `unknown`. */
-  outcome?: string | undefined;
+  outcome?:
+    | string
+    | undefined;
+  /** What the stores of a merge report. Only GetOperator with `asks_stores` returns it. */
+  merge?: MergeProgress | undefined;
 }
 
 /** A store did not carry out a step; nothing was changed by it. */
@@ -982,6 +987,8 @@ export interface GetOperatorRequest {
     | undefined;
   /** Hold the answer until the operator ended, but no longer than this; 0 answers at once. At most 30000. */
   waitMs: number;
+  /** If the operator is half of a merge, PD asks each of its stores for its progress. */
+  asksStores?: boolean | undefined;
 }
 
 export interface GetOperatorResponse {
@@ -7519,6 +7526,7 @@ function createBaseOperator(): Operator {
     note: "",
     lastRefusal: undefined,
     outcome: undefined,
+    merge: undefined,
   };
 }
 
@@ -7598,6 +7606,9 @@ export const Operator: MessageFns<Operator> = {
     }
     if (message.outcome !== undefined) {
       writer.uint32(202).string(message.outcome);
+    }
+    if (message.merge !== undefined) {
+      MergeProgress.encode(message.merge, writer.uint32(210).fork()).join();
     }
     return writer;
   },
@@ -7813,6 +7824,14 @@ export const Operator: MessageFns<Operator> = {
             }
 
             message.outcome = reader.string();
+            continue;
+          }
+          case 26: {
+            if (tag !== 210) {
+              break;
+            }
+
+            message.merge = MergeProgress.decode(reader, reader.uint32());
             continue;
           }
         }
@@ -8323,7 +8342,7 @@ export const ListOperatorsResponse: MessageFns<ListOperatorsResponse> = {
 };
 
 function createBaseGetOperatorRequest(): GetOperatorRequest {
-  return { header: undefined, which: undefined, waitMs: 0 };
+  return { header: undefined, which: undefined, waitMs: 0, asksStores: undefined };
 }
 
 export const GetOperatorRequest: MessageFns<GetOperatorRequest> = {
@@ -8341,6 +8360,9 @@ export const GetOperatorRequest: MessageFns<GetOperatorRequest> = {
     }
     if (message.waitMs !== 0) {
       writer.uint32(32).uint32(message.waitMs);
+    }
+    if (message.asksStores !== undefined) {
+      writer.uint32(40).bool(message.asksStores);
     }
     return writer;
   },
@@ -8388,6 +8410,14 @@ export const GetOperatorRequest: MessageFns<GetOperatorRequest> = {
             }
 
             message.waitMs = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.asksStores = reader.bool();
             continue;
           }
         }

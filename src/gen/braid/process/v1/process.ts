@@ -4,6 +4,7 @@
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import { Region, Store } from "../../../metapb.ts";
 import { AccessEntry, Certificate } from "../../access/v1/access.ts";
+import { MergeAttempt, StoreMergeReport } from "../../merge/v1/merge.ts";
 
 export const protobufPackage = "braid.process.v1";
 
@@ -1273,6 +1274,15 @@ export const ProcessDefinition = {
       requestType: GetIdentityRequest as typeof GetIdentityRequest,
       requestStream: false,
       responseType: GetIdentityResponse as typeof GetIdentityResponse,
+      responseStream: false,
+      options: {},
+    },
+    /** Only stores newer than 0.13.0 serve it. PD calls it when an administrator looks at a merge. */
+    getMerge: {
+      name: "GetMerge",
+      requestType: MergeAttempt as typeof MergeAttempt,
+      requestStream: false,
+      responseType: StoreMergeReport as typeof StoreMergeReport,
       responseStream: false,
       options: {},
     },

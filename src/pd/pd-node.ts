@@ -128,6 +128,7 @@ export class PdNode implements LeaderContext {
       rng: env.rng.fork('pd-placement'),
       takeId: () => this.ids.take(),
       onOperatorEnd: (operator) => this.operatorWaits.onEnd(operator),
+      onRegionReport: (region) => this.operatorWaits.onRegion(region),
     });
     const auditor = new Auditor({ clock, log, placement });
     const act: LeaderContext['act'] = (change) => this.act(change);

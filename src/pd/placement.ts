@@ -84,6 +84,8 @@ export interface PlacementOptions {
   readonly takeId: () => number | undefined;
   /** Called once for every operator that ended. */
   readonly onOperatorEnd?: (operator: Operator) => void;
+  /** Called for every report of a region that was accepted. */
+  readonly onRegionReport?: (region: RegionId) => void;
 }
 
 /** What the owner has to do after a call, in no particular order. */
@@ -141,12 +143,14 @@ export class Placement {
   readonly #drained: DrainedRegions = new DrainedRegions();
   readonly #factory: OperatorFactory;
   readonly #stores: StorePlanner;
+  readonly #onRegionReport: PlacementOptions['onRegionReport'];
   readonly #clock: PlacementOptions['clock'];
   #saves: Region[] = [];
   #deletes: RegionId[] = [];
   #audits: PendingAudit[] = [];
 
   constructor(options: PlacementOptions) {
+    this.#onRegionReport = options.onRegionReport;
     const { clock } = options;
     this.#clock = clock;
     this.switches = new Switches(clock);
@@ -312,6 +316,7 @@ export class Placement {
   }
 
   #accept(verdict: Extract<ReportVerdict, { type: 'accepted' }>): void {
+    this.#onRegionReport?.(verdict.info.region.id);
     if (verdict.save) {
       this.#saves.push(verdict.info.region);
     }

@@ -71,7 +71,7 @@ test('splits and a merge are counted once, by the leader, and regions bring no s
     'braid_pd_operators_total{type="split",outcome="success"}',
     'braid_pd_operators_total{type="merge",outcome="success"}',
     'braid_pd_merge_phases_total{phase="commit",outcome="done"}',
-    'braid_pd_merge_phase_duration_seconds_count{phase="catch-up"}',
+    'braid_pd_merge_phase_duration_seconds_count{phase="commit"}',
   ]) {
     expect(await valuesOf(counted), counted).toEqual([1]);
   }

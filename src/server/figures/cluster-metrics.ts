@@ -6,7 +6,7 @@ import { regionTotals } from '../../pd/cluster/statistics.ts';
 import { IMPAIRED_CODES } from '../../pd/cluster/store-health.ts';
 import { isPaused, type StoreInfo } from '../../pd/cluster/store-info.ts';
 import { phaseProgress } from '../../pd/schedule/operator/progress.ts';
-import { LASTING_PHASES, OPERATOR_TYPES, typeOf } from '../../pd/schedule/operator/tally.ts';
+import { MERGE_PHASES, OPERATOR_TYPES, typeOf } from '../../pd/schedule/operator/tally.ts';
 import { by, type Metrics, only, type Samples } from '../metrics.ts';
 import { problemsOf } from '../pd/admin-service.ts';
 import { storesSummary } from '../pd/admin-wire.ts';
@@ -159,7 +159,7 @@ function addOperatorMetrics(metrics: Metrics, leading: Leading): void {
       return by(
         'phase',
         countOf(
-          LASTING_PHASES,
+          MERGE_PHASES,
           phases.filter(({ state }) => state === 'running').map(({ name }) => name),
         ),
       );

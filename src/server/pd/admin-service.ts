@@ -69,6 +69,7 @@ import { groupSummaries, lagTimeOf } from './group-summary.ts';
 import { inheritedToWire } from './inherited-wire.ts';
 import { addKeptRangeCalls } from './kept-range-calls.ts';
 import { memberProblems, memberToWire } from './member-calls.ts';
+import { awaitBriefObstacles, withStoreReports } from './merge-calls.ts';
 import { addRangeMergeCall } from './range-merge-call.ts';
 import { withWaitReason } from '../../pd/schedule/wait-reasons.ts';
 import { affinityWarnings } from '../../pd/affinity/explain.ts';
@@ -430,16 +431,18 @@ function addChangeCalls(builder: ServiceBuilder, context: ServiceContext): void 
             );
       }),
     )
-    .unary(adminMethods.mergeRegion, (request, call) =>
-      submit(request, call, (placement, options) => {
-        const [source, target] = [id(regionId, request.sourceId), id(regionId, request.targetId)];
+    .unary(adminMethods.mergeRegion, async (request, call) => {
+      context.check(request.header, call);
+      const [source, target] = [id(regionId, request.sourceId), id(regionId, request.targetId)];
+      await awaitBriefObstacles(context, call, source, target);
+      return submit(request, call, (placement, options) => {
         const warnings = mergeWarnings(placement.coordinator.mergeContext(), source, target);
         const result = placement.mergeRegions(source, target, options);
         return result.type === 'ok'
           ? ok({ ...result.value, warnings: [...(result.value.warnings ?? []), ...warnings] })
           : result;
-      }),
-    )
+      });
+    })
     .unary(adminMethods.splitRegion, (request, call) =>
       submit(request, call, (placement, options) => {
         const region = id(regionId, request.regionId);
@@ -554,7 +557,8 @@ function addOperatorCalls(builder: ServiceBuilder, context: ServiceContext): voi
       await context.longPoll(call, (signal) =>
         node.operatorWaits.wait(operator, Math.min(request.waitMs, OPERATOR_WAIT_MAX_MS), signal),
       );
-      return { refusal: undefined, operator: toWire(operator) };
+      const found = request.asksStores === true ? await withStoreReports(node, call, operator) : toWire(operator);
+      return { refusal: undefined, operator: found };
     })
     .unary(adminMethods.finishedOperators, (request, call) => {
       context.check(request.header, call);

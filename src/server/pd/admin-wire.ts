@@ -39,6 +39,7 @@ import {
   type ProgressState,
   type StepProgress,
   phaseProgress,
+  type StoreReports,
   stepProgress,
 } from '../../pd/schedule/operator/progress.ts';
 import type { OperatorStatus as DomainStatus } from '../../pd/schedule/operator/status.ts';
@@ -357,7 +358,12 @@ export const stepRefusalToWire = (refusal: OperatorRefusal): WireStepRefusal => 
 });
 
 /** A planned operator that was not started is shown with id 0. */
-export function operatorToWire(operator: Operator, config: PlacementConfig, planned = false): WireOperator {
+export function operatorToWire(
+  operator: Operator,
+  config: PlacementConfig,
+  planned = false,
+  reports?: StoreReports,
+): WireOperator {
   return {
     id: planned ? 0 : operator.id,
     regionId: operator.regionId,
@@ -378,7 +384,7 @@ export function operatorToWire(operator: Operator, config: PlacementConfig, plan
     timeoutMs: wallMs(operator.timeoutMs),
     epoch: { confVer: operator.epoch.confVer, version: operator.epoch.version },
     steps: stepsToWire(operator, config),
-    phases: phaseProgress(operator, config).map((phase) => ({
+    phases: phaseProgress(operator, config, reports).map((phase) => ({
       name: phase.name,
       state: STEP_STATES[phase.state],
       startedUnixMs: wallMs(phase.startedWallMs),

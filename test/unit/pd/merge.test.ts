@@ -108,7 +108,7 @@ describe('a merge that is committed', () => {
     world.settle();
     expect(phases(world, operator)).toBe('align:done prepare:running catch-up:waiting commit:waiting');
     world.report(1);
-    expect(phases(world, operator)).toBe('align:done prepare:done catch-up:running commit:waiting');
+    expect(phases(world, operator)).toBe('align:done prepare:done catch-up:waiting commit:running');
     expect(operator.isCancelable).toBe(false);
     world.commitMerge(1, 2);
     world.report(2);
@@ -165,11 +165,12 @@ describe('a merge that is not committed', () => {
     world.splitTruth(2, [key('p')]);
     world.report(2);
     expect(operator.status).toBe('started');
+    expect(phases(world, operator)).toBe('align:done prepare:done catch-up:skipped rollback:running');
     world.rollbackMerge(1);
     world.report(1);
     expect([operator.status, operator.reason?.code]).toEqual(['canceled', 'RolledBack']);
     expect([operator.related?.status, operator.related?.reason?.code]).toEqual(['canceled', 'RelatedMergeRegion']);
-    expect(phases(world, operator)).toBe('align:done prepare:done catch-up:failed rollback:done');
+    expect(phases(world, operator)).toBe('align:done prepare:done catch-up:skipped rollback:done');
     expect(running(world)).toEqual([]);
   });
 

@@ -98,6 +98,20 @@ export function mergeChecks(
 export const firstRefusal = (checks: readonly Check[]): Refusal | undefined =>
   checks.find((check) => check.refusal !== undefined)?.refusal;
 
+/** These obstacles follow a split, an election or another operator, and usually end within moments. */
+const BRIEF_OBSTACLES: ReadonlySet<string> = new Set([
+  'NoLeader',
+  'PendingPeer',
+  'JointState',
+  'OperatorExists',
+  'MergeInProgress',
+]);
+
+/** Whether the merge is refused now, but is worth waiting for. */
+export const hasOnlyBriefObstacles = (checks: readonly Check[]): boolean =>
+  firstRefusal(checks) !== undefined &&
+  checks.every(({ refusal }) => refusal === undefined || BRIEF_OBSTACLES.has(refusal.code));
+
 /** A neighbor fails these checks only until its own alignment or merge has ended. */
 const BUSY_TARGET_CHECKS: ReadonlySet<string> = new Set([
   'target-not-joint',

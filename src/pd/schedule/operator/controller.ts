@@ -748,7 +748,7 @@ export class OperatorController {
         }
         return;
       case 'prepared':
-        times.detail = 'prepared; the stores are catching up the source and committing';
+        times.detail = 'the source is frozen, and the stores decide the outcome';
         this.#nextPushMs.set(operator, now.monoMs + this.#config.pushSlowMs);
         return;
       case 'rolled-back':
@@ -812,6 +812,7 @@ export class OperatorController {
     }
     if (source.mergeProgress.type === 'prepared') {
       // The stores will roll back; the source's report will say so.
+      source.noteMerge('target-changed', now.wallMs);
       return true;
     }
     this.#endGroup(operator, 'canceled', targetChanged(step.target));

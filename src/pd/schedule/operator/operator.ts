@@ -56,10 +56,20 @@ export type MergeProgress =
   | { readonly type: 'aligning' }
   /** The command was sent at least once, when the source had this epoch; PrepareMerge may have been proposed. */
   | { readonly type: 'sent'; readonly epoch: RegionEpoch }
-  /** A report shows that PrepareMerge was applied. */
-  | { readonly type: 'prepared'; readonly epoch: RegionEpoch; readonly wallMs: number }
+  /** A report shows that PrepareMerge was applied. Once the target has changed, the merge can only be rolled back. */
+  | {
+      readonly type: 'prepared';
+      readonly epoch: RegionEpoch;
+      readonly wallMs: number;
+      readonly targetChangedWallMs?: number;
+    }
   | { readonly type: 'committed'; readonly preparedWallMs: number; readonly wallMs: number }
-  | { readonly type: 'rolled-back'; readonly preparedWallMs: number; readonly wallMs: number };
+  | {
+      readonly type: 'rolled-back';
+      readonly preparedWallMs: number;
+      readonly targetChangedWallMs: number;
+      readonly wallMs: number;
+    };
 
 /** The last thing a store would not do for an operator. */
 export interface OperatorRefusal extends StepRefusal {
@@ -219,13 +229,19 @@ export class Operator {
   }
 
   /** Records what a report shows of the merge of which this operator is the source. */
-  noteMerge(report: SourceReport | 'committed', wallMs: number): void {
+  noteMerge(report: SourceReport | 'committed' | 'target-changed', wallMs: number): void {
     const progress = this.mergeProgress;
     if (report === 'prepared' && progress.type === 'sent') {
       this.mergeProgress = { type: report, epoch: progress.epoch, wallMs };
+    } else if (report === 'target-changed' && progress.type === 'prepared') {
+      this.mergeProgress = { targetChangedWallMs: wallMs, ...progress };
     } else if (report === 'committed' || report === 'rolled-back') {
       const preparedWallMs = progress.type === 'prepared' ? progress.wallMs : wallMs;
-      this.mergeProgress = { type: report, preparedWallMs, wallMs };
+      const targetChangedWallMs =
+        (progress.type === 'prepared' ? progress.targetChangedWallMs : undefined) ?? preparedWallMs;
+      const times = { preparedWallMs, wallMs };
+      this.mergeProgress =
+        report === 'committed' ? { type: report, ...times } : { type: report, ...times, targetChangedWallMs };
     }
     if (report === 'rolled-back' && this.#reason !== undefined) {
       const text = `${this.#reason.text}, and the stores rolled the merge back`;

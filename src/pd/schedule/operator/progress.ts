@@ -1,6 +1,8 @@
 /** An operator as people see it: every step with its state, and coarser phases. Computed when asked. */
 import { unreachable } from '../../../base/assert.ts';
+import type { MergePhaseName, MergeProgress } from '../../../meta/merge-progress.ts';
 import type { PlacementConfig } from '../../defaults.ts';
+import type { StoreAnswer } from './merge-stores.ts';
 import type { Operator } from './operator.ts';
 import { describeStep, phaseOf, timeoutMsOf } from './step.ts';
 
@@ -25,6 +27,12 @@ export interface PhaseProgress {
   readonly startedWallMs: number;
   readonly finishedWallMs: number;
   readonly detail: string;
+}
+
+/** What the stores of a merge have answered, and what follows from it. */
+export interface StoreReports {
+  readonly merge: MergeProgress;
+  readonly answers: readonly StoreAnswer[];
 }
 
 /** Says in one sentence what a running operator is waiting for. The target of a merge waits for its source. */
@@ -66,8 +74,8 @@ function stateOfStep(operator: Operator, index: number): ProgressState {
 }
 
 /** For merges align, prepare, catch-up and commit or rollback; for the others the distinct phases of their steps. */
-export function phaseProgress(operator: Operator, config: PlacementConfig): PhaseProgress[] {
-  return operator.isMergeSource ? mergePhases(operator, config) : plainPhases(stepProgress(operator, config));
+export function phaseProgress(operator: Operator, config: PlacementConfig, reports?: StoreReports): PhaseProgress[] {
+  return operator.isMergeSource ? mergePhases(operator, config, reports) : plainPhases(stepProgress(operator, config));
 }
 
 function plainPhases(steps: readonly StepProgress[]): PhaseProgress[] {
@@ -96,72 +104,79 @@ function summarize(name: string, steps: readonly StepProgress[]): PhaseProgress 
   };
 }
 
-function mergePhases(operator: Operator, config: PlacementConfig): PhaseProgress[] {
+const phase = (name: MergePhaseName, state: ProgressState, from = 0, to = 0, detail = ''): PhaseProgress => ({
+  name,
+  state,
+  startedWallMs: from,
+  finishedWallMs: to,
+  detail,
+});
+
+/** A phase ends when the leader of the source or the target reports its command as applied. */
+function mergePhases(operator: Operator, config: PlacementConfig, reports: StoreReports | undefined): PhaseProgress[] {
   const steps = stepProgress(operator, config);
   const merge = steps.at(-1);
   const aligning = steps.slice(0, -1);
-  const progress = operator.mergeProgress;
-  const align: PhaseProgress =
-    aligning.length > 0
-      ? summarize('align', aligning)
-      : {
-          name: 'align',
-          state: 'done',
-          startedWallMs: operator.startedWallMs,
-          finishedWallMs: operator.startedWallMs,
-          detail: '',
-        };
+  const { mergeProgress: progress, startedWallMs } = operator;
+  const align =
+    aligning.length > 0 ? summarize('align', aligning) : phase('align', 'done', startedWallMs, startedWallMs);
   const started = merge?.startedWallMs ?? 0;
   const ended = operator.hasEnded && operator.outcome !== 'pending';
-  const detail = merge?.detail ?? '';
-  const phase = (name: string, state: ProgressState, from: number, to: number, text = ''): PhaseProgress => ({
-    name,
-    state,
-    startedWallMs: from,
-    finishedWallMs: to,
-    detail: text,
-  });
   const open: ProgressState = ended ? 'failed' : 'running';
   const later: ProgressState = ended ? 'skipped' : 'waiting';
+  const detail = merge?.detail ?? '';
   switch (progress.type) {
-    case 'aligning': {
-      const prepare = align.state === 'done' ? open : later;
-      return [
-        align,
-        phase('prepare', prepare, prepare === later ? 0 : started, 0, detail),
-        phase('catch-up', later, 0, 0),
-        phase('commit', later, 0, 0),
-      ];
+    case 'aligning':
+    case 'sent': {
+      const prepare = align.state === 'done' ? phase('prepare', open, started, 0, detail) : phase('prepare', later);
+      return [align, prepare, phase('catch-up', later), phase('commit', later)];
     }
-    case 'sent':
-      return [
-        align,
-        phase('prepare', open, started, 0, detail),
-        phase('catch-up', later, 0, 0),
-        phase('commit', later, 0, 0),
-      ];
-    case 'prepared':
-      return [
-        align,
-        phase('prepare', 'done', started, progress.wallMs),
-        phase('catch-up', open, progress.wallMs, 0, detail),
-        phase('commit', later, 0, 0),
-      ];
+    case 'prepared': {
+      const { wallMs, targetChangedWallMs } = progress;
+      const prepared = [align, phase('prepare', 'done', started, wallMs)];
+      const wait = reports?.merge.summary ?? detail;
+      return targetChangedWallMs === undefined
+        ? [...prepared, catchUpPhase(later, reports), phase('commit', open, wallMs, 0, wait)]
+        : [...prepared, phase('catch-up', 'skipped'), phase('rollback', open, targetChangedWallMs, 0, wait)];
+    }
     case 'committed':
       return [
         align,
         phase('prepare', 'done', started, progress.preparedWallMs),
-        phase('catch-up', 'done', progress.preparedWallMs, progress.wallMs),
-        phase('commit', 'done', progress.wallMs, progress.wallMs),
+        catchUpPhase('done', reports, progress.wallMs),
+        phase('commit', 'done', progress.preparedWallMs, progress.wallMs),
       ];
     case 'rolled-back':
       return [
         align,
         phase('prepare', 'done', started, progress.preparedWallMs),
-        phase('catch-up', 'failed', progress.preparedWallMs, progress.wallMs),
-        phase('rollback', 'done', progress.wallMs, progress.wallMs),
+        phase('catch-up', 'skipped'),
+        phase('rollback', 'done', progress.targetChangedWallMs, progress.wallMs),
       ];
     default:
       return unreachable(progress);
   }
+}
+
+/**
+ * CatchUpLogs runs inside CommitMerge, separately on each store, and can outlast the operator. The phase has the times of the store
+ * that waited longest. Only the stores know them, so it has no times unless they were asked.
+ */
+function catchUpPhase(state: ProgressState, reports: StoreReports | undefined, committedWallMs = 0): PhaseProgress {
+  const waits = (reports?.answers ?? []).flatMap((answer) =>
+    typeof answer === 'string' || answer.catchUp === undefined
+      ? []
+      : [{ ...answer.catchUp, storeId: answer.storeId, isOpen: answer.path === '' }],
+  );
+  const [longest] = waits.sort((a, b) => Number(b.isOpen) - Number(a.isOpen) || b.durationMs - a.durationMs);
+  if (longest === undefined) {
+    const isKnown = state === 'done' && reports?.merge.stores.some(({ path }) => path !== undefined) === true;
+    return isKnown
+      ? phase('catch-up', state, committedWallMs, committedWallMs, 'no store has reported a lagging source')
+      : phase('catch-up', state);
+  }
+  const { storeId, isOpen, startedUnixMs, durationMs } = longest;
+  return isOpen
+    ? phase('catch-up', 'running', startedUnixMs, 0, `the target on store ${storeId} waits for its source`)
+    : phase('catch-up', 'done', startedUnixMs, startedUnixMs + durationMs, `store ${storeId} waited longest`);
 }

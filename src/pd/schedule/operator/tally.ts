@@ -1,5 +1,6 @@
 /** How the operators of one leadership have ended, for metrics. A merge counts once, as its source. */
 import { LatencyHistogram, oneEach } from '../../../base/histogram.ts';
+import { MERGE_STEPS } from '../../../meta/merge-progress.ts';
 import type { EventInput } from '../../cluster/events.ts';
 import type { PlacementConfig } from '../../defaults.ts';
 import type { Operator } from './operator.ts';
@@ -9,8 +10,7 @@ import { type EndStatus, isEnd } from './status.ts';
 export const OPERATOR_TYPES = ['merge', 'split', 'replica', 'region', 'leader', 'other'] as const;
 type OperatorType = (typeof OPERATOR_TYPES)[number];
 
-/** Phases in which a merge spends time; its last one, commit or rollback, is a moment. */
-export const LASTING_PHASES: readonly string[] = ['align', 'prepare', 'catch-up'];
+export const MERGE_PHASES: readonly string[] = Object.keys(MERGE_STEPS);
 
 const LAST_PHASES: Readonly<Record<string, string>> = { merge: 'commit', 'merge-rolled-back': 'rollback' };
 
@@ -33,11 +33,11 @@ export class OperatorTally {
     timeout: 0,
   }));
   readonly durations: Record<OperatorType, LatencyHistogram> = oneEach(OPERATOR_TYPES, slow);
-  readonly mergePhases: Record<string, Record<'done' | 'failed', number>> = oneEach(
-    [...LASTING_PHASES, 'commit', 'rollback'],
-    () => ({ done: 0, failed: 0 }),
-  );
-  readonly mergeDurations: Record<string, LatencyHistogram> = oneEach(LASTING_PHASES, slow);
+  readonly mergePhases: Record<string, Record<'done' | 'failed', number>> = oneEach(MERGE_PHASES, () => ({
+    done: 0,
+    failed: 0,
+  }));
+  readonly mergeDurations: Record<string, LatencyHistogram> = oneEach(MERGE_PHASES, slow);
 
   /** Commits and rollbacks are counted from the reports of the regions, because they also happen without an operator. */
   noteEvent({ type }: EventInput): void {
@@ -57,7 +57,7 @@ export class OperatorTally {
       this.durations[typeOf(operator)].observe(tookMs(operator));
     }
     for (const phase of operator.isMergeSource && operator.startedWallMs > 0 ? phaseProgress(operator, config) : []) {
-      const counts = LASTING_PHASES.includes(phase.name) ? this.mergePhases[phase.name] : undefined;
+      const counts = Object.values(LAST_PHASES).includes(phase.name) ? undefined : this.mergePhases[phase.name];
       if (counts !== undefined && (phase.state === 'done' || phase.state === 'failed')) {
         counts[phase.state]++;
       }

@@ -77,11 +77,15 @@ export class LateOutcomes {
     if (step?.type === 'merge-region' && 'epoch' in progress) {
       const report = readSourceReport(progress.epoch, step.source.range, info);
       operator.noteMerge(report, wallMs);
+      const target = tree.get(step.target.id);
+      const hasTargetChanged = target !== undefined && !epochsEqual(target.region.epoch, step.target.epoch);
+      if (hasTargetChanged) {
+        operator.noteMerge('target-changed', wallMs);
+      }
       if (report === 'prepared') {
         return 'pending';
       }
-      const target = tree.get(step.target.id);
-      if (report !== 'unchanged' || (target !== undefined && !epochsEqual(target.region.epoch, step.target.epoch))) {
+      if (report !== 'unchanged' || hasTargetChanged) {
         return stopped;
       }
     }

@@ -197,10 +197,11 @@ describe('regions', () => {
     expect(operator.phases.map((phase) => [phase.name, phase.state])).toEqual([
       ['align', 'done'],
       ['prepare', 'done'],
-      ['catch-up', 'done'],
+      // A follower may still be catching up when the merge has taken effect.
+      ['catch-up', expect.stringMatching(/^(done|running)$/)],
       ['commit', 'done'],
     ]);
-    expect(merge.stderr).toMatch(/commit {2}done/);
+    expect(merge.stderr).toMatch(/CommitMerge {2}done/);
     expect((await regionOf('row02000x')).id).toBe(left.id);
     expect((await run('get', 'row02001')).code).toBe(0);
   });

@@ -25,7 +25,8 @@ export function mergeCommand(region: Command, app: App): void {
   addCommand<MergeFlags>(region, app, {
     usage: 'merge [source] [target]',
     summary: 'Merge two adjacent regions, or all regions of a key range',
-    details: `The target keeps its id and takes over the range of the source. Phases: align, prepare, catch-up, commit or rollback.
+    details: `The target keeps its id and takes over the range of the source. The phases are alignment, PrepareMerge, CatchUpLogs, and
+CommitMerge or RollbackMerge. The request waits up to three seconds for brief obstacles, such as the election after a split.
 
 With --prefix, --start or --end, the range becomes the fewest regions that its size and rules allow. The command then always waits,
 and you can repeat it after an interruption. --dry-run shows the bytes to copy.`,

@@ -155,6 +155,8 @@ export function operatorCommands(operator: Command, app: App): void {
   addCommand<{ watch?: true }>(operator, app, {
     usage: 'show <id>',
     summary: 'Show one operator with its phases and steps',
+    details:
+      "For a merge, it also shows each store's step, the applied and last index of its source, the entries that it took from CommitMerge, and its path.",
     arguments: { id: 'operator id' },
     examples: ['braid ctl operator show 12', 'braid ctl operator show 12 --watch'],
     modes: LIST_MODES,
@@ -169,7 +171,7 @@ export function operatorCommands(operator: Command, app: App): void {
         options.watch === true
           ? await watchOperator(session, admin, operatorId)
           : await admin.operator(operatorId, session.limits());
-      await session.printer.single(operatorSingle(found, Date.now()));
+      await session.printer.single(operatorSingle(found, Date.now(), session.options.keyFormat));
       return EXIT_DONE;
     },
   });

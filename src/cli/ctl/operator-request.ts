@@ -66,7 +66,7 @@ export async function finishOperator(
   }
   if (submission.type === 'planned') {
     await session.printer.note('dry run: nothing was started');
-    await session.printer.single(operatorSingle(submission.operator, Date.now()));
+    await session.printer.single(operatorSingle(submission.operator, Date.now(), session.options.keyFormat));
     return EXIT_DONE;
   }
   const { operator } = submission;
@@ -83,7 +83,7 @@ export async function finishOperator(
 /** One line for people, the whole object for machines. */
 export async function showOperator(session: Session, operator: OperatorInfo): Promise<void> {
   if (isMachineMode(session.printer.mode) || session.printer.mode === 'name') {
-    await session.printer.single(operatorSingle(operator, Date.now()));
+    await session.printer.single(operatorSingle(operator, Date.now(), session.options.keyFormat));
   } else {
     await session.printer.list(operatorShape(Date.now()), [operator]);
   }

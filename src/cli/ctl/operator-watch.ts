@@ -8,7 +8,7 @@ import { WaitEndedError } from '../ending.ts';
 import type { Session } from '../session.ts';
 import type { Sink } from '../io.ts';
 import { formatAge } from '../text-form.ts';
-import { refusalText } from './shapes.ts';
+import { phaseTitle, refusalText } from './shapes.ts';
 
 const REDRAW_MS = 200;
 /** Without a terminal, a stage whose detail changes is printed again after this time. */
@@ -26,7 +26,9 @@ interface Stage {
 
 /** Phases, or the steps of an operator that has none. */
 function stagesOf(operator: OperatorInfo): readonly Stage[] {
-  return operator.phases.length > 0 ? operator.phases : operator.steps.map((step) => ({ ...step, name: step.type }));
+  return operator.phases.length > 0
+    ? operator.phases.map((phase) => ({ ...phase, name: phaseTitle(phase) }))
+    : operator.steps.map((step) => ({ ...step, name: step.type }));
 }
 
 function stageLine(stage: Stage, nowUnixMs: number, nameWidth: number): string {
@@ -127,11 +129,13 @@ export async function watchOperator(session: Session, admin: AdminClient, id: nu
   const display = session.options.quiet ? undefined : new OperatorDisplay(session.io.stderr);
   const timer = setInterval(() => display?.redraw(), REDRAW_MS);
   try {
-    return await admin.waitOperator(id, {
+    const ended = await admin.waitOperator(id, {
       signal: session.signal,
       ...(session.isTimeoutGiven ? { timeoutMs: session.leftMs } : {}),
       onProgress: (operator) => display?.show(operator),
     });
+    // The merge has succeeded even if the reports of its stores cannot be read.
+    return ended.isMergeSource ? await admin.operator(id, { signal: session.signal }).catch(() => ended) : ended;
   } catch (error) {
     if (session.signal.aborted) {
       throw new WaitEndedError(

@@ -6,6 +6,7 @@ import type {
   AuditEntry,
   ClusterEvent,
   OperatorInfo,
+  OperatorPhase,
   OperatorStep,
   Problem,
   RegionDetails,
@@ -20,6 +21,7 @@ import type { ListShape, Section, Single } from '../output/printer.ts';
 import { section } from '../output/printer.ts';
 import { isPlainState, modeOf, stateObject, stateText } from './maintenance/state-text.ts';
 import { type KeyFormat, formatAge, formatCount, formatEnd, formatKey, formatStart } from '../text-form.ts';
+import { mergeObject, mergeSections } from './merge-shapes.ts';
 import { storeName } from './store-name.ts';
 import { VERSIONING_REASONS } from '../../meta/versioning.ts';
 
@@ -467,15 +469,18 @@ export function regionSingle({ region, previous, next }: RegionView, format: Key
 
 // ------------------------------------------------------------------------------------------------------ operators
 
-/** Name of the phase or step under way; the last finished one of an ended operator. */
-export function currentPhase(operator: OperatorInfo): string {
+/** The phase or step in progress, or the last finished one of an ended operator. */
+function currentPhase(operator: OperatorInfo): Pick<OperatorPhase, 'name' | 'title' | 'state'> | undefined {
   const phases =
     operator.phases.length > 0
       ? operator.phases
       : operator.steps.map((step) => ({ name: step.type, state: step.state }));
   const current = phases.find((phase) => phase.state === 'running' || phase.state === 'failed');
-  return (current ?? phases.findLast((phase) => phase.state === 'done') ?? phases[0])?.name ?? '';
+  return current ?? phases.findLast((phase) => phase.state === 'done') ?? phases[0];
 }
+
+export const phaseTitle = (phase: Pick<OperatorPhase, 'name' | 'title'> | undefined): string =>
+  phase?.title ?? phase?.name ?? '';
 
 const tookMs = (operator: OperatorInfo, nowUnixMs: number): number | undefined =>
   spanMs(operator.startedUnixMs ?? operator.createdUnixMs, operator.finishedUnixMs ?? nowUnixMs);
@@ -505,7 +510,7 @@ export function refusalObject({ unixMs, ...refusal }: StepRefusal): Record<strin
 }
 
 export function operatorObject(operator: OperatorInfo): Record<string, unknown> {
-  const { createdUnixMs, startedUnixMs, finishedUnixMs, steps, phases, lastRefusal, ...rest } = operator;
+  const { createdUnixMs, startedUnixMs, finishedUnixMs, steps, phases, lastRefusal, merge: _, ...rest } = operator;
   return {
     ...rest,
     lastRefusal: lastRefusal === undefined ? null : refusalObject(lastRefusal),
@@ -516,6 +521,7 @@ export function operatorObject(operator: OperatorInfo): Record<string, unknown> 
     steps: steps.map(stepObject),
     phases: phases.map((phase) => ({
       name: phase.name,
+      ...(phase.title !== undefined && { title: phase.title }),
       state: phase.state,
       detail: phase.detail,
       startedAt: timeText(phase.startedUnixMs),
@@ -533,7 +539,11 @@ export function operatorShape(nowUnixMs: number): ListShape<OperatorInfo> {
       { head: 'region', cell: (operator) => operator.regionId, align: 'right' },
       { head: 'what', cell: (operator) => operator.brief },
       { head: 'status', cell: (operator) => operator.status },
-      { head: 'phase', cell: currentPhase },
+      {
+        head: 'phase',
+        cell: (operator) => phaseTitle(currentPhase(operator)),
+        value: (operator) => currentPhase(operator)?.name ?? '',
+      },
       {
         head: 'time',
         cell: (operator) => tookText(operator, nowUnixMs),
@@ -576,14 +586,15 @@ function refusalFields({ lastRefusal, status }: OperatorInfo): Single['fields'] 
   ];
 }
 
-export function operatorSingle(operator: OperatorInfo, nowUnixMs: number): Single {
+export function operatorSingle(operator: OperatorInfo, nowUnixMs: number, format: KeyFormat): Single {
+  const { merge } = operator;
   const sections: Section[] = [];
   if (operator.phases.length > 0) {
     sections.push(
       section(
         'Phases',
         [
-          { head: 'phase', cell: (phase: OperatorInfo['phases'][number]) => phase.name },
+          { head: 'phase', cell: (phase: OperatorPhase) => phaseTitle(phase) },
           { head: 'state', cell: (phase) => phase.state },
           {
             head: 'time',
@@ -596,9 +607,12 @@ export function operatorSingle(operator: OperatorInfo, nowUnixMs: number): Singl
       ),
     );
   }
-  sections.push(section('Steps', STEP_COLUMNS, operator.steps));
+  sections.push(
+    ...(merge === undefined ? [] : mergeSections(merge, format)),
+    section('Steps', STEP_COLUMNS, operator.steps),
+  );
   return {
-    document: { kind: 'Operator', ...operatorObject(operator) },
+    document: { kind: 'Operator', ...operatorObject(operator), ...(merge && { merge: mergeObject(merge, format) }) },
     name: String(operator.id),
     fields: [
       { name: 'id', value: operator.id },
@@ -613,6 +627,7 @@ export function operatorSingle(operator: OperatorInfo, nowUnixMs: number): Singl
       { name: 'created by', value: operator.desc },
       { name: 'status', value: operator.status },
       ...(operator.outcome === undefined ? [] : [{ name: 'outcome', value: operator.outcome }]),
+      ...(merge === undefined ? [] : [{ name: 'stores', value: merge.summary }]),
       { name: 'reason', value: reasonText(operator) },
       { name: 'next step', value: operator.hint },
       ...refusalFields(operator),

@@ -8,10 +8,26 @@ import type { Method } from '../../rpc/method.ts';
 import type { adminMethods } from '../../rpc/services/admin.ts';
 import type { processMethods } from '../../rpc/services/process.ts';
 import { type AfterDrain, afterDrainOf, type MaintenanceMode } from '../../meta/maintenance.ts';
+import { MERGE_PATHS } from '../../meta/merge-path.ts';
+import {
+  MERGE_STEPS,
+  type MergePhaseName,
+  type MergeProgress,
+  type MergeReplica,
+  type StoreMergeProgress,
+} from '../../meta/merge-progress.ts';
 import type { PeerRole, RegionEpoch } from '../../meta/region.ts';
 import { parseCopies, type ReplicaCopy } from '../../meta/replica-copy.ts';
 import { parseReason, type VersioningReason } from '../../meta/versioning.ts';
 
+export type { MergePath } from '../../meta/merge-path.ts';
+export type {
+  MergeProgress,
+  MergeReplica,
+  MergeStep,
+  StoreMergeProgress,
+  UnappliedCommand,
+} from '../../meta/merge-progress.ts';
 export { describeCopy } from '../../meta/replica-copy.ts';
 
 type ReplyOf<M> = M extends Method<infer _Request, infer R> ? R : never;
@@ -448,6 +464,8 @@ export interface OperatorPhase {
    * The phases of a merge are `align prepare catch-up commit` (or `rollback`). Those of a move are `add-learner promote transfer remove`.
    */
   readonly name: string;
+  /** For a merge, the name of the phase in the protocol, such as `PrepareMerge`. */
+  readonly title?: string | undefined;
   readonly state: StepState;
   readonly startedUnixMs: number | undefined;
   readonly finishedUnixMs: number | undefined;
@@ -492,6 +510,11 @@ export interface OperatorInfo {
   readonly note: string;
   /** The last step that a store refused to execute. */
   readonly lastRefusal: StepRefusal | undefined;
+  /**
+   * For a merge, where each store is. `operator()` returns it, but lists do not. It is also absent if the merge ended before it reached
+   * the stores, if an earlier PD leader started it, or if PD runs version 0.13.0 or older.
+   */
+  readonly merge?: MergeProgress | undefined;
 }
 
 /** All codes with which a store can refuse a step. */
@@ -844,6 +867,29 @@ const phaseFromWire = (phase: WirePhase): OperatorPhase => ({
   detail: phase.detail,
 });
 
+const mergePhaseFromWire = (phase: WirePhase): OperatorPhase => ({
+  ...phaseFromWire(phase),
+  title: MERGE_STEPS[phase.name as MergePhaseName],
+});
+
+const mergeReplicaFromWire = (replica: MergeReplica | undefined): MergeReplica | undefined =>
+  replica && { ...replica, startKey: copyBytes(replica.startKey), endKey: copyBytes(replica.endKey) };
+
+const mergeFromWire = (merge: NonNullable<WireOperator['merge']>): MergeProgress => ({
+  ...merge,
+  stores: merge.stores.map((store) => ({
+    storeId: store.storeId,
+    step: store.step as StoreMergeProgress['step'],
+    state: store.state as StoreMergeProgress['state'],
+    detail: store.detail,
+    path: MERGE_PATHS.find((path) => path === store.path),
+    entriesFromCommitMerge: store.entriesFromCommitMerge,
+    source: mergeReplicaFromWire(store.source),
+    target: mergeReplicaFromWire(store.target),
+    unapplied: store.unapplied,
+  })),
+});
+
 export const operatorFromWire = (operator: WireOperator): OperatorInfo => ({
   id: operator.id,
   regionId: operator.regionId,
@@ -864,12 +910,13 @@ export const operatorFromWire = (operator: WireOperator): OperatorInfo => ({
   timeoutMs: operator.timeoutMs,
   epoch: epochFromWire(operator.epoch),
   steps: operator.steps.map(stepFromWire),
-  phases: operator.phases.map(phaseFromWire),
+  phases: operator.phases.map(operator.isMergeSource ? mergePhaseFromWire : phaseFromWire),
   cancelable: operator.cancelable,
   isMergeSource: operator.isMergeSource,
   isMergeTarget: operator.isMergeTarget,
   note: operator.note,
   lastRefusal: operator.lastRefusal,
+  ...(operator.merge !== undefined && { merge: mergeFromWire(operator.merge) }),
 });
 
 export const explanationFromWire = (explanation: WireExplanation): MergeExplanation => ({

@@ -64,7 +64,7 @@ import {
   RangeMerge,
   rangeOf,
 } from './merge-range.ts';
-import { rememberRequest, waitForOperator, type WaitOperatorOptions } from './operator-wait.ts';
+import { rememberRequest, waitForOperator, type WaitOperatorOptions, type OperatorRead } from './operator-wait.ts';
 import { RegionData, type RegionDataLimits } from '../kv/region-data.ts';
 import { Rules } from './rules.ts';
 import { Transactions } from './transactions.ts';
@@ -615,7 +615,10 @@ export class AdminClient implements AsyncDisposable {
     return this.#submit(adminMethods.migrateRegion, request, options);
   }
 
-  /** Merges the source region into the adjacent target region, which keeps its id. */
+  /**
+   * Merges the source region into the adjacent target region, which keeps its id. PD waits up to three seconds for brief obstacles, such
+   * as the election after a split, before it refuses.
+   */
   async mergeRegions(
     merge: { readonly source: number; readonly target: number },
     options: OperatorRequestOptions = {},
@@ -627,7 +630,8 @@ export class AdminClient implements AsyncDisposable {
     return this.#submit(
       adminMethods.mergeRegion,
       { header: this.#header(), sourceId: merge.source, targetId: merge.target, options: operatorOptions(options) },
-      options,
+      // PD waits for brief obstacles for a part of the attempt's time, so the one attempt gets all of the call's time.
+      { ...options, timeoutMs: options.timeoutMs ?? this.#core.options.timeoutMs },
     );
   }
 
@@ -719,9 +723,16 @@ export class AdminClient implements AsyncDisposable {
     );
   }
 
-  /** Returns one operator that is running or has finished recently. */
-  operator(which: number | { readonly regionId: number }, options: CallOptions = {}): Promise<OperatorInfo> {
-    return this.#operator(which, 0, options);
+  /** Returns one operator that is running or has finished recently. For a merge, `merge` says where each store is. */
+  operator(
+    which: number | { readonly regionId: number },
+    options: CallOptions & {
+      /** With `false`, PD does not ask the stores of a merge for their progress, and the result has no `merge`. */
+      readonly askStores?: boolean | undefined;
+    } = {},
+  ): Promise<OperatorInfo> {
+    const { askStores = true, ...limits } = options;
+    return this.#operator(which, { waitMs: 0, asksStores: askStores }, limits);
   }
 
   /** Returns finished operators, newest first. */
@@ -765,7 +776,7 @@ export class AdminClient implements AsyncDisposable {
    * leader changes, the wait resumes an operator that was started through this connection.
    */
   waitOperator(id: number, options: WaitOperatorOptions = {}): Promise<OperatorInfo> {
-    return waitForOperator(this.#core, (holdMs, limits) => this.#operator(id, holdMs, limits), options);
+    return waitForOperator(this.#core, (how, limits) => this.#operator(id, how, limits), options);
   }
 
   /** Returns the outcome of every check that a merge must pass. It changes nothing. */
@@ -941,10 +952,10 @@ export class AdminClient implements AsyncDisposable {
 
   async #operator(
     which: number | { readonly regionId: number },
-    waitMs: number,
+    { waitMs, asksStores }: OperatorRead,
     options: CallOptions,
   ): Promise<OperatorInfo> {
-    const request = { header: this.#header(), which: whichOperator(which), waitMs };
+    const request = { header: this.#header(), which: whichOperator(which), waitMs, ...(asksStores && { asksStores }) };
     const reply = await this.#call(adminMethods.getOperator, request, options, {
       once: false,
       known: [],

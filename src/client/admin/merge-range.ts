@@ -180,7 +180,7 @@ export class RangeMerge {
   async #firstRunning(limits: CallOptions): Promise<OperatorInfo | undefined> {
     for (const id of [...this.#running]) {
       // A new PD leader does not know the operator.
-      const operator = await this.#admin.operator(id, limits).catch((error: unknown) => {
+      const operator = await this.#admin.operator(id, { ...limits, askStores: false }).catch((error: unknown) => {
         if (!(error instanceof RefusedError)) {
           throw error;
         }
@@ -194,7 +194,8 @@ export class RangeMerge {
       if (operator !== undefined && operator.status !== 'success') {
         this.#obstacle = failureOf(operator);
         const otherId = operator.reasonCode === 'RelatedMergeRegion' ? operator.relatedOperatorId : undefined;
-        const cause = otherId === undefined ? operator : await this.#admin.operator(otherId, limits);
+        const cause =
+          otherId === undefined ? operator : await this.#admin.operator(otherId, { ...limits, askStores: false });
         if (cause.reasonCode === 'AdminStop') {
           throw this.#failure();
         }

@@ -18,6 +18,13 @@ export interface WaitOperatorOptions {
   readonly onProgress?: ((operator: OperatorInfo) => void) | undefined;
 }
 
+export interface OperatorRead {
+  /** PD holds its response for up to this time while the operator runs. */
+  readonly waitMs: number;
+  /** Whether PD asks the stores of a merge for their progress. */
+  readonly asksStores: boolean;
+}
+
 /** Repeats the request of an operator, under the same id. */
 type Resume = (limits: CallOptions) => Promise<unknown>;
 
@@ -25,6 +32,8 @@ type Resume = (limits: CallOptions) => Promise<unknown>;
 const OPERATOR_MARGIN_MS = 10_000;
 /** The delay between two polls when the client does not ask PD to hold the response for at least this long. */
 const OPERATOR_POLL_MS = 50;
+/** A merge that takes longer than this after its alignment is slow. Its stores are then asked for `onProgress`, at this interval. */
+const SLOW_MERGE_MS = 500;
 const RESUME_RETRY_MS = 250;
 const REMEMBERED_MAX = 4_096;
 
@@ -61,6 +70,7 @@ const progressKey = (operator: OperatorInfo): string =>
     operator.status,
     operator.steps.map((step) => [step.state, step.current, step.detail]),
     operator.phases.map((phase) => [phase.state, phase.detail]),
+    operator.merge?.summary,
   ]);
 
 export function failureOf(operator: OperatorInfo, notResumed?: RefusedError): OperatorFailedError {
@@ -88,10 +98,9 @@ async function refusalOf(request: Promise<unknown>): Promise<RefusedError | unde
   }
 }
 
-/** @param read returns the operator; PD holds its response for up to `holdMs` while the operator runs */
 export async function waitForOperator(
   core: ClientCore,
-  read: (holdMs: number, limits: CallOptions) => Promise<OperatorInfo>,
+  read: (how: OperatorRead, limits: CallOptions) => Promise<OperatorInfo>,
   options: WaitOperatorOptions,
 ): Promise<OperatorInfo> {
   requireKnownOptions('waitOperator', options, ['timeoutMs', 'signal', 'onProgress']);
@@ -104,9 +113,11 @@ export async function waitForOperator(
   let leftMs = options.timeoutMs ?? Infinity;
   let holdMs = 0;
   let seen = '';
+  let mergingSinceMs = Infinity;
   for (;;) {
     const timeoutMs = Math.ceil(Math.max(core.options.timeoutMs, Math.min(leftMs, CHECK_TIMEOUT_MS)));
-    const latest = await read(holdMs, { timeoutMs, signal });
+    const asksStores = onProgress !== undefined && clock.monoMs() - mergingSinceMs >= SLOW_MERGE_MS;
+    const latest = await read({ waitMs: holdMs, asksStores }, { timeoutMs, signal });
     const { id, brief, status, outcome } = latest;
     const isLost = latest.reasonCode === 'PdLeaderChanged' && outcome !== 'unknown';
     const resume = isLost ? core.operatorRequests.get(id) : undefined;
@@ -119,6 +130,9 @@ export async function waitForOperator(
       holdMs = 0;
       await sleep(clock, RESUME_RETRY_MS, 'client-operator-poll', signal);
       continue;
+    }
+    if (latest.isMergeSource && latest.steps.at(-1)?.state === 'running') {
+      mergingSinceMs = Math.min(mergingSinceMs, clock.monoMs());
     }
     if (progressKey(latest) !== seen) {
       seen = progressKey(latest);
@@ -141,7 +155,12 @@ export async function waitForOperator(
     const canHold = onProgress === undefined && !isEnded(status) && latest.steps.length > 0;
     holdMs = canHold ? Math.floor(Math.min(leftMs, OPERATOR_WAIT_MS_MAX)) : 0;
     if (holdMs < OPERATOR_POLL_MS) {
-      await sleep(clock, Math.min(leftMs, OPERATOR_POLL_MS), 'client-operator-poll', signal);
+      await sleep(
+        clock,
+        Math.min(leftMs, asksStores ? SLOW_MERGE_MS : OPERATOR_POLL_MS),
+        'client-operator-poll',
+        signal,
+      );
     }
   }
 }

@@ -422,7 +422,7 @@ describe('tables', () => {
     admin.operatorAnswers = [RUNNING];
     const { stdout } = await admin.run(['ctl', 'operator', 'show', '95']);
     expect(stdout).toContain(
-      'PHASE      STATE     TIME   DETAIL\nalign      done      40ms   -\nprepare    running      -   waiting\n',
+      'PHASE          STATE     TIME   DETAIL\nalignment      done      40ms   -\nPrepareMerge   running      -   waiting\n',
     );
     expect(stdout).toMatch(/^> {3}merge region 4 into region 2/m);
   });
@@ -472,7 +472,7 @@ describe('changes', () => {
   test('without a terminal print the operator and how to follow it', async () => {
     const outcome = await new FakeAdmin().run(['ctl', 'region', 'merge', '4', '2']);
     expect(outcome.code).toBe(0);
-    expect(outcome.stdout).toContain('merge region 4 into region 2   running   prepare');
+    expect(outcome.stdout).toContain('merge region 4 into region 2   running   PrepareMerge');
     expect(outcome.stderr).toBe('follow it with: braid ctl operator show 95 --watch\n');
     expect((await new FakeAdmin().run(['ctl', 'region', 'merge', '4', '2', '-o', 'name', '-q'])).stdout).toBe('95\n');
   });
@@ -502,8 +502,8 @@ describe('changes', () => {
     const outcome = await admin.run(['ctl', 'region', 'merge', '4', '2', '--wait']);
     expect(outcome.code).toBe(0);
     expect(outcome.stdout).toContain('success');
-    expect(outcome.stderr.match(/prepare {2}running/g)).toHaveLength(1);
-    expect(outcome.stderr.match(/commit {2}done/g)).toHaveLength(1);
+    expect(outcome.stderr.match(/PrepareMerge {2}running/g)).toHaveLength(1);
+    expect(outcome.stderr.match(/CommitMerge {2}done/g)).toHaveLength(1);
     expect(outcome.stderr).not.toContain('%');
   });
 

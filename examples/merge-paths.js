@@ -1,50 +1,43 @@
 /** Provokes a rollback and a catch-up in a test cluster, and prints what each store did. */
-import { setTimeout as sleep } from 'node:timers/promises';
 import { startCluster } from 'braidkv/testing';
 
 const cluster = await startCluster({ stores: 3 });
 const admin = await cluster.admin();
+const db = await cluster.connect();
 
-/** Returns the first two regions. After a change, PD needs a moment to hear from all of their replicas. */
-async function mergeablePair() {
-  for (let tries = 0; tries < 600; tries++, await sleep(100)) {
-    const [source, target] = (await admin.regions()).regions.map(({ id }) => id);
-    if (target !== undefined && (await admin.explainMerge({ source, target })).allowed) {
-      return { source, target };
-    }
-  }
-  throw new Error('the regions cannot be merged');
-}
+const regionOf = async (key) => (await admin.region({ key })).region;
 
-async function split(key) {
-  const { region } = await admin.region({ key });
-  const { operator } = await admin.splitRegion(region.id, [key]);
-  await admin.waitOperator(operator.id);
+/** Starts to merge the first region into the second. */
+async function merge() {
+  const [source, target] = [await regionOf('a'), await regionOf('m')];
+  return (await admin.mergeRegions({ source: source.id, target: target.id })).operator;
 }
 
 try {
-  await split('m');
+  await admin.setSwitch('scheduling', false);
+  const { operator: split } = await admin.splitRegion((await regionOf('m')).id, ['m']);
+  await admin.waitOperator(split.id);
 
-  // The target splits while the source is frozen, so the stores roll the merge back.
+  // The target has begun to split when the source freezes. The split takes effect first, so the stores roll the merge back.
+  const splitting = await cluster.holdSplit('t');
   const frozen = cluster.holdMerge('frozen');
-  const { operator } = await admin.mergeRegions(await mergeablePair());
+  const first = await merge();
   await frozen.reached();
-  await admin.cancelOperator(operator.id);
-  await split('t');
+  splitting.release();
+  await admin.waitOperator(first.id).catch((error) => console.error(error.message));
   await cluster.mergePaths(3);
   frozen.release();
 
-  // One store applies PrepareMerge late, so its target must wait for CatchUpLogs.
-  const pair = await mergeablePair();
-  const { region: target } = await admin.region(pair.target);
-  const follower = cluster.stores.find(({ id }) => id !== target.leader.storeId);
-  const lagging = cluster.holdMerge('catch-up', { store: follower.number });
-  await admin.mergeRegions(pair);
-  await lagging.reached();
-  lagging.release();
+  // One store receives no entries of the source, so it must take them from CommitMerge.
+  await db.put('a', 'seen by all stores');
+  const [source, target] = [await regionOf('a'), await regionOf('m')];
+  const follower = cluster.stores.find(({ id }) => id !== source.leader.storeId && id !== target.leader.storeId);
+  await cluster.holdLog(source.id, { store: follower.number });
+  await db.put('b', 'missed by one store');
+  await merge();
 
-  for (const { store, path, entries } of await cluster.mergePaths(6)) {
-    console.log(`store ${store}: ${path}${entries > 0 ? `, entries: ${entries}` : ''}`);
+  for (const { store, path, entries, missing } of await cluster.mergePaths(6)) {
+    console.log(`store ${store}: ${path}${entries > 0 ? `, entries: ${entries}, from CommitMerge: ${missing}` : ''}`);
   }
 } finally {
   await cluster.close();

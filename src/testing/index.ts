@@ -7,7 +7,7 @@ export {
   type TestStore,
 } from './test-cluster.ts';
 export type { TestTlsFiles } from './certificates.ts';
-export type { MergeHold, MergeHoldOptions, MergeHoldPhase, TestMergePath } from './merges.ts';
+export type { MergeHold, MergeHoldOptions, MergeHoldPhase, TestHold, TestMergePath } from './merges.ts';
 export type { TestUser } from './users.ts';
 
 // The signatures above name these types, so the declarations of a program may need them.

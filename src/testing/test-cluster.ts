@@ -8,10 +8,13 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { assert } from '../base/assert.ts';
+import { utf8 } from '../base/bytes.ts';
 import { brandClasses } from '../base/brand.ts';
 import { AppError } from '../base/app-error.ts';
 import type { AdminClient } from '../client/admin/admin.ts';
 import { InvalidArgumentError } from '../client/core/errors.ts';
+import type { RegionDetails } from '../client/admin/admin-wire.ts';
+import type { Channel } from '../env/net.ts';
 import type { Braid } from '../client/kv/kv.ts';
 import { type ConnectOptions, requireKnownOptions } from '../client/core/options.ts';
 import { requireFlag } from '../client/core/stray-fields.ts';
@@ -40,9 +43,11 @@ import {
   type MergeHold,
   type MergeHoldOptions,
   type MergeHoldPhase,
+  type TestHold,
   type TestMergePath,
   TestMerges,
 } from './merges.ts';
+import { readReplica, splitAtLeader } from './store-calls.ts';
 import { requireUser, type TestUser, userDocument } from './users.ts';
 
 export interface StartClusterOptions {
@@ -104,6 +109,8 @@ const POLL_MS = 50;
 const TICK_MS = 50;
 const STORE_HEARTBEAT_MS = 500;
 const REGION_HEARTBEAT_MS = 1000;
+
+type LedRegion = RegionDetails & { readonly leader: NonNullable<RegionDetails['leader']> };
 
 interface PdSlot {
   readonly number: number;
@@ -265,6 +272,60 @@ export class TestCluster implements AsyncDisposable {
     return this.#merges.hold(phase, store, (failure, holds) => this.#waitUntil(failure, holds));
   }
 
+  /**
+   * Keeps new entries of a region from its follower on one store, so that a merge must supply them through CommitMerge. It first waits
+   * until the follower is up to date. A region merges only while it lags by at most `raftstore.merge-max-log-gap` entries.
+   */
+  async holdLog(regionId: number, options: { readonly store: number }): Promise<TestHold> {
+    requireKnownOptions('holdLog', options, ['store']);
+    const { number, id } = this.#slot(options.store);
+    const { leader, peers } = await this.#ledRegion(regionId);
+    if (leader.storeId === id || !peers.some(({ storeId }) => storeId === id)) {
+      throw new InvalidArgumentError(`store ${number} has no follower of region ${regionId}`, {
+        hint: 'name a store that has a replica of the region, and does not lead it',
+      });
+    }
+    const logOn = (store: number): ReturnType<typeof readReplica> =>
+      this.#callStore(store, (channel) => readReplica(channel, regionId, this.#timeoutMs));
+    const lastIndex = (await logOn(leader.storeId))?.lastIndex ?? 0;
+    await this.#waitUntil(
+      `region ${regionId} did not catch up on store ${number} in time`,
+      async () => ((await logOn(id))?.appliedIndex ?? -1) >= lastIndex,
+    );
+    return this.#merges.holdLog(regionId, number);
+  }
+
+  /**
+   * Makes a store begin to split its region at a key, and keeps all splits from being applied. PD does not know of the split, so it
+   * starts a merge into that region. If the hold is released while the source is frozen, the stores roll the merge back.
+   */
+  async holdSplit(key: string | Uint8Array): Promise<TestHold> {
+    const splitKey = typeof key === 'string' ? utf8(key) : key;
+    const region = await this.#ledRegion({ key: splitKey });
+    const failure = `region ${region.id} did not begin to split`;
+    let hasAnswered = false;
+    const hold = this.#merges.holdAt({ pauseAt: 'apply::before-split' }, undefined, (isReached) =>
+      this.#waitUntil(`${failure} in time`, () => isReached() || hasAnswered),
+    );
+    // The store answers a held split only after the release, so an earlier answer is a refusal.
+    const onAnswer = (): void => {
+      hasAnswered = true;
+    };
+    void this.#callStore(region.leader.storeId, (channel) =>
+      splitAtLeader(channel, region, splitKey, this.#timeoutMs),
+    ).then(onAnswer, onAnswer);
+    try {
+      await hold.reached();
+      if (hasAnswered) {
+        throw new TestClusterError(`${failure}: the key may be a boundary already, or the region may be merging`);
+      }
+      return hold;
+    } catch (error) {
+      hold.release();
+      throw error;
+    }
+  }
+
   /** Returns the path of each store through each merge so far, oldest first. It first waits until there are `count` of them. */
   async mergePaths(count: number = 0): Promise<TestMergePath[]> {
     const { paths } = this.#merges;
@@ -344,6 +405,29 @@ export class TestCluster implements AsyncDisposable {
         throw new TestClusterError(failure);
       }
       await sleep(clock, POLL_MS, 'test-cluster');
+    }
+  }
+
+  async #ledRegion(which: number | { readonly key: Uint8Array }): Promise<LedRegion> {
+    await using admin = await connectAdmin(this.#adminOptions);
+    let region: RegionDetails | undefined;
+    await this.#waitUntil('the region did not get a leader in time', async () => {
+      region = (await admin.region(which)).region;
+      return region.leader !== undefined;
+    });
+    return region as LedRegion;
+  }
+
+  async #callStore<T>(id: number, call: (channel: Channel) => Promise<T>): Promise<T> {
+    const { running } = this.#slots.find((slot) => slot.id === id) ?? {};
+    if (running === undefined) {
+      throw new TestClusterError(`the store with the id ${id} is not running`);
+    }
+    const channel = running.net.dial(running.process.address);
+    try {
+      return await call(channel);
+    } finally {
+      channel.close();
     }
   }
 
@@ -440,6 +524,7 @@ export class TestCluster implements AsyncDisposable {
           tls: { ...tls, ...this.#certificates?.admin },
           log,
         },
+        dropsMessage: (message) => this.#merges.drops(slot.number, message),
         // A store that was removed from the cluster cannot go on; its slot stays, as a stopped store.
         onFatal: () => void this.stopStore(slot.number),
       });

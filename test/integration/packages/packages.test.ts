@@ -278,7 +278,9 @@ test('the installed example provokes a rollback and a catch-up', () => {
   expect(lines).toHaveLength(6);
   expect(lines.slice(0, 3).toSorted()).toEqual(['store 1: rollback', 'store 2: rollback', 'store 3: rollback']);
   expect(lines).toContainEqual(expect.stringMatching(/^store \d: immediate$/));
-  expect(lines).toContainEqual(expect.stringMatching(/^store \d: catch-up, entries: [1-9]/));
+  expect(lines).toContainEqual(
+    expect.stringMatching(/^store \d: catch-up, entries: [1-9]\d*, from CommitMerge: [1-9]/),
+  );
 });
 
 // The declarations are checked too. That excludes unstorage, whose own declarations compile only with skipLibCheck.

@@ -25,6 +25,7 @@ export const LOOKS = {
   store: { words: 'ctl store show <store>' },
   callers: { words: 'ctl store callers <store>' },
   operator: { words: 'ctl operator show <operator>' },
+  merge: { words: 'ctl operator show <operator> -o json --key-format auto' },
   regionsWith: { words: 'ctl region list --filter=<filter> --limit 1000' },
   explainRegion: { words: 'ctl explain region <region>' },
   explainStore: { words: 'ctl explain store <store>' },

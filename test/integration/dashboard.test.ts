@@ -107,7 +107,8 @@ describe('braid dev --demo', () => {
       ['events', 'operator-ended'],
       ['audit', 'the demo splits its largest region'],
       ['operators', 'the demo moves a replica to another store'],
-      ['timeline', 'catch-up'],
+      ['timeline', 'CatchUpLogs'],
+      ['merges', 'The last entries of each log'],
       ['heat', 'brighter means more traffic'],
       ['overview', 'Healthy'],
     ])('%s', async (view, words) => {
@@ -272,7 +273,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     await columns().nth(2).waitFor({ state: 'detached' });
     expect(await columns().nth(1).getAttribute('title')).toContain(' from f ');
     const merge = page.getByRole('listitem').filter({ hasText: 'requested: too small' }).filter({ hasText: 'success' });
-    expect(await merge.innerText()).toMatch(/prepare.*catch-up.*commit/s);
+    expect(await merge.innerText()).toMatch(/PrepareMerge.*CatchUpLogs.*CommitMerge/s);
     await show(page, `region?id=${source}`);
     await page.getByText(`region does not exist: region ${source} was merged into region ${target}`).waitFor();
   });
@@ -281,7 +282,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     await show(page, 'overview');
     const phases = page.locator('.changes > li', { hasText: 'requested: too small' }).locator('.phases .done');
     await phases.nth(2).waitFor();
-    const durations = (await phases.locator('small').allInnerTexts()).map((text) => Number(amountOf(text)));
+    const durations = (await phases.locator('small').allInnerTexts()).map((text) => amountOf(text) ?? 0);
     const bars = await phases.locator('div').all();
     const widths = await Promise.all(bars.map(async (bar) => Number((await bar.boundingBox())?.width)));
     // The labels are rounded, and even a phase of 0 ms has a thin bar.

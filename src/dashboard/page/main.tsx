@@ -12,6 +12,7 @@ import { Audit, Events } from './views/events.tsx';
 import { Heat } from './views/heat.tsx';
 import { Keys } from './views/keys.tsx';
 import { Maintenance } from './views/maintenance.tsx';
+import { Merges } from './views/merges.tsx';
 import { Operator, Operators } from './views/operators.tsx';
 import { Overview } from './views/overview.tsx';
 import { Code, Placement, Scheduler } from './views/placement.tsx';
@@ -34,6 +35,7 @@ const VIEWS: readonly View[] = [
   { name: 'stores', title: 'Stores', Content: Stores },
   { name: 'keys', title: 'Keys', Content: Keys },
   { name: 'timeline', title: 'Timeline', Content: Timeline },
+  { name: 'merges', title: 'Merges', Content: Merges },
   { name: 'operators', title: 'Operators', Content: Operators },
   { name: 'heat', title: 'Heat map', Content: Heat },
   { name: 'partitions', title: 'Partitions', Content: Partitions },

@@ -45,7 +45,7 @@ export const ONCE: number = Infinity;
 
 /**
  * Asks again and again while the component is shown.
- * @param againMs a longer pause between requests than usual, or {@link ONCE}
+ * @param againMs the pause between requests, or {@link ONCE}
  */
 export function useAnswer<T>(path: string, values: Values, againMs: number = AGAIN_MS): Answer<T> {
   const target = path + queryOf(values);
@@ -64,7 +64,7 @@ export function useAnswer<T>(path: string, values: Values, againMs: number = AGA
       }
       if (isWanted && againMs !== ONCE) {
         const restMs = Math.min(REST_FACTOR * (performance.now() - startMs), REST_FACTOR * AGAIN_MS);
-        setTimeout(() => void look(), Math.max(AGAIN_MS, againMs, restMs));
+        setTimeout(() => void look(), Math.max(againMs, restMs));
       }
     };
     void look();

@@ -47,17 +47,19 @@ export function changesOf({ operators, events }: Cluster): Change[] {
 
 /** Each phase has a column of the same width, so the length of its bar depends on its duration and not on its label. */
 function Phases({ phases, endMs }: { readonly phases: OperatorRow['phases']; readonly endMs: number }): VNode {
-  const timed = phases.map(({ startedUnixMs = endMs, finishedUnixMs = endMs, ...phase }) => ({
-    ...phase,
-    ms: Math.max(0, finishedUnixMs - startedUnixMs),
-  }));
+  const { nowMs } = useCluster();
+  // CatchUpLogs can outlast its operator, and has no times unless the stores were asked.
+  const timed = phases.map(({ startedUnixMs, finishedUnixMs, ...phase }) => {
+    const untilMs = finishedUnixMs ?? (phase.state === 'running' ? nowMs : endMs);
+    return { ...phase, ms: Math.max(0, untilMs - (startedUnixMs ?? untilMs)), isTimed: startedUnixMs !== undefined };
+  });
   const longestMs = Math.max(1, ...timed.map(({ ms }) => ms));
   return (
     <ol class="phases">
-      {timed.map(({ name, state, detail, ms }) => (
+      {timed.map(({ name, title = name, state, detail, ms, isTimed }) => (
         <li key={name} class={state} title={detail}>
           <div style={{ width: `${(100 * ms) / longestMs}%` }} />
-          {name} <small>{state === 'done' ? formatAge(ms) : state}</small>
+          {title} <small>{state === 'done' && isTimed ? formatAge(ms) : state}</small>
         </li>
       ))}
     </ol>

@@ -40,7 +40,7 @@ export function Linked({ text }: { readonly text: string }): VNode {
 
 const TONES = [
   ['good', /^(ok|up|on|success|done|ready|available|completed?|stable|passed|open)$/i],
-  ['bad', /^(down|disconnected|error|failed|timeout|unavailable|degraded|expired|no leader|no quorum)$/i],
+  ['bad', /^(down|disconnected|unreachable|error|failed|timeout|unavailable|degraded|expired|no leader|no quorum)$/i],
   ['warn', /^(refused|paused|draining|removing|canceled|replaced|off|under-replicated)$/i],
 ] as const;
 

@@ -5,6 +5,7 @@ import type { OperatorRow } from '../../model.ts';
 import { useCluster } from '../live.ts';
 import { ChangeList, changeOf } from '../parts/changes.tsx';
 import { Card } from '../parts/layout.tsx';
+import { MergeStores } from '../parts/merge.tsx';
 import { Look } from '../parts/output.tsx';
 import { type Column, Table } from '../parts/table.tsx';
 import { Badge, Link, Linked, momentText } from '../parts/words.tsx';
@@ -58,7 +59,11 @@ export function Operator(): VNode {
     <>
       {operator && (
         <Card title="Progress">
-          <ChangeList changes={[changeOf(operator)]} empty="" />
+          {operator.kind === 'merge' ? (
+            <MergeStores operator={operator} />
+          ) : (
+            <ChangeList changes={[changeOf(operator)]} empty="" />
+          )}
         </Card>
       )}
       <Look key={operator?.status} title="Details" look="operator" values={{ operator: id }} />

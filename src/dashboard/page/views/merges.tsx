@@ -1,0 +1,32 @@
+/** The running merges store by store, or the latest one if none is running. */
+import type { VNode } from 'preact';
+import { useCluster } from '../live.ts';
+import { ChangeList, changeOf } from '../parts/changes.tsx';
+import { Card, Empty } from '../parts/layout.tsx';
+import { MergeStores } from '../parts/merge.tsx';
+
+/** Each drawing makes PD ask its stores repeatedly. */
+const DRAWN_MAX = 3;
+
+export function Merges(): VNode {
+  const merges = useCluster().operators.filter(({ kind }) => kind === 'merge');
+  // The oldest come first, because they are the ones that may be stuck.
+  const running = merges.filter(({ finishedUnixMs }) => finishedUnixMs === undefined).reverse();
+  const drawn = running.length > 0 ? running.slice(0, DRAWN_MAX) : merges.slice(0, 1);
+  const others = merges.filter((merge) => !drawn.includes(merge));
+  return (
+    <>
+      {merges.length === 0 && <Empty>No regions have merged recently.</Empty>}
+      {drawn.map((merge) => (
+        <Card key={merge.id} title={running.length > 0 ? 'Running merge' : 'Latest merge'}>
+          <MergeStores operator={merge} />
+        </Card>
+      ))}
+      {others.length > 0 && (
+        <Card title="Other merges">
+          <ChangeList changes={others.map(changeOf)} empty="" />
+        </Card>
+      )}
+    </>
+  );
+}

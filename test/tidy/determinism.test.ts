@@ -22,6 +22,7 @@ const WORLD = [
   'src/cli',
   'src/dashboard',
   'src/testing',
+  'src/tour',
   'src/adapters',
 ] as const;
 

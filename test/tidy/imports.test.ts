@@ -78,6 +78,7 @@ const ALLOWED: Readonly<Record<string, readonly string[]>> = {
     'cli/cert/directory.ts',
     'cli/cert/files.ts',
   ],
+  tour: ['base', 'env', 'engine', 'rpc', 'server/settings.ts', 'client', 'testing', 'cli'],
   'index.ts': ['base', 'changestream', 'client'],
 };
 
@@ -117,6 +118,7 @@ const ENTRY_POINTS: ReadonlySet<string> = new Set([
   'src/adapters/unstorage.ts',
   'src/adapters/express-session.ts',
   'src/cli/main.ts',
+  'src/tour/main.ts',
   'src/dashboard/page/main.tsx',
 ]);
 

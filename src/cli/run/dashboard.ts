@@ -116,12 +116,16 @@ function commandRunner(admin: AdminClient, pd: string): RunCommand {
 
 const secureOptions = ({ ca, own }: TlsCredentials): SecureContextOptions => ({ ca, ...own });
 
-/** @param pd the address of the member itself @throws ConfigError, AppError `Listen` */
+/**
+ * @param pd the address of the member itself
+ * @param gate decides which certificates are accepted; without it, none is
+ * @throws ConfigError, AppError `Listen`
+ */
 export async function serveDashboard(
   env: Env,
   { dashboard: { addr, tokenFile }, pd: { allowedHosts }, tls }: PdProcessConfig,
   pd: string,
-  gate: Gate,
+  gate?: Gate,
 ): Promise<Disposable & { readonly url: string }> {
   const token = tokenFile === '' ? undefined : readToken(tokenFile);
   const credentials = credentialsOf(tls);
@@ -133,7 +137,9 @@ export async function serveDashboard(
   const admin = new AdminClient(core, { owns: false });
   const verdicts = new WeakMap<TLSSocket, ReturnType<Gate['admit']>>();
   const rightsOf: AccessRules['rightsOf'] = (socket) => {
-    const verdict = verdicts.get(socket) ?? (roleOf(socket) === 'none' ? 'unknown-user' : admitTo(gate, socket));
+    const verdict =
+      verdicts.get(socket) ??
+      (gate === undefined || roleOf(socket) === 'none' ? 'unknown-user' : admitTo(gate, socket));
     if (verdict !== 'starting') {
       verdicts.set(socket, verdict);
     }

@@ -25,7 +25,7 @@ export interface Story {
 
 type Stores = readonly StoreMergeProgress[];
 
-export const listed = (ids: Iterable<number>): string => new Intl.ListFormat('en-GB').format(Array.from(ids, String));
+export const listed = (ids: Iterable<number>): string => [...ids].join(', ').replace(/, (\d+)$/, ' and $1');
 
 const named = (stores: Stores): string =>
   `store${stores.length === 1 ? '' : 's'} ${listed(stores.map(({ storeId }) => storeId))}`;

@@ -1,15 +1,19 @@
 /**
  * Decides when the followers of one process may replace the leaders of another without waiting for their random election timeouts:
- * after its connection has closed, or after it has been silent for one election timeout. Neither proves that it has stopped, so a
- * process is lost only when every promise that it asked for has ended.
+ * after its connection has closed, or when its next message is one election timeout overdue. Neither proves that it has stopped, so
+ * a process is lost only when every promise that it asked for has ended.
  */
 import { CLOCK_RATIO_MIN, electionTimeoutMs, type Timing } from './lease-length.ts';
 
 /** A running process is never silent for this many heartbeat intervals, however short its lease is. */
 const SILENT_INTERVALS = 1.25;
+/** The expected gap between two messages shrinks by this share of the time that passes. */
+const GAP_DECAY = 0.2;
 
 interface Watched {
   heardAtMs: number;
+  /** The longest recent gap between two messages. The process may have kept running for this long after its last one. */
+  gapMs: number;
   promisedUntilMs: number;
   closedAtMs: number;
   hasTimer: boolean;
@@ -50,23 +54,28 @@ export class LeaderWatch {
   promise(id: number, askedMs: number): void {
     let other = this.#watched.get(id);
     if (other === undefined) {
-      other = { heardAtMs: 0, promisedUntilMs: this.#inheritedUntilMs, closedAtMs: 0, hasTimer: false, silentTicks: 0 };
+      const promisedUntilMs = this.#inheritedUntilMs;
+      other = { heardAtMs: -Infinity, gapMs: 0, promisedUntilMs, closedAtMs: 0, hasTimer: false, silentTicks: 0 };
       this.#watched.set(id, other);
     }
     const lengthMs = askedMs === 0 ? electionTimeoutMs(this.#timing) : askedMs / CLOCK_RATIO_MIN;
-    other.heardAtMs = this.#clock.monoMs();
-    other.promisedUntilMs = Math.max(other.promisedUntilMs, other.heardAtMs + lengthMs);
+    const nowMs = this.#clock.monoMs();
+    const gapMs = Math.min(nowMs - other.heardAtMs, this.#timing.heartbeatTicks * this.#timing.tickMs);
+    other.gapMs = Math.max(gapMs, other.gapMs - GAP_DECAY * gapMs);
+    other.heardAtMs = nowMs;
+    other.promisedUntilMs = Math.max(other.promisedUntilMs, nowMs + lengthMs);
     other.silentTicks = 0;
     this.#lost.delete(id);
   }
 
   /** Silence is counted in ticks, so that a pause of this process does not count. */
   tick(): void {
+    const { electionTicks, tickMs } = this.#timing;
     for (const [id, other] of this.#watched) {
-      // The first tick may have come at once, so a timer waits for the rest of the election timeout.
-      if (++other.silentTicks === this.#timing.electionTicks) {
-        const { heardAtMs } = other;
-        const dueMs = Math.max(other.promisedUntilMs, heardAtMs + electionTimeoutMs(this.#timing));
+      const { heardAtMs, gapMs } = other;
+      // The first tick may have come at once, so a timer waits for the rest of the time.
+      if (++other.silentTicks === electionTicks + Math.floor(gapMs / tickMs)) {
+        const dueMs = Math.max(other.promisedUntilMs, heardAtMs + gapMs + electionTimeoutMs(this.#timing));
         const lose = (): void => (other.heardAtMs === heardAtMs && !this.#lost.has(id) ? this.#lose(id) : undefined);
         this.#clock.setTimer(Math.ceil(Math.max(0, dueMs - this.#clock.monoMs())), lose, 'leader-watch');
       }

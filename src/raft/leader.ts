@@ -468,7 +468,8 @@ export function checkQuorum(r: Raft): void {
 
 // ------------------------------------------------------------------------------------------------ reads
 
-function readIndex(r: Raft, m: Message): StepResult {
+/** @param waitsForHeartbeat no messages are sent for this read, because the next regular heartbeat carries its position */
+export function readIndex(r: Raft, m: Message, waitsForHeartbeat: boolean = false): StepResult {
   if (m.from !== r.id) {
     // The follower has to apply all that is committed before it can answer.
     r.quietFrom = UNLIMITED;
@@ -490,7 +491,11 @@ function readIndex(r: Raft, m: Message): StepResult {
     return dropped('too-many-reads');
   }
   queueRead(r, m);
-  askForReads(r);
+  if (waitsForHeartbeat) {
+    confirmReads(r);
+  } else {
+    askForReads(r);
+  }
   return OK;
 }
 

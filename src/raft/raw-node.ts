@@ -14,6 +14,7 @@ import {
   pollMembers,
   confChangeRefusal,
   proposalRefusal,
+  readIndex,
   reportSnapshot,
   reportUnreachable,
   startTransfer,
@@ -224,12 +225,15 @@ export class RawNode {
     return state;
   }
 
-  /** Asks for a linearizable read; a ReadState with this context follows, or nothing if messages get lost: ask again. */
-  readIndex(context: Uint8Array): StepResult {
+  /**
+   * Asks for a linearizable read; a ReadState with this context follows, or nothing if messages get lost: ask again.
+   * @param waitsForHeartbeat a leader asks with its next regular heartbeat instead of an additional one
+   */
+  readIndex(context: Uint8Array, waitsForHeartbeat: boolean = false): StepResult {
     const r = this.#enter();
     const m = newMessage(MsgType.ReadIndex, r.id, r.id, 0);
     m.entries = [{ type: EntryType.Normal, term: 0, index: 0, data: context }];
-    const result = r.step(m);
+    const result = waitsForHeartbeat && r.role === 'leader' ? readIndex(r, m, true) : r.step(m);
     this.#busy = false;
     return result;
   }

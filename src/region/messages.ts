@@ -99,6 +99,8 @@ export interface ReadRequest {
   readonly replicaRead: boolean;
   /** The reader needs this very replica, so a follower that lags lets it wait instead of refusing it. */
   readonly waitsForReplica?: true;
+  /** It is asked before the read wakes a hibernating leader that has no lease. If it returns false, the read is refused. */
+  readonly mayWake?: () => boolean;
   /** Any replica serves the read immediately if its data are at most this old. It may be Infinity. */
   readonly maxStaleMs?: number | undefined;
   /** Nothing but `keys` is read. Default false: anything of the region may be. */

@@ -7,7 +7,6 @@ import type { FreshnessReply, FreshnessRequest, RegionPosition } from '../codec/
 import type { StoreContext } from '../region/context.ts';
 import type { Mailboxes, ReplicaSlot } from './mailboxes.ts';
 import { accept } from './requests.ts';
-import { hasStoreLease } from '../region/hibernation/lease.ts';
 
 /** A later answer would be useless, because the next request has arrived by then. */
 const ANSWER_WITHIN_MS = 2_000;
@@ -35,22 +34,18 @@ export class FreshnessAnswers {
     const { incarnation, askedAtMs } = request;
     const confirmed: RegionPosition[] = [];
     const send = (): void => reply({ type: 'freshness-reply', incarnation, askedAtMs, regions: confirmed.splice(0) });
-    const nowMs = this.#ctx.leaseClock.nowMs();
     let wakes = 0;
-    const mayRead = ({ fsm: { replica } }: ReplicaSlot): boolean =>
-      !replica.hibernation.isHibernating ||
-      replica.lease.isValid(nowMs) ||
-      hasStoreLease(replica, nowMs) ||
-      wakes++ < WAKES_MAX;
+    // A lease may end while the reads wait in the mailboxes, so only the read itself can tell whether it needs one of the wakes.
+    const mayWake = (): boolean => wakes++ < WAKES_MAX;
     // The start moves, so that the same regions do not get all wakes every time.
     const { regions } = request;
     const start = Math.floor(((askedAtMs * Math.SQRT2) % 1) * regions.length);
     for (const asked of [...regions.slice(start), ...regions.slice(0, start)]) {
       const slot = this.#mailboxes.replicas.get(regionId(asked.regionId));
       // A read would wake a hibernating follower.
-      if (slot?.fsm.replica.isLeader === true && mayRead(slot)) {
+      if (slot?.fsm.replica.isLeader === true) {
         this.#announceCommit(slot, store, asked.index);
-        this.#confirm(slot, (position) => {
+        this.#confirm(slot, mayWake, (position) => {
           if (confirmed.push(position) === 1) {
             clock.defer(send, 'freshness-reply');
           }
@@ -59,7 +54,7 @@ export class FreshnessAnswers {
     }
   }
 
-  #confirm(slot: ReplicaSlot, confirmed: (position: RegionPosition) => void): void {
+  #confirm(slot: ReplicaSlot, mayWake: () => boolean, confirmed: (position: RegionPosition) => void): void {
     const { region, peer } = slot.fsm.replica;
     const deadlineMonoMs = this.#ctx.clock.monoMs() + ANSWER_WITHIN_MS;
     accept(this.#mailboxes, {
@@ -71,6 +66,7 @@ export class FreshnessAnswers {
         isPointRead: true,
         replicaRead: false,
         ignoresMaintenance: true,
+        mayWake,
         respond: (outcome) => {
           if (outcome.type === 'ok') {
             confirmed({ regionId: region.id, version: region.epoch.version, index: commitIndexOf(slot) });

@@ -97,6 +97,10 @@ export function addRead(replica: Replica, request: ReadRequest, wasHeld: boolean
     }
     return;
   }
+  if (replica.hibernation.isHibernating && request.mayWake?.() === false) {
+    request.respond({ type: 'refused', error: readIndexNotReady(replica.regionId, 'the leader has no lease') });
+    return;
+  }
   const reads = readsOf(replica);
   if (mayGoElsewhere(replica, request) && isLagging(replica)) {
     if (reads.pending.length === 0 && replica.lead !== 0) {
@@ -202,7 +206,7 @@ export function renewWithHeartbeat(replica: Replica, ticks: number): void {
   const isDue = replica.isLeader && replica.reads.pending.length === 0 && ticks >= replica.node.ticksToNextEvent();
   if (isDue && hasReaders(replica) && !replica.isSplitting) {
     readsOf(replica).renewAskedAtMs = replica.ctx.clock.monoMs();
-    askReadIndex(replica, []);
+    askReadIndex(replica, [], true);
   }
 }
 
@@ -218,12 +222,12 @@ function contextOf(id: number): Uint8Array {
  * Asks for one read index for `requests`. What the core drops is refused at once: it may have lost the leadership in
  * this very round, before the peer's role says so, and for a dropped question no answer and no change of term comes.
  */
-function askReadIndex(replica: Replica, requests: readonly ReadRequest[]): void {
+function askReadIndex(replica: Replica, requests: readonly ReadRequest[], waitsForHeartbeat: boolean = false): void {
   const reads = readsOf(replica);
   const id = reads.nextId++;
   const sentAtMs = replica.ctx.leaseClock.nowMs();
   const askedAtMs = replica.ctx.clock.monoMs();
-  const result = replica.node.readIndex(contextOf(id));
+  const result = replica.node.readIndex(contextOf(id), waitsForHeartbeat);
   if (result.type === 'ok') {
     // The confirmation comes with the next ready, even from a single voter.
     reads.pending = withItem(reads.pending, {

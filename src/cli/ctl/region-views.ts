@@ -74,7 +74,11 @@ export function regionViewCommands(region: Command, app: App): void {
       const admin = await session.admin();
       const { regions } = await admin.regions(session.limits());
       const sorted = regions.toSorted((a, b) => measure(b) - measure(a) || a.id - b.id);
-      await session.printer.list(regionShape(session.options.keyFormat), sorted, { by });
+      const shape = regionShape(session.options.keyFormat);
+      const columns = shape.columns.map((column) =>
+        column.head === `${by}/s` ? { ...column, isWide: false } : column,
+      );
+      await session.printer.list({ ...shape, columns }, sorted, { by });
       return EXIT_DONE;
     },
   });

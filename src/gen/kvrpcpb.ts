@@ -189,7 +189,8 @@ export interface Context {
     | undefined;
   /**
    * Any replica may serve a plain get or scan if it has all writes that were acknowledged more than this long ago.
-   * With 2^53-1, its age does not matter. An older store ignores the field, and serves the read only as the leader.
+   * With 2^53-2 and 2^53-1, its age does not matter. With 2^53-1, it also hides an expired value that the leader may have renewed.
+   * An older store ignores the field, and serves the read only as the leader.
    */
   maxStaleMs?: number | undefined;
 }

@@ -12,6 +12,7 @@ export interface LockJudge {
   staleLockError(region: RegionId, startTs: bigint, maxStaleMs: number): RegionError | undefined;
   /** Returns how old the data of the replica may be now. */
   dataAgeMs(region: RegionId): number;
+  hasLeader(region: RegionId): boolean;
 }
 
 /** @throws NotNowError if one of the keys has a lock whose transaction may have been acknowledged before the bound */

@@ -28,9 +28,9 @@ import type { Clock } from '../env/clock.ts';
 import { whenPermitted } from './txn/permit.ts';
 import { hasLock, PlainReads } from './txn/plain-reads.ts';
 import type { TxnStore } from './txn/txn-backend.ts';
-import { regionId } from '../base/ids.ts';
+import { regionId, type RegionId } from '../base/ids.ts';
 import { type LockJudge, requireRecentLocks } from './nearest-locks.ts';
-import type { RegionId } from '../base/ids.ts';
+import { ANY_AGE_WITH_LEADER } from '../meta/staleness.ts';
 
 /** The part of the store that reads and writes need. */
 export interface KvBackend
@@ -98,10 +98,13 @@ export const timeOfRead = (
   { cluster, backend }: Pick<RegionAccessOptions, 'cluster' | 'backend'>,
   region: RegionId,
   maxStaleMs: number | undefined,
-): ReadTime =>
-  maxStaleMs === undefined
-    ? fixedTime(cluster)
-    : timeWithin(cluster, maxStaleMs, backend.dataAgeMs?.(region) ?? maxStaleMs);
+): ReadTime => {
+  if (maxStaleMs === undefined) {
+    return fixedTime(cluster);
+  }
+  const isAlone = maxStaleMs === ANY_AGE_WITH_LEADER && backend.hasLeader?.(region) === false;
+  return timeWithin(cluster, isAlone ? Infinity : maxStaleMs, backend.dataAgeMs?.(region) ?? maxStaleMs);
+};
 
 /** The reads of one call. */
 export class RegionAccess {

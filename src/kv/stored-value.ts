@@ -20,8 +20,8 @@ export function fixedTime(time: ReadTime): ReadTime {
 }
 
 /**
- * Returns the time of a read at the nearest replica. A read that accepts data of any age must not depend on the leader or on PD. It
- * therefore takes old values as they are, and also accepts one that expired while the store was down.
+ * Returns the time of a read at the nearest replica. A read with the bound Infinity must not depend on the leader or on PD
+ * (`meta/staleness.ts`). It therefore takes old values as they are, and also accepts one that expired while the store was down.
  */
 export const timeWithin = (time: ReadTime, maxStaleMs: number, ageMs: number): ReadTime =>
   maxStaleMs === Infinity ? { ...fixedTime(time), awaitsTime: () => false } : { ...fixedTime(time), ageMs };

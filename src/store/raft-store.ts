@@ -424,6 +424,12 @@ export class RaftStore {
     return this.#nearest.ageOf(region);
   }
 
+  /** Whether the replica knows a leader whose store is not lost. */
+  hasLeader(region: RegionId): boolean {
+    const leader = this.mailboxes.replicaOf(region)?.leaderPeer();
+    return leader !== undefined && !this.#ctx.leaderWatch.isLost(leader.storeId);
+  }
+
   get #nearest(): NearestReads {
     return (this.#nearestReads ??= new NearestReads(this.#ctx, this.mailboxes, () => this.#isStopped));
   }

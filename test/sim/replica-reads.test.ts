@@ -2,6 +2,7 @@
 import { expect, test, vi } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
 import { all, type Braid, utf8 as text } from '../../src/index.ts';
+import { MsgType } from '../../src/raft/types.ts';
 import { longTest } from '../support/depth.ts';
 import { numbered } from '../support/stubs.ts';
 import type { Machine } from './full-cluster.ts';
@@ -31,27 +32,36 @@ async function readFor(zones: Zones, db: Braid<string, string>, ms: number) {
   return { tookMs, servedBy: [1, 2, 3].filter((n) => served.has(machines.get(n)!.storeId)) };
 }
 
-test.each([0, 2_000])('a value that is always renewed in time is never absent, with a delay of %i ms', (delayMs) =>
-  Zones.run(async (zones) => {
-    const { calm } = zones;
-    const db = await viewOf(zones, NEAREST);
-    zones.delayToNear(delayMs);
-    const seen = new Set<unknown>();
-    for (let n = 0; n < 100; n++) {
-      if (n % 10 === 0) {
-        await calm.db.put('a', '1', { ttlMs: 1_500 });
+test.each([
+  [5_000, 0],
+  [5_000, 2_000],
+  [Infinity, 0],
+  [Infinity, 700],
+])(
+  'a value that is always renewed in time is never absent, with a bound of %d and a delay of %i ms',
+  (maxStaleMs, delayMs) =>
+    Zones.run(async (zones) => {
+      const { calm } = zones;
+      await calm.db.put('a', '1', { ttlMs: 1_500 });
+      await calm.sleep(500);
+      const db = (await viewOf(zones, NEAREST)).with({ maxStaleMs });
+      zones.delayToNear(delayMs);
+      const seen = new Set<unknown>();
+      for (let n = 0; n < 100; n++) {
+        if (n % 10 === 0) {
+          await calm.db.put('a', '1', { ttlMs: 1_500 });
+        }
+        const reads = [
+          db.get('a'),
+          ...[{ limit: 9 }, { limit: 9, details: true }].map(
+            async (how) => (await db.scan(all(), how).toArray())[0]?.value,
+          ),
+        ];
+        reads.forEach((read) => void read.then((value) => seen.add(value)));
+        await calm.sleep(100);
       }
-      const reads = [
-        db.get('a'),
-        ...[{ limit: 9 }, { limit: 9, details: true }].map(
-          async (how) => (await db.scan(all(), how).toArray())[0]?.value,
-        ),
-      ];
-      reads.forEach((read) => void read.then((value) => seen.add(value)));
-      await calm.sleep(100);
-    }
-    expect([...seen]).toEqual(['1']);
-  }),
+      expect([...seen]).toEqual(['1']);
+    }),
 );
 
 test('a replica hides a value by itself once it is fresh as of its expiry', () =>
@@ -62,6 +72,27 @@ test('a replica hides a value by itself once it is fresh as of its expiry', () =
     zones.cutZone();
     expect(await db.get('a')).toBeUndefined();
   }));
+
+test.each([
+  [500, 5_000, 2_700],
+  [500, 200, 100],
+  [1_500, 5_000, 100],
+])(
+  '%i ms after a cut, a read of any age with a timeout of %i ms hides an expired value within %i ms',
+  (cutMs, timeoutMs, withinMs) =>
+    Zones.run(async (zones) => {
+      const { calm } = zones;
+      await calm.db.put('a', '1', { ttlMs: 800 });
+      const db = (await viewOf(zones, NEAREST)).with({ maxStaleMs: Infinity });
+      await readFor(zones, db, 500);
+      await db.get('a', { read: 'leader' });
+      zones.cutZone();
+      await calm.sleep(cutMs);
+      const startMs = calm.cluster.scheduler.nowMs;
+      expect(await db.get('a', { timeoutMs })).toBeUndefined();
+      expect(calm.cluster.scheduler.nowMs - startMs).toBeLessThan(withinMs);
+    }),
+);
 
 test('follower reads leave a lagging replica promptly, and return to it', () =>
   Zones.run(async (zones) => {
@@ -74,6 +105,20 @@ test('follower reads leave a lagging replica promptly, and return to it', () =>
     zones.delayToNear(0);
     await readFor(zones, db, 6_000);
     expect((await readFor(zones, db, 2_000)).servedBy).toEqual([2, 3]);
+  }));
+
+test('follower reads do not wait for PD or a backoff while a store lacks its replica', () =>
+  Zones.run(async (zones) => {
+    const db = await viewOf(zones, FOLLOWER);
+    await readFor(zones, db, 1_000);
+    // A store that has missed a split does not know the new region.
+    zones.calm.cutOff(zones.near);
+    await zones.calm.carryOut(zones.calm.admin.splitRegion((await zones.calm.region('a')).id, [utf8('c')]));
+    await db.get('a', { read: 'leader' });
+    const { tookMs, servedBy } = await readFor(zones, db, 4_000);
+    expect(servedBy).toEqual([2]);
+    expect(Math.max(...tookMs)).toBeLessThan(20);
+    expect(zones.sent.filter(({ outcome }) => outcome !== 'ok').length).toBeLessThanOrEqual(3);
   }));
 
 test('a follower read that cannot reach the leader succeeds once the followers have caught up', () =>
@@ -167,7 +212,16 @@ test('five gets a second in a region that is awake do not wait for a quorum', ()
       for (const to of ['store-2', 'store-3']) {
         network.line('store-1', to).shape = { delayMs: 20, bytesPerSecond: Infinity };
       }
-      let waited = 0;
+      let [waited, heartbeats] = [0, 0];
+      const { store } = machine(zones, 2);
+      const receive = store!.receive.bind(store);
+      const { id } = await calm.region('a');
+      store!.receive = (message) => {
+        const { regionId, body } = message;
+        heartbeats += Number(regionId === id && body.type === 'raft' && body.message.type === MsgType.Heartbeat);
+        receive(message);
+      };
+      const beganMs = scheduler.nowMs;
       for (let n = 0; n < 100; n++) {
         await calm.sleep(-200 * Math.log(1 - rng.float()));
         const startMs = scheduler.nowMs;
@@ -175,6 +229,8 @@ test('five gets a second in a region that is awake do not wait for a quorum', ()
         waited += Number(scheduler.nowMs - startMs >= 20);
       }
       expect(waited).toBeLessThanOrEqual(3);
+      // One heartbeat is due every 200 ms, and some reads renew a lease that is about to end.
+      expect(heartbeats).toBeLessThan((1.7 * (scheduler.nowMs - beganMs)) / 200);
     },
     { leaderLeaseMs: 250, raftstore: { hibernateFromRegions: 0 } },
   ));
@@ -218,12 +274,26 @@ longTest('renewals after a short pause of a store wake few regions', () =>
       await db.getMany(keys);
       await calm.until(() => Promise.resolve(awake() < 5));
       let most = 0;
-      for (let pause = 0; pause < 5; pause++) {
-        leader.host!.clock.stall(600);
-        for (let n = 0; n < 120; n++) {
+      const watch = async (ms: number): Promise<void> => {
+        for (let left = ms; left > 0; left -= 10) {
           await calm.sleep(10);
           most = Math.max(most, awake());
         }
+      };
+      // The first pause begins while the reads of a request for renewals wait in the mailboxes.
+      const store = leader.store!;
+      const receive = store.receive.bind(store);
+      store.receive = (message) => {
+        receive(message);
+        if (message.body.type === 'freshness-request') {
+          store.receive = receive;
+          leader.host!.clock.stall(600);
+        }
+      };
+      await watch(2_500);
+      for (let pause = 0; pause < 5; pause++) {
+        leader.host!.clock.stall(600);
+        await watch(1_200);
       }
       expect(most).toBeGreaterThan(5);
       expect(most).toBeLessThan(60);
@@ -253,7 +323,8 @@ test.each([0, 1])(
         const leaders = (): number =>
           [2, 3].flatMap((n) => replicasOn(machine(zones, n))).filter(({ isLeader }) => isLeader).length;
         await calm.until(() => Promise.resolve(leaders() === 8));
-        expect(scheduler.nowMs - startMs).toBeLessThanOrEqual(1_200);
+        // The next heartbeat was due up to 200 ms after the freeze, and `until` looks every 100 ms.
+        expect(scheduler.nowMs - startMs).toBeLessThanOrEqual(1_400);
       },
       { raftstore: { hibernateFromRegions } },
     ),
@@ -273,3 +344,29 @@ test('neither a short pause of the leader nor a long one of its followers causes
     }
     expect(termsOf(zones)).toEqual(before);
   }));
+
+test.each(['idle', 'busy'])(
+  'neither a reset nor a pause just below the election timeout replaces the leaders of a store that is %s',
+  (load) =>
+    Zones.run(
+      async (zones) => {
+        const { calm } = zones;
+        const before = termsOf(zones);
+        // A short random timeout of Raft itself could end within the pause, so all followers get the longest one.
+        for (const { node } of [2, 3].flatMap((n) => replicasOn(machine(zones, n)))) {
+          node.internals.randomizedElectionTimeout = 19;
+        }
+        for (let round = 0; round < 6; round++) {
+          for (let n = 0; n < 20; n++) {
+            await Promise.all([load === 'busy' && calm.db.put('a', '1'), calm.sleep(50)]);
+          }
+          await calm.sleep(load === 'busy' ? 0 : 37 * round);
+          machine(zones, 1).host!.clock.stall(950);
+          await calm.sleep(1_500);
+          calm.cluster.network.reset(`store-${1 + (round % 3)}`);
+        }
+        expect(termsOf(zones)).toEqual(before);
+      },
+      { raftstore: { hibernateFromRegions: 0 } },
+    ),
+);

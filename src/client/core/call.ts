@@ -58,6 +58,8 @@ export class Call implements WheelItem {
   readonly firstRead: ReadMode;
   /** The leader has failed to serve it, or was out of reach. */
   hasTriedLeader = false;
+  /** Whether a replica may send this read to the leader although it accepts data of any age. */
+  mayAskLeader = false;
   /** The stores whose replicas have refused this read since its last backoff. */
   refusedBy: readonly StoreId[] = NO_ITEMS;
   /** The last refusal of the nearest replica, which names the age of its data. */

@@ -22,7 +22,9 @@ import {
   IMMEDIATE_RETRIES_MAX,
   IN_FLIGHT_PER_STORE_DEFAULT,
   KEEP_ALIVES_MAX,
+  PROBE_TIMEOUT_MS,
   REGION_BACKOFF_CAP_MS,
+  STALL_MS,
 } from './defaults.ts';
 import {
   AbortError,
@@ -92,6 +94,8 @@ export class RegroupSignal extends Error {
 /** The maximum delay that a busy server may ask for, in ms. */
 const BUSY_HINT_MS_MAX = 1000;
 const SHARED_ERROR_MS = 100;
+/** The time in which a call gives up on a silent leader, and tries a replica again. */
+const LEADER_DETOUR_MS = STALL_MS + PROBE_TIMEOUT_MS + 2 * REGION_BACKOFF_CAP_MS;
 /** The refusals of a store that does not have the replica as the client knows it. */
 const ROUTE_ERRORS: ReadonlySet<RegionError['type']> = new Set([
   'epoch-not-match',
@@ -282,7 +286,20 @@ export class RequestRouter implements StoreConnOwner {
       this.#retryLater(call, this.#noStoreError(entry, call), 0);
       return;
     }
+    if (call.read === 'nearest') {
+      call.mayAskLeader = this.#mayAskLeader(entry, call);
+    }
     this.#poolOf(call).conn(peer.storeId).enqueue(call);
+  }
+
+  /** A read that accepts any age must succeed without the leader, so it needs the time to return from a leader that is silent. */
+  #mayAskLeader({ leader }: CachedRegion, call: Call): boolean {
+    return (
+      !call.hasTriedLeader &&
+      leader !== undefined &&
+      this.#poolOf(call).isAvailable(leader.storeId) &&
+      call.dueMs - this.#env.clock.monoMs() >= LEADER_DETOUR_MS
+    );
   }
 
   /** Chooses the peer to send a call to. Returns undefined if no store of the region is reachable. */
@@ -601,20 +618,11 @@ export class RequestRouter implements StoreConnOwner {
       this.#onOtherCluster(call, entry, peer, cause);
       return;
     }
-    if (call.read === 'nearest') {
-      this.#onNearestRefused(call, entry, error, cause);
+    if (call.read !== 'leader' && call.kind.avoids === undefined) {
+      this.#onReplicaRefused(call, entry, error, cause);
       return;
     }
-    if (call.read === 'follower') {
-      if (call.kind.avoids === undefined) {
-        this.#ranking.noteRefusal(entry, call, peer);
-        if (!ROUTE_ERRORS.has(error.type)) {
-          this.#retryNow(call, cause);
-          return;
-        }
-      }
-      call.read = 'leader';
-    }
+    call.read = 'leader';
     if (!entry.inCache) {
       // The entry has been replaced or dropped in the meantime, so the call needs a new route.
       if (error.type === 'epoch-not-match' && this.locator.cached(call) === undefined) {
@@ -685,7 +693,7 @@ export class RequestRouter implements StoreConnOwner {
   }
 
   /** A replica that names newer regions is asked again. After any other refusal the call goes to the next replica without a delay. */
-  #onNearestRefused(call: Call, entry: CachedRegion, error: RegionError, cause: RegionRefusalError): void {
+  #onReplicaRefused(call: Call, entry: CachedRegion, error: RegionError, cause: RegionRefusalError): void {
     const asked = call.peer as Peer;
     const leaderStore = (entry.leader ?? asked).storeId;
     const isRerouted =
@@ -693,13 +701,13 @@ export class RequestRouter implements StoreConnOwner {
       error.currentRegions.length > 0 &&
       (entry.inCache ? this.cache.learnEpochs(entry, error.currentRegions, leaderStore) === 'updated' : true);
     if (!isRerouted) {
-      if (error.type === 'stale-command') {
+      if (error.type === 'stale-command' && call.read === 'nearest') {
         // Only the leader knows whether a value that has just expired was renewed.
         call.read = 'leader';
       } else {
         this.#ranking.noteRefusal(entry, call, asked);
       }
-      call.nearestRefusal = cause;
+      call.nearestRefusal = call.firstRead === 'nearest' ? cause : undefined;
       if (ROUTE_ERRORS.has(error.type)) {
         entry.needsReload = true;
         this.locator.askStores(call);

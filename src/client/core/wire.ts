@@ -22,6 +22,7 @@ import {
   type Transport,
   type WireContext,
 } from './call-kind.ts';
+import { ANY_AGE, ANY_AGE_WITH_LEADER } from '../../meta/staleness.ts';
 import type { Call } from './call.ts';
 import { isDenial } from '../../rpc/roles.ts';
 
@@ -58,7 +59,9 @@ export function contextOf(call: Call, clusterId: string, nowMs: number): WireCon
     writeId: call.writeId,
     writeToken: call.writeToken,
     maxStaleMs:
-      call.read === 'nearest' ? Math.min(Math.floor(call.maxStaleMs ?? 0), Number.MAX_SAFE_INTEGER) : undefined,
+      call.read === 'nearest'
+        ? Math.min(Math.floor(call.maxStaleMs ?? 0), call.mayAskLeader ? ANY_AGE_WITH_LEADER : ANY_AGE)
+        : undefined,
   };
 }
 

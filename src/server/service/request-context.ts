@@ -5,6 +5,7 @@
 import { peerId, regionId, storeId } from '../../base/ids.ts';
 import { otherClusterError, type RegionError } from '../../codec/region-error.ts';
 import type { Context } from '../../gen/kvrpcpb.ts';
+import { ANY_AGE } from '../../meta/staleness.ts';
 import type { RequestHeader } from '../../region/messages.ts';
 
 /** Requests without a limit of their own must start within this time. */
@@ -66,7 +67,7 @@ export function headerOf(context: Context, nowMs: number, callTimeoutMs: number 
 
 /** Returns the bound of a read at the nearest replica, and undefined for any other read. */
 export const maxStaleMsOf = ({ maxStaleMs }: Context = NO_CONTEXT): number | undefined =>
-  maxStaleMs === Number.MAX_SAFE_INTEGER ? Infinity : maxStaleMs;
+  maxStaleMs === ANY_AGE ? Infinity : maxStaleMs;
 
 /** TiKV's numbers of modes; clients of mode V1TTL announce themselves as V1. */
 const API_VERSION_V1TTL = 1;

@@ -68,6 +68,8 @@ const isStore = (host: string): boolean => host.startsWith('store-');
 const isClient = (host: string): boolean => host.startsWith('client-');
 
 export class FullNemesis {
+  /** The requests that turn a scheduler off. One that is still being retried would undo a later request. */
+  readonly switchRequests: Promise<unknown>[] = [];
   readonly #cluster: FullCluster;
   readonly #admin: AdminClient;
   readonly #hooks: NemesisHooks;
@@ -185,7 +187,9 @@ export class FullNemesis {
     }
     if (kind === 'switch') {
       const name = pick(SWITCHES, a) as (typeof SWITCHES)[number];
-      this.#ask(kind, admin.setSwitch(name, false));
+      const request = admin.setSwitch(name, false);
+      this.switchRequests.push(request);
+      this.#ask(kind, request);
       this.#later(forMs, () => void admin.setSwitch(name, true).catch(() => undefined));
       return;
     }

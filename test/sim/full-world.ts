@@ -165,6 +165,7 @@ export class FullWorld {
     this.story.note('all faults healed');
     await this.pump(Promise.all(clients), 60_000, 'the last answers of clients');
     await watchers?.stop();
+    await this.pump(Promise.allSettled(nemesis.switchRequests), 60_000, 'the last answers of PD');
     await this.pump(this.#setSwitches(admin, false), 60_000, 'setting switches');
     if (simCase.profile === 'full-maintenance') {
       await this.pump(nemesis.people.giveBack(), CONVERGE_MS, 'giving all regions back');

@@ -140,6 +140,11 @@ export const GOALS = [
       perHistory,
     })),
   ),
+  ...['follower', 'nearest'].map((mode) => ({
+    name: `a ${mode} read is delayed beside a usable replica`,
+    profiles: ['full', 'swarm'],
+    checks: `${mode} reads delayed beside a usable replica`,
+  })),
   { name: 'a merge is rolled back', profiles: ['lite', 'merge-storm'], checks: 'merges rolled back' },
   { name: 'a command is refused at apply', profiles: ['merge-storm', 'membership'], checks: 'refused at apply' },
   {
@@ -274,6 +279,18 @@ export function transactionSummary(checks) {
   );
   const oldValues = `old values that commits with timestamps dropped: ${dropped} of ${dropped + kept}\n`;
   return lines.some(({ total }) => total > 0) ? lines.map(({ text }) => text).join('') + oldValues : '';
+}
+
+/** How often invariant S2 judged a read. It is empty if no history had such a reader. */
+export function promptReadSummary(checks) {
+  const outcomes = ['served', 'delayed beside a usable replica', 'failed without a usable replica'];
+  return ['follower', 'nearest']
+    .filter((mode) => checks[`${mode} reads served`] > 0)
+    .map(
+      (mode) =>
+        `S2, ${mode} reads: ${outcomes.map((what) => `${checks[`${mode} reads ${what}`] ?? 0} ${what}`).join(', ')}\n`,
+    )
+    .join('');
 }
 
 /** The matrix as text: a line for each kind of fault, a column for each state. */

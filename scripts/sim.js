@@ -19,7 +19,15 @@ import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { bundle } from './planting.js';
 import { DEFECTS, findDefect } from '../test/defects/sim-defects.js';
-import { GOAL_HISTORIES, matrix, transactionSummary, unmetGoals, vacuous, VACUITY_HISTORIES } from './sim-goals.js';
+import {
+  GOAL_HISTORIES,
+  matrix,
+  promptReadSummary,
+  transactionSummary,
+  unmetGoals,
+  vacuous,
+  VACUITY_HISTORIES,
+} from './sim-goals.js';
 import { withVariableLimits } from './sim-limits.js';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
@@ -323,7 +331,7 @@ async function loop(program) {
       .join(', ');
   if (!flags.hashes && !flags.json) {
     process.stdout.write(`actions: ${show(totals.actions)}\nchecks: ${show(totals.checks)}\n`);
-    process.stdout.write(transactionSummary(totals.checks));
+    process.stdout.write(transactionSummary(totals.checks) + promptReadSummary(totals.checks));
     const missed = failpointNames().filter((name) => totals.points[name] === undefined);
     if (Object.keys(totals.points).length > 0) {
       process.stdout.write(`points never passed: ${missed.length === 0 ? 'none' : missed.join(', ')}\n`);

@@ -1,4 +1,4 @@
-/** Planted defects of reads at the nearest replica. A script of `test/sim/nearest-scripts.ts` finds each; see `sim-defects.js`. */
+/** Planted defects of reads at replicas. A script of `test/sim/nearest-scripts.ts` finds each; see `sim-defects.js`. */
 
 const READS = 'src/store/nearest-reads.ts';
 
@@ -23,6 +23,18 @@ export const NEAREST_DEFECTS = [
     'replica.isMerging ? 0 : this.ageOf(replica.regionId)',
   ],
   ['locked-key-is-as-fresh-as-its-replica', 'src/kv/nearest-locks.ts', 'if (error !== undefined) {', 'if (false) {'],
+  [
+    'lagging-follower-keeps-its-reads',
+    'src/region/read/read.ts',
+    '!replica.isLeader && request.replicaRead && request.isHistory',
+    'false && request.isHistory',
+  ],
+  [
+    'nearest-read-stays-at-a-stale-replica',
+    'src/client/core/request-router.ts',
+    'this.#ranking.noteRefusal(entry, call, asked);',
+    '',
+  ],
 ].map(([name, file, find, replace]) => ({
   name,
   room: 'nearest reads',

@@ -3,10 +3,12 @@ import type { StaleRead } from '../../jepsen-lite/checker/staleness.ts';
 import { HistoryRecorder, type Request } from '../../jepsen-lite/history.ts';
 import { utf8 } from '../../src/base/bytes.ts';
 import type { TraceEvent } from '../../src/client/core/trace.ts';
+import type { ReadOptions } from '../../src/client/kv/kv-types.ts';
 import type { Braid } from '../../src/client/kv/kv.ts';
 import { CalmCluster } from './calm-cluster.ts';
 import type { FullConfig } from './full-case.ts';
 import type { Machine } from './full-cluster.ts';
+import { checkPromptReads } from './prompt-reads.ts';
 import { judgeStaleReads, readWithSdk } from './stale-readers.ts';
 
 const BOUND_MS = 1_500;
@@ -175,3 +177,38 @@ export const SCRIPTS = {
       });
     }),
 } as const;
+
+/** Runs invariant S2 while a follower lags by seconds, and then while no region has a leader. Returns the counts of its checks. */
+export async function readPastFaults(options: ReadOptions): Promise<Record<string, number>> {
+  const counts: Record<string, number> = {};
+  await Zones.run(async (zones) => {
+    const { calm } = zones;
+    const { network } = calm.cluster;
+    const countCheck = (name: string): void => void (counts[name] = (counts[name] ?? 0) + 1);
+    const world = { cluster: calm.cluster, sleep: (ms: number) => calm.sleep(ms), countCheck };
+    // The lagging follower is the nearest replica, and the leader comes next.
+    network.line('prompt-reader', 'store-1').shape = { delayMs: 10, bytesPerSecond: Infinity };
+    network.line('prompt-reader', 'store-2').shape = { delayMs: 20, bytesPerSecond: Infinity };
+    let isOver = false;
+    const faults = async (): Promise<void> => {
+      await zones.keepWriting('a', 2_000);
+      zones.delayToNear(3_500);
+      await zones.keepWriting('a', 8_000);
+      network.blocks.add((from, to) => from.startsWith('store') && to.startsWith('store'));
+      await calm.sleep(8_000);
+      network.blocks.clear();
+      zones.delayToNear(0);
+      isOver = true;
+    };
+    await Promise.all([
+      faults(),
+      checkPromptReads(
+        world,
+        () => ['a'],
+        () => isOver,
+        [options],
+      ),
+    ]);
+  });
+  return counts;
+}

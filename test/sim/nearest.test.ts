@@ -7,7 +7,7 @@ import { all, type ReadOptions, utf8 as text } from '../../src/index.ts';
 import { storeMessage } from '../../src/region/hibernation/liveness.ts';
 import { longTest } from '../support/depth.ts';
 import { importPlanted } from '../support/planted.ts';
-import { SCRIPTS, Zones } from './nearest-scripts.ts';
+import { readPastFaults, SCRIPTS, Zones } from './nearest-scripts.ts';
 import { draw, runCase } from './worlds.ts';
 
 const FIVE_SECONDS = { read: 'nearest', maxStaleMs: 5_000 } as const;
@@ -52,6 +52,26 @@ describe('the promise', () => {
       expect(stats.checks['nearest reads'] ?? stats.actions['nearest reads']).toBeGreaterThan(10);
     },
   );
+});
+
+describe('a read is prompt while a usable replica exists', () => {
+  test.each([{ read: 'follower' }, FIVE_SECONDS, { ...FIVE_SECONDS, maxStaleMs: 9_000 }] as const)(
+    'with %j',
+    async (options) => {
+      expect((await readPastFaults(options))[`${options.read} reads served`]).toBeGreaterThan(50);
+    },
+  );
+
+  longTest.each([
+    ['lagging-follower-keeps-its-reads', { read: 'follower' }],
+    ['nearest-read-stays-at-a-stale-replica', { read: 'nearest', maxStaleMs: 1_500 }],
+  ] as const)('its checker finds %s', async (defect, options) => {
+    const planted = await importPlanted<{ readPastFaults: typeof readPastFaults }>(
+      'test/sim/nearest-scripts.ts',
+      defect,
+    );
+    await expect(planted.readPastFaults(options)).rejects.toThrow(/although a replica has been usable for \d+ ms/);
+  });
 });
 
 test('every kind of read is served in the zone, and calls that write read at the leader', () =>

@@ -8,6 +8,7 @@ import { decodeDataValue } from '../../src/codec/data-value.ts';
 import { dataKey } from '../../src/engine/index.ts';
 import type { Rng } from '../../src/env/rng.ts';
 import type { FullWorld } from './full-world.ts';
+import { checkPromptReads } from './prompt-reads.ts';
 import type { StoreCluster } from './store-cluster.ts';
 import { WorldError } from './world-error.ts';
 
@@ -44,7 +45,7 @@ export function readAtReplica(cluster: StoreCluster, id: number, key: string, re
   }
 }
 
-/** Reads the keys, which must be in ascending order, with one of the SDK's calls. */
+/** Reads the keys, which must be in ascending order, with one of the SDK's calls. Invariant S2 in `prompt-reads.ts` judges failures. */
 export async function readWithSdk(
   db: Braid,
   rng: Rng,
@@ -73,7 +74,7 @@ export async function readWithSdk(
   }
 }
 
-/** Runs a client that reads neighboring keys with changing bounds. `keysNow` returns them in ascending order. */
+/** Runs a client that reads neighboring keys with changing bounds, and the client of S2. `keysNow` returns them in ascending order. */
 export async function keepReading(
   world: FullWorld,
   keysNow: () => readonly string[],
@@ -86,6 +87,9 @@ export async function keepReading(
   // No fault kills it, so that it keeps its routes through an outage of PD.
   cluster.clients.delete(client);
   const reads: StaleRead[] = [];
+  const checked = checkPromptReads(world, keysNow, isOver);
+  // Its failure is reported after the faults.
+  checked.catch(() => undefined);
   while (!isOver()) {
     const keys = keysNow();
     if (keys.length > 0) {
@@ -96,6 +100,7 @@ export async function keepReading(
     await world.sleep(rng.below(pauseMs));
   }
   client.braid.destroy();
+  await checked;
   return reads;
 }
 

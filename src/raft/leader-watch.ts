@@ -1,19 +1,18 @@
 /**
  * Decides when the followers of one process may replace the leaders of another without waiting for their random election timeouts:
- * after its connection has closed, or when its next message is one election timeout overdue. Neither proves that it has stopped, so
- * a process is lost only when every promise that it asked for has ended.
+ * after its connection has closed, or after it has been silent for one election timeout. Neither proves that it has stopped, so a
+ * process is lost only when every promise that it asked for has ended.
  */
 import { CLOCK_RATIO_MIN, electionTimeoutMs, type Timing } from './lease-length.ts';
 
 /** A running process is never silent for this many heartbeat intervals, however short its lease is. */
 const SILENT_INTERVALS = 1.25;
-/** The expected gap between two messages shrinks by this share of the time that passes. */
-const GAP_DECAY = 0.2;
+/** A process counts as idle for this many heartbeat intervals after a gap of more than one tick between its messages. */
+const IDLE_INTERVALS = 2;
 
 interface Watched {
   heardAtMs: number;
-  /** The longest recent gap between two messages. The process may have kept running for this long after its last one. */
-  gapMs: number;
+  idleUntilMs: number;
   promisedUntilMs: number;
   closedAtMs: number;
   hasTimer: boolean;
@@ -55,13 +54,15 @@ export class LeaderWatch {
     let other = this.#watched.get(id);
     if (other === undefined) {
       const promisedUntilMs = this.#inheritedUntilMs;
-      other = { heardAtMs: -Infinity, gapMs: 0, promisedUntilMs, closedAtMs: 0, hasTimer: false, silentTicks: 0 };
+      other = { heardAtMs: -Infinity, idleUntilMs: 0, promisedUntilMs, closedAtMs: 0, hasTimer: false, silentTicks: 0 };
       this.#watched.set(id, other);
     }
     const lengthMs = askedMs === 0 ? electionTimeoutMs(this.#timing) : askedMs / CLOCK_RATIO_MIN;
     const nowMs = this.#clock.monoMs();
-    const gapMs = Math.min(nowMs - other.heardAtMs, this.#timing.heartbeatTicks * this.#timing.tickMs);
-    other.gapMs = Math.max(gapMs, other.gapMs - GAP_DECAY * gapMs);
+    const { tickMs, heartbeatTicks } = this.#timing;
+    if (nowMs - other.heardAtMs > tickMs) {
+      other.idleUntilMs = nowMs + IDLE_INTERVALS * heartbeatTicks * tickMs;
+    }
     other.heardAtMs = nowMs;
     other.promisedUntilMs = Math.max(other.promisedUntilMs, nowMs + lengthMs);
     other.silentTicks = 0;
@@ -70,12 +71,14 @@ export class LeaderWatch {
 
   /** Silence is counted in ticks, so that a pause of this process does not count. */
   tick(): void {
-    const { electionTicks, tickMs } = this.#timing;
+    const { electionTicks, heartbeatTicks, tickMs } = this.#timing;
     for (const [id, other] of this.#watched) {
-      const { heardAtMs, gapMs } = other;
+      const { heardAtMs } = other;
+      // An idle process may have been running until its next heartbeat was due, so its silence counts from then.
+      const ticks = electionTicks + (heardAtMs < other.idleUntilMs ? heartbeatTicks : 0);
       // The first tick may have come at once, so a timer waits for the rest of the time.
-      if (++other.silentTicks === electionTicks + Math.floor(gapMs / tickMs)) {
-        const dueMs = Math.max(other.promisedUntilMs, heardAtMs + gapMs + electionTimeoutMs(this.#timing));
+      if (++other.silentTicks === ticks) {
+        const dueMs = Math.max(other.promisedUntilMs, heardAtMs + ticks * tickMs);
         const lose = (): void => (other.heardAtMs === heardAtMs && !this.#lost.has(id) ? this.#lose(id) : undefined);
         this.#clock.setTimer(Math.ceil(Math.max(0, dueMs - this.#clock.monoMs())), lose, 'leader-watch');
       }

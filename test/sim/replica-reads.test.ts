@@ -361,7 +361,7 @@ test.each(['idle', 'busy'])(
             await Promise.all([load === 'busy' && calm.db.put('a', '1'), calm.sleep(50)]);
           }
           await calm.sleep(load === 'busy' ? 0 : 37 * round);
-          machine(zones, 1).host!.clock.stall(950);
+          machine(zones, 1).host!.clock.stall(load === 'busy' ? 920 : 980);
           await calm.sleep(1_500);
           calm.cluster.network.reset(`store-${1 + (round % 3)}`);
         }

@@ -362,7 +362,7 @@ test.each(['idle', 'busy'])(
           }
           await calm.sleep(load === 'busy' ? 0 : 37 * round);
           machine(zones, 1).host!.clock.stall(load === 'busy' ? 920 : 980);
-          await calm.sleep(1_500);
+          await Promise.all([load === 'busy' && calm.db.put('a', '1'), calm.sleep(1_500)]);
           calm.cluster.network.reset(`store-${1 + (round % 3)}`);
         }
         expect(termsOf(zones)).toEqual(before);
@@ -370,3 +370,19 @@ test.each(['idle', 'busy'])(
       { raftstore: { hibernateFromRegions: 0 } },
     ),
 );
+
+test('a reset causes no election if a heartbeat is due before the store has reconnected', () =>
+  Zones.run(
+    async (zones) => {
+      const { calm } = zones;
+      const before = termsOf(zones);
+      // The resets visit the whole heartbeat interval.
+      for (let round = 0; round < 20; round++) {
+        await calm.sleep(810);
+        calm.cluster.network.reset('store-1');
+      }
+      await calm.sleep(1_000);
+      expect(termsOf(zones)).toEqual(before);
+    },
+    { leaderLeaseMs: 250, raftstore: { hibernateFromRegions: 0 } },
+  ));

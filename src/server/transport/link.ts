@@ -137,8 +137,9 @@ export class Link {
   /** Takes a message for the next flush, or drops it. */
   send(message: PeerMessage): void {
     const { type } = this.#state;
+    // The first pause is short. A heartbeat that was dropped in it would let a mere reset cause elections.
     if (
-      type === 'pausing' ||
+      (type === 'pausing' && this.#failures > 1) ||
       type === 'closed' ||
       this.#queue.length >= QUEUE_MESSAGES_MAX ||
       this.#queueBytes >= (this.#options.queueBytesMax ?? QUEUE_BYTES_MAX)
@@ -282,6 +283,7 @@ export class Link {
       () => {
         if (this.#state.type === 'pausing') {
           this.#state = { type: 'idle' };
+          this.flush();
         }
       },
       'peer-link-pause',

@@ -84,8 +84,12 @@ export class Stage {
     this.#operatorId = submission.type === 'started' ? submission.operator.id : 0;
   }
 
+  /** Returns undefined if a running store has answered too late, as on a busy machine, so that no step shows it as unreachable. */
   async progress(): Promise<MergeProgress | undefined> {
-    return (await this.admin.operator(this.#operatorId)).merge;
+    const { merge } = await this.admin.operator(this.#operatorId, { timeoutMs: WAIT_MS });
+    const isLate = ({ id, isRunning }: TestStore): boolean =>
+      isRunning && merge?.stores.some(({ storeId, state }) => storeId === id && state === 'unreachable') === true;
+    return this.cluster.stores.some(isLate) ? undefined : merge;
   }
 
   /** Makes each store lead in turn, and returns the acknowledged keys that it lacks or has a wrong value for. */

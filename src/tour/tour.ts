@@ -14,19 +14,22 @@ import { createPinoLogger, realEnv } from '../env/real/index.ts';
 import { createGrpcNet } from '../rpc/grpc/grpc-net.ts';
 import { DEFAULT_PD_PROCESS_CONFIG } from '../server/settings.ts';
 import { startCluster } from '../testing/index.ts';
+import { fitted, wrapped } from './fit.ts';
 import { clusterOptions, Stage } from './stage.ts';
 import { listed, type Show, STORIES, type Story } from './stories.ts';
 
 const LINE_WIDTH = 110;
 
 const MENU = Object.entries(STORIES)
-  .map(([name, { summary }]) => `  npm run tour -- ${name.padEnd(8)}  # ${summary}\n`)
+  .map(([name, { summary }]) => `  npm run tour -- ${name}\n      ${summary}.\n`)
   .join('');
 
 const LEGEND = `In the first table, APPLIED and LAST are indexes of the source's log, and FROM-COMMIT counts the entries that the source took from CommitMerge. The tour holds the merge at each step, so the client waits longer than it would in production.`;
 
-const wrapped = (text: string): string =>
-  `${text.replaceAll(new RegExp(`(.{1,${LINE_WIDTH}})(?: |$)`, 'g'), '$1\n').trimEnd()}\n`;
+/** It is read for each step, because the reader may resize the terminal. */
+const widthOf = ({ stdout }: CliIo): number => stdout.columns || Infinity;
+
+const paragraph = (io: CliIo, text: string): string => wrapped(text, Math.min(LINE_WIDTH, widthOf(io)));
 
 /** @param pause resolves when the reader wants the next step */
 function showSteps(stage: Stage, io: CliIo, pause: () => Promise<void>): Show {
@@ -42,10 +45,14 @@ function showSteps(stage: Stage, io: CliIo, pause: () => Promise<void>): Show {
     const reachedMs = stage.clock.monoMs();
     await stage.until('the client', () => writers.every(([, writer]) => writer.hasTriedSince(reachedMs)));
     const [merge, sentence] = await stage.until(`the step "${title}"`, read);
-    const client = writers.map(([side, writer]) => wrapped(`Client, in the range of the ${side}: ${writer.report()}.`));
-    const tables = mergeSections(merge, 'auto').map((table) => table.text(true));
+    const client = writers.map(([side, writer]) =>
+      paragraph(io, `Client, in the range of the ${side}: ${writer.report()}.`),
+    );
+    const tables = mergeSections(merge, 'auto').map((table) => fitted(table, widthOf(io)));
     await io.stdout.write(
-      [`\nStep ${++count}: ${title}\n`, `${wrapped(sentence)}Code: ${file}\n`, ...tables, client.join('')].join('\n'),
+      [`\nStep ${++count}: ${title}\n`, `${paragraph(io, sentence)}Code: ${file}\n`, ...tables, client.join('')].join(
+        '\n',
+      ),
     );
     await pause();
     return merge;
@@ -67,7 +74,7 @@ async function checkWrites(stage: Stage, io: CliIo): Promise<void> {
     }
   }
   await io.stdout.write(
-    `\nAll ${count} acknowledged writes were read back, with each of the stores ${listed(lost.keys())} as the leader.\n`,
+    `\n${paragraph(io, `All ${count} acknowledged writes were read back, with each of the stores ${listed(lost.keys())} as the leader.`)}`,
   );
 }
 
@@ -84,7 +91,7 @@ async function playStory(story: Story, io: CliIo, pause: () => Promise<void>): P
   const stage = new Stage(cluster, await cluster.admin(), env.clock);
   const play = async (): Promise<void> => {
     await stage.arrange();
-    await io.stdout.write(`Dashboard: ${dashboard.url}#/merges\n\n${wrapped(LEGEND)}`);
+    await io.stdout.write(`Dashboard: ${dashboard.url}#/merges\n\n${paragraph(io, LEGEND)}`);
     await story.play(stage, showSteps(stage, io, pause));
     await checkWrites(stage, io);
     await io.stdout.write(`\nThe stories:\n${MENU}`);

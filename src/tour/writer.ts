@@ -1,6 +1,6 @@
 /** The client of the tour. It writes one key after another under a prefix, and remembers what it was told. */
 import { formatAge, formatNumberOf } from '../base/units.ts';
-import { TIMEOUT_MS_MAX } from '../client/core/defaults.ts';
+import { REGION_BACKOFF_CAP_MS, TIMEOUT_MS_MAX } from '../client/core/defaults.ts';
 import { briefOf } from '../client/core/errors.ts';
 import type { Braid } from '../client/kv/kv.ts';
 import { type Clock, sleep } from '../env/clock.ts';
@@ -41,9 +41,10 @@ export class Writer {
     this.#running = this.#write(db);
   }
 
-  /** Whether the client has felt the state that began at this time: a later write has ended, or a write is being held up. */
+  /** Whether the client has felt the state that began at this time: a later write has ended, or a write is still held up after its next retry. */
   hasTriedSince(sinceMs: number): boolean {
-    return this.#endedSentMs > sinceMs || this.#waitingMs >= WAITING_MS;
+    const heldMs = Math.min(this.#waitingMs, this.#clock.monoMs() - sinceMs);
+    return this.#endedSentMs > sinceMs || heldMs >= REGION_BACKOFF_CAP_MS + WAITING_MS;
   }
 
   /** Says what the client has noticed since the last report. */

@@ -60,7 +60,7 @@ test.each(Object.entries(STORIES))(
       output += String(text);
       return Promise.resolve();
     };
-    const terminal: Sink = { isTerminal: true, columns: 120, write };
+    const terminal: Sink = { isTerminal: true, columns: 160, write };
     const [stdin, stop] = [new PassThrough(), new AbortController()];
     const io = { env: {}, stdout: terminal, stderr: terminal, stdin, isStdinTerminal: true, signal: stop.signal };
     const ended = runTour(io, [name]);

@@ -2,8 +2,10 @@
 import { expect, test } from 'vitest';
 import { regionId, storeId } from '../../../src/base/ids.ts';
 import type { MergeProgress, MergeReplica } from '../../../src/meta/merge-progress.ts';
+import { type Check, hasOnlyBriefObstacles } from '../../../src/pd/schedule/checker/merge-checks.ts';
 import { judgeMerge, mergeQuestion, type StoreAnswer } from '../../../src/pd/schedule/operator/merge-stores.ts';
 import type { Operator } from '../../../src/pd/schedule/operator/operator.ts';
+import { phaseProgress } from '../../../src/pd/schedule/operator/progress.ts';
 import { accepted, World } from './world.ts';
 
 function start(): { world: World; operator: Operator } {
@@ -73,4 +75,37 @@ test('a store without a record has finished only if its target has changed', () 
   expect(merge.summary).toBe(
     'the merge has taken effect, and still waits for store 2 (CommitMerge); there is no report from store 3 (unreachable)',
   );
+});
+
+test('the phase PrepareMerge names the store that it waits for', () => {
+  const { world, operator } = start();
+  const answers: StoreAnswer[] = [report({ isLeader: true }), report({}), 'unreachable'];
+  const phases = phaseProgress(operator, world.placement.cluster.config, {
+    merge: judge(operator, ...answers),
+    answers,
+  });
+  expect(phases[1]?.detail).toContain('store 3 (unreachable)');
+});
+
+test('CatchUpLogs has the times of the store that waited longest', () => {
+  const { world, operator } = start();
+  world.commitMerge(1, 2);
+  world.report(2);
+  const answers = [5, 90, 20].map((durationMs, i) => ({
+    storeId: i + 1,
+    isFrozen: false,
+    path: 'catch-up',
+    catchUp: { entries: 1, missing: 1, startedUnixMs: 1_000, durationMs },
+  }));
+  const phases = phaseProgress(operator, world.placement.cluster.config, {
+    merge: judge(operator, ...answers),
+    answers,
+  });
+  expect(phases[2]).toMatchObject({ finishedWallMs: 1_090, detail: 'store 2 waited longest' });
+});
+
+test('a merge with a lasting obstacle is not worth waiting for', () => {
+  const checks = (...codes: string[]): Check[] => codes.map((code) => ({ name: code, refusal: { code } }) as Check);
+  expect(hasOnlyBriefObstacles(checks('NoLeader'))).toBe(true);
+  expect(hasOnlyBriefObstacles(checks('NoLeader', 'NotAdjacent'))).toBe(false);
 });

@@ -128,7 +128,8 @@ function mergePhases(operator: Operator, config: PlacementConfig, reports: Store
   switch (progress.type) {
     case 'aligning':
     case 'sent': {
-      const prepare = align.state === 'done' ? phase('prepare', open, started, 0, detail) : phase('prepare', later);
+      const wait = reports?.merge.summary ?? detail;
+      const prepare = align.state === 'done' ? phase('prepare', open, started, 0, wait) : phase('prepare', later);
       return [align, prepare, phase('catch-up', later), phase('commit', later)];
     }
     case 'prepared': {

@@ -78,7 +78,7 @@ describe('the length of a lease', () => {
 
 describe('a leader is lost', () => {
   /** An event is a close, or a message that asks for so many milliseconds. Returns the first and last moment of the loss. */
-  function lostDuring(events: Record<number, number | 'closed'>) {
+  function lostDuring(events: Record<number, number | 'closed'>, isTicking = false) {
     let nowMs = 0;
     const timers = new Map<number, () => void>();
     const clock = { monoMs: () => nowMs, setTimer: (ms: number, fn: () => void) => timers.set(nowMs + ms, fn) };
@@ -91,6 +91,9 @@ describe('a leader is lost', () => {
         watch.onClosed(1);
       } else if (event !== undefined) {
         watch.promise(1, event);
+      }
+      if (isTicking && nowMs % TIMING.tickMs === 0) {
+        watch.tick();
       }
       timers.get(nowMs)?.();
       lastMs = watch.isLost(1) ? nowMs : lastMs;
@@ -109,6 +112,12 @@ describe('a leader is lost', () => {
     ['not before its next heartbeat is overdue', { 2000: 20, 2010: 'closed' }, [2_250, 5_000]],
     ['only until its next message', { 2000: 250, 2010: 'closed', 2500: 250 }, [2_282, 2_499]],
   ] as const)('%s', (_, events, expected) => expect(lostDuring(events)).toEqual(expected));
+
+  test.each([
+    ['after an election timeout and a heartbeat interval of silence', { 2050: 250 }, [3_250, 5_000]],
+    ['only after a promise that is longer than its own election timeout', { 2050: 1_600 }, [3_850, 5_000]],
+    ['not if a message comes after the last tick', { 2050: 250, 3220: 250 }, [4_420, 5_000]],
+  ] as const)('without a close, %s', (_, events, expected) => expect(lostDuring(events, true)).toEqual(expected));
 });
 
 test('a leader with a slow disk steps down only after more quorum checks in a row than it tolerates', () => {

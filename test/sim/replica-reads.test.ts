@@ -2,7 +2,10 @@
 import { expect, test, vi } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
 import { all, type Braid, utf8 as text } from '../../src/index.ts';
+import { ANY_AGE_WITH_LEADER } from '../../src/meta/staleness.ts';
 import { MsgType } from '../../src/raft/types.ts';
+import { storeMessage } from '../../src/region/hibernation/liveness.ts';
+import { readIndexNotReady } from '../../src/region/refusal.ts';
 import { longTest } from '../support/depth.ts';
 import { numbered } from '../support/stubs.ts';
 import type { Machine } from './full-cluster.ts';
@@ -94,6 +97,26 @@ test.each([
     }),
 );
 
+test('a store of 0.13.0 that does not know its age serves a read of any age without the leader', () =>
+  Zones.run(async (zones) => {
+    const { calm } = zones;
+    await calm.db.put('a', '1');
+    const db = (await viewOf(zones, NEAREST)).with({ maxStaleMs: Infinity });
+    await db.get('a', { read: 'leader' });
+    await calm.sleep(500);
+    const store = zones.near.store!;
+    const read = store.read.bind(store);
+    const reason = `the age of the replica is unknown, and maxStaleMs is ${ANY_AGE_WITH_LEADER}`;
+    store.read = (request) =>
+      request.maxStaleMs === Infinity
+        ? read(request)
+        : request.respond({ type: 'refused', error: readIndexNotReady(request.header.regionId, reason) });
+    zones.cutZone();
+    const { tookMs, servedBy } = await readFor(zones, db, 200);
+    expect(servedBy).toEqual([3]);
+    expect(Math.max(...tookMs)).toBeLessThan(100);
+  }));
+
 test('follower reads leave a lagging replica promptly, and return to it', () =>
   Zones.run(async (zones) => {
     const db = await viewOf(zones, FOLLOWER);
@@ -159,6 +182,34 @@ test('a store that has restarted gets follower reads again from a program that o
     zones.calm.cluster.crashStore(3, 'keep-all');
     await readFor(zones, db, 10_000);
     expect((await readFor(zones, db, 2_000)).servedBy).toEqual([2, 3]);
+  }));
+
+test('a program that only reads at followers spares a new leader, and uses the former one', () =>
+  Zones.run(async (zones) => {
+    const db = await viewOf(zones, FOLLOWER);
+    await readFor(zones, db, 1_000);
+    await zones.lead('a', 2);
+    await readFor(zones, db, 10_000);
+    expect((await readFor(zones, db, 1_000)).servedBy).toEqual([1, 3]);
+  }));
+
+test('follower reads of many regions look up at most one of them a second', () =>
+  Zones.run(async (zones) => {
+    const { calm } = zones;
+    const keys = ['b', 'c', 'd', 'e', 'f', 'g', 'h', 'i'];
+    await calm.carryOut(calm.admin.splitRegion((await calm.region('a')).id, keys.map(utf8)));
+    let lookups = 0;
+    const { braid } = await calm.cluster.connect('client-near', {
+      regionCacheMax: 100,
+      onTrace: (event) => void (lookups += Number(event.type === 'rpc' && event.method.endsWith('/GetRegion'))),
+    });
+    await braid.getMany(keys, FOLLOWER);
+    await calm.sleep(10_000);
+    lookups = 0;
+    for (let n = 0; n < 10; n++) {
+      await Promise.all([braid.getMany(keys, FOLLOWER), calm.sleep(250)]);
+    }
+    expect(lookups).toBe(3);
   }));
 
 test('clients share the replicas of their zone, and use the other one if theirs lags or fails', () =>
@@ -304,6 +355,21 @@ longTest('renewals after a short pause of a store wake few regions', () =>
     },
   ),
 );
+
+test('successive requests for renewals give their wakes to different regions', () =>
+  Zones.run(async (zones) => {
+    const leader = machine(zones, 1);
+    const regions = replicasOn(leader).map(({ region }) => ({ regionId: region.id, version: 0, index: 0 }));
+    using offer = vi.spyOn(leader.store!.mailboxes, 'offer');
+    const first = new Set<unknown>();
+    for (let askedAtMs = 0; askedAtMs < 5_000; askedAtMs += 1_000) {
+      offer.mockClear();
+      const body = { type: 'freshness-request', incarnation: 0, askedAtMs, regions } as const;
+      leader.store!.receive(storeMessage(zones.near.store!.storeId, leader.storeId, body));
+      first.add(offer.mock.calls[0]![0].fsm.replica.regionId);
+    }
+    expect(first).toEqual(new Set(regions.map(({ regionId }) => regionId)));
+  }));
 
 const termsOf = (zones: Zones): number[] => replicasOn(machine(zones, 2)).map(({ node }) => node.term);
 

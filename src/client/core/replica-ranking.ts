@@ -14,8 +14,10 @@ import type { Locator } from './locator.ts';
 import type { CachedRegion } from './region-cache.ts';
 import type { ClientEnv } from './store-conn.ts';
 
-/** How often the round trip to a store is measured, and a region without a replica in the zone is looked up, while reads need them. */
+/** How often the round trip to a store is measured, and a region is looked up, while reads need them. */
 const REFRESH_MS = 10_000;
+/** The least time between two such lookups for follower reads, so that readers of many regions do not burden PD. */
+const FOLLOWER_LOOKUP_MS = 1_000;
 /** The shortest of these samples counts, so that one pause of a store does not send its readers to another zone. */
 const SAMPLES_MAX = 3;
 const AVOID_MS = 2_000;
@@ -35,6 +37,7 @@ export class ReplicaRanking {
   readonly #avoidedUntilMs: WeakMap<CachedRegion, Map<StoreId, number>> = new WeakMap();
   /** Each client has its own order of the stores in its zone, so that the clients share them. */
   readonly #preferences: Map<StoreId, number> = new Map();
+  #followerLookupAtMs = -Infinity;
 
   constructor(
     env: ClientEnv,
@@ -74,7 +77,12 @@ export class ReplicaRanking {
     call.immediate = 0;
   }
 
-  #followers({ region, leader }: CachedRegion, { kind, args }: Call): Peer[] {
+  #followers(entry: CachedRegion, { kind, args }: Call): Peer[] {
+    const { region, leader } = entry;
+    const nowMs = this.#env.clock.monoMs();
+    if (nowMs >= this.#followerLookupAtMs && this.#reloadIfDue(entry, nowMs)) {
+      this.#followerLookupAtMs = nowMs + FOLLOWER_LOOKUP_MS;
+    }
     return region.peers.filter(
       (peer) =>
         peer !== leader &&
@@ -96,7 +104,7 @@ export class ReplicaRanking {
       this.#locator.checkZone();
     }
     const nowMs = this.#env.clock.monoMs();
-    this.#lookForNewReplicas(entry, nowMs);
+    this.#reloadIfDue(entry, nowMs);
     const byDistance = peers
       .map((peer) => ({ peer, ms: this.#isUp(peer.storeId) ? this.#roundTripMs(peer.storeId, nowMs) : Infinity }))
       .filter(({ ms }) => ms < Infinity)
@@ -118,13 +126,15 @@ export class ReplicaRanking {
     return conn.isAvailable;
   }
 
-  /** Stores check only the version of the epoch, so no refusal tells the client that a nearer replica was added. */
-  #lookForNewReplicas(entry: CachedRegion, nowMs: number): void {
+  /** Returns whether the region will be looked up. No refusal tells a reader at replicas of an added replica or of a new leader. */
+  #reloadIfDue(entry: CachedRegion, nowMs: number): boolean {
     const checkedAtMs = this.#checkedAtMs.get(entry);
-    if (checkedAtMs === undefined || nowMs - checkedAtMs >= REFRESH_MS) {
+    const isDue = checkedAtMs !== undefined && nowMs - checkedAtMs >= REFRESH_MS;
+    if (checkedAtMs === undefined || isDue) {
       this.#checkedAtMs.set(entry, nowMs);
-      entry.needsReload ||= checkedAtMs !== undefined;
     }
+    entry.needsReload ||= isDue;
+    return isDue;
   }
 
   #roundTripMs(store: StoreId, nowMs: number): number {

@@ -1,4 +1,4 @@
-/** The cluster of a tour: two adjacent regions on three stores, a client that writes to both, and the merge between them. */
+/** The cluster of a tour: two adjacent regions with three replicas each, a client that writes to both, and the merge between them. */
 import { AppError } from '../base/app-error.ts';
 import { fromUtf8 } from '../base/bytes.ts';
 import type { AdminClient, Submission } from '../client/admin/admin.ts';
@@ -16,8 +16,8 @@ const BOUNDARY = 'm';
 
 /** A step may stay on the screen for a long time, and no operator may time out meanwhile. */
 export const clusterOptions = (own: StartClusterOptions): StartClusterOptions => ({
-  ...own,
   stores: 3,
+  ...own,
   placement: { fastStepMs: DAY_MS, slowStepMs: DAY_MS },
 });
 
@@ -48,13 +48,13 @@ export class Stage {
     throw new AppError('TestCluster', `the tour waited in vain for ${what}`, { hint: 'run it again' });
   }
 
-  /** The source is led by the first store and the target by the second. With two replicas, each region lacks one store. */
+  /** The source is led by the first store and the target by the second. With four stores, each region lacks one store. */
   async arrange(): Promise<void> {
-    const [first, second, third] = this.cluster.stores.map(({ id }) => id) as [number, number, number];
+    const [first, second, ...others] = this.cluster.stores.map(({ id }) => id) as [number, number, ...number[]];
     await this.admin.setSwitch('scheduling', false);
     await this.#finish(this.admin.splitRegion((await this.region('target')).id, [BOUNDARY]));
-    await this.#place('source', [first, second, third]);
-    await this.#place('target', [second, third, first]);
+    await this.#place('source', [first, second, ...others]);
+    await this.#place('target', [second, ...others, first]);
     await Promise.all(Object.values(this.writers).map((writer) => writer.start(this.cluster)));
     await this.write('source', 5);
   }

@@ -213,8 +213,8 @@ const INSTALLING: Step = {
 export const STORIES: Readonly<Record<string, Story>> = {
   ordinary: {
     summary: 'An ordinary merge, with its alignment',
-    // With three replicas on three stores, there would be nothing to align.
-    cluster: { replicas: 2 },
+    // On three stores, there would be nothing to align. The source leaves the fourth.
+    cluster: { stores: 4 },
     async play(stage, show) {
       const steps = [
         ['snapshot', ALIGNING],

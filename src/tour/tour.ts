@@ -79,8 +79,9 @@ async function checkWrites(stage: Stage, io: CliIo): Promise<void> {
 }
 
 async function playStory(story: Story, io: CliIo, pause: () => Promise<void>): Promise<void> {
-  await io.stdout.write(`${story.summary}.\nStarting PD and three stores in a temporary directory.\n`);
-  await using cluster = await startCluster(clusterOptions(story.cluster));
+  const options = clusterOptions(story.cluster);
+  await io.stdout.write(`${story.summary}.\nStarting PD and ${options.stores} stores in a temporary directory.\n`);
+  await using cluster = await startCluster(options);
   const env = realEnv({
     net: createGrpcNet({}),
     engines: createEngineFactory(),

@@ -25,11 +25,11 @@ afterAll(() => browser?.close());
 /** For each step, the rows of the stores as `STEP STATE PATH`, sorted. */
 const STORIES: Readonly<Record<string, readonly (readonly string[])[]>> = {
   ordinary: [
-    ['alignment done -', 'alignment running -', 'alignment waiting -'],
-    ['PrepareMerge running -', 'PrepareMerge running -', 'alignment done -'],
-    ['CommitMerge running -', 'CommitMerge waiting -', 'alignment done -'],
-    ['CommitMerge running -', 'CommitMerge running -', 'alignment done -'],
-    ['CommitMerge done immediate', 'CommitMerge done immediate', 'alignment done -'],
+    ['alignment done -', 'alignment done -', 'alignment running -', 'alignment waiting -'],
+    ['PrepareMerge running -', 'PrepareMerge running -', 'PrepareMerge running -', 'alignment done -'],
+    ['CommitMerge running -', 'CommitMerge waiting -', 'CommitMerge waiting -', 'alignment done -'],
+    ['CommitMerge running -', 'CommitMerge running -', 'CommitMerge running -', 'alignment done -'],
+    ['CommitMerge done immediate', 'CommitMerge done immediate', 'CommitMerge done immediate', 'alignment done -'],
   ],
   'catch-up': [
     ['CommitMerge running -', 'CommitMerge waiting -', 'PrepareMerge waiting -'],

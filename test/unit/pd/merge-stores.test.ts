@@ -77,6 +77,21 @@ test('a store without a record has finished only if its target has changed', () 
   );
 });
 
+test("a frozen source votes for a rollback when the target's members have changed", () => {
+  const { world, operator } = start();
+  world.report(1);
+  const { confVer } = world.truth(2).region.epoch;
+  const answers = [confVer, confVer + 1].map((seen) => report({ state: 'merging' }, { confVer: seen }));
+  expect(judge(operator, ...answers).stores.map(({ step }) => step)).toEqual(['CommitMerge', 'RollbackMerge']);
+});
+
+test('a merge that has taken effect waits for a store that CommitMerge has not reached', () => {
+  const { world, operator } = start();
+  world.commitMerge(1, 2);
+  world.report(2);
+  expect(judge(operator, report(undefined, { version: 99 }), report({ state: 'merging' })).waitingFor).toEqual([2]);
+});
+
 test('the phase PrepareMerge names the store that it waits for', () => {
   const { world, operator } = start();
   const answers: StoreAnswer[] = [report({ isLeader: true }), report({}), 'unreachable'];

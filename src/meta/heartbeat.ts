@@ -29,6 +29,8 @@ export interface RegionHeartbeat {
   readonly keysRead: number;
   /** Merge phase of the region on the reporting store. */
   readonly merging: boolean;
+  /** The target that PrepareMerge named, while `merging` is set. Older stores do not send it. */
+  readonly mergeTarget?: Region | undefined;
   /** The last step that was refused since the report before; every refusal is reported once. */
   readonly refusal?: StepRefusal;
   /** The region drains, and no key is left: that stays so. */

@@ -46,9 +46,10 @@ import type { WantedRole } from './schedule/operator/builder.ts';
 import { OperatorController, type OutgoingCommand } from './schedule/operator/controller.ts';
 import { type Made, type MaintenanceWish, type Maker, OperatorFactory } from './schedule/operator/create.ts';
 import { type MigrationGoal, planMigration } from './schedule/operator/migrate.ts';
-import type { Operator } from './schedule/operator/operator.ts';
+import type { Operator, Times } from './schedule/operator/operator.ts';
 import { refusedByPause } from './schedule/operator/store-guard.ts';
 import type { OperatorGroup } from './schedule/operator/waiting-queue.ts';
+import { AdoptedMerges } from './schedule/outcome/adopted-merges.ts';
 import { type Goal, goalOf } from './schedule/outcome/goal.ts';
 import { type InheritedOperator, InheritedOperators } from './schedule/outcome/inherited.ts';
 import { LateOutcomes } from './schedule/outcome/late-outcomes.ts';
@@ -136,6 +137,7 @@ export class Placement {
   readonly resources: Resources;
   readonly redirects: ClusterRedirects;
   readonly inherited: InheritedOperators;
+  readonly adopted: AdoptedMerges;
   readonly #outcomes: LateOutcomes;
   /** The operators whose goal is in the audit log. */
   readonly #audited = new WeakSet<Operator>();
@@ -143,21 +145,23 @@ export class Placement {
   readonly #drained: DrainedRegions = new DrainedRegions();
   readonly #factory: OperatorFactory;
   readonly #stores: StorePlanner;
-  readonly #onRegionReport: PlacementOptions['onRegionReport'];
+  readonly #hooks: Pick<PlacementOptions, 'onRegionReport' | 'onOperatorEnd' | 'takeId'>;
   readonly #clock: PlacementOptions['clock'];
   #saves: Region[] = [];
   #deletes: RegionId[] = [];
   #audits: PendingAudit[] = [];
 
   constructor(options: PlacementOptions) {
-    this.#onRegionReport = options.onRegionReport;
+    this.#hooks = options;
     const { clock } = options;
     this.#clock = clock;
     this.switches = new Switches(clock);
     this.cluster = new Cluster(options.config);
     this.events = new EventList(options.config.eventHistoryMax);
     this.inherited = new InheritedOperators(this.cluster.tree);
-    this.#outcomes = new LateOutcomes(this.cluster, () => ({ monoMs: clock.monoMs(), wallMs: clock.wallMs() }));
+    const now = (): Times => ({ monoMs: clock.monoMs(), wallMs: clock.wallMs() });
+    this.adopted = new AdoptedMerges(this.cluster, now);
+    this.#outcomes = new LateOutcomes(this.cluster, now);
     this.controller = new OperatorController({
       cluster: this.cluster,
       clock,
@@ -262,8 +266,29 @@ export class Placement {
       if (heartbeat.refusal !== undefined) {
         this.controller.onRefusal(verdict.info, heartbeat.refusal);
       }
+      if (heartbeat.mergeTarget !== undefined) {
+        this.#adoptMerge(verdict.info, heartbeat.mergeTarget);
+      }
     }
     return verdict;
+  }
+
+  /** Gives the merge of a frozen source an operator, unless it has one. A requested merge keeps its id. */
+  #adoptMerge(frozen: RegionInfo, target: Region): void {
+    const source = frozen.region.id;
+    if (
+      this.controller.runningOn(source)?.isMergeSource ||
+      this.adopted.has(source) ||
+      this.#outcomes.followsMerge(source)
+    ) {
+      return;
+    }
+    const requested = this.inherited.findMerge(source, target.id);
+    const id = requested?.id ?? this.#hooks.takeId();
+    if (id !== undefined) {
+      this.adopted.adopt(id, frozen, target, requested);
+      this.inherited.forget(id);
+    }
   }
 
   /** A store names the parts of a split it applied. */
@@ -316,7 +341,7 @@ export class Placement {
   }
 
   #accept(verdict: Extract<ReportVerdict, { type: 'accepted' }>): void {
-    this.#onRegionReport?.(verdict.info.region.id);
+    this.#hooks.onRegionReport?.(verdict.info.region.id);
     if (verdict.save) {
       this.#saves.push(verdict.info.region);
     }
@@ -342,6 +367,9 @@ export class Placement {
   #updateOutcomes(): void {
     for (const operator of this.#outcomes.update()) {
       this.#reportEnd(operator, 'had been stopped too late, and ended with success');
+    }
+    for (const operator of this.adopted.update()) {
+      this.#hooks.onOperatorEnd?.(operator);
     }
   }
 
@@ -670,6 +698,10 @@ export class Placement {
    * @param reason given, if only as an empty text, when a person asks: that is kept in the audit log
    */
   cancelOperator(operator: Operator, actor: string, reason?: string, certificate?: string): Refusal | undefined {
+    if (!operator.hasEnded && this.adopted.find(operator.id) === operator) {
+      const message = `operator ${operator.id} only watches a merge that the stores have begun`;
+      return refuse('MergeInProgress', message, 'wait until the stores commit it or roll it back');
+    }
     if (reason !== undefined && !operator.hasEnded) {
       this.auditedEvent({
         type: 'operator-canceled',

@@ -170,6 +170,41 @@ test('the holds refuse what they cannot hold', async () => {
   await expect(cluster.holdSplit('t')).rejects.toThrow('did not begin to split');
 });
 
+test('a PrepareMerge that only the leader has is shown as not committed', async () => {
+  await arrange();
+  await db.put('a', 'before the hold');
+  const { id: source, leader } = await regionOf('a');
+  const [one, other] = cluster.stores.filter(({ id }) => id !== leader?.storeId);
+  using first = await cluster.holdLog(source, { store: one!.number });
+  using second = await cluster.holdLog(source, { store: other!.number });
+  const id = await merge();
+  const unapplied = await waitFor('the proposal', async () =>
+    (await admin.operator(id)).merge?.stores.map((store) => store.unapplied).find(Boolean),
+  );
+  expect(unapplied).toMatchObject({ name: 'PrepareMerge', isCommitted: false });
+  first.release();
+  second.release();
+  await seen(id, MERGED);
+});
+
+test('a held merge keeps its phases, its stores and its duration across a restart of PD', async () => {
+  await arrange();
+  using frozen = cluster.holdMerge('frozen');
+  const id = await merge();
+  const held = { phases: COMMITTING, steps: ['CommitMerge running', 'CommitMerge waiting', 'CommitMerge waiting'] };
+  await seen(id, held);
+  await cluster.stopPdMember(1);
+  await cluster.startPdMember(1);
+  await seen(id, held);
+  expect((await admin.operators()).map((operator) => operator.id)).toEqual([id]);
+  const releasedMs = Date.now();
+  const ended = admin.waitOperator(id, LIMITS);
+  frozen.release();
+  expect((await ended).finishedUnixMs).toBeGreaterThanOrEqual(releasedMs - 100);
+  await seen(id, MERGED);
+  expect((await admin.finishedOperators())[0]?.id).toBe(id);
+});
+
 test('a waiting caller is told which store is down', async () => {
   const { id: storeId, number } = await arrange();
   using frozen = cluster.holdMerge('frozen');

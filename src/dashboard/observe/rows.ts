@@ -53,6 +53,7 @@ const MOTIVES: Readonly<Record<string, string>> = {
   'rule-checker': 'its replicas did not match the placement rules',
   'learner-checker': 'a learner was left over',
   'joint-state-checker': 'a membership change was incomplete',
+  'adopted-merge': 'the stores were already merging when PD learned of it',
   'balance-region': 'data was unevenly distributed across stores',
   'balance-leader': 'leaders were unevenly distributed across stores',
   'hot-region': 'one store had a large share of the traffic',

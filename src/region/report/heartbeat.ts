@@ -89,6 +89,7 @@ export function regionHeartbeat(replica: Replica): RegionHeartbeat {
     bytesRead: report.bytesRead,
     keysRead: report.keysRead,
     merging: replica.merge.pending !== undefined,
+    mergeTarget: replica.merge.pending?.target,
     loadSplitObstacle: replica.load?.obstacle,
     transactions: replica.load?.takeTransactions(nowMs),
     ...(replica.upkeep.drainedVersion === region.epoch.version ? { isDrained: true } : {}),

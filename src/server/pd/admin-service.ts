@@ -502,14 +502,23 @@ type WhichOperator =
   | { readonly $case: 'regionId'; readonly value: number }
   | undefined;
 
+/** The latest one comes first. */
+function endedOperators({ controller, adopted }: Placement): Operator[] {
+  const ended = [...controller.history(), ...adopted.history];
+  return adopted.history.length > 0 ? ended.sort((a, b) => b.finishedWallMs - a.finishedWallMs) : ended;
+}
+
 function findOperator(placement: Placement, which: WhichOperator): Operator | undefined {
-  const { controller } = placement;
+  const { controller, adopted } = placement;
   switch (which?.$case) {
     case 'id':
-      return controller.find(which.value);
+      return controller.find(which.value) ?? adopted.find(which.value);
     case 'regionId': {
       const region: RegionId = id(regionId, which.value);
-      return controller.runningOn(region) ?? controller.history().find((operator) => operator.regionId === region);
+      const isOfRegion = (operator: Operator): boolean => operator.regionId === region;
+      return (
+        controller.runningOn(region) ?? adopted.running().find(isOfRegion) ?? endedOperators(placement).find(isOfRegion)
+      );
     }
     case undefined:
       return undefined;
@@ -538,7 +547,11 @@ function addOperatorCalls(builder: ServiceBuilder, context: ServiceContext): voi
   builder
     .unary(adminMethods.listOperators, (request, call) => {
       context.check(request.header, call);
-      const operators = [...controller.running(), ...(request.includeWaiting ? controller.waiting() : [])];
+      const operators = [
+        ...placement.adopted.running(),
+        ...controller.running(),
+        ...(request.includeWaiting ? controller.waiting() : []),
+      ];
       return {
         operators: operators
           .filter((operator) => request.kind === '' || operator.kinds.some((kind) => kind === request.kind))
@@ -565,7 +578,7 @@ function addOperatorCalls(builder: ServiceBuilder, context: ServiceContext): voi
       const isWanted = (region: RegionId, finishedMs: number): boolean =>
         (request.regionId === 0 || region === request.regionId) && finishedMs >= request.sinceUnixMs;
       const limit = request.limit || Infinity;
-      const own = controller.history().filter((operator) => isWanted(operator.regionId, operator.finishedWallMs));
+      const own = endedOperators(placement).filter((operator) => isWanted(operator.regionId, operator.finishedWallMs));
       const inherited = placement.inherited
         .unfinished()
         .filter((operator) => isWanted(operator.regionId, operator.endedWallMs))

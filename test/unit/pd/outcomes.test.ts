@@ -1,6 +1,7 @@
 /** The outcome of an operator that ends early, and the events of its regions. */
 import { describe, expect, test } from 'vitest';
 import { FULL_RANGE } from '../../../src/base/key-range.ts';
+import { phaseProgress } from '../../../src/pd/schedule/operator/progress.ts';
 import { nextRound, planRange } from '../../../src/pd/schedule/range-merge.ts';
 import { decodeAudit, encodeAudit } from '../../../src/pd/state/audit-log.ts';
 import { accepted, key, R, S, World } from './world.ts';
@@ -138,6 +139,65 @@ describe('a new PD leader', () => {
       expect(world.placement.inherited.find(id)?.state).toBe('undecided');
       world.report(1);
       expect(world.placement.inherited.find(id)?.state).toBe(state);
+    });
+  });
+
+  describe('adopts a frozen merge', () => {
+    function frozenMerge(isRequested: boolean) {
+      const world = twoRegions();
+      const mergeTarget = world.truth(2).region;
+      const requested = accepted(world.placement.mergeRegions(R(1), R(2), { actor: 'ann' }));
+      const report = () => world.placement.onRegionHeartbeat({ ...world.heartbeatOf(1), mergeTarget });
+      const restart = recordAudit(world, true);
+      report();
+      expect(world.placement.adopted.running()).toEqual([]);
+      world.advance(5_000);
+      (isRequested ? restart : () => world.restart())();
+      report();
+      report();
+      const [operator, ...others] = world.placement.adopted.running();
+      expect([others, world.take()]).toEqual([[], []]);
+      const phases = () =>
+        phaseProgress(operator!, world.placement.cluster.config).map(
+          ({ name, state, startedWallMs }) => `${name} ${state}${startedWallMs > 0 ? ' timed' : ''}`,
+        );
+      return { world, requested, operator: operator!, phases };
+    }
+
+    test('with the id and the start of its request, until it is committed', () => {
+      const { world, requested, operator, phases } = frozenMerge(true);
+      expect(phases()).toEqual(['align done', 'prepare done', 'catch-up waiting', 'commit running']);
+      expect(world.placement.cancelOperator(operator, 'ann')?.code).toBe('MergeInProgress');
+      world.advance(2_000);
+      world.commitMerge(1, 2);
+      world.report(2);
+      expect([operator.id, operator.status]).toEqual([requested.id, 'success']);
+      expect(operator.finishedWallMs - operator.startedWallMs).toBe(7_000);
+      expect([world.placement.adopted.running(), world.placement.adopted.history]).toEqual([[], [operator]]);
+    });
+
+    test('that nobody has requested, until it is rolled back', () => {
+      const { world, operator, phases } = frozenMerge(false);
+      const target = world.truth(2);
+      const { epoch } = target.region;
+      target.region = { ...target.region, epoch: { ...epoch, confVer: epoch.confVer + 1 } };
+      world.report(2);
+      expect(phases().at(-1)).toBe('rollback running timed');
+      world.rollbackMerge(1);
+      world.report(1);
+      expect([operator.maker, operator.reason?.code, operator.outcome]).toEqual([
+        'adopted-merge',
+        'RolledBack',
+        'not-applied',
+      ]);
+    });
+
+    test('unless it still follows the canceled operator', () => {
+      const world = twoRegions();
+      world.placement.cancelOperator(accepted(world.placement.mergeRegions(R(1), R(2))), 'ann');
+      world.settle();
+      world.placement.onRegionHeartbeat({ ...world.heartbeatOf(1), mergeTarget: world.truth(2).region });
+      expect(world.placement.adopted.running()).toEqual([]);
     });
   });
 

@@ -18,7 +18,7 @@ import type { PlacementConfig } from '../../defaults.ts';
 import { type Refusal, refuse, regionNotFound } from '../verdict.ts';
 import { checkDetour } from './detour.ts';
 import { awaitedCopy, checkCanCatchUp, copyProgress } from './copy-progress.ts';
-import { checkPairHealth, checkReadiness, readSourceReport, ROLLED_BACK_HINT, targetChanged } from './merge-pair.ts';
+import { checkPairHealth, checkReadiness, readSourceReport, rolledBack, targetChanged } from './merge-pair.ts';
 import { Operator, type OperatorKind, type OperatorPlan, PRIORITY_ORDER, type Times } from './operator.ts';
 import type { EndReason, EndStatus } from './status.ts';
 import { checkMajorityConnected, quorumRisk } from './quorum-guard.ts';
@@ -752,11 +752,7 @@ export class OperatorController {
         this.#nextPushMs.set(operator, now.monoMs + this.#config.pushSlowMs);
         return;
       case 'rolled-back':
-        this.#endGroup(operator, 'canceled', {
-          code: 'RolledBack',
-          text: `region ${step.target.id} changed before the merge was committed, so the stores rolled it back`,
-          hint: ROLLED_BACK_HINT,
-        });
+        this.#endGroup(operator, 'canceled', rolledBack(step.target));
         return;
       case 'changed':
         this.#endGroup(operator, 'canceled', {

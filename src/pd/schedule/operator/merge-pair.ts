@@ -118,6 +118,12 @@ export const targetChanged = (planned: Region): EndReason => ({
   hint: 'check the regions, and request the merge again if you still need it',
 });
 
+export const rolledBack = (planned: Region): EndReason => ({
+  code: 'RolledBack',
+  text: `region ${planned.id} changed before the merge was committed, so the stores rolled it back`,
+  hint: ROLLED_BACK_HINT,
+});
+
 const unhealthy = (info: RegionInfo, store: number): EndReason => ({
   code: 'RegionUnhealthy',
   text: `region ${info.region.id} lost contact with its peer on store ${store}`,

@@ -117,10 +117,9 @@ function mergePhases(operator: Operator, config: PlacementConfig, reports: Store
   const steps = stepProgress(operator, config);
   const merge = steps.at(-1);
   const aligning = steps.slice(0, -1);
-  const { mergeProgress: progress, startedWallMs } = operator;
-  const align =
-    aligning.length > 0 ? summarize('align', aligning) : phase('align', 'done', startedWallMs, startedWallMs);
+  const { mergeProgress: progress } = operator;
   const started = merge?.startedWallMs ?? 0;
+  const align = aligning.length > 0 ? summarize('align', aligning) : phase('align', 'done', started, started);
   const ended = operator.hasEnded && operator.outcome !== 'pending';
   const open: ProgressState = ended ? 'failed' : 'running';
   const later: ProgressState = ended ? 'skipped' : 'waiting';

@@ -81,6 +81,13 @@ export class InheritedOperators {
     return operator;
   }
 
+  /** Returns the request for this merge, if there was one. */
+  findMerge(source: RegionId, target: RegionId): InheritedOperator | undefined {
+    return [...this.#byId.values()].find(
+      ({ regionId: id, goal }) => id === source && goal.type === 'merge' && goal.targetId === target,
+    );
+  }
+
   /** Returns those whose change is missing, latest first. Leaders move all the time, so transfers are left out. */
   unfinished(): InheritedOperator[] {
     return [...this.#byId.values()]

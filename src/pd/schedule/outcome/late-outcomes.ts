@@ -1,4 +1,5 @@
 /** Follows operators that ended early. PD cannot recall a command, so the stores may complete the change afterwards. */
+import type { RegionId } from '../../../base/ids.ts';
 import { epochsEqual } from '../../../meta/region.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
 import { type RegionInfo, votersOf } from '../../cluster/region-info.ts';
@@ -40,6 +41,11 @@ export class LateOutcomes {
         this.#followed.set(operator, followed);
       }
     }
+  }
+
+  /** Whether it still follows a merge of this source. */
+  followsMerge(source: RegionId): boolean {
+    return [...this.#followed.keys()].some(({ regionId, isMergeSource }) => isMergeSource && regionId === source);
   }
 
   /** Call regularly, and after a region has changed. Returns the operators that have succeeded after all. */

@@ -2,7 +2,7 @@
 // source: braid/placement/v1/placement.proto
 
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
-import { Peer, RegionEpoch } from "../../../metapb.ts";
+import { Peer, Region, RegionEpoch } from "../../../metapb.ts";
 import {
   ChangePeer,
   ChangePeerV2,
@@ -64,7 +64,11 @@ export interface RegionReport {
   /** The replicas that have been catching up for a while. */
   copies: ReplicaCopy[];
   /** It is absent if no transaction has used the region since the last sample. */
-  transactions?: TransactionSample | undefined;
+  transactions?:
+    | TransactionSample
+    | undefined;
+  /** The target that PrepareMerge named, while `merging` is set. Older stores do not send it. */
+  mergeTarget?: Region | undefined;
 }
 
 /** The keys that transactions use together. */
@@ -581,6 +585,7 @@ function createBaseRegionReport(): RegionReport {
     loadSplitObstacle: undefined,
     copies: [],
     transactions: undefined,
+    mergeTarget: undefined,
   };
 }
 
@@ -621,6 +626,9 @@ export const RegionReport: MessageFns<RegionReport> = {
     }
     if (message.transactions !== undefined) {
       TransactionSample.encode(message.transactions, writer.uint32(154).fork()).join();
+    }
+    if (message.mergeTarget !== undefined) {
+      Region.encode(message.mergeTarget, writer.uint32(162).fork()).join();
     }
     return writer;
   },
@@ -732,6 +740,14 @@ export const RegionReport: MessageFns<RegionReport> = {
             }
 
             message.transactions = TransactionSample.decode(reader, reader.uint32());
+            continue;
+          }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.mergeTarget = Region.decode(reader, reader.uint32());
             continue;
           }
         }

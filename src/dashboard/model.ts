@@ -50,6 +50,8 @@ export type ChangeKind = 'split' | 'merge' | 'move' | 'leader' | 'state';
 export interface OperatorRow
   extends Pick<OperatorInfo, 'id' | 'regionId' | 'brief' | 'status' | 'phases' | 'cancelable' | 'finishedUnixMs'> {
   readonly kind: ChangeKind;
+  /** The operator is running, or it has ended while the stores may still complete its change. */
+  readonly isOpen: boolean;
   readonly startUnixMs: number;
   /** Why it was made. */
   readonly why: string;

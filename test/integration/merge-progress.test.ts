@@ -1,6 +1,9 @@
 /** What PD, the SDK and the command line say about a merge that is held at each of its phases. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { finish } from '../../src/cli/demo/reshape.ts';
+import type { Frame, OperatorRow } from '../../src/dashboard/model.ts';
+import type { LoadMonitor } from '../../src/dashboard/load/load-monitor.ts';
+import { Observer } from '../../src/dashboard/observe/observer.ts';
 import type { AdminClient, Braid, OperatorInfo } from '../../src/index.ts';
 import { startCluster, type TestCluster, type TestStore } from '../../src/testing/index.ts';
 import { Program, waitFor } from './cluster.ts';
@@ -161,6 +164,34 @@ test('a rollback needs no cancel, is shown as RollbackMerge, and is not confused
 
   await seen(await merge(), MERGED);
   await seen(id, rolledBack);
+});
+
+test('the dashboard follows a canceled merge until its stores have rolled it back', async () => {
+  const load = { follow: (read: () => unknown) => read(), missing: () => undefined };
+  const observer = new Observer(admin, load as unknown as LoadMonitor);
+  const rows = new Map<number, OperatorRow>();
+  observer.watch((frame) => (JSON.parse(frame) as Frame).operators?.put.forEach((row) => rows.set(row.id, row)));
+  const shown = (id: number, isOpen: boolean): Promise<boolean> =>
+    waitFor('the row', () => Promise.resolve(rows.get(id)?.status === 'canceled' && rows.get(id)?.isOpen === isOpen));
+  try {
+    await arrange();
+    using frozen = cluster.holdMerge('frozen');
+    const id = await merge();
+    await waitFor('the frozen source', async () => phases(await admin.operator(id)) === COMMITTING);
+    await admin.cancelOperator(id);
+    await shown(id, true);
+    // This split ends after the merge's operator, so the merge is no longer among the latest results.
+    await split('p');
+    await waitFor('the split', () => Promise.resolve([...rows.values()].some((row) => row.id > id && !row.isOpen)));
+    frozen.release();
+    await shown(id, false);
+    expect(rows.get(id)?.phases.at(-1)).toMatchObject({ title: 'RollbackMerge', state: 'done' });
+  } finally {
+    observer.close();
+  }
+  const [source, target] = [(await regionOf('p')).id, (await regionOf('m')).id];
+  await finish(admin, admin.mergeRegions({ source, target }, LIMITS));
+  await seen(await merge(), MERGED);
 });
 
 test('the holds refuse what they cannot hold', async () => {

@@ -114,22 +114,24 @@ export class Observer {
   }
 
   async #readOperators(): Promise<void> {
-    // In this order one that ends between the two calls is in both answers instead of in none.
+    const open = this.#operators.all().filter(({ isOpen }) => isOpen);
+    const sinceUnixMs = open.reduce((ms, row) => Math.min(ms, row.finishedUnixMs ?? ms), this.#finishedUnixMs);
+    // In this order, an operator that ends between the two calls is in both answers instead of in none.
     const running = await this.#admin.operators();
-    const ended = await this.#admin.finishedOperators({ sinceUnixMs: this.#finishedUnixMs, limit: OPERATORS_KEPT });
+    const ended = await this.#admin.finishedOperators({ sinceUnixMs, limit: OPERATORS_KEPT });
     this.#finishedUnixMs = ended[0]?.finishedUnixMs ?? this.#finishedUnixMs;
     // A merge is a pair of operators, of which the source's tells the whole story.
     const told = [...running, ...ended.toReversed()].filter(({ isMergeTarget }) => !isMergeTarget);
     const ids = new Set(told.map(({ id }) => id));
-    for (const { id, finishedUnixMs } of this.#operators.all()) {
-      if (finishedUnixMs === undefined && !ids.has(id)) {
+    for (const { id } of open) {
+      if (!ids.has(id)) {
         this.#operators.remove(id);
       }
     }
     for (const operator of told) {
       this.#operators.put(operatorRow(operator));
     }
-    this.#operators.keep(OPERATORS_KEPT, ({ finishedUnixMs }) => finishedUnixMs !== undefined);
+    this.#operators.keep(OPERATORS_KEPT, ({ isOpen }) => !isOpen);
   }
 
   async #readSummary(): Promise<void> {

@@ -89,6 +89,7 @@ export function operatorRow(operator: OperatorInfo): OperatorRow {
     cancelable,
     finishedUnixMs,
     kind: KINDS.find(([step]) => steps.some(({ type }) => step.test(type)))?.[1] ?? 'state',
+    isOpen: finishedUnixMs === undefined || operator.outcome === 'pending',
     startUnixMs: operator.startedUnixMs ?? operator.createdUnixMs ?? 0,
     why: whyOf(operator),
     trouble: status === 'success' ? '' : operator.reason || (operator.lastRefusal?.message ?? ''),

@@ -11,7 +11,7 @@ const DRAWN_MAX = 3;
 export function Merges(): VNode {
   const merges = useCluster().operators.filter(({ kind }) => kind === 'merge');
   // The oldest come first, because they are the ones that may be stuck.
-  const running = merges.filter(({ finishedUnixMs }) => finishedUnixMs === undefined).reverse();
+  const running = merges.filter(({ isOpen }) => isOpen).reverse();
   const drawn = running.length > 0 ? running.slice(0, DRAWN_MAX) : merges.slice(0, 1);
   const others = merges.filter((merge) => !drawn.includes(merge));
   return (

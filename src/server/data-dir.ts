@@ -54,6 +54,13 @@ export class DataDirError extends AppError {
   }
 }
 
+/** The file that names the store is corrupt. The database may be intact, so the store is not fenced. */
+export class CorruptIdentError extends DataDirError {
+  constructor(file: string, cause?: unknown) {
+    super(`${file} is corrupt`, 'move the directory aside and start an empty store', cause);
+  }
+}
+
 export interface OpenedDataDir {
   readonly engine: Engine;
   readonly ident: StoreIdent;
@@ -188,7 +195,7 @@ export async function readIdentFile(path: string): Promise<StoreIdent | undefine
   try {
     record = JSON.parse(text) as typeof record;
   } catch (cause) {
-    throw new DataDirError(`${file} is corrupt`, 'move the directory aside and start an empty store', cause);
+    throw new CorruptIdentError(file, cause);
   }
   if (record.format !== IDENT_FORMAT) {
     throw new DataDirError(
@@ -198,7 +205,7 @@ export async function readIdentFile(path: string): Promise<StoreIdent | undefine
   }
   const { clusterId, storeId } = record;
   if (typeof clusterId !== 'string' || !/^\d+$/.test(clusterId) || typeof storeId !== 'number' || !isSafeId(storeId)) {
-    throw new DataDirError(`${file} is corrupt`, 'move the directory aside and start an empty store');
+    throw new CorruptIdentError(file);
   }
   return { clusterId: BigInt(clusterId), storeId };
 }

@@ -72,8 +72,10 @@ const EXIT_CODE_REMOVED = 78;
 /** Returns the code that tells a supervisor that no restart can help. */
 async function finalCodeOf(error: unknown): Promise<number | undefined> {
   const { isFencing } = await import('../../server/damage/damage-guard.ts');
+  const { CorruptIdentError } = await import('../../server/data-dir.ts');
+  const isCorrupt = isFencing(error) || error instanceof CorruptIdentError;
   const isRemoved = error instanceof AppError && ['StoreRemoved', 'MemberRemoved'].includes(error.code);
-  return isFencing(error) ? EXIT_CODE_STORAGE : isRemoved ? EXIT_CODE_REMOVED : undefined;
+  return isCorrupt ? EXIT_CODE_STORAGE : isRemoved ? EXIT_CODE_REMOVED : undefined;
 }
 
 /** Runs a command and turns an error into its three lines and an exit code. */

@@ -1,6 +1,6 @@
 /** Sinks on real files and a real HTTP server. */
 import { once } from 'node:events';
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import { createServer as createTlsServer } from 'node:https';
@@ -114,6 +114,35 @@ describe('JSON lines', () => {
     await expect(sink.write(changes('b'), WANTED)).rejects.toMatchObject({ code: 'Sink', retryable: true });
     await sink.write(changes('b'), WANTED);
     expect(files().map(keysIn)).toEqual([['a'], ['b']]);
+  });
+
+  const tearNextLine = async (): Promise<void> => {
+    vi.spyOn(await handles(), 'appendFile').mockImplementationOnce(async function (this: FileHandle) {
+      await this.write('{"type":"cha');
+      throw systemError('ENOSPC');
+    });
+  };
+
+  test('leave no torn line in a file that was moved, and do not change the file that took its name', async () => {
+    const sink = await testSink(`jsonl:${directory}`);
+    await sink.write(changes('a'), WANTED);
+    const [before] = files();
+    const path = join(directory, 'orders-1-000001.jsonl');
+    renameSync(path, join(directory, 'moved'));
+    writeFileSync(path, '');
+    await tearNextLine();
+    await expect(sink.write(changes('b'), WANTED)).rejects.toMatchObject({ code: 'Sink' });
+    expect(files()).toEqual([before, '']);
+  });
+
+  test('leave no torn line where a handle that appends cannot truncate, as on Windows', async () => {
+    const sink = await testSink(`jsonl:${directory}`);
+    await sink.write(changes('a'), WANTED);
+    const before = files();
+    vi.spyOn(await handles(), 'truncate').mockRejectedValue(systemError('EPERM'));
+    await tearNextLine();
+    await expect(sink.write(changes('b'), WANTED)).rejects.toMatchObject({ code: 'Sink' });
+    expect(files()).toEqual(before);
   });
 
   test('are not written into a file that was deleted', async () => {

@@ -114,8 +114,9 @@ export class FileOutlet implements Outlet {
   /** The file is given up without its torn line: after a failed sync, a later one would vouch for pages that were dropped. */
   async #abandonFile(cause: unknown): Promise<SinkError> {
     if (this.#file !== undefined) {
-      // Windows cannot truncate through a handle that appends.
-      await truncate(this.#file.path, this.#file.bytes).catch(() => {});
+      // The handle also reaches a file that was moved. Windows needs the path, because it cannot truncate through a handle that appends.
+      const { handle, path, bytes } = this.#file;
+      await handle.truncate(bytes).catch(() => truncate(path, bytes).catch(() => {}));
     }
     await this.close().catch(() => {});
     const { code = '', message } = cause as NodeJS.ErrnoException;

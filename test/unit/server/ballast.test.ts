@@ -1,5 +1,6 @@
 /** When the ballast file gives its space to replicas that must catch up. */
 import { mkdtempSync, rmSync, statSync } from 'node:fs';
+import { type FileHandle, open } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
@@ -15,6 +16,11 @@ test.each([
 ])('if %i MiB are lacking, a file of 10 MiB, of which a restart needs 5, keeps %i', async (lackingMib, keptMib) => {
   const dataDir = mkdtempSync(join(tmpdir(), 'braid-ballast-'));
   onTestFinished(() => rmSync(dataDir, { recursive: true }));
+  // As on Windows, a handle that appends cannot truncate its file.
+  await using handle = await open(dataDir);
+  const truncate = vi.spyOn(Object.getPrototypeOf(handle) as FileHandle, 'truncate');
+  truncate.mockRejectedValue(new Error('EPERM'));
+  onTestFinished(() => truncate.mockRestore());
   const ballast = new Ballast(stub<BallastOptions>({ dataDir, bytesMax: 0 }));
   const needs = { workingBytes: 6 * MIB, storedBytes: 6 * MIB, bytesWritten: 0, unclaimedBytes: 10 * MIB };
   ballast.adjust(stub<BallastNeeds>(needs));

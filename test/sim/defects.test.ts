@@ -51,7 +51,7 @@ describe('planted defects', () => {
       ['pause-without-end-is-over', 'maintenance', 1, 'U5'],
       ['refusal-names-another-state', 'maintenance', 1, 'U6'],
       ['pause-is-recorded-shorter', 'maintenance', 2, 'U6'],
-      ['unavailable-regions-are-measured', 'maintenance', 2, 'U8'],
+      ['unavailable-regions-are-measured', 'maintenance', 4, 'U8'],
       ['reload-keeps-the-statistics', 'maintenance', 3, 'U9'],
       ['second-reload-begins', 'full-maintenance', 1, 'U11'],
       ['row-cache-shows-snapshots-the-future', 'storage', 12, 'D1'],

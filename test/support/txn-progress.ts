@@ -106,21 +106,25 @@ export const PROGRESS_CASES: readonly ProgressCase[] = [
   { title: 'a slow reader of keys that are overwritten runs once in a versioned region', run: slowReader(1, true) },
   { title: 'a slow reader that is the first to need versions keeps its default timeout', run: slowReader(2) },
   {
-    title: 'a slow reader that has timed out in a plain region succeeds at its next call',
+    title: 'a slow reader that has run twice in a plain region does not time out, and runs once at its next call',
     async run(db, other) {
       await using _ = steadily(other, 250, (n) => other.put(n % 2 === 0 ? 'a' : 'x', n + 1));
+      let runs = 0;
       const read = (): Promise<unknown> =>
         db.transaction(
           async (tx) => {
+            runs++;
             await tx.get('a');
             await wait(db, 3_000);
             return tx.get('x');
           },
           { timeoutMs: 5_000 },
         );
-      await expect(read()).rejects.toMatchObject({ code: 'DeadlineExceeded' });
+      expect(await read()).toBeGreaterThan(0);
+      expect(runs).toBe(2);
       await wait(db, 500);
       expect(await read()).toBeGreaterThan(0);
+      expect(runs).toBe(3);
     },
   },
   {

@@ -575,14 +575,11 @@ const textOr = (ms: number | undefined): string => (ms === undefined ? '' : form
 export const refusalText = ({ storeId, code, count, message }: StepRefusal): string =>
   `store ${storeId} refused ${code}${count > 1 ? ` ${count} times` : ''}: ${message}`;
 
-function refusalFields({ lastRefusal, status }: OperatorInfo): Single['fields'] {
-  if (lastRefusal === undefined) {
-    return [];
-  }
-  const ends = status === 'running' || status === 'created' ? lastRefusal.hint : '';
+function refusalFields({ lastRefusal, status, hint }: OperatorInfo): Single['fields'] {
+  const isOpen = status === 'running' || status === 'created';
   return [
-    { name: 'last refusal', value: refusalText(lastRefusal) },
-    ...(ends === '' ? [] : [{ name: 'next step', value: ends }]),
+    ...(lastRefusal === undefined ? [] : [{ name: 'last refusal', value: refusalText(lastRefusal) }]),
+    { name: 'next step', value: hint || (isOpen ? (lastRefusal?.hint ?? '') : '') },
   ];
 }
 
@@ -629,7 +626,6 @@ export function operatorSingle(operator: OperatorInfo, nowUnixMs: number, format
       ...(operator.outcome === undefined ? [] : [{ name: 'outcome', value: operator.outcome }]),
       ...(merge === undefined ? [] : [{ name: 'stores', value: merge.summary }]),
       { name: 'reason', value: reasonText(operator) },
-      { name: 'next step', value: operator.hint },
       ...refusalFields(operator),
       { name: 'created', value: timeText(operator.createdUnixMs) ?? '' },
       { name: 'time', value: tookText(operator, nowUnixMs) },

@@ -225,6 +225,7 @@ export type {
   MergeCheck,
   MergeExplanation,
   MergePath,
+  MergePhaseName,
   MergeProgress,
   MergeReplica,
   MergeStep,

@@ -22,6 +22,7 @@ import { parseReason, type VersioningReason } from '../../meta/versioning.ts';
 
 export type { MergePath } from '../../meta/merge-path.ts';
 export type {
+  MergePhaseName,
   MergeProgress,
   MergeReplica,
   MergeStep,

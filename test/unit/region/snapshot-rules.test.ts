@@ -344,7 +344,8 @@ test.each([
     snapshots: { installing: { type: 'accepted', region } },
     storage: { resetTo, putRaftState, append, raftState: { term: 6, vote: 12 } },
     proposals: { takeUpTo: () => [{ complete }, { complete }] },
-    progress: { restartBehind: () => {} },
+    appliedIndex: 7,
+    progress: { handedTo: 7, restartBehind: () => {} },
     ctx: {
       meta: s.meta,
       engine: { ...s.engine, garbage: { logTruncated } },

@@ -332,6 +332,7 @@ test.each([
   for (const { id } of [prepared, lagging]) {
     s.meta.heardMerges.hear(id, region);
     s.meta.arrivals.dieWith(region.id, id, true);
+    s.meta.arrivals.stopped(id);
     batch.put(raftStateKey(id), utf8('state'));
   }
   const logKeys = [6, 10].map((index) => raftLogKey(region.id, logIndex(index)));

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
-import { R, World, accepted } from './world.ts';
+import { moveObstacle } from '../../../src/pd/schedule/scheduler/balance-region.ts';
+import { R, S, World, accepted } from './world.ts';
 
 function pass(world: World, ms: number, dead: readonly number[]): void {
   world.advance(ms);
@@ -64,4 +65,29 @@ test('a requested operator does not hold up the repair of a store that is down',
   const operator = accepted(world.placement.mergeRegions(R(1), R(2)));
   pass(world, 23_000, [3]);
   expect([operator.status, operator.reason?.code]).toEqual(['canceled', 'RegionUnhealthy']);
+});
+
+test('the removal of a surplus voter ends when the voter is wanted again', () => {
+  const world = new World({ warmupMaxMs: 0, maxReplicas: 3 }, [1, 2, 3, 4]);
+  world.region({ id: 1, on: ['1', '2', '3', '4'] });
+  pass(world, 1_000, []);
+  expect(world.take()).toMatchObject([{ step: { change: { type: 'remove' } } }]);
+  const operator = world.placement.controller.runningOn(R(1));
+  world.placement.cluster.setMaxReplicas(4);
+  pass(world, 10_000, []);
+  expect([operator.status, operator.reason?.code]).toEqual(['canceled', 'StepStale']);
+  expect(world.take()).toEqual([]);
+});
+
+test('balancing leaves a region alone while one of its stores is disconnected', () => {
+  const world = new World({ warmupMaxMs: 0 }, [1, 2, 3, 4]);
+  world.region({ id: 1, on: ['1', '2', '3'] });
+  const { cluster } = world.placement;
+  const obstacle = () => moveObstacle(cluster, cluster.tree.get(R(1)), S(2), S(4), world.time.monoMs());
+  pass(world, 1_000, []);
+  expect(obstacle()).toBeUndefined();
+  pass(world, 30_000, [3]);
+  expect(obstacle()).toBe('has a replica on store 3, which is unreachable');
+  pass(world, 1_000, []);
+  expect(obstacle()).toBeUndefined();
 });

@@ -15,6 +15,7 @@ import type { Cluster } from '../../cluster/cluster.ts';
 import { absentMs, isFenced, isPaused, settingsOf } from '../../cluster/store-info.ts';
 import { type RegionInfo, peerOn, votersOf } from '../../cluster/region-info.ts';
 import type { PlacementConfig } from '../../defaults.ts';
+import type { RuleSet } from '../placement/rule-set.ts';
 import { type Refusal, refuse, regionNotFound } from '../verdict.ts';
 import { checkDetour } from './detour.ts';
 import { awaitedCopy, checkCanCatchUp, copyProgress } from './copy-progress.ts';
@@ -69,6 +70,7 @@ export class OperatorController {
   readonly #waiting: WaitingQueue;
   readonly #running = new Map<RegionId, Operator>();
   readonly #nextPushMs = new Map<Operator, number>();
+  readonly #plannedRules = new WeakMap<Operator, RuleSet>();
   /** Ended operators by id, oldest first. */
   readonly #history = new Map<number, Operator>();
   #outbox: OutgoingCommand[] = [];
@@ -204,7 +206,9 @@ export class OperatorController {
   }
 
   make(id: number, plan: OperatorPlan): Operator {
-    return new Operator(id, plan, this.#config, this.#now());
+    const operator = new Operator(id, plan, this.#config, this.#now());
+    this.#plannedRules.set(operator, this.#cluster.rules);
+    return operator;
   }
 
   /** Ties the two halves of a merge together. Both get the source's time: the target waits while it is aligned. */
@@ -619,6 +623,15 @@ export class OperatorController {
     const tooSlow = step.type === 'add-learner' ? checkCanCatchUp(info, step.storeId) : undefined;
     if (tooSlow !== undefined) {
       return { code: 'CannotCatchUp', text: tooSlow.message, hint: tooSlow.hint };
+    }
+    const removesVoter = step.type === 'remove-peer' && peerOn(info, step.storeId)?.role === 'voter';
+    if (
+      removesVoter &&
+      operator.maker === 'replica-checker' &&
+      this.#plannedRules.get(operator) !== this.#cluster.rules
+    ) {
+      // The new rules may need this voter, or let a dead one leave instead.
+      return { code: 'StepStale', text: 'the placement rules or the number of replicas changed', hint: '' };
     }
     const view = this.#viewOf(operator);
     // A store that has lost only its link to PD still votes, so the leader decides about an administrator's change.

@@ -4,6 +4,7 @@ import { GIB } from '../../../base/units.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
 import { type RegionInfo, isHealthy, peerOn } from '../../cluster/region-info.ts';
 import { type StoreInfo, isPaused, spareBytes } from '../../cluster/store-info.ts';
+import { isSilent } from '../checker/peer-condition.ts';
 import { stayingStores } from '../checker/placement-choice.ts';
 import { movedRoles, relocationCosts } from '../filter/relocation.ts';
 import { checkPeerTarget, checkRoom, checkStable } from '../filter/store-filter.ts';
@@ -157,6 +158,11 @@ export function moveObstacle(
   const leaving = peerOn(info, from);
   if (leaving === undefined || !isHealthy(info) || info.merging || !cluster.isFullyReplicated(info)) {
     return 'is being repaired or merged';
+  }
+  // The leader of an idle region may not have noticed that a replica is gone.
+  const silent = info.region.peers.find((peer) => isSilent(info, peer, { cluster, nowMs }));
+  if (silent !== undefined) {
+    return `has a replica on store ${silent.storeId}, which is unreachable`;
   }
   if (cluster.claims.protects(info, from) || cluster.claims.pausedReason(info) !== undefined) {
     return 'is paused, or placed by a Partition';

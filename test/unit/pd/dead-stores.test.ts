@@ -75,7 +75,7 @@ test('the removal of a surplus voter ends when the voter is wanted again', () =>
   const operator = world.placement.controller.runningOn(R(1));
   world.placement.cluster.setMaxReplicas(4);
   pass(world, 10_000, []);
-  expect([operator.status, operator.reason?.code]).toEqual(['canceled', 'StepStale']);
+  expect([operator?.status, operator?.reason?.code]).toEqual(['canceled', 'StepStale']);
   expect(world.take()).toEqual([]);
 });
 
@@ -83,7 +83,7 @@ test('balancing leaves a region alone while one of its stores is disconnected', 
   const world = new World({ warmupMaxMs: 0 }, [1, 2, 3, 4]);
   world.region({ id: 1, on: ['1', '2', '3'] });
   const { cluster } = world.placement;
-  const obstacle = () => moveObstacle(cluster, cluster.tree.get(R(1)), S(2), S(4), world.time.monoMs());
+  const obstacle = () => moveObstacle(cluster, cluster.tree.get(R(1))!, S(2), S(4), world.time.monoMs());
   pass(world, 1_000, []);
   expect(obstacle()).toBeUndefined();
   pass(world, 30_000, [3]);

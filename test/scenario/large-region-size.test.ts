@@ -81,6 +81,19 @@ scenario('the size of a large region follows its writes, and few rows are read f
   expect(cluster.splitRequests - before).toBeLessThanOrEqual(4);
 });
 
+scenario(
+  'few rows are read to measure a region if only the maximum size was raised',
+  { ...OPTIONS, config: { ...OPTIONS.config, regionMaxSizeBytes: 100 * SPLIT_BYTES } },
+  async (s) => {
+    const scans = s.stores().map((store) => countScans(s.cluster, store));
+    await write(s.cluster, 0, ROWS);
+    await write(s.cluster, 0, ROWS);
+    for (const { rows } of scans) {
+      expect(rows).toBeLessThan(6 * ROWS);
+    }
+  },
+);
+
 scenario('a large region is not read again after a leader change, a move or a restart', OPTIONS, async (s) => {
   const { cluster } = s;
   await load(s);

@@ -28,9 +28,9 @@ export interface EarlyPhase {
 export const isLarge = ({ size, ctx: { config } }: Replica): boolean =>
   size.bytes > config.regionMaxSizeBytes || size.keys > config.regionMaxKeys;
 
-/** A scan reads the whole region, so the scans of a large one are further apart. */
+/** A scan reads the whole region, so the scans of a larger one are further apart, also below a raised maximum size. */
 export const bytesBetweenFollowerScans = (replica: Replica): number =>
-  Math.max(replica.ctx.config.regionSplitSizeBytes, isLarge(replica) ? replica.size.bytes : 0);
+  Math.max(replica.ctx.config.regionSplitSizeBytes, Math.ceil(replica.size.bytes / (isLarge(replica) ? 1 : 2)));
 
 /** A large region is not scanned only because its heavy keys are unknown, as they are after a move. */
 export const isSuspect = (replica: Replica): boolean =>

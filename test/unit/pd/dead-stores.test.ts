@@ -67,16 +67,25 @@ test('a requested operator does not hold up the repair of a store that is down',
   expect([operator.status, operator.reason?.code]).toEqual(['canceled', 'RegionUnhealthy']);
 });
 
-test('the removal of a surplus voter ends when the voter is wanted again', () => {
-  const world = new World({ warmupMaxMs: 0, maxReplicas: 3 }, [1, 2, 3, 4]);
-  world.region({ id: 1, on: ['1', '2', '3', '4'] });
+test.each([1, 2, 3])('the removal of a voter beyond %i ends when the voter is wanted again', (maxReplicas) => {
+  const world = new World({ warmupMaxMs: 0, maxReplicas }, [1, 2, 3, 4]);
+  world.region({ id: 1, on: ['1', '2', '3', '4'].slice(0, maxReplicas + 1) });
   pass(world, 1_000, []);
-  expect(world.take()).toMatchObject([{ step: { change: { type: 'remove' } } }]);
+  expect(world.take()).toHaveLength(1);
   const operator = world.placement.controller.runningOn(R(1));
-  world.placement.cluster.setMaxReplicas(4);
+  world.placement.cluster.setMaxReplicas(maxReplicas + 1);
   pass(world, 10_000, []);
   expect([operator?.status, operator?.reason?.code]).toEqual(['canceled', 'StepStale']);
   expect(world.take()).toEqual([]);
+});
+
+test('a requested removal of a voter continues when the rules change', () => {
+  const world = new World({ warmupMaxMs: 0, maxReplicas: 3 }, [1, 2, 3, 4]);
+  world.region({ id: 1, on: ['1', '2', '3', '4'] });
+  const operator = accepted(world.placement.removePeer(R(1), S(4)));
+  world.placement.cluster.setMaxReplicas(2);
+  pass(world, 10_000, []);
+  expect(operator.status).toBe('started');
 });
 
 test('balancing leaves a region alone while one of its stores is disconnected', () => {

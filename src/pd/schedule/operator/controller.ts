@@ -624,7 +624,10 @@ export class OperatorController {
     if (tooSlow !== undefined) {
       return { code: 'CannotCatchUp', text: tooSlow.message, hint: tooSlow.hint };
     }
-    const removesVoter = step.type === 'remove-peer' && peerOn(info, step.storeId)?.role === 'voter';
+    const removesVoter =
+      step.type === 'enter-joint'
+        ? step.demotes.length > step.promotes.length
+        : step.type === 'remove-peer' && peerOn(info, step.storeId)?.role === 'voter';
     if (
       removesVoter &&
       operator.maker === 'replica-checker' &&

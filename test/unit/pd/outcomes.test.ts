@@ -192,6 +192,23 @@ describe('a new PD leader', () => {
       ]);
     });
 
+    test.each([
+      [true, 'not-applied'],
+      [false, 'unknown'],
+    ])('and does not take a split of its source for the commit; the source reports again: %s', (reports, outcome) => {
+      const { world, operator } = frozenMerge(false);
+      world.rollbackMerge(1);
+      world.report(world.splitTruth(1, [key('f')])[0]!);
+      world.placement.tickOperators();
+      expect(operator.status).toBe('started');
+      if (reports) {
+        world.report(1);
+      }
+      world.advance(operator.timeoutMs + 1);
+      world.placement.tickOperators();
+      expect([operator.outcome, world.placement.adopted.running()]).toEqual([outcome, []]);
+    });
+
     test('unless it still follows the canceled operator', () => {
       const world = twoRegions();
       world.placement.cancelOperator(accepted(world.placement.mergeRegions(R(1), R(2))), 'ann');

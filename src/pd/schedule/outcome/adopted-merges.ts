@@ -8,6 +8,7 @@ import type { Cluster } from '../../cluster/cluster.ts';
 import type { RegionInfo } from '../../cluster/region-info.ts';
 import { readSourceReport, rolledBack } from '../operator/merge-pair.ts';
 import { Operator, type OperatorPlan, type Times } from '../operator/operator.ts';
+import { goalOf, judgeGoal } from './goal.ts';
 import type { InheritedOperator } from './inherited.ts';
 
 export class AdoptedMerges {
@@ -73,10 +74,8 @@ export class AdoptedMerges {
     const { tree } = this.#cluster;
     const [step] = operator.steps;
     const source = tree.get(operator.regionId);
-    // Only CommitMerge removes a frozen region.
     if (source === undefined || step?.type !== 'merge-region') {
-      operator.succeedLate(now);
-      return true;
+      return this.#hasEndedWithoutSource(operator, now);
     }
     const epoch = tree.get(step.target.id)?.region.epoch;
     // PD's map may still have an older target than the one that PrepareMerge named.
@@ -89,5 +88,20 @@ export class AdoptedMerges {
     operator.noteMerge('rolled-back', now.wallMs);
     operator.outcome = 'not-applied';
     return operator.end('canceled', rolledBack(step.target), now);
+  }
+
+  /** A split after a rollback also removes the source from PD's map, until the source reports again. */
+  #hasEndedWithoutSource(operator: Operator, now: Times): boolean {
+    const goal = goalOf(operator.steps);
+    if (goal !== undefined && judgeGoal(this.#cluster.tree, operator.regionId, goal) === 'reached') {
+      operator.succeedLate(now);
+      return true;
+    }
+    if (!operator.isOverdue(now.monoMs)) {
+      return false;
+    }
+    operator.outcome = 'unknown';
+    const text = `region ${operator.regionId} no longer reports, and the regions do not show whether it was merged`;
+    return operator.end('timeout', { code: 'Timeout', text, hint: 'check the regions of its range' }, now);
   }
 }

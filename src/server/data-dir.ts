@@ -54,12 +54,11 @@ export class DataDirError extends AppError {
   }
 }
 
-/** The file that names the store is corrupt. The database may be intact, so the store is not fenced. */
-export class CorruptIdentError extends DataDirError {
-  constructor(file: string, cause?: unknown) {
-    super(`${file} is corrupt`, 'move the directory aside and start an empty store', cause);
-  }
-}
+/** The file that names the store is corrupt, or contradicts the database. That may be intact, so the store is not fenced. */
+export class CorruptIdentError extends DataDirError {}
+
+const corruptIdent = (file: string, cause?: unknown): CorruptIdentError =>
+  new CorruptIdentError(`${file} is corrupt`, 'move the directory aside and start an empty store', cause);
 
 export interface OpenedDataDir {
   readonly engine: Engine;
@@ -141,7 +140,7 @@ async function openAs(
     refuseOtherCluster(path, stored, pd.clusterId);
     if (recorded !== undefined) {
       if (stored === undefined || stored.storeId !== recorded.storeId) {
-        throw new DataDirError(
+        throw new CorruptIdentError(
           `${path} is the directory of store ${recorded.storeId}, but its database is ${stored === undefined ? 'empty' : `of store ${stored.storeId}`}`,
           'restore the directory as a whole, or start an empty store with another --data-dir',
         );
@@ -191,11 +190,14 @@ export async function readIdentFile(path: string): Promise<StoreIdent | undefine
       'backoff',
     );
   }
-  let record: { format?: unknown; clusterId?: unknown; storeId?: unknown };
+  let record: { format?: unknown; clusterId?: unknown; storeId?: unknown } | null;
   try {
     record = JSON.parse(text) as typeof record;
   } catch (cause) {
-    throw new CorruptIdentError(file, cause);
+    throw corruptIdent(file, cause);
+  }
+  if (typeof record?.format !== 'number') {
+    throw corruptIdent(file);
   }
   if (record.format !== IDENT_FORMAT) {
     throw new DataDirError(
@@ -205,7 +207,7 @@ export async function readIdentFile(path: string): Promise<StoreIdent | undefine
   }
   const { clusterId, storeId } = record;
   if (typeof clusterId !== 'string' || !/^\d+$/.test(clusterId) || typeof storeId !== 'number' || !isSafeId(storeId)) {
-    throw new CorruptIdentError(file);
+    throw corruptIdent(file);
   }
   return { clusterId: BigInt(clusterId), storeId };
 }

@@ -60,12 +60,15 @@ describe('server commands', () => {
     expect(await codesOf(() => Promise.reject(error))).toEqual([1, code]);
   });
 
-  test.each(['{"form', '{"format":1}'])('a supervisor gives up on the corrupt IDENT file %s', async (text) => {
-    const dataDir = mkdtempSync(join(tmpdir(), 'braid-ident-'));
-    onTestFinished(() => rmSync(dataDir, { recursive: true }));
-    writeFileSync(join(dataDir, IDENT_FILE), text);
-    expect(await codesOf(() => readIdentFile(dataDir))).toEqual([1, EXIT_CODE_STORAGE]);
-  });
+  test.each(['{"form', '{"format":1}', '{"gormat":1}', 'null'])(
+    'a supervisor gives up on the corrupt IDENT file %s',
+    async (text) => {
+      const dataDir = mkdtempSync(join(tmpdir(), 'braid-ident-'));
+      onTestFinished(() => rmSync(dataDir, { recursive: true }));
+      writeFileSync(join(dataDir, IDENT_FILE), text);
+      expect(await codesOf(() => readIdentFile(dataDir))).toEqual([1, EXIT_CODE_STORAGE]);
+    },
+  );
 
   test('an assignment may have equals signs in its value', () => {
     expect(assignments(['server.labels=zone=a', 'log.level='])).toEqual({ 'server.labels': 'zone=a', 'log.level': '' });

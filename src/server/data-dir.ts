@@ -54,7 +54,7 @@ export class DataDirError extends AppError {
   }
 }
 
-/** The file that names the store is corrupt, or contradicts the database. That may be intact, so the store is not fenced. */
+/** The file that names the store is corrupt, or contradicts the database. The database may be intact, so the store is not fenced. */
 export class CorruptIdentError extends DataDirError {}
 
 const corruptIdent = (file: string, cause?: unknown): CorruptIdentError =>

@@ -20,7 +20,7 @@ import { Announcer } from '../../../src/server/store-announce.ts';
 import { startStore } from '../../../src/server/store-process.ts';
 import { countStart, readStoreIdent, StoreRolledBackError } from '../../../src/store/bootstrap.ts';
 import { type GrpcNet, createGrpcNet } from '../../../src/rpc/grpc/grpc-net.ts';
-import { joinCluster, openDataDir, reopenDataDir } from '../../../src/server/data-dir.ts';
+import { CorruptIdentError, joinCluster, openDataDir, reopenDataDir } from '../../../src/server/data-dir.ts';
 import { startPd, type PdProcess } from '../../../src/server/pd/pd-process.ts';
 import { PlacementRefusedError, StorePd, StoreRemovedError } from '../../../src/server/pd-client.ts';
 import { ServiceBuilder } from '../../../src/rpc/service-builder.ts';
@@ -248,6 +248,16 @@ describe('joining a cluster', () => {
     expect(await recordedRegions(engine)).toBe(1);
     expect(await service.isBootstrapped()).toBe(true);
     await engine.close();
+  });
+
+  test('an IDENT file that names another store than the database counts as corrupt', async () => {
+    const service = await client();
+    const path = join(directory, 'renamed');
+    const { engine, ident } = await openDir(service, path);
+    await engine.close();
+    const record = { format: 1, clusterId: String(ident.clusterId), storeId: ident.storeId + 1 };
+    writeFileSync(join(path, 'IDENT'), JSON.stringify(record));
+    await expect(openDir(service, path)).rejects.toBeInstanceOf(CorruptIdentError);
   });
 
   test('a prepared region is dropped when another store was first', async () => {

@@ -16,10 +16,11 @@
  * | 10 | snapshots travel in flat frames, and are staged in value files |
  * | 11 | the pointer to a large value holds its expiry time; a key state holds the outcome of its commit; commits keep old values only for readers; stores ask leaders how fresh their replicas are |
  * | 12 | followers report how far they have come with a snapshot and the log after it; transactions within one region commit without timestamps |
+ * | 13 | commits in recorded plain regions carry their timestamps; stores hold writes for a restore point; a versioned segment records the last commit before it |
  */
 export const FIRST_FEATURE_LEVEL = 1;
 /** What this program understands. */
-export const FEATURE_LEVEL = 12;
+export const FEATURE_LEVEL = 13;
 
 /** Log entries carry a timestamp, and one write may have many conditions. An older process stops at such an entry. */
 export const STAMPED_LEVEL = 2;
@@ -88,6 +89,8 @@ export const ONE_REGION_LEVEL = 12;
 export const AFFINITY_LEVEL = 12;
 /** Stores tell leaders what their other replicas have read. */
 export const REPLICA_LOAD_LEVEL = 12;
+/** Commits in recorded plain regions carry their timestamps, and stores agree on the moment of a restore point. */
+export const ONE_ORDER_LEVEL = 13;
 
 /** Returns the newest format of the engine that every version with this level can open. The level must have the Raft log files. */
 export const engineFormatAt = (level: number): 2 | 3 => (level >= POINTER_EXPIRY_LEVEL ? 3 : 2);
@@ -106,6 +109,7 @@ const SINCE: readonly string[] = [
   '0.12.0',
   '0.13.0',
   '0.14.0',
+  '0.15.0',
 ];
 
 /** The oldest program that has a level, for people who are to install one. */

@@ -5,9 +5,9 @@ import { resolve } from 'node:path';
 import type { TestContext } from 'vitest';
 import type { TemporaryDirectory } from './cluster.ts';
 
-const PACKAGE = process.env['BRAID_TEST_LAST_RELEASE'] ?? '../shared/compat/372353d6/braidkv-0.13.0.tgz';
+const PACKAGE = process.env['BRAID_TEST_LAST_RELEASE'] ?? '../shared/compat/48afd72c/braidkv-0.14.0.tgz';
 
-/** The release before the last one. The comparisons with the last release show on it that they find what changed after it. */
+/** An earlier release. The comparisons with the last release show on it that they find what changed after it. */
 export const EARLIER_PACKAGE = '../shared/compat/933a02f5/braidkv-0.12.0.tgz';
 /** The release after {@link EARLIER_PACKAGE}. */
 export const FAULTY_PACKAGE = '../shared/compat/372353d6/braidkv-0.13.0.tgz';

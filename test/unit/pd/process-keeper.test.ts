@@ -128,7 +128,7 @@ describe('feature level', () => {
     expect((await report(machine, node, 2, 0)).featureLevel).toBe(1);
     const [problem] = processProblems(node.processes.status());
     expect(problem?.message).toContain('store 1 runs an older version');
-    expect(problem?.hint).toContain('0.14.0');
+    expect(problem?.hint).toContain('0.15.0');
     // The last old store is upgraded.
     expect(await machine.settle(node.stores.putStore(store(1), 2, FEATURE_LEVEL))).toBeUndefined();
     expect((await report(machine, node, 1, 0)).featureLevel).toBe(FEATURE_LEVEL);
@@ -138,8 +138,8 @@ describe('feature level', () => {
     const refused = await machine.settle(next.stores.putStore(store(2), 3));
     expect(refused).toMatchObject({
       code: 'ProgramTooOld',
-      message: expect.stringMatching(/store 2 runs braid 0\.1\.0 \(feature level 1\).* level 12/),
-      hint: expect.stringContaining('install braidkv 0.14.0 or newer'),
+      message: expect.stringMatching(/store 2 runs braid 0\.1\.0 \(feature level 1\).* level 13/),
+      hint: expect.stringContaining('install braidkv 0.15.0 or newer'),
     });
   });
 

@@ -43,22 +43,25 @@ interface Question {
   readonly storedCommit: StoredCommit | undefined;
 }
 
+/** The query names this key and is routed by it. A split may have moved the other keys of the write elsewhere. */
+const keyOf = ({ kind, args }: Call): Uint8Array => kind.writtenKey?.(args) ?? kind.routingKey(args);
+
 const WRITE_OUTCOME: CallKind<Question, WriteOutcomeReply> = {
   method: '/braid.data.v1/writeOutcome',
   isWrite: false,
-  routingKey: ({ write, storedCommit }) => storedCommit?.regionStart ?? write.kind.routingKey(write.args),
+  routingKey: ({ write, storedCommit }) => storedCommit?.regionStart ?? keyOf(write),
   avoids: ({ asked }, store) => asked.has(store),
   payloadBytes: () => 0,
   describe: () => 'the query for its outcome',
   ...batched(
     'BraidWriteOutcome',
     undefined,
-    ({ write: { kind, args, writeId = 0, entry }, storedCommit }: Question, context) => ({
+    ({ write, storedCommit }: Question, context) => ({
       context,
-      key: kind.writtenKey?.(args) ?? kind.routingKey(args),
+      key: keyOf(write),
       storedCommit,
-      writeId,
-      sentVersion: (entry as CachedRegion).region.epoch.version,
+      writeId: write.writeId ?? 0,
+      sentVersion: (write.entry as CachedRegion).region.epoch.version,
     }),
     (reply) => reply,
   ),

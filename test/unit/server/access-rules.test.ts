@@ -16,6 +16,7 @@ import { denialLimit } from '../../../src/server/access/denial-limit.ts';
 import { keyDenialOf, rightsOf, type Target } from '../../../src/server/access/rights.ts';
 import { SeenCertificates } from '../../../src/server/access/seen-certificates.ts';
 import { readSavedAccess, StoreAccess } from '../../../src/server/access/store-access.ts';
+import { CALLS } from '../../../src/server/service/calls.ts';
 import { drainMicrotasks, ManualClock } from '../../support/manual-clock.ts';
 import { plain } from '../../support/store-harness.ts';
 import { numbered, span, stub } from '../../support/stubs.ts';
@@ -68,6 +69,14 @@ test.each<[keyof KeyRights, Target[], string | undefined, KeyRange?]>([
     missing && `${DENIED}the user ann has no right to ${missing}`,
   );
   expect(keyDenialOf(stub({ role: 'admin' }), right, targets, region)).toBeUndefined();
+});
+
+test('a transaction needs the right to read a key, even if it only asks whether the key exists', () => {
+  const keys = CALLS.BraidTxnRead.keys as (request: object) => Target[];
+  const targets = keys({ keys: [utf8('a')], keysWithoutValues: [utf8('b')] });
+  expect(keyDenialOf(stub({ name: 'ann', rights: rightsOf(entryOf()) }), 'read', targets, undefined)).toBe(
+    `${DENIED}the user ann has no right to read the key b`,
+  );
 });
 
 describe('the gate', () => {

@@ -29,9 +29,10 @@ export function fieldOneOf<T>(list: readonly T[], value: unknown, what: string):
   return found;
 }
 
-function packMutation({ op, key, value, ttlMs, assertion, guard }: Mutation): unknown[] {
+function packMutation({ op, key, value, ttlMs, expireAtMs, assertion, guard }: Mutation): unknown[] {
   const fields = [OPS.indexOf(op), key, value, ttlMs, ASSERTIONS.indexOf(assertion)];
-  return guard === undefined ? fields : [...fields, GUARD_TYPES.indexOf(guard.type), guard.forUpdateTs];
+  const guarded = guard && [...fields, GUARD_TYPES.indexOf(guard.type), guard.forUpdateTs];
+  return expireAtMs === undefined ? (guarded ?? fields) : [...(guarded ?? [...fields, null, null]), expireAtMs];
 }
 
 function unpackMutation(value: unknown): Mutation {
@@ -42,8 +43,9 @@ function unpackMutation(value: unknown): Mutation {
     value: fieldBytes(f[2], 'value'),
     ttlMs: fieldInt(f[3], 'time to live'),
     assertion: fieldOneOf(ASSERTIONS, f[4], 'assertion'),
+    ...(f[7] !== undefined && { expireAtMs: fieldInt(f[7], 'expiry') }),
   };
-  return f[5] === undefined
+  return f[5] === undefined || f[5] === null
     ? mutation
     : {
         ...mutation,

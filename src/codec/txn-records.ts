@@ -17,6 +17,8 @@ export interface StoredLock extends Lock {
   /** What a lock of type `put` will write. */
   readonly value: Uint8Array;
   readonly valueTtlMs: number;
+  /** It replaces `valueTtlMs`, which is then not 0 either. */
+  readonly valueExpireAtMs?: number | undefined;
 }
 
 export interface KeyState {
@@ -75,6 +77,9 @@ function encodeLock(lock: StoredLock): Uint8Array {
     lock.value,
     lock.valueTtlMs,
   ];
+  if (lock.valueExpireAtMs !== undefined) {
+    return encodeRecord(FORMAT, [...fields, lock.forUpdateTs ?? null, lock.valueExpireAtMs]);
+  }
   return encodeRecord(FORMAT, lock.forUpdateTs === undefined ? fields : [...fields, lock.forUpdateTs]);
 }
 
@@ -95,8 +100,11 @@ function decodeLock(bytes: Uint8Array): StoredLock {
     secondaries: fieldKeys(f[7]),
     value: fieldBytes(f[8], 'value'),
     valueTtlMs: fieldInt(f[9], 'time to live'),
+    ...(f[11] !== undefined && { valueExpireAtMs: fieldInt(f[11], 'expiry') }),
   };
-  return f[10] === undefined ? lock : { ...lock, forUpdateTs: fieldTs(f[10], 'timestamp of the lock') };
+  return f[10] === undefined || f[10] === null
+    ? lock
+    : { ...lock, forUpdateTs: fieldTs(f[10], 'timestamp of the lock') };
 }
 
 const addSecondaryBytes = (sum: number, key: Uint8Array): number => sum + key.length + 2;

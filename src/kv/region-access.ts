@@ -3,9 +3,12 @@
  * requests, call these methods, and convert the results and the region errors.
  *
  * ```text
- * get       ─► the region allows the read ─► engine ─► stored-value.ts ─► commit the removal of expired values ─► values
+ * get       ─► the region allows the read ─► engine ─► stored-value.ts ─► commit the removal of expired values ─► read again ─► values
  * readPage  ─► an engine snapshot that the region has allowed ─► the same steps for each page
  * ```
+ *
+ * A commit that has checked a value just before its expiry may be in flight during a read. The removal follows it in the log, so an
+ * answer that lacks the value must show the writes of that commit.
  *
  * In a versioned region, both also look for locks (`txn/plain-reads.ts`).
  */
@@ -73,6 +76,8 @@ export interface PageRequest {
   readonly time: ReadTime;
   /** The bound of a read at the nearest replica. Such a read waits for no lock, and hides expired values without removing them. */
   readonly maxStaleMs?: number | undefined;
+  /** Returns the last cluster time at which this store applied a write that had checked a value, and that value had expired. */
+  readonly lateWriteMs?: () => number;
 }
 
 export interface Page<Entry> {
@@ -92,6 +97,18 @@ const EXPIRED_PAGE_KEYS = 1024;
 
 type Stored = readonly (Uint8Array | undefined)[];
 export type Values = readonly (DataValue | undefined)[];
+
+/** What a read has learned before it is repeated. */
+interface EarlierRead {
+  readonly time: ReadTime;
+  /** These may be reported as absent, even if the region could not remove them. */
+  readonly expired: readonly ExpiredValue[];
+}
+
+function withoutEarlier(expired: ExpiredValue[], earlier: EarlierRead): ExpiredValue[] {
+  const known = new Map(earlier.expired.map(({ key, expireAtMs }) => [key, expireAtMs]));
+  return expired.filter(({ key, expireAtMs }) => known.get(key) !== expireAtMs);
+}
 
 /** Returns the time that judges what the engine shows in this turn. */
 export const timeOfRead = (
@@ -131,15 +148,36 @@ export class RegionAccess {
     refused: (error: RegionError) => void,
     found: (values: Values) => void,
     maxStaleMs?: number,
+    earlier?: EarlierRead,
   ): void {
     const { backend, cluster } = this.#options;
     const failed = (failure: unknown): void =>
       failure instanceof RepeatReadError
-        ? this.get(header, replicaRead, keys, refused, found, maxStaleMs)
+        ? this.get(header, replicaRead, keys, refused, found, maxStaleMs, earlier)
         : refused(readErrorOf(this.#options, failure));
-    let time: ReadTime = cluster;
-    const onStored = (stored: Stored): void =>
-      this.#answerGet(header, keys, stored, time, maxStaleMs === undefined, failed, found);
+    // In a plain region a value ends only with its removal, so a repeated read keeps its time. Steady expiry then cannot starve it.
+    let time: ReadTime = earlier?.time ?? cluster;
+    const onStored = (stored: Stored): void => {
+      const expired: ExpiredValue[] = [];
+      const values = this.#liveValues(header, keys, stored, time, expired, failed);
+      if (values === undefined) {
+        return;
+      }
+      const fresh = earlier === undefined ? expired : withoutEarlier(expired, earlier);
+      if (fresh.length === 0 || maxStaleMs !== undefined) {
+        found(values);
+        return;
+      }
+      const read = { time: fixedTime(time), expired };
+      this.#commitExpiry(header, fresh, Infinity).then(() => {
+        if (expired.length === keys.length) {
+          found(values);
+        } else {
+          this.release();
+          this.get(header, replicaRead, keys, refused, found, undefined, read);
+        }
+      }, failed);
+    };
     backend.read({
       header,
       keys,
@@ -183,17 +221,15 @@ export class RegionAccess {
     this.#engine.keepOnly(0, 0);
   }
 
-  #answerGet(
+  #liveValues(
     header: RequestHeader,
     keys: readonly Uint8Array[],
     stored: Stored,
     time: ReadTime,
-    removesExpired: boolean,
+    expired: ExpiredValue[],
     failed: (failure: unknown) => void,
-    found: (values: Values) => void,
-  ): void {
+  ): Values | undefined {
     const { backend } = this.#options;
-    const expired: ExpiredValue[] = [];
     const values: (DataValue | undefined)[] = [];
     let bytes = 0;
     try {
@@ -205,14 +241,10 @@ export class RegionAccess {
       }
     } catch (failure) {
       failed(failure);
-      return;
+      return undefined;
     }
     backend.noteBytesRead?.(header.regionId, bytes, keys);
-    if (expired.length === 0 || !removesExpired) {
-      found(values);
-    } else {
-      this.#commitExpiry(header, expired, Infinity).then(() => found(values), failed);
-    }
+    return values;
   }
 
   /**
@@ -264,6 +296,10 @@ export class RegionAccess {
     }
     if (expired.length > 0 && maxStaleMs === undefined) {
       await this.#commitExpiry(headerOf(), expired, RENEWAL_STAMP_MS);
+      // The earlier pages have been sent, so only the client can repeat the read. Late writes are rare enough for that.
+      if ((request.lateWriteMs?.() ?? -1) >= (time.passedMs() ?? 0)) {
+        throw new NotNowError({ type: 'stale-command' });
+      }
     }
     const after = last && rangeAfter(range, last, reverse);
     const rest = after && expired.length > 0 ? { ...after, expired: expired.length } : after;

@@ -8,6 +8,8 @@
 import { tsAt, tsMs } from './timestamp.ts';
 
 const SLOWDOWN = 2;
+/** A timestamp that is older than this many leaderships counts as the time of its physical part. */
+export const JUMPS_MAX = 100;
 
 /** How the timestamps of one leadership relate to the cluster time. */
 export interface Jump {
@@ -47,6 +49,13 @@ export function timeOfTs(jumps: readonly Jump[], ts: bigint): number {
   return jump === undefined || physicalMs >= jump.untilMs
     ? physicalMs
     : Math.min(jump.untilMs, jump.timeMs + Math.max(0, physicalMs - jump.fromMs) * SLOWDOWN);
+}
+
+/** Returns whether {@link timeOfTs} is only an upper bound, because the timestamp's leader never learned the time or is forgotten. */
+export function isTimeLost(jumps: readonly Jump[], ts: bigint): boolean {
+  const physicalMs = tsMs(ts);
+  const jump = jumps.findLast(({ sinceMs }) => sinceMs <= physicalMs);
+  return jump === undefined ? jumps.length >= JUMPS_MAX - 1 : physicalMs < jump.fromMs;
 }
 
 /** Returns a timestamp that divides those that were given out before a cluster time from the later ones. */

@@ -11,11 +11,6 @@ import type { ToldOrders } from './changes/outdated.ts';
 import type { StoreId } from '../base/ids.ts';
 import { SpaceBudget } from './write/space-budget.ts';
 
-/**
- * A process that was not told the time for so long after its start does not wait for it any more. Whoever looks after the
- * cluster hears by then that nothing expires.
- */
-const AWAITED_MS = 30_000;
 /** A view that is further ahead does not wait for the cluster. */
 const FAR_AHEAD_MS = 1_000;
 /** A longer time between two orders from PD means that the store or PD was down or suspended. */
@@ -29,7 +24,6 @@ export class ClusterView {
   leaderTargets: LeaderTargets | undefined;
   readonly space: SpaceBudget = new SpaceBudget();
   readonly #clock: Pick<Clock, 'monoMs'>;
-  readonly #startedMs: number;
   #isNeverTold = false;
   /** Cluster time minus the monotonic clock. */
   #offsetMs: number | undefined;
@@ -43,7 +37,6 @@ export class ClusterView {
 
   constructor(clock: Pick<Clock, 'monoMs'>, featureLevel: number = FIRST_FEATURE_LEVEL) {
     this.#clock = clock;
-    this.#startedMs = clock.monoMs();
     this.#featureLevel = featureLevel;
   }
 
@@ -86,12 +79,9 @@ export class ClusterView {
     this.#isNeverTold = true;
   }
 
-  /**
-   * Whether this process has just started and will soon know the time. Until then nobody can say how long it was down, and
-   * so which values ended meanwhile.
-   */
+  /** Whether PD has yet to tell this process the time. Until then it cannot say which values expired while it was down. */
   awaitsTime(): boolean {
-    return this.#offsetMs === undefined && !this.#isNeverTold && this.#clock.monoMs() - this.#startedMs < AWAITED_MS;
+    return this.#offsetMs === undefined && !this.#isNeverTold;
   }
 
   /** An entry of some region was stamped with this time: it lies in the past, by how much nobody knows. */

@@ -31,6 +31,21 @@ const LIST = [
     find: 'if (isSame === true) {',
     replace: 'if (isSame !== undefined) {',
   },
+  {
+    name: 'revision-is-taken-after-the-read',
+    test: 'test/sim/one-region.test.ts',
+    file: 'src/server/service/txn/one-region.ts',
+    find: "obstacle: '', found, revision });",
+    replace: "obstacle: '', found, revision: String(store.history.historyTail(id)?.newestTs ?? 0n) });",
+  },
+  // Even the existence of a key is hidden from a user without the right to read it.
+  {
+    name: 'has-needs-no-right',
+    test: 'test/unit/server/access-rules.test.ts',
+    file: 'src/server/service/calls.ts',
+    find: '[...request.keys, ...request.keysWithoutValues]',
+    replace: 'request.keys',
+  },
   // A commit whose answer was lost has a known outcome, and is applied once.
   {
     name: 'stored-commit-id-is-not-found',

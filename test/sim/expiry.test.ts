@@ -1,6 +1,8 @@
 /** Plain calls, transactions and snapshots agree on what has expired. The keys `a` and `x` are in different regions. */
-import { describe, expect, test } from 'vitest';
-import { all, json, utf8 } from '../../src/index.ts';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { all, json, range, utf8 } from '../../src/index.ts';
+import { ProcessManager } from '../../src/pd/time/process-manager.ts';
+import { ClusterView } from '../../src/region/cluster-view.ts';
 import { CalmCluster } from './calm-cluster.ts';
 import type { TxnConfig } from './transactions/case.ts';
 
@@ -178,4 +180,61 @@ test('a follower read sees a write that has an earlier timestamp than an acknowl
     calm.cluster.network.blocks.delete(block);
     expect(await reads).toEqual([1, 1, 1]);
     await put;
+  }));
+
+test('a store that has not learned the time since its restart refuses values with a TTL, and serves all others', () =>
+  CalmCluster.run(
+    ['m'],
+    async (calm) => {
+      const db = viewOf(calm);
+      await db.put('token', 1, { ttlMs: 300_000 });
+      await db.put('x', 1);
+      const { observe } = ClusterView.prototype;
+      // Simulated stores wait for PD when they start, so they only ignore what it says of the time.
+      const reports = vi.spyOn(ClusterView.prototype, 'observe');
+      onTestFinished(() => reports.mockRestore());
+      reports.mockImplementation(function (this: ClusterView, { featureLevel }) {
+        observe.call(this, { featureLevel, timeMs: undefined });
+      });
+      [...calm.cluster.machines.keys()].forEach((id) => calm.cluster.crashStore(id, 'keep-all'));
+      await calm.sleep(45_000);
+      const callsOn = (key: string) => [
+        () => db.get(key),
+        async () => (await db.scan(range(key, `${key}!`)).toArray()).length,
+        async () => (await db.compareAndSwap(key, { expected: 1, value: 2 })).swapped,
+        () => db.increment(key),
+        async () => (await db.update(key, (value) => value! + 1)).value,
+        () => db.transaction((tx) => tx.increment(key)),
+      ];
+      for (const call of callsOn('token')) {
+        await expect(call()).rejects.toThrow('does not know the cluster time');
+      }
+      const results = [];
+      for (const call of callsOn('x')) {
+        results.push(await call());
+      }
+      expect(results).toEqual([1, 1, true, 3, 4, 5]);
+      reports.mockRestore();
+      expect(await db.get('token', { timeoutMs: 30_000 })).toBe(1);
+    },
+    {},
+    { limitMs: 600_000 },
+  ));
+
+test('a snapshot from a leader of PD that never learned the time refuses a value that has expired since', () =>
+  run(500, async (calm, db) => {
+    await db.put('a', 1, { ttlMs: 6_000 });
+    await db.put('b', 2, { ttlMs: 600_000 });
+    const time = vi.spyOn(ProcessManager.prototype, 'nowMs').mockReturnValue(undefined);
+    onTestFinished(() => time.mockRestore());
+    await restartPd(calm);
+    await using snapshot = await db.snapshot();
+    await calm.sleep(7_000);
+    calm.cluster.crashPd('kill');
+    time.mockRestore();
+    await calm.cluster.startPd();
+    await expect(snapshot.get('a')).rejects.toMatchObject({ code: 'TooOld' });
+    await expect(snapshot.scan(all()).toArray()).rejects.toMatchObject({ code: 'TooOld' });
+    await expect(snapshot.count(all())).rejects.toMatchObject({ code: 'TooOld' });
+    expect([await snapshot.get('b'), await db.get('a')]).toEqual([2, undefined]);
   }));

@@ -7,6 +7,7 @@ import { decodeBatchRequest } from '../../src/codec/batch-commands.ts';
 import { decodeTxnRequest } from '../../src/codec/txn-wire/request.ts';
 import { commitIdsRange } from '../../src/engine/keyspace.ts';
 import { all, range, type Transaction } from '../../src/index.ts';
+import { RegionAccess } from '../../src/kv/region-access.ts';
 import { numbered } from '../support/stubs.ts';
 import { fill, keysOf, type Numbers, numbersOf } from '../support/txn-progress.ts';
 import { CalmCluster } from './calm-cluster.ts';
@@ -144,6 +145,60 @@ test('a value that expires before the commit is a conflict, and its renewal is n
     await other.put('c', 8, { ttlMs: 300 });
     await expect(after(() => Promise.resolve())).rejects.toThrow('a value that it had read expired');
     expect([await db.get('a'), await regions()]).toEqual([7, 'plain,plain']);
+  }));
+
+test.each<[string, (db: Numbers) => Promise<unknown[]>]>([
+  ['a transaction', (db) => db.transaction((tx) => tx.getMany(['a', 'b']))],
+  ['getMany', (db) => db.getMany(['a', 'b'])],
+  ['a scan', async (db) => [undefined, ...(await db.scan(range('a', 'c')).toArray()).map(({ value }) => value)]],
+])('%s that finds a value expired also sees the last commit that depended on it', (_, read) =>
+  scenario(async ({ calm, db, other }) => {
+    await other.put('a', 1, { ttlMs: 100 });
+    await db.transaction((tx) => tx.get('a'));
+    const reconnect = calm.cutOff(calm.machineOf((await calm.region('a')).leader));
+    const bid = db.transaction(async (tx) => tx.put('b', (await tx.get('a'))! + 1), { attemptsMax: 1 });
+    await calm.sleep(130);
+    const seen = read(other);
+    await calm.sleep(30);
+    reconnect();
+    await bid;
+    expect(await seen).toEqual([undefined, 2]);
+  }),
+);
+
+test.each<[string, string | undefined, (tx: Tx) => unknown, object?]>([
+  ['within one region', undefined, () => {}],
+  ['in one phase', 'prewrite: details', () => {}, { details: true }],
+  ['in two phases', 'prewrite: regions', (tx) => tx.put('x', 2)],
+])('an update and an increment keep the expiry time when they commit %s', (_, reason, step, options) =>
+  scenario(async ({ calm, db, sent }) => {
+    const entries = () => Promise.all(['a', 'b'].map((key) => db.get(key, { details: true })));
+    await Promise.all(['a', 'b'].map((key) => db.put(key, 1, { ttlMs: 5000 })));
+    const before = await entries();
+    await db.transaction(async (tx) => {
+      await tx.update('a', (value) => value! + 1);
+      await tx.increment('a', 1, { ttlMs: 60_000 });
+      await tx.increment('b');
+      await tx.update('b', (value) => value! + 1);
+      await calm.sleep(500);
+      step(tx);
+    }, options);
+    expect(reasonIn(sent())).toBe(reason);
+    expect(await entries()).toMatchObject(before.map((entry) => ({ value: 3, expireAtMs: entry!.expireAtMs })));
+  }),
+);
+
+test('below feature level 13, an update in two phases keeps the remaining TTL', () =>
+  scenario(async ({ calm, db }) => {
+    const level = vi.spyOn(ClusterView.prototype, 'featureLevel', 'get').mockReturnValue(12);
+    onTestFinished(() => level.mockRestore());
+    await db.transaction((tx) => tx.count(all()));
+    await db.put('a', 1, { ttlMs: 5000 });
+    await db.transaction(async (tx) => {
+      tx.put('x', await tx.increment('a'));
+      await calm.sleep(2000);
+    });
+    expect(await db.ttl('a')).toBeCloseTo(5000, -3);
   }));
 
 describe('a lease that is written between two reads', () => {
@@ -295,6 +350,19 @@ describe('every attempt sees one state', () => {
         return [a, await tx.get('b')];
       });
       expect(state).toEqual([undefined, undefined]);
+    }));
+
+  test('a write that is applied while the first read is in the engine does not count as old', () =>
+    scenario(async ({ db, other }) => {
+      const { get } = RegionAccess.prototype;
+      const slowRead = vi.spyOn(RegionAccess.prototype, 'get');
+      onTestFinished(() => slowRead.mockRestore());
+      slowRead.mockImplementationOnce(function (this: RegionAccess, header, replicaRead, keys, refused, found) {
+        get.call(this, header, replicaRead, keys, refused, (values) => {
+          void other.transaction(transfer).then(() => found(values));
+        });
+      });
+      expect(await db.transaction(async (tx) => [await tx.get('a'), await tx.get('b')])).toEqual([0, 2]);
     }));
 
   test('a key that was read ahead is read again when the attempt moves to a later state', () =>
@@ -508,6 +576,20 @@ describe('a commit whose answer is lost', () => {
       }),
   );
 
+  test('is found after a split between a key that was only read and the written one', () =>
+    scenario(async ({ calm, db, other, holdCommit }) => {
+      const holding = holdCommit();
+      const call = db.transaction(async (tx) => tx.put('c', (await tx.get('a'))! + 1));
+      const held = await holding;
+      held.deliver();
+      await calm.until(async () => (await other.get('c')) === 2);
+      await calm.carryOut(calm.admin.splitRegion((await calm.region('a')).id, [Buffer.from('b')]));
+      await other.put('c', 7);
+      held.breakStream();
+      await call;
+      expect(await db.get('c')).toBe(7);
+    }));
+
   test('does not count as committed after a crash if its check has failed', () =>
     scenario(async (setup) => {
       const { calm, db, other, holdCommit } = setup;
@@ -573,6 +655,33 @@ test('a draining region refuses a put, and accepts a delete that has read', () =
     await db.transaction(async (tx) => void ((await tx.has('b')) && tx.delete('a')));
     expect(await db.getMany(['a', 'b'])).toEqual([undefined, 1]);
   }));
+
+test.each([
+  ['paused', 'MaintenancePaused'],
+  ['unavailable', 'MaintenanceUnavailable'],
+] as const)('a commit fails or waits in a region that has become %s after the reads', (state, code) =>
+  scenario(async ({ calm, db, sent, regions }) => {
+    const { core } = await calm.cluster.connect('client-3');
+    let runs = 0;
+    const body = async (tx: Tx) => {
+      await transfer(tx);
+      await calm.set('a', state);
+      runs++;
+    };
+    const impatient = numbersOf(await connectWith(core.env, { pd: core.options.pd, onPaused: 'fail' }));
+    await expect(impatient.transaction(body)).rejects.toMatchObject({ code, outcome: 'not-applied' });
+    await calm.set('a', 'resume');
+    expect(await db.getMany(['a', 'b'])).toEqual([1, 1]);
+    let isDone = false;
+    const waiting = db.transaction(body, { timeoutMs: 60_000 }).then(() => (isDone = true));
+    await calm.sleep(10_000);
+    expect([runs, isDone]).toEqual([2, false]);
+    await calm.set('a', 'resume');
+    await waiting;
+    expect(new Set(sent())).toEqual(new Set(['read', 'commit']));
+    expect([runs, await db.getMany(['a', 'b']), await regions()]).toEqual([2, [0, 2], 'plain,plain']);
+  }),
+);
 
 test('a backup learns that transactions have used a plain region', () =>
   scenario(async ({ calm, db }) => {

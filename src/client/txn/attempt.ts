@@ -156,12 +156,12 @@ export class Attempt implements Source {
   }
 
   /** An undefined `value` deletes the key. */
-  write(key: Uint8Array, value: Uint8Array | undefined, ttlMs: number): void {
+  write(key: Uint8Array, value: Uint8Array | undefined, ttlMs: number, expireAtMs?: number): void {
     this.lifetime.use();
-    this.#buffer(key, value, ttlMs);
+    this.#buffer(key, value, ttlMs, expireAtMs);
   }
 
-  #buffer(key: Uint8Array, value: Uint8Array | undefined, ttlMs: number): void {
+  #buffer(key: Uint8Array, value: Uint8Array | undefined, ttlMs: number, expireAtMs?: number): void {
     const replaced = this.#writes.get(key);
     const sizeBytes =
       this.#writtenBytes + (value?.length ?? 0) + (replaced === undefined ? key.length : -replaced.value.length);
@@ -184,6 +184,7 @@ export class Attempt implements Source {
       key,
       value: value ?? EMPTY_BYTES,
       ttlMs,
+      expireAtMs,
       assertion: 'none',
     });
   }
@@ -203,11 +204,11 @@ export class Attempt implements Source {
       this.lifetime.endRead();
       return this.#failRead(notIncremented(key, by, sum));
     }
-    this.write(key, utf8(String(sum)), current === undefined || current.ttlMs === 0 ? ttlMs : current.ttlMs);
+    this.write(key, utf8(String(sum)), current?.ttlMs || ttlMs, current?.expireAtMs);
     return sum;
   }
 
-  /** With a `ttlMs` of 0, the value keeps its time to live. */
+  /** With a `ttlMs` of 0, the value keeps its expiry time. */
   update<C extends Change>(key: Uint8Array, ttlMs: number, change: (stored?: Uint8Array) => Promise<C>): Promise<C> {
     this.lifetime.use();
     const run = async (): Promise<C> => {
@@ -220,7 +221,9 @@ export class Attempt implements Source {
           if (this.#buffered(key)?.value !== own?.value) {
             throw new InvalidArgumentError(`the transaction wrote ${keyText(key)} during an update of that key`);
           }
-          this.write(key, changed.value, changed.value === undefined ? 0 : ttlMs || (current?.ttlMs ?? 0));
+          const life =
+            changed.value === undefined ? undefined : ttlMs === 0 ? current : { ttlMs, expireAtMs: undefined };
+          this.write(key, changed.value, life?.ttlMs ?? 0, life?.expireAtMs);
         }
         return changed;
       } catch (error) {
@@ -237,15 +240,16 @@ export class Attempt implements Source {
     return updated;
   }
 
-  /** A transaction cannot write an expiry time, so a value keeps its remaining time to live. Only its store knows that time. */
-  async #readWithTtl(key: Uint8Array): Promise<Pick<Mutation, 'value' | 'ttlMs'> | undefined> {
+  /** Below feature level 13, a prewrite can keep only the remaining time to live. Only the store of the value knows that time. */
+  async #readWithTtl(key: Uint8Array): Promise<Pick<Mutation, 'value' | 'ttlMs' | 'expireAtMs'> | undefined> {
     const [found] = await this.#readKeys([key], true, (reads) => reads.get([key], this.#limits));
     if (found?.expireAtMs !== undefined) {
       this.readSet.noteTtlUsed(key);
     }
     const leftMs =
       found?.expireAtMs === undefined ? Infinity : await this.#asRead(remainingTtl(this.#core, key, this.#limits));
-    return found && { value: found.value, ttlMs: leftMs === Infinity ? 0 : Math.max(1, Math.floor(leftMs ?? 0)) };
+    const ttlMs = leftMs === Infinity ? 0 : Math.max(1, Math.floor(leftMs ?? 0));
+    return found && { value: found.value, ttlMs, expireAtMs: ttlMs === 0 ? undefined : found.expireAtMs };
   }
 
   /** The commit waits for the read, and takes over its failure if the function has returned meanwhile. */

@@ -54,8 +54,8 @@ export const READ_IN_REGION: CallKind<ReadArgs, TxnReadReply> = {
   ),
 };
 
-const opOf = ({ op, key, value, ttlMs }: Mutation): ReturnType<typeof toWire> =>
-  toWire({ key, value: op === 'delete' ? undefined : value, ttlMs });
+const opOf = ({ op, key, value, ttlMs, expireAtMs }: Mutation): ReturnType<typeof toWire> =>
+  toWire({ key, value: op === 'delete' ? undefined : value, ttlMs: expireAtMs === undefined ? ttlMs : 0, expireAtMs });
 
 export const COMMIT_IN_REGION: CallKind<CommitArgs, TxnCommitReply> = {
   ...BY_SPAN,

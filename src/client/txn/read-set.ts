@@ -38,7 +38,7 @@ export class ReadSet {
   readonly #scans: ScanProgress[] = [];
   #expiring: KeyMap<ExpiringRead> | undefined;
   #isComparable = true;
-  /** The keys whose remaining time to live the attempt may write back. */
+  /** The keys whose expiry time the attempt may write back. */
   #ttlsUsed: KeyMap<true> | undefined;
 
   addKey(key: Uint8Array, found: StoredEntry | undefined, hasValue: boolean): void {

@@ -61,8 +61,8 @@ export class Transaction<K = Uint8Array, V = Uint8Array, I = never> extends Read
   }
 
   /**
-   * Changes a value as `db.update` does. Await it, because it reads the key. Without `ttlMs`, a value that expires keeps its remaining
-   * time to live, which counts again from the commit. `change` must not write the same key itself.
+   * Changes a value as `db.update` does. Await it, because it reads the key. Without `ttlMs`, a value that expires keeps its expiry
+   * time. `change` must not write the same key itself.
    */
   update(
     key: Input<K>,
@@ -81,7 +81,7 @@ export class Transaction<K = Uint8Array, V = Uint8Array, I = never> extends Read
 
   /**
    * Adds to a counter, and returns its new value. Await it, because it reads the key. Unlike `db.increment`, it conflicts with other
-   * writers of the counter. A counter that expires keeps its remaining time to live, which counts again from the commit.
+   * writers of the counter. A counter that expires keeps its expiry time.
    */
   increment(key: Input<K>, by: number = 1, options?: { readonly ttlMs?: number | undefined }): Promise<number> {
     requireKnownOptions('increment in a transaction', options, PUT_OPTIONS);

@@ -79,6 +79,7 @@ const MUTATION_TTL_MS = varint(4);
 const MUTATION_ASSERTION = varint(5);
 const MUTATION_GUARD = varint(6);
 const MUTATION_FOR_UPDATE_TS = fixed(7);
+const MUTATION_EXPIRE_AT_MS = varint(8);
 
 const STRICT = 1;
 /** The meaning of these flags depends on the type of the request. */
@@ -218,7 +219,10 @@ function writeReadOptions(w: WireWriter, { ts, isolation, resolvedLocks, committ
   w.optionalFixed64(TS, ts);
 }
 
-function writeMutation(w: WireWriter, { op, key, value, ttlMs, assertion, guard }: Mutation): void {
+function writeMutation(w: WireWriter, { op, key, value, ttlMs, expireAtMs, assertion, guard }: Mutation): void {
+  if (expireAtMs !== undefined) {
+    w.optionalNumber(MUTATION_EXPIRE_AT_MS, expireAtMs);
+  }
   if (guard !== undefined) {
     w.optionalFixed64(MUTATION_FOR_UPDATE_TS, guard.forUpdateTs);
     w.optionalNumber(MUTATION_GUARD, GUARD_TYPES.indexOf(guard.type) + 1);
@@ -361,6 +365,7 @@ function readMutation(r: WireReader): Mutation {
     assertion: 'none' as Mutation['assertion'],
   };
   let guard = 0;
+  let expireAtMs = 0;
   let forUpdateTs = 0n;
   for (const end = r.sectionEnd(); r.isBefore(end); ) {
     const tag = r.tag();
@@ -383,6 +388,9 @@ function readMutation(r: WireReader): Mutation {
       case MUTATION_TTL_MS:
         m.ttlMs = r.uint64();
         break;
+      case MUTATION_EXPIRE_AT_MS:
+        expireAtMs = r.uint64();
+        break;
       case MUTATION_ASSERTION:
         m.assertion = named(ASSERTIONS, r.uint32(), 'assertion');
         break;
@@ -390,7 +398,8 @@ function readMutation(r: WireReader): Mutation {
         r.skip(tag);
     }
   }
-  return guard === 0 ? m : { ...m, guard: { type: named(GUARD_TYPES, guard - 1, 'guard'), forUpdateTs } };
+  const mutation = expireAtMs === 0 ? m : { ...m, expireAtMs };
+  return guard === 0 ? mutation : { ...mutation, guard: { type: named(GUARD_TYPES, guard - 1, 'guard'), forUpdateTs } };
 }
 
 function requestOf(m: Fields): TxnRequest {

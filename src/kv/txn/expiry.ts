@@ -2,6 +2,7 @@
 import { isExpired } from '../../codec/data-value.ts';
 import type { Commit, Resolve, TxnCommand, TxnResult } from '../../codec/txn-command.ts';
 import type { EntryAt } from '../../codec/txn-request.ts';
+import { ONE_ORDER_LEVEL } from '../../meta/feature-level.ts';
 import { LATEST_TS } from '../../meta/txn.ts';
 import type { RequestHeader } from '../../region/messages.ts';
 import { serverIsBusy } from '../../region/refusal.ts';
@@ -42,12 +43,25 @@ export function ageMsOf({ backend, cluster }: Clocks, ts: bigint): number | unde
 export const mayHaveExpired = ({ cluster }: Clocks, expireAtMs: number | undefined): boolean =>
   expireAtMs !== undefined && expireAtMs !== 0 && expireAtMs <= (cluster.nowMs() ?? Infinity) + CLOCK_MARGIN_MS;
 
-/** Returns the entries whose values had not expired at a timestamp. @throws NotNowError */
+/** Nobody can say whether a value had expired at the timestamp of a read. */
+export class TimeLostError extends Error {
+  constructor(ts: bigint) {
+    super(
+      `a value may have expired before timestamp ${ts}, whose time was lost when PD changed its leader; read at a new timestamp`,
+    );
+    this.name = 'TimeLostError';
+  }
+}
+
+/** Returns the entries whose values had not expired at a timestamp. @throws NotNowError, TimeLostError */
 export async function liveAt(clocks: Clocks, entries: readonly EntryAt[], ts: bigint): Promise<EntryAt[]> {
   const timeMs = await timeAt(clocks, ts);
   return entries.filter(({ found }) => {
     if (found === undefined || !isExpired(found.expireAtMs, timeMs)) {
       return true;
+    }
+    if (clocks.backend.txn.times.isTimeLost?.(ts) === true) {
+      throw new TimeLostError(ts);
     }
     if (!isExpired(found.expireAtMs, clocks.cluster.passedMs())) {
       // A plain read at this store would still show the value.
@@ -110,13 +124,20 @@ async function commitAtLearnedTime(
     : runAt(options, header, command, timeMs, commitBeforeMs);
 }
 
+/** An older replica would ignore the expiry time of a mutation and count its TTL, so all replicas must do that. */
+const withoutExpiryTimes = (command: TxnCommand): TxnCommand =>
+  command.type === 'prewrite'
+    ? { ...command, mutations: command.mutations.map(({ expireAtMs: _, ...mutation }) => mutation) }
+    : command;
+
 function runAt(
-  { backend, engine }: TxnAccessOptions,
+  { backend, engine, cluster }: TxnAccessOptions,
   header: RequestHeader,
   command: TxnCommand,
   timeMs: number | undefined,
   commitBeforeMs: number | undefined,
 ): Promise<TxnResult> {
   const times = { timeMs: backend.txn.times.isSupported ? timeMs : undefined, commitBeforeMs };
-  return runInParts(engine, command, (part) => runCommand(backend, header, part, times));
+  const supported = cluster.featureLevel < ONE_ORDER_LEVEL ? withoutExpiryTimes(command) : command;
+  return runInParts(engine, supported, (part) => runCommand(backend, header, part, times));
 }

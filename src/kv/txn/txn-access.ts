@@ -61,7 +61,7 @@ import { PessimisticWaits, type WaitingLines } from './pessimistic-waits.ts';
 import { getAt, type ReadInput, scanAt, validate } from './reads.ts';
 import { stepVersioning } from './region-calls.ts';
 import type { RegionRefusal, TxnAccessOptions, TxnBackend } from './txn-backend.ts';
-import { runTimed } from './expiry.ts';
+import { runTimed, TimeLostError } from './expiry.ts';
 import { ttlProblem } from '../../region/log/limits.ts';
 import { MissingValueError } from './plain-reads.ts';
 import { keepsOldValues } from '../../region/maintenance/room.ts';
@@ -397,6 +397,9 @@ class TxnCall {
 
   /** If the region is still here and has not collected a missing value, then no reader had claimed it when it was replaced. */
   #afterFailedRead(header: RequestHeader, ts: bigint, error: unknown): Promise<TxnFailure> {
+    if (error instanceof TimeLostError) {
+      return Promise.resolve(aborted('too-old', error.message));
+    }
     if (!(error instanceof MissingValueError)) {
       throw error;
     }

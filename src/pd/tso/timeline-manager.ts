@@ -5,12 +5,9 @@
  * from its monotonic clock when the time is known. Stores are told only of complete and durable jumps, which never change.
  */
 import { TIMELINE_LEVEL } from '../../meta/feature-level.ts';
-import { caughtUpMs, ESTIMATE_UNTIL_MS, type Jump, physicalAt, type Timeline } from '../../meta/timeline.ts';
+import { caughtUpMs, ESTIMATE_UNTIL_MS, type Jump, JUMPS_MAX, physicalAt, type Timeline } from '../../meta/timeline.ts';
 import type { LeaderContext } from '../leader-context.ts';
 import type { ProcessManager } from '../time/process-manager.ts';
-
-/** A timestamp that is older than this many leaderships counts as the time of its physical part. */
-const JUMPS_MAX = 100;
 
 export class TimelineManager {
   readonly #ctx: LeaderContext;

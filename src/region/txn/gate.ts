@@ -48,7 +48,8 @@ function hasValidNumbers(command: TxnCommand): boolean {
   }
 }
 
-const hasInvalidTtl = ({ ttlMs }: Mutation): boolean => !isCount(ttlMs) || ttlMs > TTL_MS_MAX;
+const hasInvalidTtl = ({ ttlMs, expireAtMs = 0 }: Mutation): boolean =>
+  !isCount(ttlMs) || ttlMs > TTL_MS_MAX || !isCount(expireAtMs) || expireAtMs > (ttlMs === 0 ? 0 : EXPIRY_MS_MAX);
 
 function mutationsProblem({ mutations }: Prewrite): string | undefined {
   if (mutations.some(hasInvalidTtl)) {

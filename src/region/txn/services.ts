@@ -25,6 +25,8 @@ export interface TimestampTimes {
    * reach, and undefined if PD does not answer or does not know the cluster time yet.
    */
   learn(ts: bigint): Promise<number | undefined>;
+  /** Returns whether the time that has been learned for a timestamp is only an upper bound. */
+  isTimeLost?(ts: bigint): boolean;
 }
 
 export interface TxnServices {

@@ -71,11 +71,10 @@ export const versions: Handler<'BraidVersions'> = ({ access, backend }, request,
 export const write: Handler<'BraidWrite'> = ({ access, cluster }, { context, ops }, call, respond, fail) => {
   const isStamped = cluster.featureLevel >= STAMPED_LEVEL;
   const hasTtl = ops.some((op) => !op.delete && op.ttlMs !== 0);
-  const hasCondition = ops.some(({ condition }) => condition !== undefined);
   const hasRevision = ops.some(({ condition }) => condition?.is?.$case === 'revision');
   if (
     access.refuseText(writeProblem(access, ops, isStamped), fail) ||
-    access.refuseUntimed({ hasTtl, hasCondition, hasRevision }, fail)
+    access.refuseUntimed({ hasTtl, hasRevision }, fail)
   ) {
     return;
   }
@@ -97,6 +96,9 @@ export const write: Handler<'BraidWrite'> = ({ access, cluster }, { context, ops
         );
       }
     }
+    if (written) {
+      access.noteChecked(done.results);
+    }
     respond({ error: '', written, revision: written ? String(done.revision) : NO_REVISION, previous });
   });
 };
@@ -113,7 +115,7 @@ export const adjust: Handler<'BraidAdjust'> = (
   const op: WriteOp =
     by === undefined ? { type: 'touch', key, expireAtMs, nowMs } : { type: 'increment', key, expireAtMs, nowMs, by };
   if (
-    access.refuseUntimed({ hasTtl: ttlMs !== 0, hasCondition: true }, fail) ||
+    access.refuseUntimed({ hasTtl: ttlMs !== 0 }, fail) ||
     access.refuseText(cluster.featureLevel < ADJUSTMENT_LEVEL ? NO_ADJUSTMENTS : undefined, fail) ||
     access.refuseText(access.keyProblem(key) ?? access.expiryProblem(expireAtMs), fail)
   ) {

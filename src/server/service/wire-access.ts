@@ -21,7 +21,8 @@ import {
 import { TIME_UNKNOWN } from '../../kv/stored-value.ts';
 import type { Region } from '../../meta/region.ts';
 import type { ClusterView } from '../../region/cluster-view.ts';
-import type { RequestHeader, WriteOutcome } from '../../region/messages.ts';
+import type { OpResult, RequestHeader, WriteOutcome, WriteRequest } from '../../region/messages.ts';
+import { serverIsBusy } from '../../region/refusal.ts';
 import {
   headerOf,
   maxStaleMsOf,
@@ -82,7 +83,6 @@ export interface RangeRead {
 /** The reasons why a write needs the cluster time. */
 export interface TimeNeeds {
   readonly hasTtl: boolean;
-  readonly hasCondition?: boolean;
   /** A condition names a revision. Its client got that from a store which has heard from PD more recently. */
   readonly hasRevision?: boolean;
 }
@@ -101,6 +101,8 @@ export const failWith = (error: RegionError, fail: Fail): void =>
 
 export class WireAccess {
   readonly #options: KvOptions;
+  /** See {@link PageRequest.lateWriteMs}. */
+  #lateWriteMs = -1;
 
   constructor(options: KvOptions) {
     this.#options = options;
@@ -158,11 +160,41 @@ export class WireAccess {
   }
 
   write(context: Context | undefined, call: CallInfo, ops: readonly WriteOp[], answer: WriteAnswer): void {
-    this.#options.backend.write({
+    this.submit(call, {
       header: headerOf(context ?? NO_CONTEXT, call.nowMs, call.timeoutMs),
       ops,
       respond: (outcome) => (outcome.type === 'ok' ? answer(undefined, '', outcome) : failWith(outcome.error, answer)),
     });
+  }
+
+  /** Passes a write to its region. A store that does not know the time refuses it if it depends on a value with a TTL. */
+  submit(call: CallInfo, request: WriteRequest): void {
+    const { backend, cluster, enableTtl } = this.#options;
+    const lacksTime = enableTtl && cluster.awaitsTime() && request.ops.some((op) => 'nowMs' in op);
+    if (!lacksTime) {
+      backend.write(request);
+      return;
+    }
+    const keys = request.ops.flatMap((op) => ('nowMs' in op ? [op.key] : []));
+    const refuse = (error: RegionError): void => request.respond({ type: 'refused', error });
+    // The read may log the removal of expired values, which must not pass for the write.
+    const { writeId: _id, isCommit: _isCommit, ...header } = request.header;
+    // The read itself refuses such values, unless the time arrives meanwhile. The operations still lack it then.
+    this.regionsFor(call).get(header, false, keys, refuse, (values) =>
+      values.some((value) => value !== undefined && value.expireAtMs !== 0)
+        ? refuse(serverIsBusy(TIME_UNKNOWN))
+        : backend.write(request),
+    );
+  }
+
+  /** Call this when a write whose checks have held is applied. */
+  noteChecked(results: readonly OpResult[]): void {
+    for (const result of results) {
+      const expireAtMs = result.type === 'checked' ? (result.previous?.expireAtMs ?? 0) : 0;
+      if (expireAtMs !== 0 && expireAtMs <= this.nowMs()) {
+        this.#lateWriteMs = this.nowMs();
+      }
+    }
   }
 
   deleteRange(context: Context | undefined, call: CallInfo, range: KeyRange, answer: WriteAnswer): void {
@@ -205,22 +237,18 @@ export class WireAccess {
     entryOf: (key: Uint8Array, value: DataValue) => Entry,
   ): Promise<Page<Entry>> {
     const header = (): RequestHeader => headerOf(context ?? NO_CONTEXT, this.#options.clock.monoMs(), call.timeoutMs);
-    return this.regionsFor(call).readPage({ ...request, maxStaleMs: maxStaleMsOf(context) }, header, entryOf);
+    const page = { ...request, maxStaleMs: maxStaleMsOf(context), lateWriteMs: () => this.#lateWriteMs };
+    return this.regionsFor(call).readPage(page, header, entryOf);
   }
 
   readFailure(failure: unknown): WireRegionError {
     return toWireRegionError(readErrorOf(this.#options, failure));
   }
 
-  /**
-   * Refuses a write that needs the cluster time while this store does not know it. Returns true if it refused the write.
-   * @param hasCondition whether the write has a condition; the value that it compares with may have expired while this store was
-   * down
-   */
-  refuseUntimed({ hasTtl, hasCondition, hasRevision }: TimeNeeds, fail: Fail): boolean {
-    const { cluster, enableTtl } = this.#options;
-    const isNeeded =
-      (hasTtl && cluster.nowMs() === undefined) || (hasCondition === true && enableTtl && cluster.awaitsTime());
+  /** Refuses a write that needs the cluster time while this store does not know it. Returns true if it refused the write. */
+  refuseUntimed({ hasTtl, hasRevision }: TimeNeeds, fail: Fail): boolean {
+    const { cluster } = this.#options;
+    const isNeeded = hasTtl && cluster.nowMs() === undefined;
     const lacksRevisions = hasRevision === true && cluster.featureLevel < STAMPED_LEVEL;
     return this.refuseForNow(isNeeded ? TIME_UNKNOWN : lacksRevisions ? NO_REVISIONS : undefined, fail);
   }

@@ -1,5 +1,5 @@
 /** A store's copy of PD's timeline (`meta/timeline.ts`). It is fetched only while timestamps are converted. */
-import { type Timeline, timeOfTs } from '../../meta/timeline.ts';
+import { isTimeLost, type Timeline, timeOfTs } from '../../meta/timeline.ts';
 import { tsMs } from '../../meta/timestamp.ts';
 import type { TimestampTimes } from '../../region/txn/services.ts';
 
@@ -47,6 +47,10 @@ export class TimelineCache implements TimestampTimes {
       }
     }
     return this.known(ts);
+  }
+
+  isTimeLost(ts: bigint): boolean {
+    return isTimeLost(this.#timeline.jumps, ts);
   }
 
   /** Returns whether PD has answered. */

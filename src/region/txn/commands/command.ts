@@ -56,7 +56,7 @@ export const otherLockType = (key: Uint8Array, startTs: bigint): KeyError => ({
   message: `LockTypeNotMatch: transaction ${startTs} already has another type of lock on key ${escapeKey(key)}`,
 });
 
-type Change = Pick<StoredLock, 'type' | 'startTs' | 'value' | 'valueTtlMs'>;
+type Change = Pick<StoredLock, 'type' | 'startTs' | 'value' | 'valueTtlMs' | 'valueExpireAtMs'>;
 
 /** Writes the data and the key state without a lock, and the old value and the outcome unless the entry saves them. */
 export function commitKey(input: CommandInput, key: Uint8Array, change: Change, commitTs: bigint): void {
@@ -74,7 +74,7 @@ export function commitKey(input: CommandInput, key: Uint8Array, change: Change, 
     records.data.delete(key);
   } else {
     const expireAtMs = valueTtlMs === 0 ? 0 : (timeMs ?? (nowMs === 0 ? tsMs(commitTs) : nowMs)) + valueTtlMs;
-    records.data.put(key, encodeDataValue(value, expireAtMs, revision));
+    records.data.put(key, encodeDataValue(value, change.valueExpireAtMs ?? expireAtMs, revision));
   }
 }
 

@@ -111,7 +111,7 @@ function failureOf(errors: readonly KeyError[]): TxnFailure {
 /** @param asyncCommitTs the earliest commit timestamp of an async commit, and otherwise undefined */
 function lockKey(records: TxnRecords, command: Prewrite, mutation: Mutation, asyncCommitTs: bigint | undefined): void {
   const { startTs, primary, txnSize, forUpdateTs } = command;
-  const { key, value, ttlMs: valueTtlMs } = mutation;
+  const { key, value, ttlMs: valueTtlMs, expireAtMs: valueExpireAtMs } = mutation;
   const type = lockTypeOf(mutation);
   const isAsync = asyncCommitTs !== undefined;
   // Heartbeats and readers may have changed the pessimistic lock that this one replaces.
@@ -120,7 +120,8 @@ function lockKey(records: TxnRecords, command: Prewrite, mutation: Mutation, asy
   const minCommitTs = asyncCommitTs ?? laterTs(command.minCommitTs, before?.minCommitTs ?? 0n);
   const secondaries = isAsync && equalBytes(key, primary) ? command.secondaries : NO_ITEMS;
   const lock = { type, startTs, primary, ttlMs, minCommitTs, txnSize, isAsync, secondaries, value, valueTtlMs };
-  records.setLock(key, forUpdateTs === undefined ? lock : { ...lock, forUpdateTs });
+  const expiring = valueExpireAtMs === undefined ? lock : { ...lock, valueExpireAtMs };
+  records.setLock(key, forUpdateTs === undefined ? expiring : { ...expiring, forUpdateTs });
 }
 
 const laterMinCommitTs = (latest: bigint, lock: StoredLock): bigint => laterTs(latest, lock.minCommitTs);
@@ -188,8 +189,13 @@ export function* prewrite(input: CommandInput, command: Prewrite): Steps<Prewrit
     }
     const mutation = fresh[i] as Mutation;
     if (isOnePhase) {
-      const { key, value, ttlMs: valueTtlMs } = mutation;
-      commitKey(commitInput, key, { type: lockTypeOf(mutation), startTs, value, valueTtlMs }, commitTs);
+      const { key, value, ttlMs: valueTtlMs, expireAtMs: valueExpireAtMs } = mutation;
+      commitKey(
+        commitInput,
+        key,
+        { type: lockTypeOf(mutation), startTs, value, valueTtlMs, valueExpireAtMs },
+        commitTs,
+      );
     } else {
       lockKey(records, command, mutation, isAsync ? commitTs : undefined);
     }

@@ -65,7 +65,7 @@ export const compareAndSwap: Handler<'RawCompareAndSwap'> = ({ access }, request
   const expireAtMs = access.expiryOf(ttl * 1000);
   if (
     access.refuseText(access.keyProblem(key) ?? access.expiryProblem(expireAtMs), fail) ||
-    access.refuseUntimed({ hasTtl: ttl !== 0, hasCondition: true }, fail)
+    access.refuseUntimed({ hasTtl: ttl !== 0 }, fail)
   ) {
     return;
   }

@@ -68,12 +68,12 @@ export const commitInRegion: Handler<'BraidTxnCommit'> = (store, request, call, 
   if (
     refuseIfOld(store, fail, () => respond({ ...NOT_COMMITTED, obstacle: 'old-store' })) ||
     access.refuseText(commitProblem(access, request), fail) ||
-    access.refuseUntimed({ hasTtl: ops.some(({ ttlMs }) => ttlMs !== 0), hasCondition: checks.length > 0 }, fail)
+    access.refuseUntimed({ hasTtl: ops.some(({ ttlMs }) => ttlMs !== 0) }, fail)
   ) {
     return;
   }
   const header = { ...headerOf(context, call.nowMs, call.timeoutMs), isCommit: true } as const;
-  backend.write({
+  access.submit(call, {
     header,
     ops: toStamped(checks, ops, access.nowMs()),
     respond: (outcome) => {
@@ -89,6 +89,7 @@ export const commitInRegion: Handler<'BraidTxnCommit'> = (store, request, call, 
         txnMetrics?.countConflict();
         respond({ ...NOT_COMMITTED, failedCheck, absentAtMs: failed.previous === undefined ? access.nowMs() : 0 });
       } else {
+        access.noteChecked(outcome.results);
         txnMetrics?.countOneRegion(backend.regionById(header.regionId)?.versioning !== undefined);
         respond({ error: '', obstacle: '', revision: String(outcome.revision), absentAtMs: 0 });
       }

@@ -57,6 +57,8 @@ export interface Mutation {
   guard: number;
   /** The timestamp that the lock must have, or 0 for any. */
   forUpdateTs: string;
+  /** The expiry time that the value keeps. Below feature level 13 it is ignored, so `ttl_ms` must be the remaining time. */
+  expireAtMs: number;
 }
 
 /**
@@ -386,6 +388,7 @@ function createBaseMutation(): Mutation {
     assertion: 0,
     guard: 0,
     forUpdateTs: "0",
+    expireAtMs: 0,
   };
 }
 
@@ -411,6 +414,9 @@ export const Mutation: MessageFns<Mutation> = {
     }
     if (message.forUpdateTs !== "0") {
       writer.uint32(57).fixed64(message.forUpdateTs);
+    }
+    if (message.expireAtMs !== 0) {
+      writer.uint32(64).uint64(message.expireAtMs);
     }
     return writer;
   },
@@ -482,6 +488,14 @@ export const Mutation: MessageFns<Mutation> = {
             }
 
             message.forUpdateTs = reader.fixed64().toString();
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.expireAtMs = longToNumber(reader.uint64());
             continue;
           }
         }

@@ -652,8 +652,8 @@ const LIST = [
       },
       {
         file: 'src/region/cluster-view.ts',
-        find: 'return this.#offsetMs === undefined && !this.#isNeverTold &&',
-        replace: 'return this.#offsetMs === 0 && !this.#isNeverTold &&',
+        find: 'return this.#offsetMs === undefined && !this.#isNeverTold;',
+        replace: 'return false;',
       },
     ],
   },

@@ -13,8 +13,6 @@ export interface CaptureTerms {
   readonly retentionMs: number;
   /** The recording ends after so long unless it is asked for again; 0 for never. */
   readonly forMs: number;
-  /** An archive needs no commit timestamps for transactions within one region. */
-  readonly isArchive?: boolean | undefined;
 }
 
 export interface Closing {

@@ -9,7 +9,6 @@ import { type Child, childrenIn, findBeginning, type LayoutContext } from './lay
 import { throughTs as wholeTsOf } from './position.ts';
 import { areUnchanged, outside } from './recovery.ts';
 import type { ChangeSource, Partition, PartitionStart, StreamInfo } from './source.ts';
-import { isArchiveStream } from '../meta/archive.ts';
 
 const partitionOf = (part: HistoryPart): Partition => ({
   token: tokenOf(part),
@@ -27,7 +26,7 @@ const startOf = (child: Child): PartitionStart => ({
 /** Stores hear of a stream with their next report; whoever needs it at once asks its regions to record. */
 export const layoutOf = (
   access: HistoryAccess,
-  { name, range, values }: StreamInfo,
+  { range, values }: StreamInfo,
   signal?: AbortSignal,
 ): LayoutContext => ({
   access,
@@ -37,7 +36,6 @@ export const layoutOf = (
     keepsPrevious: values === 'old+new',
     retentionMs: STREAM_GRACE_MS,
     forMs: STREAM_GRACE_MS,
-    isArchive: isArchiveStream(name) || undefined,
   },
   signal,
 });

@@ -52,7 +52,6 @@ export interface WatchOptions {
   readonly range: KeyRange;
   readonly start: WatchStart;
   readonly keepsPrevious: boolean;
-  readonly isArchive?: true;
   readonly signal: AbortSignal | undefined;
   readonly onState?: StateListener | undefined;
   /** A busy part is read only this often, in large pages, unless the reader waits for a mark or a revision. */
@@ -105,7 +104,7 @@ const expectedOf = ({ parents, ...part }: Child): Expected => ({ ...part, missin
 
 export class RawWatch {
   readonly #walk: Walk;
-  readonly #terms: Pick<CaptureTerms, 'range' | 'keepsPrevious' | 'isArchive'>;
+  readonly #terms: Pick<CaptureTerms, 'range' | 'keepsPrevious'>;
   readonly #pauseMs: number;
   readonly #paused: Set<Reading> = new Set();
   #hasPauseTimer = false;
@@ -133,7 +132,7 @@ export class RawWatch {
   /** Resolves when every region of the range records its changes: whatever is written from then on is seen. */
   readonly ready: Promise<void>;
 
-  constructor({ access, range, start, keepsPrevious, isArchive, signal, onState, pauseMs = 0 }: WatchOptions) {
+  constructor({ access, range, start, keepsPrevious, signal, onState, pauseMs = 0 }: WatchOptions) {
     this.connection = new Connection(access.clock, (state, cause) => {
       try {
         onState?.(state, cause);
@@ -142,7 +141,7 @@ export class RawWatch {
       }
     });
     this.#walk = { access, range, signal: this.#stopped.signal };
-    this.#terms = { range, keepsPrevious, ...(isArchive && { isArchive }) };
+    this.#terms = { range, keepsPrevious };
     this.#pauseMs = pauseMs;
     this.#forgetSignal =
       signal === undefined ? undefined : onAbort(signal, () => this.fail(access.error('aborted', signal.reason)));

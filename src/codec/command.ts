@@ -73,6 +73,7 @@ export type VersioningChange =
   | {
       readonly type: 'start';
       readonly sinceTs: bigint;
+      readonly floorTs?: bigint | undefined;
       readonly safePoints: SafePoints;
       readonly onlyFor?: VersionReader | undefined;
     }
@@ -170,4 +171,6 @@ export interface WriteStamp extends Stamp, Savings {
   readonly ids?: readonly number[] | undefined;
   /** The positions of the requests that commit a transaction. They have ids, which the replicas store. */
   readonly commits?: readonly number[] | undefined;
+  /** Only in a plain region that is recorded: PD's timestamp for each of those commits. */
+  readonly commitTimestamps?: readonly bigint[] | undefined;
 }

@@ -288,23 +288,21 @@ export const fromWireStoreReport = (report: StoreReport): StoreHeartbeat => ({
 export const toWireCluster = ({ timeMs, featureLevel, history }: ClusterReport): WireClusterReport => ({
   unixMs: timeMs ?? 0,
   featureLevel,
-  streams: (history?.streams ?? []).map(({ range, keepsPrevious, keepsMs, isArchive }) => ({
+  streams: (history?.streams ?? []).map(({ range, keepsPrevious, keepsMs }) => ({
     startKey: range.start,
     endKey: range.end,
     keepPrevious: keepsPrevious,
     keepMs: keepsMs,
-    isArchive,
   })),
   crowdedStores: new Map(history?.crowded),
 });
 
 export function fromWireCluster(wire: WireClusterReport): ClusterReport {
   const { unixMs, featureLevel, crowdedStores: crowded } = wire;
-  const streams = wire.streams.map(({ startKey, endKey, keepPrevious, keepMs, isArchive }) => ({
+  const streams = wire.streams.map(({ startKey, endKey, keepPrevious, keepMs }) => ({
     range: { start: copyBytes(startKey), end: copyBytes(endKey) },
     keepsPrevious: keepPrevious,
     keepsMs: keepMs,
-    ...(isArchive === true && { isArchive }),
   }));
   return {
     timeMs: unixMs === 0 ? undefined : safeNumber(unixMs, 'unix_ms'),

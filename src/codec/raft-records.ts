@@ -38,6 +38,7 @@ import {
   packReader,
   unpackReader,
   packVersioning,
+  unpackFloor,
   unpackTxnCommand,
   unpackVersioning,
 } from './txn-command-record.ts';
@@ -581,6 +582,9 @@ function packAdmin(command: AdminCommand): unknown[] {
         change.type === 'start'
           ? [change.sinceTs, ...packSafePoints(change.safePoints), ...packReader(change.onlyFor)]
           : [];
+      if (change.type === 'start' && change.floorTs !== undefined) {
+        fields.push(...(change.onlyFor === undefined ? [null] : []), change.floorTs);
+      }
       return [ADMIN_SET_VERSIONING, VERSIONING_CHANGES.indexOf(change.type), ...fields];
     }
     case 'set-safe-points':
@@ -644,6 +648,7 @@ function unpackAdmin(value: unknown): AdminCommand {
                 sinceTs: fieldTs(f[2], 'timestamp'),
                 safePoints: unpackSafePoints(f[3], f[4]),
                 ...unpackReader(f[5]),
+                ...unpackFloor(f[6]),
               }
             : { type },
       };
@@ -711,8 +716,9 @@ export function encodeRaftCommand(command: RaftCommand): Uint8Array {
   if (command.stamp === undefined) {
     return encodeRecord(version, fields);
   }
-  const { nowMs, ids, commits } = command.stamp;
-  return encodeRecord(version, [...fields, nowMs, packRequests(command.stamp), ...[ids, commits].filter(Boolean)]);
+  const { nowMs, ids, commits, commitTimestamps } = command.stamp;
+  const optional = [ids, commits, commitTimestamps].filter(Boolean);
+  return encodeRecord(version, [...fields, nowMs, packRequests(command.stamp), ...optional]);
 }
 
 /** Whether the command cannot be said in format 1. */
@@ -754,6 +760,12 @@ function unpackStamp(version: number, f: readonly unknown[], ops: number): Write
     stamp.commits = commits.map((position) => fieldInt(position, 'position of a commit'));
   }
   if (version < VERSION_VERSIONED_WRITE) {
+    if (Array.isArray(f[8])) {
+      if (f[8].length !== stamp.commits?.length) {
+        throw new RecordError(`a command has ${stamp.commits?.length ?? 0} commits and ${f[8].length} timestamps`);
+      }
+      stamp.commitTimestamps = f[8].map((ts) => fieldTs(ts, 'timestamp'));
+    }
     return stamp;
   }
   const timestamps = fieldArray(f[6], 'timestamps').map((ts) => fieldTs(ts, 'timestamp'));

@@ -188,15 +188,19 @@ export const packReader = (reader: VersionReader | undefined): unknown[] =>
 
 /** @throws RecordError */
 export function unpackReader(value: unknown): Pick<Versioning, 'onlyFor'> {
-  if (value === undefined) {
+  if (value === undefined || value === null) {
     return {};
   }
   const [isBackup, id] = fieldArray(value, 'reader');
   return { onlyFor: { type: isBackup === true ? 'backup' : 'snapshot', id: fieldTs(id, 'reader') } };
 }
 
+/** @throws RecordError */
+export const unpackFloor = (value: unknown): { readonly floorTs?: bigint } =>
+  value === undefined ? {} : { floorTs: fieldTs(value, 'timestamp') };
+
 export const packVersioning = ({ segments, safePoint, outcomeSafePoint, onlyFor }: Versioning): unknown[] => [
-  segments.map(({ start, sinceTs }) => [start, sinceTs]),
+  segments.map(({ start, sinceTs, floorTs }) => (floorTs === undefined ? [start, sinceTs] : [start, sinceTs, floorTs])),
   safePoint,
   outcomeSafePoint,
   ...packReader(onlyFor),
@@ -207,8 +211,8 @@ export function unpackVersioning(value: unknown): Versioning {
   const f = fieldArray(value, 'versioning');
   return {
     segments: fieldArray(f[0], 'segments').map((segment) => {
-      const [start, sinceTs] = fieldArray(segment, 'segment');
-      return { start: fieldBytes(start, 'start key'), sinceTs: fieldTs(sinceTs, 'timestamp') };
+      const [start, sinceTs, floorTs] = fieldArray(segment, 'segment');
+      return { start: fieldBytes(start, 'start key'), sinceTs: fieldTs(sinceTs, 'timestamp'), ...unpackFloor(floorTs) };
     }),
     safePoint: fieldTs(f[1], 'safe point'),
     outcomeSafePoint: fieldTs(f[2], 'outcome safe point'),

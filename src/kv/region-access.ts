@@ -22,7 +22,7 @@ import { revisionMs } from '../meta/revision.ts';
 import type { StoreContext } from '../region/context.ts';
 import type { OpResult, RequestHeader } from '../region/messages.ts';
 import { isRefusedWithoutPd } from '../region/txn/release.ts';
-import { CLOCK_MARGIN_MS } from '../region/txn/write-time.ts';
+import { CLOCK_MARGIN_MS } from '../region/txn/services.ts';
 import { type MeteredEngine, RepeatReadError } from '../storage/metered-engine.ts';
 import { readValuePage } from '../storage/values.ts';
 import { rangeAfter, rangeThrough, readRows, unsettledStates } from '../storage/versions.ts';

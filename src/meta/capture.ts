@@ -1,6 +1,6 @@
 /** The recording of a region's changes, part of its descriptor while it is on. */
 import type { KeyRange } from '../base/key-range.ts';
-import { COMMIT_TS_LEVEL, ONE_REGION_LEVEL } from './feature-level.ts';
+import { COMMIT_TS_LEVEL } from './feature-level.ts';
 
 export interface Capture {
   /** Commit timestamp at which the open part of the history began; with the region's start key it names that part. */
@@ -15,7 +15,7 @@ export interface Capture {
   readonly usesBlocks?: true;
   /** The changes of a versioned region are recorded with their commit timestamps. The leader decides this too. */
   readonly keepsCommitTs?: true;
-  /** After this cluster time, only archives read the changes. The default is the end of the recording. */
+  /** Only version 0.14.0 sets this. After this cluster time, its commits without timestamps are applied. */
   readonly watchedUntilMs?: number;
   /** The number of records that list the recorded ranges of the open part. Without it, all keys are recorded. */
   readonly rangeRecords?: number;
@@ -58,9 +58,6 @@ export interface ListedPart extends HistoryPart {
 export const watchedUntilOf = (wish: CaptureWish | undefined): number =>
   wish === undefined ? 0 : (wish.watchedUntilMs ?? (wish.untilMs || Number.MAX_SAFE_INTEGER));
 
-export const forArchive = (wish: CaptureWish, featureLevel: number): CaptureWish =>
-  featureLevel < ONE_REGION_LEVEL ? wish : { ...wish, watchedUntilMs: 0 };
-
 /** The capture that serves both wishes. */
 export const unionOf = (a: CaptureWish, b: CaptureWish): CaptureWish => ({
   keepsPrevious: a.keepsPrevious || b.keepsPrevious,
@@ -79,7 +76,6 @@ export interface StreamOrder {
   readonly keepsPrevious: boolean;
   /** Changes stay so long: its retention, or longer for a consumer that is behind. */
   readonly keepsMs: number;
-  readonly isArchive?: true;
 }
 
 /** What the placement service tells every store about history. */

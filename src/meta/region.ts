@@ -131,3 +131,7 @@ export function formatRegion(region: Region): string {
  * and PD ignores reports from an earlier term.
  */
 export const TERMS_AHEAD = 1000;
+
+/** Returns whether the commits of a region get timestamps although it is plain, because its changes are recorded. */
+export const stampsCommits = ({ capture, versioning }: Region): boolean =>
+  capture !== undefined && versioning === undefined;

@@ -14,6 +14,11 @@ export interface VersionedSegment {
    * region that was not versioned, until the leader has fetched a timestamp for them, and in a region that winds down.
    */
   readonly sinceTs: bigint;
+  /**
+   * TiKV's clients cannot move their timestamp, so they also read below `sinceTs`, but not below this: they could see a transaction
+   * that began after their timestamp. It is absent if there was no such transaction.
+   */
+  readonly floorTs?: bigint;
 }
 
 export interface SafePoints {
@@ -76,13 +81,15 @@ export const reasonOf = (versioning: Versioning): VersioningReason =>
 export const parseReason = (text: string = ''): VersioningReason =>
   Object.hasOwn(VERSIONING_REASONS, text) ? (text as VersioningReason) : 'transaction';
 
-export function sinceTsAt({ segments }: Versioning, key: Uint8Array): bigint {
+export function segmentAt({ segments }: Versioning, key: Uint8Array): VersionedSegment {
   let at = segments.length - 1;
   while (at > 0 && compareBytes((segments[at] as VersionedSegment).start, key) > 0) {
     at--;
   }
-  return segments[at]?.sinceTs ?? 0n;
+  return segments[at] as VersionedSegment;
 }
+
+export const sinceTsAt = (versioning: Versioning, key: Uint8Array): bigint => segmentAt(versioning, key).sinceTs;
 
 /** Whether no permitted read can tell that something happened to the key at this timestamp. */
 export function isBeyondReach(versioning: Versioning | undefined, key: Uint8Array, ts: bigint): boolean {
@@ -105,14 +112,10 @@ export const isOutcomeCollected = (versioning: Versioning | undefined, key: Uint
 export const holdsOutcome = (versioning: Versioning, key: Uint8Array, state: { readonly touchedBy: bigint }): boolean =>
   state.touchedBy !== 0n && !isOutcomeCollected(versioning, key, state.touchedBy);
 
-function segmentsIn({ segments }: Versioning, range: KeyRange): readonly VersionedSegment[] {
+export function segmentsIn({ segments }: Versioning, range: KeyRange): readonly VersionedSegment[] {
   const end = new Uint8Array(0);
   return segments.filter(({ start }, i) => rangesOverlap({ start, end: segments[i + 1]?.start ?? end }, range));
 }
-
-/** Returns the earliest timestamp at which all keys of the range can be read. */
-export const sinceTsOf = (versioning: Versioning, range: KeyRange): bigint =>
-  segmentsIn(versioning, range).reduce((latest, { sinceTs }) => laterTs(latest, sinceTs), 0n);
 
 /** Returns the state of one part of a region that splits. */
 export const versioningOfPart = (versioning: Versioning, part: KeyRange): Versioning => ({
@@ -129,7 +132,9 @@ export function withFewestSegments(versioning: Versioning): Versioning {
     if (last === undefined || matters(last.sinceTs) !== matters(segment.sinceTs)) {
       segments.push(segment);
     } else {
-      segments[segments.length - 1] = { start: last.start, sinceTs: laterTs(last.sinceTs, segment.sinceTs) };
+      const sinceTs = laterTs(last.sinceTs, segment.sinceTs);
+      const floorTs = laterTs(last.floorTs ?? 0n, segment.floorTs ?? 0n);
+      segments[segments.length - 1] = { start: last.start, sinceTs, ...(floorTs !== 0n && { floorTs }) };
     }
   }
   return { ...versioning, segments };

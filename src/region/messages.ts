@@ -23,6 +23,7 @@ import type { TxnResult } from '../codec/txn-command.ts';
 import type { LockInfo } from '../meta/txn.ts';
 import type { SafePoints, VersionReader } from '../meta/versioning.ts';
 import type { WriteBuffer } from '../storage/values.ts';
+import type { StartPoints } from './txn/services.ts';
 
 // ---------------------------------------------------------------------------------------------------- requests
 
@@ -39,7 +40,7 @@ export interface RequestHeader {
   /** The id and the token of a write whose client may ask for its outcome later. See `write/write-tokens.ts`. */
   readonly writeId?: number | undefined;
   readonly writeToken?: number | undefined;
-  /** The write commits a transaction that has no timestamps. It has an id. */
+  /** The write commits a transaction that has no start timestamp. It has an id. */
   readonly isCommit?: true;
 }
 
@@ -72,6 +73,8 @@ export interface WriteRequest {
   /** The leader of a versioned region sets these: PD's timestamp, and the monotonic time when the request first met a lock. */
   readonly ts?: bigint | undefined;
   readonly blockedSinceMs?: number;
+  /** PD's timestamp for a commit in a plain region that is recorded. See `store/commit-timestamps.ts`. */
+  readonly commitTs?: bigint | undefined;
   /** A one-phase prewrite commits only before this cluster time. */
   readonly commitBeforeMs?: number | undefined;
   /** The store sets these refusals if the write does not fit on the disks, or fits only while no reader needs old values. */
@@ -304,7 +307,7 @@ export type ReplicaMsg =
       readonly type: 'timestamps';
       readonly fetch: object;
       readonly firstTs: bigint;
-      readonly safePoints: SafePoints | undefined;
+      readonly safePoints: StartPoints | undefined;
     }
   /** A follower's request for a read index has waited for the queue. */
   | { readonly type: 'read-index'; readonly message: Message }

@@ -14,6 +14,7 @@ import { Coverages } from './changes/coverage.ts';
 import { ExpiryQueue } from './changes/expiry-queue.ts';
 import { Feeds } from './changes/feeds.ts';
 import { Summaries } from './changes/summaries.ts';
+import { LastCommits } from './txn/last-commits.ts';
 import { StoreCounters } from './counters.ts';
 import { EndedMerges } from './merge/ended-merges.ts';
 import { HeardMerges } from './merge/heard-merges.ts';
@@ -38,6 +39,7 @@ export class StoreMeta {
   readonly expiries: ExpiryQueue;
   readonly feeds: Feeds = new Feeds();
   readonly summaries: Summaries = new Summaries();
+  readonly lastCommits: LastCommits = new LastCommits();
   readonly coverages: Coverages = new Coverages();
   readonly #pendingMsgs: PeerMessage[] = [];
 

@@ -54,6 +54,7 @@ import { openStream, type TypedStream } from '../rpc/call.ts';
 import type { UnaryMethod } from '../rpc/method.ts';
 import { pdMethods } from '../rpc/services/pd.ts';
 import { placementMethods } from '../rpc/services/placement.ts';
+import type { StartPoints } from '../region/txn/services.ts';
 import type { Timeline } from '../meta/timeline.ts';
 import type { AccessEntry } from '../meta/access.ts';
 
@@ -477,9 +478,15 @@ export class StorePd implements PdClient {
   }
 
   /** No walk that has started so far has larger safe points. */
-  async safePoints(): Promise<CollectionOrder> {
-    const reply = await this.#ask(placementMethods.getSafePoints, { header: this.#header() });
-    return { safePoint: BigInt(reply.safePoint), outcomeSafePoint: BigInt(reply.outcomeSafePoint) };
+  /** @param afterMonoMs the moment for which `floorTs` is wanted */
+  async safePoints(afterMonoMs: number = -Infinity): Promise<StartPoints> {
+    const ageMs = afterMonoMs === -Infinity ? undefined : this.#options.env.clock.monoMs() - afterMonoMs;
+    const reply = await this.#ask(placementMethods.getSafePoints, { header: this.#header(), ageMs });
+    return {
+      safePoint: BigInt(reply.safePoint),
+      outcomeSafePoint: BigInt(reply.outcomeSafePoint),
+      ...(reply.floorTs !== undefined && { floorTs: BigInt(reply.floorTs) }),
+    };
   }
 
   /** Returns undefined while the cluster has a process that does not support the timeline. */

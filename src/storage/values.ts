@@ -42,7 +42,7 @@ export interface WriteTarget {
   /** What follows belongs to this commit. */
   beginCommit?(revision: Revision): void;
   /** In a versioned region, the changes that follow also have this timestamp from PD. */
-  setCommitTs?(ts: bigint): void;
+  setCommitTs?(ts: bigint | undefined): void;
   /** The stored form of a key as the next operation must see it. */
   read(key: Uint8Array): Uint8Array | undefined;
   put(key: Uint8Array, stored: Uint8Array): void;

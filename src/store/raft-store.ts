@@ -4,6 +4,8 @@
  */
 import type { Coverages } from '../region/changes/coverage.ts';
 import type { EndWait, Interest, Wake } from '../region/changes/feeds.ts';
+import { RECENT_USE_MS } from '../meta/txn.ts';
+import { CommitTimestamps } from './commit-timestamps.ts';
 import type { Summaries } from '../region/changes/summaries.ts';
 import { countBytesRead, countKeysRead } from '../region/report/heartbeat.ts';
 import { LeaseClock } from '../raft/lease.ts';
@@ -125,6 +127,7 @@ export class RaftStore {
   readonly #writer: StoreWriter;
   readonly #workers: StoreWorkers;
   readonly #charger: WriteCharger;
+  readonly #commits: CommitTimestamps;
   readonly fitness: LeaderFitness;
   readonly #backlog: ExpiryBacklog;
   readonly #abandoned: AbandonedLocks;
@@ -262,6 +265,7 @@ export class RaftStore {
       leaderStoreOf: (region) => this.mailboxes.replicaOf(region)?.leaderPeer()?.storeId,
       onReadFailure: (cause) => this.#isStopped || stopOnReadFailure(this.#ctx, 'old values', cause),
     });
+    this.#commits = new CommitTimestamps(this.#ctx, (request) => this.#charger.submit(request));
     this.#replicaLoad = new ReplicaLoad(this.#ctx, this.mailboxes);
     this.fitness = new LeaderFitness(this.#ctx, {
       replicas: () => Array.from(this.mailboxes.replicas.values(), ({ fsm }) => fsm.replica),
@@ -329,6 +333,7 @@ export class RaftStore {
     }
     this.#isStopped = true;
     this.#loop.stop();
+    this.#commits.stop();
     saveSizes(this.#ctx, this.mailboxes);
     this.#recallAll();
     this.#answerAll(regionNotFound);
@@ -349,6 +354,7 @@ export class RaftStore {
     this.#isStopped = true;
     this.#failure = reason;
     this.#loop.stop();
+    this.#commits.stop();
     this.#writer.drop();
     this.#recallAll();
     for (const { fsm } of this.mailboxes.replicas.values()) {
@@ -392,9 +398,20 @@ export class RaftStore {
   write(request: WriteRequest): void {
     if (this.#isStopped) {
       this.#accept({ type: 'write', request });
+    } else if (request.header.isCommit === true) {
+      this.#commits.submit(request);
     } else {
       this.#charger.submit(request);
     }
+  }
+
+  /** See {@link CommitTimestamps.whenAnswered}. */
+  whenCommitsAnswered(region: RegionId): Promise<unknown> {
+    return this.#commits.whenAnswered(region);
+  }
+
+  hasRecentCommit(region: RegionId): boolean {
+    return (this.cluster.passedMs() ?? 0) - this.#ctx.meta.lastCommits.stampMs(region) < RECENT_USE_MS;
   }
 
   /** See {@link WriteCharger.lockedBytes}. */

@@ -1,4 +1,5 @@
 /** A replica as the disk has it comes back to life when its store starts. */
+import { revisionMs } from '../meta/revision.ts';
 import type { StoreContext } from '../region/context.ts';
 import { restoreFence } from '../region/consistency/fence.ts';
 import { Replica } from '../region/replica.ts';
@@ -25,6 +26,7 @@ export function restoreReplica(ctx: StoreContext, loaded: LoadedPeer): void {
     resumeInstall(replica);
     return;
   }
+  ctx.meta.lastCommits.noteApplied(region.id, ctx.clock.monoMs(), revisionMs(applyState.maxRevision));
   router.registerApply({ peerId: peer.id, region, applyState, isMerging: state === 'merging' });
   if (state === 'merging') {
     router.toReplica(region.id, { type: 'check-merge' });

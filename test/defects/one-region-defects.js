@@ -61,20 +61,34 @@ const LIST = [
     find: 'afterRevision !== undefined && storedCommit === undefined',
     replace: 'false',
   },
-  // Watches receive commit timestamps, and archives and backups need none.
+  // The readers of a recorded region receive commit timestamps, and can rely on their order.
   {
-    name: 'watch-counts-as-an-archive',
-    file: 'src/server/service/changes-calls.ts',
-    find: 'isArchive === true ?',
-    replace: 'true ?',
+    name: 'recorded-commit-loses-its-timestamp',
+    file: 'src/region/write/execute.ts',
+    find: 'isCommit ? stamp.commitTimestamps[commits] : undefined',
+    replace: 'undefined',
   },
   {
-    name: 'archive-counts-as-a-watch',
-    profile: 'archive',
-    file: 'src/meta/capture.ts',
-    find: '{ ...wish, watchedUntilMs: 0 }',
-    replace: 'wish',
+    name: 'commit-timestamps-of-one-call-are-equal',
+    file: 'src/store/commit-timestamps.ts',
+    find: 'firstTs + BigInt(i)',
+    replace: 'firstTs',
   },
+  {
+    name: 'resolved-timestamp-ignores-stamped-commits',
+    test: 'test/sim/one-region.test.ts',
+    file: 'src/kv/txn/locks.ts',
+    find: 'await backend.whenCommitsAnswered?.(header.regionId);',
+    replace: '',
+  },
+  {
+    name: 'tikv-reader-ignores-the-floor',
+    test: 'test/sim/tikv-snapshots.test.ts',
+    file: 'src/kv/txn/txn-access.ts',
+    find: '(segment.floorTs ?? 0n)',
+    replace: '0n',
+  },
+  // Backups notice transactions that need no versions.
   {
     name: 'backup-ignores-one-region-commits',
     profile: 'backup',

@@ -60,8 +60,8 @@ const ROWS_OF_DEFECTS = [
     'timestamps-from-a-stock',
     HISTORIES,
     RELEASE,
-    'askPd(ctx.txn, items.length, hasStart, needsTime)',
-    '(txn.stock = [txn.stock?.[1] ?? askPd(ctx.txn, 64, true), askPd(ctx.txn, 64, true)]).map((p) => (p.catch(() => {}), p))[0]',
+    'askPd(ctx.txn, items.length, start, needsTime)',
+    '(txn.stock = [txn.stock?.[1] ?? askPd(ctx.txn, 64, ctx.txn.safePoints(-Infinity)), askPd(ctx.txn, 64, ctx.txn.safePoints(-Infinity))]).map((p) => (p.catch(() => {}), p))[0]',
   ],
   ['plain-write-uses-its-revision', QUEUE_TEST, EXECUTE, 'let ts = fetchedTs;', 'let ts = revision;'],
   [
@@ -76,8 +76,8 @@ const ROWS_OF_DEFECTS = [
     'timestamp-survives-a-new-epoch',
     QUEUE_TEST,
     RELEASE,
-    'const { header, ops } = request;',
-    'const { ops } = request;\n  const header = { ...request.header, epoch: replica.region.epoch };',
+    'const { header, ops, commitTs } = request;',
+    'const { ops, commitTs } = request;\n  const header = { ...request.header, epoch: replica.region.epoch };',
   ],
 
   // The records.

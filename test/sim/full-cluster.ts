@@ -486,8 +486,8 @@ export class FullCluster {
     const { ledger } = this.invariants.model.txn;
     ledger.timeOf = (ts) => timeOfTs(timestamps.timeline.jumps, ts);
     const allocate = timestamps.allocate.bind(timestamps);
-    timestamps.allocate = async (count) => {
-      const last = await allocate(count);
+    timestamps.allocate = async (count, isUnclaimed) => {
+      const last = await allocate(count, isUnclaimed);
       ledger.issuedTs = laterTs(ledger.issuedTs, tsAt(last.physical) + BigInt(last.logical));
       return last;
     };

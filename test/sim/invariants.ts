@@ -200,12 +200,12 @@ export class Invariants {
     watchCache(client, cache, this.#tally, (check) => this.inside(check));
   }
 
-  /** TX11: a store needs timestamps only for regions that are or were versioned, or that a transactional request addressed. */
+  /** TX11: a store needs timestamps only for regions that are or were versioned, that are recorded, or that a transactional request addressed. */
   onTimestampsAsked(store: number): void {
     this.inside(() => {
       const replicas = this.#machine(store)?.store?.inspect().replicas.values();
       const needs = ({ region }: Replica): boolean =>
-        region.versioning !== undefined || this.model.txn.wasAsked(region.range);
+        (region.versioning ?? region.capture) !== undefined || this.model.txn.wasAsked(region.range);
       if (replicas !== undefined && ![...replicas].some(({ fsm }) => needs(fsm.replica))) {
         violated('TX11', `store ${store} asks for timestamps, although none of its regions has had a transaction`);
       }

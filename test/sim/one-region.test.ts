@@ -14,6 +14,7 @@ import { CalmCluster } from './calm-cluster.ts';
 import type { FullConfig } from './full-case.ts';
 import { type Intercepted, interceptSends } from './intercepted-net.ts';
 import { ClusterView } from '../../src/region/cluster-view.ts';
+import { StorePd } from '../../src/server/pd-client.ts';
 import { longTest } from '../support/depth.ts';
 
 type Tx = Transaction<string, number>;
@@ -480,28 +481,66 @@ test('clients that contend for one key all commit without PD', () =>
     expect(await db.get('b')).toBe(201);
   }));
 
-longTest('a watch gets the commit timestamp, and the region is plain again after it', () =>
-  scenario(
-    async ({ calm, db, other, sent, regions }) => {
-      const watch = other.watch(range('a', 'c'));
-      await watch.ready;
-      const events = watch[Symbol.asyncIterator]();
-      for (let i = 0; i < 5; i++) {
-        await db.transaction(transfer);
-        const [first, second] = [(await events.next()).value!, (await events.next()).value!];
-        expect([typeof first.commitTs, second.commitTs]).toEqual(['bigint', first.commitTs]);
-        expect(reasonIn(sent())).toBe(i === 0 ? 'prewrite: watched' : undefined);
-        await calm.sleep(1000);
+test.each([
+  ['a watch', (other: Numbers) => other.watch(range('a', 'c'))],
+  ['a watch of another key', (other: Numbers) => other.watchKey('d')],
+])('beside %s, transactions get commit timestamps and the region stays plain', (_, open) =>
+  scenario(async ({ calm, db, other, sent, regions }) => {
+    const watch = open(other);
+    await watch.ready;
+    const keys = ['a', 'b', 'd'];
+    const write = (value: number) => db.transaction((tx) => keys.forEach((key) => tx.put(key, value)));
+    await Promise.all([write(2), db.put('d', 3), db.put('a', 3), write(4)]);
+    const timestamps = new Map<number, Set<bigint | undefined>>();
+    for await (const change of watch) {
+      const value = change.type === 'put' ? change.value : 0;
+      timestamps.set(value, (timestamps.get(value) ?? new Set()).add(change.commitTs));
+      if (value === 4 && change.key !== 'a') {
+        break;
       }
-      watch.close();
-      await calm.sleep(1_200_000);
-      await db.transaction(transfer);
-      expect([sent().at(-1), await regions()]).toEqual(['commit', 'plain,plain']);
-    },
-    {},
-    2_000_000,
-  ),
+    }
+    const [first, plain, second] = [2, 3, 4].map((value) => [...timestamps.get(value)!]);
+    expect([first, plain, second]).toEqual([[expect.any(BigInt)], [undefined], [expect.any(BigInt)]]);
+    expect(first![0]).toBeLessThan(second![0]!);
+    expect([reasonIn(sent()), await regions()]).toEqual([undefined, 'plain,plain']);
+
+    // Without PD, only the transactions of the recorded region fail, and they say why.
+    calm.cluster.pdHost!.clock.stall(10_000);
+    await db.put('a', 5);
+    await db.transaction((tx) => tx.put('x', 5));
+    await expect(db.transaction(transfer, { timeoutMs: 1_500 })).rejects.toMatchObject({
+      outcome: 'not-applied',
+      message: expect.stringContaining('its commits need a timestamp from PD'),
+    });
+    await calm.sleep(10_000);
+    expect(await db.getMany(['a', 'b'])).toEqual([5, 4]);
+  }),
 );
+
+test('the resolved timestamp waits for a commit that has its timestamp, but is not in the log yet', () =>
+  scenario(async ({ calm, db, other }) => {
+    const watch = other.watch(range('a', 'c'), { resolved: true });
+    await watch.ready;
+    // PD's answer takes a while to reach the store.
+    // oxlint-disable-next-line typescript/unbound-method
+    const { timestamps } = StorePd.prototype;
+    const slow = vi.spyOn(StorePd.prototype, 'timestamps').mockImplementation(async function (this: StorePd, count) {
+      const ts = await timestamps.call(this, count);
+      await calm.sleep(700);
+      return ts;
+    });
+    onTestFinished(() => slow.mockRestore());
+    const call = db.transaction(transfer);
+    let resolvedTs = 0n;
+    for await (const event of watch.events()) {
+      if (event.type === 'put') {
+        expect(event.commitTs).toBeGreaterThan(resolvedTs);
+        break;
+      }
+      resolvedTs = 'resolvedTs' in event ? (event.resolvedTs ?? 0n) : resolvedTs;
+    }
+    await call;
+  }));
 
 test('a watch that begins between the admission of a commit and its log entry gets the commit timestamp', () =>
   scenario(async ({ calm, db, other, sent }) => {
@@ -514,10 +553,21 @@ test('a watch that begins between the admission of a commit and its log entry ge
     await calm.sleep(100);
     reconnect();
     await Promise.all([call, watch.ready]);
-    expect(reasonIn(sent())).toBe('prewrite: watched');
+    expect(sent().slice(-2)).toEqual(['commit', 'commit']);
     const events = watch[Symbol.asyncIterator]();
     const [first, second] = [(await events.next()).value!, (await events.next()).value!];
     expect([typeof first.commitTs, second.commitTs]).toEqual(['bigint', first.commitTs]);
+    watch.close();
+  }));
+
+test('a transaction in a recorded region takes timestamps until every store has been upgraded', () =>
+  scenario(async ({ db, other, sent }) => {
+    const watch = other.watch(range('a', 'c'));
+    await watch.ready;
+    const level = vi.spyOn(ClusterView.prototype, 'featureLevel', 'get').mockReturnValue(12);
+    onTestFinished(() => level.mockRestore());
+    await db.transaction(transfer);
+    expect(reasonIn(sent())).toBe('prewrite: watched');
     watch.close();
   }));
 

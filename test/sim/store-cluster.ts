@@ -454,7 +454,7 @@ export class StoreCluster {
       txn: {
         ...NO_TXN_SERVICES,
         timestamps: (count) => this.txnOf(id).timestamps(count),
-        safePoints: () => this.txnOf(id).safePoints(),
+        safePoints: (afterMonoMs) => this.txnOf(id).safePoints(afterMonoMs),
         times: { ...NO_TXN_SERVICES.times, known: (ts) => this.txnOf(id).times.known(ts) },
         resolver: { resolve: (locks, isForced) => this.txnOf(id).resolver.resolve(locks, isForced) },
       },

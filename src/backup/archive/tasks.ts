@@ -126,7 +126,6 @@ async function startTasks(job: ArchiveJob): Promise<Promise<unknown>[]> {
     range,
     start,
     keepsPrevious: false,
-    isArchive: true,
     signal,
     pauseMs: Math.min(READ_PAUSE_MS, job.settings.intervalMs),
   });

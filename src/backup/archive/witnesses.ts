@@ -103,7 +103,6 @@ async function isLost({ cluster, signal }: ArchiveJob, { key, revision }: Change
     range: { start: key, end: keyAfter(key) },
     start: { type: 'time', ts: revision - 1n },
     keepsPrevious: false,
-    isArchive: true,
     signal,
   });
   try {

@@ -55,24 +55,21 @@ export const CAPTURE: CallKind<OneKey & CaptureTerms, ReplyOfType<'captured'>> =
   method: changesMethods.capture.path,
   isWrite: false,
   waitsTogether: true,
-  transport: ownRpc(
-    async ({ range, keepsPrevious, retentionMs, forMs, isArchive }, { channel, context, timeoutMs }) => {
-      const request = {
-        context,
-        keepPrevious: keepsPrevious,
-        retentionMs,
-        forMs,
-        isArchive,
-        range: range && toWireRange(range),
-      };
-      const reply = await unaryCall(channel, changesMethods.capture, request, { timeoutMs });
-      const { part = { startKey: EMPTY_BYTES, endKey: EMPTY_BYTES, openTs: '0', regionId: 0 } } = reply;
-      return (
-        refusal(reply.regionError, reply.error) ??
-        answered({ type: 'captured', part: fromPart(part), ts: BigInt(reply.ts) } as const)
-      );
-    },
-  ),
+  transport: ownRpc(async ({ range, keepsPrevious, retentionMs, forMs }, { channel, context, timeoutMs }) => {
+    const request = {
+      context,
+      keepPrevious: keepsPrevious,
+      retentionMs,
+      forMs,
+      range: range && toWireRange(range),
+    };
+    const reply = await unaryCall(channel, changesMethods.capture, request, { timeoutMs });
+    const { part = { startKey: EMPTY_BYTES, endKey: EMPTY_BYTES, openTs: '0', regionId: 0 } } = reply;
+    return (
+      refusal(reply.regionError, reply.error) ??
+      answered({ type: 'captured', part: fromPart(part), ts: BigInt(reply.ts) } as const)
+    );
+  }),
 };
 
 /** The key is the start of the part of the history. */

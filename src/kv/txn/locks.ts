@@ -69,13 +69,15 @@ export async function resolvedTs(
   { range, ts }: AskResolvedTs,
 ): Promise<Resolved> {
   const { backend } = options;
+  await backend.whenCommitsAnswered?.(header.regionId);
   const locks = await findLocks(options, header, { range, maxTs: ts, limit: 0 });
   const completeTs = locks.filter(changesValue).reduce((least, { startTs }) => earlierTs(least, startTs), ts);
   // The engine may have shown a commit before the applier knew of it, so the revision needs a second read.
   return whenPermitted(backend, { header, keys: [] }, ({ id, versioning }) => {
     const revision = backend.historyTail?.(id)?.newestTs;
+    const isVersioned = versioning !== undefined || backend.hasRecentCommit?.(id) === true;
     return revision === undefined
       ? Promise.reject(new NotNowError(staleCommand()))
-      : Promise.resolve({ type: 'resolved', ts: completeTs, revision, isVersioned: versioning !== undefined } as const);
+      : Promise.resolve({ type: 'resolved', ts: completeTs, revision, isVersioned } as const);
   });
 }

@@ -41,8 +41,8 @@ import { type KeyError, LATEST_TS, type LockInfo, RECENT_USE_MS } from '../../me
 import {
   isFullyVersioned,
   isVersionedFor,
-  sinceTsAt,
-  sinceTsOf,
+  segmentAt,
+  segmentsIn,
   type Versioning,
   type VersionReader,
 } from '../../meta/versioning.ts';
@@ -102,19 +102,21 @@ const rollbackOf =
   (startTs, keys) =>
     startTs === request.startTs ? { ...request, keys } : undefined;
 
-const isReadableAt = ({ segments }: Versioning, ts: bigint): boolean => segments.every(({ sinceTs }) => sinceTs <= ts);
-
-/** Call this if some key of the region cannot be read at the timestamp. */
+/** Returns the refusal of a request whose keys cannot be read at its timestamp. */
 function tooEarly(
   versioning: Versioning,
   ts: bigint,
+  isStrict: boolean,
   keys: readonly Uint8Array[],
   ranges: readonly KeyRange[],
 ): TxnFailure | undefined {
+  if (versioning.segments.every((segment) => segment.sinceTs <= ts)) {
+    return undefined;
+  }
   const sinceTs = [
-    ...keys.map((key) => sinceTsAt(versioning, key)),
-    ...ranges.map((range) => sinceTsOf(versioning, range)),
-  ].reduce(laterTs, 0n);
+    ...keys.map((key) => segmentAt(versioning, key)),
+    ...ranges.flatMap((range) => segmentsIn(versioning, range)),
+  ].reduce((latest, segment) => laterTs(latest, isStrict ? segment.sinceTs : (segment.floorTs ?? 0n)), 0n);
   return ts < sinceTs ? failed({ type: 'too-early', sinceTs }) : undefined;
 }
 
@@ -346,10 +348,7 @@ class TxnCall {
     commitBeforeMs: number | undefined,
   ): Promise<TxnResponse> {
     const { startTs, readRanges = NO_ITEMS } = request;
-    const early =
-      versioning === undefined || isReadableAt(versioning, startTs)
-        ? undefined
-        : tooEarly(versioning, startTs, keysOfCommand(request), readRanges);
+    const early = versioning && tooEarly(versioning, startTs, true, keysOfCommand(request), readRanges);
     return early === undefined ? runTimed(this.#options, header, request, commitBeforeMs) : Promise.resolve(early);
   }
 
@@ -364,7 +363,7 @@ class TxnCall {
       if (versioning === undefined || !canServe(versioning, request, isStrict)) {
         throw new NotNowError(staleCommand());
       }
-      const early = isStrict && !isReadableAt(versioning, ts) ? tooEarly(versioning, ts, keys, ranges) : undefined;
+      const early = tooEarly(versioning, ts, isStrict, keys, ranges);
       if (ts < versioning.safePoint || early !== undefined) {
         return ts < versioning.safePoint ? tooOld(ts, versioning.safePoint) : (early as TxnFailure);
       }

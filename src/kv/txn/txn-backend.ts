@@ -39,6 +39,10 @@ export interface TxnStore {
   regionById(region: RegionId): Region | undefined;
   /** Returns whether no transaction has used the region since this monotonic time. */
   isUnusedSince(region: RegionId, monoMs: number): boolean;
+  /** Resolves when the commits of a plain region that may already have their timestamps are applied or refused. */
+  whenCommitsAnswered?(region: RegionId): Promise<unknown>;
+  /** Returns whether a transaction without timestamps has committed in the region within the last minute. */
+  hasRecentCommit?(region: RegionId): boolean;
   /** `newestTs` is the revision of the region's last write. */
   historyTail?(region: RegionId): { readonly newestTs: bigint } | undefined;
   /** Adds the result of a read to the statistics of its region. */

@@ -1,7 +1,6 @@
 /** Streams: ranges whose changes are kept while nobody listens, and the pins of consumers that are behind. */
 import type { KeyRange } from '../../base/key-range.ts';
 import type { StreamOrder } from '../../meta/capture.ts';
-import { isArchiveStream } from '../../meta/archive.ts';
 
 export const STREAM_VALUES = ['keys', 'new', 'old+new'] as const;
 /** A consumer that was not heard of for so long holds nothing back. */
@@ -63,7 +62,6 @@ export function orderOf(stream: Stream, nowMs: number): StreamOrder {
     range: stream.range,
     keepsPrevious: stream.values === 'old+new',
     keepsMs: Math.ceil(Math.min(wantedMs, stream.retentionMaxMs)),
-    ...(isArchiveStream(stream.name) && { isArchive: true }),
   };
 }
 

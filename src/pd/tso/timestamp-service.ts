@@ -1,15 +1,24 @@
 /** Hands out timestamps, and keeps a durable window ahead of them. */
 import { AppError } from '../../base/app-error.ts';
 import { assert } from '../../base/assert.ts';
+import { BoundedQueue } from '../../base/bounded-queue.ts';
+import { tsOfTime } from '../../meta/timeline.ts';
+import { earlierTs } from '../../meta/timestamp.ts';
 import { sleep } from '../../env/clock.ts';
 import type { AllocationConfig } from '../defaults.ts';
 import type { LeaderContext } from '../leader-context.ts';
 import type { ProcessManager } from '../time/process-manager.ts';
 import { LOGICAL_MAX, type Timestamp, TimestampOracle, composeTimestamp } from './timestamp-oracle.ts';
 import { TimelineManager } from './timeline-manager.ts';
-import { READER_CLAIM_LEVEL } from '../../meta/feature-level.ts';
+import { ONE_ORDER_LEVEL, READER_CLAIM_LEVEL } from '../../meta/feature-level.ts';
 import { Readers } from '../gc/readers.ts';
 import type { PdCommand } from '../state/pd-state.ts';
+
+const UNCLAIMED_MAX = 1024;
+/** PD's monotonic clock runs at least this fast, compared with that of a store. NTP changes each by at most half the difference. */
+const CLOCK_RATE_MIN = 0.999;
+/** The timeline says within this time when a timestamp was given out, also one of an earlier leader. */
+const TIME_ERROR_MS = 1_000;
 
 /** The service cannot give timestamps at the moment. */
 export class TimestampUnavailableError extends AppError {
@@ -24,6 +33,7 @@ export class TimestampService {
   readonly #config: AllocationConfig;
   readonly #processes: ProcessManager;
   readonly #oracle: TimestampOracle;
+  readonly #unclaimed = new BoundedQueue<{ readonly monoMs: number; readonly firstTs: bigint }>(UNCLAIMED_MAX);
   #extendingTso: Promise<void> | undefined;
   #timeline: TimelineManager | undefined;
 
@@ -67,14 +77,39 @@ export class TimestampService {
     return composeTimestamp(this.#oracle.latest);
   }
 
-  /** The last of `count` timestamps. @throws TimestampUnavailableError, NotLeaderError */
-  async allocate(count: number): Promise<Timestamp> {
+  /**
+   * Returns a low timestamp from which on all were given out less than `ageMs` ago. The physical part of a timestamp is too coarse for
+   * a TiKV client that begins just after a commit, so the moments of those clients' last requests are remembered.
+   * It is undefined until every store can record it.
+   */
+  floorAt(ageMs: number): bigint | undefined {
+    if (this.#ctx.log.state.featureLevel < ONE_ORDER_LEVEL) {
+      return undefined;
+    }
+    const agoMs = ageMs > 0 ? ageMs * CLOCK_RATE_MIN : 0;
+    const sinceMs = this.#ctx.env.clock.monoMs() - agoMs;
+    const next = this.#unclaimed.peek().find(({ monoMs }) => monoMs > sinceMs)?.firstTs ?? this.latest + 1n;
+    const timeMs = this.#processes.nowMs();
+    return timeMs === undefined
+      ? next
+      : earlierTs(next, tsOfTime(this.timeline.jumps, Math.max(0, Math.ceil(timeMs - agoMs)) + TIME_ERROR_MS));
+  }
+
+  /**
+   * Returns the last of `count` timestamps.
+   * @param isUnclaimed the caller has sent no claim, so it is one of TiKV's clients
+   * @throws TimestampUnavailableError, NotLeaderError
+   */
+  async allocate(count: number, isUnclaimed: boolean = false): Promise<Timestamp> {
     assert(count >= 1 && count <= LOGICAL_MAX, 'timestamp count out of range', { count });
     for (let round = 0; round < this.#config.tsoWaitRoundsMax && !this.#ctx.isClosed; round++) {
       // A lease that has just run out may come back at the next answer of the majority.
       if (this.#ctx.isLeading && this.tick()) {
         const verdict = this.#oracle.serve(count);
         if (verdict.type === 'ok') {
+          if (isUnclaimed) {
+            this.#noteUnclaimed(composeTimestamp(verdict.last) - BigInt(count - 1));
+          }
           return verdict.last;
         }
       }
@@ -90,6 +125,13 @@ export class TimestampService {
     }
     this.#ctx.requireLead();
     throw new TimestampUnavailableError();
+  }
+
+  #noteUnclaimed(firstTs: bigint): void {
+    if (this.#unclaimed.isFull) {
+      this.#unclaimed.shift();
+    }
+    this.#unclaimed.push({ monoMs: this.#ctx.env.clock.monoMs(), firstTs });
   }
 
   /** Advances the timestamps. Returns false if they cannot reach the present before the window has been extended. */

@@ -184,6 +184,7 @@ function* applyAdmin(applier: Applier, entry: Entry, envelope: AdminEnvelope): A
   const result = epochRefusal(applier, envelope) ?? (yield* execAdmin(input, command));
   if (result.type === 'applied') {
     applier.ctx.meta.summaries.noteAdmin(input, command, result);
+    applier.ctx.meta.lastCommits.noteAdmin(input.region.id, result.result, applier.ctx.clock.monoMs());
   }
   return finishAdmin(applier, entry, result);
 }

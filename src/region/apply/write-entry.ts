@@ -63,7 +63,10 @@ export const checkWrite = (command: WriteCommand, region: Region): RegionError |
 
 /** A watch may have begun after the leader admitted a commit, and must not receive a transaction without its commit timestamp. */
 const checkCommits = ({ stamp }: WriteCommand, { capture, versioning }: Region): RegionError | undefined =>
-  stamp?.commits !== undefined && versioning === undefined && watchedUntilOf(capture) > stamp.nowMs
+  stamp?.commits !== undefined &&
+  stamp.commitTimestamps === undefined &&
+  versioning === undefined &&
+  watchedUntilOf(capture) > stamp.nowMs
     ? staleCommand()
     : undefined;
 
@@ -159,6 +162,8 @@ export function finishWrite({ ctx, region, pipeline }: WriteExecutor, write: Wri
   const ids = stamp?.commits === undefined ? NO_ITEMS : committedIds(stamp, result);
   if (ids.length > 0) {
     pipeline.writes.addRecord(commitIdsRecord(region.range.start, result.firstRevision, ids));
+    // A leader that did not know the cluster time has stamped its entry with 0.
+    ctx.meta.lastCommits.noteApplied(region.id, ctx.clock.monoMs(), stamp?.nowMs || Infinity);
   }
   pipeline.writes.replaced = undefined;
   pipeline.writes.commandKeys = undefined;

@@ -1,6 +1,6 @@
 /** When a leader has something to do about the history of its region. */
 import type { KeyRange } from '../../base/key-range.ts';
-import { type Capture, type CaptureWish, forArchive, lacksCommitTs, STREAM_GRACE_MS } from '../../meta/capture.ts';
+import { type Capture, type CaptureWish, lacksCommitTs, STREAM_GRACE_MS } from '../../meta/capture.ts';
 import { revisionBits } from '../../meta/revision.ts';
 import type { Replica } from '../replica.ts';
 import { isListed } from './listing.ts';
@@ -27,8 +27,7 @@ export function wishOfStreams(
   );
   const keepsPrevious = streams.some((stream) => stream.keepsPrevious);
   const wish = { keepsPrevious, retentionMs: STREAM_GRACE_MS, untilMs: orders.atMs + STREAM_GRACE_MS };
-  const isArchive = streams.every((stream) => stream.isArchive === true);
-  return lacking && { wish: isArchive ? forArchive(wish, ctx.cluster.featureLevel) : wish, range: lacking.range };
+  return lacking && { wish, range: lacking.range };
 }
 
 export function isLookDue(replica: Replica, orders: ToldOrders, capture: Capture): boolean {

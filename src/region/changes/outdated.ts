@@ -2,7 +2,7 @@
 import { type KeyRange, rangesOverlap } from '../../base/key-range.ts';
 import type { AdminCommand } from '../../codec/command.ts';
 import type { Engine } from '../../env/engine.ts';
-import { type Capture, type HistoryOrders, type StreamOrder, watchedUntilOf } from '../../meta/capture.ts';
+import type { Capture, HistoryOrders, StreamOrder } from '../../meta/capture.ts';
 import { tsAt } from '../../meta/timestamp.ts';
 import type { Region } from '../../meta/region.ts';
 import { type KeptPart, keptBytes, lastKeptTs, listParts } from '../../storage/history.ts';
@@ -42,19 +42,6 @@ export const isUnwanted = (orders: ToldOrders, range: KeyRange, capture: Capture
   orders.atMs >= capture.untilMs &&
   !isInGrace(orders, capture) &&
   streamsOver(orders, range).length === 0;
-
-/** Returns whether a reader other than an archive may receive the changes of the region, and so needs their commit timestamps. */
-export function isWatched(orders: ToldOrders | undefined, { range, capture }: Region): boolean {
-  if (capture === undefined || orders === undefined) {
-    return capture !== undefined;
-  }
-  const untilMs = watchedUntilOf(capture);
-  return (
-    untilMs > orders.atMs ||
-    (untilMs > 0 && isInGrace(orders, capture)) ||
-    orders.streams.some((stream) => stream.isArchive !== true && rangesOverlap(stream.range, range))
-  );
-}
 
 export async function findOutdated(
   engine: Engine,

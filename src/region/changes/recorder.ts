@@ -169,7 +169,7 @@ class Recorder implements WriteTarget {
     this.#number = 0;
   }
 
-  setCommitTs(ts: bigint): void {
+  setCommitTs(ts: bigint | undefined): void {
     this.#commitTs = this.#capture.keepsCommitTs ? ts : undefined;
   }
 

@@ -2,6 +2,7 @@
  * Accepting and finishing a snapshot from the leader, including the removal of regions that
  * were merged into this one while this store was away.
  */
+import { revisionMs } from '../../meta/revision.ts';
 import { assert } from '../../base/assert.ts';
 import type { RegionId } from '../../base/ids.ts';
 import type { PeerMessage } from '../../codec/peer-message.ts';
@@ -205,6 +206,8 @@ export function onSnapshotInstalled(replica: Replica, sizeBytes: number, keys: n
   snapshotsOf(replica).installing = { type: 'none' };
   adoptSnapshotSize(replica, sizeBytes, keys);
   replica.ctx.recentWrites.noteSnapshot(replica.region.range);
+  const lastWriteMs = revisionMs(replica.storage.applyState.maxRevision);
+  replica.ctx.meta.lastCommits.noteApplied(replica.regionId, replica.ctx.clock.monoMs(), lastWriteMs);
   replica.log.info({ index: replica.appliedIndex, keys }, 'snapshot installed');
   liftFence(replica);
   replica.ctx.router.registerApply({

@@ -26,7 +26,6 @@ import { withRangesAsReads } from './scanned-ranges.ts';
 import { type Queued, txnOf, type TxnState } from './state.ts';
 import { hasOpenItems, noteUse } from './use.ts';
 import { type Message, MsgType } from '../../raft/types.ts';
-import { isWatched } from '../changes/outdated.ts';
 
 const OPEN_ITEMS_MAX = 20_000;
 
@@ -69,9 +68,7 @@ export function enqueueWrite(replica: Replica, admitted: WriteRequest): void {
     request.respond({ type: 'refused', error: serverIsBusy(`region ${replica.regionId} has too many writes waiting`) });
     return;
   }
-  // A commit without timestamps needs a versioned region only for the commit timestamp that watchers receive.
-  const isWatchedCommit = request.header.isCommit === true && isWatched(replica.ctx.cluster.history, replica.region);
-  if (isWatchedCommit || (first?.type === 'txn' && first.command.type !== 'forget-keys')) {
+  if (first?.type === 'txn' && first.command.type !== 'forget-keys') {
     noteUse(replica);
   }
   const keys = ops.some(deletesRange) ? undefined : keyTextsOf(ops);

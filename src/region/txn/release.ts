@@ -9,16 +9,19 @@ import { oldValuesObstacle, writeObstacle } from '../write/admit.ts';
 import { collectWrite } from '../write/propose.ts';
 import { holdUntilMs } from './lock-waits.ts';
 import { answerQueued, dropSettled, refuseItem, settle } from './queue.ts';
-import { askPd } from './services.ts';
+import { askPd, CLOCK_MARGIN_MS } from './services.ts';
 import type { Fetch, Queued, TxnState } from './state.ts';
 import { proposeStart } from './switching.ts';
 import { type ExpiryCheck, uncertainExpiry } from './uncertain-expiry.ts';
-import { CLOCK_MARGIN_MS, dependsOnTime, earlyByMs, opsAt } from './write-time.ts';
+import { dependsOnTime, earlyByMs, opsAt } from './write-time.ts';
 
 /** Reads wait for queued writes, so a write must not wait long for a placement service that does not answer. */
-const FETCH_MS_MAX = 1_000;
+export const FETCH_MS_MAX = 1_000;
 
-const NEEDS_PD = 'its writes need a timestamp from PD';
+const NEEDS_PD = 'need a timestamp from PD';
+
+export const withoutTimestamp = (state: string, writes: 'writes' | 'commits', reason: string): RegionError =>
+  serverIsBusy(`${state}, so its ${writes} ${NEEDS_PD}: ${reason}`);
 
 export const isRefusedWithoutPd = (error: RegionError): boolean =>
   error.type === 'server-is-busy' && error.reason.includes(NEEDS_PD);
@@ -54,7 +57,7 @@ function release(replica: Replica, item: Queued, isUncertain: ExpiryCheck): void
 }
 
 function releaseWrite(replica: Replica, item: Queued, request: WriteRequest, isUncertain: ExpiryCheck): void {
-  const { header, ops } = request;
+  const { header, ops, commitTs } = request;
   const obstacle =
     headerObstacle(replica, header, true, replica.ctx.clock.monoMs()) ??
     writeObstacle(replica, request) ??
@@ -81,18 +84,20 @@ function releaseWrite(replica: Replica, item: Queued, request: WriteRequest, isU
     ctx.clock.setTimer(Math.min(Math.max(1, Math.ceil(earlyMs)), ctx.config.tickMs), again, 'early-expiry');
   } else {
     const respond: WriteRequest['respond'] = (outcome) => answerQueued(replica, item, request, outcome);
-    collectWrite(replica, { header, ops: isTimed ? opsAt(ctx, request, ts) : ops, ts, respond });
+    collectWrite(replica, { header, ops: isTimed ? opsAt(ctx, request, ts) : ops, ts, commitTs, respond });
   }
 }
 
-function startFetch({ ctx, regionId }: Replica, txn: TxnState): void {
+function startFetch({ ctx, regionId, electedAtMs }: Replica, txn: TxnState): void {
   const items = txn.waiting.filter((item) => item.ts === undefined && !item.isSettled);
   const fetch: Fetch = { items };
   txn.askedAtMs = ctx.clock.monoMs();
   txn.fetch = fetch;
-  const hasStart = items.some(({ work }) => work.type === 'start');
+  const start = items.some(({ work }) => work.type === 'start')
+    ? ctx.txn.safePoints(ctx.meta.lastCommits.begunByMs(regionId, electedAtMs, txn.askedAtMs, ctx.cluster.passedMs()))
+    : undefined;
   const needsTime = items.some(({ work }) => work.type === 'write' && dependsOnTime(work.request));
-  askPd(ctx.txn, items.length, hasStart, needsTime).then(
+  askPd(ctx.txn, items.length, start, needsTime).then(
     ([firstTs, safePoints]) => ctx.router.toReplica(regionId, { type: 'timestamps', fetch, firstTs, safePoints }),
     (cause: unknown) => {
       const failure = cause instanceof Error ? cause.message : String(cause);
@@ -116,7 +121,7 @@ export function onTimestamps({ txn }: Replica, msg: Extract<ReplicaMsg, { type: 
 }
 
 function refuseWithoutTimestamp(replica: Replica, items: readonly Queued[], reason: string): void {
-  const error = serverIsBusy(`region ${replica.regionId} has transactions, so ${NEEDS_PD}: ${reason}`);
+  const error = withoutTimestamp(`region ${replica.regionId} has transactions`, 'writes', reason);
   items.forEach((item) => item.isSettled || refuseItem(replica, item, error));
   dropSettled(replica);
 }

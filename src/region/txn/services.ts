@@ -4,6 +4,9 @@ import type { LockInfo, LockWait } from '../../meta/txn.ts';
 import type { SafePoints } from '../../meta/versioning.ts';
 import { tsMs } from '../../meta/timestamp.ts';
 
+/** The cluster time of a store is assumed to differ by less than this from that of PD's timestamps, and from that of another store. */
+export const CLOCK_MARGIN_MS = 1_000;
+
 export interface LockResolver {
   /**
    * Asks the primary about the transaction of these locks, which all have the same start timestamp, and commits or rolls them back
@@ -29,6 +32,12 @@ export interface TimestampTimes {
   isTimeLost?(ts: bigint): boolean;
 }
 
+/** What a region needs from PD to start versioning: the present safe points, and the lowest timestamp for TiKV's readers. */
+export interface StartPoints extends SafePoints {
+  /** Every timestamp from this one on was given out after the moment that the store has named. */
+  readonly floorTs?: bigint | undefined;
+}
+
 export interface TxnServices {
   /** Returns the first of `count` consecutive timestamps. PD must be asked after the call has begun. */
   timestamps(count: number): Promise<bigint>;
@@ -38,8 +47,8 @@ export interface TxnServices {
   unreadThroughTs?(): bigint;
   /** Keeps old values for the reads at the timestamps that this store takes from now on. */
   claimOldValues(forMs: number): void;
-  /** Returns PD's present safe points. */
-  safePoints(): Promise<SafePoints>;
+  /** @param afterMonoMs the moment for which `floorTs` is wanted, or -Infinity */
+  safePoints(afterMonoMs: number): Promise<StartPoints>;
   readonly times: TimestampTimes;
   readonly resolver: LockResolver;
   /** Tells PD that a wait continues or is over. Returns the cycle that the wait would close, which is usually empty. */
@@ -48,14 +57,13 @@ export interface TxnServices {
   destroyRanges(ranges: readonly KeyRange[], signal: AbortSignal): Promise<void>;
 }
 
-/** Fetches timestamps, and the safe points and the cluster time of the timestamps if they are needed. */
+/** Fetches timestamps, and their cluster time if it is needed. It also waits for the safe points, if those were asked for. */
 export function askPd(
   services: TxnServices,
   count: number,
-  needsSafePoints: boolean,
+  safePoints: Promise<StartPoints> | undefined,
   needsTime: boolean,
-): Promise<[bigint, SafePoints | undefined]> {
-  const safePoints = needsSafePoints ? services.safePoints() : undefined;
+): Promise<[bigint, StartPoints | undefined]> {
   const firstTs = services.timestamps(count);
   if (!needsTime && safePoints === undefined) {
     return firstTs.then((ts) => [ts, undefined]);

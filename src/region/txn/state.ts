@@ -1,5 +1,6 @@
 /** What the leader of a region with transactions keeps in memory. A new leader needs none of it. */
-import type { SafePoints, VersionReader } from '../../meta/versioning.ts';
+import type { VersionReader } from '../../meta/versioning.ts';
+import type { StartPoints } from './services.ts';
 import type { AdminRequest, ReadRequest, WriteRequest } from '../messages.ts';
 import type { Message } from '../../raft/types.ts';
 
@@ -15,7 +16,7 @@ export interface Queued {
   readonly keys: readonly string[] | undefined;
   /** It is undefined until PD has answered, and 0 for a command that needs no timestamp. */
   ts: bigint | undefined;
-  safePoints?: SafePoints;
+  safePoints?: StartPoints;
   isSettled: boolean;
   /** The reads that wait for this item and for all earlier ones. */
   reads: ReadRequest[] | undefined;

@@ -9,13 +9,7 @@
 import type { AdminCommand } from '../../codec/command.ts';
 import { READER_CLAIM_LEVEL, TRANSACTION_LEVEL } from '../../meta/feature-level.ts';
 import type { Region } from '../../meta/region.ts';
-import {
-  isFullyVersioned,
-  isVersionedFor,
-  isWoundDown,
-  type SafePoints,
-  type VersionReader,
-} from '../../meta/versioning.ts';
+import { isFullyVersioned, isVersionedFor, isWoundDown, type VersionReader } from '../../meta/versioning.ts';
 import { answerAdmin, checkAdmin, proposeAdmin } from '../admin-proposal.ts';
 import { isPaused, refusedRead } from '../maintenance/gate.ts';
 import type { AdminOutcome, AdminRequest, VersioningStep } from '../messages.ts';
@@ -24,6 +18,7 @@ import type { Replica } from '../replica.ts';
 import { askForReport } from '../report/heartbeat.ts';
 import { retryHeld } from '../retry-held.ts';
 import { enqueue, settle } from './queue.ts';
+import type { StartPoints } from './services.ts';
 import { type Queued, txnOf } from './state.ts';
 import { isUnusedSince, noteUse } from './use.ts';
 
@@ -72,6 +67,9 @@ function requestStart(replica: Replica, request: AdminRequest, reader: VersionRe
     request.respond({ type: 'refused', error: serverIsBusy('the cluster does not support transactions yet') });
   } else if (started?.type === 'start') {
     started.requests.push(request);
+  } else if (!replica.node.appliedInTerm()) {
+    // The entries of earlier leaders may hold commits, and `floorTs` must cover them.
+    request.respond(checkAdmin(replica, 'set-versioning') as AdminOutcome);
   } else {
     enqueue(replica, { type: 'start', requests: [{ ...request, epoch: region.epoch }], reader }, undefined, undefined);
   }
@@ -93,12 +91,14 @@ export function proposeStart(
     respond({ type: 'refused', error: epochNotMatchOf(replica) });
     return;
   }
-  const onlyFor = replica.ctx.cluster.featureLevel >= READER_CLAIM_LEVEL ? reader : undefined;
+  const { featureLevel } = replica.ctx.cluster;
+  const { floorTs, ...safePoints } = item.safePoints as StartPoints;
   const change = {
     type: 'start',
     sinceTs: item.ts as bigint,
-    safePoints: item.safePoints as SafePoints,
-    onlyFor,
+    floorTs,
+    safePoints,
+    onlyFor: featureLevel >= READER_CLAIM_LEVEL ? reader : undefined,
   } as const;
   propose(replica, { ...first, respond }, { type: 'set-versioning', change });
 }

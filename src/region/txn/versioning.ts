@@ -22,11 +22,12 @@ const advanced = (versioning: Versioning, { safePoint, outcomeSafePoint }: SafeP
 
 function changed({ range, versioning }: Region, change: VersioningChange): Versioning | undefined {
   const unkept = [{ start: range.start, sinceTs: 0n }];
-  const before = versioning ?? { segments: unkept, safePoint: 0n, outcomeSafePoint: 0n };
+  const before: Versioning = versioning ?? { segments: unkept, safePoint: 0n, outcomeSafePoint: 0n };
   switch (change.type) {
     case 'start': {
+      const { sinceTs, floorTs } = change;
       const segments = before.segments.map((each) =>
-        each.sinceTs === 0n ? { ...each, sinceTs: change.sinceTs } : each,
+        each.sinceTs === 0n ? { start: each.start, sinceTs, ...(floorTs !== undefined && { floorTs }) } : each,
       );
       const { onlyFor: earlier, ...rest } = before;
       const onlyFor = isWoundDown(before) ? change.onlyFor : jointReader(earlier, change.onlyFor);

@@ -6,9 +6,7 @@ import type { WriteOp } from '../../codec/command.ts';
 import type { Mutation, TxnCommand } from '../../codec/txn-command.ts';
 import type { WriteRequest } from '../messages.ts';
 import type { StoreContext } from '../context.ts';
-
-/** While the time of a timestamp is not known, it is assumed to differ from the store's own cluster time by less than this. */
-export const CLOCK_MARGIN_MS = 1_000;
+import { CLOCK_MARGIN_MS } from './services.ts';
 
 type Clocks = Pick<StoreContext, 'txn' | 'cluster'>;
 

@@ -8,15 +8,24 @@ import { DATA_CHECKS } from '../epoch.ts';
 import { opProblem } from '../log/gate.ts';
 import { refusedWrite } from '../maintenance/gate.ts';
 import { refusedForRoom } from '../maintenance/room.ts';
-import { entryTooLarge, mergingMode, messageOnly, serverIsBusy, staleCommand, WATCHED } from '../refusal.ts';
+import {
+  entryTooLarge,
+  mergingMode,
+  messageOnly,
+  PARTLY_VERSIONED,
+  serverIsBusy,
+  staleCommand,
+  WATCHED,
+} from '../refusal.ts';
 import type { Replica } from '../replica.ts';
 import { checkOpsInRegion, opsBytes, singleValueBytes } from './operations.ts';
-import { isVersionedFor } from '../../meta/versioning.ts';
+import { isFullyVersioned, isVersionedFor, isWoundDown } from '../../meta/versioning.ts';
 import { holdsWrites } from '../merge/close-gap.ts';
-import { READER_CLAIM_LEVEL } from '../../meta/feature-level.ts';
+import { ONE_ORDER_LEVEL, READER_CLAIM_LEVEL } from '../../meta/feature-level.ts';
 import type { StoreContext } from '../context.ts';
 import type { RequestHeader, WriteRequest } from '../messages.ts';
-import { isWatched } from '../changes/outdated.ts';
+import type { RegionError } from '../../codec/region-error.ts';
+import { stampsCommits } from '../../meta/region.ts';
 
 /** Call this after `headerObstacle` has found nothing. */
 export const writeObstacle = (replica: Replica, request: WriteRequest): Obstacle | undefined =>
@@ -77,8 +86,21 @@ function contentObstacle({ ctx, region }: Replica, ops: readonly WriteOp[]): Obs
     : undefined;
 }
 
+/** Checks that the readers of the region can order a commit that has no start timestamp. */
+function refusedCommit({ ctx, region }: Replica, commitTs: bigint | undefined): RegionError | undefined {
+  const { versioning } = region;
+  if (versioning !== undefined) {
+    return isWoundDown(versioning) || isFullyVersioned(versioning) ? undefined : PARTLY_VERSIONED;
+  }
+  if (commitTs !== undefined || !stampsCommits(region)) {
+    return undefined;
+  }
+  // With the feature level, the recording has begun after the commit arrived, and the next attempt gets a timestamp.
+  return ctx.cluster.featureLevel < ONE_ORDER_LEVEL ? WATCHED : staleCommand();
+}
+
 /** Checks whether the region accepts these operations at the moment. */
-function stateObstacle(replica: Replica, { header, ops, noSpace }: WriteRequest): Obstacle | undefined {
+function stateObstacle(replica: Replica, { header, ops, noSpace, commitTs }: WriteRequest): Obstacle | undefined {
   const { ctx, region } = replica;
   if (region.capture !== undefined && ctx.cluster.awaitsTime()) {
     // An entry without a timestamp would be below watermarks that readers have already received.
@@ -89,8 +111,9 @@ function stateObstacle(replica: Replica, { header, ops, noSpace }: WriteRequest)
     const isTemporary = error.type === 'maintenance' && error.code !== 'MaintenanceDraining';
     return isTemporary ? { error, waitsFor: 'resting' } : { error };
   }
-  if (header.isCommit === true && region.versioning === undefined && isWatched(ctx.cluster.history, region)) {
-    return { error: WATCHED };
+  const refusal = header.isCommit === true ? refusedCommit(replica, commitTs) : undefined;
+  if (refusal !== undefined) {
+    return { error: refusal };
   }
   if (holdsWrites(replica.merge, ctx.clock)) {
     return { error: mergingMode(region.id), waitsFor: 'merging' };

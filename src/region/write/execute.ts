@@ -189,8 +189,11 @@ export function* executeWrite(
   for (let i = 0, commits = 0; i < stamp.requests.length; i++) {
     const count = stamp.requests[i] as number;
     const isCommit = stamp.commits?.[commits] === i;
-    commits += Number(isCommit);
     buffer.beginCommit?.(revision);
+    if (stamp.commitTimestamps !== undefined) {
+      buffer.setCommitTs?.(isCommit ? stamp.commitTimestamps[commits] : undefined);
+    }
+    commits += Number(isCommit);
     if (count > STEP_ITEMS) {
       yield* executeRequest(count, ops, buffer, revision, results);
     } else {

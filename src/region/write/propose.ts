@@ -73,7 +73,10 @@ export function addWrite(replica: Replica, request: WriteRequest, wasHeld: boole
     waitOrRefuse(replica, { type: 'write', request }, obstacle, wasHeld);
     return;
   }
-  if (usesQueue(replica)) {
+  if (wasHeld && request.commitTs !== undefined) {
+    // Commits with later timestamps may have overtaken it, so its client must send it again.
+    request.respond({ type: 'refused', error: staleCommand() });
+  } else if (usesQueue(replica)) {
     enqueueWrite(replica, request);
   } else {
     collectWrite(replica, request);
@@ -175,6 +178,13 @@ function positionsOfCommits(requests: readonly WriteRequest[]): number[] | undef
   return positions;
 }
 
+/** Returns undefined unless every commit has a timestamp. Apply then refuses the entry if its region is recorded. */
+function timestampsOf(requests: readonly WriteRequest[], commits: readonly number[]): bigint[] | undefined {
+  return commits.every((i) => requests[i]?.commitTs !== undefined)
+    ? commits.map((i) => requests[i]?.commitTs as bigint)
+    : undefined;
+}
+
 const withOpsOf = (ops: readonly WriteOp[], request: WriteRequest): readonly WriteOp[] =>
   request.ops.reduce(withItem, ops);
 
@@ -208,9 +218,10 @@ export function commandOf(
       },
     };
   }
+  const commitTimestamps = commits && timestampsOf(requests, commits);
   return stamp === undefined
     ? { type: 'write', epoch, ops }
-    : { type: 'write', epoch, ops, stamp: { nowMs: stamp.nowMs, requests: counts, ids, commits } };
+    : { type: 'write', epoch, ops, stamp: { nowMs: stamp.nowMs, requests: counts, ids, commits, commitTimestamps } };
 }
 
 function savingsOf(ctx: Replica['ctx']): Savings {

@@ -37,7 +37,12 @@ export function addSafePointCalls(builder: ServiceBuilder, context: ServiceConte
     .unary(placementMethods.getSafePoints, (request, call) => {
       context.check(request.header, call);
       const { gcSafePoint, outcomeSafePoint } = safePoints;
-      return { header: context.header(), safePoint: String(gcSafePoint), outcomeSafePoint: String(outcomeSafePoint) };
+      return {
+        header: context.header(),
+        safePoint: String(gcSafePoint),
+        outcomeSafePoint: String(outcomeSafePoint),
+        floorTs: request.ageMs === undefined ? undefined : context.node.timestamps.floorAt(request.ageMs)?.toString(),
+      };
     })
     .unary(placementMethods.finishCollection, async (request, call) => {
       context.check(request.header, call);

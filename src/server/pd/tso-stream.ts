@@ -17,7 +17,7 @@ export function addTimestampCalls(builder: ServiceBuilder, context: ServiceConte
   builder.unary(pdMethods.getMinTS, async (request, call) => {
     context.checkCaller(request.header, call);
     context.node.timestamps.readers.note(undefined);
-    const { physical, logical } = await context.node.timestamps.allocate(1);
+    const { physical, logical } = await context.node.timestamps.allocate(1, true);
     return { header: context.header(), timestamp: { physical, logical, suffixBits: 0 } };
   });
 }
@@ -73,7 +73,7 @@ async function answer(context: ServiceContext, request: TsoRequest, call: Server
   }
   const { timestamps, safePoints } = context.node;
   timestamps.readers.note(request.claim);
-  const { physical, logical } = await timestamps.allocate(request.count);
+  const { physical, logical } = await timestamps.allocate(request.count, request.claim === undefined);
   return {
     header: context.header(),
     count: request.count,

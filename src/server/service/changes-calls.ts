@@ -14,7 +14,6 @@ import { partToWire, rangeOf } from './changes-wire.ts';
 import type { CallInfo, Fail } from './wire-access.ts';
 import { headerOf, NO_CONTEXT } from './request-context.ts';
 import type { CallStore, Handler } from './call.ts';
-import { forArchive } from '../../meta/capture.ts';
 
 /** Watches ask for less. A recording that outlasts its reader by more takes space as a stream does. */
 const PASSING_CAPTURE_MS = 3_600_000;
@@ -23,7 +22,7 @@ export const isLasting = ({ forMs, retentionMs }: CaptureRequest): boolean =>
   forMs === 0 || Math.max(forMs, retentionMs) > PASSING_CAPTURE_MS;
 
 export const capture: Handler<'ChangesCapture'> = (store, request, call, respond, fail) => {
-  const { context, keepPrevious, retentionMs, forMs, isArchive } = request;
+  const { context, keepPrevious, retentionMs, forMs } = request;
   const { access, cluster, backend, history } = store;
   const { engine } = call;
   const nowMs = cluster.nowMs();
@@ -38,7 +37,7 @@ export const capture: Handler<'ChangesCapture'> = (store, request, call, respond
   backend.admin({
     regionId: header.regionId,
     epoch: header.epoch,
-    body: { type: 'capture', wish: isArchive === true ? forArchive(wish, cluster.featureLevel) : wish, range },
+    body: { type: 'capture', wish, range },
     respond: (outcome) => {
       if (outcome.type !== 'ok') {
         refuseAdmin(outcome, fail);

@@ -44,7 +44,7 @@ export function connectTransactions(
     dropsOldValues: () => pd.dropsOldValues,
     unreadThroughTs: () => pd.unreadThroughTs,
     claimOldValues: (forMs) => pd.claimOldValues(forMs),
-    safePoints: () => pd.safePoints(),
+    safePoints: (afterMonoMs) => pd.safePoints(afterMonoMs),
     times,
     resolver,
     reportWait: (wait, isOver) => pd.reportWait(wait, isOver),

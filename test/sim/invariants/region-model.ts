@@ -313,7 +313,7 @@ export class RegionModel {
       return;
     }
     const isWatched = (region.recording?.watchedUntilMs ?? 0) > (stamp?.nowMs ?? 0);
-    if (isWatched && stamp?.commits !== undefined && region.versioning === undefined) {
+    if (isWatched && stamp?.commits !== undefined && !stamp.commitTimestamps && region.versioning === undefined) {
       // The whole entry is refused, because the watch would receive a transaction without a commit timestamp.
       this.#tally.add('one-region commits that a watch overtook');
       return;
@@ -333,7 +333,8 @@ export class RegionModel {
     let at = 0;
     for (const [n, count] of (stamp?.requests ?? ops.map(() => 1)).entries()) {
       region.maxRevision = at === 0 ? nextTs(region.maxRevision, stamp) : nextTs(region.maxRevision, undefined);
-      this.txn.beginRequest(stamp?.commits?.includes(n) === true);
+      const position = stamp?.commits?.indexOf(n) ?? -1;
+      this.txn.beginRequest(position >= 0, stamp?.commitTimestamps?.[position]);
       this.#request(region, ops.slice(at, at + count), stamp?.timestamps?.[n] ?? 0n, stamp?.nowMs ?? 0);
       this.#time = undefined;
       at += count;

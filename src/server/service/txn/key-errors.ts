@@ -129,8 +129,9 @@ export function toWireKeyError(error: KeyError, request: TxnRequest): WireKeyErr
     case 'primary-mismatch':
       return { ...NO_TEXT, primaryMismatch: { lockInfo: toWireLock(error.lock) } };
     case 'too-early':
+      // JuiceFS also repeats a transaction if it finds the words "write conflict".
       return {
-        retryable: `the old values of the keys are kept only since ${error.sinceTs}: run the transaction again`,
+        retryable: `write conflict: the keys have changed, and their old values are kept only since ${error.sinceTs}; run the transaction again`,
         abort: '',
       };
     case 'abort':

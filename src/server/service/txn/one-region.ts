@@ -5,7 +5,9 @@ import type { Previous, TxnCommitReply, TxnCommitRequest, TxnReadReply } from '.
 import { TIME_UNKNOWN } from '../../../kv/stored-value.ts';
 import { ONE_REGION_LEVEL } from '../../../meta/feature-level.ts';
 import { keepsOldValues } from '../../../region/maintenance/room.ts';
-import { LOCKED, WATCHED } from '../../../region/refusal.ts';
+import { LOCKED, PARTLY_VERSIONED, WATCHED } from '../../../region/refusal.ts';
+import type { RegionError } from '../../../codec/region-error.ts';
+import type { TimestampReason } from '../../../meta/txn.ts';
 import { SPLIT_READ_BYTES } from '../../callers/client.ts';
 import type { CallStore, Handler } from '../call.ts';
 import { conditionProblem, entryOf, toStamped, writeProblem } from '../data-calls.ts';
@@ -14,6 +16,13 @@ import { type Fail, failWith, type WireAccess } from '../wire-access.ts';
 
 export const NOT_READ: TxnReadReply = { error: '', obstacle: '', found: [], revision: '0' };
 export const NOT_COMMITTED: TxnCommitReply = { error: '', obstacle: '', revision: '0', absentAtMs: 0 };
+
+/** After these refusals, the transaction continues with timestamps. */
+const OBSTACLES: ReadonlyMap<RegionError, TimestampReason> = new Map([
+  [WATCHED, 'watched'],
+  [LOCKED, 'locks'],
+  [PARTLY_VERSIONED, 'regions'],
+]);
 
 /** Returns true if it has refused the call. A store that has just started may not know the feature level yet. */
 function refuseIfOld({ cluster, access }: CallStore, fail: Fail, refuse: () => void): boolean {
@@ -78,7 +87,7 @@ export const commitInRegion: Handler<'BraidTxnCommit'> = (store, request, call, 
     ops: toStamped(checks, ops, access.nowMs()),
     respond: (outcome) => {
       if (outcome.type === 'refused') {
-        const obstacle = outcome.error === WATCHED ? 'watched' : outcome.error === LOCKED ? 'locks' : undefined;
+        const obstacle = OBSTACLES.get(outcome.error);
         return obstacle === undefined ? failWith(outcome.error, fail) : respond({ ...NOT_COMMITTED, obstacle });
       }
       const used = [...checks, ...ops].map(({ key }) => key);

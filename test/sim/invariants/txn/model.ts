@@ -28,6 +28,7 @@ export class TxnModel {
   readonly #asked: Map<string, KeyRange> = new Map();
   readonly #tally: Tally;
   #isOneRegion = false;
+  #commitTs: bigint | undefined;
 
   constructor(tally: Tally) {
     this.#tally = tally;
@@ -52,14 +53,18 @@ export class TxnModel {
     }
   }
 
-  /** @param isOneRegion whether the request is the commit of a transaction without timestamps */
-  beginRequest(isOneRegion: boolean): void {
+  /**
+   * @param isOneRegion whether the request is the commit of a transaction without a start timestamp
+   * @param commitTs its timestamp in a plain region that is recorded
+   */
+  beginRequest(isOneRegion: boolean, commitTs?: bigint): void {
+    this.#commitTs = commitTs;
     this.ledger.request++;
     this.#isOneRegion = isOneRegion;
   }
 
   /** Call this before a plain request whose checks hold takes effect. It counts the situations that one-region commits meet. */
-  noteEffect({ versioning, recording }: VersionedRegion, ops: readonly WriteOp[]): void {
+  noteEffect({ versioning }: VersionedRegion, ops: readonly WriteOp[]): void {
     if (!this.#isOneRegion) {
       return;
     }
@@ -73,8 +78,14 @@ export class TxnModel {
       'with a key that was only read': read.some((key) => !written.includes(key)),
       'with a TTL': ops.some((op) => op.type === 'put' && op.expireAtMs !== 0),
       'in a region that is plain again': isPlain && written.some((key) => this.ledger.of(key).oldValues.size > 0),
-      'in a plain region with an archive': isPlain && recording?.watchedUntilMs === 0,
+      'with a timestamp in a plain region': this.#commitTs !== undefined,
     };
+    for (const key of this.#commitTs === undefined ? [] : [...read, ...written]) {
+      const earlierTs = this.ledger.of(key).changes.findLast(({ requestTs }) => requestTs !== undefined)?.requestTs;
+      if (earlierTs !== undefined && earlierTs >= this.#commitTs!) {
+        violated('TX15', `a commit at ${this.#commitTs} follows a change of ${key} at ${earlierTs}`);
+      }
+    }
     for (const [situation, isMet] of Object.entries(situations)) {
       this.#tally.add(`one-region commits ${situation}`, Number(isMet));
     }
@@ -107,7 +118,7 @@ export class TxnModel {
       stored,
       request: this.ledger.request,
       revision,
-      requestTs: time?.ts,
+      requestTs: time?.ts ?? this.#commitTs,
       isOneRegion: this.#isOneRegion,
     };
     if (time === undefined || sinceOf(versioning, key) === 0n) {

@@ -31,11 +31,7 @@ export interface CaptureRequest {
   /** The recording ends after so long unless it is asked for again; 0 for never. */
   forMs: number;
   /** Only these keys need to be recorded. The default is all keys. Stores before 0.7.0 ignore it. */
-  range?:
-    | Range
-    | undefined;
-  /** The reader needs no commit timestamps for transactions within one region. Stores before 0.14.0 ignore it. */
-  isArchive?: boolean | undefined;
+  range?: Range | undefined;
 }
 
 export interface CaptureReply {
@@ -228,7 +224,7 @@ export interface CheckUnchangedReply {
 }
 
 function createBaseCaptureRequest(): CaptureRequest {
-  return { context: undefined, keepPrevious: false, retentionMs: 0, forMs: 0, range: undefined, isArchive: undefined };
+  return { context: undefined, keepPrevious: false, retentionMs: 0, forMs: 0, range: undefined };
 }
 
 export const CaptureRequest: MessageFns<CaptureRequest> = {
@@ -247,9 +243,6 @@ export const CaptureRequest: MessageFns<CaptureRequest> = {
     }
     if (message.range !== undefined) {
       Range.encode(message.range, writer.uint32(42).fork()).join();
-    }
-    if (message.isArchive !== undefined) {
-      writer.uint32(48).bool(message.isArchive);
     }
     return writer;
   },
@@ -305,14 +298,6 @@ export const CaptureRequest: MessageFns<CaptureRequest> = {
             }
 
             message.range = Range.decode(reader, reader.uint32());
-            continue;
-          }
-          case 6: {
-            if (tag !== 48) {
-              break;
-            }
-
-            message.isArchive = reader.bool();
             continue;
           }
         }

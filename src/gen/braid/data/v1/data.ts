@@ -172,7 +172,7 @@ export interface Check {
 export interface TxnCommitReply {
   regionError?: Error | undefined;
   error: string;
-  /** If it is "watched", "locks" or "old-store", nothing was written, and the transaction needs a timestamp. */
+  /** If it is not empty, nothing was written, and the transaction needs timestamps for this reason. */
   obstacle: string;
   /** The revision of the writes, or 0 if nothing was written. */
   revision: string;

@@ -404,7 +404,11 @@ export interface CollectionOrder {
 }
 
 export interface GetSafePointsRequest {
-  header?: RequestHeader | undefined;
+  header?:
+    | RequestHeader
+    | undefined;
+  /** Asks for floor_ts. */
+  ageMs?: number | undefined;
 }
 
 /** See CollectionOrder. */
@@ -412,6 +416,8 @@ export interface GetSafePointsReply {
   header?: ResponseHeader | undefined;
   safePoint: string;
   outcomeSafePoint: string;
+  /** Every timestamp from this one on was given out less than age_ms before the request. */
+  floorTs?: string | undefined;
 }
 
 export interface FinishCollectionRequest {
@@ -495,8 +501,6 @@ export interface StreamOrder {
   keepPrevious: boolean;
   /** Changes stay so long: the retention, or longer for a consumer that is behind. */
   keepMs: number;
-  /** The stream belongs to an archive, which needs no commit timestamps for transactions within one region. */
-  isArchive?: boolean | undefined;
 }
 
 /** Regions that are gone or changed, for which the store sends old requests on. */
@@ -3031,13 +3035,16 @@ export const CollectionOrder: MessageFns<CollectionOrder> = {
 };
 
 function createBaseGetSafePointsRequest(): GetSafePointsRequest {
-  return { header: undefined };
+  return { header: undefined, ageMs: undefined };
 }
 
 export const GetSafePointsRequest: MessageFns<GetSafePointsRequest> = {
   encode(message: GetSafePointsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.header !== undefined) {
       RequestHeader.encode(message.header, writer.uint32(10).fork()).join();
+    }
+    if (message.ageMs !== undefined) {
+      writer.uint32(17).double(message.ageMs);
     }
     return writer;
   },
@@ -3063,6 +3070,14 @@ export const GetSafePointsRequest: MessageFns<GetSafePointsRequest> = {
             message.header = RequestHeader.decode(reader, reader.uint32());
             continue;
           }
+          case 2: {
+            if (tag !== 17) {
+              break;
+            }
+
+            message.ageMs = reader.double();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3077,7 +3092,7 @@ export const GetSafePointsRequest: MessageFns<GetSafePointsRequest> = {
 };
 
 function createBaseGetSafePointsReply(): GetSafePointsReply {
-  return { header: undefined, safePoint: "0", outcomeSafePoint: "0" };
+  return { header: undefined, safePoint: "0", outcomeSafePoint: "0", floorTs: undefined };
 }
 
 export const GetSafePointsReply: MessageFns<GetSafePointsReply> = {
@@ -3090,6 +3105,9 @@ export const GetSafePointsReply: MessageFns<GetSafePointsReply> = {
     }
     if (message.outcomeSafePoint !== "0") {
       writer.uint32(24).uint64(message.outcomeSafePoint);
+    }
+    if (message.floorTs !== undefined) {
+      writer.uint32(32).uint64(message.floorTs);
     }
     return writer;
   },
@@ -3129,6 +3147,14 @@ export const GetSafePointsReply: MessageFns<GetSafePointsReply> = {
             }
 
             message.outcomeSafePoint = reader.uint64().toString();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.floorTs = reader.uint64().toString();
             continue;
           }
         }
@@ -3830,13 +3856,7 @@ export const ClusterReport_CrowdedStoresEntry: MessageFns<ClusterReport_CrowdedS
 };
 
 function createBaseStreamOrder(): StreamOrder {
-  return {
-    startKey: new Uint8Array(0),
-    endKey: new Uint8Array(0),
-    keepPrevious: false,
-    keepMs: 0,
-    isArchive: undefined,
-  };
+  return { startKey: new Uint8Array(0), endKey: new Uint8Array(0), keepPrevious: false, keepMs: 0 };
 }
 
 export const StreamOrder: MessageFns<StreamOrder> = {
@@ -3852,9 +3872,6 @@ export const StreamOrder: MessageFns<StreamOrder> = {
     }
     if (message.keepMs !== 0) {
       writer.uint32(32).uint64(message.keepMs);
-    }
-    if (message.isArchive !== undefined) {
-      writer.uint32(40).bool(message.isArchive);
     }
     return writer;
   },
@@ -3902,14 +3919,6 @@ export const StreamOrder: MessageFns<StreamOrder> = {
             }
 
             message.keepMs = longToNumber(reader.uint64());
-            continue;
-          }
-          case 5: {
-            if (tag !== 40) {
-              break;
-            }
-
-            message.isArchive = reader.bool();
             continue;
           }
         }

@@ -1,0 +1,122 @@
+/** A TiKV client reads at the timestamp that it has taken, although transactions in plain regions keep no old values. */
+import { describe, expect, test } from 'vitest';
+import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
+import { limitsOf, TxnCalls } from '../../src/client/txn/calls.ts';
+import { tsAt } from '../../src/meta/timestamp.ts';
+import { openStream } from '../../src/rpc/call.ts';
+import { pdMethods } from '../../src/rpc/services/pd.ts';
+import { fill, numbersOf } from '../support/txn-progress.ts';
+import { CalmCluster } from './calm-cluster.ts';
+
+interface Setup {
+  readonly calm: CalmCluster;
+  /** Writes the keys in one transaction. */
+  readonly commit: (keys: readonly string[], value: number) => Promise<unknown>;
+  /** Takes a timestamp as TiKV's clients do. */
+  readonly begin: () => Promise<bigint>;
+  /** Returns the value that a get and a scan find, or their error. */
+  readonly read: (key: string, ts: bigint) => Promise<string>;
+}
+
+/** The keys a and b are in the first region and x is in the second. They have the value 1. */
+const scenario = (script: (setup: Setup) => Promise<void>) =>
+  CalmCluster.run(['m'], async (calm) => {
+    const db = numbersOf(calm.db);
+    await fill(db, ['a', 'b', 'x']);
+    await calm.sleep(2_000);
+    const { core } = await calm.cluster.connect('client-2');
+    const calls = new TxnCalls(core);
+    const begin = () =>
+      core.pd.onLeader(pdMethods.tso.path, 1_000, (channel) => {
+        const stream = openStream(channel, pdMethods.tso, {});
+        stream.send({ header: core.pd.header(), count: 1, dcLocation: '' });
+        return new Promise<bigint>((resolve) => {
+          stream.onMessage = ({ timestamp }) => resolve(tsAt(timestamp!.physical) + BigInt(timestamp!.logical));
+        });
+      });
+    const read = async (key: string, ts: bigint) => {
+      const options = { ts, resolvedLocks: [], committedLocks: [] };
+      const range = { start: utf8(key), end: utf8(`${key}0`) };
+      const page = { reverse: false, limit: 10, maxBytes: 1_000, keysOnly: false };
+      const [got, scanned] = [
+        await calls.send({ type: 'get', keys: [utf8(key)], ...options }, limitsOf(core, 20_000)),
+        await calls.send({ type: 'scan', range, ...page, ...options }, limitsOf(core, 20_000)),
+      ].map((reply) => (reply.type === 'failed' ? reply.errors[0]!.type : fromUtf8(reply.entries[0]!.found!.value)));
+      expect(scanned).toBe(got);
+      return got!;
+    };
+    const commit: Setup['commit'] = (keys, value) =>
+      db.writeMany(
+        keys.map((key) => ({ type: 'put', key, value })),
+        { atomic: true },
+      );
+    await script({ calm, commit, begin, read });
+  });
+
+const merge = async ({ calm }: Setup, source = 'a', target = 'x') =>
+  calm.carryOut(
+    calm.admin.mergeRegions({ source: (await calm.region(source)).id, target: (await calm.region(target)).id }),
+  );
+
+const EVENTS: [string, (setup: Setup) => Promise<unknown>][] = [
+  ['nothing', () => Promise.resolve()],
+  ['a split', async ({ calm }) => calm.carryOut(calm.admin.splitRegion((await calm.region('a')).id, [utf8('b')]))],
+  ['a merge into its neighbor', merge],
+  ['a merge of its neighbor', (setup) => merge(setup, 'x', 'a')],
+  [
+    'a new leader',
+    async ({ calm }) => {
+      const { id, peers, leader } = await calm.region('a');
+      await calm.carryOut(calm.admin.transferLeader(id, peers.find((peer) => peer.id !== leader!.id)!.storeId));
+    },
+  ],
+  [
+    'a restart of all stores',
+    async ({ calm }) => {
+      await calm.sleep(1_000);
+      [...calm.cluster.machines.keys()].forEach((id) => calm.cluster.crashStore(id, 'keep-all'));
+      await calm.sleep(8_000);
+    },
+  ],
+];
+
+describe.each(EVENTS)('after %s', (_, happen) => {
+  test('a read fails instead of showing a later transaction, and succeeds with a new timestamp', () =>
+    scenario(async (setup) => {
+      const { commit, begin, read } = setup;
+      const ts = await begin();
+      await commit(['a', 'b'], 2);
+      await happen(setup);
+      expect([await read('a', ts), await read('b', ts)]).toEqual(['too-early', 'too-early']);
+      expect(await read('a', await begin())).toBe('2');
+    }));
+
+  test('a read shows an earlier transaction', () =>
+    scenario(async (setup) => {
+      const { calm, commit, begin, read } = setup;
+      await commit(['a', 'b'], 2);
+      await calm.sleep(2_000);
+      const ts = await begin();
+      await happen(setup);
+      expect([await read('a', ts), await read('b', ts)]).toEqual(['2', '2']);
+    }));
+});
+
+test('a read shows a transaction that was acknowledged just before its timestamp', () =>
+  scenario(async ({ commit, begin, read }) => {
+    await commit(['a', 'b'], 2);
+    const ts = await begin();
+    await commit(['x'], 2);
+    expect([await read('a', ts), await read('x', ts)]).toEqual(['2', 'too-early']);
+  }));
+
+test('a region that is versioned on one side of a merge keeps the old values of a transaction on both sides', () =>
+  scenario(async (setup) => {
+    const { commit, begin, read } = setup;
+    await read('a', await begin());
+    await merge(setup);
+    const ts = await begin();
+    await commit(['a', 'x'], 2);
+    expect([await read('a', ts), await read('x', ts)]).toEqual(['1', '1']);
+    expect(await read('x', await begin())).toBe('2');
+  }));

@@ -76,8 +76,8 @@ export interface PageRequest {
   readonly time: ReadTime;
   /** The bound of a read at the nearest replica. Such a read waits for no lock, and hides expired values without removing them. */
   readonly maxStaleMs?: number | undefined;
-  /** Returns the last cluster time at which this store applied a write that had checked a value, and that value had expired. */
-  readonly lateWriteMs?: () => number;
+  /** Returns whether a write that had checked this value has been answered since the scan began. Its snapshot may lack that write. */
+  readonly wasChecked?: (value: ExpiredValue) => boolean;
 }
 
 export interface Page<Entry> {
@@ -296,8 +296,8 @@ export class RegionAccess {
     }
     if (expired.length > 0 && maxStaleMs === undefined) {
       await this.#commitExpiry(headerOf(), expired, RENEWAL_STAMP_MS);
-      // The earlier pages have been sent, so only the client can repeat the read. Late writes are rare enough for that.
-      if ((request.lateWriteMs?.() ?? -1) >= (time.passedMs() ?? 0)) {
+      // The earlier pages have been sent, so only the client can repeat the read. Such writes are rare enough for that.
+      if (expired.some((value) => request.wasChecked?.(value))) {
         throw new NotNowError({ type: 'stale-command' });
       }
     }

@@ -38,6 +38,20 @@ const LIST = [
     find: "obstacle: '', found, revision });",
     replace: "obstacle: '', found, revision: String(store.history.historyTail(id)?.newestTs ?? 0n) });",
   },
+  {
+    name: 'get-answers-from-before-the-expiry',
+    test: 'test/sim/one-region.test.ts',
+    file: 'src/kv/region-access.ts',
+    find: 'expired.length === keys.length',
+    replace: 'true',
+  },
+  {
+    name: 'scan-answers-from-before-the-expiry',
+    test: 'test/sim/one-region.test.ts',
+    file: 'src/kv/region-access.ts',
+    find: 'request.wasChecked?.(value)',
+    replace: 'false',
+  },
   // Even the existence of a key is hidden from a user without the right to read it.
   {
     name: 'has-needs-no-right',

@@ -66,6 +66,10 @@ export class CallRunner {
     };
   }
 
+  get access(): WireAccess {
+    return this.#store.access;
+  }
+
   get callers(): Callers {
     return this.#store.callers;
   }

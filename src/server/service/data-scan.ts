@@ -22,7 +22,7 @@ import { applyStates } from '../../storage/region-records.ts';
 import type { Ticket } from '../callers/ticket.ts';
 import type { CallRunner } from './call-runner.ts';
 import { entryOf } from './data-calls.ts';
-import { type Fail, type KvOptions, WireAccess } from './wire-access.ts';
+import type { Fail, KvOptions, WireAccess } from './wire-access.ts';
 import type { Region } from '../../meta/region.ts';
 import { keyDenialOf } from '../access/rights.ts';
 
@@ -54,7 +54,7 @@ export class DataScans {
   constructor(options: KvOptions, calls: CallRunner) {
     this.#calls = calls;
     this.#options = options;
-    this.#access = new WireAccess(options);
+    this.#access = calls.access;
   }
 
   get running(): number {

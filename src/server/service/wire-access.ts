@@ -18,7 +18,7 @@ import {
   type RegionAccessOptions,
   type Values,
 } from '../../kv/region-access.ts';
-import { TIME_UNKNOWN } from '../../kv/stored-value.ts';
+import { type ExpiredValue, TIME_UNKNOWN } from '../../kv/stored-value.ts';
 import type { Region } from '../../meta/region.ts';
 import type { ClusterView } from '../../region/cluster-view.ts';
 import type { OpResult, RequestHeader, WriteOutcome, WriteRequest } from '../../region/messages.ts';
@@ -37,6 +37,11 @@ import { keyProblem, ttlProblem } from '../../region/log/limits.ts';
 import type { RegionId } from '../../base/ids.ts';
 import { timeOfRead } from '../../kv/region-access.ts';
 import type { ReadTime } from '../../kv/stored-value.ts';
+
+/** A write is answered before it reaches the engine, so a scan can lack one that was answered this long before an expiry. */
+const CLOSE_TO_EXPIRY_MS = 2_000;
+/** There is at most one expiry time for each millisecond, so these span more than eight seconds. */
+const CHECKED_EXPIRIES_MAX = 8_192;
 
 export interface KvOptions extends RegionAccessOptions {
   readonly identity: StoreIdentity;
@@ -101,8 +106,8 @@ export const failWith = (error: RegionError, fail: Fail): void =>
 
 export class WireAccess {
   readonly #options: KvOptions;
-  /** See {@link PageRequest.lateWriteMs}. */
-  #lateWriteMs = -1;
+  /** By expiry time, the monotonic time of the last write that has checked a value close to its expiry. */
+  readonly #checkedAtMs = new Map<number, number>();
 
   constructor(options: KvOptions) {
     this.#options = options;
@@ -191,8 +196,11 @@ export class WireAccess {
   noteChecked(results: readonly OpResult[]): void {
     for (const result of results) {
       const expireAtMs = result.type === 'checked' ? (result.previous?.expireAtMs ?? 0) : 0;
-      if (expireAtMs !== 0 && expireAtMs <= this.nowMs()) {
-        this.#lateWriteMs = this.nowMs();
+      if (expireAtMs !== 0 && expireAtMs <= this.nowMs() + CLOSE_TO_EXPIRY_MS) {
+        const checked = this.#checkedAtMs.set(expireAtMs, this.#options.clock.monoMs());
+        if (checked.size > CHECKED_EXPIRIES_MAX) {
+          checked.delete(checked.keys().next().value as number);
+        }
       }
     }
   }
@@ -237,7 +245,9 @@ export class WireAccess {
     entryOf: (key: Uint8Array, value: DataValue) => Entry,
   ): Promise<Page<Entry>> {
     const header = (): RequestHeader => headerOf(context ?? NO_CONTEXT, this.#options.clock.monoMs(), call.timeoutMs);
-    const page = { ...request, maxStaleMs: maxStaleMsOf(context), lateWriteMs: () => this.#lateWriteMs };
+    const wasChecked = ({ expireAtMs }: ExpiredValue): boolean =>
+      (this.#checkedAtMs.get(expireAtMs) ?? -Infinity) >= call.nowMs;
+    const page = { ...request, maxStaleMs: maxStaleMsOf(context), wasChecked };
     return this.regionsFor(call).readPage(page, header, entryOf);
   }
 

@@ -16,7 +16,7 @@
  * | 10 | snapshots travel in flat frames, and are staged in value files |
  * | 11 | the pointer to a large value holds its expiry time; a key state holds the outcome of its commit; commits keep old values only for readers; stores ask leaders how fresh their replicas are |
  * | 12 | followers report how far they have come with a snapshot and the log after it; transactions within one region commit without timestamps |
- * | 13 | commits in recorded plain regions carry their timestamps; stores hold writes for a restore point; a versioned segment records the last commit before it |
+ * | 13 | commits in recorded plain regions carry their timestamps; stores hold writes for a restore point; a versioned segment records the last commit before it; prewrites and locks may hold the expiry time of a value |
  */
 export const FIRST_FEATURE_LEVEL = 1;
 /** What this program understands. */

@@ -28,7 +28,7 @@ const PAUSE_MS_PER_REGION = 10;
 /** An archive's newest point must stay less than five seconds old, however many regions there are. */
 const PAUSE_MS_MAX = 2_000;
 
-export const pauseAfter = ({ ranges }: Mark, leastMs: number): number =>
+export const pauseAfter = ({ ranges }: Pick<Mark, 'ranges'>, leastMs: number): number =>
   Math.max(leastMs, Math.min(PAUSE_MS_MAX, ranges.length * PAUSE_MS_PER_REGION));
 
 /** Returns the revision up to which a partition must be read. */

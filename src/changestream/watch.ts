@@ -62,8 +62,6 @@ export interface WatchedChange {
   /** Shared with other watches. */
   readonly change: RawChange;
   readonly token: string;
-  /** The keys of the part of the history that has the change. */
-  readonly partRange: KeyRange;
 }
 
 interface Reading extends Reached {
@@ -475,7 +473,7 @@ export class RawWatch {
       }
       this.#queue(fetched);
       if (seen !== undefined && scanned !== undefined) {
-        return { token: part.token, partRange: part, change: seen };
+        return { token: part.token, change: seen };
       }
     }
     return undefined;

@@ -34,7 +34,7 @@ const OPEN_METHODS: Readonly<Record<string, { readonly read: string; readonly wr
     read: `GetStatus ListStores GetStore ListRegions GetRegion GetReload ListOperators GetOperator FinishedOperators ExplainMerge
       Explain ListSwitches ListSchedulers ListMembers ListEvents ListAudit ListDocuments WatchDocuments ListRules ListKeptRanges
       ListPartitions GetTransactions`,
-    write: 'PinStream ReportArchive AuditRestore',
+    write: 'PinStream ReportArchive TakeBarrier AuditRestore',
   },
 };
 

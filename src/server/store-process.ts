@@ -24,6 +24,7 @@ import { ClusterView } from '../region/cluster-view.ts';
 import { StoreRolledBackError } from '../store/bootstrap.ts';
 import { type StorageFault, StoreLife } from '../store/life.ts';
 import { ServiceBuilder } from '../rpc/service-builder.ts';
+import { barrierMethods } from '../rpc/services/barrier.ts';
 import { changesMethods } from '../rpc/services/changes.ts';
 import { dataMethods } from '../rpc/services/data.ts';
 import { healthMethods } from '../rpc/services/health.ts';
@@ -47,6 +48,7 @@ import { readInventory, toWireInventory } from './inventory.ts';
 import { KnownStores, readSavedStores, type SavedStores, rememberedMembers } from './known-stores.ts';
 import { isUnreachable, StorePd, StoreRemovedError } from './pd-client.ts';
 import { Announcer } from './store-announce.ts';
+import { addBarrierService } from './service/barrier-service.ts';
 import { DeferredServices } from './service/deferred-services.ts';
 import { HealthService } from './service/health-service.ts';
 import type { StoreIdentity } from './service/request-context.ts';
@@ -256,6 +258,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     ...Object.values(dataMethods),
     ...Object.values(changesMethods),
     ...Object.values(peerMethods),
+    ...Object.values(barrierMethods),
     ...Object.values(healthMethods),
     ...Object.values(processMethods),
   ];
@@ -377,6 +380,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     const services = new ServiceBuilder();
     tikv.addTo(services);
     served.streams.addTo(services);
+    addBarrierService(services, identity, served.store);
     health.addTo(services, () => served.calls.writeToken());
     addProcessService(
       services,

@@ -87,6 +87,7 @@ import { WriteCharger } from '../region/write/charge.ts';
 import { NearestReads } from './nearest-reads.ts';
 import type { TransactionWatch } from '../region/split/transaction-watch.ts';
 import { ReplicaLoad } from './replica-load.ts';
+import { WriteHold } from './write-hold.ts';
 
 export type { RegionStatus } from './region-status.ts';
 
@@ -134,6 +135,7 @@ export class RaftStore {
   readonly #sweepers: readonly (TtlSweeper | WatchedExpiry)[];
   #nearestReads: NearestReads | undefined;
   readonly #replicaLoad: ReplicaLoad;
+  #hold: WriteHold | undefined;
   #isStopped = false;
   /** Why the store can use its disk no more. */
   #failure: string | undefined;
@@ -265,7 +267,7 @@ export class RaftStore {
       leaderStoreOf: (region) => this.mailboxes.replicaOf(region)?.leaderPeer()?.storeId,
       onReadFailure: (cause) => this.#isStopped || stopOnReadFailure(this.#ctx, 'old values', cause),
     });
-    this.#commits = new CommitTimestamps(this.#ctx, (request) => this.#charger.submit(request));
+    this.#commits = new CommitTimestamps(this.#ctx, (request) => this.#submit(request));
     this.#replicaLoad = new ReplicaLoad(this.#ctx, this.mailboxes);
     this.fitness = new LeaderFitness(this.#ctx, {
       replicas: () => Array.from(this.mailboxes.replicas.values(), ({ fsm }) => fsm.replica),
@@ -374,6 +376,7 @@ export class RaftStore {
   }
 
   #answerAll(errorOf: (region: RegionId) => RegionError): void {
+    this.#hold?.end();
     this.locks.stop();
     this.#abandoned.stop();
     this.#backlog.stop();
@@ -401,8 +404,24 @@ export class RaftStore {
     } else if (request.header.isCommit === true) {
       this.#commits.submit(request);
     } else {
+      this.#submit(request);
+    }
+  }
+
+  /** A commit is held after it has got its timestamp, so that no commit with a later timestamp than a barrier is within its positions. */
+  #submit(request: WriteRequest): void {
+    if (this.#hold?.holds(request) !== true) {
       this.#charger.submit(request);
     }
+  }
+
+  /** Prepares to hold the writes of a range, and ends any earlier hold. A store that has stopped returns undefined. */
+  prepareHold(range: KeyRange): WriteHold | undefined {
+    this.#hold?.end();
+    this.#hold = this.#isStopped
+      ? undefined
+      : new WriteHold(this.#ctx, this.mailboxes, range, (request) => this.#submit(request));
+    return this.#hold;
   }
 
   /** See {@link CommitTimestamps.whenAnswered}. */

@@ -114,7 +114,7 @@ test('below admin only these methods have a name that does not say that they loo
     'BatchCommands Capture DeleteGCBarrier FinishedOperators MemberList Range RawChecksum SetGCBarrier Tso UpdateServiceGCSafePoint Versions',
   );
   expect(others('write')).toBe(
-    'Adjust Append AuditRestore BroadcastTxnStatus DeleteRange Heartbeat Join KVPessimisticRollback KvBatchRollback KvBufferBatchGet KvCleanup KvCommit KvDeleteRange KvFlush KvGC KvPessimisticLock KvPrewrite KvResolveLock KvTxnHeartBeat Leave Open PinStream RawBatchDelete RawBatchPut RawCompareAndSwap RawDelete RawDeleteRange RawPut Report ReportArchive Truncate UnsafeDestroyRange Write WriteCheckpoints',
+    'Adjust Append AuditRestore BroadcastTxnStatus DeleteRange Heartbeat Join KVPessimisticRollback KvBatchRollback KvBufferBatchGet KvCleanup KvCommit KvDeleteRange KvFlush KvGC KvPessimisticLock KvPrewrite KvResolveLock KvTxnHeartBeat Leave Open PinStream RawBatchDelete RawBatchPut RawCompareAndSwap RawDelete RawDeleteRange RawPut Report ReportArchive TakeBarrier Truncate UnsafeDestroyRange Write WriteCheckpoints',
   );
   expect(roleNeededFor('/braid.admin.v1.Admin/GetSomethingNew')).toBe('admin');
 });

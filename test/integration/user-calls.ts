@@ -16,7 +16,7 @@ const BY_SERVICE: Readonly<Record<string, Partial<Record<Need, string>>>> = {
       ListSwitches SetSwitch ListSchedulers ChangeScheduler ListMembers RemoveMember TransferMemberLeader SetMemberPriority
       ListEvents ListAudit ApplyDocuments DeleteDocument RetryAssignment WatchDocuments ListPartitions
       PinRegion PauseRegion ResumeRegion SetMaintenance StartReload GetReload CancelReload ListRules
-      SetRule DeleteRule ReleaseSafePoint ReportArchive KeepRange ListKeptRanges ReleaseRange`,
+      SetRule DeleteRule ReleaseSafePoint ReportArchive TakeBarrier KeepRange ListKeptRanges ReleaseRange`,
   },
   'braid.changes.v1.Changes': {
     read: 'Capture Read ReadMany ListParts CheckUnchanged',
@@ -32,6 +32,9 @@ const BY_SERVICE: Readonly<Record<string, Partial<Record<Need, string>>>> = {
   },
   'braid.pd.v1.Group': {
     closed: 'Raft InstallSnapshot InstallSnapshotPiece Join UpdateMember GetTxnPort',
+  },
+  'braid.peer.v1.Barrier': {
+    closed: 'Hold',
   },
   'braid.peer.v1.Peer': {
     closed: 'RaftStream Snapshot',

@@ -57,6 +57,7 @@ import { LevelMachine, type StorageHost } from './storage/level-machine.ts';
 import { TransactionMetrics } from '../../src/server/figures/transaction-metrics.ts';
 import { CallRunner } from '../../src/server/service/call-runner.ts';
 import { METHOD_ROLES } from '../../src/server/service/calls.ts';
+import { addBarrierService } from '../../src/server/service/barrier-service.ts';
 import { StoreStreams } from '../../src/server/service/store-streams.ts';
 import type { CallerLimits } from '../../src/server/memory-budget.ts';
 import { Callers } from '../../src/server/callers/callers.ts';
@@ -721,6 +722,7 @@ export class FullCluster {
     const services = new ServiceBuilder();
     tikv.addTo(services);
     new StoreStreams(served, calls).addTo(services);
+    addBarrierService(services, identity, store);
     const health = new HealthService();
     health.addTo(services, () => calls.writeToken());
     addPeerService(services, {

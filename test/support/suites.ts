@@ -61,6 +61,7 @@ const ALSO_LONG = files(
   'scenario/split-cost',
   'scenario/split-phases',
   'scenario/txn-regions',
+  'sim/archive-order',
   'sim/defects',
   'sim/each-profile',
   'sim/full-links',

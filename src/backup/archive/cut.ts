@@ -1,6 +1,6 @@
 /**
  * Decides which changes belong to a restore point. A commit timestamp comes from PD and a revision from a region, so each is compared
- * only with its own kind.
+ * only with its own kind. The point has both from one instant; see `server/pd/barrier.ts`.
  *
  * - A change with a commit timestamp is kept if that is at most the point's. All changes of a transaction are therefore judged alike.
  * - Any other change is kept if its revision is at most the point's revision for its keys, unless it follows an omitted change of one of

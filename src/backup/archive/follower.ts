@@ -2,26 +2,26 @@
  * Follows the changes of the cluster into the log, and makes restore points.
  *
  * ```text
- * watch ─► receive ─► buffer ─┐
- *                             ├─► store: segment ─► manifest
- * mark ─► wait until the watch has passed it ─► point ─┘
+ * watch ─► receive ─► buffer ────────────────────────────────────────────────────────┐
+ *                                                                                    ├─► store: segment ─► manifest
+ * barrier ─► a mark at its timestamp ─► wait until the watch has passed it ─► point ─┘
  * ```
  *
- * Segments are also stored while no mark can be taken, so that the stores need not keep those changes.
+ * Segments are also stored while no point can be made, so that the stores need not keep those changes.
  */
-import { type Mark, pauseAfter } from '../../changestream/resolved.ts';
+import { pauseAfter } from '../../changestream/resolved.ts';
 import type { RawWatch } from '../../changestream/watch.ts';
 import { takeMark } from '../../client/watch/take-mark.ts';
 import { asRevision, revisionMs } from '../../meta/revision.ts';
 import { timeOfTs } from '../../meta/timeline.ts';
 import { laterTs } from '../../meta/timestamp.ts';
-import type { ArchiveJob } from './job.ts';
+import { type Barrier, takeBarrier } from './barrier.ts';
+import { type ArchiveJob, ROUNDING_MS } from './job.ts';
 import { type Base, hexRangeOf, type Manifest, type RestorePoint, type TimeSpan } from './manifest.ts';
 import { withGap } from './gaps.ts';
 import { type ArchivedChange, archivedChangeOf, changeBytes, encodeBatch } from './segment.ts';
 import { checkTerms, raisePointPin } from './supervision.ts';
 import { Witnesses } from './witnesses.ts';
-import { WholeCommits } from './whole-commits.ts';
 
 const CHECK_MS_MIN = 5;
 const CHECK_MS_MAX = 200;
@@ -48,12 +48,11 @@ export class Follower {
   readonly #job: ArchiveJob;
   readonly #watch: RawWatch;
   readonly #witnesses: Witnesses;
-  readonly #wholeCommits: WholeCommits;
   #changes: ArchivedChange[] = [];
   #bytes = 0;
   #points: NewPoint[] = [];
   #newest: Manifest['newest'];
-  /** Whether something has happened since the last mark was asked for. */
+  /** Whether something has happened since the last barrier was asked for. */
   #hasNews = true;
   /** No change in the log has a higher commit timestamp. */
   #commitTsMax: bigint;
@@ -71,7 +70,6 @@ export class Follower {
     this.#witnesses = new Witnesses(job);
     this.#newest = job.writer.draft.newest;
     this.#commitTsMax = startTs;
-    this.#wholeCommits = new WholeCommits(startTs);
     this.#lacking = job.writer.draft.hasLaterChanges === false ? undefined : { fromMs: 0, untilMs: 0 };
   }
 
@@ -105,7 +103,6 @@ export class Follower {
       const change = archivedChangeOf(next.change);
       this.#changes.push(change);
       this.#witnesses.note(change, next.token);
-      this.#wholeCommits.note(next, change);
       this.#bytes += changeBytes(change);
       this.#commitTsMax = laterTs(this.#commitTsMax, change.commitTs);
       const changeMs = revisionMs(asRevision(change.revision));
@@ -132,23 +129,17 @@ export class Follower {
       const wasComplete = isComplete();
       const startMs = clock.monoMs();
       this.#hasNews = false;
-      const mark = await job.persist(() => {
-        this.#wholeCommits.begin();
-        return takeMark(core, range, core.options.timeoutMs, signal);
-      });
-      this.#wholeCommits.expect(mark);
-      const { ms: untilMs, jumps } = await job.now();
+      const barrier = await job.persist(() => takeBarrier(job));
+      // The mark is taken later, so its revisions also include those of the barrier.
+      const mark = await job.persist(() => takeMark(core, range, core.options.timeoutMs, signal, barrier.ts));
+      const fromMs = timeOfTs((await job.now()).jumps, barrier.ts);
+      const untilMs = fromMs + ROUNDING_MS;
       for (let checkMs = CHECK_MS_MIN; !this.#watch.hasPassed(mark); checkMs = Math.min(2 * checkMs, CHECK_MS_MAX)) {
         await job.sleep(checkMs);
       }
-      if (!this.#wholeCommits.end()) {
-        this.#hasNews = true;
-        await job.sleep(CHECK_MS_MAX);
-        continue;
-      }
       await Promise.all([checkTerms(job), raisePointPin(job, untilMs)]);
       await this.#witnesses.check();
-      this.#addPoint(mark, { fromMs: timeOfTs(jumps, mark.ts), untilMs, isIdle: wasComplete && !this.#hasNews });
+      this.#addPoint(barrier, { fromMs, untilMs, isIdle: wasComplete && !this.#hasNews });
       await (job.isEnding
         ? job.sleep(CHECK_MS_MAX)
         : job.until(() => job.isEnding, startMs + pauseAfter(mark, settings.intervalMs) - clock.monoMs()));
@@ -169,18 +160,18 @@ export class Follower {
     return this.#bytes >= this.#job.settings.batchBytes;
   }
 
-  /** An open transaction holds the timestamp of a mark back, possibly to before the end of a base, which may contain later commits. */
-  #addPoint(mark: Mark, times: Pick<RestorePoint, 'fromMs' | 'untilMs' | 'isIdle'>): void {
+  /** A base that has ended after the barrier may contain later writes, so the point uses an earlier base. */
+  #addPoint(barrier: Barrier, times: Pick<RestorePoint, 'fromMs' | 'untilMs' | 'isIdle'>): void {
     const bases = currentBases(this.#job.writer.draft);
-    const base = bases.findLast(({ endTs }) => BigInt(endTs) <= mark.ts);
-    const isNew = base !== undefined && mark.ts > BigInt(this.#newest?.ts ?? 0);
+    const base = bases.findLast(({ endTs }) => BigInt(endTs) <= barrier.ts);
+    const isNew = base !== undefined && barrier.ts > BigInt(this.#newest?.ts ?? 0);
     this.#hasNews ||= !isNew || base !== bases.at(-1);
     if (isNew) {
       const untilMs = Math.max(times.untilMs, (this.#newest?.untilMs ?? 0) + 1);
-      const revisions = mark.ranges.map((one) => [...hexRangeOf(one), String(one.revision)] as const);
-      const newest = { fromMs: times.fromMs, untilMs, ts: String(mark.ts) };
+      const revisions = barrier.ranges.map((one) => [...hexRangeOf(one), String(one.revision)] as const);
+      const newest = { fromMs: times.fromMs, untilMs, ts: String(barrier.ts) };
       const point = { ...times, ...newest, revisions, base: base.name };
-      this.#points.push({ point, ...this.#sinceNewest(mark, untilMs) });
+      this.#points.push({ point, ...this.#sinceNewest(barrier, untilMs) });
       this.#newest = newest;
       this.#newestMonoMs = this.#job.clock.monoMs();
       this.#lacking = (this.#lacking?.untilMs ?? 0) < times.fromMs ? undefined : this.#lacking;
@@ -189,12 +180,12 @@ export class Follower {
   }
 
   /** Judges the time between the newest point and the next. */
-  #sinceNewest(mark: Mark, untilMs: number): Omit<NewPoint, 'point'> {
+  #sinceNewest(barrier: Barrier, untilMs: number): Omit<NewPoint, 'point'> {
     const { clock, settings } = this.#job;
     const previousMs = this.#newest?.untilMs ?? untilMs;
     // A running archiver makes no points until a key changes, and that wait is no gap.
     const fromMs = Math.max(previousMs, this.#newestMonoMs === undefined ? 0 : (this.#lacking?.fromMs ?? 0) - 1);
-    const isLate = untilMs - fromMs > pauseAfter(mark, settings.intervalMs) + LATE_MS_MAX;
+    const isLate = untilMs - fromMs > pauseAfter(barrier, settings.intervalMs) + LATE_MS_MAX;
     const seenMs = this.#newestMonoMs === undefined ? 0 : clock.monoMs() - this.#newestMonoMs;
     return {
       gap: isLate && this.#lacking !== undefined ? { fromMs, untilMs } : undefined,

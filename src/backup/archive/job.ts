@@ -19,7 +19,7 @@ const DENIED_MS_MAX = 60_000;
 const BACKOFF_MS_MIN = 100;
 const BACKOFF_MS_MAX = 5_000;
 /** A timestamp stands for a time that is rounded down by up to this much. */
-const ROUNDING_MS = 4;
+export const ROUNDING_MS = 4;
 
 export type ArchiveEvent =
   | { readonly type: 'started'; readonly isNew: boolean }

@@ -24,11 +24,11 @@ export interface ObjectRef {
 export interface RestorePoint {
   /** Writes that were acknowledged before this time are present. */
   readonly fromMs: number;
-  /** Writes that began after this time are absent. */
+  /** Writes that began after this time are absent. Both times round one moment, except in points of versions before 0.15.0. */
   readonly untilMs: number;
-  /** The resolved timestamp of its mark. */
+  /** The timestamp of its barrier. */
   readonly ts: string;
-  /** The revision of the mark for each range of keys, in key order. */
+  /** The revision of the barrier for each range of keys, in key order. */
   readonly revisions: readonly (readonly [...HexRange, revision: string])[];
   /** The last batch that may hold one of its changes. */
   readonly sequence: number;
@@ -55,7 +55,7 @@ export interface LogPart extends ObjectRef {
 export interface Base extends ObjectRef {
   /** The first batch that must be applied to it. */
   readonly firstSequence: number;
-  /** A timestamp that was taken after its last file. Earlier marks cannot use it. */
+  /** A timestamp that was taken after its last file. Earlier points cannot use it. */
   readonly endTs: string;
   readonly endMs: number;
   /** The `untilMs` of the first restore point that uses it. */

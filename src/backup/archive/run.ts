@@ -2,7 +2,7 @@
  * Archives a cluster continuously; the file to read first.
  *
  * ```text
- * follower.ts     changes ─► segments, and marks ─► restore points ─┐
+ * follower.ts     changes ─► segments, barriers ─► restore points ──┐
  * base.ts         a copy of all keys, once in a while ──────────────┤
  * metadata.ts     documents, users and task groups ─────────────────┼─► writer.ts: the next manifest
  * upkeep.ts       combining and retention ──────────────────────────┘

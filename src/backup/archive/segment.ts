@@ -28,7 +28,7 @@ export interface ArchivedChange {
   readonly revision: bigint;
   /** The position of the change within its revision. */
   readonly number: number;
-  /** 0 outside versioned regions. */
+  /** 0 for a plain write outside versioned regions. */
   readonly commitTs: bigint;
 }
 

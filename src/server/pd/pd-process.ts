@@ -19,6 +19,7 @@ import { startStatusServer, type StatusRoutes, type StatusServer } from '../stat
 import { addProcessService, type ProcessFacts } from '../process-service.ts';
 import { HealthService } from '../service/health-service.ts';
 import { addAdminService } from './admin-service.ts';
+import { Barriers } from './barrier.ts';
 import {
   DEFAULT_PD_PORT,
   DEFAULT_TXN_PORT,
@@ -156,6 +157,7 @@ class StartingPd {
   readonly #guard: ChangeGuard;
   readonly #electionWaits = new ElectionWaits();
   #access: AccessReports | undefined;
+  #barriers: Barriers | undefined;
   #enforcing: TimerId | undefined;
   #status: StatusServer | undefined;
   #listener: Listener | undefined;
@@ -357,6 +359,7 @@ class StartingPd {
         },
         onStopped: () => {
           this.#front.stop();
+          this.#barriers?.close();
           this.#txnPort.stop();
           this.#pages.stop();
         },
@@ -489,6 +492,7 @@ class StartingPd {
 
   #onRemoved(): void {
     this.#front.stop();
+    this.#barriers?.close();
     this.#txnPort.stop();
     this.#tellRemoved(new MemberRemovedError(this.#config.name));
   }
@@ -518,6 +522,8 @@ class StartingPd {
     this.#access = new AccessReports(context, this.#gate.seen, this.#guard);
     this.#access.addTo(builder);
     addDocumentCalls(builder, context, this.#access);
+    this.#barriers = new Barriers(context);
+    this.#barriers.addTo(builder);
     addRuleCalls(builder, context);
     addTransactionCalls(builder, context);
     addSchedulerCalls(builder, context);
@@ -546,6 +552,7 @@ class StartingPd {
       const { closeGraceMs } = this.#config;
       await Promise.all([this.#listener?.close(closeGraceMs), this.#txnPort.close(closeGraceMs)]);
       this.#front.stop();
+      this.#barriers?.close();
       this.#transport?.close();
       await unlessDiskHangs(this.#env, () => this.#engine, this.#member?.close() ?? this.#engine.close());
       await this.#status?.close();

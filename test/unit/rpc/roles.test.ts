@@ -56,7 +56,7 @@ const OPEN: readonly (readonly [service: string, role: Role, methods: string])[]
       Explain ListSwitches ListSchedulers ListMembers ListEvents ListAudit ListDocuments WatchDocuments ListRules ListKeptRanges
       ListPartitions GetTransactions`,
   ],
-  ['braid.admin.v1.Admin', 'write', 'PinStream ReportArchive AuditRestore'],
+  ['braid.admin.v1.Admin', 'write', 'PinStream ReportArchive TakeBarrier AuditRestore'],
 ];
 
 test('exactly the listed methods are open to readers and writers', () => {

@@ -4,6 +4,7 @@
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import { Certificate } from "../../access/v1/access.ts";
 import { MergeProgress } from "../../merge/v1/merge.ts";
+import { RangePosition } from "../../peer/v1/barrier.ts";
 import { ReplicaCopy } from "../../replica/v1/copy.ts";
 import { TimestampJump } from "../../txn/v1/timeline.ts";
 
@@ -1442,6 +1443,21 @@ export interface ReportArchiveRequest {
 
 export interface ReportArchiveResponse {
   refusal?: Refusal | undefined;
+}
+
+export interface TakeBarrierRequest {
+  header?: RequestHeader | undefined;
+  startKey: Uint8Array;
+  endKey: Uint8Array;
+}
+
+export interface TakeBarrierResponse {
+  /** Why this attempt has failed; empty after a success. A later attempt may succeed. */
+  failure: string;
+  /** A timestamp that PD issued while the stores were holding the writes. */
+  ts: string;
+  /** They cover the range, in key order. */
+  positions: RangePosition[];
 }
 
 export interface PinRegionRequest {
@@ -12422,6 +12438,142 @@ export const ReportArchiveResponse: MessageFns<ReportArchiveResponse> = {
   },
 };
 
+function createBaseTakeBarrierRequest(): TakeBarrierRequest {
+  return { header: undefined, startKey: new Uint8Array(0), endKey: new Uint8Array(0) };
+}
+
+export const TakeBarrierRequest: MessageFns<TakeBarrierRequest> = {
+  encode(message: TakeBarrierRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.header !== undefined) {
+      RequestHeader.encode(message.header, writer.uint32(10).fork()).join();
+    }
+    if (message.startKey.length !== 0) {
+      writer.uint32(18).bytes(message.startKey);
+    }
+    if (message.endKey.length !== 0) {
+      writer.uint32(26).bytes(message.endKey);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TakeBarrierRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTakeBarrierRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.header = RequestHeader.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.startKey = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.endKey = reader.bytes();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseTakeBarrierResponse(): TakeBarrierResponse {
+  return { failure: "", ts: "0", positions: [] };
+}
+
+export const TakeBarrierResponse: MessageFns<TakeBarrierResponse> = {
+  encode(message: TakeBarrierResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.failure !== "") {
+      writer.uint32(10).string(message.failure);
+    }
+    if (message.ts !== "0") {
+      writer.uint32(16).uint64(message.ts);
+    }
+    for (const v of message.positions) {
+      RangePosition.encode(v!, writer.uint32(26).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TakeBarrierResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTakeBarrierResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.failure = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.ts = reader.uint64().toString();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.positions.push(RangePosition.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
 function createBasePinRegionRequest(): PinRegionRequest {
   return { header: undefined, regionId: 0, pinned: false, expectEpoch: undefined };
 }
@@ -15634,6 +15786,15 @@ export const AdminDefinition = {
       requestType: ReportArchiveRequest as typeof ReportArchiveRequest,
       requestStream: false,
       responseType: ReportArchiveResponse as typeof ReportArchiveResponse,
+      responseStream: false,
+      options: {},
+    },
+    /** Makes one attempt to find the moment of a restore point. The stores hold new writes of the range for some milliseconds. */
+    takeBarrier: {
+      name: "TakeBarrier",
+      requestType: TakeBarrierRequest as typeof TakeBarrierRequest,
+      requestStream: false,
+      responseType: TakeBarrierResponse as typeof TakeBarrierResponse,
       responseStream: false,
       options: {},
     },

@@ -1,0 +1,46 @@
+/** Asks PD for the moment of a restore point; see `server/pd/barrier.ts`. */
+import type { Mark } from '../../changestream/resolved.ts';
+import { ServerRefusedError, UnavailableError } from '../../client/core/errors.ts';
+import { takeMark } from '../../client/watch/take-mark.ts';
+import { RpcStatus } from '../../env/net.ts';
+import { ONE_ORDER_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
+import { adminMethods } from '../../rpc/services/admin.ts';
+import type { ArchiveJob } from './job.ts';
+
+/** Single attempts fail in a healthy cluster too, so only this many failures in a row are reported. */
+const ATTEMPTS_MAX = 5;
+/** This is longer than an attempt of PD. */
+const TIMEOUT_MS = 5_000;
+
+/** A timestamp, and the revisions that the regions had when PD issued it. */
+export type Barrier = Pick<Mark, 'ts' | 'ranges'>;
+
+function explainOldVersion(error: unknown): never {
+  if (error instanceof ServerRefusedError && error.details['status'] === RpcStatus.UNIMPLEMENTED) {
+    throw new UnavailableError(
+      `restore points need braid ${versionOfLevel(ONE_ORDER_LEVEL)} or newer on every store and PD member`,
+      { hint: 'finish the upgrade; the archive keeps all changes meanwhile' },
+    );
+  }
+  throw error;
+}
+
+export async function takeBarrier({ cluster: { admin }, range, signal }: ArchiveJob): Promise<Barrier> {
+  const { core } = admin;
+  const header = { clusterId: String(admin.clusterId), actor: '', reason: '' };
+  const request = { header, startKey: range.start, endKey: range.end };
+  const options = { timeoutMs: TIMEOUT_MS, tryTimeoutMs: TIMEOUT_MS, isLongPoll: true, signal };
+  for (let attempts = 1; ; attempts++) {
+    const { failure, ts, positions } = await core.pd
+      .call(adminMethods.takeBarrier, request, options)
+      .catch(explainOldVersion);
+    if (failure === '') {
+      return { ts: BigInt(ts), ranges: positions.map((one) => ({ ...one, revision: BigInt(one.revision) })) };
+    }
+    if (attempts === ATTEMPTS_MAX) {
+      throw new UnavailableError(`no restore point can be made, because ${failure}`, { hint: 'see braid ctl check' });
+    }
+    // A hibernating region that has lost its leader elects another one when a client asks for it.
+    await takeMark(core, range, core.options.timeoutMs, signal);
+  }
+}

@@ -1,6 +1,7 @@
 /**
  * Every restore point of an archive is a state that the history allows. Writes that were acknowledged before its start are present,
  * writes that began after its end are absent, each value keeps its expiry, and the accounts of each bank have their total.
+ * A point is one moment, so it also has every write that was acknowledged before one of its own began.
  */
 import type { Operation, Value } from '../history.ts';
 import { groupBy, inRange, type Problem, showNs, showValue } from './problem.ts';
@@ -78,6 +79,18 @@ function objection(
   return hasItsExpiry ? undefined : `#${i} gave it another expiry`;
 }
 
+/** Moves the start of a point to the latest call of a put that it shows. */
+function narrowed(
+  point: RestoredPoint,
+  writes: ReadonlyMap<string, readonly Write[]>,
+  state: ReadonlyMap<string, RestoredEntry>,
+): RestoredPoint {
+  const calls = [...state].map(
+    ([key, entry]) => writes.get(key)?.find(({ value }) => value === entry.value)?.operation.callNs ?? 0,
+  );
+  return { ...point, fromNs: Math.max(point.fromNs, ...calls.filter((callNs) => callNs <= point.untilNs)) };
+}
+
 /** A point reads all accounts at one moment between its start and its end, as an audit does. */
 function auditAt(
   { fromNs, untilNs }: RestoredPoint,
@@ -125,15 +138,16 @@ export function checkRestorePoints(
     Object.entries(point.changes).forEach(([key, entry]) =>
       entry === null ? state.delete(key) : state.set(key, entry),
     );
+    const moment = narrowed(point, unrefuted, state);
     for (const [key, writes] of unrefuted) {
-      const why = objection(writes, state.get(key), point, ttlSlackNs);
+      const why = objection(writes, state.get(key), moment, ttlSlackNs);
       if (why !== undefined) {
         const text = `${describe(point)} has ${showValue(state.get(key)?.value ?? null)} at ${key}, but ${why}`;
         problems.push({ promise: 'archive', key, text });
         unrefuted.delete(key);
       }
     }
-    banks.forEach(({ accounts, audits }) => audits.push(auditAt(point, i, accounts, state)));
+    banks.forEach(({ accounts, audits }) => audits.push(auditAt(moment, i, accounts, state)));
   }
   const transfers = groupBy(possible, ({ request }) =>
     request.f === 'transfer' ? accountsOf(request.keys[0])?.join() : undefined,

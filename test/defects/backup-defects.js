@@ -52,7 +52,36 @@ const ARCHIVE_LIST = [
   },
 ];
 
+const HOLD = 'src/store/write-hold.ts';
+const BARRIER = 'src/server/pd/barrier.ts';
+
+/** These need a distant or stalled store at an exact moment, so a scripted test finds them. */
+const BARRIER_LIST = [
+  ['barrier-holds-no-writes', HOLD, "this.#phase === 'prepared' ? undefined :", 'true ? undefined :'],
+  ['barrier-hold-has-no-limit', HOLD, 'setTimer(limitMs,', 'setTimer(60_000,'],
+  [
+    'barrier-counts-a-lapsed-hold',
+    HOLD,
+    "() => this.end(), 'write-hold'",
+    "() => { this.holds = () => false; this.#regions.forEach((led) => led.writes.splice(0).forEach(this.#submit)); }, 'write-hold'",
+  ],
+  [
+    'barrier-ignores-the-term',
+    HOLD,
+    'const { replica, region, term, keys } = led;',
+    'const { replica, region, keys } = led; const { term } = replica.node;',
+  ],
+  ['barrier-asks-all-stores-at-once', BARRIER, 'slowest.roundTripMs < NEAR_MS ||', 'true ||'],
+  ['barrier-never-pauses', BARRIER, 'const PAUSE_FACTOR = 4;', 'const PAUSE_FACTOR = 0;'],
+  [
+    'point-before-its-commits',
+    'src/client/watch/take-mark.ts',
+    'exactTs !== undefined && response.ts < exactTs',
+    'false',
+  ],
+].map(([name, file, find, replace]) => ({ name, file, find, replace, test: 'test/sim/archive-order.test.ts' }));
+
 export const BACKUP_DEFECTS = [
   ...LIST.map((defect) => ({ ...defect, room: 'backup', profile: 'backup' })),
-  ...ARCHIVE_LIST.map((defect) => ({ ...defect, room: 'backup', profile: 'archive' })),
+  ...[...ARCHIVE_LIST, ...BARRIER_LIST].map((defect) => ({ ...defect, room: 'backup', profile: 'archive' })),
 ];

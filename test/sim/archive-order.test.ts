@@ -1,5 +1,5 @@
 /** Every restore point is a state that has existed, for plain writes and transactions together. */
-import { expect, test, vi } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { keyRangeOf } from '../../src/backup/archive/manifest.ts';
 import { findPoint } from '../../src/backup/archive/points.ts';
 import { ArchiveReader } from '../../src/backup/archive/reader.ts';
@@ -8,6 +8,7 @@ import { ARCHIVE_DEFAULTS, runArchive } from '../../src/backup/archive/run.ts';
 import type { ArchiveEvent } from '../../src/backup/index.ts';
 import { EMPTY_BYTES, fromUtf8, utf8 } from '../../src/base/bytes.ts';
 import type { RegionId } from '../../src/base/ids.ts';
+import { TxnCalls } from '../../src/client/txn/calls.ts';
 import { adminMethods } from '../../src/rpc/services/admin.ts';
 import { longTest } from '../support/depth.ts';
 import { MemoryObjectStore } from '../support/memory-object-store.ts';
@@ -120,10 +121,10 @@ class Shop {
 
   startWorkers(pays: Style, ships: Style, bills: Style): void {
     this.repeat(async (count) => {
-      await this.#write(pays, PAID, count);
-      await this.#write(ships, SHIPPED, count);
+      await this.write(pays, PAID, count);
+      await this.write(ships, SHIPPED, count);
     });
-    this.repeat(async () => this.#write(bills, BILLED, (await numbersOf(this.calm.db).get(SHIPPED)) ?? 0));
+    this.repeat(async () => this.write(bills, BILLED, (await numbersOf(this.calm.db).get(SHIPPED)) ?? 0));
   }
 
   async morePoints(count: number): Promise<void> {
@@ -131,7 +132,7 @@ class Shop {
     await Promise.race([...this.#tasks, this.calm.until(async () => this.points.length >= goal)]);
   }
 
-  async #write(style: Style, key: string, count: number): Promise<void> {
+  async write(style: Style, key: string, count: number): Promise<void> {
     const { scheduler } = this.calm.cluster;
     const [db, startMs] = [numbersOf(this.calm.db), scheduler.nowMs];
     const keys = style === 'two regions' ? [key, `m100/${key}`] : [key];
@@ -267,6 +268,26 @@ test('callers in a loop leave the writers most of the time', () =>
     await shop.morePoints(2);
     // Each barrier holds the distant store for one round trip.
     expect((50 * barriers) / (calm.cluster.scheduler.nowMs - startMs)).toBeLessThan(0.2);
+  }));
+
+test('a point waits for a transaction whose second key is still locked', () =>
+  Shop.run(5, async (shop) => {
+    await shop.startArchiver();
+    // oxlint-disable-next-line typescript/unbound-method
+    const { send } = TxnCalls.prototype;
+    const spy = vi.spyOn(TxnCalls.prototype, 'send');
+    onTestFinished(() => spy.mockRestore());
+    spy.mockImplementation(async function (this: TxnCalls, ...args) {
+      const [request] = args;
+      if (request.type === 'commit' && fromUtf8(request.keys[0]!) === `m100/${PAID}`) {
+        await shop.calm.sleep(600);
+      }
+      return send.apply(this, args);
+    });
+    for (const key of [PAID, SHIPPED, BILLED]) {
+      await shop.write(key === PAID ? 'two regions' : 'put', key, 1);
+    }
+    await shop.morePoints(3);
   }));
 
 longTest('points continue while a store is frozen', () =>

@@ -11,11 +11,11 @@
  */
 import { pauseAfter } from '../../changestream/resolved.ts';
 import type { RawWatch } from '../../changestream/watch.ts';
+import { type Barrier, takeBarrier } from '../../client/watch/take-barrier.ts';
 import { takeMark } from '../../client/watch/take-mark.ts';
 import { asRevision, revisionMs } from '../../meta/revision.ts';
 import { timeOfTs } from '../../meta/timeline.ts';
 import { laterTs } from '../../meta/timestamp.ts';
-import { type Barrier, takeBarrier } from './barrier.ts';
 import { type ArchiveJob, ROUNDING_MS } from './job.ts';
 import { type Base, hexRangeOf, type Manifest, type RestorePoint, type TimeSpan } from './manifest.ts';
 import { withGap } from './gaps.ts';
@@ -129,7 +129,7 @@ export class Follower {
       const wasComplete = isComplete();
       const startMs = clock.monoMs();
       this.#hasNews = false;
-      const barrier = await job.persist(() => takeBarrier(job));
+      const barrier = await job.persist(() => takeBarrier(core, range, signal));
       // The mark is taken later, so its revisions also include those of the barrier.
       const mark = await job.persist(() => takeMark(core, range, core.options.timeoutMs, signal, barrier.ts));
       const fromMs = timeOfTs((await job.now()).jumps, barrier.ts);

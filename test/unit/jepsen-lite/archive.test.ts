@@ -85,6 +85,13 @@ test('a point keeps the keys of its predecessor that it does not list', () => {
   expect(problemsOf(HISTORY, first, [65, 66, {}], [85, 86, {}])).toMatch(/^the restore point p2 .* has second/);
 });
 
+test('a point with a write has every write that was acknowledged before that began', () => {
+  const steps: Step[] = [...HISTORY, [41, 44, { f: 'put', key: 'b', value: 'later' }, DONE]];
+  const b = { b: { value: 'later' } };
+  expect(problemsOf(steps, [25, 45, { ...a('second'), ...b }])).toBe('');
+  expect(problemsOf(steps, [25, 45, { ...a('first'), ...b }])).toMatch(/has first at a, but #2 was acknowledged/);
+});
+
 test('a transfer in flight is whole or absent', () => {
   expect(problemsOf(TRANSFERS, [15, 16, {}], [17, 18, balances({ x: 90, y: 110 })], [45, 46, {}])).toBe('');
 });

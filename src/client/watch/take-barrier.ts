@@ -1,11 +1,12 @@
 /** Asks PD for the moment of a restore point; see `server/pd/barrier.ts`. */
+import type { KeyRange } from '../../base/key-range.ts';
 import type { Mark } from '../../changestream/resolved.ts';
-import { ServerRefusedError, UnavailableError } from '../../client/core/errors.ts';
-import { takeMark } from '../../client/watch/take-mark.ts';
 import { RpcStatus } from '../../env/net.ts';
 import { ONE_ORDER_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
-import type { ArchiveJob } from './job.ts';
+import type { ClientCore } from '../core/client-core.ts';
+import { ServerRefusedError, UnavailableError } from '../core/errors.ts';
+import { takeMark } from './take-mark.ts';
 
 /** Single attempts fail in a healthy cluster too, so only this many failures in a row are reported. */
 const ATTEMPTS_MAX = 5;
@@ -25,9 +26,8 @@ function explainOldVersion(error: unknown): never {
   throw error;
 }
 
-export async function takeBarrier({ cluster: { admin }, range, signal }: ArchiveJob): Promise<Barrier> {
-  const { core } = admin;
-  const header = { clusterId: String(admin.clusterId), actor: '', reason: '' };
+export async function takeBarrier(core: ClientCore, range: KeyRange, signal: AbortSignal): Promise<Barrier> {
+  const header = { clusterId: String(core.pd.clusterId), actor: '', reason: '' };
   const request = { header, startKey: range.start, endKey: range.end };
   const options = { timeoutMs: TIMEOUT_MS, tryTimeoutMs: TIMEOUT_MS, isLongPoll: true, signal };
   for (let attempts = 1; ; attempts++) {

@@ -108,6 +108,7 @@ const PROFILES = [
   'backup',
   'archive',
   'lost-writes',
+  'observers',
   'swarm',
   'unhealed',
 ];

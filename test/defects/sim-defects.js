@@ -20,6 +20,7 @@ import { GROUP_DEFECTS } from './group-defects.js';
 import { HISTORY_DEFECTS } from './history-defects.js';
 import { JEPSEN_DEFECTS } from './jepsen-defects.js';
 import { MAINTENANCE_DEFECTS } from './maintenance-defects.js';
+import { OBSERVER_DEFECTS } from './observer-defects.js';
 import { ONE_REGION_DEFECTS } from './one-region-defects.js';
 import { NEAREST_DEFECTS } from './nearest-defects.js';
 import { PLACEMENT_DEFECTS } from './placement-defects.js';
@@ -792,6 +793,7 @@ export const DEFECTS = [
   ...LOST_WRITE_DEFECTS,
   ...NEAREST_DEFECTS,
   ...ONE_REGION_DEFECTS,
+  ...OBSERVER_DEFECTS,
 ].map(({ name, room, profile, test, edits, file, find, replace }) => ({
   name,
   room,

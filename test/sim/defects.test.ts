@@ -67,7 +67,12 @@ describe('planted defects', () => {
 
   // The search stops at the first finding. It begins at a seed that is likely to have one, but any change of timing may move that.
   // CI has no time for the last ones, which search the longest.
-  for (const [name, firstSeed, checker, profile = 'swarm'] of firstInCi(24, [
+  for (const [name, firstSeed, checker, profile = 'swarm'] of firstInCi(29, [
+    ['expiry-is-shown-beside-older-values', 11, 'O1', 'observers'],
+    ['point-has-a-later-put-without-an-earlier', 44, 'O1', 'observers'],
+    ['point-has-a-later-commit-without-an-earlier', 25, 'O1', 'observers'],
+    ['tikv-snapshot-shows-a-later-commit', 7, 'O1', 'observers'],
+    ['tikv-snapshot-shows-half-a-commit-after-a-merge', 14, 'O1', 'observers'],
     ['commit-checks-only-written-keys', 9, 'TX5', 'transactions'],
     ['later-read-ignores-earlier-reads', 8, 'TX12', 'transactions'],
     ['stored-commit-id-is-not-found', 16, 'X1|X2', 'lost-writes'],

@@ -1,12 +1,12 @@
 /** One history of every profile, all from one bundle. `profiles.test.ts` runs many seeds of each in the soak suite. */
 import { expect, test } from 'vitest';
-import { byDepth, soakTest } from '../support/depth.ts';
+import { byDepth, longTest, soakTest } from '../support/depth.ts';
 import { forSeeds, seedsOf } from '../support/replay.ts';
 import { runSweep } from './sweep.ts';
 import { ALL_PROFILES, draw, runCase } from './worlds.ts';
 
 const QUICK_PROFILES = ALL_PROFILES.filter((name) =>
-  ['lite', 'merge-storm', 'move-storm', 'storage', 'transactions', 'pd'].includes(name),
+  ['lite', 'merge-storm', 'move-storm', 'storage', 'transactions', 'observers', 'pd'].includes(name),
 );
 
 test.each(byDepth(QUICK_PROFILES, [...ALL_PROFILES]))('a history of the profile %s violates no invariant', (profile) =>
@@ -18,6 +18,12 @@ test.each(byDepth(QUICK_PROFILES, [...ALL_PROFILES]))('a history of the profile 
     const { failure, stats } = await runCase(draw(profile, seed));
     expect(failure).toBeUndefined();
     expect(stats.events).toBeGreaterThan(100);
+  }),
+);
+
+longTest('transactions, expiries, snapshots of a TiKV client and restore points have one order', () =>
+  forSeeds(seedsOf(16, { first: 3 }), async (seed) => {
+    expect((await runCase(draw('observers', seed))).failure).toBeUndefined();
   }),
 );
 

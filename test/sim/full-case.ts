@@ -158,6 +158,7 @@ export interface FullCase {
     | 'backup'
     | 'archive'
     | 'lost-writes'
+    | 'observers'
     | 'swarm'
     | 'unhealed';
   readonly config: FullConfig;

@@ -119,8 +119,8 @@ export class FullWorld {
     }
   }
 
-  countCheck(name: string): void {
-    this.#checks[name] = (this.#checks[name] ?? 0) + 1;
+  countCheck(name: string, count: number = 1): void {
+    this.#checks[name] = (this.#checks[name] ?? 0) + count;
   }
 
   count(action: string): void {

@@ -46,6 +46,7 @@ const RUNS: readonly (readonly [profile: string, seeds: number])[] = [
   ['backup', 12],
   ['archive', 12],
   ['lost-writes', 12],
+  ['observers', 100],
 ];
 
 /** Points that no history can pass, and why. */

@@ -17,6 +17,7 @@ import { drawBackupCase, runBackups } from './transactions/backups.ts';
 import { drawTxnCase } from './transactions/case.ts';
 import { drawLockCase, runLocks } from './transactions/locks.ts';
 import { drawLostWritesCase, runLostWrites } from './transactions/lost-writes.ts';
+import { drawObserversCase, runObservers } from './transactions/observers.ts';
 import { runTransactions } from './transactions/world.ts';
 import { drawUnhealedCase } from './unhealed/case.ts';
 import { runUnhealed } from './unhealed/world.ts';
@@ -34,6 +35,7 @@ export const ALL_PROFILES: readonly AnyProfile[] = [
   'backup',
   'archive',
   'lost-writes',
+  'observers',
   'swarm',
   'unhealed',
 ];
@@ -55,6 +57,7 @@ const drawOwn = (profile: Exclude<AnyProfile, 'sweep'>, seed: number): WorldCase
   profile === 'backup' ||
   profile === 'archive' ||
   profile === 'lost-writes' ||
+  profile === 'observers' ||
   profile === 'unhealed' ||
   profile === 'swarm'
     ? {
@@ -63,6 +66,7 @@ const drawOwn = (profile: Exclude<AnyProfile, 'sweep'>, seed: number): WorldCase
         backup: drawBackupCase,
         archive: drawArchiveCase,
         'lost-writes': drawLostWritesCase,
+        observers: drawObserversCase,
         swarm: drawSwarmCase,
         unhealed: drawUnhealedCase,
       }[profile](seed)
@@ -93,6 +97,7 @@ export function runCase(simCase: WorldCase, options: { readonly trace?: boolean 
           backup: runBackups,
           archive: runArchives,
           'lost-writes': runLostWrites,
+          observers: runObservers,
           swarm: runSwarm,
           unhealed: runUnhealed,
         }[profile];

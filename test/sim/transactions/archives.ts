@@ -291,20 +291,8 @@ class ArchiveWorld extends TxnWorld {
     }
   }
 
-  async #entriesAt(archive: ArchiveReader, { untilMs }: Pick<RestorePoint, 'untilMs'>): Promise<BackupEntry[]> {
-    const found = await findPoint(archive, untilMs);
-    if (found.point.untilMs !== untilMs) {
-      throw new WorldError('A1', `the time ${untilMs} selects the point ${found.point.untilMs}`);
-    }
-    const workspace = { store: new MemoryObjectStore(), memoryBytes: this.#rng.chance(0.1) ? 1_000 : Infinity };
-    const source = await assemble(archive, found, keyRangeOf(archive.manifest.range), workspace, {});
-    const entries: BackupEntry[] = [];
-    for (const file of source.manifest.files) {
-      for await (const block of source.blocks(file)) {
-        entries.push(...block);
-      }
-    }
-    return entries;
+  #entriesAt(archive: ArchiveReader, point: Pick<RestorePoint, 'untilMs'>): Promise<BackupEntry[]> {
+    return entriesAt(archive, point, this.#rng.chance(0.1) ? 1_000 : Infinity);
   }
 
   /** Restores the oldest point and then the newest to the same place. */
@@ -341,7 +329,7 @@ class ArchiveWorld extends TxnWorld {
 }
 
 /** Returns whether the call has succeeded. */
-const ignoringFailure = (call: () => Promise<unknown>): Promise<boolean> =>
+export const ignoringFailure = (call: () => Promise<unknown>): Promise<boolean> =>
   call().then(
     () => true,
     (error: unknown) => (error instanceof AppError ? false : Promise.reject(error as Error)),
@@ -366,7 +354,27 @@ function storeOf(store: MemoryObjectStore, client: ClientProcess): ObjectStore {
   };
 }
 
-async function pointsAfter(archive: ArchiveReader, sinceMs: number): Promise<RestorePoint[]> {
+export async function entriesAt(
+  archive: ArchiveReader,
+  { untilMs }: Pick<RestorePoint, 'untilMs'>,
+  memoryBytes: number = Infinity,
+): Promise<BackupEntry[]> {
+  const found = await findPoint(archive, untilMs);
+  if (found.point.untilMs !== untilMs) {
+    throw new WorldError('A1', `the time ${untilMs} selects the point ${found.point.untilMs}`);
+  }
+  const workspace = { store: new MemoryObjectStore(), memoryBytes };
+  const source = await assemble(archive, found, keyRangeOf(archive.manifest.range), workspace, {});
+  const entries: BackupEntry[] = [];
+  for (const file of source.manifest.files) {
+    for await (const block of source.blocks(file)) {
+      entries.push(...block);
+    }
+  }
+  return entries;
+}
+
+export async function pointsAfter(archive: ArchiveReader, sinceMs: number): Promise<RestorePoint[]> {
   const points: RestorePoint[] = [];
   for await (const segment of archive.segments(({ lastPointMs }) => (lastPointMs ?? 0) > sinceMs)) {
     points.push(...(await archive.pointsIn(segment)));

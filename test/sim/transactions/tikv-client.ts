@@ -26,8 +26,15 @@ import { PessimisticLocks } from './pessimistic-locks.ts';
 const TIMEOUT_MS = 1_500;
 const ATTEMPTS_MAX = 3;
 const LOCK_ROUNDS_MAX = 12;
-/** The SDK's strictness spares the checkers the reads from before a region was versioned, for which nothing is promised. */
-const STRICT = { isStrict: true };
+
+export interface TikvOptions {
+  readonly isPessimistic?: boolean;
+  /**
+   * By default, stores refuse this client's timestamps from before a region was versioned, as they do the SDK's. TiKV's own clients
+   * cannot ask for that, and may see later plain writes, which only `observations.ts` allows for.
+   */
+  readonly isStrict?: boolean;
+}
 
 /** Tells the checker what the client believes about a transaction. A commit timestamp of 0 means that it never commits. */
 export type OnOutcome = (startTs: bigint, commitTs: bigint) => void;
@@ -50,9 +57,11 @@ class Attempt implements TextTransaction {
   readonly #resolvedLocks: bigint[] = [];
   readonly #committedLocks: bigint[] = [];
   readonly locks: PessimisticLocks | undefined;
+  readonly #strictness: { readonly isStrict: boolean };
   #hasScanned = false;
 
-  constructor(core: ClientCore, rng: Rng, startTs: bigint, isPessimistic: boolean) {
+  constructor(core: ClientCore, rng: Rng, startTs: bigint, { isPessimistic = false, isStrict = true }: TikvOptions) {
+    this.#strictness = { isStrict };
     this.#core = core;
     this.#calls = new TxnCalls(core);
     this.#rng = rng;
@@ -197,7 +206,7 @@ class Attempt implements TextTransaction {
         sorted(wanted),
         (keys) => ({ type: 'get', keys, ...this.#readOptions }),
         this.#limits,
-        STRICT,
+        this.#strictness,
       );
       entries = answers.flatMap((answer) => (answer.type === 'failed' ? [] : answer.entries));
       return [...answers.flatMap((answer) => (answer.type === 'failed' ? answer.errors : [])), ...errorsOf(entries)];
@@ -230,7 +239,7 @@ class Attempt implements TextTransaction {
         const { response, region } = await this.#calls.sendToRegion(
           { ...page, range, ...this.#readOptions },
           this.#limits,
-          STRICT,
+          this.#strictness,
         );
         if (response.type === 'failed') {
           return response.errors;
@@ -321,7 +330,7 @@ class Attempt implements TextTransaction {
       await this.#dawdle();
       const request = { ...prewrite, mutations: group, isOnePhase: prewrite.isOnePhase && group === mutations };
       await this.#pastLocks(false, async () => {
-        const answer = await this.#calls.send(request, this.#limits, STRICT);
+        const answer = await this.#calls.send(request, this.#limits, this.#strictness);
         if (answer.type === 'failed') {
           return answer.errors;
         }
@@ -390,7 +399,12 @@ const errorsOf = (entries: readonly EntryAt[]): TxnFailure['errors'] => entries.
 const rowsOf = (entries: readonly EntryAt[]): Row[] =>
   entries.flatMap(({ key, found }): Row[] => (found === undefined ? [] : [[toText(key), toText(found.value)]]));
 
-export function tikvTransactor(core: ClientCore, rng: Rng, onOutcome: OnOutcome, isPessimistic = false): Transactor {
+export function tikvTransactor(
+  core: ClientCore,
+  rng: Rng,
+  onOutcome: OnOutcome,
+  options: TikvOptions = {},
+): Transactor {
   // TiKV's clients make no claims.
   Object.assign(core.timestamps.readers, { claim: () => undefined, confirm: () => {} });
   const transact = async <T>(work: (tx: TextTransaction & TextReader) => Promise<T>): Promise<T> => {
@@ -402,7 +416,7 @@ export function tikvTransactor(core: ClientCore, rng: Rng, onOutcome: OnOutcome,
           core,
           rng,
           await core.timestamps.take(limitsOf(core)),
-          isPessimistic && attempts < ATTEMPTS_MAX,
+          attempts < ATTEMPTS_MAX ? options : { ...options, isPessimistic: false },
         );
         const result = await work(attempt);
         await attempt.lockWrites();

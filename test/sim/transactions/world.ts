@@ -231,7 +231,7 @@ export class TxnWorld extends FullWorld {
     };
     const transactor: Transactor =
       style !== 'sdk'
-        ? tikvTransactor(client.core, rng, onOutcome, style === 'pessimistic')
+        ? tikvTransactor(client.core, rng, onOutcome, { isPessimistic: style === 'pessimistic' })
         : checkedTransactor(client, {
             rng,
             ledger: model.txn.ledger,

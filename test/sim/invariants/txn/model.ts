@@ -27,6 +27,8 @@ export class TxnModel {
   /** The ranges that transactional requests have addressed, by their text. */
   readonly #asked: Map<string, KeyRange> = new Map();
   readonly #tally: Tally;
+  /** The regions that have had no one-region commit since a merge. */
+  readonly #justMerged: Set<VersionedRegion> = new Set();
   #isOneRegion = false;
   #commitTs: bigint | undefined;
 
@@ -64,7 +66,8 @@ export class TxnModel {
   }
 
   /** Call this before a plain request whose checks hold takes effect. It counts the situations that one-region commits meet. */
-  noteEffect({ versioning }: VersionedRegion, ops: readonly WriteOp[]): void {
+  noteEffect(region: VersionedRegion, ops: readonly WriteOp[]): void {
+    const { versioning, recording } = region;
     if (!this.#isOneRegion) {
       return;
     }
@@ -78,6 +81,9 @@ export class TxnModel {
       'with a key that was only read': read.some((key) => !written.includes(key)),
       'with a TTL': ops.some((op) => op.type === 'put' && op.expireAtMs !== 0),
       'in a region that is plain again': isPlain && written.some((key) => this.ledger.of(key).oldValues.size > 0),
+      'in a plain region that nothing records': isPlain && recording === undefined,
+      'in a versioned region': !isPlain,
+      'in a region that has just merged': this.#justMerged.delete(region),
       'with a timestamp in a plain region': this.#commitTs !== undefined,
     };
     for (const key of this.#commitTs === undefined ? [] : [...read, ...written]) {
@@ -174,6 +180,7 @@ export class TxnModel {
       this.#tally.add(versioned === 2 ? 'merges of versioned regions' : 'merges of a versioned and a plain region');
       this.noteLocks(source, 'merges with locks');
     }
+    this.#justMerged.add(target);
     target.versioning = merged(left.versioning, right.versioning, textOf(right.descriptor.range.start));
   }
 

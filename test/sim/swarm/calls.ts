@@ -121,7 +121,7 @@ async function smallTransaction(user: User): Promise<void> {
     }
     const increments = rng.chance(0.5);
     const keepsTtl = current !== undefined && (increments || ttl.ttlMs === undefined);
-    const write = user.newPut(key, keepsTtl ? 'remaining' : ttl.ttlMs);
+    const write = user.newPut(key, keepsTtl ? 'kept' : ttl.ttlMs);
     attempt.writes.push(write);
     attempt.reads.push(...(options.isolation === 'snapshot' ? [] : reads));
     await (increments

@@ -35,8 +35,8 @@ export interface Write {
   readonly type: 'put' | 'increment' | 'touch' | 'delete';
   /** The value of a put, or the amount of an increment. */
   readonly value?: number | undefined;
-  /** `kept` leaves the expiry as it is, and a lease sets its own. A transaction writes the TTL that was `remaining` at its read. */
-  readonly ttlMs?: number | 'kept' | 'remaining' | 'leased' | undefined;
+  /** `kept` leaves the expiry as it is, and a lease sets its own. */
+  readonly ttlMs?: number | 'kept' | 'leased' | undefined;
 }
 
 export interface Step {
@@ -181,9 +181,6 @@ export class Model {
     const [oldMs, newMs] = [before?.expireAtMs ?? Infinity, change.entry!.expireAtMs];
     if (ttlMs === 'leased') {
       return newMs < Infinity;
-    }
-    if (ttlMs === 'remaining') {
-      return newMs >= oldMs - this.slackMs && newMs <= oldMs + change.committedMs - step.fromMs + this.slackMs;
     }
     if (ttlMs === 'kept' || (type === 'increment' && oldMs < Infinity)) {
       return newMs === oldMs;

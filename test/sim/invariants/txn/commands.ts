@@ -27,7 +27,7 @@ export interface CommandContext {
   readonly write: (key: Uint8Array, value: Uint8Array | undefined, expireAtMs: number, ts: bigint, by: bigint) => void;
 }
 
-type Intent = Pick<StoredLock, 'type' | 'value' | 'valueTtlMs'>;
+type Intent = Pick<StoredLock, 'type' | 'value' | 'valueTtlMs' | 'valueExpireAtMs'>;
 
 /** One command of one transaction. */
 class Execution {
@@ -76,7 +76,7 @@ class Execution {
     }
   }
 
-  apply(key: Uint8Array, { type, value, valueTtlMs }: Intent, commitTs: bigint): void {
+  apply(key: Uint8Array, { type, value, valueTtlMs, valueExpireAtMs }: Intent, commitTs: bigint): void {
     const { ledger, write, nowMs, timeMs } = this.#context;
     const history = this.at(key);
     ledger.setOutcome(history, this.#startTs, commitTs);
@@ -84,7 +84,7 @@ class Execution {
       ledger.setState(history, { ...history.state, touchedTs: commitTs, touchedBy: this.#startTs, lock: undefined });
     } else {
       const expireAtMs = valueTtlMs === 0 ? 0 : (timeMs ?? (nowMs || msOf(commitTs))) + valueTtlMs;
-      write(key, type === 'put' ? value : undefined, expireAtMs, commitTs, this.#startTs);
+      write(key, type === 'put' ? value : undefined, valueExpireAtMs ?? expireAtMs, commitTs, this.#startTs);
     }
   }
 
@@ -196,8 +196,13 @@ class Execution {
     tally.add(isOnePhase ? 'one-phase commits' : isAsync ? 'async prewrites' : 'two-phase prewrites');
     tally.add('fallbacks', Number(fallsBack && (command.isOnePhase || command.isAsync)));
     tally.add('pessimistic prewrites', Number(forUpdateTs !== undefined));
-    for (const { op, key, value, ttlMs: valueTtlMs } of fresh) {
-      const intent: Intent = { type: op === 'delete' || op === 'lock' ? op : 'put', value, valueTtlMs };
+    for (const { op, key, value, ttlMs: valueTtlMs, expireAtMs } of fresh) {
+      const intent: Intent = {
+        type: op === 'delete' || op === 'lock' ? op : 'put',
+        value,
+        valueTtlMs,
+        ...(expireAtMs !== undefined && { valueExpireAtMs: expireAtMs }),
+      };
       if (isOnePhase) {
         this.apply(key, intent, commitTs);
       } else {

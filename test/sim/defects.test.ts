@@ -69,7 +69,7 @@ describe('planted defects', () => {
   // CI has no time for the last ones, which search the longest.
   for (const [name, firstSeed, checker, profile = 'swarm'] of firstInCi(29, [
     ['expiry-is-shown-beside-older-values', 11, 'O1', 'observers'],
-    ['point-has-a-later-put-without-an-earlier', 44, 'O1', 'observers'],
+    ['point-has-a-later-put-without-an-earlier', 69, 'O1', 'observers'],
     ['point-has-a-later-commit-without-an-earlier', 25, 'O1', 'observers'],
     ['tikv-snapshot-shows-a-later-commit', 7, 'O1', 'observers'],
     ['tikv-snapshot-shows-half-a-commit-after-a-merge', 14, 'O1', 'observers'],

@@ -266,21 +266,23 @@ test('callers in a loop leave the writers most of the time', () =>
     }
     const startMs = calm.cluster.scheduler.nowMs;
     await shop.morePoints(2);
-    // Each barrier holds the distant store for one round trip.
-    expect((50 * barriers) / (calm.cluster.scheduler.nowMs - startMs)).toBeLessThan(0.2);
+    // Each barrier holds the distant store for one of its four round trips, and the pause after it takes four more.
+    expect((50 * barriers) / (calm.cluster.scheduler.nowMs - startMs)).toBeLessThan(1 / 8);
   }));
 
 test('a point waits for a transaction whose second key is still locked', () =>
   Shop.run(5, async (shop) => {
+    await shop.write('two regions', PAID, 0);
     await shop.startArchiver();
+    let commits = 0;
     // oxlint-disable-next-line typescript/unbound-method
     const { send } = TxnCalls.prototype;
     const spy = vi.spyOn(TxnCalls.prototype, 'send');
     onTestFinished(() => spy.mockRestore());
     spy.mockImplementation(async function (this: TxnCalls, ...args) {
-      const [request] = args;
-      if (request.type === 'commit' && fromUtf8(request.keys[0]!) === `m100/${PAID}`) {
-        await shop.calm.sleep(600);
+      if (args[0].type === 'commit') {
+        commits++;
+        await shop.calm.sleep(1_500);
       }
       return send.apply(this, args);
     });
@@ -288,6 +290,7 @@ test('a point waits for a transaction whose second key is still locked', () =>
       await shop.write(key === PAID ? 'two regions' : 'put', key, 1);
     }
     await shop.morePoints(3);
+    expect(commits).toBeGreaterThan(0);
   }));
 
 longTest('points continue while a store is frozen', () =>

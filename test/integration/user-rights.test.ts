@@ -37,6 +37,7 @@ import { loadTls } from '../../src/rpc/grpc/tls-credentials.ts';
 import type { Method } from '../../src/rpc/method.ts';
 import { CALLS, METHOD_ROLES } from '../../src/server/service/calls.ts';
 import { adminMethods } from '../../src/rpc/services/admin.ts';
+import { barrierMethods } from '../../src/rpc/services/barrier.ts';
 import { changesMethods } from '../../src/rpc/services/changes.ts';
 import { dataMethods } from '../../src/rpc/services/data.ts';
 import { groupMethods } from '../../src/rpc/services/group.ts';
@@ -195,6 +196,7 @@ test('every method on every port and transport is closed to users, except these 
   const streams = new Set(
     [
       adminMethods,
+      barrierMethods,
       changesMethods,
       dataMethods,
       groupMethods,

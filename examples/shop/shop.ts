@@ -18,13 +18,13 @@ export async function setUp(admin: AdminClient) {
 }
 
 export function openShop(db: Braid) {
-  const table = (name: string) => db.sub(['shop', name]).with({ explicitDelete: true });
+  const table = (name: string) => db.sub(['shop', name]);
   const byName = arrayKey('string');
   const byOrder = arrayKey('string', 'string'); // The customer and the id of the order.
   const byDate = arrayKey('string', 'date', 'string'); // The customer, the date and the id.
-  const users = table('users').withCodec({ key: byName, value: json({ schema: User, strict: true }) });
+  const users = table('users').withCodec({ key: byName, value: json(User) });
   const emails = table('emails').withCodec({ key: byName, value: json<string>() });
-  const orders = table('orders').withCodec({ key: byDate, value: json({ schema: Order, strict: true }) });
+  const orders = table('orders').withCodec({ key: byDate, value: json(Order) });
   const orderDates = table('order-dates').withCodec({ key: byOrder, value: json<number>() });
   const invoices = table('invoices').withCodec({ key: byOrder, value: json<number>() });
   const balances = table('balances').withCodec({ key: byName, value: json<number>() });

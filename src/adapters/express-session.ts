@@ -21,7 +21,9 @@ export interface BraidStoreOptions {
 export type Callback<Result = void> = (error: Error | null, result?: Result) => void;
 
 const DAY_MS = 86_400_000;
-const CODECS = { key: utf8Codec, value: json<SessionData>() };
+/** express-session defines the stored form of its classes with `toJSON`, and restores them itself. */
+const encode = (session: SessionData): Uint8Array => utf8Codec.encode(JSON.stringify(session));
+const CODECS = { key: utf8Codec, value: { ...json<SessionData>(), encode } };
 
 function warnOfFailure(error: Error | null): void {
   if (error !== null) {
@@ -61,7 +63,7 @@ async function renew(view: Braid, id: string, renewed: Pick<SessionData, 'cookie
     expected !== undefined &&
     !(await view.compareAndSwap(id, { expected, value: change(expected), ttlMs })).swapped
   ) {
-    await view.update(id, change, { ttlMs, explicitDelete: false });
+    await view.update(id, change, { ttlMs });
   }
 }
 

@@ -7,7 +7,7 @@ import { setImmediate } from 'node:timers/promises';
 import { concatBytes, fromUtf8 } from '../base/bytes.ts';
 import { requireKnownOptions } from '../client/core/options.ts';
 import { utf8Codec } from '../client/kv/codecs.ts';
-import { DELETE } from '../client/kv/forgotten-return.ts';
+import { DELETE } from '../client/kv/update.ts';
 import type { Braid } from '../client/kv/kv.ts';
 import { all, prefix } from '../client/kv/ranges.ts';
 import type { CallQueue } from './call-queue.ts';

@@ -36,7 +36,7 @@ export type {
   NestedView,
   Unchecked,
 } from './kv/nested-view.ts';
-export type { OtherInput, SchemaOptions, WithEncode } from './kv/schema.ts';
+export type { CheckingSchema, SchemaOptions, WithEncode, WithoutEncode } from './kv/schema.ts';
 export type { Attributes, Span, SpanOptions } from './telemetry/spans.ts';
 export type { ChangeBase, ChangeContent } from './watch/decode-change.ts';
 export type { MaintenanceCode, RegionError } from '../codec/region-error.ts';

@@ -1,4 +1,5 @@
 /** The SDK against real stores and a real placement service in this process, over gRPC. */
+import { DELETE } from '../../src/client/kv/update.ts';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
 import { type Braid, type Submission, all, connect, json, prefix, range } from '../../src/index.ts';
@@ -102,7 +103,7 @@ describe('a cluster of three stores', () => {
     results.push(
       swapped,
       await view.compareAndSwap('a', { ...details, ifRevision: swapped.revision as bigint, value: undefined }),
-      await view.update('b', () => undefined, details),
+      await view.update('b', () => DELETE, details),
       ...(await view.writeMany([{ type: 'put', key: 'c', value: '1' }], details)),
       ...(await view.writeMany([{ type: 'delete', key: 'c' }], details)),
     );

@@ -1,7 +1,7 @@
 /** Schemas, array keys, pages and counters of typed views, against a real store. */
 import { type } from 'arktype';
 import * as v from 'valibot';
-import { afterAll, beforeAll, describe, expect, expectTypeOf, test, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { z } from 'zod';
 import { KeyvBraid } from '../../src/adapters/keyv.ts';
 import { msgpack } from '../../src/client/kv/msgpack-codec.ts';
@@ -27,7 +27,7 @@ let cluster: TestCluster;
 let root: Braid;
 let views = 0;
 const fresh = () => root.sub(`${++views}/`);
-const viewOf = <V, I>(value: Codec<V, I>) => fresh().withCodec({ key: utf8, value });
+const viewOf = <V>(value: Codec<V>) => fresh().withCodec({ key: utf8, value });
 const keysOf = <K>(entries: readonly { key: K }[]) => entries.map(({ key }) => key);
 
 beforeAll(async () => {
@@ -37,124 +37,23 @@ beforeAll(async () => {
 afterAll(() => cluster.close());
 
 type Item = { price: number; stock: number };
-const cents = (euros: number) => euros * 100;
-const zodItem = z.object({ price: z.number().transform(cents), stock: z.number() });
 const SCHEMAS: [string, Schema<Item>][] = [
-  ['Zod', zodItem],
-  ['Valibot', v.object({ price: v.pipe(v.number(), v.transform(cents)), stock: v.number() })],
-  ['ArkType', type({ price: type('number').pipe(cents), stock: 'number' })],
+  ['Zod', z.object({ price: z.number(), stock: z.number() })],
+  ['Valibot', v.object({ price: v.number(), stock: v.number() })],
+  ['ArkType', type({ '+': 'delete', price: 'number', stock: 'number' })],
 ];
 
-test.each(SCHEMAS)('a schema of %s needs no braces', async (_, schema) => {
-  for (const db of [viewOf(json(schema)), viewOf(msgpack(schema))]) {
-    await db.put('k', { price: 3, stock: 1 });
-    expect(await db.get('k')).toEqual({ price: 300, stock: 1 });
+test.each(SCHEMAS)('a schema of %s needs no braces, and erases no field of a newer program', async (_, schema) => {
+  for (const format of [json, msgpack] as (typeof msgpack)[]) {
+    const db = viewOf(format(schema));
     await expect(db.put('k', { price: 3 } as never)).rejects.toMatchObject({
       details: { issues: [{ path: 'stock' }] },
     });
+    await db.withCodec({ value: format() }).put('k', { price: 3, stock: 1, color: 'red' });
+    expect(await db.get('k')).toEqual({ price: 3, stock: 1 });
+    await expect(db.update('k', (item) => ({ ...item!, stock: 2 }))).rejects.toThrow('field color');
+    await expect(db.transaction(async (tx) => tx.put('k', (await tx.get('k'))!))).rejects.toThrow('field color');
   }
-});
-
-test('a changed field is input, as in earlier versions', async () => {
-  const db = viewOf(json(zodItem));
-  await db.put('k', { price: 3, stock: 1 });
-  expect((await db.update('k', (item) => ({ ...item!, price: 5 }))).value).toEqual({ price: 500, stock: 1 });
-  await db.transaction(async (tx) => tx.put('k', { price: (await tx.get('k'))!.price / 100 + 1, stock: 1 }));
-  expect(await db.get('k')).toEqual({ price: 600, stock: 1 });
-});
-
-describe.each<[string, Codec<Item>]>([
-  ...SCHEMAS.map(([name, schema]): [string, Codec<Item>] => [name, json({ schema })]),
-  ['MessagePack', msgpack({ schema: zodItem })],
-  ['a function', json((value) => zodItem.parse(value))],
-])('a price that %s converts', (_, codec) => {
-  test('is never converted twice', async () => {
-    const db = viewOf(codec);
-    await db.put('k', { price: 3, stock: 1 });
-    const { value, revision } = (await db.get('k', { details: true }))!;
-    for (const call of [
-      () => db.update('k', (item) => ({ ...item!, stock: 2 })),
-      () => db.update('k', (item) => Object.assign(item!, { stock: 2 })),
-      () => db.update('k', (item) => item, { ttlMs: 60_000 }),
-      () => db.compareAndSwap('k', { expected: value, value: { ...value, stock: 2 } }),
-      () => db.compareAndSwap('k', { ifRevision: revision!, value: { ...value, stock: 2 } }),
-      () => db.transaction(async (tx) => tx.put('k', { ...(await tx.get('k'))!, stock: 2 })),
-      () => db.transaction(async (tx) => tx.put('copy', (await tx.getMany(['k']))[0]!)),
-      () => db.transaction(async (tx) => tx.put('copy', (await tx.scan(all()).toArray())[0]!.value)),
-      () => db.transaction(async (tx) => tx.put('k', (await tx.page(all(), { limit: 1 })).entries[0]!.value)),
-    ]) {
-      await expect(call()).rejects.toMatchObject({
-        code: 'InvalidArgument',
-        message: expect.stringContaining('field price'),
-      });
-    }
-    expect(await db.getMany(['k', 'copy'])).toEqual([{ price: 300, stock: 1 }, undefined]);
-  });
-
-  test('can be written as an input', async () => {
-    const db = viewOf(codec);
-    await db.update('k', () => ({ price: 3, stock: 1 }));
-    await db.update('k', (item) => item);
-    await db.update('k', (item) => ({ price: item!.price / 100, stock: 2 }));
-    await db.transaction(async (tx) => tx.put('new', { price: 4, stock: (await tx.get('k'))!.stock }));
-    expect(await db.getMany(['k', 'new'])).toEqual([
-      { price: 300, stock: 2 },
-      { price: 400, stock: 2 },
-    ]);
-  });
-});
-
-class Money {
-  readonly #cents: number;
-  constructor(euros: number) {
-    this.#cents = cents(euros);
-  }
-  toJSON(): number {
-    return this.#cents;
-  }
-}
-
-test.each<[string, z.ZodType, unknown, string]>([
-  ['private fields', z.number().transform((euros) => new Money(euros)), 3, '300'],
-  ['a longer array', z.array(z.number()).transform((list) => [...list, 0]), [1], '[1,0]'],
-])('a conversion to %s is not repeated', async (_, converted, input, output) => {
-  const db = viewOf(json(z.object({ converted, stock: z.number() })));
-  await db.put('k', { converted: input, stock: 1 });
-  await expect(db.update('k', (item) => ({ ...item!, stock: 2 }))).rejects.toThrow('field converted');
-  await expect(db.transaction(async (tx) => tx.put('copy', (await tx.get('k'))!))).rejects.toThrow('field converted');
-  await db.update('k', () => ({ converted: input, stock: 3 }));
-  expect(JSON.stringify(await db.get('k'))).toBe(`{"converted":${output},"stock":3}`);
-});
-
-test('a URL and an array without duplicates are written back', async () => {
-  const tags = z.array(z.string()).transform((list) => [...new Set(list)]);
-  const db = viewOf(json(z.object({ url: z.string().transform((text) => new URL(text)), tags })));
-  await db.put('k', { url: 'file:///a', tags: ['a'] });
-  await db.update('k', (item) => ({ ...item!, tags: ['a', 'b', 'a'] }));
-  expect(JSON.stringify(await db.get('k'))).toBe('{"url":"file:///a","tags":["a","b"]}');
-});
-
-test('conversions that can be repeated are written back', async () => {
-  let reads = 0;
-  const row = z.looseObject({ name: z.string().trim(), n: z.number().default(1), at: z.coerce.date() });
-  const db = viewOf(json(row.transform((value) => ({ ...value, twice: 2 * value.n, read: reads++ }))));
-  await db.put('k', { name: ' a ', at: 5, unknown: true });
-  await db.update('k', (value) => ({ ...value!, name: ' b ', n: 2 }));
-  await db.transaction(async (tx) => tx.put('k', { ...(await tx.get('k'))!, n: 3 }));
-  expect(await db.get('k')).toMatchObject({ name: 'b', n: 3, twice: 6, at: new Date(5), unknown: true });
-});
-
-test("a put takes the schema's input, also in its type", async () => {
-  const db = viewOf(json(z.object({ n: z.string().transform(Number) }))).sub('s/');
-  await db.put('k', { n: '1' });
-  await root.transaction((tx) => tx.use(db).put('k', { n: '2' }));
-  // @ts-expect-error This is neither the input nor the output.
-  await expect(db.put('k', { n: true })).rejects.toThrow('does not match the schema');
-  await expect(db.update('k', (value) => ({ ...value! }))).rejects.toThrow('n: ');
-  expectTypeOf(await db.get('k')).toEqualTypeOf<{ n: number } | undefined>();
-  expect(await db.get('k')).toEqual({ n: 2 });
-  expectTypeOf(db).toExtend<Braid<string, { n: number }>>();
-  expectTypeOf(json(type({ n: 'number' }))).toEqualTypeOf<Codec<{ n: number }>>();
 });
 
 describe('ranges', () => {

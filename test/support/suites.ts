@@ -100,7 +100,6 @@ const PAIRED = files(
   'integration/pessimistic',
   'integration/readme',
   'integration/real-data',
-  'integration/release-schemas',
   'integration/release-types',
   'integration/reload',
   'integration/roles',

@@ -27,7 +27,7 @@ export type LimitsOf = (options: CallOptions | undefined, call: string, known: r
 const CALL_OPTIONS = ['timeoutMs', 'signal'] as const;
 
 /** Chooses one leader among processes, in the order in which they have begun to campaign. */
-export class Election<V, I = never> implements AsyncDisposable {
+export class Election<V> implements AsyncDisposable {
   static {
     refuseStrayFunctions(this.prototype, { awaited: ['campaign', 'leader', 'resign'], iterated: ['observe'] });
   }
@@ -48,7 +48,7 @@ export class Election<V, I = never> implements AsyncDisposable {
   }
 
   /** Waits until this process is the leader. It is the leader until the signal of the returned lock aborts. */
-  async campaign(value: Input<V> | I, options?: LockOptions): Promise<Lock> {
+  async campaign(value: Input<V>, options?: LockOptions): Promise<Lock> {
     const { signal, ...limits } = this.#limitsOf(options, 'campaign', [...CALL_OPTIONS, 'ttlMs']);
     const bytes = encodeValue(this.#codec, value as V, this.#key.key);
     if (bytes.length > CLAIM_VALUE_BYTES_MAX) {

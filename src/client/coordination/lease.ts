@@ -27,7 +27,7 @@ export interface LeaseOptions extends CallOptions {
 const CALL_OPTIONS = ['timeoutMs', 'signal'] as const;
 
 /** Keys that exist while this process is alive, and expire together when it is not. */
-export class Lease<K, V, I = never> implements AsyncDisposable {
+export class Lease<K, V> implements AsyncDisposable {
   static {
     refuseStrayFunctions(this.prototype, { awaited: ['put', 'revoke'] });
   }
@@ -50,12 +50,12 @@ export class Lease<K, V, I = never> implements AsyncDisposable {
   }
 
   /** @internal Applications get one from `db.lease`. */
-  static async open<K, V, I>(
+  static async open<K, V>(
     core: ClientCore,
     view: EntryCodecs<K, V>,
     limitsOf: LimitsOf,
     options: LeaseOptions | undefined,
-  ): Promise<Lease<K, V, I>> {
+  ): Promise<Lease<K, V>> {
     const limits = limitsOf(options, 'lease', [...CALL_OPTIONS, 'ttlMs']);
     const lease = new Lease(core, view, limitsOf, renewedTtlMs(options?.ttlMs));
     do {
@@ -73,7 +73,7 @@ export class Lease<K, V, I = never> implements AsyncDisposable {
   }
 
   /** Writes a key that lives as long as the lease. The key leaves the lease when another call deletes it or replaces its expiry. */
-  async put(key: Input<K>, value: Input<V> | I, options?: CallOptions): Promise<void> {
+  async put(key: Input<K>, value: Input<V>, options?: CallOptions): Promise<void> {
     const limits = this.#limitsOf(options, 'put in a lease', CALL_OPTIONS);
     const raw = entryKey(this.#view, key);
     const encoded = rawValue(this.#view, value, raw);

@@ -4,7 +4,7 @@ import { type CallLimits, keyText } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { InvalidArgumentError } from '../core/errors.ts';
 import type { CallOptions } from '../core/options.ts';
-import { bytesCodec, type Codec, READS_COUNTERS, utf8Codec } from './codecs.ts';
+import { bytesCodec, type Codec, HAS_SCHEMA, utf8Codec } from './codecs.ts';
 import { ADJUST } from './data-calls.ts';
 import { ttlMsOf } from './exact-ttl.ts';
 
@@ -26,8 +26,13 @@ export interface TouchResult {
 
 /** Refuses a codec that would read a counter as another number, or not at all. An unknown codec is tried on two counters. */
 export function requireCounterCodec(codec: Codec<unknown>): void {
-  if (codec === bytesCodec || codec === utf8Codec || READS_COUNTERS in codec) {
+  if (codec === bytesCodec || codec === utf8Codec) {
     return;
+  }
+  if (HAS_SCHEMA in codec) {
+    throw new InvalidArgumentError('increment cannot check its result with the schema of this view', {
+      hint: 'keep counters in a view with json<number>(), or add to this value with update()',
+    });
   }
   if (!readsBack(codec, '7') || !readsBack(codec, '10')) {
     throw new InvalidArgumentError('increment stores decimal text, which the value codec of this view does not read', {

@@ -6,10 +6,8 @@ import { concatBytes, hasHalfPair, utf8 } from '../../base/bytes.ts';
 import { CodecError, InvalidArgumentError } from '../core/errors.ts';
 import { isPromise, refusePromise } from './promises.ts';
 
-/** `I` is a further type that writes accept: the input of a schema, if it differs from the output `T`. */
-export interface Codec<T, I = never> {
-  /** It only carries the type `I`, and does not exist at run time. */
-  '~input'?(input: I): void;
+/** Converts values to and from bytes. A codec of your own should throw for a value that would not decode as it was. */
+export interface Codec<T> {
   /** Encodes a value. The client reads the result before the call that needed it returns, so the codec may keep the buffer. */
   encode(value: T): Uint8Array;
   /** Decodes a value and takes ownership of `bytes`. Throws if `bytes` is not a valid encoding for this codec. */
@@ -25,6 +23,30 @@ export interface KeyCodec<T> extends Codec<T> {
 const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 const U64_MAX = 2n ** 64n - 1n;
 
+const UNSTORABLE = Symbol.for('braidkv.unstorable');
+
+/** Returns the refusal of a value that would not read back. The view, which knows the key, adds it to the message. */
+export const unstorable = (text: string, hint: string, details: object = {}, cause?: unknown): InvalidArgumentError =>
+  Object.defineProperty(new InvalidArgumentError(text, { hint, details: { ...details }, cause }), UNSTORABLE, {
+    value: true,
+  });
+
+export const isUnstorable = (error: unknown): error is InvalidArgumentError => UNSTORABLE in Object(error);
+
+/** UTF-8 encoding replaces each unpaired surrogate with U+FFFD, so a value would change and different keys would collide. */
+const unpairedSurrogate = (): InvalidArgumentError =>
+  unstorable(
+    'the text contains an unpaired surrogate, which cannot be encoded as UTF-8',
+    'the string may have been cut inside a character; pass bytes, or text.toWellFormed() to replace the surrogate',
+  );
+
+function encodeText(text: string): Uint8Array {
+  if (hasHalfPair(text)) {
+    throw unpairedSurrogate();
+  }
+  return utf8(text);
+}
+
 /** Encodes text as UTF-8. Keys sort by code point. */
 export const utf8Codec: KeyCodec<string> = {
   ordered: true,
@@ -32,7 +54,7 @@ export const utf8Codec: KeyCodec<string> = {
     if (typeof value !== 'string') {
       throw new InvalidArgumentError(`the utf8 codec takes a string, got ${describe(value)}`);
     }
-    return utf8(value);
+    return encodeText(value);
   },
   decode(bytes) {
     try {
@@ -48,7 +70,7 @@ export const bytesCodec: KeyCodec<Uint8Array> = {
   ordered: true,
   encode(value: Uint8Array | string) {
     if (typeof value === 'string') {
-      return utf8(value);
+      return encodeText(value);
     }
     if (value instanceof Uint8Array) {
       return value;
@@ -60,8 +82,8 @@ export const bytesCodec: KeyCodec<Uint8Array> = {
   decode: (bytes) => bytes,
 };
 
-/** Marks a codec that reads counters, but must not be tried on one because it calls the application's validation. */
-export const READS_COUNTERS: unique symbol = Symbol.for('braidkv.reads-counters');
+/** Marks a codec that checks its values with a schema or a function of the application. */
+export const HAS_SCHEMA: unique symbol = Symbol.for('braidkv.has-schema');
 
 /** Encodes with any codec, including one that would accept a promise. */
 export function encodeWith<T>(codec: Codec<T>, input: T, what: string): Uint8Array {
@@ -76,13 +98,11 @@ export function encodeWith<T>(codec: Codec<T>, input: T, what: string): Uint8Arr
 const isBrokenText = (key: unknown): boolean =>
   typeof key === 'string' ? hasHalfPair(key) : Array.isArray(key) && key.some(isBrokenText);
 
-/** Encodes a key and rejects unpaired surrogates. UTF-8 encoding replaces each of them with U+FFFD, so different keys would collide. */
+/** Encodes a key. It rejects unpaired surrogates, whichever codec has replaced them. */
 export function encodeKey<K>(codec: Codec<K>, key: K): Uint8Array {
   const bytes = encodeWith(codec, key, 'the key');
   if (isBrokenText(key) && Buffer.from(bytes).includes('\uFFFD')) {
-    throw new InvalidArgumentError('the key contains an unpaired surrogate, which cannot be encoded as UTF-8', {
-      hint: 'the string may have been cut inside a character; pass bytes, or key.toWellFormed() to replace the surrogate',
-    });
+    throw unpairedSurrogate();
   }
   return bytes;
 }

@@ -39,7 +39,7 @@ export interface SwapOutcome {
 export async function swapByValue(
   core: ClientCore,
   swap: ValueSwap,
-  isExpected: ((stored: Uint8Array) => Promise<boolean>) | undefined,
+  isExpected: ((stored: Uint8Array) => boolean) | undefined,
   limits: CallLimits,
 ): Promise<SwapOutcome> {
   let { expected } = swap;
@@ -49,7 +49,7 @@ export async function swapByValue(
   for (;;) {
     const outcome = await swapOnce(core, { ...swap, expected }, limits);
     const { previous } = outcome;
-    if (outcome.swapped || previous === undefined || (await isExpected?.(previous)) !== true) {
+    if (outcome.swapped || previous === undefined || isExpected?.(previous) !== true) {
       return outcome;
     }
     expected = previous;

@@ -4,95 +4,69 @@ import { isDeepStrictEqual, types } from 'node:util';
 export interface Difference {
   /** The names that lead to the field, joined by dots. It is empty for the value itself. */
   readonly path: string;
-  /** The part of the first value that holds the field, and the name of the field there. */
-  readonly owner: object;
-  readonly name: string;
   readonly before: unknown;
   readonly after: unknown;
 }
 
 type Fields = Readonly<Record<string, unknown>>;
 
-/** An object with private fields, such as a Date or a URL, shows its content only through the method that `JSON.stringify` calls. */
-const isOpaque = (item: unknown): item is { toJSON(): unknown } =>
-  typeof (item as Fields | undefined)?.['toJSON'] === 'function' && Object.keys(item as object).length === 0;
+/** This also holds for the objects of another realm, such as those of a test in Jest. */
+function isPlain(item: object): item is Fields {
+  const prototype: unknown = Object.getPrototypeOf(item);
+  return prototype === Object.prototype || prototype === null || Object.getPrototypeOf(prototype) === null;
+}
 
-/** Returns undefined for a value that is compared as a whole. */
-export function fieldsOf(item: unknown): object | undefined {
-  if (typeof item !== 'object' || item === null) {
+const own = (item: Fields, name: string): unknown => (Object.hasOwn(item, name) ? item[name] : undefined);
+
+function inField(name: string | number, before: unknown, after: unknown): Difference | undefined {
+  const found = firstDifference(before, after);
+  return found && { ...found, path: found.path === '' ? `${name}` : `${name}.${found.path}` };
+}
+
+/** An object with private fields, such as a URL, shows its content only through the method that `JSON.stringify` calls. */
+const contentOf = (item: { toJSON?(): unknown }): unknown => (typeof item.toJSON === 'function' ? item.toJSON() : item);
+
+function areEqualAsWholes(a: object, b: object): boolean {
+  return types.isDate(a) && types.isDate(b)
+    ? Object.is(a.getTime(), b.getTime())
+    : isDeepStrictEqual(a, b) && isDeepStrictEqual(contentOf(a), contentOf(b));
+}
+
+/** `after` must not contain itself. */
+export function firstDifference(before: unknown, after: unknown): Difference | undefined {
+  if (before === after || Object.is(before, after)) {
     return undefined;
   }
-  if (item.constructor === Object || Array.isArray(item)) {
-    return item;
+  if (typeof before !== 'object' || typeof after !== 'object' || before === null || after === null) {
+    return { path: '', before, after };
   }
-  if (ArrayBuffer.isView(item) || types.isRegExp(item) || isOpaque(item)) {
-    return undefined;
-  }
-  return types.isMap(item) ? [...item].flat() : types.isSet(item) ? [...item] : item;
-}
-
-function areEqualAsWholes(a: unknown, b: unknown): boolean {
-  if (types.isUint8Array(a) && types.isUint8Array(b)) {
-    return Buffer.compare(a, b) === 0;
-  }
-  if (typeof a !== 'object' || typeof b !== 'object') {
-    return Object.is(a, b) || (typeof a === 'function' && typeof b === 'function');
-  }
-  return isOpaque(a) && isOpaque(b) ? isDeepStrictEqual(a.toJSON(), b.toJSON()) : isDeepStrictEqual(a, b);
-}
-
-export function differences(first: unknown, second: unknown): Difference[] {
-  const found: Difference[] = [];
-  const ancestors: unknown[] = [];
-  const visit = (before: unknown, after: unknown, owner: object, ownerPath: string, name: string | number): void => {
-    if (before === after || ancestors.includes(before)) {
-      return;
+  let found: Difference | undefined;
+  if (Array.isArray(before) && Array.isArray(after)) {
+    for (let i = 0; i < before.length && found === undefined; i++) {
+      found = inField(i, before[i], after[i]);
     }
-    const path = ownerPath === '' ? `${name}` : `${ownerPath}.${name}`;
-    const a = fieldsOf(before);
-    const b = fieldsOf(after);
-    ancestors.push(before);
-    if (Array.isArray(a) && Array.isArray(b)) {
-      for (let i = 0; i < a.length || i < b.length; i++) {
-        visit(a[i], b[i], before as object, path, i);
-      }
-      visit(a.length, b.length, before as object, path, 'length');
-    } else if (a !== undefined && b !== undefined && !Array.isArray(a) && !Array.isArray(b)) {
-      for (const field in a) {
-        visit((a as Fields)[field], (b as Fields)[field], before as object, path, field);
-      }
-      for (const field in b) {
-        if (!(field in a)) {
-          visit(undefined, (b as Fields)[field], before as object, path, field);
-        }
-      }
-    } else if (!areEqualAsWholes(before, after)) {
-      found.push({ path, owner, name: `${name}`, before, after });
+    return found ?? inField('length', before.length, after.length);
+  }
+  if (isPlain(before) && isPlain(after)) {
+    for (const name in before) {
+      found ??= inField(name, before[name], own(after, name));
     }
-    ancestors.pop();
-  };
-  visit(first, second, {}, '', '');
-  return found;
+    for (const name in after) {
+      found ??= Object.hasOwn(before, name) ? undefined : inField(name, undefined, after[name]);
+    }
+    return found;
+  }
+  if (types.isUint8Array(before) && types.isUint8Array(after)) {
+    return Buffer.compare(before, after) === 0 ? undefined : { path: '', before, after };
+  }
+  // Classes are compared by name, because a value may come from another realm.
+  if (before.constructor?.name !== after.constructor?.name) {
+    return { path: '', before, after };
+  }
+  if ((types.isMap(before) && types.isMap(after)) || (types.isSet(before) && types.isSet(after))) {
+    return firstDifference([...before], [...after]);
+  }
+  return areEqualAsWholes(before, after) ? undefined : { path: '', before, after };
 }
-
-/** Returns the paths at which two values differ, and those of the objects around them. The empty path is among them only if the values differ as wholes. */
-export const changedPaths = (first: unknown, second: unknown): Set<string> =>
-  new Set(
-    differences(first, second).flatMap(({ path }) =>
-      path.split('.').map((_, i, names) => names.slice(0, i + 1).join('.')),
-    ),
-  );
-
-/** Appends each item to the group of its key. */
-export function groupInto<K, V, M extends { get(key: K): V[] | undefined; set(key: K, group: V[]): unknown }>(
-  groups: M,
-  items: readonly V[],
-  keyOf: (item: V) => K,
-): M {
-  items.forEach((item) => groups.get(keyOf(item))?.push(item) ?? groups.set(keyOf(item), [item]));
-  return groups;
-}
-
-export const areSame = (first: unknown, second: unknown): boolean => differences(first, second).length === 0;
 
 export const fieldText = (path: string): string => (path === '' ? 'the value' : `the field ${path}`);

@@ -6,6 +6,7 @@ import type { StoredEntry } from './records.ts';
 import { BraidError, CodecError, briefOf } from '../core/errors.ts';
 import type { BadEntry, DetailedEntry, KeyValue } from './kv-types.ts';
 import type { ScannedEntry } from './scan.ts';
+import { type OnSchemaRead, observeSchemas } from './write-back.ts';
 
 export interface EntryCodecs<K, V> {
   readonly prefix: Uint8Array;
@@ -13,20 +14,24 @@ export interface EntryCodecs<K, V> {
   readonly value: Codec<V>;
   /** Each decoded change also carries its stored form, which a subscription needs for its dead letters. */
   readonly keepsRaw?: boolean;
-  readonly explicitDelete?: boolean;
+  /** It is told of each value that is read through a schema, and that the caller may write back. */
+  readonly onSchemaRead?: OnSchemaRead | undefined;
 }
 
+const decodeObserved = <V>(codec: Codec<V>, key: Uint8Array, bytes: Uint8Array, onRead: OnSchemaRead | undefined): V =>
+  onRead === undefined ? codec.decode(bytes) : observeSchemas(key, onRead, () => codec.decode(bytes));
+
 /** @throws CodecError that names the key. Errors from the user's own validation are rethrown unchanged. */
-export function decodeValue<V>(codec: Codec<V>, key: Uint8Array, value: Uint8Array): V {
+export function decodeValue<V>(codec: Codec<V>, key: Uint8Array, value: Uint8Array, onRead?: OnSchemaRead): V {
   try {
-    return codec.decode(value);
+    return decodeObserved(codec, key, value, onRead);
   } catch (cause) {
     throw cause instanceof BraidError ? unreadable('value', key, cause) : cause;
   }
 }
 
 /** Decodes a value for a call that reports a missing key as undefined. */
-export function decodePresent<V>(codec: Codec<V>, key: Uint8Array, bytes: Uint8Array): V {
+export function decodePresent<V>(codec: Codec<V>, key: Uint8Array, bytes: Uint8Array, onRead?: OnSchemaRead): V {
   const requireValue = (value: V): V => {
     if (value === undefined) {
       const hint = 'decode, and the validate function of json, must return the value; use null for an empty one';
@@ -38,8 +43,8 @@ export function decodePresent<V>(codec: Codec<V>, key: Uint8Array, bytes: Uint8A
     }
     return value;
   };
-  const value = decodeValue(codec, key, bytes);
-  // `get` passes on the promise of an asynchronous `validate`, so its result is what the caller sees.
+  const value = decodeValue(codec, key, bytes, onRead);
+  // `get` passes on the promise of an asynchronous `decode`, so its result is what the caller sees.
   return value instanceof Promise ? (value.then(requireValue) as V) : requireValue(value);
 }
 
@@ -68,7 +73,7 @@ export function decodeEntry<K, V>(
   try {
     const key = codecs.key.decode(ownKey(codecs.prefix, rawKey));
     what = 'value';
-    const value = keysOnly ? undefined : codecs.value.decode(rawValue);
+    const value = keysOnly ? undefined : decodeObserved(codecs.value, rawKey, rawValue, codecs.onSchemaRead);
     return stored === undefined ? { key, value } : detailed(key, value, stored);
   } catch (cause) {
     throw unreadable(what, rawKey, cause, 'use the onBadEntry option of scan to skip such entries');

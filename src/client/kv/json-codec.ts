@@ -2,23 +2,22 @@
  * A codec that stores values as JSON text. A JavaScript number holds about 16 digits, but a JSON number can have any length, and other
  * programs write longer ids. Such a number causes an error or becomes a bigint. It is never rounded unless the caller asks for that.
  */
-import { types } from 'node:util';
 import { parse, stringify } from 'lossless-json';
 import { utf8 } from '../../base/bytes.ts';
-import { hasWarned, warnOnce } from '../../env/real/real-process.ts';
-import { type Codec, READS_COUNTERS, utf8Codec } from './codecs.ts';
-import { CONVERSIONS, Conversions } from './conversions.ts';
-import { briefOf, CodecError, InvalidArgumentError } from '../core/errors.ts';
+import { CodecError, InvalidArgumentError } from '../core/errors.ts';
 import { refuseStrayFields } from '../core/stray-fields.ts';
-import { findNested, refuseNestedPromise } from './promises.ts';
+import { type Codec, unstorable, utf8Codec } from './codecs.ts';
 import {
+  type CheckingSchema,
+  checkedCodec,
+  type Format,
   isSchema,
-  needsSchema,
-  type OtherInput,
-  type Schema,
+  type Parse,
+  parserOf,
+  requireSynchronous,
   type SchemaOptions,
   type WithEncode,
-  withSchema,
+  type WithoutEncode,
 } from './schema.ts';
 
 /**
@@ -27,24 +26,15 @@ import {
  */
 export type JsonNumbers = 'exact' | 'bigint' | 'nearest';
 
-export interface JsonOptions<T, I = unknown> extends SchemaOptions<T, I> {
-  /** Receives each value that is read, and returns it as the desired type or throws. It checks writes only with `strict` or `encode`. */
+export interface JsonOptions<T, I = T> extends SchemaOptions<T, I> {
+  /** Takes the place of a schema: it receives a stored value, and returns it as the desired type or throws. */
   readonly validate?: ((value: unknown) => T) | undefined;
-  /** Default: `exact`. With `bigint`, the codec can also encode bigints. */
+  /** Default: `exact`. With `bigint`, the codec also encodes the bigints that it would read as such. */
   readonly numbers?: JsonNumbers | undefined;
 }
 
-const LOSS_WARNING = 'BRAID_JSON_LOSS';
+type Validate<T> = ((value: unknown) => T) & { readonly '~standard'?: undefined };
 
-/** With `encode`, writes take only the output of the schema. */
-export function json<T, I = unknown>(how: JsonOptions<T, I> & WithEncode<T, I>): Codec<T>;
-export function json<T>(
-  how: JsonOptions<T> & { readonly validate: (value: unknown) => T; readonly encode: (output: T) => unknown },
-): Codec<T>;
-/** A schema can be passed with or without braces. */
-export function json<T, I = unknown>(
-  schema: Schema<T, I> | { readonly schema: Schema<T, I> },
-): Codec<T, OtherInput<T, I>>;
 /**
  * Returns a codec for JSON text. It is not suitable for keys, because property order and number formats do not preserve sort order.
  * @example
@@ -52,8 +42,14 @@ export function json<T, I = unknown>(
  * const users = db.withCodec({ value: json<{ id: bigint }>({ numbers: 'bigint' }) });
  * console.log(await users.get('user')); // → { id: 9007199254740993n }
  */
-export function json<T, I = unknown>(how?: ((value: unknown) => T) | JsonOptions<T, I>): Codec<T, OtherInput<T, I>>;
-export function json<T>(given: Schema<T> | ((value: unknown) => T) | JsonOptions<T> = {}): Codec<T> {
+export function json<T, I = T>(how?: CheckingSchema<T, I> | (JsonOptions<T, I> & WithoutEncode<T, I>)): Codec<T>;
+export function json<T>(validate: Validate<T>): Codec<T>;
+export function json<T>(
+  how: JsonOptions<T> & { readonly validate: (value: unknown) => T; readonly encode: (output: T) => unknown },
+): Codec<T>;
+/** A schema whose input and output types differ needs the option `encode`. */
+export function json<T, I = unknown>(how: JsonOptions<T, I> & WithEncode<T, I>): Codec<T>;
+export function json<T>(given: CheckingSchema<T> | Validate<T> | JsonOptions<T> = {}): Codec<T> {
   const how = isSchema(given) ? { schema: given } : given;
   const options: JsonOptions<T> = typeof how === 'function' ? { validate: how } : how;
   const { schema, validate, numbers = 'exact' } = options;
@@ -68,27 +64,10 @@ export function json<T>(given: Schema<T> | ((value: unknown) => T) | JsonOptions
   if (schema !== undefined && validate !== undefined) {
     throw new InvalidArgumentError('json takes only one of schema and validate');
   }
-  const textOf = numbers === 'bigint' ? stringify : stringifyNumbers;
-  const format: Codec<T> = {
-    encode(value) {
-      const text = textOf(value);
-      if (text === undefined) {
-        throw new InvalidArgumentError(`${typeof value} has no JSON form`, {
-          hint: 'delete the key instead of storing undefined',
-        });
-      }
-      // A promise is written as an empty object, so other values need no search.
-      const hasEmptyObject = text.includes('{}');
-      if (hasEmptyObject) {
-        refuseNestedPromise(value);
-      }
-      // JSON writes a Map or a Set as {}, a number that is not finite as null, and bytes as {"0":…}.
-      const hasTrace = hasEmptyObject || text.includes('null') || text.includes('{"0":');
-      if (hasTrace && mayLose(value) && !hasWarned(LOSS_WARNING)) {
-        warnOfLoss(value);
-      }
-      return utf8(text);
-    },
+  const format: Format = {
+    lossHint:
+      'JSON keeps plain objects, arrays, strings, finite numbers, booleans and null, and only large bigints: convert the field, or use msgpack() from braidkv/msgpack, which also keeps Date, Map, Set, bigint, NaN and bytes',
+    encode: (value) => utf8(textOf(value, numbers)),
     decode(bytes) {
       const text = utf8Codec.decode(bytes).replace(/^\uFEFF/, '');
       let parsed: unknown;
@@ -113,25 +92,16 @@ export function json<T>(given: Schema<T> | ((value: unknown) => T) | JsonOptions
           });
         }
       }
-      return parsed as T;
+      return parsed;
     },
   };
-  const quiet: Codec<T> = { ...format, encode: (value) => utf8(textOf(value) ?? '') };
-  if (validate === undefined && needsSchema(options)) {
-    return withSchema(format, options, quiet);
-  }
-  const codec = validate === undefined ? format : withValidate(format, validate, quiet, options);
-  return Object.defineProperty(codec, READS_COUNTERS, { value: true });
+  return checkedCodec(format, validate === undefined ? parserOf(schema) : parserFrom(validate), options);
 }
 
-function withValidate<T>(
-  format: Codec<T>,
-  validate: (value: unknown) => T,
-  quiet: Codec<T>,
-  options: JsonOptions<T>,
-): Codec<T> {
-  const read = (input: unknown): T => {
-    const value = validate(input);
+const parserFrom =
+  (validate: (value: unknown) => unknown): Parse =>
+  (stored) => {
+    const value = requireSynchronous(validate(stored));
     if (value === undefined) {
       throw new CodecError('the validate function of json returned nothing, but its result is used as the value', {
         hint: 'end validate with "return value", or use json({ schema })',
@@ -139,74 +109,19 @@ function withValidate<T>(
     }
     return value;
   };
-  if (needsSchema(options)) {
-    const check = (input: unknown): unknown => {
-      try {
-        return { value: read(input) };
-      } catch (cause) {
-        return { issues: [{ message: briefOf(cause) }] };
-      }
-    };
-    return withSchema(format, { ...options, schema: { '~standard': { version: 1, validate: check } } }, quiet);
-  }
-  const conversions = new Conversions(format, { ...quiet, decode: (bytes) => read(format.decode(bytes)) }, false);
-  const codec: Codec<T> = { ...format, decode: (bytes) => conversions.read(bytes, read) };
-  return Object.assign(codec, { [CONVERSIONS]: conversions });
-}
 
-/** A quick test before the search. It returns false for plain objects and arrays whose numbers are finite. */
-function mayLose(value: unknown): boolean {
-  if (typeof value !== 'object' || value === null) {
-    return typeof value === 'number' && !Number.isFinite(value);
-  }
-  const fields = value as Readonly<Record<string, unknown>>;
-  if (fields['toJSON'] !== undefined) {
-    return false;
-  }
-  if (Array.isArray(value)) {
-    return value.some(mayLose);
-  }
-  if (Object.getPrototypeOf(value) !== Object.prototype) {
-    return true;
-  }
-  for (const name in fields) {
-    if (mayLose(fields[name])) {
-      return true;
-    }
-  }
-  return false;
-}
-
-function lossOf(value: unknown): string | undefined {
-  if (typeof value === 'number') {
-    return Number.isFinite(value) ? undefined : `${value} as null`;
-  }
-  if (typeof value !== 'object' || value === null || Array.isArray(value) || 'toJSON' in value) {
-    return undefined;
-  }
-  const kind = types.isMap(value) ? 'a Map' : types.isSet(value) ? 'a Set' : undefined;
-  return kind === undefined ? (ArrayBuffer.isView(value) ? 'bytes as an object' : undefined) : `${kind} as {}`;
-}
-
-function warnOfLoss(value: unknown): void {
-  const found = findNested(value, (part) => lossOf(part) !== undefined);
-  if (found !== undefined) {
-    warnOnce(
-      LOSS_WARNING,
-      `the json codec stores ${lossOf(found.part)} (value${found.path}); msgpack() from braidkv/msgpack keeps such values`,
-    );
-  }
-}
-
-function stringifyNumbers(value: unknown): string | undefined {
+function textOf(value: unknown, numbers: JsonNumbers): string {
+  let text: string | undefined;
   try {
-    return JSON.stringify(value);
+    text = numbers === 'bigint' ? stringify(value) : JSON.stringify(value);
   } catch (cause) {
-    throw new InvalidArgumentError(`the value has no JSON form: ${(cause as Error).message}`, {
-      cause,
-      hint: "json({ numbers: 'bigint' }) writes bigints as numbers",
-    });
+    const hint = "a value cannot contain itself; json({ numbers: 'bigint' }) writes large bigints as numbers";
+    throw unstorable(`it has no JSON form: ${(cause as Error).message}`, hint, {}, cause);
   }
+  if (text === undefined) {
+    throw unstorable(`${typeof value} has no JSON form`, 'delete the key instead of storing undefined');
+  }
+  return text;
 }
 
 function inexact(literal: string, numbers: JsonNumbers): CodecError {

@@ -58,14 +58,14 @@ export interface PutResult {
   readonly written: boolean;
 }
 
-export interface CompareAndSwapOptions<V, I = never> extends CallOptions {
+export interface CompareAndSwapOptions<V> extends CallOptions {
   /**
    * The value that the key must have. Undefined means that the key must have no value. Two values are equal if the view's codec encodes
    * them to the same bytes, even if another program stored the value in a different encoding.
    */
-  readonly expected: Input<V> | I | undefined;
+  readonly expected: Input<V> | undefined;
   /** The value to write; undefined deletes the key. */
-  readonly value: Input<V> | I | undefined;
+  readonly value: Input<V> | undefined;
   readonly ttlMs?: number | undefined;
 }
 
@@ -75,11 +75,11 @@ export interface CompareAndSwapResult<V> {
   readonly previous: V | undefined;
 }
 
-export interface SwapByRevisionOptions<V, I = never> extends CallOptions {
+export interface SwapByRevisionOptions<V> extends CallOptions {
   /** The revision the key's value must have. */
   readonly ifRevision: bigint;
   /** The value to write; undefined deletes the key. */
-  readonly value: Input<V> | I | undefined;
+  readonly value: Input<V> | undefined;
   readonly ttlMs?: number | undefined;
 }
 
@@ -103,8 +103,8 @@ export interface DeleteByRevisionResult {
 export interface UpdateOptions extends CallOptions {
   /** The new time to live in milliseconds. If it is omitted, the entry keeps its current expiry. */
   readonly ttlMs?: number | undefined;
-  /** Only `DELETE` deletes the key. Returning undefined for a key that has a value is an error. `with` takes this option too. */
-  readonly explicitDelete?: boolean | undefined;
+  /** It has no effect, because only `DELETE` deletes. */
+  readonly explicitDelete?: true | undefined;
 }
 
 export interface UpdateResult<V> {
@@ -113,8 +113,8 @@ export interface UpdateResult<V> {
   readonly revision: bigint | undefined;
 }
 
-export type WriteOp<K, V, I = never> =
-  | { readonly type: 'put'; readonly key: Input<K>; readonly value: Input<V> | I; readonly ttlMs?: number | undefined }
+export type WriteOp<K, V> =
+  | { readonly type: 'put'; readonly key: Input<K>; readonly value: Input<V>; readonly ttlMs?: number | undefined }
   | { readonly type: 'delete'; readonly key: Input<K> };
 
 export interface WriteManyOptions extends CallOptions {

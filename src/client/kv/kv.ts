@@ -22,7 +22,6 @@ import {
   type TouchResult,
   touch,
 } from './adjust.ts';
-import { sleep } from '../../env/clock.ts';
 import { encodeRawKey, type Leading, nestedCodec, type RawKey } from './array-key.ts';
 import { type BatchWrite, type WriteResult, getMany, writeMany } from './batch.ts';
 import { argumentText } from '../core/argument-text.ts';
@@ -48,7 +47,6 @@ import {
 } from './entry-codec.ts';
 import { BraidError, CodecError, InvalidArgumentError, briefOf } from '../core/errors.ts';
 import { isWholeSeconds, putEntries, remainingTtl, toSeconds, ttlMsOf } from './exact-ttl.ts';
-import type { DELETE } from './forgotten-return.ts';
 import { type ChangesOptions, GroupChanges } from '../group/changes.ts';
 import { SoloChanges, type SoloHost, type SoloOptions } from '../group/solo-changes.ts';
 import {
@@ -99,9 +97,8 @@ import { refuseStrayFunctions } from '../core/stray-functions.ts';
 import { type TransactionResult, TransactionRun, writeAtomically } from '../txn/run.ts';
 import { Snapshot, type SnapshotOptions, SnapshotSource } from '../txn/snapshot.ts';
 import { isSerializable, Transaction, type TransactionOptions, type ViewCodecs } from '../txn/transaction.ts';
-import { applyChange, differsOnlyInGenerated, encodesTo } from './update.ts';
+import { applyChange, type DELETE, isExpectedValue, requireExplicitDelete } from './update.ts';
 import { entryKey, rawKeyOf, rawRange, rawValue } from './view.ts';
-import { convertedBy, requirePreserved } from './write-back.ts';
 import { readChoiceOf } from './read-options.ts';
 
 export interface ViewSettings<K, V> {
@@ -110,7 +107,6 @@ export interface ViewSettings<K, V> {
   readonly value: Codec<V>;
   /** See {@link EntryCodecs.keepsRaw}. */
   readonly keepsRaw?: boolean;
-  readonly explicitDelete?: boolean;
   readonly timeoutMs: number;
   readonly hasDefaultTimeout: boolean;
   readonly signal: AbortSignal | undefined;
@@ -170,8 +166,8 @@ const WRITE_OP: Shape = {
 const WRITTEN: PutResult = Object.freeze({ written: true });
 const NOT_WRITTEN: PutResult = Object.freeze({ written: false });
 
-/** `K` and `V` are the types of keys and values. Writes also accept `I`, the input of a schema that converts values. */
-export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDisposable {
+/** `K` and `V` are the types of keys and values. */
+export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
   static {
     refuseStrayFunctions(this.prototype, {
       awaited: [
@@ -275,9 +271,9 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
    * const lock = () => db.put('lock', 'mine', { ifAbsent: true, ttlMs: 60_000 });
    * console.log((await lock()).written, (await lock()).written); // → true false
    */
-  put(key: Input<K>, value: Input<V> | I, options: PutOptions & WithDetails): Promise<PutResult & WriteRevision>;
-  put(key: Input<K>, value: Input<V> | I, options?: PutOptions): Promise<PutResult>;
-  put(key: Input<K>, value: Input<V> | I, options?: PutOptions): Promise<PutResult> {
+  put(key: Input<K>, value: Input<V>, options: PutOptions & WithDetails): Promise<PutResult & WriteRevision>;
+  put(key: Input<K>, value: Input<V>, options?: PutOptions): Promise<PutResult>;
+  put(key: Input<K>, value: Input<V>, options?: PutOptions): Promise<PutResult> {
     return this.#attempt('put', () => {
       const rawKey = entryKey(this.#view, key);
       const encoded = rawValue(this.#view, value, rawKey);
@@ -334,16 +330,16 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
    */
   compareAndSwap(
     key: Input<K>,
-    options: SwapByRevisionOptions<V, I> & Optional<WithDetails>,
+    options: SwapByRevisionOptions<V> & Optional<WithDetails>,
   ): Promise<SwapByRevisionResult<V>>;
   compareAndSwap(
     key: Input<K>,
-    options: CompareAndSwapOptions<V, I> & WithDetails,
+    options: CompareAndSwapOptions<V> & WithDetails,
   ): Promise<CompareAndSwapResult<V> & WriteRevision>;
-  compareAndSwap(key: Input<K>, options: CompareAndSwapOptions<V, I>): Promise<CompareAndSwapResult<V>>;
+  compareAndSwap(key: Input<K>, options: CompareAndSwapOptions<V>): Promise<CompareAndSwapResult<V>>;
   compareAndSwap(
     key: Input<K>,
-    options: CompareAndSwapOptions<V, I> | SwapByRevisionOptions<V, I>,
+    options: CompareAndSwapOptions<V> | SwapByRevisionOptions<V>,
   ): Promise<CompareAndSwapResult<V>> {
     return this.#inSteps('compareAndSwap', async () => {
       const limits = this.#limits(options, 'compareAndSwap', CAS_OPTIONS);
@@ -359,22 +355,11 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
       const revision = revisionOf('compareAndSwap', options);
       const previousOf = (swapped: boolean, previous: Uint8Array | undefined): V | undefined =>
         previous === undefined ? undefined : this.#previous(rawKey, previous, swapped);
-      const { expected: wanted } = options as CompareAndSwapOptions<V, I>;
-      const expected = wanted === undefined ? undefined : rawValue(this.#view, wanted, rawKey, 'compare');
-      const { value: codec } = this.#view;
-      const written = value && { key: rawKey, value: options.value, encoded: value };
-      if (written !== undefined && (expected ?? revision) !== undefined && convertedBy(codec, written).length > 0) {
-        // The caller has read the key, and may be writing back what the schema made of it.
-        requirePreserved(codec, written, (await readOne(this.#core, rawKey, limits))?.value);
-      }
+      const { expected: wanted } = options as CompareAndSwapOptions<V>;
+      const expected = wanted === undefined ? undefined : rawValue(this.#view, wanted, rawKey);
       if (revision === undefined) {
         const swap = { key: rawKey, expected, value, ttlMs, hasDetails };
-        const isExpected = async (stored: Uint8Array): Promise<boolean> =>
-          encodesTo(codec, stored, expected, wanted) ||
-          (expected !== undefined &&
-            differsOnlyInGenerated(codec, stored, { value: wanted, encoded: expected }, () =>
-              sleep(this.#core.env.clock, 2, 'generated-default'),
-            ));
+        const isExpected = (stored: Uint8Array): boolean => isExpectedValue(this.#view.value, swap, stored);
         return swapByValue(this.#core, swap, isExpected, limits).then((outcome) => ({
           swapped: outcome.swapped,
           previous: previousOf(outcome.swapped, outcome.previous),
@@ -396,8 +381,8 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
   /**
    * Reads a value, calls `change` with it, and writes the result unless the key was written in between. In that case it retries with the
    * newer value until the deadline, so `change` may be called several times. `change` may modify its argument and return it. Returning
-   * `DELETE` deletes the key, and so does returning undefined unless `explicitDelete` is set. Nothing is written if `change` returns its
-   * argument unchanged and there is no `ttlMs`.
+   * `DELETE` deletes the key, and returning nothing is an error unless the key is absent. Nothing is written if `change` returns its
+   * argument unchanged, unless there is a `ttlMs`, or the codec's `encode` stores the value in another shape.
    * @example
    * const counters = db.withCodec({ value: json<number>() });
    * console.log((await counters.update('visits', (count) => (count ?? 0) + 1)).value); // → 1
@@ -406,7 +391,7 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
     key: Input<K>,
     change: (
       current: V | undefined,
-    ) => Input<V> | I | typeof DELETE | undefined | Promise<Input<V> | I | typeof DELETE | undefined>,
+    ) => Input<V> | typeof DELETE | undefined | Promise<Input<V> | typeof DELETE | undefined>,
     options?: UpdateOptions & Optional<WithDetails>,
   ): Promise<UpdateResult<V>> {
     return this.#inSteps('update', async () => {
@@ -414,13 +399,13 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
       const rawKey = entryKey(this.#view, key);
       const ttlMs = ttlMsOf(options?.ttlMs);
       const hasDetails = wantsDetails(options);
-      const explicitDelete = requireFlag(options?.explicitDelete ?? this.#view.explicitDelete, 'explicitDelete');
+      requireExplicitDelete(options);
       let result: V | undefined;
       const { value, revision } = await updateEntry(
         this.#core,
         rawKey,
         async (found) => {
-          const changed = await applyChange(this.#view, found?.value, change, { key: rawKey, ttlMs, explicitDelete });
+          const changed = await applyChange(this.#view, found?.value, change, { key: rawKey, ttlMs });
           ({ result } = changed);
           return changed;
         },
@@ -465,7 +450,7 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
    * console.log(results.map(({ type }) => type)); // → [ 'written', 'written' ]
    */
   writeMany(
-    ops: readonly WriteOp<K, V, I>[],
+    ops: readonly WriteOp<K, V>[],
     options?: WriteManyOptions & Optional<WithDetails>,
   ): Promise<readonly WriteResult[]> {
     return this.#inSteps('writeMany', async () => {
@@ -526,12 +511,12 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
    * console.log(await accounts.getMany(['ann', 'bob'])); // → [ 90, 10 ]
    */
   transaction<R>(
-    body: (tx: Transaction<K, V, I>) => R | Promise<R>,
+    body: (tx: Transaction<K, V>) => R | Promise<R>,
     options: TransactionOptions & WithDetails,
   ): Promise<TransactionResult<R>>;
-  transaction<R>(body: (tx: Transaction<K, V, I>) => R | Promise<R>, options?: TransactionOptions): Promise<R>;
+  transaction<R>(body: (tx: Transaction<K, V>) => R | Promise<R>, options?: TransactionOptions): Promise<R>;
   transaction<R>(
-    body: (tx: Transaction<K, V, I>) => R | Promise<R>,
+    body: (tx: Transaction<K, V>) => R | Promise<R>,
     options?: TransactionOptions,
   ): Promise<TransactionResult<R> | R> {
     return this.#attempt<TransactionResult<R> | R>('transaction', () => {
@@ -599,7 +584,7 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
   }
 
   /** Returns the election that is stored under the key `name`. The values of its candidates use the codec of this view. */
-  election(name: Input<K>): Election<V, I> {
+  election(name: Input<K>): Election<V> {
     return new Election(this.#lockKey(name), this.#view.value, this.#limits.bind(this));
   }
 
@@ -611,8 +596,8 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
    * await lease.revoke();
    * console.log(await db.has('services/web/1')); // → false
    */
-  lease(options?: LeaseOptions): Promise<Lease<K, V, I>> {
-    return this.#attempt('lease', () => Lease.open<K, V, I>(this.#core, this.#view, this.#limits.bind(this), options));
+  lease(options?: LeaseOptions): Promise<Lease<K, V>> {
+    return this.#attempt('lease', () => Lease.open<K, V>(this.#core, this.#view, this.#limits.bind(this), options));
   }
 
   async #lock(call: 'lock' | 'tryLock', name: Input<K>, second: unknown, third: unknown): Promise<unknown> {
@@ -871,7 +856,7 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
    * Returns a view of the array keys that start with these elements. Its keys are the remaining elements. It also accepts whole keys,
    * which it stores after the prefix, so its keys are checked only at run time. `withCodec` gives them a type again.
    */
-  sub<P extends Leading<K>>(prefix: P): NestedView<K, V, I>;
+  sub<P extends Leading<K>>(prefix: P): NestedView<K, V>;
   /**
    * Returns a view of the keys that start with `prefix`. The view prepends the prefix to every key and strips it from every returned key.
    * An array stands for the first elements of array keys.
@@ -879,7 +864,7 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
    * await db.sub('users/').put('ann', 'Ann');
    * console.log(await db.has('users/ann')); // → true
    */
-  sub(prefix: RawKey): Braid<K, V, I>;
+  sub(prefix: RawKey): Braid<K, V>;
   sub(prefix: RawKey): unknown {
     const view = this.#view;
     return new Braid(this.#core, {
@@ -890,13 +875,13 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
   }
 
   /** Returns a view that uses other codecs for keys or values. */
-  withCodec<K2 = K, V2 = V, I2 = I>(codecs: {
+  withCodec<K2 = K, V2 = V>(codecs: {
     readonly key?: KeyCodec<K2> | undefined;
-    readonly value?: Codec<V2, I2> | undefined;
-  }): Braid<K2, V2, I2> {
+    readonly value?: Codec<V2> | undefined;
+  }): Braid<K2, V2> {
     requireKnownOptions('withCodec', codecs, CODEC_OPTIONS);
     const { key, value } = this.#view;
-    return new Braid<K2, V2, I2>(this.#core, {
+    return new Braid<K2, V2>(this.#core, {
       ...this.#view,
       key: requireCodec(codecs.key, 'key') ?? (key as unknown as Codec<K2>),
       value: requireCodec(codecs.value, 'value') ?? (value as unknown as Codec<V2>),
@@ -904,7 +889,8 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
   }
 
   /** Returns a view with other default options for its calls. */
-  with(options: ReadOptions & MaintenancePolicy & Pick<UpdateOptions, 'explicitDelete'>): Braid<K, V, I> {
+  with(options: ReadOptions & MaintenancePolicy & Pick<UpdateOptions, 'explicitDelete'>): Braid<K, V> {
+    requireExplicitDelete(options);
     requireKnownOptions('with', options, VIEW_OPTIONS);
     return new Braid(this.#core, {
       ...this.#view,
@@ -912,7 +898,6 @@ export class Braid<K = Uint8Array, V = Uint8Array, I = never> implements AsyncDi
       hasDefaultTimeout: options.timeoutMs === undefined && this.#view.hasDefaultTimeout,
       signal: options.signal ?? this.#view.signal,
       ...readChoiceOf(options, this.#view, true),
-      explicitDelete: requireFlag(options.explicitDelete ?? this.#view.explicitDelete, 'explicitDelete'),
       policy: requirePolicy(options, this.#view.policy),
     });
   }

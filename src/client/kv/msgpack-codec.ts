@@ -1,39 +1,33 @@
 /** Public face of `braidkv/msgpack`. It is an export of its own, so that only its users load msgpackr. */
 import { packValue, unpackValue } from '../../codec/application-value.ts';
-import { briefOf, CodecError, InvalidArgumentError } from '../core/errors.ts';
+import { briefOf, CodecError } from '../core/errors.ts';
 import { requireKnownOptions } from '../core/options.ts';
-import type { Codec } from './codecs.ts';
-import { refuseNestedPromise } from './promises.ts';
+import { type Codec, unstorable } from './codecs.ts';
 import {
+  type CheckingSchema,
+  checkedCodec,
+  type Format,
   isSchema,
-  needsSchema,
-  type OtherInput,
-  type Schema,
+  parserOf,
   type SchemaOptions,
   type WithEncode,
-  withSchema,
+  type WithoutEncode,
 } from './schema.ts';
 
-export interface MsgpackOptions<T, I = unknown> extends SchemaOptions<T, I> {}
+export interface MsgpackOptions<T, I = T> extends SchemaOptions<T, I> {}
 
-const plain: Codec<unknown> = {
+const FORMAT: Format = {
+  lossHint: 'MessagePack keeps no classes, functions or unpaired surrogates: convert the field to a plain value',
   encode(value) {
     if (value === undefined || typeof value === 'function') {
-      throw new InvalidArgumentError(`${typeof value} cannot be stored`, {
-        hint: 'delete the key instead of storing undefined',
-      });
+      throw unstorable(`${typeof value} has no MessagePack form`, 'delete the key instead of storing undefined');
     }
-    let bytes: Uint8Array;
     try {
-      bytes = packValue(value);
+      return packValue(value);
     } catch (cause) {
-      throw new InvalidArgumentError(`the value has no MessagePack form: ${briefOf(cause)}`, {
-        cause,
-        hint: 'a value cannot contain itself or a symbol',
-      });
+      const hint = 'a value cannot contain itself or a symbol';
+      throw unstorable(`it has no MessagePack form: ${briefOf(cause)}`, hint, {}, cause);
     }
-    refuseNestedPromise(value);
-    return bytes;
   },
   decode(bytes) {
     try {
@@ -44,16 +38,14 @@ const plain: Codec<unknown> = {
   },
 };
 
-/** With `encode`, writes take only the output of the schema. */
-export function msgpack<T, I = unknown>(given: MsgpackOptions<T, I> & WithEncode<T, I>): Codec<T>;
-/** A schema can be passed with or without braces. */
-export function msgpack<T, I = unknown>(
-  schema: Schema<T, I> | { readonly schema: Schema<T, I> },
-): Codec<T, OtherInput<T, I>>;
 /** Returns a codec for values that keeps Date, Map, Set, bigint, NaN and bytes. It stores MessagePack with the extensions of msgpackr. */
-export function msgpack<T, I = unknown>(given?: Schema<T, I> | MsgpackOptions<T, I>): Codec<T, OtherInput<T, I>>;
-export function msgpack<T>(given: Schema<T> | MsgpackOptions<T> = {}): Codec<T> {
-  const options = isSchema(given) ? { schema: given } : given;
+export function msgpack<T, I = T>(
+  given?: CheckingSchema<T, I> | (MsgpackOptions<T, I> & WithoutEncode<T, I>),
+): Codec<T>;
+/** A schema whose input and output types differ needs the option `encode`. */
+export function msgpack<T, I = unknown>(given: MsgpackOptions<T, I> & WithEncode<T, I>): Codec<T>;
+export function msgpack<T>(given: CheckingSchema<T> | MsgpackOptions<T> = {}): Codec<T> {
+  const options: MsgpackOptions<T> = isSchema(given) ? { schema: given } : given;
   requireKnownOptions('msgpack', options, ['schema', 'strict', 'encode']);
-  return needsSchema(options) ? withSchema(plain, options) : (plain as Codec<T>);
+  return checkedCodec(FORMAT, parserOf(options.schema), options);
 }

@@ -17,8 +17,7 @@ export type Unchecked = any;
 /** An array that can be assigned to `K` and to the type of its remaining elements. */
 export type NestedKey<K> = unknown extends K ? K : Unchecked[] & Record<(keyof K & `${number}`) | 'length', Unchecked>;
 
-export type NestedTransaction<K, V, I> = Pick<Transaction<NestedKey<K>, V, I>, 'scan' | 'page'> &
-  Transaction<Unchecked, V, I>;
+export type NestedTransaction<K, V> = Pick<Transaction<NestedKey<K>, V>, 'scan' | 'page'> & Transaction<Unchecked, V>;
 
 /**
  * Keeps a type parameter at its default. TypeScript ignores type parameters when it compares overloads, so with them a view that
@@ -40,31 +39,31 @@ export type ForCallsOnly<F> = F extends {
     }
   : never;
 
-export interface NestedOverloads<K, V, I> {
-  get: ForCallsOnly<Braid<NestedKey<K>, V, I>['get']>;
-  scan: ForCallsOnly<Braid<NestedKey<K>, V, I>['scan']>;
-  page: ForCallsOnly<Braid<NestedKey<K>, V, I>['page']>;
-  changes: ForCallsOnly<Braid<NestedKey<K>, V, I>['changes']>;
-  sub(prefix: RawKey): NestedView<K, V, I>;
-  with(options: Parameters<Braid['with']>[0]): NestedView<K, V, I>;
-  withCodec<V2, I2 = I>(codecs: { readonly key?: undefined; readonly value: Codec<V2, I2> }): NestedView<K, V2, I2>;
+export interface NestedOverloads<K, V> {
+  get: ForCallsOnly<Braid<NestedKey<K>, V>['get']>;
+  scan: ForCallsOnly<Braid<NestedKey<K>, V>['scan']>;
+  page: ForCallsOnly<Braid<NestedKey<K>, V>['page']>;
+  changes: ForCallsOnly<Braid<NestedKey<K>, V>['changes']>;
+  sub(prefix: RawKey): NestedView<K, V>;
+  with(options: Parameters<Braid['with']>[0]): NestedView<K, V>;
+  withCodec<V2>(codecs: { readonly key?: undefined; readonly value: Codec<V2> }): NestedView<K, V2>;
   watch: ForCallsOnly<(...args: Parameters<Braid['watch']>) => Watch<NestedKey<K>, V> & Watch<Unchecked, V>>;
   watchKey: ForCallsOnly<
     (...args: Parameters<Braid<Unchecked>['watchKey']>) => Watch<NestedKey<K>, V> & Watch<Unchecked, V>
   >;
   snapshot: ForCallsOnly<(options?: SnapshotOptions) => Promise<Snapshot<NestedKey<K>, V> & Snapshot<Unchecked, V>>>;
   subscribe<N = NestedKey<K>>(
-    ...args: Parameters<Braid<Fixed<N>, V, I>['subscribe']>
-  ): ReturnType<Braid<Fixed<N>, V, I>['subscribe']>;
-  subscribe(...args: Parameters<Braid<Unchecked, V, I>['subscribe']>): ReturnType<Braid<Unchecked, V, I>['subscribe']>;
-  transaction<R, T = NestedTransaction<K, V, I>>(
+    ...args: Parameters<Braid<Fixed<N>, V>['subscribe']>
+  ): ReturnType<Braid<Fixed<N>, V>['subscribe']>;
+  subscribe(...args: Parameters<Braid<Unchecked, V>['subscribe']>): ReturnType<Braid<Unchecked, V>['subscribe']>;
+  transaction<R, T = NestedTransaction<K, V>>(
     body: (tx: Fixed<T>) => R | Promise<R>,
     options: TransactionOptions & WithDetails,
   ): Promise<TransactionResult<R>>;
-  transaction<R, T = NestedTransaction<K, V, I>>(
+  transaction<R, T = NestedTransaction<K, V>>(
     body: (tx: Fixed<T>) => R | Promise<R>,
     options?: TransactionOptions,
   ): Promise<R>;
 }
 
-export type NestedView<K, V, I = never> = NestedOverloads<K, V, I> & Braid<Unchecked, V, I>;
+export type NestedView<K, V> = NestedOverloads<K, V> & Braid<Unchecked, V>;

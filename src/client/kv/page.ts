@@ -73,7 +73,7 @@ function decodeOrSkip<K, V>(
     // Like `get`, a page passes on the errors of the application's own validation unchanged.
     const [rawKey, rawValue, stored] = entry;
     const key = decodeKey(view, rawKey);
-    const value = keysOnly ? undefined : decodeValue(view.value, rawKey, rawValue);
+    const value = keysOnly ? undefined : decodeValue(view.value, rawKey, rawValue, view.onSchemaRead);
     return stored === undefined ? { key, value } : detailed(key, value, stored);
   }
   try {

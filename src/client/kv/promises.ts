@@ -15,33 +15,6 @@ export function refusePromise(value: unknown, what: string): void {
   }
 }
 
-export function refuseNestedPromise(value: unknown): void {
-  const found = findNested(value, isPromise);
-  if (found !== undefined) {
-    throw missingAwait(`value${found.path} is a promise`);
-  }
-}
-
-/** Returns the first matching part of a value. It searches only what an encoder has visited, which therefore has no cycle. */
-export function findNested(
-  value: unknown,
-  matches: (part: unknown) => boolean,
-): { readonly path: string; readonly part: unknown } | undefined {
-  if (matches(value)) {
-    return { path: '', part: value };
-  }
-  if (typeof value !== 'object' || value === null || 'toJSON' in value || ArrayBuffer.isView(value)) {
-    return undefined;
-  }
-  for (const name of Array.isArray(value) ? value.keys() : Object.keys(value)) {
-    const found = findNested((value as Readonly<Record<string, unknown>>)[name], matches);
-    if (found !== undefined) {
-      return { ...found, path: typeof name === 'number' ? `[${name}]${found.path}` : `.${name}${found.path}` };
-    }
-  }
-  return undefined;
-}
-
 function refuseConversion(): never {
   throw missingAwait('the promise of a read was used as a number or a string');
 }

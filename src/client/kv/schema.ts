@@ -1,17 +1,21 @@
-/** Checks the values of a codec with a Standard Schema (https://standardschema.dev). */
-import { copyBytes } from '../../base/bytes.ts';
+/**
+ * The contract of `json` and `msgpack`: a write stores exactly what it was given, after the option `encode`, and is refused unless that
+ * reads back as the same value. A read returns the output of a Standard Schema (https://standardschema.dev), if the codec has one.
+ */
 import type { Optional } from '../../base/optional.ts';
 import { argumentText } from '../core/argument-text.ts';
 import { briefOf, CodecError, InvalidArgumentError } from '../core/errors.ts';
-import { requireFlag } from '../core/stray-fields.ts';
-import { type Codec, encodeWith } from './codecs.ts';
-import { CONVERSIONS, Conversions, tryRead } from './conversions.ts';
-import { addDefaults, isAdded, keepDefaults } from './schema-defaults.ts';
-import { changedPaths, type Difference, differences, fieldText } from './differences.ts';
+import { refuseOptOut } from '../core/stray-fields.ts';
+import { type Codec, HAS_SCHEMA, unstorable } from './codecs.ts';
+import { type Difference, fieldText, firstDifference } from './differences.ts';
 import { isPromise } from './promises.ts';
+import { noteSchemaRead } from './write-back.ts';
 
-/** A schema of any library that implements Standard Schema, such as Zod, Valibot or ArkType. It must validate synchronously. */
-export interface Schema<T, I = unknown> {
+/**
+ * A schema of any library that implements Standard Schema, such as Zod, Valibot or ArkType. It must validate synchronously.
+ * `T` is the type of its output, and `I` that of its input.
+ */
+export interface Schema<T, I = T> {
   readonly '~standard': {
     readonly version: 1;
     readonly validate: (value: unknown) => unknown;
@@ -19,21 +23,26 @@ export interface Schema<T, I = unknown> {
   };
 }
 
-export interface SchemaOptions<T, I = unknown> {
+/** A schema whose input and output have the same type. Any other schema needs the option `encode`. */
+export type CheckingSchema<T, I = T> = Schema<T, I> & NoInfer<Schema<I, T>>;
+
+export interface SchemaOptions<T, I = T> {
   /** Checks every value that is written or read, and gives the codec its type. */
   readonly schema?: Schema<T, I> | undefined;
-  /** Stores the output of the schema, and refuses every write whose output would not read back unchanged. */
-  readonly strict?: boolean | undefined;
+  /** It has no effect, because every codec is strict. */
+  readonly strict?: true | undefined;
+}
+
+export interface WithoutEncode<T, I = T> {
+  readonly schema?: CheckingSchema<T, I> | undefined;
+  readonly encode?: undefined;
 }
 
 export interface WithEncode<T, I = unknown> {
   readonly schema: Schema<T, I>;
-  /** Turns the output of the schema back into its input. Writes then take the output, and are checked as with `strict`. */
+  /** Turns the output of the schema into the value that is stored. It must not change its argument. */
   readonly encode: (output: T) => I;
 }
-
-/** The input type of a schema, or `never` if it is unknown or adds nothing to the output type. */
-export type OtherInput<T, I> = unknown extends I ? never : [I] extends [T] ? never : I;
 
 /** The standard defines the property `~standard` for this purpose. A schema of ArkType is also a function. */
 export const isSchema = (value: unknown): value is Schema<unknown> =>
@@ -44,20 +53,10 @@ interface Issue {
   readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[];
 }
 
-interface Result<T> {
-  readonly value: T;
-  readonly issues?: readonly Issue[];
-}
+/** Turns a stored value into what a read returns, or throws. */
+export type Parse = (stored: unknown) => unknown;
 
 const ISSUES_SHOWN = 3;
-
-const MISMATCH = Symbol.for('braidkv.schema-mismatch');
-
-/** A value that is to be written does not match the schema. The view, which knows the key, adds it to the message. */
-const mismatch = (text: string, hint: string, details: Record<string, unknown>): InvalidArgumentError =>
-  Object.defineProperty(new InvalidArgumentError(text, { hint, details }), MISMATCH, { value: true });
-
-export const isMismatch = (error: unknown): error is InvalidArgumentError => MISMATCH in Object(error);
 
 function describe(issues: readonly Issue[]): { readonly text: string; readonly details: Record<string, unknown> } {
   const plain = Array.from(issues, ({ message, path = [] }) => ({
@@ -71,127 +70,119 @@ function describe(issues: readonly Issue[]): { readonly text: string; readonly d
   return { text: `${shown.join('; ')}${more}`, details: { issues: plain } };
 }
 
-function outputOf<T>(schema: Schema<T>, input: unknown, use: 'read' | 'write' | 'trial'): T {
-  const result = schema['~standard'].validate(input);
+export function requireSynchronous<T>(result: T): T {
   if (isPromise(result)) {
     (result as Promise<unknown>).then(undefined, () => {});
     throw new InvalidArgumentError('the schema is asynchronous, or one of its checks has thrown', {
       hint: 'a codec must be synchronous: make asynchronous checks before you write',
     });
   }
-  const { value, issues } = result as Result<T>;
-  if (!issues) {
-    return value;
-  }
-  if (use === 'trial') {
-    // A trial is often refused, and creating an error would cost far more than the check.
-    return undefined as T;
-  }
-  const { text, details } = describe(issues);
-  throw use === 'write'
-    ? mismatch(text, 'the value is checked as it would be read; for example, JSON stores a Date as a string', details)
-    : new CodecError(`it does not match the schema: ${text}`, {
-        hint: 'make the schema accept the stored value, or replace that value',
-        details,
-      });
+  return result;
 }
 
-function refuseChange(field: Difference | undefined): void {
-  if (field !== undefined) {
-    const hint = 'give the codec an option encode that exactly reverses the conversions of its schema';
-    throw mismatch(`${fieldText(field.path)} would not read back unchanged`, hint, { field: field.path });
+export function parserOf(schema: unknown): Parse | undefined {
+  if (schema === undefined) {
+    return undefined;
   }
-}
-
-/**
- * Returns a field of `value` that reads back as something else because the option `encode` or the format has changed or lost it. If
- * the schema makes the same of the field as it was passed, the difference is the schema's own normalization.
- * @param input the stored form of `value`, which this function changes
- */
-function findAltered(schema: Schema<unknown>, value: unknown, input: unknown, output: unknown): Difference | undefined {
-  const changed = changedPaths(value, output);
-  const altered = differences(input, value).filter(({ path, after }) => after !== undefined && changed.has(path));
-  altered.forEach(({ owner, name, after }) => Reflect.set(owner, name, after));
-  const again = altered[0] && changedPaths(output, outputOf(schema, altered[0].path === '' ? value : input, 'trial'));
-  return altered.find(({ path }) => again?.has('') === true || again?.has(path));
-}
-
-/** Returns whether the options ask for more than the plain format. */
-export const needsSchema = ({
-  schema,
-  strict,
-  encode,
-}: SchemaOptions<unknown> & { readonly encode?: unknown }): boolean =>
-  requireFlag(strict, 'strict') || schema !== undefined || encode !== undefined;
-
-/**
- * Returns a codec that checks reads and writes. A write is checked as it would be read, so every stored value can be read again.
- * @param quiet the same format without its warnings, for values that are only tried
- */
-export function withSchema<T>(
-  format: Codec<unknown>,
-  { schema, strict, encode }: SchemaOptions<T> & Optional<WithEncode<T>>,
-  quiet: Codec<unknown> = format,
-): Codec<T> {
   if (!isSchema(schema)) {
     throw new InvalidArgumentError(`the option schema must be a Standard Schema, got ${argumentText(schema)}`, {
-      hint: 'pass a schema of a library such as Zod or Valibot; the options strict and encode need one, or validate',
+      hint: 'pass a schema of a library such as Zod or Valibot',
     });
   }
-  if (encode !== undefined && typeof encode !== 'function') {
-    throw new InvalidArgumentError(`the option encode must be a function, got ${argumentText(encode)}`);
+  return (stored) => {
+    const result = requireSynchronous(schema['~standard'].validate(stored));
+    const { value, issues } = result as { readonly value: unknown; readonly issues?: readonly Issue[] };
+    if (issues) {
+      const { text, details } = describe(issues);
+      const hint = 'make the schema accept the stored value, or replace that value';
+      throw new CodecError(`it does not match the schema: ${text}`, { hint, details });
+    }
+    return value;
+  };
+}
+
+/** The bytes of a codec, without any check. */
+export interface Format extends Codec<unknown> {
+  /** Says how to store the values that this format loses. */
+  readonly lossHint: string;
+}
+
+const SCHEMA_HINT =
+  'a write stores exactly what it is given: write schema.parse(input) to apply defaults or trimming, remove fields that the schema does not know, or give the codec an option encode that reverses its conversions and omits its computed fields';
+
+/** The values are not shown, because they may be secrets. */
+function changedValue({ path, before, after }: Difference, hint: string): InvalidArgumentError {
+  const details = { field: path };
+  if (isPromise(before)) {
+    const missingAwait = 'await the promise and use its result; for an array of promises, use await Promise.all(...)';
+    return unstorable(`${fieldText(path)} is a promise: an await is missing`, missingAwait, details);
   }
-  const isExact = strict === true || encode !== undefined;
+  const change = before === undefined ? 'be added' : after === undefined ? 'be lost' : 'change';
+  return unstorable(`${fieldText(path)} would ${change} when it is read back`, hint, details);
+}
+
+/** Returns a codec whose values read back as they were written. */
+export function checkedCodec<T>(
+  format: Format,
+  parse: Parse | undefined,
+  { strict, encode }: Pick<SchemaOptions<T>, 'strict'> & Optional<Pick<WithEncode<T>, 'encode'>>,
+): Codec<T> {
+  refuseOptOut(strict, 'strict', 'write schema.parse(input), or give the codec the option encode');
+  if (encode !== undefined && (typeof encode !== 'function' || parse === undefined)) {
+    throw new InvalidArgumentError('the option encode must be a function, and needs a schema or validate');
+  }
   const inputOf = (value: T): unknown => {
     try {
       return encode === undefined ? value : encode(value);
     } catch (cause) {
-      throw new InvalidArgumentError(`the option encode refused the value: ${briefOf(cause)}`, {
+      throw unstorable(
+        `the option encode has thrown: ${briefOf(cause)}`,
+        'a write takes the output of the schema',
+        {},
         cause,
-        hint: 'with encode, a write takes the output of the schema',
-      });
+      );
     }
   };
-  const trial: Codec<unknown> = {
-    encode: (value) => quiet.encode(inputOf(value as T)),
-    decode: (bytes) => outputOf(schema, format.decode(bytes), 'trial'),
-  };
-  const conversions = new Conversions(format, trial, isExact);
-  const checked: Codec<T> = {
+  const read = (bytes: Uint8Array): T =>
+    (parse === undefined ? format.decode(bytes) : parse(format.decode(bytes))) as T;
+  const codec: Codec<T> = {
     encode(value) {
-      const bytes = encodeWith(format, inputOf(value), 'the value');
-      const given = (): unknown => format.decode(copyBytes(bytes));
-      const output = outputOf(schema, given(), 'write');
-      const changed = differences(value, output);
-      if (changed.length === 0) {
-        return bytes;
+      const input = inputOf(value);
+      const bytes = format.encode(input);
+      /** The format may be what has changed the value, whatever the schema then makes of it. */
+      const refusalOfFormat = (): InvalidArgumentError | undefined => {
+        const lost = firstDifference(input, format.decode(bytes));
+        return lost && changedValue(lost, format.lossHint);
+      };
+      let changed: Difference | undefined;
+      try {
+        changed = firstDifference(value, read(bytes));
+      } catch (cause) {
+        const details = cause instanceof CodecError ? cause.details : {};
+        throw cause instanceof InvalidArgumentError
+          ? cause
+          : (refusalOfFormat() ?? unstorable(briefOf(cause), 'correct the value or the schema', details, cause));
       }
-      conversions.examine(bytes);
-      const changesOf = (input: unknown) => (): Set<string> =>
-        changedPaths(
-          output,
-          tryRead(trial, () => quiet.encode(input)),
-        );
-      if (!isExact) {
-        const input = changed.some(isAdded) ? given() : output;
-        const added = differences(input, output).filter(isAdded);
-        addDefaults(added, changesOf(input));
-        return added.length === 0 ? bytes : quiet.encode(input);
+      if (changed !== undefined) {
+        throw refusalOfFormat() ?? changedValue(changed, SCHEMA_HINT);
       }
-      // A field that looks normalized may come from a read that cannot be written back.
-      refuseChange(changed.find(({ before }) => conversions.isUnrepeatable && before !== undefined));
-      refuseChange(findAltered(schema, value, given(), output));
-      const again = tryRead(trial, () => trial.encode(output));
-      refuseChange(differences(output, again)[0]);
-      const normalized = trial.encode(output);
-      const input = format.decode(copyBytes(normalized));
-      const added = differences(input, given())
-        .map((one) => ({ ...one, before: one.after, after: one.before }))
-        .filter(isAdded);
-      keepDefaults(added, changesOf(input), true);
-      return added.length === 0 ? normalized : quiet.encode(input);
+      return bytes;
     },
-    decode: (bytes) => conversions.read(bytes, (input) => outputOf(schema, input, 'read')),
+    decode(bytes) {
+      const output = read(bytes);
+      if (parse !== undefined) {
+        // The schema may have changed its argument in place, so the bytes are decoded again.
+        noteSchemaRead(encode !== undefined, () => {
+          try {
+            return firstDifference(inputOf(output), format.decode(bytes))?.path;
+          } catch {
+            // A write reports the failure of `encode`, and a deletion must not fail because of it.
+            return '';
+          }
+        });
+      }
+      return output;
+    },
   };
-  return isExact ? checked : Object.assign(checked, { [CONVERSIONS]: conversions });
+  return parse === undefined ? codec : Object.assign(codec, { [HAS_SCHEMA]: true });
 }

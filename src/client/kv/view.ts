@@ -6,16 +6,10 @@ import { keyText } from '../core/call.ts';
 import { ENTRY_BYTES_MAX, KEY_BYTES_MAX } from '../core/defaults.ts';
 import { EntryTooLargeError, emptyKey, InvalidArgumentError } from '../core/errors.ts';
 import { isArrayKey } from './array-key.ts';
-import { type Codec, encodeKey, encodeWith } from './codecs.ts';
-import { CONVERSIONS } from './conversions.ts';
+import { type Codec, encodeKey, encodeWith, isUnstorable } from './codecs.ts';
 import type { EntryCodecs } from './entry-codec.ts';
 import type { Input } from './kv-types.ts';
 import { rangeFor } from './ranges.ts';
-import { isMismatch } from './schema.ts';
-import { mayHoldConverted, requirePreserved } from './write-back.ts';
-
-/** A value that is only compared with the stored one may come straight from a read. */
-type Use = 'write' | 'compare';
 
 /** Encodes the key of an entry, which must not be empty. */
 export function entryKey<K>(view: EntryCodecs<K, unknown>, key: Input<K>): Uint8Array {
@@ -39,26 +33,23 @@ export function rawKeyOf<K>(view: EntryCodecs<K, unknown>, key: Input<K>): Uint8
   return raw;
 }
 
-export function encodeValue<V>(codec: Codec<V>, value: V, key: Uint8Array, use: Use = 'write'): Uint8Array {
+export function encodeValue<V>(codec: Codec<V>, value: V, key: Uint8Array): Uint8Array {
   try {
-    const encoded = encodeWith(codec, value, 'the value');
-    if (CONVERSIONS in codec && use === 'write' && mayHoldConverted(codec, value)) {
-      requirePreserved(codec, { key, value, encoded });
-    }
-    return encoded;
+    return encodeWith(codec, value, 'the value');
   } catch (error) {
-    if (!isMismatch(error)) {
+    if (!isUnstorable(error)) {
       throw error;
     }
-    throw new InvalidArgumentError(`the value for ${keyText(key)} does not match the schema: ${error.message}`, {
+    throw new InvalidArgumentError(`the value for ${keyText(key)} cannot be stored: ${error.message}`, {
+      cause: error.cause,
       hint: error.hint,
       details: { ...error.details, key: escapeKey(key) },
     });
   }
 }
 
-export function rawValue(view: EntryCodecs<unknown, unknown>, value: unknown, key: Uint8Array, use?: Use): Uint8Array {
-  const encoded = encodeValue(view.value, value, key, use);
+export function rawValue(view: EntryCodecs<unknown, unknown>, value: unknown, key: Uint8Array): Uint8Array {
+  const encoded = encodeValue(view.value, value, key);
   const sizeBytes = key.length + encoded.length;
   if (sizeBytes > ENTRY_BYTES_MAX) {
     throw new EntryTooLargeError(

@@ -16,7 +16,7 @@ import type { Write } from '../core/outside-writes.ts';
 import { notIncremented } from '../kv/adjust.ts';
 import type { Change } from '../kv/compare.ts';
 import { remainingTtl } from '../kv/exact-ttl.ts';
-import { ValuesRead } from '../kv/write-back.ts';
+import type { OnSchemaRead } from '../kv/write-back.ts';
 import { TxnCalls } from './calls.ts';
 import { TooEarlyError } from './failures.ts';
 import { Lifetime } from './lifetime.ts';
@@ -68,7 +68,14 @@ export class Attempt implements Source {
   #updates: KeyMap<Promise<unknown>> | undefined;
   readonly readSet: ReadSet = new ReadSet();
   readonly oneRegion: OneRegion;
-  readonly valuesRead: ValuesRead = new ValuesRead();
+  /** The keys whose values a schema without `encode` has changed when they were read, each with the changed field. */
+  changedBySchema: KeyMap<string> | undefined;
+  readonly onSchemaRead: OnSchemaRead = (key, hasEncode, findChange) => {
+    const path = hasEncode ? undefined : findChange();
+    if (path !== undefined) {
+      (this.changedBySchema ??= new KeyMap()).set(copyBytes(key), path);
+    }
+  };
   /** The ranges that stores have answered for, and the first expiry in them. A scan may not have shown all of that yet. */
   readonly #fetched: KeyRange[] = [];
   #fetchedExpiryMs = Infinity;

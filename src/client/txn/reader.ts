@@ -24,7 +24,7 @@ import { refusePromise, unconvertible } from '../kv/promises.ts';
 import type { StoredEntry } from '../kv/records.ts';
 import { type ScannedEntry, tooManyEntries } from '../kv/scan.ts';
 import { entryKey, rawRange } from '../kv/view.ts';
-import type { ValuesRead } from '../kv/write-back.ts';
+import type { OnSchemaRead } from '../kv/write-back.ts';
 import type { Page as RawPage, PageRequest } from './reads.ts';
 
 export interface ScanAtOptions {
@@ -56,8 +56,8 @@ export interface Source {
   open(scan: PageRequest): Cursor;
   /** The caller is about to see revisions and expiry times. */
   noteDetails?(): void;
-  /** A source that can also be written to collects the values that the caller has seen. */
-  readonly valuesRead?: ValuesRead;
+  /** A source that can also be written to must learn which values their schemas have changed. */
+  readonly onSchemaRead?: OnSchemaRead;
 }
 
 const GET_OPTIONS = ['details'] as const;
@@ -139,8 +139,9 @@ export class Reader<K, V> {
 
   /** Applications get a reader from `db.transaction` or `db.snapshot`. */
   constructor(source: Source, view: EntryCodecs<K, V>) {
+    const { prefix, key, value } = view;
     this.#source = source;
-    this.#view = view;
+    this.#view = { prefix, key, value, onSchemaRead: source.onSchemaRead };
   }
 
   /** Returns the value of a key, or undefined if the key has none. With `details`, returns the whole entry. */
@@ -158,19 +159,11 @@ export class Reader<K, V> {
     if (found === undefined) {
       return undefined;
     }
-    this.#noteValue(found);
-    const value = (hasDetails ? decodeValue : decodePresent)(view.value, found.key, found.value);
+    const value = (hasDetails ? decodeValue : decodePresent)(view.value, found.key, found.value, view.onSchemaRead);
     return hasDetails ? detailed(decodeKey(view, copyBytes(found.key)), value, found) : value;
   }
 
-  #noteValue(entry: StoredEntry | undefined): void {
-    if (entry !== undefined && entry.value.length > 0) {
-      this.#source.valuesRead?.add(this.#view.value, entry.value, entry.key);
-    }
-  }
-
   #scanned(entry: StoredEntry, hasDetails: boolean): ScannedEntry {
-    this.#noteValue(entry);
     return hasDetails ? [entry.key, entry.value, entry] : [entry.key, entry.value];
   }
 
@@ -191,9 +184,8 @@ export class Reader<K, V> {
     refusePromise(keys, 'the list of keys');
     const view = this.#view;
     const entries = await this.#source.get(keys.map((key) => entryKey(view, key)));
-    entries.forEach((found) => this.#noteValue(found));
     return entries.map((found) =>
-      found === undefined ? undefined : decodePresent(view.value, found.key, found.value),
+      found === undefined ? undefined : decodePresent(view.value, found.key, found.value, view.onSchemaRead),
     );
   }
 

@@ -4,15 +4,14 @@ import type { Lease } from '../coordination/lease.ts';
 import type { Lock } from '../coordination/lock.ts';
 import { InvalidArgumentError } from '../core/errors.ts';
 import { type CallOptions, requireKnownOptions } from '../core/options.ts';
-import { requireFlag } from '../core/stray-fields.ts';
 import { requireAmount, requireCounterCodec } from '../kv/adjust.ts';
 import type { EntryCodecs } from '../kv/entry-codec.ts';
 import { ttlMsOf } from '../kv/exact-ttl.ts';
-import type { DELETE } from '../kv/forgotten-return.ts';
 import type { Input, UpdateOptions } from '../kv/kv-types.ts';
 import type { Braid } from '../kv/kv.ts';
-import { applyChange } from '../kv/update.ts';
+import { applyChange, type DELETE, requireExplicitDelete } from '../kv/update.ts';
 import { entryKey, rawRange, rawValue } from '../kv/view.ts';
+import { refuseWriteBack } from '../kv/write-back.ts';
 import type { Attempt } from './attempt.ts';
 import { guarded, Reader } from './reader.ts';
 import { isEmptyRange, type KeyRange } from '../../base/key-range.ts';
@@ -38,7 +37,7 @@ const PUT_OPTIONS = ['ttlMs'] as const;
 const UPDATE_OPTIONS = [...PUT_OPTIONS, 'explicitDelete'] as const;
 
 /** One run of a transaction. Its reads see one consistent state and its own writes. It is valid only until its function ends. */
-export class Transaction<K = Uint8Array, V = Uint8Array, I = never> extends Reader<K, V> {
+export class Transaction<K = Uint8Array, V = Uint8Array> extends Reader<K, V> {
   readonly #attempt: Attempt;
   readonly #view: EntryCodecs<K, V>;
   readonly #codecsOf: ViewCodecs;
@@ -52,12 +51,11 @@ export class Transaction<K = Uint8Array, V = Uint8Array, I = never> extends Read
   }
 
   /** Buffers a write until the commit. The time to live counts from the commit. */
-  put(key: Input<K>, value: Input<V> | I, options?: { readonly ttlMs?: number | undefined }): void {
+  put(key: Input<K>, value: Input<V>, options?: { readonly ttlMs?: number | undefined }): void {
     requireKnownOptions('put in a transaction', options, PUT_OPTIONS);
     const raw = entryKey(this.#view, key);
-    const encoded = rawValue(this.#view, value, raw);
-    this.#attempt.valuesRead.requirePreserved(this.#view.value, { key: raw, value, encoded });
-    this.#attempt.write(raw, encoded, ttlMsOf(options?.ttlMs));
+    refuseWriteBack(raw, this.#attempt.changedBySchema?.get(raw));
+    this.#attempt.write(raw, rawValue(this.#view, value, raw), ttlMsOf(options?.ttlMs));
   }
 
   /**
@@ -68,13 +66,13 @@ export class Transaction<K = Uint8Array, V = Uint8Array, I = never> extends Read
     key: Input<K>,
     change: (
       current: V | undefined,
-    ) => Input<V> | I | typeof DELETE | undefined | Promise<Input<V> | I | typeof DELETE | undefined>,
+    ) => Input<V> | typeof DELETE | undefined | Promise<Input<V> | typeof DELETE | undefined>,
     options?: Pick<UpdateOptions, 'ttlMs' | 'explicitDelete'>,
   ): Promise<{ readonly value: V | undefined }> {
     requireKnownOptions('update in a transaction', options, UPDATE_OPTIONS);
     const view = this.#view;
-    const explicitDelete = requireFlag(options?.explicitDelete ?? view.explicitDelete, 'explicitDelete');
-    const how = { key: entryKey(view, key), ttlMs: ttlMsOf(options?.ttlMs), explicitDelete };
+    requireExplicitDelete(options);
+    const how = { key: entryKey(view, key), ttlMs: ttlMsOf(options?.ttlMs) };
     const updated = this.#attempt.update(how.key, how.ttlMs, (stored) => applyChange(view, stored, change, how));
     return guarded(updated.then(({ result }) => ({ value: result })));
   }
@@ -112,7 +110,7 @@ export class Transaction<K = Uint8Array, V = Uint8Array, I = never> extends Read
   }
 
   /** Returns the same transaction with the prefix and codecs of another view of this connection. */
-  use<K2, V2, I2 = never>(view: Braid<K2, V2, I2>): Transaction<K2, V2, I2> {
+  use<K2, V2>(view: Braid<K2, V2>): Transaction<K2, V2> {
     return new Transaction(this.#attempt, this.#codecsOf(view), this.#codecsOf);
   }
 }

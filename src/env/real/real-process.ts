@@ -4,8 +4,6 @@ export const environmentVariables = (): Readonly<Record<string, string | undefin
 
 const warned = new Set<string>();
 
-export const hasWarned = (code: string): boolean => warned.has(code);
-
 /** Emits a process warning, unless one with this code was emitted before. */
 export function warnOnce(code: string, message: string): void {
   if (!warned.has(code)) {

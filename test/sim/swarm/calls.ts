@@ -1,5 +1,5 @@
 /** The workload: one function for each public data call, all on the same keys. `swarm.test.ts` fails if a call is missing. */
-import { DELETE } from '../../../src/client/kv/forgotten-return.ts';
+import { DELETE } from '../../../src/client/kv/update.ts';
 import type { Lock } from '../../../src/client/coordination/lock.ts';
 import type { WriteOp } from '../../../src/client/kv/kv-types.ts';
 import type { Transaction, TransactionOptions } from '../../../src/client/txn/transaction.ts';
@@ -244,11 +244,11 @@ export const CALLS: Readonly<Record<string, Call>> = {
     const [key, ttl, fromMs] = [user.key(), user.ttl(), user.model.nowMs()];
     let step: Step | undefined;
     const explicit = user.option('explicitDelete', true);
-    const change = (current: string | undefined): string | typeof DELETE | undefined => {
+    const change = (current: string | undefined): string | typeof DELETE => {
       const write = putOrDelete(user, key, ttl.ttlMs ?? 'kept');
       refuse(step);
       step = user.begin('update', [write], [holds(key, current)], fromMs);
-      return textOf(write) ?? ('explicitDelete' in explicit ? DELETE : undefined);
+      return textOf(write) ?? DELETE;
     };
     await user.settle(() => step, user.view().update(key, change, { ...ttl, ...explicit }));
   },

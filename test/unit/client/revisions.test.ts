@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest';
+import { DELETE } from '../../../src/client/kv/update.ts';
 import { utf8Codec } from '../../../src/client/kv/codecs.ts';
 import { connectWith } from '../../../src/client/connect.ts';
 import { json } from '../../../src/client/kv/json-codec.ts';
@@ -128,7 +129,7 @@ describe('values of other programs', () => {
     expect(cluster.receivedKinds('DataWrite')).toHaveLength(writes);
     const failing = db.update('k', () => Promise.reject(new Error('mine')));
     await expect(clock.drive(failing)).rejects.toThrow('mine');
-    expect(await clock.drive(db.update('k', () => undefined))).toEqual({ value: undefined, revision: undefined });
+    expect(await clock.drive(db.update('k', () => DELETE))).toEqual({ value: undefined, revision: undefined });
     expect(cluster.get('k')).toBeUndefined();
   });
 

@@ -4,9 +4,7 @@ import * as v from 'valibot';
 import { describe, expect, expectTypeOf, test } from 'vitest';
 import { z } from 'zod';
 import { connectWith } from '../../../src/client/connect.ts';
-import { contentOf, hasChanged } from '../../../src/client/kv/forgotten-return.ts';
 import { msgpack } from '../../../src/client/kv/msgpack-codec.ts';
-import { hasWarned } from '../../../src/env/real/real-process.ts';
 import { all, BraidError, type Codec, DELETE, json, type Schema } from '../../../src/index.ts';
 import { FakeCluster } from './fake-cluster.ts';
 
@@ -19,10 +17,18 @@ async function open<V>(value: Codec<V>, stored: string) {
 }
 
 describe('a present key never looks absent', () => {
-  test.each<[string, Codec<number>]>([
-    ['an assertion as validate', json({ validate: () => undefined as never })],
-    ['another codec', { ...json<number>(), decode: () => undefined as never }],
-  ])('with %s', async (_, codec) => {
+  test('with an assertion as validate', async () => {
+    const { cluster, db, end } = await open(json<number>({ validate: () => undefined as never }), '100');
+    expect(await end(db.get('k'))).toMatchObject({ code: 'Codec', hint: expect.stringContaining('validate') });
+    expect(await end(db.put('new', 1))).toMatchObject({
+      code: 'InvalidArgument',
+      message: expect.stringContaining('returned nothing'),
+    });
+    expect(cluster.keys()).toEqual(['k']);
+  });
+
+  test('with another codec', async () => {
+    const codec: Codec<number> = { ...json<number>(), decode: () => undefined as never };
     const { cluster, db, end } = await open(codec, '100');
     for (const call of [
       () => db.get('k'),
@@ -57,7 +63,7 @@ describe.each<[string, Schema<{ n: number }>]>([
   ['Zod', z.object({ n: z.number() })],
   ['Valibot', v.object({ n: v.number() })],
 ])('a schema of %s', (_, schema) => {
-  test.each([json, msgpack])('refuses a write, and names its key', async (codecOf) => {
+  test.each<typeof msgpack>([json, msgpack])('refuses a write, and names its key', async (codecOf) => {
     const { cluster, db, end } = await open(codecOf({ schema }), '');
     const bad = { n: 'one' } as never;
     for (const call of [
@@ -87,8 +93,8 @@ describe.each<[string, Schema<{ n: number }>]>([
 test('a schema gives the type, and refuses what could not be read again', () => {
   expectTypeOf(json({ schema: z.object({ n: z.number() }) })).toEqualTypeOf<Codec<{ n: number }>>();
   expectTypeOf(msgpack({ schema: v.date() })).toEqualTypeOf<Codec<Date>>();
-  expect(() => json({ schema: z.date() }).encode(new Date(0))).toThrow('expected date');
-  const coerced = json({ schema: z.coerce.date() });
+  expect(() => json({ schema: z.date() }).encode(new Date(0))).toThrow('the value would change');
+  const coerced = json({ schema: z.coerce.date(), encode: (at) => at.toISOString() });
   expect(coerced.decode(coerced.encode(new Date(5)))).toEqual(new Date(5));
   expect(() => json({ schema: z.number().refine(() => Promise.resolve(true)) }).encode(1)).toThrow('asynchronous');
   expect(() => json({ schema: {} as never })).toThrow('Standard Schema');
@@ -133,77 +139,38 @@ describe('msgpack', () => {
   });
 });
 
-describe('an update that changes its argument', () => {
-  type Row = { n: number; list: number[] };
-  const stored = '{"n":1,"list":[]}';
-  const update = async (change: (row: Row) => unknown, codec = json<Row>(), explicitDelete = false) => {
-    const { cluster, db, end } = await open(codec, stored);
-    return [await end(db.update('k', change as never, { explicitDelete })), cluster.get('k')];
-  };
+describe('an update', () => {
+  type Row = { plan: string };
+  const stored = '{"plan":"pro"}';
 
-  test.each<(row: Row) => unknown>([
-    (row) => {
-      row.n++;
-    },
-    (row) => [1].forEach((n) => row.list.push(n)),
-    async (row) => {
-      row.n += await Promise.resolve(1);
-    },
-    (row) => {
-      if (row === undefined) {
-        return { n: 0 };
-      }
-      return void row.n++;
-    },
-  ])('and returns nothing deletes, unless deletes must be explicit: %s', async (change) => {
-    expect(await update(change)).toEqual([{ value: undefined, revision: undefined }, undefined]);
-    expect(hasWarned('BRAID_UPDATE_DELETES')).toBe(true);
-    expect(await update(change, json(), true)).toEqual([expect.objectContaining({ code: 'InvalidArgument' }), stored]);
+  test.each<(row: Row | undefined) => unknown>([
+    (row) => (row!.plan === 'pro' ? undefined : row),
+    (row) => void (row!.plan = 'free'),
+    () => Promise.resolve(),
+  ])('that returns nothing fails, and keeps the value: %s', async (change) => {
+    const { cluster, db, end } = await open(json<Row>(), stored);
+    const refusal = { code: 'InvalidArgument', outcome: 'not-applied', hint: expect.stringContaining('DELETE') };
+    expect(await end(db.update('k', change as never))).toMatchObject(refusal);
+    expect(await end(db.transaction((tx) => tx.update('k', change as never)))).toMatchObject(refusal);
+    expect(cluster.get('k')).toBe(stored);
   });
 
-  test('under the option of its view, deletes only with the marker', async () => {
+  test('may return nothing for an absent key, and deletes with the marker', async () => {
     const { cluster, db, end } = await open(json<Row>(), stored);
-    const strict = db.with({ explicitDelete: true }).with({ timeoutMs: 1_000 });
-    expect(await end(strict.update('k', () => undefined))).toMatchObject({ code: 'InvalidArgument' });
-    expect(await end(strict.update('absent', (row) => row))).toEqual({ value: undefined, revision: undefined });
+    expect(await end(db.update('absent', (row) => row))).toEqual({ value: undefined, revision: undefined });
     expect(cluster.keys()).toEqual(['k']);
-    await end(strict.update('k', async (row) => (row && row.n > 1 ? row : DELETE)));
+    await end(db.with({ explicitDelete: true }).update('k', () => DELETE, { explicitDelete: true }));
     expect(cluster.keys()).toEqual([]);
   });
 
-  const release = (row: Row) => (--row.n > 0 ? row : undefined);
-  test.each<(row: Row) => unknown>([
-    () => {},
-    () => DELETE,
-    (row) => release(row),
-    (row) => (--row.n > 0 ? row : undefined),
-    (row) => {
-      if (--row.n === 0) {
-        return undefined;
-      }
-      return row;
-    },
-  ])('can still delete on purpose: %s', async (change) => {
-    let reads = 0;
-    const unsteady = json({ validate: (row) => ({ ...(row as Row), read: reads++ }) });
-    expect(await update(change, unsteady)).toEqual([{ value: undefined, revision: undefined }, undefined]);
+  test('refuses explicitDelete: false, and names the step to take', async () => {
+    const { db, end } = await open(json<Row>(), stored);
+    const off = { explicitDelete: false as never };
+    const refusal = { code: 'InvalidArgument', hint: expect.stringContaining('return DELETE') };
+    expect(() => db.with(off)).toThrow(expect.objectContaining(refusal));
+    expect(await end(db.update('k', () => undefined, off))).toMatchObject(refusal);
+    expect(await end(db.transaction((tx) => tx.update('k', () => undefined, off)))).toMatchObject(refusal);
   });
-});
-
-test('a change is noticed in a Map, a Set, a Date, bytes and a value that contains itself', () => {
-  const value = { map: new Map([[1, { n: 1 }]]), set: new Set([1]), date: new Date(0), bytes: Uint8Array.of(1) };
-  Object.assign(value, { self: value });
-  for (const change of [
-    () => value.map.get(1)!.n++,
-    () => value.set.clear(),
-    () => value.date.setTime(1),
-    () => value.bytes.fill(2),
-  ]) {
-    const before = contentOf(value);
-    expect(hasChanged(before)).toBe(false);
-    change();
-    expect(hasChanged(before)).toBe(true);
-  }
 });
 
 test('withCodec says what is missing', async () => {

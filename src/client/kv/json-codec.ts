@@ -42,8 +42,9 @@ type Validate<T> = ((value: unknown) => T) & { readonly '~standard'?: undefined 
  * const users = db.withCodec({ value: json<{ id: bigint }>({ numbers: 'bigint' }) });
  * console.log(await users.get('user')); // → { id: 9007199254740993n }
  */
-export function json<T, I = T>(how?: CheckingSchema<T, I> | (JsonOptions<T, I> & WithoutEncode<T, I>)): Codec<T>;
 export function json<T>(validate: Validate<T>): Codec<T>;
+/** A schema can be passed with or without braces. */
+export function json<T, I = T>(how?: CheckingSchema<T, I> | (JsonOptions<T, I> & WithoutEncode<T, I>)): Codec<T>;
 export function json<T>(
   how: JsonOptions<T> & { readonly validate: (value: unknown) => T; readonly encode: (output: T) => unknown },
 ): Codec<T>;

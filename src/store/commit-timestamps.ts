@@ -41,6 +41,8 @@ export class CommitTimestamps {
   #askedMs = 0;
   /** PD has left the present call unanswered for long, so further commits are refused immediately. */
   #isOverdue = false;
+  /** The timestamps of the present call must not be used. */
+  #isOutdated = false;
   #timer: TimerId | undefined;
 
   constructor(ctx: StoreContext, forward: (request: WriteRequest) => void) {
@@ -79,6 +81,11 @@ export class CommitTimestamps {
     return Promise.all(commits.map((commit) => new Promise<void>((resolve) => (commit.onAnswer ??= []).push(resolve))));
   }
 
+  /** Asks again for the timestamps that are on their way, so that every commit that leaves from now on has one from after this moment. */
+  renew(): void {
+    this.#isOutdated = true;
+  }
+
   stop(): void {
     this.#unanswered.forEach((commit) => this.#refuse(commit, 'this store is stopping'));
     if (this.#timer !== undefined) {
@@ -95,8 +102,15 @@ export class CommitTimestamps {
       const commits = this.#waiting;
       this.#waiting = [];
       this.#askedMs = this.#ctx.clock.monoMs();
+      this.#isOutdated = false;
       await this.#ctx.txn.timestamps(commits.length).then(
-        (firstTs) => commits.forEach((commit, i) => this.#release(commit, firstTs + BigInt(i))),
+        (firstTs) => {
+          if (this.#isOutdated) {
+            this.#waiting = [...commits, ...this.#waiting];
+          } else {
+            commits.forEach((commit, i) => this.#release(commit, firstTs + BigInt(i)));
+          }
+        },
         (cause: unknown) =>
           commits.forEach((commit) => this.#refuse(commit, cause instanceof Error ? cause.message : String(cause))),
       );

@@ -420,7 +420,7 @@ export class RaftStore {
     this.#hold?.end();
     this.#hold = this.#isStopped
       ? undefined
-      : new WriteHold(this.#ctx, this.mailboxes, range, (request) => this.#submit(request));
+      : new WriteHold(this.#ctx, this.mailboxes, this.#commits, range, (request) => this.#submit(request));
     return this.#hold;
   }
 

@@ -2,6 +2,9 @@
  * A store's part in one barrier (`server/pd/barrier.ts`). It holds the new writes of the regions that it leads, and then finds the
  * position of each region with a linearizable read. The writes of a region continue as soon as its position is known. That position
  * therefore includes every change that anybody could see during the hold, and no write that arrived after the hold began.
+ *
+ * A commit with an earlier timestamp than the barrier belongs to the restore point even if it follows the position. Its checks must
+ * then not see a write that the point lacks. Held commits therefore continue first, and those that come later get new timestamps.
  */
 import type { RegionId } from '../base/ids.ts';
 import { intersectRanges, type KeyRange } from '../base/key-range.ts';
@@ -10,6 +13,7 @@ import type { Region } from '../meta/region.ts';
 import type { StoreContext } from '../region/context.ts';
 import type { WriteRequest } from '../region/messages.ts';
 import type { Replica } from '../region/replica.ts';
+import type { CommitTimestamps } from './commit-timestamps.ts';
 import type { Mailboxes } from './mailboxes.ts';
 import { accept } from './requests.ts';
 
@@ -35,6 +39,7 @@ interface Led {
 export class WriteHold {
   readonly #ctx: StoreContext;
   readonly #mailboxes: Mailboxes;
+  readonly #commits: CommitTimestamps;
   readonly #submit: (request: WriteRequest) => void;
   /** The regions whose positions are not known yet. */
   readonly #regions = new Map<RegionId, Led>();
@@ -44,9 +49,16 @@ export class WriteHold {
   #onDone: (() => void) | undefined;
 
   /** @param submit passes a write on that was held */
-  constructor(ctx: StoreContext, mailboxes: Mailboxes, range: KeyRange, submit: (request: WriteRequest) => void) {
+  constructor(
+    ctx: StoreContext,
+    mailboxes: Mailboxes,
+    commits: CommitTimestamps,
+    range: KeyRange,
+    submit: (request: WriteRequest) => void,
+  ) {
     this.#ctx = ctx;
     this.#mailboxes = mailboxes;
+    this.#commits = commits;
     this.#submit = submit;
     for (const { id } of ctx.meta.overlapping(range)) {
       const replica = mailboxes.replicaOf(id);
@@ -89,6 +101,7 @@ export class WriteHold {
       return [];
     }
     this.#phase = 'reading';
+    this.#commits.renew();
     this.#clearLimit();
     const done = new Promise<void>((resolve) => (this.#onDone = resolve));
     const all = [...this.#regions.values()];
@@ -147,7 +160,9 @@ export class WriteHold {
 
   #finish({ region, writes }: Led): void {
     this.#regions.delete(region.id);
-    writes.splice(0).forEach(this.#submit);
+    const held = writes.splice(0);
+    held.filter(({ commitTs }) => commitTs !== undefined).forEach(this.#submit);
+    held.filter(({ commitTs }) => commitTs === undefined).forEach(this.#submit);
     if (this.#regions.size === 0) {
       this.#onDone?.();
     }

@@ -71,6 +71,13 @@ const BARRIER_LIST = [
     'const { replica, region, term, keys } = led;',
     'const { replica, region, keys } = led; const { term } = replica.node;',
   ],
+  ['barrier-keeps-earlier-timestamps', HOLD, 'this.#commits.renew();', ''],
+  [
+    'barrier-lets-writes-pass-commits',
+    HOLD,
+    'const held = writes.splice(0);',
+    'writes.splice(0).forEach(this.#submit); const held = writes;',
+  ],
   ['barrier-asks-all-stores-at-once', BARRIER, 'slowest.roundTripMs < NEAR_MS ||', 'true ||'],
   ['barrier-never-pauses', BARRIER, 'const PAUSE_FACTOR = 4;', 'const PAUSE_FACTOR = 0;'],
   [

@@ -10,6 +10,7 @@ import { EMPTY_BYTES, fromUtf8, utf8 } from '../../src/base/bytes.ts';
 import type { RegionId } from '../../src/base/ids.ts';
 import { TxnCalls } from '../../src/client/txn/calls.ts';
 import { adminMethods } from '../../src/rpc/services/admin.ts';
+import { StorePd } from '../../src/server/pd-client.ts';
 import { longTest } from '../support/depth.ts';
 import { MemoryObjectStore } from '../support/memory-object-store.ts';
 import { numbersOf } from '../support/txn-progress.ts';
@@ -140,7 +141,7 @@ class Shop {
     this.slowestMs.set(key, Math.max(this.slowestMs.get(key) ?? 0, scheduler.nowMs - startMs));
   }
 
-  async #checkPoints(): Promise<void> {
+  async states(): Promise<Record<string, number>[]> {
     const archive = await ArchiveReader.open(this.#store);
     const range = keyRangeOf(archive.manifest.range);
     const states: Record<string, number>[] = [];
@@ -155,6 +156,11 @@ class Shop {
       }
       states.push(state);
     }
+    return states;
+  }
+
+  async #checkPoints(): Promise<void> {
+    const states = await this.states();
     const hasExisted = (state: Record<string, number>): boolean => {
       const { [PAID]: paid = 0, [SHIPPED]: shipped = 0, [BILLED]: billed = 0 } = state;
       const isWhole = [PAID, SHIPPED, BILLED].every((key) => (state[`m100/${key}`] ?? state[key]) === state[key]);
@@ -251,6 +257,41 @@ test('a region whose leader has left and returned during the hold has no positio
     });
     await shop.morePoints(2);
   }));
+
+test.each(['during', 'after'])('a commit whose timestamp arrives %s the hold depends on no later write', (when) =>
+  Shop.run(5, async (shop) => {
+    const { calm } = shop;
+    const [db, lock] = [numbersOf(calm.db), `${BILLED}/lock`];
+    const first = await shop.distantLeaderOf(PAID, 100);
+    await shop.distantLeaderOf(BILLED, 20);
+    await Promise.all([db.put(PAID, 1), db.put(SHIPPED, 1)]);
+    await shop.startArchiver();
+    // oxlint-disable-next-line typescript/unbound-method
+    const { timestamps } = StorePd.prototype;
+    const slow = vi.spyOn(StorePd.prototype, 'timestamps');
+    onTestFinished(() => slow.mockRestore());
+    let unlocked: Promise<unknown> | undefined;
+    slow.mockImplementationOnce(async function (this: StorePd, count) {
+      // The hold of this store lasts from 120 ms to 160 ms after that of the first store has begun.
+      const [ts] = await Promise.all([timestamps.call(this, count), calm.sleep(when === 'during' ? 125 : 200)]);
+      unlocked = db.delete(lock);
+      await calm.sleep(15);
+      return ts;
+    });
+    // The check that the lock is absent holds only because of a deletion that the point lacks.
+    await db.transaction(async (tx) => {
+      if (!(await tx.has(lock)) && unlocked === undefined) {
+        await db.put(lock, 1);
+        await duringHold(first, () => {});
+        tx.put(BILLED, 1);
+      }
+    });
+    await unlocked;
+    await db.put(BILLED, 1);
+    await shop.morePoints(2);
+    expect((await shop.states()).filter((state) => lock in state && BILLED in state)).toEqual([]);
+  }),
+);
 
 test('callers in a loop leave the writers most of the time', () =>
   Shop.run(5, async (shop) => {

@@ -514,6 +514,8 @@ test.each([
     });
     await calm.sleep(10_000);
     expect(await db.getMany(['a', 'b'])).toEqual([5, 4]);
+    await db.transaction(transfer);
+    expect(await db.getMany(['a', 'b'])).toEqual([4, 5]);
   }),
 );
 

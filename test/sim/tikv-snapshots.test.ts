@@ -12,8 +12,8 @@ interface Setup {
   readonly calm: CalmCluster;
   /** Writes the keys in one transaction. */
   readonly commit: (keys: readonly string[], value: number) => Promise<unknown>;
-  /** Takes a timestamp as TiKV's clients do. */
-  readonly begin: () => Promise<bigint>;
+  /** Takes timestamps as TiKV's clients do, and returns the first. */
+  readonly begin: (count?: number) => Promise<bigint>;
   /** Returns the value that a get and a scan find, or their error. */
   readonly read: (key: string, ts: bigint) => Promise<string>;
 }
@@ -26,12 +26,13 @@ const scenario = (script: (setup: Setup) => Promise<void>) =>
     await calm.sleep(2_000);
     const { core } = await calm.cluster.connect('client-2');
     const calls = new TxnCalls(core);
-    const begin = () =>
+    const begin = (count = 1) =>
       core.pd.onLeader(pdMethods.tso.path, 1_000, (channel) => {
         const stream = openStream(channel, pdMethods.tso, {});
-        stream.send({ header: core.pd.header(), count: 1, dcLocation: '' });
+        stream.send({ header: core.pd.header(), count, dcLocation: '' });
         return new Promise<bigint>((resolve) => {
-          stream.onMessage = ({ timestamp }) => resolve(tsAt(timestamp!.physical) + BigInt(timestamp!.logical));
+          stream.onMessage = ({ timestamp }) =>
+            resolve(tsAt(timestamp!.physical) + BigInt(timestamp!.logical - count + 1));
         });
       });
     const read = async (key: string, ts: bigint) => {
@@ -105,7 +106,7 @@ describe.each(EVENTS)('after %s', (_, happen) => {
 test('a read shows a transaction that was acknowledged just before its timestamp', () =>
   scenario(async ({ commit, begin, read }) => {
     await commit(['a', 'b'], 2);
-    const ts = await begin();
+    const ts = await begin(3);
     await commit(['x'], 2);
     expect([await read('a', ts), await read('x', ts)]).toEqual(['2', 'too-early']);
   }));

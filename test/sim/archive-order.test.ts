@@ -9,7 +9,10 @@ import type { ArchiveEvent } from '../../src/backup/index.ts';
 import { EMPTY_BYTES, fromUtf8, utf8 } from '../../src/base/bytes.ts';
 import type { RegionId } from '../../src/base/ids.ts';
 import { TxnCalls } from '../../src/client/txn/calls.ts';
+import { openStream } from '../../src/rpc/call.ts';
 import { adminMethods } from '../../src/rpc/services/admin.ts';
+import { barrierMethods, HoldStep } from '../../src/rpc/services/barrier.ts';
+import { HOLD_MS_MAX } from '../../src/server/service/barrier-service.ts';
 import { StorePd } from '../../src/server/pd-client.ts';
 import { longTest } from '../support/depth.ts';
 import { MemoryObjectStore } from '../support/memory-object-store.ts';
@@ -292,6 +295,28 @@ test.each(['during', 'after'])('a commit whose timestamp arrives %s the hold dep
     expect((await shop.states()).filter((state) => lock in state && BILLED in state)).toEqual([]);
   }),
 );
+
+test('a store holds its writes only if it is the one that was meant, and for at most a second', () =>
+  Shop.run(5, async (shop) => {
+    const { core } = shop.calm.admin;
+    const { storeId } = await shop.leaderOf(BILLED);
+    const { address } = (await shop.calm.admin.stores()).find(({ id }) => id === storeId)!;
+    const heldMs = async (meant: number) => {
+      const stream = openStream(core.env.net.dial(address), barrierMethods.hold);
+      const all = { clusterId: String(core.pd.clusterId), startKey: EMPTY_BYTES, endKey: EMPTY_BYTES };
+      [HoldStep.PREPARE, HoldStep.HOLD].forEach((step) =>
+        stream.send({ ...all, step, storeId: meant, limitMs: 9_000 }),
+      );
+      await shop.calm.sleep(20);
+      await shop.write('put', BILLED, 1);
+      return shop.slowestMs.get(BILLED);
+    };
+    await shop.write('put', PAID, 1);
+    await shop.write('put', SHIPPED, 1);
+    expect(await heldMs(storeId + 1)).toBeLessThan(HELD_MS_MAX);
+    expect(await heldMs(storeId)).toBeCloseTo(HOLD_MS_MAX, -2);
+    await shop.startArchiver();
+  }));
 
 test('callers in a loop leave the writers most of the time', () =>
   Shop.run(5, async (shop) => {

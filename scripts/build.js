@@ -64,7 +64,14 @@ function licenseOf(name, inputs) {
 }
 
 /** Packages that most calls need: to find and read their many files takes longer than to run them. */
-const BUNDLED = ['@bufbuild/protobuf', '@grpc/grpc-js', 'commander', 'sorted-btree'];
+const BUNDLED = [
+  '@bufbuild/protobuf',
+  '@grpc/grpc-js',
+  'commander',
+  'fast-string-width',
+  'fastest-levenshtein',
+  'sorted-btree',
+];
 /** What those load only for uses that the command does not make of them. */
 const NEVER_LOADED = ['@grpc/proto-loader'];
 const PACKAGES = Object.keys({

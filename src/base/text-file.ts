@@ -1,7 +1,6 @@
-/** Decodes files that people write by hand, such as settings and documents. It never guesses an encoding. */
-import { isUtf8 } from 'node:buffer';
+/** Decodes the text files that users supply, such as settings, secrets and imports. It never guesses an encoding. */
 
-/** The bytes are not text in an encoding that can be recognized. */
+/** The bytes are not text in the expected encoding. */
 export class TextEncodingError extends Error {
   /** Counts from 1. */
   readonly line: number;
@@ -13,40 +12,46 @@ export class TextEncodingError extends Error {
   }
 }
 
-const LINE_FEED = 0x0a;
-
-/** Windows PowerShell writes UTF-16 with `>`. Without a byte order mark, the first character shows it: it is ASCII. */
-function utf16Of([first, second, third, fourth]: Uint8Array): 'utf-16le' | 'utf-16be' | undefined {
-  if ((first === 0 && second === 0) || (third === 0 && fourth === 0)) {
-    throw new TextEncodingError('the file is in UTF-32, or it is not text');
+/** Windows PowerShell writes UTF-16 with a byte order mark, and Excel writes UTF-8 with one. */
+function encodingOfMark([first, second, third]: Uint8Array): string | undefined {
+  if (first === 0xef && second === 0xbb && third === 0xbf) {
+    return 'utf-8';
   }
-  if ((first === 0xff && second === 0xfe) || second === 0) {
-    return 'utf-16le';
-  }
-  return (first === 0xfe && second === 0xff) || first === 0 ? 'utf-16be' : undefined;
+  return first === 0xff && second === 0xfe ? 'utf-16le' : first === 0xfe && second === 0xff ? 'utf-16be' : undefined;
 }
 
-function firstInvalidLine(bytes: Uint8Array): number {
-  for (let line = 1, start = 0; ; line++) {
-    const end = bytes.indexOf(LINE_FEED, start);
-    if (end < 0 || !isUtf8(bytes.subarray(start, end))) {
-      return line;
+const lineFeedsIn = (text: string): number => text.length - text.replaceAll('\n', '').length;
+
+/**
+ * Returns a function that decodes a file part by part, and throws a {@link TextEncodingError} at invalid bytes.
+ * @param head the beginning of the file, whose byte order mark decides the encoding
+ * @param named the encoding of a file without that mark; the default is UTF-8
+ */
+export function textDecoder(head: Uint8Array, named?: string): (part: Uint8Array, isLast: boolean) => string {
+  const encoding = encodingOfMark(head) ?? named ?? 'utf-8';
+  const decoder = new TextDecoder(encoding, { fatal: true });
+  let line = 1;
+  let isFirst = true;
+  return (part, isLast) => {
+    let text: string;
+    try {
+      // Without `stream`, some versions of Node.js read windows-1252 as Latin-1.
+      text = decoder.decode(part, { stream: true }) + (isLast ? decoder.decode() : '');
+    } catch {
+      // A later part can begin with up to three bytes of a character from the previous one.
+      const lenient = new TextDecoder(encoding).decode(part);
+      const valid = lenient.substring(0, lenient.indexOf('\uFFFD', isFirst ? 0 : 3));
+      const cause = encoding === 'utf-8' ? '; it may be in Windows-1252 or another legacy encoding' : '';
+      throw new TextEncodingError(`the text is not valid ${encoding.toUpperCase()}${cause}`, line + lineFeedsIn(valid));
     }
-    start = end + 1;
-  }
+    if (isFirst && named !== 'utf-8' && /^.*\0/.test(text)) {
+      throw new TextEncodingError('the text has zero bytes, as UTF-32 and UTF-16 without a byte order mark do');
+    }
+    isFirst = false;
+    line += lineFeedsIn(text);
+    return text;
+  };
 }
 
-/** Accepts UTF-8 and UTF-16, each with or without a byte order mark. @throws TextEncodingError */
-export function decodeTextFile(bytes: Uint8Array): string {
-  const utf16 = utf16Of(bytes);
-  try {
-    return new TextDecoder(utf16 ?? 'utf-8', { fatal: true }).decode(bytes);
-  } catch {
-    throw utf16 === undefined
-      ? new TextEncodingError(
-          'the text is not valid UTF-8; the file seems to be in Windows-1252 or another legacy encoding',
-          firstInvalidLine(bytes),
-        )
-      : new TextEncodingError('the file begins as UTF-16, but it is not valid UTF-16');
-  }
-}
+/** Accepts UTF-8, and UTF-16 with a byte order mark. @throws TextEncodingError */
+export const decodeTextFile = (bytes: Uint8Array): string => textDecoder(bytes)(bytes, true);

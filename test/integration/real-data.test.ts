@@ -96,6 +96,8 @@ describe('the package list', () => {
           'package',
           '--columns',
           columns.join(','),
+          '--quote',
+          'none',
           '--pd',
           cluster.pdAddress,
           '-o',
@@ -130,6 +132,8 @@ describe('the package list', () => {
             'package',
             '--columns',
             columns.join(','),
+            '--quote',
+            'none',
             '--pd',
             cluster.pdAddress,
           ],
@@ -164,7 +168,16 @@ describe('the package list', () => {
     async () => {
       const from = await start(3);
       const { file, expected } = unpackInto(from);
-      const args = ['--key-column', 'package', '--columns', columns.join(','), '--pd', from.pdAddress];
+      const args = [
+        '--key-column',
+        'package',
+        '--columns',
+        columns.join(','),
+        '--quote',
+        'none',
+        '--pd',
+        from.pdAddress,
+      ];
       const imported = await braid(['import', file, ...args], { limitMs: 180_000 });
       expect(imported.code, imported.stderr).toBe(0);
       await backUpAndRestore(from, expected, '2MiB');

@@ -106,7 +106,6 @@ async function imported(
 
 describe('a table in any dialect, encoding and line end', () => {
   test('gives the same rows, or is refused with the flag that helps and without a row', async () => {
-    let refused = 0;
     await fc.assert(
       fc.asyncProperty(
         table,
@@ -119,16 +118,16 @@ describe('a table in any dialect, encoding and line end', () => {
           if (code === 0) {
             expect(values).toEqual(valuesOf(given));
           } else {
-            refused++;
+            // Only these files lack what says how to read them.
+            const isUnmarked = how.encoding === 'page' || (how.encoding !== 'utf-8' && !how.hasMark);
+            expect(isUnmarked || how.delimiter === '\t').toBe(true);
             expect({ code, values }).toEqual({ code: 1, values: [] });
-            expect(stderr).toMatch(/^next: .*--(encoding|quote|delimiter)/m);
+            expect(stderr).toMatch(/^next: .*--(encoding|quote)/m);
           }
         },
       ),
       { numRuns: RUNS },
     );
-    // Refusing everything would be right as well, and of no use.
-    expect(refused).toBeLessThan(RUNS / 3);
   });
 
   test('always gives the same rows when the flags say how it is written', async () => {

@@ -76,7 +76,10 @@ const places = (pattern: RegExp, files = deterministic): string[] => findAll(fil
 
 describe('deterministic code', () => {
   test('takes time from the clock of env', () => {
-    expect(places(/\bnew Date\b|\bDate\.(now|parse|UTC)\b|\bperformance\.\w+|\bprocess\.hrtime\b/)).toEqual([]);
+    expect(places(/\bnew Date\(\)|\bDate\.now\b|\bperformance\.\w+|\bprocess\.hrtime\b/)).toEqual([]);
+    // That file only converts times that it is given, in UTC.
+    const others = deterministic.filter(({ path }) => path !== 'src/base/iso-time.ts');
+    expect(places(/\bnew Date\b|\bDate\.(parse|UTC)\b/, others)).toEqual([]);
     expect(places(/(?<![.\w])(setTimeout|setInterval|setImmediate|queueMicrotask)\b/)).toEqual([]);
     expect(places(/\bAbortSignal\.timeout\b/)).toEqual([]);
   });

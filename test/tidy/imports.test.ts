@@ -293,7 +293,7 @@ describe('third-party packages', () => {
     };
     load('src/client/real.ts');
     const packages = new Set(uses.filter(({ file }) => loaded.has(file.path)).map(({ name }) => name));
-    expect([...packages].toSorted()).toEqual(['@grpc/grpc-js', 'sorted-btree']);
+    expect([...packages].toSorted()).toEqual(['@grpc/grpc-js', 'fastest-levenshtein', 'sorted-btree']);
   });
 
   test('are pinned to exact versions', () => {

@@ -31,6 +31,7 @@ export interface ImportFlags {
   readonly trim?: boolean;
   readonly header?: boolean;
   readonly headerRow?: number;
+  readonly allowShortRows?: true;
   /** Takes the place of the common flag of that name. */
   readonly columns?: readonly string[];
   readonly onDuplicate: DuplicatePolicy;
@@ -52,15 +53,15 @@ export function registerImportCommand(program: Command, app: App): void {
     summary: 'Import the rows of a CSV, TSV or JSON file, or of a dump',
     details: [
       'One column is the key. The value is the whole row as a JSON object, unless --value-columns or --value-as is given.',
-      'Without --key-column, each member of one JSON object is an entry. A string is stored as its text, unless --value-as is given, and any other value as JSON.',
-      'The encoding, line endings, delimiter, quotes and header are detected and reported on stderr; flags override each of them.',
+      'With --format json and no --key-column, each member of one JSON object is an entry. A string is stored as its text, unless --value-as is given, and any other value as JSON.',
+      'The delimiter and the header are detected and reported on stderr, and flags override them. Text is UTF-8, or UTF-16 with a byte order mark, unless --encoding is given.',
       'The whole file is checked before anything is stored. An ambiguous file is refused, and the error names the flag that resolves it.',
       'With --format rows, the command reads the output of "braid offline dump" and "braid scan" with -o jsonl or -o csv, and restores keys, values and times to live.',
       'The output of "etcdctl get --prefix \'\' -w json" and "consul kv export" is recognized, and its base64 is decoded. A response of Consul\'s HTTP API needs --format consul.',
       '--key-format hex, base64 or auto decodes the key column.',
       'FILE may be - for stdin and may be compressed with gzip.',
       'A row with the wrong number of columns, an empty key, or an oversized key or value is refused with its line number. The other rows are stored, and the exit code is 2.',
-      'If several rows have the same key, the last one wins, unless --on-duplicate is given.',
+      'If several rows have the same key, the file is refused, unless --on-duplicate is given.',
       'Rows are written in batches that are not atomic. If an import is interrupted, run it again.',
     ].join(' '),
     arguments: { file: 'path, or - for stdin' },
@@ -93,7 +94,10 @@ export function registerImportCommand(program: Command, app: App): void {
       )
         .default('json')
         .argParser(choice(VALUE_FORMS)),
-      flag('--encoding <name>', 'for example utf-8, utf-16le, windows-1252 or shift_jis; detected by default'),
+      flag(
+        '--encoding <name>',
+        'encoding of a file without a byte order mark, for example windows-1252 or shift_jis; the default is utf-8',
+      ),
       flag('--line-end <end>', 'lf (includes Windows CRLF) or cr (classic Mac OS); detected by default').argParser(
         choice(['lf', 'cr'] as const),
       ),
@@ -103,11 +107,15 @@ export function registerImportCommand(program: Command, app: App): void {
       ),
       flag(
         '--quote <character>',
-        'quote character, or none; the default is ", and it is detected for tab-separated text',
+        'quote character, or none; the default is ", but tab-separated text with quoted fields needs this flag',
       ).argParser(quote),
-      flag('--trim', 'remove spaces around fields; by default only spaces that follow every delimiter are removed'),
+      flag('--trim', 'remove spaces around fields'),
       flag('--no-trim', 'keep all spaces'),
-      flag('--header', 'the first line holds the column names; detected by default'),
+      flag('--allow-short-rows', 'accept rows that lack their last columns, and read those as empty'),
+      flag(
+        '--header',
+        'the first line holds the column names; by default, the header is the line with the name of the key column',
+      ),
       flag('--no-header', 'the first line is a row'),
       flag('--header-row <line>', 'number of the line with the column names; lines above it are skipped').argParser(
         positive,
@@ -118,9 +126,9 @@ export function registerImportCommand(program: Command, app: App): void {
       ),
       flag(
         '--on-duplicate <policy>',
-        'for rows with the same key: last stores the last one, refuse stores the first and refuses the others, fail refuses the file',
+        'for rows with the same key: fail refuses the file, last stores the last one, refuse stores the first and refuses the others',
       )
-        .default('last')
+        .default('fail')
         .argParser(choice(['last', 'refuse', 'fail'] as const)),
       flag('--batch <rows>', 'rows per request').default(BATCH_ROWS_DEFAULT).argParser(count(1, BATCH_ROWS_MAX)),
       flag('--concurrency <requests>', 'number of requests in flight')
@@ -193,7 +201,7 @@ function importFile(session: Session, file: string, flags: ImportFlags, formats:
     !['csv', 'tsv', 'rows'].includes(named ?? '') &&
     (keyColumn ?? 'key') === 'key' &&
     wantsValue;
-  const mayBeMembers = (keyColumn ?? valueColumns) === undefined && (format ?? 'json') === 'json';
+  const mayBeMembers = (keyColumn ?? valueColumns) === undefined && flags.format === 'json';
   if (format !== 'rows' && !isForeign(format) && !mayBeDump && !mayBeMembers && keyColumn === undefined) {
     throw noKeyColumn();
   }
@@ -218,6 +226,7 @@ function importFile(session: Session, file: string, flags: ImportFlags, formats:
       columns,
       header,
       headerRow,
+      allowShortRows: flags.allowShortRows,
       encoding: flags.encoding === undefined ? undefined : encodingNamed(flags.encoding),
       lineEnd: flags.lineEnd,
       delimiter: delimiter === undefined ? undefined : delimiterNamed(delimiter),

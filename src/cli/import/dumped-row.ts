@@ -7,10 +7,10 @@ import { UsageError } from '../failure.ts';
 import { type KeyFormat, parseKey } from '../text-form.ts';
 import { textOfCell } from '../kv/csv-rows.ts';
 import { parseTime } from '../parse-time.ts';
-import { type Layout, preview } from './layout.ts';
+import { type Layout, preview, wrongColumnCount } from './layout.ts';
 import { ROW_FIELDS } from './row-columns.ts';
 import type { MappedRow } from './row-mapper.ts';
-import type { RejectCode, SourceRecord } from './source-record.ts';
+import { type SourceRecord, rejected } from './source-record.ts';
 
 export interface DumpedRowOptions {
   /** The form of the keys in JSON. In CSV they are always escaped text. */
@@ -46,7 +46,7 @@ export class DumpedRowMapper {
   map(record: SourceRecord): MappedRow | undefined {
     switch (record.type) {
       case 'reject':
-        return record.reject.line < (this.#options.layout?.firstLine ?? 0) ? undefined : record;
+        return record;
       case 'fields':
         return this.#mapCells(record.line, record.fields, record.raw);
       case 'object':
@@ -55,20 +55,20 @@ export class DumpedRowMapper {
   }
 
   #mapCells(line: number, cells: readonly string[], raw: string): MappedRow | undefined {
-    const { names = [], firstLine = 0, headerLine } = this.#options.layout ?? {};
-    // Without an expiry column, a line that equals the header is a valid entry.
-    if (line === headerLine && names.includes('expireAt')) {
-      this.#header = raw;
-    }
-    if (line < firstLine) {
+    const layout = this.#options.layout as Layout;
+    const { names } = layout;
+    if (line === layout.headerLine) {
+      // Without an expiry column, a line that equals the header is a valid entry.
+      this.#header = names.includes('expireAt') ? raw : undefined;
       return undefined;
     }
     if (raw.replace(/^\uFEFF/, '') === this.#header) {
       this.repeatedHeaders++;
       return undefined;
     }
-    if (cells.length < names.length || cells.slice(names.length).some((cell) => cell.trim() !== '')) {
-      return rejected(line, 'WrongColumnCount', `${cells.length} columns instead of ${names.length}`);
+    const wrong = wrongColumnCount(layout, line, cells);
+    if (wrong !== undefined) {
+      return wrong;
     }
     const cell = (name: string): string => textOfCell(cells[names.indexOf(name)] ?? '');
     return this.#mapObject(line, {
@@ -154,8 +154,3 @@ export function bytesOf(text: string, form: unknown): Uint8Array | undefined {
       return undefined;
   }
 }
-
-const rejected = (line: number, code: RejectCode, reason: string): MappedRow => ({
-  type: 'reject',
-  reject: { line, code, reason },
-});

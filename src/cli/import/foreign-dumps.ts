@@ -5,7 +5,7 @@ import { DumpedRowMapper, type DumpedRowOptions } from './dumped-row.ts';
 import { JsonValuesReader } from './json-reader.ts';
 import { LINE_END_TEXT, type LineEnd, type SourceLine } from './line-reader.ts';
 import type { MappedRow } from './row-mapper.ts';
-import { badLine, type SourceRecord } from './source-record.ts';
+import { type SourceRecord, rejected, tooLong } from './source-record.ts';
 
 export type DumpFormat = 'etcd' | 'consul';
 
@@ -30,7 +30,7 @@ const CONSUL_API_FIELDS = [
 const unknownField = (known: readonly string[], object: object): string | undefined =>
   Object.keys(object).find((name) => !known.includes(name));
 
-const ETCD_START = /^\s*(```\w*\s*)?\{\s*("count"\s*:\s*\d+\s*,\s*)?/;
+const ETCD_START = /^\s*\{\s*("(count|more)"\s*:\s*\w+\s*,\s*)*/;
 const ETCD_PART = /^("header"\s*:\s*\{[^}]*"cluster_id"|"kvs"\s*:\s*\[\s*\{[^}]*"create_revision")/;
 
 /** A formatter may have changed the order of the fields. */
@@ -56,18 +56,16 @@ export function areConsulEntries(records: readonly SourceRecord[]): boolean {
 
 /** etcdctl prints everything in one line, which could exceed any limit. None of its strings can contain a brace. */
 export async function* withLinePerObject(
-  content: AsyncIterable<Uint8Array>,
+  content: AsyncIterable<string>,
   lineEnd: LineEnd,
-): AsyncGenerator<Uint8Array, void, undefined> {
+): AsyncGenerator<string, void, undefined> {
   for await (const part of content) {
-    yield Buffer.from(Buffer.from(part).toString('latin1').replaceAll('}', `}${LINE_END_TEXT[lineEnd]}`), 'latin1');
+    yield part.replaceAll('}', `}${LINE_END_TEXT[lineEnd]}`);
   }
 }
 
 /** Reads the array `kvs` of each response in the file. The number of an entry takes the place of its line. */
 export class EtcdReader {
-  /** A response says that `--limit` has left entries out. */
-  isPartial = false;
   readonly #valueCharsMax: number;
   /** Defined within an array. */
   #inner: JsonValuesReader | undefined;
@@ -81,9 +79,7 @@ export class EtcdReader {
   }
 
   *blocks(lines: readonly SourceLine[]): Generator<SourceRecord[], void, undefined> {
-    yield lines.flatMap((line) =>
-      line.type === 'bad' ? [badLine(++this.#entries, line.problem)] : this.#take(line.text),
-    );
+    yield lines.flatMap((line) => (line.type === 'too-long' ? [tooLong(++this.#entries)] : this.#take(line.text)));
   }
 
   lastBlocks(): SourceRecord[][] {
@@ -93,7 +89,7 @@ export class EtcdReader {
         "create it with etcdctl get --prefix '' -w json",
       );
     }
-    if (this.#inner !== undefined || !/[}\]][^{]*\}[\s`]*$/.test(this.#outside)) {
+    if (this.#inner !== undefined || !/[}\]][^{]*\}\s*$/.test(this.#outside)) {
       throw new InputFileError('the output of etcdctl is truncated', 'create or copy the file again');
     }
     return [];
@@ -126,7 +122,12 @@ export class EtcdReader {
     const outside = this.#outside + text.trim();
     this.#outside = outside.substring(outside.length - OUTSIDE_CHARS_MAX);
     this.#hasHeader ||= /"header"\s*:\s*\{/.test(outside);
-    this.isPartial ||= /"more"\s*:\s*true/.test(outside);
+    if (/"more"\s*:\s*true/.test(outside)) {
+      throw new InputFileError(
+        'the dump has only some of the keys: it says "more": true',
+        'create it again with etcdctl get, without --limit',
+      );
+    }
     if (/"kvs"\s*:\s*\[$/.test(this.#outside)) {
       this.#inner = new JsonValuesReader(true, this.#valueCharsMax);
       this.#inner.blocks([{ type: 'line', line: 1, text: '[' }]).next();
@@ -141,8 +142,8 @@ export class ForeignDumpMapper {
   readonly repeatedHeaders = 0;
   readonly #format: DumpFormat;
   readonly #rows: DumpedRowMapper;
-  /** Entries with a lease of etcd or with flags of Consul. */
-  #reduced = 0;
+  /** The number of entries that have flags of Consul. */
+  #flagged = 0;
 
   constructor(format: DumpFormat, options: Omit<DumpedRowOptions, 'keyFormat'>) {
     this.#format = format;
@@ -154,12 +155,7 @@ export class ForeignDumpMapper {
   }
 
   get remark(): string | undefined {
-    const keys = formatNumberOf(this.#reduced, 'key');
-    const remarks = {
-      etcd: `${keys} with a lease will not expire, because the dump does not say when a lease ends`,
-      consul: `the flags of ${keys} are not imported`,
-    };
-    return this.#reduced === 0 ? undefined : remarks[this.#format];
+    return this.#flagged === 0 ? undefined : `the flags of ${formatNumberOf(this.#flagged, 'key')} are not imported`;
   }
 
   map(record: SourceRecord): MappedRow | undefined {
@@ -173,9 +169,13 @@ export class ForeignDumpMapper {
     const unknown = unknownField(fields, object);
     if (unknown !== undefined) {
       const reason = `the field ${JSON.stringify(unknown)} is not part of the ${this.#format} format`;
-      return { type: 'reject', reject: { line, code: 'NotARow', reason } };
+      return rejected(line, 'NotARow', reason);
     }
-    this.#reduced += Number(object['lease'] ?? object['flags'] ?? object['Flags'] ?? 0) === 0 ? 0 : 1;
+    if (Number(object['lease'] ?? 0) !== 0) {
+      const key = JSON.stringify(Buffer.from(String(object['key']), 'base64').toString());
+      return rejected(line, 'LeasedKey', `${key} has a lease and would never expire; let its owner write it again`);
+    }
+    this.#flagged += Number(object['flags'] ?? object['Flags'] ?? 0) === 0 ? 0 : 1;
     // The reader drops nested values of long rows, so only the text tells null from them.
     const value = (record.texts.get(valueField) ?? 'null') === 'null' ? '' : object[valueField];
     return this.#rows.map({ ...record, object: { key: object[keyField], value, encoding: 'base64' } });

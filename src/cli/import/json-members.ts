@@ -5,13 +5,19 @@ import { jsonRecord } from './json-reader.ts';
 import { compactJson } from './json-text.ts';
 import { BLOCK_CHARS_MAX } from './limits.ts';
 import type { SourceLine } from './line-reader.ts';
-import { type SourceRecord, badLine, isFence } from './source-record.ts';
+import type { SourceRecord } from './source-record.ts';
 import { TextBuilder } from './text-builder.ts';
 
 export const noKeyColumn = (): UsageError =>
   new UsageError(
     'no key column was given',
     'specify it with --key-column, or pass --format rows for the output of "braid scan" or "braid offline dump", or --format json for one object of keys and values',
+  );
+
+export const ambiguousObject = (): UsageError =>
+  new UsageError(
+    'no key column was given, and the JSON object may hold either keys and values, or rows',
+    'pass --format json to store each member as an entry; for rows, pass --key-column, and extract a nested array first, as in jq .features FILE; pass --format rows for the output of "braid scan -o jsonl"',
   );
 
 const refusal = (line: number, message: string, hint = 'check that the file is complete and valid JSON'): Error =>
@@ -29,7 +35,7 @@ function memberRecord(text: string, line: number): SourceRecord {
 
 export class JsonMembersReader {
   readonly #charsMax: number;
-  #state: 'before' | 'inside' | 'after' | 'lost' = 'before';
+  #state: 'before' | 'inside' | 'after' = 'before';
   /** Open braces and brackets within the current member. */
   #depth = 0;
   /** The current member, with its text from earlier lines. */
@@ -42,16 +48,10 @@ export class JsonMembersReader {
   *blocks(lines: readonly SourceLine[]): Generator<SourceRecord[], void, undefined> {
     const out: SourceRecord[] = [];
     for (const one of lines) {
-      if (one.type === 'bad' && one.problem === 'too-long') {
+      if (one.type === 'too-long') {
         throw refusal(one.line, `line ${one.line} is too long`, 'write each member of the object on its own line');
       }
-      if (one.type === 'bad') {
-        // The caller reads the file again in another encoding, or refuses it.
-        this.#state = 'lost';
-        out.push(badLine(one.line, one.problem));
-      } else if (this.#state !== 'lost' && !isFence(one.text)) {
-        yield* this.#takeLine(one.text, one.line, out);
-      }
+      yield* this.#takeLine(one.text, one.line, out);
     }
     yield out;
   }

@@ -8,15 +8,12 @@ import { InputFileError } from '../failure.ts';
 import { compactJson, fieldsOf, isJsonSpace } from './json-text.ts';
 import { BLOCK_CHARS_MAX, COLUMNS_MAX, JSON_DEPTH_MAX, JSON_PARTS_MAX } from './limits.ts';
 import type { SourceLine } from './line-reader.ts';
-import { type SourceRecord, badLine, isFence, tooComplex } from './source-record.ts';
+import { type SourceRecord, rejected, tooComplex, tooLong } from './source-record.ts';
 import { TextBuilder } from './text-builder.ts';
 
 export type JsonForm = 'lines' | 'array' | 'values' | 'members';
 
-const notJson = (line: number, reason: string): SourceRecord => ({
-  type: 'reject',
-  reject: { line, code: 'NotJson', reason },
-});
+const notJson = (line: number, reason: string): SourceRecord => rejected(line, 'NotJson', reason);
 
 /** Which limit a row exceeds; undefined if none. */
 function excessOf(text: string): string | undefined {
@@ -68,13 +65,13 @@ export class JsonLinesReader {
   *blocks(lines: readonly SourceLine[]): Generator<SourceRecord[], void, undefined> {
     const out: SourceRecord[] = [];
     for (const line of lines) {
-      if (line.type === 'bad') {
-        out.push(badLine(line.line, line.problem));
+      if (line.type === 'too-long') {
+        out.push(tooLong(line.line));
         continue;
       }
       // Lines copied out of an array keep their commas.
       const text = line.text.trim().replace(/(?<=\}),$/, '');
-      if (text !== '' && !isFence(text)) {
+      if (text !== '') {
         out.push(jsonRecord(text, line.line));
       }
     }
@@ -91,7 +88,7 @@ export class JsonValuesReader {
   readonly #isArray: boolean;
   readonly #valueCharsMax: number;
   /** `before` the first value, or the array, there may be lines of something else. */
-  #state: 'before' | 'between' | 'after' | 'lost' = 'before';
+  #state: 'before' | 'between' | 'after' = 'before';
   /** Text of the value that is read, without the line at hand. */
   #earlier: TextBuilder | undefined;
   #chars = 0;
@@ -108,25 +105,13 @@ export class JsonValuesReader {
   *blocks(lines: readonly SourceLine[]): Generator<SourceRecord[], void, undefined> {
     const out: SourceRecord[] = [];
     for (const line of lines) {
-      if (this.#state === 'lost') {
-        break;
-      }
-      if (line.type === 'bad' && line.problem === 'too-long') {
+      if (line.type === 'too-long') {
         throw this.#refusal(line.line, `line ${line.line} exceeds the maximum value size`);
       }
-      if (line.type === 'bad') {
-        // Whoever reads the file tells what its encoding is; in this one there is nothing more to find.
-        this.#state = 'lost';
-        out.push(badLine(line.line, line.problem));
-      } else if (!isFence(line.text)) {
-        // A whole array may be in one line.
-        for (
-          let rest = this.#takeLine(line.text, line.line, out);
-          rest !== '';
-          rest = this.#takeLine(rest, line.line, out)
-        ) {
-          yield out.splice(0);
-        }
+      // A whole array may be in one line.
+      let rest = line.text;
+      while ((rest = this.#takeLine(rest, line.line, out)) !== '') {
+        yield out.splice(0);
       }
     }
     yield out;
@@ -134,9 +119,6 @@ export class JsonValuesReader {
 
   lastBlocks(): SourceRecord[][] {
     const out: SourceRecord[] = [];
-    if (this.#state === 'lost') {
-      return [];
-    }
     if (this.#startLine > 0 && this.#depth < 0) {
       this.#finish('', out);
     }

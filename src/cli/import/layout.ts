@@ -1,12 +1,11 @@
 /**
- * What the columns of a table are called, and where its rows begin. Names come from `--columns`, else from the header.
- * The header is the row that has the name of the key column; a title or groups of columns may stand above it. A first
- * row that can be no header (an empty field, a number, a repeated field) is data, and the key column's name then stands
- * for the first column. Anything less certain is refused instead of guessed.
+ * Finds the names of a table's columns, and its header. Names come from `--columns`, or else from the header, which is the row
+ * that has the name of the key column. A title may be above it. Anything less certain is refused.
  */
 import { closestName } from '../../client/core/options.ts';
 import { UsageError } from '../failure.ts';
 import { COLUMN_NAME_CHARS_MAX } from './limits.ts';
+import { rejected } from './source-record.ts';
 
 export interface LayoutOptions {
   /** Name or number (from 1) of the key column. */
@@ -18,6 +17,8 @@ export interface LayoutOptions {
   readonly header: boolean | undefined;
   /** The line that has the names. */
   readonly headerRow: number | undefined;
+  /** Whether a row may lack its last columns, which are then empty. */
+  readonly allowShortRows?: boolean | undefined;
 }
 
 export interface Layout {
@@ -27,10 +28,9 @@ export interface Layout {
   readonly valueAt: readonly number[] | undefined;
   /** The line with the names; 0 without one. */
   readonly headerLine: number;
-  /** The first line that can be a row. */
-  readonly firstLine: number;
-  /** How the columns were understood, when that was not told; shown to the user. */
-  readonly remark: string | undefined;
+  readonly allowShortRows: boolean;
+  /** A note for the user. */
+  readonly remark?: string | undefined;
 }
 
 export interface HeadRow {
@@ -46,8 +46,6 @@ export const asHeadRow = ({ line, fields }: HeadRow): HeadRow => ({
   line,
   fields: fields.map((field) => field.substring(0, COLUMN_NAME_CHARS_MAX + 1)),
 });
-
-const isNumberText = (text: string): boolean => /^\s*[-+]?\d+(?:[.,]\d+)*\s*$/.test(text);
 
 /** Names are the same in another case or with other spaces, however their accents are stored. */
 export const plainName = (text: string): string =>
@@ -69,11 +67,6 @@ function withoutTail(fields: readonly string[]): readonly string[] {
     length--;
   }
   return fields.slice(0, length);
-}
-
-function canBeHeader(given: readonly string[]): boolean {
-  const fields = withoutTail(given);
-  return new Set(fields).size === fields.length && fields.every((field) => field.trim() !== '' && !isNumberText(field));
 }
 
 /** Where `wanted` is among the names: as it is written, else in another case or with other spaces; -1 if it is not. */
@@ -114,95 +107,78 @@ export function resolveLayout(rows: readonly HeadRow[], options: LayoutOptions):
       columns.length <= first.fields.length &&
       columns.every((name, i) => plainName(name) === plainName(first.fields[i] as string));
     const own = named ?? (header === true || isRepeated ? first : undefined);
-    return layoutOf(columns, options, own?.line ?? 0, first?.line ?? 1, undefined);
+    return layoutOf(columns, options, own?.line ?? 0);
   }
   if (first === undefined) {
-    return layoutOf([keyColumn], { ...options, valueColumns: undefined }, 0, 1, undefined);
+    return layoutOf([keyColumn], { ...options, valueColumns: undefined }, 0);
   }
   const isSearched = header === undefined && !isNumber(keyColumn);
   const found = named ?? (header === true ? first : isSearched ? findHeader(rows, keyColumn) : undefined);
   if (found !== undefined) {
-    return layoutOf(namesOf(found.fields), options, found.line, 0, undefined);
+    return layoutOf(namesOf(found.fields), options, found.line);
   }
-  const unnamed = first.fields.map((_, i) => `column${i + 1}`);
-  if (columnNumber(keyColumn) !== undefined) {
-    if (header === undefined && canBeHeader(first.fields)) {
+  if (header === false || isNumber(keyColumn)) {
+    if (header === undefined) {
       throw new UsageError(
         `the first line may be a header or a row: ${preview(first.fields)}`,
         'pass --header or --no-header, or name the columns with --columns',
       );
     }
-    return layoutOf(unnamed, options, 0, first.line, undefined);
+    const unnamed = first.fields.map((_, i) => `column${i + 1}`);
+    return layoutOf(unnamed, options, 0);
   }
-  if (header === undefined && canBeHeader(first.fields)) {
-    if (first.fields.length === 1 && hasName((first.fields[0] as string).split(/[,;|:\s]+/), keyColumn)) {
-      throw new UsageError(
-        `the first line is one column: ${preview(first.fields)}`,
-        'specify the delimiter with --delimiter; if whole lines are quoted, split them into columns in the spreadsheet and save again',
-      );
-    }
-    const closest = closestName(keyColumn, first.fields);
-    throw new UsageError(
-      `no column ${JSON.stringify(keyColumn)} in the first line: ${preview(first.fields)}`,
-      closest === undefined
-        ? 'if the file has no header line, name its columns with --columns, or give the number of the key column; --header-row names the line of a header further below'
-        : `did you mean --key-column ${closest.trim()}? If the file has no header line, name its columns with --columns`,
-    );
-  }
-  const names = [keyColumn, ...unnamed.slice(1)];
-  return layoutOf(
-    names,
-    options,
-    0,
-    first.line,
-    `no header line: the first column is taken as ${JSON.stringify(keyColumn)}, the columns are ${names.join(', ')}; name them with --columns`,
-  );
+  throw noSuchColumn(rows, keyColumn);
 }
 
-/** The row with the name of the key column, if nothing above it can be a row. */
+function noSuchColumn(rows: readonly HeadRow[], keyColumn: string): UsageError {
+  // A title has fewer fields than the header.
+  const { line, fields } = rows.reduce((best, row) =>
+    withoutTail(row.fields).length > withoutTail(best.fields).length ? row : best,
+  );
+  const closest = closestName(keyColumn, fields)?.trim();
+  let hint = 'if the file has no header, name its columns with --columns; --header-row names the line of the header';
+  if (fields.length === 1 && hasName((fields[0] as string).split(/[,;|:\s]+/), keyColumn)) {
+    hint = 'pass --delimiter; if whole lines are quoted, split them into columns in the spreadsheet and save again';
+  } else if (closest?.startsWith("'") === true) {
+    hint = `pass --quote "'" if apostrophes enclose the fields`;
+  } else if (closest !== undefined) {
+    hint = `did you mean --key-column ${closest}? If the file has no header, name its columns with --columns`;
+  }
+  return new UsageError(`no column ${JSON.stringify(keyColumn)} in line ${line}: ${preview(fields)}`, hint);
+}
+
+/** Returns the first row with the name of the key column. @throws UsageError if a line above it could be a row */
 function findHeader(rows: readonly HeadRow[], keyColumn: string): HeadRow | undefined {
-  const exact = rows.findIndex(({ fields }) => fields.includes(keyColumn));
-  const at = exact >= 0 ? exact : rows.findIndex(({ fields }) => hasName(fields, keyColumn) && canBeHeader(fields));
-  const found = rows[at];
-  if (at === 0) {
-    return found;
+  const candidates = rows.filter(({ fields }) => hasName(fields, keyColumn));
+  // A title can consist of that name alone.
+  const found = candidates.find(({ fields }) => filled(fields) > 1) ?? candidates[0];
+  if (found === undefined) {
+    return undefined;
   }
-  if (found === undefined || !canBeHeader(found.fields)) {
-    return unusualHeader(rows, keyColumn);
-  }
-  const row = rows
-    .slice(0, at)
-    .find(({ fields }) => filled(fields) >= filled(found.fields) && !fields[0]?.startsWith('#'));
+  const row = rows.find(
+    ({ line, fields }) => line < found.line && filled(fields) >= filled(found.fields) && !fields[0]?.startsWith('#'),
+  );
   if (row !== undefined) {
     throw new UsageError(
       `line ${found.line} has the name of the key column, but line ${row.line} above it looks like a row: ${preview(row.fields)}`,
-      `pass --header-row ${found.line} if that line has the column names, or --no-header if the file has none`,
+      `pass --header-row ${found.line} if that line has the column names, or --columns if the file has none`,
     );
   }
   return found;
 }
 
-/**
- * The first full row has the name of the key column beside fields that headers seldom have. Columns without a name, as
- * data frames write their index, leave no doubt; numbers may be years as well as values.
- */
-function unusualHeader(rows: readonly HeadRow[], keyColumn: string): HeadRow | undefined {
-  const at = rows.findIndex(({ fields }) => hasName(fields, keyColumn));
-  const found = rows[at];
-  if (
-    found === undefined ||
-    columnNumber(keyColumn) !== undefined ||
-    rows.slice(0, at).some(({ fields }) => filled(fields) >= filled(found.fields))
-  ) {
+/** Rejects a row that does not fit the columns. Delimiters at the end of a row add empty fields, which are ignored. */
+export function wrongColumnCount(
+  { names, allowShortRows }: Layout,
+  line: number,
+  fields: readonly string[],
+): ReturnType<typeof rejected> | undefined {
+  const isShort = fields.length < names.length;
+  if (isShort ? allowShortRows : withoutTail(fields).length <= names.length) {
     return undefined;
   }
-  if (at === 0 && found.fields[0]?.trim() === '' && canBeHeader(found.fields.slice(1))) {
-    return found;
-  }
-  throw new UsageError(
-    `line ${found.line} has the name of the key column, but may be a row: ${preview(found.fields)}`,
-    `pass --header-row ${found.line} if that line has the column names, or --no-header if the file has none`,
-  );
+  const hint = isShort ? '; --allow-short-rows reads missing columns as empty' : '';
+  return rejected(line, 'WrongColumnCount', `${fields.length} columns instead of ${names.length}${hint}`);
 }
 
 /** Names as the header has them, without spaces around them; a column without a name gets its number. */
@@ -218,13 +194,7 @@ function namesOf(fields: readonly string[]): readonly string[] {
   return names;
 }
 
-function layoutOf(
-  given: readonly string[],
-  options: LayoutOptions,
-  headerLine: number,
-  firstLine: number,
-  remark: string | undefined,
-): Layout {
+function layoutOf(given: readonly string[], options: LayoutOptions, headerLine: number): Layout {
   const keyAt = columnAt(given, options.keyColumn, '--key-column');
   const valueAt = options.valueColumns?.map((column) => columnAt(given, column, '--value-columns'));
   // Who names a column has chosen its spelling.
@@ -235,7 +205,7 @@ function layoutOf(
       names[at] = wanted;
     }
   });
-  return { names, keyAt, valueAt, headerLine, firstLine: headerLine > 0 ? headerLine + 1 : firstLine, remark };
+  return { names, keyAt, valueAt, headerLine, allowShortRows: options.allowShortRows === true };
 }
 
 function columnAt(names: readonly string[], wanted: string, flag: string): number {

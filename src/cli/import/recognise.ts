@@ -1,24 +1,18 @@
-/**
- * How a file is to be read, from its beginning and from what the user says about it: encoding, line ends, format,
- * delimiter, quotes, header. What the beginning cannot prove is checked over the whole file, see `check.ts`; what that
- * finds comes back here as `Findings`.
- */
+/** Decides how to read a file, from its beginning and from the flags: line ends, format, delimiter and header. */
 import { UsageError } from '../failure.ts';
 import { DelimitedReader, type Dialect, QUOTE } from './delimited-reader.ts';
-import { DIALECT, delimiterText, findDelimiter, toldDelimiter } from './delimiter.ts';
-import { UTF8, encodingOfHead, toUtf8 } from './encoding.ts';
+import { delimiterText, findDelimiter } from './delimiter.ts';
+import { readText } from './encoding.ts';
 import { areConsulEntries, type DumpFormat, EtcdReader, startsLikeEtcd } from './foreign-dumps.ts';
-import { JsonMembersReader, noKeyColumn } from './json-members.ts';
+import { JsonMembersReader, ambiguousObject, noKeyColumn } from './json-members.ts';
 import { type JsonForm, JsonLinesReader, JsonValuesReader } from './json-reader.ts';
 import { firstValueEnd } from './json-text.ts';
-import { asHeadRow, HEADER_ROWS_MAX, type Layout, type LayoutOptions, hasName, resolveLayout } from './layout.ts';
-import { otherEncoding } from './legacy-encoding.ts';
+import { asHeadRow, HEADER_ROWS_MAX, type Layout, type LayoutOptions, resolveLayout } from './layout.ts';
 import { HEAD_CHARS_MAX, HEAD_LINES_MAX } from './limits.ts';
 import { type LineEnd, type SourceLine, readLines } from './line-reader.ts';
 import type { ImportFormat, RecordReader } from './record-reader.ts';
 import { rowsLayout } from './row-columns.ts';
 import type { ImportSource } from './source.ts';
-import { isFence } from './source-record.ts';
 
 /** What the user says about the file; undefined is for the file to tell. */
 export interface ReadingOptions extends Omit<LayoutOptions, 'keyColumn'> {
@@ -27,7 +21,7 @@ export interface ReadingOptions extends Omit<LayoutOptions, 'keyColumn'> {
   readonly format: ImportFormat | undefined;
   /** No flag asks for anything but the keys and values of a dump of etcd or Consul, so the file is tested for being one. */
   readonly mayBeDump?: boolean;
-  /** No flag names a column, so the file may be one JSON object of keys and values. */
+  /** The format is `json` and no flag names a column, so the file may be one JSON object of keys and values. */
   readonly mayBeMembers?: boolean;
   /** The format that the name of the file ends in. */
   readonly formatOfName: ImportFormat | undefined;
@@ -40,26 +34,16 @@ export interface ReadingOptions extends Omit<LayoutOptions, 'keyColumn'> {
   readonly recordCharsMax: number;
 }
 
-/** What only the whole file could tell. */
-export interface Findings {
-  readonly encoding?: string;
-  /** A word that shows the encoding. */
-  readonly example?: string;
-  readonly quote?: string;
-}
-
 export interface Reading {
   readonly format: ImportFormat;
-  readonly encoding: string;
   readonly lineEnd: LineEnd;
-  /** Of text with columns. */
-  readonly dialect: Dialect | undefined;
-  readonly layout: Layout | undefined;
-  /** Of JSON. */
-  readonly jsonForm: JsonForm | undefined;
-  /** Neither the user nor the format says what separates the columns. */
-  readonly isDelimiterGuessed: boolean;
-  /** What was recognised and which flags overrule it, for the user. */
+  /** The lines above this one, such as a title, are skipped. */
+  readonly fromLine?: number;
+  /** Only a table has a dialect and a layout. */
+  readonly dialect?: Dialect;
+  readonly layout?: Layout;
+  readonly jsonForm?: JsonForm;
+  /** Tells the user what was recognised. */
   readonly remark: string;
 }
 
@@ -81,125 +65,66 @@ export function readerOf(
     : new JsonValuesReader(reading.jsonForm === 'array', recordCharsMax);
 }
 
-/** @throws UsageError, InputFileError when the file cannot be understood without a word of the user */
-export async function recognise(source: ImportSource, options: ReadingOptions, found: Findings): Promise<Reading> {
-  const encoding = options.encoding ?? found.encoding ?? encodingOfHead(await headOf(source));
-  const lineEnd = options.lineEnd ?? (await lineEndOf(toUtf8(source.content(), encoding)));
+const JSON_SHAPES: Readonly<Record<JsonForm, string>> = {
+  lines: 'one object per line',
+  array: 'an array',
+  values: 'objects over several lines',
+  members: 'one object of keys and values',
+};
+
+/** @throws UsageError, InputFileError if the file is ambiguous */
+export async function recognise(source: ImportSource, options: ReadingOptions): Promise<Reading> {
+  const head = await headText(source, options);
+  // Carriage returns before a line feed are part of one line end, however many there are.
+  const lineEnd = options.lineEnd ?? (/^[^\r\n]*\r+[^\r\n]/.test(head) ? 'cr' : 'lf');
   const asDump = (format: DumpFormat, jsonForm: JsonForm): Reading => {
     refuseTableOptions(options);
     const what = format === 'etcd' ? 'the output of etcdctl, with each entry counted as a line' : 'an export of Consul';
-    const remark = remarkOf([what, 'base64 is decoded'], options.format === undefined ? ['--format'] : []);
-    const columns = { dialect: undefined, layout: undefined, isDelimiterGuessed: false };
-    return { format, encoding, lineEnd, jsonForm, remark, ...columns };
+    return { format, lineEnd, jsonForm, remark: `recognised: ${what}; base64 is decoded` };
   };
-  if (options.format === 'etcd' || (options.mayBeDump === true && startsLikeEtcd(await headText(source, encoding)))) {
+  if (options.format === 'etcd' || (options.mayBeDump === true && startsLikeEtcd(head))) {
     return asDump('etcd', 'array');
   }
-  const lines = await headLines(source, encoding, lineEnd, options);
-  if (
-    options.encoding === undefined &&
-    found.encoding === undefined &&
-    lines.some((line) => line.type === 'bad' && line.problem === 'not-utf8')
-  ) {
-    // Names and delimiters are looked for only in text that can be read.
-    return recognise(source, options, { ...found, ...((await otherEncoding(source)) ?? { encoding: UTF8 }) });
-  }
+  const lines = await headLines(source, lineEnd, options);
   const texts = lines.flatMap((line) => (line.type === 'line' && line.text.trim() !== '' ? [line.text] : []));
-  const firstText = texts.find((text) => !isFence(text)) ?? '';
-  const areMembers = options.mayBeMembers === true && startsLikeMembers(await headText(source, encoding), options);
-  const format = options.format ?? options.formatOfName ?? (areMembers || /^\s*[[{]/.test(firstText) ? 'json' : 'csv');
-  const isJson = format === 'rows' ? !areCsvRows(texts, options) : format !== 'csv' && format !== 'tsv';
-  const spelled =
-    encoding === UTF8
-      ? 'UTF-8'
-      : `${encoding}${found.example === undefined ? '' : ` (it has ${JSON.stringify(found.example)})`}`;
-  if (isJson) {
-    if (format === 'rows') {
-      refuseTableOptions(options);
-    }
-    const rowsForm = jsonFormOf(texts, options.format);
-    if (format === 'consul' || (options.mayBeDump === true && startsLikeConsul(lines, rowsForm, options))) {
-      return asDump('consul', rowsForm);
-    }
-    const jsonForm = areMembers ? 'members' : rowsForm;
-    if (format !== 'rows' && !areMembers && options.keyColumn === undefined) {
-      throw noKeyColumn();
-    }
-    const shape = {
-      lines: 'one object per line',
-      array: 'an array',
-      values: 'objects over several lines',
-      members: 'one object of keys and values',
-    }[jsonForm];
-    const remark = remarkOf([`JSON, ${shape}`, spelled], options.encoding === undefined ? ['--encoding'] : []);
-    return {
-      format,
-      encoding,
-      lineEnd,
-      dialect: undefined,
-      layout: undefined,
-      jsonForm,
-      isDelimiterGuessed: false,
-      remark,
-    };
+  const format = options.format ?? options.formatOfName ?? (/^\s*[[{]/.test(head) ? 'json' : 'csv');
+  if (format === 'csv' || format === 'tsv' || (format === 'rows' && areCsvRows(texts, options))) {
+    return tableOf(head, lines, format, lineEnd, options);
   }
-  const {
-    dialect,
-    layout: columns,
-    isDelimiterGuessed,
-  } = format === 'csv' || format === 'tsv'
-    ? tableOf(lines, firstText, format, lineEnd, options, found)
-    : tableOf(lines, firstText, 'csv', lineEnd, { ...options, keyColumn: 'key', quote: options.quote ?? QUOTE }, found);
-  const layout = format === 'rows' ? rowsLayout(columns) : columns;
-  const { headerLine, firstLine } = layout;
-  const names =
-    headerLine > 0
-      ? `names in line ${headerLine}`
-      : firstLine > 1
-        ? `no names, rows from line ${firstLine}`
-        : 'no names';
-  const parts = [
-    `columns separated by ${delimiterText(dialect.delimiter)}`,
-    ...(dialect.quote === QUOTE
-      ? []
-      : [dialect.quote === '' ? 'quotes are ordinary characters' : `quotes are ${dialect.quote}`]),
-    ...(dialect.trim === 'start' && options.trim === undefined ? ['spaces after them removed'] : []),
-    names,
-    spelled,
-    ...(lineEnd === 'cr' ? ['CR line endings'] : []),
-  ];
-  const flags = [
-    ...(options.delimiter === undefined ? ['--delimiter'] : []),
-    ...(options.quote === undefined && dialect.quote !== QUOTE ? ['--quote'] : []),
-    ...(options.trim === undefined && dialect.trim === 'start' ? ['--no-trim'] : []),
-    ...(options.headerRow === undefined && options.header === undefined ? ['--header-row'] : []),
-    ...(options.encoding === undefined ? ['--encoding'] : []),
-    ...(options.lineEnd === undefined && lineEnd === 'cr' ? ['--line-end'] : []),
-  ];
-  return {
-    format,
-    encoding,
-    lineEnd,
-    dialect,
-    layout,
-    jsonForm: undefined,
-    isDelimiterGuessed,
-    remark: remarkOf(parts, flags),
-  };
+  refuseTableOptions(options);
+  const rowsForm = jsonFormOf(texts, options.format);
+  if (format === 'consul' || (options.mayBeDump === true && startsLikeConsul(lines, rowsForm, options))) {
+    return asDump('consul', rowsForm);
+  }
+  const isObject = /^[^[]*\{/.test(head);
+  const jsonForm = options.mayBeMembers === true && isObject ? 'members' : rowsForm;
+  if (jsonForm === 'members') {
+    refuseDump(head);
+  } else if (format !== 'rows' && options.keyColumn === undefined) {
+    throw isObject ? ambiguousObject() : noKeyColumn();
+  }
+  return { format, lineEnd, jsonForm, remark: `recognised: JSON, ${JSON_SHAPES[jsonForm]}` };
 }
 
-/** The output of `braid scan` and of etcdctl can be one object too. It is read as members only with `--format json`. */
-const startsLikeMembers = (head: string, { format }: ReadingOptions): boolean =>
-  format === 'json'
-    ? /^[^[]*\{/.test(head)
-    : /^\s*(?:(?:```|~~~)\w*\s*)?\{/.test(head) && !/^[^"]*"(?:key|apiVersion)"/.test(head) && !startsLikeEtcd(head);
+/** A dump is one object too, but its members are not its entries. */
+function refuseDump(head: string): void {
+  if (startsLikeEtcd(head)) {
+    throw new UsageError('the file is the output of etcdctl, not an object of keys and values', 'pass --format etcd');
+  }
+  if (/^\s*\{\s*"apiVersion"\s*:\s*"braid\//.test(head)) {
+    throw new UsageError(
+      'the file is the output of braid with -o json, not an object of keys and values',
+      'export with "braid scan -o jsonl", and pass --format rows',
+    );
+  }
+}
 
 function startsLikeConsul(
   lines: readonly SourceLine[],
   jsonForm: JsonForm,
   { recordCharsMax }: ReadingOptions,
 ): boolean {
-  const [records = []] = readerOf({ format: 'json', dialect: undefined, jsonForm }, recordCharsMax).blocks(lines);
+  const [records = []] = readerOf({ format: 'json', jsonForm }, recordCharsMax).blocks(lines);
   return areConsulEntries(records);
 }
 
@@ -224,90 +149,53 @@ function areCsvRows(texts: readonly string[], { columns, delimiter }: ReadingOpt
   );
 }
 
-const remarkOf = (parts: readonly string[], flags: readonly string[]): string =>
-  `recognised: ${parts.join('; ')}${flags.length === 0 ? '' : ` (override with ${flags.join(', ')})`}`;
-
 function tableOf(
-  lines: readonly SourceLine[],
-  firstText: string,
-  format: 'csv' | 'tsv',
+  head: string,
+  allLines: readonly SourceLine[],
+  format: 'csv' | 'tsv' | 'rows',
   lineEnd: LineEnd,
   options: ReadingOptions,
-  found: Findings,
-): Pick<Reading, 'isDelimiterGuessed'> & { readonly dialect: Dialect; readonly layout: Layout } {
-  const { keyColumn, columns, recordCharsMax } = options;
-  const first = lines.find((line) => line.type === 'line' && line.text.trim() !== '');
-  const isFenced = first?.type === 'line' && isFence(first.text);
+): Reading {
+  const { columns, recordCharsMax } = options;
+  const keyColumn = format === 'rows' ? 'key' : options.keyColumn;
   if (keyColumn === undefined) {
     throw noKeyColumn();
   }
-  const own = { csv: ',', tsv: '\t' }[
-    options.format === undefined && options.formatOfName === undefined ? 'csv' : format
-  ];
-  const told = toldDelimiter(firstText);
-  const given = options.delimiter ?? told;
-  const sniffed =
-    given === undefined
-      ? findDelimiter(told === undefined ? lines : lines.slice(1), {
-          keyColumn,
-          columns,
-          own: options.format === undefined && options.formatOfName === undefined ? undefined : own,
-          isOwnNamed: options.format !== undefined,
-          quote: options.quote,
-          lineEnd,
-        })
-      : { delimiter: given, quote: QUOTE };
-  const isQuoteGuessed = options.quote === undefined && sniffed.delimiter === '\t';
-  const base: Dialect = {
-    ...DIALECT,
-    delimiter: sniffed.delimiter,
-    quote: options.quote ?? found.quote ?? sniffed.quote,
-    trim: options.trim === true ? 'both' : 'none',
-    lineEnd,
-    isFenced,
-    isQuoteGuessed,
-    recordCharsMax,
-  };
-  const dialect = {
-    ...base,
-    ...(options.trim === undefined && areSpaced(lines, base, columns === undefined ? keyColumn : undefined)
-      ? { trim: 'start' as const }
-      : {}),
-    ...(isQuoteGuessed && found.quote === undefined && areLetters(lines, base) ? { quote: '' } : {}),
-  };
-  const reader = new DelimitedReader(dialect);
-  const rows = [...reader.take(lines), ...reader.end()].flatMap((record) =>
-    record.type === 'fields' && !(told !== undefined && toldDelimiter(record.raw) !== undefined) ? [record] : [],
-  );
-  return {
-    dialect,
-    layout: resolveLayout(rows.slice(0, HEADER_ROWS_MAX).map(asHeadRow), { ...options, keyColumn }),
-    isDelimiterGuessed: given === undefined && sniffed.delimiter !== own,
-  };
-}
-
-/** Without a header so many fields must begin with a space before it counts as part of the delimiter. */
-const SPACED_FIELDS_MIN = 10;
-
-/** Whether a space follows every delimiter, as people type it. */
-function areSpaced(lines: readonly SourceLine[], dialect: Dialect, nameInHeader: string | undefined): boolean {
-  if (dialect.delimiter === '\t' || dialect.delimiter.endsWith(' ')) {
-    return false;
+  // Some programs declare the delimiter for Excel in a first line, such as `sep=;`.
+  const declared = /^"?sep=(.)"?[^\S\r\n]*[\r\n]/i.exec(head)?.[1];
+  const firstLine = declared === undefined ? 1 : 2;
+  const lines = allLines.filter(({ line }) => line >= firstLine);
+  const quote = options.quote ?? QUOTE;
+  const base = { delimiter: ',', quote, trim: options.trim === true, lineEnd, isQuoteAmbiguous: false, recordCharsMax };
+  const own = (options.format ?? options.formatOfName) === undefined ? undefined : format === 'tsv' ? '\t' : ',';
+  const hints = { keyColumn, columns, own, isOwnNamed: options.format !== undefined };
+  const delimiter = options.delimiter ?? declared ?? findDelimiter(lines, base, hints);
+  const isQuoteAmbiguous = delimiter === '\t' && options.quote === undefined && format !== 'rows';
+  const dialect = { ...base, delimiter, isQuoteAmbiguous };
+  const records = new DelimitedReader(dialect).readAll(lines);
+  if (options.header === true && records[0]?.type === 'reject') {
+    throw new UsageError(`the header cannot be read: ${records[0].reject.reason}`, 'fix the first line of the file');
   }
-  const reader = new DelimitedReader({ ...dialect, trim: 'start' });
-  const rows = reader.take(lines);
-  const { spaced, tight } = reader.spaces;
-  const hasHeader =
-    nameInHeader !== undefined && rows.some((row) => row.type === 'fields' && hasName(row.fields, nameInHeader));
-  return tight === 0 && spaced >= (hasHeader ? 1 : SPACED_FIELDS_MIN);
-}
-
-/** Whether quotes in text with tabs look like letters of it; the whole file decides. */
-function areLetters(lines: readonly SourceLine[], dialect: Dialect): boolean {
-  const reader = new DelimitedReader({ ...dialect, quote: QUOTE });
-  reader.take(lines);
-  reader.end();
-  return reader.quotes.broken > reader.quotes.needed;
+  const rows = records.filter((record) => record.type === 'fields').slice(0, HEADER_ROWS_MAX);
+  const layout = resolveLayout(rows.map(asHeadRow), { ...options, keyColumn });
+  const { headerLine } = layout;
+  const first = rows.find(({ line }) => line >= headerLine);
+  const laterFields = first?.raw.split(delimiter, HEADER_ROWS_MAX).slice(1).filter(Boolean) ?? [];
+  if (options.trim === undefined && laterFields.length > 0 && laterFields.every((field) => field.startsWith(' '))) {
+    throw new UsageError(
+      `line ${first?.line} has a space after each delimiter, which may or may not be part of the values`,
+      'pass --trim to remove the spaces around fields, or --no-trim to keep them',
+    );
+  }
+  const names = headerLine > 0 ? `names in line ${headerLine}` : 'no names';
+  return {
+    format,
+    lineEnd,
+    fromLine: headerLine || firstLine,
+    dialect,
+    layout: format === 'rows' ? rowsLayout(layout) : layout,
+    remark: `recognised: columns separated by ${delimiterText(delimiter)}; ${names} (override with --delimiter, --header-row)`,
+  };
 }
 
 /** By the first line that begins like JSON; a remark above it is refused alone. */
@@ -327,70 +215,27 @@ function jsonFormOf(texts: readonly string[], format: ImportFormat | undefined):
   return end !== 'broken' && /^[\s,]*\{/.test(first.substring(end)) ? 'values' : 'lines';
 }
 
-async function headOf(source: ImportSource): Promise<Uint8Array> {
-  for await (const part of source.content()) {
-    return part;
-  }
-  return new Uint8Array(0);
-}
+const HEAD_TEXT_CHARS = 16_384;
 
-const HEAD_TEXT_BYTES = 16_384;
-
-async function headText(source: ImportSource, encoding: string): Promise<string> {
-  let head = Buffer.alloc(0);
-  for await (const part of toUtf8(source.content(), encoding)) {
-    head = Buffer.concat([head, part.subarray(0, HEAD_TEXT_BYTES)]);
-    if (head.length >= HEAD_TEXT_BYTES) {
+async function headText(source: ImportSource, { encoding }: ReadingOptions): Promise<string> {
+  let head = '';
+  for await (const part of readText(source.content(), encoding)) {
+    head += part;
+    if (head.length >= HEAD_TEXT_CHARS) {
       break;
     }
   }
-  return head.toString();
-}
-
-const LF = 0x0a;
-const CR = 0x0d;
-
-/** By the first line end. Several carriage returns before a line feed are a mishap of Windows, and one line end. */
-async function lineEndOf(content: AsyncIterable<Uint8Array>): Promise<LineEnd> {
-  let returns = 0;
-  for await (const part of content) {
-    for (const byte of part) {
-      if (byte === LF) {
-        return 'lf';
-      }
-      if (byte === CR) {
-        returns++;
-      } else if (returns > 0) {
-        return 'cr';
-      }
-    }
-  }
-  return returns > 0 ? 'cr' : 'lf';
-}
-
-/** Omits the lines above a header that is too far down to be among the first rows. A first line that describes the table stays. */
-export async function* withoutLongPreamble(
-  blocks: AsyncIterable<readonly SourceLine[]>,
-  headerLine: number = 0,
-): AsyncGenerator<readonly SourceLine[], void, undefined> {
-  const isKept = (one: SourceLine): boolean =>
-    one.line >= headerLine ||
-    (one.line === 1 && one.type === 'line' && (isFence(one.text) || toldDelimiter(one.text) !== undefined));
-  for await (const lines of blocks) {
-    yield headerLine > HEADER_ROWS_MAX ? lines.filter(isKept) : lines;
-  }
+  return head;
 }
 
 async function headLines(
   source: ImportSource,
-  encoding: string,
   lineEnd: LineEnd,
-  { recordCharsMax, headerRow }: ReadingOptions,
+  { encoding, recordCharsMax, headerRow }: ReadingOptions,
 ): Promise<readonly SourceLine[]> {
   const head: SourceLine[] = [];
   let chars = 0;
-  const all = readLines(toUtf8(source.content(), encoding), recordCharsMax, lineEnd);
-  for await (const lines of withoutLongPreamble(all, headerRow)) {
+  for await (const lines of readLines(readText(source.content(), encoding), recordCharsMax, lineEnd, headerRow)) {
     for (const line of lines) {
       chars += line.type === 'line' ? line.text.length : 0;
       if (head.push(line) >= HEAD_LINES_MAX || (chars >= HEAD_CHARS_MAX && head.length >= 2)) {

@@ -4,8 +4,8 @@ import { UsageError } from '../failure.ts';
 import type { KeyFormat } from '../text-form.ts';
 import { decodeColumn } from './binary-column.ts';
 import { compactJson, fieldAt } from './json-text.ts';
-import { type Layout, plainName } from './layout.ts';
-import type { Reject, RejectCode, SourceRecord } from './source-record.ts';
+import { type Layout, plainName, wrongColumnCount } from './layout.ts';
+import { type Reject, type SourceRecord, rejected } from './source-record.ts';
 
 export const VALUE_FORMS = ['json', 'raw', 'base64', 'hex'] as const;
 export type ValueForm = (typeof VALUE_FORMS)[number];
@@ -58,16 +58,9 @@ export class RowMapper {
   readonly #layout: Layout | undefined;
   /** Of each column of a JSON value its place and its name with what stands around it. */
   readonly #parts: readonly { readonly at: number; readonly name: string }[];
-  #isFirst = true;
-  /** The line below the header that has units instead of a row; 0 without one. */
-  unitsLine = 0;
   /** Lines that repeat the header, as files have them that were joined. */
   repeatedHeaders = 0;
   #header: string | undefined;
-  #rows = 0;
-  /** The latest row, and the most empty fields of one before it. */
-  #last = { line: 0, empty: 0 };
-  #emptyMax = 0;
 
   constructor(options: MapperOptions, layout: Layout | undefined) {
     requireOneRawColumn(options);
@@ -78,18 +71,11 @@ export class RowMapper {
     this.#parts = [...shown].map((at) => ({ at, name: `${JSON.stringify(names[at])}:` }));
   }
 
-  /** The last row if it alone is mostly empty, as totals below a table are; 0 otherwise. */
-  get totalLine(): number {
-    const half = (this.#layout?.names.length ?? 0) / 2;
-    const { line, empty } = this.#last;
-    return this.#rows > 2 && half > 1 && empty >= half && this.#emptyMax < half ? line : 0;
-  }
-
-  /** Undefined for what is no row: the header, also repeated, what stands above it, and units below it. */
+  /** Returns undefined for the header and its repetitions. */
   map(record: SourceRecord): MappedRow | undefined {
     switch (record.type) {
       case 'reject':
-        return this.#layout !== undefined && record.reject.line < this.#layout.firstLine ? undefined : record;
+        return record;
       case 'object':
         return this.#mapObject(record);
       case 'fields':
@@ -97,55 +83,41 @@ export class RowMapper {
         if (record.line === this.#layout?.headerLine && record.fields.length > 1) {
           this.#header = record.raw;
         }
-        return this.#layout === undefined || record.line < this.#layout.firstLine
+        return this.#layout === undefined || record.line === this.#layout.headerLine
           ? undefined
           : this.#mapFields(this.#layout, record.line, record.fields, record.raw);
     }
   }
 
   #mapFields(layout: Layout, line: number, fields: readonly string[], raw: string): MappedRow | undefined {
-    const { names, keyAt, valueAt, headerLine } = layout;
+    const { keyAt, valueAt } = layout;
     if ((raw.startsWith('\uFEFF') ? raw.substring(1) : raw) === this.#header) {
       this.repeatedHeaders++;
       return undefined;
     }
-    const isFirst = this.#isFirst;
-    this.#isFirst = false;
-    // Delimiters at the end of a row make empty columns, which nobody has named.
-    if (fields.length < names.length || fields.slice(names.length).some((field) => field.trim() !== '')) {
-      return rejected(line, 'WrongColumnCount', `${fields.length} columns instead of ${names.length}`);
+    const wrong = wrongColumnCount(layout, line, fields);
+    if (wrong !== undefined) {
+      return wrong;
     }
-    const key = fields[keyAt] as string;
-    if (isFirst && headerLine > 0 && key.trim() === '' && areUnits(fields)) {
-      this.unitsLine = line;
-      return undefined;
-    }
-    this.#rows++;
-    this.#emptyMax = Math.max(this.#emptyMax, this.#last.empty);
-    let empty = 0;
-    for (const field of fields) {
-      empty += field === '' ? 1 : 0;
-    }
-    this.#last = { line, empty };
     let value: string;
     if (this.#options.valueAs !== 'json') {
-      value = valueAt === undefined ? raw : (fields[valueAt[0] as number] as string);
+      value = valueAt === undefined ? raw : (fields[valueAt[0] as number] ?? '');
     } else {
       const { entryBytesMax } = this.#options;
       // Escapes could make the value six times as long as the row.
       if (
         raw.length > LONG_ROW_CHARS &&
-        this.#parts.reduce((sum, { at }) => sum + (fields[at] as string).length, 0) > entryBytesMax
+        this.#parts.reduce((sum, { at }) => sum + (fields[at]?.length ?? 0), 0) > entryBytesMax
       ) {
         return rejected(line, 'ValueTooLarge', `the value has more than ${entryBytesMax} bytes, which is the limit`);
       }
       let text = '{';
       for (const { at, name } of this.#parts) {
-        text += (text.length > 1 ? ',' : '') + name + JSON.stringify(fields[at]);
+        text += (text.length > 1 ? ',' : '') + name + JSON.stringify(fields[at] ?? '');
       }
       value = `${text}}`;
     }
-    return this.#row(line, key, value);
+    return this.#row(line, fields[keyAt] ?? '', value);
   }
 
   #mapObject({ line, texts, raw }: SourceRecord & { readonly type: 'object' }): MappedRow {
@@ -229,20 +201,9 @@ const bytesOf = (text: string): Uint8Array => Buffer.from(text, 'utf8');
 /** A JSON text as what it says; everything else as it is spelled. */
 const textOf = (json: string): string => (json.startsWith('"') ? (JSON.parse(json) as string) : compactJson(json));
 
-/** Longest unit, as in `millions of EUR`. */
-const UNIT_CHARS_MAX = 20;
-
-const areUnits = (fields: readonly string[]): boolean =>
-  fields.every((field) => field.length <= UNIT_CHARS_MAX && !/\d/.test(field));
-
 const halfPair = (line: number, field: string): MappedRow =>
   rejected(
     line,
     'NotText',
     `the field ${JSON.stringify(field)} has an unpaired surrogate (\\ud800 to \\udfff), which is not valid Unicode`,
   );
-
-const rejected = (line: number, code: RejectCode, reason: string): MappedRow => ({
-  type: 'reject',
-  reject: { line, code, reason },
-});

@@ -16,7 +16,6 @@ import { type CheckedFile, type Mapper, checkFile } from './check.ts';
 import { DumpedRowMapper } from './dumped-row.ts';
 import { ForeignDumpMapper } from './foreign-dumps.ts';
 import { type FormatFlags, formatRemarks, keyColumnFormat } from './format-flags.ts';
-import { LINE_BYTES_MAX } from './limits.ts';
 import { LoadStoppedError, Loader } from './loader.ts';
 import type { Reading, ReadingOptions } from './recognise.ts';
 import { RejectFile } from './reject-file.ts';
@@ -118,7 +117,6 @@ async function check(
   try {
     checked = await checkFile(source, {
       ...job.reading,
-      lineBytesMax: LINE_BYTES_MAX,
       mapperOf,
       onProgress: async (rows) => {
         session.signal.throwIfAborted();
@@ -144,7 +142,6 @@ async function check(
   const remarks = [
     ...formatRemarks(job.formats, reading),
     checked.mapper instanceof ForeignDumpMapper ? checked.mapper.remark : undefined,
-    checked.isPartial ? 'the file has only some of the keys, because etcdctl was run with --limit' : undefined,
   ];
   for (const remark of remarks.filter((text) => text !== undefined)) {
     await session.printer.note(remark);
@@ -159,9 +156,12 @@ async function check(
   }
   const { example } = duplicates;
   if (example !== undefined) {
-    const what = `${formatCount(duplicates.count)} rows have duplicate keys, first in lines ${example.line} and ${example.againLine}`;
+    const what = `the keys are not unique: ${formatNumberOf(duplicates.count, 'duplicate')}, first in lines ${example.line} and ${example.againLine}`;
     if (job.onDuplicate === 'fail') {
-      throw new InputFileError(what, 'fix the file, or choose a policy with --on-duplicate last or refuse');
+      throw new InputFileError(
+        what,
+        'choose a unique --key-column, or keep one row of each key with --on-duplicate last or --on-duplicate refuse',
+      );
     }
     await session.printer.note(
       `${what}; ${job.onDuplicate === 'last' ? 'the last row with a key is stored' : 'the first row with a key is stored, the others are refused'} (--on-duplicate)`,
@@ -253,16 +253,8 @@ async function load(session: Session, parts: LoadParts): Promise<ExitCode> {
   if (expired > 0) {
     await session.printer.note(`${formatNumberOf(expired, 'expired row')} skipped`);
   }
-  if (mapper instanceof RowMapper && mapper.unitsLine > 0) {
-    await session.printer.note(`line ${mapper.unitsLine} below the header has units and no key, so it is skipped`);
-  }
   if (mapper.repeatedHeaders > 0) {
     await session.printer.note(`${formatNumberOf(mapper.repeatedHeaders, 'repetition')} of the header skipped`);
-  }
-  if (mapper instanceof RowMapper && mapper.totalLine > 0) {
-    await session.printer.note(
-      `line ${mapper.totalLine}, the last one, is mostly empty and may be a total; it is imported like any other row`,
-    );
   }
   if (isPrinting) {
     for (const { line, code, reason } of tally.kept) {

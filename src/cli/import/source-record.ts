@@ -3,7 +3,6 @@ import { formatBytes } from '../../base/units.ts';
 import { LINE_BYTES_MAX } from './limits.ts';
 
 export type RejectCode =
-  | 'NotUtf8'
   | 'LineTooLong'
   | 'RowTooComplex'
   | 'BadQuoting'
@@ -16,6 +15,7 @@ export type RejectCode =
   | 'KeyTooLarge'
   | 'ValueTooLarge'
   | 'DuplicateKey'
+  | 'LeasedKey'
   | 'WriteFailed'
   | 'OutcomeUnknown';
 
@@ -38,24 +38,22 @@ export type SourceRecord =
     }
   | { readonly type: 'reject'; readonly reject: Reject };
 
-const BAD_LINE: Readonly<Record<'not-utf8' | 'too-long', { code: RejectCode; reason: string }>> = {
-  'not-utf8': { code: 'NotUtf8', reason: 'the line is not UTF-8 text' },
-  'too-long': {
-    code: 'LineTooLong',
-    reason: `the line exceeds the maximum value size: it is longer than ${formatBytes(LINE_BYTES_MAX)}`,
-  },
-};
-
-export const badLine = (line: number, problem: 'not-utf8' | 'too-long'): SourceRecord => ({
+export const rejected = (
+  line: number,
+  code: RejectCode,
+  reason: string,
+): SourceRecord & { readonly type: 'reject' } => ({
   type: 'reject',
-  reject: { line, ...BAD_LINE[problem] },
+  reject: { line, code, reason },
 });
+
+export const tooLong = (line: number): SourceRecord =>
+  rejected(
+    line,
+    'LineTooLong',
+    `the line exceeds the maximum value size: it is longer than ${formatBytes(LINE_BYTES_MAX)}`,
+  );
 
 /** @param what completes "the row has" */
-export const tooComplex = (line: number, what: string): SourceRecord => ({
-  type: 'reject',
-  reject: { line, code: 'RowTooComplex', reason: `the row has ${what}` },
-});
-
-/** The first or last line of text that was copied out of a chat or a README together with its code fence. */
-export const isFence = (text: string): boolean => /^\s*(?:```|~~~)\s*(?:\w+\s*)?$/.test(text);
+export const tooComplex = (line: number, what: string): SourceRecord =>
+  rejected(line, 'RowTooComplex', `the row has ${what}`);

@@ -70,7 +70,6 @@ async function ofRows(session: Session, file: ImportSource): Promise<LoadSource>
     quote: undefined,
     trim: undefined,
     recordCharsMax: LINE_BYTES_MAX,
-    lineBytesMax: LINE_BYTES_MAX,
     // Expiry is judged by the time of each region, not by the clock of this machine.
     mapperOf: ({ layout }) => new DumpedRowMapper({ ...limits, keyPrefix: '', keyFormat, nowMs: 0, layout }),
     onProgress: () => Promise.resolve(session.signal.throwIfAborted()),

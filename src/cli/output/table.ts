@@ -1,4 +1,5 @@
 /** Tables for people and for grep and awk: no borders, upper-case heads, one line per row, nothing truncated. */
+import widthOf from 'fast-string-width';
 import { escapeKey, utf8 } from '../../base/bytes.ts';
 
 export interface Column<R> {
@@ -39,22 +40,6 @@ export const cellsOf = <R>(title: string, columns: readonly Column<R>[], rows: r
   heads: columns.map(({ head }) => head),
   rows: rows.map((row) => columns.map(({ cell }) => cellText(cell(row)))),
 });
-
-/** Characters that take two columns of a terminal, and marks that take none. */
-const WIDE =
-  /[\p{Script=Han}\p{Script=Hiragana}\p{Script=Katakana}\p{Script=Hangul}\p{Emoji_Presentation}\u3000-\u303e\uff01-\uff60\uffe0-\uffe6]/u;
-const FLAT = /[\p{Mn}\p{Me}\p{Default_Ignorable_Code_Point}]/u;
-
-function widthOf(text: string): number {
-  if (/^[ -~]*$/.test(text)) {
-    return text.length;
-  }
-  let width = 0;
-  for (const c of text) {
-    width += WIDE.test(c) ? 2 : FLAT.test(c) ? 0 : 1;
-  }
-  return width;
-}
 
 const pad = (text: string, width: number, align: 'left' | 'right'): string => {
   const space = ' '.repeat(Math.max(0, width - widthOf(text)));

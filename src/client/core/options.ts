@@ -1,4 +1,5 @@
 /** The options of `connect` and of single calls: validation, defaults, and suggestions for misspelled option names. */
+import { distance as editDistance } from 'fastest-levenshtein';
 import { withoutCredentials } from '../../base/credentials.ts';
 import type { Logger } from '../../env/log.ts';
 import { argumentText } from './argument-text.ts';
@@ -276,18 +277,4 @@ export function closestName(word: string, known: readonly string[]): string | un
   return best !== undefined && bestDistance <= Math.max(2, Math.floor(Math.max(word.length, best.length) / 2))
     ? best
     : undefined;
-}
-
-/** Computes the Levenshtein distance, keeping only two rows of the matrix. */
-export function editDistance(a: string, b: string): number {
-  let previous = Array.from({ length: b.length + 1 }, (_, i) => i);
-  for (let i = 1; i <= a.length; i++) {
-    const row = [i];
-    for (let j = 1; j <= b.length; j++) {
-      const substitution = (previous[j - 1] as number) + (a[i - 1] === b[j - 1] ? 0 : 1);
-      row.push(Math.min(substitution, (previous[j] as number) + 1, (row[j - 1] as number) + 1));
-    }
-    previous = row;
-  }
-  return previous[b.length] as number;
 }

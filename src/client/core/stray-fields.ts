@@ -3,8 +3,8 @@
  * spreading other objects, so extra fields are allowed. A field is refused only if the caller evidently expects it to have
  * an effect that it would not have.
  */
+import { distance as editDistance } from 'fastest-levenshtein';
 import { InvalidArgumentError } from './errors.ts';
-import { editDistance } from './options.ts';
 
 export interface Shape {
   /** The fields that the call reads. */

@@ -2,12 +2,16 @@
 import { readFile } from 'node:fs/promises';
 import { AppError } from '../../base/app-error.ts';
 import { secretPathText } from '../../base/credentials.ts';
+import { decodeTextFile, TextEncodingError } from '../../base/text-file.ts';
 
 /** The text of the file without the byte order mark and the line end that editors add. */
 export async function readSecretFile(path: string): Promise<string> {
   try {
-    return (await readFile(path, 'utf8')).replaceAll(/^\uFEFF|[\r\n]+$/g, '');
+    return decodeTextFile(await readFile(path)).replace(/[\r\n]+$/, '');
   } catch (cause) {
+    if (cause instanceof TextEncodingError) {
+      throw new AppError('InputFile', `${secretPathText(path)}: ${cause.message}`, { hint: cause.hint });
+    }
     throw new AppError(
       'InputFile',
       `${secretPathText(path)} cannot be read (${(cause as NodeJS.ErrnoException).code})`,

@@ -21,32 +21,33 @@ import { compareBytes } from '../../../src/base/bytes.ts';
 import { runAlone } from './harness.ts';
 
 describe('Histogram', () => {
-  test('knows every quantile to 0.8 percent', () => {
+  test('knows every quantile to 0.1 percent', () => {
     fc.assert(
       fc.property(
-        fc.array(fc.integer({ min: 0, max: 2 ** 35 }), { minLength: 1, maxLength: 200 }),
-        fc.double({ min: 0, max: 1, noNaN: true }),
-        (values, share) => {
+        fc.array(fc.integer({ min: 1, max: 2 ** 35 }), { minLength: 1, maxLength: 200 }),
+        fc.nat(),
+        (values, pick) => {
           const histogram = new Histogram();
           values.forEach((value) => histogram.record(value));
           const sorted = values.toSorted((a, b) => a - b);
-          const exact = sorted[Math.max(1, Math.ceil(share * sorted.length)) - 1] as number;
-          const found = histogram.quantile(share);
+          const at = pick % sorted.length;
+          const exact = sorted[at] as number;
+          const found = histogram.quantile((at + 1) / sorted.length);
           expect(found).toBeGreaterThanOrEqual(exact);
-          expect(found).toBeLessThanOrEqual(exact + Math.max(0, exact / 127));
+          expect(found).toBeLessThanOrEqual(exact * 1.001);
         },
       ),
     );
   });
 
-  test('keeps count, mean and the exact ends', () => {
+  test('keeps count, mean and ends, and counts less than a microsecond as one', () => {
     const histogram = new Histogram();
-    for (const value of [5, 1_000_003, 70]) {
+    for (const value of [0, 2003, 72.9]) {
       histogram.record(value);
     }
-    expect([histogram.count, histogram.min, histogram.max]).toEqual([3, 5, 1_000_003]);
-    expect(histogram.mean).toBeCloseTo(333_359.33, 1);
-    expect(histogram.quantile(1)).toBe(1_000_003);
+    expect([histogram.count, histogram.min, histogram.max]).toEqual([3, 1, 2003]);
+    expect(histogram.mean).toBe(692);
+    expect(histogram.quantile(1)).toBe(2003);
   });
 
   test('of two is the histogram of all their values', () => {

@@ -122,7 +122,7 @@ describe('code that is loaded', () => {
     'with %s is the command tree alone',
     (source) => {
       const { packages, rooms } = loadedWith(source);
-      expect(packages).toEqual(['commander']);
+      expect(packages).toEqual(['commander', 'fast-string-width', 'fastest-levenshtein']);
       // Names, limits and errors of the client, but nothing that speaks to a cluster.
       expect(
         rooms.filter((room) => ['gen', 'engine', 'raft', 'region', 'store', 'pd', 'server'].includes(room)),
@@ -132,13 +132,13 @@ describe('code that is loaded', () => {
 
   test('to describe the servers has their settings, but no database and no network', () => {
     const { packages, rooms } = loadedWith('src/cli/run/index.ts');
-    expect(packages).toEqual(['commander', 'smol-toml']);
+    expect(packages).toEqual(['commander', 'fast-string-width', 'fastest-levenshtein', 'smol-toml']);
     expect(rooms).not.toContain('gen');
   });
 
   test('to ask a cluster has no part of a server', () => {
     const { packages, rooms } = loadedWith('src/client/real.ts');
-    expect(packages).toEqual(['@bufbuild/protobuf/wire', '@grpc/grpc-js', 'sorted-btree']);
+    expect(packages).toEqual(['@bufbuild/protobuf/wire', '@grpc/grpc-js', 'fastest-levenshtein', 'sorted-btree']);
     expect(rooms.filter((room) => ['engine', 'region', 'store', 'pd', 'server', 'cli'].includes(room))).toEqual([]);
   });
 

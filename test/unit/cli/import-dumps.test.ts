@@ -76,15 +76,34 @@ describe.each([
   });
 });
 
-test('what a dump loses is reported', async () => {
-  const { stderr } = await printed(etcd({ more: true }, { lease: 7 }));
-  expect(stderr).toMatch(/3 keys with a lease will not expire[^]*--limit/);
+test('the flags that a dump of Consul loses are reported', async () => {
   expect((await printed(consul(42))).stderr).toContain('the flags of 3 keys are not imported');
+});
+
+test.each<[string, object, string[], RegExp]>([
+  ['that is partial', etcd({ more: true }), [], /only some of the keys.*without --limit/s],
+  ['that begins with "more"', { more: true, ...etcd() }, [], /only some of the keys/],
+  ['with --format json', etcd(), ['--format', 'json'], /output of etcdctl.*--format etcd/s],
+])('a dump of etcd %s is refused', async (_, dump, flags, message) => {
+  expect(await printed(dump, ...flags)).toMatchObject({ code: 1, entries: [], stderr: expect.stringMatching(message) });
+});
+
+test('a key with a lease is rejected, and the others are stored', async () => {
+  const dump = etcd();
+  const kvs = [...dump.kvs, { key: base64('lock'), value: base64('me'), lease: 7 }];
+  expect(await printed({ ...dump, kvs })).toMatchObject({
+    code: 2,
+    entries: HEX,
+    stderr: expect.stringMatching(/line 4 is refused: "lock" has a lease.*LeasedKey/),
+  });
 });
 
 test('an empty etcd has no rows, and several responses are one file', async () => {
   expect(await printed({ header: etcd().header })).toMatchObject({ code: 0, entries: [] });
-  expect(await printed(`${JSON.stringify(etcd())}\n`.repeat(2))).toMatchObject({ code: 0, entries: HEX });
+  expect(await printed(`${JSON.stringify(etcd())}\n`.repeat(2), '--on-duplicate', 'last')).toMatchObject({
+    code: 0,
+    entries: HEX,
+  });
 });
 
 test('other JSON with such fields keeps its rows', async () => {
@@ -192,30 +211,32 @@ describe('one JSON object of keys and values', () => {
   ];
   const spread = text.replace(/[:[{]/g, '$&\r\n  ').replaceAll(',"', ',\r\n"');
 
+  const members = (input: unknown, ...flags: string[]) => printed(input, '--format', 'json', ...flags);
+
   test.each<[string, unknown, string[]]>([
     ['in one line', text, []],
     ['over several lines', spread, []],
-    ['in a code fence', `\`\`\`json\n${spread}\n\`\`\`\n`, []],
     ['in UTF-16', Buffer.from(`\uFEFF${spread}`, 'utf16le'), []],
-    ['with its format', text, ['--format', 'json']],
   ])('is imported as its members %s', async (_, input, flags) => {
-    expect(await printed(input, ...flags)).toMatchObject({ code: 0, entries });
+    expect(await members(input, ...flags)).toMatchObject({ code: 0, entries });
   });
 
   test.each<[string, string[], string[]]>([
     ['{"a":"x"}', ['--value-as', 'json'], hexOf({ a: '"x"' })],
     ['{"a":"AP8="}', ['--value-as', 'base64', '--key-prefix', 'p/'], ['p/a=00ff']],
-    ['{"key":"a","value":"b"}', ['--format', 'json'], hexOf({ key: 'a', value: 'b' })],
+    ['{"key":"a","value":"b"}', [], hexOf({ key: 'a', value: 'b' })],
     ['{"id":"a"}', ['--key-column', 'id'], hexOf({ a: '{"id":"a"}' })],
-    ['{"a":1,"a":2}', [], hexOf({ a: '2' })],
+    ['{"a":1,"a":2}', ['--on-duplicate', 'last'], hexOf({ a: '2' })],
     ['{}', [], []],
   ])('%s with %j', async (input, flags, expected) => {
-    expect(await printed(input, ...flags)).toMatchObject({ code: 0, entries: expected });
+    expect(await members(input, ...flags)).toMatchObject({ code: 0, entries: expected });
   });
 
   test('may have more members than a row may have fields', async () => {
-    const members = Array.from({ length: 100_001 }, (_, i) => `"k${i}":1`);
-    const { code, stdout } = await runAlone(['import', '-', '--dry-run'], { stdin: `{${members.join(',')}}` });
+    const texts = Array.from({ length: 100_001 }, (_, i) => `"k${i}":1`);
+    const { code, stdout } = await runAlone(['import', '-', '--dry-run', '--format', 'json'], {
+      stdin: `{${texts.join(',')}}`,
+    });
     expect([code, stdout]).toEqual([0, expect.stringMatching(/100.?001/)]);
   });
 
@@ -224,28 +245,39 @@ describe('one JSON object of keys and values', () => {
   });
 
   test('loses only a member that is invalid', async () => {
-    expect(await printed('{"a":NaN,"":1,"b":2}')).toMatchObject({ code: 2, entries: hexOf({ b: '2' }) });
+    expect(await members('{"a":NaN,"":1,"b":2}')).toMatchObject({ code: 2, entries: hexOf({ b: '2' }) });
   });
 
   test.each([
     ['{"id":1}\n{"id":2}', 'no key column'],
-    ['{"key":"a","value":"b"}', 'no key column'],
-    ['{\n  "apiVersion": "braid/v1",\n  "items": []\n}', 'no key column'],
+    ['{\n  "apiVersion": "braid/v1",\n  "items": []\n}', 'braid scan -o jsonl'],
     ['{"a":1,\n"b":2', 'the object is not closed'],
     ['{"a":1,"b":"x', 'unmatched "'],
     ['{"a":1} more', 'text outside the object'],
   ])('%j is refused', async (input, message) => {
-    expect(await printed(input)).toMatchObject({ code: 1, entries: [], stderr: expect.stringContaining(message) });
+    expect(await members(input)).toMatchObject({ code: 1, entries: [], stderr: expect.stringContaining(message) });
   });
+
+  test.each([text, '{"type":"FeatureCollection","features":[{"id":1}]}', '{"key":"a","value":"b"}'])(
+    '%j is refused without --format json, and the error names both readings',
+    async (input) => {
+      const stderr = expect.stringMatching(/either keys and values, or rows.*--format json.*--key-column/s) as string;
+      expect(await printed(input)).toMatchObject({ code: 1, entries: [], stderr });
+    },
+  );
 });
 
 test.each<[string, string[], Record<string, string>]>([
   [
     '1,bolt\n2,nut',
-    ['--key-column', '1'],
+    ['--key-column', '1', '--no-header'],
     { 1: '{"column1":"1","column2":"bolt"}', 2: '{"column1":"2","column2":"nut"}' },
   ],
-  ['a,2\nb,3', ['--key-column', '2', '--value-columns', '1'], { 2: '{"column1":"a"}', 3: '{"column1":"b"}' }],
+  [
+    'a,2\nb,3',
+    ['--key-column', '2', '--no-header', '--value-columns', '1'],
+    { 2: '{"column1":"a"}', 3: '{"column1":"b"}' },
+  ],
   ['1,2\n3,4', ['--key-column', '1', '--columns', '1,2'], { 1: '{"1":"1","2":"2"}', 3: '{"1":"3","2":"4"}' }],
   ['land,2024\nde,7', ['--key-column', '2024'], { 7: '{"land":"de","2024":"7"}' }],
   ['1,name\n5,bolt', ['--key-column', '1', '--header'], { 5: '{"1":"5","name":"bolt"}' }],

@@ -15,11 +15,11 @@ const OPTIONS: MapperOptions & LayoutOptions = {
   entryBytesMax: 64,
 };
 
-/** `key=value` of rows, `line:code` of refused ones, in order; the remark last, if there is one. */
+/** `key=value` of rows, `line:code` of refused ones, in order. */
 function mapped(
   given: Partial<MapperOptions & LayoutOptions>,
   rows: readonly (readonly string[])[],
-): { out: string[]; remark: string | undefined; unitsLine: number } {
+): { out: string[] } {
   const options = { ...OPTIONS, ...given };
   const layout = resolveLayout(
     rows.map((fields, i) => ({ line: i + 1, fields })),
@@ -27,7 +27,8 @@ function mapped(
   );
   const mapper = new RowMapper(options, layout);
   const out = rows.flatMap((fields, i) => {
-    const one = mapper.map({ type: 'fields', line: i + 1, fields, raw: fields.join('\t') });
+    const record = { type: 'fields', line: i + 1, fields, raw: fields.join('\t') } as const;
+    const one = record.line < layout.headerLine ? undefined : mapper.map(record);
     if (one === undefined) {
       return [];
     }
@@ -35,7 +36,7 @@ function mapped(
       ? [`${Buffer.from(one.row.key).toString()}=${Buffer.from(one.row.value).toString()}`]
       : [`${one.reject.line}:${one.reject.code}`];
   });
-  return { out, remark: layout.remark, unitsLine: mapper.unitsLine };
+  return { out };
 }
 
 describe('names of columns', () => {
@@ -62,7 +63,7 @@ describe('names of columns', () => {
       ['id', 'name'],
       ['1', 'Ada'],
     ];
-    for (const above of [[['Report 2024']], [['Details', '']], [['# from: a, b', 'c'], ['']]]) {
+    for (const above of [[['Report 2024']], [['Details', '']], [['ID']], [['# from: a, b', 'c'], ['']]]) {
       expect(mapped({}, [...above, ...table]).out).toEqual(['1={"id":"1","name":"Ada"}']);
     }
     expect(() => mapped({}, [['7', 'Bob'], ...table])).toThrow(/line 1 above it looks like a row/);
@@ -70,14 +71,14 @@ describe('names of columns', () => {
     expect(() => mapped({ headerRow: 9 }, table)).toThrow(/line 9/);
   });
 
-  test('a row of units below them is no row', () => {
-    const { out, unitsLine } = mapped({}, [
+  test('a row of units below them is refused like any row without a key', () => {
+    const { out } = mapped({}, [
       ['id', 'price'],
       ['', 'EUR'],
       ['1', '2.5'],
       ['', 'EUR'],
     ]);
-    expect([out, unitsLine]).toEqual([['1={"id":"1","price":"2.5"}', '4:EmptyKey'], 2]);
+    expect(out).toEqual(['2:EmptyKey', '1={"id":"1","price":"2.5"}', '4:EmptyKey']);
   });
 
   test('come from --columns, and a header line is left out if it says the same or if told', () => {
@@ -91,10 +92,20 @@ describe('names of columns', () => {
     }
   });
 
-  test('the first column is the key when the first line can be no header, with a remark', () => {
-    const { out, remark } = mapped({ keyColumn: 'package' }, [['0ad', '0.0.26-3', '28591']]);
-    expect(out).toEqual(['0ad={"package":"0ad","column2":"0.0.26-3","column3":"28591"}']);
-    expect(remark).toContain('the first column is taken as "package"');
+  test('must include the key column, even if the first line has numbers', () => {
+    const rows = [
+      ['country', '2023', '2024'],
+      ['de', '1', '2'],
+    ];
+    expect(() => mapped({ keyColumn: 'contry' }, [['Sales'], ...rows])).toThrow(
+      expect.objectContaining({
+        message: 'no column "contry" in line 2: country, 2023, 2024',
+        hint: expect.stringContaining('did you mean --key-column country?') as string,
+      }),
+    );
+    expect(() => mapped({ keyColumn: 'contry', header: false }, rows)).toThrow(/there is no column "contry"/);
+    expect(() => mapped({ keyColumn: '1' }, rows)).toThrow(/may be a header or a row/);
+    expect(mapped({ keyColumn: 'Country' }, rows).out).toEqual(['de={"Country":"de","2023":"1","2024":"2"}']);
   });
 
   test('are not guessed when the first line may be a header', () => {

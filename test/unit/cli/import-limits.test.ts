@@ -59,7 +59,7 @@ test('the format is recognised from 4 MiB, however long the lines are', async ()
       }
     },
   } as unknown as ImportSource;
-  const { layout } = await recognise(source, { keyColumn: 'id', recordCharsMax: 9 * MIB } as ReadingOptions, {});
+  const { layout } = await recognise(source, { keyColumn: 'id', recordCharsMax: 9 * MIB } as ReadingOptions);
   expect([layout?.names, parts]).toEqual([['id', 'v'], 4]);
 });
 

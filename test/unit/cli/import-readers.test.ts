@@ -1,21 +1,29 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { DelimitedReader, type Dialect } from '../../../src/cli/import/delimited-reader.ts';
-import { DIALECT } from '../../../src/cli/import/delimiter.ts';
 import { type JsonForm, JsonLinesReader, JsonValuesReader } from '../../../src/cli/import/json-reader.ts';
 import { type LineEnd, type SourceLine, readLines } from '../../../src/cli/import/line-reader.ts';
 import { type RecordReader, readRecords } from '../../../src/cli/import/record-reader.ts';
 import type { SourceRecord } from '../../../src/cli/import/source-record.ts';
 
-async function* chunks(data: Uint8Array, size: number): AsyncGenerator<Uint8Array> {
+const DIALECT: Dialect = {
+  delimiter: ',',
+  quote: '"',
+  trim: false,
+  lineEnd: 'lf',
+  isQuoteAmbiguous: false,
+  recordCharsMax: 1000,
+};
+
+async function* chunks(data: string, size: number): AsyncGenerator<string> {
   for (let at = 0; at < data.length; at += size) {
-    yield data.subarray(at, at + size);
+    yield data.substring(at, at + size);
   }
 }
 
-async function linesOf(data: string | Uint8Array, size = 7, max = 1000, end: LineEnd = 'lf'): Promise<SourceLine[]> {
+async function linesOf(data: string, size = 7, max = 1000, end: LineEnd = 'lf'): Promise<SourceLine[]> {
   const all: SourceLine[] = [];
-  for await (const block of readLines(chunks(Buffer.from(data as Uint8Array), size), max, end)) {
+  for await (const block of readLines(chunks(data, size), max, end)) {
     all.push(...block);
   }
   return all;
@@ -23,14 +31,14 @@ async function linesOf(data: string | Uint8Array, size = 7, max = 1000, end: Lin
 
 async function recordsOf(text: string, reader: RecordReader, chunk = 5, end: LineEnd = 'lf'): Promise<SourceRecord[]> {
   const all: SourceRecord[] = [];
-  for await (const block of readRecords(readLines(chunks(Buffer.from(text), chunk), 100_000, end), reader)) {
+  for await (const block of readRecords(readLines(chunks(text, chunk), 100_000, end), reader)) {
     all.push(...block);
   }
   return all;
 }
 
 const columns = (text: string, dialect: Partial<Dialect> = {}, chunk = 5): Promise<SourceRecord[]> =>
-  recordsOf(text, new DelimitedReader({ ...DIALECT, recordCharsMax: 1000, ...dialect }), chunk, dialect.lineEnd);
+  recordsOf(text, new DelimitedReader({ ...DIALECT, ...dialect }), chunk, dialect.lineEnd);
 
 const json = (text: string, form: JsonForm = 'lines', chunk = 5): Promise<SourceRecord[]> =>
   recordsOf(text, form === 'lines' ? new JsonLinesReader() : new JsonValuesReader(form === 'array', 100_000), chunk);
@@ -69,22 +77,13 @@ describe('readLines', () => {
     );
   });
 
-  test('takes off a byte order mark, once', async () => {
-    for (const size of [1, 100]) {
-      expect(await linesOf('\uFEFFa\n\uFEFFb\n', size)).toEqual([
-        { type: 'line', line: 1, text: 'a' },
-        { type: 'line', line: 2, text: '\uFEFFb' },
-      ]);
-    }
-  });
-
-  test('refuses lines that are not UTF-8 or too long, and goes on', async () => {
-    const data = Buffer.concat([Buffer.from('ok\n'), Buffer.from([0xff, 0x0a]), Buffer.from(`${'x'.repeat(30)}\nend`)]);
+  test('refuses a line that is too long, and continues', async () => {
+    const data = `ok\n${'x'.repeat(20)}\n${'x'.repeat(21)}\nend`;
     for (const size of [4, 100]) {
       expect(await linesOf(data, size, 20)).toEqual([
         { type: 'line', line: 1, text: 'ok' },
-        { type: 'bad', line: 2, problem: 'not-utf8' },
-        { type: 'bad', line: 3, problem: 'too-long' },
+        { type: 'line', line: 2, text: 'x'.repeat(20) },
+        { type: 'too-long', line: 3 },
         { type: 'line', line: 4, text: 'end' },
       ]);
     }

@@ -31,6 +31,7 @@ describe('braid import', () => {
     rmSync(dir, { recursive: true });
   });
 
+  const SHORT = '1 columns instead of 2; --allow-short-rows reads missing columns as empty';
   const BAD_ROWS = 'id\tname\n1\tAda\n2\n\tnobody\n4\tGrace\tHopper\n5\tAlan\n';
 
   test('stores the good rows, refuses the bad ones with their lines, and ends with 2', async () => {
@@ -50,7 +51,7 @@ describe('braid import', () => {
       refused: 3,
       refusedByCode: { WrongColumnCount: 2, EmptyKey: 1 },
       refusedRows: [
-        { line: 3, code: 'WrongColumnCount', reason: '1 columns instead of 2' },
+        { line: 3, code: 'WrongColumnCount', reason: SHORT },
         { line: 4, code: 'EmptyKey', reason: 'the key is empty' },
         { line: 5, code: 'WrongColumnCount', reason: '3 columns instead of 2' },
       ],
@@ -63,9 +64,7 @@ describe('braid import', () => {
     });
     expect(outcome.code).toBe(2);
     expect(outcome.stdout).toContain('would store       2\n');
-    expect(outcome.stdout).toContain(
-      'LINE   CODE               REASON\n   3   WrongColumnCount   1 columns instead of 2\n',
-    );
+    expect(outcome.stdout).toContain(`LINE   CODE               REASON\n   3   WrongColumnCount   ${SHORT}\n`);
   });
 
   test('ends with 0 when every row went in', async () => {
@@ -173,19 +172,14 @@ describe('a file as its owner saved it', () => {
   test.each<[string, string | Uint8Array, string]>([
     ['commas', CSV, 'a comma'],
     ['semicolons', with_(';'), 'a semicolon'],
-    ['tabs and quotes', with_('\t'), 'a tab'],
     ['pipes', with_('|'), 'a pipe'],
-    ['a space behind each comma', with_(', '), 'spaces after them removed'],
     ['line ends of Windows', CSV.replaceAll('\n', '\r\n'), 'names in line 1'],
-    ['CR line endings', CSV.replaceAll('\n', '\r'), 'CR line endings'],
-    ['UTF-8 with a mark', `\uFEFF${CSV}`, 'UTF-8'],
-    ['UTF-16', iconv.encode(CSV, 'utf-16le', { addBOM: true }), 'utf-16le'],
-    ['UTF-16 without a mark', iconv.encode(CSV, 'utf-16be'), 'utf-16be'],
-    ['a code page', iconv.encode(CSV, 'windows-1252'), 'windows-1252 (it has "Zoë")'],
+    ['CR line endings', CSV.replaceAll('\n', '\r'), 'names in line 1'],
+    ['UTF-8 with a mark', `\uFEFF${CSV}`, 'names in line 1'],
+    ['UTF-16', iconv.encode(CSV, 'utf-16le', { addBOM: true }), 'names in line 1'],
     ['compression', gzipSync(CSV), 'names in line 1'],
     ['a title', `People,,\n,,\n${CSV}`, 'names in line 3'],
     ['a line for spreadsheets', `sep=;\n${with_(';')}`, 'names in line 2'],
-    ['a code fence', `\`\`\`csv\n${CSV}\`\`\`\n`, 'names in line 2'],
     ['delimiters and blank rows at the end', `${CSV.replaceAll('\n', ',\n')},,,\n\n   \n`, 'names in line 1'],
     ['two files joined', CSV.replace('\n2', '\nid,name,note\n2'), '1 repetition of the header'],
     ['two files with marks joined', `\uFEFF${CSV.replace('\n2', '\n\uFEFFid,name,note\n2')}`, '1 repetition'],
@@ -194,6 +188,35 @@ describe('a file as its owner saved it', () => {
     const { code, entries, stderr } = await entriesOf(stdin);
     expect([code, entries]).toEqual([0, RIGHT]);
     expect(stderr).toContain(remark);
+  });
+
+  test.each<[string, string | Uint8Array, string[]]>([
+    ['tabs and quotes', with_('\t'), ['--quote', '"']],
+    ['a space after each comma', with_(', '), ['--trim']],
+    ['UTF-16 without a mark', iconv.encode(CSV, 'utf-16be'), ['--encoding', 'utf-16be']],
+    ['a code page', iconv.encode(CSV, 'windows-1252'), ['--encoding', 'windows-1252']],
+  ])('goes in only with the flag that the refusal names: %s', async (_, stdin, flags) => {
+    const stderr = expect.stringMatching(`\nnext: .*${flags[0]}`) as string;
+    expect(await entriesOf(stdin)).toMatchObject({ code: 1, entries: [], stderr });
+    expect(await entriesOf(stdin, ...flags)).toMatchObject({ code: 0, entries: RIGHT });
+  });
+
+  test('loses only the closing line of a code fence', async () => {
+    expect(await entriesOf(`\`\`\`csv\n${CSV}\`\`\`\n`)).toMatchObject({ code: 2, entries: RIGHT });
+  });
+
+  test('has rows without their last column, which go in with --allow-short-rows', async () => {
+    const text = 'id,name,note\n1,Ada\n2,Bob,x\n';
+    const entries = ['1={"id":"1","name":"Ada","note":""}', '2={"id":"2","name":"Bob","note":"x"}'];
+    const stderr = expect.stringContaining('--allow-short-rows') as string;
+    expect(await entriesOf(text)).toMatchObject({ code: 2, entries: entries.slice(1), stderr });
+    expect(await entriesOf(text, '--allow-short-rows')).toMatchObject({ code: 0, entries });
+    expect(await entriesOf('id,v\n1,a,b\n', '--allow-short-rows')).toMatchObject({ code: 2, entries: [] });
+  });
+
+  test('has a broken first row, which is reported although the file has no header', async () => {
+    const stderr = expect.stringMatching(/line 1 is refused.*BadQuoting/) as string;
+    expect(await entriesOf('1,"a"b\n2,c\n', '--columns', 'id,v')).toMatchObject({ code: 2, stderr });
   });
 
   test('goes in from JSON, one object a line or an array, with every digit', async () => {
@@ -225,8 +248,13 @@ describe('a file as its owner saved it', () => {
   });
 
   test.each<[string, string | Uint8Array, string[], RegExp]>([
-    ['a code page that letters do not tell', iconv.encode('id,c\n1,España\n', 'windows-1252'), [], /--encoding/],
-    ['two encodings', Buffer.concat([Buffer.from('id\n1é\n'), Buffer.from([0xe9, 0x0a])]), [], /--encoding utf-8/],
+    ['a code page', iconv.encode('id,c\n1,España\n', 'windows-1252'), [], /--encoding/],
+    [
+      'two encodings',
+      Buffer.concat([Buffer.from('id\n1é\n'), Buffer.from([0xe9, 0x0a])]),
+      [],
+      /line 3: .*\n.*--encoding windows-1252/,
+    ],
     [
       'two possible delimiters',
       '1;2,5\n2;3,5\n',
@@ -234,11 +262,11 @@ describe('a file as its owner saved it', () => {
       /--delimiter comma or --delimiter semi/,
     ],
     ['quotes that may be letters', 'id\tt\n1\t"A"\n2\tB\n', [], /--quote none/],
-    ['ditto marks', 'id\tt\n0\tA\n1\t"\n2\t"\n', [], /line 3 may start a multi-line value.*\n.*--quote none/],
-    ['years as names', 'Name,ID,2020\n1,a,5\n', [], /--header-row 1/],
-    ['years as names below a title', 'Sales,,2021\nname,id,2020\n1,a,5\n', [], /--header-row 2/],
+    ['ditto marks', 'id\tt\n0\tA\n1\t"\n2\t"\n', [], /line 3 begins with a quote.*\n.*--quote none/],
     ['whole lines in quotes', '"id,n"\n"1,a"\n', [], /split them into columns/],
     ['an array that breaks off', '[{"id":1},{"id":2}', [], /not closed/],
+    ['apostrophes as quotes', "'id','n'\n'1','a'\n", [], /--quote "'"/],
+    ['a broken header', 'id,"n"x\nid,a\n1,b\n', ['--header'], /the header cannot be read/],
     ['a workbook', 'PK\u0003\u0004....', [], /CSV UTF-8/],
     ['other compression', Buffer.from('28b52ffd00000000', 'hex'), [], /zstd -dc/],
     ['a row above the names', '7,x\nid,v\n1,y\n', [], /--header-row 2/],
@@ -271,27 +299,20 @@ describe('a file as its owner saved it', () => {
   });
 });
 
-test('a total below the table is stored like a row, with a remark', async () => {
-  const rows = 'id,a,b,c\n1,2,3,4\n2,3,4,\n';
-  const { entries, stderr } = await entriesOf(`${rows}Total,,,9\n`);
-  expect([entries.length, stderr]).toEqual([3, expect.stringContaining('line 4, the last one, is mostly empty')]);
-  expect((await entriesOf(rows)).stderr).not.toContain('mostly empty');
-});
-
 describe('rows with one key', () => {
   const CSV = 'id,v\na,1\nb,1\na,2\na,3\n';
   const run = (cluster: FakeCluster, ...flags: string[]): Promise<RunOutcome> =>
     runOn(cluster, ['import', '-', '--key-column', 'id', '-o', 'json', '--batch', '1', ...flags], { stdin: CSV });
 
-  test('the last one wins, and only what is there is counted as stored', async () => {
+  test('the last one wins with last, and only what is there is counted as stored', async () => {
     const cluster = new FakeCluster();
-    const { code, stdout, stderr } = await run(cluster);
+    const { code, stdout, stderr } = await run(cluster, '--on-duplicate', 'last');
     expect([code, JSON.parse(stdout)]).toMatchObject([0, { rows: 4, stored: 2, replaced: 2, refused: 0 }]);
-    expect(stderr).toContain('2 rows have duplicate keys, first in lines 2 and 4');
+    expect(stderr).toContain('2 duplicates, first in lines 2 and 4');
     expect([cluster.get('a'), cluster.get('b')]).toEqual(['{"id":"a","v":"3"}', '{"id":"b","v":"1"}']);
   });
 
-  test('the first one wins with refuse, and with fail nothing is stored', async () => {
+  test('the first one wins with refuse, and by default nothing is stored', async () => {
     const cluster = new FakeCluster();
     const { code, stdout } = await run(cluster, '--on-duplicate', 'refuse');
     const reason = 'the key was already in line 2';
@@ -308,8 +329,12 @@ describe('rows with one key', () => {
     expect(cluster.get('a')).toBe('{"id":"a","v":"1"}');
 
     const other = new FakeCluster();
-    expect(await run(other, '--on-duplicate', 'fail')).toMatchObject({ code: 1, stdout: '' });
-    expect(other.get('b')).toBeUndefined();
+    expect(await run(other)).toMatchObject({
+      code: 1,
+      stdout: '',
+      stderr: expect.stringContaining('--on-duplicate') as string,
+    });
+    expect(other.keys()).toEqual([]);
   });
 });
 
@@ -348,7 +373,6 @@ describe('rows as CSV', () => {
     `expireAt,value,key\r\n${AT},"x, y",a`,
     `KEY;Value;Expire_At\na;x, y;${AT}`,
     `note,key,value,expireAt\nold,a,"x, y",${AT}`,
-    `key, value, expireAt\na, "x, y", ${AT}`,
     `Sessions\n\nkey,value,expireAt,\na,"x, y",${AT},`,
     `key,value,expireAt\na,"x, y",${AT}\n\uFEFFkey,value,expireAt`,
     'key|value|expireAt\na|x, y|Sat, 04 Mar 2130 12:00:00 GMT',
@@ -363,6 +387,8 @@ describe('rows as CSV', () => {
       `"${at}", which is ambiguous`,
     ]),
     ['{"key":"a","value":"x","expireAt":"03/04/2130"}', 'ambiguous'],
+    [`key, value, expireAt\na, "x, y", ${AT}`, '--trim'],
+    ['key,value,expireAt\na,x', '--allow-short-rows'],
     ['key,value,ttl\na,x,60', 'would never expire'],
     ['key,value,Value\na,x,y', '"value" twice'],
     ['key,name\na,x', 'no column "value"'],

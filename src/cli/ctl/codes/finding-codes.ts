@@ -211,7 +211,11 @@ export const DOCUMENT_CODES: readonly CodeEntry[] = entriesOf('ctl describe', 'n
 ]);
 
 export const IMPORT_CODES: readonly CodeEntry[] = entriesOf('import', 'not made', [
-  ['NotUtf8', 'The line is not valid text in the chosen encoding.', 'Specify the encoding with --encoding.'],
+  [
+    'LeasedKey',
+    'The key has a lease in the dump of etcd, and would never expire.',
+    'Let the program that owns the key write it again.',
+  ],
   [
     'RowTooComplex',
     'The row has more than 100,000 columns or fields, 4,194,304 JSON values and names, or 10,000 levels of nesting.',
@@ -229,7 +233,7 @@ export const IMPORT_CODES: readonly CodeEntry[] = entriesOf('import', 'not made'
   [
     'WrongColumnCount',
     'The row has the wrong number of columns, or a JSON row lacks a value column.',
-    'See --columns.',
+    'See --allow-short-rows and --columns.',
   ],
   ['NoKeyField', 'The row has no key.', 'See --key-column.'],
   ['EmptyKey', 'The key is empty.', 'Fix the row.'],

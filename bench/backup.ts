@@ -184,11 +184,7 @@ async function load(pd: string, bytes: number): Promise<void> {
           key: keyOf(at + i),
           value: valueOf(at + i),
         }));
-        const results = await db.writeMany(ops);
-        const failed = results.find((result) => result.type !== 'written');
-        if (failed !== undefined) {
-          throw new Error('the data set could not be written', { cause: failed });
-        }
+        await db.writeMany(ops);
       }
     }),
   );

@@ -4,14 +4,14 @@
  *   node examples/follow.js 127.0.0.1:2379 order/ position.txt
  */
 import { readFile, rename, writeFile } from 'node:fs/promises';
-import { connect, GapError, prefix, utf8 } from 'braidkv';
+import { all, connect, GapError, prefix, utf8 } from 'braidkv';
 
-const [pd, range = '', file = 'position.txt'] = process.argv.slice(2);
+const [pd, keys, file = 'position.txt'] = process.argv.slice(2);
 const db = (await connect({ pd: [pd] })).withCodec({ key: utf8, value: utf8 });
 
 const saved = await readFile(file, 'utf8').catch(() => undefined);
 try {
-  const watch = db.watch(prefix(range), saved === undefined ? { initial: true } : { from: saved });
+  const watch = db.watch(keys === undefined ? all() : prefix(keys), saved === undefined ? { initial: true } : { from: saved });
   for await (const event of watch.events()) {
     if (event.type !== 'synced' && event.type !== 'progress') {
       process.stdout.write(`${event.type} ${event.key} ${event.value ?? ''}\n`);

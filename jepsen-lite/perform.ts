@@ -2,7 +2,6 @@
 import { fromUtf8, utf8 } from '../src/base/bytes.ts';
 import { AppError } from '../src/base/app-error.ts';
 import type { Braid } from '../src/client/kv/kv.ts';
-import { UndeterminedResultError } from '../src/client/core/errors.ts';
 import type { AnyRequest, Request, Response } from './history.ts';
 
 export interface PerformOptions {
@@ -39,18 +38,10 @@ export async function perform(client: Braid, request: Request, options: PerformO
       return { f: 'cas', swapped, actual: text(previous) };
     }
     case 'batch': {
-      const results = await client.writeMany(
+      await client.writeMany(
         request.pairs.map(([key, value]) => ({ type: 'put' as const, key: utf8(key), value: utf8(value) })),
         { atomic: request.isAtomic ? 'region' : 'none' },
       );
-      const failed = results.flatMap((result) => (result.type === 'failed' ? [result.error] : []));
-      const [error] = failed;
-      if (error !== undefined) {
-        // A part that was written makes the whole one that may have happened.
-        throw failed.length < results.length
-          ? new UndeterminedResultError('a part of the batch was written', { cause: error })
-          : (failed.find((one) => one.outcome === 'unknown') ?? error);
-      }
       return { f: 'done' };
     }
     case 'batch-get': {

@@ -7,6 +7,7 @@ import { ArchiveReader } from '../../src/backup/archive/reader.ts';
 import { formatBytes, MIB } from '../../src/base/units.ts';
 import { median } from '../../src/cli/bench/report.ts';
 import type { Braid } from '../../src/client/kv/kv.ts';
+import { resultsOf } from '../../src/client/kv/batch.ts';
 import { connect, connectAdmin } from '../../src/client/real.ts';
 import { program, type Step, valuePool } from '../backup.ts';
 import { startBraid } from '../braid-cluster.ts';
@@ -28,7 +29,7 @@ async function writeAll(db: Braid, count: number, writeOf: (i: number) => Write)
       let batch = Array.from({ length: Math.min(BATCH_ENTRIES, count - next) }, () => writeOf(next++));
       // On a busy machine, a leader can change while a write is in flight.
       for (let attempts = 1; batch.length > 0; attempts++) {
-        const results = await db.writeMany(batch);
+        const results = await resultsOf(db.writeMany(batch));
         batch = batch.filter((_, i) => results[i]?.type === 'failed');
         if (batch.length > 0 && attempts === ATTEMPTS_MAX) {
           throw new Error('the data set could not be written', {

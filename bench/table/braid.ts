@@ -3,6 +3,7 @@ import { cpSync } from 'node:fs';
 import { basename, resolve } from 'node:path';
 import { BraidTarget } from '../../src/cli/bench/braid-target.ts';
 import type { AdminClient } from '../../src/client/admin/admin.ts';
+import { resultsOf } from '../../src/client/kv/batch.ts';
 import type { Braid } from '../../src/client/kv/kv.ts';
 import { connect } from '../../src/client/real.ts';
 import { type BraidCluster, type BraidClusterOptions, startBraid } from '../braid-cluster.ts';
@@ -58,7 +59,7 @@ export async function connectTo(
       let ops = puts.map(([key, value]) => ({ type: 'put' as const, key, value }));
       // An election leaves the outcome of some puts unknown. Repeating them is harmless, and saves a long load.
       for (let tries = 1; ops.length > 0; tries++) {
-        const results = await db.writeMany(ops, { timeoutMs: LOAD_TIMEOUT_MS });
+        const results = await resultsOf(db.writeMany(ops, { timeoutMs: LOAD_TIMEOUT_MS }));
         const failure = results.find((result) => result.type === 'failed');
         if (failure !== undefined && tries === LOAD_TRIES) {
           throw failure.error;

@@ -47,9 +47,7 @@ async function addRows(stage: Stage, prefix: string, name: string, bytes: number
       key: `${plainKey(prefix, (first + i) % (KEYS - 1))}/${name}-${first + i}`,
       value: name.padEnd(bytes / ROWS, '.'),
     }));
-    await demand(`the rows of ${prefix}`, async () =>
-      (await db.writeMany(puts)).every(({ type }) => type !== 'failed'),
-    );
+    await demand(`the rows of ${prefix}`, () => db.writeMany(puts));
   }
 }
 

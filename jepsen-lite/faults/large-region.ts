@@ -36,9 +36,7 @@ export async function loadLargeRegion(stage: Stage, rng: Rng): Promise<void> {
   for (let first = 0; first < ROWS; first += BATCH_ROWS) {
     const rows = Array.from({ length: BATCH_ROWS }, (_, i) => first + i);
     const puts = rows.map((row) => ({ type: 'put' as const, key: keyOf(row), value: valueOf(row) }));
-    await demand('the rows of the large region', async () =>
-      (await db.writeMany(puts)).every(({ type }) => type !== 'failed'),
-    );
+    await demand('the rows of the large region', () => db.writeMany(puts));
   }
 }
 

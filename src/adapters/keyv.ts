@@ -5,6 +5,7 @@
 import { EventEmitter } from 'node:events';
 import { setImmediate } from 'node:timers/promises';
 import { concatBytes, fromUtf8 } from '../base/bytes.ts';
+import { InvalidArgumentError } from '../client/core/errors.ts';
 import { requireKnownOptions } from '../client/core/options.ts';
 import { utf8Codec } from '../client/kv/codecs.ts';
 import { DELETE } from '../client/kv/update.ts';
@@ -15,8 +16,6 @@ import { type Connection, keyOf, openQueue } from './connection.ts';
 import { BridgedEntries } from './keyv-bridged.ts';
 import { FEW_KEYS, getEach, hasEach } from './reads.ts';
 import { deleteEach, queuePut } from './writes.ts';
-
-const SHARED_WARNING = 'BRAID_KEYV_SHARED';
 
 export interface KeyvBraidOptions {
   /** The start of every stored key. Default: `keyv/`. */
@@ -31,6 +30,9 @@ interface KeyvEntry {
   readonly value: string;
   readonly expires?: number | undefined;
 }
+
+/** What a Keyv does to an adapter that it receives. */
+type Step = 'capabilities' | 'listener' | 'namespace';
 
 /** The namespace of a Keyv 5 without the option `namespace`. */
 const DEFAULT_NAMESPACE = 'keyv';
@@ -62,7 +64,7 @@ const each =
   (view: Braid, keys: readonly Uint8Array[]): Promise<T[]> =>
     Promise.all(keys.map((key) => call(view, key)));
 
-/** Use it as `new Keyv({ store: new KeyvBraid(db, options) })`. Each Keyv needs its own adapter, because it sets `namespace`. */
+/** Use it as `new Keyv({ store: new KeyvBraid(db, options) })`. A second Keyv is refused, because each one sets `namespace`. */
 export class KeyvBraid extends EventEmitter {
   /** Keyv 5 offers `iterator()` only for a fixed list of dialects, so the adapter names the closest one. */
   readonly opts: Record<string, unknown> = { dialect: 'etcd' };
@@ -71,43 +73,51 @@ export class KeyvBraid extends EventEmitter {
   readonly #useKeyPrefix: boolean;
   readonly #bridgedEntries = new BridgedEntries();
   #isKeyv6 = false;
+  #hasKeyv = false;
+  /** What has just happened, in the same synchronous run. */
+  #lastStep: Step | undefined;
 
   constructor(connection: Connection, options: KeyvBraidOptions = {}) {
     super();
     requireKnownOptions('KeyvBraid', options, ['prefix', 'useKeyPrefix']);
     this.#useKeyPrefix = options.useKeyPrefix ?? true;
     this.#calls = openQueue('KeyvBraid', connection, options.prefix ?? 'keyv/');
-    this.#watchNamespace();
-  }
-
-  /**
-   * Each Keyv adds an error listener and then sets the namespace. A change without a further listener therefore comes from the same
-   * Keyv. The accessor is defined here so that the type still has a property, which a subclass may declare again.
-   */
-  #watchNamespace(): void {
+    this.on('newListener', (event) => event === 'error' && this.#noteStep('listener'));
+    // The accessor is defined here so that the type still has a property, which a subclass may declare again.
     let namespace: string | undefined;
-    let firstListeners = 0;
     const set = (value: string | undefined): void => {
-      const previous = this.#namespace();
+      this.#noteStep('namespace');
       namespace = value;
-      firstListeners ||= this.listenerCount('error');
-      if (this.listenerCount('error') > firstListeners && this.#namespace() !== previous) {
-        // One warning is enough for an adapter.
-        firstListeners = Infinity;
-        process.emitWarning(
-          `Keyvs with the namespaces "${previous}" and "${this.#namespace()}" share one KeyvBraid. Both now use the second namespace, so clear() on one also clears the other. Give each Keyv its own KeyvBraid.`,
-          { code: SHARED_WARNING },
-        );
-      }
     };
     Object.defineProperty(this, 'namespace', { get: () => namespace, set, enumerable: true, configurable: true });
   }
 
+  /**
+   * A Keyv does not identify itself, so it is recognized by two consecutive steps. Keyv 6 reads `capabilities` and adds an error
+   * listener, and Keyv 5 adds the listener and sets the namespace. A refused Keyv has changed nothing yet.
+   */
+  #noteStep(step: Step): void {
+    const isArrival =
+      (this.#lastStep === 'capabilities' && step === 'listener') ||
+      (this.#lastStep === 'listener' && step === 'namespace');
+    this.#lastStep = isArrival ? undefined : step;
+    queueMicrotask(() => (this.#lastStep = undefined));
+    if (isArrival && this.#hasKeyv) {
+      throw new InvalidArgumentError('this KeyvBraid already belongs to a Keyv, and two Keyvs would clear each other', {
+        hint: 'give each Keyv its own KeyvBraid; they can share the connection',
+      });
+    }
+    this.#hasKeyv ||= isArrival;
+  }
+
   /** Keyv 6 reads this when it receives the adapter, and Keyv 5 never does. Nothing else tells the adapter which version calls it. */
   get capabilities(): { readonly expires: true } {
-    this.#isKeyv6 = true;
-    // Only Keyv 6 gets setMany, which it requires. Keyv 5 would call it so late that a following set could overtake it.
-    Object.assign(this, { setMany: this.#setMany.bind(this) });
+    this.#noteStep('capabilities');
+    if (!this.#hasKeyv) {
+      this.#isKeyv6 = true;
+      // Only Keyv 6 gets setMany, which it requires. Keyv 5 would call it so late that a following set could overtake it.
+      Object.assign(this, { setMany: this.#setMany.bind(this) });
+    }
     return { expires: true };
   }
 

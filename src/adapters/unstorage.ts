@@ -2,6 +2,7 @@
 import { types } from 'node:util';
 import type { Driver, StorageMeta, WatchCallback } from 'unstorage';
 import { copyBytes, fromUtf8 } from '../base/bytes.ts';
+import { type KeyRange, rangeContains } from '../base/key-range.ts';
 import { ClientClosedError, InvalidArgumentError } from '../client/core/errors.ts';
 import {
   CONNECT_OPTION_NAMES,
@@ -104,26 +105,37 @@ function driverOn(connection: Connection, options: BraidDriverOptions): Driver {
     removeItem: async (key) => calls.write([keyOf(key)], (view) => view.delete(key)),
     getMeta: async (key) => calls.read([keyOf(key)], (view) => metaOf(view, key)),
     async getKeys(base: string | undefined) {
-      const range = prefix(base ?? '');
+      const range = rangeOf(base);
       const entries = await calls.read(range, (view) =>
         view.withCodec({ key: utf8Codec }).scan(range, { keysOnly: true }).toArray(),
       );
       return entries.map(({ key }) => key);
     },
     async clear(base: string | undefined) {
-      // A range deletion would not tell watchers which keys it has removed.
-      const range = prefix(base ?? '');
+      // A range deletion would not tell the SDK's watchers which keys it has removed.
+      const range = rangeOf(base);
       await calls.write(range, (view) => deleteEach(view, view.scan(range, { keysOnly: true })));
     },
     async watch(listener) {
-      const watch = (await calls.view).withCodec({ key: utf8Codec }).watch(all());
+      const view = (await calls.view).withCodec({ key: utf8Codec });
+      const watch = view.watch(all());
       const stop = (): void => {
         watches.delete(watch);
         watch.close();
       };
       watches.add(watch);
-      await watch.ready;
-      void forward(watch, listener, onError);
+      // A deleted range does not list its keys, but unstorage needs an event for each. The watch covers what changes during the scan.
+      const keys = new Set<string>();
+      try {
+        await watch.ready;
+        for await (const { key } of view.scan(all(), { keysOnly: true, onBadEntry: () => {} })) {
+          keys.add(key);
+        }
+      } catch (error) {
+        stop();
+        throw error;
+      }
+      void forward(watch, keys, listener, onError);
       return stop;
     },
     async dispose() {
@@ -133,6 +145,9 @@ function driverOn(connection: Connection, options: BraidDriverOptions): Driver {
     },
   };
 }
+
+/** unstorage passes an empty base for the whole mount. */
+const rangeOf = (base: string | undefined): KeyRange => (base ? prefix(base) : all());
 
 const textOf = (bytes: Uint8Array | undefined): string | null => (bytes === undefined ? null : fromUtf8(bytes));
 
@@ -157,20 +172,26 @@ async function metaOf(view: Braid, key: string): Promise<StorageMeta | null> {
   };
 }
 
+/** @param keys the keys that exist, which this function keeps up to date */
 async function forward(
   watch: Watch<string, Uint8Array>,
+  keys: Set<string>,
   listener: WatchCallback,
   onError: (error: unknown) => void,
 ): Promise<void> {
   try {
     for await (const change of watch) {
-      try {
-        // unstorage has no event for a range.
-        if (change.type !== 'deleteRange') {
-          listener(change.type === 'put' ? 'update' : 'remove', change.key);
+      const changed =
+        change.type === 'deleteRange'
+          ? [...keys].filter((key) => rangeContains(change.range, keyOf(key)))
+          : [change.key];
+      for (const key of changed) {
+        keys[change.type === 'put' ? 'add' : 'delete'](key);
+        try {
+          listener(change.type === 'put' ? 'update' : 'remove', key);
+        } catch (error) {
+          onError(error);
         }
-      } catch (error) {
-        onError(error);
       }
     }
   } catch (error) {

@@ -1,6 +1,5 @@
-/** Writes as the host libraries expect them: a failure rejects, and a time to live may be over already. */
+/** Writes as the host libraries expect them: a time to live may be over already, and a deletion may have any number of keys. */
 import { ENTRY_BYTES_MAX, KEY_BYTES_MAX } from '../client/core/defaults.ts';
-import type { WriteResult } from '../client/kv/batch.ts';
 import { ttlMsOf } from '../client/kv/exact-ttl.ts';
 import type { Braid } from '../client/kv/kv.ts';
 import type { CallQueue } from './call-queue.ts';
@@ -10,15 +9,6 @@ interface Keyed {
 }
 
 const DELETES_PER_BATCH = 1000;
-
-/** Throws the error of the first write that failed. */
-export function requireWritten(results: readonly WriteResult[]): void {
-  for (const result of results) {
-    if (result.type === 'failed') {
-      throw result.error;
-    }
-  }
-}
 
 /** Stores a value for `ttlMs`, which may be Infinity. An undefined or already expired value deletes the previous one. */
 export async function putFor(
@@ -54,8 +44,8 @@ export async function deleteEach(view: Braid, scan: AsyncIterable<Keyed> | Itera
   for await (const { key } of scan) {
     batch.push({ type: 'delete', key });
     if (batch.length === DELETES_PER_BATCH) {
-      requireWritten(await view.writeMany(batch.splice(0)));
+      await view.writeMany(batch.splice(0));
     }
   }
-  requireWritten(await view.writeMany(batch));
+  await view.writeMany(batch);
 }

@@ -2,6 +2,7 @@
 import { utf8 } from '../base/bytes.ts';
 import type { AdminClient } from '../client/admin/admin.ts';
 import { InvalidArgumentError, PermissionDeniedError } from '../client/core/errors.ts';
+import { requireLimit } from '../client/kv/ranges.ts';
 import type { CallOptions } from '../client/core/options.ts';
 import type { RegionData } from '../client/kv/region-data.ts';
 import { FIRST_FEATURE_LEVEL, USER_LEVEL } from '../meta/feature-level.ts';
@@ -73,6 +74,10 @@ async function featureLevelOf(
     throw error;
   }
 }
+
+/** Returns the bytes of a prefix that selects keys. Without a prefix, all keys are selected. */
+export const selectingPrefix = (prefix: string | Uint8Array | undefined): Uint8Array =>
+  prefix === undefined ? utf8('') : requireLimit(prefixBytes(prefix), 'the prefix', 'for all keys, omit the prefix');
 
 /** A string stands for its UTF-8 bytes. */
 export function prefixBytes(prefix: string | Uint8Array): Uint8Array {

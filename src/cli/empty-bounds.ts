@@ -1,4 +1,4 @@
-/** The guard of every command that deletes keys or region boundaries: a variable that a script has not set must not widen its range. */
+/** A variable that a script has not set must not widen the range of a command. */
 import type { Option } from 'commander';
 import { flag } from './common-options.ts';
 import { UsageError } from './failure.ts';
@@ -16,6 +16,13 @@ export const allowEmptyFlag = (): Option =>
 
 /** An array without elements has no bytes either. */
 const EMPTY = /^(\\\[\s*\])?$/;
+
+/** For a command that has no `--allow-empty`, because omitting the bound says the same. */
+export function refuseEmptyBound(name: string, text: string | undefined): void {
+  if (text !== undefined && EMPTY.test(text)) {
+    throw new UsageError(`${name} is empty, so it would not limit the keys`, 'if that is intended, omit it');
+  }
+}
 
 export function refuseEmptyBounds({ prefix, toPrefix, start, end, allowEmpty }: BoundFlags): void {
   for (const [name, text] of Object.entries({ prefix, 'to-prefix': toPrefix, start, end })) {

@@ -165,7 +165,7 @@ describe('a program as a task', { timeout: LIMIT_MS }, () => {
       }
     }
     const keys: unknown[] = [];
-    await using _again = orders().subscribe({ prefix: '', from: changes.position }, ({ key }) => keys.push(key));
+    await using _again = orders().subscribe({ range: all(), from: changes.position }, ({ key }) => keys.push(key));
     await waitFor('two changes', () => keys.length >= 2);
     expect(keys).toEqual(['012', '013']);
     await expect(db.subscribe({ stream: 'nowhere' }, () => {}).ready).rejects.toThrow(/nowhere/);

@@ -250,9 +250,7 @@ test('in the SDK a reader reads and watches, a writer writes, and the rest is re
     expect(error, String(refused)).toBeInstanceOf(PermissionDeniedError);
     expect(error).toMatchObject({ outcome: 'not-applied', retry: 'never' });
   }
-  expect(await reader.writeMany([{ type: 'delete', key: 'kept' }])).toMatchObject([
-    { error: { code: 'PermissionDenied' } },
-  ]);
+  await expect(reader.writeMany([{ type: 'delete', key: 'kept' }])).rejects.toMatchObject({ code: 'PermissionDenied' });
   expect(await reader.get('kept')).toEqual(utf8('as it was'));
   await writer.transaction((tx) => ['both', 'zone'].forEach((key) => tx.put(key, 'v')));
   expect(await reader.transaction((tx) => tx.getMany(['both', 'zone']))).toEqual([utf8('v'), utf8('v')]);

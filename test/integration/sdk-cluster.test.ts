@@ -90,7 +90,7 @@ describe('a cluster of three stores', () => {
 
   test('with details, every write returns the revision that a watch reports for it', async () => {
     const view = db.sub('revisions/');
-    const watch = view.watch(prefix(''));
+    const watch = view.watch(all());
     await watch.ready;
     const details = { details: true } as const;
     const first = await view.put('a', '1', details);
@@ -113,7 +113,7 @@ describe('a cluster of three stores', () => {
       await view.delete('c', { ...details, ifRevision: again.revision as bigint }),
       await view.put('d', '1', details),
       await view.delete('d', details),
-      await view.deleteRange(prefix(''), details),
+      await view.deleteRange(all(), details),
     );
     const changes = await take(watch, results.length);
     expect(results).toMatchObject(changes.map(({ revision }) => ({ revision })));

@@ -7,7 +7,7 @@ import { utf8 } from '../../src/base/bytes.ts';
 import type { PartitionPage, PartitionStart, StreamInfo } from '../../src/changestream/index.ts';
 import { LIST_MODES } from '../../src/cli/output/mode.ts';
 import { REAL_CONNECTOR } from '../../src/cli/session.ts';
-import { type Braid, prefix, type Streams } from '../../src/index.ts';
+import { all, type Braid, prefix, type Streams } from '../../src/index.ts';
 import { startCluster, type TestCluster } from '../../src/testing/index.ts';
 import { type RunOutcome, runWith } from '../unit/cli/harness.ts';
 import { brief, carryOut, take, text } from './watching.ts';
@@ -137,7 +137,7 @@ test('a partition ends with its children, and each of those names all its parent
     expect(await done(`stream partitions parts -o ${mode}`)).toContain(tokens?.[0]);
   }
   expect(await done('stream partitions parts --at 1h -o name')).toBe('');
-  const { rows } = await streams.source().rows(stream, prefix(''));
+  const { rows } = await streams.source().rows(stream, all());
   expect(rows.map(({ key }) => text(key))).toEqual(['p/a', 'p/z']);
 });
 

@@ -114,6 +114,31 @@ describe('db.transaction', () => {
     expect(Math.max(...counts)).toBeGreaterThan(1);
   }, 120_000);
 
+  test.each([
+    { atomic: false, copies: ['a', 'b', 'c', 'd'], splits: [] },
+    { atomic: true, copies: ['e', 'f', 'g', 'h'], splits: [] },
+    { atomic: true, copies: ['i', 'x', 'y', 'z'], splits: ['expiry/m'] },
+  ])('writeMany keeps the expiry times of scanned entries (%j)', async ({ atomic, copies, splits }) => {
+    await splitAt(...splits);
+    const [source, target] = [numbers('original/'), numbers('expiry/')];
+    await Promise.all([source.put('a', 1, { ttlMs: 3_600_000 }), source.put('b', 2), target.put(copies[3]!, 0)]);
+    const [expiring, lasting] = await source.scan(all(), { details: true }).toArray();
+    const entries = [expiring!, lasting!, { ...expiring!, ttlMs: 60_000 }, { ...expiring!, expireAtMs: 1_000 }];
+    await target.writeMany(
+      entries.map((entry, i) => ({ ...entry, type: 'put', key: copies[i]! })),
+      { atomic },
+    );
+    const [kept, permanent, renewed, passed] = await Promise.all(
+      copies.map((key) => target.get(key, { details: true })),
+    );
+    expect([kept, permanent, passed]).toMatchObject([
+      { value: 1, expireAtMs: expiring!.expireAtMs },
+      { value: 2, expireAtMs: undefined },
+      undefined,
+    ]);
+    expect(renewed?.expireAtMs).toBeLessThan(expiring!.expireAtMs!);
+  });
+
   test('views share one transaction, whose reads see its writes', async () => {
     const [users, names] = [numbers('view/user/'), db.sub('view/name/').withCodec({ key: utf8, value: utf8 })];
     await users.writeMany(['b', 'd', 'f'].map((key, value) => ({ type: 'put', key, value })));
@@ -243,8 +268,8 @@ describe('db.transaction', () => {
     const value = new Uint8Array(4 * 1024 * 1024);
     const puts = (count: number, bytes: Uint8Array) =>
       Array.from({ length: count }, (_, i) => ({ type: 'put', key: `k${i}`, value: bytes }) as const);
-    const [refused] = await view.writeMany(puts(17, value), { atomic: true });
-    expect(refused).toMatchObject({ type: 'failed', error: { code: 'TransactionTooLarge', outcome: 'not-applied' } });
+    const refused = await failureOf(view.writeMany(puts(17, value), { atomic: true }));
+    expect(refused).toMatchObject({ code: 'TransactionTooLarge', outcome: 'not-applied' });
     expect(await view.has('k0')).toBe(false);
     expect((await view.writeMany(puts(3000, value.subarray(0, 1000)), { atomic: true }))[0]).toEqual({
       type: 'written',
@@ -277,7 +302,7 @@ describe('the command line', () => {
 
   test('braid txn writes to two regions if its condition holds, and otherwise exits with 5', async () => {
     const input = 'if\nabsent(cli/a)\nthen\nput cli/a 1\nput zone/a 2 --ttl 1h\nelse\ndel cli/a\n';
-    const stored = () => numbers('').getMany(['cli/a', 'zone/a']);
+    const stored = () => db.withCodec({ key: utf8, value: json<number>() }).getMany(['cli/a', 'zone/a']);
     await splitAt('zone/');
     expect([(await run(['txn'], input)).code, await stored()]).toEqual([0, [1, 2]]);
     expect([(await run(['txn'], input)).code, await stored()]).toEqual([5, [undefined, 2]]);
@@ -299,7 +324,7 @@ describe('the command line', () => {
 
 test('a draining region refuses the whole transaction, but not one that only deletes there', async () => {
   await splitAt('zz/');
-  const view = numbers('');
+  const view = db.withCodec({ key: utf8, value: json<number>() });
   const { maintenance } = db.admin();
   await view.put('zz/a', 1);
   await maintenance.set({ regionId: await regionOf('zz/a') }, 'draining');

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
-import { type Braid, from, GapError, json, prefix, utf8 as utf8Codec } from '../../src/index.ts';
+import { all, type Braid, from, GapError, json, prefix, utf8 as utf8Codec } from '../../src/index.ts';
 import { startCluster, type TestCluster } from '../../src/testing/index.ts';
 import { brief, carryOut, take, text } from './watching.ts';
 
@@ -49,13 +49,13 @@ describe('watches', () => {
 
   test('goes on behind the last change that was handled', async () => {
     const view = db.sub('resume/');
-    const watch = view.watch(prefix(''));
+    const watch = view.watch(all());
     await watch.ready;
     for (let i = 0; i < 10; i++) {
       await view.put(`k${i}`, String(i));
     }
     const [, , third] = await take(watch, 5);
-    const next = await take(view.watch(prefix(''), { from: third?.position as string }), 7);
+    const next = await take(view.watch(all(), { from: third?.position as string }), 7);
     expect(next.map(brief)).toEqual(['k3=3', 'k4=4', 'k5=5', 'k6=6', 'k7=7', 'k8=8', 'k9=9']);
   });
 
@@ -71,7 +71,7 @@ describe('watches', () => {
     const view = db.sub('initial/');
     await view.put('a', '1');
     await view.put('b', '2');
-    const watch = view.watch(prefix(''), { initial: true });
+    const watch = view.watch(all(), { initial: true });
     await watch.ready;
     await view.put('a', '3');
     const seen: string[] = [];
@@ -88,7 +88,7 @@ describe('watches', () => {
 
   test('loses, doubles and reorders nothing while the layout changes', async () => {
     const view = db.sub('busy/');
-    const watch = view.watch(prefix(''));
+    const watch = view.watch(all());
     await watch.ready;
     const keys = Array.from({ length: 20 }, (_, i) => `k${String(i).padStart(2, '0')}`);
     const written = new Map<string, string[]>(keys.map((key) => [key, []]));
@@ -164,7 +164,7 @@ describe('watches', () => {
   test('tells when the scan is complete and how far it has come, but only through events()', async () => {
     const view = db.sub('events/');
     await view.put('a', '1');
-    const watch = view.watch(prefix(''), { initial: true });
+    const watch = view.watch(all(), { initial: true });
     const seen: string[] = [];
     let position = '';
     const loop = (async () => {
@@ -183,14 +183,14 @@ describe('watches', () => {
     watch.close();
     await loop;
     await view.put('b', '2');
-    expect((await take(view.watch(prefix(''), { from: position }), 1)).map(brief)).toEqual(['b=2']);
+    expect((await take(view.watch(all(), { from: position }), 1)).map(brief)).toEqual(['b=2']);
     await expect(watch.reached(revision)).rejects.toThrow('the watch was closed');
   });
 
   test('follows one key from a revision, and waits for a write in a range of several regions', async () => {
     const view = db.sub('one/');
     await carryOut(db, async () => db.admin().splitRegion((await view.locate('m')).id, [utf8('one/m')]));
-    const wide = view.watch(prefix(''), { read: 'follower' });
+    const wide = view.watch(all(), { read: 'follower' });
     await wide.ready;
     const seen = take(wide, 4);
     const first = await revisionOf('one/a', '1');
@@ -209,7 +209,7 @@ describe('watches', () => {
     const typed = view.withCodec({ key: utf8Codec, value: json() });
     await view.put('a', '{');
     const [bad, states]: [unknown[], string[]] = [[], []];
-    const watch = typed.watch(prefix(''), {
+    const watch = typed.watch(all(), {
       initial: true,
       onBadEntry: ({ key, error }) => bad.push([text(key), error.code]),
       onState: (state) => states.push(state),

@@ -57,12 +57,7 @@ const CALLS: Record<Exclude<Method, Others>, (db: Braid) => Promise<unknown>> = 
   update: (db) => db.update('k', () => 'v', OPTIONS),
   increment: (db) => db.increment('k', 1, OPTIONS),
   touch: (db) => db.touch('k', 60_000, OPTIONS),
-  writeMany: async (db) => {
-    const [result] = await db.writeMany([{ type: 'put', key: 'k', value: 'v' }], OPTIONS);
-    if (result?.type !== 'written') {
-      throw new Error('the batch reports a failure');
-    }
-  },
+  writeMany: (db) => db.writeMany([{ type: 'put', key: 'k', value: 'v' }], OPTIONS),
   deleteRange: (db) => db.deleteRange(KEYS, OPTIONS),
   tryLock: (db) => db.tryLock('k', OPTIONS),
   snapshot: async (db) => (await db.snapshot(OPTIONS)).get('k'),

@@ -103,10 +103,7 @@ async function write(db: Braid, kind: number, key: string, value: string): Promi
       const result = await db.put(key, value, { ifAbsent: true });
       return result.written ? 'done' : 'not-applied';
     } else {
-      const [result] = await db.writeMany([{ type: 'put', key, value }]);
-      if (result?.type === 'failed') {
-        return result.error.outcome;
-      }
+      await db.writeMany([{ type: 'put', key, value }]);
     }
     return 'done';
   } catch (error) {

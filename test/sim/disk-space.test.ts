@@ -37,10 +37,7 @@ const WRITES: Record<string, (db: Braid) => Promise<unknown>> = {
   put: (db) => db.put('a0', 'small'),
   delete: (db) => db.delete('a0'),
   touch: (db) => db.touch('a0', 600_000),
-  'batch delete': async (db) => {
-    const [first] = await db.writeMany(KEYS.map((key) => ({ type: 'delete', key })));
-    return first?.type === 'failed' ? Promise.reject(first.error) : first;
-  },
+  'batch delete': (db) => db.writeMany(KEYS.map((key) => ({ type: 'delete', key }))),
   'one-phase commit': (db) => db.transaction((tx) => KEYS.forEach((key) => tx.delete(key))),
   'two-phase commit': (db) => db.transaction((tx) => tx.deleteRange(prefix('a'))),
 };

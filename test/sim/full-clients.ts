@@ -15,6 +15,7 @@ import type {
 } from '../../jepsen-lite/history.ts';
 import { AppError } from '../../src/base/app-error.ts';
 import type { ClientCore } from '../../src/client/core/client-core.ts';
+import { resultsOf } from '../../src/client/kv/batch.ts';
 import { UndeterminedResultError } from '../../src/client/core/errors.ts';
 import type { Braid } from '../../src/client/kv/kv.ts';
 import type { Rng } from '../../src/env/rng.ts';
@@ -365,9 +366,11 @@ async function replace(braid: Braid, key: string, change: (old: Value) => string
 
 /** A batch took effect in parts if some regions took theirs: then nobody knows what holds for the whole. */
 async function writeBatch(braid: Braid, pairs: readonly (readonly [string, string])[]): Promise<Response | Failure> {
-  const results = await braid.writeMany(
-    pairs.map(([key, value]) => ({ type: 'put' as const, key: toBytes(key), value: toBytes(value) })),
-    { atomic: 'region' },
+  const results = await resultsOf(
+    braid.writeMany(
+      pairs.map(([key, value]) => ({ type: 'put' as const, key: toBytes(key), value: toBytes(value) })),
+      { atomic: 'region' },
+    ),
   );
   const errors = results.flatMap((result) => (result.type === 'failed' ? [result.error] : []));
   const [first] = errors;

@@ -55,7 +55,7 @@ export class LargeRegion {
         key: keyOf(first + i),
         value: valueOf(first + i),
       }));
-      await this.#until(async () => (await this.#db.writeMany(puts)).every(({ type }) => type !== 'failed'));
+      await this.#until(() => this.#db.writeMany(puts).then(() => true));
     }
   }
 

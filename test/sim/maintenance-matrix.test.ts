@@ -4,7 +4,7 @@ import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
 import type { AdminPeer, RegionDetails } from '../../src/client/admin/admin-wire.ts';
 import { RefusedError } from '../../src/client/core/errors.ts';
 import type { Braid } from '../../src/client/kv/kv.ts';
-import type { WriteResult } from '../../src/client/kv/batch.ts';
+import { type BatchError, resultsOf, type WriteResult } from '../../src/client/kv/batch.ts';
 import { range } from '../../src/client/kv/ranges.ts';
 import { dataKey } from '../../src/engine/index.ts';
 import { WriteRequest, WriteOp } from '../../src/gen/braid/data/v1/data.ts';
@@ -40,11 +40,7 @@ const wordOf = (call: Promise<unknown>): Promise<string> =>
   );
 
 async function whole(call: Promise<readonly WriteResult[]>): Promise<void> {
-  for (const result of await call) {
-    if (result.type === 'failed') {
-      throw result.error;
-    }
-  }
+  await call.catch((error: BatchError) => Promise.reject(error.cause));
 }
 
 /** Each request is about a key of its own, whose value is `old`. */
@@ -232,7 +228,7 @@ describe.each(MAINTENANCE_MODES)('a region that is %s', (mode) => {
         askRaw(calm, 'raw outdated', before, region.leader),
       ]);
       expectColumn(asked.flat(), mode);
-      const parts = await calm.db.writeMany(['c', 'z'].map((key) => ({ type: 'put', key, value: 'new' })));
+      const parts = await resultsOf(calm.db.writeMany(['c', 'z'].map((key) => ({ type: 'put', key, value: 'new' }))));
       expect(parts.map(({ type }) => type)).toEqual([mode === 'available' ? 'written' : 'failed', 'written']);
       await calm.set('a', 'available');
       await expectEffects(calm, asked.flat());

@@ -8,12 +8,13 @@ import { type AbstractDatabaseOptions, AbstractLevel } from 'abstract-level';
 import { copyBytes } from '../../base/bytes.ts';
 import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
 import { TIMEOUT_MS_MAX } from '../../client/core/defaults.ts';
+import { InvalidArgumentError } from '../../client/core/errors.ts';
 import type { Snapshot } from '../../client/txn/snapshot.ts';
 import type { Scope } from '../call-order.ts';
 import type { CallQueue } from '../call-queue.ts';
 import { type Connection, openQueue } from '../connection.ts';
 import { getEach, hasEach } from '../reads.ts';
-import { deleteEach, queuePut, requireWritten } from '../writes.ts';
+import { deleteEach, queuePut } from '../writes.ts';
 import { type ReadEach, readAtomically } from './atomic-read.ts';
 import { type IteratorOptions, LevelIterator, type Source } from './iterator.ts';
 import { type RangeOptions, rangeOf, scanOptionsOf } from './range.ts';
@@ -57,8 +58,13 @@ export class BraidLevel<K = string, V = string> extends AbstractLevel<string | U
     this.#calls = calls;
   }
 
-  protected async _open(): Promise<void> {
-    await this.#calls.view;
+  protected async _open({ errorIfExists }: { readonly errorIfExists: boolean }): Promise<void> {
+    const view = await this.#calls.view;
+    if (errorIfExists && (await view.page(FULL_RANGE, { limit: 1, keysOnly: true })).entries.length > 0) {
+      throw new InvalidArgumentError('the database already exists: there are entries under its prefix', {
+        hint: 'choose another prefix, or open it without errorIfExists',
+      });
+    }
   }
 
   protected async _close(): Promise<void> {
@@ -105,7 +111,7 @@ export class BraidLevel<K = string, V = string> extends AbstractLevel<string | U
         view.internals.timeoutMs * Math.max(1, writes.length / OPERATIONS_PER_TIMEOUT),
       );
       // A single write is atomic without the cost of a transaction.
-      requireWritten(await view.writeMany(writes, { atomic: writes.length > 1, timeoutMs }));
+      await view.writeMany(writes, { atomic: writes.length > 1, timeoutMs });
     });
   }
 

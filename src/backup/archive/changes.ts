@@ -3,7 +3,7 @@ import { keyAfter, prefixEnd, toLatin1 } from '../../base/bytes.ts';
 import { InvalidArgumentError } from '../../client/core/errors.ts';
 import { requireKnownOptions } from '../../client/core/options.ts';
 import { asRevision, revisionMs } from '../../meta/revision.ts';
-import { prefixBytes } from '../cluster.ts';
+import { prefixBytes, selectingPrefix } from '../cluster.ts';
 import { Cut } from './cut.ts';
 import type { RestorePoint } from './manifest.ts';
 import { restorableSpans } from './points.ts';
@@ -52,7 +52,7 @@ export async function* archivedChanges(
   if (key !== undefined && prefix !== undefined) {
     throw new InvalidArgumentError('key and prefix cannot be used together');
   }
-  const start = prefixBytes(key ?? prefix ?? '');
+  const start = key === undefined ? selectingPrefix(prefix) : prefixBytes(key);
   const range = { start, end: key === undefined ? prefixEnd(start) : keyAfter(start) };
   const archive = await ArchiveReader.open(await storeOf(location));
   const oldestMs = restorableSpans(archive.manifest)[0]?.fromMs ?? Infinity;

@@ -31,7 +31,7 @@ import { archiveStreamName } from '../../meta/archive.ts';
 import { TIMELINE_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
 import { listAll, type ObjectStore, ObjectWriteError } from '../../objectstore/index.ts';
 import { openLocation } from '../../objectstore/location.ts';
-import { type BackupClient, type Cluster, type ClusterOptions, openCluster, prefixBytes } from '../cluster.ts';
+import { type BackupClient, type Cluster, type ClusterOptions, openCluster, selectingPrefix } from '../cluster.ts';
 import { MANIFEST_FILE, ORIGIN_FILE } from '../format/names.ts';
 import { reportDamage } from './audit.ts';
 import { readTrash, removeObjects } from './garbage.ts';
@@ -275,7 +275,7 @@ async function openWriter(
   }
   // A user is refused here, before anything is written.
   await admin.streams.list(limits);
-  const start = prefixBytes(prefix ?? '');
+  const start = selectingPrefix(prefix);
   const range = hexRangeOf({ start, end: prefixEnd(start) });
   const newest = (await readNewestManifest(store))?.manifest;
   if (newest !== undefined) {

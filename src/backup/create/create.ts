@@ -19,6 +19,7 @@ import {
   type ClusterOptions,
   openCluster,
   prefixBytes,
+  selectingPrefix,
 } from '../cluster.ts';
 import type { BackupOrigin, Manifest } from '../format/manifest.ts';
 import { saveDocuments, saveGroups } from '../metadata.ts';
@@ -39,7 +40,7 @@ export interface TarTarget {
 export type BackupTarget = string | ObjectStore | TarTarget;
 
 export interface BackupOptions extends ClusterOptions {
-  /** Saves only the keys with one of these prefixes. Without any, all keys are saved. */
+  /** Saves only the keys with one of these prefixes. Without the option, all keys are saved. */
   readonly prefixes?: readonly (string | Uint8Array)[] | undefined;
   /** Whether documents, users, settings and task groups are saved. The default is true, unless the client is a user. */
   readonly documents?: boolean | undefined;
@@ -67,7 +68,7 @@ export async function createBackup(
       `bytesPerSecond must be at least ${BYTES_PER_SECOND_MIN}, got ${options.bytesPerSecond}`,
     );
   }
-  const ranges = rangesOf(options.prefixes ?? []);
+  const ranges = options.prefixes === undefined ? [FULL_RANGE] : rangesOf(options.prefixes);
   const cluster = await openCluster(client, options);
   const { admin, data, featureLevel } = cluster;
   const hasTransactions = featureLevel >= TRANSACTION_LEVEL;
@@ -146,10 +147,12 @@ async function writeBackup(
 
 /** Returns the ranges of the prefixes in key order, without those that another one contains. */
 function rangesOf(prefixes: readonly (string | Uint8Array)[]): readonly KeyRange[] {
-  if (!Array.isArray(prefixes)) {
-    throw new InvalidArgumentError('prefixes must be an array');
+  if (!Array.isArray(prefixes) || prefixes.length === 0) {
+    throw new InvalidArgumentError('prefixes must be an array with at least one prefix', {
+      hint: 'for all keys, omit prefixes',
+    });
   }
-  const sorted = prefixes.map(prefixBytes).sort(compareBytes);
+  const sorted = prefixes.map(prefixBytes).map(selectingPrefix).sort(compareBytes);
   const outermost = sorted.filter((prefix, i) => !sorted.slice(0, i).some((shorter) => startsWith(prefix, shorter)));
-  return outermost.length === 0 ? [FULL_RANGE] : outermost.map((start) => ({ start, end: prefixEnd(start) }));
+  return outermost.map((start) => ({ start, end: prefixEnd(start) }));
 }

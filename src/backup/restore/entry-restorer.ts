@@ -6,6 +6,7 @@
  */
 import { equalBytes, keyAfter } from '../../base/bytes.ts';
 import type { StoredEntry } from '../../client/kv/records.ts';
+import { resultsOf } from '../../client/kv/batch.ts';
 import type { EntryToWrite } from '../../client/kv/region-data.ts';
 import type { ClusterWriter } from '../cluster.ts';
 import type { BackupEntry } from '../format/entry-block.ts';
@@ -222,7 +223,7 @@ export class EntryRestorer {
     let pending = entries;
     for (let failures = 0; ; failures++) {
       signal.throwIfAborted();
-      const outcomes = await cluster.write(pending.map(toEntryToWrite), { when });
+      const outcomes = await resultsOf(cluster.write(pending.map(toEntryToWrite), { when }));
       const failed = pending.filter((_, i) => outcomes[i]?.type === 'failed');
       if (failed.length < pending.length) {
         retryBudget.succeeded();

@@ -9,6 +9,8 @@ export interface RestoreOptions extends ClusterOptions {
   readonly prefix?: string | Uint8Array | undefined;
   /** Replaces `prefix` in the restored keys. */
   readonly toPrefix?: string | Uint8Array | undefined;
+  /** Accepts an empty `prefix`, which selects all keys, and an empty `toPrefix`, which removes `prefix` from the keys. */
+  readonly allowEmpty?: boolean | undefined;
   /** What happens to a key that has another value in the cluster. The default, `refuse`, writes nothing at all then. */
   readonly onConflict?: ConflictPolicy | undefined;
   /**

@@ -6,6 +6,7 @@
  */
 import { InvalidArgumentError } from '../../client/core/errors.ts';
 import { requireKnownOptions } from '../../client/core/options.ts';
+import { requireLimit } from '../../client/kv/ranges.ts';
 import { type BackupClient, type Cluster, CLUSTER_OPTIONS, openCluster, prefixBytes } from '../cluster.ts';
 import { BackupReader, type BackupSource } from '../reader.ts';
 import { applyRestore } from './apply.ts';
@@ -19,6 +20,7 @@ const OPTIONS: readonly string[] = [
   ...CLUSTER_OPTIONS,
   'prefix',
   'toPrefix',
+  'allowEmpty',
   'onConflict',
   'documents',
   'groups',
@@ -45,8 +47,13 @@ export async function restoreBackup(
 /** @param others the caller's own options */
 export function checkRestoreOptions(caller: string, options: RestoreOptions, others: readonly string[] = []): void {
   requireKnownOptions(caller, options, [...OPTIONS, ...others]);
-  const { prefix = '', toPrefix = '', onConflict = 'replace', exact } = options;
-  [prefix, toPrefix].forEach(prefixBytes);
+  const { onConflict = 'replace', exact } = options;
+  for (const name of ['prefix', 'toPrefix'] as const) {
+    const bytes = options[name] === undefined ? undefined : prefixBytes(options[name]);
+    if (bytes !== undefined && options.allowEmpty !== true) {
+      requireLimit(bytes, name, 'set allowEmpty if that is intended');
+    }
+  }
   if (!CONFLICT_POLICIES.includes(onConflict)) {
     throw new InvalidArgumentError(
       `onConflict must be one of ${CONFLICT_POLICIES.join(', ')}, got ${JSON.stringify(onConflict)}`,

@@ -127,13 +127,11 @@ async function restore(session: Session, dir: string, flags: RestoreFlags): Prom
   if (undeleteSince !== undefined && to === undefined) {
     throw new UsageError('--undelete-since needs an archive and --to', 'add --to latest');
   }
-  if (dryRun !== true && exact === true) {
-    // Only the keys under --to-prefix change, so an empty --prefix beside it widens nothing.
-    refuseEmptyBounds({ ...flags, prefix: flags.toPrefix === undefined ? flags.prefix : undefined });
-  }
+  refuseEmptyBounds(flags);
   const settings = {
     prefix,
     toPrefix,
+    allowEmpty: flags.allowEmpty,
     dryRun,
     exact,
     onConflict,

@@ -32,16 +32,10 @@ export const prefixOf = (kind: Kind): string => `${DEMO_PREFIX}${kind}/`;
 
 export const keyOf = (kind: Kind, n: number): string => `${prefixOf(kind)}${String(n % ROWS[kind]).padStart(4, '0')}`;
 
-/** Numbers beyond the last row give other values for the same keys. @throws what the first failed write says */
+/** Numbers beyond the last row give other values for the same keys. */
 export async function write(db: Braid, kind: Kind, numbers: readonly number[]): Promise<void> {
   const valueOf = (n: number): string => JSON.stringify(VALUES[kind](n + Math.floor(n / ROWS[kind])));
-  for (const result of await db.writeMany(
-    numbers.map((n) => ({ type: 'put', key: keyOf(kind, n), value: valueOf(n) })),
-  )) {
-    if (result.type === 'failed') {
-      throw result.error;
-    }
-  }
+  await db.writeMany(numbers.map((n) => ({ type: 'put', key: keyOf(kind, n), value: valueOf(n) })));
 }
 
 /** Moves one item between two rows of the stock in a transaction, so that their sum stays the same. */

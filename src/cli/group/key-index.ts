@@ -28,12 +28,7 @@ export function openKeyIndex(db: Braid, prefix: string, group: string, stream: S
     });
   };
   const write = async (ops: readonly WriteOp<Uint8Array, Uint8Array>[], signal: AbortSignal): Promise<void> => {
-    const results = ops.length === 0 ? [] : await index.writeMany(ops, { signal }).catch(fail);
-    for (const result of results) {
-      if (result.type === 'failed') {
-        fail(result.error);
-      }
-    }
+    await index.writeMany(ops, { signal }).catch(fail);
   };
   return {
     add: (keys, signal) =>

@@ -1,5 +1,6 @@
 /** Where the rows of an import go: into the cluster, or in a dry run to the screen. */
 import { UnsupportedError } from '../../client/core/errors.ts';
+import { resultsOf } from '../../client/kv/batch.ts';
 import type { Braid } from '../../client/kv/kv.ts';
 import type { RegionData } from '../../client/kv/region-data.ts';
 import type { Session } from '../session.ts';
@@ -46,7 +47,9 @@ export function writerTo(db: Braid, session: Session, { now, entries }: ClusterT
     const live = rows.filter((row) => !isOver(row));
     let outcomes: readonly RowOutcome[] | undefined;
     if (entries !== undefined && live.some(({ expireAtMs }) => expireAtMs !== undefined)) {
-      outcomes = (await entries.write(live)).map((outcome) => (outcome.type === 'failed' ? outcome.error : 'stored'));
+      outcomes = (await resultsOf(entries.write(live))).map((outcome) =>
+        outcome.type === 'failed' ? outcome.error : 'stored',
+      );
     }
     // Some stores may belong to an older release than the one that told the time.
     if (outcomes === undefined || outcomes.some((outcome) => outcome instanceof UnsupportedError)) {
@@ -55,7 +58,8 @@ export function writerTo(db: Braid, session: Session, { now, entries }: ClusterT
         return { type: 'put' as const, key, value, ...ttl };
       });
       // The deadline holds for each request, not for the whole file.
-      const results = ops.length === 0 ? [] : await db.writeMany(ops, { timeoutMs: session.options.timeout });
+      const results =
+        ops.length === 0 ? [] : await resultsOf(db.writeMany(ops, { timeoutMs: session.options.timeout }));
       outcomes = results.map((result) => (result.type === 'failed' ? result.error : 'stored'));
     }
     let next = 0;

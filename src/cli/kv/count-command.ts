@@ -2,6 +2,7 @@
 import type { Command } from 'commander';
 import { type App, addCommand } from '../command.ts';
 import { flag } from '../common-options.ts';
+import { refuseEmptyBound } from '../empty-bounds.ts';
 import { EXIT_DONE } from '../exit-code.ts';
 import { DATA_MODES } from '../output/mode.ts';
 import { rangeArgument } from './arguments.ts';
@@ -20,6 +21,8 @@ export function countCommand(program: Command, app: App): Command {
     options: [flag('--prefix <prefix>', 'count the keys with this prefix, instead of START and END'), ...readFlags()],
     task: () => 'count the range',
     run: async (session, [start, end], flags) => {
+      refuseEmptyBound('--prefix', flags.prefix);
+      refuseEmptyBound('END', end);
       const range = rangeArgument(session, start, end, flags.prefix);
       const { keys, bytes } = await (await readingDb(session, flags)).count(range, {
         timeoutMs: session.options.timeout,

@@ -11,6 +11,7 @@ import type { Braid } from '../../client/kv/kv.ts';
 import type { DetailedEntry, KeyValue, ScanOptions } from '../../client/kv/kv-types.ts';
 import { type App, addCommand } from '../command.ts';
 import { count, flag, positive } from '../common-options.ts';
+import { refuseEmptyBound } from '../empty-bounds.ts';
 import { EXIT_DONE } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { DATA_MODES, isMachineMode } from '../output/mode.ts';
@@ -167,6 +168,8 @@ export function scanCommand(program: Command, app: App): Command {
     task: ([start, end]) =>
       `scan ${start === undefined ? 'the range' : `from ${start}${end === undefined ? '' : ` to ${end}`}`}`,
     run: async (session, [start, end], flags) => {
+      refuseEmptyBound('--prefix', flags.prefix);
+      refuseEmptyBound('END', end);
       const range = rangeArgument(session, start, end, flags.prefix);
       const keysOnly = flags.keysOnly ?? false;
       const hasDetails = flags.details ?? false;

@@ -9,6 +9,7 @@ import { ENCODINGS, type Encoding, FORMATS, type Format } from '../../taskgroup/
 import { type App, addCommand } from '../command.ts';
 import { choice, flag, positive, revision } from '../common-options.ts';
 import { moment } from '../ctl/moment.ts';
+import { refuseEmptyBound } from '../empty-bounds.ts';
 import { EXIT_DONE } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import type { ListShape } from '../output/printer.ts';
@@ -122,6 +123,7 @@ async function watchedRange(
     return { start, end: keyAfter(start) };
   }
   if (stream === undefined) {
+    refuseEmptyBound('PREFIX', prefix);
     return rangeArgument(session, undefined, undefined, prefix);
   }
   if (prefix !== undefined) {

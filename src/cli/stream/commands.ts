@@ -5,6 +5,7 @@ import { type App, addCommand } from '../command.ts';
 import { choice, flag, reasonFlag, span } from '../common-options.ts';
 import { confirmByName } from '../confirm.ts';
 import { moment } from '../ctl/moment.ts';
+import { refuseEmptyBound } from '../empty-bounds.ts';
 import { EXIT_DONE } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { rangeArgument } from '../kv/arguments.ts';
@@ -130,11 +131,8 @@ function addCreate(stream: Command, app: App): void {
       if (prefix !== undefined && (start ?? end) !== undefined) {
         throw new UsageError('--prefix cannot be used with --start or --end', 'give a prefix or a range');
       }
-      if (prefix === '') {
-        await session.printer.note(
-          'warning: --prefix is empty, so the stream covers all keys; its range cannot be changed later',
-        );
-      }
+      refuseEmptyBound('--prefix', prefix);
+      refuseEmptyBound('--end', end);
       const range = rangeArgument(session, start, end, prefix);
       const { streams } = await session.admin();
       const created = await streams.create(name, {

@@ -1,5 +1,5 @@
 /** Merges a key range in rounds: PD plans from the current regions and starts some merges, and the client waits for them. */
-import { copyBytes, keyAfter } from '../../base/bytes.ts';
+import { copyBytes, keyAfter, EMPTY_BYTES } from '../../base/bytes.ts';
 import { isEmptyRange, type KeyRange } from '../../base/key-range.ts';
 import { formatBytes, formatCount, formatNumberOf } from '../../base/units.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
@@ -7,7 +7,7 @@ import { InvalidArgumentError, OperatorFailedError, RefusedError, refusedError }
 import { type CallOptions, requireKnownOptions } from '../core/options.ts';
 import { refuseAmbiguity, requireFlag } from '../core/stray-fields.ts';
 import { encodeRawKey, type PartialKey, type RawKey } from '../kv/array-key.ts';
-import { prefix as prefixRange } from '../kv/ranges.ts';
+import { prefix as prefixRange, requireEnd } from '../kv/ranges.ts';
 import { isEnded, type OperatorInfo, type WireRangeRound } from './admin-wire.ts';
 import type { AdminClient } from './admin.ts';
 import type { DocumentCalls } from './documents.ts';
@@ -71,9 +71,11 @@ export function rangeOf(call: string, target: MergeRangeTarget): KeyRange {
   const {
     prefix,
     start = '',
-    end = '',
+    end = EMPTY_BYTES,
   }: { prefix?: string | Uint8Array | PartialKey; start?: RawKey | undefined; end?: RawKey | undefined } = target;
-  const range = prefix === undefined ? { start: encodeRawKey(start), end: encodeRawKey(end) } : prefixRange(prefix);
+  // `all()` and `from()` return empty bytes as their end.
+  const endKey = end instanceof Uint8Array ? encodeRawKey(end) : requireEnd(encodeRawKey(end));
+  const range = prefix === undefined ? { start: encodeRawKey(start), end: endKey } : prefixRange(prefix);
   if (isEmptyRange(range)) {
     throw new InvalidArgumentError(`the range of ${call} is empty`, { hint: 'give an end that sorts after the start' });
   }

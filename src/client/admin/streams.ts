@@ -16,7 +16,7 @@ import { RefusedError, ServerRefusedError } from '../core/errors.ts';
 import { type CallOptions, requireKnownOptions } from '../core/options.ts';
 import { refuseAmbiguity } from '../core/stray-fields.ts';
 import type { PartialKey } from '../kv/array-key.ts';
-import { prefix as prefixRange } from '../kv/ranges.ts';
+import { all, prefix as prefixRange } from '../kv/ranges.ts';
 import { historyAccess } from '../watch/access.ts';
 import { changeSource } from '../watch/change-source.ts';
 
@@ -106,7 +106,14 @@ export class Streams {
       'maxRetentionMs',
     ]);
     refuseAmbiguity('streams.create', options, ['range', 'prefix']);
-    const { prefix = '', range = prefixRange(prefix), values, retentionMs, maxRetentionMs, ...limits } = options;
+    const {
+      prefix,
+      range = prefix === undefined ? all() : prefixRange(prefix),
+      values,
+      retentionMs,
+      maxRetentionMs,
+      ...limits
+    } = options;
     const spec = {
       range: { start: toHex(range.start), end: toHex(range.end), encoding: 'hex' },
       values,

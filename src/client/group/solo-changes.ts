@@ -163,7 +163,7 @@ export class SoloChanges<K, V> implements AsyncIterable<SoloChange<K, V>>, Async
   }
 
   async #open(host: SoloHost<K, V>): Promise<Watch<K, V>> {
-    const { stream, prefix = '', range = prefixRange(prefix), from = 'now', signal, onBadEntry } = this.#options;
+    const { stream, prefix = '', range, from = 'now', signal, onBadEntry } = this.#options;
     const limits = signal === undefined ? {} : { signal };
     const options = {
       ...limits,
@@ -172,7 +172,7 @@ export class SoloChanges<K, V> implements AsyncIterable<SoloChange<K, V>>, Async
       ...(from === 'initial' ? { initial: true } : { from }),
     };
     if (stream === undefined) {
-      return host.watch(host.rawRange(range), host.view, options);
+      return host.watch(host.rawRange(range ?? prefixRange(prefix)), host.view, options);
     }
     const info = await host.streams.get(stream, limits);
     this.#values = info.values;

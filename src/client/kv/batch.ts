@@ -2,6 +2,7 @@
  * Executes multi-key calls. The keys are sorted and grouped by region, and the groups run concurrently. Keys that a split or merge has
  * moved in the meantime are regrouped. Each group is one command, so it is atomic within its region.
  */
+import { brandClasses } from '../../base/brand.ts';
 import { compareBytes, equalBytes } from '../../base/bytes.ts';
 import type { CallLimits } from '../core/call.ts';
 import { DATA_WRITE } from './data-calls.ts';
@@ -9,7 +10,7 @@ import { BATCH_DELETE, BATCH_GET } from './raw-calls.ts';
 import type { Entry } from './records.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { BATCH_GROUPS_MAX, BATCH_KEYS_MAX, BATCH_WRITE_BYTES_TARGET, ENTRY_BYTES_MAX } from '../core/defaults.ts';
-import { BraidError, EntryTooLargeError, InvalidArgumentError } from '../core/errors.ts';
+import { BraidError, EntryTooLargeError, InvalidArgumentError, briefOf } from '../core/errors.ts';
 import { putEntries } from './exact-ttl.ts';
 import type { CachedRegion } from '../core/region-cache.ts';
 import { RegroupSignal } from '../core/request-router.ts';
@@ -20,6 +21,8 @@ export interface BatchWrite {
   readonly value: Uint8Array | undefined;
   /** The time to live. 0 means that the entry never expires. */
   readonly ttlMs: number;
+  /** The expiry time of a put whose `ttlMs` is 0. */
+  readonly expireAtMs?: number | undefined;
 }
 
 const PARTS_OF_LARGE_READ = 16;
@@ -175,6 +178,50 @@ export type WriteResult =
 
 const WRITTEN: WriteResult = Object.freeze({ type: 'written' });
 
+/** Only the conditional writes of `RegionData` can keep a value. */
+type BatchResult = WriteResult | { readonly type: 'kept' };
+
+/**
+ * At least one write of a batch failed. `cause` is the error of one of them, and `code` is the code of that error. `outcome` is
+ * `not-applied` only if the batch wrote nothing.
+ */
+export class BatchError extends BraidError {
+  /** The result of each write, in the order of the batch. */
+  readonly results: readonly BatchResult[];
+
+  constructor(results: readonly BatchResult[], errors: readonly BraidError[]) {
+    // The worst failure decides whether the batch may be repeated.
+    const cause = (errors.find(({ outcome }) => outcome === 'unknown') ??
+      errors.find(({ retryable }) => !retryable) ??
+      errors[0]) as BraidError;
+    const { code, message, retry, hint, details } = cause;
+    const outcome = results.some(({ type }) => type === 'written') ? 'unknown' : cause.outcome;
+    const count = `${errors.length} of ${results.length} writes failed`;
+    super(code, `${count}: ${message}`, { retry, outcome, hint, details, cause });
+    this.results = results;
+  }
+}
+
+/** Returns the results of a batch. @throws BatchError if one of them is a failure */
+export function requireWritten<R extends BatchResult>(results: readonly R[]): readonly R[] {
+  const errors = results.flatMap((result: BatchResult) => (result.type === 'failed' ? [result.error] : []));
+  if (errors.length > 0) {
+    throw new BatchError(results, errors);
+  }
+  return results;
+}
+
+/** Returns the results of a batch even if writes failed, for a caller that handles each failure. */
+export const resultsOf = <R extends BatchResult>(batch: Promise<readonly R[]>): Promise<readonly R[]> =>
+  batch.catch((error: unknown) => (error instanceof BatchError ? (error.results as R[]) : Promise.reject(error)));
+
+/** An unexpected error says nothing about whether the write took effect. */
+export const failureOf = (cause: unknown): WriteResult & { readonly type: 'failed' } => ({
+  type: 'failed',
+  error:
+    cause instanceof BraidError ? cause : new BraidError('Internal', briefOf(cause), { cause, outcome: 'unknown' }),
+});
+
 /**
  * Returns the results in the order of `writes`. With `atomic: 'region'`, all writes that are in the same region at the time of the write
  * succeed or fail together. The protocol has no command that combines puts and deletes, so an atomic batch holds only one kind.
@@ -204,14 +251,6 @@ export async function writeMany(
       results[position] = result;
     }
   };
-  const fail = (failed: readonly Item<BatchWrite>[], error: unknown): void =>
-    settle(failed, {
-      type: 'failed',
-      error:
-        error instanceof BraidError
-          ? error
-          : new BraidError('Internal', String(error), { cause: error, outcome: 'unknown' }),
-    });
   const run = (group: readonly Item<BatchWrite>[], isPut: boolean): Promise<void> =>
     runGroups(
       {
@@ -225,13 +264,15 @@ export async function writeMany(
           const ops = sent.map((item) => item.what);
           if (hasDetails) {
             await core.run(DATA_WRITE, ops, limits, ({ revision }) => settle(sent, { type: 'written', revision }));
+          } else if (ops.some(({ expireAtMs }) => expireAtMs !== undefined)) {
+            await core.run(DATA_WRITE, ops, limits, () => {});
           } else if (isPut) {
             await putEntries(core, ops as Put[], limits);
           } else {
             await core.run(BATCH_DELETE, { keys: sent.map((item) => item.key) }, limits, () => {});
           }
         },
-        onError: fail,
+        onError: (failed, error) => settle(failed, failureOf(error)),
       },
       group,
     );
@@ -263,3 +304,5 @@ function requireFitsEntry(items: readonly Item<BatchWrite>[]): void {
     );
   }
 }
+
+brandClasses({ BatchError });

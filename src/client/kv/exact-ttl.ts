@@ -2,6 +2,7 @@
  * Times to live with millisecond precision. The raw calls support only whole seconds, and the data service supports milliseconds. If a
  * store lacks the data service, the time is rounded up to whole seconds.
  */
+import { EXPIRY_MS_MAX } from '../../codec/data-value.ts';
 import { argumentText } from '../core/argument-text.ts';
 import type { CallLimits } from '../core/call.ts';
 import { DATA_WRITE, GET_EXPIRY } from './data-calls.ts';
@@ -24,6 +25,16 @@ export function ttlMsOf(ttlMs: number | undefined): number {
     });
   }
   return Math.ceil(ttlMs);
+}
+
+/** Validates an expiry time. It may have passed, but the stores would take 0 for no expiry. */
+export function expiryTimeOf(expireAtMs: number | undefined): number | undefined {
+  if (expireAtMs !== undefined && !(Number.isInteger(expireAtMs) && expireAtMs > 0 && expireAtMs <= EXPIRY_MS_MAX)) {
+    throw new InvalidArgumentError(`expireAtMs must be a time in Unix milliseconds, got ${argumentText(expireAtMs)}`, {
+      hint: 'omit expireAtMs for an entry that never expires',
+    });
+  }
+  return expireAtMs;
 }
 
 export const isWholeSeconds = (ttlMs: number): boolean => ttlMs % 1000 === 0;

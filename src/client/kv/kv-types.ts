@@ -114,7 +114,14 @@ export interface UpdateResult<V> {
 }
 
 export type WriteOp<K, V> =
-  | { readonly type: 'put'; readonly key: Input<K>; readonly value: Input<V>; readonly ttlMs?: number | undefined }
+  | {
+      readonly type: 'put';
+      readonly key: Input<K>;
+      readonly value: Input<V>;
+      readonly ttlMs?: number | undefined;
+      /** The expiry time, as in an entry that was read with `details`. `ttlMs` takes precedence. */
+      readonly expireAtMs?: number | undefined;
+    }
   | { readonly type: 'delete'; readonly key: Input<K> };
 
 export interface WriteManyOptions extends CallOptions {

@@ -23,7 +23,7 @@ import {
   touch,
 } from './adjust.ts';
 import { encodeRawKey, type Leading, nestedCodec, type RawKey } from './array-key.ts';
-import { type BatchWrite, type WriteResult, getMany, writeMany } from './batch.ts';
+import { type BatchWrite, type WriteResult, getMany, requireWritten, writeMany } from './batch.ts';
 import { argumentText } from '../core/argument-text.ts';
 import { type CallLimits, type ReadMode, keyText } from '../core/call.ts';
 import { rethrowWithCaller } from '../core/caller-stack.ts';
@@ -46,7 +46,7 @@ import {
   detailed,
 } from './entry-codec.ts';
 import { BraidError, CodecError, InvalidArgumentError, briefOf } from '../core/errors.ts';
-import { isWholeSeconds, putEntries, remainingTtl, toSeconds, ttlMsOf } from './exact-ttl.ts';
+import { expiryTimeOf, isWholeSeconds, putEntries, remainingTtl, toSeconds, ttlMsOf } from './exact-ttl.ts';
 import { type ChangesOptions, GroupChanges } from '../group/changes.ts';
 import { SoloChanges, type SoloHost, type SoloOptions } from '../group/solo-changes.ts';
 import {
@@ -85,6 +85,7 @@ import { type CallOptions, requireCount, requireKnownOptions, requireTimeoutMs }
 import type { NestedView } from './nested-view.ts';
 import { type Page, type PageOptions, readPage } from './page.ts';
 import { refusePromise, unconvertible } from './promises.ts';
+import { requireLimit } from './ranges.ts';
 import { RegionData } from './region-data.ts';
 import { Scan, rangeAfter } from './scan.ts';
 import { historyAccess } from '../watch/access.ts';
@@ -157,10 +158,10 @@ const CLOSE_OPTIONS = ['drainMs'] as const;
 const CODEC_OPTIONS = ['key', 'value'] as const;
 
 const WRITE_OP: Shape = {
-  fields: ['type', 'key', 'value', 'ttlMs'],
+  fields: ['type', 'key', 'value', 'ttlMs', 'expireAtMs'],
   misplaced: [...CALL_OPTIONS, 'atomic', 'ifAbsent', 'ifRevision', 'expected'],
   unsupported: /^(if|unless|onlyIf|expect)([A-Z_]|$)|^(condition|[nx]x$|[ep]x$|[Ee]xpir)|^(ttl|TTL)|(Ttl|TTL)$/,
-  hint: 'an operation takes type, key, value and ttlMs; for a condition, use put with ifAbsent or compareAndSwap',
+  hint: 'an operation takes type, key, value, and ttlMs or expireAtMs; for a condition, use put with ifAbsent or compareAndSwap',
 };
 
 const WRITTEN: PutResult = Object.freeze({ written: true });
@@ -443,7 +444,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
 
   /**
    * Performs many writes and returns one result for each, in the order of `ops`. If a key occurs more than once, its last write wins and
-   * the others share that result. The promise rejects only for invalid arguments. Failed writes are reported in the results. With
+   * the others share that result. If any write fails, the promise rejects with a `BatchError`, which has the results. With
    * `atomic: true`, the writes are one transaction and all have the same result.
    * @example
    * const results = await db.writeMany([{ type: 'put', key: 'a', value: '1' }, { type: 'delete', key: 'b' }]);
@@ -477,7 +478,12 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
         const key = entryKey(this.#view, op.key);
         switch (op.type) {
           case 'put':
-            return { key, value: rawValue(this.#view, op.value, key), ttlMs: ttlMsOf(op.ttlMs) };
+            return {
+              key,
+              value: rawValue(this.#view, op.value, key),
+              ttlMs: ttlMsOf(op.ttlMs),
+              expireAtMs: op.ttlMs === undefined ? expiryTimeOf(op.expireAtMs) : undefined,
+            };
           case 'delete':
             return { key, value: undefined, ttlMs: 0 };
           default:
@@ -486,14 +492,16 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
             );
         }
       });
-      return atomic === true
-        ? writeAtomically(this.#core, writes, limits)
-        : writeMany(
-            this.#core,
-            writes,
-            { atomic: atomic === 'region' ? atomic : 'none', hasDetails: wantsDetails(options) },
-            limits,
-          );
+      const written =
+        atomic === true
+          ? writeAtomically(this.#core, writes, limits)
+          : writeMany(
+              this.#core,
+              writes,
+              { atomic: atomic === 'region' ? atomic : 'none', hasDetails: wantsDetails(options) },
+              limits,
+            );
+      return requireWritten(await written);
     });
   }
 
@@ -869,7 +877,10 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     const view = this.#view;
     return new Braid(this.#core, {
       ...view,
-      prefix: concatBytes(view.prefix, encodeRawKey(prefix)),
+      prefix: concatBytes(
+        view.prefix,
+        requireLimit(encodeRawKey(prefix), 'the prefix of a view', 'to use all keys, omit sub()'),
+      ),
       key: Array.isArray(prefix) ? nestedCodec(view.key, prefix) : view.key,
     });
   }

@@ -38,6 +38,19 @@ const remember = (bound: Uint8Array, origin: Origin): Uint8Array =>
 
 const isArray = (value: unknown): value is readonly unknown[] => Array.isArray(value);
 
+/** An empty prefix or end sets no limit. It is nearly always an unset variable, and would select the keys of everyone else. */
+export function requireLimit(bytes: Uint8Array, what: string, hint: string): Uint8Array {
+  if (bytes?.length === 0) {
+    throw new InvalidArgumentError(`${what} is empty, so it would not limit the keys`, { hint });
+  }
+  return bytes;
+}
+
+const requirePrefix = (bytes: Uint8Array): Uint8Array => requireLimit(bytes, 'the prefix', 'for all keys, use all()');
+
+export const requireEnd = (bytes: Uint8Array): Uint8Array =>
+  requireLimit(bytes, 'the end of the range', 'for a range without an end, use from(start)');
+
 function toBytes(value: string | Uint8Array | PartialKey, side: Side = 'bound'): Uint8Array {
   refusePromise(value, 'the boundary of the range');
   if (isArray(value)) {
@@ -63,7 +76,13 @@ function encodeLeading(codec: Codec<unknown>, parts: readonly unknown[], side: S
       hint: 'pass whole keys to range(), or bytes to prefix()',
     });
   }
-  return side !== 'prefix-end' ? bytes : isArrayKey(codec) ? tuplePrefixEnd(bytes) : prefixEnd(bytes);
+  return side === 'bound'
+    ? bytes
+    : side === 'prefix-start'
+      ? requirePrefix(bytes)
+      : isArrayKey(codec)
+        ? tuplePrefixEnd(bytes)
+        : prefixEnd(bytes);
 }
 
 /** A whole key is encoded as a key, regardless of the other methods that the codec has. */
@@ -104,7 +123,7 @@ function followsLongerKeys(codec: Codec<unknown>, parts: readonly unknown[]): bo
   }
 }
 
-/** Returns the range of all keys that start with `p`. An array matches whole elements: `['ann']` does not include `['anna', 1]`. */
+/** Returns the keys that start with `p`, which must not be empty. An array matches whole elements: `['ann']` does not include `['anna', 1]`. */
 export function prefix(p: string | Uint8Array | PartialKey): KeyRange;
 /** Encodes the elements with a codec. A view does that automatically, so it is needed only elsewhere, as in `streams.create`. */
 export function prefix<K extends readonly unknown[]>(p: Partial<K>, codec: TupleCodec<K>): KeyRange;
@@ -115,7 +134,7 @@ export function prefix(p: unknown, codec?: Codec<unknown>): KeyRange {
       return { start, end };
     }
   }
-  const start = toBytes(p as PartialKey, 'prefix-start');
+  const start = requirePrefix(toBytes(p as PartialKey, 'prefix-start'));
   if (typeof start?.subarray !== 'function') {
     throw new InvalidArgumentError(`prefix takes a string, bytes or an array, got ${argumentText(p)}`);
   }
@@ -124,7 +143,7 @@ export function prefix(p: unknown, codec?: Codec<unknown>): KeyRange {
 }
 
 /**
- * Returns the range from `start` (inclusive) to `end` (exclusive). An empty `end` means no upper bound. An array may have only the first
+ * Returns the range from `start` (inclusive) to `end` (exclusive). `end` must not be empty. An array may have only the first
  * elements of a key, and then comes before all keys that start with them.
  */
 export function range(start: string | Uint8Array | PartialKey, end: string | Uint8Array | PartialKey): KeyRange;
@@ -138,11 +157,11 @@ export function range<K extends readonly unknown[]>(
 export function range<K>(start: K | undefined, end: K | undefined, codec: KeyCodec<K>): KeyRange;
 export function range(start: unknown, end: unknown, codec?: KeyCodec<unknown>): KeyRange {
   if (codec === undefined) {
-    return { start: toBytes(start as PartialKey), end: toBytes(end as PartialKey) };
+    return { start: toBytes(start as PartialKey), end: requireEnd(toBytes(end as PartialKey)) };
   }
   return {
     start: start === undefined ? EMPTY_BYTES : encodeBound(codec, start),
-    end: end === undefined ? EMPTY_BYTES : encodeBound(codec, end),
+    end: end === undefined ? EMPTY_BYTES : requireEnd(encodeBound(codec, end)),
   };
 }
 

@@ -4,7 +4,7 @@
  */
 import type { RegionId } from '../../base/ids.ts';
 import { type KeyRange, compareEnds } from '../../base/key-range.ts';
-import { type Item, itemsOf, runGroups } from './batch.ts';
+import { failureOf, requireWritten, type Item, itemsOf, runGroups } from './batch.ts';
 import { rethrowWithCaller, withCaller } from '../core/caller-stack.ts';
 import type { CallLimits } from '../core/call.ts';
 import { stillHolds } from './compare.ts';
@@ -13,7 +13,13 @@ import type { DataWrite, StoredEntry, WriteCondition } from './records.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { BATCH_KEYS_MAX, BATCH_WRITE_BYTES_TARGET, SCAN_PAGE_MAX } from '../core/defaults.ts';
 import { type EntryStream, type ScanPage, storedEntryOf } from './entry-stream.ts';
-import { BraidError, InvalidArgumentError, ServerRefusedError, UnavailableError, briefOf } from '../core/errors.ts';
+import {
+  type BraidError,
+  InvalidArgumentError,
+  ServerRefusedError,
+  UnavailableError,
+  briefOf,
+} from '../core/errors.ts';
 import { refuseStrayFields } from '../core/stray-fields.ts';
 import { askVersioning, type Page } from '../txn/reads.ts';
 import { SafePointHold, safePointOf } from '../txn/safe-point-hold.ts';
@@ -231,6 +237,7 @@ export class RegionData {
   /**
    * Writes entries with their expiry, grouped by region, and returns the outcome of each in input order. If a key occurs more than once,
    * its last entry wins and the others share that outcome.
+   * @throws BatchError if an entry could not be written
    */
   async write(entries: readonly EntryToWrite[], options: WriteEntriesOptions = {}): Promise<readonly EntryOutcome[]> {
     this.#core.requireOpen('writing entries', this.#limits.signal);
@@ -283,18 +290,11 @@ export class RegionData {
               );
           }
         },
-        onError: (items, error) =>
-          settle(items, {
-            type: 'failed',
-            error:
-              error instanceof BraidError
-                ? error
-                : new BraidError('Internal', briefOf(error), { cause: error, outcome: 'unknown' }),
-          }),
+        onError: (items, error) => settle(items, failureOf(error)),
       },
       itemsOf(entries, ({ key }) => key),
     );
-    return outcomes;
+    return requireWritten(outcomes);
   }
 
   /** Deletes keys, grouped by region. After a failure, any of them may have been deleted. */

@@ -6,9 +6,10 @@ import type { Guard } from '../coordination/guard.ts';
 import type { CallLimits } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { TIMEOUT_MS_MAX } from '../core/defaults.ts';
-import { AbortError, BraidError, ClientClosedError, DeadlineExceededError, TooOldError } from '../core/errors.ts';
+import { AbortError, type BraidError, ClientClosedError, DeadlineExceededError, TooOldError } from '../core/errors.ts';
 import type { Footprint, FunctionRun, Origin, Suspicion } from '../core/outside-writes.ts';
-import { type BatchWrite, type WriteResult } from '../kv/batch.ts';
+import { type BatchWrite, failureOf, type WriteResult } from '../kv/batch.ts';
+import { GET_TIME } from '../kv/data-calls.ts';
 import { Attempt, type Route } from './attempt.ts';
 import { Commit, type CommitOutcome } from './commit.ts';
 import { type CommitPlan, toleratingRenewals } from './commit-plan.ts';
@@ -417,13 +418,22 @@ export async function writeAtomically(
 ): Promise<readonly WriteResult[]> {
   let result: WriteResult = { type: 'written' };
   try {
+    // Below feature level 13, a prewrite ignores an expiry time, so it also needs the time that remains on the cluster's clock.
+    const expiring = writes.find(({ expireAtMs }) => expireAtMs !== undefined);
+    const time = expiring && (await core.run(GET_TIME, { keys: [expiring.key] }, limits, ({ nowMs }) => nowMs));
+    const nowMs = time ?? core.env.clock.wallMs();
     const body = (attempt: Attempt): void =>
-      writes.forEach(({ key, value, ttlMs }) => attempt.write(key, value, ttlMs));
+      writes.forEach(({ key, value, ttlMs, expireAtMs }) =>
+        attempt.write(
+          key,
+          value,
+          expireAtMs === undefined ? ttlMs : Math.max(1, Math.floor(expireAtMs - nowMs)),
+          expireAtMs,
+        ),
+      );
     await new TransactionRun(core, { limits, attemptsMax: Infinity, isSerializable: true }, body).run();
   } catch (cause) {
-    const error =
-      cause instanceof BraidError ? cause : new BraidError('Internal', String(cause), { cause, outcome: 'unknown' });
-    result = { type: 'failed', error };
+    result = failureOf(cause);
   }
   return new Array<WriteResult>(writes.length).fill(Object.freeze(result));
 }

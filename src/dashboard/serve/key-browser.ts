@@ -4,7 +4,7 @@ import { keyLabel, readableKey } from '../../base/readable-key.ts';
 import { KIB } from '../../base/units.ts';
 import { briefOf, InvalidArgumentError } from '../../client/core/errors.ts';
 import type { Braid } from '../../client/kv/kv.ts';
-import { prefix } from '../../client/kv/ranges.ts';
+import { all, prefix } from '../../client/kv/ranges.ts';
 import type { KeyPage, ShownEntry } from '../model.ts';
 import { Refusal } from './refusal.ts';
 
@@ -59,7 +59,12 @@ export class KeyBrowser {
     const resume = afterId === '' ? {} : { resume: keyOf(afterId) };
     const entries = await this.#read(() =>
       this.#source
-        .scan(prefix(start), { keysOnly: true, limit: PAGE_KEYS + 1, timeoutMs: TIMEOUT_MS, ...resume })
+        .scan(start.length === 0 ? all() : prefix(start), {
+          keysOnly: true,
+          limit: PAGE_KEYS + 1,
+          timeoutMs: TIMEOUT_MS,
+          ...resume,
+        })
         .toArray(),
     );
     return {

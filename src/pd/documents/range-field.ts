@@ -15,19 +15,15 @@ export function rangeOf(value: unknown): KeyRange {
   };
 }
 
-export const emptyFieldWarning = (field: string): string =>
-  `${field} is empty, so it does not limit the keys; if that is intended, omit it`;
-
 /** A field without a value is most likely an unset template variable. An explicit empty string is taken as intended. */
+export function emptyRangeFields(value: unknown): string[] {
+  const bounds = isFields(value) ? ['start', 'end'].filter((bound) => value[bound] === null) : [];
+  return value === null ? ['spec.range'] : bounds.map((bound) => `spec.range.${bound}`);
+}
+
 export function warnOfEmptyRange(value: unknown, warnings: string[]): void {
-  if (value === null) {
-    warnings.push(emptyFieldWarning('spec.range'));
-  } else if (isFields(value)) {
-    warnings.push(
-      ...['start', 'end']
-        .filter((bound) => value[bound] === null)
-        .map((bound) => emptyFieldWarning(`spec.range.${bound}`)),
-    );
+  for (const field of emptyRangeFields(value)) {
+    warnings.push(`${field} is empty, so it does not limit the keys; if that is intended, omit it`);
   }
 }
 

@@ -15,7 +15,7 @@ import {
   reading,
   wordOf,
 } from '../documents/fields.ts';
-import { emptyFieldWarning, isPlainText, rangeOf, rangeShown, warnOfEmptyRange } from '../documents/range-field.ts';
+import { emptyRangeFields, isPlainText, rangeOf, rangeShown } from '../documents/range-field.ts';
 import type { Result } from '../schedule/verdict.ts';
 import { formatValue } from '../settings.ts';
 import { STREAM_VALUES, type Stream, type StreamSpec } from './stream.ts';
@@ -48,10 +48,12 @@ function parse(document: unknown): ParsedStream {
     fail('metadata.uid', 'does not belong to a Stream', 'omit it');
   }
   const written = fieldsOf(fields['spec'], 'spec', ['prefix', 'range', 'values', 'retention', 'maxRetention']);
-  if ((written['prefix'] === null || written['prefix'] === '') && isAbsent(written['range'])) {
-    warnings.push(`${emptyFieldWarning('spec.prefix')}. The range of a stream cannot be changed later`);
+  // An empty field is most likely an unset template variable, and the range of a stream cannot be changed later.
+  const [empty] =
+    written['prefix'] === null || written['prefix'] === '' ? ['spec.prefix'] : emptyRangeFields(written['range']);
+  if (empty !== undefined) {
+    fail(empty, 'is empty, so it would not limit the keys', 'if that is intended, omit it');
   }
-  warnOfEmptyRange(written['range'], warnings);
   const retentionMs = durationOf(written, 'retention', STREAM_GRACE_MS) ?? DAY_MS;
   const spec: StreamSpec = {
     range: keysOf(written),

@@ -12,7 +12,24 @@ export function keyvTests(setting: Setting): void {
 
   describe('@keyv/test-suite', () => {
     keyvTestSuite(vitest, Keyv, store);
-    keyvIteratorTests(vitest, Keyv, store);
+    // One test of the suite gives one adapter to two Keyvs. The test after this block repeats it with an adapter for each.
+    const it = (title: string, run: (context: vitest.TestContext) => Promise<void>): void =>
+      test(title, (context) =>
+        title.includes('from other namespaces')
+          ? expect(run(context)).rejects.toThrow('belongs to a Keyv')
+          : run(context),
+      );
+    keyvIteratorTests({ ...vitest, it: it as typeof vitest.it }, Keyv, store);
+  });
+
+  test('an iterator yields no entries of other namespaces', async () => {
+    const [first, second] = ['a', 'b'].map((namespace) => new Keyv({ store: store(), namespace }));
+    await Promise.all([first!.set('x', 1), second!.set('y', 2)]);
+    const entries: unknown[] = [];
+    for await (const entry of second!.iterator!('b')) {
+      entries.push(entry);
+    }
+    expect(entries).toEqual([['y', 2]]);
   });
 
   test('the cluster expires entries, and a negative TTL removes the previous value', async () => {

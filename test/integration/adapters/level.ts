@@ -49,6 +49,15 @@ export function levelTests(setting: Setting): void {
     expect(result).toEqual({ tests: 1476, assertions: 4700, failures: [] });
   });
 
+  test('errorIfExists refuses a prefix that has entries', async () => {
+    await using first = new BraidLevel(setting.db, { errorIfExists: true });
+    await first.put('a', '1');
+    await expect(new BraidLevel(setting.other, { errorIfExists: true }).open()).rejects.toMatchObject({
+      code: 'LEVEL_DATABASE_NOT_OPEN',
+      cause: { message: expect.stringContaining('already exists') },
+    });
+  });
+
   test('another client sees a batch across two regions entirely or not at all', async () => {
     await splitAt(setting, ['level/m']);
     await using writer = new BraidLevel(setting.db);

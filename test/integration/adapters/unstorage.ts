@@ -2,7 +2,7 @@
 import { createStorage, type Storage } from 'unstorage';
 import { expect, onTestFinished, test } from 'vitest';
 import { type BraidDriverOptions, braidDriver } from '../../../src/adapters/unstorage.ts';
-import { CodecError } from '../../../src/index.ts';
+import { CodecError, prefix as prefixRange } from '../../../src/index.ts';
 import { waitFor } from '../cluster.ts';
 import { failing, hoursLeft, MANY_KEYS, type Setting } from './setting.ts';
 
@@ -56,6 +56,19 @@ export function unstorageTests(setting: Setting): void {
     await writer.setItem('d', 1, { ttl: 0.05 });
     await waitFor('six events', () => events.length >= 6);
     expect(events).toEqual(['update a', 'remove a', 'update b:c', 'remove b:c', 'update d', 'remove d']);
+  });
+
+  test('a watch reports each item of a deleted range', async () => {
+    const events: string[] = [];
+    const writer = storageOn(setting.other);
+    await writer.setItems(['a', 'b:old', 'c'].map((key) => ({ key, value: 1 })));
+    await storageOn(setting.db).watch((event, key) => events.push(`${event} ${key}`));
+    await writer.setItem('b:new', 1);
+    await setting.other.deleteRange(prefixRange('unstorage/b:'));
+    await setting.other.deleteRange(prefixRange('unstorage/b:'));
+    await writer.setItem('d', 1);
+    await waitFor('the last event', () => events.includes('update d'));
+    expect(events).toEqual(['update b:new', 'remove b:old', 'remove b:new', 'update d']);
   });
 
   test('a watch survives a listener that throws, and ends with dispose', async () => {

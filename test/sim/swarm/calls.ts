@@ -1,5 +1,6 @@
 /** The workload: one function for each public data call, all on the same keys. `swarm.test.ts` fails if a call is missing. */
 import { DELETE } from '../../../src/client/kv/update.ts';
+import { resultsOf } from '../../../src/client/kv/batch.ts';
 import type { Lock } from '../../../src/client/coordination/lock.ts';
 import type { WriteOp } from '../../../src/client/kv/kv-types.ts';
 import type { Transaction, TransactionOptions } from '../../../src/client/txn/transaction.ts';
@@ -290,7 +291,7 @@ export const CALLS: Readonly<Record<string, Call>> = {
       ({ key, value }): WriteOp<string, string> =>
         value === undefined ? { type: 'delete', key } : { type: 'put', key, value: String(value), ...ttl },
     );
-    const results = await user.view().writeMany(ops, options);
+    const results = await resultsOf(user.view().writeMany(ops, options));
     steps.forEach((step, i) => {
       const result = results[i]!;
       if (result.type === 'written') {

@@ -5,6 +5,7 @@
  *   TX14  An atomic write takes effect once and on all its keys, or on none. That agrees with what its caller was told.
  */
 import type { Actor } from '../../../jepsen-lite/workloads/transactions/actor.ts';
+import { BatchError } from '../../../src/client/kv/batch.ts';
 import { AppError } from '../../../src/base/app-error.ts';
 import { decodeDataValue } from '../../../src/codec/data-value.ts';
 import { toText } from '../full-clients.ts';
@@ -38,11 +39,10 @@ export class BlindWrites {
     const write: Write = { keys: someKeys(actor), value: actor.unique(), outcome: 'unknown' };
     const ops = write.keys.map((key) => ({ type: 'put' as const, key, value: write.value }));
     const send = async (): Promise<void> => {
-      const [result] = await braid.writeMany(ops, { atomic: true });
-      if (result?.type === 'failed') {
-        write.outcome = result.error.outcome === 'not-applied' ? 'not-applied' : 'unknown';
-        throw result.error;
-      }
+      await braid.writeMany(ops, { atomic: true }).catch((error: unknown) => {
+        write.outcome = error instanceof BatchError ? error.outcome : 'unknown';
+        throw error;
+      });
       write.outcome = 'applied';
     };
     this.#writes.push(write);

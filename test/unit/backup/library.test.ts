@@ -144,6 +144,10 @@ test.each<[typeof createBackup | typeof restoreBackup, object]>([
   [restoreBackup, { onConflict: 'overwrite' }],
   [restoreBackup, { prefix: ['a'] }],
   [restoreBackup, { dryrun: true }],
+  [createBackup, { prefixes: [] }],
+  [createBackup, { prefixes: ['a', ''] }],
+  [restoreBackup, { prefix: '', exact: true }],
+  [restoreBackup, { prefix: 'a', toPrefix: new Uint8Array() }],
 ])('%o refuses the options %j before it writes', async (call, options) => {
   const store = new MemoryObjectStore();
   await expect(call(threeRegions().admin(), store, options)).rejects.toMatchObject({ code: 'InvalidArgument' });

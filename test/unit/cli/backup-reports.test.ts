@@ -259,7 +259,7 @@ describe('restore', () => {
 
   test.each([
     [[], 1],
-    [['--prefix', ''], 1],
+    [['--prefix', '', '--allow-empty'], 1],
     [['--to-prefix', 'x'], 0],
     [['--prefix', 'a'], 0],
     [['--prefix', 'a', '--documents'], 1],

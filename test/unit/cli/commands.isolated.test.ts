@@ -55,6 +55,9 @@ describe('put, get, del', () => {
     [['del', '--prefix', '\\[]']],
     [['restore', 'ftp://absent', '--to', 'latest', '--prefix', 'shop/', '--to-prefix', '', '--exact']],
     [['restore', 'ftp://absent', '--to', 'latest', '--prefix', '', '--exact']],
+    [['restore', 'ftp://absent', '--prefix', 'staging/', '--to-prefix', '', '--on-conflict', 'replace']],
+    [['restore', 'ftp://absent', '--prefix', '', '--on-conflict', 'newer']],
+    [['restore', 'ftp://absent', '--prefix', '', '--to-prefix', 'old/']],
   ])('%j needs --allow-empty', async (args) => {
     const result = await runOn(new FakeCluster(), [...args, '--yes']);
     expect(result).toMatchObject({ code: 1, stderr: expect.stringContaining('--allow-empty') });
@@ -66,30 +69,15 @@ describe('put, get, del', () => {
   });
 
   test.each([
-    [
-      [
-        'restore',
-        'ftp://absent',
-        '--to',
-        'latest',
-        '--prefix',
-        'staging/',
-        '--to-prefix',
-        '',
-        '--on-conflict',
-        'replace',
-      ],
-    ],
-    [['restore', 'ftp://absent', '--to', 'latest', '--prefix', '', '--on-conflict', 'newer']],
-  ])('%j deletes nothing, so it needs no --allow-empty', async (args) => {
-    const { stderr } = await runOn(new FakeCluster(), [...args, '--allow-empty']);
-    expect(await runOn(new FakeCluster(), args)).toMatchObject({ stderr });
-  });
-
-  test('a restore of all keys into a prefix needs no --allow-empty', async () => {
-    const restore = ['restore', 'ftp://absent', '--to', 'latest', '--to-prefix', 'old/', '--exact', '--yes'];
-    const { stderr } = await runOn(new FakeCluster(), restore);
-    expect(await runOn(new FakeCluster(), [...restore, '--prefix', ''])).toMatchObject({ stderr });
+    [['watch', '']],
+    [['scan', '--prefix', '']],
+    [['scan', 'a', '']],
+    [['count', '--prefix', '\\[]']],
+    [['stream', 'create', 'orders', '--prefix', '']],
+    [['stream', 'create', 'orders', '--start', 'a', '--end', '']],
+  ])('%j is refused for its empty bound', async (args) => {
+    const result = await runOn(new FakeCluster(), args);
+    expect(result).toMatchObject({ code: 1, stderr: expect.stringContaining('would not limit the keys') });
   });
 
   test.each(['', 's3:/bucket', 's3:bucket', 's3//bucket', ' s3://bucket'])(

@@ -5,18 +5,7 @@ import { describe, expect, test } from 'vitest';
 import { formatArrayKey, parseArrayKey } from '../../../src/base/array-key-text.ts';
 import { compareBytes, toHex, unescapeKey } from '../../../src/base/bytes.ts';
 import { connectWith } from '../../../src/client/connect.ts';
-import {
-  all,
-  arrayKey,
-  from,
-  type KeyPart,
-  type KeyRange,
-  prefix,
-  range,
-  tuple,
-  u64be,
-  utf8,
-} from '../../../src/index.ts';
+import { arrayKey, from, type KeyPart, type KeyRange, prefix, range, tuple, u64be, utf8 } from '../../../src/index.ts';
 import { FakeCluster } from './fake-cluster.ts';
 
 const part: fc.Arbitrary<KeyPart> = fc.oneof(
@@ -154,7 +143,7 @@ describe('partial keys', () => {
     expect(await found(range(['ann', 1.5], ['ann', 2]))).toEqual([1]);
     expect(await found({ ...prefix(['ann']), start: from(['ann', 0]).start })).toEqual([1, 2]);
     expect(await found(from(['anna']))).toEqual([4]);
-    expect(await found(prefix([]))).toEqual(await found(all()));
+    expect(() => prefix([])).toThrow('the prefix is empty');
     expect(await drive(view.transaction((tx) => tx.scan(prefix(['ann', 2])).toArray()))).toHaveLength(1);
     expect(() => view.scan(prefix('ann'))).toThrow('made from a string');
     expect(() => view.scan(prefix([1]))).toThrow('must be a string');

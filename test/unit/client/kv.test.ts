@@ -321,23 +321,29 @@ describe('batches', () => {
       Array.from({ length: count }, (_, i) => ({ type: 'put', key: `k${i}`, value }) as const);
     await cluster.clock.drive(db.writeMany(ops(7), { atomic: 'region' }));
     expect(cluster.receivedKinds('RawBatchPut')).toHaveLength(1);
-    const results = await cluster.clock.drive(db.writeMany(ops(9), { atomic: 'region' }));
-    expect(results[0]).toMatchObject({ type: 'failed', error: { code: 'EntryTooLarge', outcome: 'not-applied' } });
+    await expect(cluster.clock.drive(db.writeMany(ops(9), { atomic: 'region' }))).rejects.toMatchObject({
+      code: 'EntryTooLarge',
+      outcome: 'not-applied',
+    });
     expect(cluster.receivedKinds('RawBatchPut')).toHaveLength(1);
   });
 
-  test('writes of a region that fails are reported one by one, the others are done', async () => {
-    const cluster = new FakeCluster({ splits: ['m'] });
-    const left = cluster.regionOf('a').region.id;
+  test.each([
+    { keys: ['a', 'z'], types: ['failed', 'written'], code: 'ServerRefused', outcome: 'unknown' },
+    { keys: ['a', 'b'], types: ['failed', 'failed'], code: 'ServerRefused', outcome: 'not-applied' },
+    { keys: ['a', 'n'], types: ['failed', 'failed'], code: 'DeadlineExceeded', outcome: 'unknown' },
+  ])('a batch of $keys with a failed write rejects with the outcome $outcome', async ({ keys, types, ...error }) => {
+    const cluster = new FakeCluster({ splits: ['m', 't'] });
+    const [refusing, silent] = ['a', 'n'].map((key) => cluster.regionOf(key).region.id);
     const db = await open(cluster);
-    cluster.interfere = ({ regionId }) => (regionId === left ? { error: 'no' } : 'serve');
-    const results = await cluster.clock.drive(
-      db.writeMany([
-        { type: 'put', key: 'a', value: '1' },
-        { type: 'put', key: 'z', value: '1' },
-      ]),
-    );
-    expect(results).toMatchObject([{ type: 'failed', error: { code: 'ServerRefused' } }, { type: 'written' }]);
+    cluster.interfere = ({ regionId }) =>
+      regionId === refusing ? { error: 'no' } : regionId === silent ? 'serve-silently' : 'serve';
+    const written = cluster.clock.drive(db.writeMany(keys.map((key) => ({ type: 'put', key, value: '1' }))));
+    await expect(written).rejects.toMatchObject({
+      ...error,
+      retryable: false,
+      results: types.map((type) => ({ type })),
+    });
   });
 });
 

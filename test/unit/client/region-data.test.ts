@@ -182,8 +182,9 @@ describe('writing entries', () => {
     const failing = cluster.regionOf('z').region.id;
     cluster.interfere = ({ regionId }) => (regionId === failing ? 'serve-silently' : 'serve');
     const given = ['a', 'z'].map((key) => ({ key: bytes(key), value: bytes('new') }));
-    const [first, second] = await cluster.clock.drive(data.write(given));
-    expect(first).toEqual({ type: 'written' });
-    expect(second).toMatchObject({ type: 'failed', error: { outcome: 'unknown' } });
+    await expect(cluster.clock.drive(data.write(given))).rejects.toMatchObject({
+      outcome: 'unknown',
+      results: [{ type: 'written' }, { type: 'failed', error: { outcome: 'unknown' } }],
+    });
   });
 });

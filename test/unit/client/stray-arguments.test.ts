@@ -1,9 +1,9 @@
 /** A call either does what its arguments ask for or rejects. It never resolves after doing something else. */
 import { describe, expect, test } from 'vitest';
-import { utf8Codec } from '../../../src/client/kv/codecs.ts';
+import { tuple, utf8Codec } from '../../../src/client/kv/codecs.ts';
 import { connectWith } from '../../../src/client/connect.ts';
 import { json } from '../../../src/client/kv/json-codec.ts';
-import { all, prefix } from '../../../src/client/kv/ranges.ts';
+import { all, prefix, range, within } from '../../../src/client/kv/ranges.ts';
 import { FakeCluster } from './fake-cluster.ts';
 
 async function open() {
@@ -75,6 +75,7 @@ describe('writeMany', () => {
     { ttlSeconds: 1 },
     { expiresIn: 1000 },
     { timeoutMs: 1000 },
+    { expiresAtMs: 1000 },
   ])('rejects an operation with %o and writes nothing', async (extra) => {
     const { cluster, db, run } = await open();
     const ops = [{ key: 'a' }, { key: 'b', ...extra }].map((op) => ({ type: 'put' as const, value: { n: 2 }, ...op }));
@@ -94,6 +95,32 @@ describe('writeMany', () => {
     await run(db.writeMany(entries.map((entry) => ({ ...entry, type: 'delete' }))));
     expect(cluster.keys()).toEqual(['b']);
   });
+
+  test.each([0, -1, 1.5, Infinity, '4000000000000'])('rejects the expiry time %j', async (expireAtMs) => {
+    const { db, run } = await open();
+    const op = { type: 'put', key: 'a', value: { n: 1 }, expireAtMs: expireAtMs as number } as const;
+    await expect(run(db.writeMany([op]))).rejects.toMatchObject(INVALID);
+  });
+});
+
+test.each(['', new Uint8Array(), []])('an empty prefix or end (%j) is refused', async (given) => {
+  const { raw, run } = await open();
+  const empty = given as string;
+  for (const call of [
+    () => raw.deleteRange(prefix(empty)),
+    () => raw.deleteRange(range('a', empty)),
+    () => raw.deleteRange(range('a', '', utf8Codec)),
+    () => raw.deleteRange(prefix([], tuple(utf8Codec))),
+    () => raw.deleteRange(within(empty, {})),
+    () => raw.sub(empty).deleteRange(all()),
+    () => raw.sub('tenants/').sub(empty).deleteRange(all()),
+    () => raw.changes({ prefix: empty }).ready,
+    () => raw.admin().streams.create('orders', { prefix: empty }),
+    () => raw.admin().mergeRange({ prefix: empty }),
+    () => raw.admin().mergeRange({ start: 'a', end: '' }),
+  ]) {
+    await expect(run(Promise.resolve().then<unknown>(call)), String(call)).rejects.toThrow('would not limit the keys');
+  }
 });
 
 test('compareAndSwap deletes only when value is explicitly undefined', async () => {

@@ -77,6 +77,7 @@ test.each([
   [{ range: { start: 'a', end: '' } }, []],
   [{ prefix: 'a' }, []],
   [{}, []],
-])('the spec %j warns of the empty fields %j', (spec, fields) => {
-  expect(plan(NO_STREAMS, spec).results[0]?.warnings.map((warning) => warning.split(' is empty')[0])).toEqual(fields);
+])('the spec %j is refused for the empty fields %j', (spec, fields) => {
+  const { refusal } = plan(NO_STREAMS, spec).results[0] ?? {};
+  expect(refusal?.message.match(/spec\S+(?= is empty)/g) ?? []).toEqual(fields);
 });

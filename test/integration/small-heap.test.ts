@@ -26,7 +26,7 @@ test.each<[string, string, () => string, number, RegExp]>([
   for (let copies = name.startsWith('150') ? 150 : 1; copies > 0; copies--) {
     writeFileSync(file, text, { flag: 'a' });
   }
-  const ended = await braid(['import', file, '--key-column', 'id', '--dry-run'], OPTIONS);
+  const ended = await braid(['import', file, '--key-column', 'id', '--on-duplicate', 'last', '--dry-run'], OPTIONS);
   expect([ended.code, ended.stdout + ended.stderr]).toEqual([code, expect.stringMatching(said)]);
 });
 

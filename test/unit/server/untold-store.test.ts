@@ -84,16 +84,14 @@ describe('a store that has just started', () => {
     expect(keysOf((await scan(utf8('b'), utf8('y'))).kvs)).toEqual(['lives', 'stays']);
   });
 
-  test('counts the rest of a TTL from its newest entry, but does not call that the cluster time', async () => {
+  test('refuses values with a TTL for as long as nobody tells the time', async () => {
     store.cluster.notePassed(store.clock.wallMs() - 10_000);
     await store.clock.settle(sleep(store.clock, 30_000, 'test'));
-    expect(await store.ask('RawGetKeyTTL', { ...head, key: keyOf.lives })).toMatchObject({ ttl: 40 });
-    expect(await getData(keyOf.lives)).toMatchObject({ nowMs: 0, passedMs: store.clock.wallMs() - 10_000 });
+    expect((await store.ask('RawGetKeyTTL', { ...head, key: keyOf.lives })).regionError?.serverIsBusy).toBeDefined();
+    expect((await getData(keyOf.ended, keyOf.lives)).regionError?.serverIsBusy).toBeDefined();
   });
 
-  test('goes by its entries alone when nobody tells the time', async () => {
-    await store.clock.settle(sleep(store.clock, 30_000, 'test'));
-    expect(keysOf((await getData(keyOf.ended, keyOf.lives)).entries)).toEqual(['ended', 'lives']);
+  test('goes by its entries alone under a PD that never tells the time', async () => {
     store = await KvFixture.open({ isTold: false });
     await store.put('ended', 'v', store.clock.wallMs() - 5_000);
     store.cluster.noteNeverTold();

@@ -25,6 +25,8 @@ interface Reading {
   readonly values: Values;
   /** For a snapshot, the number of the newest request in the ledger when it began. */
   readonly request?: number;
+  /** For a snapshot, what the ledger said about each key when it ended. */
+  readonly woundDownAfter?: ReadonlyMap<string, number>;
 }
 
 export class Observations {
@@ -66,7 +68,12 @@ export class Observations {
   /** Call this before the client asks for its timestamp. `returnNs` is when it has got that. */
   beginSnapshot(): { end(returnNs: number, values: Values): void } {
     const start = { name: 'a snapshot of a TiKV client', callNs: this.#history.nowNs(), request: this.#ledger.request };
-    return { end: (returnNs, values) => void this.#readings.push({ ...start, returnNs, values }) };
+    return {
+      end: (returnNs, values) => {
+        const woundDownAfter = new Map([...values.keys()].map((key) => [key, this.#ledger.of(key).woundDownAfter]));
+        this.#readings.push({ ...start, returnNs, values, woundDownAfter });
+      },
+    };
   }
 
   addRestorePoint({ ts, untilMs }: RestorePoint, values: Values): void {
@@ -75,20 +82,23 @@ export class Observations {
   }
 
   /** A plain region keeps no old values, so a snapshot may show a later plain write or expiry there. It may never show a transaction. */
-  #isLatePlainWrite(key: string, value: Value, afterRequest: number): boolean {
+  #isLatePlainWrite(key: string, value: Value, afterRequest: number, woundDownAfter: number = 0): boolean {
     const { changes, oldValues } = this.#ledger.of(key);
     const change = changes.find(
       ({ stored }) => (stored && toText(decodeDataValue(stored)!.value)) === (value ?? undefined),
     );
-    return (
-      change !== undefined && change.request > afterRequest && !change.isOneRegion && !oldValues.has(change.ts ?? 0n)
-    );
+    if (change === undefined || change.request <= afterRequest || change.isOneRegion || change.by !== 0n) {
+      return false;
+    }
+    return !oldValues.has(change.ts ?? 0n) || change.request <= woundDownAfter;
   }
 
   /** Call this at the end, because the ledger can lag behind the fast path. */
   operations(): Operation[] {
-    const readings = this.#readings.map(({ callNs, returnNs, values, request = Infinity }) => {
-      const read = [...values].filter(([key, value]) => !this.#isLatePlainWrite(key, value, request));
+    const readings = this.#readings.map(({ callNs, returnNs, values, request = Infinity, woundDownAfter }) => {
+      const read = [...values].filter(
+        ([key, value]) => !this.#isLatePlainWrite(key, value, request, woundDownAfter?.get(key)),
+      );
       const steps = read.map(([key]): ListStep => ({ key }));
       const lists = read.map(([key, value]) => this.listOf(key, value));
       return {

@@ -35,6 +35,8 @@ export class KeyHistory {
   readonly changes: Change[] = [];
   /** The highest safe point that the key had in an earlier period of versioning. */
   safePoint = 0n;
+  /** The number of the last request before the region wound down, and thereby gave up the key's old values. */
+  woundDownAfter = 0;
 
   constructor(key: string) {
     this.key = key;

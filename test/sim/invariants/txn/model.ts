@@ -146,6 +146,9 @@ export class TxnModel {
     for (const history of this.ledger.within(range)) {
       const { key, state, changes } = history;
       history.safePoint = later(history.safePoint, before?.safePoint ?? 0n);
+      if (change.type === 'wind-down') {
+        history.woundDownAfter = this.ledger.request;
+      }
       if (change.type !== 'start') {
         if (change.type === 'stop' ? state.touchedTs !== 0n : state.lock !== undefined) {
           violated('TX10', `region ${id} is to ${change.type} while ${key} has a ${state.lock ? 'lock' : 'key state'}`);

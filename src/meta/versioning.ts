@@ -16,7 +16,7 @@ export interface VersionedSegment {
   readonly sinceTs: bigint;
   /**
    * TiKV's clients cannot move their timestamp, so they also read below `sinceTs`, but not below this: they could see a transaction
-   * that began after their timestamp. It is absent if there was no such transaction.
+   * that took effect after their timestamp. It is absent if there was no such transaction.
    */
   readonly floorTs?: bigint;
 }

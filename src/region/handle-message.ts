@@ -98,6 +98,9 @@ export function onPeerMessage(replica: Replica, message: PeerMessage): void {
   ) {
     return;
   }
+  if (raftMessage.type === MsgType.ReadIndex) {
+    replica.ctx.meta.lastCommits.noteOvertaking(replica.regionId, replica.ctx.clock);
+  }
   if (replica.isLeader && holdsReadIndex(replica, raftMessage)) {
     return;
   }

@@ -51,18 +51,24 @@ export class CommitTimestamps {
   }
 
   /** Call this for every write that commits a transaction. */
-  submit(request: WriteRequest): void {
+  submit({ header, ops, respond }: WriteRequest): void {
     const { clock, cluster, meta } = this.#ctx;
-    const region = meta.regions.get(request.header.regionId);
+    const region = meta.regions.get(header.regionId);
     const nowMs = clock.monoMs();
-    if (region !== undefined) {
-      meta.lastCommits.noteArrival(region.id, nowMs);
-    }
+    const noteAnswer = region && meta.lastCommits.noteArrival(region.id, nowMs);
+    const request: WriteRequest = {
+      header,
+      ops,
+      respond: (outcome) => {
+        noteAnswer?.();
+        respond(outcome);
+      },
+    };
     if (region === undefined || !stampsCommits(region) || cluster.featureLevel < ONE_ORDER_LEVEL) {
       this.#forward(request);
       return;
     }
-    const commit = { request, untilMs: holdUntilMs(request.header, nowMs), hasLeft: false, onAnswer: undefined };
+    const commit = { request, untilMs: holdUntilMs(header, nowMs), hasLeft: false, onAnswer: undefined };
     this.#unanswered.add(commit);
     if (this.#isOverdue) {
       this.#refuse(commit, OVERDUE);
@@ -123,6 +129,7 @@ export class CommitTimestamps {
     if (!commit.hasLeft) {
       commit.hasLeft = true;
       const { header, ops } = commit.request;
+      this.#ctx.meta.lastCommits.noteOvertaking(header.regionId, this.#ctx.clock);
       this.#forward({ header, ops, commitTs, respond: (outcome) => this.#answer(commit, outcome) });
     }
   }

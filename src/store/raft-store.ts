@@ -440,6 +440,7 @@ export class RaftStore {
 
   read(request: ReadRequest): void {
     if (request.maxStaleMs === undefined || this.#isStopped) {
+      this.#ctx.meta.lastCommits.noteOvertaking(request.header.regionId, this.#ctx.clock);
       this.#accept({ type: 'read', request });
     } else {
       const outcome = this.#nearest.admit(request, request.maxStaleMs);

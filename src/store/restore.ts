@@ -26,7 +26,7 @@ export function restoreReplica(ctx: StoreContext, loaded: LoadedPeer): void {
     resumeInstall(replica);
     return;
   }
-  ctx.meta.lastCommits.noteApplied(region.id, ctx.clock.monoMs(), revisionMs(applyState.maxRevision));
+  ctx.meta.lastCommits.noteLoaded(region.id, ctx.clock.monoMs(), revisionMs(applyState.maxRevision));
   router.registerApply({ peerId: peer.id, region, applyState, isMerging: state === 'merging' });
   if (state === 'merging') {
     router.toReplica(region.id, { type: 'check-merge' });

@@ -111,6 +111,18 @@ test('a read shows a transaction that was acknowledged just before its timestamp
     expect([await read('a', ts), await read('x', ts)]).toEqual(['2', 'too-early']);
   }));
 
+test('a read fails instead of showing a transaction that a later plain read has missed', () =>
+  scenario(async ({ calm, commit, begin, read }) => {
+    const db = numbersOf(calm.db);
+    calm.cluster.machines.forEach(({ disk }) => disk.setBehavior({ writeDelayMs: [150, 150] }));
+    const committed = commit(['a', 'b'], 2);
+    await calm.sleep(20);
+    const ts = await begin();
+    expect(await db.get('a')).toBe(1);
+    await committed;
+    expect(await read('a', ts)).toBe('too-early');
+  }));
+
 test('a region that is versioned on one side of a merge keeps the old values of a transaction on both sides', () =>
   scenario(async (setup) => {
     const { commit, begin, read } = setup;

@@ -207,7 +207,7 @@ export function onSnapshotInstalled(replica: Replica, sizeBytes: number, keys: n
   adoptSnapshotSize(replica, sizeBytes, keys);
   replica.ctx.recentWrites.noteSnapshot(replica.region.range);
   const lastWriteMs = revisionMs(replica.storage.applyState.maxRevision);
-  replica.ctx.meta.lastCommits.noteApplied(replica.regionId, replica.ctx.clock.monoMs(), lastWriteMs);
+  replica.ctx.meta.lastCommits.noteLoaded(replica.regionId, replica.ctx.clock.monoMs(), lastWriteMs);
   replica.log.info({ index: replica.appliedIndex, keys }, 'snapshot installed');
   liftFence(replica);
   replica.ctx.router.registerApply({

@@ -4,14 +4,20 @@
  * the present, which can only refuse more reads.
  */
 import type { RegionId } from '../../base/ids.ts';
+import type { Clock } from '../../env/clock.ts';
 import type { ExecResult } from '../messages.ts';
 import { CLOCK_MARGIN_MS } from './services.ts';
 
 class LastCommit {
-  /** The monotonic time at which a commit last arrived at this store. */
+  /** The number of commits that this store has not answered yet. */
+  open = 0;
+  /** The monotonic time at which a commit last arrived at this store, or at which another request may last have overtaken one. */
   arrivedMs = -Infinity;
-  /** The monotonic time at which this replica last applied one, and the cluster time in its entry. */
+  /** The monotonic time at which this replica last applied a commit. */
   appliedMs = -Infinity;
+  /** The monotonic time of the last restart or snapshot. */
+  loadedMs = -Infinity;
+  /** The cluster time of the last write that may have been a commit. */
   stampMs = -Infinity;
   /** The monotonic time at which the region last received keys from another leader's region. */
   mergedMs = -Infinity;
@@ -20,11 +26,31 @@ class LastCommit {
 export class LastCommits {
   readonly #regions = new Map<RegionId, LastCommit>();
 
-  noteArrival(region: RegionId, monoMs: number): void {
-    this.#of(region).arrivedMs = monoMs;
+  /** Returns the function to call when the commit is answered. */
+  noteArrival(region: RegionId, monoMs: number): () => void {
+    const last = this.#of(region);
+    last.open++;
+    last.arrivedMs = monoMs;
+    return () => void last.open--;
   }
 
-  /** After a restart or a snapshot, call this for the region's last write, which may have been a commit. */
+  /** A request that misses an unanswered commit orders that commit after itself, and so after every timestamp given out by now. */
+  noteOvertaking(region: RegionId, clock: Pick<Clock, 'monoMs'>): void {
+    const last = this.#regions.get(region);
+    if (last !== undefined && last.open > 0) {
+      last.arrivedMs = clock.monoMs();
+    }
+  }
+
+  /** Call this after a restart or a snapshot with the time of the region's last write, which is 0 if there was none. */
+  noteLoaded(region: RegionId, monoMs: number, stampMs: number): void {
+    if (stampMs > 0) {
+      const last = this.#of(region);
+      last.loadedMs = Math.max(last.loadedMs, monoMs);
+      last.stampMs = Math.max(last.stampMs, stampMs);
+    }
+  }
+
   noteApplied(region: RegionId, monoMs: number, stampMs: number): void {
     const last = this.#of(region);
     last.appliedMs = Math.max(last.appliedMs, monoMs);
@@ -51,21 +77,23 @@ export class LastCommits {
   }
 
   /**
-   * Returns a monotonic time by which all of these transactions had begun, or -Infinity. Call this on a leader that has applied
+   * Returns a monotonic time at which all of these transactions can be said to have happened, or -Infinity. Call this on a leader that has applied
    * the entries of earlier terms. A commit has either arrived here, or is older than the election or a merge.
    * @param passedMs a cluster time that has been reached at `nowMs`
    */
-  begunByMs(region: RegionId, electedAtMs: number, nowMs: number, passedMs: number = 0): number {
-    const { arrivedMs, appliedMs, stampMs, mergedMs } = this.#regions.get(region) ?? new LastCommit();
+  doneByMs(region: RegionId, electedAtMs: number, nowMs: number, passedMs: number = 0): number {
+    const { arrivedMs, appliedMs, loadedMs, stampMs, mergedMs } = this.#regions.get(region) ?? new LastCommit();
     const stampedMs = nowMs - (passedMs - stampMs - CLOCK_MARGIN_MS);
+    const seenMs = Math.max(appliedMs, Math.min(loadedMs, stampedMs));
     // The time of the election is rounded down.
-    return Math.max(arrivedMs, Math.min(appliedMs, stampedMs, Math.max(electedAtMs + 1, mergedMs)));
+    return Math.max(arrivedMs, Math.min(seenMs, Math.max(electedAtMs + 1, mergedMs)));
   }
 
   #inherit(heir: RegionId, from: RegionId): void {
     const last = this.#regions.get(from);
     if (last !== undefined) {
       this.noteApplied(heir, last.appliedMs, last.stampMs);
+      this.noteLoaded(heir, last.loadedMs, last.stampMs);
     }
   }
 

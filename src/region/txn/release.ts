@@ -94,7 +94,7 @@ function startFetch({ ctx, regionId, electedAtMs }: Replica, txn: TxnState): voi
   txn.askedAtMs = ctx.clock.monoMs();
   txn.fetch = fetch;
   const start = items.some(({ work }) => work.type === 'start')
-    ? ctx.txn.safePoints(ctx.meta.lastCommits.begunByMs(regionId, electedAtMs, txn.askedAtMs, ctx.cluster.passedMs()))
+    ? ctx.txn.safePoints(ctx.meta.lastCommits.doneByMs(regionId, electedAtMs, txn.askedAtMs, ctx.cluster.passedMs()))
     : undefined;
   const needsTime = items.some(({ work }) => work.type === 'write' && dependsOnTime(work.request));
   askPd(ctx.txn, items.length, start, needsTime).then(

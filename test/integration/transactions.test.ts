@@ -123,7 +123,7 @@ describe('db.transaction', () => {
     const [source, target] = [numbers('original/'), numbers('expiry/')];
     await Promise.all([source.put('a', 1, { ttlMs: 3_600_000 }), source.put('b', 2), target.put(copies[3]!, 0)]);
     const [expiring, lasting] = await source.scan(all(), { details: true }).toArray();
-    const entries = [expiring!, lasting!, { ...expiring!, ttlMs: 60_000 }, { ...expiring!, expireAtMs: 1_000 }];
+    const entries = [expiring!, lasting!, { ...expiring!, ttlMs: 60_000 }, { ...expiring!, expireAtMs: 1e12 }];
     await target.writeMany(
       entries.map((entry, i) => ({ ...entry, type: 'put', key: copies[i]! })),
       { atomic },

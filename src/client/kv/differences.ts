@@ -45,7 +45,11 @@ export function firstDifference(before: unknown, after: unknown): Difference | u
     for (let i = 0; i < before.length && found === undefined; i++) {
       found = inField(i, before[i], after[i]);
     }
-    return found ?? inField('length', before.length, after.length);
+    found ??= inField('length', before.length, after.length);
+    // An array can also have named fields, as the result of `match` does. Counting its values is cheaper than listing its keys.
+    return (
+      found ?? (Object.values(before).length > before.length ? firstDifference({ ...before }, { ...after }) : undefined)
+    );
   }
   if (isPlain(before) && isPlain(after)) {
     for (const name in before) {

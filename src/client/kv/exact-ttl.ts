@@ -27,11 +27,17 @@ export function ttlMsOf(ttlMs: number | undefined): number {
   return Math.ceil(ttlMs);
 }
 
-/** Validates an expiry time. It may have passed, but the stores would take 0 for no expiry. */
+/** This is in 1973. A smaller number is a time in seconds or a duration, and the entry would expire immediately. */
+const EXPIRY_MS_MIN = 1e11;
+
+/** Validates an expiry time, which may have passed. */
 export function expiryTimeOf(expireAtMs: number | undefined): number | undefined {
-  if (expireAtMs !== undefined && !(Number.isInteger(expireAtMs) && expireAtMs > 0 && expireAtMs <= EXPIRY_MS_MAX)) {
+  if (
+    expireAtMs !== undefined &&
+    !(Number.isInteger(expireAtMs) && expireAtMs >= EXPIRY_MS_MIN && expireAtMs <= EXPIRY_MS_MAX)
+  ) {
     throw new InvalidArgumentError(`expireAtMs must be a time in Unix milliseconds, got ${argumentText(expireAtMs)}`, {
-      hint: 'omit expireAtMs for an entry that never expires',
+      hint: 'multiply Unix seconds by 1000, pass a duration as ttlMs, or omit expireAtMs for an entry that never expires',
     });
   }
   return expireAtMs;

@@ -98,7 +98,7 @@ import { refuseStrayFunctions } from '../core/stray-functions.ts';
 import { type TransactionResult, TransactionRun, writeAtomically } from '../txn/run.ts';
 import { Snapshot, type SnapshotOptions, SnapshotSource } from '../txn/snapshot.ts';
 import { isSerializable, Transaction, type TransactionOptions, type ViewCodecs } from '../txn/transaction.ts';
-import { applyChange, type DELETE, isExpectedValue, requireExplicitDelete } from './update.ts';
+import { applyChange, type DELETE, isExpectedValue, requireExplicitDelete, requireReplaceable } from './update.ts';
 import { entryKey, rawKeyOf, rawRange, rawValue } from './view.ts';
 import { readChoiceOf } from './read-options.ts';
 
@@ -368,6 +368,12 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
         }));
       }
       this.#core.outsideWrites.announce([{ key: rawKey, condition: revision }]);
+      if (value !== undefined) {
+        await requireReplaceable(this.#view.value, { key: rawKey, value }, async () => {
+          const found = await readOne(this.#core, rawKey, limits);
+          return found?.revision === revision ? found.value : undefined;
+        });
+      }
       const condition = { type: 'revision', revision } as const;
       return swapIf(this.#core, { key: rawKey, value, ttlMs, condition }, limits).then(
         (outcome): SwapByRevisionResult<V> => ({

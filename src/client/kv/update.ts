@@ -56,6 +56,33 @@ export function isExpectedValue(
   return isExpected;
 }
 
+/**
+ * To replace a value by its revision is also to write it back, because the caller has learned the revision from a read.
+ * @param readReplaced returns the value that has the revision, if any. It is called only for a schema without `encode`.
+ */
+export async function requireReplaceable(
+  codec: Codec<unknown>,
+  { key, value }: { readonly key: Uint8Array; readonly value: Uint8Array },
+  readReplaced: () => Promise<Uint8Array | undefined>,
+): Promise<void> {
+  const observe = (bytes: Uint8Array, onRead: OnSchemaRead): void => {
+    try {
+      observeSchemas(key, onRead, () => codec.decode(copyBytes(bytes)));
+    } catch {
+      // A value that the codec cannot read has not been changed by its schema.
+    }
+  };
+  // A codec may wrap another one, so only decoding shows whether it has a schema.
+  let mayLose = false;
+  observe(value, (_, hasEncode) => (mayLose ||= !hasEncode));
+  const replaced = mayLose ? await readReplaced() : undefined;
+  if (replaced !== undefined) {
+    const changes = new SchemaChanges();
+    observe(replaced, changes.note);
+    refuseWriteBack(key, changes.lostPath);
+  }
+}
+
 /** Returns what to write, and the value that a read returns afterwards. */
 export async function applyChange<V>(
   view: EntryCodecs<unknown, V>,

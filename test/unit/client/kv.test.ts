@@ -1,4 +1,6 @@
 import { describe, expect, test } from 'vitest';
+import { type BraidError, InvalidArgumentError, UnavailableError } from '../../../src/client/core/errors.ts';
+import { BatchError } from '../../../src/client/kv/batch.ts';
 import { connectWith } from '../../../src/client/connect.ts';
 import type { Braid } from '../../../src/client/kv/kv.ts';
 import { tuple, u64be, utf8Codec } from '../../../src/client/kv/codecs.ts';
@@ -344,6 +346,17 @@ describe('batches', () => {
       retryable: false,
       results: types.map((type) => ({ type })),
     });
+  });
+
+  test('a batch is retryable only if all of its failures are', () => {
+    const [busy, invalid] = [new UnavailableError('busy'), new InvalidArgumentError('invalid')];
+    const batchOf = (...errors: BraidError[]) =>
+      new BatchError(
+        errors.map((error) => ({ type: 'failed', error })),
+        errors,
+      );
+    expect(batchOf(busy, busy).retryable).toBe(true);
+    expect(batchOf(busy, invalid)).toMatchObject({ retryable: false, cause: invalid });
   });
 });
 

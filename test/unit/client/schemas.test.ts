@@ -49,6 +49,8 @@ test.each<[string, Codec<never>, unknown, string]>([
   ['a Date in JSON', json(), { at: new Date(0) }, 'at'],
   ['bytes in JSON', json(), { a: Uint8Array.of(1) }, 'a'],
   ['undefined in a JSON array', json(), [1, undefined], '1'],
+  ['a named field of an array in JSON', json(), { a: Object.assign([1], { total: 5 }) }, 'a.total'],
+  ['a named field of an array in MessagePack', msgpack(), /b/.exec('ab'), 'index'],
   ['a function in JSON', json(), { a: () => 1 }, 'a'],
   ['a small bigint in JSON', json({ numbers: 'bigint' }), { id: 5n }, 'id'],
   ['private fields in MessagePack', msgpack(), { price: new Money(1) }, 'price'],
@@ -101,6 +103,13 @@ const WRITE_BACKS: [string, (db: Braid<string, Row>) => Promise<unknown>][] = [
     'tx.page',
     (db) => db.transaction(async (tx) => tx.put('k', edit((await tx.page(all(), { limit: 1 })).entries[0]!.value))),
   ],
+  [
+    'ifRevision',
+    async (db) => {
+      const { value, revision } = (await db.get('k', { details: true }))!;
+      return db.compareAndSwap('k', { ifRevision: revision!, value: edit(value) });
+    },
+  ],
 ];
 
 describe.each(FORMATS)('%s', (_, format) => {
@@ -116,6 +125,12 @@ describe.each(FORMATS)('%s', (_, format) => {
     ],
     ['an omitted default', { schema: z.object({ role: z.string().default('user') }) }, {}, 'role'],
     ['text that the schema trims', { schema: z.object({ name: z.string().trim() }) }, { name: ' a' }, 'name'],
+    [
+      'an element that the schema adds',
+      { schema: z.object({ a: z.array(z.number()).transform((a) => [...a, 0]) }) },
+      { a: [1] },
+      'a.length',
+    ],
     ['a converted field', { schema: Priced }, { price: 3, n: 1 }, 'price'],
     [
       'a renamed field that encode forgets',
@@ -160,7 +175,9 @@ describe.each(FORMATS)('%s', (_, format) => {
         expect(await db.get('k')).toEqual(output);
         const hint = expect.stringMatching(/keeps unknown fields.*encode/);
         for (const [name, writeBack] of WRITE_BACKS) {
-          await expect(writeBack(db), name).rejects.toMatchObject(refusal(field, { hint }));
+          // A swap checks its new value first, and that refusal has another hint.
+          const more = name === 'ifRevision' && field === 'price' ? {} : { hint };
+          await expect(writeBack(db), name).rejects.toMatchObject(refusal(field, more));
         }
         await expect(db.update('k', (same) => same)).rejects.toMatchObject(refusal(field));
         await expect(db.compareAndSwap('k', { expected: output, value: edit(output) })).rejects.toMatchObject(
@@ -172,6 +189,17 @@ describe.each(FORMATS)('%s', (_, format) => {
         expect(await stored(root).getMany(['k', 'copy'])).toEqual([undefined, { n: 1 }]);
       }));
   });
+
+  test('a swap that fails or deletes is not a write-back', () =>
+    withView(async (root) => {
+      const db = viewOf(root, format({ schema: z.object({ n: z.number() }) }));
+      const put = async () => (await stored(root).put('k', { n: 1, newer: 1 }, { details: true })).revision!;
+      const [outdated, current] = [await put(), await put()];
+      expect(await db.compareAndSwap('k', { ifRevision: outdated, value: { n: 2 } })).toMatchObject({ swapped: false });
+      expect(await db.compareAndSwap('k', { ifRevision: current, value: undefined })).toMatchObject({ swapped: true });
+      await put();
+      expect(await db.compareAndSwap('k', { expected: { n: 1 }, value: undefined })).toMatchObject({ swapped: true });
+    }));
 
   test.each(WRITE_BACKS)(
     '%s keeps a newer field with a loose schema, and stores no secret with encode',

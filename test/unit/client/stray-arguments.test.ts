@@ -96,11 +96,14 @@ describe('writeMany', () => {
     expect(cluster.keys()).toEqual(['b']);
   });
 
-  test.each([0, -1, 1.5, Infinity, '4000000000000'])('rejects the expiry time %j', async (expireAtMs) => {
-    const { db, run } = await open();
-    const op = { type: 'put', key: 'a', value: { n: 1 }, expireAtMs: expireAtMs as number } as const;
-    await expect(run(db.writeMany([op]))).rejects.toMatchObject(INVALID);
-  });
+  test.each([0, -1, 60_000, 1_800_000_000, 1e12 + 0.5, Infinity, '4000000000000'])(
+    'rejects the expiry time %j',
+    async (expireAtMs) => {
+      const { db, run } = await open();
+      const op = { type: 'put', key: 'a', value: { n: 1 }, expireAtMs: expireAtMs as number } as const;
+      await expect(run(db.writeMany([op]))).rejects.toMatchObject(INVALID);
+    },
+  );
 });
 
 test.each(['', new Uint8Array(), []])('an empty prefix or end (%j) is refused', async (given) => {

@@ -34,7 +34,8 @@ x-pd: &pd
     BRAID_ADDR: 0.0.0.0:2379
     BRAID_PD__STATUS_ADDR: 0.0.0.0:20180
     BRAID_DASHBOARD_ADDR: 0.0.0.0:2390
-    BRAID_TLS__REQUIRE_ROLE: "true"
+    # There is no TLS, so every container in the network "braid" has full access.
+    BRAID_INSECURE: "true"
     BRAID_DATA_DIR: /var/lib/braid/pd
     BRAID_INITIAL_CLUSTER: pd1=pd1:2379,pd2=pd2:2379,pd3=pd3:2379
 
@@ -45,7 +46,7 @@ x-store: &store
     BRAID_ADDR: 0.0.0.0:20160
     BRAID_STATUS_ADDR: 0.0.0.0:20180
     BRAID_SERVER__STATUS_PROBES_ONLY: "true"
-    BRAID_TLS__REQUIRE_ROLE: "true"
+    BRAID_INSECURE: "true"
     BRAID_DATA_DIR: /var/lib/braid/store
     BRAID_PD: &members pd1:2379,pd2:2379,pd3:2379
 

@@ -15,8 +15,8 @@ configMapGenerator:
   - name: braid-settings
     literals:
       - BRAID_LOG__LEVEL=info
-      # This has no effect without TLS.
-      - BRAID_TLS__REQUIRE_ROLE=true
+      # Without TLS, every pod that network.yaml admits has full access. Remove this line when you add TLS.
+      - BRAID_INSECURE=true
       # With the secret braid-tls, before the first start:
       # - BRAID_TLS_CA=/etc/braid/tls/ca.crt
       # - BRAID_TLS_CERT=/etc/braid/tls/tls.crt

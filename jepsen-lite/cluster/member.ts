@@ -63,6 +63,8 @@ export class Member extends Service {
       env: {
         UV_THREADPOOL_SIZE: '8',
         JEPSEN_DETOURS: JSON.stringify(network.detoursOf(name)),
+        // The network namespaces have addresses that are not loopback.
+        BRAID_INSECURE: 'true',
         ...this.disk.env,
         ...this.#options.env,
         ...env,

@@ -46,7 +46,7 @@ export const envTwin = (flag: string): string =>
     .replaceAll('-', '_')
     .toUpperCase()}`;
 
-/** An option with its environment twin. `--no-x` has the twin `BRAID_NO_X`. */
+/** Returns an option with the name of its environment variable, which `variables.ts` allows or refuses. `--no-x` has `BRAID_NO_X`. */
 export function flag(flags: string, description: string): Option {
   const long = /--[a-z-]+/.exec(flags)?.[0] ?? '';
   const option = new Option(flags, description);

@@ -12,11 +12,10 @@ import { formatUsageFailure } from './failure.ts';
 import { arrangeHelp, type HelpSections } from './help-sections.ts';
 import type { CliIo } from './io.ts';
 import { refuseOptionsAsValues } from './missing-values.ts';
-import { dropOverriddenVariables } from './overridden-variables.ts';
 import { packageVersion } from './package-version.ts';
 import { refuseRepeatedTargets } from './repeated-flags.ts';
 import type { Connector } from './session.ts';
-import { warnAboutVariables } from './variable-warnings.ts';
+import { restrictVariables } from './variables.ts';
 
 /** A command that commander could not make sense of, with the command whose help explains it. */
 class NotUnderstoodError extends Error {
@@ -87,8 +86,7 @@ export function buildProgram(
   arrangeHelp(program, HELP_SECTIONS, EXAMPLES);
   catchExits(program);
   refuseRepeatedTargets(program);
-  program.hook('preAction', (_, command) => dropOverriddenVariables(command, fullName(command)));
-  program.hook('preAction', (_, command) => warnAboutVariables(command, io));
+  restrictVariables(program, io.env);
   return program;
 }
 

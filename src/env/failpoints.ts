@@ -17,4 +17,6 @@ export interface Failpoints {
   hit(name: FailpointName, key?: number): FailpointAction | undefined;
 }
 
+export const FAILPOINTS_VARIABLE = 'BRAID_FAILPOINTS';
+
 export const NO_FAILPOINTS: Failpoints = { hit: () => undefined };

@@ -9,7 +9,7 @@ import { hostname, tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { KIB } from '../base/units.ts';
 import type { Clock, TimerId } from '../env/clock.ts';
-import { makeDirectories, syncDirectory } from '../env/real/directories.ts';
+import { makeDirectories, PRIVATE_DIRECTORY, PRIVATE_FILE, syncDirectory } from '../env/real/directories.ts';
 import {
   type ObjectContent,
   type ObjectInfo,
@@ -64,8 +64,8 @@ export class DirectoryStore implements ObjectStore {
   async create(name: string, content: ObjectContent): Promise<boolean> {
     const path = this.#pathOf(name);
     const temporary = `${path}.${randomBytes(6).toString('hex')}${TEMPORARY_SUFFIX}`;
-    await writing(path, () => makeDirectories(dirname(path)));
-    const file = await writing(path, () => open(temporary, 'wx'));
+    await writing(path, () => makeDirectories(dirname(path), PRIVATE_DIRECTORY));
+    const file = await writing(path, () => open(temporary, 'wx', PRIVATE_FILE));
     let isCreated: boolean;
     try {
       for await (const part of partsOf(content)) {
@@ -106,7 +106,7 @@ export class DirectoryStore implements ObjectStore {
   /** The lock is a file that its owner touches regularly. Taking it also removes the temporary files of writers that were killed. */
   async lock(clock: Clock): Promise<AsyncDisposable | undefined> {
     const path = join(this.#path, LOCK_FILE);
-    await writing(this.#path, () => makeDirectories(this.#path));
+    await writing(this.#path, () => makeDirectories(this.#path, PRIVATE_DIRECTORY));
     if (!(await writing(path, () => createLockFile(path, clock)))) {
       return undefined;
     }

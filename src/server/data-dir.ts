@@ -28,13 +28,11 @@ import {
   readStoreIdent,
 } from '../store/bootstrap.ts';
 import type { StorePd } from './pd-client.ts';
-import { makeDirectories, replaceFile } from '../env/real/directories.ts';
+import { makePrivateDirectory, replaceFile } from '../env/real/directories.ts';
 
 export const IDENT_FILE = 'IDENT';
 export const DATABASE = 'db';
 export const IDENT_FORMAT = 1;
-/** Only the owner may read user data. */
-const DIRECTORY_MODE = 0o700;
 
 /** The directory belongs to another cluster than the placement service it was started with. */
 export class DirectoryClusterMismatchError extends AppError {
@@ -83,7 +81,7 @@ export interface DataDirOptions {
 export async function openDataDir(options: DataDirOptions): Promise<OpenedDataDir> {
   const { path } = options;
   try {
-    makeDirectories(path, DIRECTORY_MODE);
+    makePrivateDirectory(path);
   } catch (cause) {
     throw new DataDirError(
       `the data directory ${path} cannot be created: ${cause instanceof Error ? cause.message : String(cause)}`,

@@ -1,4 +1,6 @@
 /** braid.process.v1.Process: the settings a process runs with, for whoever compares those of a cluster. */
+import { FAILPOINTS_VARIABLE } from '../env/failpoints.ts';
+import { environmentVariables } from '../env/real/real-process.ts';
 import type { Env } from '../env/env.ts';
 import type { GetSettingsResponse } from '../gen/braid/process/v1/process.ts';
 import type { ServiceBuilder } from '../rpc/service-builder.ts';
@@ -63,6 +65,7 @@ export function addProcessService(
       caExpirySeconds: authority,
       certificate: identity,
       isRoleMissing: identity?.isRoleMissing ?? false,
+      hasFailpoints: Boolean(environmentVariables()[FAILPOINTS_VARIABLE]),
       isScraped: metrics.isScraped(clock.monoMs()),
     };
   });

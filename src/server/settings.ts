@@ -326,9 +326,9 @@ const ALLOWED_HOSTS =
 const SERVER: readonly Setting[] = sectionOf('server', DEFAULT_STORE_CONFIG.server, {
   addr: 'Listen address for clients and other stores, as host:port. Port 0 picks a free port.',
   advertiseAddr: 'Address that other processes connect to. Required when addr is a wildcard address. Empty means addr.',
-  statusAddr: 'HTTP listen address for /status, /config, /regions and /metrics. Empty disables it.',
-  statusProbesOnly:
-    'Serve only /metrics, /livez and /readyz on status-addr. The other pages show settings and region boundaries without authentication.',
+  statusAddr:
+    'HTTP listen address for /metrics, /livez and /readyz. Without TLS, it also serves /status, /config and /regions. Empty disables it.',
+  statusProbesOnly: 'Serve only /metrics, /livez and /readyz on status-addr, also without TLS.',
   allowedHosts: ALLOWED_HOSTS,
   dataDir: 'Data directory. It belongs permanently to one store of one cluster.',
   pd: 'Endpoints of PD.',
@@ -470,8 +470,7 @@ const TLS: readonly Setting[] = sectionOf('tls', NO_TLS, {
   ca: 'Certificates (PEM) of the CAs that sign the certificates of stores, members and clients. Empty disables TLS.',
   cert: 'Certificate (PEM) of this process, issued for the name or address that others connect to.',
   key: 'Private key (PEM) of cert, without a password.',
-  requireRole:
-    'Refuse every certificate that has no role. Otherwise such a certificate has full access, unless a user has its name.',
+  requireRole: 'It has no effect: a certificate without a role is always refused, unless it belongs to a user.',
 });
 
 const log = (): readonly Setting[] =>

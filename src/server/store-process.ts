@@ -240,7 +240,6 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     dataDir: server.dataDir,
     storeId: ident.storeId,
     saved: savedAccess,
-    requiresRole: config.tls.requireRole,
   });
   closers.add(() => access.close());
   const hasTls = config.tls.cert !== '';
@@ -285,7 +284,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
       ? undefined
       : await startStatusServer(
           server.statusAddr,
-          statusRoutes(() => pages.routes, server.statusProbesOnly),
+          statusRoutes(() => pages.routes, config.tls.ca !== '' || server.statusProbesOnly),
           [address, ...server.allowedHosts],
         );
   if (status !== undefined) {

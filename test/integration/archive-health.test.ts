@@ -75,6 +75,9 @@ test('an unmount is reported, an appended key is used, and Ctrl-C keeps the last
   await db.put('a/2', 'x');
   expect((await archiver.kill('SIGINT')).stderr).not.toContain('the last writes');
   expect(await entriesOfLatest(path, 'a/', '--key-file', newKey)).toBe(2);
+  // The first base still needs the old key.
+  expect((await run('archive', 'status', path, '--key-file', newKey, '-o', 'json')).stdout).toContain('no key in');
+  expect((await run('archive', 'status', path, '--key-file', keys, '-o', 'json')).stdout).not.toContain('no key in');
 
   readdirSync(join(path, 'data'))
     .filter((name) => name.endsWith('.base'))

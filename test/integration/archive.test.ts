@@ -154,7 +154,8 @@ test('an undeletion names the command that returns the keys which a transaction 
   const since = await nextPoint(db, path, 't');
   await db.transaction((tx) => tx.deleteRange(prefix('t/')));
   await nextPoint(db, path, 't');
-  const { stderr } = await run('restore', path, '--prefix', 't/', '--to', 'latest', '--undelete-since', since);
+  const { code, stderr } = await run('restore', path, '--prefix', 't/', '--to', 'latest', '--undelete-since', since);
+  expect(code).toBe(2);
   expect(stderr).toContain('does not undo 2 deletions');
   expect(stderr).not.toContain('no key of the backup');
   await json('restore', path, '--prefix', 't/', .../again with (.*), and/.exec(stderr)![1]!.split(' '));

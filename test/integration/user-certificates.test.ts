@@ -62,12 +62,10 @@ describe.skipIf(!hasOpenSsl)('under an intermediate CA', () => {
     await expect(shop.get('other/1')).rejects.toMatchObject({ code: 'PermissionDenied' });
     await expect(shop.admin().status()).rejects.toMatchObject({ code: 'PermissionDenied' });
 
-    const job = await users.connect('bare-job');
-    await job.put('other/1', 'an administrator may write this');
-    expect((await users.run('ctl user add job --write job/ --by-name', 'bare-job')).stderr).toContain(
-      'in use by this client',
-    );
+    expect(await verdictOf('bare-job')).toContain('it has no role');
     await users.must('ctl user add job --write job/ --by-name');
+    await waitFor('the user', async () => (await verdictOf('bare-job')) === 'accepted');
+    const job = await users.connect('bare-job');
     await expect(job.get('other/1')).rejects.toMatchObject({ code: 'PermissionDenied' });
     await users.must('ctl delete user job --yes');
     issuer.issue('bare-job', { subject: '/CN=job' });
@@ -323,18 +321,17 @@ describe.skipIf(!hasOpenSsl)('under an intermediate CA', () => {
     expect(await cart.increment('cart/count', 0)).toBe(increments);
   });
 
-  test('settings refuse certificates without a role, and limit the status port', async () => {
+  test('a server refuses certificates without a role, and its status port shows no keys', async () => {
     const cert = issuer.issue('strict', { subject: SERVER });
     const store = await users.cluster.addStore([
       `tls.cert=${cert}`,
       `tls.key=${users.filesOf('strict').key}`,
       'tls.require-role=true',
-      'server.status-probes-only=true',
     ]);
     issuer.issue('bare', { subject: '/CN=bare' });
     expect([await verdictOf('bare'), await verdictOf('bare', 4), await verdictOf('shop', 4)]).toEqual([
-      'accepted',
-      expect.stringContaining('tls.require-role'),
+      expect.stringContaining('it has no role'),
+      expect.stringContaining('it has no role'),
       'accepted',
     ]);
     const statusOf = async (path: string) => (await fetch(`http://${store.statusAddress}${path}`)).status;
@@ -342,19 +339,10 @@ describe.skipIf(!hasOpenSsl)('under an intermediate CA', () => {
       200, 200, 404, 404, 404,
     ]);
     const started = await braid(
-      [
-        'server',
-        '--set',
-        'tls.require-role=true',
-        '--pd',
-        users.cluster.pdAddress,
-        '--addr',
-        '127.0.0.1:0',
-        ...flagsOf(users.filesOf('bare')),
-      ],
+      ['server', '--pd', users.cluster.pdAddress, '--addr', '127.0.0.1:0', ...flagsOf(users.filesOf('bare'))],
       { cwd: users.cluster.directory.path },
     );
-    expect(started.stderr).toContain('has no role, which tls.require-role forbids');
+    expect(started.stderr).toMatch(/has no role.*reissue it with OU=braid-role:admin/s);
   });
 
   test('the key of a running server is revoked if the administrator insists', async () => {

@@ -9,6 +9,7 @@ import { join } from 'node:path';
 
 const DAY_MS = 86_400_000;
 const OID_COMMON_NAME = '2.5.4.3';
+const OID_UNIT = '2.5.4.11';
 const OID_ECDSA_SHA256 = '1.2.840.10045.4.3.2';
 const OID_BASIC_CONSTRAINTS = '2.5.29.19';
 const OID_KEY_USAGE = '2.5.29.15';
@@ -44,8 +45,13 @@ function oid(text: string): Buffer {
   return der(0x06, Buffer.from(bytes));
 }
 
-const nameOf = (commonName: string): Buffer =>
-  sequence(der(0x31, sequence(oid(OID_COMMON_NAME), der(0x0c, Buffer.from(commonName)))));
+const attribute = (id: string, text: string): Buffer => der(0x31, sequence(oid(id), der(0x0c, Buffer.from(text))));
+
+const nameOf = (commonName: string, role?: string): Buffer =>
+  sequence(
+    ...(role === undefined ? [] : [attribute(OID_UNIT, `braid-role:${role}`)]),
+    attribute(OID_COMMON_NAME, commonName),
+  );
 
 const time = (unixMs: number): Buffer =>
   der(0x18, Buffer.from(`${new Date(unixMs).toISOString().replace(/[-:T]|\.\d+/g, '')}`));
@@ -68,6 +74,7 @@ const pem = (label: string, bytes: Uint8Array): string =>
 
 interface Content {
   readonly subject: string;
+  readonly role?: string | undefined;
   readonly issuer: string;
   readonly publicKey: KeyObject;
   readonly notBeforeMs: number;
@@ -85,7 +92,7 @@ function certificate(content: Content, issuerKey: KeyObject): string {
     algorithm,
     nameOf(content.issuer),
     sequence(time(content.notBeforeMs), time(content.notAfterMs)),
-    nameOf(content.subject),
+    nameOf(content.subject, content.role),
     content.publicKey.export({ type: 'spki', format: 'der' }),
     der(0xa3, sequence(...content.extensions)),
   );
@@ -113,7 +120,7 @@ export interface CertificateFiles {
 export interface Authority {
   /** Its own certificate, PEM. */
   readonly ca: string;
-  /** Signs one for `hosts` (default: this machine). Times are days from now; default: valid since yesterday. */
+  /** Signs one with the role admin for `hosts` (default: this machine). Times are days from now; default: valid since yesterday. */
   issue(options?: {
     readonly name?: string;
     readonly hosts?: readonly string[];
@@ -149,6 +156,7 @@ export function createAuthority(name = 'test authority'): Authority {
       const cert = certificate(
         {
           subject: options.name ?? 'test party',
+          role: 'admin',
           issuer: name,
           publicKey: pair.publicKey,
           notBeforeMs: nowMs + (options.fromDays ?? -1) * DAY_MS,

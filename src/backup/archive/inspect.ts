@@ -90,10 +90,17 @@ async function inspect(archive: ArchiveReader, reading?: Probes): Promise<Archiv
   };
 }
 
-/** Checks that the objects exist, without reading keys or changes. */
+/** Checks that the objects exist, and that the keys of an encrypted archive fit the start of each. */
 export async function archiveStatus(location: ArchiveLocation): Promise<ArchiveStatus> {
   const archive = await ArchiveReader.open(await storeOf(location));
-  return inspect(archive);
+  const { store } = archive;
+  const open = async (name: string): Promise<void> => {
+    for await (const _ of store.read(name)) {
+      break;
+    }
+  };
+  const probes: Probes = { file: ({ file }) => open(file), object: ({ name }) => open(name), isDamage };
+  return inspect(archive, 'reloadKeys' in store ? probes : undefined);
 }
 
 /** Reads every object that the newest manifest needs. */

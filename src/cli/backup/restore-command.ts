@@ -164,17 +164,21 @@ async function restore(session: Session, dir: string, flags: RestoreFlags): Prom
   }).catch((error: unknown) => {
     throw error instanceof RestoreConflictError ? conflictError(session, error) : error;
   });
+  const keepsDeletions = (result.deletionsKept ?? 0) > 0;
+  // An exact restore may rightly empty a prefix that the backup lacks.
+  if (result.similarPrefixes !== undefined && !keepsDeletions && (result.deleted ?? 0) === 0) {
+    const similar = keyTexts(session, result.similarPrefixes).join(', ');
+    throw new AppError('Refused', `no key of the backup starts with ${flags.prefix}`, {
+      hint: similar === '' ? 'check --prefix' : `check --prefix; the backup has keys that start with ${similar}`,
+    });
+  }
   await printer.single(summarySingle(session, result, flags));
-  if (sinceMs !== undefined && (result.deletionsKept ?? 0) > 0) {
+  if (sinceMs !== undefined && keepsDeletions) {
     const kept = formatNumberOf(result.deletionsKept ?? 0, 'deletion');
     await io.stderr.write(
-      `warning: --undelete-since does not undo ${kept} of single keys; a range that a transaction deletes is recorded in that way\n` +
+      `--undelete-since does not undo ${kept} of single keys; a range that a transaction deletes is recorded in that way\n` +
         `next: to return those keys, run "braid restore" again with --to ${isoTime(sinceMs)} --on-conflict keep, and without --undelete-since\n`,
     );
-  } else if (result.similarPrefixes !== undefined) {
-    const similar = keyTexts(session, result.similarPrefixes).join(', ');
-    const known = similar === '' ? '' : `; it has keys that start with ${similar}`;
-    await io.stderr.write(`warning: no key of the backup starts with ${flags.prefix}${known}\n`);
   }
   if (dryRun === true) {
     await printer.note('dry run: nothing was changed');
@@ -188,7 +192,7 @@ async function restore(session: Session, dir: string, flags: RestoreFlags): Prom
       `the entries were restored, but the ${part} were not: ${error.message}\nnext: correct documents.yaml in the backup and pass it to "braid ctl apply -f" as an administrator${part === 'revocations' ? '' : ', or use --no-documents'}\n`,
     );
   }
-  return result.isPartial ? EXIT_PARTLY : EXIT_DONE;
+  return result.isPartial || keepsDeletions ? EXIT_PARTLY : EXIT_DONE;
 }
 
 const keyTexts = (session: Session, keys: readonly Uint8Array[]): string[] =>

@@ -2,7 +2,7 @@
 import type { Command } from 'commander';
 import { formatNumberOf } from '../../base/units.ts';
 import type { AdminClient } from '../../client/admin/admin.ts';
-import type { AuditEntry, PlacementMember, ProcessInfo, StoreInfo } from '../../client/admin/admin-wire.ts';
+import type { AuditEntry, PlacementMember, Problem, ProcessInfo, StoreInfo } from '../../client/admin/admin-wire.ts';
 import { ServerRefusedError, briefOf } from '../../client/core/errors.ts';
 import { closestName } from '../../client/core/options.ts';
 import { type App, addCommand } from '../command.ts';
@@ -123,7 +123,13 @@ export function checkCommand(ctl: Command, app: App): void {
 
 async function checkHealth(session: Session, admin: AdminClient, noticeMs: number): Promise<ExitCode> {
   const { bootstrapped, problems: reported, warnings } = await admin.status(session.limits());
-  const problems = [...reported, ...certificateProblems(await certificateOwners(session, admin), Date.now(), noticeMs)];
+  const told = await askReachable(session, admin);
+  const owners = await certificateOwners(session, admin, told);
+  const problems = [
+    ...reported,
+    ...certificateProblems(owners, Date.now(), noticeMs),
+    ...told.flatMap(failpointProblems),
+  ];
   const isHealthy = bootstrapped && problems.length === 0;
   const suggestion = bootstrapped ? await suggestMerging(session, admin) : undefined;
   await session.printer.list(PROBLEM_SHAPE, problems, {
@@ -154,21 +160,38 @@ async function suggestMerging(session: Session, admin: AdminClient): Promise<str
 }
 
 /** Stores and members that are down are reported as such, and waiting for them would only delay the check. */
-async function certificateOwners(session: Session, admin: AdminClient): Promise<readonly CertificateOwner[]> {
-  const { tls } = await session.target();
-  if (tls === undefined) {
-    return [];
-  }
+async function askReachable(session: Session, admin: AdminClient): Promise<readonly Told[]> {
   const [stores, members] = await Promise.all([
     admin.stores(session.limits()),
     admin.placementMembers(session.limits()),
   ]);
-  const told = await askAll(
+  return askAll(
     session,
     admin,
     stores.filter(({ state }) => state !== 'down' && state !== 'disconnected'),
     members.filter(({ isAnswering }) => isAnswering),
   );
+}
+
+function failpointProblems({ subject, settings }: Told): Problem[] {
+  const [message, hint] = [
+    `${subject} injects faults, because BRAID_FAILPOINTS is set`,
+    'restart it without that variable',
+  ];
+  return settings?.hasFailpoints
+    ? [{ code: 'FailpointsSet', message, hint, storeId: undefined, regionId: undefined }]
+    : [];
+}
+
+async function certificateOwners(
+  session: Session,
+  admin: AdminClient,
+  told: readonly Told[],
+): Promise<readonly CertificateOwner[]> {
+  const { tls } = await session.target();
+  if (tls === undefined) {
+    return [];
+  }
   const own =
     tls.cert === undefined
       ? []

@@ -53,8 +53,6 @@ function ofProcesses(
   return processes.length === 0 ? [] : [{ ...finding, subject: shown.join(', ') + more }];
 }
 
-const valueOf = ({ settings }: Told, name: string): unknown => settings?.settings.get(name)?.value;
-
 function redundancy({ members, stores, maxReplicas }: ProductionFacts): ProductionFinding[] {
   const voters = members.filter(({ isVoter }) => isVoter);
   const pd = voters.flatMap(({ clientUrls }) => clientUrls.slice(0, 1)).join(',');
@@ -92,7 +90,7 @@ function redundancy({ members, stores, maxReplicas }: ProductionFacts): Producti
   ];
 }
 
-function security({ hasTls, told, users }: ProductionFacts): ProductionFinding[] {
+function security({ hasTls, users }: ProductionFacts): ProductionFinding[] {
   // The empty prefix gives a right to all keys.
   const hasLimitedUser = users.some(
     ({ read, write, fingerprints, acceptByName }) =>
@@ -104,26 +102,6 @@ function security({ hasTls, told, users }: ProductionFacts): ProductionFinding[]
       'NoTls',
       'connections are neither encrypted nor authenticated',
       'braid cert create NAME --host HOST for each machine; then stop all processes, and start them with --tls-ca, --tls-cert and --tls-key',
-    ),
-    ...ofProcesses(
-      told.filter((one) => one.settings !== undefined && valueOf(one, 'tls.require-role') !== true),
-      {
-        code: 'RoleNotRequired',
-        setting: 'tls.require-role',
-        message: 'a caller without a role has full access',
-        hint: 'restart each with --set tls.require-role=true',
-      },
-    ),
-    ...ofProcesses(
-      told.filter(
-        (one) => Boolean(valueOf(one, 'server.status-addr')) && valueOf(one, 'server.status-probes-only') !== true,
-      ),
-      {
-        code: 'StatusPagesOpen',
-        setting: 'server.status-probes-only',
-        message: 'the status pages show settings and region boundaries without authentication',
-        hint: 'restart each with --set server.status-probes-only=true',
-      },
     ),
     ...ofCluster(
       !hasLimitedUser,

@@ -36,6 +36,9 @@ function quote(word: string): string {
 /** Returns the launch unchanged unless its program is a batch file. Call this only on Windows. */
 export function throughCmd(launch: Launch, exists: (path: string) => boolean = existsSync): Launch {
   const file = find(launch.program, launch.env, exists);
+  if (file === undefined && /\.(bat|cmd)$/i.test(launch.program) && exists(win32.resolve(launch.program))) {
+    throw new Error(`it is not on the PATH; write .\\${launch.program} to run the file in the current folder`);
+  }
   if (file === undefined || !/\.(bat|cmd)$/i.test(file)) {
     return launch;
   }

@@ -53,7 +53,7 @@ function readToken(file: string): string {
   return token;
 }
 
-/** Variables of the member's process, such as `BRAID_FORCE`, must not add to the command that the page has shown. */
+/** Variables of the member's process, such as `BRAID_OUTPUT`, must not change the command that the page has shown. */
 function ignoreVariables(command: Command): void {
   for (const option of command.options) {
     delete option.envVar;
@@ -75,6 +75,12 @@ async function withoutBrokers(
       }
     : { words, text: '' };
 }
+
+/** The path, the query and the user of a webhook's URL can be secrets. */
+export const withoutUrlSecrets = <T>(output: T): T =>
+  JSON.parse(JSON.stringify(output), (_, value: unknown) =>
+    typeof value === 'string' ? value.replaceAll(/(https?:\/\/)(?:[^\s/?#]*@)?([^\s/?#]*)\S*/gi, '$1$2') : value,
+  ) as T;
 
 function commandRunner(admin: AdminClient, pd: string): RunCommand {
   const connector: Connector = {
@@ -110,7 +116,7 @@ function commandRunner(admin: AdminClient, pd: string): RunCommand {
       registerGroupCommands,
       ignoreVariables,
     ]);
-    return { exitCode, tables, text };
+    return words[0] === 'group' ? withoutUrlSecrets({ exitCode, tables, text }) : { exitCode, tables, text };
   };
 }
 

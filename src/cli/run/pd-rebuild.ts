@@ -1,9 +1,10 @@
 /** `braid pd recover --from-stores`: builds a new PD directory from what the stores know. */
+import { refuseOtherRole } from './safeguards.ts';
 import { existsSync, readdirSync } from 'node:fs';
 import { AppError } from '../../base/app-error.ts';
 import { briefOf, UnavailableError } from '../../client/core/errors.ts';
 import type { Env } from '../../env/env.ts';
-import { makeDirectories } from '../../env/real/directories.ts';
+import { makePrivateDirectory } from '../../env/real/directories.ts';
 import { askInventory, readInventory } from '../../server/inventory.ts';
 import { readSavedStores } from '../../server/known-stores.ts';
 import { type Inventory, planRebuild, type RebuildPlan, rebuildPd } from '../../server/pd/rebuild.ts';
@@ -15,7 +16,6 @@ import { formatCount } from '../text-form.ts';
 import { readSavedAccess } from '../../server/access/store-access.ts';
 
 const ANSWER_LIMIT_MS = 10_000;
-const DIRECTORY_MODE = 0o700;
 
 export interface RebuildRequest {
   /** Addresses of running stores, or data directories of stopped ones. */
@@ -86,7 +86,8 @@ export async function rebuildFromStores(session: Session, env: Env, request: Reb
     String(plan.clusterId),
     request.isYes,
   );
-  makeDirectories(dataDir, DIRECTORY_MODE);
+  refuseOtherRole(dataDir, 'pd');
+  makePrivateDirectory(dataDir);
   await rebuildPd(env, dataDir, plan);
   await session.printer.single(planSingle(plan, dataDir));
   await session.printer.note(

@@ -18,8 +18,9 @@ import {
   TLS_FLAGS,
   tlsFlags,
 } from './frame.ts';
+import { insecureFlag, refuseOpenPorts, refuseOtherRole } from './safeguards.ts';
 import { registerPdRecover } from './pd-recover.ts';
-import { makeDirectories } from '../../env/real/directories.ts';
+import { makePrivateDirectory } from '../../env/real/directories.ts';
 
 interface PdFlags {
   readonly config?: string;
@@ -39,11 +40,9 @@ interface PdFlags {
   readonly logLevel?: string;
   readonly logFile?: string;
   readonly supervised?: true;
+  readonly insecure?: true;
   readonly set: readonly string[];
 }
-
-/** Only the owner may read what is inside. */
-const DIRECTORY_MODE = 0o700;
 
 export function registerPd(program: Command, app: App): void {
   const command = program
@@ -73,12 +72,12 @@ export function registerPd(program: Command, app: App): void {
     .addOption(flag('--dashboard-addr <address>', 'listen address of the dashboard, such as 127.0.0.1:2390 (off)'))
     .addOption(flag('--join <endpoints>', 'members of the cluster to join, separated by commas'))
     .addOption(flag('--initial-cluster <list>', 'all members of a new cluster: pd1=host:port,pd2=...'));
-  for (const option of [supervisedFlag(), ...TLS_FLAGS(), ...LOG_FLAGS()]) {
+  for (const option of [supervisedFlag(), ...TLS_FLAGS(), insecureFlag(), ...LOG_FLAGS()]) {
     command.addOption(option);
   }
   addExamples(command, [
     'braid pd --addr 127.0.0.1:2379 --data-dir pd',
-    'braid pd --name pd4 --addr 10.0.0.4:2379 --data-dir pd --join 10.0.0.1:2379,10.0.0.2:2379',
+    'braid pd --name pd4 --addr 10.0.0.4:2379 --data-dir pd --join 10.0.0.1:2379,10.0.0.2:2379 --insecure',
     'braid pd --config pd.toml --set placement.max-replicas=5',
   ]);
   registerPdRecover(command, app);
@@ -108,6 +107,8 @@ async function runPd(app: App, flags: PdFlags): Promise<ExitCode> {
       ...assignments(flags.set),
     },
   });
+  refuseOpenPorts([config.pd.addr, config.pd.txnAddr], config.tls, flags, app.io.env);
+  refuseOtherRole(config.pd.dataDir, 'pd');
   const code = await runUnlessFirstProcess();
   if (code !== undefined) {
     return code as ExitCode;
@@ -120,7 +121,7 @@ async function runPd(app: App, flags: PdFlags): Promise<ExitCode> {
   const real = createRealProcess({ log: config.log, fields: { role: 'pd' }, tls: config.tls });
   const stops = new StopRequests(app.io.signal, () => real.log.reopen());
   try {
-    makeDirectories(pd.dataDir, DIRECTORY_MODE);
+    makePrivateDirectory(pd.dataDir);
     await verifyBeforeOpen(pd.dataDir);
     await using service = await startPd({
       env: real.env,
@@ -148,7 +149,6 @@ async function runPd(app: App, flags: PdFlags): Promise<ExitCode> {
         startTimeoutMs: pd.startTimeoutMs,
         closeGraceMs: pd.gracefulStopMs,
         scheme: config.tls.ca === '' ? 'http' : 'https',
-        requiresRole: config.tls.requireRole,
         waitsForStores: pd.waitForStores,
         ...(pd.advertiseAddr === '' ? {} : { advertiseAddress: pd.advertiseAddr }),
       },

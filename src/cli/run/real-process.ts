@@ -1,4 +1,5 @@
 /** The Env of a server process. */
+import { FAILPOINTS_VARIABLE } from '../../env/failpoints.ts';
 import { createEngineFactory, type EngineChoice } from '../../engine/index.ts';
 import type { Env } from '../../env/env.ts';
 import { abortOnUncaught, createPinoLogger, parseFailpoints, type RealLogger, realEnv } from '../../env/real/index.ts';
@@ -14,7 +15,6 @@ import { detourLogger, refusalLogger } from './connection-log.ts';
 import { credentialsOf } from './credentials.ts';
 
 /** Failpoints of a process under test, as `name=action;…` or `parent`. */
-const FAILPOINTS_VARIABLE = 'BRAID_FAILPOINTS';
 
 export interface RealProcess {
   readonly env: Env;
@@ -37,7 +37,15 @@ export function createRealProcess(options: {
 }): RealProcess {
   const { level, file } = options.log;
   const log = createPinoLogger({ level, fields: options.fields, ...(file === '' ? {} : { destination: file }) });
+  // The data directory may belong to another account, as a mounted volume does, and then stays open.
+  process.umask(0o077);
   const failpoints = process.env[FAILPOINTS_VARIABLE];
+  if (failpoints) {
+    log.warn(
+      { failpoints },
+      `${FAILPOINTS_VARIABLE} is set, so this process injects faults; unset it outside of tests`,
+    );
+  }
   let onInvariantError: (error: unknown) => void = () => undefined;
   const monoMs = (): number => performance.now();
   const net: GrpcNet = createGrpcNet({

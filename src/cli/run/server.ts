@@ -21,6 +21,7 @@ import {
   TLS_FLAGS,
   tlsFlags,
 } from './frame.ts';
+import { insecureFlag, refuseOpenPorts, refuseOtherRole } from './safeguards.ts';
 import { runWithThreadPool } from './thread-pool.ts';
 import { credentialsOf } from './credentials.ts';
 
@@ -40,6 +41,7 @@ interface ServerFlags {
   readonly logFile?: string;
   readonly memoryShares?: number;
   readonly supervised?: true;
+  readonly insecure?: true;
   readonly set: readonly string[];
 }
 
@@ -69,7 +71,7 @@ export function registerServer(program: Command, app: App): void {
         positive,
       ),
     );
-  for (const option of [supervisedFlag(), ...TLS_FLAGS(), ...LOG_FLAGS()]) {
+  for (const option of [supervisedFlag(), ...TLS_FLAGS(), insecureFlag(), ...LOG_FLAGS()]) {
     command.addOption(option);
   }
   addExamples(command, [
@@ -107,6 +109,8 @@ async function runServer(app: App, flags: ServerFlags): Promise<ExitCode> {
     processes: flags.memoryShares,
   });
   credentialsOf(config.tls);
+  refuseOpenPorts([config.server.addr], config.tls, flags, app.io.env);
+  refuseOtherRole(config.server.dataDir, 'store');
   // Only now: a mistake in the configuration is reported by the process the user started.
   const code = await runWithThreadPool();
   if (code !== undefined) {

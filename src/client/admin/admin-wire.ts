@@ -85,6 +85,8 @@ export interface ProcessSettings {
   readonly caExpiryUnixMs?: number;
   /** Whether its `/metrics` was read in the last five minutes. It is absent for versions that do not report it. */
   readonly isScraped?: boolean;
+  /** It is set if the process was started with `BRAID_FAILPOINTS`. */
+  readonly hasFailpoints?: true;
 }
 
 export interface ProcessSetting {
@@ -103,7 +105,9 @@ export const processSettingsFromWire = ({
   certificateExpirySeconds,
   caExpirySeconds,
   isScraped,
+  hasFailpoints,
 }: WireSettings): ProcessSettings => ({
+  ...(hasFailpoints === true && { hasFailpoints }),
   ...(isScraped === undefined ? {} : { isScraped }),
   ...(certificateExpirySeconds === 0 ? {} : { certificateExpiryUnixMs: certificateExpirySeconds * 1000 }),
   ...(caExpirySeconds === 0 ? {} : { caExpiryUnixMs: caExpirySeconds * 1000 }),

@@ -2,11 +2,16 @@
  * Directories on the way to a file. Node's own `recursive` never returns when one of them cannot come to be, as behind a
  * link to a disk that is not mounted.
  */
-import { mkdirSync, statSync } from 'node:fs';
+import { chmodSync, mkdirSync, statSync } from 'node:fs';
 import { open, rename, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 
 const codeOf = (error: unknown): unknown => (error as { readonly code?: unknown } | undefined)?.code;
+
+/** Only the owner may read what holds keys or values. */
+export const PRIVATE_DIRECTORY = 0o700;
+export const PRIVATE_FILE = 0o600;
+const STICKY = 0o1000;
 
 /** Makes a directory and those above it, unless they are there. Throws what the system says. */
 export function makeDirectories(path: string, mode?: number): void {
@@ -19,6 +24,15 @@ export function makeDirectories(path: string, mode?: number): void {
     }
     makeDirectories(parent, mode);
     makeOne(path, mode);
+  }
+}
+
+/** Creates a private directory, or makes an existing one private. One that is shared, or belongs to another account, keeps its mode. */
+export function makePrivateDirectory(path: string): void {
+  makeDirectories(path, PRIVATE_DIRECTORY);
+  const { mode, uid } = statSync(path);
+  if (uid === process.getuid?.() && (mode & STICKY) === 0 && (mode & 0o077) !== 0) {
+    chmodSync(path, mode & 0o7700);
   }
 }
 
@@ -49,7 +63,7 @@ export async function syncDirectory(path: string): Promise<void> {
 /** Replaces a small file atomically and durably: after a crash it has either its old or its new content. */
 export async function replaceFile(directory: string, name: string, text: string): Promise<void> {
   const temporary = join(directory, `${name}.tmp`);
-  await writeFile(temporary, text, { mode: 0o600, flush: true });
+  await writeFile(temporary, text, { mode: PRIVATE_FILE, flush: true });
   await rename(temporary, join(directory, name));
   await syncDirectory(directory);
 }

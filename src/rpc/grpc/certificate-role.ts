@@ -12,14 +12,14 @@ const valuesOf = (subject: string, start: string): string[] =>
 
 const roleWordsIn = (subject: string): string[] => valuesOf(subject.toLowerCase(), `ou=${ROLE_MARK}`);
 
-/** All rights without a role. Of several the least counts, and a misspelt one gives none. So does `user` together with another. */
+/** Of several roles, the lowest counts. A missing or misspelled role gives no rights, and neither does `user` beside another role. */
 export function roleIn({ subject = '' }: Partial<Pick<X509Certificate, 'subject'>>): CallerRole {
   const words = roleWordsIn(subject);
   if (words.length === 1 && words[0] === 'user') {
     return 'user';
   }
   const ranks = words.map((word) => ROLES.findIndex((role) => role === word));
-  return ranks.length === 0 ? 'admin' : (ROLES[Math.min(...ranks)] ?? 'none');
+  return ROLES[Math.min(...ranks)] ?? 'none';
 }
 
 const sha256 = (bytes: Uint8Array): string => createHash('sha256').update(bytes).digest('hex');

@@ -154,14 +154,14 @@ export const ownIdentity = (tls: TlsCredentials | undefined): Identity | undefin
   tls?.own && identityOf(new X509Certificate(tls.own.cert));
 
 /** As {@link loadTls}, for a store or placement member. @throws TlsFailure */
-export function loadServerTls(sources: TlsSources & { readonly requireRole?: boolean }): TlsCredentials {
+export function loadServerTls(sources: TlsSources): TlsCredentials {
   const credentials = loadTls(sources);
   const { role = 'admin', isRoleMissing = false } = ownIdentity(credentials) ?? {};
-  if (isRoleMissing && sources.requireRole === true) {
+  if (isRoleMissing) {
     throw new TlsFailure(
       'client-role',
-      `the certificate of --tls-cert (tls.cert) has no role, which tls.require-role forbids`,
-      `issue one with OU=${ROLE_MARK}admin in its subject, or turn the setting off`,
+      'the certificate of --tls-cert (tls.cert) has no role; stores and PD members need admin',
+      `reissue it with OU=${ROLE_MARK}admin in its subject, or with "braid cert create NAME --host HOST --replace"`,
     );
   }
   if (role !== 'admin') {

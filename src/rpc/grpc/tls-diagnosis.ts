@@ -92,7 +92,7 @@ const REFUSED_BECAUSE: Readonly<Record<Exclude<RefusalWord, 'certificate-require
   untrusted: 'it cannot be verified',
   revoked: 'it was revoked',
   'unknown-user': 'no user of this cluster lists it',
-  'role-required': 'it has no role, which this cluster requires (tls.require-role)',
+  'role-required': 'it has no role, and no user has its name',
 };
 
 const NEW_CERTIFICATE = 'ask the administrator for a new certificate; "braid ctl user list" shows the users';

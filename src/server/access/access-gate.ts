@@ -36,7 +36,6 @@ export class AccessGate implements Gate {
   readonly #clock: Env['clock'];
   readonly #table: () => AccessTable | undefined;
   readonly #note: (denial: Denial) => void;
-  readonly #requiresRole: boolean;
   readonly #open = new Map<Connection, Admitted>();
   readonly #draining = new Set<Connection>();
   #enforced: string | undefined;
@@ -46,12 +45,10 @@ export class AccessGate implements Gate {
     { clock, log }: Pick<Env, 'clock' | 'log'>,
     table: () => AccessTable | undefined,
     audit: (denial: Denial) => void,
-    requiresRole: boolean = false,
   ) {
     const isRecorded = denialLimit(clock, LOG_PERIOD_MS);
     this.#clock = clock;
     this.#table = table;
-    this.#requiresRole = requiresRole;
     this.#note = (denial) => {
       if (isRecorded(denial.caller)) {
         log.warn({ caller: denial.caller, reason: denial.message }, 'access was denied');
@@ -146,11 +143,11 @@ export class AccessGate implements Gate {
   #judge(identity: Identity): Grant | Refusal {
     const { name, fingerprint, keyFingerprint, isRoleMissing } = identity;
     const table = this.#table();
-    if (isRoleMissing && this.#requiresRole) {
+    // Many issuers drop the role from a subject, so a user's certificate needs none.
+    if (isRoleMissing && table?.isUserName(name) === false) {
       return 'role-required';
     }
-    // Many issuers drop the role from a subject. That must not turn a user into an administrator.
-    const role: CallerRole = isRoleMissing && table?.isUserName(name) === true ? 'user' : identity.role;
+    const role: CallerRole = isRoleMissing ? 'user' : identity.role;
     if (table === undefined) {
       // A PD member that joins gets its table from the other members.
       return role === 'user' ? 'starting' : { role, rights: undefined };

@@ -41,7 +41,6 @@ export interface StoreAccessOptions {
   readonly dataDir: string;
   readonly storeId: number;
   readonly saved: AccessTable | undefined;
-  readonly requiresRole?: boolean;
 }
 
 export class StoreAccess {
@@ -70,7 +69,6 @@ export class StoreAccess {
           this.#denials.push(denial);
         }
       },
-      options.requiresRole,
     );
   }
 

@@ -65,8 +65,6 @@ export interface PdConfig {
   readonly closeGraceMs: number;
   /** With which members are announced: clients that follow URLs take TLS from it. */
   readonly scheme: Scheme;
-  /** Whether certificates without a role are refused. */
-  readonly requiresRole: boolean;
   /** Whether changes wait until the stores have reported their users and revocations. */
   readonly waitsForStores: boolean;
 }
@@ -115,7 +113,6 @@ export function pdConfig(input: PdConfigInput): PdConfig {
     group: { ...DEFAULT_GROUP_CONFIG, ...input.group },
     closeGraceMs: input.closeGraceMs ?? 1_000,
     scheme: input.scheme ?? 'http',
-    requiresRole: input.requiresRole ?? false,
     waitsForStores: input.waitsForStores ?? true,
   };
   const problem =

@@ -183,7 +183,6 @@ class StartingPd {
       { clock: env.clock, log: this.#log },
       () => this.#member?.group.state.meta && this.#member.group.state.access,
       (denial) => this.#access?.audit.noteDenial(denial),
-      config.requiresRole,
     );
     this.#guard = new ChangeGuard({
       clock: env.clock,

@@ -29,7 +29,6 @@ async function ask(net: Net, holder: string, address: string): Promise<Certifica
 }
 
 export async function protectedCertificates(context: ServiceContext, call: ServerCall): Promise<CertificateInUse[]> {
-  const { caller } = call;
   const { env, placement } = context.node;
   const { group } = context.member;
   const own = env.net.identity?.();
@@ -45,12 +44,5 @@ export async function protectedCertificates(context: ServiceContext, call: Serve
     .stores()
     .filter(({ record }) => record.store.state !== 'tombstone' && !record.physicallyDestroyed)
     .map(({ record: { store } }) => ask(env.net, `store ${store.id}`, store.address));
-  const servers = (await context.waitFor(call, Promise.all([...members, ...stores]))).flat();
-  // An administrator may revoke its own certificate, but must not become a user by accident.
-  return caller?.isRoleMissing === true
-    ? [
-        ...servers,
-        { holder: 'this client', certificate: { ...caller, fingerprint: '', keyFingerprint: '' }, isRoleMissing: true },
-      ]
-    : servers;
+  return (await context.waitFor(call, Promise.all([...members, ...stores]))).flat();
 }

@@ -3,7 +3,7 @@ import { type FileHandle, open, rm, truncate, writeFile } from 'node:fs/promises
 import { dirname, join, resolve } from 'node:path';
 import { MIB } from '../../base/units.ts';
 import type { Clock } from '../../env/clock.ts';
-import { makeDirectories, syncDirectory } from '../../env/real/directories.ts';
+import { makeDirectories, PRIVATE_DIRECTORY, PRIVATE_FILE, syncDirectory } from '../../env/real/directories.ts';
 import { BatchFailure, type Formatted, type Outlet, SinkError } from './outlet.ts';
 import type { FileTarget } from './target.ts';
 
@@ -95,12 +95,12 @@ export class FileOutlet implements Outlet {
 
   async #begin(): Promise<OpenFile> {
     const directory = resolve(this.#target.directory);
-    makeDirectories(directory);
+    makeDirectories(directory, PRIVATE_DIRECTORY);
     const path = join(
       directory,
       `${encodeURIComponent(this.#taskID)}-${String(this.#number + 1).padStart(6, '0')}.jsonl`,
     );
-    const file = { path, handle: await open(path, 'ax'), openedMs: this.#clock.monoMs(), bytes: 0 };
+    const file = { path, handle: await open(path, 'ax', PRIVATE_FILE), openedMs: this.#clock.monoMs(), bytes: 0 };
     this.#number++;
     this.#file = file;
     await syncDirectory(directory);

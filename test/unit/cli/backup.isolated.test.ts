@@ -249,11 +249,11 @@ describe('restore', () => {
     expect(to.regions.content()).toHaveLength(90);
   });
 
-  test('warns, even with -q, of a prefix that matches nothing, and names those that do', async () => {
+  test('refuses a prefix that matches nothing, and names those that do', async () => {
     const dir = await backupOf(new World(ENTRIES));
     expect(await new World().run(['restore', dir, '--prefix', 'usr:', '-q'])).toMatchObject({
-      code: 0,
-      stderr: 'warning: no key of the backup starts with usr:; it has keys that start with user:, a, b\n',
+      code: 3,
+      stderr: expect.stringMatching(/no key of the backup starts with usr:.*keys that start with user:, a, b/s),
     });
   });
 

@@ -1,4 +1,5 @@
 /** The command line with which `braid lock` starts a batch file on Windows. */
+import { win32 } from 'node:path';
 import { expect, test } from 'vitest';
 import { throughCmd } from '../../../src/cli/lock/batch-file.ts';
 
@@ -29,4 +30,10 @@ test.each([
 
 test('a line break in an argument of a batch file is refused', () => {
   expect(() => launch('C:\\bin\\node', 'a\nb')).toThrow('line break');
+});
+
+test('a batch file in the current folder is refused with the name that runs it', () => {
+  const isHere = (path: string) => path === win32.resolve('backup.bat');
+  expect(() => throughCmd({ program: 'backup.bat', args: [], env }, isHere)).toThrow('write .\\backup.bat');
+  expect(throughCmd({ program: '.\\backup.bat', args: [], env }, isHere).program).toBe('C:\\cmd.exe');
 });

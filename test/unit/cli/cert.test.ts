@@ -90,9 +90,9 @@ test.runIf(hasOpenssl)('OpenSSL finds them strictly valid, and that of a client 
 
 // Needs the program openssl.
 test.runIf(hasOpenssl).each([
-  ['/CN=ada', 'admin'],
-  ['/', 'admin'],
-  ['/OU=read/CN=braid-role:read', 'admin'],
+  ['/CN=ada', 'none'],
+  ['/', 'none'],
+  ['/OU=read/CN=braid-role:read', 'none'],
   ['/OU=shop/OU=braid-role:write/CN=ada', 'write'],
   ['/CN=ada+OU=Braid-Role:Read', 'read'],
   ['/OU=braid-role:admin/OU=braid-role:read', 'read'],

@@ -61,8 +61,6 @@ test.each<[string, string, Partial<ProductionFacts>]>([
     { stores: [...storesIn('a', 'b'), { id: 3, state: 'removing', labels: { zone: 'c' } }] },
   ],
   ['NoTls', 'braid cert create', { hasTls: false }],
-  ['RoleNotRequired', 'tls.require-role=true', { told: [told({ 'tls.require-role': false })] }],
-  ['StatusPagesOpen', 'status-probes-only=true', { told: [told({ 'server.status-probes-only': false })] }],
   ['NoUser', 'braid ctl user add', { users: [{ ...user, fingerprints: [] }] }],
   ['NoUser', 'braid ctl user add', { users: [{ ...user, read: [''] }] }],
   ['NoArchive', 'braid archive run ARCHIVE', { archives: [] }],

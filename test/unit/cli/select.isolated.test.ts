@@ -126,17 +126,10 @@ describe('lists', () => {
     expect(table.stdout).toBe('ID   LEADER.STOREID\n4    1\n');
   });
 
-  test('take several conditions, and one from the environment', async () => {
+  test('take several conditions', async () => {
     const admin = new FakeAdmin();
     const both = await admin.run(['ctl', 'store', 'list', '--where', 'id>1', '--where', 'leaders=0', '-o', 'name']);
     expect(both.stdout).toBe('2\n3\n');
-    // Commander reads twins from the process itself.
-    process.env['BRAID_WHERE'] = 'id=3';
-    try {
-      expect((await admin.run(['ctl', 'store', 'list', '-o', 'name'])).stdout).toBe('3\n');
-    } finally {
-      delete process.env['BRAID_WHERE'];
-    }
   });
 
   test.each([

@@ -98,7 +98,7 @@ test('a denial names the method and both roles', () => {
 });
 
 test.each([
-  ['CN=a', 'admin'],
+  ['CN=a', 'none'],
   ['CN=a\nOU=Braid-Role:Write', 'write'],
   ['OU=braid-role:admin + OU=braid-role:read', 'read'],
   ['OU=braid-role:admin\nOU=braid-role:reader', 'none'],
@@ -107,7 +107,8 @@ test.each([
 test('only an accepted certificate has a role', () => {
   const of = (authorized: boolean, certificate?: object) =>
     roleOf(stub<TLSSocket>({ authorized, getPeerX509Certificate: () => certificate }));
-  expect([of(true, {}), of(false, {}), of(true)]).toEqual(['admin', 'none', 'none']);
+  const admin = { subject: 'OU=braid-role:admin' };
+  expect([of(true, admin), of(false, admin), of(true)]).toEqual(['admin', 'none', 'none']);
 });
 
 const primary = utf8('k');

@@ -267,7 +267,9 @@ describe('GrpcNet with TLS', () => {
   test("a server with a client's certificate is named as that", async () => {
     const address = await serve(sourcesOf(ours, ours.issue({ name: 'ada', isClientOnly: true })));
     const failure = await tlsFailureOf(netOf(sourcesOf(ours, good)), address);
-    expect(failure.message).toBe(`${address} has a client's certificate, which a server cannot use: CN=ada`);
+    expect(failure.message).toBe(
+      `${address} has a client's certificate, which a server cannot use: OU=braid-role:admin, CN=ada`,
+    );
   });
 
   test('one side that speaks TLS and one that does not find out', async () => {

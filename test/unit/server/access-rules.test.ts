@@ -80,26 +80,25 @@ test('a transaction needs the right to read a key, even if it only asks whether 
 });
 
 describe('the gate', () => {
-  function gateOf(entries: AccessEntry[] | undefined, requiresRole?: boolean) {
+  function gateOf(entries: AccessEntry[] | undefined) {
     const [table, clock, audit, warn] = [new AccessTable(), new ManualClock(), vi.fn(), vi.fn()];
     table.merge(entries ?? []);
-    const gate = new AccessGate({ clock, log: stub({ warn }) }, () => entries && table, audit, requiresRole);
+    const gate = new AccessGate({ clock, log: stub({ warn }) }, () => entries && table, audit);
     const update = (more: Partial<AccessEntry>): void => {
       table.merge([entryOf({ version: table.version + 1, ...more })]);
       gate.enforce();
     };
     return { gate, clock, audit, warn, update };
   }
-  const NO_ROLE = { role: 'admin', isRoleMissing: true } as const;
+  const NO_ROLE = { role: 'none', isRoleMissing: true } as const;
   const revocation = (name: string): AccessEntry => entryOf({ kind: 'Revocation', name, fingerprints: [] });
   const BY_NAME = [entryOf({ isAcceptedByName: true }), revocation('ann@5'), revocation('ann@2')];
 
-  test.each<[string, Partial<Identity>, AccessEntry[] | undefined, boolean?]>([
+  test.each<[string, Partial<Identity>, AccessEntry[] | undefined]>([
     ['starting', {}, undefined],
-    ['admin', NO_ROLE, undefined],
-    ['admin', NO_ROLE, []],
-    ['role-required', NO_ROLE, [], true],
-    ['admin', { role: 'admin' }, [entryOf()], true],
+    ['starting', NO_ROLE, undefined],
+    ['role-required', NO_ROLE, []],
+    ['admin', { role: 'admin' }, [entryOf()]],
     ['user', NO_ROLE, [entryOf()]],
     ['unknown-user', NO_ROLE, [entryOf({ isDeleted: true })]],
     ['unknown-user', { fingerprint: 'g' }, [entryOf()]],
@@ -108,8 +107,8 @@ describe('the gate', () => {
     ['user', { issuedMs: 0 }, BY_NAME],
     ['revoked', { fingerprint: 'g', issuedMs: 5_000 }, BY_NAME],
     ['user', { fingerprint: 'g', issuedMs: 5_001 }, BY_NAME],
-  ])('answers %s to %j (%#)', (expected, identity, entries, requiresRole) => {
-    const { gate, audit, warn } = gateOf(entries, requiresRole);
+  ])('answers %s to %j (%#)', (expected, identity, entries) => {
+    const { gate, audit, warn } = gateOf(entries);
     const { verdict } = connect(gate, identity);
     const denials = Number(!['starting', 'admin', 'user'].includes(expected));
     expect(typeof verdict === 'string' ? verdict : verdict.role).toBe(expected);
@@ -139,13 +138,13 @@ describe('the gate', () => {
     expect(admin.caller.isEvicted).toBe(false);
   });
 
-  test('drains the open streams of a caller whose role has changed, once, and ignores closed connections', async () => {
-    const { gate, update, clock } = gateOf([]);
-    const [open, closed, drain] = [connect(gate, NO_ROLE), connect(gate, NO_ROLE), vi.fn()];
+  test('drains the open streams of an evicted caller, once, and ignores closed connections', async () => {
+    const { gate, update, clock } = gateOf([entryOf()]);
+    const [open, closed, drain] = [connect(gate), connect(gate), vi.fn()];
     closed.destroy();
     numbered(3, (i) => open.caller.onEviction(() => void drain(i)))[1]?.();
-    update({});
-    update({});
+    update({ isDeleted: true });
+    update({ isDeleted: true });
     expect([drain.mock.calls.flat(), gate.isDraining, closed.caller.isEvicted]).toEqual([[0, 2], true, false]);
     await clock.step();
     expect([clock.monoMs(), gate.isDraining]).toEqual([1_000, false]);

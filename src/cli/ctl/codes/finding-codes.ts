@@ -74,6 +74,7 @@ export const STATUS_CODES: readonly CodeEntry[] = entriesOf('ctl status', 'none 
     'Another PD member is at least 50 ms nearer to most stores than the leader.',
     'braid ctl pd member set-priority.',
   ],
+  ['FailpointsSet', 'A server injects faults. Only "ctl check" reports this.', 'Restart it without BRAID_FAILPOINTS.'],
   [
     'CertificateExpiring',
     'A certificate or its CA expires soon. Only "ctl check" reports this.',
@@ -181,8 +182,6 @@ export const CHECK_CODES: readonly CodeEntry[] = entriesOf('ctl check', 'none as
   ['TooFewReplicas', 'Regions have fewer than three replicas.', READ],
   ['TooFewZones', 'The stores are in fewer than three zones.', READ],
   ['NoTls', 'The cluster does not use TLS.', READ],
-  ['RoleNotRequired', 'A certificate without a role has full access.', READ],
-  ['StatusPagesOpen', 'Status pages show settings and keys without authentication.', READ],
   ['NoUser', 'No user is limited to its own keys.', READ],
   ['NoArchive', 'No archive has a restore point.', READ],
   ['NotMonitored', 'Metrics have not been read for five minutes.', READ],

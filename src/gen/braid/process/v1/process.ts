@@ -45,7 +45,11 @@ export interface GetSettingsResponse {
   certificate?: Certificate | undefined;
   isRoleMissing: boolean;
   /** Whether `/metrics` was read in the last five minutes. Absent up to version 0.10.0. */
-  isScraped?: boolean | undefined;
+  isScraped?:
+    | boolean
+    | undefined;
+  /** Whether the process injects faults. */
+  hasFailpoints?: boolean | undefined;
 }
 
 export interface Setting {
@@ -319,6 +323,7 @@ function createBaseGetSettingsResponse(): GetSettingsResponse {
     certificate: undefined,
     isRoleMissing: false,
     isScraped: undefined,
+    hasFailpoints: undefined,
   };
 }
 
@@ -347,6 +352,9 @@ export const GetSettingsResponse: MessageFns<GetSettingsResponse> = {
     }
     if (message.isScraped !== undefined) {
       writer.uint32(64).bool(message.isScraped);
+    }
+    if (message.hasFailpoints !== undefined) {
+      writer.uint32(72).bool(message.hasFailpoints);
     }
     return writer;
   },
@@ -426,6 +434,14 @@ export const GetSettingsResponse: MessageFns<GetSettingsResponse> = {
             }
 
             message.isScraped = reader.bool();
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.hasFailpoints = reader.bool();
             continue;
           }
         }

@@ -149,6 +149,9 @@ describe('the history of a region', () => {
       cluster.pdDeaf.add(storeId(store));
     }
     await s.restart(...s.stores());
+    await expect(s.put('b', 'late')).rejects.toThrow('does not know the cluster time');
+    cluster.pdDeaf.clear();
+    await cluster.advance(2_000);
     await s.put('b', 'late');
     await cluster.settle();
     const { engine } = cluster.machine(1);

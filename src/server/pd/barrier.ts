@@ -151,14 +151,15 @@ export class Barriers {
       if (node.log.state.featureLevel < ONE_ORDER_LEVEL) {
         throw new RpcError(RpcStatus.UNIMPLEMENTED, 'some stores or PD members do not support barriers yet');
       }
-      const dueMs = clock.monoMs() + (call.timeoutMs ?? Infinity);
+      const checkCaller = context.watchCaller(call);
       return this.#turn.runExclusive(async () => {
         const pauseMs = Math.ceil(this.#pausedUntilMs - clock.monoMs());
         if (pauseMs > 0) {
           await sleep(clock, pauseMs, 'barrier', this.#closed.signal).catch(() => {});
         }
+        checkCaller();
         node.requireLead();
-        return clock.monoMs() < dueMs ? this.#attempt(range) : failed('other barriers have used up the time');
+        return this.#attempt(range);
       });
     });
   }

@@ -135,3 +135,31 @@ test('an accepted write reads back equal, and a write-back changes only what its
   await fc.assert(property, { numRuns: 300 });
   expect(Math.min(...Object.values(counts))).toBeGreaterThan(20);
 });
+
+test('json() without a schema accepts exactly the values that it accepts when it reads them back', () => {
+  const [quick, checked] = [json(), json({ validate: (value) => value })].map((codec) => (value: unknown) => {
+    try {
+      return codec.encode(value);
+    } catch {
+      return 'refused';
+    }
+  });
+  const anything = fc.anything({
+    maxDepth: 2,
+    maxKeys: 2,
+    withBigInt: true,
+    withBoxedValues: true,
+    withDate: true,
+    withMap: true,
+    withNullPrototype: true,
+    withSparseArray: true,
+    withTypedArray: true,
+  });
+  const examples = [
+    Object.assign([1], { total: 5 }),
+    Object.assign(new Array(1), { total: 5 }),
+    Object.defineProperty({}, 'toJSON', { value: () => 1 }),
+  ].map((value): [unknown] => [value]);
+  const property = fc.property(anything, (value) => void expect(quick!(value)).toEqual(checked!(value)));
+  fc.assert(property, { numRuns: 1_000, examples });
+});

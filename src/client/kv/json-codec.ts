@@ -69,6 +69,7 @@ export function json<T>(given: CheckingSchema<T> | Validate<T> | JsonOptions<T> 
     lossHint:
       'JSON keeps plain objects, arrays, strings, finite numbers, booleans and null, and only large bigints: convert the field, or use msgpack() from braidkv/msgpack, which also keeps Date, Map, Set, bigint, NaN and bytes',
     encode: (value) => utf8(textOf(value, numbers)),
+    keeps: numbers === 'bigint' ? undefined : isJsonData,
     decode(bytes) {
       const text = utf8Codec.decode(bytes).replace(/^\uFEFF/, '');
       let parsed: unknown;
@@ -110,6 +111,20 @@ const parserFrom =
     }
     return value;
   };
+
+/** The value must not contain itself. */
+function isJsonData(value: unknown): boolean {
+  if (typeof value !== 'object' || value === null) {
+    return value === null || typeof value === 'string' || typeof value === 'boolean' || Number.isFinite(value);
+  }
+  const prototype: unknown = Object.getPrototypeOf(value);
+  const fields = Object.values(value);
+  // `includes` also finds the holes of an array.
+  const isPlain = Array.isArray(value)
+    ? prototype === Array.prototype && fields.length === value.length && !value.includes(undefined)
+    : prototype === Object.prototype;
+  return isPlain && !('toJSON' in value) && fields.every(isJsonData);
+}
 
 function textOf(value: unknown, numbers: JsonNumbers): string {
   let text: string | undefined;

@@ -105,6 +105,8 @@ export function parserOf(schema: unknown): Parse | undefined {
 export interface Format extends Codec<unknown> {
   /** Says how to store the values that this format loses. */
   readonly lossHint: string;
+  /** Returns true only for values that certainly read back equal. It is several times faster than reading them back. */
+  readonly keeps?: ((value: unknown) => boolean) | undefined;
 }
 
 const SCHEMA_HINT =
@@ -149,6 +151,9 @@ export function checkedCodec<T>(
     encode(value) {
       const input = inputOf(value);
       const bytes = format.encode(input);
+      if (parse === undefined && format.keeps?.(input) === true) {
+        return bytes;
+      }
       /** The format may be what has changed the value, whatever the schema then makes of it. */
       const refusalOfFormat = (): InvalidArgumentError | undefined => {
         const lost = firstDifference(input, format.decode(bytes));

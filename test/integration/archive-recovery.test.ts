@@ -44,10 +44,12 @@ test('an unsafe recovery and a rebuilt PD each leave a hole and a new base', { t
   await survivor.start();
   await db.put('marker', 'recovered');
   expect((await closedHole(path)).fromMs).toBeLessThan(recoveredMs);
-  const toWrite = async (to: string): Promise<unknown> =>
-    JSON.parse(await run('restore', path, '--to', to, '--prefix', 'lost', '--dry-run', '-o', 'json', ...pd));
-  expect(await toWrite(beforeLoss)).toMatchObject({ written: 1 });
-  expect(await toWrite('latest')).toMatchObject({ entries: 0 });
+  const restoreLost = ['restore', path, '--prefix', 'lost', '--dry-run', '-o', 'json', ...pd];
+  expect(JSON.parse(await run(...restoreLost, '--to', beforeLoss))).toMatchObject({ written: 1 });
+  expect(await braid([...restoreLost, '--to', 'latest'])).toMatchObject({
+    code: 3,
+    stderr: expect.stringContaining('no key of the backup starts with lost'),
+  });
 
   await cluster.pd.kill();
   const dataDir = cluster.directory.join('pd');

@@ -373,7 +373,8 @@ export class TestCluster implements AsyncDisposable {
       }
       await Promise.all(cluster.stores.map((store) => store.start()));
       if (count > 0) {
-        await cluster.waitReplicated(Math.min(count, 3));
+        const replicas = Math.min(count, 3);
+        await (cluster.tls === undefined ? cluster.waitReplicated(replicas) : cluster.#waitReported(replicas));
       }
       return cluster;
     } catch (error) {
@@ -502,6 +503,23 @@ export class TestCluster implements AsyncDisposable {
                 copy.peers.every((peer) => peer.role === 'voter') &&
                 copy.appliedIndex >= (goals.get(copy.id) ?? Infinity),
             ),
+        )
+      );
+    });
+  }
+
+  /** With TLS, the stores serve no status pages, so this asks PD. */
+  async #waitReported(replicas: number): Promise<void> {
+    await using db = await this.client({ timeoutMs: 60_000 });
+    await waitFor(`${replicas} replicas of every region`, async () => {
+      const { regions } = await db.admin().regions();
+      return (
+        regions.length > 0 &&
+        regions.every(
+          ({ leader, peers, pendingPeers }) =>
+            leader !== undefined &&
+            pendingPeers.length === 0 &&
+            peers.filter(({ role }) => role === 'voter').length === replicas,
         )
       );
     });

@@ -194,8 +194,8 @@ test('a store passes on under its own certificate what a writer sends in a batch
   const forwarded = (): Promise<number[]> =>
     Promise.all(
       stores.map(async ({ statusAddress }) => {
-        const page = await fetch(`http://${statusAddress}/status`);
-        return ((await page.json()) as { redirects: { forwarded: number } }).redirects.forwarded;
+        const page = await (await fetch(`http://${statusAddress}/metrics`)).text();
+        return Number(/^braid_raftstore_redirects\S*what="forwarded"\S* (\d+)/m.exec(page)?.[1]);
       }),
     );
   const outdated = (name: string) =>

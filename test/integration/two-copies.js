@@ -21,7 +21,7 @@ for (const key of [second.tuple(second.utf8, second.utf8), second.arrayKey('stri
 
 const schema = z.object({ name: z.string(), price: z.number().transform((euros) => euros * 100) });
 const items = db.withCodec({ value: second.json({ schema }) });
-await items.put('item', { name: 'tea', price: 3 });
+await db.withCodec({ value: second.json() }).put('item', { name: 'tea', price: 3 });
 const error = await items.update('item', (item) => ({ ...item, name: 'chai' })).catch((thrown) => thrown);
 class OwnError extends second.InvalidArgumentError {}
 const kinds = [second.BraidError, second.InvalidArgumentError, second.ConflictError, OwnError];

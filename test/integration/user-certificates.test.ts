@@ -236,7 +236,6 @@ describe.skipIf(!hasOpenSsl)('under an intermediate CA', () => {
 
     await using other = await TestCluster.start({ stores: 1, tls: () => ({ ...files, key }) });
     const shown = JSON.stringify([
-      await other.store(1).page('/config'),
       await (await other.client()).admin().settings(other.pdAddress),
       other.logs(),
       await braid(['ctl', 'context', 'show'], { env }),

@@ -83,6 +83,9 @@ const pdAddresses = ({ portBase, pdMembers }: Pick<DevRecord, 'portBase' | 'pdMe
   Array.from({ length: pdMembers }, (_, i) => pdAddress(portBase, i + 1));
 const storeAddress = (portBase: number, n: number): string => `${HOST}:${portBase + n}`;
 const statusAddress = (portBase: number, n: number): string => `${HOST}:${portBase + n + STATUS_PORT_DISTANCE}`;
+/** With TLS, the status port serves only probes and metrics. */
+const statusUrl = ({ portBase, tls }: DevRecord, n: number): string =>
+  `http://${statusAddress(portBase, n)}/${tls ? 'metrics' : 'status'}`;
 
 export function registerDev(program: Command, app: App): void {
   const command = program
@@ -507,7 +510,7 @@ function welcome(
     ...(txn.length === 0 ? [] : [`PD for TiKV txnkv  ${txn.join(',')}`]),
     ...stores.map(
       ({ n, id }) =>
-        `store ${podName(podNames, n).padEnd(12)} ${storeAddress(portBase, n)}  id ${id}, status http://${statusAddress(portBase, n)}/status`,
+        `store ${podName(podNames, n).padEnd(12)} ${storeAddress(portBase, n)}  id ${id}, status ${statusUrl(record, n)}`,
     ),
     `data               ${dataDir}`,
     `dashboard          ${dashboard}`,
@@ -546,7 +549,7 @@ async function addStore(app: App, flags: DevFlags): Promise<ExitCode> {
     }
     await announce(
       app,
-      `ready: ${member.name} at ${storeAddress(portBase, n)}, status http://${statusAddress(portBase, n)}/status\nCtrl-C stops it; the next "braid dev" starts it with the others.\n`,
+      `ready: ${member.name} at ${storeAddress(portBase, n)}, status ${statusUrl(record, n)}\nCtrl-C stops it; the next "braid dev" starts it with the others.\n`,
     );
     const exit = await Promise.race([stop.then(() => undefined), member.exited()]);
     if (exit?.isRemoved === true) {

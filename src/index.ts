@@ -31,11 +31,11 @@ export type {
   WriteManyOptions,
   WriteOp,
 } from './client/kv/kv-types.ts';
-export { type JsonNumbers, type JsonOptions, json } from './client/kv/json-codec.ts';
+export { type JsonNumbers, type JsonOptions, json, type ValidateFunction } from './client/kv/json-codec.ts';
 export type { LeaderTraceEvent, RetryTraceEvent, RpcTraceEvent, TraceEvent, TraceHook } from './client/core/trace.ts';
 export type { SpanTracer } from './client/telemetry/spans.ts';
 export type { EventMessage, RequestMessage } from './client/telemetry/telemetry.ts';
-export { BatchError, type WriteResult } from './client/kv/batch.ts';
+export { BatchError, type BatchResult, type WriteResult } from './client/kv/batch.ts';
 export type { ReadMode } from './client/core/call.ts';
 export type { IncrementOptions, IncrementResult, TouchResult } from './client/kv/adjust.ts';
 export { Election, type Leader } from './client/coordination/election.ts';

@@ -133,7 +133,11 @@ test('a range deletion is undone without the loss of other writes, across a new 
   );
   const latest = await nextPoint(db, path, 'u');
 
-  await json('restore', path, '--to', 'latest', '--undelete-since', since, '--prefix', 'u/');
+  // The exit code says that the deletion of a single key was not undone.
+  expect(await run('restore', path, '--to', 'latest', '--undelete-since', since, '--prefix', 'u/')).toMatchObject({
+    code: 2,
+    stderr: expect.stringContaining('does not undo 1 deletion'),
+  });
   expect(await content('u/')).toEqual(['in-base=in-base', 'last=last', 'rewritten=newer']);
   for (const [flags, message] of [
     [['--to', since, '--undelete-since', latest], 'is after the restore point'],

@@ -36,6 +36,8 @@ function exportedTypes(dist: string): { readonly types: string[]; readonly class
 }
 
 const HELPERS = `
+/** These arguments refuse unsafe options on purpose, and the changelog has their upgrade steps. */
+type Deliberate = 'argument 0 of functions.json' | 'argument 0 of Braid.with' | \`argument 2 of \${'Braid' | 'Transaction'}.update\`;
 type Argument<F, I extends number> =
   F extends { (...a: infer A): any; (...a: infer B): any; (...a: infer C): any; (...a: infer D): any }
     ? (A | B | C | D) extends infer All ? All extends unknown[] ? \`\${I}\` extends keyof All ? All[I] : never : never : never
@@ -76,7 +78,7 @@ function lostArguments(old: TemporaryDirectory, copy: TemporaryDirectory, dist: 
     HELPERS,
     ...owners.flatMap(([where, of], i) => [
       `export const lost${i}: never = null! as \`\${LostTypes<${of('Old')}, ${of('New')}, '${where}'>}\`;`,
-      `export const narrowed${i}: never = null! as \`\${Narrowed<${of('Old')}, ${of('Copy')}, ${of('New')}, '${where}'>}\`;`,
+      `export const narrowed${i}: never = null! as \`\${Exclude<Narrowed<${of('Old')}, ${of('Copy')}, ${of('New')}, '${where}'>, Deliberate>}\`;`,
     ]),
   ];
   writeFileSync(old.join('compare.mts'), lines.join('\n'));

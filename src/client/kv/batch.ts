@@ -179,7 +179,8 @@ export type WriteResult =
 const WRITTEN: WriteResult = Object.freeze({ type: 'written' });
 
 /** Only the conditional writes of `RegionData` can keep a value. */
-type BatchResult = WriteResult | { readonly type: 'kept' };
+/** Only `regionData().write` keeps existing values. */
+export type BatchResult = WriteResult | { readonly type: 'kept' };
 
 /**
  * At least one write of a batch failed. `cause` is the error of one of them, and `code` is the code of that error. `outcome` is

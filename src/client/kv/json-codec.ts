@@ -33,7 +33,8 @@ export interface JsonOptions<T, I = T> extends SchemaOptions<T, I> {
   readonly numbers?: JsonNumbers | undefined;
 }
 
-type Validate<T> = ((value: unknown) => T) & { readonly '~standard'?: undefined };
+/** A function that checks a stored value. A schema of ArkType is a function too, but does not count as one here. */
+export type ValidateFunction<T> = ((value: unknown) => T) & { readonly '~standard'?: undefined };
 
 /**
  * Returns a codec for JSON text. It is not suitable for keys, because property order and number formats do not preserve sort order.
@@ -42,7 +43,7 @@ type Validate<T> = ((value: unknown) => T) & { readonly '~standard'?: undefined 
  * const users = db.withCodec({ value: json<{ id: bigint }>({ numbers: 'bigint' }) });
  * console.log(await users.get('user')); // → { id: 9007199254740993n }
  */
-export function json<T>(validate: Validate<T>): Codec<T>;
+export function json<T>(validate: ValidateFunction<T>): Codec<T>;
 /** A schema can be passed with or without braces. */
 export function json<T, I = T>(how?: CheckingSchema<T, I> | (JsonOptions<T, I> & WithoutEncode<T, I>)): Codec<T>;
 export function json<T>(
@@ -50,7 +51,7 @@ export function json<T>(
 ): Codec<T>;
 /** A schema whose input and output types differ needs the option `encode`. */
 export function json<T, I = unknown>(how: JsonOptions<T, I> & WithEncode<T, I>): Codec<T>;
-export function json<T>(given: CheckingSchema<T> | Validate<T> | JsonOptions<T> = {}): Codec<T> {
+export function json<T>(given: CheckingSchema<T> | ValidateFunction<T> | JsonOptions<T> = {}): Codec<T> {
   const how = isSchema(given) ? { schema: given } : given;
   const options: JsonOptions<T> = typeof how === 'function' ? { validate: how } : how;
   const { schema, validate, numbers = 'exact' } = options;

@@ -1,7 +1,6 @@
 /** A cluster of the last release is upgraded while an archiver and a watch follow its changes. */
 import { readdirSync } from 'node:fs';
 import { expect, test } from 'vitest';
-import { archiveStatus } from '../../src/backup/index.ts';
 import { FEATURE_LEVEL } from '../../src/meta/feature-level.ts';
 import { expectExactRestore, nextPoint, startArchiver } from './archiving.ts';
 import { TemporaryDirectory, TestCluster, waitFor } from './cluster.ts';
@@ -33,10 +32,11 @@ test('the data, the watches and the archive survive a rollback and an upgrade', 
     await load.nextStage();
   };
   cluster.main = undefined;
-  // An archiver that is upgraded first makes no restore point until the servers can hold their writes for it.
-  const early = unpacked.join('early');
-  const earlyArchiver = startArchiver(cluster, early, ['--prefix', 'marker']);
-  await waitFor('the notice of the archiver', () => earlyArchiver.stderr.includes('restore points need braid'));
+  // An archiver that is upgraded first could make no restore point, because the old servers cannot hold their writes for it.
+  expect(await startArchiver(cluster, unpacked.join('early')).ended).toMatchObject({
+    code: 3,
+    stderr: expect.stringContaining('an archive needs braid 0.15.0 or newer'),
+  });
   await cluster.pd.kill('SIGTERM');
   await cluster.startPd();
   await restart(1);
@@ -45,11 +45,9 @@ test('the data, the watches and the archive survive a rollback and an upgrade', 
   await restart(1, { main });
   await restart(3);
   expect(await level()).toBe(oldLevel);
-  expect((await archiveStatus(early)).restorable).toEqual([]);
   await restart(1, { env: COLD_DISK });
   await waitFor('the new feature level', async () => (await level()) === FEATURE_LEVEL);
   await load.nextStage();
-  await nextPoint(db, early);
   await nextPoint(db, archive);
   expect(await oldArchiver.kill('SIGTERM')).toMatchObject({ code: 0 });
   startArchiver(cluster, archive);

@@ -28,7 +28,7 @@ import {
 import { requireKnownOptions } from '../../client/core/options.ts';
 import { sleep } from '../../env/clock.ts';
 import { archiveStreamName } from '../../meta/archive.ts';
-import { TIMELINE_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
+import { ONE_ORDER_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
 import { listAll, type ObjectStore, ObjectWriteError } from '../../objectstore/index.ts';
 import { openLocation } from '../../objectstore/location.ts';
 import { type BackupClient, type Cluster, type ClusterOptions, openCluster, selectingPrefix } from '../cluster.ts';
@@ -265,11 +265,11 @@ async function openWriter(
   const { prefix } = options;
   const { admin, featureLevel, limits } = cluster;
   const { rng } = admin.core.env;
-  if (featureLevel < TIMELINE_LEVEL) {
+  if (featureLevel < ONE_ORDER_LEVEL) {
     throw new UnsupportedError(
-      `an archive needs braid ${versionOfLevel(TIMELINE_LEVEL)} or newer on every store and PD member`,
+      `an archive needs braid ${versionOfLevel(ONE_ORDER_LEVEL)} or newer on every store and PD member`,
       {
-        hint: 'finish the upgrade; see braid ctl status',
+        hint: 'finish the upgrade, and run the archiver of the older version until then; see braid ctl status',
       },
     );
   }

@@ -1,11 +1,9 @@
 /** Asks PD for the moment of a restore point; see `server/pd/barrier.ts`. */
 import type { KeyRange } from '../../base/key-range.ts';
 import type { Mark } from '../../changestream/resolved.ts';
-import { RpcStatus } from '../../env/net.ts';
-import { ONE_ORDER_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import type { ClientCore } from '../core/client-core.ts';
-import { ServerRefusedError, UnavailableError } from '../core/errors.ts';
+import { UnavailableError } from '../core/errors.ts';
 import { takeMark } from './take-mark.ts';
 
 /** Single attempts fail in a healthy cluster too, so only this many failures in a row are reported. */
@@ -16,24 +14,12 @@ const TIMEOUT_MS = 5_000;
 /** A timestamp, and the revisions that the regions had when PD issued it. */
 export type Barrier = Pick<Mark, 'ts' | 'ranges'>;
 
-function explainOldVersion(error: unknown): never {
-  if (error instanceof ServerRefusedError && error.details['status'] === RpcStatus.UNIMPLEMENTED) {
-    throw new UnavailableError(
-      `restore points need braid ${versionOfLevel(ONE_ORDER_LEVEL)} or newer on every store and PD member`,
-      { hint: 'finish the upgrade; the archive keeps all changes meanwhile' },
-    );
-  }
-  throw error;
-}
-
 export async function takeBarrier(core: ClientCore, range: KeyRange, signal: AbortSignal): Promise<Barrier> {
   const header = { clusterId: String(core.pd.clusterId), actor: '', reason: '' };
   const request = { header, startKey: range.start, endKey: range.end };
   const options = { timeoutMs: TIMEOUT_MS, tryTimeoutMs: TIMEOUT_MS, isLongPoll: true, signal };
   for (let attempts = 1; ; attempts++) {
-    const { failure, ts, positions } = await core.pd
-      .call(adminMethods.takeBarrier, request, options)
-      .catch(explainOldVersion);
+    const { failure, ts, positions } = await core.pd.call(adminMethods.takeBarrier, request, options);
     if (failure === '') {
       return { ts: BigInt(ts), ranges: positions.map((one) => ({ ...one, revision: BigInt(one.revision) })) };
     }

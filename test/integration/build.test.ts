@@ -30,7 +30,7 @@ test('a program emits the declarations of its generic helpers', () => {
     project.join('helpers.mts'),
     `import { arrayKey, type Braid, json, type Schema } from 'braidkv';
     import { msgpack } from 'braidkv/msgpack';
-    export const table = <T>(db: Braid, schema: Schema<T>) => db.withCodec({ value: json({ schema }) });
+    export const table = <T,>(db: Braid, schema: Schema<T>) => db.withCodec({ value: json({ schema }) });
     export const packed = <T, I>(schema: Schema<T, I>, encode: (output: T) => I) => msgpack({ schema, encode });
     export const tenant = (db: Braid) => db.withCodec({ key: arrayKey('string', 'date') }).sub(['acme']);
     export const regionOf = async (db: Braid) => ({ ...(await db.locate('k')) });`,

@@ -34,7 +34,7 @@ test('the data, the watches and the archive survive a rollback and an upgrade', 
   cluster.main = undefined;
   // An archiver that is upgraded first could make no restore point, because the old servers cannot hold their writes for it.
   expect(await startArchiver(cluster, unpacked.join('early')).ended).toMatchObject({
-    code: 3,
+    code: 1,
     stderr: expect.stringContaining('an archive needs braid 0.15.0 or newer'),
   });
   await cluster.pd.kill('SIGTERM');

@@ -72,7 +72,7 @@ describe('planted defects', () => {
     ['point-has-a-later-put-without-an-earlier', 69, 'O1', 'observers'],
     ['point-has-a-later-commit-without-an-earlier', 25, 'O1', 'observers'],
     ['tikv-snapshot-shows-a-later-commit', 7, 'O1', 'observers'],
-    ['tikv-snapshot-shows-half-a-commit-after-a-merge', 14, 'O1', 'observers'],
+    ['tikv-snapshot-shows-half-a-commit-after-a-merge', 116, 'O1', 'observers'],
     ['commit-checks-only-written-keys', 9, 'TX5', 'transactions'],
     ['later-read-ignores-earlier-reads', 8, 'TX12', 'transactions'],
     ['stored-commit-id-is-not-found', 16, 'X1|X2', 'lost-writes'],

@@ -189,7 +189,7 @@ class ArchiveWorld extends TxnWorld {
       hasStarted = true;
       this.countCheck(`archive events: ${type}`);
     };
-    const options = { prefix: this.#prefix, signal: this.#stop.signal, onEvent };
+    const options = { prefix: this.#prefix === '' ? undefined : this.#prefix, signal: this.#stop.signal, onEvent };
     try {
       await Promise.race([
         runArchive(client.braid, storeOf(this.#store, client), options, this.#settings),

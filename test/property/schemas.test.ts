@@ -160,6 +160,8 @@ test('json() without a schema accepts exactly the values that it accepts when it
     Object.assign(new Array(1), { total: 5 }),
     Object.defineProperty({}, 'toJSON', { value: () => 1 }),
   ].map((value): [unknown] => [value]);
-  const property = fc.property(anything, (value) => expect(quick!(value)).toEqual(checked!(value)));
+  const property = fc.property(anything, (value) => {
+    expect(quick!(value)).toEqual(checked!(value));
+  });
   fc.assert(property, { numRuns: 1_000, examples });
 });

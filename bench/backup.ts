@@ -120,6 +120,7 @@ async function formatAlone(bytes: number, dir: string): Promise<Step[]> {
   const write = await measured('write', bytes, async () => {
     const clock = realClock();
     await using output = await Repository.open(new DirectoryStore(path), origin, clock);
+    await output.restart(origin);
     const copier = new RangeCopier([FULL_RANGE], {
       cluster: madeUpCluster(Math.ceil(bytes / VALUE_BYTES)),
       clusterId: '1',

@@ -206,14 +206,13 @@ export type { StoredEntry } from './client/kv/records.ts';
 export {
   type EntryOutcome,
   type EntryToWrite,
-  type HistoryHold,
-  type RangesSnapshot,
   type ReadRegionOptions,
   RegionData,
   type RegionDataLimits,
   type RegionPart,
   type WriteEntriesOptions,
 } from './client/kv/region-data.ts';
+export type { RangesSnapshot, SnapshotTimestamps } from './client/txn/ranges-snapshot.ts';
 export type {
   AdminPeer,
   AdminStoreState,

@@ -25,7 +25,6 @@ const PROBLEMS = {
   'not-empty': ['Refused', 'use a new or an empty directory'],
   'other-backup': ['Refused', 'use a new directory, or repeat exactly the backup that was started there'],
   'other-writer': ['Refused', 'wait for it, or use another directory'],
-  'needs-consistency': ['Refused', 'create the backup again with the option consistent'],
   'no-documents': ['Usage', 'it was created without documents; restore it without them'],
   conflict: ['Refused', 'nothing was written; choose another conflict policy, or restore under another prefix'],
 } as const;

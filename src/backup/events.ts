@@ -27,7 +27,7 @@ export type BackupEvent =
   | { readonly type: 'phase-ended'; readonly phase: Phase }
   /** The backup continues with the files of an interrupted one. */
   | { readonly type: 'resumed'; readonly startedAtMs: number; readonly entries: number; readonly files: number }
-  /** The backup has discarded its files, because together they might show half of a transaction. */
+  /** The backup discards the files of an interrupted one, whose timestamp the cluster no longer holds. */
   | { readonly type: 'restarted'; readonly reason: string }
   /** The backup is about to fail. The same call resumes it, or else starts it again. */
   | { readonly type: 'unfinished'; readonly isResumable: boolean }

@@ -11,8 +11,6 @@
  * unfinished-000001.jsonl …   until then: checkpoints, with a line for each complete range file
  * ```
  *
- * Versions up to 0.10.0 appended the lines of the checkpoints to `unfinished.jsonl`, so they are read there too.
- *
  * A store without a lock may have two writers. Each continues the numbering of the files and never overwrites one, so the writer
  * that finds its next name taken stops. If both stop, the backup can still be resumed.
  */
@@ -63,6 +61,7 @@ export class Repository implements BackupOutput {
   #unrecorded: RangeFile[] = [];
   /** Settles when all checkpoints so far are written. It never rejects. */
   #checkpoints: Promise<void> = Promise.resolve();
+  #hasCheckpoint = false;
   #checkpointFailure: { readonly error: unknown } | undefined;
 
   private constructor(store: ObjectStore, lock: AsyncDisposable | undefined, origin: BackupOrigin) {
@@ -73,7 +72,7 @@ export class Repository implements BackupOutput {
     this.#lock = lock;
   }
 
-  /** Begins a backup, or resumes an unfinished one of the same cluster and keys. Refuses a store that holds anything else. */
+  /** Adopts an unfinished backup of the same cluster and keys, and refuses a store that holds anything else. `restart` begins a new one. */
   static async open(store: ObjectStore, origin: BackupOrigin, clock: Clock): Promise<Repository> {
     // Taking the lock changes the directory, which must not happen to one that holds other things.
     await requireUsable(store);
@@ -83,9 +82,7 @@ export class Repository implements BackupOutput {
     }
     const repository = new Repository(store, lock, origin);
     try {
-      if (!(await repository.#resume())) {
-        await repository.restart(origin);
-      }
+      await repository.#resume();
       return repository;
     } catch (error) {
       await repository[Symbol.asyncDispose]();
@@ -93,7 +90,7 @@ export class Repository implements BackupOutput {
     }
   }
 
-  async restart(origin: BackupOrigin): Promise<boolean> {
+  async restart(origin: BackupOrigin): Promise<void> {
     await this.#flushCheckpoints();
     const names = (await listAll(this.#store, '')).map(({ name }) => name);
     if (names.includes(MANIFEST_FILE)) {
@@ -105,7 +102,7 @@ export class Repository implements BackupOutput {
     await this.#create(ORIGIN_FILE, jsonLines([originToJson(origin)]));
     this.origin = origin;
     this.earlierFiles = [];
-    return true;
+    this.#hasCheckpoint = false;
   }
 
   async writeRange(content: AsyncIterable<Uint8Array>): Promise<string> {
@@ -116,21 +113,27 @@ export class Repository implements BackupOutput {
   }
 
   /** Checkpoints are written in the background, one at a time. Each takes all files that were completed meanwhile. */
-  checkpoint(files: readonly RangeFile[]): void {
+  async checkpoint(files: readonly RangeFile[]): Promise<boolean> {
     const isScheduled = this.#unrecorded.length > 0;
     this.#unrecorded.push(...files);
     if (!isScheduled) {
       this.#checkpoints = this.#checkpoints
-        .then(() =>
-          this.#create(
-            checkpointName(++this.#lastCheckpointNumber),
-            jsonLines(this.#unrecorded.splice(0).map(fileToJson)),
-          ),
-        )
+        .then(async () => {
+          const lines = jsonLines(this.#unrecorded.splice(0).map(fileToJson));
+          await this.#create(checkpointName(++this.#lastCheckpointNumber), lines);
+          this.#hasCheckpoint = true;
+        })
         .catch((error: unknown) => {
           this.#checkpointFailure ??= { error };
         });
     }
+    await this.#checkpoints;
+    return this.#checkpointFailure === undefined;
+  }
+
+  async hasRecordedFiles(): Promise<boolean> {
+    await this.#checkpoints;
+    return this.#hasCheckpoint || this.earlierFiles.length > 0;
   }
 
   async writeText(name: string, text: string): Promise<void> {
@@ -160,31 +163,29 @@ export class Repository implements BackupOutput {
     await this.#lock?.[Symbol.asyncDispose]();
   }
 
-  /** Adopts the origin and the complete files of an earlier run. Returns false if there was none. */
-  async #resume(): Promise<boolean> {
+  /** Adopts the origin and the complete files of an earlier run, if there was one. */
+  async #resume(): Promise<void> {
     const store = this.#store;
     const objects = await listAll(store, '');
     const names = objects.map(({ name }) => name);
     const linesOf = async (name: string): Promise<string[]> =>
       (await readText(store.read(name), store.describe(name))).split('\n', FILES_MAX + 1);
-    const [originLine = '', ...appendedLines] = names.includes(ORIGIN_FILE) ? await linesOf(ORIGIN_FILE) : [];
+    const [originLine = ''] = names.includes(ORIGIN_FILE) ? await linesOf(ORIGIN_FILE) : [];
     if (originLine === '') {
-      return false;
+      return;
     }
     const origin = originFrom(parseFields(originLine), store.describe(ORIGIN_FILE));
     requireSameOrigin(store, origin, this.origin);
-    const lines = [appendedLines];
+    const lines: string[][] = [];
     for (const name of names.filter(isCheckpointName)) {
       lines.push(await linesOf(name));
     }
-    // An appended line may be torn.
     const recorded = lines.flat().flatMap((line) => fileFromJson(parseFields(line)) ?? []);
     this.origin = origin;
     this.earlierFiles = usableFiles(recorded, objects);
     // A name that is recorded is never used again, even if its file is gone.
     this.#lastRangeNumber = highestNumber([...names.filter(isContentName), ...recorded.map(({ file }) => file)]);
     this.#lastCheckpointNumber = highestNumber(names.filter(isCheckpointName));
-    return true;
   }
 
   async #create(name: string, content: ObjectContent): Promise<void> {

@@ -16,7 +16,7 @@ export const POSITION_CHARS_MAX = 4_096;
 /** More parts, or scanned ranges, are not even tried. */
 const LISTED_MAX = 512;
 /** Longer than any write takes from its stamp to its execution. */
-const UNDER_WAY_MS = 60_000;
+export const UNDER_WAY_MS = 60_000;
 
 export interface Reached extends HistoryPart {
   readonly after: ChangePosition;

@@ -70,14 +70,12 @@ export interface ResolveRegion {
   readonly transactions: readonly { readonly startTs: bigint; readonly commitTs: bigint }[];
 }
 
-/** Reports whether the region is versioned. With `enables`, it first makes it so. */
+/** With `enables`, it makes the region versioned. */
 export interface AskVersioning {
   readonly type: 'versioning';
   readonly enables: boolean;
   /** Who asks, unless it is a transaction. Without `enables`, a backup ends the versioning that only it has used. */
   readonly reader?: VersionReader | undefined;
-  /** Without `enables`, a region also counts as used if a transaction without timestamps has committed in it within this time. */
-  readonly withinMs?: number | undefined;
 }
 
 /**
@@ -138,8 +136,6 @@ export interface VersioningState {
   readonly type: 'versioning-state';
   readonly range: KeyRange;
   readonly isVersioned: boolean;
-  /** The region is versioned, but no transaction has written to it since the safe point. */
-  readonly isOnlyRead?: boolean;
   /** The oldest lock that a step of the garbage collection has left. */
   readonly oldestLock?: LockInfo;
 }

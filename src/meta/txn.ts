@@ -166,5 +166,5 @@ export const TIMESTAMP_REASONS = [
 
 export type TimestampReason = (typeof TIMESTAMP_REASONS)[number];
 
-/** A backup is consistent if a transaction has committed in one of its regions within this time before it began. */
+/** A plain region counts as used by transactions if one has committed in it within this time. */
 export const RECENT_USE_MS = 60_000;

@@ -69,7 +69,7 @@ export function isVersionedFor(versioning: Versioning | undefined, reader?: Vers
 export const VERSIONING_REASONS = {
   transaction: 'a transaction has used it recently',
   snapshot: 'a snapshot reads it, or has done so recently',
-  backup: 'a consistent backup reads it',
+  backup: 'a backup reads it',
   ending: 'it is still removing the records of its last use',
 } as const;
 

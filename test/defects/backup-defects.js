@@ -2,10 +2,16 @@
 
 const LIST = [
   {
-    name: 'backup-checks-versioning-once',
-    file: 'src/backup/create/consistency.ts',
-    find: 'if ((await isAnyVersioned(job)) || (await mayHaveBeenVersioned(job))) {',
-    replace: 'if (false) {',
+    name: 'backup-reads-each-region-at-its-own-moment',
+    file: 'src/backup/create/copy.ts',
+    find: 'cluster: snapshotReader(snapshot, marks),',
+    replace: 'cluster: cluster.data,',
+  },
+  {
+    name: 'resumed-backup-takes-a-new-timestamp',
+    file: 'src/backup/create/copy.ts',
+    find: 'cluster.data.snapshot(missing, { heldTs, ts })',
+    replace: 'cluster.data.snapshot(missing)',
   },
   {
     name: 'manifest-before-its-files',

@@ -102,14 +102,6 @@ const LIST = [
     find: '(segment.floorTs ?? 0n)',
     replace: '0n',
   },
-  // Backups notice transactions that need no versions.
-  {
-    name: 'backup-ignores-one-region-commits',
-    profile: 'backup',
-    file: 'src/kv/txn/txn-access.ts',
-    find: 'return isUsed ? {',
-    replace: 'return false ? {',
-  },
 ];
 
 export const ONE_REGION_DEFECTS = LIST.map((defect) => ({ room: 'transactions', profile: 'transactions', ...defect }));

@@ -61,7 +61,7 @@ test('a shop returns exactly after its prefix was deleted', { timeout: 180_000 }
   await db.put('shop/stray', 'wrong');
   await db.put('other', 'stays');
   await nextPoint(db, path);
-  expect(await db.admin().regionData().isVersioned(all())).toBe(false);
+  expect((await db.admin().transactions.status()).versionedRegions).toBe(0);
 
   type Changes = { items: { type: string; restoreTo: string; key: string; value?: string }[] };
   const { items } = await json<Changes>('archive', 'changes', path, '--key', 'shop/order/7', '--since', '10m');

@@ -9,7 +9,7 @@ import { numbered } from '../support/stubs.ts';
 import { braid, Program, TemporaryDirectory, TestCluster, waitFor } from './cluster.ts';
 import { ctl } from './ctl.ts';
 
-const PACKAGE = process.env['BRAID_TEST_LAST_RELEASE'] ?? '../shared/compat/47e13f53/braidkv-0.10.0.tgz';
+const PACKAGE = process.env['BRAID_TEST_LAST_RELEASE'] ?? '../shared/compat/48afd72c/braidkv-0.14.0.tgz';
 
 test('the last release reads new backups with the same output, and its interrupted backup is resumed', {
   timeout: 300_000,
@@ -38,22 +38,17 @@ test('the last release reads new backups with the same output, and its interrupt
   // The rate keeps the old program in the second region for half a minute.
   const dir = unpacked.join('backup');
   const interrupted = new Program(['backup', dir, '--concurrency', '1', '--rate', '64KiB', ...flags], { main });
-  const journal = unpacked.join('backup', 'unfinished.jsonl');
   try {
-    await waitFor(
-      'the first file',
-      () => existsSync(journal) && readFileSync(journal, 'utf8').includes('range-'),
-      60_000,
-    );
+    await waitFor('the first file', () => existsSync(unpacked.join('backup', 'unfinished-000001.jsonl')), 60_000);
   } finally {
     await interrupted.kill('SIGKILL');
   }
+  await db.put('n0', 'after the timestamp');
   expect(await run('new', 'backup', dir)).toMatchObject({
     code: 0,
     stderr: expect.stringContaining('resuming the backup') as string,
   });
 
-  await db.put('a', 'changed');
   for (const args of [
     ['backup', 'verify', dir],
     ['restore', dir, '--dry-run'],

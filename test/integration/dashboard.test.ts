@@ -28,7 +28,7 @@ beforeAll(async () => {
   }
 });
 
-afterEach(() => expect(faults.splice(0)).toEqual([]));
+afterEach(() => expect([...faults], faults.splice(0).join('; ')).toEqual([]));
 
 afterAll(async () => {
   await browser?.close();
@@ -115,7 +115,8 @@ describe('braid dev --demo', () => {
       await show(page, view);
       await page.getByRole('main').getByText(words).first().waitFor();
       await page.locator('main:not(:has(.failure))').waitFor();
-      expect(await inspect(page, view.replace(/\?.*/, ''))).toEqual([]);
+      const found = await inspect(page, view.replace(/\?.*/, ''));
+      expect(found, found.join('; ')).toEqual([]);
     });
 
     test.each([

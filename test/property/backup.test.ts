@@ -51,6 +51,9 @@ const originOf = (ranges: readonly KeyRange[]): BackupOrigin => ({
 });
 
 async function backUp(cluster: RegionFake, output: BackupOutput): Promise<Manifest> {
+  if (output.earlierFiles.length === 0) {
+    await output.restart(output.origin);
+  }
   const todo = output.earlierFiles.reduce<readonly KeyRange[]>(
     (left, { range }) => left.flatMap((one) => subtractRange(one, range)),
     output.origin.ranges,
@@ -64,6 +67,7 @@ async function backUp(cluster: RegionFake, output: BackupOutput): Promise<Manife
     retryBudget: retryBudget(),
     signal: never,
     onProgress: () => Promise.resolve(),
+    onCopied: (_, files) => void output.checkpoint(files),
   });
   const files = inKeyOrder([...output.earlierFiles, ...(await copier.run())]);
   requireTiling('backup', output.origin.ranges, files);

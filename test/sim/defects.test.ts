@@ -104,7 +104,7 @@ describe('planted defects', () => {
     ['lock-shows-a-foreign-primary', 3, 'A1'],
     ['lease-outlasts-the-promises', 2, 'L2', 'promises'],
     ['outcome-ignores-own-proposals', 1, 'X1|X2', 'lost-writes'],
-    ['backup-checks-versioning-once', 35, 'B3', 'backup'],
+    ['resumed-backup-takes-a-new-timestamp', 35, 'B5', 'backup'],
   ] as const)) {
     longTest(`the profile ${profile} finds ${name}`, { concurrent: true }, async () => {
       const search = ['--profile', profile, '--first-seed', String(firstSeed), '--seeds', '100', '--jobs', '1'];

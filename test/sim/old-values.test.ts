@@ -108,12 +108,12 @@ test('a backup ends the versioning that nobody else has used', () =>
     const data = calm.admin.regionData();
     const backup = await data.snapshot([FULL_RANGE]);
     await db.put('x', '1');
-    expect([await reasons(calm), await data.isVersioned(FULL_RANGE)]).toEqual(['backup,backup,backup', false]);
+    expect(await reasons(calm)).toBe('backup,backup,backup');
     await db.transaction((tx) => tx.put('a', '1'), { details: true });
     await using snapshot = await db.snapshot({ range: range('g', 'm') });
     await db.put('h', '1');
     await backup.close();
-    expect([await reasons(calm), await data.isVersioned(FULL_RANGE)]).toEqual(['transaction,snapshot,plain', true]);
+    expect(await reasons(calm)).toBe('transaction,snapshot,plain');
     expect(await snapshot.get('h')).toBeUndefined();
   }));
 

@@ -661,7 +661,7 @@ describe('a commit whose answer is lost', () => {
       expect(await other.getMany(['a', 'b'])).toEqual([9, 2]);
     }));
 
-  longTest('is found for ten minutes, and then only the last record of its region stays', () =>
+  longTest('is found for ten minutes, and is then removed', () =>
     scenario(
       async ({ calm, db }) => {
         const stored = commitIdsRange(FULL_RANGE);
@@ -678,7 +678,7 @@ describe('a commit whose answer is lost', () => {
         await calm.sleep(590_000);
         expect(counts()).toEqual([10, 10, 10]);
         await calm.sleep(700_000);
-        expect(counts()).toEqual([2, 2, 2]);
+        expect(counts()).toEqual([0, 0, 0]);
       },
       {},
       2_000_000,
@@ -734,13 +734,3 @@ test.each([
     expect([runs, await db.getMany(['a', 'b']), await regions()]).toEqual([2, [0, 2], 'plain,plain']);
   }),
 );
-
-test('a backup learns that transactions have used a plain region', () =>
-  scenario(async ({ calm, db }) => {
-    const data = calm.admin.regionData();
-    expect(await data.isVersioned(FULL_RANGE)).toBe(false);
-    await db.transaction(transfer);
-    expect([await data.isVersioned(FULL_RANGE), await data.isVersioned(range('n', 'z'))]).toEqual([true, false]);
-    await calm.sleep(70_000);
-    expect([await data.isVersioned(FULL_RANGE), await data.isVersioned(FULL_RANGE, 80_000)]).toEqual([false, true]);
-  }));

@@ -2,18 +2,29 @@
 import { compareBytes } from '../../src/base/bytes.ts';
 import { KeyMap } from '../../src/base/key-map.ts';
 import { FULL_RANGE, type KeyRange, compareEnds, intersectRanges, rangeContains } from '../../src/base/key-range.ts';
-import { type BraidError, UnavailableError } from '../../src/client/core/errors.ts';
+import { type BraidError, TooOldError, UnavailableError } from '../../src/client/core/errors.ts';
 import type { BackupEntry } from '../../src/backup/format/entry-block.ts';
 import type { ClusterWriter } from '../../src/backup/cluster.ts';
 import type { RegionId } from '../../src/base/ids.ts';
 import type { StoredEntry } from '../../src/client/kv/records.ts';
-import type { EntryOutcome, EntryToWrite, RegionPart, WriteEntriesOptions } from '../../src/client/kv/region-data.ts';
+import type {
+  EntryOutcome,
+  EntryToWrite,
+  ReadRegionOptions,
+  RegionPart,
+  WriteEntriesOptions,
+} from '../../src/client/kv/region-data.ts';
+import type { RangesSnapshot, SnapshotTimestamps } from '../../src/client/txn/ranges-snapshot.ts';
 
 export interface RegionFakeOptions {
   /** Called before every page and every write; throws to break a connection, moves borders, writes entries. */
   readonly onStep?: (fake: RegionFake) => void;
   readonly pageEntries?: number;
 }
+
+/** The entries of each snapshot that is open or was left, by its timestamp. Tests model one cluster with several fakes. */
+const held = new Map<bigint, readonly StoredEntry[]>();
+let lastTs = 100n;
 
 export class RegionFake implements ClusterWriter {
   readonly entries: KeyMap<StoredEntry> = new KeyMap<StoredEntry>();
@@ -45,9 +56,11 @@ export class RegionFake implements ClusterWriter {
       }));
   }
 
-  read(asked: KeyRange): Promise<RegionPart> {
-    this.reads++;
-    this.#options.onStep?.(this);
+  /** A read of keys alone is how a backup finds the regions, which counts as no step. */
+  read(asked: KeyRange, { keysOnly }: ReadRegionOptions = {}): Promise<RegionPart> {
+    if (keysOnly !== true) {
+      this.#beginRead();
+    }
     const range = intersectRanges(this.#regionOf(asked.start), asked) as KeyRange;
     const found = [...this.entries.values()].filter((entry) => rangeContains(range, entry.key) && this.#isAlive(entry));
     return Promise.resolve({
@@ -58,6 +71,27 @@ export class RegionFake implements ClusterWriter {
       close: () => {},
       [Symbol.asyncIterator]: () => this.#pages(found),
     });
+  }
+
+  async snapshot(_: readonly KeyRange[], earlier?: SnapshotTimestamps): Promise<RangesSnapshot> {
+    const ts = earlier?.ts ?? ++lastTs;
+    const entries = earlier ? held.get(ts) : [...this.entries.values()].filter((entry) => this.#isAlive(entry));
+    if (entries === undefined) {
+      throw new TooOldError('the safe point has passed');
+    }
+    held.set(ts, entries);
+    let isLeft = false;
+    return {
+      heldTs: ts,
+      ts,
+      pages: (range) => {
+        this.#beginRead();
+        return this.#pages(entries.filter(({ key }) => rangeContains(range, key)));
+      },
+      release: async () => {},
+      leave: () => void (isLeft = true),
+      close: async () => void (isLeft || held.delete(ts)),
+    };
   }
 
   write(entries: readonly EntryToWrite[], { when }: WriteEntriesOptions = {}): Promise<readonly EntryOutcome[]> {
@@ -86,6 +120,11 @@ export class RegionFake implements ClusterWriter {
   async delete(keys: readonly Uint8Array[]): Promise<void> {
     this.#options.onStep?.(this);
     keys.forEach((key) => this.entries.delete(key));
+  }
+
+  #beginRead(): void {
+    this.reads++;
+    this.#options.onStep?.(this);
   }
 
   async *#pages(found: readonly StoredEntry[]): AsyncGenerator<readonly StoredEntry[], void, undefined> {

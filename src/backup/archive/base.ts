@@ -40,7 +40,7 @@ export async function takeBase(job: ArchiveJob, mayDiscard: boolean): Promise<bo
   const copier = new RangeCopier([range], {
     cluster: cluster.data,
     clusterId: writer.draft.clusterId,
-    output: { fileBytesTarget: FILE_BYTES, writeRange, checkpoint: () => {} },
+    output: { fileBytesTarget: FILE_BYTES, writeRange },
     concurrency: cluster.concurrency,
     throttle: new Throttle(job.clock, job.settings.bytesPerSecond),
     retryBudget: new RetryBudget(job.clock, Infinity, signal),

@@ -265,6 +265,8 @@ async function openWriter(
   const { prefix } = options;
   const { admin, featureLevel, limits } = cluster;
   const { rng } = admin.core.env;
+  // A user is refused here, before anything is written.
+  await admin.streams.list(limits);
   if (featureLevel < ONE_ORDER_LEVEL) {
     throw new UnsupportedError(
       `an archive needs braid ${versionOfLevel(ONE_ORDER_LEVEL)} or newer on every store and PD member`,
@@ -273,8 +275,6 @@ async function openWriter(
       },
     );
   }
-  // A user is refused here, before anything is written.
-  await admin.streams.list(limits);
   const start = selectingPrefix(prefix);
   const range = hexRangeOf({ start, end: prefixEnd(start) });
   const newest = (await readNewestManifest(store))?.manifest;

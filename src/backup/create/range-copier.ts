@@ -29,7 +29,7 @@ export interface CopyProgress {
 export interface CopyOptions {
   readonly cluster: ClusterReader;
   readonly clusterId: string;
-  readonly output: Pick<BackupOutput, 'fileBytesTarget' | 'writeRange' | 'checkpoint'>;
+  readonly output: Pick<BackupOutput, 'fileBytesTarget' | 'writeRange'>;
   /** The number of regions that are read concurrently. */
   readonly concurrency: number;
   readonly throttle: Throttle;
@@ -37,6 +37,8 @@ export interface CopyOptions {
   readonly retryBudget: RetryBudget;
   /** Called after every page. */
   readonly onProgress: (progress: Readonly<CopyProgress>) => Promise<void>;
+  /** Called with the files of each region when they are complete. */
+  readonly onCopied?: (range: KeyRange, files: readonly RangeFile[]) => void;
 }
 
 const toBackupEntry = ({ key, value, expireAtMs, revision }: StoredEntry): BackupEntry => ({
@@ -58,7 +60,7 @@ export class RangeCopier {
     this.#options = options;
   }
 
-  /** Returns the files in no particular order. After a failure, the output keeps the regions that were completed. */
+  /** Returns the files in no particular order. */
   async run(): Promise<readonly RangeFile[]> {
     await runWorkers(this.#ranges, this.#options, (range, worker) => this.#copyFirstRegion(range, worker));
     return this.#files;
@@ -82,7 +84,7 @@ export class RangeCopier {
           range = { start: range.start, end };
           const origin = { clusterId, regionId: part.regionId, readAtMs: part.nowMs ?? 0, revision: part.revision };
           const files = await writeRangeFiles(output, origin, range, this.#pagesOf(part, attempt, signal));
-          output.checkpoint(files);
+          this.#options.onCopied?.(range, files);
           this.#files.push(...files);
           retryBudget.succeeded();
           return;

@@ -1,34 +1,36 @@
-/** Reads key ranges as of one timestamp, in the same parts as a backup that reads region by region. */
+/** Reads a snapshot in the parts that the regions had just before it, and finds the revisions that belong to each part. */
 import { compareBytes, copyBytes } from '../../base/bytes.ts';
 import { compareEnds, intersectRanges, type KeyRange, rangesOverlap } from '../../base/key-range.ts';
-import type { RangesSnapshot, RegionData, RegionPart } from '../../client/kv/region-data.ts';
-import { laterTs } from '../../meta/timestamp.ts';
+import { UNDER_WAY_MS } from '../../changestream/position.ts';
+import type { RegionData, RegionPart } from '../../client/kv/region-data.ts';
+import type { RangesSnapshot } from '../../client/txn/ranges-snapshot.ts';
+import { earlierTs, laterTs, tsAt } from '../../meta/timestamp.ts';
 import type { ClusterReader } from '../cluster.ts';
 import type { RangeFile } from '../format/manifest.ts';
 import type { RetryBudget } from '../retry-budget.ts';
 
 /** The newest revision that a region had at some moment. */
-interface RegionMark extends Pick<RegionPart, 'regionId' | 'range' | 'nowMs'> {
+export interface RegionMark extends Pick<RegionPart, 'regionId' | 'range' | 'nowMs'> {
   readonly revision: bigint;
 }
 
 /**
- * Each part reports the revision that its region had before the timestamp. A watch that resumes after that revision misses nothing,
- * but may repeat changes that the backup contains.
+ * Each part reports the revision of its mark, which must be from before the timestamp. A watch that resumes after that revision
+ * misses nothing, but may repeat changes that the backup contains.
  */
-export async function openSnapshotReader(
-  data: RegionData,
-  ranges: readonly KeyRange[],
-  retryBudget: RetryBudget,
-): Promise<ClusterReader & Pick<RangesSnapshot, 'ts' | 'close'>> {
-  const marks = await markRegions(data, ranges, retryBudget);
-  const snapshot = await retryBudget.retrying(() => data.snapshot(ranges));
-  const read = async (requested: KeyRange): Promise<RegionPart> => {
+export const snapshotReader = (snapshot: RangesSnapshot, marks: readonly RegionMark[]): ClusterReader => ({
+  async read(requested) {
     const mark = marks[indexOfKey(marks, requested.start)] as RegionMark;
     const range = intersectRanges(requested, mark.range) as KeyRange;
     return { ...mark, range, close: () => {}, [Symbol.asyncIterator]: () => snapshot.pages(range) };
-  };
-  return { ts: snapshot.ts, read, close: () => snapshot.close() };
+  },
+});
+
+/** Moves the marks of a resumed backup back to before its timestamp, which the files of the earlier run precede. */
+export function marksBefore(earlierFiles: readonly RangeFile[], marks: readonly RegionMark[]): RegionMark[] {
+  const nowMs = earlierFiles.reduce((first, { readAtMs }) => Math.min(first, readAtMs), Infinity);
+  const limit = tsAt(Math.max(0, nowMs - UNDER_WAY_MS));
+  return marks.map((mark) => ({ ...mark, nowMs, revision: earlierTs(mark.revision, limit) }));
 }
 
 /** Adds to each file a revision that none of its changes exceeds. Call it after the files were written. */
@@ -53,7 +55,7 @@ export async function withRevisionMax(
 }
 
 /** The marks are in key order and cover the ranges. */
-async function markRegions(
+export async function markRegions(
   data: RegionData,
   ranges: readonly KeyRange[],
   retryBudget: RetryBudget,

@@ -36,7 +36,7 @@ export interface RangeFile {
   readonly readAtMs: number;
   /** The file reflects every change up to this revision, so a watch can resume after it. It is 0 if it is unknown. */
   readonly revision: bigint;
-  /** A consistent backup may contain changes after `revision`, but none after this. */
+  /** The file may contain changes after `revision`, but none after this. */
   readonly revisionMax?: bigint | undefined;
   readonly entries: number;
   /** The uncompressed size of the keys and values. */
@@ -67,9 +67,9 @@ export interface BackupOrigin {
   readonly startedAtMs: number;
   /** The requested keys, in key order. */
   readonly ranges: readonly KeyRange[];
-  /** A timestamp from before the first read. Undefined if the cluster or the program had no transactions. */
+  /** The timestamp at which the backup holds the safe point while it runs. */
   readonly startedTs?: bigint | undefined;
-  /** The timestamp as of which all entries were read. Undefined if each region was read at its own moment. */
+  /** The timestamp as of which all entries were read. It is undefined if an older release read each region at its own moment. */
   readonly consistentAt?: bigint | undefined;
 }
 

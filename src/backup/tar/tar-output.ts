@@ -3,6 +3,7 @@
  * of its file, so each file is built in memory, and a large region becomes several files.
  */
 import { type Pack, pack } from 'tar-stream';
+import { assert } from '../../base/assert.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { MIB } from '../../base/units.ts';
 import { readWhole } from '../../objectstore/object-store.ts';
@@ -27,12 +28,9 @@ export class TarOutput implements BackupOutput {
     this.#forwarded = this.#forward(write);
   }
 
-  async restart(origin: BackupOrigin): Promise<boolean> {
-    if (this.#lastNumber > 0) {
-      return false;
-    }
+  async restart(origin: BackupOrigin): Promise<void> {
+    assert(this.#lastNumber === 0, 'the files of a tar archive cannot be taken back');
     this.origin = origin;
-    return true;
   }
 
   async writeRange(content: AsyncIterable<Uint8Array>): Promise<string> {
@@ -41,8 +39,14 @@ export class TarOutput implements BackupOutput {
     return name;
   }
 
+  async checkpoint(): Promise<boolean> {
+    return true;
+  }
+
   /** An archive cannot be resumed. */
-  checkpoint(): void {}
+  async hasRecordedFiles(): Promise<boolean> {
+    return false;
+  }
 
   writeText(name: string, text: string): Promise<void> {
     return this.#add(name, utf8(text));

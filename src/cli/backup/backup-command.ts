@@ -18,7 +18,6 @@ import { reporting } from './report.ts';
 interface BackupFlags extends LocationFlags {
   readonly prefix?: readonly string[];
   readonly documents: boolean;
-  readonly consistent?: true;
   readonly concurrency: number;
   readonly rate?: number;
 }
@@ -29,9 +28,8 @@ export function registerBackupCommand(program: Command, app: App): Command {
     summary: 'Back up the entries, documents, settings and task groups of a running cluster',
     details: [
       'DIR is created. With -, the backup is written to stdout as a tar archive.',
-      'If transactions use any of its regions, or with --consistent, the whole backup is as of one timestamp.',
-      'Otherwise each region is saved as a consistent snapshot, but different regions are saved at different times.',
-      'If the backup is interrupted or fails, run the same command with the same DIR to resume it; a consistent backup starts again.',
+      'The whole backup is as of one timestamp.',
+      'If it is interrupted or fails, the same command with the same DIR resumes it for ten minutes, and later starts it again.',
       'Writes, splits, merges and moves can continue during the backup; --rate limits its load on the stores.',
       'With -o wide or -o json, it prints a position from which "braid watch --after" can resume, if a stream retains the changes.',
     ].join(' '),
@@ -53,7 +51,7 @@ export function registerBackupCommand(program: Command, app: App): Command {
         '--no-documents',
         'omit Partitions, Assignments, placement rules, schedulers, streams, task groups and settings',
       ),
-      flag('--consistent', 'save all regions as of one timestamp, even if no transaction uses them'),
+      flag('--consistent', 'no effect, because every backup is as of one timestamp').hideHelp(),
       flag('--concurrency <regions>', 'number of regions read concurrently')
         .default(CONCURRENCY_DEFAULT)
         .argParser(count(1, CONCURRENCY_MAX)),
@@ -88,7 +86,6 @@ async function backup(session: Session, dir: string, flags: BackupFlags): Promis
       ...reported,
       prefixes,
       documents: flags.documents,
-      consistent: flags.consistent,
       concurrency: flags.concurrency,
       bytesPerSecond: flags.rate,
       timeoutMs: options.timeout,

@@ -29,7 +29,7 @@ export async function reporting<T>(
       await line?.clear();
       line = undefined;
     } else if (event.type === 'unfinished') {
-      unfinishedNote = `${dir} is not finished; run the same command to ${event.isResumable ? 'resume' : 'start it again'}`;
+      unfinishedNote = `${dir} is not finished; run the same command to ${event.isResumable ? 'resume it, which is possible for ten minutes' : 'start it again'}`;
     } else {
       pointMs = event.type === 'point-chosen' ? event.untilMs : pointMs;
       await session.printer.note(noteOf(event, pointMs));
@@ -103,6 +103,5 @@ const hintsFor = (dir: string): Partial<Record<BackupProblem, string>> => ({
   finished: `use a new directory; "braid backup verify ${dir}" shows the contents of this one`,
   'other-backup': 'use a new directory, or repeat the exact command that started that backup',
   'other-writer': `wait for it, or use another directory; the lock of a backup that was killed on another machine expires after ${LOCK_EXPIRY_MS / 1000} s`,
-  'needs-consistency': 'run the command again with --consistent',
   'no-documents': 'it was made with --no-documents; omit --documents',
 });

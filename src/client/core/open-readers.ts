@@ -76,12 +76,7 @@ export class OpenReaders {
 
   /** PD has answered the newest request. */
   confirm(claim: ReaderClaim): void {
-    this.#isClaimed = isLasting(claim) && claim.client === this.#client;
-  }
-
-  /** Leaves the last claim with PD until it expires. The open readers continue under a new id, so that no later claim replaces it. */
-  abandon(): void {
-    this.#client = this.#newClientId();
+    this.#isClaimed = isLasting(claim);
   }
 
   async withdraw(): Promise<void> {

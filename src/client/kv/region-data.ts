@@ -11,7 +11,7 @@ import { stillHolds } from './compare.ts';
 import { DATA_GET, DATA_READ, DATA_WRITE } from './data-calls.ts';
 import type { DataWrite, StoredEntry, WriteCondition } from './records.ts';
 import type { ClientCore } from '../core/client-core.ts';
-import { BATCH_KEYS_MAX, BATCH_WRITE_BYTES_TARGET, SCAN_PAGE_MAX } from '../core/defaults.ts';
+import { BATCH_KEYS_MAX, BATCH_WRITE_BYTES_TARGET } from '../core/defaults.ts';
 import { type EntryStream, type ScanPage, storedEntryOf } from './entry-stream.ts';
 import {
   type BraidError,
@@ -21,10 +21,7 @@ import {
   briefOf,
 } from '../core/errors.ts';
 import { refuseStrayFields } from '../core/stray-fields.ts';
-import { askVersioning, type Page } from '../txn/reads.ts';
-import { SafePointHold, safePointOf } from '../txn/safe-point-hold.ts';
-import { SnapshotSource } from '../txn/snapshot.ts';
-import { limitsOf } from '../txn/calls.ts';
+import { openRangesSnapshot, type RangesSnapshot, type SnapshotTimestamps } from '../txn/ranges-snapshot.ts';
 
 export interface RegionDataLimits {
   /** The timeout for each request, and for each wait for a page of a region. */
@@ -57,20 +54,6 @@ export interface RegionPart extends AsyncIterable<readonly StoredEntry[]> {
   readonly revision: bigint | undefined;
   /** Releases the snapshot on the store. Call it for a part that is not read to its end. Leaving the loop has the same effect. */
   close(): void;
-}
-
-const SWITCH_OFF_MS = 5_000;
-
-/** While it is open, the safe point does not pass `ts`, so a region that is used by a transaction stays versioned. */
-export interface HistoryHold {
-  readonly ts: bigint;
-  close(): Promise<void>;
-}
-
-/** The entries of some ranges as of the timestamp `ts`. */
-export interface RangesSnapshot extends HistoryHold {
-  /** Yields the entries of a part of one of the ranges in key order. It may be called again after a failure. */
-  pages(range: KeyRange): AsyncGenerator<readonly StoredEntry[], void, undefined>;
 }
 
 export interface EntryToWrite {
@@ -174,64 +157,12 @@ export class RegionData {
   }
 
   /**
-   * Returns whether any region of the range is used by transactions. Regions that are read one by one may then show half of one.
-   * @param withinMs how far back the transactions count that have left their region plain
+   * Opens the ranges as of one timestamp, which makes their regions versioned until they are released.
+   * @param earlier takes over the snapshot of a client that has left it or died
+   * @throws TooOldError if the cluster no longer has the earlier snapshot
    */
-  isVersioned(range: KeyRange, withinMs?: number): Promise<boolean> {
-    return askVersioning(this.#core, range, () => this.#callLimits(), { enables: false, withinMs });
-  }
-
-  /** Returns the timestamp below which the cluster no longer keeps the history of transactions. */
-  safePoint(): Promise<bigint> {
-    return safePointOf(this.#core, this.#limits.timeoutMs, this.#limits.signal);
-  }
-
-  /** Keeps the old values of versioned regions from now on, until the hold is closed. It makes no region versioned. */
-  holdHistory(): Promise<HistoryHold> {
-    return SafePointHold.open(this.#core, this.#callLimits());
-  }
-
-  /** Keeps the history that this client holds now for at most `transactions.history` longer, even if it closes. Its readers stay open. */
-  leaveHistory(): void {
-    this.#core.timestamps.readers.abandon();
-  }
-
-  /**
-   * Opens the ranges as of one timestamp, which makes their regions versioned. Closing the snapshot undoes that for regions that nothing
-   * else has used.
-   */
-  async snapshot(ranges: readonly KeyRange[]): Promise<RangesSnapshot> {
-    const core = this.#core;
-    const reader = { type: 'backup', id: await core.timestamps.take(this.#callLimits()) } as const;
-    const switchOff = async (): Promise<void> => {
-      for (const range of ranges) {
-        await askVersioning(core, range, () => limitsOf(core, SWITCH_OFF_MS), { enables: false, reader });
-      }
-    };
-    const source = await SnapshotSource.open(core, ranges, () => this.#callLimits(), false, reader);
-    return {
-      ts: source.ts,
-      // The garbage collection switches off the regions that do not answer.
-      close: () =>
-        source
-          .close()
-          .then(switchOff)
-          .catch(() => {}),
-      async *pages(whole) {
-        for (let range: KeyRange | undefined = whole; range !== undefined; ) {
-          const { entries, rest }: Page = await source.page({
-            range,
-            limit: SCAN_PAGE_MAX,
-            reverse: false,
-            keysOnly: false,
-          });
-          if (entries.length > 0) {
-            yield entries;
-          }
-          range = rest;
-        }
-      },
-    };
+  snapshot(ranges: readonly KeyRange[], earlier?: SnapshotTimestamps): Promise<RangesSnapshot> {
+    return openRangesSnapshot(this.#core, ranges, () => this.#callLimits(), earlier);
   }
 
   /**

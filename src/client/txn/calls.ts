@@ -5,7 +5,7 @@
 import { compareBytes, EMPTY_BYTES } from '../../base/bytes.ts';
 import { compareEnds, intersectRanges, type KeyRange } from '../../base/key-range.ts';
 import { type CheckStatus, keysOfCommand } from '../../codec/txn-command.ts';
-import type { AskVersioning, Collect, TxnCallOptions, TxnRequest, TxnResponse } from '../../codec/txn-request.ts';
+import type { AskVersioning, TxnCallOptions, TxnRequest, TxnResponse } from '../../codec/txn-request.ts';
 import { encodeTxnRequest } from '../../codec/txn-wire/request.ts';
 import { decodeTxnResponse } from '../../codec/txn-wire/response.ts';
 import { answered, type CallKind } from '../core/call-kind.ts';
@@ -15,7 +15,8 @@ import { BATCH_GROUPS_MAX, BATCH_KEYS_MAX, BATCH_WRITE_BYTES_TARGET } from '../c
 import { RegroupSignal } from '../core/request-router.ts';
 import { refusal } from '../core/wire.ts';
 import { TRANSACTION_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
-import { isLockExpired, type LockInfo } from '../../meta/txn.ts';
+import { isLockExpired, type KeyError, type LockInfo } from '../../meta/txn.ts';
+import { errorOf } from './failures.ts';
 import { KeyWindow } from './key-window.ts';
 
 export const UPGRADE_HINT: string = `transactions need braid ${versionOfLevel(TRANSACTION_LEVEL)} or later: upgrade all stores and PD`;
@@ -29,6 +30,8 @@ export interface SendOptions extends TxnCallOptions {
   /** Selects the region of a request that has neither keys nor a range. */
   readonly at?: Uint8Array;
   readonly delivery?: Delivery;
+  /** Whether a backup that ends its versioning still needs a region. Each attempt asks it, because regions can merge meanwhile. */
+  readonly isStillRead?: (region: KeyRange) => boolean;
 }
 
 /** An answer, and the range of the region that gave it. */
@@ -97,7 +100,7 @@ const KEY_OVERHEAD_BYTES = 16;
 const isReverseScan = ({ request }: Routed): boolean => request.type === 'scan' && request.reverse;
 
 /** Limits the ranges of a request to the region that this attempt goes to. */
-function withinRegion(request: TxnRequest, region: KeyRange): TxnRequest {
+function withinRegion(request: TxnRequest, options: SendOptions, region: KeyRange): TxnRequest {
   const cut = (range: KeyRange): KeyRange => intersectRanges(range, region) ?? range;
   switch (request.type) {
     case 'scan':
@@ -106,6 +109,8 @@ function withinRegion(request: TxnRequest, region: KeyRange): TxnRequest {
       return { ...request, range: cut(request.range) };
     case 'validate':
       return request.ranges.length === 0 ? request : { ...request, ranges: request.ranges.map(cut) };
+    case 'versioning':
+      return options.isStillRead?.(region) === true ? { ...request, reader: undefined } : request;
     default:
       return request;
   }
@@ -120,7 +125,7 @@ function kindOf(type: TxnRequest['type'], isWrite: boolean): CallKind<Routed, Tx
       type: 'batch',
       encode: ({ request, options, bytes }, context, region) => ({
         $case: 'BraidTxn',
-        value: { context, request: encodeTxnRequest(withinRegion(request, region), options, bytes) },
+        value: { context, request: encodeTxnRequest(withinRegion(request, options, region), options, bytes) },
       }),
       decode: (reply) =>
         reply.$case === 'BraidTxn'
@@ -304,17 +309,19 @@ export class TxnCalls {
     }
   }
 
-  /** Sends the request to every region of the range, and passes each response to `onResponse`, which may throw to end the walk. */
+  /** Sends the request to every region of the range. */
   toEachRegion(
     range: KeyRange,
-    request: AskVersioning | Collect,
+    request: AskVersioning,
     limits: () => CallLimits,
-    onResponse: (response: TxnResponse<AskVersioning>) => void,
+    options?: SendOptions,
   ): Promise<void> {
     const visit = async ({ start }: KeyRange): Promise<KeyRange> => {
-      const { response, region } = await this.sendToRegion(request, limits(), { at: start });
-      onResponse(response);
-      return response.type === 'failed' ? region : response.range;
+      const { response } = await this.sendToRegion(request, limits(), { ...options, at: start });
+      if (response.type === 'failed') {
+        throw errorOf(response.errors[0] as KeyError);
+      }
+      return response.range;
     };
     return this.overRange(range, visit, limits);
   }

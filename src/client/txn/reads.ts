@@ -1,15 +1,7 @@
 /** Reads at a timestamp. A read that meets a lock waits at the store, which resolves the lock if its owner is gone. */
 import { compareBytes, copyBytes, equalBytes, keyAfter } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
-import type {
-  AskVersioning,
-  EntriesAt,
-  EntryAt,
-  GetAt,
-  ScanAt,
-  TxnResponse,
-  ValueAt,
-} from '../../codec/txn-request.ts';
+import type { EntriesAt, EntryAt, GetAt, ScanAt, TxnResponse, ValueAt } from '../../codec/txn-request.ts';
 import { NO_REVISION, revisionBits } from '../../meta/revision.ts';
 import type { KeyError } from '../../meta/txn.ts';
 import { type CallLimits, keyText } from '../core/call.ts';
@@ -212,31 +204,12 @@ export class ReadsAt {
 }
 
 /** Switches on every region of a range, so that it can be read at all later timestamps. */
-export async function switchOn(
+export const switchOn = (
   core: ClientCore,
   range: KeyRange,
   limits: () => CallLimits,
   reader?: VersionReader,
-): Promise<void> {
-  await askVersioning(core, range, limits, { enables: true, reader });
-}
-
-/** Returns whether transactions may be writing to any region of the range. */
-export async function askVersioning(
-  core: ClientCore,
-  range: KeyRange,
-  limits: () => CallLimits,
-  request: Omit<AskVersioning, 'type'>,
-): Promise<boolean> {
-  let isAny = false;
-  await new TxnCalls(core).toEachRegion(range, { type: 'versioning', ...request }, limits, (response) => {
-    if (response.type === 'failed') {
-      throw errorOf(response.errors[0] as KeyError);
-    }
-    isAny ||= response.isVersioned && response.isOnlyRead !== true;
-  });
-  return isAny;
-}
+): Promise<void> => new TxnCalls(core).toEachRegion(range, { type: 'versioning', enables: true, reader }, limits);
 
 const stored = (key: Uint8Array, { value, expireAtMs, revision }: ValueAt): StoredEntry => ({
   key,

@@ -9,12 +9,14 @@ import { pdMethods } from '../../rpc/services/pd.ts';
 import type { CallLimits } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { PD_TRY_TIMEOUT_MS } from '../core/defaults.ts';
-import { briefOf, ServerRefusedError } from '../core/errors.ts';
+import { briefOf, ServerRefusedError, TooOldError } from '../core/errors.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import type { OpenReader } from '../core/open-readers.ts';
 
 /** If its client dies, a hold keeps garbage collection back for this long. */
 const HOLD_SECONDS = 60;
+/** An interrupted backup can be resumed for this long. It is the most that PD grants to the role `read`. */
+const BACKUP_HOLD_SECONDS = 600;
 const RENEWAL_MS = 15_000;
 const RETRY_MS = 1_000;
 /** A snapshot is registered at this age, or earlier if the history is short. */
@@ -88,7 +90,8 @@ export class SafePointHold {
       throw error;
     });
     if (client.registration?.isClosed !== false) {
-      client.registration = new Registration(core, ts);
+      // PD gives out each timestamp once, so it makes the name unique.
+      client.registration = new Registration(core, `braid-snapshot-${ts}`, HOLD_SECONDS);
     }
     const hold = new SafePointHold(client.registration, ts, reader);
     try {
@@ -99,6 +102,35 @@ export class SafePointHold {
       throw error;
     }
     return hold;
+  }
+
+  /**
+   * A backup has a service safe point of its own, which the run that resumes it takes over.
+   * @throws TooOldError if the safe point has passed `earlierTs`
+   */
+  static async ofBackup(core: ClientCore, limits: CallLimits, earlierTs: bigint | undefined): Promise<SafePointHold> {
+    core.requireOpen('snapshot', limits.signal);
+    const reader = core.timestamps.readers.open(Infinity);
+    let hold: SafePointHold | undefined;
+    try {
+      const ts = earlierTs ?? (await core.timestamps.take(limits));
+      const registration = new Registration(core, `braid-backup-${ts}`, BACKUP_HOLD_SECONDS);
+      hold = new SafePointHold(registration, ts, reader);
+      if (!(await registration.add(hold, 0, limits))) {
+        throw new TooOldError('the safe point has passed the timestamp of the backup', { hint: 'start it again' });
+      }
+      return hold;
+    } catch (error) {
+      reader.close();
+      void (earlierTs === undefined ? hold?.close() : hold?.leave());
+      throw error;
+    }
+  }
+
+  /** Ends the hold of a backup, but leaves its service safe point to expire. */
+  leave(): void {
+    this.reader.close();
+    this.#registration.leave();
   }
 
   close(): Promise<void> {
@@ -112,6 +144,7 @@ export class SafePointHold {
 class Registration {
   readonly #core: ClientCore;
   readonly #name: string;
+  readonly #ttlSeconds: number;
   /** Each hold, with the monotonic time from which it must be registered. */
   readonly #holds = new Map<SafePointHold, number>();
   readonly #forgetCore: () => void;
@@ -123,10 +156,10 @@ class Registration {
   #heldTs: bigint | undefined;
   #closing: Promise<void> | undefined;
 
-  constructor(core: ClientCore, firstTs: bigint) {
+  constructor(core: ClientCore, name: string, ttlSeconds: number) {
     this.#core = core;
-    // PD gives out each timestamp once, so it makes the name unique.
-    this.#name = `braid-snapshot-${firstTs}`;
+    this.#name = name;
+    this.#ttlSeconds = ttlSeconds;
     this.#forgetCore = onAbort(core.destroyed, () => void this.close());
     core.holds.add(this);
   }
@@ -135,7 +168,8 @@ class Registration {
     return this.#closing !== undefined;
   }
 
-  async add(hold: SafePointHold, delayMs: number, { timeoutMs }: CallLimits): Promise<void> {
+  /** Returns false if the safe point has already passed the hold. */
+  async add(hold: SafePointHold, delayMs: number, { timeoutMs }: CallLimits): Promise<boolean> {
     this.#holds.set(hold, this.#core.env.clock.monoMs() + delayMs);
     if (this.#holds.size === 1) {
       this.#renewAfter(delayMs || RENEWAL_MS);
@@ -144,6 +178,7 @@ class Registration {
     while (this.#holds.has(hold) && (this.#heldTs === undefined ? delayMs === 0 : this.#heldTs > hold.ts)) {
       await this.#register(timeoutMs, false);
     }
+    return this.#holds.has(hold);
   }
 
   remove(hold: SafePointHold): Promise<void> {
@@ -152,8 +187,12 @@ class Registration {
   }
 
   close(): Promise<void> {
-    this.#closing ??= this.#release();
+    this.#closing ??= this.#release(true);
     return this.#closing;
+  }
+
+  leave(): void {
+    this.#closing ??= this.#release(false);
   }
 
   #renewAfter(delayMs: number | undefined): void {
@@ -194,7 +233,7 @@ class Registration {
     while (this.#holds.size > 0) {
       const oldest = [...this.#holds.keys()].reduce((a, b) => (b.ts < a.ts ? b : a));
       this.#sending ??= new AbortController();
-      if ((await this.#update(oldest.ts, HOLD_SECONDS, timeoutMs, isKeepAlive)) <= oldest.ts) {
+      if ((await this.#update(oldest.ts, this.#ttlSeconds, timeoutMs, isKeepAlive)) <= oldest.ts) {
         this.#heldTs = oldest.ts;
         return;
       }
@@ -203,12 +242,12 @@ class Registration {
     }
   }
 
-  async #release(): Promise<void> {
+  async #release(removes: boolean): Promise<void> {
     this.#holds.clear();
     this.#renewAfter(undefined);
     this.#forgetCore();
     this.#sending?.abort();
-    if (this.#sending !== undefined && !this.#core.destroyed.aborted) {
+    if (removes && this.#sending !== undefined && !this.#core.destroyed.aborted) {
       // If PD cannot be reached, the safe point expires.
       await this.#update(0n, 0, PD_TRY_TIMEOUT_MS, false).catch(() => {});
     }

@@ -31,7 +31,7 @@ export class SnapshotSource implements Source {
   readonly #ranges: readonly KeyRange[];
   readonly #limits: () => CallLimits;
 
-  private constructor(
+  constructor(
     core: ClientCore,
     hold: SafePointHold,
     ts: bigint,
@@ -51,19 +51,28 @@ export class SnapshotSource implements Source {
     ranges: readonly KeyRange[],
     limits: () => CallLimits,
     mayBeShort: boolean = false,
-    reader: VersionReader = { type: 'snapshot', id: 0n },
   ): Promise<SnapshotSource> {
     const hold = await SafePointHold.open(core, limits(), mayBeShort);
     try {
-      for (const range of ranges) {
-        await switchOn(core, range, limits, reader);
-      }
-      hold.reader.needOldValues();
-      return new SnapshotSource(core, hold, await core.timestamps.take(limits()), ranges, limits);
+      return await SnapshotSource.take(core, hold, ranges, limits, { type: 'snapshot', id: 0n });
     } catch (error) {
       await hold.close();
       throw error;
     }
+  }
+
+  static async take(
+    core: ClientCore,
+    hold: SafePointHold,
+    ranges: readonly KeyRange[],
+    limits: () => CallLimits,
+    reader: VersionReader,
+  ): Promise<SnapshotSource> {
+    for (const range of ranges) {
+      await switchOn(core, range, limits, reader);
+    }
+    hold.reader.needOldValues();
+    return new SnapshotSource(core, hold, await core.timestamps.take(limits()), ranges, limits);
   }
 
   get ts(): bigint {

@@ -193,7 +193,6 @@ function writeFields(w: WireWriter, request: TxnRequest): number {
       }
       return 0;
     case 'versioning':
-      w.optionalNumber(TTL_MS, request.withinMs ?? 0);
       writeTimestamps(w, request.reader?.id ?? 0n);
       return (
         flag(request.enables, FIRST) |
@@ -502,7 +501,6 @@ function requestOf(m: Fields): TxnRequest {
       return {
         type,
         enables: m.has(FIRST),
-        ...(m.ttlMs !== 0 && { withinMs: m.ttlMs }),
         ...(m.has(SECOND) && { reader: { type: 'snapshot', id: 0n } }),
         ...(m.has(THIRD) && { reader: { type: 'backup', id: ts } }),
       };

@@ -154,7 +154,7 @@ export function encodeTxnResponse(response: TxnResponse): Uint8Array {
     case 'versioning-state':
       writeEach(w, RANGE, [response.range], writeRange);
       writeEach(w, LOCKS, response.oldestLock === undefined ? [] : [response.oldestLock], writeLock);
-      w.optionalNumber(DETAIL, response.isOnlyRead === true ? 2 : Number(response.isVersioned));
+      w.optionalNumber(DETAIL, Number(response.isVersioned));
       break;
     case 'acquired':
       writeEach(w, ACQUIRED, response.keys, writeAcquired);
@@ -321,7 +321,6 @@ function readResponse(r: WireReader): TxnResponse {
         type,
         range: required(range, 'range'),
         isVersioned: detail !== 0,
-        ...(detail === 2 && { isOnlyRead: true }),
         ...(locks[0] && { oldestLock: locks[0] }),
       };
     case 'acquired':

@@ -11,14 +11,7 @@ import { sleep } from '../../env/clock.ts';
 import type { Region } from '../../meta/region.ts';
 import { laterTs, tsAt } from '../../meta/timestamp.ts';
 import { isFromFuture, type LockInfo, olderLock } from '../../meta/txn.ts';
-import {
-  holdsOutcome,
-  isForgettable,
-  isWoundDown,
-  reasonOf,
-  type Versioning,
-  type VersionReader,
-} from '../../meta/versioning.ts';
+import { holdsOutcome, isForgettable, isWoundDown, type Versioning } from '../../meta/versioning.ts';
 import { isPaused } from '../../region/maintenance/gate.ts';
 import type { RequestHeader } from '../../region/messages.ts';
 import { staleCommand } from '../../region/refusal.ts';
@@ -58,7 +51,6 @@ export const stateOf = ({ range, versioning }: Region): VersioningState => ({
   type: 'versioning-state',
   range,
   isVersioned: versioning !== undefined,
-  ...(versioning !== undefined && reasonOf(versioning) !== 'transaction' && { isOnlyRead: true }),
 });
 
 /** Returns undefined if the region refuses the work. */
@@ -116,10 +108,16 @@ export class Collection {
     return stateOf((isEnding ? await unlessRefused(this.#end(region, unusedSinceMs)) : undefined) ?? region);
   }
 
-  /** Ends the versioning if only this backup has used it. Any other use changes the epoch first, so the step is then refused. */
-  async endFor({ id }: VersionReader): Promise<VersioningState> {
+  /**
+   * Ends the versioning if only this backup has used it. Any other use changes the epoch first, so the step is then refused.
+   * The answer always says "versioned", because that makes the backups of 0.14.0 read at one timestamp too.
+   */
+  async endFor(backupId: bigint): Promise<VersioningState> {
     const region = await this.#region();
-    return stateOf(id !== 0n && region.versioning?.onlyFor?.id === id ? await this.#end(region, Infinity) : region);
+    if (backupId !== 0n && region.versioning?.onlyFor?.id === backupId) {
+      await this.#end(region, Infinity);
+    }
+    return { ...stateOf(region), isVersioned: true };
   }
 
   #region(): Promise<Region> {

@@ -26,7 +26,6 @@ import type {
   TxnRequest,
   TxnResponse,
   Validate,
-  VersioningState,
 } from '../../codec/txn-request.ts';
 import {
   COMMIT_TS_LEVEL,
@@ -37,7 +36,7 @@ import {
 } from '../../meta/feature-level.ts';
 import type { Region } from '../../meta/region.ts';
 import { laterTs } from '../../meta/timestamp.ts';
-import { type KeyError, LATEST_TS, type LockInfo, RECENT_USE_MS } from '../../meta/txn.ts';
+import { type KeyError, LATEST_TS, type LockInfo } from '../../meta/txn.ts';
 import {
   isFullyVersioned,
   isVersionedFor,
@@ -65,8 +64,6 @@ import { runTimed, TimeLostError } from './expiry.ts';
 import { ttlProblem } from '../../region/log/limits.ts';
 import { MissingValueError } from './plain-reads.ts';
 import { keepsOldValues } from '../../region/maintenance/room.ts';
-import { hasCommitSince } from '../../storage/commit-ids.ts';
-import { withSnapshot } from '../../storage/pages.ts';
 import { noteUsedKeys } from './used-keys.ts';
 
 const KEYS_PER_COMMAND = 256;
@@ -205,13 +202,8 @@ class TxnCall {
         }
         break;
       case 'versioning':
-        if (!request.enables && request.reader !== undefined) {
-          return new Collection(this.#options, asked).endFor(request.reader);
-        }
         if (!request.enables) {
-          return whenPermitted(this.#options.backend, { header: asked, keys: [] }, (region) =>
-            this.#useOf(region, request.withinMs),
-          );
+          return new Collection(this.#options, asked).endFor(request.reader?.id ?? 0n);
         }
         break;
       default:
@@ -226,14 +218,6 @@ class TxnCall {
       this.#refusalOf(request) ??
       (isPlain ? this.#startAndServe(asked, request, options, known) : this.#serveVersioned(asked, request, options))
     );
-  }
-
-  /** A backup must be consistent if transactions use its regions, also if they need no versions. */
-  async #useOf(region: Region, withinMs: number = RECENT_USE_MS): Promise<VersioningState> {
-    const { engine, cluster } = this.#options;
-    const sinceMs = (cluster.passedMs() ?? 0) - withinMs;
-    const isUsed = await withSnapshot(engine, (view) => hasCommitSince(view, region.range, sinceMs));
-    return isUsed ? { type: 'versioning-state', range: region.range, isVersioned: true } : stateOf(region);
   }
 
   async #startAndServe(

@@ -301,11 +301,11 @@ export class StoreWorkers implements Workers {
   }
 
   #sweepCommitIds(): void {
-    const { engine, clock, cluster } = this.#ctx;
+    const { engine, clock } = this.#ctx;
     if (clock.monoMs() >= this.#commitIdsDueMs) {
       this.#commitIdsDueMs = Infinity;
       this.#discards.push(async () => {
-        await this.#commitIds.sweep(engine, cluster.nowMs() ?? 0, async (batch) => {
+        await this.#commitIds.sweep(engine, async (batch) => {
           if (batch.count > 0) {
             await writeBatch(this.#ctx, batch);
           }

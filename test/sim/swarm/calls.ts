@@ -321,7 +321,7 @@ export const CALLS: Readonly<Record<string, Call>> = {
     }
   },
 
-  /** Reads as `braid backup` does when it is consistent. */
+  /** Reads as `braid backup` does. */
   async backup(user: User): Promise<void> {
     const [{ keys, range }, step] = [user.span(), user.begin('backup')];
     const snapshot = await user.settle(

@@ -7,6 +7,7 @@
  *   B2  A restore returns every key that was acknowledged before the backup began, with its value and expiry, and nothing unwritten.
  *   B3  A restore shows every transaction entirely or not at all.
  *   B4  No backup or restore is refused, and all of them finish after the faults have ended.
+ *   B5  A restore that has an inserted key also has all that were acknowledged before that key was sent.
  */
 import { BackupError, createBackup, ObjectWriteError, restoreBackup, verifyBackup } from '../../../src/backup/index.ts';
 import { AppError } from '../../../src/base/app-error.ts';
@@ -75,6 +76,8 @@ class BackupWorld extends TxnWorld {
   /** The value and expiry of each key that may have been written, except for the accounts. These keys never change. */
   readonly #written = new Map<string, string>();
   readonly #acknowledged: string[] = [];
+  /** How many keys had been acknowledged when each inserted key was sent. */
+  readonly #predecessors = new Map<string, number>();
   readonly #finished: Backup[] = [];
   readonly #clients = new Map<number, ClientProcess>();
   #restored = 0;
@@ -109,7 +112,6 @@ class BackupWorld extends TxnWorld {
   protected override async work(n: number): Promise<void> {
     const rng = this.cluster.rng.fork(`client-${n}`);
     const firstTransactionMs = this.cluster.scheduler.nowMs + DURATION_MS * (0.3 + rng.float());
-    // Transactions within one region leave it plain, so nothing but their stored ids tells a backup about them.
     const nearShare = rng.pick([0.3, 1, 1]);
     let transfers = 0;
     while (!this.isOver) {
@@ -207,6 +209,7 @@ class BackupWorld extends TxnWorld {
   async #insert({ braid }: ClientProcess, rng: Rng): Promise<void> {
     const key = `${rng.pick(SHARDS)}/inserted/${this.#written.size}`;
     this.#written.set(key, `${key} undefined`);
+    this.#predecessors.set(key, this.#acknowledged.length);
     await braid.put(key, key);
     this.#acknowledged.push(key);
   }
@@ -219,7 +222,6 @@ class BackupWorld extends TxnWorld {
     const options = {
       prefixes: [PREFIX],
       concurrency: rng.pick([1, 2, 4]),
-      consistent: rng.chance(0.03),
       documents: rng.chance(0.5),
     };
     let atManifest: MemoryObjectStore | undefined;
@@ -253,11 +255,11 @@ class BackupWorld extends TxnWorld {
       return atManifest !== undefined;
     });
     store.before = () => {};
-    const { manifest, problems } = await verifyBackup(atManifest as MemoryObjectStore);
+    const { problems } = await verifyBackup(atManifest as MemoryObjectStore);
     if (problems.length > 0) {
       throw new WorldError('B1', `when the manifest of ${backup.name} appeared, ${problems.join('; ')}`);
     }
-    this.countCheck(manifest.consistentAt === undefined ? 'backups by region' : 'backups as of one timestamp');
+    this.countCheck('backups finished');
     this.#finished.push(backup);
   }
 
@@ -304,6 +306,14 @@ class BackupWorld extends TxnWorld {
     const balances = ACCOUNTS.map((key) => Number.parseInt(copy.get(key) as string));
     if (balances.reduce((sum, balance) => sum + balance) !== BALANCE * ACCOUNTS.length) {
       throw new WorldError('B3', `the accounts of ${name} have the balances ${balances.join(', ')}`);
+    }
+    const earlier = this.#acknowledged.slice(
+      0,
+      Math.max(...[...copy.keys()].map((key) => this.#predecessors.get(key) ?? 0)),
+    );
+    const skipped = earlier.filter((key) => !copy.has(key));
+    if (skipped.length > 0) {
+      throw new WorldError('B5', `${name} lacks [${skipped.join(', ')}], but has a later key`);
     }
     this.countCheck('restores compared');
   }

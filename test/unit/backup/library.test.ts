@@ -101,20 +101,17 @@ test('of two writers, whenever the second starts, at most one succeeds, and the 
   }
 });
 
-test('a backup that an earlier version left unfinished is resumed from the lines that it appended', async () => {
+test('a backup without a timestamp that an earlier version left unfinished starts again', async () => {
   const store = new MemoryObjectStore();
   store.before = ({ name }) => (name === 'range-000003.braid' ? Promise.reject(INJECTED) : undefined);
   await expect(createBackup(threeRegions().admin(), store, { concurrency: 1 })).rejects.toBe(INJECTED);
   store.before = () => {};
-  const journals = [...store.objects].filter(([name]) => name.startsWith('unfinished'));
-  journals.forEach(([name]) => store.objects.delete(name));
-  store.objects.set(
-    'unfinished.jsonl',
-    utf8(`${journals.map(([, bytes]) => fromUtf8(bytes)).join('')}{"file":"range-0`),
-  );
+  const origin = fromUtf8(store.objects.get('unfinished.jsonl')!);
+  store.objects.set('unfinished.jsonl', utf8(origin.replace(/,"consistentAt":"\d+"/, '')));
   const world = threeRegions();
-  await createBackup(world.admin(), store);
-  expect(world.regions.reads).toBe(1);
+  const events: string[] = [];
+  await createBackup(world.admin(), store, { onEvent: ({ type }) => void events.push(type) });
+  expect([world.regions.reads, events[0]]).toEqual([3, 'restarted']);
   await expectComplete(store);
 });
 

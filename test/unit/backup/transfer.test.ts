@@ -166,7 +166,6 @@ describe('copying ranges', () => {
         outputs.kept++;
         return name;
       },
-      checkpoint: () => {},
     };
     const copier = new RangeCopier([FULL_RANGE], {
       cluster,

@@ -168,8 +168,10 @@ describe('an unfinished backup', () => {
       ranges: ranges.map((range) => ({ start: utf8(range.charAt(0)), end: utf8(range.slice(1)) })),
     });
     const dir = fresh();
-    const open = async (origin: BackupOrigin): Promise<void> =>
-      (await Repository.open(new DirectoryStore(dir), origin, realClock()))[Symbol.asyncDispose]();
+    const open = async (origin: BackupOrigin): Promise<void> => {
+      await using repository = await Repository.open(new DirectoryStore(dir), origin, realClock());
+      await repository.restart(origin);
+    };
     await open(originOf('7', 'ab', 'cd'));
     const others = [
       ['70', 'ab', 'cd'],

@@ -70,6 +70,8 @@ export class World {
         return Promise.resolve({ type: 'nothing-to-do' });
       },
       regionData: () => this.regions,
+      groups: { save: () => Promise.resolve([]) },
+      streams: { list: () => Promise.resolve([]) },
       documents: {
         list: () => Promise.resolve({ documents: this.documents, version: 1 }),
         apply: (documents: readonly unknown[], { dryRun }: { readonly dryRun?: boolean }) => {

@@ -76,7 +76,7 @@ describe('backup', () => {
     const dir = fresh();
     const { code, stderr } = await world.run(['backup', dir], { signal: controller.signal });
     expect(code).toBe(130);
-    expect(stderr).toContain(`${dir} is not finished; run the same command to resume\n`);
+    expect(stderr).toContain(`${dir} is not finished; run the same command to start it again\n`);
     expect(stderr).toContain('why:   it was interrupted (Aborted)\n');
   });
 

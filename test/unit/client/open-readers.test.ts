@@ -3,29 +3,7 @@ import { expect, test } from 'vitest';
 import { OpenReaders } from '../../../src/client/core/open-readers.ts';
 import type { ClientEnv } from '../../../src/client/core/store-conn.ts';
 import { createRng } from '../../../src/env/rng.ts';
-import type { ReaderClaim } from '../../../src/meta/txn.ts';
 import { ManualClock } from '../../support/manual-clock.ts';
-
-test('an abandoned claim is never replaced, and the other readers continue under a new id', async () => {
-  const clock = new ManualClock();
-  const sent: ReaderClaim[] = [];
-  const send = async (): Promise<void> => {
-    sent.push(readers.claim());
-    readers.confirm(sent.at(-1) as ReaderClaim);
-  };
-  const readers: OpenReaders = new OpenReaders({ clock, rng: createRng(1) } as unknown as ClientEnv, send);
-  readers.open(Infinity).needOldValues();
-  const backup = readers.open(Infinity);
-  await send();
-  readers.abandon();
-  backup.close();
-  await clock.step();
-  await readers.withdraw();
-  const [abandoned, repeated, withdrawn] = sent as [ReaderClaim, ReaderClaim, ReaderClaim];
-  expect(repeated.client).not.toBe(abandoned.client);
-  expect(repeated).toMatchObject({ ageMs: clock.monoMs(), leftMs: abandoned.leftMs, needsOldValues: true });
-  expect(withdrawn).toMatchObject({ client: repeated.client, leftMs: 0 });
-});
 
 test('a short reader that is never closed claims nothing after its deadline', async () => {
   const clock = new ManualClock();

@@ -19,7 +19,7 @@ import type { CommitPlan } from '../../../src/client/txn/commit-plan.ts';
 import { Commit } from '../../../src/client/txn/commit.ts';
 import { withOutcome } from '../../../src/client/txn/failures.ts';
 import { IN_ORDER_KEYS_MAX, ONE_PHASE_BYTES_MAX, ONE_PHASE_KEYS_MAX } from '../../../src/client/txn/limits.ts';
-import { askVersioning, ReadsAt } from '../../../src/client/txn/reads.ts';
+import { ReadsAt } from '../../../src/client/txn/reads.ts';
 import { TransactionRun, writeAtomically } from '../../../src/client/txn/run.ts';
 import { SnapshotSource } from '../../../src/client/txn/snapshot.ts';
 import type { TxnCallOptions, TxnRequest } from '../../../src/codec/txn-request.ts';
@@ -257,18 +257,6 @@ describe('a read', () => {
     expect((await get()).map((one) => one !== undefined)).toEqual([true, false, true]);
     onSend = () => Promise.reject(tooLarge);
     expect([await get().catch((error: unknown) => error === tooLarge), sent.length]).toEqual([true, 7]);
-  });
-
-  test.each([0, 1, 2])('of the versioning finds region %i versioned, and changes nothing', async (which) => {
-    cluster.txn.before = () => ({
-      type: 'versioning-state',
-      range: ALL,
-      isVersioned: cluster.txn.log.length === which,
-    });
-    expect([await drive(askVersioning(core, ALL, () => limits, { enables: false })), sent[0]?.request]).toMatchObject([
-      which > 0,
-      { enables: false },
-    ]);
   });
 });
 

@@ -83,7 +83,7 @@ export const COMMAND_CODES: readonly CodeEntry[] = entriesOf('command', 'not mad
   ],
   [
     'TooOld',
-    'A transaction, snapshot or consistent backup is older than the history that the cluster keeps.',
+    'A transaction, snapshot or backup is older than the history that the cluster keeps.',
     "Run it again. If it needs more time, raise PD's setting transactions.history.",
   ],
   [

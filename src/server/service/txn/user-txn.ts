@@ -2,6 +2,7 @@
  * Runs a transactional request whose keys have been checked. A user's request may still meet the transactions of others, whose
  * primary and secondary keys it may neither see nor decide.
  */
+import { createHash } from 'node:crypto';
 import { EMPTY_BYTES } from '../../../base/bytes.ts';
 import { regionId } from '../../../base/ids.ts';
 import type { KeyRange } from '../../../base/key-range.ts';
@@ -42,6 +43,10 @@ export function runTxn(
     : runForUser(store, context, call, request, options, rights);
 }
 
+/** Whoever knows the id of a backup can end its versioning. A hash with the user's name keeps a user from naming the id of another caller. */
+const backupIdOf = (id: bigint, { caller }: CallInfo): bigint =>
+  id === 0n ? id : createHash('sha256').update(`${id} ${caller?.name}`).digest().readBigUInt64BE() >> 1n;
+
 async function runForUser(
   store: CallStore,
   context: Context,
@@ -54,13 +59,8 @@ async function runForUser(
   const range = addressedRange(store, context);
   const isForeign = range !== undefined && !hasPartOf(read, range);
   if (request.type === 'versioning') {
-    // The id of a backup has no owner, and it ends the versioning. So the backup of a user counts as a snapshot.
-    const enables = request.enables && !isForeign;
-    return store.txn.run(call.engine, header, {
-      ...request,
-      enables,
-      reader: enables ? request.reader && { type: 'snapshot', id: 0n } : undefined,
-    });
+    const reader = request.reader && { ...request.reader, id: backupIdOf(request.reader.id, call) };
+    return store.txn.run(call.engine, header, { ...request, enables: request.enables && !isForeign, reader });
   }
   if (isForeign) {
     // The region would say the same, but only after the request has made it versioned.

@@ -62,6 +62,7 @@ const ALSO_LONG = files(
   'scenario/split-phases',
   'scenario/txn-regions',
   'sim/archive-order',
+  'sim/backup-snapshot',
   'sim/defects',
   'sim/each-profile',
   'sim/full-links',

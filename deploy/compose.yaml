@@ -45,7 +45,6 @@ x-store: &store
   environment:
     BRAID_ADDR: 0.0.0.0:20160
     BRAID_STATUS_ADDR: 0.0.0.0:20180
-    BRAID_SERVER__STATUS_PROBES_ONLY: "true"
     BRAID_INSECURE: "true"
     BRAID_DATA_DIR: /var/lib/braid/store
     BRAID_PD: &members pd1:2379,pd2:2379,pd3:2379
@@ -55,7 +54,6 @@ services:
     <<: *pd
     command: pd --name pd1 --advertise-addr pd1:2379
     volumes: ["pd1:/var/lib/braid", /tmp]
-    ports: ["127.0.0.1:2390:2390"]
   pd2:
     <<: *pd
     command: pd --name pd2 --advertise-addr pd2:2379
@@ -76,6 +74,16 @@ services:
     <<: *store
     command: server --labels name=store3 --advertise-addr store3:20160
     volumes: ["store3:/var/lib/braid", /tmp]
+  # A closed network cannot publish a port, and a second network would expose every port of pd1. This relays only the dashboard.
+  dashboard:
+    <<: *container
+    restart: unless-stopped
+    depends_on: [pd1]
+    networks: [default, outside]
+    ports: ["127.0.0.1:2390:2390"]
+    entrypoint: [node, -e]
+    command:
+      - "net.createServer((browser) => stream.pipeline(browser, net.connect(2390, 'pd1'), browser, () => {})).listen(2390)"
   # Enter the bucket and its region, and create the two files under "secrets" below.
   archive:
     <<: *container
@@ -86,6 +94,7 @@ services:
     stop_grace_period: 30s
     command: archive run s3://BUCKET/braid --keep 7d --base-every 24h --supervised
     volumes: [/tmp]
+    networks: [default, outside]
     secrets: [backup.key, credentials]
     environment:
       BRAID_PD: *members
@@ -97,6 +106,7 @@ services:
   cli:
     <<: *container
     profiles: [cli]
+    networks: [default, outside]
     volumes: ["cli:/var/lib/braid", /tmp]
     build:
       context: ..
@@ -110,8 +120,12 @@ secrets:
   credentials: { file: secrets/credentials }
 
 networks:
+  # The servers have no TLS, so their network has no route to or from other machines.
   default:
     name: braid
+    internal: true
+  # For containers that publish a port or connect to S3. Never add a server to it.
+  outside:
 
 volumes:
   pd1:

@@ -1,4 +1,4 @@
-# Without TLS whoever reaches a port may do everything. Let in: this namespace, and those labelled braid-client=true.
+# Without TLS, every pod that reaches a gRPC port has full access. The network plugin must enforce this policy.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -13,3 +13,9 @@ spec:
         - podSelector: {}
         - namespaceSelector:
             matchLabels: { braid-client: "true" }
+    # Prometheus needs only the status port, which serves probes and metrics.
+    - from:
+        - namespaceSelector:
+            matchLabels: { braid-monitor: "true" }
+      ports:
+        - { port: 20180 }

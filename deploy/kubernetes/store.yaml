@@ -63,6 +63,7 @@ spec:
             - --addr=0.0.0.0:20160
             - --advertise-addr=$(POD).braid-store.$(NAMESPACE).svc:20160
             - --status-addr=0.0.0.0:20180
+            # Even without TLS, Prometheus must not see the keys in /regions.
             - --set=server.status-probes-only=true
             # DNS may remember for 30 s that a new PD pod had no name yet.
             - --set=server.start-timeout=3m

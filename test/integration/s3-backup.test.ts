@@ -235,6 +235,10 @@ describe.runIf(hasS3Server('the tests of backups in S3'))('in S3', () => {
     const env = {
       ...Object.fromEntries(Object.entries(archiver.env).map(([name, value]) => [name, local(value)])),
       BRAID_PD: cluster.pdAddress,
+      // This cluster has no TLS. deploy.test.ts checks the archiver's certificate.
+      BRAID_TLS_CA: undefined,
+      BRAID_TLS_CERT: undefined,
+      BRAID_TLS_KEY: undefined,
       AWS_ENDPOINT_URL: server.endpoint,
       AWS_ACCESS_KEY_ID: undefined,
       AWS_SECRET_ACCESS_KEY: undefined,

@@ -1,14 +1,19 @@
 /** `deploy/` without its engines: each file passes its linter, and the processes that it describes form a cluster on loopback. */
 import { spawnSync } from 'node:child_process';
+import { once } from 'node:events';
 import { readdirSync, rmSync } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { validate } from 'dockerfile-utils';
 import { expect, onTestFinished, test } from 'vitest';
+import { parse } from 'yaml';
 import { connect } from '../../../src/index.ts';
+import { freePorts } from '../../support/free-ports.ts';
 import { skippedLines } from '../../support/manual-page.ts';
 import { listFiles, ROOT, readText } from '../../tidy/source-tree.ts';
 import { CheckedLoad } from '../checked-load.ts';
-import { waitFor } from '../cluster.ts';
+import { braid, Program, TemporaryDirectory, waitFor } from '../cluster.ts';
 import { soakTest } from '../../support/depth.ts';
 import { ARCHIVERS } from './archivers.ts';
 import { type Container, startContainers } from './containers.ts';
@@ -89,7 +94,7 @@ interface Deployed {
 }
 
 /** Starts the processes, and runs the manual's commands and one that needs a temporary file. */
-async function deploy(all: readonly Described[]): Promise<Deployed> {
+async function deploy(all: readonly Described[], flags: string = ''): Promise<Deployed> {
   const containers = await startContainers(all);
   const lines = await Promise.all(containers.map(({ program }) => program.line(/^ready: .* at (\S+), cluster (\d+)/m)));
   expect(new Set(lines.map(([, , cluster]) => cluster)).size).toBe(1);
@@ -97,7 +102,7 @@ async function deploy(all: readonly Described[]): Promise<Deployed> {
   const store = containers.at(-1) as Container;
   expect(SHOWN_COMMANDS).toHaveLength(2);
   for (const command of [...SHOWN_COMMANDS, 'import - --format jsonl --key-column key']) {
-    const ended = await store.braid(`${command} --pd ${pd.join()} --timeout 30s`, LARGE_ROW);
+    const ended = await store.braid(`${command} --pd ${pd.join()} --timeout 30s${flags}`, LARGE_ROW);
     expect(ended.code, ended.stderr).toBe(0);
   }
   return { containers, store, pd };
@@ -140,8 +145,45 @@ function expectNoOtherFiles({ containers }: Deployed): void {
   }
 }
 
-test('the processes of systemd form a cluster and stop in order', async () => {
-  const deployed = await deploy(bySystemd());
+test('the servers of Compose are in a closed network, and a relay publishes the dashboard', async () => {
+  const { services, networks } = parse(readText('deploy/compose.yaml'), { merge: true });
+  expect(networks.default.internal).toBe(true);
+  for (const { host, env } of byCompose()) {
+    expect([services[host].networks, services[host].ports, env['BRAID_INSECURE']]).toEqual([
+      undefined,
+      undefined,
+      'true',
+    ]);
+  }
+  await using page = createServer((_, response) => response.setHeader('connection', 'close').end('dashboard'));
+  await once(page.listen(0, '127.0.0.1'), 'listening');
+  const [port] = await freePorts(1);
+  const script = String(services.dashboard.command[0])
+    .replace("(2390, 'pd1')", `(${(page.address() as AddressInfo).port}, '127.0.0.1')`)
+    .replace('listen(2390)', `listen(${port}, '127.0.0.1', () => console.log('ready'))`);
+  expect(script).not.toContain("'pd1'");
+  const relay = new Program([script], { main: '-e' });
+  onTestFinished(async () => void (await relay.kill()));
+  await relay.line(/^ready$/m);
+  expect(await (await fetch(`http://127.0.0.1:${port}/`)).text()).toBe('dashboard');
+});
+
+test('the processes of systemd form a cluster with TLS, and stop in order', async () => {
+  using directory = new TemporaryDirectory();
+  const certs = directory.join('certs');
+  const [, section = ''] = readText('docs/operating/deploy.md').split('\n## systemd\n');
+  for (const line of section.match(/(?<=^braid )cert create .+/gm) ?? []) {
+    expect(await braid([...line.split(' '), '--dir', certs])).toMatchObject({ code: 0 });
+  }
+  const flags = ` --tls-ca ${certs}/ca.pem --tls-cert ${certs}/admin.pem --tls-key ${certs}/admin-key.pem`;
+  const deployed = await deploy(bySystemd(certs), flags);
+  const pd = deployed.pd.join();
+  expect(await deployed.store.braid(`get hello --pd ${pd}`)).toMatchObject({ code: 1, stdout: '' });
+  expect((await deployed.store.get('20180/regions')).status).toBe(404);
+
+  const tls = Object.entries(ARCHIVERS.at(-1)?.env ?? {}).filter(([name]) => name.startsWith('BRAID_TLS_'));
+  const env = Object.fromEntries(tls.map(([name, path]) => [name, path.replace('/etc/braid/tls', certs)]));
+  expect(await braid(['stream', 'create', 'all', '--pd', pd], { env })).toMatchObject({ code: 0 });
   for (const { program } of deployed.containers.toReversed()) {
     expect(await program.kill('SIGTERM')).toMatchObject({ code: 0 });
   }

@@ -23,7 +23,7 @@ interface ComposeService {
   readonly command: string;
   readonly environment: Record<string, string>;
   readonly volumes: readonly [string, ...string[]];
-  readonly ports?: readonly string[];
+  readonly entrypoint?: readonly string[];
   readonly healthcheck: { readonly test: readonly string[] };
 }
 
@@ -32,17 +32,14 @@ export function byCompose(): readonly Described[] {
     services: Record<string, ComposeService>;
   };
   return Object.entries(services)
-    .filter(([, { profiles }]) => profiles === undefined)
-    .map(([host, { command, environment, volumes, ports = [], healthcheck }]) => ({
+    .filter(([, { profiles, entrypoint }]) => profiles === undefined && entrypoint === undefined)
+    .map(([host, { command, environment, volumes, healthcheck }]) => ({
       host,
       args: command.split(' '),
       env: environment,
       hasTmp: volumes.includes('/tmp'),
       volume: volumes[0].replace(`${host}:`, ''),
-      probes: [
-        String(/\d+\/\w+/.exec(healthcheck.test.join(' '))),
-        ...ports.map((port) => `${port.split(':').at(-1)}/`),
-      ],
+      probes: [String(/\d+\/\w+/.exec(healthcheck.test.join(' '))), ...(host === 'pd1' ? ['2390/'] : [])],
     }));
 }
 
@@ -116,17 +113,19 @@ export const byKubernetes = (): readonly Described[] =>
     Array.from({ length: set.spec.replicas }, (_, i) => podOf(set, i)),
   );
 
-export const bySystemd = (): readonly Described[] =>
+/** @param certs the directory that stands in for `/etc/braid/tls` */
+export const bySystemd = (certs: string): readonly Described[] =>
   ROLES.map((role) => {
     const unit = readText(`deploy/systemd/braid-${role}.service`);
     const [, command = '', file = ''] = /^ExecStart=.* braid (.+) --config (\S+)$/m.exec(unit) ?? [];
+    const config = readText(`deploy/systemd/${basename(file)}`).replaceAll(/^#.*$/gm, '');
     return {
       host: '127.0.0.1',
       args: command.split(' '),
       env: {},
       hasTmp: unit.includes('\nPrivateTmp=yes'),
       volume: `/var/lib/${/^StateDirectory=(.+)$/m.exec(unit)?.[1]}`,
-      config: readText(`deploy/systemd/${basename(file)}`).replaceAll(/^#.*$/gm, ''),
-      probes: [],
+      config: config.replaceAll('/etc/braid/tls', certs),
+      probes: [`${/^status-addr = ".+:(\d+)"$/m.exec(config)?.[1]}/readyz`],
     };
   });

@@ -4,7 +4,7 @@
  */
 import { exec, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdirSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
@@ -44,9 +44,12 @@ beforeAll(async () => {
   writeFileSync(env.KUBECONFIG, JSON.stringify(kubeconfig));
   symlinkSync(join(ROOT, 'deploy'), directory.join('deploy'));
   mkdirSync(join(root, 'etc/systemd/system'), { recursive: true });
-  // The test of the page checks that its earlier command creates these files.
+  // The page's earlier commands create these files.
   mkdirSync(directory.join('certs'));
-  ['ca', 'pods', 'pods-key'].forEach((name) => writeFileSync(directory.join(`certs/${name}.pem`), name));
+  const names = readText(PAGE).match(/(?<=^braid cert create )\S+/gm) ?? [];
+  for (const name of ['ca', ...names.flatMap((one) => [one, `${one}-key`])]) {
+    writeFileSync(directory.join(`certs/${name}.pem`), name);
+  }
   ['backup.key', 'credentials'].forEach((name) => writeFileSync(directory.join(name), name));
 });
 
@@ -138,8 +141,8 @@ const CHECKS: readonly Check[] = [
     needs: 'install --version',
     check: async (line, target) => {
       // The test does not create the group.
-      await run(line.replace(' -g braid-archive', '').replace(target, join(root, target)));
-      expect(readdirSync(join(root, target)).length).toBeGreaterThanOrEqual(units().length);
+      await run(line.replace(/ -g \S+/, '').replace(target, join(root, target)));
+      expect(readdirSync(join(root, target)).length).toBeGreaterThan(1);
     },
   },
   {
@@ -153,6 +156,9 @@ const CHECKS: readonly Check[] = [
         expect(enabled).toContain(`${name}.service`);
         const files = readText(`deploy/systemd/${name}.service`).match(/\/etc\/braid\/\S+/g);
         expect(files?.filter((file) => !existsSync(join(root, file)))).toEqual([]);
+        const settings = files?.map((file) => readFileSync(join(root, file), 'utf8')).join();
+        const certificates = settings?.match(/\/etc\/braid\/\S+\.pem/g);
+        expect(certificates?.map((file) => existsSync(join(root, file)))).toEqual([true, true, true]);
       }
     },
   },

@@ -107,7 +107,7 @@ async function runPd(app: App, flags: PdFlags): Promise<ExitCode> {
       ...assignments(flags.set),
     },
   });
-  refuseOpenPorts([config.pd.addr, config.pd.txnAddr], config.tls, flags, app.io.env);
+  refuseOpenPorts([config.pd.addr, config.pd.txnAddr, config.dashboard.addr], config.tls, flags, app.io.env);
   refuseOtherRole(config.pd.dataDir, 'pd');
   const code = await runUnlessFirstProcess();
   if (code !== undefined) {

@@ -18,7 +18,7 @@ export const insecureFlag = (): Option =>
     `serve other machines without TLS; anyone who reaches a port has full access (${INSECURE_VARIABLE}=true)`,
   );
 
-/** @param addresses those on which the process accepts calls; an empty one is not used */
+/** @param addresses those on which the process accepts calls or shows keys; an empty one is not used */
 export function refuseOpenPorts(
   addresses: readonly string[],
   tls: TlsSettings,
@@ -28,7 +28,7 @@ export function refuseOpenPorts(
   const open = addresses.find((address) => address !== '' && !LOOPBACK.test(address));
   if (open !== undefined && tls.ca === '' && !insecure && !['true', '1'].includes(env[INSECURE_VARIABLE] ?? '')) {
     throw new ConfigError(
-      `${open} is not a loopback address, and without TLS anyone who reaches it could read and change all data`,
+      `${open} is not a loopback address, and without TLS anyone who reaches it could see keys or change data`,
       `create certificates with "braid cert create" and pass --tls-ca, --tls-cert and --tls-key; on a closed network, pass --insecure or set ${INSECURE_VARIABLE}=true`,
     );
   }

@@ -109,7 +109,8 @@ async function runServer(app: App, flags: ServerFlags): Promise<ExitCode> {
     processes: flags.memoryShares,
   });
   credentialsOf(config.tls);
-  refuseOpenPorts([config.server.addr], config.tls, flags, app.io.env);
+  const { addr, statusAddr, statusProbesOnly } = config.server;
+  refuseOpenPorts([addr, statusProbesOnly ? '' : statusAddr], config.tls, flags, app.io.env);
   refuseOtherRole(config.server.dataDir, 'store');
   // Only now: a mistake in the configuration is reported by the process the user started.
   const code = await runWithThreadPool();

@@ -5,7 +5,7 @@ import { explanationsOf } from '../../../src/cli/ctl/codes/index.ts';
 import { type ProductionFacts, productionFindings } from '../../../src/cli/ctl/production-findings.ts';
 
 const DAY_MS = 86_400_000;
-const SETTINGS = { 'tls.require-role': true, 'server.status-addr': 'h:20180', 'server.status-probes-only': true };
+const SETTINGS = { 'tls.require-role': false, 'server.status-addr': 'h:20180', 'server.status-probes-only': false };
 
 const told = (change: object = {}, reported: object = { isScraped: true }, subject = 'store 1'): Told => ({
   subject,
@@ -44,7 +44,7 @@ const READY: ProductionFacts = {
 test.each<[string, Partial<ProductionFacts>]>([
   ['everything', {}],
   ['a version that does not report its scrapes', { told: [told({}, {})] }],
-  ['no status port', { told: [told({ 'server.status-addr': '', 'server.status-probes-only': false })] }],
+  ['no status port', { told: [told({ 'server.status-addr': '' })] }],
   ['a user that is accepted by name', { users: [{ ...user, fingerprints: [], acceptByName: true }] }],
 ])('a cluster with %s lacks nothing', (_, change) => {
   expect(productionFindings({ ...READY, ...change })).toEqual([]);

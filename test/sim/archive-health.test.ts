@@ -447,6 +447,24 @@ test.each([3_000, 15_000])('a copy that takes %i ms names its last good point', 
   }),
 );
 
+test('a restore takes an older manifest or older users only on request', () =>
+  withArchive(async (site) => {
+    await site.expectCaughtUp();
+    const [known, to] = [namesIn(site, 'data/'), (await site.restore({ to: 'latest' })).point.untilMs];
+    const rule = { kind: 'PlacementRule', metadata: { name: 'g/r' }, spec: { role: 'learner', count: 1 } };
+    await site.calm.db.admin().documents.apply([rule]);
+    await site.writeFor(1_500);
+    await site.stop();
+    const isNewMetadata = (name: string): boolean => name.endsWith('.metadata') && !known.includes(name);
+    const copy = site.open(new MemoryObjectStore([...site.disk.objects].filter(([name]) => !isNewMetadata(name))));
+    await expect(site.restore({ to }, copy)).rejects.toThrow('a revoked certificate could work again');
+    await site.restore({ to, allowOlder: true }, copy);
+
+    corrupt(site, namesIn(site, 'manifests/').sort().at(-1)!, 30);
+    await expect(site.restore({ to: 'latest' })).rejects.toThrow('the newest restore points may be absent');
+    await site.restore({ to: 'latest', allowOlder: true });
+  }));
+
 test('a copy that lists all names first and takes 25 s restores a point from just before it', () =>
   ArchiveSite.run(async (site) => {
     site.start({}, ARCHIVE_DEFAULTS);

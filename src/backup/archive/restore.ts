@@ -144,6 +144,10 @@ async function avoidingDamage(newest: ArchiveReader, time: number | 'latest', al
     (name) =>
       `${store.describe(name)} is corrupt or encrypted with another key, so the newest restore points may be absent`,
   );
+  if (warnings[0] !== undefined && time === 'latest' && !allowOlder) {
+    const hint = 'supply the newest key, or use another copy; the option allowOlder takes the last readable point';
+    throw new AppError('NotRestorable', warnings[0], { hint });
+  }
   const explain = async (error: unknown): Promise<never> => {
     if (span === undefined || span.untilMs >= timeMs || !isFileProblem(error)) {
       throw error;
@@ -159,7 +163,12 @@ async function avoidingDamage(newest: ArchiveReader, time: number | 'latest', al
     warnings.push(`an older point is restored, because ${loss?.message}`);
   }
   if (span.archive.manifest.metadata.at(-1) !== manifest.metadata.at(-1)) {
-    warnings.push('the newest users and revocations are lost, so older ones are used');
+    const lost = 'the newest users and revocations are lost';
+    if (!allowOlder) {
+      const hint = 'the option allowOlder uses older ones; then repeat every recent revocation';
+      throw new AppError('NotRestorable', `${lost}, so a revoked certificate could work again`, { hint });
+    }
+    warnings.push(`${lost}, so older ones are used`);
   }
   return { archive: span.archive, usedTime: Math.min(timeMs, span.untilMs), warnings, explain };
 }

@@ -146,6 +146,15 @@ describe('the audit log', () => {
     });
   });
 
+  test('is copied whole after a sequence number, or the exit code says that entries were discarded', async () => {
+    const admin = new FakeAdmin();
+    admin.audit = Array.from({ length: 60 }, (_, i) => auditEntry(i + 3, 'change'));
+    const stdout = admin.audit.map(({ sequence }) => `${sequence}\n`).join('');
+    const copy = (after: string) => admin.run(['ctl', 'maintenance', 'log', '-o', 'name', '--after', after]);
+    expect(await copy('2')).toMatchObject({ code: 0, stdout });
+    expect(await copy('1')).toMatchObject({ code: 2, stdout, stderr: expect.stringContaining('2 to 2 are missing') });
+  });
+
   test('and the list of events are one list in the order of time, with nothing twice', async () => {
     const admin = new FakeAdmin();
     admin.audit = entries.slice(0, 3);

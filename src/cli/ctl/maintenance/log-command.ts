@@ -4,7 +4,7 @@ import type { AdminClient } from '../../../client/admin/admin.ts';
 import type { AuditEntry, AuditPage } from '../../../client/admin/admin-wire.ts';
 import { type App, addCommand } from '../../command.ts';
 import { flag, positive } from '../../common-options.ts';
-import { EXIT_DONE } from '../../exit-code.ts';
+import { EXIT_DONE, EXIT_PARTLY } from '../../exit-code.ts';
 import { LIST_MODES } from '../../output/mode.ts';
 import type { Session } from '../../session.ts';
 import { moment } from '../moment.ts';
@@ -20,7 +20,7 @@ interface LogFlags {
   readonly after?: number;
   readonly region?: number;
   readonly store?: string;
-  readonly limit: number;
+  readonly limit?: number;
 }
 
 export function logCommand(maintenance: Command, app: App): void {
@@ -44,14 +44,15 @@ export function logCommand(maintenance: Command, app: App): void {
       flag('--after <sequence>', 'only entries with a greater sequence number').argParser(positive),
       flag('--region <id>', 'only entries about this region').argParser(positive),
       flag('--store <store>', 'only entries about this store (id or name)'),
-      flag('--limit <count>', 'maximum number of entries; the latest are shown')
-        .default(LIMIT_DEFAULT)
-        .argParser(positive),
+      flag(
+        '--limit <count>',
+        `show only the latest entries (default: ${LIMIT_DEFAULT}, or all with --after)`,
+      ).argParser(positive),
     ],
     task: () => 'list the audit log',
     run: async (session, _, options) => {
       const { entries, oldestSequence } = await allAudit(session, await session.admin(), options.after ?? 0);
-      const { since = 0, region } = options;
+      const { since = 0, region, after, limit = after === undefined ? LIMIT_DEFAULT : Infinity } = options;
       const store = options.store === undefined ? undefined : await resolveStore(session, options.store);
       const found = session.printer
         .chosen(
@@ -62,8 +63,14 @@ export function logCommand(maintenance: Command, app: App): void {
           ),
           false,
         )
-        .slice(-options.limit);
+        .slice(-limit);
       await session.printer.list(AUDIT_SHAPE, found, { oldestSequence });
+      if (after !== undefined && oldestSequence > after + 1) {
+        await session.io.stderr.write(
+          `the entries ${after + 1} to ${oldestSequence - 1} are missing, because PD has discarded them\nnext: copy the log more often\n`,
+        );
+        return EXIT_PARTLY;
+      }
       return EXIT_DONE;
     },
   });

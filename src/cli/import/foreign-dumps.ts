@@ -171,9 +171,10 @@ export class ForeignDumpMapper {
       const reason = `the field ${JSON.stringify(unknown)} is not part of the ${this.#format} format`;
       return rejected(line, 'NotARow', reason);
     }
-    if (Number(object['lease'] ?? 0) !== 0) {
-      const key = JSON.stringify(Buffer.from(String(object['key']), 'base64').toString());
-      return rejected(line, 'LeasedKey', `${key} has a lease and would never expire; let its owner write it again`);
+    if (Number(object['lease'] ?? 0) !== 0 || (object['Session'] ?? '') !== '') {
+      const key = JSON.stringify(isApi ? object['Key'] : Buffer.from(String(object['key']), 'base64').toString());
+      const reason = `${key} has a ${isApi ? 'session' : 'lease'} and would never expire; let its owner write it again`;
+      return rejected(line, 'LeasedKey', reason);
     }
     this.#flagged += Number(object['flags'] ?? object['Flags'] ?? 0) === 0 ? 0 : 1;
     // The reader drops nested values of long rows, so only the text tells null from them.

@@ -171,6 +171,13 @@ test("a response of Consul's HTTP API is decoded only with a flag", async () => 
     entries: HEX,
   });
   expect(await printed(response)).toMatchObject({ code: 1, entries: [] });
+  expect(
+    await printed([...response, { Key: 'lock', Value: null, Session: 'adf4238a' }], '--format', 'consul'),
+  ).toMatchObject({
+    code: 2,
+    entries: HEX,
+    stderr: expect.stringMatching(/"lock" has a session.*LeasedKey/),
+  });
 });
 
 const RAW_COLUMN = ['--key-column', 'id', '--value-columns', 'v', '--value-as'];

@@ -212,7 +212,7 @@ export const DOCUMENT_CODES: readonly CodeEntry[] = entriesOf('ctl describe', 'n
 export const IMPORT_CODES: readonly CodeEntry[] = entriesOf('import', 'not made', [
   [
     'LeasedKey',
-    'The key has a lease in the dump of etcd, and would never expire.',
+    'The key has a lease of etcd or a session of Consul, and would never expire.',
     'Let the program that owns the key write it again.',
   ],
   [

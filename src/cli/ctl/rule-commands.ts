@@ -11,6 +11,7 @@ import type {
 import { type App, addCommand } from '../command.ts';
 import { choice, count, flag, words } from '../common-options.ts';
 import { confirmByName } from '../confirm.ts';
+import { refuseEmptyBound } from '../empty-bounds.ts';
 import { EXIT_DONE, type ExitCode } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { LIST_MODES } from '../output/mode.ts';
@@ -243,6 +244,7 @@ function settingsOf(text: string, flags: SetFlags, format: KeyFormat): RuleSetti
       'give --role and --count',
     );
   }
+  refuseEmptyBound('--end', flags.end);
   const key = (given: string | undefined, open: string): Uint8Array =>
     given === undefined || given === open ? new Uint8Array(0) : parseKey(given, format);
   return {

@@ -24,7 +24,7 @@ import {
   reading,
   wordOf,
 } from './fields.ts';
-import { warnOfEmptyRange } from './range-field.ts';
+import { refuseEmptyRange } from './range-field.ts';
 import {
   ASSIGNMENT_TYPES,
   type AssignmentSpec,
@@ -66,10 +66,10 @@ function thresholdOf(value: unknown, path: string): number | undefined {
 
 // --------------------------------------------------------------------------------------------------------- partitions
 
-function partitionSpec(value: unknown, warnings: string[]): PartitionSpec {
+function partitionSpec(value: unknown): PartitionSpec {
   const spec = fieldsOf(value, 'spec', ['range', 'primary', 'proxy', 'assignedPods', 'maintenance']);
   const written = fieldsOf(spec['range'], 'spec.range', ['start', 'end', 'encoding']);
-  warnOfEmptyRange(spec['range'], warnings);
+  refuseEmptyRange(spec['range']);
   const encoding = encodingOf(written['encoding'], 'spec.range.encoding');
   const range: KeyRange = {
     start: keyOf(written['start'], 'spec.range.start', encoding),
@@ -266,7 +266,7 @@ function parse(document: unknown): ParsedDocument {
     name: nameOf(head.name, 'metadata.name'),
     resourceVersion: head.resourceVersion,
     uid: head.uid,
-    spec: kind === 'Partition' ? partitionSpec(fields['spec'], warnings) : assignmentSpec(fields['spec']),
+    spec: kind === 'Partition' ? partitionSpec(fields['spec']) : assignmentSpec(fields['spec']),
     warnings,
   };
 }

@@ -1,9 +1,10 @@
 /** Reads and renders `spec.range` for documents that apply to all keys if it is omitted. */
 import { equalBytes, fromUtf8, toHex, utf8 } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
-import { type Fields, encodingOf, fieldsOf, isAbsent, isFields, keyOf } from './fields.ts';
+import { type Fields, encodingOf, fail, fieldsOf, isAbsent, isFields, keyOf } from './fields.ts';
 
 export function rangeOf(value: unknown): KeyRange {
+  refuseEmptyRange(value);
   if (isAbsent(value)) {
     return { start: new Uint8Array(0), end: new Uint8Array(0) };
   }
@@ -16,16 +17,15 @@ export function rangeOf(value: unknown): KeyRange {
 }
 
 /** A field without a value is most likely an unset template variable. An explicit empty string is taken as intended. */
-export function emptyRangeFields(value: unknown): string[] {
-  const bounds = isFields(value) ? ['start', 'end'].filter((bound) => value[bound] === null) : [];
-  return value === null ? ['spec.range'] : bounds.map((bound) => `spec.range.${bound}`);
-}
-
-export function warnOfEmptyRange(value: unknown, warnings: string[]): void {
-  for (const field of emptyRangeFields(value)) {
-    warnings.push(`${field} is empty, so it does not limit the keys; if that is intended, omit it`);
+export function refuseEmptyRange(value: unknown): void {
+  const bound = isFields(value) ? ['start', 'end'].find((one) => value[one] === null) : undefined;
+  if (value === null || bound !== undefined) {
+    failEmpty(bound === undefined ? 'spec.range' : `spec.range.${bound}`);
   }
 }
+
+export const failEmpty = (field: string): never =>
+  fail(field, 'is empty, so it would not limit the keys', 'if that is intended, omit it');
 
 /** Renders the field as a user would write it. */
 export function rangeShown({ start, end }: KeyRange): Fields {

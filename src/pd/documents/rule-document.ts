@@ -10,7 +10,7 @@ import {
 } from '../schedule/placement/rule.ts';
 import { type Refusal, type Result, refuse } from '../schedule/verdict.ts';
 import { envelopeOf, fail, fieldsOf, flagOf, headOf, isAbsent, listOf, reading, textOf, wordOf } from './fields.ts';
-import { rangeOf, rangeShown, warnOfEmptyRange } from './range-field.ts';
+import { rangeOf, rangeShown } from './range-field.ts';
 
 /** A parsed rule. Whether it is consistent with the other rules is decided later. */
 export interface ParsedRule {
@@ -57,7 +57,6 @@ function parse(document: unknown): ParsedRule {
     'locationLabels',
     'isolationLevel',
   ]);
-  warnOfEmptyRange(spec['range'], warnings);
   const rule: PlacementRule = {
     ...name,
     index: isAbsent(spec['index']) ? 0 : integerOf(spec['index'], 'spec.index'),

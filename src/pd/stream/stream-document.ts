@@ -15,7 +15,7 @@ import {
   reading,
   wordOf,
 } from '../documents/fields.ts';
-import { emptyRangeFields, isPlainText, rangeOf, rangeShown } from '../documents/range-field.ts';
+import { failEmpty, isPlainText, rangeOf, rangeShown } from '../documents/range-field.ts';
 import type { Result } from '../schedule/verdict.ts';
 import { formatValue } from '../settings.ts';
 import { STREAM_VALUES, type Stream, type StreamSpec } from './stream.ts';
@@ -49,10 +49,8 @@ function parse(document: unknown): ParsedStream {
   }
   const written = fieldsOf(fields['spec'], 'spec', ['prefix', 'range', 'values', 'retention', 'maxRetention']);
   // An empty field is most likely an unset template variable, and the range of a stream cannot be changed later.
-  const [empty] =
-    written['prefix'] === null || written['prefix'] === '' ? ['spec.prefix'] : emptyRangeFields(written['range']);
-  if (empty !== undefined) {
-    fail(empty, 'is empty, so it would not limit the keys', 'if that is intended, omit it');
+  if (written['prefix'] === null || written['prefix'] === '') {
+    failEmpty('spec.prefix');
   }
   const retentionMs = durationOf(written, 'retention', STREAM_GRACE_MS) ?? DAY_MS;
   const spec: StreamSpec = {

@@ -75,6 +75,9 @@ describe('put, get, del', () => {
     [['count', '--prefix', '\\[]']],
     [['stream', 'create', 'orders', '--prefix', '']],
     [['stream', 'create', 'orders', '--start', 'a', '--end', '']],
+    [['ctl', 'maintenance', 'pause', '--prefix', '']],
+    [['ctl', 'maintenance', 'drain', '--start', 'a', '--end', '']],
+    [['ctl', 'rule', 'set', 'g/one', '--role', 'voter', '--count', '1', '--start', 'a', '--end', '']],
   ])('%j is refused for its empty bound', async (args) => {
     const result = await runOn(new FakeCluster(), args);
     expect(result).toMatchObject({ code: 1, stderr: expect.stringContaining('would not limit the keys') });

@@ -9,6 +9,7 @@ import { RESOURCES_MAX } from '../../../src/pd/documents/admission.ts';
 import { specShown, statusShown } from '../../../src/pd/documents/render.ts';
 import type { Assignment, Partition, PartitionSpec } from '../../../src/pd/documents/resource.ts';
 import { DOCUMENTS_PER_REQUEST_MAX, type DocumentPlan } from '../../../src/pd/documents/resources.ts';
+import { parseRuleDocument } from '../../../src/pd/documents/rule-document.ts';
 import { decodeResource, encodeResource } from '../../../src/pd/state/record.ts';
 import { PdState } from '../../../src/pd/state/pd-state.ts';
 import { World } from './world.ts';
@@ -76,11 +77,13 @@ describe('documents as users write them', () => {
     expect(made.placement.resources.store.partition('part1')?.status.ready).toBe(false);
   });
 
-  test('a Partition with an empty bound is applied with a warning', () => {
-    const text = 'kind: Partition\nmetadata: { name: p }\nspec:\n  primary: pod1\n  range:\n    start: a\n    end:\n';
-    expect(apply(world(), yaml(text)).results).toMatchObject([
-      { outcome: 'created', warnings: [expect.stringContaining('spec.range.end is empty')] },
-    ]);
+  test('a Partition or a rule with an empty bound is refused', () => {
+    const range = { start: 'a', end: null };
+    const rule = { kind: 'PlacementRule', metadata: { name: 'g/r' }, spec: { role: 'voter', count: 1, range } };
+    const part = { kind: 'Partition', metadata: { name: 'p' }, spec: { primary: 'pod1', range } };
+    for (const parsed of [parseDocument(part), parseRuleDocument(rule)]) {
+      expect(parsed).toMatchObject({ refusal: { message: expect.stringContaining('spec.range.end is empty') } });
+    }
   });
 
   test('a missing kind beside a range is a Partition, and status in an entry is its type', () => {

@@ -6,6 +6,7 @@ import type { RegionDetails } from '../../../client/admin/admin-wire.ts';
 import { RefusedError } from '../../../client/core/errors.ts';
 import type { RegionChoice } from '../../../client/admin/maintenance.ts';
 import { flag } from '../../common-options.ts';
+import { refuseEmptyBound } from '../../empty-bounds.ts';
 import { UsageError } from '../../failure.ts';
 import { rangeArgument } from '../../kv/arguments.ts';
 import type { Session } from '../../session.ts';
@@ -33,6 +34,8 @@ export const CHOICE_HELP =
 /** Undefined if nothing is named. @throws UsageError for two ways at once */
 export function choiceOf(session: Session, id: string | undefined, flags: ChoiceFlags): RegionChoice | undefined {
   const { key, partition, start, end, prefix } = flags;
+  refuseEmptyBound('--prefix', prefix);
+  refuseEmptyBound('--end', end);
   const choices = [
     id === undefined ? undefined : (): RegionChoice => ({ regionId: parseId(id, 'region') }),
     key === undefined ? undefined : (): RegionChoice => ({ key: parseKey(key, session.options.keyFormat) }),

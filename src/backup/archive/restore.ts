@@ -162,7 +162,7 @@ async function avoidingDamage(newest: ArchiveReader, time: number | 'latest', al
   if (span.untilMs < timeMs) {
     warnings.push(`an older point is restored, because ${loss?.message}`);
   }
-  if (span.archive.manifest.metadata.at(-1) !== manifest.metadata.at(-1)) {
+  if (span.archive.manifest.metadata.at(-1)?.digest !== manifest.metadata.at(-1)?.digest) {
     const lost = 'the newest users and revocations are lost';
     if (!allowOlder) {
       const hint = 'the option allowOlder uses older ones; then repeat every recent revocation';

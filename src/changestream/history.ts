@@ -66,7 +66,7 @@ export type HistoryReply =
 export type ReplyOfType<T extends HistoryReply['type']> = Extract<HistoryReply, { readonly type: T }>;
 
 export interface PageOptions {
-  /** Only changes of these keys are wanted. Stores before 0.6.0 send the others, too. */
+  /** Only changes of these keys are wanted. */
   readonly range: KeyRange;
   readonly signal?: AbortSignal | undefined;
   /** The wait may be extended while the client has many other reads waiting. */

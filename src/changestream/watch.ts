@@ -466,8 +466,7 @@ export class RawWatch {
       if (scanned !== undefined && scanned !== this.#setting.scanned) {
         this.#note({ scanned });
       }
-      // After its last change, a page that has reached the present moves the position further anyway. Stores before
-      // 0.7.0 may name a present that lies before that change.
+      // After its last change, a page that has reached the present moves the position further anyway.
       if (fetched.next < page.changes.length || (page.throughTs ?? 0n) < change.ts || page.closing !== undefined) {
         this.#advance(part, { ts: change.ts, number: change.number });
       }

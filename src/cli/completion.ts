@@ -40,7 +40,7 @@ complete -c braid -f -a '(__braid_complete)'
 };
 
 /** Which kind of object an argument or the value of a flag names. */
-type Live = 'store' | 'region' | 'switch' | 'checker' | 'parameter' | 'operator' | 'context';
+type Live = 'store' | 'region' | 'switch' | 'parameter' | 'operator' | 'context';
 
 const ARGUMENTS: Readonly<Record<string, Live>> = {
   settings: 'parameter',
@@ -56,7 +56,6 @@ const FLAGS: Readonly<Record<string, Live>> = {
   '--region': 'region',
   '--context': 'context',
 };
-const SWITCH_COMMANDS: readonly string[] = ['on', 'off', 'scheduler'];
 
 /** `id` means what the group is about, `name` a switch in the commands about switches. */
 function liveOf(command: Command, argument: string | undefined): Live | undefined {
@@ -68,10 +67,7 @@ function liveOf(command: Command, argument: string | undefined): Live | undefine
     return command.name() === 'add' ? undefined : 'context';
   }
   if (argument === 'name' || argument === 'scheduler') {
-    if (group === 'checker') {
-      return 'checker';
-    }
-    return SWITCH_COMMANDS.includes(command.name()) || group === 'scheduler' ? 'switch' : undefined;
+    return command.name() === 'scheduler' || group === 'scheduler' ? 'switch' : undefined;
   }
   return argument === undefined ? undefined : ARGUMENTS[argument];
 }
@@ -151,8 +147,6 @@ async function liveWords({ connector, io }: App, typed: readonly string[], live:
         return (await admin.operators(limits)).map((operator) => String(operator.id));
       case 'switch':
         return (await admin.switches(limits)).map((one) => one.name);
-      case 'checker':
-        return (await admin.schedulers.list(limits)).filter(({ kind }) => kind === 'checker').map((one) => one.name);
       case 'parameter': {
         const name = typed[typed.indexOf('config') + 1];
         const found = (await admin.schedulers.list(limits)).find((one) => one.name === name);

@@ -8,7 +8,7 @@ import { type Braid, rootView } from './kv/kv.ts';
 import { type ConnectOptions, resolveOptions } from './core/options.ts';
 import type { ClientEnv } from './core/store-conn.ts';
 
-/** @throws UnavailableError with every endpoint tried, ClusterMismatchError, InvalidArgumentError */
+/** @throws UnavailableError with every endpoint tried, ClusterMismatchError, UnsupportedError, InvalidArgumentError */
 export async function connectWith(env: ClientEnv, options: ConnectOptions): Promise<Braid> {
   return openData(await connectCore(env, options));
 }

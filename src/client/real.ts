@@ -57,7 +57,7 @@ function realCore(given: ConnectOptions): Promise<ClientCore> {
 /**
  * Connects to a cluster. Without the option `pd`, it uses the variables `BRAID_PD` and `BRAID_TLS_*`, as the command line does. It rejects
  * if no PD endpoint answers within `connectTimeoutMs`, and the error lists each endpoint with its failure.
- * @throws TlsError, UnavailableError, ClusterMismatchError, InvalidArgumentError
+ * @throws TlsError, UnavailableError, ClusterMismatchError, UnsupportedError, InvalidArgumentError
  * @example
  * await using db = await connect({ pd, timeoutMs: 30_000 });
  * console.log(await db.get('absent')); // → undefined

@@ -124,8 +124,8 @@ export type LoadPoint = Partial<Load> & { readonly unixMs: number };
 
 export interface MissingLoad {
   readonly storeId: number;
-  /** A `blocked` store does not answer the dashboard but still sends heartbeats. An `unsupported` one runs an older version. */
-  readonly reason: 'unreachable' | 'blocked' | 'unsupported';
+  /** A `blocked` store does not answer the dashboard but still sends heartbeats. */
+  readonly reason: 'unreachable' | 'blocked';
 }
 
 export interface KeyPage {

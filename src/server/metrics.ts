@@ -4,13 +4,10 @@
  */
 import { assert } from '../base/assert.ts';
 import { LatencyHistogram, oneEach } from '../base/histogram.ts';
-import { jsonPage, type StatusPage } from './status-server.ts';
+import type { StatusPage } from './status-server.ts';
 
 export type Labels = Readonly<Record<string, string>>;
 export type Samples<T = number> = readonly (readonly [Labels, T])[];
-
-/** Names of release 0.1 that `promtool` refuses, by the name they have now. */
-const RELEASED_NAMES: Readonly<Record<string, string>> = { braid_raftstore_regions: 'braid_raftstore_region_count' };
 
 /** Prometheus treats older samples as missing. */
 const SCRAPE_INTERVAL_MAX_MS = 300_000;
@@ -142,31 +139,22 @@ export class Metrics {
     }
   }
 
-  /** @param aliases second names under which metrics appear */
-  text(aliases: Readonly<Record<string, string>> = {}): string {
+  text(): string {
     try {
-      const lines = [...this.#families].flatMap(([own, family]) =>
-        [own, aliases[own]].flatMap((name) =>
-          name === undefined
-            ? []
-            : [`# HELP ${name} ${family.help}`, `# TYPE ${name} ${family.type}`, ...family.lines(name)],
-        ),
-      );
+      const lines = [...this.#families].flatMap(([name, family]) => [
+        `# HELP ${name} ${family.help}`,
+        `# TYPE ${name} ${family.type}`,
+        ...family.lines(name),
+      ]);
       return `${lines.join('\n')}\n`;
     } finally {
       this.#shared.clear();
     }
   }
 
-  page(query: URLSearchParams, monoMs: number): StatusPage {
+  page(monoMs: number): StatusPage {
     this.#lastPageMs = monoMs;
-    const names = query.get('names');
-    return names === null || names === '0.1'
-      ? {
-          contentType: 'text/plain; version=0.0.4; charset=utf-8',
-          body: this.text(names === null ? {} : RELEASED_NAMES),
-        }
-      : jsonPage({ error: 'names=0.1 adds the metric names of that version; no other value is supported' }, 400);
+    return { contentType: 'text/plain; version=0.0.4; charset=utf-8', body: this.text() };
   }
 
   /** Whether a monitoring system seems to read the page. */

@@ -126,7 +126,7 @@ export function routesOf(source: StatusSource): StatusRoutes {
         ? jsonPage({ error: `no region ${rest} on this store` }, 404)
         : jsonPage(regionJson(found));
     },
-    '/metrics': (_, query) => metrics.page(query, source.clock.monoMs()),
+    '/metrics': () => metrics.page(source.clock.monoMs()),
     '/livez': () => jsonPage({ live: true }),
     '/readyz': () => {
       const { failure, catchUp } = part();

@@ -22,7 +22,7 @@ beforeAll(async () => {
     ],
   });
   for (const name of ['balance-leader', 'balance-region', 'merge-checker']) {
-    expect((await run('ctl', 'switch', 'off', name)).code).toBe(0);
+    expect((await run('ctl', 'scheduler', 'pause', name)).code).toBe(0);
   }
   await cluster.addStore();
 });
@@ -299,7 +299,7 @@ describe('reading commands', () => {
       ['ctl', 'operator', 'list'],
       ['ctl', 'operator', 'show', String(operator.id)],
       ['ctl', 'events', '--limit', '3'],
-      ['ctl', 'switch', 'list'],
+      ['ctl', 'scheduler', 'list'],
       ['scan', '--limit', '2'],
       ['get', 'row00001'],
       ['version'],

@@ -236,7 +236,7 @@ describe('bad documents', () => {
     expect(applied.code, applied.stderr).toBe(0);
     // Replicas and leaders come to rest, so that nothing but a document could change a region.
     for (const name of ['balance-leader', 'balance-region', 'merge-checker', 'split-checker']) {
-      await stdin('', 'ctl', 'switch', 'off', name);
+      await stdin('', 'ctl', 'scheduler', 'pause', name);
     }
     await waitFor('nothing moves any more', async () => {
       const { stdout } = await stdin('', 'ctl', 'operator', 'list', '-o', 'name');

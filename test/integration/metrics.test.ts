@@ -141,7 +141,6 @@ test('processes serve all that alerts and dashboard name, and the released name 
   expect(served).toEqual(expect.arrayContaining(metricsIn(observabilityText('alerts.yml') + PANEL_QUERIES.join())));
   expect(served).not.toContain('braid_raftstore_region_count');
   const { statusAddress } = cluster.store(1);
-  expect(await pageOf(statusAddress, '?names=0.1')).toMatch(/^braid_raftstore_region_count\{type="region"\} [1-9]/m);
   expect((await fetch(`http://${statusAddress}/metrics?names=9`)).status).toBe(400);
 });
 

@@ -12,7 +12,7 @@ test('regions migrate from LevelDB to LMDB across a split and back, and LevelDB 
   });
   // Two regions on six stores: balancing would bring replicas back.
   for (const name of ['balance-region', 'balance-leader', 'merge-checker']) {
-    await ctl(cluster, 'switch', 'off', name);
+    await ctl(cluster, 'scheduler', 'pause', name);
   }
   const old = [...cluster.stores];
   const added = await Promise.all(old.map(() => cluster.addStore(['storage.engine=lmdb'])));

@@ -15,7 +15,7 @@ beforeAll(async () => {
     storeSettings: ['raftstore.merge-max-log-gap=5', 'raftstore.log-gc-threshold=100000'],
   });
   for (const name of ['balance-leader', 'balance-region', 'merge-checker']) {
-    await run('ctl', 'switch', 'off', name);
+    await run('ctl', 'scheduler', 'pause', name);
   }
 }, 2 * LIMIT_MS);
 

@@ -22,7 +22,7 @@ test('parameters, added and removed schedulers hold under the next leader', asyn
     const ended = await ctl(...words);
     expect(ended.code, ended.stderr).toBe(0);
   };
-  await done('checker', 'config', 'merge-checker', 'limit=3', 'split-merge-interval=90s', '--expect-version', '0');
+  await done('scheduler', 'config', 'merge-checker', 'limit=3', 'split-merge-interval=90s', '--expect-version', '0');
   await done('scheduler', 'add', 'shuffle-leader', '--reason', 'a test');
   await done('scheduler', 'remove', 'balance-region');
   await members.kill(await members.leader());
@@ -32,12 +32,12 @@ test('parameters, added and removed schedulers hold under the next leader', asyn
   const values = Object.fromEntries(named('merge-checker')?.parameters.map(({ name, value }) => [name, value]) ?? []);
   expect(values).toMatchObject({ limit: 3, 'split-merge-interval': 90_000, 'max-merge-region-keys': 160_000 });
   expect([named('shuffle-leader')?.state, named('balance-region')?.state]).toEqual(['on', 'removed']);
-  const late = await ctl('checker', 'config', 'merge-checker', 'limit=4', '--expect-version', '0');
+  const late = await ctl('scheduler', 'config', 'merge-checker', 'limit=4', '--expect-version', '0');
   expect([late.code, late.stderr]).toEqual([3, expect.stringContaining('(Refused: Conflict)')]);
-  const wide = await ctl('checker', 'config', 'merge-checker', 'limit=4', 'max-merge-region-size=1TiB');
+  const wide = await ctl('scheduler', 'config', 'merge-checker', 'limit=4', 'max-merge-region-size=1TiB');
   expect([wide.code, wide.stderr]).toEqual([3, expect.stringContaining('above the largest value')]);
   const shown = await ctl('scheduler', 'config', 'merge-checker');
   expect(shown.stdout).toMatch(/limit +3 +2048 +0 to 4096 +count/);
-  await done('checker', 'config', 'merge-checker', '--reset');
+  await done('scheduler', 'config', 'merge-checker', '--reset');
   expect((await ctl('scheduler', 'config', 'merge-checker')).stdout).toMatch(/limit +2048 +2048 +0 to 4096/);
 });

@@ -261,7 +261,7 @@ describe.skipIf(!hasOpenSsl)('under an intermediate CA', () => {
       ],
       { env: { BRAID_ACTOR: 'bob' } },
     );
-    await users.must('ctl switch off hot-region', 'ada');
+    await users.must('ctl scheduler pause hot-region', 'ada');
     await (await users.connect('shop')).deleteRange(prefix('shop/old/'));
     const entries = await waitFor('the deletion in the audit log', async () => {
       const page = await users.root.admin().audit();
@@ -272,7 +272,7 @@ describe.skipIf(!hasOpenSsl)('under an intermediate CA', () => {
       { type: 'switch', certificate: 'ada' },
       { type: 'range-deleted', certificate: 'shop', message: expect.stringContaining('[shop/old/, shop/old0)') },
     ]);
-    expect(await users.must('ctl events --audit')).toContain('bob (certificate ada)');
+    expect(await users.must('ctl maintenance log')).toContain('bob (certificate ada)');
   });
 
   test('no call fails while the certificates of a user and the servers are renewed and the old ones revoked', async () => {

@@ -87,5 +87,5 @@ test('PD on an older directory accepts no change from a revoked administrator, a
 
   await cluster.killAll();
   await goBack(['--set', 'pd.wait-for-stores=false']);
-  await users.must('ctl switch off hot-region');
+  await users.must('ctl scheduler pause hot-region');
 });

@@ -90,7 +90,6 @@ async function restoreInto(
     keys,
     onConflict,
     deletesOthers,
-    hasConditionalWrites: true,
     isDryRun: false,
     concurrency: 3,
     retryBudget: retryBudget(),

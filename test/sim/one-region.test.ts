@@ -573,16 +573,6 @@ test('a transaction in a recorded region takes timestamps until every store has 
     watch.close();
   }));
 
-test('a transaction takes timestamps while a store is too old', () =>
-  scenario(async ({ db, sent }) => {
-    const level = vi.spyOn(ClusterView.prototype, 'featureLevel', 'get').mockReturnValue(11);
-    onTestFinished(() => level.mockRestore());
-    await db.writeMany([{ type: 'put', key: 'c', value: 2 }], { atomic: true });
-    await db.transaction(transfer);
-    const [first, ...rest] = sent().filter((name) => !name.includes('timestamp'));
-    expect([first, ...new Set(rest)]).toEqual(['read', 'prewrite: old-store']);
-  }));
-
 describe('a commit whose answer is lost', () => {
   const crashAll = async ({ calm }: Setup) => {
     [...calm.cluster.machines.keys()].forEach((id) => calm.cluster.crashStore(id, 'keep-all'));

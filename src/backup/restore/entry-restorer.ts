@@ -49,8 +49,6 @@ export interface EntryRestorerOptions {
   readonly onConflict: ConflictPolicy;
   /** Whether keys that only the cluster has are deleted. */
   readonly deletesOthers?: boolean;
-  /** Whether a batch can have a condition for each key. Otherwise a write between the comparison and the restore may be overwritten. */
-  readonly hasConditionalWrites: boolean;
   /** Only compares. */
   readonly isDryRun: boolean;
   /** The number of files that are processed concurrently. */
@@ -218,8 +216,8 @@ export class EntryRestorer {
 
   /** Repeats failed writes until every entry is either written or excluded by its condition. */
   async #write(entries: readonly BackupEntry[], signal: AbortSignal): Promise<void> {
-    const { cluster, retryBudget, onConflict, hasConditionalWrites } = this.#options;
-    const when = hasConditionalWrites ? WRITE_CONDITIONS[onConflict] : 'always';
+    const { cluster, retryBudget, onConflict } = this.#options;
+    const when = WRITE_CONDITIONS[onConflict];
     let pending = entries;
     for (let failures = 0; ; failures++) {
       signal.throwIfAborted();

@@ -1,5 +1,4 @@
 /** What the two halves of a restore share: its inputs, and the pass over its entries. */
-import { STAMPED_LEVEL } from '../../meta/feature-level.ts';
 import type { Cluster } from '../cluster.ts';
 import { inPhase } from '../events.ts';
 import { countEntries, type RangeFile } from '../format/manifest.ts';
@@ -44,7 +43,6 @@ export async function passOverEntries(job: RestoreJob, phase: 'compare' | 'resto
         keys,
         onConflict,
         deletesOthers: job.deletesOthers,
-        hasConditionalWrites: cluster.featureLevel >= STAMPED_LEVEL,
         isDryRun: phase === 'compare',
         concurrency: cluster.concurrency,
         retryBudget: cluster.newRetryBudget(),

@@ -203,7 +203,6 @@ async function certificateOwners(
   ];
 }
 
-/** All documents are listed, because an older PD would refuse the kind `User`. */
 async function userOwners(session: Session, admin: AdminClient): Promise<readonly CertificateOwner[]> {
   const { documents } = await admin.documents.list(session.limits());
   return documents

@@ -4,17 +4,7 @@ import { compareBytes } from '../../base/bytes.ts';
 import { type ProcessesInfo, REGION_FILTERS, type RegionFilter } from '../../client/admin/admin-wire.ts';
 import { formatMeasured, formatNumberOf } from '../../base/units.ts';
 import { type App, addCommand } from '../command.ts';
-import {
-  choice,
-  type ExpectEpochFlag,
-  type ExpectVersionFlag,
-  expectedEpoch,
-  expectedVersion,
-  expectEpochFlag,
-  expectVersionFlag,
-  flag,
-  reasonFlag,
-} from '../common-options.ts';
+import { choice, type ExpectEpochFlag, expectedEpoch, expectEpochFlag, flag, reasonFlag } from '../common-options.ts';
 import { registerCompletion } from '../completion.ts';
 import { EXIT_DONE, EXIT_NO } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
@@ -45,7 +35,6 @@ import { regionViewCommands } from './region-views.ts';
 import { storeChangeCommands } from './store-commands.ts';
 import {
   STORE_SHAPE,
-  SWITCH_SHAPE,
   operatorObject,
   operatorShape,
   problemSection,
@@ -121,8 +110,6 @@ export function registerCtlCommands(program: Command, app: App): void {
   eventsCommand(ctl, app);
   heatCommand(ctl, app);
   maintenanceCommands(ctl, app);
-  // The help shows only `scheduler`, which covers the same tasks.
-  switchCommands(ctl.command('switch', { hidden: true }).description('Turn checkers and schedulers on or off.'), app);
   schedulerCommands(ctl, app);
   explainCommands(
     ctl
@@ -489,48 +476,6 @@ function regionCommands(region: Command, app: App): void {
       return finishOperator(session, admin, await admin.transferLeader(regionId, toStore, request), options);
     },
   });
-}
-
-// -------------------------------------------------------------------------------------------------------- switches
-
-function switchCommands(group: Command, app: App): void {
-  addCommand<object>(group, app, {
-    usage: 'list',
-    isList: true,
-    summary: 'List checkers and schedulers',
-    examples: ['braid ctl switch list', 'braid ctl switch list -o json'],
-    modes: LIST_MODES,
-    mode: 'table',
-    isWatchable: true,
-    task: () => 'list switches',
-    run: async (session) => {
-      const admin = await session.admin();
-      await session.printer.list(SWITCH_SHAPE, await admin.switches(session.limits()));
-      return EXIT_DONE;
-    },
-  });
-  for (const [word, enabled] of [
-    ['on', true],
-    ['off', false],
-  ] as const) {
-    addCommand<ExpectVersionFlag>(group, app, {
-      usage: `${word} <name>`,
-      summary: `Switch a checker or scheduler ${word}`,
-      details: 'The setting persists across restarts.',
-      arguments: { name: 'name of the checker or scheduler' },
-      examples: [`braid ctl switch ${word} merge-checker`, `braid ctl switch ${word} balance-region -o json`],
-      modes: LIST_MODES,
-      mode: 'table',
-      options: [reasonFlag(), expectVersionFlag('the switch (see the VERSION column of -o wide)')],
-      task: ([name]) => `switch ${name} ${word}`,
-      run: async (session, [name], options) => {
-        const admin = await session.admin();
-        const limits = { ...session.limits(), ...expectedVersion(options) };
-        await session.printer.list(SWITCH_SHAPE, [await admin.setSwitch(name as string, enabled, limits)]);
-        return EXIT_DONE;
-      },
-    });
-  }
 }
 
 // --------------------------------------------------------------------------------------------------------- explain

@@ -57,7 +57,6 @@ export function eventsCommand(ctl: Command, app: App): void {
       flag('--after <sequence>', 'only events of the current PD leader with a greater sequence number').argParser(
         positive,
       ),
-      flag('--audit', 'for older scripts; read the audit log with "braid ctl maintenance log"'),
       flag('--limit <count>', 'maximum number of past events; the latest are shown')
         .default(LIMIT_DEFAULT)
         .argParser(positive),
@@ -73,8 +72,7 @@ export function eventsCommand(ctl: Command, app: App): void {
       const kept = options.after === undefined ? (await allAudit(session, admin, 0)).entries : [];
       const first = await allEvents(session, admin, options.after ?? 0);
       const since = options.since ?? 0;
-      const isWanted = (event: ClusterEvent): boolean =>
-        event.unixMs >= since && (options.audit !== true || event.auditSequence !== undefined);
+      const isWanted = (event: ClusterEvent): boolean => event.unixMs >= since;
       const all = inTime(onlyKept(kept, first.events), first.events);
       const found = session.printer.chosen(EVENT_SHAPE, all.filter(isWanted), isWatching).slice(-options.limit);
       if (!isWatching) {

@@ -1,4 +1,4 @@
-/** `braid ctl scheduler …` and `braid ctl checker …`: what the placement service does by itself, and with which numbers. */
+/** `braid ctl scheduler`: lists, pauses and configures the checkers and schedulers of PD. */
 import type { Command, Option } from 'commander';
 import type { AdminClient } from '../../client/admin/admin.ts';
 import { closestName } from '../../client/core/options.ts';
@@ -22,14 +22,12 @@ import { parameterText, parseParameter, rangeText } from './parameter-text.ts';
 import { SWITCH_SHAPE, timeText } from './shapes.ts';
 import { resolveStore } from './store-name.ts';
 
-type Noun = 'scheduler' | 'checker';
-
 interface ChangeFlags {
   readonly dryRun?: true;
   readonly expectVersion?: number;
 }
 
-const SCHEDULER_SHAPE: ListShape<SchedulerInfo> = {
+const SCHEDULER_SHAPE: ListShape<SchedulerInfo & { readonly switchVersion?: number | undefined }> = {
   kind: 'SchedulerList',
   columns: [
     { head: 'name', cell: (one) => one.name },
@@ -38,6 +36,7 @@ const SCHEDULER_SHAPE: ListShape<SchedulerInfo> = {
     { head: 'stores', cell: (one) => one.storeIds.join(',') },
     { head: 'changed', cell: changedText },
     { head: 'version', cell: (one) => one.version, align: 'right', isWide: true },
+    { head: 'switch version', cell: (one) => one.switchVersion ?? '', align: 'right', isWide: true },
     { head: 'idle because', cell: (one) => one.idleReason },
     { head: 'what', cell: (one) => one.description },
   ],
@@ -82,22 +81,19 @@ function changedText({ parameters }: SchedulerInfo): string {
     .join(' ');
 }
 
-/** The one with this name. @throws UsageError with the nearest name, or with the noun to use */
-async function findScheduler(admin: AdminClient, session: Session, noun: Noun, name: string): Promise<SchedulerInfo> {
+/** @throws UsageError with the closest name */
+async function findScheduler(admin: AdminClient, session: Session, name: string): Promise<SchedulerInfo> {
   const all = await admin.schedulers.list(session.limits());
   const found = all.find((one) => one.name === name);
   if (found === undefined) {
     const closest = closestName(
       name,
-      all.filter(({ kind }) => noun === 'scheduler' || kind === 'checker').map((one) => one.name),
+      all.map((one) => one.name),
     );
     throw new UsageError(
-      `there is no ${noun} ${JSON.stringify(name)}`,
-      closest === undefined ? `list them: braid ctl ${noun} list` : `did you mean ${closest}?`,
+      `there is no scheduler ${JSON.stringify(name)}`,
+      closest === undefined ? 'list them: braid ctl scheduler list' : `did you mean ${closest}?`,
     );
-  }
-  if (noun === 'checker' && found.kind !== 'checker') {
-    throw new UsageError(`${name} is not a checker`, `it is a scheduler: braid ctl scheduler … ${name}`);
   }
   return found;
 }
@@ -111,7 +107,7 @@ const versionFlag = (): Option =>
 
 /** Switching on and off has a count of its own, apart from the version of the parameters. */
 const switchVersionFlag = (): Option =>
-  expectVersionFlag('its switch (see the VERSION column of "switch list -o wide")');
+  expectVersionFlag('its switch (see the SWITCH VERSION column of "list -o wide")');
 
 const changeOptions = (session: Session, { dryRun, expectVersion }: ChangeFlags) => ({
   ...session.limits(),
@@ -138,39 +134,32 @@ export function schedulerCommands(ctl: Command, app: App): void {
     .command('scheduler')
     .summary('Pause, resume and configure automatic repairs, merges and balancing')
     .description('Manage the checkers and schedulers that PD runs automatically. Each can be paused and configured.');
-  switchedCommands(scheduler, app, 'scheduler');
+  switchedCommands(scheduler, app);
   presenceCommands(scheduler, app);
-  configCommand(scheduler, app, 'scheduler');
-  // The help shows only `scheduler`, which accepts checkers too.
-  const checker = ctl
-    .command('checker', { hidden: true })
-    .description('Manage checkers, the parts of PD that scan regions and repair them.');
-  switchedCommands(checker, app, 'checker');
-  configCommand(checker, app, 'checker');
+  configCommand(scheduler, app);
 }
 
 /** Lists, pauses and resumes. The noun scheduler stands for checkers, too. */
-function switchedCommands(group: Command, app: App, noun: Noun): void {
-  const [all, one, other] =
-    noun === 'checker'
-      ? ['checkers', 'merge-checker', 'replica-checker']
-      : ['checkers and schedulers', 'balance-region', 'merge-checker'];
-  const what = noun === 'checker' ? 'checker' : 'checker or scheduler';
+function switchedCommands(group: Command, app: App): void {
   addCommand<object>(group, app, {
     usage: 'list',
     isList: true,
-    summary: `List ${all} with their state`,
-    examples: [`braid ctl ${noun} list`, `braid ctl ${noun} list -o json`],
+    summary: 'List checkers and schedulers with their state',
+    examples: ['braid ctl scheduler list', 'braid ctl scheduler list -o json'],
     modes: LIST_MODES,
     mode: 'table',
     isWatchable: true,
-    task: () => `list ${noun}s`,
+    task: () => 'list schedulers',
     run: async (session) => {
       const admin = await session.admin();
-      const found = await admin.schedulers.list(session.limits());
+      const [found, switches] = await Promise.all([
+        admin.schedulers.list(session.limits()),
+        admin.switches(session.limits()),
+      ]);
+      const versions = new Map(switches.map(({ name, version }) => [name, version]));
       await session.printer.list(
         SCHEDULER_SHAPE,
-        found.filter(({ kind }) => noun === 'scheduler' || kind === 'checker'),
+        found.map((one) => ({ ...one, switchVersion: versions.get(one.name) })),
       );
       return EXIT_DONE;
     },
@@ -182,9 +171,6 @@ function switchedCommands(group: Command, app: App, noun: Noun): void {
     how: ExpectVersionFlag & { readonly for?: number },
   ): Promise<ExitCode> => {
     const admin = await session.admin();
-    if (noun === 'checker') {
-      await findScheduler(admin, session, noun, name);
-    }
     const options = {
       ...session.limits(),
       ...expectedVersion(how),
@@ -195,10 +181,10 @@ function switchedCommands(group: Command, app: App, noun: Noun): void {
   };
   addCommand<ExpectVersionFlag & { readonly for?: number }>(group, app, {
     usage: 'pause <name>',
-    summary: `Pause a ${what}, optionally for a limited time`,
+    summary: 'Pause a checker or scheduler, optionally for a limited time',
     details: 'The pause persists across restarts. Operators that are already running continue.',
     arguments: { name: 'name, as shown by "list"' },
-    examples: [`braid ctl ${noun} pause ${one} --for 30m`, `braid ctl ${noun} pause ${other}`],
+    examples: ['braid ctl scheduler pause balance-region --for 30m', 'braid ctl scheduler pause merge-checker'],
     modes: LIST_MODES,
     mode: 'table',
     options: [
@@ -211,9 +197,9 @@ function switchedCommands(group: Command, app: App, noun: Noun): void {
   });
   addCommand<ExpectVersionFlag>(group, app, {
     usage: 'resume <name>',
-    summary: `Resume a ${what}`,
+    summary: 'Resume a checker or scheduler',
     arguments: { name: 'name, as shown by "list"' },
-    examples: [`braid ctl ${noun} resume ${one}`, `braid ctl ${noun} resume ${one} -o json`],
+    examples: ['braid ctl scheduler resume balance-region', 'braid ctl scheduler resume balance-region -o json'],
     modes: LIST_MODES,
     mode: 'table',
     options: [reasonFlag(), switchVersionFlag()],
@@ -249,7 +235,7 @@ function presenceCommands(group: Command, app: App): void {
           ...changeOptions(session, flags),
           ...(flags.store === undefined ? {} : { storeId: await resolveStore(session, flags.store) }),
         };
-        const found = await findScheduler(admin, session, 'scheduler', name as string);
+        const found = await findScheduler(admin, session, name as string);
         const changed = await admin.schedulers[verb](found.name, options);
         await session.printer.list(SCHEDULER_SHAPE, [changed.scheduler]);
         await noteOutcome(session, changed, options.dryRun);
@@ -265,23 +251,21 @@ interface ConfigFlags extends ChangeFlags {
 }
 
 /** Shows parameters, or sets some: all that are given, or none. */
-function configCommand(group: Command, app: App, noun: Noun): void {
-  const [one, setting] =
-    noun === 'checker' ? ['merge-checker', 'max-merge-region-size=8MiB'] : ['balance-leader', 'tolerance=3'];
+function configCommand(group: Command, app: App): void {
   addCommand<ConfigFlags>(group, app, {
     usage: 'config <name> [settings...]',
     isList: true,
-    summary: `Show or set the parameters of a ${noun}`,
+    summary: 'Show or set the parameters of a scheduler',
     details:
       'Without arguments, shows all parameters. Changes apply immediately and atomically, and persist across leader changes and restarts.',
     arguments: {
-      name: `name, as shown by "braid ctl ${noun} list"`,
+      name: 'name, as shown by "braid ctl scheduler list"',
       settings: 'parameter=value, with a unit where it has one: limit=4, interval=2s, min-rate=4MiB',
     },
     examples: [
-      `braid ctl ${noun} config ${one}`,
-      `braid ctl ${noun} config ${one} ${setting} limit=2 --reason "night load"`,
-      `braid ctl ${noun} config ${one} --reset limit`,
+      'braid ctl scheduler config balance-leader',
+      'braid ctl scheduler config balance-leader tolerance=3 limit=2 --reason "night load"',
+      'braid ctl scheduler config balance-leader --reset limit',
     ],
     modes: LIST_MODES,
     mode: 'table',
@@ -294,7 +278,7 @@ function configCommand(group: Command, app: App, noun: Noun): void {
     task: ([name, ...settings]) => `${settings.length === 0 ? 'show or reset the parameters of' : 'configure'} ${name}`,
     run: async (session, [name, ...settings], flags) => {
       const admin = await session.admin();
-      const found = await findScheduler(admin, session, noun, name as string);
+      const found = await findScheduler(admin, session, name as string);
       const { reset } = flags;
       if (settings.length === 0 && reset === undefined) {
         refuseIdleFlags(flags);

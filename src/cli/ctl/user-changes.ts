@@ -16,7 +16,7 @@ export interface User {
   /** Prefixes in hexadecimal. */
   readonly read: readonly string[];
   readonly write: readonly string[];
-  /** The task groups that it may run. An older PD refuses this field, so it is absent unless the user has or had a group. */
+  /** The task groups that it may run. It is absent unless the user has or had a group. */
   readonly groups?: readonly string[] | undefined;
   /** The certificates that are not revoked, oldest first. */
   readonly fingerprints: readonly string[];
@@ -51,7 +51,7 @@ interface SeenCertificate {
   readonly isAfterRotation?: boolean;
 }
 
-/** Returns null if no valid certificate has connected, and undefined unless the user is accepted by name and PD supports cutoffs. */
+/** Returns null if no valid certificate has connected, and undefined unless the user is accepted by name. */
 export const newestSeenOf = ({ observed }: DocumentInfo): SeenCertificate | null | undefined =>
   observed?.['newestSeen'] as SeenCertificate | null | undefined;
 
@@ -63,11 +63,10 @@ export const readUser = async (session: Session, name: string): Promise<Document
   // An empty name would select all users.
   (await session.admin()).documents.get('User', name || '""', session.limits());
 
-export const userDocument = ({ name, resourceVersion, acceptByName, ...spec }: User): object => ({
+export const userDocument = ({ name, resourceVersion, ...spec }: User): object => ({
   kind: 'User',
   metadata: { name, resourceVersion },
-  // An older PD refuses a field that it does not know.
-  spec: { ...spec, ...(acceptByName && { acceptByName }), encoding: 'hex' },
+  spec: { ...spec, encoding: 'hex' },
 });
 
 export const revocation = (name: string, publicKey?: string): object => ({

@@ -280,7 +280,7 @@ async function revokeOld(session: Session, document: DocumentInfo, flags: Revoke
   if (newest === undefined || newest === null) {
     await change(session, kept, revoked, options);
     await session.io.stderr.write(
-      `the certificates that are accepted by name were not revoked, because PD does not know the newest one\nnext: ${newest === null ? 'connect with the newest certificate' : 'upgrade PD'}, and repeat the command\n`,
+      'the certificates that are accepted by name were not revoked, because PD does not know the newest one\nnext: connect with the newest certificate, and repeat the command\n',
     );
     return EXIT_PARTLY;
   }

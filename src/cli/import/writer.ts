@@ -1,5 +1,4 @@
 /** Where the rows of an import go: into the cluster, or in a dry run to the screen. */
-import { UnsupportedError } from '../../client/core/errors.ts';
 import { resultsOf } from '../../client/kv/batch.ts';
 import type { Braid } from '../../client/kv/kv.ts';
 import type { RegionData } from '../../client/kv/region-data.ts';
@@ -14,7 +13,7 @@ const FIRST_KEY: Uint8Array = Uint8Array.of(0);
 export interface ClusterTime {
   /** Never ahead, so that nothing is over too early. */
   readonly now: () => number;
-  /** Stores rows with the moment at which they end. Undefined: stores of an older release know lengths of time only. */
+  /** Stores rows with their expiry times. It is undefined if the cluster was not asked for its time. */
   readonly entries: RegionData | undefined;
 }
 
@@ -23,21 +22,14 @@ export const LOCAL_TIME: ClusterTime = { now: () => Date.now(), entries: undefin
 /** The cluster's idea of the time: a clock of this machine that is wrong must not shorten the life of rows. */
 export async function clusterTime(session: Session): Promise<ClusterTime> {
   const admin = await session.admin();
-  try {
-    const part = await admin
-      .regionData(session.limits())
-      .read({ start: FIRST_KEY, end: Uint8Array.of(1) }, { keysOnly: true });
-    part.close();
-    const aheadMs = part.nowMs === undefined ? 0 : part.nowMs - Date.now();
-    // Without the signal of Ctrl-C: what was sent is waited for, to say how many rows are stored.
-    const entries = admin.regionData({ timeoutMs: session.options.timeout });
-    return { now: () => Date.now() + aheadMs, entries };
-  } catch (error) {
-    if (error instanceof UnsupportedError) {
-      return LOCAL_TIME;
-    }
-    throw error;
-  }
+  const part = await admin
+    .regionData(session.limits())
+    .read({ start: FIRST_KEY, end: Uint8Array.of(1) }, { keysOnly: true });
+  part.close();
+  const aheadMs = part.nowMs === undefined ? 0 : part.nowMs - Date.now();
+  // Without the signal of Ctrl-C: what was sent is waited for, to say how many rows are stored.
+  const entries = admin.regionData({ timeoutMs: session.options.timeout });
+  return { now: () => Date.now() + aheadMs, entries };
 }
 
 export function writerTo(db: Braid, session: Session, { now, entries }: ClusterTime): WriteRows {
@@ -45,23 +37,18 @@ export function writerTo(db: Braid, session: Session, { now, entries }: ClusterT
     const nowMs = now();
     const isOver = ({ expireAtMs }: Row): boolean => expireAtMs !== undefined && expireAtMs <= nowMs;
     const live = rows.filter((row) => !isOver(row));
-    let outcomes: readonly RowOutcome[] | undefined;
-    if (entries !== undefined && live.some(({ expireAtMs }) => expireAtMs !== undefined)) {
-      outcomes = (await resultsOf(entries.write(live))).map((outcome) =>
-        outcome.type === 'failed' ? outcome.error : 'stored',
-      );
-    }
-    // Some stores may belong to an older release than the one that told the time.
-    if (outcomes === undefined || outcomes.some((outcome) => outcome instanceof UnsupportedError)) {
-      const ops = live.map(({ key, value, expireAtMs }) => {
-        const ttl = expireAtMs === undefined ? {} : { ttlMs: expireAtMs - nowMs };
-        return { type: 'put' as const, key, value, ...ttl };
-      });
-      // The deadline holds for each request, not for the whole file.
-      const results =
-        ops.length === 0 ? [] : await resultsOf(db.writeMany(ops, { timeoutMs: session.options.timeout }));
-      outcomes = results.map((result) => (result.type === 'failed' ? result.error : 'stored'));
-    }
+    const put = ({ key, value, expireAtMs }: Row) => ({
+      type: 'put' as const,
+      key,
+      value,
+      ...(expireAtMs === undefined ? {} : { ttlMs: expireAtMs - nowMs }),
+    });
+    // The deadline holds for each request, not for the whole file.
+    const results =
+      entries !== undefined && live.some(({ expireAtMs }) => expireAtMs !== undefined)
+        ? await resultsOf(entries.write(live))
+        : await resultsOf(db.writeMany(live.map(put), { timeoutMs: session.options.timeout }));
+    const outcomes = results.map((result): RowOutcome => (result.type === 'failed' ? result.error : 'stored'));
     let next = 0;
     return rows.map((row): RowOutcome => (isOver(row) ? 'expired' : (outcomes[next++] as RowOutcome)));
   };

@@ -6,7 +6,6 @@ import type { Command } from 'commander';
 import { EMPTY_BYTES, utf8 } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { SCAN_PAGE_MAX } from '../../client/core/defaults.ts';
-import { UnsupportedError } from '../../client/core/errors.ts';
 import type { Braid } from '../../client/kv/kv.ts';
 import type { DetailedEntry, KeyValue, ScanOptions } from '../../client/kv/kv-types.ts';
 import { type App, addCommand } from '../command.ts';
@@ -99,44 +98,14 @@ function requireCsvFlags({ options }: Session): void {
 
 type Block = readonly Entry[];
 
-/**
- * Entries with their details. A store of an older release does not know them: then `onMissing` is called, and the rest
- * comes without; undefined makes it an error.
- */
-async function* blocksWithDetails(
+async function* blocksOf(
   db: Braid,
   range: KeyRange,
   options: ScanOptions<Uint8Array>,
-  onMissing: (() => Promise<void>) | undefined,
+  hasDetails: boolean,
 ): AsyncGenerator<Block, void, undefined> {
-  let last: Uint8Array | undefined;
-  let left = options.limit;
-  try {
-    for await (const { entries } of db.scan(range, { ...options, details: true }).pages()) {
-      yield entries;
-      last = entries.at(-1)?.key;
-      left = left === undefined ? undefined : left - entries.length;
-    }
-    return;
-  } catch (error) {
-    if (onMissing === undefined || !(error instanceof UnsupportedError)) {
-      throw error;
-    }
-    await onMissing();
-  }
-  yield* plainBlocks(db, range, {
-    ...options,
-    ...(left === undefined ? {} : { limit: left }),
-    ...(last === undefined ? {} : { resume: last }),
-  });
-}
-
-async function* plainBlocks(
-  db: Braid,
-  range: KeyRange,
-  options: ScanOptions<Uint8Array>,
-): AsyncGenerator<Block, void, undefined> {
-  for await (const { entries } of db.scan(range, options).pages()) {
+  const scan = hasDetails ? db.scan(range, { ...options, details: true }) : db.scan(range, options);
+  for await (const { entries } of scan.pages()) {
     yield entries;
   }
 }
@@ -187,12 +156,7 @@ export function scanCommand(program: Command, app: App): Command {
         ...(flags.pageSize === undefined ? {} : { pageSize: flags.pageSize }),
       };
       const isExpirySaid = !keysOnly && (isCsv || isMachineMode(session.printer.mode));
-      const noteMissing = (): Promise<void> =>
-        session.printer.note('the stores run an older version, so the output does not include expiry times');
-      const blocks =
-        hasDetails || isExpirySaid
-          ? blocksWithDetails(db, range, options, hasDetails ? undefined : noteMissing)
-          : plainBlocks(db, range, options);
+      const blocks = blocksOf(db, range, options, hasDetails || isExpirySaid);
       const csv = isCsv && { raw: await beginCsv(session, keysOnly, hasDetails) };
       const found = await session.printer.stream({ ...entryShape(session, keysOnly, hasDetails), ...csv }, blocks);
       if (found === 0) {

@@ -40,10 +40,7 @@ export function detourLogger(log: Pick<Logger, 'info'>, monoMs: () => number): (
   return (address) => {
     const fields = lineOf(address);
     if (fields !== undefined) {
-      log.info(
-        { address, ...fields },
-        'the peer did not accept a direct stream, so gRPC is used; it may be an older version or a proxy',
-      );
+      log.info({ address, ...fields }, 'the peer did not accept a direct stream, so gRPC is used; it may be a proxy');
     }
   };
 }

@@ -517,7 +517,7 @@ export interface OperatorInfo {
   readonly lastRefusal: StepRefusal | undefined;
   /**
    * For a merge, where each store is. `operator()` returns it, but lists do not. It is also absent if the merge ended before it reached
-   * the stores, if an earlier PD leader started it, or if PD runs version 0.13.0 or older.
+   * the stores, or if an earlier PD leader started it.
    */
   readonly merge?: MergeProgress | undefined;
 }

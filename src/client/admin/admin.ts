@@ -79,7 +79,6 @@ import {
   InvalidArgumentError,
   UnavailableError,
   tlsErrorOf,
-  UnsupportedError,
 } from '../core/errors.ts';
 import { Groups } from '../group/groups.ts';
 import { type CallOptions, parseEndpoint, requireKnownOptions, requireTimeoutMs } from '../core/options.ts';
@@ -323,7 +322,7 @@ export class AdminClient implements AsyncDisposable {
 
   /**
    * Returns the callers that use a store, busiest first. The request goes directly to the store.
-   * @throws UnavailableError, TlsError, or ServerRefusedError if the store runs version 0.10.0 or older
+   * @throws UnavailableError, TlsError
    */
   async callers(storeId: number, options: CallOptions = {}): Promise<readonly CallerUsage[]> {
     const { address } = await this.store(storeId, options);
@@ -869,15 +868,7 @@ export class AdminClient implements AsyncDisposable {
     }
     const header = this.withReason(options.reason ?? this.#reason).#header();
     const request = { header, name, ...rangeOf('keepRange', target), forMs: options.forMs };
-    const { kept } = await this.#change(adminMethods.keepRange, request, options, ['forMs', 'reason']).catch(
-      (error: unknown) => {
-        throw error instanceof ServerRefusedError && error.details['status'] === RpcStatus.UNIMPLEMENTED
-          ? new UnsupportedError('this version of PD cannot keep a range', {
-              hint: 'finish the upgrade; see braid ctl status',
-            })
-          : error;
-      },
-    );
+    const { kept } = await this.#change(adminMethods.keepRange, request, options, ['forMs', 'reason']);
     return keptRangeFromWire(present(kept, 'kept range'));
   }
 
@@ -913,15 +904,9 @@ export class AdminClient implements AsyncDisposable {
     return eventsFromWire(await this.#read(adminMethods.listEvents, request, options, known));
   }
 
-  /** Records in the audit log that a restore begins. A PD whose version cannot record that is no error. */
+  /** Records in the audit log that a restore begins. */
   async auditRestore(description: string, options?: CallOptions): Promise<void> {
-    try {
-      await this.#read(adminMethods.auditRestore, { header: this.#header(), description }, options);
-    } catch (error) {
-      if (!(error instanceof ServerRefusedError && error.details['status'] === RpcStatus.UNIMPLEMENTED)) {
-        throw error;
-      }
-    }
+    await this.#read(adminMethods.auditRestore, { header: this.#header(), description }, options);
   }
 
   /**

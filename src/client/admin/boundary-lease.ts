@@ -11,7 +11,7 @@ const RENEW_MS = 3 * 60_000;
 /** The range expires anyway, so an unreachable PD delays the end of the load only briefly. */
 const RELEASE_TIMEOUT_MS = 2_000;
 
-/** The load works without a kept range, for example with an older PD. */
+/** The load works without a kept range, for example if the caller may not keep one. */
 function ignoreFailure(error: unknown): void {
   if (!(error instanceof BraidError)) {
     throw error;

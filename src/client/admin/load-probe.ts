@@ -1,14 +1,11 @@
 /** Reads the load counters of one store. It keeps its connection, because the dashboard asks every second. */
-import { type Channel, type Net, RpcError, RpcStatus } from '../../env/net.ts';
+import type { Channel, Net } from '../../env/net.ts';
 import { unaryCall } from '../../rpc/call.ts';
 import type { ReplyOf } from '../../rpc/method.ts';
 import { processMethods } from '../../rpc/services/process.ts';
 import type { StoreInfo } from './admin-wire.ts';
 
 export type LoadCounters = ReplyOf<(typeof processMethods)['getLoad']>;
-
-/** `unsupported` is the answer of a running store whose version does not have the call. */
-export type LoadAnswer = LoadCounters | 'unsupported' | 'unreachable';
 
 const TIMEOUT_MS = 5_000;
 
@@ -21,17 +18,15 @@ export class LoadProbe {
   }
 
   /** The promise never rejects. */
-  async read({ id, address }: Pick<StoreInfo, 'id' | 'address'>): Promise<LoadAnswer> {
+  async read({ id, address }: Pick<StoreInfo, 'id' | 'address'>): Promise<LoadCounters | 'unreachable'> {
     try {
       this.#channel ??= this.#net.dial(address);
       const counters = await unaryCall(this.#channel, processMethods.getLoad, {}, { timeoutMs: TIMEOUT_MS });
       if (counters.storeId === id) {
         return counters;
       }
-    } catch (error) {
-      if (error instanceof RpcError && error.status === RpcStatus.UNIMPLEMENTED) {
-        return 'unsupported';
-      }
+    } catch {
+      // Every failure counts as no answer.
     }
     // The next call dials again, because the store may return under another address.
     this.close();

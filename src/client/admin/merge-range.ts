@@ -115,11 +115,6 @@ export class RangeMerge {
     const { dryRun = false, timeoutMs, signal, onProgress } = options;
     this.#keepPlain = requireFlag(options.keepPlain, 'keepPlain');
     const before = await this.#plan({ timeoutMs, signal });
-    if (this.#keepPlain && before.some((page) => page.newlyVersioned === undefined)) {
-      throw new InvalidArgumentError('this version of PD cannot keep plain regions apart', {
-        hint: 'upgrade PD, or choose a range without versioned regions',
-      });
-    }
     const newlyVersioned = sumOf(before, 'newlyVersioned');
     const warnings = [...new Set(before.flatMap((page) => page.warnings))];
     const [obstacle] = dryRun ? before.flatMap((page) => page.obstacle ?? []) : [];

@@ -7,12 +7,11 @@ import type { ChangeSource, Partition, StreamInfo } from '../../changestream/ind
 import { recordAll } from '../../changestream/layout.ts';
 import { layoutOf } from '../../changestream/partitions.ts';
 import { fromWirePart } from '../../codec/listed-part-wire.ts';
-import { RpcStatus } from '../../env/net.ts';
 import type { ArchiveReport, ArchiveStatus } from '../../meta/archive.ts';
 import { tsMs } from '../../meta/timestamp.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import { type DocumentCalls, type DocumentInfo, Documents } from './documents.ts';
-import { RefusedError, ServerRefusedError } from '../core/errors.ts';
+import { RefusedError } from '../core/errors.ts';
 import { type CallOptions, requireKnownOptions } from '../core/options.ts';
 import { refuseAmbiguity } from '../core/stray-fields.ts';
 import type { PartialKey } from '../kv/array-key.ts';
@@ -215,13 +214,7 @@ export class Streams {
         reason,
       })),
     };
-    try {
-      await this.#calls.call(adminMethods.reportArchive, request, options, { once: false, known: [] });
-    } catch (error) {
-      if (!(error instanceof ServerRefusedError && error.details['status'] === RpcStatus.UNIMPLEMENTED)) {
-        throw error;
-      }
-    }
+    await this.#calls.call(adminMethods.reportArchive, request, options, { once: false, known: [] });
   }
 
   /** Returns a change source for consumers that divide the partitions of a stream among themselves. */

@@ -12,10 +12,8 @@ export const CHANGE_CLAIMS: CallKind<LockArgs, LockReply> = {
   ...byKey('lock'),
   method: '/braid.data.v1/lock',
   isWrite: true,
-  unsupportedHint: 'upgrade every store to braid 0.9.0 or newer',
   ...batched(
     'BraidLock',
-    undefined,
     (args: LockArgs, context) => ({ ...args, context }),
     (reply) => reply,
   ),

@@ -64,8 +64,6 @@ export interface CallKind<Args = unknown, Answer = unknown> {
   /** The call only looks for the leader, so it never waits for a store that has stopped answering. */
   readonly isLeaderSearch?: boolean;
   readonly transport: Transport<Args, Answer>;
-  /** The transport for an older store that does not know the call's command in the batch stream. */
-  readonly fallback?: Transport<Args, Answer>;
   /** The key that selects the region. */
   routingKey(args: Args): Uint8Array;
   /** If true, the call goes to the region that ends at or contains the keys just before the routing key. */
@@ -94,8 +92,6 @@ export interface CallKind<Args = unknown, Answer = unknown> {
   readonly needsPrevious?: boolean;
   /** If true, a follower read does not go to this store. */
   avoids?(args: Args, store: StoreId): boolean;
-  /** What to do if a store does not know the call. */
-  readonly unsupportedHint?: string;
   /** The bytes of the keys and values, for the size limits of messages. */
   payloadBytes(args: Args): number;
   /** Describes the call for error messages. */

@@ -74,8 +74,6 @@ export class Call implements WheelItem {
   /** The `rotation` of the region entry when the call was routed. It tells outdated refusals from those with new information. */
   rotation = 0;
   conn: StoreConn | undefined;
-  /** How the call was last sent. */
-  transport: CallKind['transport'];
   requestId = 0;
   /** The time at which the call was last sent, in ms on the monotonic clock. */
   sentMs = 0;
@@ -110,7 +108,6 @@ export class Call implements WheelItem {
     onError: (error: unknown) => void,
   ) {
     this.kind = kind;
-    this.transport = kind.transport;
     this.args = args;
     this.isWrite = kind.isWrite;
     this.isRepeatable = !kind.isWrite || kind.onLost !== undefined;

@@ -69,8 +69,8 @@ export class ClientCore {
   readonly sharedHold: object = {};
   /** What acts for this connection's contenders for each lock, by the lock's key in Latin-1. */
   readonly lockQueues: Map<string, object> = new Map();
-  /** What transactions have learned about the cluster. The times are monotonic, and say when it is worth asking again. */
-  readonly txnHints = { supportsOneRegion: false, oldStoresUntilMs: 0, pdSilentUntilMs: 0 };
+  /** What transactions have learned about the cluster. The time is monotonic, and says when it is worth asking again. */
+  readonly txnHints = { pdSilentUntilMs: 0 };
   /** The monotonic time from which `connectTimeoutMs` counts. */
   readonly createdMs: number;
   readonly #destroyed = new AbortController();
@@ -93,7 +93,7 @@ export class ClientCore {
     this.createdMs = env.clock.monoMs();
     const tracer = (options.onTrace ?? env.telemetry) === undefined ? undefined : new Tracer(this.env, options.onTrace);
     this.tracer = tracer;
-    this.pd = new PdClient({ env: this.env, endpoints: options.pd, name: options.name, tracer });
+    this.pd = new PdClient({ env: this.env, endpoints: options.pd, name: options.name, tracer, refusesOldPd: true });
     this.timestamps = new Timestamps(this.env, this.pd);
     this.pages = new SharedPages(this.env.clock);
     this.tenureRenewals = new RegionQueues(this.env.clock, RUNNING_RENEWALS);

@@ -244,13 +244,13 @@ export class PermissionDeniedError extends BraidError {
 export const serverRefusal = (what: string, said: string, options: AppErrorOptions = {}): BraidError =>
   new (isDenial(said) ? PermissionDeniedError : ServerRefusedError)(`${what}: ${said}`, options);
 
-/** The cluster's stores run an older version that does not support the call. */
+/** A server runs a version that is too old for this client, or for this call. */
 export class UnsupportedError extends BraidError {
   declare readonly code: 'Unsupported';
 
   constructor(message: string, options: AppErrorOptions = {}) {
     super('Unsupported', message, {
-      hint: 'revisions and exact TTLs require stores that are at least as new as this client: upgrade all stores',
+      hint: 'upgrade every PD member and store, and use the SDK and commands of their version until then',
       ...options,
     });
   }

@@ -36,7 +36,6 @@ export const LEADER_WAIT: CallKind<Question, undefined> = {
   describe: ({ entry }) => `the wait for a leader of region ${entry.region.id}`,
   ...batched(
     'BraidGet',
-    undefined,
     ({ unreachableStores }: Question, context) => ({
       context: { ...context, replicaRead: false },
       keys: [],

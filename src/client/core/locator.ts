@@ -7,7 +7,7 @@ import { UNREACHABLE_METADATA } from '../../rpc/client-id.ts';
 import { backoffMs } from './backoff.ts';
 import type { Call } from './call.ts';
 import { LOOKUP_REGIONS, LOOKUPS_MAX, PD_TRY_TIMEOUT_MS, RELOADS_MAX, STORE_BACKOFF_CAP_MS } from './defaults.ts';
-import { briefOf, ClusterMismatchError, UnavailableError } from './errors.ts';
+import { briefOf, ClusterMismatchError, UnavailableError, UnsupportedError } from './errors.ts';
 import type { PdClient } from './pd-client.ts';
 import { type CachedRegion, RegionCache } from './region-cache.ts';
 import type { ClientEnv } from './store-conn.ts';
@@ -221,7 +221,7 @@ export class Locator {
     }
     const waiting = this.#waiting.filter((call) => call.phase === 'routing');
     this.#waiting = [];
-    if (failure instanceof ClusterMismatchError) {
+    if (failure instanceof ClusterMismatchError || failure instanceof UnsupportedError) {
       waiting.forEach((call) => call.phase === 'routing' && this.#owner.fail(call, failure));
       return;
     }

@@ -55,7 +55,6 @@ const WRITE_OUTCOME: CallKind<Question, WriteOutcomeReply> = {
   describe: () => 'the query for its outcome',
   ...batched(
     'BraidWriteOutcome',
-    undefined,
     ({ write, storedCommit }: Question, context) => ({
       context,
       key: keyOf(write),

@@ -3,6 +3,7 @@
  * must carry. It must never cache regions, which is the job of the region cache.
  */
 import type { RegionId, StoreId } from '../../base/ids.ts';
+import { VERSION } from '../../base/version.ts';
 import { type Clock, sleep } from '../../env/clock.ts';
 import { type CallOptions as ChannelCallOptions, type Channel, RpcError, RpcStatus } from '../../env/net.ts';
 import { TimeLimitError, withinTime } from '../../env/time-limit.ts';
@@ -13,6 +14,7 @@ import type { Store } from '../../meta/region.ts';
 import { unaryCall } from '../../rpc/call.ts';
 import { AWAIT_LEADER_METADATA } from '../../rpc/client-id.ts';
 import type { ReplyOf, UnaryMethod } from '../../rpc/method.ts';
+import { adminMethods } from '../../rpc/services/admin.ts';
 import { pdMethods } from '../../rpc/services/pd.ts';
 import { backoffMs } from './backoff.ts';
 import { LEADER_WAIT_TIMEOUT_MS, PD_TRY_TIMEOUT_MS, STORE_BACKOFF_CAP_MS } from './defaults.ts';
@@ -27,6 +29,7 @@ import {
   ServerRefusedError,
   type TlsError,
   UnavailableError,
+  UnsupportedError,
   briefOf,
   serverRefusal,
   tlsErrorOf,
@@ -42,6 +45,8 @@ export interface PdClientOptions {
   readonly endpoints: readonly string[];
   readonly name: string;
   readonly tracer?: Tracer | undefined;
+  /** Servers leave this out, because they compare feature levels instead. */
+  readonly refusesOldPd?: boolean;
 }
 
 export interface PdHeader {
@@ -99,6 +104,7 @@ export class PdClient {
   /** How long each endpoint took to answer its last discovery. A distant member needs more than the grace period. */
   readonly #discoveryMs = new Map<string, number>();
   #discovery: Promise<string> | undefined;
+  #mustCheckVersion: boolean;
   #isClosed = false;
   #mismatch: ClusterMismatchError | undefined;
 
@@ -106,6 +112,7 @@ export class PdClient {
     this.#env = options.env;
     this.#name = options.name;
     this.#tracer = options.tracer;
+    this.#mustCheckVersion = options.refusesOldPd === true;
     this.#endpoints = options.endpoints;
     this.#userEndpoints = new Set(options.endpoints);
     this.#watch = new PdWatch(options.env.clock, {
@@ -662,8 +669,29 @@ export class PdClient {
       // None of the endpoints is a member that knows the leader. That may change, so the error is retryable whatever they returned.
       throw new RpcError(RpcStatus.UNAVAILABLE, briefOf(last), { cause: last });
     }
+    if (this.#mustCheckVersion && !found.members.statesVersion) {
+      await this.#refuseOldPd(found.leader, timeoutMs);
+    }
     this.#acceptMembers(found.members, found.leader);
     return found.leader;
+  }
+
+  /** Of the versions that do not state their number, only 0.14.0 is supported. It is the only one that knows this method. */
+  async #refuseOldPd(leader: string, timeoutMs: number): Promise<void> {
+    this.#requireOpen('connect');
+    const status = await unaryCall(this.#channel(leader), adminMethods.listKeptRanges, {}, { timeoutMs }).then(
+      () => RpcStatus.OK,
+      (error: unknown) => (error instanceof RpcError ? error.status : undefined),
+    );
+    if (status === RpcStatus.UNIMPLEMENTED) {
+      throw new UnsupportedError(
+        `PD at ${leader} runs a version before 0.14.0, which braid ${VERSION} does not support`,
+        {
+          hint: "upgrade the cluster first, and use the SDK and commands of the cluster's version until then",
+        },
+      );
+    }
+    this.#mustCheckVersion = status !== RpcStatus.OK && status !== RpcStatus.PERMISSION_DENIED;
   }
 
   #throwIfTls(): void {
@@ -754,6 +782,7 @@ function membersOf(reply: ReplyOf<typeof pdMethods.getMembers>): Members {
   return {
     clusterId,
     leader: addressOf(reply.leader),
+    statesVersion: Boolean(reply.leader?.binaryVersion),
     addresses: reply.members.map(addressOf).filter((address) => address !== undefined),
   };
 }

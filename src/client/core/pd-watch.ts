@@ -26,6 +26,8 @@ export interface Members {
   /** The leader's `host:port`, or undefined during an election. */
   readonly leader: string | undefined;
   readonly addresses: readonly string[];
+  /** Whether the leader's entry has a version number, as it has from 0.15.0 on. */
+  readonly statesVersion?: boolean;
 }
 
 export interface RoundTrip {

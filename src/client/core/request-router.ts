@@ -13,7 +13,6 @@ import { brandClasses } from '../../base/brand.ts';
 import { assert, unreachable } from '../../base/assert.ts';
 import type { StoreId } from '../../base/ids.ts';
 import { type Peer, type Region, isVoterRole } from '../../meta/region.ts';
-import { ANY_AGE_WITH_LEADER } from '../../meta/staleness.ts';
 import { type RegionError, formatRegionError, isOtherClusterError } from '../../codec/region-error.ts';
 import { backoffMs, crowdDelayMs } from './backoff.ts';
 import type { CallKind, Reply } from './call-kind.ts';
@@ -97,8 +96,6 @@ const BUSY_HINT_MS_MAX = 1000;
 const SHARED_ERROR_MS = 100;
 /** The time in which a call gives up on a silent leader, and tries a replica again. */
 const LEADER_DETOUR_MS = STALL_MS + PROBE_TIMEOUT_MS + 2 * REGION_BACKOFF_CAP_MS;
-/** A store of 0.13.0 takes this bound as finite, and refuses it if its age is unknown. It is asked again with the bound that it knows. */
-const ANY_AGE_REFUSAL = `maxStaleMs is ${ANY_AGE_WITH_LEADER}`;
 /** The refusals of a store that does not have the replica as the client knows it. */
 const ROUTE_ERRORS: ReadonlySet<RegionError['type']> = new Set([
   'epoch-not-match',
@@ -396,10 +393,7 @@ export class RequestRouter implements StoreConnOwner {
       case 'unsupported':
         this.#fail(
           call,
-          new UnsupportedError(
-            `${call.describe()}: ${call.where()} runs a version that does not support this call`,
-            call.kind.unsupportedHint === undefined ? {} : { hint: call.kind.unsupportedHint },
-          ),
+          new UnsupportedError(`${call.describe()}: ${call.where()} runs a version that does not support this call`),
         );
         return;
       default: {
@@ -698,13 +692,6 @@ export class RequestRouter implements StoreConnOwner {
   /** A replica that names newer regions is asked again. After any other refusal the call goes to the next replica without a delay. */
   #onReplicaRefused(call: Call, entry: CachedRegion, error: RegionError, cause: RegionRefusalError): void {
     const asked = call.peer as Peer;
-    if (call.mayAskLeader && error.type === 'read-index-not-ready' && error.reason.endsWith(ANY_AGE_REFUSAL)) {
-      call.mayAskLeader = false;
-      call.attempts++;
-      this.#traceRetry(call, cause, 0);
-      this.#poolOf(call).conn(asked.storeId).enqueue(call);
-      return;
-    }
     const leaderStore = (entry.leader ?? asked).storeId;
     const isRerouted =
       error.type === 'epoch-not-match' &&

@@ -132,8 +132,6 @@ export class StoreConn {
   #distrust: { readonly cause: unknown } | undefined;
   /** The objects that calls have created for the current channel, keyed by the function that created each. */
   readonly #shared = new Map<unknown, unknown>();
-  /** The transports for the kinds of calls whose commands this store does not know. An upgrade ends the connection, and clears them. */
-  readonly #fallbacks = new Map<CallKind, CallKind['transport']>();
   readonly #queue: BoundedQueue<Call>;
   #inFlight = new Map<number, Call>();
   #sentSinceCopy = 0;
@@ -472,7 +470,6 @@ export class StoreConn {
     this.#channel?.close();
     this.#channel = undefined;
     this.#shared.clear();
-    this.#fallbacks.clear();
     if (this.#stallTimer !== undefined) {
       this.#env.clock.clearTimer(this.#stallTimer);
       this.#stallTimer = undefined;
@@ -588,8 +585,7 @@ export class StoreConn {
           this.#longPolls.add(call.requestId);
         }
         this.#keepYoung();
-        const transport = this.#fallbacks.get(call.kind) ?? call.kind.transport;
-        call.transport = transport;
+        const { transport } = call.kind;
         if (transport.type === 'unary') {
           void this.#sendUnary(state.channel, call, transport);
         } else {
@@ -661,7 +657,7 @@ export class StoreConn {
 
   /** The store has not run the commands of the stream that it has not answered, so they count as unsent. */
   #takeBackUnanswered(): void {
-    const unanswered = [...this.#inFlight.values()].filter((call) => call.transport?.type !== 'unary');
+    const unanswered = [...this.#inFlight.values()].filter((call) => call.kind.transport.type !== 'unary');
     const queued = this.#queue.drain().filter((call) => this.#isHeld(call));
     for (const call of unanswered) {
       this.#forget(call.requestId);
@@ -701,13 +697,7 @@ export class StoreConn {
     this.#isClusterConfirmed ||= reply.type === 'answer';
     this.#forget(call.requestId);
     call.conn = undefined;
-    const { kind } = call;
-    if (reply.type === 'unsupported' && kind.fallback !== undefined && call.transport !== kind.fallback) {
-      this.#fallbacks.set(kind, kind.fallback);
-      this.enqueue(call);
-    } else {
-      this.#owner.onReply(call, reply);
-    }
+    this.#owner.onReply(call, reply);
   };
 
   #targetOf(channel: Channel, call: Call, timeoutMs: number): Target {

@@ -44,8 +44,6 @@ interface InFlight {
 }
 
 export class Timestamps {
-  /** Whether the stores are known to convert a commit timestamp to cluster time. Older ones leave the comparison to the client. */
-  areConvertedByStores = false;
   /** Whether PD's last answer said that no reader needs old values. */
   dropsOldValues = false;
   /** The last timestamp of the newest such answer. No reader needs a value that was replaced at or before it. */

@@ -8,7 +8,7 @@ import { fromWireRegionError } from '../../codec/error-wire.ts';
 import { parseMaintenanceError } from '../../codec/maintenance-error.ts';
 import { toWirePeer } from '../../codec/meta-wire.ts';
 import { unaryCall } from '../../rpc/call.ts';
-import type { ReplyOf, UnaryMethod } from '../../rpc/method.ts';
+import type { ReplyOf } from '../../rpc/method.ts';
 import { healthMethods } from '../../rpc/services/health.ts';
 import { tikvMethods } from '../../rpc/services/tikv.ts';
 import {
@@ -73,7 +73,8 @@ export function encodeCalls(calls: readonly Call[], clusterId: string, nowMs: nu
   const requests: { cmd: BatchRequest }[] = [];
   const requestIds: number[] = [];
   for (const call of calls) {
-    const { transport, entry } = call;
+    const { entry } = call;
+    const { transport } = call.kind;
     assert(transport.type === 'batch' && entry !== undefined, 'only routed calls of the batch stream are encoded');
     requests.push({ cmd: transport.encode(call.args, contextOf(call, clusterId, nowMs), entry.region.range) });
     requestIds.push(call.requestId);
@@ -110,8 +111,8 @@ export function decodeReplies(
   for (let i = 0; i < responses.length; i++) {
     const call = inFlight(requestIds[i] as number);
     const cmd = responses[i]?.cmd;
-    if (call?.transport.type === 'batch') {
-      onReply(call, cmd === undefined ? NOT_SUPPORTED : call.transport.decode(cmd, message.length));
+    if (call?.kind.transport.type === 'batch') {
+      onReply(call, cmd === undefined ? NOT_SUPPORTED : call.kind.transport.decode(cmd, message.length));
     } else if (cmd !== undefined && (cmd.value as { regionError?: unknown }).regionError === undefined) {
       onWasted();
     }
@@ -119,14 +120,6 @@ export function decodeReplies(
 }
 
 const NOT_SUPPORTED: Failure = { type: 'unsupported' };
-
-/** An older store does not have braid's own services. */
-function unsupportedIfMissing(error: unknown): Failure {
-  if (error instanceof RpcError && error.status === RpcStatus.UNIMPLEMENTED) {
-    return { type: 'unsupported' };
-  }
-  throw error;
-}
 
 export function refusal(regionError: WireError | undefined, error: string): Failure | undefined {
   if (regionError !== undefined) {
@@ -160,19 +153,11 @@ const NOT_SERVING = 2;
 
 /** Resolves with its write token if the store takes requests, and rejects with the reason otherwise. */
 export async function probeHealth(channel: Channel, timeoutMs: number): Promise<number> {
-  try {
-    const { status, writeToken = 0 } = await unaryCall(channel, healthMethods.check, { service: '' }, { timeoutMs });
-    if (status === NOT_SERVING) {
-      throw new RpcError(RpcStatus.UNAVAILABLE, 'the store reports that it is not serving');
-    }
-    return writeToken;
-  } catch (error) {
-    if (error instanceof RpcError && error.status === RpcStatus.UNIMPLEMENTED) {
-      // It has no health service, but it answers.
-      return 0;
-    }
-    throw error;
+  const { status, writeToken = 0 } = await unaryCall(channel, healthMethods.check, { service: '' }, { timeoutMs });
+  if (status === NOT_SERVING) {
+    throw new RpcError(RpcStatus.UNAVAILABLE, 'the store reports that it is not serving');
   }
+  return writeToken;
 }
 
 type Command<Case> = Extract<BatchRequest, { $case: Case }>['value'];
@@ -181,13 +166,12 @@ type CommandReply<Case> = Extract<BatchReply, { $case: Case }>['value'] & {
   readonly error: string;
 };
 
-/** Returns the transports of a call that travels in the batch stream. Older stores get the same request through `method`. */
+/** Returns the transport of a call that travels in the batch stream. */
 export function batched<Case extends BatchRequest['$case'], Args, Answer>(
   name: Case,
-  method: UnaryMethod<Command<Case>, CommandReply<Case>> | undefined,
   requestOf: (args: Args, context: WireContext, regionRange: KeyRange) => Command<Case>,
   answerOf: (reply: CommandReply<Case>) => Answer,
-): Pick<CallKind<Args, Answer>, 'transport' | 'fallback'> {
+): Pick<CallKind<Args, Answer>, 'transport'> {
   const decode = (reply: CommandReply<Case>): Reply<Answer> =>
     refusal(reply.regionError, reply.error) ?? answered(answerOf(reply));
   return {
@@ -197,11 +181,6 @@ export function batched<Case extends BatchRequest['$case'], Args, Answer>(
         ({ $case: name, value: requestOf(args, context, regionRange) }) as BatchRequest,
       decode: ({ $case, value }) => ($case === name ? decode(value as CommandReply<Case>) : unexpected({ $case })),
     },
-    ...(method && {
-      fallback: ownRpc(async (args: Args, { channel, context, regionRange, timeoutMs }) =>
-        decode(await unaryCall(channel, method, requestOf(args, context, regionRange), { timeoutMs })),
-      ),
-    }),
   };
 }
 
@@ -213,7 +192,4 @@ export const unexpected = ({ $case }: Pick<BatchReply, '$case'>): Failure => ({
 /** The transport of a call to one of braid's own services. */
 export const ownRpc = <Args, Answer>(
   send: (args: Args, target: Target) => Promise<Reply<Answer>>,
-): Extract<Transport<Args, Answer>, { type: 'unary' }> => ({
-  type: 'unary',
-  send: (args, target) => send(args, target).catch(unsupportedIfMissing),
-});
+): Extract<Transport<Args, Answer>, { type: 'unary' }> => ({ type: 'unary', send });

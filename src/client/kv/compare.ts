@@ -11,7 +11,7 @@ import type { ClientCore } from '../core/client-core.ts';
 import { REGION_BACKOFF_CAP_MS } from '../core/defaults.ts';
 import { AbortError, DeadlineExceededError } from '../core/errors.ts';
 import type { Footprint, Origin, Suspicion } from '../core/outside-writes.ts';
-import { isWholeSeconds, orRaw, toSeconds } from './exact-ttl.ts';
+import { isWholeSeconds, toSeconds } from './exact-ttl.ts';
 import { sleep } from '../../env/clock.ts';
 
 export interface ValueSwap {
@@ -58,17 +58,20 @@ export async function swapByValue(
 
 function swapOnce(core: ClientCore, swap: ValueSwap, limits: CallLimits): Promise<SwapOutcome> {
   const { key, expected, value, ttlMs, hasDetails } = swap;
-  const roughly = (): Promise<SwapOutcome> =>
-    core.run(COMPARE_AND_SWAP, { key, expected, value, ttlSeconds: toSeconds(ttlMs) }, limits, (outcome) => outcome);
   if (isWholeSeconds(ttlMs) && !hasDetails) {
-    return roughly();
+    return core.run(
+      COMPARE_AND_SWAP,
+      { key, expected, value, ttlSeconds: toSeconds(ttlMs) },
+      limits,
+      (outcome) => outcome,
+    );
   }
   const condition: WriteCondition = expected === undefined ? { type: 'absent' } : { type: 'value', value: expected };
-  const exactly = async (): Promise<SwapOutcome> => {
-    const outcome = await swapIf(core, { key, value, ttlMs, condition }, limits);
-    return { swapped: outcome.written, previous: outcome.previous?.value, revision: reportedRevision(outcome) };
-  };
-  return hasDetails ? exactly() : orRaw(exactly, roughly);
+  return core.run(SWAP, [{ key, value, ttlMs, condition }], limits, ({ written, revision, previous: [previous] }) => ({
+    swapped: written,
+    previous: previous?.value,
+    revision: reportedRevision({ written, revision, previous }),
+  }));
 }
 
 export interface ConditionalOutcome {

@@ -8,7 +8,6 @@ import type { CachedRegion } from '../core/region-cache.ts';
 import { partInRegion } from '../core/wire.ts';
 import { partAfter } from '../txn/calls.ts';
 import { COUNT } from './data-calls.ts';
-import { orRaw } from './exact-ttl.ts';
 import type { CountResult } from './kv-types.ts';
 import { SCAN } from './raw-calls.ts';
 import type { StoredEntry } from './records.ts';
@@ -50,29 +49,26 @@ export async function countRanges(
   return sum;
 }
 
-/** Returns undefined if the page must be scanned instead, because the store is older or has met an obstacle. A `ts` of 0 means now. */
+/** Returns undefined if the page must be scanned instead, because the store has met an obstacle. A `ts` of 0 means now. */
 export const countAtStore = (
   core: ClientCore,
   range: KeyRange,
   ts: bigint,
   limits: CallLimits,
 ): Promise<CountStep | undefined> =>
-  orRaw(
-    () =>
-      core.run(COUNT, { range, ts }, limits, (page, { region }) => {
-        core.timestamps.areConvertedByStores ||= page?.checksCommitTime === true;
-        return (
-          page && {
-            ...page,
-            firstExpiryMs: page.firstExpiryMs || Infinity,
-            rest:
-              page.resumeKey.length === 0
-                ? partAfter(range, region.range)
-                : { start: copyBytes(page.resumeKey), end: range.end },
-          }
-        );
-      }),
-    () => Promise.resolve(undefined),
+  core.run(
+    COUNT,
+    { range, ts },
+    limits,
+    (page, { region }) =>
+      page && {
+        ...page,
+        firstExpiryMs: page.firstExpiryMs || Infinity,
+        rest:
+          page.resumeKey.length === 0
+            ? partAfter(range, region.range)
+            : { start: copyBytes(page.resumeKey), end: range.end },
+      },
   );
 
 const countByScan = (core: ClientCore, range: KeyRange, limits: CallLimits): Promise<CountStep> =>

@@ -1,6 +1,5 @@
 /** The calls of braid's own data service, whose entries have revisions and expire to the millisecond. */
 import { EMPTY_BYTES, equalBytes } from '../../base/bytes.ts';
-import { ADJUSTMENT_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
 import { unaryCall } from '../../rpc/call.ts';
 import type { ReplyOf, RequestOf } from '../../rpc/method.ts';
 import { type CountedPage, dataMethods } from '../../rpc/services/data.ts';
@@ -21,12 +20,9 @@ import {
 } from './call-routes.ts';
 import { EntryStream, type ScanPage, storedEntryOf } from './entry-stream.ts';
 import type { DataWrite, StoredEntry, WriteCondition } from './records.ts';
-import { SCAN_OF_KEY } from './raw-calls.ts';
 
 type WriteOp = RequestOf<typeof dataMethods.write>['ops'][number];
 type Condition = NonNullable<WriteOp['condition']>;
-
-const UPGRADE_HINT = `upgrade every store and PD member to braid ${versionOfLevel(ADJUSTMENT_LEVEL)} or newer`;
 
 export interface Records {
   readonly entries: readonly StoredEntry[];
@@ -48,7 +44,7 @@ export const DATA_GET: CallKind<Keys, Records> = {
   ),
   method: dataMethods.get.path,
   isWrite: false,
-  ...batched('BraidGet', dataMethods.get, ({ keys }: Keys, context) => ({ context, keys: [...keys] }), recordsOf),
+  ...batched('BraidGet', ({ keys }: Keys, context) => ({ context, keys: [...keys] }), recordsOf),
 };
 
 /** Asks the region of a key for the cluster time. It reads no key, so a user needs no right to it. */
@@ -56,7 +52,7 @@ export const GET_TIME: CallKind<Keys, Records> = {
   ...byKeys(() => 'read of the cluster time'),
   method: dataMethods.get.path,
   isWrite: false,
-  ...batched('BraidGet', dataMethods.get, (_: Keys, context) => ({ context, keys: [] }), recordsOf),
+  ...batched('BraidGet', (_: Keys, context) => ({ context, keys: [] }), recordsOf),
 };
 
 const withoutValue = ({ key }: OneKey, context: WireContext) => ({ context, keys: [key], keysOnly: true });
@@ -66,17 +62,14 @@ export const GET_EXPIRY: CallKind<OneKey, Records> = {
   ...byKey('ttl'),
   method: dataMethods.get.path,
   isWrite: false,
-  ...batched('BraidGet', dataMethods.get, withoutValue, (reply) =>
-    recordsOf({ ...reply, nowMs: reply.passedMs ?? reply.nowMs }),
-  ),
+  ...batched('BraidGet', withoutValue, (reply) => recordsOf({ ...reply, nowMs: reply.passedMs ?? reply.nowMs })),
 };
 
 export const HAS: CallKind<OneKey, boolean> = {
   ...byKey('has'),
   method: dataMethods.get.path,
   isWrite: false,
-  ...batched('BraidGet', undefined, withoutValue, ({ entries }) => entries.length > 0),
-  fallback: SCAN_OF_KEY,
+  ...batched('BraidGet', withoutValue, ({ entries }) => entries.length > 0),
 };
 
 function recordsOf({ entries, nowMs }: ReplyOf<typeof dataMethods.get>): Records {
@@ -94,7 +87,6 @@ export const DATA_WRITE: CallKind<readonly DataWrite[], Written> = {
   recover: (_, write) => answered({ written: true, revision: revisionOf(write), previous: [] }),
   ...batched(
     'BraidWrite',
-    dataMethods.write,
     (ops: readonly DataWrite[], context) => ({ context, ops: ops.map(toWire) }),
     (reply) => ({
       written: reply.written,
@@ -128,11 +120,9 @@ export const ADJUST: CallKind<AdjustArgs, Adjusted> = {
   describe: ({ key, by }) => `${by === undefined ? 'touch' : 'increment'} of ${keyText(key)}`,
   method: dataMethods.adjust.path,
   isWrite: true,
-  unsupportedHint: UPGRADE_HINT,
   recover: (_, { count, revision }) => answered({ error: '', unchanged: '', count, revision }),
   ...batched(
     'BraidAdjust',
-    undefined,
     ({ key, by, ttlMs }: AdjustArgs, context) => ({ context, key, by, ttlMs }),
     (reply) => reply,
   ),
@@ -146,7 +136,6 @@ export const COUNT: CallKind<CountArgs, CountedPage | undefined> = {
   isWrite: false,
   ...batched(
     'BraidCount',
-    undefined,
     ({ range, ts }: CountArgs, context, regionRange) => {
       const { start, end } = partInRegion(range, regionRange);
       return { context, startKey: start, endKey: end, ts: String(ts) };
@@ -159,7 +148,7 @@ export interface DeletionStep {
   readonly revision: bigint | undefined;
   /** Where the region's part of the range continues, or undefined if all of that part was deleted. */
   readonly resumeKey: Uint8Array | undefined;
-  /** Undefined if the store does not count them. */
+  /** Undefined if the answer was lost, and the outcome was recovered. */
   readonly keys: number | undefined;
 }
 

@@ -3,16 +3,13 @@ import { compareEnds, isEmptyRange, type KeyRange, rangeCovers } from '../../bas
 import { laterTs } from '../../meta/timestamp.ts';
 import type { CallLimits } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
-import { UnsupportedError } from '../core/errors.ts';
 import { DATA_DELETE_RANGE, type DeletionStep } from './data-calls.ts';
 import type { DeleteRangeProgress } from './kv-types.ts';
-import { DELETE_RANGE } from './raw-calls.ts';
 
 export interface DeletionPlan {
   readonly core: ClientCore;
   /** The range in raw keys. */
   readonly range: KeyRange;
-  readonly needsRevision: boolean;
   /** Returns the limits for one step. */
   readonly limits: () => CallLimits;
   readonly onProgress: ((progress: DeleteRangeProgress) => void) | undefined;
@@ -22,26 +19,8 @@ interface Step extends DeletionStep {
   readonly regionEnd: Uint8Array;
 }
 
-async function step({ core, needsRevision, limits }: DeletionPlan, range: KeyRange): Promise<Step> {
-  const own = limits();
-  try {
-    return await core.run(DATA_DELETE_RANGE, { range }, own, (done, { region }) => ({
-      ...done,
-      regionEnd: region.range.end,
-    }));
-  } catch (error) {
-    if (needsRevision || !(error instanceof UnsupportedError)) {
-      throw error;
-    }
-    // An older store deletes its region's part in one step.
-    return core.run(DELETE_RANGE, { range }, own, (_, { region }) => ({
-      revision: undefined,
-      resumeKey: undefined,
-      keys: undefined,
-      regionEnd: region.range.end,
-    }));
-  }
-}
+const step = ({ core, limits }: DeletionPlan, range: KeyRange): Promise<Step> =>
+  core.run(DATA_DELETE_RANGE, { range }, limits(), (done, { region }) => ({ ...done, regionEnd: region.range.end }));
 
 /** The next scan of this client then requests the emptied regions simultaneously. */
 function noteEmptied({ core, range }: DeletionPlan, key: Uint8Array): void {

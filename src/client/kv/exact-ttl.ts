@@ -1,15 +1,12 @@
-/**
- * Times to live with millisecond precision. The raw calls support only whole seconds, and the data service supports milliseconds. If a
- * store lacks the data service, the time is rounded up to whole seconds.
- */
+/** Times to live with millisecond precision. The raw calls support only whole seconds, and the data service supports milliseconds. */
 import { EXPIRY_MS_MAX } from '../../codec/data-value.ts';
 import { argumentText } from '../core/argument-text.ts';
 import type { CallLimits } from '../core/call.ts';
 import { DATA_WRITE, GET_EXPIRY } from './data-calls.ts';
-import { BATCH_PUT, GET_TTL } from './raw-calls.ts';
+import { BATCH_PUT } from './raw-calls.ts';
 import type { PutEntry, StoredEntry } from './records.ts';
 import type { ClientCore } from '../core/client-core.ts';
-import { InvalidArgumentError, UnsupportedError } from '../core/errors.ts';
+import { InvalidArgumentError } from '../core/errors.ts';
 
 /** The maximum time to live. It keeps expiry times within the range of exact integers. */
 const TTL_MS_MAX: number = 2 ** 40 * 1000;
@@ -47,42 +44,22 @@ export const isWholeSeconds = (ttlMs: number): boolean => ttlMs % 1000 === 0;
 
 export const toSeconds = (ttlMs: number): number => Math.ceil(ttlMs / 1000);
 
-/** Runs `exactly`, and falls back to `roughly` if the store does not support it. */
-export async function orRaw<R>(exactly: () => Promise<R>, roughly: () => Promise<R>): Promise<R> {
-  try {
-    return await exactly();
-  } catch (error) {
-    if (!(error instanceof UnsupportedError)) {
-      throw error;
-    }
-    return roughly();
-  }
-}
-
 /** Writes entries of one region in a single command. */
 export function putEntries(
   core: ClientCore,
   entries: readonly { readonly key: Uint8Array; readonly value: Uint8Array; readonly ttlMs: number }[],
   limits: CallLimits,
 ): Promise<void> {
-  const roughly = (): Promise<void> => {
-    const puts = entries.map(({ key, value, ttlMs }): PutEntry => ({ key, value, ttlSeconds: toSeconds(ttlMs) }));
-    return core.run(BATCH_PUT, puts, limits, () => undefined);
-  };
-  return entries.every(({ ttlMs }) => isWholeSeconds(ttlMs))
-    ? roughly()
-    : orRaw(() => core.run(DATA_WRITE, entries, limits, () => undefined), roughly);
+  if (!entries.every(({ ttlMs }) => isWholeSeconds(ttlMs))) {
+    return core.run(DATA_WRITE, entries, limits, () => undefined);
+  }
+  const puts = entries.map(({ key, value, ttlMs }): PutEntry => ({ key, value, ttlSeconds: toSeconds(ttlMs) }));
+  return core.run(BATCH_PUT, puts, limits, () => undefined);
 }
 
 /** Returns the remaining time to live in milliseconds, Infinity if the entry never expires, or undefined if the key has no value. */
 export function remainingTtl(core: ClientCore, key: Uint8Array, limits: CallLimits): Promise<number | undefined> {
-  return orRaw(
-    () =>
-      core.run(GET_EXPIRY, { key }, limits, ({ entries: [entry], nowMs }) =>
-        entry === undefined ? undefined : remainingMs(entry, nowMs),
-      ),
-    () => core.run(GET_TTL, { key }, limits, (seconds) => (seconds === 0 ? Infinity : seconds && seconds * 1000)),
-  );
+  return core.run(GET_EXPIRY, { key }, limits, ({ entries: [entry], nowMs }) => entry && remainingMs(entry, nowMs));
 }
 
 function remainingMs({ expireAtMs, revision }: StoredEntry, nowMs: number | undefined): number {

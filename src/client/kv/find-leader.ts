@@ -15,7 +15,6 @@ export const FIND_LEADER: CallKind<Call, undefined> = {
   describe: (call) => `the search for a leader for ${call.describe()}`,
   ...batched(
     'BraidGet',
-    dataMethods.get,
     (_: Call, context) => ({ context, keys: [] }),
     () => undefined,
   ),

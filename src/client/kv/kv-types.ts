@@ -137,7 +137,7 @@ export interface DeleteRangeProgress {
   readonly regionsDone: number;
   /** All keys of the range below this raw key have been deleted. It is undefined once the whole range has been deleted. */
   readonly doneBelow: Uint8Array | undefined;
-  /** About how many keys have been deleted. It is undefined if a store is older than 0.7.0. */
+  /** About how many keys have been deleted. It is undefined if the answer to a step was lost. */
   readonly keysDeleted?: number | undefined;
 }
 

@@ -642,15 +642,14 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
     return this.#inSteps('deleteRange', async () => {
       const raw = rawRange(this.#view, range, 'deleteRange');
       requireKnownOptions('deleteRange', options, DELETE_RANGE_OPTIONS);
-      const needsRevision = wantsDetails(options);
+      const hasDetails = wantsDetails(options);
       const result = await deleteRange({
         core: this.#core,
         range: raw,
-        needsRevision,
         limits: () => this.#limits(options, 'deleteRange', DELETE_RANGE_OPTIONS),
         onProgress: options?.onProgress,
       });
-      return needsRevision ? result : { regionsDone: result.regionsDone };
+      return hasDetails ? result : { regionsDone: result.regionsDone };
     });
   }
 

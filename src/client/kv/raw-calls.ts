@@ -1,7 +1,6 @@
 /** The calls of TiKV's raw API. Answers own their bytes, except those of a scan, which are views of the message. */
-import { EMPTY_BYTES, keyAfter } from '../../base/bytes.ts';
+import { EMPTY_BYTES } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
-import { unaryCall } from '../../rpc/call.ts';
 import { tikvMethods } from '../../rpc/services/tikv.ts';
 import {
   answered,
@@ -12,17 +11,7 @@ import {
   type WireContext,
 } from '../core/call-kind.ts';
 import { batched, owned, partInRegion, refusal, unexpected } from '../core/wire.ts';
-import {
-  BY_SCAN,
-  byKey,
-  byKeys,
-  byRange,
-  byWrites,
-  type Keys,
-  type OneKey,
-  type Range,
-  type ScanArgs,
-} from './call-routes.ts';
+import { BY_SCAN, byKey, byKeys, byWrites, type Keys, type OneKey, type ScanArgs } from './call-routes.ts';
 import type { Entry, PutEntry } from './records.ts';
 
 /** The default column family. The others belong to transactions. */
@@ -41,7 +30,6 @@ const plainWrite = <Args>(
       case 'RawBatchPut':
       case 'RawDelete':
       case 'RawBatchDelete':
-      case 'RawDeleteRange':
         return refusal(reply.value.regionError, reply.value.error) ?? DONE;
       default:
         return unexpected(reply);
@@ -116,33 +104,6 @@ export const SCAN: CallKind<ScanArgs, readonly Entry[]> = {
   },
 };
 
-/** Finds out whether a key has a value, on a store that cannot get a key without its value. */
-export const SCAN_OF_KEY: Transport<OneKey, boolean> = {
-  type: 'batch',
-  encode: ({ key }, context) => ({
-    $case: 'RawScan',
-    value: { context, startKey: key, endKey: keyAfter(key), limit: 1, keyOnly: true, cf, reverse: false },
-  }),
-  decode: (reply) =>
-    reply.$case === 'RawScan'
-      ? (refusal(reply.value.regionError, '') ?? answered(reply.value.kvs.length > 0))
-      : unexpected(reply),
-};
-
-/** The answer is in seconds. It is 0 for a value that never expires, and undefined for an absent key. */
-export const GET_TTL: CallKind<OneKey, number | undefined> = {
-  ...byKey('ttl'),
-  method: tikvMethods.rawGetKeyTTL.path,
-  isWrite: false,
-  transport: {
-    type: 'unary',
-    send: async ({ key }, { channel, context, timeoutMs }) => {
-      const reply = await unaryCall(channel, tikvMethods.rawGetKeyTTL, { context, key, cf }, { timeoutMs });
-      return refusal(reply.regionError, reply.error) ?? answered(reply.notFound ? undefined : reply.ttl);
-    },
-  },
-};
-
 export const PUT: CallKind<PutEntry, undefined> = {
   ...byKey('put'),
   payloadBytes: ({ key, value }) => key.length + value.length,
@@ -189,17 +150,6 @@ export const BATCH_DELETE: CallKind<Keys, undefined> = {
   })),
 };
 
-export const DELETE_RANGE: CallKind<Range, undefined> = {
-  ...byRange('deleteRange'),
-  method: tikvMethods.rawDeleteRange.path,
-  isWrite: true,
-  recover: () => DONE,
-  transport: plainWrite(({ range }, context, regionRange) => {
-    const { start, end } = partInRegion(range, regionRange);
-    return { $case: 'RawDeleteRange', value: { context, startKey: start, endKey: end, cf } };
-  }),
-};
-
 interface Swap extends OneKey {
   /** Undefined expects the key to be absent. */
   readonly expected: Uint8Array | undefined;
@@ -219,7 +169,6 @@ export const COMPARE_AND_SWAP: CallKind<
   recover: ({ expected }) => answered({ swapped: true, previous: expected && new Uint8Array(expected) }),
   ...batched(
     'RawCompareAndSwap',
-    tikvMethods.rawCompareAndSwap,
     ({ key, expected, value, ttlSeconds }: Swap, context) => ({
       context,
       key,

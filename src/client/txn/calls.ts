@@ -14,12 +14,9 @@ import type { ClientCore } from '../core/client-core.ts';
 import { BATCH_GROUPS_MAX, BATCH_KEYS_MAX, BATCH_WRITE_BYTES_TARGET } from '../core/defaults.ts';
 import { RegroupSignal } from '../core/request-router.ts';
 import { refusal } from '../core/wire.ts';
-import { TRANSACTION_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
 import { isLockExpired, type KeyError, type LockInfo } from '../../meta/txn.ts';
 import { errorOf } from './failures.ts';
 import { KeyWindow } from './key-window.ts';
-
-export const UPGRADE_HINT: string = `transactions need braid ${versionOfLevel(TRANSACTION_LEVEL)} or later: upgrade all stores and PD`;
 
 /** Set `wasLost` to false and pass the object with a request. It becomes true if a copy may have arrived without being answered. */
 export interface Delivery {
@@ -120,7 +117,6 @@ function kindOf(type: TxnRequest['type'], isWrite: boolean): CallKind<Routed, Tx
   return {
     method: `/braid.txn.v1/${type}`,
     isWrite,
-    unsupportedHint: UPGRADE_HINT,
     transport: {
       type: 'batch',
       encode: ({ request, options, bytes }, context, region) => ({

@@ -74,7 +74,7 @@ export class Commit {
   readonly #primary: Uint8Array;
   /** When the first of the values that were read expires. */
   readonly #commitBeforeMs: number | undefined;
-  /** The same limit as a timestamp, or 0, for stores that take timestamps for times. */
+  /** The same limit as a timestamp, or 0, for a store that does not know the cluster time. */
   readonly #maxCommitTs: bigint;
   /** The keys that may hold a lock of this transaction, in key order. */
   #locked: readonly Uint8Array[] = NO_KEYS;
@@ -206,9 +206,6 @@ export class Commit {
       return refusal;
     }
     const commitTs = await this.#core.timestamps.take(this.#limits);
-    if (this.#maxCommitTs !== 0n && commitTs > this.#maxCommitTs && !this.#core.timestamps.areConvertedByStores) {
-      return EXPIRED;
-    }
     if (this.#plan.guard !== undefined) {
       await this.#plan.guard(this.#limits);
     }

@@ -48,7 +48,6 @@ export const READ_IN_REGION: CallKind<ReadArgs, TxnReadReply> = {
   describe: ({ span }) => `transactional get at ${keyText(span.first)}`,
   ...batched(
     'BraidTxnRead',
-    undefined,
     ({ keys, keysWithoutValues }: ReadArgs, context) => ({ context, keys, keysWithoutValues }),
     (reply) => reply,
   ),
@@ -68,7 +67,6 @@ export const COMMIT_IN_REGION: CallKind<CommitArgs, TxnCommitReply> = {
   writtenKey: ({ mutations }) => (mutations[0] as Mutation).key,
   ...batched(
     'BraidTxnCommit',
-    undefined,
     ({ checks, mutations }: CommitArgs, context) => ({ context, checks, ops: mutations.map(opOf) }),
     (reply) => reply,
   ),

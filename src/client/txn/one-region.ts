@@ -14,7 +14,7 @@ import { laterTs } from '../../meta/timestamp.ts';
 import type { TimestampReason } from '../../meta/txn.ts';
 import type { CallLimits } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
-import { EntryTooLargeError, UnsupportedError } from '../core/errors.ts';
+import { EntryTooLargeError } from '../core/errors.ts';
 import type { CachedRegion } from '../core/region-cache.ts';
 import { RegroupSignal } from '../core/request-router.ts';
 import { conditionToWire } from '../kv/data-calls.ts';
@@ -27,8 +27,6 @@ import { COMMIT_IN_REGION, quickTimestamp, READ_IN_REGION, type Span, widened } 
 import { type ExpiringRead, type ReadSet, revisionOf } from './read-set.ts';
 import { ReadsAt } from './reads.ts';
 
-/** A client asks again after this time whether the stores have been upgraded. */
-const OLD_STORES_MS = 10_000;
 /** A read tries the two kinds of reading this many times, while its region changes between plain and versioned. */
 const TRIES_MAX = 4;
 
@@ -87,7 +85,6 @@ export class OneRegion {
     this.#readSet = readSet;
     this.#needOldValues = needOldValues;
     this.#keysAhead = keysAhead;
-    this.reason = core.env.clock.monoMs() < core.txnHints.oldStoresUntilMs ? 'old-store' : undefined;
   }
 
   get keys(): Uint8Array[] {
@@ -177,17 +174,8 @@ export class OneRegion {
       this.reason ??= 'regions';
     } else if (error instanceof EntryTooLargeError) {
       this.reason ??= 'size';
-    } else if (error instanceof UnsupportedError) {
-      this.#leaveFor('old-store');
     } else {
       throw error;
-    }
-  }
-
-  #leaveFor(obstacle: string): void {
-    this.reason ??= obstacle as TimestampReason;
-    if (obstacle === 'old-store') {
-      this.#core.txnHints.oldStoresUntilMs = this.#core.env.clock.monoMs() + OLD_STORES_MS;
     }
   }
 
@@ -243,13 +231,13 @@ export class OneRegion {
     const keysWithoutValues = keys.splice(compared.length + withValues.length);
     const args = { span: ahead.reduce(widened, this.#span) as Span, keys, keysWithoutValues };
     const [reply, region] = await core.run(READ_IN_REGION, args, this.#limits, (...answer) => answer);
-    core.txnHints.supportsOneRegion ||= reply.obstacle !== 'old-store';
     region.isVersioned = reply.obstacle === 'versioned';
     if (region.isVersioned) {
       return this.#takeStart(() => core.timestamps.take(this.#limits));
     }
     if (reply.obstacle !== '') {
-      return this.#leaveFor(reply.obstacle);
+      this.reason ??= reply.obstacle as TimestampReason;
+      return;
     }
     const present = reply.found.map(({ entry }) => entry && storedEntryOf(entry));
     const found = present.splice(compared.length, wanted.length);
@@ -309,10 +297,7 @@ export class OneRegion {
     const keys = mutations.map(({ key }) => key);
     const checks = this.#checks(compared);
     const keyCount = checks.length + keys.filter((key) => !this.#readSet.keys.has(key)).length;
-    if (this.#admits(keys, keyCount, writtenBytes) && !core.txnHints.supportsOneRegion) {
-      await this.#askForSupport();
-    }
-    if (this.reason !== undefined) {
+    if (!this.#admits(keys, keyCount, writtenBytes)) {
       return undefined;
     }
     const span = this.#span as Span;
@@ -323,7 +308,7 @@ export class OneRegion {
       const [reply, region] = await core.run(COMMIT_IN_REGION, args, this.#limits, (...answer) => answer);
       const key = reply.failedCheck === undefined ? undefined : checks[reply.failedCheck]?.key;
       if (reply.obstacle !== '' || (key !== undefined && mayChange(key))) {
-        this.#leaveFor(reply.obstacle || 'isolation');
+        this.reason ??= (reply.obstacle || 'isolation') as TimestampReason;
         return undefined;
       }
       if (key === undefined) {
@@ -337,16 +322,6 @@ export class OneRegion {
       this.#leaveAfter(isUnknown(error) ? withOutcome(error, 'unknown') : error);
       return undefined;
     }
-  }
-
-  /** An old store could not say afterwards that it has ignored a commit whose answer was lost. */
-  async #askForSupport(): Promise<void> {
-    const args = { span: this.#span as Span, keys: [], keysWithoutValues: [] };
-    await this.#core
-      .run(READ_IN_REGION, args, this.#limits, ({ obstacle }) =>
-        obstacle === 'old-store' ? this.#leaveFor(obstacle) : (this.#core.txnHints.supportsOneRegion = true),
-      )
-      .catch((error: unknown) => this.#leaveAfter(error));
   }
 
   #checks(compared: readonly ExpiringRead[]): Check[] {

@@ -178,7 +178,6 @@ export class ReadsAt {
     if (response.type === 'failed') {
       return response.errors[0];
     }
-    this.#core.timestamps.areConvertedByStores ||= response.checksCommitTime === true;
     return response.entries.find(({ error }) => error !== undefined)?.error;
   }
 

@@ -7,14 +7,7 @@ import { backoffMs } from '../core/backoff.ts';
 import type { CallKind } from '../core/call-kind.ts';
 import type { ReadMode } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
-import {
-  AbortError,
-  BraidError,
-  GapError,
-  InvalidArgumentError,
-  UnavailableError,
-  UnsupportedError,
-} from '../core/errors.ts';
+import { AbortError, BraidError, GapError, InvalidArgumentError, UnavailableError } from '../core/errors.ts';
 import { CAPTURE, CHECK_UNCHANGED, LIST_PARTS, READ_CHANGES } from './history-calls.ts';
 import { PageSizes } from './page-sizes.ts';
 
@@ -71,13 +64,7 @@ export function historyAccess(core: ClientCore, timeoutMs: number, read: ReadMod
       });
     },
     checkUnchanged: ({ start: key, end }, afterTs, throughTs, signal) =>
-      runQueued(CHECK_UNCHANGED, { key, end, afterTs, throughTs }, signal).catch((cause: unknown) => {
-        if (cause instanceof UnsupportedError) {
-          // Stores before 0.6.0 keep no summary of changes.
-          return { type: 'checked', isUnchanged: false, end };
-        }
-        throw cause;
-      }),
+      runQueued(CHECK_UNCHANGED, { key, end, afterTs, throughTs }, signal),
     parts: (key, range, signal, openTs) => runQueued(LIST_PARTS, { key, range, openTs }, signal),
     page: (part, after, askedMs, options) => {
       const { range, mayWaitLonger = false, needsLeader = false } = options;

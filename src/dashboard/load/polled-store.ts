@@ -20,7 +20,6 @@ export class PolledStore {
   #address = '';
   #heartbeatMs = -Infinity;
   #isAsking = false;
-  #isSupported = true;
   /** Describes the oldest call since the store's last answer. */
   #unanswered: { readonly sinceMs: number; ticks: number } | undefined;
   #before: LoadCounters | undefined;
@@ -36,7 +35,7 @@ export class PolledStore {
     if (this.#unanswered !== undefined && this.#unanswered.ticks >= UNANSWERED_TICKS_MAX) {
       return this.#heartbeatMs > this.#unanswered.sinceMs + HEARTBEAT_DELAY_MS ? 'blocked' : 'unreachable';
     }
-    return this.#isSupported ? undefined : 'unsupported';
+    return undefined;
   }
 
   update({ address, lastHeartbeatAgeMs = Infinity }: StoreListing, listedMs: number): void {
@@ -75,13 +74,10 @@ export class PolledStore {
       return;
     }
     this.#unanswered = undefined;
-    this.#isSupported = answer !== 'unsupported';
-    if (answer !== 'unsupported') {
-      this.#latest = answer;
-      // A store that has restarted counts from zero.
-      if (this.#before?.startUnixMs !== answer.startUnixMs) {
-        this.#before = answer;
-      }
+    this.#latest = answer;
+    // A store that has restarted counts from zero.
+    if (this.#before?.startUnixMs !== answer.startUnixMs) {
+      this.#before = answer;
     }
   }
 }

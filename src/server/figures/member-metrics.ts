@@ -49,7 +49,7 @@ export function monitorMember(metrics: Metrics, source: MemberSource): StatusRou
   addStreamMetrics(metrics, leading);
   addCollectionMetrics(metrics, leading);
   return {
-    '/metrics': (_, query) => metrics.page(query, source.clock.monoMs()),
+    '/metrics': () => metrics.page(source.clock.monoMs()),
     '/livez': () => jsonPage({ live: true }),
     '/readyz': () =>
       member()?.leader === undefined

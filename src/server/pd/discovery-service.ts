@@ -1,4 +1,5 @@
 /** What every member of the placement service answers, in any state: who is who. */
+import { VERSION } from '../../base/version.ts';
 import { type Member as WireMember, type RequestHeader, ServiceMode } from '../../gen/pdpb.ts';
 import { type Member, priorityOf } from '../../pd/replication/membership.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
@@ -24,7 +25,7 @@ const memberToWire = (member: Member, scheme: Scheme): WireMember => ({
   clientUrls: [urlOf(member, scheme)],
   leaderPriority: priorityOf(member),
   deployPath: '',
-  binaryVersion: '',
+  binaryVersion: VERSION,
   gitHash: '',
 });
 

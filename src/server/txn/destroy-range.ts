@@ -37,7 +37,7 @@ export async function destroyRanges(
   const destroyRemaining = async (): Promise<void> => {
     for (const range of remaining) {
       await calls.overRange(range, unlock, limits);
-      await deleteRange({ core, range, limits, needsRevision: false, onProgress: undefined });
+      await deleteRange({ core, range, limits, onProgress: undefined });
     }
   };
   // Nothing may be deleted after the answer, even if that is a failure.

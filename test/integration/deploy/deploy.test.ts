@@ -220,13 +220,13 @@ test('pods restart without a failed request, a broken one first, and no other wh
   member.start();
   await Promise.all(containers.filter((one) => one !== store).map((one) => one.waitReady()));
 
-  await ctl('switch off replica-checker');
+  await ctl('scheduler pause replica-checker');
   await ctl(`store drain ${store.name} --destroyed --yes`);
   rmSync(join(store.cwd, 'volume/store'), { recursive: true });
   await store.start().line(/^ready: /m);
   expect(await (await store.get('20180/readyz')).text()).toContain('replacing a lost store');
   await expectRefusal(/braid-store-2 is not ready/, [store.name]);
-  await ctl('switch on replica-checker');
+  await ctl('scheduler resume replica-checker');
   await store.waitReady();
   expect(await (await store.get('20180/metrics')).text()).toContain('braid_raftstore_regions{type="region"} 1\n');
   expect((await store.get('20180/status')).status).toBe(404);

@@ -87,7 +87,6 @@ async function restore(saved: Version, cluster: RegionFake, onConflict: Conflict
     cluster,
     keys: new KeyMapping(EMPTY_BYTES),
     onConflict,
-    hasConditionalWrites: true,
     isDryRun: false,
     concurrency: 1,
     retryBudget: endlessRetries(),
@@ -161,20 +160,14 @@ describe('the command', () => {
     expect(to.content()).toEqual({ key: value });
   });
 
-  test.each([
-    [undefined, 'always'],
-    [1, 'always'],
-    [2, 'if-absent'],
-    [3, 'if-absent'],
-  ])('at feature level %s writes %s', async (featureLevel, when) => {
+  test('writes only keys that are still absent', async () => {
     const dir = await backupOf(new World({ key: 'saved' }));
     const to = new World();
     const conditions: string[] = [];
     const write = to.regions.write.bind(to.regions);
     to.regions.write = (entries, options) => (conditions.push(options?.when ?? 'always'), write(entries, options));
-    to.featureLevel = featureLevel;
     await to.run(['restore', dir]);
-    expect(conditions).toEqual([when]);
+    expect(conditions).toEqual(['if-absent']);
   });
 
   test('sends an entry without expiry or revision as such, not with zeros', async () => {

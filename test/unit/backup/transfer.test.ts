@@ -284,7 +284,6 @@ describe('restoring entries', () => {
       cluster,
       keys: new KeyMapping(EMPTY_BYTES),
       onConflict: 'refuse',
-      hasConditionalWrites: true,
       isDryRun: false,
       concurrency: 1,
       retryBudget: endlessRetries(),

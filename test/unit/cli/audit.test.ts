@@ -26,8 +26,8 @@ const VERSIONED: readonly (readonly string[])[] = [
   ['ctl', 'store', 'remove', '2', '--yes'],
   ['ctl', 'pd', 'member', 'remove', 'silent', '--yes'],
   ['ctl', 'pd', 'member', 'transfer-leader', 'pd2'],
-  ['ctl', 'switch', 'on', 'merge-checker'],
-  ['ctl', 'switch', 'off', 'merge-checker'],
+  ['ctl', 'scheduler', 'resume', 'merge-checker'],
+  ['ctl', 'scheduler', 'pause', 'merge-checker'],
   ['ctl', 'scheduler', 'pause', 'merge-checker'],
   ['ctl', 'scheduler', 'resume', 'merge-checker'],
   ['ctl', 'rule', 'set', 'r1', '--role', 'voter', '--count', '3'],
@@ -79,7 +79,7 @@ describe('a change', () => {
   test('carries who makes it: what was said, else who is logged in', async () => {
     const actorOf = async (env: Readonly<Record<string, string>>): Promise<unknown> => {
       const admin = new FakeAdmin();
-      const { code } = await admin.run(['ctl', 'switch', 'on', 'merge-checker'], { env });
+      const { code } = await admin.run(['ctl', 'scheduler', 'resume', 'merge-checker'], { env });
       return [code, (asked(admin)[0]?.header as { readonly actor?: string } | undefined)?.actor];
     };
     expect(await actorOf({})).toEqual([0, 'braid-cli']);
@@ -97,13 +97,13 @@ describe('a change', () => {
   test('that was made for another version ends with 3, and one that makes no sense with 1', async () => {
     const admin = new FakeAdmin();
     admin.refuse = 'Conflict';
-    const refused = await admin.run(['ctl', 'switch', 'on', 'merge-checker', '--expect-version', '3']);
+    const refused = await admin.run(['ctl', 'scheduler', 'resume', 'merge-checker', '--expect-version', '3']);
     expect([refused.code, refused.stdout]).toEqual([3, '']);
     expect(refused.stderr).toContain('(Refused: Conflict)');
     for (const wrong of ['5', '5.', 'x', '5.1.2']) {
       expect((await admin.run(['ctl', 'region', 'pin', '2', '--expect-version', wrong])).code).toBe(1);
     }
-    expect((await admin.run(['ctl', 'switch', 'on', 'merge-checker', '--expect-version', '5.1'])).code).toBe(1);
+    expect((await admin.run(['ctl', 'scheduler', 'resume', 'merge-checker', '--expect-version', '5.1'])).code).toBe(1);
     const both = ['--expect-version', '5.1', '--expect-epoch', '5:1'];
     expect((await admin.run(['ctl', 'region', 'scatter', '2', ...both])).code).toBe(1);
   });
@@ -115,7 +115,9 @@ describe('a change', () => {
     expect(await json('ctl', 'store', 'show', '1')).toMatchObject({ settingsVersion: 5 });
     expect((await admin.run(['ctl', 'store', 'show', '1'])).stdout).toMatch(/settings version +5/);
     expect(await json('ctl', 'pd', 'member', 'list')).toMatchObject({ version: 5 });
-    expect(await json('ctl', 'switch', 'list')).toMatchObject({ items: [{ version: 3 }, { version: 1 }] });
+    expect(await json('ctl', 'scheduler', 'list', '--where', 'name=merge-checker')).toMatchObject({
+      items: [{ switchVersion: 3 }],
+    });
   });
 });
 
@@ -173,7 +175,6 @@ describe('the audit log', () => {
       ['change 5', 4, 5],
     ];
     expect(await shown()).toEqual([...both, ['a split', 5, undefined]]);
-    expect(await shown('--audit')).toEqual(both);
     // Numbers of the present lead count only what it noted.
     expect(await shown('--after', '4')).toEqual([['a split', 5, undefined]]);
     expect((await admin.run(['ctl', 'events', '-o', 'name'])).stdout).toBe('audit-3\naudit-4\n4\n5\n');

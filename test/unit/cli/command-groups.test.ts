@@ -31,7 +31,7 @@ test('commands are listed as they are', async () => {
   expect(listed).toBe(buildProgram({ ...app }, all).helpInformation());
 });
 
-test('the help has every command in a section with a description, and shows one of those that overlap', async () => {
+test('the help has every command in a section with a description', async () => {
   const program = buildProgram({ ...app }, await Promise.all(COMMAND_GROUPS.map(({ load }) => load())));
   const ctl = program.commands.find((one) => one.name() === 'ctl') as Command;
   const shownIn = (parent: Command): Command[] => parent.createHelp().visibleCommands(parent);
@@ -40,7 +40,7 @@ test('the help has every command in a section with a description, and shows one 
     one.helpGroup() === '' || !/^[A-Z]\S+ \S+/.test(one.summary() || one.description());
   expect(shown.filter(isUnexplained).map((one) => one.name())).toEqual([]);
   expect(shown[0]?.name()).toBe('dev');
-  expect(ctl.commands.filter((one) => !shown.includes(one)).map((one) => one.name())).toEqual(['switch', 'checker']);
+  expect(ctl.commands.filter((one) => !shown.includes(one)).map((one) => one.name())).toEqual([]);
 });
 
 test.each(COMMAND_GROUPS)('a group has the commands it lists: $commands.0.usage', async ({ commands, load }) => {

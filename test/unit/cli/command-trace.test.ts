@@ -36,11 +36,11 @@ describe('--verbose', () => {
   });
 
   test('speaks at every look of --watch', async () => {
-    const { code, stderr } = await new FakeAdmin().run(['ctl', 'switch', 'list', '-w', '-v', '--timeout', '1200ms']);
+    const { code, stderr } = await new FakeAdmin().run(['ctl', 'scheduler', 'list', '-w', '-v', '--timeout', '1200ms']);
     expect(code).toBe(0);
     expect(stderr.match(/\] connecting to 127\.0\.0\.1:2379/g)?.length).toBeGreaterThanOrEqual(2);
     expect(stderr.match(/\] finished after \d+ calls to 1 endpoint, 0 retries/g)?.length).toBeGreaterThanOrEqual(2);
-    const silent = await new FakeAdmin().run(['ctl', 'switch', 'list', '-w', '--timeout', '1200ms']);
+    const silent = await new FakeAdmin().run(['ctl', 'scheduler', 'list', '-w', '--timeout', '1200ms']);
     expect(silent.stderr).toBe('');
   });
 

@@ -426,8 +426,8 @@ describe('help', () => {
     ['ctl', 'rule', 'get'],
     ['ctl', 'rule', 'set'],
     ['ctl', 'rule', 'delete'],
-    ['ctl', 'switch', 'list'],
-    ['ctl', 'switch', 'on'],
+    ['ctl', 'scheduler', 'list'],
+    ['ctl', 'scheduler', 'resume'],
     ['bench', 'run'],
     ['bench', 'compare'],
   ])('of %s has two examples and every common flag', async (...path) => {

@@ -33,7 +33,7 @@ const READS: readonly (readonly string[])[] = [
   ['ctl', 'rule', 'get', 'default/ssd'],
   ['ctl', 'rule', 'set', 'ssd', '--role', 'voter', '--count', '3', '--where', 'disk = ssd', '--dry-run'],
   ['ctl', 'rule', 'delete', 'ssd', '--yes'],
-  ['ctl', 'switch', 'list'],
+  ['ctl', 'scheduler', 'list'],
   ['ctl', 'scheduler', 'list'],
   ['ctl', 'scheduler', 'pause', 'merge-checker', '--for', '10m'],
   ['ctl', 'scheduler', 'resume', 'merge-checker'],
@@ -204,12 +204,8 @@ describe('completion', () => {
       ['ctl', 'region', 'merge', '2', ''],
       ['2', '4'],
     ],
-    [['ctl', 'switch', 'on', 'mer'], ['merge-checker']],
+    [['ctl', 'scheduler', 'resume', 'mer'], ['merge-checker']],
     [['ctl', 'scheduler', 'pause', 'mer'], ['merge-checker']],
-    [
-      ['ctl', 'checker', 'pause', ''],
-      ['merge-checker', 'learner-checker'],
-    ],
     [
       ['ctl', 'scheduler', 'config', 'hot-region', ''],
       ['ratio=', 'min-rate='],

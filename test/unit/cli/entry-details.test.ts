@@ -45,17 +45,6 @@ describe('what is known of entries', () => {
     expect((await runOn(cluster, ['get', 'none', '--details'])).code).toBe(5);
   });
 
-  test('an older cluster is read without them, and a remark says so; asked for, they are an error', async () => {
-    const cluster = filled({ hasDataService: false });
-    const plain = await runOn(cluster, ['scan', '-o', 'jsonl', '--limit', '2', '--page-size', '1']);
-    expect(rows(plain.stdout)).toHaveLength(2);
-    expect(plain).toMatchObject({ code: 0, stderr: expect.stringContaining('older version') });
-    expect(await runOn(cluster, ['scan', '--details'])).toMatchObject({
-      code: 1,
-      stderr: expect.stringMatching(/\(Unsupported\)\nnext: .*upgrade/),
-    });
-  });
-
   test('cas and del take the revision that was shown', async () => {
     const cluster = filled();
     const swapped = await runOn(cluster, ['cas', 'a', '--if-revision', '7', 'new', '-o', 'json']);

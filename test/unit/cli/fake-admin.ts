@@ -296,7 +296,7 @@ export class FakeAdmin {
       clientUrls: ['http://adm:1'],
       leaderPriority: 0,
       deployPath: '',
-      binaryVersion: '',
+      binaryVersion: '0.15.0',
       gitHash: '',
     };
     const submit = (request: unknown): ReplyOf<typeof adminMethods.moveRegion> => {

@@ -47,7 +47,7 @@ export class FakeDocuments {
       clientUrls: ['http://adm:1'],
       leaderPriority: 0,
       deployPath: '',
-      binaryVersion: '',
+      binaryVersion: '0.15.0',
       gitHash: '',
     };
     const result = (): object => ({

@@ -6,18 +6,16 @@ import { FakeAdmin } from './fake-admin.ts';
 const MIB = 1024 * 1024;
 const ctl = (admin: FakeAdmin, ...words: readonly string[]) => admin.run(['ctl', ...words]);
 
-describe('ctl scheduler list and ctl checker list', () => {
+describe('ctl scheduler list', () => {
   test('show what takes part, what does not, and what is not as by default', async () => {
     const admin = new FakeAdmin();
-    await ctl(admin, 'checker', 'config', 'merge-checker', 'limit=2', 'max-merge-region-size=8MiB');
+    await ctl(admin, 'scheduler', 'config', 'merge-checker', 'limit=2', 'max-merge-region-size=8MiB');
     const { stdout } = await ctl(admin, 'scheduler', 'list');
     expect(stdout).toMatch(/^NAME +KIND +STATE +STORES +CHANGED +IDLE BECAUSE +WHAT\n/);
     expect(stdout).toMatch(/merge-checker +checker +off +- +max-merge-region-size=8MiB limit=2 +- +does merge-checker/);
     expect(stdout).toMatch(/hot-region +scheduler +off until 2000-01-01T00:01:00.000Z/);
     expect(stdout).toMatch(/grant-leader +scheduler +not added/);
     expect(stdout).toMatch(/balance-leader +scheduler +removed/);
-    const checkers = await ctl(admin, 'checker', 'list', '-o', 'name');
-    expect(checkers.stdout).toBe('merge-checker\nlearner-checker\n');
     const json = JSON.parse((await ctl(admin, 'scheduler', 'list', '-o', 'json')).stdout) as { items: unknown[] };
     expect(json).toMatchObject({ kind: 'SchedulerList' });
     expect(json.items[1]).toMatchObject({
@@ -38,14 +36,14 @@ describe('ctl scheduler config', () => {
     expect(stdout).toMatch(/^PARAMETER +VALUE +DEFAULT +RANGE +UNIT +WHAT\n/);
     expect(stdout).toMatch(/max-merge-region-size +4MiB +4MiB +0B to 96MiB +bytes/);
     expect(stdout).toMatch(/split-merge-interval +5m +5m +0ms to 7d +milliseconds/);
-    const json = JSON.parse((await ctl(admin, 'checker', 'config', 'merge-checker', '-o', 'json')).stdout) as unknown;
+    const json = JSON.parse((await ctl(admin, 'scheduler', 'config', 'merge-checker', '-o', 'json')).stdout) as unknown;
     expect(json).toMatchObject({
       kind: 'SchedulerConfig',
       name: 'merge-checker',
       version: 0,
       items: [{ name: 'max-merge-region-size', value: 4 * MIB, min: 0, max: 96 * MIB, unit: 'bytes' }, {}, {}],
     });
-    const none = await ctl(admin, 'checker', 'config', 'learner-checker');
+    const none = await ctl(admin, 'scheduler', 'config', 'learner-checker');
     expect([none.code, none.stderr]).toEqual([0, expect.stringContaining('learner-checker has no parameters')]);
     expect(admin.schedulers.changes).toEqual([]);
   });
@@ -54,7 +52,7 @@ describe('ctl scheduler config', () => {
     const admin = new FakeAdmin();
     const { code, stdout, stderr } = await ctl(
       admin,
-      'checker',
+      'scheduler',
       'config',
       'merge-checker',
       'max-merge-region-size=8MiB',
@@ -159,16 +157,11 @@ describe('ctl scheduler add and remove', () => {
   });
 });
 
-describe('ctl checker', () => {
-  test('pauses and resumes checkers, and points to the other noun for schedulers', async () => {
+describe('ctl scheduler pause and resume', () => {
+  test('accept checkers', async () => {
     const admin = new FakeAdmin();
-    expect((await ctl(admin, 'checker', 'pause', 'merge-checker', '--for', '1m')).stdout).toContain('off until');
-    expect((await ctl(admin, 'checker', 'resume', 'merge-checker')).stdout).toMatch(/merge-checker +on/);
-    for (const words of [['pause'], ['resume'], ['config']]) {
-      const other = await ctl(admin, 'checker', ...words, 'hot-region');
-      expect([other.code, other.stdout]).toEqual([1, '']);
-      expect(other.stderr).toContain('braid ctl scheduler');
-    }
+    expect((await ctl(admin, 'scheduler', 'pause', 'merge-checker', '--for', '1m')).stdout).toContain('off until');
+    expect((await ctl(admin, 'scheduler', 'resume', 'merge-checker')).stdout).toMatch(/merge-checker +on/);
     expect(admin.pauses).toHaveLength(2);
   });
 });

@@ -107,8 +107,8 @@ describe('documents about the service itself', () => {
     const done = await ctl(['apply', '-f', '-', '--reason', 'new disks'], { stdin: example });
     expect([done.code, done.stderr]).toEqual([0, '']);
     const types = ['rule-changed', 'scheduler-changed', 'config-changed'];
-    const told = async (...flags: string[]): Promise<unknown[]> => {
-      const { items } = JSON.parse((await ctl(['events', '-o', 'json', ...flags])).stdout) as {
+    const told = async (): Promise<unknown[]> => {
+      const { items } = JSON.parse((await ctl(['events', '-o', 'json'])).stdout) as {
         items: { type: string; reason: string; message: string }[];
       };
       return items.filter(({ type }) => types.includes(type)).map(({ type, reason }) => [type, reason]);
@@ -117,7 +117,7 @@ describe('documents about the service itself', () => {
     expect(await told()).toEqual(wanted);
     await pd.close();
     await start();
-    expect(await told('--audit')).toEqual(wanted);
+    expect(await told()).toEqual(wanted);
     const names = await ctl(['get', '-o', 'name']);
     expect(names.stdout).toBe('placement-rule/default/hot\nscheduler/merge-checker\nconfig/placement\n');
     const exported = await ctl(['export']);

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { connectWith } from '../../../src/client/connect.ts';
+import { prefix } from '../../../src/client/kv/ranges.ts';
 import { createRng } from '../../../src/env/rng.ts';
 import { CLIENT_ID_METADATA, formatClientId } from '../../../src/rpc/client-id.ts';
 import { FakeCluster, PD_ADDRESS } from './fake-cluster.ts';
@@ -9,7 +10,7 @@ const origin = { program: 'shop.js', host: 'web-1', pid: 42 };
 async function idsOf(seed: number, options: { name?: string } = {}): Promise<unknown[]> {
   const { clock, env, net } = new FakeCluster();
   const db = await clock.drive(connectWith({ ...env, rng: createRng(seed), origin }, { pd: PD_ADDRESS, ...options }));
-  await clock.drive(Promise.all([db.put('k', 'v'), db.ttl('k'), db.lease()]));
+  await clock.drive(Promise.all([db.put('k', 'v'), db.ttl('k'), db.lease(), db.deleteRange(prefix('x'))]));
   const atStores = net.arrivals.filter(({ address }) => address !== PD_ADDRESS);
   expect(new Set(atStores.map(({ method }) => method)).size).toBeGreaterThanOrEqual(3);
   return [...new Set(atStores.map(({ metadata }) => metadata?.[CLIENT_ID_METADATA]))];

@@ -2,6 +2,9 @@ import { describe, expect, test } from 'vitest';
 import { connectWith } from '../../../src/client/connect.ts';
 import type { Braid } from '../../../src/client/kv/kv.ts';
 import { all } from '../../../src/client/kv/ranges.ts';
+import { RpcError, RpcStatus } from '../../../src/env/net.ts';
+import { ServiceBuilder } from '../../../src/rpc/service-builder.ts';
+import { adminMethods } from '../../../src/rpc/services/admin.ts';
 import { FakeCluster } from './fake-cluster.ts';
 
 const open = (cluster: FakeCluster, pd: string | string[] = 'pd:1'): Promise<Braid> =>
@@ -45,6 +48,31 @@ describe('connect', () => {
     await cluster.clock.drive(db.put('k', 'v'));
     expect(cluster.get('k')).toBe('v');
     expect(cluster.clock.monoMs() - startMs).toBeLessThanOrEqual(2300);
+  });
+
+  test.each([false, true])('a PD before 0.14.0 is refused immediately (lazy: %s)', async (lazy) => {
+    const cluster = new FakeCluster();
+    cluster.pdVersion = '';
+    const startMs = cluster.clock.monoMs();
+    const put = connectWith(cluster.env, { pd: 'pd:1', lazy }).then((db) => db.put('k', 'v'));
+    await expect(cluster.clock.drive(put)).rejects.toMatchObject({
+      code: 'Unsupported',
+      outcome: 'not-applied',
+      message: expect.stringContaining('before 0.14.0'),
+    });
+    expect(cluster.clock.monoMs() - startMs).toBeLessThan(100);
+    expect(cluster.received).toEqual([]);
+  });
+
+  test('a PD of 0.14.0 is accepted, also if it denies the question to a user', async () => {
+    const cluster = new FakeCluster();
+    cluster.pdVersion = '';
+    const denying = new ServiceBuilder().unary(adminMethods.listKeptRanges, () => {
+      throw new RpcError(RpcStatus.PERMISSION_DENIED, 'permission denied');
+    });
+    cluster.servePd('pd:1', undefined, denying.build());
+    await cluster.clock.drive((await open(cluster)).put('k', 'v'));
+    expect(cluster.get('k')).toBe('v');
   });
 
   test('endpoints of two clusters are refused', async () => {

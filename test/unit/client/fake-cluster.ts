@@ -11,8 +11,12 @@ import { realAsyncContext } from '../../../src/env/real/real-async-context.ts';
 import { createRng } from '../../../src/env/rng.ts';
 import { type Peer, type Region, type Store } from '../../../src/meta/region.ts';
 import { peerId, regionId, storeId } from '../../../src/base/ids.ts';
+import type { TxnResponse } from '../../../src/codec/txn-request.ts';
+import { VERSION } from '../../../src/base/version.ts';
+import type { UnaryMethod } from '../../../src/rpc/method.ts';
 import { ServiceBuilder } from '../../../src/rpc/service-builder.ts';
 import { sleep } from '../../../src/env/clock.ts';
+import { dataMethods } from '../../../src/rpc/services/data.ts';
 import { healthMethods } from '../../../src/rpc/services/health.ts';
 import { pdMethods } from '../../../src/rpc/services/pd.ts';
 import { tikvMethods } from '../../../src/rpc/services/tikv.ts';
@@ -60,6 +64,13 @@ export interface Received {
 
 export const PD_ADDRESS = 'pd:1';
 
+/** The commands of the batch stream that the handlers of their unary forms serve. */
+const SERVED_AS_UNARY: Readonly<Record<string, UnaryMethod<unknown, unknown> | undefined>> = {
+  BraidGet: dataMethods.get,
+  BraidWrite: dataMethods.write,
+  RawCompareAndSwap: tikvMethods.rawCompareAndSwap,
+};
+
 const text = (bytes: Uint8Array): string =>
   Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('latin1');
 
@@ -91,21 +102,18 @@ export class FakeCluster {
   interfere: (command: { readonly kind: string; readonly store: number; readonly regionId: number }) => Interference =
     () => 'serve';
   clusterId = 77n;
+  /** Versions up to 0.14.0 leave it empty. */
+  pdVersion: string = VERSION;
   /** What the placement service says instead of the truth. */
   pdView: (() => readonly FakeRegion[]) | undefined;
   pdLeaderUrl: string | undefined = `http://${PD_ADDRESS}`;
   /** Entries in one page of the data service. */
   pageEntries = 100;
-  /** False: the stores belong to a release without the data service, and write values without revisions. */
-  readonly #hasDataService: boolean;
   #revision = 100n;
   #regions: FakeRegion[] = [];
   #nextId = 100;
 
-  constructor(
-    options: { readonly stores?: number; readonly splits?: readonly string[]; readonly hasDataService?: boolean } = {},
-  ) {
-    this.#hasDataService = options.hasDataService ?? true;
+  constructor(options: { readonly stores?: number; readonly splits?: readonly string[] } = {}) {
     const count = options.stores ?? 3;
     for (let id = 1; id <= count; id++) {
       this.addStore(id);
@@ -241,7 +249,7 @@ export class FakeCluster {
   }
 
   #nextRevision(): bigint {
-    return this.#hasDataService ? ++this.#revision : 0n;
+    return ++this.#revision;
   }
 
   #newPeer(store: number): Peer {
@@ -279,7 +287,7 @@ export class FakeCluster {
       clientUrls: [url],
       leaderPriority: 0,
       deployPath: '',
-      binaryVersion: '',
+      binaryVersion: this.pdVersion,
       gitHash: '',
     });
     const builder = new ServiceBuilder()
@@ -361,42 +369,26 @@ export class FakeCluster {
 
   #storeServices(store: number) {
     const builder = new ServiceBuilder();
-    if (this.#hasDataService) {
-      builder.merge(
-        fakeDataService({
-          data: this.data,
-          judge: (kind, context, key) => this.#judge(store, kind, context, key),
-          refusal: unaryRefusal,
-          rangeOf: (id) => (this.#byId(id) as FakeRegion).region.range,
-          nowMs: () => Math.floor(this.clock.wallMs()),
-          later: (fn) => this.net.later(fn),
-          nextRevision: () => this.#nextRevision(),
-          pageEntries: () => this.pageEntries,
-        }),
-      );
-    }
-    return builder
+    builder.merge(
+      fakeDataService({
+        data: this.data,
+        judge: (kind, context, key) => this.#judge(store, kind, context, key),
+        refusal: unaryRefusal,
+        rangeOf: (id) => (this.#byId(id) as FakeRegion).region.range,
+        nowMs: () => Math.floor(this.clock.wallMs()),
+        later: (fn) => this.net.later(fn),
+        nextRevision: () => this.#nextRevision(),
+        pageEntries: () => this.pageEntries,
+      }),
+    );
+    const services: ServiceTable = builder
       .unary(healthMethods.check, async () => {
         if (this.probeMs > 0) {
           await sleep(this.clock, this.probeMs, 'slow-probe');
         }
         return { status: 1 as const };
       })
-      .rawStream(tikvMethods.batchCommands.path, (stream) => this.#serveBatch(store, stream))
-      .rawUnary(tikvMethods.rawGetKeyTTL.path, async (bytes) => {
-        const request = tikvMethods.rawGetKeyTTL.request.decode(bytes);
-        const what = this.#judge(store, 'RawGetKeyTTL', request.context, request.key);
-        const empty = { error: '', ttl: 0, notFound: false };
-        if (what !== 'serve') {
-          return tikvMethods.rawGetKeyTTL.reply.encode({ ...empty, ...(await unaryRefusal(what)) });
-        }
-        const found = this.data.get(request.key);
-        return tikvMethods.rawGetKeyTTL.reply.encode({
-          ...empty,
-          ttl: found?.ttlSeconds ?? 0,
-          notFound: found === undefined,
-        });
-      })
+      .rawStream(tikvMethods.batchCommands.path, (stream) => this.#serveBatch(store, stream, services))
       .rawUnary(tikvMethods.rawCompareAndSwap.path, async (bytes) => {
         const request = tikvMethods.rawCompareAndSwap.request.decode(bytes);
         const what = this.#judge(store, 'RawCompareAndSwap', request.context, request.key);
@@ -429,9 +421,10 @@ export class FakeCluster {
         });
       })
       .build();
+    return services;
   }
 
-  #serveBatch(store: number, stream: ByteStream): void {
+  #serveBatch(store: number, stream: ByteStream, services: ServiceTable): void {
     stream.onMessage = (message) => {
       if (!this.net.isUp(this.addressOf(store))) {
         return;
@@ -445,9 +438,27 @@ export class FakeCluster {
         if (cmd === undefined || breaks) {
           return;
         }
-        // Like an older store, this one has these calls only as unary methods.
-        const isUnary = ['BraidGet', 'BraidWrite', 'RawCompareAndSwap'].includes(cmd.$case);
-        if (isUnary || (cmd.$case === 'BraidTxn' && !this.hasTransactions)) {
+        const method = SERVED_AS_UNARY[cmd.$case];
+        // These stores do not wait for a leader.
+        const isAboutLeader = cmd.$case === 'BraidGet' && cmd.value.leaderWait !== undefined;
+        if (method !== undefined && !isAboutLeader) {
+          services.unary
+            .get(method.path)?.(method.request.encode(cmd.value), {} as never)
+            .then(
+              (bytes) => {
+                const answer = { $case: cmd.$case, value: method.reply.decode(bytes) } as WireResponse;
+                const reply = {
+                  responses: [{ cmd: answer }],
+                  requestIds: [requestIds[i] as number],
+                  transportLayerLoad: 0,
+                };
+                stream.send(tikvMethods.batchCommands.reply.encode(reply));
+              },
+              () => this.net.breakStreams(this.addressOf(store)),
+            );
+          return;
+        }
+        if (isAboutLeader || (cmd.$case === 'BraidTxn' && !this.hasTransactions)) {
           responses.push({ cmd: undefined });
           ids.push(requestIds[i] as number);
           return;
@@ -544,7 +555,14 @@ export class FakeCluster {
     const region = (found as FakeRegion).region;
     switch (cmd.$case) {
       case 'BraidTxn': {
-        const response = this.txn.execute(decodeTxnRequest(cmd.value.request).request, region.range);
+        const { request, options } = decodeTxnRequest(cmd.value.request);
+        const response: TxnResponse =
+          request.type === 'commit' && tsMs(request.commitTs) >= (options.commitBeforeMs ?? Infinity)
+            ? {
+                type: 'failed',
+                errors: [{ type: 'commit-ts-expired', key: request.keys[0] as Uint8Array, minCommitTs: 0n }],
+              }
+            : this.txn.execute(request, region.range);
         return { $case: 'BraidTxn', value: { error: '', response: encodeTxnResponse(response) } };
       }
       case 'RawGet': {
@@ -582,23 +600,13 @@ export class FakeCluster {
           this.data.delete(key);
         }
         return { $case: 'RawBatchDelete', value: { error: '' } };
-      case 'RawDeleteRange': {
-        const { startKey, endKey } = cmd.value;
-        if (region.range.end.length > 0 && (endKey.length === 0 || compareBytes(endKey, region.range.end) > 0)) {
-          throw new Error('the range to delete leaves the region');
-        }
-        for (const [key] of [...this.data.entriesFrom(startKey)]) {
-          if (isBeforeEnd(key, endKey)) {
-            this.data.delete(key);
-          }
-        }
-        return { $case: 'RawDeleteRange', value: { error: '' } };
-      }
       case 'RawScan':
         return { $case: 'RawScan', value: { kvs: this.#scan(region, cmd.value) } };
       // The transactions of these tests take timestamps. The simulator tests the other path.
       case 'BraidTxnRead':
-        return { $case: 'BraidTxnRead', value: { error: '', obstacle: 'old-store', found: [], revision: '0' } };
+        return { $case: 'BraidTxnRead', value: { error: '', obstacle: 'watched', found: [], revision: '0' } };
+      case 'BraidTxnCommit':
+        return { $case: 'BraidTxnCommit', value: { error: '', obstacle: 'watched', revision: '0', absentAtMs: 0 } };
       default:
         throw new Error(`the fake store has no ${cmd.$case}`);
     }
@@ -678,6 +686,7 @@ function refuse(
           kvs: [],
           found: [],
           obstacle: '',
+          absentAtMs: 0,
           revision: '0',
         }
       : { error: how.error, value: new Uint8Array(0), notFound: false, pairs: [], kvs: [] };

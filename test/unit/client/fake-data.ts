@@ -1,7 +1,7 @@
 /** The data service of a fake store: revisions and expiry to the millisecond over the data of the fake cluster. */
 import { equalBytes } from '../../../src/base/bytes.ts';
 import type { KeyMap } from '../../../src/base/key-map.ts';
-import { type KeyRange, intersectRanges, rangeContains } from '../../../src/base/key-range.ts';
+import { type KeyRange, intersectRanges, rangeContains, rangeCovers } from '../../../src/base/key-range.ts';
 import type { Condition, Entry, WriteOp } from '../../../src/gen/braid/data/v1/data.ts';
 import type { Context } from '../../../src/gen/kvrpcpb.ts';
 import { RpcError, RpcStatus, type ServiceTable } from '../../../src/env/net.ts';
@@ -105,6 +105,25 @@ export function fakeDataService(options: FakeDataOptions): ServiceTable {
         return what === 'serve-silently'
           ? new Promise<never>(() => undefined)
           : { written: true, revision: String(revision), previous, error: '' };
+      })
+      .unary(dataMethods.deleteRange, async ({ context, startKey, endKey }) => {
+        const what = judge('DataDeleteRange', context, startKey);
+        if (what !== 'serve') {
+          return { written: false, previous: [], revision: '0', error: '', ...(await refusal(what)) };
+        }
+        const range = { start: startKey, end: endKey };
+        if (!rangeCovers(rangeOf(context?.regionId ?? 0), range)) {
+          throw new Error('the range to delete leaves the region');
+        }
+        const keys = [...data.entries()].map(([key]) => key).filter((key) => rangeContains(range, key));
+        keys.forEach((key) => data.delete(key));
+        return {
+          written: true,
+          previous: [],
+          revision: String(nextRevision()),
+          error: '',
+          deleted: { resumeKey: NOTHING, keys: keys.length },
+        };
       })
       .unary(changesMethods.capture, async ({ context }) => {
         const { start, end } = rangeOf(context?.regionId ?? 0);

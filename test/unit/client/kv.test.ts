@@ -92,11 +92,8 @@ describe('point operations', () => {
     expect(cluster.get('k')).toBeUndefined();
   });
 
-  test.each([
-    ['exact', true, 1500],
-    ['rounded up to seconds where stores count in seconds', false, 2000],
-  ])('a time to live is %s', async (_, hasDataService, expected) => {
-    const cluster = new FakeCluster({ hasDataService });
+  test('a time to live is exact', async () => {
+    const cluster = new FakeCluster();
     const db = await open(cluster);
     const { clock } = cluster;
     await clock.drive(db.put('short', 'v', { ttlMs: 1499.5 }));
@@ -105,8 +102,8 @@ describe('point operations', () => {
     await clock.drive(db.writeMany([{ type: 'put', key: 'many', value: 'v', ttlMs: 1500 }]));
     for (const key of ['short', 'cas', 'many']) {
       const ttl = (await clock.drive(db.ttl(key))) as number;
-      expect(ttl).toBeLessThanOrEqual(expected);
-      expect(ttl).toBeGreaterThan(expected - 100);
+      expect(ttl).toBeLessThanOrEqual(1500);
+      expect(ttl).toBeGreaterThan(1400);
     }
     expect(await clock.drive(db.ttl('long'))).toBe(Infinity);
     expect(await clock.drive(db.ttl('none'))).toBeUndefined();
@@ -449,7 +446,7 @@ describe('deleteRange', () => {
     const abort = new AbortController();
     const running = db.deleteRange(all(), { signal: abort.signal, onProgress: () => abort.abort(new Error('enough')) });
     await expect(cluster.clock.drive(running)).rejects.toMatchObject({ code: 'Aborted', outcome: 'not-applied' });
-    expect(cluster.receivedKinds('RawDeleteRange')).toHaveLength(1);
+    expect(cluster.receivedKinds('DataDeleteRange')).toHaveLength(1);
   });
 
   test('a merge in between does not leave the rest undone', async () => {

@@ -155,7 +155,8 @@ describe('a store that misses its probes', () => {
   test('gets its calls again if only the connection is dead', async () => {
     const world = await open();
     world.dropConnections();
-    expect(await commit(world, 1, 2_500)).toBe('ok');
+    // So many keys need prewrites, which may be repeated. The fake stores remember no outcomes.
+    expect(await commit(world, 100, 2_500)).toBe('ok');
   });
 
   test('leaves no work behind when its calls are aborted', async () => {

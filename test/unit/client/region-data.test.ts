@@ -1,9 +1,8 @@
 import { describe, expect, test } from 'vitest';
 import { connectWith } from '../../../src/client/connect.ts';
-import { UnavailableError, UnsupportedError } from '../../../src/client/core/errors.ts';
+import { UnavailableError } from '../../../src/client/core/errors.ts';
 import { all, range } from '../../../src/client/kv/ranges.ts';
 import type { RegionData, RegionPart } from '../../../src/client/kv/region-data.ts';
-import { dataMethods } from '../../../src/rpc/services/data.ts';
 import { FakeCluster } from './fake-cluster.ts';
 
 const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString('latin1');
@@ -107,14 +106,6 @@ describe('reading a region', () => {
     };
     await expect(cluster.clock.drive(read())).rejects.toMatchObject({ code: 'Aborted' });
   });
-
-  test('an older cluster is told apart, and the error says what to do', async () => {
-    const cluster = new FakeCluster({ hasDataService: false });
-    const data = await open(cluster);
-    const error = await cluster.clock.drive(data.read(all()).catch((cause: unknown) => cause));
-    expect(error).toBeInstanceOf(UnsupportedError);
-    expect((error as UnsupportedError).hint).toMatch(/upgrade/);
-  });
 });
 
 describe('writing entries', () => {
@@ -131,7 +122,7 @@ describe('writing entries', () => {
     const outcomes = await cluster.clock.drive(data.write(entries(2000)));
     expect(outcomes.every(({ type }) => type === 'written')).toBe(true);
     expect(cluster.data.get(bytes(name(1999)))?.expireAtMs).toBe(4_000_000_001_999);
-    expect(cluster.net.calls.get(dataMethods.write.path)).toBeLessThan(10);
+    expect(cluster.receivedKinds('DataWrite').length).toBeLessThan(10);
   });
 
   test('if-absent keeps what is there and writes the rest of the batch', async () => {

@@ -79,15 +79,6 @@ describe('revisions', () => {
     });
     expect(cluster.received).toEqual([]);
   });
-
-  test('an older cluster names the upgrade', async () => {
-    const cluster = new FakeCluster({ hasDataService: false });
-    const db = await open(cluster);
-    const unsupported = { code: 'Unsupported', outcome: 'not-applied', hint: expect.stringContaining('upgrade') };
-    await expect(cluster.clock.drive(db.get('k', { details: true }))).rejects.toMatchObject(unsupported);
-    await expect(cluster.clock.drive(db.delete('k', { ifRevision: 1n }))).rejects.toMatchObject(unsupported);
-    await expect(cluster.clock.drive(db.scan(all(), { details: true }).toArray())).rejects.toMatchObject(unsupported);
-  });
 });
 
 describe('values of other programs', () => {

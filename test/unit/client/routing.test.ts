@@ -5,6 +5,7 @@ import { UndeterminedResultError } from '../../../src/client/core/errors.ts';
 import type { Braid } from '../../../src/client/kv/kv.ts';
 import { toWireRegionError } from '../../../src/codec/error-wire.ts';
 import { storageError } from '../../../src/region/refusal.ts';
+import { prefix } from '../../../src/client/kv/ranges.ts';
 import { FakeCluster, type Interference, type WireError, wireRegion } from './fake-cluster.ts';
 
 const text = (bytes: Uint8Array | undefined): string | undefined =>
@@ -555,23 +556,12 @@ describe('deadlines', () => {
     await put;
   });
 
-  test('an older store is offered each batched call once, and then gets its unary form', async () => {
-    const cluster = new FakeCluster();
-    const db = await open(cluster);
-    for (const key of ['a', 'b', 'c']) {
-      expect(await cluster.clock.drive(db.put(key, '1', { ifAbsent: true }))).toEqual({ written: true });
-      await cluster.clock.drive(db.update(key, () => '2'));
-    }
-    expect(cluster.batchSizes).toEqual([1, 1, 1]);
-    expect(cluster.received).toHaveLength(9);
-  });
-
-  test('a store that answers a conditional write late is used again', async () => {
+  test('a store that answers a unary write late is used again', async () => {
     const cluster = new FakeCluster();
     const db = await open(cluster);
     await cluster.clock.drive(db.put('k', '1', { ifAbsent: true }));
     cluster.net.setReach('store1:1', 'frozen');
-    const late = settle(cluster, db.put('x', 'y', { ifAbsent: true }));
+    const late = settle(cluster, db.deleteRange(prefix('x')));
     // Silent for a second, and for another one to a probe: from then on the store is avoided.
     await cluster.clock.advance(2500);
     cluster.net.setReach('store1:1', 'up');

@@ -233,7 +233,6 @@ describe('a read', () => {
     expect(
       await drive(new ReadsAt(core, 9n).page({ range: span('', 'k'), reverse, limit: 9, keysOnly: false }, limits)),
     ).toEqual({ entries: [{ key: utf8('c'), value: EMPTY_BYTES }], rest });
-    expect(core.timestamps.areConvertedByStores).toBe(false);
   });
 
   test('names the lock shortly before its deadline', async () => {
@@ -241,13 +240,12 @@ describe('a read', () => {
       type: 'entries',
       entries: [blocked],
       rest: undefined,
-      checksCommitTime: sent.length === 1,
     });
     onSend = () => sleep(cluster.clock, sent.at(-1)!.options.lockWaitMs!, 'test');
     await expect(drive(new ReadsAt(core, 9n).get([utf8('d')], limitsOf(core, 1_500)))).rejects.toThrow(
       '"d" was still locked',
     );
-    expect([sent.length, core.timestamps.areConvertedByStores]).toEqual([2, true]);
+    expect(sent).toHaveLength(2);
   });
 
   test('asks for fewer keys until the answer fits', async () => {
@@ -416,16 +414,17 @@ describe('a commit', () => {
     ]);
   });
 
-  test('leaves expiry to stores that convert timestamps, and continues after a split', async () => {
-    core.timestamps.areConvertedByStores = true;
+  test('leaves expiry to the stores, and continues after a split', async () => {
     onSend = () => sent.length === 3 && cluster.split('b');
-    expect(await commit({ mutations: writes('a', 'c', 'x'), firstExpiryMs: 7, needsHeartbeats: true })).toMatchObject({
+    expect(
+      await commit({ mutations: writes('a', 'c', 'x'), firstExpiryMs: 3e12, needsHeartbeats: true }),
+    ).toMatchObject({
       type: 'committed',
     });
     expect([steps(), sent[0]?.request, sent[3]?.options]).toMatchObject([
       'prewrite prewrite commit2 commit1 commit1 commit1',
       { maxCommitTs: 0n },
-      { commitBeforeMs: 7 },
+      { commitBeforeMs: 3e12 },
     ]);
     await commit({ firstExpiryMs: 2e12 });
     expect(sent.at(-1)?.request).toMatchObject({ maxCommitTs: tsAt(2e12) - 1n });

@@ -276,7 +276,7 @@ describe('refusals', () => {
       expect(await end(call)).toMatchObject({
         code: 'Unsupported',
         outcome: 'not-applied',
-        hint: expect.stringContaining('0.8.0') as string,
+        hint: expect.stringContaining('upgrade') as string,
       });
     }
   });

@@ -11,11 +11,10 @@ import {
   PermissionDeniedError,
   RefusedError,
   UnavailableError,
-  UnsupportedError,
 } from '../../../src/client/core/errors.ts';
 import { RegionQueues } from '../../../src/client/core/region-queues.ts';
 import { historyAccess } from '../../../src/client/watch/access.ts';
-import { CAPTURE, CHECK_UNCHANGED } from '../../../src/client/watch/history-calls.ts';
+import { CAPTURE } from '../../../src/client/watch/history-calls.ts';
 import { SharedPages } from '../../../src/client/watch/shared-pages.ts';
 import { SharedRenewals } from '../../../src/client/watch/shared-renewals.ts';
 import { ManualClock } from '../../support/manual-clock.ts';
@@ -30,9 +29,7 @@ function client() {
   const run = vi.fn((kind: CallKind, { waitMs }: { waitMs: number }) =>
     kind === CAPTURE
       ? Promise.resolve({ part: PART, ts: 5n })
-      : kind === CHECK_UNCHANGED
-        ? Promise.reject(new UnsupportedError('an old store'))
-        : new Promise((resolve, reject) => reads.push({ waitMs, resolve, reject })),
+      : new Promise((resolve, reject) => reads.push({ waitMs, resolve, reject })),
   );
   const core = {
     env: { clock, rng: { float: () => 0.5, below: () => 1 } },
@@ -102,10 +99,6 @@ test('the position follows the last change of a page that claims to end before i
     await clock.step();
   }
   expect([reads.length, run.mock.lastCall?.[1]]).toMatchObject([2, { after: { ts: 9n, number: 0 } }]);
-});
-
-test('an old store proves nothing, which is no error', async () => {
-  expect(await client().access.checkUnchanged(FULL_RANGE, 1n, 2n)).toMatchObject({ isUnchanged: false });
 });
 
 test('many watches of one range share their reads and renewals, and all hear of progress', async () => {

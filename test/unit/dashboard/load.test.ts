@@ -16,7 +16,7 @@ let monitor: LoadMonitor;
 let connections: number;
 
 class FakeStore {
-  state: 'up' | 'killed' | 'frozen' | 'old' = 'up';
+  state: 'up' | 'killed' | 'frozen' = 'up';
   calls = 0;
   readonly #storeId: number;
   readonly #startUnixMs = clock.wallMs();
@@ -40,7 +40,7 @@ class FakeStore {
       throw new RpcError(RpcStatus.DEADLINE_EXCEEDED, 'frozen');
     }
     if (this.state !== 'up') {
-      throw new RpcError(this.state === 'old' ? RpcStatus.UNIMPLEMENTED : RpcStatus.UNAVAILABLE, this.state);
+      throw new RpcError(RpcStatus.UNAVAILABLE, this.state);
     }
     const reading = { storeId: this.#storeId, startUnixMs: this.#startUnixMs, monotonicMs: clock.monoMs() };
     return processMethods.getLoad.reply.encode(storeLoad(this.#metrics, reading));
@@ -116,12 +116,11 @@ test('an outage leaves a gap, and a restarted store counts from zero', async () 
   expect(monitor.history(6_000, 1).map(({ requests }) => requests)).toEqual([undefined, 10]);
 });
 
-test('a store is not dead if it runs an older version or still sends heartbeats', async () => {
-  stores[0].state = 'old';
+test('a store is not dead if it still sends heartbeats', async () => {
   stores[1].state = 'frozen';
   await pass(4_000);
   await heartbeatsOf(1, 2);
-  expect(monitor.missing().map(({ reason }) => reason)).toEqual(['unsupported', 'blocked']);
+  expect(monitor.missing().map(({ reason }) => reason)).toEqual(['blocked']);
   stores[0].state = 'killed';
   await pass(3_000);
   expect(monitor.missing().map(({ reason }) => reason)).toEqual(['unreachable', 'blocked']);

@@ -120,8 +120,8 @@ export const COMMAND_CODES: readonly CodeEntry[] = entriesOf('command', 'not mad
   ['ServerRefused', 'A store refused the command, and retrying will not help.', 'Read the message.'],
   [
     'Unsupported',
-    'The stores run a version that does not support this request.',
-    'Upgrade all stores. "braid ctl check config" shows their versions.',
+    'A server runs a version that is too old for this client or request.',
+    'Upgrade every PD member and store. Until then, use the SDK and commands of their version.',
   ],
   [
     'Gap',

@@ -3,7 +3,6 @@ import type { Command } from 'commander';
 import { formatNumberOf } from '../../../base/units.ts';
 import type { AdminClient } from '../../../client/admin/admin.ts';
 import type { AuditEntry, RegionDetails, StoreInfo } from '../../../client/admin/admin-wire.ts';
-import { ServerRefusedError } from '../../../client/core/errors.ts';
 import type { MaintenanceMode, ReloadInfo } from '../../../client/admin/maintenance.ts';
 import { reloadText } from '../../../client/admin/wait.ts';
 import { type App, addCommand } from '../../command.ts';
@@ -64,14 +63,8 @@ export function statusCommand(maintenance: Command, app: App): void {
 /** Whatever is not simply available. */
 async function unusualRows(session: Session, admin: AdminClient): Promise<readonly StatusRow[]> {
   const stores = (await admin.stores(session.limits())).filter((store) => stateOfStore(store) !== 'available');
-  // An older placement service answers with all regions, and does not know the question for a reload.
   const { regions } = await admin.regions({ ...session.limits(), filter: 'maintenance' });
-  const reload = await admin.maintenance.reloadStatus(session.limits()).catch((error: unknown) => {
-    if (error instanceof ServerRefusedError) {
-      return undefined;
-    }
-    throw error;
-  });
+  const reload = await admin.maintenance.reloadStatus(session.limits());
   return [
     ...(reload?.state === 'running' ? [reloadRow(reload)] : []),
     ...(await storeRows(session, admin, stores)),

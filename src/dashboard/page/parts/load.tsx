@@ -59,7 +59,6 @@ export const DISK_CHARTS: readonly ChartForm[] = [
 const REASONS: Readonly<Record<MissingLoad['reason'], string>> = {
   unreachable: 'it does not answer',
   blocked: 'it sends heartbeats, but this PD member cannot reach its address',
-  unsupported: 'it runs an older version',
 };
 
 /** A longer period that was chosen in another view is shown as an hour. */

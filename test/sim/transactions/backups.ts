@@ -147,6 +147,17 @@ class BackupWorld extends TxnWorld {
       await client.braid.close().catch(() => {});
       client.kill();
     }
+    // The backups of dead clients would delay the end of the history by ten minutes.
+    const { transactions } = own.braid.admin();
+    await this.#repeatUntil('releasing the safe points', () =>
+      transactions
+        .status()
+        .then(({ services }) => Promise.all(services.map(({ id }) => transactions.release(id))))
+        .then(
+          () => true,
+          () => false,
+        ),
+    );
   }
 
   /** Runs one attempt on the worker's client, which is replaced if it has died. Returns whether the attempt succeeded. */

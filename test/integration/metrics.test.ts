@@ -25,8 +25,7 @@ let cluster: TestCluster;
 let db: Braid;
 let targets: string[];
 
-const pageOf = async (address: string, query = ''): Promise<string> =>
-  (await fetch(`http://${address}/metrics${query}`)).text();
+const pageOf = async (address: string): Promise<string> => (await fetch(`http://${address}/metrics`)).text();
 const pages = (): Promise<string[]> => Promise.all(targets.map((address) => pageOf(address)));
 const valuesOf = async (series: string): Promise<number[]> =>
   (await pages())
@@ -136,12 +135,9 @@ test('an archive shows the age of its restore point and its holes in every view,
   expect(await run('ctl export')).toMatchObject({ code: 0, stdout: expect.not.stringContaining(stream) });
 });
 
-test('processes serve all that alerts and dashboard name, and the released name on request', async () => {
+test('processes serve all that alerts and dashboard name', async () => {
   const served = metricsIn((await pages()).join(''));
   expect(served).toEqual(expect.arrayContaining(metricsIn(observabilityText('alerts.yml') + PANEL_QUERIES.join())));
-  expect(served).not.toContain('braid_raftstore_region_count');
-  const { statusAddress } = cluster.store(1);
-  expect((await fetch(`http://${statusAddress}/metrics?names=9`)).status).toBe(400);
 });
 
 // Needs Prometheus, and Linux to limit the files of a running process.

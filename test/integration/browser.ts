@@ -71,18 +71,18 @@ export async function inspect(page: Page, name: string): Promise<string[]> {
   return found;
 }
 
-/** Of a copy that stands still: the live page would change under the audit. */
+/** Audits a copy of the page, because the live one changes meanwhile. Even a new badge in the header moves everything below it. */
 const AUDIT = `(async () => {
   const dialog = document.querySelector('dialog');
-  const live = document.querySelector('main');
-  const copy = live.cloneNode(true);
+  const live = [document.querySelector('header'), document.querySelector('main')].filter(Boolean);
+  const copies = live.map((part) => part.cloneNode(true));
   if (!dialog) {
-    live.style.visibility = 'hidden';
-    live.before(copy);
+    live.forEach((part) => (part.style.visibility = 'hidden'));
+    live[0].before(...copies);
   }
-  const { violations } = await axe.run(dialog ?? { exclude: [live] }, { runOnly: ['wcag2a', 'wcag2aa', 'wcag21a', 'wcag21aa'], resultTypes: ['violations'], preload: false });
-  copy.remove();
-  live.style.visibility = '';
+  const { violations } = await axe.run(dialog ?? { exclude: live }, { runOnly: ['wcag2a', 'wcag2aa', 'wcag21a', 'wcag21aa'], resultTypes: ['violations'], preload: false });
+  copies.forEach((copy) => copy.remove());
+  live.forEach((part) => (part.style.visibility = ''));
   return [
     ...violations.map(({ id, nodes }) => id + ' ' + nodes[0].html + ' ' + nodes[0].failureSummary),
     ...(document.documentElement.scrollWidth > innerWidth ? ['wider than the window'] : []),

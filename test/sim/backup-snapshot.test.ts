@@ -166,6 +166,45 @@ test('a backup starts again if a region that it has released lacks its file', ()
     expect([await site.restored(), await site.safePoints()]).toEqual([[2, 2, 2], 0]);
   }));
 
+test('a backup starts again if values were replaced after its safe point was released', () =>
+  scenario(async (site) => {
+    const { admin } = site.calm;
+    // A new leader of PD keeps all old values at first.
+    await site.calm.sleep(20_000);
+    await site.interrupt();
+    await site.calm.sleep(8_000);
+    const [service] = (await admin.transactions.status()).services;
+    await admin.transactions.release(service!.id);
+    await site.overwrite();
+    await site.backUp();
+    expect([site.events.at(-1)?.type, await site.restored()]).toEqual(['restarted', [2, 2, 2]]);
+  }));
+
+test('a running backup makes no claim, which would outlast a killed process and the release of its safe point', () =>
+  scenario(async ({ calm: { admin }, store }) => {
+    const claimed: boolean[] = [];
+    store.before = ({ type, name }) => {
+      if (type === 'create' && name.startsWith('range-')) {
+        claimed.push(admin.core.timestamps.readers.isClaimed);
+      }
+    };
+    await createBackup(admin, store, { prefixes: ['k/'] });
+    expect(claimed).toEqual([false, false, false]);
+  }));
+
+test('a region whose checkpoint has failed is not released, so the backup can be resumed', () =>
+  scenario(async (site) => {
+    await site.interrupt();
+    site.store.before = ({ type, name }) =>
+      type === 'create' && name.startsWith('unfinished-') ? Promise.reject(new ServerRefusedError('no')) : undefined;
+    await expect(site.backUp()).rejects.toThrow('no');
+    site.store.before = () => {};
+    await site.calm.sleep(1_000);
+    await site.overwrite();
+    await site.backUp();
+    expect(await site.restored()).toEqual([1, 1, 1]);
+  }));
+
 test('a backup that fails before its first file, or in a tar archive, leaves nothing behind', () =>
   scenario(async (site) => {
     const refuse = () => Promise.reject(new ServerRefusedError('no'));

@@ -121,15 +121,16 @@ export class SafePointHold {
       }
       return hold;
     } catch (error) {
-      reader.close();
       void (earlierTs === undefined ? hold?.close() : hold?.leave());
       throw error;
+    } finally {
+      // The service safe point replaces the client's claim, which an administrator could not remove after the process was killed.
+      reader.close();
     }
   }
 
   /** Ends the hold of a backup, but leaves its service safe point to expire. */
   leave(): void {
-    this.reader.close();
     this.#registration.leave();
   }
 

@@ -146,7 +146,7 @@ export interface AdminEnvelope {
   readonly stamp?: Stamp;
 }
 
-/** What entries carry since feature level `STAMPED_LEVEL`; they are encoded in format 2, others in format 1. */
+/** An entry with a stamp is encoded in format 2, and one without in format 1. Every new write has one, but old entries may not. */
 export interface Stamp {
   /** The leader's cluster time when it proposed the entry; 0 = unknown. */
   readonly nowMs: number;

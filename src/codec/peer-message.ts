@@ -21,7 +21,6 @@ export type PeerMessageBody =
   /** It belongs to no region. A store that cannot reach PD says so, and each store that can answers. */
   | { readonly type: 'pd-reach'; readonly reachesPd: boolean }
   | StoreLivenessBody
-  | ProbeBody
   | SizeReport
   | CopyProgressBody
   | FreshnessRequest
@@ -53,15 +52,6 @@ export interface RegionPosition {
   readonly regionId: number;
   readonly version: number;
   readonly index: number;
-}
-
-/** Stores of version 0.11.0 measure round trips with it. `Probe` in `peer.proto` describes the fields. */
-export interface ProbeBody {
-  readonly type: 'probe';
-  readonly incarnation: number;
-  readonly sentAtMs: number;
-  readonly isAnswer: boolean;
-  readonly isPunctual: boolean;
 }
 
 /** A store-to-store heartbeat, which belongs to no region. `Pulse` in `peer.proto` describes the fields. */

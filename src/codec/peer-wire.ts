@@ -7,16 +7,7 @@
 import { EMPTY_BYTES } from '../base/bytes.ts';
 import { peerId, regionId, storeId } from '../base/ids.ts';
 import type { KeyRange } from '../base/key-range.ts';
-import {
-  CopyProgress,
-  Freshness,
-  PdReach,
-  Probe,
-  Pulse,
-  ReplicaReads,
-  SizeReport,
-  Sleep,
-} from '../gen/braid/peer/v1/peer.ts';
+import { CopyProgress, Freshness, PdReach, Pulse, ReplicaReads, SizeReport, Sleep } from '../gen/braid/peer/v1/peer.ts';
 import type { ProcessReport } from '../meta/heartbeat.ts';
 import type { Peer, PeerRole, Region, RegionEpoch } from '../meta/region.ts';
 import { type ConfState, type Entry, type EntryType, type Message, MsgType, type Snapshot } from '../raft/types.ts';
@@ -77,7 +68,6 @@ const ENVELOPE_SLEEP = section(17);
 const ENVELOPE_PULSE = section(18);
 const ENVELOPE_PD_REACH = section(19);
 const ENVELOPE_SIZE_REPORT = section(20);
-const ENVELOPE_PROBE = section(21);
 const ENVELOPE_FRESHNESS_REQUEST = section(22);
 const ENVELOPE_FRESHNESS_REPLY = section(23);
 const ENVELOPE_COPY_PROGRESS = section(24);
@@ -283,10 +273,6 @@ function writeBody(w: WireWriter, body: PeerMessageBody): void {
       w.optionalBool(FIELD_1_VARINT, body.reachesPd);
       w.section(ENVELOPE_PD_REACH, before);
       return;
-    case 'probe':
-      w.raw(Probe.encode(body).finish());
-      w.section(ENVELOPE_PROBE, before);
-      return;
     case 'freshness-request':
     case 'freshness-reply':
       w.raw(Freshness.encode(body).finish());
@@ -339,7 +325,7 @@ export function encodeFrame(messages: readonly PeerMessage[], front: Uint8Array 
 /** Messages of a group that needs no envelope, and what the sender says of itself. */
 export interface GroupFrame {
   readonly messages: readonly Message[];
-  /** Undefined from members of the first release, and in a SnapshotRequest. */
+  /** Undefined in a SnapshotRequest. */
   readonly sender: ProcessReport | undefined;
 }
 
@@ -736,9 +722,6 @@ function readEnvelope(r: WireReader): PeerMessage | undefined {
         break;
       case ENVELOPE_PD_REACH:
         body = { type: 'pd-reach', ...PdReach.decode(r.bytes()) };
-        break;
-      case ENVELOPE_PROBE:
-        body = { type: 'probe', ...Probe.decode(r.bytes()) };
         break;
       case ENVELOPE_FRESHNESS_REQUEST:
         body = { type: 'freshness-request', ...Freshness.decode(r.bytes()) };

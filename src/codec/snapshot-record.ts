@@ -3,7 +3,7 @@
  * store keeps about staged snapshots and installations.
  */
 import { crc32 } from 'node:zlib';
-import { Hash64, hash64 } from '../base/hash.ts';
+import { Hash64 } from '../base/hash.ts';
 import { EMPTY_BYTES, equalBytes } from '../base/bytes.ts';
 import type { Region } from '../meta/region.ts';
 import { type Revision, asRevision, NO_REVISION } from '../meta/revision.ts';
@@ -50,7 +50,7 @@ export type SnapshotChunk =
       readonly sequence: number;
       /** Encoded pairs in key order. */
       readonly payload: Uint8Array;
-      /** The CRC-32 of a flat frame, or the {@link hash64} of an older payload. */
+      /** The CRC-32 of the payload. */
       readonly digest: Uint8Array;
     }
   | {
@@ -63,9 +63,7 @@ export type SnapshotChunk =
       readonly digest: Uint8Array;
     };
 
-export const encodePairs = (pairs: readonly StoredPair[]): Uint8Array => encodeRecord(VERSION, [pairs.flat()]);
-
-/** @throws RecordError */
+/** Also reads the chunks that a version before 0.12.0 has staged. @throws RecordError */
 export function decodePairs(payload: Uint8Array): StoredPair[] {
   if (isPairFrame(payload)) {
     return decodePairFrame(payload);
@@ -83,30 +81,23 @@ export function decodePairs(payload: Uint8Array): StoredPair[] {
 }
 
 function digestOf(payload: Uint8Array): Uint8Array {
-  if (!isPairFrame(payload)) {
-    return hash64(payload);
-  }
   const digest = Buffer.alloc(4);
   digest.writeUInt32LE(crc32(payload));
   return digest;
 }
 
-/** Builds the data chunk with this sequence number. Stores below feature level 10 cannot read a flat frame. */
-export function dataChunk(
-  sequence: number,
-  pairs: readonly StoredPair[],
-  isFlat: boolean = false,
-): Extract<SnapshotChunk, { type: 'data' }> {
-  const payload = isFlat ? encodePairFrame(pairs) : encodePairs(pairs);
+/** Builds the data chunk with this sequence number. */
+export function dataChunk(sequence: number, pairs: readonly StoredPair[]): Extract<SnapshotChunk, { type: 'data' }> {
+  const payload = encodePairFrame(pairs);
   return { type: 'data', sequence, payload, digest: digestOf(payload) };
 }
 
-/** The running hash of a whole transfer. It covers the digest of a flat frame, and the whole of an older payload. */
+/** The running hash of a whole transfer. It covers the digest of each chunk. */
 export class TransferHash {
   readonly #hash: Hash64 = new Hash64();
 
-  add({ payload, digest }: Extract<SnapshotChunk, { type: 'data' }>): void {
-    this.#hash.update(isPairFrame(payload) ? digest : payload);
+  add({ digest }: Extract<SnapshotChunk, { type: 'data' }>): void {
+    this.#hash.update(digest);
   }
 
   digest(): Uint8Array {

@@ -1,6 +1,5 @@
 /** The recording of a region's changes, part of its descriptor while it is on. */
 import type { KeyRange } from '../base/key-range.ts';
-import { COMMIT_TS_LEVEL } from './feature-level.ts';
 
 export interface Capture {
   /** Commit timestamp at which the open part of the history began; with the region's start key it names that part. */
@@ -25,8 +24,7 @@ export interface Capture {
 export const isPartial = (capture: Omit<Capture, 'openTs'> | undefined): boolean => capture?.rangeRecords !== undefined;
 
 /** Whether a recording from before an upgrade must be renewed. */
-export const lacksCommitTs = (capture: Capture | undefined, featureLevel: number): boolean =>
-  featureLevel >= COMMIT_TS_LEVEL && capture?.keepsCommitTs !== true;
+export const lacksCommitTs = (capture: Capture | undefined): boolean => capture?.keepsCommitTs !== true;
 
 /** What somebody wants of a region's capture. */
 export type CaptureWish = Omit<Capture, 'openTs' | 'rangeRecords'>;

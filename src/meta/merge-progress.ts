@@ -69,7 +69,7 @@ export interface StoreMergeProgress {
   readonly storeId: number;
   readonly step: MergeStep | 'unknown';
   /** The step is `unknown` if the store is `unreachable`, or if reports are `unsupported` by its version. */
-  readonly state: 'waiting' | 'running' | 'done' | 'unreachable' | 'unsupported';
+  readonly state: 'waiting' | 'running' | 'done' | 'unreachable';
   readonly detail: string;
   /** It is undefined until the store has taken a path, and after the store has restarted. */
   readonly path: MergePath | undefined;

@@ -194,8 +194,7 @@ export class PdNode implements LeaderContext {
     placement.resources.load(state);
     placement.affinities.load(state.affinities);
     this.#pump();
-    await this.ids.start();
-    this.processes.follow();
+    await Promise.all([this.processes.start(), this.ids.start()]);
     await this.timestamps.start();
     const every = (setting: IntervalSetting, tag: string, run: () => void): void =>
       this.#periodic.add(() => placement.cluster.config[setting], tag, run);

@@ -49,7 +49,7 @@ export class LeaderWatch {
     return this.#lost.has(id);
   }
 
-  /** Call this when a message arrives that can renew a lease. Versions before 0.13.0 ask for 0, and get a whole election timeout. */
+  /** Call this when a message arrives that can renew a lease. A message that asks for 0 gets a whole election timeout. */
   promise(id: number, askedMs: number): void {
     let other = this.#watched.get(id);
     if (other === undefined) {

@@ -21,9 +21,6 @@ const MARGIN_MS = 150;
 /** A long round trip and a short promise are remembered for this many election timeouts. */
 const MEMORY_TIMEOUTS = 3;
 
-/** What versions before 0.13.0 keep with their default settings. */
-const UNSTATED_PROMISE_MS = 800;
-
 const periodicLeaseMs = ({ heartbeatTicks, tickMs }: Timing): number => 2.25 * heartbeatTicks * tickMs;
 
 export const electionTimeoutMs = ({ electionTicks, tickMs }: Timing): number => electionTicks * tickMs;
@@ -83,9 +80,8 @@ export class LeaseLength {
     message.promiseMs = asksForPromise(message) ? this.ms : this.promiseMs;
   }
 
-  /** Call this before an answer counts. Versions before 0.13.0 state 0, and are trusted no longer than a leader needs to serve. */
-  notePromise(statedMs: number): void {
-    const promiseMs = statedMs || Math.max(UNSTATED_PROMISE_MS, periodicLeaseMs(this.#timing));
+  /** Call this before an answer counts. */
+  notePromise(promiseMs: number): void {
     if (promiseMs <= this.#limitMs) {
       this.#limitMs = promiseMs;
       this.#limitAge = 0;

@@ -4,7 +4,7 @@
  * asked, because one that is wrong would delete what still lives.
  */
 import type { Clock } from '../env/clock.ts';
-import { FIRST_FEATURE_LEVEL } from '../meta/feature-level.ts';
+import { FLOOR_LEVEL } from '../meta/feature-level.ts';
 import type { ClusterReport } from '../meta/heartbeat.ts';
 import type { LeaderTargets } from '../meta/store-health.ts';
 import type { ToldOrders } from './changes/outdated.ts';
@@ -24,7 +24,6 @@ export class ClusterView {
   leaderTargets: LeaderTargets | undefined;
   readonly space: SpaceBudget = new SpaceBudget();
   readonly #clock: Pick<Clock, 'monoMs'>;
-  #isNeverTold = false;
   /** Cluster time minus the monotonic clock. */
   #offsetMs: number | undefined;
   #lastMs = 0;
@@ -35,9 +34,9 @@ export class ClusterView {
   #featureLevel: number;
   #history: ToldOrders | undefined;
 
-  constructor(clock: Pick<Clock, 'monoMs'>, featureLevel: number = FIRST_FEATURE_LEVEL) {
+  constructor(clock: Pick<Clock, 'monoMs'>, featureLevel: number = FLOOR_LEVEL) {
     this.#clock = clock;
-    this.#featureLevel = featureLevel;
+    this.#featureLevel = Math.max(FLOOR_LEVEL, featureLevel);
   }
 
   /**
@@ -74,14 +73,9 @@ export class ClusterView {
     return this.#lastMs;
   }
 
-  /** The placement service is of a release that tells no time. */
-  noteNeverTold(): void {
-    this.#isNeverTold = true;
-  }
-
   /** Whether PD has yet to tell this process the time. Until then it cannot say which values expired while it was down. */
   awaitsTime(): boolean {
-    return this.#offsetMs === undefined && !this.#isNeverTold;
+    return this.#offsetMs === undefined;
   }
 
   /** An entry of some region was stamped with this time: it lies in the past, by how much nobody knows. */

@@ -49,7 +49,6 @@ export function onPeerMessage(replica: Replica, message: PeerMessage): void {
       return;
     case 'pulse':
     case 'pd-reach':
-    case 'probe':
     case 'freshness-request':
     case 'freshness-reply':
     case 'replica-reads':

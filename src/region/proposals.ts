@@ -1,7 +1,6 @@
 /** Handing entries to the Raft core, and what their clients hear if it does not take them. */
 import type { Stamp, WriteCommand } from '../codec/command.ts';
 import type { RegionError } from '../codec/region-error.ts';
-import { STAMPED_LEVEL } from '../meta/feature-level.ts';
 import { STAMP_MS_MAX } from '../meta/timestamp.ts';
 import type { ProposeResult } from '../raft/ready.ts';
 import type { ConfChangeV2 } from '../raft/types.ts';
@@ -9,9 +8,9 @@ import type { PendingProposal } from './messages.ts';
 import { messageOnly, notLeader, serverIsBusy, undetermined } from './refusal.ts';
 import type { Replica } from './replica.ts';
 
-/** The time an entry carries from now on; undefined while some process of the cluster could not read it. */
-export function stampOf({ ctx: { cluster } }: Pick<Replica, 'ctx'>): Stamp | undefined {
-  return cluster.featureLevel >= STAMPED_LEVEL ? { nowMs: Math.min(cluster.nowMs() ?? 0, STAMP_MS_MAX) } : undefined;
+/** Returns the time that an entry carries if it is proposed now. */
+export function stampOf({ ctx: { cluster } }: Pick<Replica, 'ctx'>): Stamp {
+  return { nowMs: Math.min(cluster.nowMs() ?? 0, STAMP_MS_MAX) };
 }
 
 /**

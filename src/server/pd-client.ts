@@ -104,8 +104,11 @@ export class StoreRemovedError extends AppError {
   }
 }
 
-/** What came back about the cluster with a report; undefined from a placement member of the first release. */
-export type ClusterAnswer = { readonly report: ClusterReport; readonly tookMs: number } | undefined;
+/** What PD says about the cluster in its reply to a report. */
+export interface ClusterAnswer {
+  readonly report: ClusterReport;
+  readonly tookMs: number;
+}
 
 export interface StorePdOptions {
   readonly env: { readonly net: Net; readonly clock: Clock; readonly rng: Rng; readonly log: Logger };
@@ -432,11 +435,9 @@ export class StorePd implements PdClient {
         this.#client.call(placementMethods.reportStore, report, { timeoutMs: CALL_TIMEOUT_MS }),
       );
       checkHeader(placementMethods.reportStore.path, reply.heartbeat?.header);
-      this.onCluster(
-        reply.cluster === undefined
-          ? undefined
-          : { report: fromWireCluster(reply.cluster), tookMs: clock.monoMs() - sentMs },
-      );
+      if (reply.cluster !== undefined) {
+        this.onCluster({ report: fromWireCluster(reply.cluster), tookMs: clock.monoMs() - sentMs });
+      }
       if (reply.collection !== undefined) {
         const { safePoint, outcomeSafePoint, isQuick = false } = reply.collection;
         this.onCollection({ safePoint: BigInt(safePoint), outcomeSafePoint: BigInt(outcomeSafePoint), isQuick });
@@ -462,19 +463,12 @@ export class StorePd implements PdClient {
     }
   }
 
-  /** Returns PD's users and revocations, unless the store has the same ones or PD's version has none. */
+  /** Returns PD's users and revocations, unless the store has the same ones. */
   async reportAccess(
     report: Omit<AccessReport, 'header'>,
   ): Promise<{ readonly entries: readonly AccessEntry[] | undefined; readonly term: number }> {
-    try {
-      const { table, term } = await this.#ask(placementMethods.reportAccess, { ...report, header: this.#header() });
-      return { entries: table?.entries, term };
-    } catch (error) {
-      if (error instanceof Error && error.cause instanceof RpcError && error.cause.status === RpcStatus.UNIMPLEMENTED) {
-        return { entries: undefined, term: 0 };
-      }
-      throw error;
-    }
+    const { table, term } = await this.#ask(placementMethods.reportAccess, { ...report, header: this.#header() });
+    return { entries: table?.entries, term };
   }
 
   /** No walk that has started so far has larger safe points. */
@@ -489,23 +483,18 @@ export class StorePd implements PdClient {
     };
   }
 
-  /** Returns undefined while the cluster has a process that does not support the timeline. */
-  async timeline(): Promise<Timeline | undefined> {
-    try {
-      return (await this.#ask(placementMethods.getTimeline, { header: this.#header() })).timeline;
-    } catch (cause) {
-      if (cause instanceof Error && cause.cause instanceof RpcError && cause.cause.status === RpcStatus.UNIMPLEMENTED) {
-        return undefined;
-      }
-      throw cause;
+  async timeline(): Promise<Timeline> {
+    const { timeline } = await this.#ask(placementMethods.getTimeline, { header: this.#header() });
+    if (timeline === undefined) {
+      throw new RpcError(RpcStatus.UNAVAILABLE, 'PD has no timeline yet');
     }
+    return timeline;
   }
 
   async finishCollection({ safePoint, skipped, oldestLock }: WalkReport): Promise<void> {
     await this.#ask(placementMethods.finishCollection, {
       header: this.#header(),
-      // PD before 0.9.0 takes every report for that of a complete walk.
-      safePoint: skipped === undefined ? String(safePoint) : '0',
+      safePoint: String(safePoint),
       skipped,
       oldestLock: oldestLock && { key: oldestLock.key, startTs: String(oldestLock.startTs) },
     });

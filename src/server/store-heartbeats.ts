@@ -4,13 +4,13 @@ import { storeId as brandStoreId } from '../base/ids.ts';
 import { engineOf } from '../engine/index.ts';
 import type { TimerId } from '../env/clock.ts';
 import type { Env } from '../env/env.ts';
-import { FIRST_FEATURE_LEVEL } from '../meta/feature-level.ts';
+import { FEATURE_LEVEL } from '../meta/feature-level.ts';
 import type { StoreHeartbeat } from '../meta/heartbeat.ts';
 import type { ClusterView } from '../region/cluster-view.ts';
 import type { StoreLife } from '../store/life.ts';
 import { DATABASE, fileSystemSpace } from './data-dir.ts';
 import { FreeSpaceWatch } from './free-space.ts';
-import type { ClusterAnswer, StorePd } from './pd-client.ts';
+import type { StorePd } from './pd-client.ts';
 import { RoomWatch } from './room-watch.ts';
 import type { StoreProcessConfig } from './settings.ts';
 import type { StorePart } from './store-part.ts';
@@ -56,8 +56,6 @@ export class StoreHeartbeats {
   isStopping = false;
   /** How many replicas of a lost store at this address PD has yet to rebuild. */
   awaitedReplicas = 0;
-  /** Whether the service said of itself that it keeps a cluster time; undefined before it answered. */
-  #keepsTime: boolean | undefined;
   #timer: TimerId | undefined;
   #stallTimer: TimerId | undefined;
   #isStopped = false;
@@ -71,7 +69,7 @@ export class StoreHeartbeats {
   constructor(options: HeartbeatSource) {
     this.#options = options;
     this.#createdMs = options.env.clock.monoMs();
-    options.pd.onCluster = (answer) => this.#onCluster(answer);
+    options.pd.onCluster = ({ report, tookMs }) => options.cluster.observe(report, tookMs);
     this.#room = new RoomWatch({
       env: options.env,
       cluster: options.cluster,
@@ -117,27 +115,12 @@ export class StoreHeartbeats {
     const { storeHeartbeatMs } = config.raftstore;
     void this.send().then(() => {
       if (!this.#isStopped) {
-        const isNew =
-          cluster.featureLevel === FIRST_FEATURE_LEVEL && env.clock.monoMs() < this.#createdMs + NEW_CLUSTER_MS;
-        const isWaiting = this.#keepsTime === true && (cluster.nowMs() === undefined || isNew);
+        const isNew = cluster.featureLevel < FEATURE_LEVEL && env.clock.monoMs() < this.#createdMs + NEW_CLUSTER_MS;
+        const isWaiting = cluster.nowMs() === undefined || isNew;
         const pauseMs = isWaiting ? Math.min(TIME_UNKNOWN_MS, storeHeartbeatMs) : storeHeartbeatMs;
         this.#timer = env.clock.setTimer(pauseMs, () => this.#repeat(), 'store-heartbeat');
       }
     });
-  }
-
-  #onCluster(answer: ClusterAnswer): void {
-    const { env, cluster } = this.#options;
-    if (answer !== undefined) {
-      cluster.observe(answer.report, answer.tookMs);
-    } else if (this.#keepsTime !== false) {
-      cluster.noteNeverTold();
-      env.log.warn(
-        {},
-        'PD runs an older version that does not send cluster time: no entries expire on this store until PD is upgraded',
-      );
-    }
-    this.#keepsTime = answer !== undefined;
   }
 
   stop(): void {

@@ -88,7 +88,6 @@ export class StorePart implements LivingStore {
       log,
       resolve: (id) => stores.addressOf(id),
       holdMs: config.raftstore.proxyHoldMs,
-      featureLevel: () => store.cluster.featureLevel,
     });
     const options: KvOptions = {
       identity,

@@ -65,7 +65,8 @@ import { connectTransactions } from './txn/connect.ts';
 import { METHOD_ROLES } from './service/calls.ts';
 import { readSavedAccess, StoreAccess } from './access/store-access.ts';
 import type { AccessTable } from '../meta/access.ts';
-import { USER_LEVEL } from '../meta/feature-level.ts';
+import { FLOOR_LEVEL } from '../meta/feature-level.ts';
+import { refuseOldProcesses } from './old-processes.ts';
 import { Ballast } from './ballast.ts';
 import { hasStoreTwin, isCopiedStore, TwinError } from './twins.ts';
 
@@ -184,8 +185,9 @@ async function connectIfPossible(
   const ident = await readIdentFile(server.dataDir).catch(() => undefined);
   let saved = ident && (await readSavedStores(server.dataDir, ident));
   const access = ident && (await readSavedAccess(server.dataDir, ident.clusterId));
+  const mayBeOld = saved === undefined || saved.featureLevel < FLOOR_LEVEL;
   // Without its list of revoked certificates, the store would accept them.
-  const needsPd = saved === undefined || (tls.cert !== '' && saved.featureLevel >= USER_LEVEL && access === undefined);
+  const needsPd = mayBeOld || (tls.cert !== '' && access === undefined);
   if (ident !== undefined && saved !== undefined) {
     const self = { id: ident.storeId, address: server.advertiseAddr || server.addr };
     const members = rememberedMembers(saved, server.pd.map(stripScheme), self);
@@ -193,12 +195,15 @@ async function connectIfPossible(
       pd.remember(ident.clusterId, members);
     }
     if (members.length === 0 && (await isCopiedStore(env.net, ident.clusterId, self, saved.stores))) {
-      // The saved addresses lead to the original's stores, which accept a copy if they run an older version.
+      // The saved addresses lead to the original's stores.
       saved = { ...saved, stores: saved.stores.filter(({ id, state }) => id === self.id || state === 'tombstone') };
     }
   }
   try {
     await pd.connect(needsPd ? server.startTimeoutMs : Math.min(server.startTimeoutMs, PD_WAIT_MS), signal);
+    if (mayBeOld) {
+      await refuseOldProcesses(env.net, pd.members, (await pd.isBootstrapped()) ? await pd.listStores() : []);
+    }
     return { saved, access, isPdDown: false };
   } catch (cause) {
     if (ident === undefined || needsPd || !isUnreachable(cause) || signal?.aborted === true) {

@@ -3,13 +3,12 @@
  * process on the original directory, still answers at the previous address.
  */
 import { AppError } from '../base/app-error.ts';
-import { type Channel, type Net, RpcError, RpcStatus } from '../env/net.ts';
+import { type Net, RpcError } from '../env/net.ts';
 import type { GetIdentityResponse } from '../gen/braid/process/v1/process.ts';
 import type { Member } from '../pd/replication/membership.ts';
 import { unaryCall } from '../rpc/call.ts';
-import { pdMethods } from '../rpc/services/pd.ts';
+import type { UnaryMethod } from '../rpc/method.ts';
 import { processMethods } from '../rpc/services/process.ts';
-import { stripScheme } from './config.ts';
 
 /** A process whose previous machine is gone is delayed by this long. */
 const PROBE_TIMEOUT_MS = 2_000;
@@ -27,41 +26,28 @@ export const storeTwinError = (id: number, address: string): TwinError =>
     'to add a store, use an empty --data-dir; to run a copy of the cluster, name only the PD of the copy in --pd',
   );
 
-/** Versions up to 0.11.0 do not serve `GetIdentity`, but other calls give the same facts, except the time of the start. */
-async function olderIdentity(channel: Channel, dialed: string): Promise<GetIdentityResponse> {
-  const options = { timeoutMs: PROBE_TIMEOUT_MS };
-  const { role, settings } = await unaryCall(channel, processMethods.getSettings, {}, options);
-  const unknown = { storeId: 0, memberId: 0, address: dialed, startTimestamp: 0, pdMembers: [] };
-  if (role === 'store') {
-    const { clusterId, storeId } = await unaryCall(channel, processMethods.getInventory, {}, options);
-    const endpoints = JSON.parse(settings.find(({ name }) => name === 'server.pd')?.value ?? '[]') as string[];
-    return { ...unknown, clusterId, storeId, pdMembers: endpoints.map(stripScheme) };
-  }
-  const { header, members } = await unaryCall(channel, pdMethods.getMembers, { header: undefined }, options);
-  const member = members.find(({ clientUrls }) => clientUrls.map(stripScheme).includes(dialed));
-  return { ...unknown, clusterId: header?.clusterId ?? '', memberId: Number(member?.memberId ?? 0) };
-}
-
-async function identityAt(net: Net, address: string, clusterId: bigint): Promise<GetIdentityResponse | undefined> {
+/** Makes one call to the process at an address. Returns the error if there is no answer. */
+export async function askProcess<Reply>(
+  net: Net,
+  address: string,
+  method: UnaryMethod<object, Reply>,
+): Promise<Reply | RpcError> {
   const channel = net.dial(address);
   try {
-    const identity = await unaryCall(channel, processMethods.getIdentity, {}, { timeoutMs: PROBE_TIMEOUT_MS }).catch(
-      (error: unknown) => {
-        if (error instanceof RpcError && error.status === RpcStatus.UNIMPLEMENTED) {
-          return olderIdentity(channel, address);
-        }
-        throw error;
-      },
-    );
-    return identity.clusterId === String(clusterId) ? identity : undefined;
+    return await unaryCall(channel, method, {}, { timeoutMs: PROBE_TIMEOUT_MS });
   } catch (error) {
     if (error instanceof RpcError) {
-      return undefined;
+      return error;
     }
     throw error;
   } finally {
     channel.close();
   }
+}
+
+async function identityAt(net: Net, address: string, clusterId: bigint): Promise<GetIdentityResponse | undefined> {
+  const identity = await askProcess(net, address, processMethods.getIdentity);
+  return identity instanceof RpcError || identity.clusterId !== String(clusterId) ? undefined : identity;
 }
 
 /** A process that claims the id of a store. */
@@ -80,10 +66,6 @@ export async function hasStoreTwin(
 ): Promise<boolean> {
   const other = await identityAt(net, previousAddress, pd.clusterId);
   if (other?.storeId !== claim.id) {
-    return false;
-  }
-  if (other.startTimestamp === 0 && claim.startTimestamp === undefined) {
-    // An older version does not tell its address, so it may itself be the store that connects under a new name.
     return false;
   }
   // The previous address may be another name of the present one.

@@ -176,11 +176,8 @@ export class LeaderFitness {
       this.links.hear(store, body);
     } else if (body.type === 'pd-reach') {
       this.#hearOfPd(store, body.reachesPd);
-    } else if (body.type !== 'probe') {
+    } else {
       return false;
-    } else if (!body.isAnswer) {
-      const isPunctual = this.#health().lateMs === 0 && !this.#health().hasShed;
-      this.#tell([store], { ...body, incarnation: liveness.incarnation, isAnswer: true, isPunctual });
     }
     return true;
   }

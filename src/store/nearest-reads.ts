@@ -6,7 +6,6 @@
 import { regionId, type RegionId } from '../base/ids.ts';
 import type { FreshnessReply, FreshnessRequest, RegionPosition } from '../codec/peer-message.ts';
 import type { RegionError } from '../codec/region-error.ts';
-import { NEAREST_READ_LEVEL } from '../meta/feature-level.ts';
 import { headerObstacle } from '../region/admission.ts';
 import type { StoreContext } from '../region/context.ts';
 import { ageMs, staleError } from '../region/freshness/age.ts';
@@ -112,7 +111,7 @@ export class NearestReads {
 
   /** Sends one request to each store that leads some of these regions, which may be this store. */
   #ask(slots: Iterable<ReplicaSlot>, nowMs: number): void {
-    if (this.#isStopped() || this.#ctx.cluster.featureLevel < NEAREST_READ_LEVEL) {
+    if (this.#isStopped()) {
       return;
     }
     const byStore = new Map<number, RegionPosition[]>();

@@ -66,7 +66,6 @@ import type { MergeAttempt, StoreMergeReport } from '../meta/merge-progress.ts';
 import { reportMerge } from './merge-report.ts';
 import { regionStatus, type RegionStatus } from './region-status.ts';
 import { onMessageForUnknown } from './unknown-region.ts';
-import { engineFormatAt, JOURNAL_LEVEL } from '../meta/feature-level.ts';
 import { StoreWriter } from './writer.ts';
 import { StoreMeta } from '../region/region-map.ts';
 import { Claims } from '../region/split/claims.ts';
@@ -213,9 +212,6 @@ export class RaftStore {
         this.locks.forgetOld();
         this.#abandoned.tick();
         this.#backlog.tick();
-        if (this.#ctx.cluster.featureLevel >= JOURNAL_LEVEL) {
-          this.#writer.raiseFormat(engineFormatAt(this.#ctx.cluster.featureLevel));
-        }
       },
       onConsistencyCheck: () => this.#checkNextRegion(),
     });
@@ -304,6 +300,7 @@ export class RaftStore {
   static async open(options: RaftStoreOptions): Promise<RaftStore> {
     const env = { ...options.env, log: options.env.log.child({ store: options.storeId }) };
     await awaitStorePromises(env, options.engine, electionTimeoutMs(options.config));
+    await options.engine.raiseFormat?.();
     const store = new RaftStore(options);
     const { failpoints } = options.env;
     failpoints.hit('boot::before-load');

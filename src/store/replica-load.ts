@@ -2,7 +2,6 @@
 import { copyBytes } from '../base/bytes.ts';
 import type { RegionId } from '../base/ids.ts';
 import type { RegionReads } from '../codec/peer-message.ts';
-import { REPLICA_LOAD_LEVEL } from '../meta/feature-level.ts';
 import type { StoreContext } from '../region/context.ts';
 import { storeMessage } from '../region/hibernation/liveness.ts';
 import type { Mailboxes } from './mailboxes.ts';
@@ -43,11 +42,11 @@ export class ReplicaLoad {
     if (this.#counted.size === 0 || nowMs - this.#reportedAtMs < REPORT_MS) {
       return;
     }
-    const { storeId, transport, cluster } = this.#ctx;
+    const { storeId, transport } = this.#ctx;
     const byStore = new Map<number, RegionReads[]>();
     for (const [regionId, { keys, bytes, samples }] of this.#counted) {
       const store = this.#mailboxes.replicaOf(regionId)?.leaderPeer()?.storeId;
-      if (store !== undefined && store !== storeId && cluster.featureLevel >= REPLICA_LOAD_LEVEL) {
+      if (store !== undefined && store !== storeId) {
         const regions = byStore.get(store) ?? [];
         regions.push({ regionId, keys, bytes, samples });
         byStore.set(store, regions);

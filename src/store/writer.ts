@@ -93,11 +93,6 @@ export class StoreWriter {
     this.#timer = this.#options.clock.setTimer(LAZY_WRITE_MS, decide, 'lazy-writes');
   }
 
-  /** Every process of the cluster can read this format of the engine. */
-  raiseFormat(format: 2 | 3): void {
-    this.#options.engine.raiseFormat?.(format).catch((error: unknown) => this.#fail(error));
-  }
-
   /** What is kept back, now or later, is never written. */
   drop(): void {
     this.#isDropping = true;

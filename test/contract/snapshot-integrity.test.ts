@@ -8,7 +8,6 @@ import type { SnapshotPart } from '../../src/codec/peer-wire.ts';
 import type { SnapshotChunk } from '../../src/codec/snapshot-record.ts';
 import { dataKey } from '../../src/engine/keyspace.ts';
 import type { WriteBatch } from '../../src/env/engine.ts';
-import { FEATURE_LEVEL } from '../../src/meta/feature-level.ts';
 import { ClusterView } from '../../src/region/cluster-view.ts';
 import { DEFAULT_RAFTSTORE_CONFIG } from '../../src/region/config.ts';
 import type { SnapshotSource, StoreContext } from '../../src/region/context.ts';
@@ -48,7 +47,7 @@ async function loaded(): Promise<EngineBench> {
 async function chunksOf({ engine }: EngineBench): Promise<SnapshotChunk[]> {
   const source = stub<SnapshotSource>({ region: someRegion(), close: () => {} });
   const chunks: SnapshotChunk[] = [];
-  for await (const chunk of new SnapshotSender({ engine, source, chunkBytes: 4_096, featureLevel: FEATURE_LEVEL })) {
+  for await (const chunk of new SnapshotSender({ engine, source, chunkBytes: 4_096 })) {
     chunks.push(chunk);
   }
   return chunks;
@@ -60,7 +59,6 @@ const onWire = (chunk: SnapshotChunk): Uint8Array => Buffer.concat(WIRE.encodePa
 async function receive({ engine }: EngineBench, messages: readonly Uint8Array[]): Promise<boolean> {
   const clock = new ManualClock();
   const cluster = new ClusterView(clock);
-  cluster.observe({ timeMs: undefined, featureLevel: FEATURE_LEVEL });
   const write = (batch: WriteBatch, done: () => void): void => void engine.write(batch).then(done);
   const failpoints = { hit: () => undefined };
   const ctx = stub<StoreContext>({ engine, write, clock, cluster, failpoints, config: DEFAULT_RAFTSTORE_CONFIG });

@@ -653,7 +653,7 @@ const LIST = [
       },
       {
         file: 'src/region/cluster-view.ts',
-        find: 'return this.#offsetMs === undefined && !this.#isNeverTold;',
+        find: 'return this.#offsetMs === undefined;',
         replace: 'return false;',
       },
     ],

@@ -27,7 +27,7 @@ export const SWARM_DEFECTS = [
   ]),
   defect('each-region-starts-its-own-ttl', [
     'kv/txn/expiry',
-    'timeMs: backend.txn.times.isSupported ? timeMs : undefined,',
+    'timeMs: backend.txn.times.isFetched ? timeMs : undefined,',
     'timeMs: isCommit(command) ? undefined : timeMs,',
   ]),
   defect(

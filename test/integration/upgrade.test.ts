@@ -1,53 +1,24 @@
 /**
- * A cluster of the released package becomes one of this build while clients write and read: placement members first, then
- * stores. Skipped with a notice where the package is absent.
+ * The two ways to upgrade, with released packages and under a checked load: one process at a time from the last release, and a full stop
+ * from an older one. The tests are skipped with a notice without the packages.
  */
-import { readdir } from 'node:fs/promises';
-import { spawnSync } from 'node:child_process';
-import { existsSync, writeFileSync } from 'node:fs';
-import { resolve } from 'node:path';
-import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
-import { type AdminClient, type Braid, connectAdmin } from '../../src/index.ts';
-import { FEATURE_LEVEL, versionOfLevel } from '../../src/meta/feature-level.ts';
+import { execFileSync } from 'node:child_process';
+import { existsSync, readdirSync, statSync, writeFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { join, resolve } from 'node:path';
+import { describe, expect, test, type TestContext } from 'vitest';
+import * as current from '../../src/index.ts';
+import { FEATURE_LEVEL, FLOOR_LEVEL, versionOfLevel } from '../../src/meta/feature-level.ts';
+import { bySoak } from '../support/depth.ts';
+import { nextPoint, startArchiver } from './archiving.ts';
+import { braid, TemporaryDirectory, TestCluster, waitFor } from './cluster.ts';
 import { ctl } from './ctl.ts';
-import { Program, TemporaryDirectory, TestCluster, waitFor } from './cluster.ts';
+import { FAULTY_PACKAGE, unpackLastRelease } from './last-release.ts';
 
-const PACKAGE = process.env['BRAID_TEST_RELEASE'] ?? '../shared/compat/20476a3/braidkv-0.1.0.tgz';
 const KEYS = 8;
 /** Leases of the old processes and reports of the new ones: every step of an upgrade is over by then. */
 const STEP_LIMIT_MS = 90_000;
-
-const packages = new TemporaryDirectory();
-let released = '';
-let cluster: TestCluster | undefined;
-let admin: AdminClient | undefined;
-let load: Load | undefined;
-
-beforeAll(() => {
-  if (!existsSync(PACKAGE)) {
-    process.stderr.write(`skipped: no released package at ${PACKAGE}; name one with BRAID_TEST_RELEASE\n`);
-    return;
-  }
-  writeFileSync(packages.join('package.json'), '{"private":true}');
-  const install = spawnSync('npm', ['install', '--no-audit', '--no-fund', '--prefer-offline', resolve(PACKAGE)], {
-    cwd: packages.path,
-    encoding: 'utf8',
-  });
-  expect([install.status, install.stderr]).toEqual([0, expect.any(String)]);
-  released = packages.join('node_modules', 'braidkv', 'dist', 'cli', 'main.js');
-});
-
-afterEach(async (context) => {
-  if (context.task.result?.state === 'fail' && cluster !== undefined) {
-    process.stderr.write(`${cluster.logs()}\n`);
-  }
-  await load?.stop();
-  await admin?.close();
-  await cluster?.[Symbol.asyncDispose]();
-  cluster = undefined;
-});
-
-afterAll(() => packages[Symbol.dispose]());
+const TIMING = ['raftstore.store-heartbeat=1s', 'raftstore.pd-heartbeat=1s'];
 
 /** A client that refuses at once must not keep this process from everything else. */
 const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, 50));
@@ -62,11 +33,11 @@ class Load {
   #isStopping = false;
   readonly #workers: readonly Promise<void>[];
 
-  constructor(client: Braid) {
+  constructor(client: current.Braid) {
     this.#workers = Array.from({ length: KEYS }, (_, i) => this.#work(client, `load/${i}`));
   }
 
-  async #work(client: Braid, key: string): Promise<void> {
+  async #work(client: current.Braid, key: string): Promise<void> {
     let possible = ['absent'];
     for (let n = 1; !this.#isStopping; n++) {
       try {
@@ -98,14 +69,14 @@ class Load {
     await waitFor('more answers', () => this.reads >= from + 100, STEP_LIMIT_MS);
   }
 
-  async stop(): Promise<void> {
+  async [Symbol.asyncDispose](): Promise<void> {
     this.#isStopping = true;
     await Promise.all(this.#workers);
   }
 }
 
 /** Everything is as it should be but for what is still to be upgraded. */
-async function untilWell(of: AdminClient): Promise<void> {
+async function untilWell(of: current.AdminClient): Promise<void> {
   await waitFor(
     'a healthy cluster',
     async () => {
@@ -117,87 +88,212 @@ async function untilWell(of: AdminClient): Promise<void> {
   );
 }
 
-const levelOf = async (of: AdminClient): Promise<number | undefined> => (await of.status()).processes?.featureLevel;
+const levelOf = async (of: current.AdminClient): Promise<number | undefined> =>
+  (await of.status()).processes?.featureLevel;
 
-describe('a rolling upgrade', () => {
-  test('gives no wrong answer, and then refuses what is too old instead of stopping it', async (context) => {
-    if (released === '') {
-      context.skip();
-    }
-    const timing = ['raftstore.store-heartbeat=1s', 'raftstore.pd-heartbeat=1s'];
-    // Version 0.1.0 places no replica on a disk that is four fifths full, however much space is left.
-    const pdSettings = ['placement.low-space-ratio=1'];
-    cluster = await TestCluster.start({ main: released, pdMembers: 3, storeSettings: timing, pdSettings });
-    load = new Load(await cluster.client());
+function startCluster(main: string, pdMembers: number): Promise<TestCluster> {
+  // Version 0.1.0 places no replica on a disk that is four fifths full, however much space is left.
+  const pdSettings = ['placement.low-space-ratio=1'];
+  return TestCluster.start({ main, pdMembers, storeSettings: TIMING, pdSettings });
+}
+
+const connectOld = (main: string, cluster: TestCluster): Promise<current.Braid> =>
+  (createRequire(main)('../index.js') as typeof current).connect({ pd: cluster.pdAddress.split(',') });
+
+/** Starts a store and a PD member with empty directories, and returns how each has exited. */
+const joinLate = (cluster: TestCluster, main: string | undefined) =>
+  Promise.all(
+    [
+      ['server', '--status-addr', '', '--pd', cluster.pdAddress],
+      ['pd', '--name', 'late', '--join', cluster.pdAddress],
+    ].map((args, i) =>
+      braid([...args, '--addr', '127.0.0.1:0', '--data-dir', cluster.directory.join(`late-${i}`)], { main }),
+    ),
+  );
+
+const exitWith = (text: RegExp) => ({ code: 1, stderr: expect.stringMatching(text) });
+
+test('a rolling upgrade from the last release can be rolled back until its end', { timeout: 600_000 }, async ({
+  skip,
+}) => {
+  using unpacked = new TemporaryDirectory();
+  const main = unpackLastRelease(unpacked, skip);
+  await using cluster = await startCluster(main, 3);
+  await using load = new Load(await cluster.client());
+  await using admin = await current.connectAdmin({ pd: cluster.pdAddress.split(',') });
+  await load.progress();
+
+  const restartMember = async (number: number, version: string | undefined): Promise<void> => {
+    cluster.main = version;
+    await cluster.pdMember(number).kill('SIGTERM');
+    await cluster.startPdMember(number);
+    await untilWell(admin);
     await load.progress();
-    admin = await connectAdmin({ pd: cluster.pdAddress.split(',') });
-    expect(JSON.parse(await ctl(cluster, 'maintenance', 'status', '-o', 'json'))).toMatchObject({ items: [] });
-
-    cluster.main = undefined;
-    for (const number of [1, 2, 3]) {
-      await cluster.pdMember(number).kill('SIGTERM');
-      await cluster.startPdMember(number);
-      await untilWell(admin);
-      await load.progress();
-    }
-    const upgraded = admin;
-    // For an election timeout a member counts as answering by what its old process sent.
-    await waitFor(
-      'the leader to have heard every new member',
-      async () => {
-        const members = (await upgraded.status()).processes?.list.filter(({ role }) => role === 'pd') ?? [];
-        return members.filter(({ featureLevel }) => featureLevel === FEATURE_LEVEL).length === 3;
-      },
-      STEP_LIMIT_MS,
-    );
+  };
+  const restartStore = async (number: number, version: string | undefined): Promise<void> => {
+    expect(await levelOf(admin)).toBe(FLOOR_LEVEL);
     const failedBefore = load.failures.length;
-    for (const number of [1, 2, 3]) {
-      expect(await levelOf(admin)).toBe(1);
-      const store = cluster.store(number);
-      await ctl(cluster, 'maintenance', 'pause', '--store', String(store.id));
-      await store.stop();
-      await load.progress();
-      await store.start();
-      await ctl(cluster, 'maintenance', 'resume', '--store', String(store.id));
-      await load.progress();
-    }
-    expect(load.failures.slice(failedBefore)).toEqual([]);
-    await waitFor('the new feature level', async () => (await levelOf(upgraded)) === FEATURE_LEVEL, STEP_LIMIT_MS);
+    const store = cluster.store(number);
+    cluster.main = version;
+    await ctl(cluster, 'maintenance', 'pause', '--store', String(store.id));
+    await store.stop();
     await load.progress();
-    expect((await admin.status()).problems).toEqual([]);
-    // Only new clusters merge automatically by default.
-    expect((await admin.switches()).find(({ name }) => name === 'merge-checker')?.enabled).toBe(false);
+    await store.start();
+    await ctl(cluster, 'maintenance', 'resume', '--store', String(store.id));
+    await load.progress();
+    expect(load.failures.slice(failedBefore)).toEqual([]);
+  };
+  const restartAll = async (restart: typeof restartStore, numbers: number[], version?: string): Promise<void> => {
+    for (const number of numbers) {
+      await restart(number, version);
+    }
+  };
+  // Every process but one store is upgraded, and all of them go back.
+  await restartAll(restartMember, [1, 2, 3]);
+  await restartAll(restartStore, [1, 2]);
+  await restartAll(restartStore, [2, 1], main);
+  await restartAll(restartMember, [3, 2, 1], main);
+  await restartAll(restartMember, [1, 2, 3]);
+  await restartAll(restartStore, [1, 2, 3]);
+  await waitFor('the new feature level', async () => (await levelOf(admin)) === FEATURE_LEVEL, STEP_LIMIT_MS);
+  await load.progress();
+  expect((await admin.status()).problems).toEqual([]);
 
-    const needed = versionOfLevel(FEATURE_LEVEL).replaceAll('.', '\\.');
-    const refusal = new RegExp(
-      `feature level 1.*feature level ${FEATURE_LEVEL}.*\\n?.*install braidkv ${needed} or newer`,
+  const refusal = new RegExp(
+    `feature level ${FLOOR_LEVEL}.*feature level ${FEATURE_LEVEL}.*install braidkv ${versionOfLevel(FEATURE_LEVEL)} or newer`,
+    's',
+  );
+  expect(await joinLate(cluster, main)).toMatchObject([exitWith(refusal), exitWith(refusal)]);
+  await cluster.store(3).stop();
+  await expect(cluster.store(3).start({ main })).rejects.toThrow(refusal);
+  await cluster.store(3).start();
+  await untilWell(admin);
+  await load.progress();
+  expect(load.wrong).toEqual([]);
+  expect(load.undetermined).toBeLessThan(load.reads / 10);
+});
+
+test('this version refuses to start beside 0.13.0, which keeps serving', { timeout: 300_000 }, async ({ skip }) => {
+  using unpacked = new TemporaryDirectory();
+  const main = unpackLastRelease(unpacked, skip, FAULTY_PACKAGE);
+  await using cluster = await startCluster(main, 1);
+  await using db = await connectOld(main, cluster);
+  await using load = new Load(db);
+  await load.progress();
+  const refusalOf = (who: string): RegExp =>
+    new RegExp(
+      `${who} at \\S+ runs braid 0\\.13\\.0.*nothing was changed.*to 0\\.14\\.0 first.*or stop all of them`,
       's',
     );
-    const late = (kind: string): readonly string[] => [
-      ...[kind, '--addr', '127.0.0.1:0'],
-      ...['--data-dir', cluster?.directory.join(`late-${kind}`) ?? ''],
-    ];
-    const store = new Program([...late('server'), '--status-addr', '', '--pd', cluster.pdAddress], { main: released });
-    expect(await store.ended).toMatchObject({ code: 1, stderr: expect.stringMatching(refusal) });
-    const member = new Program([...late('pd'), '--name', 'late', '--join', cluster.pdAddress], { main: released });
-    expect(await member.ended).toMatchObject({ code: 1, stderr: expect.stringMatching(refusal) });
-    // One that has replicas, too: it sees by itself that a newer program has written its directory.
-    const database = `${cluster.store(3).dataDir}/db`;
-    await waitFor('its journal', async () => (await readdir(database)).some((name) => name.endsWith('.raft')));
-    await cluster.store(3).stop();
-    await load.progress();
-    cluster.main = released;
-    await expect(cluster.store(3).start()).rejects.toThrow(/has the format "braid-engine 3"/);
-    expect(cluster.store(3).program.child.exitCode).toBe(1);
-    cluster.main = undefined;
-    await cluster.store(3).start();
-    await untilWell(admin);
 
-    await load.stop();
-    if (process.env['BRAID_TEST_FIGURES'] !== undefined) {
-      process.stdout.write(`${load.reads} reads right, ${load.undetermined} writes without an answer\n`);
-    }
-    expect(load.wrong).toEqual([]);
-    expect(load.undetermined).toBeLessThan(load.reads / 10);
-  }, 600_000);
+  await cluster.pd.kill('SIGTERM');
+  cluster.main = undefined;
+  await expect(cluster.startPd()).rejects.toThrow(refusalOf(`store ${cluster.store(1).id}`));
+  expect(cluster.pd.child.exitCode).toBe(1);
+  await load.progress();
+  cluster.main = main;
+  await cluster.startPd();
+
+  const store = cluster.store(1);
+  const files = (): unknown[] =>
+    readdirSync(store.dataDir, { recursive: true, encoding: 'utf8' }).map((name) => [
+      name,
+      statSync(join(store.dataDir, name)).mtimeMs,
+    ]);
+  await store.stop();
+  const before = files();
+  cluster.main = undefined;
+  await expect(store.start()).rejects.toThrow(refusalOf('the PD member'));
+  expect([store.program.child.exitCode, files()]).toEqual([1, before]);
+  const refused = exitWith(refusalOf('the PD member'));
+  expect(await joinLate(cluster, undefined)).toMatchObject([refused, refused]);
+  await load.progress();
+
+  await store.start({ main });
+  await cluster.waitReplicated(3);
+  await load.progress();
+  const { processes } = await db.admin().status();
+  expect([processes?.featureLevel, processes?.list.length, load.wrong]).toEqual([11, 4, []]);
+});
+
+/** Installs a release with its own dependencies, and returns its main file. */
+function install(into: TemporaryDirectory, skip: TestContext['skip'], file: string): string {
+  skip(!existsSync(file), `there is no released package at ${file}`);
+  writeFileSync(into.join('package.json'), '{"private":true}');
+  execFileSync('npm', ['install', '--no-audit', '--no-fund', '--prefer-offline', resolve(file)], {
+    cwd: into.path,
+    stdio: 'pipe',
+  });
+  return into.join('node_modules', 'braidkv', 'dist', 'cli', 'main.js');
+}
+
+const OLDER_RELEASES = [
+  '20476a3/braidkv-0.1.0',
+  '372353d6/braidkv-0.13.0',
+  'cc06405/braidkv-0.4.4',
+  '47e13f53/braidkv-0.10.0',
+  '452b5f80/braidkv-0.11.0',
+  '933a02f5/braidkv-0.12.0',
+];
+
+describe.each(OLDER_RELEASES.slice(0, bySoak(2, Infinity)))('after a full stop of %s', (release) => {
+  test('the data opens, also on a late store, and has every feature', { timeout: 300_000 }, async ({ skip }) => {
+    using unpacked = new TemporaryDirectory();
+    const main = install(unpacked, skip, `../shared/compat/${release}.tgz`);
+    await using cluster = await startCluster(main, 1);
+    const oldCtl = async (...args: string[]): Promise<void> =>
+      expect(await braid(['ctl', ...args, '--pd', cluster.pdAddress], { main })).toMatchObject({ code: 0 });
+    const regions = () => cluster.store(1).regions();
+    await cluster.killAll();
+    await Promise.all(
+      cluster.stores.map((store) => store.start({ env: { BRAID_FAILPOINTS: 'merge::before-commit=pause' } })),
+    );
+    await cluster.waitReplicated(3);
+    await using old = await connectOld(main, cluster);
+    await old.put('x', 'in the source');
+    await oldCtl('region', 'split', String((await regions())[0]?.id), '--key', 'm', '--wait');
+    await waitFor('the split', async () => (await regions()).length === 2);
+    await cluster.waitReplicated(3);
+    const [target, source] = (await regions()).toSorted((a, b) => a.startKey.length - b.startKey.length);
+    await using load = new Load(old);
+    await waitFor('a prepared merge', async () => {
+      await braid(['ctl', 'region', 'merge', String(source?.id), String(target?.id), '--pd', cluster.pdAddress], {
+        main,
+      });
+      return (await regions()).some(({ state }) => state === 'merging');
+    });
+    // The late store has to apply entries of the old version that it has never seen. The others die with unapplied ones.
+    const late = cluster.store(3);
+    await load.progress();
+    await late.kill();
+    await load.progress();
+    await cluster.killAll();
+    await cluster.pd.kill();
+
+    cluster.main = undefined;
+    await cluster.startPd();
+    await Promise.all([cluster.store(1).start(), cluster.store(2).start()]);
+    await load.progress();
+    const db = (await cluster.client({ timeoutMs: STEP_LIMIT_MS })).withCodec({
+      key: current.utf8,
+      value: current.utf8,
+    });
+    const admin = db.admin();
+    await waitFor('the merge', async () => (await regions()).length === 1, STEP_LIMIT_MS);
+    expect([await levelOf(admin), await db.get('x')]).toEqual([FLOOR_LEVEL, 'in the source']);
+    await db.transaction(async (tx) => tx.put('y', `${await tx.get('x')}, copied`));
+    expect(await db.increment('count', 2, { ttlMs: 600_000 })).toBe(2);
+
+    await late.start();
+    await waitFor('the new feature level', async () => (await levelOf(admin)) === FEATURE_LEVEL, STEP_LIMIT_MS);
+    await cluster.waitReplicated(3);
+    await load.progress();
+    await load[Symbol.asyncDispose]();
+    // A reload compares the replicas, and fails if the late store has computed other bytes.
+    await ctl(cluster, 'maintenance', 'reload', '--store', String(late.id));
+    const archive = unpacked.join('archive');
+    startArchiver(cluster, archive);
+    await nextPoint(await cluster.client(), archive);
+    expect([await db.get('y'), load.wrong]).toEqual(['in the source, copied', []]);
+  });
 });

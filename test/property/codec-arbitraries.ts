@@ -155,13 +155,6 @@ const body: fc.Arbitrary<PeerMessageBody> = fc.oneof(
   }),
   fc.record({ type: fc.constant('pd-reach' as const), reachesPd: fc.boolean() }),
   fc.record({
-    type: fc.constant('probe' as const),
-    incarnation: fc.maxSafeNat(),
-    sentAtMs: fc.maxSafeNat(),
-    isAnswer: fc.boolean(),
-    isPunctual: fc.boolean(),
-  }),
-  fc.record({
     type: fc.constant('size-report' as const),
     appliedIndex: safeInt,
     bytes: safeInt,

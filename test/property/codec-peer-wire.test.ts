@@ -71,8 +71,6 @@ function wireBody({ body }: PeerMessage): NonNullable<RaftEnvelope['body']> {
       return { $case: 'sleep', value: { term: body.term, index: body.index, life: body.life } };
     case 'pd-reach':
       return { $case: 'pdReach', value: { reachesPd: body.reachesPd } };
-    case 'probe':
-      return { $case: 'probe', value: body };
     case 'freshness-request':
       return { $case: 'freshnessRequest', value: body };
     case 'freshness-reply':

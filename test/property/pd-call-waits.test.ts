@@ -6,7 +6,6 @@ import { expect, test } from 'vitest';
 import { EMPTY_BYTES } from '../../src/base/bytes.ts';
 import { storeId } from '../../src/base/ids.ts';
 import { type Caller, RpcError, RpcStatus, type ServerCall } from '../../src/env/net.ts';
-import { USER_LEVEL } from '../../src/meta/feature-level.ts';
 import type { PdNode } from '../../src/pd/pd-node.ts';
 import { roleNeededFor } from '../../src/rpc/roles.ts';
 import { adminMethods } from '../../src/rpc/services/admin.ts';
@@ -23,7 +22,7 @@ const PROBE_MS = 400;
 test.each(EVENTS)('every change that waits for the first report of a store: %s', async (event) => {
   const clock = new ManualClock();
   const node = {
-    log: { state: { featureLevel: USER_LEVEL, stores: new Map([[STORE, { store: { id: STORE, state: 'up' } }]]) } },
+    log: { state: { stores: new Map([[STORE, { store: { id: STORE, state: 'up' } }]]) } },
     processes: { raiseFirstLevel: () => {} },
   } as unknown as PdNode;
   const caller = { isEvicted: false };

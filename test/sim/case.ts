@@ -1093,7 +1093,7 @@ function drawActions(
 }
 
 /**
- * Virtual time from which on entries of the newest format are written: never, from the beginning, or most often at some
+ * The virtual time at which the feature level rises from that of the last release: never, from the beginning, or most often at some
  * moment of the history.
  */
 export function levelAtMs(seed: number, durationMs: number): number {

@@ -17,7 +17,7 @@ import type { Env } from '../../src/env/env.ts';
 import type { FailpointAction } from '../../src/env/failpoints.ts';
 import { SILENT_LOGGER } from '../../src/env/log.ts';
 import { createRng, type Rng } from '../../src/env/rng.ts';
-import { FIRST_FEATURE_LEVEL } from '../../src/meta/feature-level.ts';
+import { FLOOR_LEVEL } from '../../src/meta/feature-level.ts';
 import type { RegionHeartbeatReply } from '../../src/meta/heartbeat.ts';
 import type { Store } from '../../src/meta/region.ts';
 import { DEFAULT_RAFTSTORE_CONFIG, type RaftstoreConfig } from '../../src/region/config.ts';
@@ -674,12 +674,9 @@ export class FullCluster {
       this.onCommand?.(step);
       store.onStep(step);
     };
-    pd.onCluster = (answer) => {
-      if (answer !== undefined) {
-        const { timeMs, featureLevel } = answer.report;
-        const level = this.scheduler.nowMs < this.#levelAtMs ? FIRST_FEATURE_LEVEL : featureLevel;
-        store.cluster.observe(level === featureLevel ? answer.report : { timeMs, featureLevel: level }, answer.tookMs);
-      }
+    pd.onCluster = ({ report, tookMs }) => {
+      const featureLevel = this.scheduler.nowMs < this.#levelAtMs ? FLOOR_LEVEL : report.featureLevel;
+      store.cluster.observe({ ...report, featureLevel }, tookMs);
     };
     pd.onRemoved = () =>
       this.drainedStores.has(machine.storeId)

@@ -246,13 +246,3 @@ test('a lost write ends with an unknown outcome at its deadline, when it is abor
     await db.close({ drainMs: 0 });
     expect(await calls[2]).toBe('ClientClosed unknown');
   }));
-
-test('during an upgrade, writes have no ids and a lost answer is reported immediately', () =>
-  scenario(
-    async ({ db, other, leader, loseNextAnswer }) => {
-      loseNextAnswer(await leader());
-      await expect(db.put('k', 1)).rejects.toMatchObject({ code: 'UndeterminedResult' });
-      expect(await other.get('k')).toBe(1);
-    },
-    { levelAtMs: 1e9 },
-  ));

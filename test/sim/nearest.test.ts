@@ -368,17 +368,6 @@ test('stores exchange no renewals without readers, one request a second with the
     expect(await requestsIn(calm.sleep(3_000))).toBe(0);
   }));
 
-test('below the feature level, the leader answers reads with a bound', () =>
-  Zones.run(
-    async (zones) => {
-      const db = await warmView(zones);
-      await zones.calm.db.put('a', '1');
-      expect(await db.get('a')).toBe('1');
-      expect(zones.sent.at(-1)?.storeId).not.toBe(zones.near.storeId);
-    },
-    { levelAtMs: 1e9 },
-  ));
-
 test('wrong options are refused with their cause', () =>
   Zones.run(async ({ calm }) => {
     const { db } = calm;

@@ -197,9 +197,7 @@ export class PdChecks {
   askCluster(store: number, understands: number): (answer: ClusterReport) => void {
     const before = this.#newestCluster;
     return ({ timeMs, featureLevel }) => {
-      // Before the level that keeps the time durable nothing is stamped with it.
-      const isKept = timeMs !== undefined && featureLevel >= 2;
-      if (isKept && timeMs < before.timeMs) {
+      if (timeMs !== undefined && timeMs < before.timeMs) {
         fail(`cluster time ${timeMs} was told after ${before.timeMs}`);
       }
       if (featureLevel < before.featureLevel) {
@@ -209,7 +207,7 @@ export class PdChecks {
         fail(`the cluster uses feature level ${featureLevel}, and store ${store} understands ${understands}`);
       }
       this.#newestCluster = {
-        timeMs: isKept ? Math.max(this.#newestCluster.timeMs, timeMs) : this.#newestCluster.timeMs,
+        timeMs: Math.max(this.#newestCluster.timeMs, timeMs ?? 0),
         featureLevel: Math.max(this.#newestCluster.featureLevel, featureLevel),
       };
       this.#count(timeMs === undefined ? 'time-unknown' : 'time-told');

@@ -9,7 +9,6 @@ import { SILENT_LOGGER } from '../../src/env/log.ts';
 import { RpcError, RpcStatus, type UnaryHandler } from '../../src/env/net.ts';
 import { createRng } from '../../src/env/rng.ts';
 import { GetMembersResponse, Member } from '../../src/gen/pdpb.ts';
-import { LEADER_PRIORITY_LEVEL } from '../../src/meta/feature-level.ts';
 import { MemberDistances } from '../../src/pd/cluster/member-distances.ts';
 import type { PdMember } from '../../src/pd/pd-member.ts';
 import { STABLE_MS } from '../../src/pd/replication/succession.ts';
@@ -106,9 +105,7 @@ class World {
   }
 
   async prefer(name: string): Promise<void> {
-    const { group, node } = this.leader;
-    expect(await this.settle(group.setPriority(name, 5))).toMatchObject({ refusal: { code: 'ProgramTooOld' } });
-    await this.settle(Promise.resolve(node?.log.propose({ type: 'raise-level', level: LEADER_PRIORITY_LEVEL })));
+    const { group } = this.leader;
     expect(await this.settle(group.setPriority(name, 101))).toMatchObject({ refusal: { code: 'InvalidArgument' } });
     expect(await this.settle(group.setPriority(name, 5))).toMatchObject({ type: 'ok' });
   }

@@ -9,7 +9,7 @@ import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
 import { peerId, type RegionId, regionId as toRegionId, type StoreId, storeId } from '../../src/base/ids.ts';
 import { rangeContains } from '../../src/base/key-range.ts';
 import { createRng, type Rng } from '../../src/env/rng.ts';
-import { FEATURE_LEVEL, FIRST_FEATURE_LEVEL } from '../../src/meta/feature-level.ts';
+import { FEATURE_LEVEL, FLOOR_LEVEL } from '../../src/meta/feature-level.ts';
 import type { RegionHeartbeat, RegionHeartbeatReply } from '../../src/meta/heartbeat.ts';
 import { formatRegion, isInJointState, type Region, type Store } from '../../src/meta/region.ts';
 import { DEFAULT_ALLOCATION_CONFIG, DEFAULT_PLACEMENT_CONFIG } from '../../src/pd/defaults.ts';
@@ -536,10 +536,10 @@ class PdWorld {
     );
   }
 
-  /** Every third store runs the first release for a while; then all are upgraded. */
+  /** Every third store runs the last release for a while; then all are upgraded. */
   #levelOf(id: StoreId): number {
     const isOld = id % 3 === 1 && this.#scheduler.nowMs < OLD_UNTIL_MS && !this.#upgraded.has(id);
-    return isOld ? FIRST_FEATURE_LEVEL : FEATURE_LEVEL;
+    return isOld ? FLOOR_LEVEL : FEATURE_LEVEL;
   }
 
   /** Every fourth clock is hours ahead or behind. */
@@ -568,7 +568,7 @@ class PdWorld {
           () =>
             this.#onPd('store-heartbeat', (node) => {
               const refusal = node.stores.onStoreHeartbeat({
-                ...(level === FIRST_FEATURE_LEVEL ? {} : { process: report }),
+                process: report,
                 storeId: id,
                 ...(this.#case.config.layout && { health }),
                 capacityBytes: CAPACITY_BYTES,

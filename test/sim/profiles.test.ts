@@ -116,11 +116,6 @@ describe('random histories', () => {
     expect(code, output).toBe(0);
   });
 
-  longTest('a store is upgraded while its heartbeat waits for the first feature level', async () => {
-    const { code, output } = await runFrontEnd(['--profile', 'pd', '--seed', '10000392']);
-    expect(code, output).toBe(0);
-  });
-
   longTest('a PD member whose first write fails stops as after any other failed write', async () => {
     const { code, output } = await runFrontEnd(['--profile', 'pd-members', '--seed', '43']);
     expect(code, output).toBe(0);

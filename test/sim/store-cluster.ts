@@ -29,7 +29,7 @@ import {
   userKeyOf,
 } from '../../src/engine/index.ts';
 import type { HistoryOrders } from '../../src/meta/capture.ts';
-import { FEATURE_LEVEL } from '../../src/meta/feature-level.ts';
+import { FEATURE_LEVEL, FLOOR_LEVEL } from '../../src/meta/feature-level.ts';
 import type { RegionHeartbeat, StoreHeartbeat } from '../../src/meta/heartbeat.ts';
 import {
   findPeerOnStore,
@@ -150,7 +150,7 @@ export interface ClusterOptions {
   readonly network?: Partial<NetworkConfig>;
   /** Wall clocks of machines differ from true time by up to so much, for good. Default 0. */
   readonly clocksApartMs?: number;
-  /** Virtual time from which on the placement service says that every process has feature level 2. Default 0. */
+  /** The virtual time at which the feature level rises from that of the last release. Default 0. */
   readonly levelAtMs?: number;
   /** First key and end of a stream that keeps everything. */
   readonly stream?: readonly [string, string] | undefined;
@@ -480,7 +480,7 @@ export class StoreCluster {
         store.cluster.observe(
           {
             timeMs,
-            featureLevel: this.scheduler.nowMs < this.#levelAtMs ? 1 : FEATURE_LEVEL,
+            featureLevel: this.scheduler.nowMs < this.#levelAtMs ? FLOOR_LEVEL : FEATURE_LEVEL,
             history: this.historyOrders,
           },
           tookMs,
@@ -861,8 +861,7 @@ export class StoreCluster {
           receiver.abort();
         }
       });
-      const featureLevel = this.scheduler.nowMs < this.#levelAtMs ? 1 : FEATURE_LEVEL;
-      const chunks = new SnapshotSender({ engine, source, chunkBytes: this.config.snapshotChunkBytes, featureLevel });
+      const chunks = new SnapshotSender({ engine, source, chunkBytes: this.config.snapshotChunkBytes });
       for await (const chunk of chunks) {
         await this.sleep(this.#delay() + this.travelMs(id, target.id, encodeSnapshotChunk(chunk).length));
         if (this.stalls.isStalled(id, target.id)) {

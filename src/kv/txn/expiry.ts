@@ -25,7 +25,7 @@ async function timeAt({ backend, cluster }: Clocks, ts: bigint): Promise<number>
   if (timeMs === undefined) {
     throw new NotNowError(serverIsBusy('a TTL in a transaction needs the cluster time from PD, which has not sent it'));
   }
-  if (times.isSupported && timeMs !== Infinity) {
+  if (times.isFetched && timeMs !== Infinity) {
     return timeMs;
   }
   if (cluster.awaitsTime()) {
@@ -138,7 +138,7 @@ function runAt(
   timeMs: number | undefined,
   commitBeforeMs: number | undefined,
 ): Promise<TxnResult> {
-  const times = { timeMs: backend.txn.times.isSupported ? timeMs : undefined, commitBeforeMs };
+  const times = { timeMs: backend.txn.times.isFetched ? timeMs : undefined, commitBeforeMs };
   const supported = cluster.featureLevel < ONE_ORDER_LEVEL ? withoutExpiryTimes(command) : command;
   return runInParts(engine, supported, (part) => runCommand(backend, header, part, times));
 }

@@ -10,7 +10,6 @@
 import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
 import { NO_ITEMS, withItem } from '../../base/short-list.ts';
 import {
-  isPessimistic,
   keysOfCommand,
   type PessimisticRollback,
   type Prewrite,
@@ -27,13 +26,6 @@ import type {
   TxnResponse,
   Validate,
 } from '../../codec/txn-request.ts';
-import {
-  COMMIT_TS_LEVEL,
-  PESSIMISTIC_LEVEL,
-  TIMELINE_LEVEL,
-  TRANSACTION_LEVEL,
-  versionOfLevel,
-} from '../../meta/feature-level.ts';
 import type { Region } from '../../meta/region.ts';
 import { laterTs } from '../../meta/timestamp.ts';
 import { type KeyError, LATEST_TS, type LockInfo } from '../../meta/txn.ts';
@@ -132,22 +124,6 @@ const canServe = (versioning: Versioning | undefined, request: TxnRequest, isStr
     ? isFullyVersioned(versioning)
     : isVersionedFor(versioning, readerOf(request));
 
-interface Feature {
-  readonly name: string;
-  readonly level: number;
-}
-
-const PESSIMISTIC: Feature = { name: 'pessimistic transactions', level: PESSIMISTIC_LEVEL };
-const RESOLVED_TS: Feature = { name: 'resolved timestamps', level: COMMIT_TS_LEVEL };
-const TRANSACTIONS: Feature = { name: 'transactions', level: TRANSACTION_LEVEL };
-
-function featureOf(request: TxnRequest): Feature {
-  if (isCommand(request) && isPessimistic(request)) {
-    return PESSIMISTIC;
-  }
-  return request.type === 'resolved-ts' ? RESOLVED_TS : TRANSACTIONS;
-}
-
 export class TxnAccess implements TxnBackend {
   readonly #options: Omit<TxnAccessOptions, 'engine'>;
   readonly #lines: WaitingLines = new Map();
@@ -193,7 +169,7 @@ class TxnCall {
       case 'scan-locks':
         return scanLocks(this.#options, asked, request);
       case 'resolved-ts':
-        return this.#refusalOf(request) ?? resolvedTs(this.#options, asked, request);
+        return resolvedTs(this.#options, asked, request);
       case 'resolve-region':
         return this.#forLockedKeys(asked, options, resolverOf(request));
       case 'pessimistic-rollback':
@@ -268,16 +244,6 @@ class TxnCall {
   /** Refuses a request that must not make a region versioned. */
   #refusalOf(request: TxnRequest): TxnFailure | undefined {
     const { cluster, keySizeMaxBytes, enableTtl } = this.#options;
-    const { name, level } = featureOf(request);
-    if (cluster.featureLevel < level) {
-      if (cluster.awaitsTime()) {
-        throw new NotNowError(serverIsBusy(TIME_UNKNOWN));
-      }
-      return aborted(
-        'unsupported',
-        `${name} need braid ${versionOfLevel(level)} or newer on every store and PD member; finish the upgrade`,
-      );
-    }
     const hasTtl = request.type === 'prewrite' && request.mutations.some(({ ttlMs }) => ttlMs !== 0);
     const problem =
       ttlProblem(hasTtl, enableTtl) ?? (isCommand(request) ? commandProblem(request, keySizeMaxBytes) : undefined);
@@ -366,16 +332,14 @@ class TxnCall {
 
   /** Adds a read to the statistics of its region, and returns its answer. */
   #finishRead({ id }: Region, request: GetAt | ScanAt, response: EntriesAt): EntriesAt {
-    const { backend, cluster } = this.#options;
+    const { backend } = this.#options;
     const bytes = response.entries.reduce(addEntryBytes, 0);
     if (request.type === 'get') {
       backend.noteBytesRead?.(id, bytes, request.keys);
     } else {
       backend.noteScanned?.(id, response.entries, bytes);
     }
-    return cluster.featureLevel >= TIMELINE_LEVEL && response.entries.some(hasExpiry)
-      ? { ...response, checksCommitTime: true }
-      : response;
+    return response.entries.some(hasExpiry) ? { ...response, checksCommitTime: true } : response;
   }
 
   /** If the region is still here and has not collected a missing value, then no reader had claimed it when it was replaced. */

@@ -1,6 +1,5 @@
 /** Runs the affinities of one leadership, and keeps their ranges in PD's log. */
 import { type KeyRange, rangesEqual } from '../../base/key-range.ts';
-import { AFFINITY_LEVEL } from '../../meta/feature-level.ts';
 import type { LeaderContext } from '../leader-context.ts';
 
 /** The edges of the ranges vary with the samples, so changes are collected for this long. */
@@ -20,10 +19,6 @@ export class AffinityKeeper {
   /** Call this every `schedulerIntervalMs`. */
   tick(): void {
     const { env, log, placement } = this.#ctx;
-    // Older stores do not say where they want to split.
-    if (log.state.featureLevel < AFFINITY_LEVEL) {
-      return;
-    }
     placement.affinities.tick();
     const ranges = placement.affinities.toSave;
     const { held, saturated } = log.state.affinities;

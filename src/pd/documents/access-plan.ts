@@ -1,13 +1,6 @@
 /** Plans changes of users and revocations. The functions are pure. */
 import { MIB } from '../../base/units.ts';
 import { type AccessEntry, type AccessKind, type AccessTable, certificateOf, contentOf } from '../../meta/access.ts';
-import {
-  GROUP_GRANT_LEVEL,
-  REGISTRATION_TIME_LEVEL,
-  RENEWAL_LEVEL,
-  USER_LEVEL,
-  versionOfLevel,
-} from '../../meta/feature-level.ts';
 import { type Refusal, refuse } from '../schedule/verdict.ts';
 import type { GrantView } from '../taskgroup/grants.ts';
 import { type AccessDocument, accessDocument, emptyEntry, parseAccess } from './access-document.ts';
@@ -33,7 +26,6 @@ const PREFIX_BYTES_MAX: number = MIB;
 export interface AccessView extends GrantView {
   readonly access: AccessTable;
   readonly certificates?: KnownCertificates | undefined;
-  readonly featureLevel: number;
   readonly wallMs: number;
 }
 
@@ -53,17 +45,6 @@ export const listAccess = ({ access }: AccessView, kind: AccessKind | undefined,
     .sort((a, b) => (a.kind + a.name < b.kind + b.name ? -1 : 1))
     .map(accessDocument);
 
-function requireLevel({ featureLevel }: AccessView, level: number, path: string, what: string): void {
-  if (featureLevel < level) {
-    fail(
-      path,
-      `${what} needs braid ${versionOfLevel(level)} or newer on every store and PD member`,
-      'finish the upgrade; see braid ctl status',
-      'MaintenanceNotReady',
-    );
-  }
-}
-
 const hasAccess = (user: AccessEntry): boolean => user.fingerprints.length > 0 || user.isAcceptedByName === true;
 
 /**
@@ -79,9 +60,6 @@ function completeUser(
   const kept = omitted?.fingerprints === true ? before : undefined;
   const fingerprints = kept?.fingerprints ?? entry.fingerprints;
   const isAcceptedByName = (omitted?.acceptByName === true ? kept : entry)?.isAcceptedByName === true;
-  if (isAcceptedByName) {
-    requireLevel(view, RENEWAL_LEVEL, 'spec.acceptByName', 'true');
-  }
   const described = describedOf(entry.name, before, view.certificates ?? NO_CERTIFICATES);
   for (const fingerprint of fingerprints.filter((one) => isRevoked(view.access, described, one))) {
     if (describe(view.certificates?.shown ?? [], fingerprint) !== undefined) {
@@ -101,12 +79,11 @@ function completeUser(
   // What PD has only seen in a connection does not make a user's document differ from the stored one.
   const registered = describedOf(entry.name, before, { ...NO_CERTIFICATES, shown: view.certificates?.shown ?? [] });
   // Issuers backdate by different amounts, so only the time of a rotation tells which certificates it replaces.
-  const time = isAcceptedByName &&
-    view.featureLevel >= REGISTRATION_TIME_LEVEL && { issuedMs: Math.floor(view.wallMs) };
+  const time = isAcceptedByName && { issuedMs: Math.floor(view.wallMs) };
   const certificates = fingerprints
     .flatMap((one) => describe(registered, one) ?? [])
     .map((one) => describe(before?.certificates ?? [], one.fingerprint) ?? { ...certificateOf(one), ...time });
-  return view.featureLevel < RENEWAL_LEVEL ? user : { ...user, certificates };
+  return { ...user, certificates };
 }
 
 /** A document without `groups` keeps them, because older command lines write the whole document without that field. */
@@ -117,11 +94,8 @@ function grantedGroups(
   warnings: string[],
 ): string[] {
   const groups = (omitted?.groups === true ? before : entry)?.groups ?? [];
-  if (groups.length > 0) {
-    requireLevel(view, GROUP_GRANT_LEVEL, 'spec.groups', 'a task group');
-    if (omitted?.groups === true) {
-      warnings.push(`the user keeps its task groups ${groups.join(', ')}; write "groups: []" to withdraw them`);
-    }
+  if (groups.length > 0 && omitted?.groups === true) {
+    warnings.push(`the user keeps its task groups ${groups.join(', ')}; write "groups: []" to withdraw them`);
   }
   checkGrants(view, { ...entry, groups }, before, warnings);
   return groups;
@@ -152,7 +126,6 @@ export function planAccess(view: AccessView, documents: readonly unknown[]): Acc
     const parsed = parseAccess(document, nextVersion(view), view.wallMs, warnings);
     const { kind } = parsed;
     const { name } = parsed.entry;
-    requireLevel(view, USER_LEVEL, 'kind', kind);
     const stored = view.access.get(kind, name);
     const outdated = conflict(kind, name, stored?.version ?? 0, parsed.resourceVersion);
     if (outdated !== undefined) {

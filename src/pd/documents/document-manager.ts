@@ -144,7 +144,6 @@ export class DocumentManager {
       certificates,
       streams: this.#log.state.streams,
       taskGroups: this.#log.state.taskGroups,
-      featureLevel: this.#log.state.featureLevel,
       switches: this.#log.state.switches,
       switchVersions: this.#log.state.switchVersions,
       author,

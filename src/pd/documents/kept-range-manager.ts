@@ -1,7 +1,6 @@
 /** Requests to keep and to release the boundaries of a key range. Each change is durable before it takes effect. */
 import { formatRange, isEmptyRange, type KeyRange } from '../../base/key-range.ts';
 import { KIB } from '../../base/units.ts';
-import { KEPT_RANGES_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
 import type { Author } from '../cluster/events.ts';
 import { KEPT_RANGES_MAX, type KeptRange } from '../cluster/kept-ranges.ts';
 import { PAUSE_MAX_MS } from '../cluster/pauses.ts';
@@ -28,7 +27,7 @@ export const listKeptRanges = (node: LeaderContext): KeptRange[] =>
 
 export async function keepRange(node: LeaderContext, request: KeepRequest, author: Author): Promise<Result<KeptRange>> {
   const { name, range, forMs } = request;
-  const refusal = checkRequest(request, node.log.state.featureLevel);
+  const refusal = checkRequest(request);
   if (refusal !== undefined) {
     return refused(refusal);
   }
@@ -48,11 +47,7 @@ export async function releaseRange(node: LeaderContext, name: string, author: Au
   return kept !== undefined && write(node, { ...kept, untilWallMs: 0 }, `the kept range ${name} was released`, author);
 }
 
-function checkRequest({ name, range, forMs }: KeepRequest, featureLevel: number): Refusal | undefined {
-  if (featureLevel < KEPT_RANGES_LEVEL) {
-    const message = `a kept range needs braid ${versionOfLevel(KEPT_RANGES_LEVEL)} or newer on every store and PD member`;
-    return refuse('MaintenanceNotReady', message, 'finish the upgrade; see braid ctl status');
-  }
+function checkRequest({ name, range, forMs }: KeepRequest): Refusal | undefined {
   if (!NAME.test(name)) {
     const hint = 'give 1 to 64 letters, digits, "_", "." or "-", and do not begin with "." or "-"';
     return refuse('InvalidArgument', 'the name of the kept range is invalid', hint);

@@ -9,7 +9,6 @@
  *
  * A safe point is durable before anyone is told of it, so a region that becomes versioned later starts at or above it.
  */
-import { TRANSACTION_LEVEL } from '../../meta/feature-level.ts';
 import { earlierTs } from '../../meta/timestamp.ts';
 import type { LeaderContext } from '../leader-context.ts';
 import type { ServiceSafePoint } from '../state/pd-state.ts';
@@ -81,7 +80,7 @@ export class SafePoints {
     const { log } = this.#ctx;
     // A larger value was not given out by this cluster's PD, for example because PD was rebuilt during the walk.
     const isKnown = safePoint <= this.gcSafePoint;
-    if (isKnown && safePoint > this.outcomeSafePoint && log.state.featureLevel >= TRANSACTION_LEVEL) {
+    if (isKnown && safePoint > this.outcomeSafePoint) {
       await log.propose({ type: 'advance-outcome-safe-point', safePoint });
     }
   }

@@ -14,7 +14,6 @@ import type { LeaderContext } from '../leader-context.ts';
 import type { TimestampService } from '../tso/timestamp-service.ts';
 import type { SafePoints } from './safe-points.ts';
 import type { CollectionStatus } from './status.ts';
-import { READER_CLAIM_LEVEL } from '../../meta/feature-level.ts';
 import { earlierTs } from '../../meta/timestamp.ts';
 
 const WALKS_PER_HISTORY = 4;
@@ -56,7 +55,7 @@ export class Walks {
       return undefined;
     }
     const { timeline, latest, readers } = this.#timestamps;
-    const reachMs = this.#ctx.log.state.featureLevel >= READER_CLAIM_LEVEL ? readers.reachMs() : this.#historyMs;
+    const reachMs = readers.reachMs();
     const wanted = tsOfTime(timeline.jumps, timeOfTs(timeline.jumps, latest) - reachMs);
     if ((isQuick && (reachMs >= this.#historyMs || !this.#isWorthWalking(wanted))) || this.#versionedRegions() === 0) {
       return undefined;

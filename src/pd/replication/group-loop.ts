@@ -256,7 +256,7 @@ export class PdGroup {
 
   // ------------------------------------------------------------------------------------------------------ input
 
-  /** Records another member's report about itself. @param report undefined if the member runs the first release */
+  /** Records another member's report about itself. */
   heard(id: number, report: ProcessReport | undefined): void {
     this.stalls.others.set(id, report?.stalledSeconds ?? 0);
     this.#sights.set(id, sightOf(report, this.#env.clock.monoMs()));
@@ -413,7 +413,7 @@ export class PdGroup {
   /** Replicates a member's leader priority. @param which name or id. @throws as `propose` */
   async setPriority(which: string, priority: number, options: MemberChangeOptions = {}): Promise<Result<Member>> {
     const term = this.#requireLead();
-    const plan = planPriority(this.#view(), which, { priority, featureLevel: this.state.featureLevel }, options);
+    const plan = planPriority(this.#view(), which, priority, options);
     if (plan.type === 'ok') {
       // The caller still has to write the audit log, which a transfer would prevent.
       this.#transferFromMs = this.#env.clock.monoMs() + PRIORITY_DELAY_MS;

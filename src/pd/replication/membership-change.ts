@@ -5,7 +5,6 @@
 import type { ProgressView } from '../../raft/ready.ts';
 import { ConfChangeTransition, ConfChangeType, type ConfChangeV2 } from '../../raft/types.ts';
 import { EMPTY_BYTES } from '../../base/bytes.ts';
-import { LEADER_PRIORITY_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
 import { LEADER_PRIORITY_MAX } from '../../meta/leader-priority.ts';
 import { type Author, auditOf } from '../cluster/events.ts';
 import { type Refusal, type Result, ok, refuse, refused, versionConflict } from '../schedule/verdict.ts';
@@ -240,21 +239,12 @@ export function planRemoval(
 export function planPriority(
   view: GroupView,
   which: string,
-  { priority, featureLevel }: { readonly priority: number; readonly featureLevel: number },
+  priority: number,
   options: MemberChangeOptions = {},
 ): Result<Member> {
   if (priority > LEADER_PRIORITY_MAX) {
     return refused(
       refuse('InvalidArgument', `${priority} is not a valid leader priority`, `use 0 to ${LEADER_PRIORITY_MAX}`),
-    );
-  }
-  if (featureLevel < LEADER_PRIORITY_LEVEL) {
-    return refused(
-      refuse(
-        'ProgramTooOld',
-        `leader priorities need braid ${versionOfLevel(LEADER_PRIORITY_LEVEL)} on every store and PD member`,
-        'start a store, or finish the upgrade: braid ctl check config',
-      ),
     );
   }
   const conflict = membershipConflict(view, options.expectVersion);

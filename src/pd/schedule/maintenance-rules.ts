@@ -21,7 +21,7 @@ import { type Refusal, refuse } from './verdict.ts';
 
 /** A refusal in the words that stores have for the same. */
 export const maintenanceRefusal = (
-  code: MaintenanceRefusalCode | 'MaintenanceUnavailable' | 'MaintenanceNotReady',
+  code: MaintenanceRefusalCode | 'MaintenanceUnavailable',
   message: string,
   region?: Region,
 ): Refusal => refuse(code, message, STEP_REFUSALS[code].hint, region === undefined ? {} : { region_id: region.id });

@@ -116,7 +116,6 @@ export const REFUSAL_CODES = [
   'GroupDiffers',
   'GroupActive',
   'GroupLimit',
-  'GroupsNotReady',
   'TaskNotFound',
   // The members of the service.
   'MemberExists',

@@ -1,6 +1,6 @@
 /** Handles the requests of stores and the administrator's requests about stores: bootstrap, registration, heartbeats, state. */
 import type { StoreId } from '../../base/ids.ts';
-import { FIRST_FEATURE_LEVEL, MAINTENANCE_LEVEL } from '../../meta/feature-level.ts';
+import { FLOOR_LEVEL } from '../../meta/feature-level.ts';
 import type { StoreHeartbeat } from '../../meta/heartbeat.ts';
 import { type Region, regionsEqual, type Store } from '../../meta/region.ts';
 import type { StoreRecord } from '../cluster/store-info.ts';
@@ -93,7 +93,7 @@ export class StoreRequests {
   async putStore(
     store: Store,
     starts?: number,
-    featureLevel: number = FIRST_FEATURE_LEVEL,
+    featureLevel: number = FLOOR_LEVEL,
     requireCaller?: CallerCheck,
   ): Promise<Refusal | undefined> {
     if (!this.#ctx.placement.cluster.bootstrapped) {
@@ -117,28 +117,12 @@ export class StoreRequests {
   }
 
   /** An administrator lets a store rest; undefined = has it take part again. */
-  async setStorePause(
+  setStorePause(
     id: StoreId,
     wish: StorePauseOrder | undefined,
     options: StoreChangeOptions & { readonly dryRun: boolean },
   ): Promise<Refusal | undefined> {
-    if (wish?.isUnavailable === true && this.#processes.featureLevel < MAINTENANCE_LEVEL) {
-      return refuse(
-        'MaintenanceNotReady',
-        'a process runs a version that does not support unavailable stores',
-        'pause the store and stop it',
-      );
-    }
-    // Stores need not know of a pause, or none could rest for the upgrade that brings it.
-    const isUnderstood = wish === undefined || this.#processes.featureLevel >= MAINTENANCE_LEVEL;
-    const older = isUnderstood ? [] : await this.#processes.membersBelow(MAINTENANCE_LEVEL);
-    return older.length > 0
-      ? refuse(
-          'MaintenanceNotReady',
-          `not every PD member has reported that it supports paused stores: ${older.join(', ')}`,
-          'upgrade and start those members first; "braid ctl status" lists outdated processes',
-        )
-      : this.#stores.setPause(id, wish, options);
+    return this.#stores.setPause(id, wish, options);
   }
 
   /** Removes the stores that have been emptied, and ends expired pauses. */

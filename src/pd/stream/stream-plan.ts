@@ -1,7 +1,6 @@
 /** What documents and pins make of the streams. Pure; nothing takes effect here. */
 import { rangesEqual } from '../../base/key-range.ts';
 import { isArchiveStream, POINT_PINS } from '../../meta/archive.ts';
-import { MAINTENANCE_LEVEL } from '../../meta/feature-level.ts';
 import { conflict, unreadable } from '../documents/document-refusals.ts';
 import type { DocumentResult } from '../documents/resources.ts';
 import { type Refusal, type Result, ok, refuse, refused } from '../schedule/verdict.ts';
@@ -15,7 +14,6 @@ const HOLDER_CHARS_MAX = 256;
 
 export interface StreamsView {
   readonly streams: StreamSet;
-  readonly featureLevel: number;
   readonly wallMs: number;
 }
 
@@ -71,13 +69,6 @@ function admit(
   { name, spec, resourceVersion }: ParsedStream,
 ): Refusal | undefined {
   const before = draft.get(name);
-  if (view.featureLevel < MAINTENANCE_LEVEL) {
-    return refuse(
-      'MaintenanceNotReady',
-      'not every process of the cluster is known to support streams',
-      'see braid ctl status, and upgrade those below feature level 3',
-    );
-  }
   if (before === undefined && draft.size >= STREAMS_MAX) {
     return refuse(
       'OutOfRange',

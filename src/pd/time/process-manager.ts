@@ -7,9 +7,9 @@
  */
 import { assert } from '../../base/assert.ts';
 import type { StoreId } from '../../base/ids.ts';
-import { type Clock, sleep } from '../../env/clock.ts';
+import type { Clock } from '../../env/clock.ts';
 import type { Logger } from '../../env/log.ts';
-import { FEATURE_LEVEL, FIRST_FEATURE_LEVEL, PD_STATE_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
+import { FEATURE_LEVEL, FLOOR_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
 import type { ClusterReport, ProcessReport } from '../../meta/heartbeat.ts';
 import type { StoreInfo } from '../cluster/store-info.ts';
 import type { Placement } from '../placement.ts';
@@ -24,9 +24,6 @@ import { type MemberSight, type ProcessSight, sightOf } from './process-sight.ts
 const RESERVED_AHEAD_MS = 250;
 /** How long a new leader waits for the processes beyond a majority before it reports a time. */
 const SETTLE_MS = 3_000;
-/** How long to wait for a restarted member. The leader redials it within one second, and callers time out after two. */
-const REDIALLED_BY_MS = 1_500;
-const LOOK_AGAIN_MS = 50;
 
 export interface ProcessManagerOptions {
   readonly clock: Clock;
@@ -36,7 +33,7 @@ export interface ProcessManagerOptions {
   readonly members: () => readonly MemberSight[];
 }
 
-/** Whether a process has reported, but runs a version that does not report its time. */
+/** Whether a process is known, but has not reported its time. */
 const isSilent = (sight: ProcessSight | undefined): boolean => sight !== undefined && sight.offsetMs === undefined;
 
 export class ProcessManager {
@@ -49,7 +46,6 @@ export class ProcessManager {
   #raising: { readonly level: number; readonly done: Promise<unknown> } | undefined;
   /** The number of store registrations in flight. */
   #joining = 0;
-  #lastJoinMs = -Infinity;
 
   constructor(options: ProcessManagerOptions) {
     this.#options = options;
@@ -59,7 +55,7 @@ export class ProcessManager {
 
   // ------------------------------------------------------------------------------------------------------- reports
 
-  /** Records a store's report. @param report undefined if the store runs the first release */
+  /** Records a store's report. */
   onStore(id: StoreId, report: ProcessReport | undefined): void {
     this.#stores.set(id, sightOf(report, this.#options.clock.monoMs()));
     this.follow();
@@ -88,7 +84,6 @@ export class ProcessManager {
       return refusal;
     } finally {
       this.#joining--;
-      this.#lastJoinMs = this.#options.clock.monoMs();
     }
   }
 
@@ -117,11 +112,9 @@ export class ProcessManager {
 
   /** Returns the cluster report for a store. @throws the errors of a proposal, if leadership is lost */
   async report(): Promise<ClusterReport> {
-    await this.raiseFirstLevel(this.#lastJoinMs);
     await this.#raiseLevel();
     const { featureLevel } = this;
-    // Nothing is stamped with cluster time below the feature level that also persists the bound.
-    return { timeMs: featureLevel < PD_STATE_LEVEL ? this.nowMs() : await this.#tell(), featureLevel };
+    return { timeMs: await this.#tell(), featureLevel };
   }
 
   async #tell(): Promise<number | undefined> {
@@ -145,34 +138,12 @@ export class ProcessManager {
     return this.#options.log.state.featureLevel;
   }
 
-  /**
-   * Returns the PD members that are not known to support a level, regardless of the stores. A member that was just upgraded is still
-   * known with its old version, so this waits briefly for it to report again.
-   */
-  async membersBelow(level: number): Promise<readonly string[]> {
-    const { clock, members } = this.#options;
-    const below = (): readonly MemberSight[] =>
-      members().filter(({ sight }) => Math.max(this.featureLevel, sight?.featureLevel ?? 0) < level);
-    for (let waitedMs = 0; waitedMs < REDIALLED_BY_MS && below().length > 0; waitedMs += LOOK_AGAIN_MS) {
-      await sleep(clock, LOOK_AGAIN_MS, 'pd-member-level');
+  /** Gives a new cluster, or one that was stopped for its upgrade, the level that this version relies on. Call it before serving. */
+  async start(): Promise<void> {
+    if (this.featureLevel < FLOOR_LEVEL) {
+      await this.#propose({ type: 'raise-level', level: FLOOR_LEVEL });
     }
-    return below().map(({ name }) => name);
-  }
-
-  /**
-   * Gives a new cluster its feature level. Its processes start together, so this waits briefly for those that have not reported yet.
-   * @param sinceMs the time from which the wait counts
-   */
-  async raiseFirstLevel(sinceMs: number = this.#options.clock.monoMs()): Promise<void> {
-    const { clock, placement } = this.#options;
-    const isNew = (): boolean => this.featureLevel === FIRST_FEATURE_LEVEL && placement.cluster.bootstrapped;
-    const isIncomplete = (): boolean => this.#joining > 0 || this.#processes().some(({ sight }) => sight === undefined);
-    while (isNew() && isIncomplete() && clock.monoMs() < sinceMs + REDIALLED_BY_MS) {
-      await sleep(clock, LOOK_AGAIN_MS, 'pd-first-level');
-    }
-    if (isNew()) {
-      await this.#raiseLevel();
-    }
+    this.follow();
   }
 
   /** Raises the level as soon as every process supports a higher one. */
@@ -180,7 +151,7 @@ export class ProcessManager {
     const { placement, logger } = this.#options;
     if (this.#raising === undefined) {
       const level = Math.min(...this.#processes().map(({ sight }) => sight?.featureLevel ?? 0), FEATURE_LEVEL);
-      // The level is not raised before the first store exists, because the store that bootstraps the cluster may run any release.
+      // The level is not raised before the first store exists, because the store that bootstraps the cluster may run the last release.
       if (level <= this.featureLevel || this.#joining > 0 || !placement.cluster.bootstrapped) {
         return;
       }

@@ -1,5 +1,5 @@
 /** What the members of the placement service hear from the processes of the cluster about themselves. */
-import { FIRST_FEATURE_LEVEL } from '../../meta/feature-level.ts';
+import { FLOOR_LEVEL } from '../../meta/feature-level.ts';
 import type { ProcessReport } from '../../meta/heartbeat.ts';
 
 /** What a process was last heard to say. */
@@ -19,15 +19,9 @@ export interface MemberSight {
   readonly sight: ProcessSight | undefined;
 }
 
-/** A process of the first release says nothing of itself. */
-const FIRST_RELEASE: ProcessSight = Object.freeze({
-  offsetMs: undefined,
-  featureLevel: FIRST_FEATURE_LEVEL,
-  version: '',
-});
-
 /** @param monoMs when the report arrived */
-export const sightOf = (report: ProcessReport | undefined, monoMs: number): ProcessSight =>
-  report === undefined
-    ? FIRST_RELEASE
-    : { offsetMs: report.wallMs - monoMs, featureLevel: report.featureLevel, version: report.version };
+export const sightOf = (report: ProcessReport | undefined, monoMs: number): ProcessSight => ({
+  offsetMs: report && report.wallMs - monoMs,
+  featureLevel: report?.featureLevel ?? FLOOR_LEVEL,
+  version: report?.version ?? '',
+});

@@ -4,7 +4,6 @@
  * A new leader gives out timestamps before it knows the cluster time. It first stores its jump without a time, and completes it
  * from its monotonic clock when the time is known. Stores are told only of complete and durable jumps, which never change.
  */
-import { TIMELINE_LEVEL } from '../../meta/feature-level.ts';
 import { caughtUpMs, ESTIMATE_UNTIL_MS, type Jump, JUMPS_MAX, physicalAt, type Timeline } from '../../meta/timeline.ts';
 import type { LeaderContext } from '../leader-context.ts';
 import type { ProcessManager } from '../time/process-manager.ts';
@@ -36,9 +35,7 @@ export class TimelineManager {
 
   /** The first timestamp may be given out when this has resolved. */
   async start(): Promise<void> {
-    if (this.#isStored) {
-      await this.#save({ ...this.#own, timeMs: 0 });
-    }
+    await this.#save({ ...this.#own, timeMs: 0 });
   }
 
   /** The last jump is an estimate while the cluster time is not known. */
@@ -56,18 +53,14 @@ export class TimelineManager {
     return physicalAt(this.#own, this.nowMs());
   }
 
-  /** Returns what stores may rely on, or undefined while the cluster has a process that does not support the timeline. */
-  async report(): Promise<Timeline | undefined> {
+  /** Returns what stores may rely on. */
+  async report(): Promise<Timeline> {
     this.#complete();
     if (this.#saving === undefined) {
-      return this.#isStored ? { jumps: this.#earlier, knownBeforeMs: this.#own.sinceMs, isComplete: false } : undefined;
+      return { jumps: this.#earlier, knownBeforeMs: this.#own.sinceMs, isComplete: false };
     }
     await this.#saving;
     return { jumps: this.jumps, knownBeforeMs: this.#ctx.log.state.tsoSavedMs, isComplete: true };
-  }
-
-  get #isStored(): boolean {
-    return this.#ctx.log.state.featureLevel >= TIMELINE_LEVEL;
   }
 
   #ledMs(): number {
@@ -81,7 +74,7 @@ export class TimelineManager {
       this.#own = { ...this.#own, timeMs, untilMs: Math.max(nowMs, caughtUpMs(this.#own.fromMs, timeMs)) };
       this.#isKnown = true;
     }
-    if (this.#saving === undefined && this.#isKnown && this.#isStored) {
+    if (this.#saving === undefined && this.#isKnown) {
       this.#saving = this.#save(this.#own).catch((error: unknown) => {
         this.#saving = undefined;
         throw error;

@@ -10,7 +10,7 @@ import type { LeaderContext } from '../leader-context.ts';
 import type { ProcessManager } from '../time/process-manager.ts';
 import { LOGICAL_MAX, type Timestamp, TimestampOracle, composeTimestamp } from './timestamp-oracle.ts';
 import { TimelineManager } from './timeline-manager.ts';
-import { ONE_ORDER_LEVEL, READER_CLAIM_LEVEL } from '../../meta/feature-level.ts';
+import { ONE_ORDER_LEVEL } from '../../meta/feature-level.ts';
 import { Readers } from '../gc/readers.ts';
 import type { PdCommand } from '../state/pd-state.ts';
 
@@ -59,12 +59,7 @@ export class TimestampService {
   }
 
   #extension(savedMs: number): PdCommand {
-    const readersMs = this.readers.leftMs();
-    return {
-      type: 'extend-tso',
-      savedMs,
-      ...(this.#ctx.log.state.featureLevel >= READER_CLAIM_LEVEL && { readersMs }),
-    };
+    return { type: 'extend-tso', savedMs, readersMs: this.readers.leftMs() };
   }
 
   get timeline(): TimelineManager {

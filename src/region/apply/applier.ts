@@ -3,7 +3,6 @@ import { assert } from '../../base/assert.ts';
 import type { PeerId } from '../../base/ids.ts';
 import { NO_ITEMS } from '../../base/short-list.ts';
 import type { WriteCommand } from '../../codec/command.ts';
-import { STAMPED_LEVEL, TRANSACTION_LEVEL } from '../../meta/feature-level.ts';
 import { findPeer, type Region } from '../../meta/region.ts';
 import { NO_REVISION, revisionMs } from '../../meta/revision.ts';
 import type { Entry } from '../../raft/types.ts';
@@ -61,19 +60,9 @@ export class Applier {
     const { maxRevision } = this.pipeline.applyState;
     this.isClosed ||= findPeer(region, this.peerId) === undefined;
     this.recording = region.capture && (this.recording ?? new Recording(ctx));
-    if (region.versioning !== undefined) {
-      // A versioned region proves the feature level, even to a store that has not heard from PD yet.
-      ctx.cluster.observe({ timeMs: undefined, featureLevel: TRANSACTION_LEVEL });
-    }
     if (maxRevision !== NO_REVISION) {
-      this.noteStamp(revisionMs(maxRevision));
+      ctx.cluster.notePassed(revisionMs(maxRevision));
     }
-  }
-
-  /** A stamped entry proves that the whole cluster can read stamped entries, even to a process that has just started. */
-  noteStamp(timeMs: number): void {
-    this.ctx.cluster.notePassed(timeMs);
-    this.ctx.cluster.observe({ timeMs: undefined, featureLevel: STAMPED_LEVEL });
   }
 
   /** Adds the answer for an entry to the pending batch. Older proposals that still wait were overwritten in the log. */

@@ -143,10 +143,7 @@ export class ApplyFsm {
   *#generateSnapshot({ requestId }: Task<'gen-snapshot'>): Applying<void> {
     const { ctx, region, pipeline, isMerging, isClosed } = this.applier;
     // The receiver has no log from which it could complete the change summary.
-    ctx.meta.summaries.storeIfChanged(
-      { ctx, batch: pipeline.extras.batch },
-      { region, applyState: pipeline.applyState },
-    );
+    ctx.meta.summaries.storeIfChanged(pipeline.extras.batch, { region, applyState: pipeline.applyState });
     yield* durable(this.applier);
     let snapshot: Snapshot | undefined;
     if (!isMerging && !isClosed && !isBiased(ctx.failpoints, 'bias::fail-snapshot-generation', region.id)) {

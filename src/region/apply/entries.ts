@@ -76,7 +76,7 @@ function startEntry(applier: Applier, entry: Entry, entries: readonly Entry[]): 
   }
   const { command } = payload;
   if (command.stamp !== undefined) {
-    applier.noteStamp(command.stamp.nowMs);
+    applier.ctx.cluster.notePassed(command.stamp.nowMs);
   }
   return command.type === 'write' ? tryWrite(applier, entry, command, entries) : applyAdmin(applier, entry, command);
 }

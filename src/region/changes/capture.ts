@@ -18,18 +18,11 @@
  */
 import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
 import type { AdminCommand } from '../../codec/command.ts';
-import { type CaptureWish, isPartial, lacksCommitTs, unionOf, watchedUntilOf } from '../../meta/capture.ts';
-import {
-  COMMIT_TS_LEVEL,
-  HISTORY_BLOCK_LEVEL,
-  MAINTENANCE_LEVEL,
-  RECORDED_RANGES_LEVEL,
-} from '../../meta/feature-level.ts';
+import { type CaptureWish, lacksCommitTs, unionOf, watchedUntilOf } from '../../meta/capture.ts';
 import { revisionMs } from '../../meta/revision.ts';
 import type { Region } from '../../meta/region.ts';
 import { answerAdmin, checkAdmin, proposeAdmin } from '../admin-proposal.ts';
 import type { AdminRequest } from '../messages.ts';
-import { adminRefused } from '../refusal.ts';
 import type { Replica } from '../replica.ts';
 import { withShortBounds } from './coverage.ts';
 import { wishOfStreams } from './due.ts';
@@ -49,17 +42,11 @@ const WORTH_RENEWING = 0.25;
 const RANGES_MAX = 16_384;
 
 function setCapture({ ctx, region }: Replica, wish: CaptureWish, range: KeyRange): AdminCommand {
-  const { featureLevel } = ctx.cluster;
-  const hasRanges = featureLevel >= RECORDED_RANGES_LEVEL || isPartial(region.capture);
   const added = (coverageOf(ctx, region)?.ranges ?? 0) < RANGES_MAX ? withShortBounds(range) : FULL_RANGE;
   return {
     type: 'set-capture',
-    wish: {
-      ...wish,
-      ...(featureLevel >= HISTORY_BLOCK_LEVEL && { usesBlocks: true }),
-      ...(featureLevel >= COMMIT_TS_LEVEL && { keepsCommitTs: true }),
-    },
-    ...(hasRanges && !records(ctx, region, range) && { range: added }),
+    wish: { ...wish, usesBlocks: true, keepsCommitTs: true },
+    ...(!records(ctx, region, range) && { range: added }),
   };
 }
 
@@ -70,14 +57,8 @@ export function ensureCapture(
   wish: CaptureWish,
   range: KeyRange = FULL_RANGE,
 ): void {
-  const { ctx, region, regionId } = replica;
-  const refusal =
-    ctx.cluster.featureLevel < MAINTENANCE_LEVEL
-      ? adminRefused(
-          'MaintenanceNotReady',
-          `a process of the cluster is too old to record the changes of region ${regionId}`,
-        )
-      : checkAdmin(replica, 'set-capture');
+  const { ctx, region } = replica;
+  const refusal = checkAdmin(replica, 'set-capture');
   if (refusal !== undefined) {
     request.respond(refusal);
     return;
@@ -87,12 +68,7 @@ export function ensureCapture(
   const nowMs = ctx.cluster.nowMs() ?? 0;
   const quietMs = nowMs - revisionMs(replica.storage.applyState.maxRevision);
   const isRecent = capture !== undefined && quietMs < WORTH_RENEWING * capture.retentionMs;
-  if (
-    isRecent &&
-    !lacksCommitTs(capture, ctx.cluster.featureLevel) &&
-    serves(capture, wanted, nowMs) &&
-    records(ctx, region, range)
-  ) {
+  if (isRecent && !lacksCommitTs(capture) && serves(capture, wanted, nowMs) && records(ctx, region, range)) {
     request.respond({ type: 'ok', regions: [region] });
     return;
   }

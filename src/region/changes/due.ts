@@ -22,7 +22,7 @@ export function wishOfStreams(
   const lacking = streams.find(
     ({ range, keepsPrevious }) =>
       (keepsPrevious && region.capture?.keepsPrevious !== true) ||
-      lacksCommitTs(region.capture, ctx.cluster.featureLevel) ||
+      lacksCommitTs(region.capture) ||
       !records(ctx, region, range),
   );
   const keepsPrevious = streams.some((stream) => stream.keepsPrevious);

@@ -11,12 +11,10 @@ import { type KeyRange, rangeCovers } from '../../base/key-range.ts';
 import type { AdminCommand } from '../../codec/command.ts';
 import { type ApplyState, INIT_LOG_INDEX } from '../../codec/store-record.ts';
 import type { Engine, WriteBatch } from '../../env/engine.ts';
-import { STORED_SUMMARY_LEVEL } from '../../meta/feature-level.ts';
 import type { Region } from '../../meta/region.ts';
 import { NO_REVISION, type Revision, revisionBits } from '../../meta/revision.ts';
 import { laterTs, tsAt } from '../../meta/timestamp.ts';
 import { summaryRecords } from '../../storage/history.ts';
-import type { ClusterView } from '../cluster-view.ts';
 import type { ExecResult } from '../messages.ts';
 import type { WriteTarget } from '../../storage/values.ts';
 import { ChangeSummary } from './summary.ts';
@@ -31,12 +29,6 @@ const RELOAD_MARGIN_MS = 1_000;
 interface RegionState {
   readonly region: Region;
   readonly applyState: ApplyState;
-}
-
-/** Where a summary is stored. */
-interface Destination {
-  readonly ctx: { readonly cluster: Pick<ClusterView, 'featureLevel'> };
-  readonly batch: WriteBatch;
 }
 
 /** The entries of the Raft log that a stored summary lacks. */
@@ -109,8 +101,6 @@ export class Summaries {
   readonly #summaries: Map<RegionId, ChangeSummary> = new Map();
   /** The commit up to which each summary was last stored. */
   readonly #storedTs: WeakMap<ChangeSummary, bigint> = new WeakMap();
-  /** A stored summary proves that the cluster has the feature level, even to a store that has not heard from PD yet. */
-  #hasRestored = false;
 
   /** Loads the stored summary of a replica that starts, if there is one. */
   restore(engine: Engine, { region, applyState }: RegionState, replayLog: ReplayLog): void {
@@ -118,7 +108,6 @@ export class Summaries {
     if (record === undefined) {
       return;
     }
-    this.#hasRestored = true;
     const { maxRevision, appliedIndex } = applyState;
     const summary = ChangeSummary.restored(region.range, record);
     const isOwn = record.regionId === region.id && record.version === region.epoch.version;
@@ -133,13 +122,13 @@ export class Summaries {
   }
 
   /** Adds the summary to the batch if it has changed since it was stored. Call this before a snapshot is taken. */
-  storeIfChanged(destination: Destination, { region, applyState }: RegionState): void {
+  storeIfChanged(batch: WriteBatch, { region, applyState }: RegionState): void {
     const summary = this.#summaries.get(region.id);
     if (
       summary?.throughTs === revisionBits(applyState.maxRevision) &&
       this.#storedTs.get(summary) !== summary.throughTs
     ) {
-      this.#store(destination, region, applyState.appliedIndex, summary);
+      this.#store(batch, region, applyState.appliedIndex, summary);
     }
   }
 
@@ -152,7 +141,7 @@ export class Summaries {
 
   /** Carries the summary through an admin command, which changes no key but may change the region, and stores it. */
   noteAdmin(
-    input: RegionState & Destination & { readonly entry: { readonly index: number } },
+    input: RegionState & { readonly batch: WriteBatch; readonly entry: { readonly index: number } },
     command: AdminCommand,
     { region, result, applyState: { maxRevision } }: RegionState & { readonly result: ExecResult | undefined },
   ): void {
@@ -164,7 +153,7 @@ export class Summaries {
     const keep = (owner: Region, summary: ChangeSummary): void => {
       this.#summaries.set(owner.id, summary);
       // A region that is split off begins with a log of its own.
-      this.#store(input, owner, owner.id === region.id ? entry.index : INIT_LOG_INDEX, summary);
+      this.#store(batch, owner, owner.id === region.id ? entry.index : INIT_LOG_INDEX, summary);
     };
     if (result?.type === 'set-maintenance' && region.maintenance?.lock?.kind === 'reload') {
       keep(region, unknownPast(region, maxRevision));
@@ -208,11 +197,9 @@ export class Summaries {
     return Math.max(REGION_KEYS_MIN, Math.min(REGION_KEYS_MAX, share));
   }
 
-  #store({ ctx, batch }: Destination, { id, range, epoch }: Region, index: number, summary: ChangeSummary): void {
-    if (this.#hasRestored || ctx.cluster.featureLevel >= STORED_SUMMARY_LEVEL) {
-      summaryRecords.put(batch, range.start, { ...summary.content, regionId: id, version: epoch.version, index });
-      this.#storedTs.set(summary, summary.throughTs);
-    }
+  #store(batch: WriteBatch, { id, range, epoch }: Region, index: number, summary: ChangeSummary): void {
+    summaryRecords.put(batch, range.start, { ...summary.content, regionId: id, version: epoch.version, index });
+    this.#storedTs.set(summary, summary.throughTs);
   }
 
   #isWanted({ id, capture }: Region): boolean {

@@ -20,7 +20,6 @@ import type { RegionId } from '../../base/ids.ts';
 import { MIB } from '../../base/units.ts';
 import type { HashedData } from '../../codec/peer-message.ts';
 import type { DataSummary } from '../../meta/data-summary.ts';
-import { MAINTENANCE_LEVEL } from '../../meta/feature-level.ts';
 import { isVoterRole } from '../../meta/region.ts';
 import { checkAdmin, proposeAdmin } from '../admin-proposal.ts';
 import type { AdminRequest } from '../messages.ts';
@@ -98,12 +97,10 @@ export function forgetRunningCheck(replica: Replica): void {
 
 /**
  * A replica that was found wrong has no vote, unless people call it right: after an import the replicas that wait for their
- * replacement are a majority. It reports an empty hash, which older leaders would take for one.
+ * replacement are a majority. It reports an empty hash.
  */
 const abstains = ({ fence: found, region, ctx }: Replica): boolean =>
-  found?.reason === 'divergent' &&
-  region.maintenance?.lock?.storeId !== ctx.storeId &&
-  (region.maintenance !== undefined || ctx.cluster.featureLevel >= MAINTENANCE_LEVEL);
+  found?.reason === 'divergent' && region.maintenance?.lock?.storeId !== ctx.storeId;
 
 /** The hash behind `index` is known here. */
 export function onHashComputed(replica: Replica, index: number, computed: Uint8Array, read: HashedData): void {

@@ -1,6 +1,5 @@
 /** The hand-over from the peer FSM and the apply FSM to the fast path, and back. Neither direction waits for anything. */
 import { NO_ITEMS, withItem } from '../../base/short-list.ts';
-import { STAMPED_LEVEL } from '../../meta/feature-level.ts';
 import type { Applier } from '../apply/applier.ts';
 import { isOwnMaster } from '../maintenance/gate.ts';
 import { serveOnceApplied } from '../read/read.ts';
@@ -23,7 +22,6 @@ function isFit(replica: Replica, { pipeline }: Applier): boolean {
     !replica.isSplitting &&
     replica.held.count === 0 &&
     replica.reads.pending.length === 0 &&
-    replica.ctx.cluster.featureLevel >= STAMPED_LEVEL &&
     isOwnMaster(region) &&
     !usesQueue(replica) &&
     pipeline.durable.appliedIndex === appliedIndex &&

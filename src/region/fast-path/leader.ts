@@ -18,7 +18,7 @@ import { addRead, canServeRead, serveReads } from './reads.ts';
 export interface RoundTime {
   readonly monoMs: number;
   readonly leaseMs: number;
-  readonly stamp: Stamp | undefined;
+  readonly stamp: Stamp;
 }
 
 const acceptsWrite = ({ replica }: FastPath, request: WriteRequest, now: RoundTime): boolean =>

@@ -22,7 +22,6 @@
  */
 import type { RegionId } from '../../base/ids.ts';
 import type { PeerMessage, PeerMessageBody } from '../../codec/peer-message.ts';
-import { HIBERNATION_LEVEL, STORE_LEASE_LEVEL } from '../../meta/feature-level.ts';
 import { maintenanceOf } from '../../meta/maintenance.ts';
 import type { Peer } from '../../meta/region.ts';
 import { MsgType } from '../../raft/types.ts';
@@ -176,9 +175,7 @@ export function onSleep(replica: Replica, from: Peer, body: Extract<PeerMessageB
   state.leaderStore = from.storeId;
   state.leaderIncarnation = body.life;
   hibernate(replica, liveness.hibernationTicksMax);
-  if (ctx.cluster.featureLevel >= STORE_LEASE_LEVEL) {
-    liveness.givenTo(from.storeId).set(replica.regionId, node.term);
-  }
+  liveness.givenTo(from.storeId).set(replica.regionId, node.term);
 }
 
 // ---------------------------------------------------------------------------------------------- transitions
@@ -189,9 +186,7 @@ function tryToHibernate(replica: Replica): boolean {
   const { since, writtenAt, disturbedAt } = hibernationOf(replica);
   const quietTicks = liveness.now - disturbedAt;
   const isWanted =
-    mayHibernate(config, ctx.meta.regions.size) &&
-    ctx.cluster.featureLevel >= HIBERNATION_LEVEL &&
-    quietTicks >= SETTLING_HEARTBEATS * config.heartbeatTicks;
+    mayHibernate(config, ctx.meta.regions.size) && quietTicks >= SETTLING_HEARTBEATS * config.heartbeatTicks;
   if (!isWanted || node.committed !== node.lastIndex || !isAtRest(replica)) {
     return false;
   }
@@ -273,9 +268,7 @@ function wakeFollower(replica: Replica, tellsLeader: boolean): void {
   const { ctx, node } = replica;
   const { liveness, config } = ctx;
   const { since, leaderStore, leaderIncarnation } = hibernationOf(replica);
-  if (ctx.cluster.featureLevel >= STORE_LEASE_LEVEL) {
-    liveness.givenTo(leaderStore).set(replica.regionId, 0);
-  }
+  liveness.givenTo(leaderStore).set(replica.regionId, 0);
   const silentTicks = liveness.silentTicks(leaderStore, leaderIncarnation);
   if (silentTicks < config.electionTicks) {
     node.restartElectionTimer();

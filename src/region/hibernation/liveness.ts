@@ -23,8 +23,6 @@ class OtherStore {
   heardAt = 0;
   /** When any other incarnation was last heard. */
   formerHeardAt = 0;
-  /** Followers of some earlier releases wake for a write without telling their leader. */
-  hibernatesThroughWrites = false;
   /** Until when replicas here depend on its heartbeats, and replicas there on ours. */
   neededUntil = 0;
   askedUntil = 0;
@@ -122,7 +120,7 @@ export class StoreLiveness {
   /** Returns whether the followers of a store can hibernate, and it has been heard without a break since {@link changes} had this value. */
   isSteady(store: number, changes: number): boolean {
     const other = this.#others.get(store);
-    return other !== undefined && other.isLive && other.liveSince <= changes && other.hibernatesThroughWrites;
+    return other !== undefined && other.isLive && other.liveSince <= changes;
   }
 
   /** Returns for at least how many ticks this incarnation of a store has not been heard. */
@@ -152,7 +150,7 @@ export class StoreLiveness {
   }
 
   hear(store: number, heartbeat: StoreLivenessBody): void {
-    const { life: incarnation, asks, dozes, sentAtMs, support } = heartbeat;
+    const { life: incarnation, asks, sentAtMs, support } = heartbeat;
     const other = this.#other(store);
     if (other.incarnation !== incarnation || !other.isLive) {
       other.liveSince = ++this.#changes;
@@ -166,7 +164,6 @@ export class StoreLiveness {
     other.heardAt = this.#now;
     other.sentAtMs = sentAtMs;
     other.receivedAtMs = Math.floor(this.#options.leaseClock.nowMs());
-    other.hibernatesThroughWrites = dozes;
     if (asks) {
       other.askedUntil = this.#now + this.#options.config.electionTicks;
     }

@@ -13,8 +13,6 @@ import { regionStates } from '../../storage/region-records.ts';
 import type { RaftstoreConfig } from '../config.ts';
 import type { StoreContext } from '../context.ts';
 import { commandProblem } from '../txn/gate.ts';
-import { ADJUSTMENT_LEVEL, STAMPED_LEVEL } from '../../meta/feature-level.ts';
-import { NO_ADJUSTMENTS } from '../write/adjust.ts';
 import { keyProblem } from './limits.ts';
 
 type KeyLimit = Pick<RaftstoreConfig, 'keySizeMaxBytes'>;
@@ -24,7 +22,7 @@ const isMoment = (ms: number): boolean => Number.isSafeInteger(ms) && ms >= 0 &&
 const isId = (id: number): boolean => Number.isSafeInteger(id) && id > 0 && id < POSITION_MAX;
 
 /** Why an operation may not enter the log. Longer keys than may be written now can still be removed. */
-export function opProblem(op: WriteOp, config: KeyLimit, featureLevel: number): string | undefined {
+export function opProblem(op: WriteOp, config: KeyLimit): string | undefined {
   switch (op.type) {
     case 'put':
       return isMoment(op.expireAtMs)
@@ -38,17 +36,11 @@ export function opProblem(op: WriteOp, config: KeyLimit, featureLevel: number): 
     case 'expire':
       return isMoment(op.expireAtMs) ? undefined : `no value expires at ${op.expireAtMs} ms`;
     case 'check':
-      if (featureLevel < STAMPED_LEVEL) {
-        return 'conditions need every process of the cluster to be upgraded';
-      }
       return isMoment(op.nowMs) && (op.expects.type !== 'revision' || isTs(revisionBits(op.expects.revision)))
         ? undefined
         : 'a condition has an invalid time';
     case 'increment':
     case 'touch':
-      if (featureLevel < ADJUSTMENT_LEVEL) {
-        return NO_ADJUSTMENTS;
-      }
       return isMoment(op.expireAtMs) && isMoment(op.nowMs) && (op.type === 'touch' || Number.isSafeInteger(op.by))
         ? keyProblem(op.key, config.keySizeMaxBytes)
         : `the amount or the time to live of this ${op.type} is too large`;

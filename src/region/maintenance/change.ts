@@ -13,13 +13,11 @@
  * change has no effect, a merge that was prepared for the region as it was rolls back, and reads at followers find out, all
  * without a check of the mode when entries are executed.
  */
-import { MAINTENANCE_LEVEL } from '../../meta/feature-level.ts';
 import { changeMaintenance, type MaintenanceChange, maintenanceOf } from '../../meta/maintenance.ts';
 import type { Region } from '../../meta/region.ts';
 import { answerAdmin, checkAdmin, proposeAdmin } from '../admin-proposal.ts';
 import { forgetRunningCheck } from '../consistency/compare.ts';
 import type { AdminRequest } from '../messages.ts';
-import { adminRefused } from '../refusal.ts';
 import type { Replica } from '../replica.ts';
 import { askForReport } from '../report/heartbeat.ts';
 import { retryHeld } from '../retry-held.ts';
@@ -29,13 +27,7 @@ import { upkeepOf } from './state.ts';
 /** Carries a change out, or says why not. */
 export function proposeMaintenance(replica: Replica, request: AdminRequest, change: MaintenanceChange): void {
   const { ctx, region, regionId } = replica;
-  const refusal =
-    ctx.cluster.featureLevel < MAINTENANCE_LEVEL
-      ? adminRefused(
-          'MaintenanceNotReady',
-          `a process of the cluster is too old to support the maintenance state of region ${regionId}`,
-        )
-      : checkAdmin(replica, 'set-maintenance');
+  const refusal = checkAdmin(replica, 'set-maintenance');
   if (refusal !== undefined) {
     request.respond(refusal);
     return;

@@ -9,7 +9,6 @@
  * ```
  */
 import type { CopyProgressBody } from '../../codec/peer-message.ts';
-import { COPY_PROGRESS_LEVEL } from '../../meta/feature-level.ts';
 import { isVoterRole, type Peer } from '../../meta/region.ts';
 import type { ReplicaCopy } from '../../meta/replica-copy.ts';
 import type { Replica } from '../replica.ts';
@@ -41,7 +40,7 @@ export const reportInstalled = (replica: Replica): void =>
 
 function sendReport(replica: Replica, progress: Progress | undefined): void {
   const leader = progress && replica.leaderPeer();
-  if (progress !== undefined && leader !== undefined && replica.ctx.cluster.featureLevel >= COPY_PROGRESS_LEVEL) {
+  if (progress !== undefined && leader !== undefined) {
     replica.send(leader, { type: 'copy-progress', ...progress });
   }
 }

@@ -2,7 +2,6 @@
 import { assert } from '../../base/assert.ts';
 import { EMPTY_BYTES } from '../../base/bytes.ts';
 import { decodeSnapshotDescriptor } from '../../codec/snapshot-record.ts';
-import { COPY_PROGRESS_LEVEL } from '../../meta/feature-level.ts';
 import type { Message, Snapshot } from '../../raft/types.ts';
 import { disturb } from '../hibernation/hibernation.ts';
 import { onSnapshotSent } from '../merge/notices.ts';
@@ -74,13 +73,11 @@ export function sendSnapshot(replica: Replica, message: Message): void {
   ctx.transport.sendSnapshot(envelope, { ...source, sizeBytes, isLong, isOutdated }, done);
 }
 
-/** The transfer has ended. A follower of an older version does not report its installation, so an entry after the snapshot must show it. */
+/** Call this when a transfer has ended. The copy of a snapshot that was sent lasts until the follower reports its installation. */
 export function onTransferEnded(replica: Replica, toPeer: number, index: number, isSent: boolean): void {
   replica.node.reportSnapshot(toPeer, isSent);
-  const isReported = replica.ctx.cluster.featureLevel >= COPY_PROGRESS_LEVEL;
-  const isAwaited = isSent && (isReported || ensureEntryAfter(replica, index));
   const copy = copyOf(replica, toPeer);
-  if (!isAwaited && copy?.index === index && !copy.isAbandoned) {
+  if (!isSent && copy?.index === index && !copy.isAbandoned) {
     endCopy(replica, copy);
   }
 }

@@ -6,7 +6,6 @@ import { assert } from '../../base/assert.ts';
 import { dataChunk, TransferHash, type SnapshotChunk, type StoredPair } from '../../codec/snapshot-record.ts';
 import { familiesOf } from '../../engine/families.ts';
 import { CorruptionError, type Engine } from '../../env/engine.ts';
-import { STAGED_BLOCK_LEVEL } from '../../meta/feature-level.ts';
 import { type Cursor, familyCursor } from '../../storage/pages.ts';
 import type { SnapshotSource } from '../context.ts';
 
@@ -21,8 +20,6 @@ export interface SnapshotSenderOptions {
   readonly source: SnapshotSource;
   /** Most key and value bytes of a chunk; a single larger pair travels alone. */
   readonly chunkBytes: number;
-  /** The cluster's level. By default, the chunks have the form that every version reads. */
-  readonly featureLevel?: number;
 }
 
 export class SnapshotSender implements AsyncIterable<SnapshotChunk> {
@@ -70,7 +67,7 @@ export class SnapshotSender implements AsyncIterable<SnapshotChunk> {
       this.close();
       return { type: 'end', sequence, keys: this.#keys, sizeBytes: this.#sizeBytes, digest: this.#hash.digest() };
     }
-    const chunk = dataChunk(sequence, pairs, (this.#options.featureLevel ?? 0) >= STAGED_BLOCK_LEVEL);
+    const chunk = dataChunk(sequence, pairs);
     this.#hash.add(chunk);
     return chunk;
   }

@@ -1,11 +1,10 @@
 /**
- * Writes and reads the staging area of one snapshot. An engine with value files gets blocks of several chunks. Any other engine, and
- * a cluster that may still return to an older version, keeps each chunk as a record of the database.
+ * Writes and reads the staging area of one snapshot. An engine with value files gets blocks of several chunks. Any other engine
+ * keeps each chunk as a record of the database.
  */
 import { MIB } from '../../base/units.ts';
 import { decodePairs, type StagingRecord, type StoredPair } from '../../codec/snapshot-record.ts';
 import type { BlockStaging, Engine, WriteBatch } from '../../env/engine.ts';
-import { engineFormatAt, STAGED_BLOCK_LEVEL } from '../../meta/feature-level.ts';
 import type { Region } from '../../meta/region.ts';
 import {
   loadStagedBlock,
@@ -22,7 +21,7 @@ const CHUNKS_PER_BLOCK = 8;
 const BLOCK_BYTES: number = 2 * MIB;
 const BLOCK_RECORDS_MAX = 8_192;
 
-type Context = Pick<StoreContext, 'engine' | 'write' | 'cluster'>;
+type Context = Pick<StoreContext, 'engine' | 'write'>;
 
 export class StagingArea {
   /** How much the installation of the added pairs will write. */
@@ -30,7 +29,7 @@ export class StagingArea {
   readonly #ctx: Context;
   readonly #id: number;
   readonly #region: Region;
-  #blocks: BlockStaging | undefined;
+  readonly #blocks: BlockStaging | undefined;
   #waiting: (readonly StoredPair[])[] = [];
   #waitingBytes = 0;
   #written = 0;
@@ -39,16 +38,11 @@ export class StagingArea {
     this.#ctx = ctx;
     this.#id = id;
     this.#region = region;
+    this.#blocks = ctx.engine.staging;
   }
 
   /** @param pairs the content of `payload` */
   async add(payload: Uint8Array, pairs: readonly StoredPair[]): Promise<void> {
-    const { engine, cluster } = this.#ctx;
-    if (this.#written === 0 && this.#blocks === undefined && cluster.featureLevel >= STAGED_BLOCK_LEVEL) {
-      // A new store receives its first snapshots before its periodic work has raised the format.
-      await engine.raiseFormat?.(engineFormatAt(cluster.featureLevel));
-      this.#blocks = engine.staging;
-    }
     for (const { 0: key, 1: value } of pairs) {
       this.installBytes += this.#blocks?.installBytesOf(key, value) ?? key.length + value.length;
     }

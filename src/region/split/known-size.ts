@@ -4,7 +4,6 @@
  */
 import type { PeerMessage, SizeReport } from '../../codec/peer-message.ts';
 import type { KnownSize } from '../../codec/size-record.ts';
-import { SAVED_SIZES_LEVEL } from '../../meta/feature-level.ts';
 import type { Region } from '../../meta/region.ts';
 import type { Replica } from '../replica.ts';
 import { askForReport } from '../report/heartbeat.ts';
@@ -27,8 +26,7 @@ export function sizeToPass(replica: Replica): KnownSize | undefined {
   // The estimate of a large region stays valid during writes and scans.
   return (isLarge(replica) || (isWorthIt && !splits.isMeasuring)) &&
     !size.isMuchCollected &&
-    changesOnlyByWrites(region) &&
-    ctx.cluster.featureLevel >= SAVED_SIZES_LEVEL
+    changesOnlyByWrites(region)
     ? size.known
     : undefined;
 }

@@ -19,8 +19,8 @@ export interface LockResolver {
 
 /** Converts timestamps to cluster time with PD's timeline. */
 export interface TimestampTimes {
-  /** Whether all processes support the timeline. Until they do, a timestamp counts as the time of its physical part. */
-  readonly isSupported: boolean;
+  /** Whether the store has a copy of the timeline. It fetches the first one when it needs to convert a timestamp. */
+  readonly isFetched: boolean;
   /** Returns the cluster time of a timestamp, or undefined if this store has yet to learn it. */
   known(ts: bigint): number | undefined;
   /**
@@ -79,7 +79,7 @@ export const NO_TXN_SERVICES: TxnServices = Object.freeze({
   dropsOldValues: () => false,
   claimOldValues: () => {},
   safePoints: unavailable,
-  times: { isSupported: false, known: tsMs, learn: (ts: bigint) => Promise.resolve(tsMs(ts)) },
+  times: { isFetched: false, known: tsMs, learn: (ts: bigint) => Promise.resolve(tsMs(ts)) },
   reportWait: unavailable,
   destroyRanges: unavailable,
   resolver: { resolve: () => Promise.resolve(false) },

@@ -7,7 +7,6 @@
  * ```
  */
 import type { AdminCommand } from '../../codec/command.ts';
-import { READER_CLAIM_LEVEL, TRANSACTION_LEVEL } from '../../meta/feature-level.ts';
 import type { Region } from '../../meta/region.ts';
 import { isFullyVersioned, isVersionedFor, isWoundDown, type VersionReader } from '../../meta/versioning.ts';
 import { answerAdmin, checkAdmin, proposeAdmin } from '../admin-proposal.ts';
@@ -58,13 +57,11 @@ export function changeVersioning(replica: Replica, request: AdminRequest, step: 
 
 /** The command goes through the queue, so every write without a timestamp was accepted before its timestamp was fetched. */
 function requestStart(replica: Replica, request: AdminRequest, reader: VersionReader | undefined): void {
-  const { region, ctx } = replica;
+  const { region } = replica;
   noteUse(replica);
   const started = txnOf(replica).open.find(({ work, isSettled }) => work.type === 'start' && !isSettled)?.work;
   if (isVersionedFor(region.versioning, reader)) {
     request.respond({ type: 'ok', regions: [region] });
-  } else if (ctx.cluster.featureLevel < TRANSACTION_LEVEL) {
-    request.respond({ type: 'refused', error: serverIsBusy('the cluster does not support transactions yet') });
   } else if (started?.type === 'start') {
     started.requests.push(request);
   } else if (!replica.node.appliedInTerm()) {
@@ -91,15 +88,8 @@ export function proposeStart(
     respond({ type: 'refused', error: epochNotMatchOf(replica) });
     return;
   }
-  const { featureLevel } = replica.ctx.cluster;
   const { floorTs, ...safePoints } = item.safePoints as StartPoints;
-  const change = {
-    type: 'start',
-    sinceTs: item.ts as bigint,
-    floorTs,
-    safePoints,
-    onlyFor: featureLevel >= READER_CLAIM_LEVEL ? reader : undefined,
-  } as const;
+  const change = { type: 'start', sinceTs: item.ts as bigint, floorTs, safePoints, onlyFor: reader } as const;
   propose(replica, { ...first, respond }, { type: 'set-versioning', change });
 }
 

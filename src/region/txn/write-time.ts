@@ -27,7 +27,7 @@ export const dependsOnTime = ({ ops, commitBeforeMs }: WriteRequest): boolean =>
 /** Returns for how many milliseconds the removal of expired values must wait before it takes another timestamp. */
 export function earlyByMs({ txn, cluster }: Clocks, { ops }: WriteRequest, ts: bigint): number {
   const expiryMs = ops.reduce((last, op) => (op.type === 'expire' ? Math.max(last, op.expireAtMs) : last), 0);
-  return expiryMs === 0 || !txn.times.isSupported
+  return expiryMs === 0 || !txn.times.isFetched
     ? 0
     : expiryMs - (txn.times.known(ts) ?? (cluster.passedMs() ?? 0) - CLOCK_MARGIN_MS);
 }
@@ -35,7 +35,7 @@ export function earlyByMs({ txn, cluster }: Clocks, { ops }: WriteRequest, ts: b
 /** Returns the operations of a request as they must be executed at its timestamp. */
 export function opsAt({ txn, cluster }: Clocks, { ops, commitBeforeMs }: WriteRequest, ts: bigint): readonly WriteOp[] {
   // Renewals must not wait until a new leader of PD knows the cluster time.
-  const nowMs = (txn.times.isSupported ? txn.times.known(ts) : undefined) ?? cluster.nowMs();
+  const nowMs = (txn.times.isFetched ? txn.times.known(ts) : undefined) ?? cluster.nowMs();
   if (nowMs === undefined) {
     return ops;
   }

@@ -3,12 +3,9 @@ import { utf8 } from '../../base/bytes.ts';
 import type { Adjustment } from '../../codec/command.ts';
 import { type DataValue, encodeDataValue } from '../../codec/data-value.ts';
 import { addToCounter } from '../../meta/counter.ts';
-import { ADJUSTMENT_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
 import type { Revision } from '../../meta/revision.ts';
 import type { OpResult } from '../messages.ts';
 import type { WriteTarget } from '../../storage/values.ts';
-
-export const NO_ADJUSTMENTS: string = `increment and touch need braid ${versionOfLevel(ADJUSTMENT_LEVEL)} or newer on every store and PD member; finish the upgrade`;
 
 /** @param current the value of the key, unless it is absent or has expired */
 export function adjust(

@@ -21,8 +21,7 @@ import type { Replica } from '../replica.ts';
 import { checkOpsInRegion, opsBytes, singleValueBytes } from './operations.ts';
 import { isFullyVersioned, isVersionedFor, isWoundDown } from '../../meta/versioning.ts';
 import { holdsWrites } from '../merge/close-gap.ts';
-import { ONE_ORDER_LEVEL, READER_CLAIM_LEVEL } from '../../meta/feature-level.ts';
-import type { StoreContext } from '../context.ts';
+import { ONE_ORDER_LEVEL } from '../../meta/feature-level.ts';
 import type { RequestHeader, WriteRequest } from '../messages.ts';
 import type { RegionError } from '../../codec/region-error.ts';
 import { stampsCommits } from '../../meta/region.ts';
@@ -41,14 +40,11 @@ function tokenObstacle(
     : { error: { type: 'stale-command', writeToken: ctx.writeTokens.current } };
 }
 
-export const mayDropOldValues = ({ cluster, txn }: StoreContext): boolean =>
-  cluster.featureLevel >= READER_CLAIM_LEVEL && txn.dropsOldValues();
-
 /** Call this when the write has its timestamp, with which PD says whether a reader needs old values. */
 export const oldValuesObstacle = (
   { ctx }: Replica,
   { noSpaceForOldValues: error }: WriteRequest,
-): Obstacle | undefined => (error === undefined || mayDropOldValues(ctx) ? undefined : { error });
+): Obstacle | undefined => (error === undefined || ctx.txn.dropsOldValues() ? undefined : { error });
 
 /** Checks the operations themselves. Waiting never helps against these obstacles. */
 function contentObstacle({ ctx, region }: Replica, ops: readonly WriteOp[]): Obstacle | undefined {
@@ -56,9 +52,9 @@ function contentObstacle({ ctx, region }: Replica, ops: readonly WriteOp[]): Obs
   if (outside !== undefined) {
     return { error: outside };
   }
-  const { config, cluster } = ctx;
+  const { config } = ctx;
   for (const op of ops) {
-    const problem = opProblem(op, config, cluster.featureLevel);
+    const problem = opProblem(op, config);
     if (problem !== undefined) {
       return { error: messageOnly(problem) };
     }

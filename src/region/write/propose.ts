@@ -24,7 +24,6 @@ import { NO_ITEMS, withItem } from '../../base/short-list.ts';
 import type { Savings, Stamp, WriteCommand, WriteOp } from '../../codec/command.ts';
 import { encodeRaftCommand } from '../../codec/raft-records.ts';
 import type { RegionError } from '../../codec/region-error.ts';
-import { LEAN_COMMIT_LEVEL } from '../../meta/feature-level.ts';
 import type { RegionEpoch } from '../../meta/region.ts';
 import { type Revision, revisionAfter } from '../../meta/revision.ts';
 import { isBiased } from '../bias.ts';
@@ -35,7 +34,7 @@ import { injectedObstacle, waitOrRefuse } from '../obstacles.ts';
 import { droppedError, propose, stampOf } from '../proposals.ts';
 import type { Replica } from '../replica.ts';
 import type { LoadWatch } from '../split/load-watch.ts';
-import { mayDropOldValues, writeObstacle } from './admit.ts';
+import { writeObstacle } from './admit.ts';
 import { keysOfOp, opBytes, opsBytes } from './operations.ts';
 import { takeCollected, writesOf } from './state.ts';
 import { enqueueWrite, usesQueue } from '../txn/queue.ts';
@@ -192,7 +191,7 @@ const withOpsOf = (ops: readonly WriteOp[], request: WriteRequest): readonly Wri
 export function commandOf(
   requests: readonly WriteRequest[],
   epoch: RegionEpoch,
-  stamp: Stamp | undefined,
+  stamp: Stamp,
   savings?: Savings,
 ): WriteCommand {
   const ops = requests.reduce(withOpsOf, NO_ITEMS);
@@ -207,7 +206,7 @@ export function commandOf(
       epoch,
       ops,
       stamp: {
-        nowMs: stamp?.nowMs ?? 0,
+        nowMs: stamp.nowMs,
         requests: counts,
         timestamps,
         dropsOldValues,
@@ -219,16 +218,13 @@ export function commandOf(
     };
   }
   const commitTimestamps = commits && timestampsOf(requests, commits);
-  return stamp === undefined
-    ? { type: 'write', epoch, ops }
-    : { type: 'write', epoch, ops, stamp: { nowMs: stamp.nowMs, requests: counts, ids, commits, commitTimestamps } };
+  return { type: 'write', epoch, ops, stamp: { nowMs: stamp.nowMs, requests: counts, ids, commits, commitTimestamps } };
 }
 
-function savingsOf(ctx: Replica['ctx']): Savings {
-  const dropsOldValues = mayDropOldValues(ctx);
-  const isLean = ctx.cluster.featureLevel >= LEAN_COMMIT_LEVEL;
-  const unreadThroughTs = isLean && dropsOldValues ? ctx.txn.unreadThroughTs?.() : undefined;
-  return { dropsOldValues, defersOutcomes: isLean, unreadThroughTs };
+function savingsOf({ txn }: Replica['ctx']): Savings {
+  const dropsOldValues = txn.dropsOldValues();
+  const unreadThroughTs = dropsOldValues ? txn.unreadThroughTs?.() : undefined;
+  return { dropsOldValues, defersOutcomes: true, unreadThroughTs };
 }
 
 /** Proposes the writes collected in this round as one entry. */
@@ -247,8 +243,7 @@ export function proposeBatch(replica: Replica): void {
   const { ctx, region } = replica;
   const command = commandOf(requests, region.epoch, stampOf(replica), region.versioning && savingsOf(ctx));
   const complete = (outcome: EntryOutcome): void => answerWrites(replica, requests, outcome);
-  // An entry without a stamp rounds its times, so it must be executed as it is decoded.
-  const result = propose(replica, encodeRaftCommand(command), complete, true, command.stamp && command);
+  const result = propose(replica, encodeRaftCommand(command), complete, true, command);
   if (result.type !== 'proposed') {
     answerAll(requests, { type: 'refused', error: droppedError(replica, result) });
   }

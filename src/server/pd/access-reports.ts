@@ -2,7 +2,6 @@
 import { storeId } from '../../base/ids.ts';
 import type { AccessReport, AccessReportReply } from '../../gen/braid/placement/v1/placement.ts';
 import type { AccessEntry } from '../../meta/access.ts';
-import { USER_LEVEL } from '../../meta/feature-level.ts';
 import { describe, isRevoked } from '../../pd/documents/user-certificates.ts';
 import type { CallerCheck } from '../../pd/change-queue.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
@@ -54,12 +53,12 @@ export class AccessReports {
 
   async #answer(report: AccessReport, requireCaller: CallerCheck): Promise<AccessReportReply['table']> {
     const { log, auditor, documents } = this.#context.node;
-    const { access, featureLevel } = log.state;
+    const { access } = log.state;
     report.denials.forEach((denial) => this.audit.noteDenial(denial, report.storeId));
     report.seen.forEach((certificate) => this.seen.add(certificate));
     this.audit.noteDeletions(report.deletions);
     const lost = report.lost.filter((entry) => access.isNews(entry));
-    if (lost.length > 0 && featureLevel >= USER_LEVEL) {
+    if (lost.length > 0) {
       const message = `store ${report.storeId} has restored users and revocations that PD had lost (${lost.length})`;
       await documents.inTurn(
         () => auditor.change({ type: 'change-documents', access: lost }, [{ type: 'access-changed', message }]),

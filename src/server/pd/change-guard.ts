@@ -5,7 +5,6 @@
 import type { StoreId } from '../../base/ids.ts';
 import { type Clock, sleep } from '../../env/clock.ts';
 import { RpcError, RpcStatus, type ServerCall, type ServiceTable, type UnaryHandler } from '../../env/net.ts';
-import { USER_LEVEL } from '../../meta/feature-level.ts';
 import type { PdNode } from '../../pd/pd-node.ts';
 import { roleNeededFor } from '../../rpc/roles.ts';
 import { groupMethods } from '../../rpc/services/group.ts';
@@ -84,7 +83,7 @@ export class ChangeGuard {
   }
 
   async #admit(call: ServerCall): Promise<void> {
-    const { clock, gate, node } = this.#options;
+    const { clock, gate } = this.#options;
     const untilMs = clock.monoMs() + Math.min(WAIT_MS_MAX, (call.timeoutMs ?? Infinity) - REPLY_MS);
     const requireCaller = watchCaller(clock, gate, call);
     while (!this.#mayChange()) {
@@ -95,8 +94,6 @@ export class ChangeGuard {
       await sleep(clock, POLL_MS, 'pd-wait-for-stores');
       requireCaller();
     }
-    await node()?.processes.raiseFirstLevel();
-    requireCaller();
   }
 
   #mayChange(): boolean {
@@ -110,7 +107,6 @@ export class ChangeGuard {
       ({ store, physicallyDestroyed }) => store.state !== 'tombstone' && !physicallyDestroyed,
     );
     this.#isCurrent =
-      state.featureLevel < USER_LEVEL ||
       stores.every(({ store }) => this.#matched.has(store.id)) ||
       (this.#matched.size > 0 && clock.monoMs() - this.#lastNewsMs >= STRAGGLERS_MS);
     return this.#isCurrent;

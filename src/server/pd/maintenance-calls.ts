@@ -5,7 +5,6 @@ import type {
   SetMaintenanceRequest,
   SetMaintenanceResponse,
 } from '../../gen/braid/admin/v1/admin.ts';
-import { MAINTENANCE_LEVEL } from '../../meta/feature-level.ts';
 import {
   AFTER_DRAIN,
   isUndecided,
@@ -17,7 +16,6 @@ import {
 import type { Author } from '../../pd/cluster/events.ts';
 import type { RegionInfo } from '../../pd/cluster/region-info.ts';
 import type { PdNode } from '../../pd/pd-node.ts';
-import { maintenanceRefusal } from '../../pd/schedule/maintenance-rules.ts';
 import type { MaintenanceWish } from '../../pd/schedule/operator/create.ts';
 import { resourceNotFound } from '../../pd/documents/resources.ts';
 import {
@@ -217,7 +215,7 @@ function wishOf(node: PdNode, request: SetMaintenanceRequest, author: Author): R
     const hint = `a region can be paused or unavailable for at most ${FOR_MAX_MS / 86_400_000} days`;
     return refused(refuse('InvalidArgument', `${forMs} ms is not a valid duration for the state ${to}`, hint));
   }
-  const refusal = levelRefusal(node) ?? (to === RELOAD ? node.reloads.busy() : undefined);
+  const refusal = to === RELOAD ? node.reloads.busy() : undefined;
   if (refusal !== undefined) {
     return refused(refusal);
   }
@@ -235,14 +233,6 @@ function wishOf(node: PdNode, request: SetMaintenanceRequest, author: Author): R
     resumeAtMs: resumeAtMs.value,
   });
 }
-
-export const levelRefusal = (node: PdNode): Refusal | undefined =>
-  node.processes.featureLevel < MAINTENANCE_LEVEL
-    ? maintenanceRefusal(
-        'MaintenanceNotReady',
-        'a process of the cluster runs a version that does not support maintenance states',
-      )
-    : undefined;
 
 /** By the clock that the leaders of regions go by. */
 function endOf(node: PdNode, forMs: number): Result<number> {

@@ -1,6 +1,6 @@
 /** What PD does for the callers of a merge beyond starting it: it waits for brief obstacles, and asks the stores for their progress. */
 import type { RegionId, StoreId } from '../../base/ids.ts';
-import { RpcError, RpcStatus, type ServerCall } from '../../env/net.ts';
+import { RpcError, type ServerCall } from '../../env/net.ts';
 import type { Operator as WireOperator } from '../../gen/braid/admin/v1/admin.ts';
 import type { MergeAttempt } from '../../meta/merge-progress.ts';
 import type { PdNode } from '../../pd/pd-node.ts';
@@ -77,7 +77,7 @@ async function askStore(node: PdNode, id: StoreId, attempt: MergeAttempt, timeou
     return report.storeId === id ? report : 'unreachable';
   } catch (error) {
     if (error instanceof RpcError) {
-      return error.status === RpcStatus.UNIMPLEMENTED ? 'unsupported' : 'unreachable';
+      return 'unreachable';
     }
     throw error;
   } finally {

@@ -7,10 +7,11 @@ import type { Env } from '../../env/env.ts';
 import type { Logger } from '../../env/log.ts';
 import { type Listener, type Gate, type PageHandler, RpcError, RpcStatus, textPage } from '../../env/net.ts';
 import type { DiskContent } from '../../pd/replication/group-disk.ts';
-import { foundGroup, joinGroup, renameMember } from '../../pd/replication/group-disk.ts';
+import { foundGroup, joinGroup, loadGroup, renameMember } from '../../pd/replication/group-disk.ts';
 import type { GroupIdent } from '../../pd/replication/group-record.ts';
 import { EMPTY_MEMBERSHIP } from '../../pd/replication/membership.ts';
 import { MemberRemovedError, openDirectory, PdMember } from '../../pd/pd-member.ts';
+import { loadState } from '../../pd/state/state-log.ts';
 import type { PdNode } from '../../pd/pd-node.ts';
 import { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { monitorMember, timedCalls } from '../figures/member-metrics.ts';
@@ -56,6 +57,8 @@ import { TxnPort } from './txn-port/txn-port.ts';
 import { AccessGate } from '../access/access-gate.ts';
 import { AccessReports } from './access-reports.ts';
 import { ChangeGuard } from './change-guard.ts';
+import { FLOOR_LEVEL } from '../../meta/feature-level.ts';
+import { refuseOldProcesses } from '../old-processes.ts';
 import { checkMemberTwin } from '../twins.ts';
 import { processMethods } from '../../rpc/services/process.ts';
 
@@ -112,12 +115,27 @@ export async function startPd(options: {
   let starting: StartingPd | undefined;
   try {
     const content = await openDirectory(engine, config.clusterId);
+    await refuseOldCluster(env, engine, content);
     starting = new StartingPd(env, config, engine, options.facts ?? NO_FACTS, options.metrics ?? new Metrics());
     await starting.listen();
     return await starting.start(content);
   } catch (cause) {
     await (starting?.close() ?? engine.close());
     throw cause;
+  }
+}
+
+/** A leader of this version raises the feature level to the floor, which would lock out older processes that still run. */
+async function refuseOldCluster({ net }: Env, engine: Engine, content: DiskContent): Promise<void> {
+  const { state } = await loadState(engine);
+  if (state.featureLevel < FLOOR_LEVEL) {
+    const members = content.type === 'member' ? (await loadGroup(engine)).membership.members : [];
+    const stores = [...state.stores.values()].map(({ store }) => store);
+    await refuseOldProcesses(
+      net,
+      members.map(({ address }) => address),
+      stores,
+    );
   }
 }
 
@@ -317,7 +335,7 @@ class StartingPd {
           clusterId: member.clusterId,
           self: { id: member.id, name, address },
           membership: member.group.membership,
-          featureLevel: member.group.state.featureLevel,
+          featureLevel: Math.max(FLOOR_LEVEL, member.group.state.featureLevel),
         };
   }
 
@@ -418,6 +436,7 @@ class StartingPd {
         if (placing.type === 'found') {
           return foundGroup(this.#engine, { id: memberId, name, address: this.#address }, 0n);
         }
+        await refuseOldProcesses(this.#env.net, placing.endpoints, []);
         this.#log.info({ through: placing.endpoints }, 'joining a cluster');
         const ident = await askToJoin(this.#env, {
           endpoints: placing.endpoints,

@@ -25,7 +25,6 @@ import type { ServiceContext } from './context.ts';
 import { addRoutingCalls } from './routing-calls.ts';
 import { scatterRegions, splitRegions } from './split-calls.ts';
 import { regionOf, statsOf, storeOf, storeReportOf, storeToWire } from './wire.ts';
-import { PROBE_LEVEL } from '../../meta/feature-level.ts';
 import { leaderTargets, storesToProbe } from '../../pd/cluster/health-orders.ts';
 import { UNREACHABLE_METADATA } from '../../rpc/client-id.ts';
 import { awaitedReplicas } from '../../pd/stores/replacement.ts';
@@ -183,10 +182,7 @@ function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
               : [{ storeId: store.id, bytes: reported.allowanceBytes }],
           ),
         awaitedReplicas: awaitedReplicas(node.placement.cluster, stats.storeId) || undefined,
-        storesToProbe:
-          cluster.featureLevel < PROBE_LEVEL
-            ? []
-            : storesToProbe(node.placement.cluster, stats.storeId, context.clock.monoMs()),
+        storesToProbe: storesToProbe(node.placement.cluster, stats.storeId, context.clock.monoMs()),
         leaderTargets: leaderTargets(node.placement.cluster, stats.storeId),
         isLowOnSpace: (info && isLowOnSpace(info, node.placement.cluster.config)) || undefined,
         isDraining: info?.record.store.state === 'offline' || undefined,

@@ -14,7 +14,6 @@ import { refusalToWire } from './admin-wire.ts';
 import type { ServiceContext } from './context.ts';
 import type { ServerCall } from '../../env/net.ts';
 import { authorOf } from './author.ts';
-import { levelRefusal } from './maintenance-calls.ts';
 
 /** Of the ranges of one reload, which are written with each of its steps. */
 const RANGES_MAX = 1_024;
@@ -48,7 +47,7 @@ async function start(
 ): Promise<Result<ReloadJob>> {
   const { node } = context;
   const { ranges, expectVersion } = request;
-  const refusal = levelRefusal(node) ?? node.reloads.busy() ?? sizeRefusal(request) ?? storeRefusal(context, request);
+  const refusal = node.reloads.busy() ?? sizeRefusal(request) ?? storeRefusal(context, request);
   if (refusal !== undefined) {
     return refused(refusal);
   }

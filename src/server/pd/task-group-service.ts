@@ -2,7 +2,6 @@
 import { EMPTY_BYTES } from '../../base/bytes.ts';
 import type { ServerCall } from '../../env/net.ts';
 import type { RequestHeader } from '../../gen/braid/admin/v1/admin.ts';
-import { TASK_GROUP_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
 import type { GroupRef } from '../../meta/task-group.ts';
 import type { Author } from '../../pd/cluster/events.ts';
 import type { GroupCoordinator } from '../../pd/taskgroup/coordinator.ts';
@@ -70,13 +69,6 @@ export function addTaskGroupService(builder: ServiceBuilder, context: ServiceCon
   }
 
   async function open(request: RequestOf<typeof methods.open>, author: Author, config?: string): Promise<GroupRef> {
-    if (node.processes.featureLevel < TASK_GROUP_LEVEL) {
-      throw new GroupRefusedError(
-        'GroupsNotReady',
-        `task groups need version ${versionOfLevel(TASK_GROUP_LEVEL)} in every process of the cluster`,
-        'finish the upgrade; "braid ctl status" shows the feature level',
-      );
-    }
     return (await groups.open(request, author, config)).ref;
   }
 

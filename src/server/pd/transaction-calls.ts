@@ -24,7 +24,7 @@ export function addTransactionCalls(builder: ServiceBuilder, context: ServiceCon
     .unary(placementMethods.getTimeline, async ({ header }, call) => {
       context.check(header, call);
       const timeline = await timestamps.timeline.report();
-      return { header: context.header(), timeline: timeline && { ...timeline, jumps: [...timeline.jumps] } };
+      return { header: context.header(), timeline: { ...timeline, jumps: [...timeline.jumps] } };
     })
     .unary(adminMethods.releaseSafePoint, async ({ header, service: serviceId }, call) => {
       context.check(header, call);

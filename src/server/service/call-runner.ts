@@ -17,7 +17,6 @@ import { ChangeReads } from './changes-read.ts';
 import { ScanViews } from './raw/scan-views.ts';
 import { type Redirector, SELF_ROUTING_SOURCE } from './redirector.ts';
 import { NO_CONTEXT } from './request-context.ts';
-import { WRITE_ID_LEVEL } from '../../meta/feature-level.ts';
 import type { RequestMetrics } from './request-metrics.ts';
 import { type Fail, failWith, type KvOptions, type Respond, WireAccess } from './wire-access.ts';
 import { CommandPri, type Context } from '../../gen/kvrpcpb.ts';
@@ -74,12 +73,10 @@ export class CallRunner {
     return this.#store.callers;
   }
 
-  /** Returns the token for writes with ids. It is 0 while some store would not remember them, and where the SDK's writes are redirected. */
+  /** Returns the token for writes with ids. It is 0 where the SDK's writes are redirected. */
   writeToken(): number {
-    const { cluster, redirector, backend } = this.#store;
-    return cluster.featureLevel < WRITE_ID_LEVEL || redirector.serves(SDK_CONTEXT)
-      ? 0
-      : (backend.writeTokens?.current ?? 0);
+    const { redirector, backend } = this.#store;
+    return redirector.serves(SDK_CONTEXT) ? 0 : (backend.writeTokens?.current ?? 0);
   }
 
   /** The ticket must be closed in the end. */

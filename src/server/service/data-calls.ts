@@ -12,9 +12,7 @@ import type {
 } from '../../gen/braid/data/v1/data.ts';
 import { firstPart } from '../../kv/first-part.ts';
 import { keepsOldValues } from '../../region/maintenance/room.ts';
-import { ADJUSTMENT_LEVEL, STAMPED_LEVEL } from '../../meta/feature-level.ts';
 import { asRevision } from '../../meta/revision.ts';
-import { NO_ADJUSTMENTS } from '../../region/write/adjust.ts';
 import { headerOf, NO_CONTEXT } from './request-context.ts';
 import { failWith, type WireAccess } from './wire-access.ts';
 import { compareEnds, FULL_RANGE, type KeyRange, rangeContains } from '../../base/key-range.ts';
@@ -68,18 +66,12 @@ export const versions: Handler<'BraidVersions'> = ({ access, backend }, request,
   respond({ versions: regionIds.map((id) => known.get(id) ?? 0), region: region && toWireRegion(region) });
 };
 
-export const write: Handler<'BraidWrite'> = ({ access, cluster }, { context, ops }, call, respond, fail) => {
-  const isStamped = cluster.featureLevel >= STAMPED_LEVEL;
+export const write: Handler<'BraidWrite'> = ({ access }, { context, ops }, call, respond, fail) => {
   const hasTtl = ops.some((op) => !op.delete && op.ttlMs !== 0);
-  const hasRevision = ops.some(({ condition }) => condition?.is?.$case === 'revision');
-  if (
-    access.refuseText(writeProblem(access, ops, isStamped), fail) ||
-    access.refuseUntimed({ hasTtl, hasRevision }, fail)
-  ) {
+  if (access.refuseText(writeProblem(access, ops), fail) || access.refuseUntimed(hasTtl, fail)) {
     return;
   }
-  const nowMs = access.nowMs();
-  const commands = isStamped ? toStamped(ops, ops, nowMs) : ops.map((op) => toCommand(op, nowMs));
+  const commands = toCommands(ops, ops, access.nowMs());
   access.write(context, call, commands, (regionError, error, done) => {
     if (done === undefined) {
       fail(regionError, error);
@@ -88,9 +80,9 @@ export const write: Handler<'BraidWrite'> = ({ access, cluster }, { context, ops
     let written = true;
     const previous: Previous[] = [];
     for (const [i, result] of done.results.entries()) {
-      if (result.type === 'checked' || result.type === 'compared') {
-        written &&= result.type === 'checked' ? result.holds : result.swapped;
-        const { key } = commands[i] as Extract<WriteOp, { type: 'check' | 'compare-and-swap' }>;
+      if (result.type === 'checked') {
+        written &&= result.holds;
+        const { key } = commands[i] as Extract<WriteOp, { type: 'check' }>;
         previous.push(
           result.previous === undefined ? { exists: false } : { exists: true, entry: entryOf(key, result.previous) },
         );
@@ -103,20 +95,13 @@ export const write: Handler<'BraidWrite'> = ({ access, cluster }, { context, ops
   });
 };
 
-export const adjust: Handler<'BraidAdjust'> = (
-  { access, cluster },
-  { context, key, by, ttlMs },
-  call,
-  respond,
-  fail,
-) => {
+export const adjust: Handler<'BraidAdjust'> = ({ access }, { context, key, by, ttlMs }, call, respond, fail) => {
   const nowMs = access.nowMs();
   const expireAtMs = endOf({ ttlMs, expireAtMs: 0 }, nowMs);
   const op: WriteOp =
     by === undefined ? { type: 'touch', key, expireAtMs, nowMs } : { type: 'increment', key, expireAtMs, nowMs, by };
   if (
-    access.refuseUntimed({ hasTtl: ttlMs !== 0 }, fail) ||
-    access.refuseText(cluster.featureLevel < ADJUSTMENT_LEVEL ? NO_ADJUSTMENTS : undefined, fail) ||
+    access.refuseUntimed(ttlMs !== 0, fail) ||
     access.refuseText(access.keyProblem(key) ?? access.expiryProblem(expireAtMs), fail)
   ) {
     return;
@@ -153,13 +138,13 @@ export const deleteRange: Handler<'BraidDeleteRange'> = ({ access }, request, ca
   });
 };
 
-export function writeProblem(access: WireAccess, ops: readonly WireOp[], isStamped: boolean): string | undefined {
+export function writeProblem(access: WireAccess, ops: readonly WireOp[]): string | undefined {
   if (ops.length > 1 && new Set(ops.map(({ key }) => toLatin1(key))).size < ops.length) {
     return 'two operations of the request have the same key';
   }
   let problem = ops.length === 0 ? 'the request has no operations' : undefined;
   for (const op of ops) {
-    problem ??= access.keyProblem(op.key) ?? conditionProblem(op.condition, isStamped || ops.length === 1);
+    problem ??= access.keyProblem(op.key) ?? conditionProblem(op.condition);
     if (!op.delete) {
       problem ??=
         op.ttlMs !== 0 && op.expireAtMs !== 0
@@ -170,8 +155,7 @@ export function writeProblem(access: WireAccess, ops: readonly WireOp[], isStamp
   return problem;
 }
 
-/** @param isDecidable false if entries can say one condition only, and the request has several operations */
-export function conditionProblem(condition: Condition | undefined, isDecidable: boolean): string | undefined {
+export function conditionProblem(condition: Condition | undefined): string | undefined {
   if (condition === undefined) {
     return undefined;
   }
@@ -182,9 +166,7 @@ export function conditionProblem(condition: Condition | undefined, isDecidable: 
   if (is.$case === 'revision' && is.value === NO_REVISION) {
     return 'a condition has the revision 0, which means that the value has no revision: compare the value instead';
   }
-  return isDecidable
-    ? undefined
-    : 'a conditional request is limited to one operation until every process of the cluster has been upgraded';
+  return undefined;
 }
 
 const endOf = ({ ttlMs, expireAtMs }: Pick<WireOp, 'ttlMs' | 'expireAtMs'>, nowMs: number): number =>
@@ -202,7 +184,7 @@ function expectationOf({ is }: Condition): Expectation {
 }
 
 /** All conditions, then all operations. */
-export function toStamped(conditions: readonly Check[], ops: readonly WireOp[], nowMs: number): WriteOp[] {
+export function toCommands(conditions: readonly Check[], ops: readonly WireOp[], nowMs: number): WriteOp[] {
   const checks = conditions.flatMap(({ key, condition }): WriteOp[] =>
     condition === undefined ? [] : [{ type: 'check', key, expects: expectationOf(condition), nowMs }],
   );
@@ -215,22 +197,4 @@ export function toStamped(conditions: readonly Check[], ops: readonly WireOp[], 
           : { type: 'put', key: op.key, value: op.value, expireAtMs: endOf(op, nowMs) },
     ),
   ];
-}
-
-/** For entries that every release reads. A value has no revision as long as those are written. */
-function toCommand(op: WireOp, nowMs: number): WriteOp {
-  const { key, value, condition } = op;
-  const expireAtMs = op.delete ? 0 : endOf(op, nowMs);
-  if (condition === undefined) {
-    return op.delete ? { type: 'delete', key } : { type: 'put', key, value, expireAtMs };
-  }
-  return {
-    type: 'compare-and-swap',
-    key,
-    expected: condition.is?.$case === 'value' ? condition.is.value : undefined,
-    value: op.delete ? EMPTY_BYTES : value,
-    expireAtMs,
-    deletes: op.delete,
-    nowMs,
-  };
 }

@@ -22,7 +22,7 @@ export const serveLock: Handler<'BraidLock'> = ({ access, locks, clock }, wire, 
   };
   const problem =
     access.keyProblem(key) ?? requestProblem(request) ?? access.expiryProblem(access.expiryOf(added[0]?.ttlMs ?? 0));
-  if (access.refuseText(problem, fail) || access.refuseUntimed({ hasTtl: true, hasRevision: true }, fail)) {
+  if (access.refuseText(problem, fail) || access.refuseUntimed(true, fail)) {
     return;
   }
   // The record is read for all contenders at the expense of one, which may have stopped reading its replies.

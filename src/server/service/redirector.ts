@@ -16,7 +16,6 @@ import type { Logger } from '../../env/log.ts';
 import { type Channel, type Net, RpcError, RpcStatus } from '../../env/net.ts';
 import type { Error as WireRegionError } from '../../gen/errorpb.ts';
 import type { Context } from '../../gen/kvrpcpb.ts';
-import { FEATURE_LEVEL, FORWARDED_USER_LEVEL } from '../../meta/feature-level.ts';
 import type { RequestHeader } from '../../region/messages.ts';
 import type { StoreCounters } from '../../region/counters.ts';
 import type { RedirectDecision, RequestSpan } from '../../region/redirect/records.ts';
@@ -60,8 +59,6 @@ export interface RedirectorOptions {
   readonly resolve: (storeId: number) => Promise<string>;
   /** How long a request waits while its region is in the middle of a change. */
   readonly holdMs: number;
-  /** Returns the feature level of the cluster. Default: that of this version. */
-  readonly featureLevel?: () => number;
   /** Also works for clients that could follow refusals by themselves. Default: false. */
   readonly servesSelfRouting?: boolean;
 }
@@ -158,7 +155,6 @@ export class Redirector {
   ): void {
     const { request, context, call, respond } = work;
     const { redirects, clock, holdMs } = this.#options;
-    const featureLevel = this.#options.featureLevel?.() ?? FEATURE_LEVEL;
     const header = headerOf(context, call.nowMs, call.timeoutMs);
     const decision = redirects.redirect(header, plan.route.span(request));
     const { redirects: counts } = redirects.counters;
@@ -192,8 +188,7 @@ export class Redirector {
         return;
       }
       case 'forward':
-        // An older store would run a user's request with the rights of this store.
-        if (call.isForwarded || (call.role === 'user' && featureLevel < FORWARDED_USER_LEVEL)) {
+        if (call.isForwarded) {
           respond(refusal);
           return;
         }

@@ -32,7 +32,6 @@ import {
   type StoreIdentity,
 } from './request-context.ts';
 import type { Ticket } from '../callers/ticket.ts';
-import { STAMPED_LEVEL } from '../../meta/feature-level.ts';
 import { keyProblem, ttlProblem } from '../../region/log/limits.ts';
 import type { RegionId } from '../../base/ids.ts';
 import { timeOfRead } from '../../kv/region-access.ts';
@@ -85,18 +84,9 @@ export interface RangeRead {
   readonly openedAt?: number | undefined;
 }
 
-/** The reasons why a write needs the cluster time. */
-export interface TimeNeeds {
-  readonly hasTtl: boolean;
-  /** A condition names a revision. Its client got that from a store which has heard from PD more recently. */
-  readonly hasRevision?: boolean;
-}
-
 export type Written = Extract<WriteOutcome, { type: 'ok' }>;
 
 type WriteAnswer = (regionError: WireRegionError | undefined, error: string, written?: Written) => void;
-
-const NO_REVISIONS = 'this store has not yet learned that the cluster supports revisions';
 
 /** Reports a region's refusal. Draining may last for days, and a region error would make every client retry all that time. */
 export const failWith = (error: RegionError, fail: Fail): void =>
@@ -256,11 +246,8 @@ export class WireAccess {
   }
 
   /** Refuses a write that needs the cluster time while this store does not know it. Returns true if it refused the write. */
-  refuseUntimed({ hasTtl, hasRevision }: TimeNeeds, fail: Fail): boolean {
-    const { cluster } = this.#options;
-    const isNeeded = hasTtl && cluster.nowMs() === undefined;
-    const lacksRevisions = hasRevision === true && cluster.featureLevel < STAMPED_LEVEL;
-    return this.refuseForNow(isNeeded ? TIME_UNKNOWN : lacksRevisions ? NO_REVISIONS : undefined, fail);
+  refuseUntimed(hasTtl: boolean, fail: Fail): boolean {
+    return this.refuseForNow(hasTtl && this.#options.cluster.nowMs() === undefined ? TIME_UNKNOWN : undefined, fail);
   }
 
   /** Refuses a request with a retryable error if `reason` is given. Returns true if it refused the request. */

@@ -1,6 +1,6 @@
 /** How stores introduce themselves to each other: metadata of every store-to-store call. */
 import { RpcError, RpcStatus, type ServerCall } from '../../env/net.ts';
-import { FIRST_FEATURE_LEVEL } from '../../meta/feature-level.ts';
+import { FIRST_FEATURE_LEVEL, FLOOR_LEVEL } from '../../meta/feature-level.ts';
 import { addressee, formatAddressee, isAddressee } from '../addressee.ts';
 import type { StoreIdentity } from '../service/request-context.ts';
 
@@ -18,7 +18,7 @@ export const STORE_LEVEL = 'braid-feature-level';
 export const callMetadata = (
   self: StoreIdentity,
   toStore: number,
-  featureLevel: number = FIRST_FEATURE_LEVEL,
+  featureLevel: number = FLOOR_LEVEL,
 ): Readonly<Record<string, string>> => ({
   [CLUSTER_ID]: self.clusterId,
   [FROM_STORE]: String(self.storeId),
@@ -44,7 +44,7 @@ export const introductionMetadata = ({
   [ANNOUNCED]: String(isAnnounced),
 });
 
-/** Returns undefined for a store of a version that does not introduce itself. */
+/** Returns undefined for a call without an introduction. */
 export function introductionOf({ metadata }: ServerCall): Introduction | undefined {
   const address = metadata[FROM_ADDRESS];
   return address === undefined

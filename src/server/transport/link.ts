@@ -120,8 +120,6 @@ export class Link {
   #framesSent = 0;
   #framesAcked = 0;
   #failures = 0;
-  /** Stores of the first release say nothing before they acknowledge frames. */
-  #greets = false;
   #greetingMs: number = GREETING_MS;
 
   constructor(options: LinkOptions) {
@@ -222,14 +220,12 @@ export class Link {
       isHeard: false,
     };
     this.#state = state;
-    if (this.#greets) {
-      const patienceMs = this.#greetingMs;
-      const giveUp = (): void => {
-        this.#greetingMs = Math.min(2 * patienceMs, GREETING_MS_MAX);
-        stream.cancel(RpcStatus.UNAVAILABLE, `no response within ${Math.round(patienceMs)} ms`);
-      };
-      state.greeting = env.clock.setTimer(patienceMs, giveUp, 'peer-link-greeting');
-    }
+    const patienceMs = this.#greetingMs;
+    const giveUp = (): void => {
+      this.#greetingMs = Math.min(2 * patienceMs, GREETING_MS_MAX);
+      stream.cancel(RpcStatus.UNAVAILABLE, `no response within ${Math.round(patienceMs)} ms`);
+    };
+    state.greeting = env.clock.setTimer(patienceMs, giveUp, 'peer-link-greeting');
     this.#isFull = false;
     this.#framesSent = 0;
     this.#framesAcked = 0;
@@ -237,7 +233,6 @@ export class Link {
     stream.onMessage = (ack) => {
       state.isHeard = true;
       this.#stopWaiting(state);
-      this.#greets ||= ack.frames === 0;
       this.#greetingMs = GREETING_MS;
       this.#failures = 0;
       this.#framesAcked = ack.frames;

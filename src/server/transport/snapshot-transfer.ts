@@ -21,7 +21,6 @@ import { peerMethods } from '../../rpc/services/peer.ts';
 import type { StoreIdentity } from '../service/request-context.ts';
 import { callMetadata } from './identity.ts';
 import { SharedChannels } from './shared-channels.ts';
-import { SNAPSHOT_WINDOW_LEVEL } from '../../meta/feature-level.ts';
 import type { Region } from '../../meta/region.ts';
 import { CHUNKS_MIN, STORE_WINDOW_BYTES, TransferWindow } from './transfer-window.ts';
 
@@ -128,7 +127,7 @@ export class SnapshotSends {
     const { env, engine, chunkBytes } = this.#options;
     const toStore = message.to.storeId;
     const fields = { region: message.regionId, toStore, index: source.index };
-    const sender = new SnapshotSender({ engine, source, chunkBytes, featureLevel: this.#options.featureLevel() });
+    const sender = new SnapshotSender({ engine, source, chunkBytes });
     const startMs = env.clock.monoMs();
     try {
       env.log.debug(fields, 'sending a region snapshot');
@@ -150,7 +149,6 @@ export class SnapshotSends {
   /** Undefined if the receiver has everything, else what went wrong. */
   async #transfer(message: PeerMessage, sender: SnapshotSender, source: SnapshotSource): Promise<string | undefined> {
     const { env, self, featureLevel, chunkBytes } = this.#options;
-    const hasGrants = featureLevel() >= SNAPSHOT_WINDOW_LEVEL;
     const { sizeBytes = 0 } = source;
     // A direct stream moves many bytes faster, but needs a connection of its own.
     const shared =
@@ -158,7 +156,7 @@ export class SnapshotSends {
     const channel = shared?.channel ?? (await this.#dial(message.to.storeId));
     const stream = openStream(channel, peerMethods.snapshot, {
       metadata: callMetadata(self, message.to.storeId, featureLevel()),
-      isDirect: hasGrants && shared === undefined,
+      isDirect: shared === undefined,
     });
     const events = new Events(env.clock);
     let outcome: { readonly problem: string | undefined } | undefined;
@@ -167,7 +165,7 @@ export class SnapshotSends {
       events.signal();
     };
     const window = new TransferWindow();
-    let grantedBytes = hasGrants ? undefined : 0;
+    let grantedBytes: number | undefined;
     const hasRoom = (): boolean =>
       grantedBytes !== undefined && window.hasRoom(Math.min(grantedBytes, STORE_WINDOW_BYTES / this.running));
     stream.onMessage = ({ reply, windowBytes = 0 }) => {

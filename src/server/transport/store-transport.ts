@@ -5,7 +5,7 @@
 import type { PeerMessage } from '../../codec/peer-message.ts';
 import type { Engine } from '../../env/engine.ts';
 import { RpcStatus } from '../../env/net.ts';
-import { FIRST_FEATURE_LEVEL } from '../../meta/feature-level.ts';
+import { FLOOR_LEVEL } from '../../meta/feature-level.ts';
 import type { PeerTransport, SnapshotSource } from '../../region/context.ts';
 import { type ServiceBuilder, toRpcError } from '../../rpc/service-builder.ts';
 import { peerMethods } from '../../rpc/services/peer.ts';
@@ -26,7 +26,7 @@ export interface TransportOptions {
   readonly queueBytesMax?: number;
   readonly snapshotSendsMax: number;
   readonly snapshotChunkBytes: number;
-  /** In use in the cluster: what is sent may need it. Default: the first one. */
+  /** In use in the cluster: what is sent may need it. Default: the floor. */
   readonly featureLevel?: () => number;
 }
 
@@ -50,7 +50,7 @@ export class StoreTransport implements PeerTransport {
 
   constructor(options: TransportOptions) {
     this.#options = options;
-    this.#featureLevel = options.featureLevel ?? (() => FIRST_FEATURE_LEVEL);
+    this.#featureLevel = options.featureLevel ?? (() => FLOOR_LEVEL);
     this.#snapshots = new SnapshotSends({
       env: options.env,
       self: options.self,

@@ -6,30 +6,27 @@ import type { TimestampTimes } from '../../region/txn/services.ts';
 /** The next copy is fetched this long before timestamps reach the end of the present one, so that a steady load never waits. */
 const PREFETCH_MS = 1_000;
 const PREFETCH_PAUSE_MS = 250;
-/** If PD has no timeline, it is asked again when the timestamps have advanced by this much. */
-const UNSUPPORTED_MS = 3_000;
 
 export class TimelineCache implements TimestampTimes {
-  readonly #fetch: () => Promise<Timeline | undefined>;
+  readonly #fetch: () => Promise<Timeline>;
   #timeline: Timeline = { jumps: [], knownBeforeMs: 0, isComplete: false };
-  #isSupported = false;
+  #isFetched = false;
   #fetching: Promise<boolean> | undefined;
   /** The physical part of the timestamp that caused the last fetch. */
   #askedMs = 0;
 
-  constructor(fetch: () => Promise<Timeline | undefined>) {
+  constructor(fetch: () => Promise<Timeline>) {
     this.#fetch = fetch;
   }
 
-  get isSupported(): boolean {
-    return this.#isSupported;
+  get isFetched(): boolean {
+    return this.#isFetched;
   }
 
   known(ts: bigint): number | undefined {
     const { jumps, knownBeforeMs } = this.#timeline;
     const physicalMs = tsMs(ts);
-    // Without a timeline, the bound came from a client's timestamp, which may have been far in the future.
-    const isDue = physicalMs >= knownBeforeMs - PREFETCH_MS || (!this.#isSupported && physicalMs < this.#askedMs);
+    const isDue = physicalMs >= knownBeforeMs - PREFETCH_MS;
     if (isDue && Math.abs(physicalMs - this.#askedMs) >= PREFETCH_PAUSE_MS) {
       void this.#refresh(physicalMs);
     }
@@ -59,8 +56,8 @@ export class TimelineCache implements TimestampTimes {
     this.#fetching ??= this.#fetch()
       .then(
         (timeline) => {
-          this.#isSupported = timeline !== undefined;
-          this.#timeline = timeline ?? { jumps: [], knownBeforeMs: physicalMs + UNSUPPORTED_MS, isComplete: false };
+          this.#isFetched = true;
+          this.#timeline = timeline;
           return true;
         },
         () => false,

@@ -10,7 +10,6 @@ import {
   decodeSnapshotDescriptor,
   decodeStagingRecord,
   encodeInstallRecord,
-  encodePairs,
   encodeSnapshotChunk,
   encodeSnapshotDescriptor,
   encodeStagingRecord,
@@ -45,15 +44,15 @@ describe('records around snapshots', () => {
     );
     expect(toHex(encodeInstallRecord({ stagingId: 9 }))).toMatchInlineSnapshot(`"920109"`);
     expect(toHex(encodeSnapshotChunk(dataChunk(0, [[utf8('k'), utf8('v')]])))).toMatchInlineSnapshot(
-      `"95010000c408c3bb6d186e78c755c409920192c4016bc40176"`,
+      `"95010000c404126f7670c40b0001000000010000006b76"`,
     );
   });
 
-  it('carry any pairs', () => {
+  it('that an old version has staged carry any pairs', () => {
     const pair = fc.tuple(fc.uint8Array({ maxLength: 20 }), fc.uint8Array({ maxLength: 300 }));
     fc.assert(
       fc.property(fc.array(pair), (pairs) => {
-        expect(plain(decodePairs(encodePairs(pairs)))).toEqual(pairs);
+        expect(plain(decodePairs(encodeRecord(1, [pairs.flat()])))).toEqual(pairs);
       }),
     );
   });
@@ -86,7 +85,7 @@ describe('flat frames', () => {
   it('hold their pairs, and no flipped bit passes', () => {
     fc.assert(
       fc.property(pairs, fc.nat(), (list, bit) => {
-        const chunk = dataChunk(0, list, true);
+        const chunk = dataChunk(0, list);
         expect([decodePairs(chunk.payload), isChunkIntact(chunk)]).toEqual([list, true]);
         chunk.payload[(bit >> 3) % chunk.payload.length]! ^= 1 << (bit & 7);
         expect(isChunkIntact(chunk)).toBe(false);
@@ -98,11 +97,11 @@ describe('flat frames', () => {
   it('are refused or decoded exactly, whatever their bytes', () => {
     fc.assert(
       fc.property(pairs, fc.nat(), fc.uint8Array(), (list, cut, tail) => {
-        const { payload } = dataChunk(0, list, true);
+        const { payload } = dataChunk(0, list);
         const bytes = Buffer.concat([payload.subarray(0, 1 + (cut % payload.length)), tail]);
         let again: Uint8Array;
         try {
-          again = dataChunk(0, decodePairs(bytes), true).payload;
+          again = dataChunk(0, decodePairs(bytes)).payload;
         } catch (error) {
           expect(error).toBeInstanceOf(RecordError);
           return;

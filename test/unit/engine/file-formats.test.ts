@@ -12,7 +12,6 @@ import { RING_SLOTS, ringRecord } from '../../../src/engine/level/ring.ts';
 import { Cursor } from '../../../src/engine/level/tables/cursor.ts';
 import { uncompress } from '../../../src/engine/level/tables/snappy.ts';
 import { decodePointer, encodePointer } from '../../../src/engine/level/values/pointer.ts';
-import { engineFormatAt } from '../../../src/meta/feature-level.ts';
 
 const KEY = utf8('key');
 const POINTER = { file: 2 ** 32 - 1, offset: 2 ** 31, length: 4004 };
@@ -22,10 +21,6 @@ function record(): Buffer {
   writeRecord(out, 77, { number: 5, databaseBatch: 3 }, [{ keys: [KEY], values: [utf8('v')], bytes: 4 }]);
   return out;
 }
-
-test('a store keeps format 2 while its cluster can still return to a version without format 3', () => {
-  expect([9, 10, 11].map(engineFormatAt)).toEqual([2, 2, 3]);
-});
 
 test('stored records keep their bytes', () => {
   const head: string[] = [];

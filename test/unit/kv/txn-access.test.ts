@@ -16,13 +16,7 @@ import { ageMsOf, mayHaveExpired } from '../../../src/kv/txn/expiry.ts';
 import { stepVersioning } from '../../../src/kv/txn/region-calls.ts';
 import { TxnAccess } from '../../../src/kv/txn/txn-access.ts';
 import type { TxnStore } from '../../../src/kv/txn/txn-backend.ts';
-import {
-  COMMIT_TS_LEVEL,
-  FEATURE_LEVEL,
-  PESSIMISTIC_LEVEL,
-  TIMELINE_LEVEL,
-  TRANSACTION_LEVEL,
-} from '../../../src/meta/feature-level.ts';
+import { FEATURE_LEVEL } from '../../../src/meta/feature-level.ts';
 import { tsAt, tsMs } from '../../../src/meta/timestamp.ts';
 import { LATEST_TS, type LockInfo, type LockWait } from '../../../src/meta/txn.ts';
 import type { Versioning } from '../../../src/meta/versioning.ts';
@@ -82,7 +76,7 @@ async function open() {
       reportWait,
       claimOldValues: () => {},
       timestamps: async () => 100n,
-      times: { isSupported: true, known: tsMs, learn: async (ts: bigint) => tsMs(ts) },
+      times: { isFetched: true, known: tsMs, learn: async (ts: bigint) => tsMs(ts) },
     },
     read(request: ReadRequest) {
       reads.push(request);
@@ -354,7 +348,7 @@ describe('expiry', () => {
     ]).toEqual(['a=1 b=1', 'b=1', 'b=1']);
     w.state.nowMs = 49_999.5;
     expect([await run(get(tsAt(50_000), 'a')), await shown(get(LATEST_TS, 'a'))]).toMatchObject([BUSY, 'a=1']);
-    patch(w.backend, { txn: { times: { isSupported: false } } });
+    patch(w.backend, { txn: { times: { isFetched: false } } });
     expect(await shown(get(tsAt(50_000), 'a'))).toBe('a=1');
     w.state.nowMs = undefined;
     expect(await run(get(LATEST_TS, 'a'))).toMatchObject(BUSY);
@@ -389,38 +383,20 @@ describe('expiry', () => {
       failure({ type: 'commit-ts-expired', key: utf8('a') }),
     );
     await run(request, { commitBeforeMs: 701 });
-    w.cluster.featureLevel = TIMELINE_LEVEL;
     expect(await run(get(tsAt(700), 'abc'))).toMatchObject({
       checksCommitTime: true,
       entries: [705, 790, 0].map((expireAtMs) => ({ found: { expireAtMs } })),
     });
     expect(await run(get(tsAt(700), 'c'))).not.toHaveProperty('checksCommitTime');
-    w.cluster.featureLevel--;
-    expect(await run(get(tsAt(700), 'a'))).not.toHaveProperty('checksCommitTime');
   });
 
-  test('enters the log only when every replica understands it', async () => {
+  test('enters the log with its command', async () => {
     await run(pessimisticLock(tsAt(7), 'a'));
-    patch(w.backend, { txn: { times: { isSupported: false } } });
-    await run(pessimisticLock(tsAt(7), 'b'));
-    expect(w.writes.map(({ ops }) => (ops[0] as { timeMs?: number }).timeMs)).toEqual([7, undefined]);
+    expect(w.writes.map(({ ops }) => (ops[0] as { timeMs?: number }).timeMs)).toEqual([7]);
   });
 });
 
 describe('admission', () => {
-  test.each<[number, TxnRequest]>([
-    [TRANSACTION_LEVEL, prewrite(9n, { a: '' })],
-    [PESSIMISTIC_LEVEL, pessimisticLock(9n, 'a')],
-    [COMMIT_TS_LEVEL, { type: 'resolved-ts', range: ALL, ts: 9n }],
-  ])('needs the feature level %i (%#)', async (level, request) => {
-    w.cluster.featureLevel = level;
-    expect((await run(request)).type).not.toBe('failed');
-    w.cluster.featureLevel--;
-    expect(await run(request)).toMatchObject(failure({ code: 'unsupported' }));
-    w.state.nowMs = undefined;
-    expect(await run(request)).toMatchObject(BUSY);
-  });
-
   test('makes a region versioned only for a valid request with the right epoch', async () => {
     Object.assign(w.state, { versioning: undefined, nowMs: undefined });
     const withTtl = prewrite(9n, {}, { mutations: [mutation('a', ''), mutation('b', '', { ttlMs: 1 })] });

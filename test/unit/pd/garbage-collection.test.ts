@@ -4,7 +4,6 @@ import { term } from '../../../src/base/ids.ts';
 import { DeadlineExceededError } from '../../../src/client/core/errors.ts';
 import { sleep } from '../../../src/env/clock.ts';
 import { SILENT_LOGGER } from '../../../src/env/log.ts';
-import { TRANSACTION_LEVEL } from '../../../src/meta/feature-level.ts';
 import type { StoreHeartbeat } from '../../../src/meta/heartbeat.ts';
 import type { Peer } from '../../../src/meta/region.ts';
 import { tsMs } from '../../../src/meta/timestamp.ts';
@@ -56,8 +55,7 @@ describe("PD's safe points", () => {
     expect(await orderFor(2)).toBeUndefined();
     const first = await orderFor(1);
     expect(first).toEqual({ safePoint: node.safePoints.gcSafePoint, outcomeSafePoint: 0n });
-    expect(tsMs(node.timestamps.latest) - tsMs(node.safePoints.gcSafePoint) - historyMs).toBeLessThan(1_000);
-    expect(tsMs(node.timestamps.latest) - tsMs(node.safePoints.gcSafePoint)).toBeGreaterThanOrEqual(historyMs);
+    expect(tsMs(node.timestamps.latest) - tsMs(node.safePoints.gcSafePoint)).toBe(node.timestamps.readers.marginMs);
     expect(await orderFor(1)).toBeUndefined();
     await machine.settle(sleep(machine.clock, historyMs / 2, 'test'));
     expect((await orderFor(2))?.safePoint).toBeGreaterThan(first?.safePoint ?? 0n);
@@ -88,7 +86,7 @@ describe("PD's safe points", () => {
     expect(await machine.settle(safePoints.advanceGcSafePoint(2n ** 63n))).toBeLessThanOrEqual(timestamps.latest);
   });
 
-  test('the outcome safe point needs its feature level, stays below the safe point, and survives a crash', async () => {
+  test('the outcome safe point stays below the safe point and survives a crash', async () => {
     const machine = new Machine();
     const node = await machine.bootstrapped();
     const finish = async (safePoint: bigint): Promise<bigint> => {
@@ -96,8 +94,6 @@ describe("PD's safe points", () => {
       return node.safePoints.outcomeSafePoint;
     };
     await machine.settle(node.safePoints.advanceGcSafePoint(50n));
-    expect(await finish(40n)).toBe(0n);
-    await machine.settle(node.log.propose({ type: 'raise-level', level: TRANSACTION_LEVEL }));
     expect([await finish(40n), await finish(30n), await finish(51n)]).toEqual([40n, 40n, 40n]);
     machine.crash();
     expect((await machine.start()).safePoints.outcomeSafePoint).toBe(40n);

@@ -3,7 +3,6 @@ import { describe, expect, test } from 'vitest';
 import { fromUtf8 } from '../../../src/base/bytes.ts';
 import { isoTime } from '../../../src/base/iso-time.ts';
 import { FULL_RANGE, type KeyRange } from '../../../src/base/key-range.ts';
-import { KEPT_RANGES_LEVEL } from '../../../src/meta/feature-level.ts';
 import { KEPT_RANGES_MAX } from '../../../src/pd/cluster/kept-ranges.ts';
 import { PAUSE_MAX_MS } from '../../../src/pd/cluster/pauses.ts';
 import type { RegionInfo } from '../../../src/pd/cluster/region-info.ts';
@@ -32,7 +31,6 @@ function keeping(shapes: readonly Shape[] = numbered(6, () => [100, [1, 2, 3]]))
   const world = new MergingWorld(shapes);
   const { placement, time: clock } = world;
   const state = new PdState();
-  state.apply({ type: 'raise-level', level: KEPT_RANGES_LEVEL }, []);
   const node = {
     env: { clock },
     log: { state },
@@ -140,14 +138,10 @@ describe('a kept range', () => {
   });
 });
 
-test('PD stores kept ranges only after the upgrade, audits them, and enforces them after a crash', async () => {
+test('PD stores kept ranges, audits them, and enforces them after a crash', async () => {
   const machine = new Machine();
   const node = await machine.bootstrapped();
   const request = { name: 'sale', range: span(1, 2), forMs: HOUR_MS };
-  expect(await machine.settle(keepRange(node, request, ADA))).toMatchObject({
-    refusal: { code: 'MaintenanceNotReady', hint: expect.stringContaining('finish the upgrade') },
-  });
-  await machine.settle(node.log.propose({ type: 'raise-level', level: KEPT_RANGES_LEVEL }));
   await machine.settle(keepRange(node, request, ADA));
   const [left, right] = [
     makeRegion({ id: 2, end: keyAt(1), on: ['1'] }),

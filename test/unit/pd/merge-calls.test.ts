@@ -45,9 +45,11 @@ test('a store is unreachable if another store answers at its address', async () 
   expect(await statesWith(() => Promise.resolve(reply))).toEqual(['waiting', 'unreachable', 'unreachable']);
 });
 
-test.each([
-  [RpcStatus.UNIMPLEMENTED, 'unsupported'],
-  [RpcStatus.UNAVAILABLE, 'unreachable'],
-])('a store that fails with the status %s is %s', async (status, state) => {
-  expect(await statesWith(() => Promise.reject(new RpcError(status, 'no')))).toEqual([state, state, state]);
+test('a store that fails is unreachable', async () => {
+  const state = 'unreachable';
+  expect(await statesWith(() => Promise.reject(new RpcError(RpcStatus.UNAVAILABLE, 'no')))).toEqual([
+    state,
+    state,
+    state,
+  ]);
 });

@@ -43,14 +43,6 @@ const report = (source: Partial<MergeReplica> | undefined, target: Partial<Merge
 const judge = (operator: Operator, ...answers: StoreAnswer[]): MergeProgress =>
   judgeMerge(mergeQuestion(operator)!, new Map(answers.map((answer, i) => [storeId(i + 1), answer])));
 
-test('a store of an earlier version has no step, and is not blamed', () => {
-  const { world, operator } = start();
-  world.report(1);
-  const merge = judge(operator, report({ state: 'merging' }, { isLeader: true }), 'unsupported', 'unsupported');
-  expect(merge.waitingFor).toEqual([1]);
-  expect(merge.stores[1]).toMatchObject({ step: 'unknown', state: 'unsupported', path: undefined, source: undefined });
-});
-
 test('a refused PrepareMerge waits for the store that lags, and not for the leader', () => {
   const { operator } = start();
   const answers = [report({ isLeader: true }), report({}), report({ lastIndex: 20 })];

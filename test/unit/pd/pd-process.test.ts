@@ -37,6 +37,8 @@ import { healthMethods } from '../../../src/rpc/services/health.ts';
 import { metaStorageMethods } from '../../../src/rpc/services/meta-storage.ts';
 import { pdMethods } from '../../../src/rpc/services/pd.ts';
 import { placementMethods } from '../../../src/rpc/services/placement.ts';
+import { FEATURE_LEVEL } from '../../../src/meta/feature-level.ts';
+import { STORE_LEVEL } from '../../../src/server/transport/identity.ts';
 import { PdConfigError, type PdConfigInput, pdConfig } from '../../../src/server/pd/config.ts';
 import { type PdProcess, startPd } from '../../../src/server/pd/pd-process.ts';
 import { type RegionSpec, makeRegion } from './world.ts';
@@ -151,7 +153,10 @@ describe('placement process', () => {
   const adminHeader = () => ({ clusterId: String(pd.clusterId), actor: 'tester' });
 
   function ask<Request, Reply>(method: UnaryMethod<Request, Reply>, request: Omit<Request, 'header'>): Promise<Reply> {
-    return unaryCall(channel, method, { header: header(), ...request } as Request, CALL);
+    return unaryCall(channel, method, { header: header(), ...request } as Request, {
+      ...CALL,
+      metadata: { [STORE_LEVEL]: String(FEATURE_LEVEL) },
+    });
   }
 
   function admin<Request, Reply>(

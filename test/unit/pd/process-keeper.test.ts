@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { sleep } from '../../../src/env/clock.ts';
-import { FEATURE_LEVEL } from '../../../src/meta/feature-level.ts';
+import { FEATURE_LEVEL, FLOOR_LEVEL } from '../../../src/meta/feature-level.ts';
 import type { ClusterReport, ProcessReport } from '../../../src/meta/heartbeat.ts';
 import type { PdNode } from '../../../src/pd/pd-node.ts';
 import { processProblems } from '../../../src/pd/time/process-problems.ts';
@@ -24,7 +24,7 @@ const statsOf = (id: number) => ({
   isStopping: false,
 });
 
-/** A store reports and gets its answer. @param offMs how far its clock is off; undefined for the first release */
+/** A store reports and gets its answer. @param offMs how far its clock is off; undefined if it says nothing about its process */
 async function report(machine: Machine, node: PdNode, id: number, offMs: number | undefined): Promise<ClusterReport> {
   const own: ProcessReport = { wallMs: trueMs(machine) + (offMs ?? 0), featureLevel: FEATURE_LEVEL, version: '0.2.0' };
   expect(
@@ -119,13 +119,22 @@ describe('cluster time', () => {
 });
 
 describe('feature level', () => {
+  test('is at the floor before PD serves, so that an older store is refused', async () => {
+    const machine = new Machine();
+    const node = await machine.bootstrapped();
+    expect(node.processes.featureLevel).toBe(FLOOR_LEVEL);
+    expect(await machine.settle(node.stores.putStore(store(2), 1, FLOOR_LEVEL - 1))).toMatchObject({
+      code: 'ProgramTooOld',
+    });
+  });
+
   test('rises when the last registered store has it, never goes down and outlives a restart', async () => {
     const machine = new Machine();
     const node = await machine.bootstrapped();
     expect(await machine.settle(node.stores.putStore(store(1)))).toBeUndefined();
     expect(await machine.settle(node.stores.putStore(store(2), 1, FEATURE_LEVEL))).toBeUndefined();
-    expect((await report(machine, node, 1, undefined)).featureLevel).toBe(1);
-    expect((await report(machine, node, 2, 0)).featureLevel).toBe(1);
+    expect((await report(machine, node, 1, undefined)).featureLevel).toBe(FLOOR_LEVEL);
+    expect((await report(machine, node, 2, 0)).featureLevel).toBe(FLOOR_LEVEL);
     const [problem] = processProblems(node.processes.status());
     expect(problem?.message).toContain('store 1 runs an older version');
     expect(problem?.hint).toContain('0.15.0');
@@ -138,14 +147,14 @@ describe('feature level', () => {
     const refused = await machine.settle(next.stores.putStore(store(2), 3));
     expect(refused).toMatchObject({
       code: 'ProgramTooOld',
-      message: expect.stringMatching(/store 2 runs braid 0\.1\.0 \(feature level 1\).* level 13/),
+      message: expect.stringMatching(/store 2 runs braid 0\.14\.0 \(feature level 12\).* level 13/),
       hint: expect.stringContaining('install braidkv 0.15.0 or newer'),
     });
   });
 
   test('waits for stores that a new leader has not heard from, and not for removed ones', async () => {
     const { machine, node } = await withStores(2);
-    expect((await report(machine, node, 2, 0)).featureLevel).toBe(1);
+    expect((await report(machine, node, 2, 0)).featureLevel).toBe(FLOOR_LEVEL);
     const options = { physicallyDestroyed: true, dryRun: false, actor: 'test' };
     expect(await machine.settle(node.stores.setStoreState(S(1), 'removing', options))).toBeUndefined();
     expect((await report(machine, node, 2, 0)).featureLevel).toBe(FEATURE_LEVEL);
@@ -154,10 +163,10 @@ describe('feature level', () => {
   test('does not rise while an old store registers', async () => {
     const { machine, node } = await withStores(1);
     const joining = node.stores.putStore(store(2));
-    expect((await report(machine, node, 1, 0)).featureLevel).toBe(1);
+    expect((await report(machine, node, 1, 0)).featureLevel).toBe(FLOOR_LEVEL);
     expect(await machine.settle(joining)).toBeUndefined();
-    expect((await report(machine, node, 1, 0)).featureLevel).toBe(1);
-    expect((await report(machine, node, 2, undefined)).featureLevel).toBe(1);
+    expect((await report(machine, node, 1, 0)).featureLevel).toBe(FLOOR_LEVEL);
+    expect((await report(machine, node, 2, undefined)).featureLevel).toBe(FLOOR_LEVEL);
   });
 });
 

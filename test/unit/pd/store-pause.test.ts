@@ -249,7 +249,7 @@ describe('the record', () => {
   test('outlives a crash of the placement service, and ends by itself', async () => {
     const machine = new Machine();
     let node = await machine.bootstrapped();
-    await machine.settle(node.stores.putStore(store(2), 1, 3));
+    await machine.settle(node.stores.putStore(store(2), 1));
     const planned = await machine.settle(
       node.stores.setStorePause(S(2), { ...WISH, forMs: 60_000 }, { ...options, dryRun: true }),
     );

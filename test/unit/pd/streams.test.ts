@@ -16,8 +16,8 @@ import {
 
 const HOUR_MS = 3_600_000;
 
-const plan = (streams: StreamSet, spec: unknown, featureLevel = 3): StreamsPlan =>
-  planStreams({ streams, featureLevel, wallMs: 1 }, [{ kind: 'Stream', metadata: { name: 's' }, spec }]);
+const plan = (streams: StreamSet, spec: unknown): StreamsPlan =>
+  planStreams({ streams, wallMs: 1 }, [{ kind: 'Stream', metadata: { name: 's' }, spec }]);
 
 test('a spec is refused, or comes back from the log, the disk and an export as it was', () => {
   const mostly = (...good: readonly unknown[]) =>
@@ -46,10 +46,6 @@ test('a spec is refused, or comes back from the log, the disk and an export as i
     }),
     { numRuns: 300 },
   );
-});
-
-test('none is made before every process understands them', () => {
-  expect(plan(NO_STREAMS, {}, 2).results[0]?.refusal?.code).toBe('MaintenanceNotReady');
 });
 
 test('the oldest pin counts, up to the limit of the stream and for a day', () => {

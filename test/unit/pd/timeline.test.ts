@@ -1,6 +1,5 @@
 /** The relation between timestamps and cluster time, and how a leader of PD extends it. */
 import { describe, expect, test, vi } from 'vitest';
-import { TIMELINE_LEVEL } from '../../../src/meta/feature-level.ts';
 import { caughtUpMs, elapsedMs, type Jump, physicalAt, timeOfTs, tsOfTime } from '../../../src/meta/timeline.ts';
 import { tsAt } from '../../../src/meta/timestamp.ts';
 import type { LeaderContext } from '../../../src/pd/leader-context.ts';
@@ -56,7 +55,7 @@ describe('the timeline', () => {
 
 describe('a new leader', () => {
   function lead(more: object = {}) {
-    const state = { jumps: [FIRST], timeReservedMs: 3_000, tsoSavedMs: 12_000, featureLevel: TIMELINE_LEVEL, ...more };
+    const state = { jumps: [FIRST], timeReservedMs: 3_000, tsoSavedMs: 12_000, ...more };
     const time = { monoMs: 50, clusterMs: undefined as number | undefined };
     const propose = vi.fn<(command: { jumps: Jump[] }) => Promise<void>>().mockResolvedValue();
     const inBackground = (work: Promise<unknown>) => work.catch(() => {});
@@ -108,14 +107,5 @@ describe('a new leader', () => {
       jumps: [...numbered(150, (i) => ({ ...FIRST, timeMs: i + 1 })), { ...SECOND, sinceMs: 6_500, timeMs: 0 }],
     }).manager;
     expect([jumps.length, jumps[0]?.timeMs, jumps.at(-1)?.sinceMs]).toEqual([100, 52, 6_500]);
-  });
-
-  test('stores nothing until the upgrade is complete', async () => {
-    const { manager, state, time, propose } = lead({ featureLevel: TIMELINE_LEVEL - 1 });
-    time.clusterMs = 4_100;
-    await manager.start();
-    expect([await manager.report(), propose.mock.calls]).toEqual([undefined, []]);
-    state.featureLevel++;
-    expect((await manager.report())?.jumps).toEqual([FIRST, SECOND]);
   });
 });

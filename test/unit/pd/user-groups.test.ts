@@ -1,15 +1,13 @@
 /** The field `groups` of a user in documents and in storage. */
 import { expect, test } from 'vitest';
-import { encodeRecord } from '../../../src/codec/record.ts';
 import { AccessTable } from '../../../src/meta/access.ts';
-import { GROUP_GRANT_LEVEL } from '../../../src/meta/feature-level.ts';
 import { planAccess } from '../../../src/pd/documents/access-plan.ts';
 import { decodeAccess, encodeAccess } from '../../../src/pd/state/access-record.ts';
 import { NO_STREAMS } from '../../../src/pd/stream/stream.ts';
 import { TaskGroupState } from '../../../src/pd/taskgroup/state.ts';
 
-function apply(access: AccessTable, spec: object, featureLevel = GROUP_GRANT_LEVEL) {
-  const view = { access, featureLevel, wallMs: 1, streams: NO_STREAMS, taskGroups: new TaskGroupState() };
+function apply(access: AccessTable, spec: object) {
+  const view = { access, wallMs: 1, streams: NO_STREAMS, taskGroups: new TaskGroupState() };
   const { changes, results } = planAccess(view, [{ kind: 'User', metadata: { name: 'shop' }, spec }]);
   access.merge((changes.access ?? []).map(encodeAccess).map(decodeAccess));
   return results[0];
@@ -22,13 +20,6 @@ test('groups are stored, stay if a document omits them, and go with an empty lis
   expect(access.get('User', 'shop')?.groups).toEqual(['billing']);
   expect(apply(access, { read: ['shop/'], groups: [] })?.outcome).toBe('changed');
   expect(access.get('User', 'shop')?.groups).toEqual([]);
-});
-
-test('groups need their feature level, and a user without any is stored as 0.10.0 stores it', () => {
-  const access = new AccessTable();
-  expect(apply(access, { groups: ['billing'] }, GROUP_GRANT_LEVEL - 1)?.refusal?.code).toBe('MaintenanceNotReady');
-  apply(access, { read: ['a'], groups: [] }, GROUP_GRANT_LEVEL - 1);
-  expect(access.entries.map(encodeAccess)).toEqual([encodeRecord(1, ['User', 'shop', 1, [], ['61'], [], false])]);
 });
 
 test.each([

@@ -68,18 +68,11 @@ test.each([
   expect(length.ms).toBe(ms);
 });
 
-test.each([
-  [100, 2, 100],
-  [0, 2, 800],
-  [0, 4, 900],
-])(
-  'a stated promise of %i ms with heartbeats every %i ticks shortens the lease to %i ms immediately',
-  (statedMs, heartbeatTicks, ms) => {
-    const length = lengthOf({ heartbeatTicks, electionTicks: 50, leaderLeaseMs: 2_000 });
-    length.notePromise(statedMs);
-    expect(length.endOf(0)).toBe(ms);
-  },
-);
+test('a stated promise shortens the lease immediately', () => {
+  const length = lengthOf({ electionTicks: 50, leaderLeaseMs: 2_000 });
+  length.notePromise(100);
+  expect(length.endOf(0)).toBe(100);
+});
 
 test('a lease that grows several times does not extend earlier messages', () => {
   const length = lengthOf();

@@ -6,7 +6,6 @@ import { MIB } from '../../../src/base/units.ts';
 import type { WriteCommand, WriteOp } from '../../../src/codec/command.ts';
 import { encodeDataValue } from '../../../src/codec/data-value.ts';
 import type { Prewrite, TxnCommand } from '../../../src/codec/txn-command.ts';
-import { STAMPED_LEVEL, TRANSACTION_LEVEL } from '../../../src/meta/feature-level.ts';
 import type { Region } from '../../../src/meta/region.ts';
 import type { Entry } from '../../../src/raft/types.ts';
 import { Applier } from '../../../src/region/apply/applier.ts';
@@ -323,18 +322,15 @@ describe('a write waits', () => {
   });
 });
 
-test('an applier learns the feature level and the time from what it has applied', async () => {
-  expect((await applying({ versioning: {} })).s.ctx.cluster.featureLevel).toBe(TRANSACTION_LEVEL);
+test('an applier learns the time from what it has applied', async () => {
   const s = await StoreHarness.open();
   await s.seed(someRegion());
   s.start(2);
-  expect(s.ctx.cluster.featureLevel).toBe(1);
   s.apply(2, [stampedEntry(6, epoch, 5_000, [put('a', '')])]);
   await s.run();
   const restarted = await s.restart();
   restarted.start(2);
   for (const { ctx } of [s, restarted]) {
-    expect(ctx.cluster.featureLevel).toBe(STAMPED_LEVEL);
     expect(ctx.cluster.passedMs()).toBeCloseTo(5_000, -3);
   }
 });

@@ -7,7 +7,6 @@ import { encodeEntry, encodeRaftCommand } from '../../../src/codec/raft-records.
 import { decodeSummary } from '../../../src/codec/summary-record.ts';
 import { raftLogKey, summaryKey } from '../../../src/engine/keyspace.ts';
 import type { Engine } from '../../../src/env/engine.ts';
-import { STORED_SUMMARY_LEVEL } from '../../../src/meta/feature-level.ts';
 import type { Region } from '../../../src/meta/region.ts';
 import { asRevision } from '../../../src/meta/revision.ts';
 import { tsAt, tsMs } from '../../../src/meta/timestamp.ts';
@@ -87,7 +86,6 @@ describe('one summary', () => {
 describe('the summaries of a store', () => {
   const region = someRegion({ range: span('a', 'm'), capture: stub({}) });
   const NOWHERE = stub<WriteTarget>({ put: () => {} });
-  const ctx = { cluster: { featureLevel: STORED_SUMMARY_LEVEL } };
   const at = (maxRevision: bigint, more: Partial<Region> = {}, log: object = {}) => ({
     region: { ...region, ...more },
     applyState: { ...initialApplyState(asRevision(maxRevision)), appliedIndex: 10, ...log },
@@ -97,14 +95,14 @@ describe('the summaries of a store', () => {
 
   const quiet = (key: string, afterTs = 10n, id = 2) =>
     summaries.unchangedThrough(regionId(id), 20n, span(key, `${key}z`), afterTs);
-  const stores = (maxRevision: bigint, featureLevel = STORED_SUMMARY_LEVEL) =>
+  const stores = (maxRevision: bigint) =>
     inBatch(engine, (batch) => {
-      summaries.storeIfChanged({ ctx: { cluster: { featureLevel } }, batch }, at(maxRevision));
+      summaries.storeIfChanged(batch, at(maxRevision));
       return batch.count;
     });
   const admin = (before: ReturnType<typeof at>, command: object, after: ReturnType<typeof at>, result?: object) =>
     inBatch(engine, (batch) =>
-      summaries.noteAdmin({ ...before, ctx, batch, entry: { index: 11 } }, command as never, {
+      summaries.noteAdmin({ ...before, batch, entry: { index: 11 } }, command as never, {
         ...after,
         result: result as never,
       }),
@@ -136,10 +134,8 @@ describe('the summaries of a store', () => {
     expect(summaries.observe(someRegion(), asRevision(30n), NOWHERE)).toBe(NOWHERE);
   });
 
-  test('are stored once, when current, and when the cluster is known to support that', async () => {
-    expect([await stores(20n, 1), await stores(21n), await stores(20n), await stores(20n)]).toEqual([0, 0, 1, 0]);
-    summaries.restore(engine, at(20n), replayLog);
-    expect(await stores(20n, 1)).toBe(1);
+  test('are stored once, and only when they are current', async () => {
+    expect([await stores(21n), await stores(20n), await stores(20n)]).toEqual([0, 1, 0]);
   });
 
   test.each([

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { FEATURE_LEVEL, FLOOR_LEVEL } from '../../../src/meta/feature-level.ts';
 import { ClusterView } from '../../../src/region/cluster-view.ts';
 
 test('cluster time is unknown at first, goes on with the monotonic clock and never goes back', () => {
@@ -16,12 +17,12 @@ test('cluster time is unknown at first, goes on with the monotonic clock and nev
   expect(view.nowMs()).toBe(5_000_300);
 });
 
-test('a feature level is never given back', () => {
-  const view = new ClusterView({ monoMs: () => 0 });
-  expect(view.featureLevel).toBe(1);
-  view.observe({ timeMs: undefined, featureLevel: 2 });
-  view.observe({ timeMs: undefined, featureLevel: 1 });
-  expect(view.featureLevel).toBe(2);
+test('the feature level starts at the floor, and never falls', () => {
+  const view = new ClusterView({ monoMs: () => 0 }, 1);
+  expect(view.featureLevel).toBe(FLOOR_LEVEL);
+  view.observe({ timeMs: undefined, featureLevel: FEATURE_LEVEL });
+  view.observe({ timeMs: undefined, featureLevel: FLOOR_LEVEL });
+  expect(view.featureLevel).toBe(FEATURE_LEVEL);
 });
 
 test('the ways of messages do not make the time run ahead', () => {

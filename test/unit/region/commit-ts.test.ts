@@ -64,7 +64,6 @@ describe('a stamped write', () => {
     ]);
     expect(outcomes.map(firstTsOf)).toEqual([at(MS), at(MS, 4), at(MS, 5), at(MS, 6), at(MS + 1)]);
     expect(maxRevisionOf(s)).toBe(at(MS + 1));
-    expect(s.ctx.cluster.featureLevel).toBe(2);
   });
 
   it('that is refused leaves the time alone; one of format 1 goes on behind it, each operation by itself', async () => {

@@ -4,7 +4,6 @@ import { EMPTY_BYTES, utf8 } from '../../../src/base/bytes.ts';
 import type { WriteOp } from '../../../src/codec/command.ts';
 import { encodeRaftCommand } from '../../../src/codec/raft-records.ts';
 import type { WriteBatch } from '../../../src/env/engine.ts';
-import { STAMPED_LEVEL } from '../../../src/meta/feature-level.ts';
 import { type Entry, EntryType } from '../../../src/raft/types.ts';
 import type { Applier } from '../../../src/region/apply/applier.ts';
 import { Pipeline } from '../../../src/region/apply/pipeline.ts';
@@ -103,7 +102,6 @@ describe('the hand-over', () => {
     { isActive: false },
     { appliedIndex: 9 },
     { leaderPeer: () => undefined },
-    { ctx: { cluster: { featureLevel: STAMPED_LEVEL - 1 } } },
     { region: { maintenance: { mode: 'paused' } } },
     { region: { versioning: {} } },
     { driver: { isOnlyAppending: false } },
@@ -121,7 +119,6 @@ describe('the hand-over', () => {
   test('takes the entries in flight, and gives their proposals back', () => {
     const { path, calls, raft } = open('leader', {
       ...inFlight(ENTRIES_MAX - 1),
-      ctx: { cluster: { featureLevel: STAMPED_LEVEL } },
     });
     install(path);
     expect(calls).toEqual({ abandon: [[]], takeAll: [[]] });

@@ -1,6 +1,5 @@
 /** Every condition and transition of hibernation, one at a time. */
 import { describe, expect, test } from 'vitest';
-import { HIBERNATION_LEVEL, STORE_LEASE_LEVEL } from '../../../src/meta/feature-level.ts';
 import { MsgType } from '../../../src/raft/types.ts';
 import { afterMessages, beforeMessage, onSleep, onTicks } from '../../../src/region/hibernation/hibernation.ts';
 import { hasStoreLease } from '../../../src/region/hibernation/lease.ts';
@@ -48,7 +47,6 @@ describe('a leader', () => {
   test('hibernates at the limits of its conditions, frees memory, and asks for store heartbeats', () => {
     const { state, calls, pass } = tried('leader', {
       hibernation: { disturbedAt: 96 },
-      ctx: { cluster: { featureLevel: HIBERNATION_LEVEL } },
     });
     pass(2);
     expect(state).toMatchObject({ phase: 'hibernating', since: 100, wakeAt: 704 });
@@ -63,7 +61,6 @@ describe('a leader', () => {
     { node: { committed: 9 }, progress: { handedTo: 9 } },
     { ctx: { config: { hibernateFromRegions: 0 } } },
     { ctx: { config: { hibernateFromRegions: 6 } } },
-    { ctx: { cluster: { featureLevel: HIBERNATION_LEVEL - 1 } } },
   ])('stays awake with %j (%#)', (changes) => {
     expect(tried('leader', changes).state.phase).toBe('awake');
   });
@@ -203,15 +200,12 @@ describe('a follower', () => {
     expect([state.phase, promised(), calls['send']]).toMatchObject(['awake', [], [[{ id: 11 }, { type: 'wake-up' }]]]);
   });
 
-  test.each([
-    [STORE_LEASE_LEVEL, [[6], [0]]],
-    [STORE_LEASE_LEVEL - 1, [[], []]],
-  ])('at feature level %i gives and withdraws %j', (featureLevel, expected) => {
-    const { replica, promised, calls } = tried('follower', { ctx: { cluster: { featureLevel } } });
+  test('gives and withdraws its promise', () => {
+    const { replica, promised, calls } = tried('follower', {});
     const before = promised();
     beforeMessage(replica, fromPeer(11, { type: MsgType.Heartbeat }) as never);
     beforeMessage(replica, stub<ReplicaMsg>({ type: 'write' }));
-    expect([[before, promised()], calls['send']]).toEqual([expected, undefined]);
+    expect([[before, promised()], calls['send']]).toEqual([[[6], [0]], undefined]);
   });
 
   test.each([
@@ -326,14 +320,14 @@ test.each([
 test('a store answers heartbeats for one election timeout, and counts each silence and return once', () => {
   const { replica, calls, pass } = quietReplica('leader');
   const { liveness } = replica.ctx;
-  const hear = (dozes: boolean) =>
-    liveness.hear(4, { type: 'pulse', life: 9, asks: true, dozes, sentAtMs: 0, support: undefined });
+  const hear = () =>
+    liveness.hear(4, { type: 'pulse', life: 9, asks: true, dozes: true, sentAtMs: 0, support: undefined });
   liveness.givenTo(4);
   expect([liveness.incarnationOf(4), liveness.silentTicks(4, 9), liveness.changes]).toEqual([0, 100, 2]);
-  hear(false);
-  expect([liveness.isSteady(4, 3), liveness.tick(), liveness.tick()]).toEqual([false, false, true]);
+  hear();
+  expect([liveness.isSteady(4, 3), liveness.tick(), liveness.tick()]).toEqual([true, false, true]);
   pass(20);
   expect([calls['storeHeartbeat']?.length, liveness.changes]).toEqual([5, 4]);
-  hear(true);
+  hear();
   expect([liveness.isSteady(4, 4), liveness.isSteady(4, 5)]).toEqual([false, true]);
 });

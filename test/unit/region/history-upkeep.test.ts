@@ -14,7 +14,6 @@ import { decodeRaftCommand } from '../../../src/codec/raft-records.ts';
 import { historyKey } from '../../../src/engine/keyspace.ts';
 import type { Engine } from '../../../src/env/engine.ts';
 import type { Capture, CaptureWish, StreamOrder } from '../../../src/meta/capture.ts';
-import { COMMIT_TS_LEVEL, HISTORY_BLOCK_LEVEL, MAINTENANCE_LEVEL } from '../../../src/meta/feature-level.ts';
 import { tsAt } from '../../../src/meta/timestamp.ts';
 import type { AdminInput } from '../../../src/region/apply/admin-execution.ts';
 import { openPart, putOpening, splitHistory } from '../../../src/region/changes/boundary.ts';
@@ -119,22 +118,15 @@ describe('a request to record', () => {
     [{}, { storage: { applyState: { maxRevision: tsAt(48_000) } } }, 'entry'],
     [{}, { region: { capture: { keepsCommitTs: undefined } } }, 'entry'],
     [{}, { mayPropose: false }, 'refused'],
-    [{}, { ctx: { cluster: { featureLevel: MAINTENANCE_LEVEL - 1 } } }, 'refused'],
     [{ untilMs: 0 }, { ctx: { config: { entrySizeMaxBytes: 1 } } }, 'refused'],
   ])('takes an entry only if that changes enough (%#)', (wish, changes, expected) => {
     const { answers, proposed } = ask(wish, changes);
     expect([...answers, ...proposed.map(() => 'entry')]).toEqual([expected]);
   });
 
-  test.each([
-    [MAINTENANCE_LEVEL, []],
-    [HISTORY_BLOCK_LEVEL, ['range', 'usesBlocks']],
-    [COMMIT_TS_LEVEL, ['range', 'usesBlocks', 'keepsCommitTs']],
-  ])('at feature level %i uses %j', (featureLevel, expected) => {
-    const text = JSON.stringify(
-      ask({}, { region: { capture: undefined }, ctx: { cluster: { featureLevel } } }).proposed[0],
-    );
-    expect(['range', 'usesBlocks', 'keepsCommitTs'].filter((name) => text.includes(name))).toEqual(expected);
+  test('asks for its range, for blocks and for commit timestamps', () => {
+    const text = JSON.stringify(ask({}, { region: { capture: undefined } }).proposed[0]);
+    expect(['range', 'usesBlocks', 'keepsCommitTs'].filter((name) => !text.includes(name))).toEqual([]);
   });
 });
 

@@ -1,7 +1,7 @@
-/** The feature level and the limits of snapshot transfers, on both sides. */
+/** The limits of snapshot transfers, on both sides. */
+import { crc32 } from 'node:zlib';
 import { describe, expect, test, vi } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
-import { hash64 } from '../../../src/base/hash.ts';
 import { regionId } from '../../../src/base/ids.ts';
 import { MIB } from '../../../src/base/units.ts';
 import { encodeDataValue } from '../../../src/codec/data-value.ts';
@@ -10,14 +10,12 @@ import type { PeerMessage } from '../../../src/codec/peer-message.ts';
 import {
   dataChunk,
   decodePairs,
-  encodePairs,
   encodeSnapshotDescriptor,
   type StagingRecord,
   TransferHash,
 } from '../../../src/codec/snapshot-record.ts';
 import { dataKey } from '../../../src/engine/keyspace.ts';
 import type { WriteBatch } from '../../../src/env/engine.ts';
-import { engineFormatAt } from '../../../src/meta/feature-level.ts';
 import { NO_REVISION } from '../../../src/meta/revision.ts';
 import type { RaftstoreConfig } from '../../../src/region/config.ts';
 import type { SnapshotSource } from '../../../src/region/context.ts';
@@ -41,10 +39,10 @@ function pairOf(key: string): StoredPair {
 }
 
 test.each([
-  [undefined, 200, false, [2, 2, 1]],
-  [9, 199, false, [1, 1, 1, 1, 1]],
-  [10, 300, true, [3, 2]],
-])('at level %s, chunks of %i bytes are flat: %s', async (featureLevel, chunkBytes, isFlat, sizes) => {
+  [200, [2, 2, 1]],
+  [199, [1, 1, 1, 1, 1]],
+  [300, [3, 2]],
+])('chunks of %i bytes hold %j pairs', async (chunkBytes, sizes) => {
   const s = await StoreHarness.open();
   const batch = s.engine.createBatch();
   numbered(5, (i) => batch.put(...pairOf(`k${i}`)));
@@ -53,12 +51,7 @@ test.each([
   const source = stub<SnapshotSource>({ region: someRegion(), close });
   const read = async (countMax: number): Promise<unknown[]> => {
     const found: unknown[] = [];
-    for await (const chunk of new SnapshotSender({
-      engine: s.engine,
-      source,
-      chunkBytes,
-      ...(featureLevel && { featureLevel }),
-    })) {
+    for await (const chunk of new SnapshotSender({ engine: s.engine, source, chunkBytes })) {
       if (
         found.push(
           chunk.type === 'data' ? [isPairFrame(chunk.payload), decodePairs(chunk.payload).length] : chunk.sizeBytes,
@@ -69,7 +62,7 @@ test.each([
     }
     return found;
   };
-  expect(await s.wait(read(10))).toEqual([...sizes.map((size) => [isFlat, size]), 500]);
+  expect(await s.wait(read(10))).toEqual([...sizes.map((size) => [true, size]), 500]);
   await s.wait(read(1));
   expect(close).toHaveBeenCalledTimes(2);
 });
@@ -89,48 +82,37 @@ test('a sender reads only one page ahead of its chunks', async () => {
 });
 
 test.each([
-  { levels: [9], chunks: 3, blocks: [] },
-  { levels: [9, 10], chunks: 3, blocks: [] },
-  { levels: [10], chunks: 17, blocks: [8, 8, 1] },
-  { levels: [11], chunks: 8, blocks: [8] },
-  { levels: [10], chunks: 5, bytes: MIB, blocks: [2, 2, 1] },
-  { levels: [10], chunks: 4, bytes: 2 * MIB - 1, blocks: [2, 2] },
-  { levels: [10], chunks: 3, records: 4_096, blocks: [2, 1] },
-  { levels: [10], chunks: 2, records: 8_191, blocks: [2] },
-])(
-  'a transfer that begins at level 10 or later is staged in blocks: %j',
-  async ({ levels, chunks, bytes = 1, records = 1, blocks }) => {
-    const s = await StoreHarness.open();
-    const [staged, formats]: [number[], number[]] = [[], []];
-    const blockOf = (_key: Uint8Array, pairs: readonly StoredPair[]): WriteBatch => {
-      staged.push(pairs.length / records);
-      return s.engine.createBatch();
-    };
-    const raiseFormat = async (format: number): Promise<void> => {
-      formats.push(await Promise.resolve(format));
-      patch(s.engine, { staging: { blockOf, installBytesOf: () => 0 } });
-    };
-    patch(s.engine, { raiseFormat });
-    const area = new StagingArea(s.ctx, 1, someRegion());
-    const pair = pairOf('k');
-    for (let i = 0; i < chunks; i++) {
-      s.ctx.cluster.observe({ timeMs: undefined, featureLevel: levels[i] ?? 0 });
-      await s.wait(
-        area.add(
-          new Uint8Array(bytes),
-          numbered(records, () => pair),
-        ),
-      );
-      expect(s.writes).toBe(s.submissions);
-    }
-    await s.wait(area.complete(0, 0));
-    const record = stagingRecords.read(s.engine, 1);
-    expect(staged).toEqual(blocks);
-    expect([record?.chunks, record?.hasBlocks, formats]).toEqual(
-      blocks.length > 0 ? [blocks.length, true, levels.map(engineFormatAt)] : [chunks, undefined, []],
+  { chunks: 3, blocks: [] },
+  { chunks: 17, blocks: [8, 8, 1] },
+  { chunks: 8, blocks: [8] },
+  { chunks: 5, bytes: MIB, blocks: [2, 2, 1] },
+  { chunks: 4, bytes: 2 * MIB - 1, blocks: [2, 2] },
+  { chunks: 3, records: 4_096, blocks: [2, 1] },
+  { chunks: 2, records: 8_191, blocks: [2] },
+])('a transfer is staged in blocks if the engine has them: %j', async ({ chunks, bytes = 1, records = 1, blocks }) => {
+  const s = await StoreHarness.open();
+  const staged: number[] = [];
+  const blockOf = (_key: Uint8Array, pairs: readonly StoredPair[]): WriteBatch => {
+    staged.push(pairs.length / records);
+    return s.engine.createBatch();
+  };
+  patch(s.engine, { staging: blocks.length > 0 ? { blockOf, installBytesOf: () => 0 } : undefined });
+  const area = new StagingArea(s.ctx, 1, someRegion());
+  const pair = pairOf('k');
+  for (let i = 0; i < chunks; i++) {
+    await s.wait(
+      area.add(
+        new Uint8Array(bytes),
+        numbered(records, () => pair),
+      ),
     );
-  },
-);
+    expect(s.writes).toBe(s.submissions);
+  }
+  await s.wait(area.complete(0, 0));
+  const record = stagingRecords.read(s.engine, 1);
+  expect(staged).toEqual(blocks);
+  expect([record?.chunks, record?.hasBlocks]).toEqual(blocks.length > 0 ? [blocks.length, true] : [chunks, undefined]);
+});
 
 describe('the inbox', () => {
   function announcing(id: number, start: string, end: string): PeerMessage {
@@ -213,7 +195,6 @@ describe('the inbox', () => {
       const { s, inbox, receiver, setFree } = await receiving();
       receiver.abort();
       patch(s.engine, { staging: { installBytesOf: () => 10 } });
-      s.ctx.cluster.observe({ timeMs: undefined, featureLevel: 10 });
       const large = inbox.begin(announcing(1, 'a', 'm'), 10_000) as Extract<BeginVerdict, { type: 'accepted' }>;
       await s.wait(large.receiver.accept(dataChunk(0, [pairOf('b'), pairOf('c')])));
       setFree(free);
@@ -281,10 +262,12 @@ describe('the inbox', () => {
 
   test.each([
     ['cannot be read', utf8('?')],
-    ['without keys', encodePairs([])],
+    ['without keys', dataChunk(0, []).payload],
   ])('refuses an intact chunk: %s', async (reason, payload) => {
     const { receiver } = await receiving();
-    expect(await receiver.accept({ type: 'data', sequence: 0, payload, digest: hash64(payload) })).toMatchObject({
+    const digest = Buffer.alloc(4);
+    digest.writeUInt32LE(crc32(payload));
+    expect(await receiver.accept({ type: 'data', sequence: 0, payload, digest })).toMatchObject({
       reason: expect.stringContaining(reason),
     });
   });
@@ -307,7 +290,7 @@ describe('the inbox', () => {
 });
 
 describe('an installation', () => {
-  async function staged(featureLevel: number) {
+  async function staged(hasBlocks: boolean) {
     const s = await StoreHarness.open();
     const region = sketchRegion({ id: 1, start: 'a', end: 'm' });
     const blocks: WriteBatch[] = [];
@@ -317,10 +300,9 @@ describe('an installation', () => {
     };
     const passed: string[] = [];
     patch(s.ctx, {
-      engine: { staging: { blockOf, installBytesOf: () => 0, load: () => blocks } },
+      engine: { staging: hasBlocks ? { blockOf, installBytesOf: () => 0, load: () => blocks } : undefined },
       failpoints: { hit: (name: string) => void passed.push(name) },
     });
-    s.ctx.cluster.observe({ timeMs: undefined, featureLevel });
     const receiver = new SnapshotReceiver(new SnapshotInbox(s.ctx, () => {}, new Map()), 1, region, 1, 1);
     const hash = new TransferHash();
     for (const chunk of ['b', 'c'].map((key, i) => dataChunk(i, [pairOf(key)]))) {
@@ -338,25 +320,28 @@ describe('an installation', () => {
     return { s, batch, passed, install, record: stagingRecords.read(s.engine, 1) as StagingRecord };
   }
 
-  test.each([9, 10])('at level %i copies every chunk, and passes the points at which tests crash it', async (level) => {
-    const { s, install, passed } = await staged(level);
-    expect(await install()).toMatchObject({ keys: 2 });
-    expect([s.writes, stagingRecords.read(s.engine, 1), await s.keys()]).toEqual([
-      s.submissions,
-      undefined,
-      ['b', 'c'],
-    ]);
-    expect(passed).toEqual(
-      expect.arrayContaining([
-        'snapshot::before-stage',
-        'snapshot::after-stage',
-        'install::before-wipe',
-        'install::after-wipe',
-        'install::after-chunk',
-        'install::after-state',
-      ]),
-    );
-  });
+  test.each([false, true])(
+    'copies every chunk, and passes the points at which tests crash it (blocks: %s)',
+    async (hasBlocks) => {
+      const { s, install, passed } = await staged(hasBlocks);
+      expect(await install()).toMatchObject({ keys: 2 });
+      expect([s.writes, stagingRecords.read(s.engine, 1), await s.keys()]).toEqual([
+        s.submissions,
+        undefined,
+        ['b', 'c'],
+      ]);
+      expect(passed).toEqual(
+        expect.arrayContaining([
+          'snapshot::before-stage',
+          'snapshot::after-stage',
+          'install::before-wipe',
+          'install::after-wipe',
+          'install::after-chunk',
+          'install::after-state',
+        ]),
+      );
+    },
+  );
 
   test.each<[string | undefined, (batch: WriteBatch, record: StagingRecord) => void]>([
     [undefined, (batch, { region }) => installs.delete(batch, region.id)],
@@ -365,7 +350,7 @@ describe('an installation', () => {
     ['does not hold', (batch, record) => stagingRecords.put(batch, 1, { ...record, region: someRegion() })],
     ['2 keys instead of 3', (batch, record) => stagingRecords.put(batch, 1, { ...record, keys: 3 })],
   ])('does nothing or stops the store if its records disagree (%#)', async (reason, change) => {
-    const { batch, record, install } = await staged(9);
+    const { batch, record, install } = await staged(false);
     change(batch, record);
     expect(await install().catch(String)).toEqual(reason && expect.stringContaining(reason));
   });

@@ -131,22 +131,14 @@ describe('a leader', () => {
   });
 
   test.each([
-    [8, true, 9, 0, [12, 13]],
-    [8, true, 8, 1, [12, 13]],
-    [8, false, 8, 0, [13]],
-    [7, false, 8, 0, [12, 13]],
-  ])(
-    'awaits an entry after a snapshot that an older version has received (%#)',
-    (index, isSent, lastIndex, proposals, ids) => {
-      const { replica, calls } = sending({ node: { lastIndex }, ctx: { cluster: { featureLevel: 11 } } });
-      onTransferEnded(replica, 12, index, isSent);
-      expect([calls('reportSnapshot'), calls('propose').length, awaited(replica)]).toEqual([
-        [[12, isSent]],
-        proposals,
-        ids,
-      ]);
-    },
-  );
+    [8, true, [12, 13]],
+    [8, false, [13]],
+    [7, false, [12, 13]],
+  ])('awaits the installation of snapshot %i unless its transfer has failed (%#)', (index, isSent, ids) => {
+    const { replica, calls } = sending({ node: { lastIndex: 8 } });
+    onTransferEnded(replica, 12, index, isSent);
+    expect([calls('reportSnapshot'), calls('propose'), awaited(replica)]).toEqual([[[12, isSent]], [], ids]);
+  });
 
   test.each([
     [12, 8, 0, true],

@@ -361,7 +361,7 @@ describe('receiving', () => {
     ],
     ['an empty chunk', () => [dataChunk(0, [])], 'a chunk without keys'],
     ['the same key twice', () => [dataChunk(0, [pair('c'), pair('c')])], 'keys are out of order'],
-    ['a huge chunk', () => [dataChunk(0, [pair('c', 'x'.repeat(17 * 1024 * 1024))])], 'chunk 0 has 17825805 bytes'],
+    ['a huge chunk', () => [dataChunk(0, [pair('c', 'x'.repeat(17 * 1024 * 1024))])], 'chunk 0 has 17825804 bytes'],
     [
       'noise with a right digest',
       () => {

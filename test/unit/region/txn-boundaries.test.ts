@@ -279,9 +279,9 @@ describe('the gate', () => {
 });
 
 describe('the time of a write', () => {
-  const clocks = (knownMs?: number, isSupported = true) =>
+  const clocks = (knownMs?: number, isFetched = true) =>
     stub<StoreContext>({
-      txn: { times: { isSupported, known: () => knownMs } },
+      txn: { times: { isFetched, known: () => knownMs } },
       cluster: { nowMs: () => 7_000, passedMs: () => 6_000 },
     });
   const request = (ops: object[], commitBeforeMs?: number) => stub<WriteRequest>({ ops, commitBeforeMs });

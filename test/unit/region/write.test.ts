@@ -36,7 +36,7 @@ function answerTo(result: ProposeResult, leader: Peer | undefined): WriteOutcome
     writes,
     proposals: new Proposals(),
     node: { proposeQuietly: () => result },
-    ctx: { leaseClock: { nowMs: () => 100 }, cluster: { featureLevel: 1 } },
+    ctx: { leaseClock: { nowMs: () => 100 }, cluster: { nowMs: () => 100 } },
   } as unknown as Replica);
   return answers[0];
 }

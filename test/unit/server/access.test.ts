@@ -5,7 +5,6 @@ import { utf8 } from '../../../src/base/bytes.ts';
 import { formatRange } from '../../../src/base/key-range.ts';
 import { SILENT_LOGGER } from '../../../src/env/log.ts';
 import { AccessTable } from '../../../src/meta/access.ts';
-import { REGISTRATION_TIME_LEVEL, RENEWAL_LEVEL, USER_LEVEL } from '../../../src/meta/feature-level.ts';
 import { emptyEntry } from '../../../src/pd/documents/access-document.ts';
 import { planAccess, planAccessDelete } from '../../../src/pd/documents/access-plan.ts';
 import { NO_CERTIFICATES } from '../../../src/pd/documents/user-certificates.ts';
@@ -20,8 +19,7 @@ import { ManualClock } from '../../support/manual-clock.ts';
 const CERTIFICATE = 'ab'.repeat(32);
 const NO_GROUPS = { streams: NO_STREAMS, taskGroups: new TaskGroupState() };
 const user = (name: string, spec: object): object => ({ kind: 'User', metadata: { name }, spec });
-const plan = (documents: object[], featureLevel = USER_LEVEL) =>
-  planAccess({ ...NO_GROUPS, access: new AccessTable(), featureLevel, wallMs: 1e12 }, documents);
+const plan = (documents: object[]) => planAccess({ ...NO_GROUPS, access: new AccessTable(), wallMs: 1e12 }, documents);
 
 test('prefixes that contain or touch each other form one range', () => {
   const { read, write } = rightsOf({
@@ -37,12 +35,7 @@ test('prefixes that contain or touch each other form one range', () => {
 test('tables agree in whichever order they merge, and a deleted user stays deleted and revoked', () => {
   const [first, second] = [new AccessTable(), new AccessTable()];
   const added = first.merge(plan([user('u', { fingerprints: [CERTIFICATE] })]).changes.access ?? []);
-  const deletion = planAccessDelete(
-    { ...NO_GROUPS, access: first, featureLevel: USER_LEVEL, wallMs: 1 },
-    'User',
-    'u',
-    0,
-  );
+  const deletion = planAccessDelete({ ...NO_GROUPS, access: first, wallMs: 1 }, 'User', 'u', 0);
   const deleted = first.merge('changes' in deletion ? (deletion.changes.access ?? []) : []);
   second.merge([...deleted, ...added].map(encodeAccess).map(decodeAccess));
   expect([second.digest, second.get('User', 'u'), second.isRevoked(CERTIFICATE)]).toEqual([
@@ -61,8 +54,7 @@ test.each([
   expect(plan([user('u', spec)]).results[0]?.refusal?.message).toContain(message);
 });
 
-test('users need their feature level, and have limits', () => {
-  expect(plan([user('u', {})], USER_LEVEL - 1).results[0]?.refusal?.message).toContain('0.10.0');
+test('users have limits', () => {
   const accepted = (length: number, prefix: string) =>
     plan(Array.from({ length }, (_, i) => user(`u${i}`, { read: [prefix] }))).results.findIndex(
       ({ refusal }) => refusal !== undefined,
@@ -101,13 +93,10 @@ const certificate = (digit: string, key: string) => ({
 const revocation = (digit: string) => ({ kind: 'Revocation', metadata: { name: digit.repeat(64) } });
 
 /** Returns a function that applies documents to one table, through their stored form. */
-function applierOf(access: AccessTable, featureLevel = RENEWAL_LEVEL) {
+function applierOf(access: AccessTable) {
   return (documents: object[], known = {}) => {
     const certificates = { ...NO_CERTIFICATES, ...known };
-    const { changes, results } = planAccess(
-      { ...NO_GROUPS, access, featureLevel, wallMs: 1e12, certificates },
-      documents,
-    );
+    const { changes, results } = planAccess({ ...NO_GROUPS, access, wallMs: 1e12, certificates }, documents);
     access.merge((changes.access ?? []).map(encodeAccess).map(decodeAccess));
     return results[0];
   };
@@ -125,30 +114,26 @@ test.each([
   expect([access.isRevoked('1'.repeat(64)), access.isRevoked('old')]).toEqual([true, isRevoked]);
 });
 
-test('the key of a certificate that 0.10.0 registered is revoked if it has connected', () => {
+test('the key of a certificate that was registered only by its fingerprint is revoked if it has connected', () => {
   const access = new AccessTable();
-  applierOf(access, USER_LEVEL)([user('u', { fingerprints: ['1'.repeat(64)] })], { shown: [certificate('1', 'key')] });
+  applierOf(access)([user('u', { fingerprints: ['1'.repeat(64)] })]);
   expect(access.get('User', 'u')?.certificates).toEqual([]);
   applierOf(access)([user('u', { fingerprints: [] }), revocation('1')], { seenOf: () => [certificate('1', 'key')] });
   expect(access.isRevoked('key')).toBe(true);
 });
 
-test.each([
-  [REGISTRATION_TIME_LEVEL, 1e12],
-  [REGISTRATION_TIME_LEVEL - 1, undefined],
-])('at level %i, a rotation under acceptance by name is stored with the time %s', (level, timeMs) => {
+test('a rotation under acceptance by name is stored with its time', () => {
   const access = new AccessTable();
-  const apply = applierOf(access, level);
+  const apply = applierOf(access);
   const fingerprints = ['1'.repeat(64), '2'.repeat(64)];
   apply([user('u', { fingerprints: fingerprints.slice(0, 1) })], { shown: [certificate('1', 'old')] });
   apply([user('u', { fingerprints, acceptByName: true })], { shown: [certificate('2', 'new')] });
   apply([user('u', { read: ['a'] })]);
-  expect(access.get('User', 'u')?.certificates.map(({ issuedMs }) => issuedMs)).toEqual([undefined, timeMs]);
+  expect(access.get('User', 'u')?.certificates.map(({ issuedMs }) => issuedMs)).toEqual([undefined, 1e12]);
 });
 
-test('acceptance by name needs its level, and ends with the document by which an older command line revokes', () => {
+test('acceptance by name ends with the document by which an older command line revokes', () => {
   const access = new AccessTable();
-  expect(applierOf(access, USER_LEVEL)([user('u', { acceptByName: true })])?.refusal?.code).toBe('MaintenanceNotReady');
   const apply = applierOf(access);
   apply([user('u', { acceptByName: true })]);
   expect([apply([user('u', { read: ['a'] })])?.warnings, access.get('User', 'u')?.isAcceptedByName]).toEqual([

@@ -2,13 +2,7 @@ import { expect, test } from 'vitest';
 import { FEATURE_LEVEL } from '../../../src/meta/feature-level.ts';
 import { addressee, formatAddressee, isAddressee } from '../../../src/server/addressee.ts';
 
-test('a program of the first release recognises its name until the cluster uses more than it understands', () => {
-  const recognises = (name: string): boolean => name === String(5);
-  expect(recognises(addressee(5, 1))).toBe(true);
-  expect(recognises(addressee(5, 2))).toBe(false);
-});
-
-test('a newer program recognises its name up to the level that it understands', () => {
+test('a program recognises its name up to the level that it understands', () => {
   for (let level = 1; level <= FEATURE_LEVEL; level++) {
     expect(isAddressee(addressee(5, level), 5)).toBe(true);
     expect(isAddressee(addressee(5, level), 50)).toBe(false);
@@ -20,9 +14,5 @@ test('a newer program recognises its name up to the level that it understands', 
 });
 
 test('a message separates the id from the feature level', () => {
-  expect([addressee(4, 10), addressee(4, 1), undefined].map(formatAddressee)).toEqual([
-    '4 (feature level 10)',
-    '4',
-    '?',
-  ]);
+  expect([addressee(4, 10), '4', undefined].map(formatAddressee)).toEqual(['4 (feature level 10)', '4', '?']);
 });

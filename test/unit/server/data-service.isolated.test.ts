@@ -200,14 +200,10 @@ describe('Write', () => {
     expect((await get('k')).entries).toEqual([]);
   });
 
-  test('knows revisions and several conditions once the whole cluster does', async () => {
+  test('knows revisions and several conditions', async () => {
     const revision = (value: string): Partial<WriteOp> => ({ condition: { is: { $case: 'revision', value } } });
     await store.put('old', 'x');
-    expect((await write(op('k', '1', revision('5')))).regionError?.serverIsBusy?.reason).toContain('revisions');
     const two = [op('k', '1', { condition: { is: { $case: 'absent', value: true } } }), op('old', 'y')];
-    expect((await write(...two)).error).toContain('until every process of the cluster has been upgraded');
-
-    store.cluster.observe({ timeMs: undefined, featureLevel: 2 });
     const first = await write(...two);
     expect(first).toMatchObject({ written: true, previous: [{ exists: false }] });
     expect(BigInt(first.revision)).toBe(BigInt(store.cluster.nowMs() ?? 0) << 18n);

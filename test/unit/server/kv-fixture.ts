@@ -11,7 +11,7 @@ import { applyStateKey, dataKey, dataRange } from '../../../src/engine/keyspace.
 import type { CorruptionError, Engine } from '../../../src/env/engine.ts';
 import { createRng } from '../../../src/env/rng.ts';
 import type { Context } from '../../../src/gen/kvrpcpb.ts';
-import { STAMPED_LEVEL } from '../../../src/meta/feature-level.ts';
+import { FLOOR_LEVEL } from '../../../src/meta/feature-level.ts';
 import type { Region } from '../../../src/meta/region.ts';
 import { asRevision, revisionBits } from '../../../src/meta/revision.ts';
 import { initialApplyState } from '../../../src/region/log/storage.ts';
@@ -111,7 +111,7 @@ export class KvFixture implements KvBackend {
 
   /** The placement service answers a report. */
   tellTime(): void {
-    this.cluster.observe({ timeMs: this.clock.wallMs(), featureLevel: 1 });
+    this.cluster.observe({ timeMs: this.clock.wallMs(), featureLevel: FLOOR_LEVEL });
   }
 
   /** @param options.isTold false: the store has just started and does not know the time */
@@ -208,12 +208,8 @@ export class KvFixture implements KvBackend {
       respond({ type: 'refused', error: { type: 'key-not-in-region', key: outside.range.start, regionId: id, range } });
       return;
     }
-    const isStamped = this.cluster.featureLevel >= STAMPED_LEVEL;
     const stamp = { nowMs: this.cluster.nowMs() ?? 0, requests: [ops.length] };
-    // Through its bytes, which round what format 1 cannot say.
-    const command = decodeRaftCommand(
-      encodeRaftCommand({ type: 'write', epoch: this.region.epoch, ops, ...(isStamped ? { stamp } : {}) }),
-    );
+    const command = decodeRaftCommand(encodeRaftCommand({ type: 'write', epoch: this.region.epoch, ops, stamp }));
     const buffer = new WriteBuffer(this.engine);
     const { results, firstRevision, maxRevision } = runSteps(
       executeWrite(command as WriteCommand, buffer, asRevision(this.#maxRevision)),

@@ -17,7 +17,6 @@ const NOW_MS = 1_000_000;
 /** A placement service with the regions [-inf, 1000), [1000, 1001), … */
 class Service {
   readonly world: World = new World();
-  featureLevel = 3;
   nowMs: number | undefined = NOW_MS + 0.25;
   readonly #net: FakeNet = new FakeNet(realClock());
 
@@ -27,18 +26,12 @@ class Service {
       this.world.region({ id: i + 1, start: border(i), end: border(i + 1), on: ['1', '2', '3'] });
     }
     const { placement } = this.world;
-    const processes = { featureLevel: () => this.featureLevel, nowMs: () => this.nowMs };
     const context = {
       clock: realClock(),
       check: () => {},
       node: {
         placement,
-        processes: {
-          get featureLevel() {
-            return processes.featureLevel();
-          },
-          nowMs: processes.nowMs,
-        },
+        processes: { nowMs: () => this.nowMs },
         act: (change: (logic: typeof placement) => unknown) => change(placement),
         reloads: { busy: () => undefined },
         auditor: { written: () => Promise.resolve() },
@@ -98,8 +91,6 @@ describe('a change of the state of regions', () => {
     expect(await service.codeOf({ expectVersion: 2 })).toBe('MaintenanceConflict');
     service.nowMs = undefined;
     expect(await service.codeOf({ forMs: 1 })).toBe('Idle');
-    service.featureLevel = 2;
-    expect(await service.codeOf({})).toBe('MaintenanceNotReady');
     expect(service.world.take()).toEqual([]);
   });
 

@@ -19,16 +19,13 @@ function frameOf(bytes: number): GroupFrame {
 }
 
 /** A member on a link of the given speed. A call fails if its bytes take longer than its deadline. */
-function member({ bytesPerMs = Infinity, knowsPieces = true } = {}) {
+function member({ bytesPerMs = Infinity } = {}) {
   const assembler = new SnapshotAssembler();
   const received: GroupFrame[] = [];
   const paths: string[] = [];
   let nowMs = 0;
   const unary: Channel['unary'] = async (path, bytes, { timeoutMs }) => {
     paths.push(path);
-    if (path === installSnapshotPiece.path && !knowsPieces) {
-      throw new RpcError(RpcStatus.UNIMPLEMENTED, 'unknown method');
-    }
     if (bytes.length / bytesPerMs > timeoutMs) {
       throw new RpcError(RpcStatus.DEADLINE_EXCEEDED, 'too slow');
     }
@@ -67,14 +64,11 @@ test('a transfer without progress fails at its first piece', async () => {
   expect(to.paths).toHaveLength(1);
 });
 
-test.each([
-  [100, [installSnapshot.path]],
-  [2 * PIECE_BYTES, [installSnapshotPiece.path, installSnapshot.path]],
-])('an older member receives a state of %i bytes in one call', async (bytes, paths) => {
-  const [to, frame] = [member({ knowsPieces: false }), frameOf(bytes)];
+test('a small state travels in one call', async () => {
+  const [to, frame] = [member(), frameOf(100)];
   await sendSnapshotFrame(to, frame, {}, to);
   to.expectReceived(frame);
-  expect(to.paths).toEqual(paths);
+  expect(to.paths).toEqual([installSnapshot.path]);
 });
 
 test('pieces out of order, of another member, corrupt or beyond the limit are refused', () => {

@@ -8,16 +8,16 @@ import { drainMicrotasks } from '../../support/manual-clock.ts';
 const jumps = [{ sinceMs: 5_000, fromMs: 5_000, timeMs: 2_000, untilMs: 8_000 }];
 const upTo = (knownBeforeMs: number, isComplete = true): Timeline => ({ jumps, knownBeforeMs, isComplete });
 
-function open(timeline: Timeline | undefined) {
-  const fetch = vi.fn<() => Promise<Timeline | undefined>>().mockResolvedValue(timeline);
+function open(timeline: Timeline) {
+  const fetch = vi.fn<() => Promise<Timeline>>().mockResolvedValue(timeline);
   return { fetch, cache: new TimelineCache(fetch) };
 }
 
 test('one fetch serves simultaneous callers, up to the end of what is final', async () => {
   const { cache, fetch } = open(upTo(9_000));
-  expect(cache.isSupported).toBe(false);
+  expect(cache.isFetched).toBe(false);
   expect(await Promise.all([cache.learn(tsAt(5_100)), cache.learn(tsAt(6_000))])).toEqual([2_200, 4_000]);
-  expect([cache.isSupported, fetch.mock.calls.length]).toEqual([true, 1]);
+  expect([cache.isFetched, fetch.mock.calls.length]).toEqual([true, 1]);
   expect([cache.known(tsAt(8_999)), cache.known(tsAt(9_000))]).toEqual([8_999, undefined]);
 });
 
@@ -52,10 +52,4 @@ test('a failed fetch proves nothing, and keeps the copy', async () => {
   await cache.learn(tsAt(5_000));
   fetch.mockRejectedValue(new Error('PD is down'));
   expect([await cache.learn(tsAt(10_000)), await cache.learn(tsAt(5_000))]).toEqual([undefined, 2_000]);
-});
-
-test('without a timeline at PD, the physical part counts for three seconds', async () => {
-  const { cache } = open(undefined);
-  expect([await cache.learn(tsAt(5_000)), cache.isSupported]).toEqual([5_000, false]);
-  expect([cache.known(tsAt(7_999)), cache.known(tsAt(8_000))]).toEqual([7_999, undefined]);
 });

@@ -90,11 +90,4 @@ describe('a store that has just started', () => {
     expect((await store.ask('RawGetKeyTTL', { ...head, key: keyOf.lives })).regionError?.serverIsBusy).toBeDefined();
     expect((await getData(keyOf.ended, keyOf.lives)).regionError?.serverIsBusy).toBeDefined();
   });
-
-  test('goes by its entries alone under a PD that never tells the time', async () => {
-    store = await KvFixture.open({ isTold: false });
-    await store.put('ended', 'v', store.clock.wallMs() - 5_000);
-    store.cluster.noteNeverTold();
-    expect(await getRaw(keyOf.ended)).toMatchObject({ notFound: false, value: utf8('v') });
-  });
 });

@@ -159,6 +159,11 @@ export const COMMAND_CODES: readonly CodeEntry[] = entriesOf('command', 'not mad
   ],
   ['BadConfig', 'Some PD settings contradict each other.', 'The message names them.'],
   [
+    'ClusterTooOld',
+    'A running PD member or store is older than the last release.',
+    'Upgrade to the last release first, or stop all processes for the upgrade.',
+  ],
+  [
     'Listen',
     'The process cannot listen on the address.',
     'Check that the port is free and that the address belongs to this machine.',

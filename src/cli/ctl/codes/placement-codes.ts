@@ -28,7 +28,6 @@ export const PLACEMENT_CODES: readonly CodeEntry[] = entriesOf('placement servic
   ['GroupDiffers', 'The group reads a different stream or uses a different backend.', 'braid group describe NAME.'],
   ['GroupActive', 'Tasks of the group are running.', 'Stop them first.'],
   ['GroupLimit', 'There are too many groups, tasks or checkpoints.', 'Stop tasks, or braid group drop NAME.'],
-  ['GroupsNotReady', 'A process runs a version without task groups, or has not reported yet.', 'Finish the upgrade.'],
   ['TaskNotFound', 'The group has no such task.', 'braid group describe NAME.'],
   // The region is not in a state to be changed.
   ['NoLeader', "The region's leader is not known.", 'Wait for the region to report. If it does not, check its stores.'],

@@ -12,7 +12,7 @@ import type {
 import { findPeerOnStore, type Region } from '../../../meta/region.ts';
 import type { Operator } from './operator.ts';
 
-export type StoreAnswer = StoreMergeReport | 'unreachable' | 'unsupported';
+export type StoreAnswer = StoreMergeReport | 'unreachable';
 
 /** What to ask which stores. */
 export interface MergeQuestion {
@@ -23,11 +23,6 @@ export interface MergeQuestion {
 }
 
 type Position = readonly [step: StoreMergeProgress['step'], state: StoreMergeProgress['state'], detail: string];
-
-const UNKNOWN: Readonly<Record<Extract<StoreAnswer, string>, string>> = {
-  unreachable: 'the store does not answer',
-  unsupported: 'the version of this store does not report its steps',
-};
 
 /** Returns undefined for other operators, and for a merge that ended before it reached the stores. */
 export function mergeQuestion(either: Operator): MergeQuestion | undefined {
@@ -51,7 +46,9 @@ export function judgeMerge(question: MergeQuestion, answers: ReadonlyMap<StoreId
   const stores = [...answers].map(([storeId, answer]): StoreMergeProgress => {
     const report = typeof answer === 'string' ? undefined : answer;
     const [step, state, detail]: Position =
-      typeof answer === 'string' ? ['unknown', answer, UNKNOWN[answer]] : positionOf(question, storeId, answer, leader);
+      typeof answer === 'string'
+        ? ['unknown', answer, 'the store does not answer']
+        : positionOf(question, storeId, answer, leader);
     const path = report && pathOf(question.operator, report);
     const entriesFromCommitMerge = path && (report?.catchUp?.missing ?? 0);
     const { source, target, unapplied } = report ?? {};

@@ -18,7 +18,7 @@ export interface GroupIdentity {
   readonly clusterId: bigint;
   readonly self: Member;
   readonly membership: Membership;
-  /** The feature level that the entries of its log require. */
+  /** The feature level that another member needs to exchange messages with this one. */
   readonly featureLevel: number;
 }
 

@@ -55,7 +55,7 @@ type LinkState =
 export class GroupLink {
   readonly #options: GroupLinkOptions;
   readonly #acks: AckWatch;
-  /** The number of frames since the last acknowledgement; undefined until the first one, because older members send none. */
+  /** The number of frames since the last acknowledgement; undefined until the other member has greeted. */
   #framesUnacked: number | undefined;
   #state: LinkState = { type: 'idle' };
   #queue: Message[] = [];

@@ -29,31 +29,19 @@ export async function sendSnapshotFrame(
   clock: Pick<Clock, 'monoMs'>,
 ): Promise<void> {
   const bytes = installSnapshot.request.encode(frame);
-  const sendWhole = (): Promise<unknown> => {
-    const timeoutMs = PIECE_TIMEOUT_MS * Math.ceil(bytes.length / PIECE_BYTES);
-    return channel.unary(installSnapshot.path, bytes, { timeoutMs, metadata });
-  };
   if (bytes.length <= PIECE_BYTES) {
-    await sendWhole();
+    await channel.unary(installSnapshot.path, bytes, { timeoutMs: PIECE_TIMEOUT_MS, metadata });
     return;
   }
-  try {
-    for (let offset = 0, size = PIECE_BYTES; offset < bytes.length; ) {
-      const startedMs = clock.monoMs();
-      const piece = { offset, totalBytes: bytes.length, data: bytes.subarray(offset, offset + size) };
-      await unaryCall(channel, installSnapshotPiece, piece, { timeoutMs: PIECE_TIMEOUT_MS, metadata });
-      offset += size;
-      size =
-        clock.monoMs() - startedMs < QUICK_PIECE_MS
-          ? Math.min(2 * size, PIECE_BYTES_MAX)
-          : Math.max(size / 2, PIECE_BYTES);
-    }
-  } catch (error) {
-    // Members before 0.6.0 take the state only in one call.
-    if (!(error instanceof RpcError && error.status === RpcStatus.UNIMPLEMENTED)) {
-      throw error;
-    }
-    await sendWhole();
+  for (let offset = 0, size = PIECE_BYTES; offset < bytes.length; ) {
+    const startedMs = clock.monoMs();
+    const piece = { offset, totalBytes: bytes.length, data: bytes.subarray(offset, offset + size) };
+    await unaryCall(channel, installSnapshotPiece, piece, { timeoutMs: PIECE_TIMEOUT_MS, metadata });
+    offset += size;
+    size =
+      clock.monoMs() - startedMs < QUICK_PIECE_MS
+        ? Math.min(2 * size, PIECE_BYTES_MAX)
+        : Math.max(size / 2, PIECE_BYTES);
   }
 }
 

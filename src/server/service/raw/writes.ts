@@ -10,7 +10,7 @@ export const put: Handler<'RawPut'> = ({ access }, request, call, _respond, answ
   const expireAtMs = access.expiryOf(ttl * 1000);
   if (
     !access.refuseText(access.keyProblem(key) ?? access.expiryProblem(expireAtMs), answer) &&
-    !access.refuseUntimed({ hasTtl: ttl !== 0 }, answer)
+    !access.refuseUntimed(ttl !== 0, answer)
   ) {
     access.write(context, call, [{ type: 'put', key, value, expireAtMs }], answer);
   }
@@ -32,7 +32,7 @@ export const putPairs: Handler<'RawBatchPut'> = ({ access }, request, call, _res
     ops.push({ type: 'put', key, value, expireAtMs });
   }
   const hasTtl = ttls.some((ttl) => ttl !== 0);
-  if (!access.refuseText(problem, answer) && !access.refuseUntimed({ hasTtl }, answer)) {
+  if (!access.refuseText(problem, answer) && !access.refuseUntimed(hasTtl, answer)) {
     access.write(context, call, ops, answer);
   }
 };
@@ -65,7 +65,7 @@ export const compareAndSwap: Handler<'RawCompareAndSwap'> = ({ access }, request
   const expireAtMs = access.expiryOf(ttl * 1000);
   if (
     access.refuseText(access.keyProblem(key) ?? access.expiryProblem(expireAtMs), fail) ||
-    access.refuseUntimed({ hasTtl: ttl !== 0 }, fail)
+    access.refuseUntimed(ttl !== 0, fail)
   ) {
     return;
   }

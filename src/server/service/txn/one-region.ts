@@ -2,17 +2,15 @@
 import { EMPTY_BYTES } from '../../../base/bytes.ts';
 import { regionId } from '../../../base/ids.ts';
 import type { Previous, TxnCommitReply, TxnCommitRequest, TxnReadReply } from '../../../gen/braid/data/v1/data.ts';
-import { TIME_UNKNOWN } from '../../../kv/stored-value.ts';
-import { ONE_REGION_LEVEL } from '../../../meta/feature-level.ts';
 import { keepsOldValues } from '../../../region/maintenance/room.ts';
 import { LOCKED, PARTLY_VERSIONED, WATCHED } from '../../../region/refusal.ts';
 import type { RegionError } from '../../../codec/region-error.ts';
 import type { TimestampReason } from '../../../meta/txn.ts';
 import { SPLIT_READ_BYTES } from '../../callers/client.ts';
-import type { CallStore, Handler } from '../call.ts';
-import { conditionProblem, entryOf, toStamped, writeProblem } from '../data-calls.ts';
+import type { Handler } from '../call.ts';
+import { conditionProblem, entryOf, toCommands, writeProblem } from '../data-calls.ts';
 import { headerOf, NO_CONTEXT } from '../request-context.ts';
-import { type Fail, failWith, type WireAccess } from '../wire-access.ts';
+import { failWith, type WireAccess } from '../wire-access.ts';
 
 export const NOT_READ: TxnReadReply = { error: '', obstacle: '', found: [], revision: '0' };
 export const NOT_COMMITTED: TxnCommitReply = { error: '', obstacle: '', revision: '0', absentAtMs: 0 };
@@ -24,20 +22,8 @@ const OBSTACLES: ReadonlyMap<RegionError, TimestampReason> = new Map([
   [PARTLY_VERSIONED, 'regions'],
 ]);
 
-/** Returns true if it has refused the call. A store that has just started may not know the feature level yet. */
-function refuseIfOld({ cluster, access }: CallStore, fail: Fail, refuse: () => void): boolean {
-  const isOld = cluster.featureLevel < ONE_REGION_LEVEL;
-  if (isOld && !access.refuseForNow(cluster.awaitsTime() ? TIME_UNKNOWN : undefined, fail)) {
-    refuse();
-  }
-  return isOld;
-}
-
 export const readInRegion: Handler<'BraidTxnRead'> = (store, request, call, respond, fail) => {
   const { context = NO_CONTEXT, keys, keysWithoutValues } = request;
-  if (refuseIfOld(store, fail, () => respond({ ...NOT_READ, obstacle: 'old-store' }))) {
-    return;
-  }
   const id = regionId(context.regionId);
   const region = store.backend.regionById(id);
   if (region !== undefined && region.epoch.version === context.regionEpoch?.version && keepsOldValues(region)) {
@@ -64,9 +50,9 @@ function commitProblem(access: WireAccess, { context, checks, ops }: TxnCommitRe
   if (!context?.writeId || ops.some(({ condition }) => condition !== undefined)) {
     return 'a commit needs a write id, and has its conditions in its checks';
   }
-  let problem = writeProblem(access, ops, true);
+  let problem = writeProblem(access, ops);
   for (const { condition = {} } of checks) {
-    problem ??= conditionProblem(condition, true);
+    problem ??= conditionProblem(condition);
   }
   return problem;
 }
@@ -75,16 +61,18 @@ export const commitInRegion: Handler<'BraidTxnCommit'> = (store, request, call, 
   const { access, backend, txnMetrics } = store;
   const { context = NO_CONTEXT, checks, ops } = request;
   if (
-    refuseIfOld(store, fail, () => respond({ ...NOT_COMMITTED, obstacle: 'old-store' })) ||
     access.refuseText(commitProblem(access, request), fail) ||
-    access.refuseUntimed({ hasTtl: ops.some(({ ttlMs }) => ttlMs !== 0) }, fail)
+    access.refuseUntimed(
+      ops.some(({ ttlMs }) => ttlMs !== 0),
+      fail,
+    )
   ) {
     return;
   }
   const header = { ...headerOf(context, call.nowMs, call.timeoutMs), isCommit: true } as const;
   access.submit(call, {
     header,
-    ops: toStamped(checks, ops, access.nowMs()),
+    ops: toCommands(checks, ops, access.nowMs()),
     respond: (outcome) => {
       if (outcome.type === 'refused') {
         const obstacle = OBSTACLES.get(outcome.error);

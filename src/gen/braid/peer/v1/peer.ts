@@ -57,7 +57,6 @@ export interface RaftEnvelope {
     | { $case: "pulse"; value: Pulse }
     | { $case: "pdReach"; value: PdReach }
     | { $case: "sizeReport"; value: SizeReport }
-    | { $case: "probe"; value: Probe }
     | { $case: "freshnessRequest"; value: Freshness }
     | { $case: "freshnessReply"; value: Freshness }
     | { $case: "copyProgress"; value: CopyProgress }
@@ -187,20 +186,6 @@ export interface PdReach {
 }
 
 /**
- * From store to store; region and peer ids are 0. It measures a round trip, and the receiver answers it immediately.
- * Only version 0.11.0 asks. Later versions measure with Pulse.
- */
-export interface Probe {
-  /** The same as `life` in Pulse. */
-  incarnation: number;
-  /** The time on the clock of the store that asks. The answer repeats it. */
-  sentAtMs: number;
-  isAnswer: boolean;
-  /** The recent ticks of the sender were on time. */
-  isPunctual: boolean;
-}
-
-/**
  * From store to store, from feature level 11 on; region and peer ids are 0. A store with readers of its own replicas asks
  * the leaders for their commit indexes. A request may get several replies, and none for a region that cannot serve reads.
  */
@@ -313,10 +298,7 @@ export interface SnapshotReply {
     /** The end of the transfer. */
     { $case: "done"; value: SnapshotDone }
     | undefined;
-  /**
-   * How many bytes may be in flight. The first reply, with 0 staged chunks, accepts the transfer. Below feature level 8 a
-   * receiver may send neither, and then takes four chunks at a time.
-   */
+  /** How many bytes may be in flight. The first reply, with 0 staged chunks, accepts the transfer. */
   windowBytes?: number | undefined;
 }
 
@@ -472,9 +454,6 @@ export const RaftEnvelope: MessageFns<RaftEnvelope> = {
         break;
       case "sizeReport":
         SizeReport.encode(message.body.value, writer.uint32(162).fork()).join();
-        break;
-      case "probe":
-        Probe.encode(message.body.value, writer.uint32(170).fork()).join();
         break;
       case "freshnessRequest":
         Freshness.encode(message.body.value, writer.uint32(178).fork()).join();
@@ -634,14 +613,6 @@ export const RaftEnvelope: MessageFns<RaftEnvelope> = {
             }
 
             message.body = { $case: "sizeReport", value: SizeReport.decode(reader, reader.uint32()) };
-            continue;
-          }
-          case 21: {
-            if (tag !== 170) {
-              break;
-            }
-
-            message.body = { $case: "probe", value: Probe.decode(reader, reader.uint32()) };
             continue;
           }
           case 22: {
@@ -1631,85 +1602,6 @@ export const PdReach: MessageFns<PdReach> = {
             }
 
             message.reachesPd = reader.bool();
-            continue;
-          }
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        reader.skip(tag & 7);
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-};
-
-function createBaseProbe(): Probe {
-  return { incarnation: 0, sentAtMs: 0, isAnswer: false, isPunctual: false };
-}
-
-export const Probe: MessageFns<Probe> = {
-  encode(message: Probe, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.incarnation !== 0) {
-      writer.uint32(8).uint64(message.incarnation);
-    }
-    if (message.sentAtMs !== 0) {
-      writer.uint32(16).uint64(message.sentAtMs);
-    }
-    if (message.isAnswer !== false) {
-      writer.uint32(24).bool(message.isAnswer);
-    }
-    if (message.isPunctual !== false) {
-      writer.uint32(32).bool(message.isPunctual);
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): Probe {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseProbe();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-          case 1: {
-            if (tag !== 8) {
-              break;
-            }
-
-            message.incarnation = longToNumber(reader.uint64());
-            continue;
-          }
-          case 2: {
-            if (tag !== 16) {
-              break;
-            }
-
-            message.sentAtMs = longToNumber(reader.uint64());
-            continue;
-          }
-          case 3: {
-            if (tag !== 24) {
-              break;
-            }
-
-            message.isAnswer = reader.bool();
-            continue;
-          }
-          case 4: {
-            if (tag !== 32) {
-              break;
-            }
-
-            message.isPunctual = reader.bool();
             continue;
           }
         }

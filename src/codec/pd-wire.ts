@@ -23,7 +23,6 @@ import {
   type StoreStats,
   type Timestamp,
 } from '../gen/pdpb.ts';
-import { FIRST_FEATURE_LEVEL } from '../meta/feature-level.ts';
 import type {
   ClusterReport,
   ConsistencyReport,
@@ -266,7 +265,7 @@ export const fromWireStoreReport = (report: StoreReport): StoreHeartbeat => ({
     : {
         process: {
           wallMs: safeNumber(report.process.unixMs, 'unix_ms'),
-          featureLevel: Math.max(FIRST_FEATURE_LEVEL, report.process.featureLevel),
+          featureLevel: report.process.featureLevel,
           version: report.process.version,
           ...(report.process.starts !== undefined && { starts: report.process.starts }),
         },
@@ -306,7 +305,7 @@ export function fromWireCluster(wire: WireClusterReport): ClusterReport {
   }));
   return {
     timeMs: unixMs === 0 ? undefined : safeNumber(unixMs, 'unix_ms'),
-    featureLevel: Math.max(FIRST_FEATURE_LEVEL, featureLevel),
+    featureLevel,
     ...(streams.length + crowded.size === 0 ? {} : { history: { streams, crowded } }),
   };
 }

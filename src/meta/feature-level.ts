@@ -13,11 +13,7 @@ export const FLOOR_LEVEL = 12;
 /** The level of a process or a record that states none. */
 export const FIRST_FEATURE_LEVEL = 1;
 
-// Only the SDK and backups still compare with these levels.
-export const STAMPED_LEVEL = 2;
-export const TASK_GROUP_LEVEL = 3;
-export const TRANSACTION_LEVEL = 6;
-export const ADJUSTMENT_LEVEL = 6;
+/** The level that a backup records if its user may not ask for the status of the cluster. */
 export const USER_LEVEL = 8;
 
 /**

@@ -1,5 +1,6 @@
 /** Each rule on the path of a read or a write has one owner. These tests fail when a second copy appears. */
 import { expect, test } from 'vitest';
+import * as levels from '../../src/meta/feature-level.ts';
 import { isIn, readSources, readText } from './source-tree.ts';
 
 const sources = readSources('src');
@@ -114,6 +115,20 @@ test('feature levels, the layout of timestamps and exponential backoff are each 
     'src/meta/timestamp.ts',
   ]);
   expect(filesWith(/_MS\w* \* 2 \*\* [a-z(]/)).toEqual([]);
+});
+
+test('no code checks a feature level at or below the floor', () => {
+  const compared = (name: string): string[] =>
+    filesWith(new RegExp(` ([<>]=?|[!=]==) ${name}\\b|\\b${name} ([<>]=?|[!=]==) `), 'src/gen');
+  const low = Object.entries(levels).filter(([, level]) => typeof level === 'number' && level <= levels.FLOOR_LEVEL);
+  expect(filesWith(/[fF]eatureLevel(\(\))? ([<>]=?|[!=]==) [1-9]/, 'src/gen')).toEqual([]);
+  // These files keep older processes out, and bring the data of older versions to the floor.
+  expect(low.flatMap(([name]) => compared(name)).toSorted()).toEqual([
+    'src/pd/time/process-manager.ts',
+    'src/server/known-stores.ts',
+    'src/server/pd/pd-process.ts',
+    'src/server/store-process.ts',
+  ]);
 });
 
 test("the names of the merge design can be found in the code, and PD's node only wires its subjects", () => {

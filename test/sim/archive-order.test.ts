@@ -255,7 +255,7 @@ test('a region whose leader has left and returned during the hold has no positio
         await numbersOf(braid).put(key, 1);
       }
       await transfer(near, far);
-      expect(far.store!.leaderCount()).toBe(1);
+      expect(far.store!.inspect().replicas.get(regionId as RegionId)?.fsm.replica.isLeader).toBe(true);
       await stalled;
     });
     await shop.morePoints(2);

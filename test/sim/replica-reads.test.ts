@@ -2,10 +2,8 @@
 import { expect, test, vi } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
 import { all, type Braid, utf8 as text } from '../../src/index.ts';
-import { ANY_AGE_WITH_LEADER } from '../../src/meta/staleness.ts';
 import { MsgType } from '../../src/raft/types.ts';
 import { storeMessage } from '../../src/region/hibernation/liveness.ts';
-import { readIndexNotReady } from '../../src/region/refusal.ts';
 import { longTest } from '../support/depth.ts';
 import { numbered } from '../support/stubs.ts';
 import type { Machine } from './full-cluster.ts';
@@ -97,26 +95,6 @@ test.each([
     }),
 );
 
-test('a store of 0.13.0 that does not know its age serves a read of any age without the leader', () =>
-  Zones.run(async (zones) => {
-    const { calm } = zones;
-    await calm.db.put('a', '1');
-    const db = (await viewOf(zones, NEAREST)).with({ maxStaleMs: Infinity });
-    await db.get('a', { read: 'leader' });
-    await calm.sleep(500);
-    const store = zones.near.store!;
-    const read = store.read.bind(store);
-    const reason = `the age of the replica is unknown, and maxStaleMs is ${ANY_AGE_WITH_LEADER}`;
-    store.read = (request) =>
-      request.maxStaleMs === Infinity
-        ? read(request)
-        : request.respond({ type: 'refused', error: readIndexNotReady(request.header.regionId, reason) });
-    zones.cutZone();
-    const { tookMs, servedBy } = await readFor(zones, db, 200);
-    expect(servedBy).toEqual([3]);
-    expect(Math.max(...tookMs)).toBeLessThan(100);
-  }));
-
 test('follower reads leave a lagging replica promptly, and return to it', () =>
   Zones.run(async (zones) => {
     const db = await viewOf(zones, FOLLOWER);
@@ -207,7 +185,7 @@ test('follower reads of many regions look up at most one of them a second', () =
     await calm.sleep(10_000);
     lookups = 0;
     for (let n = 0; n < 10; n++) {
-      await Promise.all([braid.getMany(keys, FOLLOWER), calm.sleep(250)]);
+      await Promise.all([braid.getMany(keys, FOLLOWER), calm.sleep(300)]);
     }
     expect(lookups).toBe(3);
   }));

@@ -104,7 +104,8 @@ describe('planted defects', () => {
     ['lock-shows-a-foreign-primary', 3, 'A1'],
     ['lease-outlasts-the-promises', 2, 'L2', 'promises'],
     ['outcome-ignores-own-proposals', 1, 'X1|X2', 'lost-writes'],
-    ['resumed-backup-takes-a-new-timestamp', 35, 'B5', 'backup'],
+    ['resumed-backup-takes-a-new-timestamp', 1, 'B3|B5', 'backup'],
+    ['backup-reads-each-region-at-its-own-moment', 1, 'B3|B5', 'backup'],
   ] as const)) {
     longTest(`the profile ${profile} finds ${name}`, { concurrent: true }, async () => {
       const search = ['--profile', profile, '--first-seed', String(firstSeed), '--seeds', '100', '--jobs', '1'];

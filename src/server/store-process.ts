@@ -187,7 +187,7 @@ async function connectIfPossible(
   const access = ident && (await readSavedAccess(server.dataDir, ident.clusterId));
   const mayBeOld = saved === undefined || saved.featureLevel < FLOOR_LEVEL;
   // Without its list of revoked certificates, the store would accept them.
-  const needsPd = mayBeOld || (tls.cert !== '' && access === undefined);
+  const needsPd = saved === undefined || (tls.cert !== '' && access === undefined);
   if (ident !== undefined && saved !== undefined) {
     const self = { id: ident.storeId, address: server.advertiseAddr || server.addr };
     const members = rememberedMembers(saved, server.pd.map(stripScheme), self);
@@ -208,6 +208,9 @@ async function connectIfPossible(
   } catch (cause) {
     if (ident === undefined || needsPd || !isUnreachable(cause) || signal?.aborted === true) {
       throw cause;
+    }
+    if (mayBeOld) {
+      await refuseOldProcesses(env.net, server.pd.map(stripScheme), saved?.stores ?? []);
     }
     // Members without a leader have already told their cluster, and `openDataDir` compares it.
     if (pd.clusterId === 0n) {

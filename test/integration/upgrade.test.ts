@@ -208,8 +208,14 @@ test('this version refuses to start beside 0.13.0, which keeps serving', { timeo
   const refused = exitWith(refusalOf('the PD member'));
   expect(await joinLate(cluster, undefined)).toMatchObject([refused, refused]);
   await load.progress();
+  // Without PD, the store asks the stores that it remembers.
+  await cluster.pd.kill('SIGTERM');
+  await expect(store.start()).rejects.toThrow(refusalOf(`store ${cluster.store(2).id}`));
+  expect(files()).toEqual(before);
 
-  await store.start({ main });
+  cluster.main = main;
+  await cluster.startPd();
+  await store.start();
   await cluster.waitReplicated(3);
   await load.progress();
   const { processes } = await db.admin().status();

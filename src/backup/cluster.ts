@@ -5,7 +5,7 @@ import { InvalidArgumentError, PermissionDeniedError } from '../client/core/erro
 import { requireLimit } from '../client/kv/ranges.ts';
 import type { CallOptions } from '../client/core/options.ts';
 import type { RegionData } from '../client/kv/region-data.ts';
-import { FIRST_FEATURE_LEVEL, USER_LEVEL } from '../meta/feature-level.ts';
+import { FLOOR_LEVEL } from '../meta/feature-level.ts';
 import type { RunOptions } from './events.ts';
 import { RetryBudget } from './retry-budget.ts';
 
@@ -66,10 +66,10 @@ async function featureLevelOf(
   limits: CallOptions,
 ): Promise<Pick<Cluster, 'featureLevel' | 'isUser'>> {
   try {
-    return { featureLevel: (await admin.status(limits)).processes?.featureLevel ?? FIRST_FEATURE_LEVEL, isUser: false };
+    return { featureLevel: (await admin.status(limits)).processes?.featureLevel ?? FLOOR_LEVEL, isUser: false };
   } catch (error) {
     if (error instanceof PermissionDeniedError) {
-      return { featureLevel: USER_LEVEL, isUser: true };
+      return { featureLevel: FLOOR_LEVEL, isUser: true };
     }
     throw error;
   }

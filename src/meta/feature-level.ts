@@ -13,9 +13,6 @@ export const FLOOR_LEVEL = 12;
 /** The level of a process or a record that states none. */
 export const FIRST_FEATURE_LEVEL = 1;
 
-/** The level that a backup records if its user may not ask for the status of the cluster. */
-export const USER_LEVEL = 8;
-
 /**
  * Commits in recorded plain regions carry their timestamps, stores hold writes for a restore point, a versioned segment records the last
  * commit before it, and prewrites and locks may hold the expiry time of a value.

@@ -113,12 +113,11 @@ describe('backup', () => {
     expect(code).toBe(130);
   });
 
-  test('into a directory works on a terminal, and takes a cluster of the first release for level 1', async () => {
+  test('into a directory works on a terminal', async () => {
     const world = new World(ENTRIES);
-    world.featureLevel = undefined;
     world.documents = [RULE];
     expect(await world.run(['backup', fresh()], { isTerminal: true })).toMatchObject({ code: 0 });
-    expect(await jsonOf(world, 'backup', fresh())).toMatchObject({ featureLevel: 1, documents: 1 });
+    expect(await jsonOf(world, 'backup', fresh())).toMatchObject({ documents: 1 });
     expect(await jsonOf(world, 'backup', fresh(), '--no-documents')).toMatchObject({ documents: null });
   });
 

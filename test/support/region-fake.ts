@@ -56,9 +56,9 @@ export class RegionFake implements ClusterWriter {
       }));
   }
 
-  /** A read of keys alone is how a backup finds the regions, which counts as no step. */
-  read(asked: KeyRange, { keysOnly }: ReadRegionOptions = {}): Promise<RegionPart> {
-    if (keysOnly !== true) {
+  /** A read of the first key alone is how a backup finds the regions, which counts as no step. */
+  read(asked: KeyRange, { firstOnly }: ReadRegionOptions = {}): Promise<RegionPart> {
+    if (firstOnly !== true) {
       this.#beginRead();
     }
     const range = intersectRanges(this.#regionOf(asked.start), asked) as KeyRange;

@@ -64,7 +64,7 @@ export async function markRegions(
   for (const { start, end } of ranges) {
     for (let from: Uint8Array | undefined = start; from !== undefined; ) {
       const rest: KeyRange = { start: from, end };
-      const part = await retryBudget.retrying(() => data.read(rest, { keysOnly: true }));
+      const part = await retryBudget.retrying(() => data.read(rest, { keysOnly: true, firstOnly: true }));
       part.close();
       // The boundaries are views of a message that holds a whole page.
       const range: KeyRange = { start: copyBytes(from), end: copyBytes(part.range.end) };

@@ -217,7 +217,7 @@ export const DATA_SCAN: CallKind<ScanArgs, ScannedRecords> = {
   }),
 };
 
-type ReadArgs = Range & { readonly keysOnly: boolean };
+type ReadArgs = Range & Pick<ScanArgs, 'keysOnly' | 'limit'>;
 type OpenStream = { readonly stream: EntryStream; readonly first: ScanPage };
 
 /** Opens a stream of one region's part of the range, as of one moment. The caller must read it to its end or close it. */
@@ -227,7 +227,7 @@ export const DATA_READ: CallKind<ReadArgs, OpenStream> = {
   isWrite: false,
   transport: {
     ...ownRpc<ReadArgs, OpenStream>(async (args, target) => {
-      const stream = openScan({ ...args, limit: 0, reverse: false }, target);
+      const stream = openScan({ ...args, reverse: false }, target);
       // The first page shows whether the store serves the region at all.
       const first = (await stream.next(target.timeoutMs)) as ScanPage;
       const refused = refusal(first.regionError, first.error);

@@ -32,6 +32,8 @@ export interface RegionDataLimits {
 export interface ReadRegionOptions {
   /** Reads only the keys and leaves the values empty. */
   readonly keysOnly?: boolean | undefined;
+  /** Reads at most one entry, which is cheaper if only the range and the revision of the part are needed. */
+  readonly firstOnly?: boolean | undefined;
 }
 
 /** A snapshot of the entries of one region, or of a part of it. */
@@ -113,7 +115,7 @@ export class RegionData {
    */
   async read(range: KeyRange, options: ReadRegionOptions = {}): Promise<RegionPart> {
     refuseStrayFields('the options of read', options, {
-      fields: ['keysOnly'],
+      fields: ['keysOnly', 'firstOnly'],
       misplaced: ['limit', 'reverse'],
       hint: 'use scan for a limit or for descending order',
     });
@@ -129,7 +131,7 @@ export class RegionData {
         run: (progressMs) =>
           this.#core.run(
             DATA_READ,
-            { range, keysOnly: options.keysOnly ?? false },
+            { range, keysOnly: options.keysOnly ?? false, limit: options.firstOnly === true ? 1 : 0 },
             { ...this.#callLimits(), dueMs: progressMs + timeoutMs },
             (answer, { region }) => ({ ...answer, regionId: region.id }),
           ),

@@ -31,7 +31,7 @@ export interface WithDetails {
 export interface WriteRevision {
   /**
    * The revision of the write, which its change has in a watch. If a condition failed, it is the revision of the value that the key
-   * holds. It is undefined if there is no such value, or if the cluster has not reached feature level 2.
+   * holds. It is undefined if there is no such value, or if that value was stored without a revision.
    */
   readonly revision: bigint | undefined;
 }

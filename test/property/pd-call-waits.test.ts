@@ -23,7 +23,6 @@ test.each(EVENTS)('every change that waits for the first report of a store: %s',
   const clock = new ManualClock();
   const node = {
     log: { state: { stores: new Map([[STORE, { store: { id: STORE, state: 'up' } }]]) } },
-    processes: { raiseFirstLevel: () => {} },
   } as unknown as PdNode;
   const caller = { isEvicted: false };
   let isRevoked = false;

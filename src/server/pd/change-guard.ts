@@ -44,7 +44,7 @@ export interface ChangeGuardOptions {
   readonly clock: Clock;
   readonly gate: EnforcedGate;
   /** Returns undefined unless this member leads. */
-  readonly node: () => Pick<PdNode, 'log' | 'processes'> | undefined;
+  readonly node: () => Pick<PdNode, 'log'> | undefined;
   readonly waitsForStores: boolean;
 }
 

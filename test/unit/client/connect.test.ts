@@ -75,6 +75,21 @@ describe('connect', () => {
     expect(cluster.get('k')).toBe('v');
   });
 
+  test('an old PD that fails the first question is asked again at the next discovery', async () => {
+    const cluster = new FakeCluster();
+    cluster.pdVersion = '';
+    let status: RpcError['status'] = RpcStatus.UNAVAILABLE;
+    const failing = new ServiceBuilder().unary(adminMethods.listKeptRanges, () => {
+      throw new RpcError(status, 'no answer');
+    });
+    cluster.servePd('pd:1', undefined, failing.build());
+    const db = await open(cluster);
+    status = RpcStatus.UNIMPLEMENTED;
+    cluster.servePd('pd:2', undefined, failing.build());
+    cluster.pdLeaderUrl = 'http://pd:2';
+    await expect(cluster.clock.drive(db.put('k', 'v'))).rejects.toMatchObject({ code: 'Unsupported' });
+  });
+
   test('endpoints of two clusters are refused', async () => {
     const cluster = new FakeCluster();
     cluster.servePd('other:1', () => 99n);

@@ -408,7 +408,8 @@ describe('admission', () => {
     expect(
       await w.access.run(metered(w.engine, w.clock), { ...header, epoch: { confVer: 3, version: 4 } }, get(9n, 'a')),
     ).toMatchObject(refused('stale-command'));
-    expect(await run({ type: 'versioning', enables: false })).toMatchObject({ isVersioned: false });
+    await run({ type: 'versioning', enables: false });
+    expect(w.steps).toEqual([]);
     expect(await run({ type: 'versioning', enables: true })).toMatchObject({ isVersioned: true });
     expect([await run(prewrite(9n, { a: '' })), w.steps, w.reads.at(-1)?.isTransactional]).toMatchObject([
       { type: 'prewritten' },

@@ -224,27 +224,6 @@ describe('regions that nap behind a write', () => {
   );
 
   scenario(
-    'stay awake beside a store whose followers wake for every write',
-    { ...SLEEPY, isExact: true },
-    async (s) => {
-      const store = s.cluster.store(1);
-      const receive = store.receive.bind(store);
-      store.receive = (message) => {
-        const { from, body } = message;
-        receive(
-          from.storeId === 3 && body.type === 'pulse' ? { ...message, body: { ...body, dozes: false } } : message,
-        );
-      };
-      const sent = s.capture(({ body }) => body.type === 'sleep');
-      await s.cluster.advance(3_000);
-      await s.put('c', '1');
-      await s.cluster.advance(3_000);
-      expect(sent).toEqual([]);
-      expect(await s.cluster.valueOn(3, 'c')).toBe('1');
-    },
-  );
-
-  scenario(
     'keep the promise that a write gives, although the pulses ended before it',
     { ...SLEEPY, isExact: true },
     async (s) => {

@@ -22,6 +22,7 @@ import {
   ClusterMismatchError,
   GapError,
   InvalidArgumentError,
+  PermissionDeniedError,
   RefusedError,
   UnsupportedError,
 } from '../../client/core/errors.ts';
@@ -265,8 +266,11 @@ async function openWriter(
   const { prefix } = options;
   const { admin, featureLevel, limits } = cluster;
   const { rng } = admin.core.env;
-  // A user is refused here, before anything is written.
-  await admin.streams.list(limits);
+  if (cluster.isUser) {
+    throw new PermissionDeniedError('a user cannot run an archive', {
+      hint: 'use a certificate with the role admin; the role write is enough once the stream of the archive exists',
+    });
+  }
   if (featureLevel < ONE_ORDER_LEVEL) {
     throw new UnsupportedError(
       `an archive needs braid ${versionOfLevel(ONE_ORDER_LEVEL)} or newer on every store and PD member`,

@@ -418,6 +418,20 @@ describe('failures', () => {
     await story.rests(10_000);
   });
 
+  test('a stream that is hidden from its user ends the task with the denial', async () => {
+    const story = new Story(1);
+    const { env, source, backend } = story.connect();
+    let lookups = 0;
+    const checkpoints = {
+      ...backend.checkpoints,
+      read: () =>
+        lookups > 1 ? Promise.reject(new AppError('PermissionDenied', 'no right')) : backend.checkpoints.read(),
+    };
+    const stream = (name: string) => (++lookups > 1 ? Promise.resolve(undefined) : source.stream(name));
+    const { task } = story.start({ env, source: { ...source, stream }, backend: { ...backend, checkpoints } });
+    await expect(story.outcome(task.done)).rejects.toThrow('no right');
+  });
+
   test('what cannot be mended ends the task with its reason', async () => {
     const story = new Story(1);
     const fails = async ({ task }: TaskProcess, reason: string): Promise<void> => {

@@ -45,6 +45,12 @@ export interface ReaderContext {
   readonly waitMs: () => number;
 }
 
+/** PD also hides a stream from a user that has lost its keys. It then refuses the checkpoints too, with the real reason. */
+export async function failWithoutStream({ ledger, stream }: ReaderContext): Promise<never> {
+  await ledger.all();
+  throw noSuchStream(stream.name);
+}
+
 export const isSinkBroken = (error: unknown): boolean => error instanceof AppError && !error.retryable;
 
 const keyOf = (hex: string): Uint8Array => fromHex(hex) as Uint8Array;
@@ -233,7 +239,7 @@ export class PartitionReader {
     const { env, source, stream, settings } = this.#context;
     const { token, openTs } = partition;
     if ((await this.#ask(() => source.stream(stream.name))) === undefined) {
-      throw noSuchStream(stream.name);
+      return failWithoutStream(this.#context);
     }
     const roots = await this.#ask(() => source.roots(stream, { type: 'earliest' }));
     const kept =

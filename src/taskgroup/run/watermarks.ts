@@ -1,9 +1,8 @@
 /** The leader tells how far the whole group has come: the stream, which keeps what lies behind, and its own sink. */
 import { lowWatermark } from '../../meta/partition-record.ts';
-import { noSuchStream } from '../origin.ts';
 import { GroupMarks } from './group-marks.ts';
 import { isRefusal, persist } from './patience.ts';
-import { isSinkBroken, type ReaderContext } from './reader.ts';
+import { failWithoutStream, isSinkBroken, type ReaderContext } from './reader.ts';
 
 const WATERMARK_MS = 10_000;
 /** A consumer of transactions applies nothing until the next watermark. */
@@ -56,7 +55,7 @@ export class Watermarks {
       },
     );
     if (!exists) {
-      throw noSuchStream(stream.name);
+      await failWithoutStream(this.#context);
     }
   }
 

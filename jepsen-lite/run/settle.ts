@@ -25,9 +25,8 @@ const LACKS: Readonly<Record<Need, (plan: Plan) => string | false>> = {
   'old version': ({ old, workloads, faults }) =>
     old === undefined
       ? '--old, the version to begin with'
-      : (faults.some(({ name }) => name !== 'upgrade' && name !== 'reset-live') ||
-          workloads.some((name) => workloadNamed(name).isRecent)) &&
-        'a run without other faults than reset-live, and without the workloads revision, watch, group and txn-*',
+      : (faults.some(({ name }) => name !== 'upgrade' && name !== 'reset-live') || workloads.includes('archive')) &&
+        'a run without other faults than reset-live, and without the workload archive',
 };
 
 /** Why a fault cannot be part of a plan; undefined if it can. */

@@ -72,8 +72,5 @@ export const COLLECTION_WORKLOADS: readonly Workload[] = [
   collection('set', 'no element of a set over several regions is lost or invented', add, readSet),
   collection('append', 'all reads of a list lie on one line of versions', append, readList),
   collection('counter', 'every acknowledged increment counts exactly once', increment, readCounter),
-  {
-    ...collection('increment', 'the same for increments that the store executes', incrementAtStore, readCounter),
-    isRecent: true,
-  },
+  collection('increment', 'the same for increments that the store executes', incrementAtStore, readCounter),
 ];

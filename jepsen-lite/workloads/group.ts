@@ -37,7 +37,6 @@ async function prepare(stage: Stage): Promise<void> {
 export const GROUP_WORKLOAD: Workload = {
   name: GROUP,
   about: 'a task group delivers every change at least once, first deliveries in order',
-  isRecent: true,
   readers: [{ name: GROUP, mayRepeat: true }],
   prepare,
   step: change,

@@ -42,7 +42,6 @@ function judge(stage: Stage): Promise<void> {
 export const NEAREST_WORKLOAD: Workload = {
   name: 'nearest',
   about: 'a read at the nearest replica shows every write that is older than its bound',
-  isRecent: true,
   step: (turn) => Promise.all([useRegister(turn), readNearest(turn)]),
   checkHealed: judge,
 };

@@ -70,7 +70,6 @@ export const REGISTER_WORKLOADS: readonly Workload[] = [
   {
     name: 'revision',
     about: 'so is compare-and-swap by revision, and revisions grow',
-    isRecent: true,
     mustMeet: BY_REVISION,
     step: swapByRevision,
   },

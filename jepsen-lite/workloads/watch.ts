@@ -58,7 +58,6 @@ async function prepare(stage: Stage): Promise<void> {
 export const WATCH_WORKLOAD: Workload = {
   name: 'watch',
   about: 'three watchers get every change once, in order, with the value before',
-  isRecent: true,
   readers: [QUICK, SLOW, COMMAND].map((name) => ({ name, mayRepeat: false })),
   prepare,
   step: change,

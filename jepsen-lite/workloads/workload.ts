@@ -27,8 +27,6 @@ export interface Turn {
 export interface Workload {
   readonly name: string;
   readonly about: string;
-  /** It needs more than the first release has. */
-  readonly isRecent?: boolean;
   readonly hasTransactions?: boolean;
   /** It builds one of TiKV's clients, so it runs only if it is named. */
   readonly needsCompiler?: boolean;

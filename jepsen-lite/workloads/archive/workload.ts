@@ -123,7 +123,6 @@ async function checkHealed(stage: Stage): Promise<void> {
 export const ARCHIVE_WORKLOAD: Workload = {
   name: 'archive',
   about: 'every restore point of an archive is a state that the history allows, also for txn-bank',
-  isRecent: true,
   isOptIn: true,
   prepare,
   step,

@@ -72,7 +72,6 @@ async function replaceDeadHolder({ connect, say }: Stage): Promise<void> {
 export const LOCK_WORKLOAD: Workload = {
   name: 'lock',
   about: 'the guarded writes of two holders never both succeed, and fencing tokens increase',
-  isRecent: true,
   step: (turn) => (turn.rng.chance(SUSPENDED_SHARE) ? holdSuspended(turn) : appendUnderLock(holderOf(turn))),
   checkHealed: replaceDeadHolder,
   readBack: (turn) => readList(holderOf(turn)),

@@ -46,7 +46,6 @@ function inBank(actor: Actor, prefix: string): Actor {
 export const AFFINITY_WORKLOAD: Workload = {
   name: NAME,
   about: 'transfers keep their total while PD merges their regions, keeps them whole and releases them',
-  isRecent: true,
   hasTransactions: true,
   isOptIn: true,
   step: (turn: Turn) =>

@@ -63,7 +63,6 @@ export const stepOnCluster = (turn: Turn, workload: TransactionWorkload): Promis
 const onCluster = (name: string, about: string, workload: TransactionWorkload): Workload => ({
   name,
   about,
-  isRecent: true,
   hasTransactions: true,
   step: (turn) => stepOnCluster(turn, workload),
   readBack: (turn) => workload.readAll(actorOf(turn)),

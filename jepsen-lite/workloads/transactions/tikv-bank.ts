@@ -15,7 +15,6 @@ function bankOf(language: Language): Workload {
   return {
     name: `${language}-bank`,
     about: `the pessimistic transactions of ${client} keep the total of all accounts`,
-    isRecent: true,
     needsCompiler: true,
     mustMeet: client,
     prepare: async ({ cluster }) => {

@@ -9,6 +9,8 @@ import { EARLIER_PACKAGE, FAULTY_PACKAGE, unpackLastRelease } from './last-relea
 /** Returns the types and classes that a package exports. Each type parameter without a default is a string. */
 function exportedTypes(dist: string): { readonly types: string[]; readonly classes: string[] } {
   const exported = new Set(readFileSync(join(dist, 'index.d.ts'), 'utf8').match(/\b[A-Z]\w+/g));
+  // It was removed together with `holdHistory`.
+  exported.delete('HistoryHold');
   const found = readdirSync(dist, { recursive: true, encoding: 'utf8' })
     .filter((name) => /^client\/.*\.d\.ts$/.test(name))
     .flatMap((name) => [
@@ -37,7 +39,9 @@ function exportedTypes(dist: string): { readonly types: string[]; readonly class
 
 const HELPERS = `
 /** These arguments refuse unsafe options on purpose, and the changelog has their upgrade steps. */
-type Deliberate = 'argument 0 of functions.json' | 'argument 0 of Braid.with' | \`argument 2 of \${'Braid' | 'Transaction'}.update\`;
+type Deliberate = 'argument 0 of functions.json' | 'argument 0 of Braid.with' | \`argument 2 of \${'Braid' | 'Transaction'}.update\` | Removed;
+/** Backups no longer look for transactions. The changelog has the upgrade step. */
+type Removed = \`RegionData.\${'isVersioned' | 'safePoint' | 'holdHistory' | 'leaveHistory'}\`;
 type Argument<F, I extends number> =
   F extends { (...a: infer A): any; (...a: infer B): any; (...a: infer C): any; (...a: infer D): any }
     ? (A | B | C | D) extends infer All ? All extends unknown[] ? \`\${I}\` extends keyof All ? All[I] : never : never : never

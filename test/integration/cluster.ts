@@ -208,6 +208,12 @@ export class TemporaryDirectory implements Disposable {
   }
 
   [Symbol.dispose](): void {
+    // A program that is still running, such as an archiver, would create files while the directory is being removed.
+    for (const child of children) {
+      if (child.spawnargs.some((word) => word.includes(this.path))) {
+        child.kill('SIGKILL');
+      }
+    }
     rmSync(this.path, { recursive: true, force: true });
   }
 }

@@ -32,6 +32,8 @@ export interface BraidClusterOptions {
   readonly replicas?: number;
   /** Labels each store with its name, which makes it a pod. */
   readonly hasPods?: boolean;
+  /** Each store serves its metrics on a free port. */
+  readonly hasMetrics?: boolean | undefined;
   /** The `main.js` of another build. */
   readonly program?: string;
   /** Settings as `section.key=value` for every store. */
@@ -94,7 +96,7 @@ export async function startBraid(options: BraidClusterOptions): Promise<BraidClu
         'server',
         ...['--pd', pd],
         ...['--addr', address],
-        ...['--status-addr', ''],
+        ...['--status-addr', options.hasMetrics === true ? '127.0.0.1:0' : ''],
         ...['--data-dir', join(options.directory, name)],
         ...(options.hasPods === true ? ['--labels', `name=${name}`] : []),
         // Another build may not know this setting.

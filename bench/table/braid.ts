@@ -73,7 +73,7 @@ export async function connectTo(
 }
 
 export async function openBraid(
-  { set, profiles, program, tls }: Context & Pick<BraidClusterOptions, 'tls'>,
+  { set, profiles, program, tls, hasMetrics }: Context & Pick<BraidClusterOptions, 'tls' | 'hasMetrics'>,
   directory: string,
   onStop?: () => void,
   stores: number = 3,
@@ -83,6 +83,7 @@ export async function openBraid(
     directory,
     stores,
     tls,
+    hasMetrics,
     ...(program !== undefined && { program }),
     profiles: profiles && resolve(profiles, basename(directory)),
     pdSettings: set.filter(isOfPd),

@@ -32,6 +32,7 @@ import { regionsPart } from './regions.ts';
 import { restartPart } from './restart.ts';
 import { type Row, formatRow, isMet, withRow } from './rows.ts';
 import { type StoredSet, peerSet, prepare } from './stored.ts';
+import { trackerPart } from './tracker.ts';
 import { affinityPart, oneRegionPart, steadyPart, transactionsPart } from './transactions.ts';
 import { versionedPart } from './versioned.ts';
 import { ycsbPart, ycsbSets } from './ycsb.ts';
@@ -48,6 +49,7 @@ const PARTS: Readonly<Record<string, Part>> = {
   steady: steadyPart,
   'one-region': oneRegionPart,
   affinity: affinityPart,
+  tracker: trackerPart,
   tenants: tenantsPart,
   production: productionPart,
   peers: peersPart,

@@ -81,7 +81,7 @@ const PUTS: Case = { text: 'puts', goals: { bare: 0.8, etcd: 2.5 }, isCold: true
 const TRANSACTIONS: Case = {
   text: 'transactions on any two keys',
   operationOn: rewriteAnyKeys,
-  goals: { etcd: 1.5 },
+  goals: { etcd: 2 },
   isCold: true,
 };
 

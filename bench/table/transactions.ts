@@ -5,10 +5,12 @@ import type { DataSet, Operation } from '../../src/cli/bench/workload.ts';
 import type { connect } from '../../src/client/real.ts';
 import { findPeers } from '../contenders.ts';
 import { startEtcd } from '../etcd/etcd-cluster.ts';
+import { transactInEtcd } from '../etcd/etcd-transaction.ts';
 import { GrpcSession } from '../etcd/grpc-session.ts';
 import { cutIntoRegions } from '../regions.ts';
 import { updateInEtcd } from '../transactions/accounts.ts';
 import { rewrite, twoKeys } from '../transactions/ongoing.ts';
+import { type Entry, type Transact, transactInBraid } from '../transactions/transact.ts';
 import { PROGRAM } from '../braid-cluster.ts';
 import { note } from '../report.ts';
 import type { Target } from '../target.ts';
@@ -26,6 +28,7 @@ const SMALL_KEYS = 20_000;
 const SMALL_VALUE_BYTES = 200;
 const REGIONS = 10;
 const ETCD_CONNECTIONS = 4;
+const SCANNED_ROWS = 5;
 
 type Pair = readonly [Uint8Array, Uint8Array];
 
@@ -39,8 +42,24 @@ interface Case {
 interface System extends AsyncDisposable {
   readonly label: string;
   readonly rewrite: (keys: Pair) => Promise<void>;
+  readonly transact: Transact;
   readonly recache: () => Promise<void>;
 }
+
+/** Scans a few rows, and writes the first one back. */
+const scanAndPut =
+  (transact: Transact, data: DataSet): Operation =>
+  (random) => {
+    const first = Math.floor(random() * (data.settings.keys - SCANNED_ROWS));
+    return transact(async (tx) => {
+      const rows = await tx.page({ start: data.key(first), end: data.key(first + SCANNED_ROWS) }, SCANNED_ROWS);
+      if (rows.length !== SCANNED_ROWS) {
+        throw new Error(`a scan returned ${rows.length} rows instead of ${SCANNED_ROWS}`);
+      }
+      const { key, value } = rows[0] as Entry;
+      tx.put(key, value);
+    });
+  };
 
 function inOneRegion(data: DataSet, random: () => number): Pair {
   const count = Math.floor(data.settings.keys / REGIONS);
@@ -80,6 +99,7 @@ async function openBuild(
       target,
       recache,
       rewrite: (keys) => rewrite(db, keys),
+      transact: transactInBraid(db),
       [Symbol.asyncDispose]: () => db.close().then(() => target.close()),
     };
   } catch (error) {
@@ -103,6 +123,7 @@ async function openEtcd(context: Context): Promise<System | undefined> {
     label: `etcd ${etcd.version}`,
     recache,
     rewrite: (keys) => updateInEtcd(session, keys, (values) => values),
+    transact: transactInEtcd(session),
     [Symbol.asyncDispose]: () => session.close().then(() => etcd.stop()),
   };
 }
@@ -164,28 +185,30 @@ export async function* affinityPart(context: Context): AsyncIterable<Row> {
     data,
     operation: (random) => run(twoKeys(data, random)),
   });
-  const measureBoth = async (side: Side): Promise<Series[]> => [
+  const measureAll = async (side: Side, transact: Transact): Promise<Series[]> => [
     ...(await measure({ ...context, warmup: transactionWarmupMs(context) }, { workload: 'put', clients: 64 }, [side])),
     ...(await measure(context, { workload: 'put', clients: 1 }, [side])),
+    ...(await measure({ ...context, warmup: transactionWarmupMs(context) }, { workload: 'put', clients: 64 }, [
+      { ...side, operation: scanAndPut(transact, data) },
+    ])),
   ];
   await using ours = await openScratch(context, 'copy');
   await untilQuiet(context);
   const side = sideOf('braid', ours, (keys) => rewrite(ours.db, keys));
   yield await untilMerged(context, ours.admin, side);
-  const [many, one] = (await measureBoth(side)) as [Series, Series];
+  const mine = await measureAll(side, transactInBraid(ours.db));
   await using etcd = await openEtcd(context);
   if (etcd !== undefined) {
     await untilQuiet(context);
-    const theirs = (await measureBoth({ ...sideOf(etcd.label, ours, etcd.rewrite), recache: etcd.recache })) as [
-      Series,
-      Series,
-    ];
-    yield ratioRow(`transactions on any two keys, 64 callers, against ${etcd.label}`, [many, theirs[0]], {
-      atLeast: 3,
-    });
-    yield ratioRow(`transactions on any two keys, one caller, against ${etcd.label}`, [one, theirs[1]], {
-      atLeast: 1.2,
-    });
+    const theirs = await measureAll(
+      { ...sideOf(etcd.label, ours, etcd.rewrite), recache: etcd.recache },
+      etcd.transact,
+    );
+    const row = (n: number, text: string, atLeast: number): Row =>
+      ratioRow(`transactions ${text}, against ${etcd.label}`, [mine[n], theirs[n]] as Series[], { atLeast });
+    yield row(0, 'on any two keys, 64 callers', 4);
+    yield row(1, 'on any two keys, one caller', 1.2);
+    yield row(2, 'with a scan and a put, 64 callers', 4);
   }
 }
 

@@ -14,6 +14,7 @@ const CALL_TIMEOUT_MS = 10_000;
 export interface Flags {
   readonly dir: string;
   readonly accounts: number;
+  readonly processes: number;
   readonly minutes: number;
   readonly rounds: number;
   readonly warmup: number;
@@ -35,9 +36,9 @@ export interface Connected extends AsyncDisposable {
 }
 
 /** Starts a cluster of three stores. */
-export async function startConnected({ dir, profiles }: Context): Promise<Connected> {
+export async function startConnected({ dir, profiles }: Context, hasMetrics?: boolean): Promise<Connected> {
   const directory = scratchDirectory(dir);
-  const cluster = await startBraid({ directory: directory.path, profiles }).catch((error: unknown) => {
+  const cluster = await startBraid({ directory: directory.path, profiles, hasMetrics }).catch((error: unknown) => {
     directory[Symbol.dispose]();
     throw error;
   });

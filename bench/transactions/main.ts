@@ -8,11 +8,12 @@ import { formatRow, isMet } from '../table/rows.ts';
 import type { Flags, Part } from './context.ts';
 import { increments, locks } from './coordination.ts';
 import { hot } from './hot.ts';
+import { hotKey } from './hot-key.ts';
 import { sustained } from './sustained.ts';
 import { transfers } from './transfers.ts';
 
 const QUICK_PARTS: Readonly<Record<string, Part>> = { transfers, hot, locks, increments };
-const PARTS: Readonly<Record<string, Part>> = { ...QUICK_PARTS, sustained };
+const PARTS: Readonly<Record<string, Part>> = { ...QUICK_PARTS, 'hot-key': hotKey, sustained };
 
 async function run(names: readonly string[], flags: Flags): Promise<void> {
   const context = { ...flags, signal: interruption() };
@@ -30,8 +31,11 @@ async function run(names: readonly string[], flags: Flags): Promise<void> {
 
 export function define(command: Command): void {
   command
-    .addArgument(new Argument('[parts...]', 'all but sustained if none is named').choices(Object.keys(PARTS)))
+    .addArgument(
+      new Argument('[parts...]', 'all but hot-key and sustained if none is named').choices(Object.keys(PARTS)),
+    )
     .option('--accounts <count>', 'for the part transfers', count(2, 10_000_000), 100_000)
+    .option('--processes <count>', 'for the part hot-key', count(2, 256), 32)
     .option('--minutes <count>', 'of load in the part sustained', count(15, 1_440), 30)
     .option('--rounds <count>', 'how often each ratio is measured', count(1, 100), 3)
     .option('--warmup <time>', 'of each system, before the first round', duration, 2_000)

@@ -24,7 +24,7 @@ test('the table loads its data once, and prints and saves every row of its parts
         killSignal: 'SIGINT',
       },
     );
-  const { stdout, stderr } = await table('load', 'cache', 'mixed', 'fresh');
+  const { stdout, stderr } = await table('load', 'cache', 'mixed', 'fresh', 'tracker');
   expect(stderr).toMatch(/loading .*braid-1000x1024/);
   expect((await table('prepare', 'braid')).stderr).not.toContain('loading');
   const results = join(directory.path, 'results');
@@ -34,6 +34,7 @@ test('the table loads its data once, and prints and saves every row of its parts
   expect(rows.map(({ text }) => text)).toEqual(
     expect.arrayContaining([
       'gets just after the load against settled',
+      'tracker, share of plain commits',
       'in cache: scans, 64 clients, against bare LevelDB',
     ]),
   );

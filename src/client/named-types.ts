@@ -58,7 +58,7 @@ export type {
   GroupSummary as StoredGroupSummary,
 } from '../meta/task-group.ts';
 export type { Jump } from '../meta/timeline.ts';
-export type { LockType } from '../meta/txn.ts';
+export type { LockType, TimestampReason } from '../meta/txn.ts';
 export type { SafePoints, VersionReader, VersionedSegment, Versioning, VersioningReason } from '../meta/versioning.ts';
 export type { TlsProblem } from '../rpc/tls-failure.ts';
 export type { RefusalSettings } from '../taskgroup/config.ts';

@@ -58,7 +58,7 @@ import {
   toWireRegion,
 } from './meta-wire.ts';
 import { fromWirePart, toWirePart } from './listed-part-wire.ts';
-import { parseReason, reasonOf } from '../meta/versioning.ts';
+import { parseReason, parseTimestampReason, reasonOf, versioningText } from '../meta/versioning.ts';
 
 // ------------------------------------------------------------------------------------------------------------ headers
 
@@ -106,7 +106,10 @@ export const toWireReport = (header: RequestHeader, heartbeat: RegionHeartbeat):
   copies: [...(heartbeat.copies ?? [])],
   ...(heartbeat.region.versioning === undefined
     ? {}
-    : { isVersioned: true, versionedFor: reasonOf(heartbeat.region.versioning) }),
+    : {
+        isVersioned: true,
+        versionedFor: versioningText(reasonOf(heartbeat.region.versioning), heartbeat.timestampReason),
+      }),
   history: heartbeat.parts === undefined ? undefined : { parts: heartbeat.parts.map(toWirePart) },
 });
 
@@ -176,7 +179,9 @@ export function fromWireReport(report: RegionReport): RegionHeartbeat {
     ...(report.transactions && { transactions: report.transactions }),
     ...(report.copies.length > 0 && { copies: parseCopies(report.copies) }),
     ...(report.isDrained ? { isDrained: true } : {}),
-    ...(report.isVersioned === true ? { versionedFor: parseReason(report.versionedFor) } : {}),
+    ...(report.isVersioned === true
+      ? { versionedFor: parseReason(report.versionedFor), ...parseTimestampReason(report.versionedFor) }
+      : {}),
     ...(report.history === undefined ? {} : { parts: report.history.parts.map(fromWirePart) }),
     ...(refusal === undefined ? {} : { refusal }),
     ...(report.consistency === undefined ? {} : { consistency: fromWireConsistency(report.consistency) }),

@@ -7,6 +7,7 @@ import type { HealthReport } from './store-health.ts';
 import type { SplitSettings } from './split-phases.ts';
 import type { StepRefusal } from './step-refusal.ts';
 import type { HistoryOrders, ListedPart } from './capture.ts';
+import type { TimestampReason } from './txn.ts';
 import type { VersioningReason } from './versioning.ts';
 import type { TransactionSample } from './transaction-sample.ts';
 
@@ -41,6 +42,8 @@ export interface RegionHeartbeat {
   readonly transactions?: TransactionSample | undefined;
   /** Set on PD's side of the wire, which does not carry `region.versioning`. */
   readonly versionedFor?: VersioningReason;
+  /** Why the last transaction that wrote to the versioned region under this leader took timestamps. */
+  readonly timestampReason?: TimestampReason | undefined;
   /** The history that a recorded region holds; empty until this leader has read it. */
   readonly parts?: readonly ListedPart[];
   /** Undefined until this leader has finished a check. */

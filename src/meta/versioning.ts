@@ -5,6 +5,7 @@
 import { compareBytes } from '../base/bytes.ts';
 import { type KeyRange, rangesOverlap } from '../base/key-range.ts';
 import { laterTs } from './timestamp.ts';
+import { TIMESTAMP_REASONS, type TimestampReason } from './txn.ts';
 
 /** The keys from `start` up to the start of the next segment, or to the end of the region. */
 export interface VersionedSegment {
@@ -77,6 +78,15 @@ export type VersioningReason = keyof typeof VERSIONING_REASONS;
 
 export const reasonOf = (versioning: Versioning): VersioningReason =>
   isWoundDown(versioning) ? 'ending' : (versioning.onlyFor?.type ?? 'transaction');
+
+/** The text of a reason on the wire and in tables. `parseReason` reads a text such as `transaction:details` as `transaction`. */
+export const versioningText = (reason: VersioningReason, timestampReason: TimestampReason | undefined): string =>
+  reason === 'transaction' && timestampReason !== undefined ? `transaction:${timestampReason}` : reason;
+
+export function parseTimestampReason(text: string | undefined): { readonly timestampReason?: TimestampReason } {
+  const timestampReason = TIMESTAMP_REASONS.find((one) => text === versioningText('transaction', one));
+  return timestampReason === undefined ? {} : { timestampReason };
+}
 
 export const parseReason = (text: string = ''): VersioningReason =>
   Object.hasOwn(VERSIONING_REASONS, text) ? (text as VersioningReason) : 'transaction';

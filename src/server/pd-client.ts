@@ -43,7 +43,7 @@ import type {
   RegionHeartbeatReply,
   StoreHeartbeat,
 } from '../meta/heartbeat.ts';
-import type { LockWait, WalkReport } from '../meta/txn.ts';
+import type { LockWait, TimestampReason, WalkReport } from '../meta/txn.ts';
 import { waitFromWire, waitToWire } from '../codec/lock-wait-wire.ts';
 import type { Region, Store } from '../meta/region.ts';
 import type { PdClient } from '../region/context.ts';
@@ -129,6 +129,7 @@ type StreamState =
     };
 
 interface Report {
+  readonly timestampReason: TimestampReason | undefined;
   readonly heartbeat: RegionHeartbeat;
   readonly atMs: number;
 }
@@ -506,8 +507,24 @@ export class StorePd implements PdClient {
     return (await this.#ask(placementMethods.reportWait, request)).cycle.map(waitFromWire);
   }
 
+  /** The next reports of the region name this reason, until the region is plain. Only its first reason is reported immediately. */
+  noteTimestampReason(region: RegionId, reason: TimestampReason): void {
+    const report = this.#reports.get(region);
+    if (report === undefined || report.timestampReason === reason) {
+      return;
+    }
+    this.#reports.set(region, { ...report, timestampReason: reason });
+    if (report.timestampReason === undefined && report.heartbeat.region.versioning && !this.#unsent.has(region)) {
+      // PD has this report already, and must not count its events twice.
+      const { refusal: _, transactions: __, ...state } = report.heartbeat;
+      this.regionHeartbeat(state);
+    }
+  }
+
   regionHeartbeat(heartbeat: RegionHeartbeat): void {
-    this.#reports.set(heartbeat.region.id, { heartbeat, atMs: this.#options.env.clock.monoMs() });
+    const { id, versioning } = heartbeat.region;
+    const timestampReason = versioning && this.#reports.get(id)?.timestampReason;
+    this.#reports.set(id, { heartbeat, timestampReason, atMs: this.#options.env.clock.monoMs() });
     this.#unsent.add(heartbeat.region.id);
     if (!this.#flushScheduled && this.#stream.type === 'open') {
       this.#flushScheduled = true;
@@ -533,7 +550,8 @@ export class StorePd implements PdClient {
       this.#unsent.delete(region);
       const report = this.#reports.get(region);
       if (report !== undefined) {
-        stream.send(toWireReport(header, report.heartbeat));
+        const { heartbeat, timestampReason } = report;
+        stream.send(toWireReport(header, timestampReason ? { ...heartbeat, timestampReason } : heartbeat));
       }
     }
   }

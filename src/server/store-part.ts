@@ -71,7 +71,7 @@ export class StorePart implements LivingStore {
   readonly #open = new AbortController();
 
   private constructor(
-    { env, config, engine, identity, stores, callers, deletions, metrics, txnMetrics }: StorePartOptions,
+    { env, config, engine, identity, pd, stores, callers, deletions, metrics, txnMetrics }: StorePartOptions,
     made: MadeFirst,
   ) {
     const { store, transport, disk } = made;
@@ -98,7 +98,11 @@ export class StorePart implements LivingStore {
       keySizeMaxBytes: config.raftstore.keySizeMaxBytes,
       onDamage: (error) => disk.failed(error.message, error),
     };
-    const txn = new TxnAccess({ ...options, onAnswer: (...answer) => txnMetrics.count(...answer) });
+    const txn = new TxnAccess({
+      ...options,
+      onAnswer: (...answer) => txnMetrics.count(...answer),
+      onPrewrite: (region, reason) => pd.noteTimestampReason(region, reason),
+    });
     const served = { ...options, engine, callers, txn, history: store, redirector: this.#redirector, metrics };
     this.calls = new CallRunner({ ...served, deletions, txnMetrics });
     this.streams = new StoreStreams(served, this.calls);

@@ -704,7 +704,11 @@ export class FullCluster {
     this.#registries.push(registry);
     const metrics = new RequestMetrics(registry);
     const txnMetrics = new TransactionMetrics(registry);
-    const access = new TxnAccess({ ...kvOptions, onAnswer: (...answer) => txnMetrics.count(...answer) });
+    const access = new TxnAccess({
+      ...kvOptions,
+      onAnswer: (...answer) => txnMetrics.count(...answer),
+      onPrewrite: (region, reason) => pd.noteTimestampReason(region, reason),
+    });
     const backend = this.#isChecked ? watchedBackend(access, this.invariants, () => this.interceptTxn) : access;
     const callers = new Callers(clock, this.#callerLimits);
     machine.callers = callers;

@@ -117,6 +117,24 @@ test('a backup ends the versioning that nobody else has used', () =>
     expect(await snapshot.get('h')).toBeUndefined();
   }));
 
+test('a versioned region names the reason of a writing transaction, and forgets it when it becomes plain', () =>
+  CalmCluster.run(['m'], async (calm) => {
+    const db = viewOf(calm);
+    const timestampReasons = async () => {
+      await calm.sleep(500);
+      return (await calm.admin.regions()).regions.map(({ versionedFor, timestampReason }) =>
+        [versionedFor, timestampReason].join(),
+      );
+    };
+    await db.transaction((tx) => tx.put('a', '1'), { details: true });
+    expect(await timestampReasons()).toEqual(['transaction,details', ',']);
+    await calm.sleep(20_000);
+    await db.transaction((tx) => tx.get('a'), { details: true });
+    expect(await timestampReasons()).toEqual(['transaction,', ',']);
+    await db.transaction((tx) => ['a', 'x'].forEach((key) => tx.put(key, '2')));
+    expect(await timestampReasons()).toEqual(['transaction,regions', 'transaction,regions']);
+  }));
+
 test.each([
   ['paused', 'plain', 'plain,plain,plain'],
   ['unavailable', 'plain', 'plain,plain,plain'],

@@ -23,7 +23,7 @@ import { isPlainState, modeOf, stateObject, stateText } from './maintenance/stat
 import { type KeyFormat, formatAge, formatCount, formatEnd, formatKey, formatStart } from '../text-form.ts';
 import { mergeObject, mergeSections } from './merge-shapes.ts';
 import { storeName } from './store-name.ts';
-import { VERSIONING_REASONS } from '../../meta/versioning.ts';
+import { VERSIONING_REASONS, versioningText } from '../../meta/versioning.ts';
 
 export const timeText = (unixMs: number | undefined): string | undefined =>
   unixMs === undefined ? undefined : new Date(unixMs).toISOString();
@@ -365,7 +365,12 @@ export function regionShape(format: KeyFormat): ListShape<RegionDetails> {
         align: 'right',
         isWide: true,
       },
-      { head: 'versioned', cell: (region) => region.versionedFor ?? 'no', isWide: true },
+      {
+        head: 'versioned',
+        cell: (region) =>
+          region.versionedFor === undefined ? 'no' : versioningText(region.versionedFor, region.timestampReason),
+        isWide: true,
+      },
     ],
     toObject: (region) => regionObject(region, format),
     name: (region) => String(region.id),
@@ -455,7 +460,10 @@ export function regionSingle({ region, previous, next }: RegionView, format: Key
       { name: 'paused', value: pauseText(region) },
       {
         name: 'versioned',
-        value: region.versionedFor === undefined ? 'no' : `yes: ${VERSIONING_REASONS[region.versionedFor]}`,
+        value:
+          region.versionedFor === undefined
+            ? 'no'
+            : `yes: ${VERSIONING_REASONS[region.versionedFor]}${region.timestampReason === undefined ? '' : ` (reason: ${region.timestampReason})`}`,
       },
       { name: 'maintenance', value: stateText(region) },
       { name: 'consistency', value: consistencyText(region) },

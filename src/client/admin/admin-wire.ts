@@ -18,7 +18,8 @@ import {
 } from '../../meta/merge-progress.ts';
 import type { PeerRole, RegionEpoch } from '../../meta/region.ts';
 import { parseCopies, type ReplicaCopy } from '../../meta/replica-copy.ts';
-import { parseReason, type VersioningReason } from '../../meta/versioning.ts';
+import type { TimestampReason } from '../../meta/txn.ts';
+import { parseReason, parseTimestampReason, type VersioningReason } from '../../meta/versioning.ts';
 
 export type { MergePath } from '../../meta/merge-path.ts';
 export type {
@@ -335,6 +336,8 @@ export interface RegionDetails {
   readonly operatorId: number | undefined;
   /** Why the region is versioned. It is absent for a plain region. */
   readonly versionedFor?: VersioningReason;
+  /** If it is versioned for transactions: why the last one that wrote to it took timestamps, once its leader has reported that. */
+  readonly timestampReason?: TimestampReason;
   /** Whether a merge of this region has been prepared. */
   readonly merging: boolean;
   readonly bytesWrittenPerSecond: number;
@@ -818,6 +821,7 @@ export const regionDetailsFromWire = (region: WireRegion): RegionDetails => ({
   operatorId: given(region.operatorId),
   merging: region.merging,
   ...(region.versionedFor !== undefined && { versionedFor: parseReason(region.versionedFor) }),
+  ...parseTimestampReason(region.versionedFor),
   bytesWrittenPerSecond: region.bytesWrittenPerSecond,
   bytesReadPerSecond: region.bytesReadPerSecond,
   lastReportAgeMs: region.reportSeen ? region.lastReportAgeMs : undefined,

@@ -144,6 +144,9 @@ export class TxnAccess implements TxnBackend {
       const response = await new TxnCall(ofCall, this.#lines).serve(header, request, options);
       noteUsedKeys(backend, header.regionId, request, options);
       onAnswer?.(request, response, options);
+      if (request.type === 'prewrite') {
+        this.#options.onPrewrite?.(header.regionId, options.reason ?? 'client');
+      }
       return response as TxnResponse<Request>;
     } catch (failure) {
       return { type: 'refused', error: readErrorOf(this.#options, failure) };

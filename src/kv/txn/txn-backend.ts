@@ -5,6 +5,7 @@ import type { RegionId } from '../../base/ids.ts';
 import type { Clock } from '../../env/clock.ts';
 import type { CorruptionError } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
+import type { TimestampReason } from '../../meta/txn.ts';
 import type { ClusterView } from '../../region/cluster-view.ts';
 import type { AdminRequest, ReadRequest, RequestHeader, WriteRequest } from '../../region/messages.ts';
 import type { LockWaits } from '../../region/txn/lock-waits.ts';
@@ -65,6 +66,8 @@ export interface TxnAccessOptions {
   readonly keySizeMaxBytes: number;
   /** Called for every request that is not refused with a region error, so that its outcome can be counted. */
   readonly onAnswer?: (request: TxnRequest, response: TxnResponse, options: TxnCallOptions) => void;
+  /** Called for every prewrite that is answered, with the reason why its transaction takes timestamps. */
+  readonly onPrewrite?: (region: RegionId, reason: TimestampReason) => void;
   /** Called when the disk has returned corrupt data. The store must stop serving it. */
   readonly onDamage: (error: CorruptionError) => void;
 }

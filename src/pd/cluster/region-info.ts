@@ -10,6 +10,7 @@ import { maintenanceOf } from '../../meta/maintenance.ts';
 import type { PlanRegion } from '../../meta/merge-plan.ts';
 import { type Peer, type Region, findPeer, findPeerOnStore, isInJointState, regionsEqual } from '../../meta/region.ts';
 import type { ReplicaCopy } from '../../meta/replica-copy.ts';
+import type { TimestampReason } from '../../meta/txn.ts';
 import { reasonOf, type VersioningReason } from '../../meta/versioning.ts';
 import { type LoadPeak, addLoad, sumPeaks } from './peak-load.ts';
 
@@ -42,6 +43,7 @@ export interface RegionInfo {
   readonly loadSplitObstacle?: string | undefined;
   /** Its leader has reported that transactions use it. */
   readonly versionedFor: VersioningReason | undefined;
+  readonly timestampReason?: TimestampReason | undefined;
   /** The history that it holds, as a leader last listed it. */
   readonly parts: readonly ListedPart[] | undefined;
   readonly bytesWrittenPerSecond: number;
@@ -99,6 +101,7 @@ export function regionInfoFromHeartbeat(
     isDrained: heartbeat.isDrained ?? false,
     loadSplitObstacle: heartbeat.loadSplitObstacle,
     versionedFor: heartbeat.versionedFor ?? (heartbeat.region.versioning && reasonOf(heartbeat.region.versioning)),
+    timestampReason: heartbeat.timestampReason,
     parts: heartbeat.parts?.length === 0 ? previous?.parts : heartbeat.parts,
     bytesWrittenPerSecond,
     bytesReadPerSecond,

@@ -22,6 +22,7 @@ import {
   type StoresSummary,
 } from '../../gen/braid/admin/v1/admin.ts';
 import type { Peer, PeerRole } from '../../meta/region.ts';
+import { versioningText } from '../../meta/versioning.ts';
 import type { ClusterEvent } from '../../pd/cluster/events.ts';
 import type { RegionPause } from '../../pd/cluster/pauses.ts';
 import type { RegionInfo } from '../../pd/cluster/region-info.ts';
@@ -107,7 +108,7 @@ export function regionToWire(info: RegionInfo, placement: Placement, nowMs: numb
     copies: [...(info.copies ?? [])],
     operatorId: placement.controller.runningOn(region.id)?.id ?? 0,
     merging: info.merging,
-    versionedFor: info.versionedFor,
+    versionedFor: info.versionedFor && versioningText(info.versionedFor, info.timestampReason),
     bytesWrittenPerSecond: info.bytesWrittenPerSecond,
     bytesReadPerSecond: info.bytesReadPerSecond,
     lastReportAgeMs: info.reportedAtMs === undefined ? 0 : wallMs(nowMs - info.reportedAtMs),

@@ -18,6 +18,9 @@ export type ExpireAtMs = number;
 /** What a request asks of a value before it changes anything. */
 export type Expectation =
   | { readonly type: 'absent' }
+  | { readonly type: 'present' }
+  /** The key is absent or has a counter, to which this amount can be added. */
+  | { readonly type: 'counter'; readonly by: number }
   | { readonly type: 'value'; readonly value: Uint8Array }
   | { readonly type: 'revision'; readonly revision: Revision };
 

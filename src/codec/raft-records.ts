@@ -443,6 +443,8 @@ function packOp(op: WriteOp, unit: TimeUnit): unknown[] {
 const EXPECTS_ABSENT = 0;
 const EXPECTS_VALUE = 1;
 const EXPECTS_REVISION = 2;
+const EXPECTS_PRESENT = 3;
+const EXPECTS_COUNTER = 4;
 
 function packExpectation(expects: Expectation): [number, unknown] {
   switch (expects.type) {
@@ -452,6 +454,10 @@ function packExpectation(expects: Expectation): [number, unknown] {
       return [EXPECTS_VALUE, expects.value];
     case 'revision':
       return [EXPECTS_REVISION, expects.revision];
+    case 'present':
+      return [EXPECTS_PRESENT, null];
+    case 'counter':
+      return [EXPECTS_COUNTER, [Math.abs(expects.by), expects.by < 0]];
   }
 }
 
@@ -463,6 +469,12 @@ function unpackExpectation(type: unknown, value: unknown): Expectation {
       return { type: 'value', value: fieldBytes(value, 'expected value') };
     case EXPECTS_REVISION:
       return { type: 'revision', revision: asRevision(fieldTs(value, 'expected revision')) };
+    case EXPECTS_PRESENT:
+      return { type: 'present' };
+    case EXPECTS_COUNTER: {
+      const [amount, isNegative] = fieldArray(value, 'expected counter');
+      return { type: 'counter', by: fieldInt(amount, 'increment') * (isNegative === true ? -1 : 1) };
+    }
     default:
       throw new RecordError(`unknown condition ${String(type)}`);
   }

@@ -17,13 +17,13 @@ export interface ReadOptions {
   readonly resolvedLocks?: readonly bigint[];
   /** The start timestamps of transactions that the reader knows to be committed at or before `ts`. */
   readonly committedLocks?: readonly bigint[];
+  /** The reader can also do without versions, so it neither makes nor keeps the region versioned. A plain one answers `too-early`. */
+  readonly isOptional?: true;
 }
 
 export interface GetAt extends ReadOptions {
   readonly type: 'get';
   readonly keys: readonly Uint8Array[];
-  /** The reader can also do without versions, so it neither makes nor keeps the region versioned. A plain one answers `too-early`. */
-  readonly isOptional?: true;
 }
 
 /** The range is cut to the region. It is ascending even if the scan is reversed. */

@@ -15,6 +15,8 @@ import {
   TxnCommitRequest,
   TxnReadReply,
   TxnReadRequest,
+  TxnTurnReply,
+  TxnTurnRequest,
   WriteOutcomeReply,
   WriteOutcomeRequest,
   WriteReply,
@@ -125,7 +127,8 @@ export interface BatchCommandsRequest_Request {
     | { $case: "Empty"; value: BatchCommandsEmptyRequest }
     | //
     /** braid's own commands, far from the numbers that TiKV uses. */
-    { $case: "BraidTxnRead"; value: TxnReadRequest }
+    { $case: "BraidTxnTurn"; value: TxnTurnRequest }
+    | { $case: "BraidTxnRead"; value: TxnReadRequest }
     | { $case: "BraidTxnCommit"; value: TxnCommitRequest }
     | { $case: "BraidWriteOutcome"; value: WriteOutcomeRequest }
     | { $case: "BraidCount"; value: CountRequest }
@@ -188,6 +191,7 @@ export interface BatchCommandsResponse_Response {
     | { $case: "RawCoprocessor"; value: RawCoprocessorResponse }
     | { $case: "GetHealthFeedback"; value: GetHealthFeedbackResponse }
     | { $case: "Empty"; value: BatchCommandsEmptyResponse }
+    | { $case: "BraidTxnTurn"; value: TxnTurnReply }
     | { $case: "BraidTxnRead"; value: TxnReadReply }
     | { $case: "BraidTxnCommit"; value: TxnCommitReply }
     | { $case: "BraidWriteOutcome"; value: WriteOutcomeReply }
@@ -441,6 +445,9 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
       case "Empty":
         BatchCommandsEmptyRequest.encode(message.cmd.value, writer.uint32(2042).fork()).join();
         break;
+      case "BraidTxnTurn":
+        TxnTurnRequest.encode(message.cmd.value, writer.uint32(1954).fork()).join();
+        break;
       case "BraidTxnRead":
         TxnReadRequest.encode(message.cmd.value, writer.uint32(1962).fork()).join();
         break;
@@ -654,6 +661,14 @@ export const BatchCommandsRequest_Request: MessageFns<BatchCommandsRequest_Reque
             }
 
             message.cmd = { $case: "Empty", value: BatchCommandsEmptyRequest.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 244: {
+            if (tag !== 1954) {
+              break;
+            }
+
+            message.cmd = { $case: "BraidTxnTurn", value: TxnTurnRequest.decode(reader, reader.uint32()) };
             continue;
           }
           case 245: {
@@ -1086,6 +1101,9 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
       case "Empty":
         BatchCommandsEmptyResponse.encode(message.cmd.value, writer.uint32(2042).fork()).join();
         break;
+      case "BraidTxnTurn":
+        TxnTurnReply.encode(message.cmd.value, writer.uint32(1954).fork()).join();
+        break;
       case "BraidTxnRead":
         TxnReadReply.encode(message.cmd.value, writer.uint32(1962).fork()).join();
         break;
@@ -1299,6 +1317,14 @@ export const BatchCommandsResponse_Response: MessageFns<BatchCommandsResponse_Re
             }
 
             message.cmd = { $case: "Empty", value: BatchCommandsEmptyResponse.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 244: {
+            if (tag !== 1954) {
+              break;
+            }
+
+            message.cmd = { $case: "BraidTxnTurn", value: TxnTurnReply.decode(reader, reader.uint32()) };
             continue;
           }
           case 245: {

@@ -19,6 +19,7 @@ import type { RegionError } from '../codec/region-error.ts';
 import { CorruptionError, type EngineSnapshot, ReadRefusedError } from '../env/engine.ts';
 import type { Region } from '../meta/region.ts';
 import { revisionMs } from '../meta/revision.ts';
+import type { WriteMemory } from '../region/conflicts/write-memory.ts';
 import type { StoreContext } from '../region/context.ts';
 import type { OpResult, RequestHeader } from '../region/messages.ts';
 import { isRefusedWithoutPd } from '../region/txn/release.ts';
@@ -42,6 +43,10 @@ export interface KvBackend
     Partial<Pick<StoreContext, 'writeTokens' | 'recentWrites'>> {
   /** Returns the regions of this store that overlap the range. */
   regionsIn?(range: KeyRange): Iterable<Region>;
+  /** Returns the leader's memory of the region's writes, and starts one if possible. */
+  rememberWrites?(region: RegionId): WriteMemory | undefined;
+  writeMemory?(region: RegionId): WriteMemory | undefined;
+  newestRevision?(region: RegionId): bigint;
 }
 
 export interface RegionAccessOptions {

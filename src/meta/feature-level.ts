@@ -15,7 +15,7 @@ export const FIRST_FEATURE_LEVEL = 1;
 
 /**
  * Commits in recorded plain regions carry their timestamps, stores hold writes for a restore point, a versioned segment records the last
- * commit before it, and prewrites and locks may hold the expiry time of a value.
+ * commit before it, prewrites and locks may hold the expiry time of a value, and commits may check ranges and add to counters.
  */
 export const ONE_ORDER_LEVEL = 13;
 

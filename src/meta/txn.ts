@@ -11,6 +11,11 @@ export const TRANSACTION_BYTES_MAX: number = 64 * MIB;
 /** The most scanned ranges that a store checks in a one-phase commit. */
 export const ONE_PHASE_RANGES_MAX = 16;
 
+/** The limits of a turn at the leader. Further keys and ranges are not protected by it. */
+export const TURN_MS_MAX = 1000;
+export const TURN_KEYS_MAX = 1024;
+export const TURN_RANGES_MAX = 16;
+
 /**
  * A lock of type `lock` changes nothing when it commits. A `pessimistic` one only reserves its key until the prewrite replaces it.
  * Neither blocks readers. The position in this list is what is stored and sent.

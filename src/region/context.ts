@@ -18,6 +18,7 @@ import type { Snapshot } from '../raft/types.ts';
 import type { ForgottenHistory } from '../storage/history.ts';
 import type { HistoryTail } from './changes/read.ts';
 import type { ClusterView } from './cluster-view.ts';
+import type { WriteMemories } from './conflicts/memories.ts';
 import type { RaftstoreConfig } from './config.ts';
 import type { ApplyTask, ReplicaMsg, SplitIdsResult, StagedSnapshot, StoreMsg } from './messages.ts';
 import type { SplitCause } from './counters.ts';
@@ -199,6 +200,7 @@ export interface StoreContext {
   readonly locks: LockWaits;
   readonly writeTokens: WriteTokens;
   readonly recentWrites: RecentWrites;
+  readonly memories: WriteMemories;
   readonly workers: Workers;
   readonly snapshots: SnapshotRegistry;
   /** Writes a batch in order with all other writes of the store; `done` runs when it is durable. A failed write stops the process. */

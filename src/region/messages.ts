@@ -42,6 +42,19 @@ export interface RequestHeader {
   readonly writeToken?: number | undefined;
   /** The write commits a transaction that has no start timestamp. It has an id. */
   readonly isCommit?: true;
+  readonly reads?: EarlierReads | undefined;
+}
+
+/** When a transaction has read, and which ranges. See `conflicts/write-memory.ts`. */
+export interface EarlierReads {
+  /** The id of the leader's memory, and a revision up to which the reads have seen every write. */
+  readonly memory: number;
+  readonly revision: bigint;
+  /** The timestamp of the reads in a versioned region, and 0 otherwise. */
+  readonly ts: bigint;
+  readonly ranges: readonly KeyRange[];
+  /** So many of a commit's first operations are checks that hold if their keys were not written since. */
+  readonly optionalChecks?: number | undefined;
 }
 
 /** Result of one WriteOp. */

@@ -176,3 +176,4 @@ export function epochNotMatchOf(
 export const WATCHED: RegionError = { type: 'message', message: 'a watch needs the commit timestamp' };
 export const PARTLY_VERSIONED: RegionError = { type: 'message', message: 'only some keys keep their old values' };
 export const LOCKED: RegionError = { type: 'message', message: 'a key is locked' };
+export const RANGES_UNCERTAIN: RegionError = { type: 'message', message: 'a range may have changed' };

@@ -19,6 +19,8 @@ import type { Failpoints } from '../env/failpoints.ts';
 import type { DamagedPeer, RegionHeartbeatReply } from '../meta/heartbeat.ts';
 import type { KeyRange } from '../base/key-range.ts';
 import type { Region } from '../meta/region.ts';
+import { WriteMemories } from '../region/conflicts/memories.ts';
+import type { WriteMemory } from '../region/conflicts/write-memory.ts';
 import { ClusterView } from '../region/cluster-view.ts';
 import type { RaftstoreConfig } from '../region/config.ts';
 import { isBiased } from '../region/bias.ts';
@@ -96,6 +98,8 @@ const HANDOVERS_MAX = 128;
 export interface RaftStoreOptions {
   /** The memory for the expiry times of recorded regions. */
   readonly expiryQueueBytes?: number;
+  /** The memory for the recent writes from which leaders decide conflicts. */
+  readonly writeMemoryBytes?: number;
   readonly env: Env;
   readonly config: RaftstoreConfig;
   readonly storeId: number;
@@ -210,6 +214,7 @@ export class RaftStore {
         this.#maintainRedirects(nowMs);
         this.#workers.completeIndex();
         this.locks.forgetOld();
+        this.#ctx.memories.forgetIdle(nowMs);
         this.#abandoned.tick();
         this.#backlog.tick();
       },
@@ -250,6 +255,7 @@ export class RaftStore {
       locks: this.locks,
       writeTokens: this.writeTokens,
       recentWrites: this.recentWrites,
+      memories: new WriteMemories(this.writeTokens.current, options.writeMemoryBytes),
       workers: this.#workers,
       snapshots: this.#workers.snapshots,
       write: (batch, done) => this.#writer.write(batch, done),
@@ -424,6 +430,22 @@ export class RaftStore {
   /** See {@link CommitTimestamps.whenAnswered}. */
   whenCommitsAnswered(region: RegionId): Promise<unknown> {
     return this.#commits.whenAnswered(region);
+  }
+
+  /** See {@link WriteMemories.use}. */
+  rememberWrites(region: RegionId): WriteMemory | undefined {
+    const replica = this.mailboxes.replicaOf(region);
+    return replica && this.#ctx.memories.use(replica, this.#ctx.clock.monoMs());
+  }
+
+  writeMemory(region: RegionId): WriteMemory | undefined {
+    const replica = this.mailboxes.replicaOf(region);
+    return replica && this.#ctx.memories.of(replica);
+  }
+
+  /** Returns the revision of the region's last answered write. */
+  newestRevision(region: RegionId): bigint {
+    return this.mailboxes.appliers.get(region)?.pipeline.newestRevision ?? 0n;
   }
 
   hasRecentCommit(region: RegionId): boolean {

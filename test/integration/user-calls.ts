@@ -91,6 +91,7 @@ export const COMMAND_NEEDS: Readonly<Record<string, Need>> = {
   Empty: 'open',
   BraidCount: 'read',
   BraidTxnRead: 'read',
+  BraidTxnTurn: 'read',
   BraidTxnCommit: 'write',
   BraidWriteOutcome: 'write',
   BraidLock: 'write',

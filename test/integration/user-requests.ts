@@ -9,6 +9,7 @@ import {
   LockRequest,
   TxnCommitRequest,
   TxnReadRequest,
+  TxnTurnRequest,
   WriteOutcomeRequest,
   WriteOp,
 } from '../../src/gen/braid/data/v1/data.ts';
@@ -69,6 +70,7 @@ export const REQUESTS: Record<string, unknown> = {
   BraidCount: CountRequest,
   BraidLock: LockRequest,
   BraidTxnRead: TxnReadRequest,
+  BraidTxnTurn: TxnTurnRequest,
   BraidTxnCommit: TxnCommitRequest,
   BraidWriteOutcome: WriteOutcomeRequest,
   DataScan: dataMethods.scan.request,

@@ -66,6 +66,7 @@ const METHODS: { readonly [Name in keyof Tx]: (tx: Tx, rng: Rng, db: Numbers) =>
   page: (tx, rng) => tx.page(rangeOf(rng), { reverse: rng.chance(0.5), limit: rng.pick([1, 5, 99]) }),
   put: (tx, rng) => tx.put(rng.pick(KEYS), 2, rng.chance(0.3) ? { ttlMs: 600_000 } : {}),
   increment: (tx, rng) => tx.increment(rng.pick(KEYS), 1, rng.chance(0.3) ? { ttlMs: 600_000 } : {}),
+  add: (tx, rng) => tx.add(rng.pick(KEYS), 1, rng.chance(0.3) ? { ttlMs: 600_000 } : {}),
   update: (tx, rng) => tx.update(rng.pick(KEYS), (n = 0) => n + 1),
   delete: (tx, rng) => tx.delete(rng.pick(KEYS)),
   deleteRange: (tx, rng) => tx.deleteRange(rangeOf(rng)),

@@ -47,6 +47,7 @@ import { StoreMeta } from '../../src/region/region-map.ts';
 import { createWorkers, type StoreWorkers } from '../../src/store/jobs/workers.ts';
 import { createMemoryEngineFactory } from '../sim/memory/memory-engine.ts';
 import { drainMicrotasks, ManualClock } from './manual-clock.ts';
+import { WriteMemories } from '../../src/region/conflicts/memories.ts';
 import { RecentWrites } from '../../src/region/write/recent-writes.ts';
 import { WriteTokens } from '../../src/region/write/write-tokens.ts';
 import { LockWaits } from '../../src/region/txn/lock-waits.ts';
@@ -250,6 +251,7 @@ export class StoreHarness implements Router {
       locks: new LockWaits(clock, NO_TXN_SERVICES.resolver),
       writeTokens: new WriteTokens(createRng(5), 0),
       recentWrites: new RecentWrites(clock),
+      memories: new WriteMemories(1),
       workers: this.workers,
       snapshots: this.workers.snapshots,
       write: (batch, done) => {

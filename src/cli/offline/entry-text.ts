@@ -34,6 +34,8 @@ const moment = (atMs: number): string => new Date(Math.min(atMs, EXPIRY_MS_MAX))
 
 const EXPECTS: Readonly<Record<Expectation['type'], string>> = {
   absent: 'is absent',
+  present: 'has a value',
+  counter: 'can be incremented',
   value: 'has a given value',
   revision: 'has a given revision',
 };

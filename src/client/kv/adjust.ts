@@ -61,7 +61,8 @@ export function requireAmount(by: number): void {
 }
 
 export function notIncremented(key: Uint8Array, by: number, unchanged: string): InvalidArgumentError {
-  const reason = unchanged === 'overflow' ? 'the result would be out of range' : 'its value is not a counter';
+  const [overflow, other] = ['the result would be out of range', 'its value is not a counter'];
+  const reason = unchanged === 'unknown' ? `${other}, or ${overflow}` : unchanged === 'overflow' ? overflow : other;
   return new InvalidArgumentError(`${keyText(key)} cannot be incremented by ${by}: ${reason}`, {
     hint: `a counter is the decimal text of an integer from ${Number.MIN_SAFE_INTEGER} to ${Number.MAX_SAFE_INTEGER}`,
   });

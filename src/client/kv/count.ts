@@ -1,6 +1,7 @@
 /** Counts a range page by page. Each page begins where the last one ended, so splits and merges neither repeat nor skip a key. */
 import { copyBytes, keyAfter } from '../../base/bytes.ts';
 import { isEmptyRange, type KeyRange } from '../../base/key-range.ts';
+import type { CountedPage } from '../../rpc/services/data.ts';
 import type { CallLimits } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { SCAN_PAGE_DEFAULT } from '../core/defaults.ts';
@@ -49,27 +50,23 @@ export async function countRanges(
   return sum;
 }
 
+export const countStepOf = (page: CountedPage, range: KeyRange, { region }: CachedRegion): CountStep => ({
+  keys: page.keys,
+  bytes: page.bytes,
+  firstExpiryMs: page.firstExpiryMs || Infinity,
+  rest:
+    page.resumeKey.length === 0 ? partAfter(range, region.range) : { start: copyBytes(page.resumeKey), end: range.end },
+});
+
 /** Returns undefined if the page must be scanned instead, because the store has met an obstacle. A `ts` of 0 means now. */
 export const countAtStore = (
   core: ClientCore,
   range: KeyRange,
   ts: bigint,
   limits: CallLimits,
+  isOptional?: true,
 ): Promise<CountStep | undefined> =>
-  core.run(
-    COUNT,
-    { range, ts },
-    limits,
-    (page, { region }) =>
-      page && {
-        ...page,
-        firstExpiryMs: page.firstExpiryMs || Infinity,
-        rest:
-          page.resumeKey.length === 0
-            ? partAfter(range, region.range)
-            : { start: copyBytes(page.resumeKey), end: range.end },
-      },
-  );
+  core.run(COUNT, { range, ts, isOptional }, limits, (page, region) => page && countStepOf(page, range, region));
 
 const countByScan = (core: ClientCore, range: KeyRange, limits: CallLimits): Promise<CountStep> =>
   core.run(

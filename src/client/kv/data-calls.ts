@@ -128,7 +128,7 @@ export const ADJUST: CallKind<AdjustArgs, Adjusted> = {
   ),
 };
 
-type CountArgs = Range & { readonly ts: bigint };
+type CountArgs = Range & { readonly ts: bigint; readonly isOptional?: true | undefined };
 
 export const COUNT: CallKind<CountArgs, CountedPage | undefined> = {
   ...byRange('count'),
@@ -136,9 +136,9 @@ export const COUNT: CallKind<CountArgs, CountedPage | undefined> = {
   isWrite: false,
   ...batched(
     'BraidCount',
-    ({ range, ts }: CountArgs, context, regionRange) => {
+    ({ range, ts, isOptional }: CountArgs, context, regionRange) => {
       const { start, end } = partInRegion(range, regionRange);
-      return { context, startKey: start, endKey: end, ts: String(ts) };
+      return { context, startKey: start, endKey: end, ts: String(ts), isOptional };
     },
     ({ page }) => page,
   ),

@@ -2,11 +2,9 @@
  * One run of a transaction's function: its start timestamp, what it has read, and the writes that it has buffered. Reads see the
  * buffer. Nothing is sent to a store for a write before the commit. It begins on the path of `one-region.ts` if it may.
  */
-import { copyBytes, EMPTY_BYTES, keyAfter, utf8 } from '../../base/bytes.ts';
+import { copyBytes, EMPTY_BYTES, keyAfter, toLatin1 } from '../../base/bytes.ts';
 import { KeyMap } from '../../base/key-map.ts';
 import { type KeyRange, rangeContains, rangesOverlap } from '../../base/key-range.ts';
-import type { Mutation } from '../../codec/txn-command.ts';
-import { addToCounter } from '../../meta/counter.ts';
 import { tsMs } from '../../meta/timestamp.ts';
 import { type TimestampReason, TRANSACTION_BYTES_MAX } from '../../meta/txn.ts';
 import { type CallLimits, keyText } from '../core/call.ts';
@@ -16,21 +14,31 @@ import type { Write } from '../core/outside-writes.ts';
 import { notIncremented } from '../kv/adjust.ts';
 import type { Change } from '../kv/compare.ts';
 import { remainingTtl } from '../kv/exact-ttl.ts';
+import type { StoredEntry } from '../kv/records.ts';
 import type { OnSchemaRead } from '../kv/write-back.ts';
 import { TxnCalls } from './calls.ts';
 import { TooEarlyError } from './failures.ts';
 import { Lifetime } from './lifetime.ts';
 import { COMMIT_LOCK_WAIT_MS, TRANSACTION_KEYS_MAX } from './limits.ts';
-import { entryOf, isInAny, pagesWithWrites, withoutRanges, writesIn } from './own-writes.ts';
+import {
+  appliedTo,
+  type Current,
+  entryOf,
+  isInAny,
+  type OwnWrite,
+  pagesWithWrites,
+  withoutRanges,
+  writesIn,
+} from './own-writes.ts';
 import { ReadSet, revisionOf } from './read-set.ts';
 import { validate } from './validation.ts';
 import type { Cursor, Source } from './reader.ts';
 import { coveredBy, type Page, type PageRequest, ReadsAt, switchOn } from './reads.ts';
-import { SCAN_ASK_MAX } from '../core/defaults.ts';
 import { countRanges, tallyOf } from '../kv/count.ts';
 import type { CountResult } from '../kv/kv-types.ts';
 import type { OpenReader } from '../core/open-readers.ts';
-import { type Found, OneRegion } from './one-region.ts';
+import { type Found, LEFT, RegionReads } from './one-region-reads.ts';
+import { pagesOf, type RangeReader } from './range-reads.ts';
 
 /** One move of the start timestamp is enough for a read, unless its regions keep becoming plain again. */
 const MOVES_MAX = 2;
@@ -60,14 +68,14 @@ export class Attempt implements Source {
   readonly #limits: CallLimits;
   readonly #hasRestarted: boolean;
   readonly #reader: OpenReader | undefined;
-  readonly #writes = new KeyMap<Mutation>();
+  readonly #writes = new KeyMap<OwnWrite>();
   /** The keys of these ranges are deleted, unless `#writes` has them. Open scans keep an earlier array. */
   #deleted: readonly KeyRange[] = [];
   #writtenBytes = 0;
   /** The latest update of each key, which the next one waits for. */
   #updates: KeyMap<Promise<unknown>> | undefined;
   readonly readSet: ReadSet = new ReadSet();
-  readonly oneRegion: OneRegion;
+  readonly oneRegion: RegionReads;
   /** The keys whose values a schema without `encode` has changed when they were read, each with the changed field. */
   changedBySchema: KeyMap<string> | undefined;
   readonly onSchemaRead: OnSchemaRead = (key, hasEncode, findChange) => {
@@ -97,7 +105,7 @@ export class Attempt implements Source {
     reader?: OpenReader,
     route: Route = WITH_TIMESTAMPS,
   ) {
-    this.oneRegion = new OneRegion(core, limits, this.readSet, () => reader?.needOldValues(), route.keys);
+    this.oneRegion = new RegionReads(core, limits, this.readSet, () => reader?.needOldValues(), route.keys);
     this.oneRegion.reason = route.reason ?? this.oneRegion.reason;
     this.#reader = reader;
     this.#core = core;
@@ -107,8 +115,8 @@ export class Attempt implements Source {
 
   /** Takes the start timestamp when it is first needed. The later it is taken, the fewer writes can conflict. */
   begin(): Promise<ReadsAt> {
-    // A read of keys and the commit have left the other path already, with their own reasons.
-    const left = this.oneRegion.leave('range');
+    // Every read and the commit have left the other path already, with their own reasons.
+    const left = this.oneRegion.leave('regions');
     this.#reads ??= this.oneRegion.hasRead ? left.then(() => this.#continueFromOneRegion()) : this.#takeStart();
     return this.#reads;
   }
@@ -129,9 +137,9 @@ export class Attempt implements Source {
     // The first try makes the region versioned, and is therefore too early.
     for (let tries = 0; tries <= MOVES_MAX && changedKey === undefined; tries++) {
       const reads = await this.#takeStart();
-      const isSame = await this.#areKeysSameAt(reads).catch((error: unknown) =>
-        error instanceof TooEarlyError ? undefined : Promise.reject(error as Error),
-      );
+      const isSame = await this.#areKeysSameAt(reads)
+        .then((areKeysSame) => areKeysSame && this.oneRegion.areRangesSameAt(reads))
+        .catch((error: unknown) => (error instanceof TooEarlyError ? undefined : Promise.reject(error as Error)));
       if (isSame === true) {
         return reads;
       }
@@ -168,7 +176,7 @@ export class Attempt implements Source {
     this.#buffer(key, value, ttlMs, expireAtMs);
   }
 
-  #buffer(key: Uint8Array, value: Uint8Array | undefined, ttlMs: number, expireAtMs?: number): void {
+  #buffer(key: Uint8Array, value: Uint8Array | undefined, ttlMs: number, expireAtMs?: number, by?: number): void {
     const replaced = this.#writes.get(key);
     const sizeBytes =
       this.#writtenBytes + (value?.length ?? 0) + (replaced === undefined ? key.length : -replaced.value.length);
@@ -193,26 +201,66 @@ export class Attempt implements Source {
       ttlMs,
       expireAtMs,
       assertion: 'none',
+      by,
     });
   }
 
-  /** `ttlMs` applies only to a counter that has no expiry yet. */
+  /** `ttlMs` applies only to a counter that has no expiry yet. @throws InvalidArgumentError if the attempt knows that it is no counter */
+  add(key: Uint8Array, by: number, ttlMs: number): void {
+    this.lifetime.use();
+    const own = this.#buffered(key);
+    if (own !== undefined && own.by === undefined) {
+      this.#addTo(own.op === 'delete' ? undefined : own, key, by, ttlMs);
+      return;
+    }
+    const sum = (own?.by ?? 0) + by;
+    if (!Number.isSafeInteger(sum)) {
+      throw notIncremented(key, by, 'overflow');
+    }
+    this.#buffer(key, EMPTY_BYTES, own?.ttlMs || ttlMs, undefined, sum);
+  }
+
+  #addTo(current: Current | undefined, key: Uint8Array, by: number, ttlMs: number): number {
+    const sum = appliedTo({ op: 'put', key, value: EMPTY_BYTES, ttlMs, assertion: 'none', by }, current);
+    this.#buffer(key, sum.value, sum.ttlMs, sum.expireAtMs);
+    return Number(toLatin1(sum.value));
+  }
+
+  /** Like {@link add}, but it reads the counter, and returns its new value. */
   async increment(key: Uint8Array, by: number, ttlMs: number): Promise<number> {
     this.lifetime.use();
-    const stored = this.#buffered(key) === undefined ? await this.#readWithTtl(key) : undefined;
-    // Another increment of this attempt may have finished during the read.
-    const own = this.#buffered(key);
-    const current = own?.op === 'delete' ? undefined : (own ?? stored);
-    const sum = addToCounter(current?.value, by);
-    if (typeof sum === 'string') {
+    const stored = this.#needsStored(key) ? await this.#readWithTtl(key) : undefined;
+    this.lifetime.use();
+    try {
+      // Another increment of this attempt may have finished during the read.
+      return this.#addTo(this.#current(key, stored), key, by, ttlMs);
+    } catch (error) {
       // If the caller does not await this, its function returns first, and the transaction fails instead of dropping the error.
       this.lifetime.beginRead();
       await this.#core.endOfTurn();
       this.lifetime.endRead();
-      return this.#failRead(notIncremented(key, by, sum));
+      return this.#failRead(error);
     }
-    this.write(key, utf8(String(sum)), current?.ttlMs || ttlMs, current?.expireAtMs);
-    return sum;
+  }
+
+  /** Turns the additions into puts, because the protocol with timestamps has none. Call this after the function has ended. */
+  async readCounters(): Promise<void> {
+    const read = async ({ key }: OwnWrite): Promise<void> => {
+      const { value, ttlMs = 0, expireAtMs } = this.#current(key, await this.#readWithTtl(key)) as Current;
+      this.#buffer(key, value, ttlMs, expireAtMs);
+    };
+    await Promise.all(this.mutations().flatMap((write) => (write.by === undefined ? [] : [read(write)])));
+  }
+
+  #needsStored(key: Uint8Array): boolean {
+    const own = this.#buffered(key);
+    return own === undefined || own.by !== undefined;
+  }
+
+  /** Returns the value that a key has for the function. */
+  #current(key: Uint8Array, stored: Current | undefined): Current | undefined {
+    const own = this.#buffered(key);
+    return own === undefined ? stored : own.op === 'delete' ? undefined : appliedTo(own, stored);
   }
 
   /** With a `ttlMs` of 0, the value keeps its expiry time. */
@@ -220,12 +268,12 @@ export class Attempt implements Source {
     this.lifetime.use();
     const run = async (): Promise<C> => {
       try {
-        const stored = this.#buffered(key) === undefined ? await this.#readWithTtl(key) : undefined;
+        const stored = this.#needsStored(key) ? await this.#readWithTtl(key) : undefined;
         const own = this.#buffered(key);
-        const current = own?.op === 'delete' ? undefined : (own ?? stored);
+        const current = this.#current(key, stored);
         const changed = await change(current?.value);
         if (changed.type === 'write') {
-          if (this.#buffered(key)?.value !== own?.value) {
+          if (this.#buffered(key)?.value !== own?.value || this.#buffered(key)?.by !== own?.by) {
             throw new InvalidArgumentError(`the transaction wrote ${keyText(key)} during an update of that key`);
           }
           const life =
@@ -248,8 +296,11 @@ export class Attempt implements Source {
   }
 
   /** Below feature level 13, a prewrite can keep only the remaining time to live. Only the store of the value knows that time. */
-  async #readWithTtl(key: Uint8Array): Promise<Pick<Mutation, 'value' | 'ttlMs' | 'expireAtMs'> | undefined> {
-    const [found] = await this.#readKeys([key], true, (reads) => reads.get([key], this.#limits));
+  async #readWithTtl(key: Uint8Array): Promise<Current | undefined> {
+    const [found] = await this.#getStored([key]);
+    if (!this.lifetime.isRunning) {
+      this.readSet.addKey(key, found, true);
+    }
     if (found?.expireAtMs !== undefined) {
       this.readSet.noteTtlUsed(key);
     }
@@ -276,8 +327,6 @@ export class Attempt implements Source {
     const range = { start: copyBytes(start), end: copyBytes(end) };
     writesIn(this.#writes, range).forEach(({ key }) => this.#buffer(key, undefined, 0));
     this.#deleted = [...this.#deleted, range];
-    this.#reader?.needOldValues();
-    void this.oneRegion.leave('range');
     this.readSet.addRange(range);
   }
 
@@ -291,27 +340,15 @@ export class Attempt implements Source {
 
   /** Turns the deleted ranges into deletes of their keys. Call this after the function has ended. */
   async findDeletedKeys(): Promise<void> {
-    const reads = await this.begin();
-    try {
-      for (const whole of this.#deleted) {
-        for (let range: KeyRange | undefined = whole; range !== undefined; ) {
-          const page: Page = await reads.page(
-            { range, limit: SCAN_ASK_MAX, reverse: false, keysOnly: true },
-            this.#limits,
-          );
-          page.entries
-            .filter(({ key }) => !this.#writes.has(key))
-            .forEach(({ key }) => this.#buffer(key, undefined, 0));
-          range = page.rest;
-        }
+    for (const range of this.#deleted) {
+      const read = (request: PageRequest): Promise<Page> => this.#readPage(request, Infinity, this.#deleted);
+      for await (const entries of pagesOf(read, range, true)) {
+        entries.filter(({ key }) => !this.#writes.has(key)).forEach(({ key }) => this.#buffer(key, undefined, 0));
       }
-    } catch (error) {
-      await this.#switchOnIfEarly(error, this.#deleted);
-      await this.#failRead(error);
     }
   }
 
-  #buffered(key: Uint8Array): Mutation | undefined {
+  #buffered(key: Uint8Array): OwnWrite | undefined {
     return (
       this.#writes.get(key) ??
       (isInAny(this.#deleted, key) ? { op: 'delete', key, value: EMPTY_BYTES, ttlMs: 0, assertion: 'none' } : undefined)
@@ -325,35 +362,40 @@ export class Attempt implements Source {
     const writes = writesIn(this.#writes, range);
     const writtenKeys = writes.map(({ key }) => key).filter((key) => isInAny(parts, key));
     this.readSet.addRange(range);
-    const { stored, replaced } = await this.#read({
-      run: async (reads) => ({
-        stored: await countRanges(parts, (rest) => reads.count(rest, this.#limits)),
-        replaced: tallyOf((await reads.get(writtenKeys, this.#limits)).filter((entry) => entry !== undefined)),
-      }),
-      note: ({ stored: { keys, firstExpiryMs } }) => {
+    const stored = await this.#readRange(
+      (reader) => countRanges(parts, (rest) => reader.count(rest)),
+      ({ keys, firstExpiryMs }) => {
         this.readSet.addCounted(keys, firstExpiryMs);
         parts.forEach((part) => this.#noteFetched(part, firstExpiryMs));
       },
-      firstKey: range.start,
-      ranges: parts,
-    });
-    const added = tallyOf(writes.filter(({ op }) => op === 'put'));
-    return { keys: stored.keys - replaced.keys + added.keys, bytes: stored.bytes - replaced.bytes + added.bytes };
+      { range, mayEndEarly: false, ranges: parts },
+    );
+    const found = writtenKeys.length === 0 ? [] : await this.#getStored(writtenKeys);
+    const replaced = new KeyMap<StoredEntry>();
+    found.forEach((entry, i) => entry && replaced.set(writtenKeys[i] as Uint8Array, entry));
+    const before = tallyOf([...replaced.values()]);
+    const after = tallyOf(writes.filter(({ op }) => op === 'put').map((put) => appliedTo(put, replaced.get(put.key))));
+    return { keys: stored.keys - before.keys + after.keys, bytes: stored.bytes - before.bytes + after.bytes };
   }
 
   async get(keys: readonly Uint8Array[]): Promise<Found> {
     this.lifetime.use();
     if (keys.length > 0 && this.#writes.size + this.#deleted.length === 0) {
-      return this.#readKeys(keys, true, (reads) => reads.get(keys, this.#limits));
+      return this.#getStored(keys);
     }
     const buffered = keys.map((key) => this.#buffered(key));
-    const unwritten = keys.filter((_, i) => buffered[i] === undefined);
-    let found: Found = [];
-    if (unwritten.length > 0) {
-      found = await this.#readKeys(unwritten, true, (reads) => reads.get(unwritten, this.#limits));
-    }
+    const needsStored = buffered.map((write) => write === undefined || write.by !== undefined);
+    const unwritten = keys.filter((_, i) => needsStored[i]);
+    const found = unwritten.length === 0 ? [] : await this.#getStored(unwritten);
     let next = 0;
-    return buffered.map((write) => (write === undefined ? found[next++] : entryOf(write)));
+    return buffered.map((write, i) => {
+      const stored = needsStored[i] ? found[next++] : undefined;
+      return write === undefined ? stored : entryOf(appliedTo(write, stored));
+    });
+  }
+
+  #getStored(keys: readonly Uint8Array[]): Promise<Found> {
+    return this.#readKeys(keys, true, (reads) => reads.get(keys, this.#limits));
   }
 
   async has(range: KeyRange): Promise<boolean> {
@@ -383,6 +425,25 @@ export class Attempt implements Source {
     return reading === undefined
       ? withTimestamp()
       : this.#asRead(reading).then((found) => (found.length > 0 ? found : withTimestamp()));
+  }
+
+  /** @param ranges if one of their regions is plain, and the read needs timestamps, all of them are switched on */
+  async #readRange<T>(
+    read: (reader: RangeReader) => Promise<T>,
+    note: (result: T) => void,
+    { range, mayEndEarly, ranges }: { range: KeyRange; mayEndEarly: boolean; ranges: readonly KeyRange[] },
+  ): Promise<T> {
+    if (this.oneRegion.admitsRange(range, mayEndEarly)) {
+      const reading = read(this.oneRegion).then(
+        (result) => (note(result), { result }),
+        (error: unknown) => (error === LEFT ? undefined : Promise.reject(error as Error)),
+      );
+      const done = await this.#asRead(reading);
+      if (done !== undefined) {
+        return done.result;
+      }
+    }
+    return this.#read({ run: (reads) => read(reads.rangeReader(this.#limits)), note, firstKey: range.start, ranges });
   }
 
   /** A read counts only if the start timestamp has not moved while it was in flight. */
@@ -471,15 +532,18 @@ export class Attempt implements Source {
   }
 
   async #page(request: PageRequest, scanLimit: number): Promise<Page> {
-    const { range, reverse } = request;
     this.lifetime.continueRead();
-    return this.#read({
-      run: (reads) => reads.page(request, this.#limits),
-      note: (page) => this.#noteFetched(coveredBy(page, range, reverse), tallyOf(page.entries).firstExpiryMs),
-      firstKey: range.start,
-      // A scan with a limit may never leave its first region.
-      ranges: scanLimit === Infinity || this.#hasRestarted ? [range] : [],
-    });
+    // A scan with a limit may never leave its first region.
+    return this.#readPage(request, scanLimit, scanLimit === Infinity || this.#hasRestarted ? [request.range] : []);
+  }
+
+  #readPage(request: PageRequest, scanLimit: number, ranges: readonly KeyRange[]): Promise<Page> {
+    const { range, reverse } = request;
+    return this.#readRange(
+      (reader) => reader.page(request),
+      (page) => this.#noteFetched(coveredBy(page, range, reverse), tallyOf(page.entries).firstExpiryMs),
+      { range, mayEndEarly: scanLimit < Infinity && !reverse, ranges },
+    );
   }
 
   #noteFetched(range: KeyRange, firstExpiryMs: number): void {
@@ -490,7 +554,7 @@ export class Attempt implements Source {
   /** Whether the commit would fail if another writer made this write now. */
   conflictsWith({ key, end }: Write, isSerializable: boolean): boolean {
     const range = { start: key, end: end ?? keyAfter(key) };
-    const isIn = (keys: KeyMap<Mutation> | KeyMap<bigint>): boolean => {
+    const isIn = (keys: KeyMap<OwnWrite> | KeyMap<bigint>): boolean => {
       const [first] = keys.entriesFrom(key);
       return first !== undefined && rangeContains(range, first[0]);
     };
@@ -505,7 +569,7 @@ export class Attempt implements Source {
   }
 
   /** Returns the writes in key order. */
-  mutations(): Mutation[] {
+  mutations(): OwnWrite[] {
     return [...this.#writes.values()];
   }
 

@@ -1,22 +1,24 @@
 /**
  * Helps a transaction that has lost a conflict to win the next one. It pauses, waits for its turn among the transactions of its
- * client, and finally locks its keys before its function runs.
+ * client and then at the leader of its region, and finally locks its keys before its function runs.
  */
 import { exponentialMs } from '../../base/backoff.ts';
 import { toLatin1 } from '../../base/bytes.ts';
 import type { Mutation } from '../../codec/txn-command.ts';
 import { sleep } from '../../env/clock.ts';
+import { TURN_KEYS_MAX, TURN_MS_MAX, TURN_RANGES_MAX } from '../../meta/txn.ts';
 import type { CallLimits } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import type { Turn } from '../core/key-set-turns.ts';
 import type { Attempt } from './attempt.ts';
 import type { Conflict } from './commit.ts';
+import { limitsOf } from './calls.ts';
 import { IN_ORDER_KEYS_MAX } from './limits.ts';
 import { Reservation } from './reservation.ts';
-import { quickTimestamp } from './one-region-calls.ts';
+import { AWAIT_TURN, quickTimestamp, wireRange } from './one-region-calls.ts';
 
 /** A transaction that writes more keys takes its turn only on the key of its conflict. */
-const TURN_KEYS_MAX = 64;
+const OWN_TURN_KEYS_MAX = 64;
 
 /** A transaction reserves its keys once conflicts have cost it this many attempts and this much time, or a share of its timeout. */
 export const RESERVE_AFTER: Readonly<Record<'conflicts' | 'ms' | 'share', number>> = {
@@ -34,6 +36,9 @@ const HOLD_MARGIN_MS = 250;
 const HOLD_MS_MAX = 10_000;
 /** A function that outlasts this many reservations gets no more. */
 const OVERRUNS_MAX = 2;
+
+/** A turn at the leader lasts for twice the last run of the function, and this much longer. A caller that dies in it costs no more. */
+const TURN_MARGIN_MS = 100;
 
 const PAUSE_BASE_MS = 8;
 const PAUSE_MS_MAX = 500;
@@ -60,6 +65,8 @@ export class Contention {
   readonly #contested: Uint8Array[] = [];
   #pauses = 0;
   #turn: Turn | undefined;
+  /** The turn at the leader that the next attempt has, and a key of that leader's region. */
+  #leaderTurn: { readonly id: number; readonly key: Uint8Array } | undefined;
   /** When the first lost attempt began that would gain from locks. */
   #firstLossMs = Infinity;
   /** Whether one of those attempts is known to have had a disadvantage, or the attempts are limited. */
@@ -87,24 +94,86 @@ export class Contention {
     this.#overruns += Number(this.#reservation?.isReleased === true);
     this.#reservation?.release();
     this.#reservation = undefined;
+    this.#endLeaderTurn();
   }
 
   close(): void {
     this.#reservation?.release();
+    this.#endLeaderTurn();
     this.#turn?.leave();
   }
 
   /** A newcomer must not overtake the transactions that wait for their turn, or they could starve. It joins them instead. */
   keyThatOthersAwait(mutations: readonly Mutation[]): Uint8Array | undefined {
     const { turns } = this.#core;
-    return this.#turn === undefined && !turns.isEmpty && mutations.length <= TURN_KEYS_MAX
+    return this.#turn === undefined && !turns.isEmpty && mutations.length <= OWN_TURN_KEYS_MAX
       ? mutations.find(({ key }) => turns.isWanted(toLatin1(key)))?.key
       : undefined;
   }
 
+  /** Waits behind the transactions that {@link keyThatOthersAwait} has found. */
+  async joinOthers(
+    attempt: Attempt,
+    mutations: readonly Mutation[],
+    key: Uint8Array,
+    ranMs: number,
+    limits: CallLimits,
+  ): Promise<void> {
+    await this.#takeTurn(mutations, key, limits);
+    await this.awaitLeaderTurn(attempt, ranMs, limits);
+  }
+
+  /** Waits until other commits leave alone what an attempt has read. After any failure, the next attempt simply has no turn. */
+  async awaitLeaderTurn(attempt: Attempt, ranMs: number, limits: CallLimits): Promise<void> {
+    const core = this.#core;
+    const { clock, rng } = core.env;
+    const { reason, span, keys, ranges, hasRead } = attempt.oneRegion;
+    const holdMs = Math.ceil(2 * ranMs) + TURN_MARGIN_MS;
+    if (reason !== undefined || span === undefined || !hasRead || holdMs > TURN_MS_MAX || !core.txnHints.checksRanges) {
+      return;
+    }
+    const turn = { id: 1 + rng.u32() * 2 ** 20 + rng.below(2 ** 20), key: span.first };
+    const request = {
+      id: turn.id,
+      holdMs,
+      readKeys: [...this.#contested.slice(-1), ...keys].slice(0, TURN_KEYS_MAX),
+      readRanges: ranges.ranges.slice(0, TURN_RANGES_MAX).map(wireRange),
+      writtenKeys: attempt
+        .mutations()
+        .slice(0, TURN_KEYS_MAX)
+        .map(({ key }) => key),
+    };
+    const askedMs = clock.monoMs();
+    this.#leaderTurn = turn;
+    await core.run(AWAIT_TURN, { key: turn.key, request }, limits, () => {}).catch(() => {});
+    // A line that moves is no sign of starvation.
+    this.#firstLossMs += clock.monoMs() - askedMs;
+  }
+
+  /** Returns the id for a commit, which ends the turn, or 0. */
+  takeLeaderTurnId(): number {
+    const id = this.#leaderTurn?.id ?? 0;
+    this.#leaderTurn = undefined;
+    return id;
+  }
+
+  #endLeaderTurn(): void {
+    const core = this.#core;
+    const turn = this.#leaderTurn;
+    if (turn !== undefined) {
+      const request = { id: this.takeLeaderTurnId(), holdMs: 0, readKeys: [], readRanges: [], writtenKeys: [] };
+      const limits = { ...limitsOf(core, TURN_MS_MAX), isStep: true };
+      core.track(core.run(AWAIT_TURN, { key: turn.key, request }, limits, () => {})).catch(() => {});
+    }
+  }
+
   /** Keeps the current turn if it covers the keys, so that a conflict with another client does not cost the place in the line. */
-  async takeTurn(mutations: readonly Mutation[], contested: Uint8Array | undefined, limits: CallLimits): Promise<void> {
-    const keys = new Set(mutations.length <= TURN_KEYS_MAX ? mutations.map(({ key }) => toLatin1(key)) : []);
+  async #takeTurn(
+    mutations: readonly Mutation[],
+    contested: Uint8Array | undefined,
+    limits: CallLimits,
+  ): Promise<void> {
+    const keys = new Set(mutations.length <= OWN_TURN_KEYS_MAX ? mutations.map(({ key }) => toLatin1(key)) : []);
     if (contested !== undefined) {
       keys.add(toLatin1(contested));
     }
@@ -122,7 +191,7 @@ export class Contention {
     const conflicts = conflict.key === undefined ? 0 : this.#contested.push(conflict.key);
     await this.#pause(limits);
     const lostMs = this.#core.env.clock.monoMs() - this.#firstLossMs;
-    await this.takeTurn(mutations, conflict.key, limits);
+    await this.#takeTurn(mutations, conflict.key, limits);
     const isStarving =
       (conflicts >= RESERVE_AFTER.conflicts && lostMs >= RESERVE_AFTER.ms) ||
       (conflicts >= CONFLICTS_MAX && this.#isUrgent) ||
@@ -139,6 +208,8 @@ export class Contention {
         contested: this.#contested,
       };
       this.#reservation = await Reservation.take(this.#core, used, holdMs, limits);
+    } else if (conflict.key !== undefined) {
+      await this.awaitLeaderTurn(attempt, loss.returnedMs - loss.calledMs, limits);
     }
   }
 

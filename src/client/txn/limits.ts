@@ -25,7 +25,5 @@ export const IN_ORDER_KEYS_MAX = 16;
 /** The least time that is allowed for committing or removing the remaining locks after the caller has its answer. */
 export const CLEANUP_TIMEOUT_MS = 5000;
 
-/** A transaction without timestamps uses at most this many keys, because each of its reads checks all earlier ones. */
-export const ONE_REGION_KEYS_MAX = 64;
 /** A transaction takes timestamps after this many of its runs have found no consistent state without them. */
 export const INTERRUPTIONS_MAX = 3;

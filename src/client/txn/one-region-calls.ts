@@ -1,12 +1,26 @@
 /** The calls of a transaction that stays within one region. */
-import { compareBytes } from '../../base/bytes.ts';
-import type { Mutation } from '../../codec/txn-command.ts';
-import type { Check, TxnCommitReply, TxnReadReply } from '../../rpc/services/data.ts';
+import { compareBytes, copyBytes } from '../../base/bytes.ts';
+import type { KeyRange } from '../../base/key-range.ts';
+import type {
+  EarlierReads,
+  TxnCommitReply,
+  TxnCommitRequest,
+  TxnReadReply,
+  TxnReadRequest,
+  TxnTurnReply,
+  TxnTurnRequest,
+} from '../../rpc/services/data.ts';
 import { answered, type CallKind } from '../core/call-kind.ts';
 import { type CallLimits, keyText } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
+import type { CachedRegion } from '../core/region-cache.ts';
 import { batched } from '../core/wire.ts';
+import { byKey } from '../kv/call-routes.ts';
 import { toWire } from '../kv/data-calls.ts';
+import { storedEntryOf } from '../kv/entry-stream.ts';
+import { partAfter } from './calls.ts';
+import type { OwnWrite } from './own-writes.ts';
+import type { Page, PageRequest } from './reads.ts';
 
 /** The lowest and the highest key of a call. The router refuses the call unless one region has both. */
 export interface Span {
@@ -21,17 +35,26 @@ export const widened = (span: Span | undefined, key: Uint8Array): Span => ({
 
 interface ReadArgs {
   readonly span: Span;
-  readonly keys: Uint8Array[];
-  readonly keysWithoutValues: Uint8Array[];
+  readonly request: TxnReadRequest;
 }
 
 interface CommitArgs {
   readonly span: Span;
-  readonly checks: Check[];
-  readonly mutations: readonly Mutation[];
+  readonly request: Omit<TxnCommitRequest, 'ops'>;
+  readonly writes: readonly OwnWrite[];
   readonly bytes: number;
   readonly afterRevision: bigint;
 }
+
+interface TurnArgs {
+  readonly key: Uint8Array;
+  readonly request: TxnTurnRequest;
+}
+
+export const wireRange = ({ start, end }: KeyRange): EarlierReads['ranges'][number] => ({
+  startKey: start,
+  endKey: end,
+});
 
 const BY_SPAN = {
   routingKey: ({ span }: { readonly span: Span }): Uint8Array => span.first,
@@ -44,17 +67,36 @@ export const READ_IN_REGION: CallKind<ReadArgs, TxnReadReply> = {
   ...BY_SPAN,
   method: '/braid.data.v1/txnRead',
   isWrite: false,
-  payloadBytes: ({ keys, keysWithoutValues }) => keys.reduce(addLength, keysWithoutValues.reduce(addLength, 0)),
-  describe: ({ span }) => `transactional get at ${keyText(span.first)}`,
+  payloadBytes: ({ request: { keys, keysWithoutValues, earlier } }) =>
+    keys.reduce(addLength, keysWithoutValues.reduce(addLength, earlier?.keys.reduce(addLength, 0) ?? 0)),
+  describe: ({ span, request }) =>
+    `transactional ${request.page === undefined ? 'get' : 'scan'} at ${keyText(span.first)}`,
   ...batched(
     'BraidTxnRead',
-    ({ keys, keysWithoutValues }: ReadArgs, context) => ({ context, keys, keysWithoutValues }),
+    ({ request }: ReadArgs, context) => ({ context, ...request }),
     (reply) => reply,
   ),
 };
 
-const opOf = ({ op, key, value, ttlMs, expireAtMs }: Mutation): ReturnType<typeof toWire> =>
-  toWire({ key, value: op === 'delete' ? undefined : value, ttlMs: expireAtMs === undefined ? ttlMs : 0, expireAtMs });
+/** A page in reverse has come from a region that has the whole range. */
+export function pageOf(reply: TxnReadReply, { range, reverse }: PageRequest, { region }: CachedRegion): Page {
+  const entries = reply.entries.map((entry) => storedEntryOf(entry, copyBytes));
+  if (reply.resumeKey === undefined) {
+    return { entries, rest: partAfter(range, region.range) };
+  }
+  const key = copyBytes(reply.resumeKey);
+  return { entries, rest: reverse ? { start: range.start, end: key } : { start: key, end: range.end } };
+}
+
+function opOf({ op, key, value, ttlMs, expireAtMs, by }: OwnWrite): ReturnType<typeof toWire> {
+  const write = {
+    key,
+    value: op === 'delete' ? undefined : value,
+    ttlMs: expireAtMs === undefined ? ttlMs : 0,
+    expireAtMs,
+  };
+  return by === undefined ? toWire(write) : { ...toWire(write), by };
+}
 
 export const COMMIT_IN_REGION: CallKind<CommitArgs, TxnCommitReply> = {
   ...BY_SPAN,
@@ -62,12 +104,25 @@ export const COMMIT_IN_REGION: CallKind<CommitArgs, TxnCommitReply> = {
   isWrite: true,
   payloadBytes: ({ bytes }) => bytes,
   describe: ({ span }) => `transactional commit at ${keyText(span.first)}`,
-  recover: (_, { revision }) => answered({ error: '', obstacle: '', revision, absentAtMs: 0 }),
+  recover: (_, { revision }) => answered({ error: '', obstacle: '', revision, absentAtMs: 0, checksRanges: false }),
   storedAfter: ({ afterRevision }) => afterRevision,
-  writtenKey: ({ mutations }) => (mutations[0] as Mutation).key,
+  writtenKey: ({ writes }) => (writes[0] as OwnWrite).key,
   ...batched(
     'BraidTxnCommit',
-    ({ checks, mutations }: CommitArgs, context) => ({ context, checks, ops: mutations.map(opOf) }),
+    ({ request, writes }: CommitArgs, context) => ({ context, ...request, ops: writes.map(opOf) }),
+    (reply) => reply,
+  ),
+};
+
+export const AWAIT_TURN: CallKind<TurnArgs, TxnTurnReply> = {
+  ...byKey('turn'),
+  method: '/braid.data.v1/txnTurn',
+  isWrite: false,
+  isLongPoll: true,
+  payloadBytes: ({ request }) => request.readKeys.reduce(addLength, request.writtenKeys.reduce(addLength, 0)),
+  ...batched(
+    'BraidTxnTurn',
+    ({ request }: TurnArgs, context) => ({ context, ...request }),
     (reply) => reply,
   ),
 };

@@ -1,339 +1,167 @@
 /**
- * Runs an attempt without the protocol of `commit.ts`, for as long as it uses a few keys of one region.
+ * Runs an attempt without the protocol of `commit.ts`, for as long as it stays within one region.
  *
- *   read, which also checks the earlier reads ─► … ─► one write that checks the revision or the absence of every key that was read
+ *   reads of one consistent state (one-region-reads.ts) ─► one write, which commits only if all of that is unchanged
  *
- * A plain region needs no timestamp for that. In a versioned region the reads take one, so that no function runs again there, but
- * neither they nor the commit keep the region versioned. Anything else makes the attempt leave this path with a reason, and it
- * continues with timestamps from what it has read.
+ * The leader decides that from its memory of recent writes (`region/conflicts`). Values with a TTL, and keys that it does not remember
+ * long enough, are checked when the write is applied. If it cannot vouch for a range, the attempt reads everything again and repeats
+ * the commit. Anything else makes the attempt leave this path with a reason, and it continues with timestamps from what it has read.
  */
-import { copyBytes, toLatin1 } from '../../base/bytes.ts';
-import type { Mutation } from '../../codec/txn-command.ts';
-import type { Check } from '../../rpc/services/data.ts';
-import { laterTs } from '../../meta/timestamp.ts';
+import { equalBytes, toLatin1 } from '../../base/bytes.ts';
+import { keyOfText } from '../../base/key-texts.ts';
 import type { TimestampReason } from '../../meta/txn.ts';
+import { laterTs } from '../../meta/timestamp.ts';
+import type { Check, TxnCommitReply } from '../../rpc/services/data.ts';
 import type { CallLimits } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
-import { EntryTooLargeError } from '../core/errors.ts';
-import type { CachedRegion } from '../core/region-cache.ts';
-import { RegroupSignal } from '../core/request-router.ts';
+import { ENTRY_BYTES_MAX } from '../core/defaults.ts';
+import { notIncremented } from '../kv/adjust.ts';
 import { conditionToWire } from '../kv/data-calls.ts';
-import { storedEntryOf } from '../kv/entry-stream.ts';
-import type { StoredEntry } from '../kv/records.ts';
-import type { CommitOutcome } from './commit.ts';
+import type { CommitOutcome, Conflict } from './commit.ts';
 import { isUnknown, TooEarlyError, withOutcome } from './failures.ts';
-import { ONE_PHASE_BYTES_MAX, ONE_REGION_KEYS_MAX } from './limits.ts';
-import { COMMIT_IN_REGION, quickTimestamp, READ_IN_REGION, type Span, widened } from './one-region-calls.ts';
-import { type ExpiringRead, type ReadSet, revisionOf } from './read-set.ts';
-import { ReadsAt } from './reads.ts';
+import { COMMIT_IN_REGION, type Span } from './one-region-calls.ts';
+import { LEFT, type RegionReads } from './one-region-reads.ts';
+import { isInAny, type OwnWrite } from './own-writes.ts';
+import { pagesOf } from './range-reads.ts';
+import type { ExpiringRead, ReadSet } from './read-set.ts';
 
-/** A read tries the two kinds of reading this many times, while its region changes between plain and versioned. */
-const TRIES_MAX = 4;
+/** A change of the leader or of the region costs one commit, and two of them may follow each other closely. */
+const COMMITS_MAX = 3;
+/** About what an operation adds to a log entry besides its key and value. */
+const OPERATION_BYTES = 16;
 
-export type Found = readonly (StoredEntry | undefined)[];
-
-interface Wanted {
-  readonly key: Uint8Array;
-  readonly hasValue: boolean;
+export interface RegionCommit {
+  readonly writes: readonly OwnWrite[];
+  readonly writtenBytes: number;
+  readonly readSet: ReadSet;
+  /** These keys need only have the same value as before. */
+  readonly compared: readonly ExpiringRead[];
+  /** Says of a key that was read whether its change is no conflict. */
+  readonly mayChange: (key: Uint8Array) => boolean;
+  /** Returns the id of the attempt's turn at the leader, or 0. The first commit ends that turn. */
+  readonly takeTurnId: () => number;
 }
 
-interface Seen extends Wanted {
-  readonly entry: StoredEntry | undefined;
+interface PlannedCheck extends Check {
+  readonly expireAtMs: number;
 }
 
-/** The timestamp at which everything that the attempt has read is valid, and the monotonic time at which it was requested. */
-export interface Start {
-  readonly reads: ReadsAt;
-  readonly startedMs: number;
+/** Returns the checks, and first those that the leader may decide from its memory. */
+function checksOf(reads: RegionReads, { readSet, compared }: RegionCommit): [PlannedCheck[], number] {
+  const values = new Map(compared.map(({ key, value }) => [toLatin1(key), value]));
+  const [optional, required]: [PlannedCheck[], PlannedCheck[]] = [[], []];
+  const add = (key: Uint8Array, revision: bigint, expireAtMs: number | undefined, isOptional: boolean): void => {
+    const text = values.size === 0 ? '' : toLatin1(key);
+    // A value of braid 0.1 has no revision.
+    const value = values.get(text) ?? (revision === 0n ? reads.valueOf(key) : undefined);
+    const condition: Check['condition'] =
+      value === undefined && (revision === 0n || (values.size > 0 && values.has(text)))
+        ? { is: { $case: 'present', value: true } }
+        : conditionToWire(
+            value !== undefined
+              ? { type: 'value', value }
+              : revision < 0n
+                ? { type: 'absent' }
+                : { type: 'revision', revision },
+          );
+    (isOptional ? optional : required).push({ key, condition, expireAtMs: expireAtMs ?? Infinity });
+  };
+  for (const [key, revision] of readSet.keys.entries()) {
+    const expireAtMs = reads.expiryOf(key);
+    add(key, revision, expireAtMs, expireAtMs === Infinity);
+  }
+  const ranges = reads.ranges.isEmpty ? [] : readSet.ranges();
+  const rows = new Map(reads.ranges.rowsWithTtl.map((row) => [row.key, row]));
+  for (const { key: text, revision, expireAtMs } of rows.values()) {
+    const key = keyOfText(text);
+    if (!readSet.keys.has(key) && isInAny(ranges, key)) {
+      add(key, revision, expireAtMs, false);
+    }
+  }
+  return [[...optional, ...required], optional.length];
 }
 
-const bytesOf = ({ key, entry }: Seen): number => key.length + (entry?.value.length ?? 0);
-
-export class OneRegion {
-  /** Why the attempt has left this path. */
-  reason: TimestampReason | undefined;
-  /** A read has found that this key has changed, and no state that fits the earlier reads. The function must run again. */
-  changedKey: Uint8Array | undefined;
-  /** It is set while the attempt reads a versioned region. */
-  start: Start | undefined;
-  readonly #core: ClientCore;
-  readonly #limits: CallLimits;
-  readonly #readSet: ReadSet;
-  readonly #needOldValues: () => void;
-  /** The keys that the function has asked for, by their text in Latin-1. */
-  readonly #asked = new Map<string, Wanted>();
-  /** One consistent state of those keys that have been read. It may also hold keys that were read ahead. */
-  readonly #seen = new Map<string, Seen>();
-  #keysAhead: readonly Uint8Array[];
-  #span: Span | undefined;
-  #bytes = 0;
-  /** That state is the one that this region had at this revision or later. */
-  #moment: { readonly region: CachedRegion; readonly revision: bigint } | undefined;
-  /** The last read. Reads run one after another, so that each checks all earlier ones. */
-  #last: Promise<unknown> = Promise.resolve();
-
-  /** @param keysAhead the first read includes these keys of an earlier attempt, so that the later ones cannot be interrupted */
-  constructor(
-    core: ClientCore,
-    limits: CallLimits,
-    readSet: ReadSet,
-    needOldValues: () => void,
-    keysAhead: readonly Uint8Array[],
-  ) {
-    this.#core = core;
-    this.#limits = limits;
-    this.#readSet = readSet;
-    this.#needOldValues = needOldValues;
-    this.#keysAhead = keysAhead;
+/** Returns undefined if the attempt has left this path. */
+async function send(
+  core: ClientCore,
+  reads: RegionReads,
+  commit: RegionCommit,
+  limits: CallLimits,
+): Promise<CommitOutcome | 'uncertain' | undefined> {
+  const { writes, readSet } = commit;
+  const [checks, optionalChecks] = checksOf(reads, commit);
+  const ranges = readSet.ranges();
+  const bytes = checks.reduce(
+    (sum, { key }) => sum + key.length + 2 * OPERATION_BYTES,
+    commit.writtenBytes + writes.length * OPERATION_BYTES,
+  );
+  if (bytes > ENTRY_BYTES_MAX && writes.length + checks.length > 2) {
+    return reads.leave('size').then(() => undefined);
   }
-
-  get keys(): Uint8Array[] {
-    return Array.from(this.#asked.values(), ({ key }) => key);
+  const isNew = writes.some(({ by }) => by !== undefined) || checks.some((c) => c.condition?.is?.$case === 'present');
+  if (!reads.admits(writes.map(({ key }) => key)) || (isNew && !(await reads.requireSupport('old-store')))) {
+    return undefined;
   }
-
-  get hasRead(): boolean {
-    return this.#asked.size > 0;
+  const span = reads.span as Span;
+  const afterRevision = core.router.cache.locate(span.first)?.revision ?? 0n;
+  const request = { checks, optionalChecks, earlier: reads.earlier(ranges), turn: commit.takeTurnId() };
+  const [reply, region] = await core
+    .run(COMMIT_IN_REGION, { span, request, writes, bytes, afterRevision }, limits, (...answer) => answer)
+    .catch((error: unknown) => Promise.reject((isUnknown(error) ? withOutcome(error, 'unknown') : error) as Error));
+  core.txnHints.checksRanges ||= reply.checksRanges;
+  region.revision = laterTs(region.revision, BigInt(reply.revision));
+  if (reply.obstacle === 'range') {
+    return 'uncertain';
   }
-
-  /** Resolves when no read is in flight. The first reason counts. */
-  leave(reason: TimestampReason): Promise<unknown> {
-    this.reason ??= reason;
-    return this.#last;
+  if (reply.obstacle !== '') {
+    return reads.leave(reply.obstacle as TimestampReason).then(() => undefined);
   }
+  return outcomeOf(reply, checks, writes);
+}
 
-  /**
-   * Returns undefined, or no entries, if the attempt has left this path. The reads of one turn share a call.
-   * @param note is called with the result before any later read begins
-   * @throws TooEarlyError
-   */
-  read(keys: readonly Uint8Array[], hasValue: boolean, note: (found: Found) => void): Promise<Found> | undefined {
-    const isNew = (key: Uint8Array): boolean => !this.#asked.has(toLatin1(key));
-    if (this.reason !== undefined || !this.#admits(keys, this.#asked.size + keys.filter(isNew).length)) {
-      return undefined;
+const changed = (key: Uint8Array): Conflict => ({ type: 'conflict', reason: 'changed', key, mayBePlainWriter: true });
+
+function outcomeOf(reply: TxnCommitReply, checks: readonly PlannedCheck[], writes: readonly OwnWrite[]): CommitOutcome {
+  const { failedCheck, changedKey, notCounterKey, absentAtMs } = reply;
+  if (notCounterKey !== undefined) {
+    throw notIncremented(notCounterKey, writes.find(({ key }) => equalBytes(key, notCounterKey))?.by ?? 0, 'unknown');
+  }
+  const check = failedCheck === undefined ? undefined : checks[failedCheck];
+  if (check !== undefined && check.expireAtMs <= absentAtMs) {
+    return { type: 'conflict', reason: 'expired', key: undefined };
+  }
+  const key = check?.key ?? changedKey;
+  return key === undefined ? { type: 'committed', commitTs: 0n } : changed(Uint8Array.from(key));
+}
+
+/** Returns undefined if nothing was written, and the attempt has left this path. */
+export async function commitInRegion(
+  core: ClientCore,
+  reads: RegionReads,
+  commit: RegionCommit,
+  limits: CallLimits,
+): Promise<CommitOutcome | undefined> {
+  let outcome: CommitOutcome | 'uncertain' | undefined;
+  try {
+    // Each value with a TTL needs a check, and a count has not named them.
+    for (const range of reads.ranges.rangesCountedWithTtl) {
+      for await (const _ of pagesOf((request) => reads.page(request), range, true));
     }
-    for (const key of keys) {
-      const text = toLatin1(key);
-      this.#asked.set(text, { key, hasValue: hasValue || this.#asked.get(text)?.hasValue === true });
+    outcome = await send(core, reads, commit, limits);
+    for (let commits = 1; outcome === 'uncertain' && commits < COMMITS_MAX; commits++) {
+      await reads.refresh();
+      outcome = reads.reason === undefined ? await send(core, reads, commit, limits) : undefined;
     }
-    const read = async (): Promise<Found> => {
-      for (let tries = 0; this.reason === undefined && keys.some((key) => this.#lacks({ key, hasValue })); tries++) {
-        await (tries < TRIES_MAX ? this.#fetch() : void this.leave('changed'));
-      }
-      if (keys.some((key) => this.#lacks({ key, hasValue }))) {
-        return [];
-      }
-      // The function owns the bytes that it gets, and may ask for a key again.
-      const found = keys.map((key) => {
-        const entry = this.#seen.get(toLatin1(key))?.entry;
-        return entry && { ...entry, key, value: copyBytes(entry.value) };
-      });
-      note(found);
-      return found;
-    };
-    const result = this.#last.then(read);
-    this.#last = result.catch(() => {});
-    return result;
-  }
-
-  /** Returns whether the attempt stays on this path with these further keys. */
-  #admits(keys: readonly Uint8Array[], keyCount: number, bytes: number = this.#bytes): boolean {
-    if (keyCount > ONE_REGION_KEYS_MAX || bytes > ONE_PHASE_BYTES_MAX) {
-      this.reason ??= 'size';
-    }
-    if (this.reason === undefined) {
-      const span = keys.reduce(widened, this.#span) as Span;
-      this.#span = span;
-      this.reason = this.#core.router.cache.locate(span.first)?.contains(span.last) === false ? 'regions' : undefined;
-    }
-    return this.reason === undefined;
-  }
-
-  #lacks({ key, hasValue }: Wanted): boolean {
-    const seen = this.#seen.get(toLatin1(key));
-    return seen === undefined || (hasValue && !seen.hasValue && seen.entry !== undefined);
-  }
-
-  /** Reads all keys that are missing, or learns why it cannot. */
-  async #fetch(): Promise<void> {
-    const core = this.#core;
-    const region = core.router.cache.locate((this.#span as Span).first);
-    const wanted = [...this.#asked.values()].filter((one) => this.#lacks(one));
-    try {
-      if (this.start === undefined && region?.isVersioned === true) {
-        await this.#takeStart(() => quickTimestamp(core, this.#limits));
-      }
-      await (this.start === undefined ? this.#fetchPlain(wanted, region) : this.#fetchAt(this.start, wanted, region));
-    } catch (error) {
-      this.#leaveAfter(error);
-    }
-  }
-
-  /** @throws the error, unless the protocol with timestamps overcomes it */
-  #leaveAfter(error: unknown): void {
-    if (error instanceof RegroupSignal) {
-      this.reason ??= 'regions';
-    } else if (error instanceof EntryTooLargeError) {
-      this.reason ??= 'size';
+  } catch (error) {
+    if (error instanceof TooEarlyError && reads.changedKey !== undefined) {
+      outcome = changed(reads.changedKey);
     } else {
-      throw error;
+      outcome = error === LEFT ? undefined : void reads.leaveAfter(error);
     }
   }
-
-  /** The attempt gets the timestamp only if everything that it has read is the same there. */
-  async #takeStart(take: () => Promise<bigint | undefined>): Promise<void> {
-    const startedMs = this.#core.env.clock.monoMs();
-    this.#needOldValues();
-    const ts = await take();
-    const start = ts === undefined ? undefined : { reads: new ReadsAt(this.#core, ts, true), startedMs };
-    const earlier = this.#earlier();
-    const found = start && earlier.length > 0 ? await this.#getAt(start, earlier) : [];
-    if (start !== undefined && found !== undefined) {
-      this.#advance(earlier, found);
-      this.#moment = undefined;
-      this.start = start;
-    }
+  if (outcome === 'uncertain') {
+    return reads.leave('range').then(() => undefined);
   }
-
-  /** Returns undefined if the region keeps no versions for the timestamp. */
-  #getAt({ reads }: Start, wanted: readonly Wanted[]): Promise<Found | undefined> {
-    const keys = wanted.map(({ key }) => key);
-    return reads.get(keys, this.#limits, true).catch((error: unknown) => {
-      if (!(error instanceof TooEarlyError)) {
-        throw error;
-      }
-      return undefined;
-    });
-  }
-
-  async #fetchAt(start: Start, wanted: readonly Wanted[], region: CachedRegion | undefined): Promise<void> {
-    const found = await this.#getAt(start, wanted);
-    if (found === undefined) {
-      this.start = undefined;
-      if (region !== undefined) {
-        region.isVersioned = false;
-      }
-    } else {
-      this.#add(wanted, found);
-    }
-  }
-
-  async #fetchPlain(missing: readonly Wanted[], cached: CachedRegion | undefined): Promise<void> {
-    const core = this.#core;
-    const ahead = this.#keysAhead.filter((key) => cached?.contains(key) === true && !this.#asked.has(toLatin1(key)));
-    const withValues = [...missing.filter((one) => one.hasValue), ...ahead.map((key) => ({ key, hasValue: true }))];
-    const wanted = [...withValues, ...missing.filter((one) => !one.hasValue)];
-    // Only its value shows whether a key with a TTL was changed or merely renewed.
-    const mayRenew = this.#readSet.expiring().length > 0;
-    const isCompared = ({ hasValue, entry }: Seen): boolean => mayRenew && hasValue && entry?.expireAtMs !== undefined;
-    const earlier = this.#earlier();
-    const [compared, checked] = [earlier.filter(isCompared), earlier.filter((seen) => !isCompared(seen))];
-    const keys = [...compared, ...wanted, ...checked].map(({ key }) => key);
-    const keysWithoutValues = keys.splice(compared.length + withValues.length);
-    const args = { span: ahead.reduce(widened, this.#span) as Span, keys, keysWithoutValues };
-    const [reply, region] = await core.run(READ_IN_REGION, args, this.#limits, (...answer) => answer);
-    region.isVersioned = reply.obstacle === 'versioned';
-    if (region.isVersioned) {
-      return this.#takeStart(() => core.timestamps.take(this.#limits));
-    }
-    if (reply.obstacle !== '') {
-      this.reason ??= reply.obstacle as TimestampReason;
-      return;
-    }
-    const present = reply.found.map(({ entry }) => entry && storedEntryOf(entry));
-    const found = present.splice(compared.length, wanted.length);
-    const revision = BigInt(reply.revision);
-    const moment = this.#moment;
-    // A value that is not newer than the earlier reads belongs to their state, whatever has happened to their keys since.
-    if (moment?.region !== region || !found.every((entry) => (entry?.revision ?? Infinity) <= moment.revision)) {
-      this.#advance([...compared, ...checked], present);
-      this.#moment = { region, revision };
-    }
-    region.revision = laterTs(region.revision, revision);
-    this.#keysAhead = [];
-    this.#add(wanted, found);
-  }
-
-  /** Returns what has been read for the function. */
-  #earlier(): Seen[] {
-    return [...this.#seen].flatMap(([text, seen]) => (this.#asked.has(text) ? [seen] : []));
-  }
-
-  /** Moves to a later state, in which the keys that were read ahead may have other values. */
-  #advance(earlier: readonly Seen[], present: Found): void {
-    const isSame = ({ entry }: Seen, i: number): boolean => revisionOf(entry) === revisionOf(present[i]);
-    this.changedKey ??= earlier.find(
-      (seen, i) => !isSame(seen, i) && !this.#readSet.acceptRenewal(seen.key, present[i]),
-    )?.key;
-    if (this.changedKey !== undefined) {
-      throw new TooEarlyError();
-    }
-    this.#seen.clear();
-    // The function may still ask for the details of a renewed key, and they must fit the later state.
-    earlier.forEach((seen, i) =>
-      this.#seen.set(toLatin1(seen.key), isSame(seen, i) ? seen : { ...seen, entry: present[i] }),
-    );
-  }
-
-  #add(wanted: readonly Wanted[], found: Found): void {
-    wanted.forEach(({ key, hasValue }, i) => {
-      const seen = { key, hasValue, entry: found[i] };
-      this.#seen.set(toLatin1(key), seen);
-      this.#bytes += bytesOf(seen);
-    });
-  }
-
-  /**
-   * Returns undefined if nothing was written, and the attempt has left this path.
-   * @param compared these keys need only have the same value as before
-   * @param mayChange says of a key that was read whether its change is no conflict
-   */
-  async commit(
-    mutations: readonly Mutation[],
-    writtenBytes: number,
-    compared: readonly ExpiringRead[],
-    mayChange: (key: Uint8Array) => boolean,
-  ): Promise<CommitOutcome | undefined> {
-    const core = this.#core;
-    const keys = mutations.map(({ key }) => key);
-    const checks = this.#checks(compared);
-    const keyCount = checks.length + keys.filter((key) => !this.#readSet.keys.has(key)).length;
-    if (!this.#admits(keys, keyCount, writtenBytes)) {
-      return undefined;
-    }
-    const span = this.#span as Span;
-    const afterRevision = core.router.cache.locate(span.first)?.revision ?? 0n;
-    const bytes = checks.reduce((sum, { key }) => sum + key.length, writtenBytes);
-    try {
-      const args = { span, checks, mutations, bytes, afterRevision };
-      const [reply, region] = await core.run(COMMIT_IN_REGION, args, this.#limits, (...answer) => answer);
-      const key = reply.failedCheck === undefined ? undefined : checks[reply.failedCheck]?.key;
-      if (reply.obstacle !== '' || (key !== undefined && mayChange(key))) {
-        this.reason ??= (reply.obstacle || 'isolation') as TimestampReason;
-        return undefined;
-      }
-      if (key === undefined) {
-        region.revision = laterTs(region.revision, BigInt(reply.revision));
-        return { type: 'committed', commitTs: 0n };
-      }
-      return (this.#seen.get(toLatin1(key))?.entry?.expireAtMs ?? Infinity) <= reply.absentAtMs
-        ? { type: 'conflict', reason: 'expired', key: undefined }
-        : { type: 'conflict', reason: 'changed', key, mayBePlainWriter: true };
-    } catch (error) {
-      this.#leaveAfter(isUnknown(error) ? withOutcome(error, 'unknown') : error);
-      return undefined;
-    }
-  }
-
-  #checks(compared: readonly ExpiringRead[]): Check[] {
-    const values = new Map(compared.map(({ key, value }) => [toLatin1(key), value]));
-    return Array.from(this.#readSet.keys.entries(), ([key, revision]) => {
-      const value = values.size === 0 ? undefined : values.get(toLatin1(key));
-      if (value !== undefined) {
-        return { key, condition: conditionToWire({ type: 'value', value }) };
-      }
-      // No condition says "any value", or "still no revision".
-      this.reason ??= revision === 0n ? 'old-value' : values.size > 0 && values.has(toLatin1(key)) ? 'ttl' : undefined;
-      return { key, condition: conditionToWire(revision < 0n ? { type: 'absent' } : { type: 'revision', revision }) };
-    });
-  }
+  const mayChange = outcome?.type === 'conflict' && outcome.key !== undefined && commit.mayChange(outcome.key);
+  return mayChange ? reads.leave('isolation').then(() => undefined) : outcome;
 }

@@ -15,6 +15,7 @@ import { errorOf } from './failures.ts';
 import { READ_LOCK_WAIT_MS } from './limits.ts';
 import { countAtStore, type CountStep, tallyOf } from '../kv/count.ts';
 import type { VersionReader } from '../../meta/versioning.ts';
+import type { RangeReader } from './range-reads.ts';
 import { type Span, widened } from './one-region-calls.ts';
 
 export interface PageRequest {
@@ -114,7 +115,7 @@ export class ReadsAt {
   }
 
   /** Reads the first entries of a range that are in one region. */
-  async page({ range, limit, reverse, keysOnly }: PageRequest, limits: CallLimits): Promise<Page> {
+  async page({ range, limit, reverse, keysOnly }: PageRequest, limits: CallLimits, isOptional?: true): Promise<Page> {
     const bounded = reverse && range.end.length === 0 ? { start: range.start, end: ABOVE_ALL_KEYS } : range;
     const request: ScanAt = {
       type: 'scan',
@@ -124,6 +125,7 @@ export class ReadsAt {
       limit,
       keysOnly,
       maxBytes: SCAN_PAGE_BYTES_TARGET,
+      ...(isOptional && { isOptional }),
     };
     for (;;) {
       const { response, region } = await this.#calls.sendToRegion(request, limits, this.#waiting(limits));
@@ -162,16 +164,21 @@ export class ReadsAt {
   }
 
   /** Counts the first entries of a range. */
-  async count(range: KeyRange, limits: CallLimits): Promise<CountStep> {
-    const counted = await countAtStore(this.#core, range, this.ts, limits);
+  async count(range: KeyRange, limits: CallLimits, isOptional?: true): Promise<CountStep> {
+    const counted = await countAtStore(this.#core, range, this.ts, limits, isOptional);
     if (counted !== undefined) {
       return counted;
     }
     const { entries, rest } = await this.page(
       { range, limit: SCAN_PAGE_DEFAULT, reverse: false, keysOnly: false },
       limits,
+      isOptional,
     );
     return { ...tallyOf(entries), rest };
+  }
+
+  rangeReader(limits: CallLimits): RangeReader {
+    return { page: (request) => this.page(request, limits), count: (range) => this.count(range, limits) };
   }
 
   #obstacleIn(response: TxnResponse<GetAt | ScanAt>): KeyError | undefined {

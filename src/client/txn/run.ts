@@ -1,6 +1,6 @@
 /** Runs a transaction's function and its commit until they succeed. `contention.ts` decides what happens after a conflict. */
 import { onAbort } from '../../base/abort.ts';
-import { commonPrefixLength, keyAfter, prefixEnd } from '../../base/bytes.ts';
+import { commonPrefixLength, prefixEnd } from '../../base/bytes.ts';
 import type { Mutation } from '../../codec/txn-command.ts';
 import type { Guard } from '../coordination/guard.ts';
 import type { CallLimits } from '../core/call.ts';
@@ -19,7 +19,9 @@ import { switchOn } from './reads.ts';
 import { safePointOf } from './safe-point-hold.ts';
 import type { Reservation } from './reservation.ts';
 import { INTERRUPTIONS_MAX } from './limits.ts';
+import { commitInRegion } from './one-region.ts';
 import { quickTimestamp } from './one-region-calls.ts';
+import type { OwnWrite } from './own-writes.ts';
 
 export interface RunOptions {
   readonly limits: CallLimits;
@@ -140,7 +142,6 @@ export class TransactionRun<R> {
         this.#leftMs() <= FUNCTION_GRACE_MS;
       throw isOverdue && this.#conflicts.isRangeHot ? this.#timeout() : error;
     } finally {
-      this.#keepVersionsForReaders();
       this.#contention.close();
       reader.close();
     }
@@ -191,19 +192,24 @@ export class TransactionRun<R> {
     for (const interrupted of this.#options.isSerializable ? this.#uncounted.splice(0) : []) {
       this.#conflicts.note(interrupted, { type: 'conflict', reason: 'changed', key: interrupted.oneRegion.changedKey });
     }
-    const wanted = this.#conflicts.isLastAttempt ? undefined : this.#contention.keyThatOthersAwait(mutations);
+    const returnedMs = clock.monoMs();
+    const ranMs = returnedMs - calledMs;
+    // Within one region, an addition competes with nothing.
+    const competing =
+      attempt.oneRegion.reason === undefined ? mutations.filter(({ by }) => by === undefined) : mutations;
+    const wanted = this.#conflicts.isLastAttempt ? undefined : this.#contention.keyThatOthersAwait(competing);
     if (wanted !== undefined) {
       this.#conflicts.note(attempt, { type: 'conflict', reason: 'locked', key: wanted });
-      return { wait: () => this.#contention.takeTurn(mutations, wanted, this.#limits) };
+      return { wait: () => this.#contention.joinOthers(attempt, competing, wanted, ranMs, this.#limits) };
     }
     const isBlind = !attempt.hasBegun;
-    const returnedMs = clock.monoMs();
     lifetime.requireNoLateUse(false);
     let startTs: bigint | undefined;
     let outcome =
       attempt.oneRegion.reason === undefined ? await this.#commitInRegion(attempt, mutations, calledMs) : undefined;
     if (outcome === undefined) {
-      const reads = await attempt.begin().catch((error: unknown) => {
+      const beginning = attempt.begin().then((reads) => attempt.readCounters().then(() => reads));
+      const reads = await beginning.catch((error: unknown) => {
         if (!attempt.mustRestart) {
           throw error;
         }
@@ -212,7 +218,9 @@ export class TransactionRun<R> {
       startTs = reservation?.startTs ?? reads?.ts;
       lifetime.requireNoLateUse(false);
       outcome =
-        reads === undefined ? { type: 'too-early' } : await this.#commit(attempt, reads.ts, mutations, reservation);
+        reads === undefined
+          ? { type: 'too-early' }
+          : await this.#commit(attempt, reads.ts, attempt.mutations(), reservation);
     }
     lifetime.requireNoLateUse(outcome.type === 'committed');
     if (outcome.type === 'committed') {
@@ -225,7 +233,7 @@ export class TransactionRun<R> {
     }
     this.#conflicts.note(attempt, outcome);
     const hasFewAttempts = this.#options.attemptsMax < Infinity;
-    const loss = { attempt, mutations, conflict: outcome, isBlind, hasFewAttempts, calledMs, returnedMs };
+    const loss = { attempt, mutations: competing, conflict: outcome, isBlind, hasFewAttempts, calledMs, returnedMs };
     return { wait: () => this.#contention.afterLoss(loss, this.#limits) };
   }
 
@@ -279,6 +287,9 @@ export class TransactionRun<R> {
         (await quickTimestamp(this.#core, this.#limits)) !== undefined
       ) {
         this.#route = { reason: 'changed', keys: [] };
+      } else if (!attempt.oneRegion.ranges.isEmpty) {
+        // The next attempt reads all of its keys at once, but it cannot do that with ranges.
+        await this.#contention.awaitLeaderTurn(attempt, nowMs - calledMs, this.#limits);
       }
       return;
     }
@@ -301,19 +312,6 @@ export class TransactionRun<R> {
     }
   }
 
-  /** If a function had to run again without having a conflict, its region becomes versioned, so that the next one need not. */
-  #keepVersionsForReaders(): void {
-    const core = this.#core;
-    const start = this.#uncounted[0]?.oneRegion.changedKey;
-    if (start !== undefined) {
-      const limits = { ...this.#limits, dueMs: core.env.clock.monoMs() + 2 * SWITCH_ON_MS_MAX, signal: undefined };
-      // Without PD, the attempt to switch would delay the writes of the region.
-      void quickTimestamp(core, limits)
-        .then((ts) => (ts === undefined ? undefined : switchOn(core, { start, end: keyAfter(start) }, () => limits)))
-        .catch(() => {});
-    }
-  }
-
   /** If its first reads keep changing, a function would restart for every plain region. Its next keys probably resemble the last two. */
   async #switchOnAround(key: Uint8Array | undefined): Promise<void> {
     const start = key?.subarray(0, this.#earlyKey === undefined ? 0 : commonPrefixLength(key, this.#earlyKey));
@@ -329,19 +327,18 @@ export class TransactionRun<R> {
     return this.#options.isSerializable && (this.#conflicts.attempts > 1 || isSlow);
   }
 
-  #commitInRegion(
-    attempt: Attempt,
-    mutations: readonly Mutation[],
-    calledMs: number,
-  ): Promise<CommitOutcome | undefined> {
+  #commitInRegion(attempt: Attempt, writes: readonly OwnWrite[], calledMs: number): Promise<CommitOutcome | undefined> {
     const isOnlyRead = (key: Uint8Array): boolean => !attempt.isWritten(key);
     const expiring = this.#toleratesRenewals(calledMs) ? attempt.readSet.expiring() : [];
-    return attempt.oneRegion.commit(
-      mutations,
-      attempt.writtenBytes,
-      expiring.filter(({ key }) => isOnlyRead(key)),
-      (key) => !this.#options.isSerializable && isOnlyRead(key),
-    );
+    const commit = {
+      writes,
+      writtenBytes: attempt.writtenBytes,
+      readSet: attempt.readSet,
+      compared: expiring.filter(({ key }) => isOnlyRead(key)),
+      mayChange: (key: Uint8Array) => !this.#options.isSerializable && isOnlyRead(key),
+      takeTurnId: () => this.#contention.takeLeaderTurnId(),
+    };
+    return commitInRegion(this.#core, attempt.oneRegion, commit, this.#limits);
   }
 
   async #commit(

@@ -78,7 +78,7 @@ export class Transaction<K = Uint8Array, V = Uint8Array> extends Reader<K, V> {
   }
 
   /**
-   * Adds to a counter, and returns its new value. Await it, because it reads the key. Unlike `db.increment`, it conflicts with other
+   * Adds to a counter, and returns its new value. Await it, because it reads the key. Unlike {@link add}, it conflicts with other
    * writers of the counter. A counter that expires keeps its expiry time.
    */
   increment(key: Input<K>, by: number = 1, options?: { readonly ttlMs?: number | undefined }): Promise<number> {
@@ -86,6 +86,17 @@ export class Transaction<K = Uint8Array, V = Uint8Array> extends Reader<K, V> {
     requireCounterCodec(this.#view.value);
     requireAmount(by);
     return guarded(this.#attempt.increment(entryKey(this.#view, key), by, ttlMsOf(options?.ttlMs)));
+  }
+
+  /**
+   * Adds to a counter at the commit, without reading it. Within one region, it never conflicts with other writers of the counter. If the
+   * value is not a counter, the transaction fails and writes nothing. `ttlMs` applies only to a counter that has no expiry yet.
+   */
+  add(key: Input<K>, by: number = 1, options?: { readonly ttlMs?: number | undefined }): void {
+    requireKnownOptions('add in a transaction', options, PUT_OPTIONS);
+    requireCounterCodec(this.#view.value);
+    requireAmount(by);
+    this.#attempt.add(entryKey(this.#view, key), by, ttlMsOf(options?.ttlMs));
   }
 
   /** Buffers a delete until the commit. Deleting a key that has no value succeeds. */

@@ -118,7 +118,7 @@ function writeFields(w: WireWriter, request: TxnRequest): number {
       w.optionalNumber(LIMIT, request.limit);
       writeEach(w, RANGES, [request.range], writeRange);
       writeReadOptions(w, request);
-      return flag(request.reverse, FIRST) | flag(request.keysOnly, SECOND);
+      return flag(request.reverse, FIRST) | flag(request.keysOnly, SECOND) | flag(request.isOptional === true, THIRD);
     case 'pessimistic-lock':
       w.optionalFixed64(FOR_UPDATE_TS, request.forUpdateTs);
       writeByteStrings(w, SECONDARIES, request.absentKeys);
@@ -420,6 +420,7 @@ function requestOf(m: Fields): TxnRequest {
         keysOnly: m.has(SECOND),
         limit,
         maxBytes: m.maxBytes === 0 ? Infinity : m.maxBytes,
+        ...(m.has(THIRD) && { isOptional: true }),
       };
     case 'prewrite':
       return {

@@ -113,7 +113,7 @@ const addEntryBytes = (sum: number, { key, found }: EntryAt): number => sum + ke
 
 const hasExpiry = ({ found }: EntryAt): boolean => found !== undefined && found.expireAtMs !== 0;
 
-const isOptional = (request: TxnRequest): boolean => request.type === 'get' && request.isOptional === true;
+const isOptional = (request: TxnRequest): boolean => 'isOptional' in request && request.isOptional === true;
 
 const readerOf = (request: TxnRequest): VersionReader | undefined =>
   request.type === 'versioning' ? request.reader : undefined;

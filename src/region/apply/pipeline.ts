@@ -273,6 +273,10 @@ export class Pipeline {
     return this.#flights.at(-1)?.after ?? this.#durable;
   }
 
+  get newestRevision(): bigint {
+    return revisionBits(this.#answered.maxRevision);
+  }
+
   get isDurable(): boolean {
     return this.#flights.length === 0 && this.#flushing === undefined && !this.hasPending;
   }
@@ -313,7 +317,7 @@ export class Pipeline {
   historyTail(): HistoryTail {
     return {
       changes: this.#flights.flatMap(({ writes }) => writes.history),
-      newestTs: revisionBits(this.#answered.maxRevision),
+      newestTs: this.newestRevision,
       durableTs: revisionBits(this.#durable.maxRevision),
     };
   }

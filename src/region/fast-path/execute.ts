@@ -13,8 +13,9 @@ import { serveReads } from './reads.ts';
 import { keysRead } from '../apply/keys-read.ts';
 import { applyWrite, checkWrite, reasonToWait, uncachedOf, type Write, writeOf } from '../apply/write-entry.ts';
 
-/** Puts, deletes and their conditions. The buffer lets a condition see the writes that are not durable yet. */
-export const isSimple = (op: WriteOp): boolean => op.type === 'put' || op.type === 'delete' || op.type === 'check';
+/** Puts, deletes, increments and their conditions. The buffer lets a condition see the writes that are not durable yet. */
+export const isSimple = (op: WriteOp): boolean =>
+  op.type === 'put' || op.type === 'delete' || op.type === 'check' || op.type === 'increment';
 
 /** Decodes an entry that consists of simple writes. Returns undefined for an entry that needs the apply FSM. */
 export function simpleWriteOf({ type, data }: Entry, region: Region): WriteCommand | undefined {

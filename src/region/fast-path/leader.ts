@@ -4,6 +4,7 @@ import type { Stamp } from '../../codec/command.ts';
 import { encodeRaftCommand } from '../../codec/raft-records.ts';
 import type { WriteBatch } from '../../env/engine.ts';
 import { headerObstacle } from '../admission.ts';
+import { beginProposal } from '../conflicts/decide.ts';
 import { type EntryOutcome, isDiskNotice, type ReadRequest, type ReplicaMsg, type WriteRequest } from '../messages.ts';
 import { readObstacle } from '../read/admit.ts';
 import { writeObstacle } from '../write/admit.ts';
@@ -103,8 +104,9 @@ export function handleOnLeader(
   }
 }
 
-function propose(path: FastPath, requests: readonly WriteRequest[], now: RoundTime, batch: WriteBatch): void {
+function propose(path: FastPath, admitted: readonly WriteRequest[], now: RoundTime, batch: WriteBatch): void {
   const { raft } = path;
+  const requests = beginProposal(path.replica, admitted);
   const command = commandOf(requests, path.region.epoch, now.stamp);
   noteLoad(path.load, command.ops);
   const entry = raft.propose(encodeRaftCommand(command));

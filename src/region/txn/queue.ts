@@ -18,11 +18,11 @@ import type { WriteOp } from '../../codec/command.ts';
 import type { RegionError } from '../../codec/region-error.ts';
 import type { LockInfo } from '../../meta/txn.ts';
 import type { ReadRequest, WriteOutcome, WriteRequest } from '../messages.ts';
-import { LOCKED, serverIsBusy } from '../refusal.ts';
+import { LOCKED, RANGES_UNCERTAIN, serverIsBusy } from '../refusal.ts';
 import type { Replica } from '../replica.ts';
 import { keysOfOp } from '../write/operations.ts';
 import { describeLock, holdUntilMs } from './lock-waits.ts';
-import { withRangesAsReads } from './scanned-ranges.ts';
+import { hasUncertainRanges, withRangesAsReads } from './scanned-ranges.ts';
 import { type Queued, txnOf, type TxnState } from './state.ts';
 import { hasOpenItems, noteUse } from './use.ts';
 import { type Message, MsgType } from '../../raft/types.ts';
@@ -66,6 +66,10 @@ export function enqueueWrite(replica: Replica, admitted: WriteRequest): void {
   const [first] = ops;
   if (txnOf(replica).open.length >= OPEN_ITEMS_MAX) {
     request.respond({ type: 'refused', error: serverIsBusy(`region ${replica.regionId} has too many writes waiting`) });
+    return;
+  }
+  if (hasUncertainRanges(replica, request)) {
+    request.respond({ type: 'refused', error: RANGES_UNCERTAIN });
     return;
   }
   if (first?.type === 'txn' && first.command.type !== 'forget-keys') {

@@ -1,11 +1,14 @@
 /**
  * Lets a transaction that has scanned commit in one phase. Apply cannot search a range, so the leader names every key in it that may
  * have changed or be locked by then, and apply checks those like any key that was read. A write that is queued later also commits later.
+ * A commit that is a plain write has no such checks, so it passes only if there is no such key.
  */
-import { toLatin1 } from '../../base/bytes.ts';
 import { type KeyRange, rangeCovers } from '../../base/key-range.ts';
+import { isInRanges, keyOfText, textRangeOf } from '../../base/key-texts.ts';
 import { ONE_PHASE_RANGES_MAX } from '../../meta/txn.ts';
 import { StateIndex } from '../../storage/state-index.ts';
+import { checkedKeys } from '../conflicts/write-memory.ts';
+import { keepsOldValues } from '../maintenance/room.ts';
 import type { WriteRequest } from '../messages.ts';
 import type { Replica } from '../replica.ts';
 import { txnOf } from './state.ts';
@@ -35,8 +38,8 @@ function suspectKeys(replica: Replica, ranges: readonly KeyRange[], startTs: big
     if (stored === undefined) {
       return undefined;
     }
-    const [start, end] = [toLatin1(range.start), toLatin1(range.end)];
-    [...stored, ...inFlight.filter((key) => key >= start && (end === '' || key < end))].forEach((key) => keys.add(key));
+    const texts = [textRangeOf(range)];
+    [...stored, ...inFlight.filter((key) => isInRanges(texts, key))].forEach((key) => keys.add(key));
   }
   return keys.size <= SUSPECT_KEYS_MAX ? keys : undefined;
 }
@@ -52,6 +55,19 @@ export function withRangesAsReads(replica: Replica, request: WriteRequest): Writ
   const command =
     keys === undefined
       ? { ...op.command, isOnePhase: false }
-      : { ...op.command, reads: [...reads, ...Array.from(keys, (key) => Buffer.from(key, 'latin1'))] };
+      : { ...op.command, reads: [...reads, ...Array.from(keys, keyOfText)] };
   return { ...request, ops: [{ ...op, command }] };
+}
+
+/** Call this in the turn in which the request is queued. Returns true for a commit whose ranges may have changed since it has read them. */
+export function hasUncertainRanges(replica: Replica, { header: { reads }, ops }: WriteRequest): boolean {
+  const { versioning } = replica.region;
+  if (reads === undefined || reads.ranges.length === 0 || versioning === undefined || !keepsOldValues(replica.region)) {
+    return false;
+  }
+  const { ts, ranges } = reads;
+  const hasStates = ts >= versioning.safePoint && versioning.segments.every(({ sinceTs }) => sinceTs <= ts);
+  const suspects = hasStates ? suspectKeys(replica, ranges, ts) : undefined;
+  const checked = checkedKeys(ops);
+  return suspects === undefined || [...suspects].some((key) => !checked.has(key));
 }

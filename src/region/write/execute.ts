@@ -8,6 +8,7 @@ import { isEmptyRange } from '../../base/key-range.ts';
 import { STEP_ITEMS, type Steps } from '../../base/steps.ts';
 import type { Expectation, WriteCommand, WriteOp } from '../../codec/command.ts';
 import { decodeDataValue, encodeDataValue, isExpired, type DataValue } from '../../codec/data-value.ts';
+import { addToCounter } from '../../meta/counter.ts';
 import { nextRevision, type Revision, revisionAfter, NO_REVISION } from '../../meta/revision.ts';
 import type { OpResult } from '../messages.ts';
 import { adjust } from './adjust.ts';
@@ -75,6 +76,10 @@ function holds(expects: Expectation, current: DataValue | undefined): boolean {
   switch (expects.type) {
     case 'absent':
       return current === undefined;
+    case 'present':
+      return current !== undefined;
+    case 'counter':
+      return typeof addToCounter(current?.value, expects.by) === 'number';
     case 'value':
       return current !== undefined && equalBytes(current.value, expects.value);
     case 'revision':

@@ -4,11 +4,11 @@
  * ```text
  * RaftStore.write ─► charge.ts ─► 'write' in the region's mailbox ─► admitted? (../admission.ts, admit.ts)
  *   │
- *   ├─ by default: the fast path (../fast-path/leader.ts), for puts and deletes in a region that has no other work
+ *   ├─ by default: the fast path (../fast-path/leader.ts), for simple writes in a region that has no other work
  *   │    the writes of the round become ONE entry (raft/steady.ts) ─► the log on this disk, and App to the followers
  *   │    durable here and on a majority ─► ../apply/write-entry.ts ─► answerWrites ─► the client
  *   │
- *   └─ otherwise: the peer FSM, for increments, transactions, splits, merges, elections and every refusal
+ *   └─ otherwise: the peer FSM, for transactions with timestamps, splits, merges, elections and every refusal
  *        in a versioned region, the write first gets a timestamp (../txn/queue.ts)
  *        addWrite collects the writes of the round ─► proposeBatch makes ONE entry ─► Raft (../proposals.ts)
  *        collectReady (../handle-ready.ts) ─► the log on this disk, and App to the followers
@@ -26,6 +26,7 @@ import { encodeRaftCommand } from '../../codec/raft-records.ts';
 import type { RegionError } from '../../codec/region-error.ts';
 import type { RegionEpoch } from '../../meta/region.ts';
 import { type Revision, revisionAfter } from '../../meta/revision.ts';
+import { beginProposal, endProposal } from '../conflicts/decide.ts';
 import { isBiased } from '../bias.ts';
 import type { EntryOutcome, OpResult, WriteOutcome, WriteRequest } from '../messages.ts';
 import { epochNotMatchOf, messageOnly, staleCommand, undetermined } from '../refusal.ts';
@@ -126,6 +127,7 @@ function answerApplied(requests: readonly WriteRequest[], all: readonly OpResult
 
 /** Answers the requests of one write entry from the outcome of its entry. */
 export function answerWrites(replica: Replica, requests: readonly WriteRequest[], outcome: EntryOutcome): void {
+  endProposal(replica, requests, outcome);
   switch (outcome.type) {
     case 'write-applied':
       answerApplied(requests, outcome.results, outcome.firstRevision);
@@ -233,18 +235,19 @@ export function proposeBatch(replica: Replica): void {
     return;
   }
   const writes = writesOf(replica);
-  const requests = takeCollected(writes);
+  const collected = takeCollected(writes);
   if (writes.version !== replica.region.epoch.version) {
     // A split or PrepareMerge of an earlier leader became applied in this very round. Under its epoch the writes would
     // pass the check at apply, and those after PrepareMerge would be lost with the source.
-    answerAll(requests, { type: 'refused', error: epochNotMatchOf(replica) });
+    answerAll(collected, { type: 'refused', error: epochNotMatchOf(replica) });
     return;
   }
   const { ctx, region } = replica;
+  const requests = beginProposal(replica, collected);
   const command = commandOf(requests, region.epoch, stampOf(replica), region.versioning && savingsOf(ctx));
   const complete = (outcome: EntryOutcome): void => answerWrites(replica, requests, outcome);
   const result = propose(replica, encodeRaftCommand(command), complete, true, command);
   if (result.type !== 'proposed') {
-    answerAll(requests, { type: 'refused', error: droppedError(replica, result) });
+    complete({ type: 'refused', error: droppedError(replica, result) });
   }
 }

@@ -1,15 +1,18 @@
-/** The writes that a leader has collected in this round and not proposed yet. */
+/** The writes that a leader has collected in this round, and those that it has proposed and not answered yet. */
 import { NO_ITEMS } from '../../base/short-list.ts';
 import type { WriteRequest } from '../messages.ts';
 
 /** What other subjects may see. */
 export interface WritesView {
   readonly collected: readonly WriteRequest[];
+  /** The requests of each entry, oldest first. */
+  readonly proposed: readonly (readonly WriteRequest[])[];
 }
 
 export class Writes implements WritesView {
   collected: readonly WriteRequest[] = NO_ITEMS;
-  /** Operations of them all. */
+  proposed: readonly (readonly WriteRequest[])[] = NO_ITEMS;
+  /** The number of collected operations. */
   operations = 0;
   /** About what they add to an entry. */
   bytes = 0;
@@ -20,7 +23,7 @@ export class Writes implements WritesView {
 /** Shared by all replicas that have had nothing to note. */
 export const NO_WRITES: WritesView = Object.freeze(new Writes());
 
-/** The state to write to; for this folder alone. */
+/** Returns the state that may be changed. */
 export function writesOf(replica: { writes: WritesView }): Writes {
   if (replica.writes === NO_WRITES) {
     replica.writes = new Writes();

@@ -7,10 +7,15 @@ export const dataMethods: MethodsOf<typeof DataDefinition> = methodsOf(DataDefin
 export type {
   Check,
   CountedPage,
+  EarlierReads,
   LockReply,
   LockRequest,
   StoredCommit,
   TxnCommitReply,
+  TxnCommitRequest,
   TxnReadReply,
+  TxnReadRequest,
+  TxnTurnReply,
+  TxnTurnRequest,
   WriteOutcomeReply,
 } from '../../gen/braid/data/v1/data.ts';

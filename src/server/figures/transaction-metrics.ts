@@ -2,6 +2,7 @@
 import { equalBytes } from '../../base/bytes.ts';
 import { oneEach } from '../../base/histogram.ts';
 import type { TxnCallOptions, TxnRequest, TxnResponse } from '../../codec/txn-request.ts';
+import { type Region, stampsCommits } from '../../meta/region.ts';
 import { TIMESTAMP_REASONS, type TimestampReason } from '../../meta/txn.ts';
 import { by, type Metrics, only, type Samples } from '../metrics.ts';
 
@@ -14,7 +15,7 @@ export class TransactionMetrics {
    * none of them names the primary. This map lets exactly one of them count.
    */
   readonly #undecided = new Map<bigint, TimestampReason>();
-  readonly #inOneRegion = { plain: 0, versioned: 0 };
+  readonly #inOneRegion = { plain: 0, recorded: 0, versioned: 0 };
   readonly #withTimestamps = oneEach(TIMESTAMP_REASONS, () => 0);
   #conflicts = 0;
 
@@ -32,8 +33,9 @@ export class TransactionMetrics {
     );
   }
 
-  countOneRegion(isVersioned: boolean): void {
-    this.#inOneRegion[isVersioned ? 'versioned' : 'plain']++;
+  countOneRegion(region: Region | undefined): void {
+    const isRecorded = region !== undefined && stampsCommits(region);
+    this.#inOneRegion[region?.versioning === undefined ? (isRecorded ? 'recorded' : 'plain') : 'versioned']++;
   }
 
   countConflict(): void {

@@ -15,6 +15,7 @@ import type { Call, CallName, CallStore, Replies, Requests } from './call.ts';
 import { CALLS } from './calls.ts';
 import { ChangeReads } from './changes-read.ts';
 import { ScanViews } from './raw/scan-views.ts';
+import { Turns } from './txn/turns.ts';
 import { type Redirector, SELF_ROUTING_SOURCE } from './redirector.ts';
 import { NO_CONTEXT } from './request-context.ts';
 import type { RequestMetrics } from './request-metrics.ts';
@@ -60,6 +61,7 @@ export class CallRunner {
       access,
       views: new ScanViews({ ...options, access }),
       locks: new LockService(options),
+      turns: new Turns(options.clock),
       changes: new ChangeReads(options, access),
       nextFeedback: () => ++feedbacks,
     };

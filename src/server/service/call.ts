@@ -14,6 +14,7 @@ import type { ChangeReads, ChangesBackend } from './changes-read.ts';
 import type { ScanViews } from './raw/scan-views.ts';
 import type { Route } from './redirector.ts';
 import type { RequestType } from './request-metrics.ts';
+import type { Turns } from './txn/turns.ts';
 import type { CallInfo, Fail, KvOptions, Respond, WireAccess } from './wire-access.ts';
 import type { Target } from '../access/rights.ts';
 import type { TransactionMetrics } from '../figures/transaction-metrics.ts';
@@ -55,6 +56,7 @@ export interface CallStore extends KvOptions {
   readonly access: WireAccess;
   readonly views: ScanViews;
   readonly locks: LockService;
+  readonly turns: Turns;
   readonly changes: ChangeReads;
   /** Numbers the health reports, because clients ignore one that is older than the last. */
   readonly nextFeedback: () => number;

@@ -40,7 +40,8 @@ import type { Fail } from './wire-access.ts';
 import { writeOutcome } from './write-outcome-call.ts';
 import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
 import type { KeyRange as WireRange } from '../../gen/kvrpcpb.ts';
-import { commitInRegion, NOT_COMMITTED, NOT_READ, readInRegion } from './txn/one-region.ts';
+import { awaitTurn, commitInRegion, NOT_COMMITTED } from './txn/one-region-commit.ts';
+import { NOT_READ, readInRegion } from './txn/one-region-read.ts';
 
 const key = (request: { readonly key: Uint8Array }) => [request.key];
 const keyOf = (item: { readonly key: Uint8Array }): Uint8Array => item.key;
@@ -459,17 +460,34 @@ export const CALLS: { readonly [Name in CallName]: Call<Name> } = {
   },
   BraidTxnRead: {
     role: 'read',
-    keys: (request) => [...request.keys, ...request.keysWithoutValues],
+    keys: (request) => [
+      ...request.keys,
+      ...request.keysWithoutValues,
+      ...(request.page === undefined ? [] : [rangeOf(request.page)]),
+      ...(request.earlier === undefined ? [] : [...request.earlier.keys, ...request.earlier.ranges.map(rangeOf)]),
+    ],
     metric: 'txn_get',
     failed: withText(NOT_READ),
     run: readInRegion,
+    variant: ({ page }) => page && { metric: 'txn_scan' },
   },
   BraidTxnCommit: {
     role: 'write',
-    keys: ({ ops, checks }) => [...ops.map(keyOf), ...checks.map((check) => ({ read: check.key }))],
+    keys: ({ ops, checks, earlier }) => [
+      ...ops.map(keyOf),
+      ...[...checks.map(keyOf), ...(earlier?.ranges.map(rangeOf) ?? [])].map((read) => ({ read })),
+    ],
     metric: 'txn_commit',
     failed: withText(NOT_COMMITTED),
     run: commitInRegion,
+  },
+  BraidTxnTurn: {
+    role: 'read',
+    keys: ({ readKeys, writtenKeys, readRanges }) => [...readRanges.map(rangeOf), ...readKeys, ...writtenKeys],
+    metric: 'lock_wait',
+    failed: textOnly,
+    isLongPoll: ({ holdMs }) => holdMs > 0,
+    run: awaitTurn,
   },
   BraidWriteOutcome: {
     role: 'write',

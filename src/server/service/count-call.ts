@@ -2,8 +2,10 @@
 import { EMPTY_BYTES } from '../../base/bytes.ts';
 import { intersectRanges, isEmptyRange, type KeyRange } from '../../base/key-range.ts';
 import { MIB } from '../../base/units.ts';
+import type { DataValue } from '../../codec/data-value.ts';
 import type { ScanAt } from '../../codec/txn-request.ts';
 import type { CountedPage } from '../../gen/braid/data/v1/data.ts';
+import type { Page } from '../../kv/region-access.ts';
 import type { Handler } from './call.ts';
 import { NO_CONTEXT } from './request-context.ts';
 import type { ScanView } from './raw/scan-views.ts';
@@ -21,17 +23,28 @@ const emptyPage = (): CountedPage => ({
   checksCommitTime: false,
 });
 
-function add(page: CountedPage, key: Uint8Array, value: Uint8Array): void {
+function add(page: CountedPage, key: Uint8Array, { value, expireAtMs }: Pick<DataValue, 'value' | 'expireAtMs'>): void {
   page.keys++;
   page.bytes += key.length + value.length;
+  if (expireAtMs !== 0) {
+    page.firstExpiryMs = Math.min(page.firstExpiryMs || Infinity, expireAtMs);
+  }
 }
 
-async function countNewest(view: ScanView, range: KeyRange | undefined): Promise<CountedPage> {
+export async function countNewest(view: ScanView, range: KeyRange | undefined): Promise<CountedPage> {
   const page = emptyPage();
   let rest = range;
   for (let readBytes = 0; rest !== undefined && page.keys < PAGE_KEYS && readBytes < PAGE_BYTES; ) {
-    const read = await view.page(rest, false, PAGE_KEYS - page.keys, false);
-    read.entries.forEach(({ key, value }) => add(page, key, value));
+    // A long count would displace the pages of other scans from the cache.
+    const isCacheable = rest === range;
+    const read: Page<[Uint8Array, DataValue]> = await view.read(
+      rest,
+      false,
+      PAGE_KEYS - page.keys,
+      isCacheable,
+      (...row) => row,
+    );
+    read.entries.forEach(([key, value]) => add(page, key, value));
     readBytes += read.bytes;
     view.keepOnly(0, 0);
     ({ rest } = read);
@@ -60,6 +73,7 @@ export const count: Handler<'BraidCount'> = (store, request, call, respond, fail
     limit: PAGE_KEYS,
     maxBytes: PAGE_BYTES,
     keysOnly: false,
+    ...(request.isOptional === true && { isOptional: true }),
   };
   void runTxn(store, context, call, scan, { isStrict: true }).then((response) => {
     if (response.type !== 'entries') {
@@ -74,10 +88,7 @@ export const count: Handler<'BraidCount'> = (store, request, call, respond, fail
       if (found === undefined) {
         return answer(page.keys === 0 ? undefined : { ...page, resumeKey: key });
       }
-      add(page, key, found.value);
-      if (found.expireAtMs !== 0) {
-        page.firstExpiryMs = Math.min(page.firstExpiryMs || Infinity, found.expireAtMs);
-      }
+      add(page, key, found);
     }
     return answer(page);
   });

@@ -138,13 +138,20 @@ export const deleteRange: Handler<'BraidDeleteRange'> = ({ access }, request, ca
   });
 };
 
-export function writeProblem(access: WireAccess, ops: readonly WireOp[]): string | undefined {
+export function writeProblem(
+  access: WireAccess,
+  ops: readonly WireOp[],
+  isCommit: boolean = false,
+): string | undefined {
   if (ops.length > 1 && new Set(ops.map(({ key }) => toLatin1(key))).size < ops.length) {
     return 'two operations of the request have the same key';
   }
   let problem = ops.length === 0 ? 'the request has no operations' : undefined;
   for (const op of ops) {
     problem ??= access.keyProblem(op.key) ?? conditionProblem(op.condition);
+    if (op.by !== undefined && (!isCommit || op.delete)) {
+      problem ??= 'only a commit can add to a counter, and not in an operation that deletes it';
+    }
     if (!op.delete) {
       problem ??=
         op.ttlMs !== 0 && op.expireAtMs !== 0
@@ -163,6 +170,9 @@ export function conditionProblem(condition: Condition | undefined): string | und
   if (is === undefined || (is.$case === 'absent' && !is.value)) {
     return 'a condition is empty';
   }
+  if (is.$case === 'present') {
+    return 'only a commit can check that a key has any value';
+  }
   if (is.$case === 'revision' && is.value === NO_REVISION) {
     return 'a condition has the revision 0, which means that the value has no revision: compare the value instead';
   }
@@ -178,23 +188,34 @@ function expectationOf({ is }: Condition): Expectation {
       return { type: 'value', value: is.value };
     case 'revision':
       return { type: 'revision', revision: asRevision(BigInt(is.value)) };
+    case 'present':
+      return { type: 'present' };
     default:
       return { type: 'absent' };
   }
 }
 
-/** All conditions, then all operations. */
+/** Returns all conditions, and then all operations. An addition that failed in the middle of a request could not be undone, so it has a check too. */
 export function toCommands(conditions: readonly Check[], ops: readonly WireOp[], nowMs: number): WriteOp[] {
-  const checks = conditions.flatMap(({ key, condition }): WriteOp[] =>
-    condition === undefined ? [] : [{ type: 'check', key, expects: expectationOf(condition), nowMs }],
-  );
-  return [
-    ...checks,
-    ...ops.map(
-      (op): WriteOp =>
-        op.delete
-          ? { type: 'delete', key: op.key }
-          : { type: 'put', key: op.key, value: op.value, expireAtMs: endOf(op, nowMs) },
-    ),
-  ];
+  const commands: WriteOp[] = [];
+  for (const { key, condition } of conditions) {
+    if (condition !== undefined) {
+      commands.push({ type: 'check', key, expects: expectationOf(condition), nowMs });
+    }
+  }
+  for (const { key, by } of ops) {
+    if (by !== undefined) {
+      commands.push({ type: 'check', key, expects: { type: 'counter', by }, nowMs });
+    }
+  }
+  for (const op of ops) {
+    const { key, value, by } = op;
+    const expireAtMs = endOf(op, nowMs);
+    if (by !== undefined) {
+      commands.push({ type: 'increment', key, by, expireAtMs, nowMs });
+    } else {
+      commands.push(op.delete ? { type: 'delete', key } : { type: 'put', key, value, expireAtMs });
+    }
+  }
+  return commands;
 }

@@ -4,6 +4,7 @@
  *
  * An entry is committed before anybody may act on it, so what a replica shows is never ahead of the model.
  */
+import { addToCounter } from '../../../src/meta/counter.ts';
 import { fromUtf8 } from '../../../src/base/bytes.ts';
 import { type KeyRange, rangeContains, rangeCovers } from '../../../src/base/key-range.ts';
 import type { AdminType, RaftCommand, Stamp, WriteCommand, WriteOp } from '../../../src/codec/command.ts';
@@ -392,6 +393,10 @@ export class RegionModel {
     switch (expects.type) {
       case 'absent':
         return stored === undefined;
+      case 'present':
+        return stored !== undefined;
+      case 'counter':
+        return typeof addToCounter(stored?.value, expects.by) === 'number';
       case 'value':
         return current?.value === fromUtf8(expects.value);
       case 'revision':

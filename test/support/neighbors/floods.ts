@@ -256,6 +256,9 @@ export const FLOODS: {
   BraidDeleteRange: { ...CHANGES, request: (data) => ({ ...bounds(data), keysMax: ALL }) },
   BraidWriteOutcome: { ...POINT, request: (data, n) => ({ key: pick(data, n), writeId: n + 1, sentVersion: 1 }) },
   BraidTxnRead: { request: ({ keys }) => ({ keys: [...keys], keysWithoutValues: [] }) },
+  BraidTxnTurn: {
+    request: ({ keys }, n) => ({ id: n + 1, holdMs: 1000, readKeys: [...keys], writtenKeys: [...keys] }),
+  },
   // The checks make every replica read the stored values, and then fail.
   BraidTxnCommit: {
     request: (data, n) => ({

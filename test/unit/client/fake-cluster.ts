@@ -2,6 +2,8 @@
  * A cluster small enough to read: regions over stores, one shared map of data, the placement service, and the refusals
  * of a real store. It keeps the epoch rules of splits and merges, so that a client that breaks them is caught.
  */
+import { NOT_COMMITTED } from '../../../src/server/service/txn/one-region-commit.ts';
+import { NOT_READ } from '../../../src/server/service/txn/one-region-read.ts';
 import { compareBytes, equalBytes } from '../../../src/base/bytes.ts';
 import { KeyMap } from '../../../src/base/key-map.ts';
 import { isBeforeEnd, rangeContains } from '../../../src/base/key-range.ts';
@@ -604,9 +606,9 @@ export class FakeCluster {
         return { $case: 'RawScan', value: { kvs: this.#scan(region, cmd.value) } };
       // The transactions of these tests take timestamps. The simulator tests the other path.
       case 'BraidTxnRead':
-        return { $case: 'BraidTxnRead', value: { error: '', obstacle: 'watched', found: [], revision: '0' } };
+        return { $case: 'BraidTxnRead', value: { ...NOT_READ, obstacle: 'watched' } };
       case 'BraidTxnCommit':
-        return { $case: 'BraidTxnCommit', value: { error: '', obstacle: 'watched', revision: '0', absentAtMs: 0 } };
+        return { $case: 'BraidTxnCommit', value: { ...NOT_COMMITTED, obstacle: 'watched' } };
       default:
         throw new Error(`the fake store has no ${cmd.$case}`);
     }

@@ -52,6 +52,8 @@ export function fakeDataService(options: FakeDataOptions): ServiceTable {
         return true;
       case 'absent':
         return found === undefined;
+      case 'present':
+        return found !== undefined;
       case 'revision':
         return found !== undefined && String(found.revision) === condition.value;
       case 'value':

@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
 import type { TxnRequest, TxnResponse } from '../../../src/codec/txn-request.ts';
+import type { Region } from '../../../src/meta/region.ts';
 import { DONE, failed } from '../../../src/region/txn/commands/command.ts';
 import { TransactionMetrics } from '../../../src/server/figures/transaction-metrics.ts';
 import { Metrics } from '../../../src/server/metrics.ts';
@@ -44,7 +45,8 @@ test.each<[string, number, number, Step[]]>([
 test('each commit counts once under its path and its reason', () => {
   const metrics = new Metrics();
   const transactions = new TransactionMetrics(metrics);
-  [false, false, false, true].forEach((isVersioned) => transactions.countOneRegion(isVersioned));
+  const [recorded, versioned] = [{ capture: {} }, { capture: {}, versioning: {} }];
+  [{}, {}, recorded, versioned].forEach((region) => transactions.countOneRegion(region as Region));
   transactions.countConflict();
   transactions.count(...lock('a', COMMITTED));
   transactions.count(...lock('a', COMMITTED), { reason: 'watched' });
@@ -58,7 +60,8 @@ test('each commit counts once under its path and its reason', () => {
   transactions.count(rollback(5n, 'a'), DONE);
   const lines = metrics.text().split('\n');
   expect(lines.filter((line) => line.startsWith('braid_txn_paths_total') && !line.endsWith(' 0'))).toEqual([
-    'braid_txn_paths_total{path="one-region",reason="plain"} 3',
+    'braid_txn_paths_total{path="one-region",reason="plain"} 2',
+    'braid_txn_paths_total{path="one-region",reason="recorded"} 1',
     'braid_txn_paths_total{path="one-region",reason="versioned"} 1',
     'braid_txn_paths_total{path="timestamps",reason="client"} 1',
     'braid_txn_paths_total{path="timestamps",reason="regions"} 1',

@@ -19,7 +19,15 @@ export interface ScanView {
   /** Releases the memory of the pages that were read, except for so many pairs and bytes. */
   keepOnly(pairs: number, bytes: number): void;
   /** Reads one bounded step of a range of user keys. Expired values are omitted. */
-  page(range: KeyRange, reverse: boolean, pairsMax: number, mayCache?: boolean): Promise<Page<KvPair>>;
+  page(range: KeyRange, reverse: boolean, pairsMax: number): Promise<Page<KvPair>>;
+  /** Like {@link page}, with entries of the caller's type. */
+  read<Entry>(
+    range: KeyRange,
+    reverse: boolean,
+    pairsMax: number,
+    isCacheable: boolean,
+    entryOf: (key: Uint8Array, value: DataValue) => Entry,
+  ): Promise<Page<Entry>>;
 }
 
 const pairOf = (key: Uint8Array, { value }: DataValue): KvPair => ({ key, value });
@@ -56,28 +64,25 @@ export class ScanViews {
     const release = (): void => snapshot.close();
     const time = access.timeOf(context, region.id);
     const isVersioned = region.versioning !== undefined;
-    const page: ScanView['page'] = (range, reverse, pairsMax, mayCache = true) => {
-      const limit = Math.min(SCAN_PAGE_PAIRS, pairsMax);
-      // An existence check does not use the cache. Neither does a checksum, which must describe what is on the disk.
-      const isCacheable = mayCache && pairsMax > 1 && Number.isFinite(pairsMax);
-      return access.readPage(
-        context,
-        call,
-        {
-          range,
-          reverse,
-          limit,
-          maxBytes: SCAN_PAGE_BYTES,
-          isCacheable,
-          snapshot,
-          time,
-          isVersioned,
-          wanted: pairsMax,
-        },
-        pairOf,
-      );
+    const read: ScanView['read'] = (range, reverse, wanted, isCacheable, entryOf) => {
+      const limit = Math.min(SCAN_PAGE_PAIRS, wanted);
+      const request = {
+        range,
+        reverse,
+        limit,
+        maxBytes: SCAN_PAGE_BYTES,
+        isCacheable,
+        snapshot,
+        time,
+        isVersioned,
+        wanted,
+      };
+      return access.readPage(context, call, request, entryOf);
     };
-    work({ page, keepOnly: (pairs, bytes) => engine.keepOnly(pairs, bytes) }).then(
+    // An existence check does not use the cache. Neither does a checksum, which must describe what is on the disk.
+    const page: ScanView['page'] = (range, reverse, pairsMax) =>
+      read(range, reverse, pairsMax, pairsMax > 1 && Number.isFinite(pairsMax), pairOf);
+    work({ page, read, keepOnly: (pairs, bytes) => engine.keepOnly(pairs, bytes) }).then(
       (result) => {
         release();
         done(result);

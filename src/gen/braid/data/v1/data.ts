@@ -3,7 +3,7 @@
 
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import { Error } from "../../../errorpb.ts";
-import { Context } from "../../../kvrpcpb.ts";
+import { Context, KeyRange } from "../../../kvrpcpb.ts";
 import { Region } from "../../../metapb.ts";
 
 export const protobufPackage = "braid.data.v1";
@@ -88,7 +88,11 @@ export interface WriteOp {
   ttlMs: number;
   expireAtMs: number;
   /** If a condition does not hold, the operations of the request change nothing. */
-  condition?: Condition | undefined;
+  condition?:
+    | Condition
+    | undefined;
+  /** Only in a commit: adds this to a counter instead of storing `value`. `ttl_ms` then applies as in `AdjustRequest`. */
+  by?: number | undefined;
 }
 
 export interface DeleteRangeRequest {
@@ -115,6 +119,9 @@ export interface Condition {
     | //
     /** There is no value. */
     { $case: "absent"; value: boolean }
+    | //
+    /** There is any value. Only the checks of a commit may ask this. */
+    { $case: "present"; value: boolean }
     | undefined;
 }
 
@@ -132,36 +139,109 @@ export interface WriteReply {
 }
 
 /**
- * Reads keys of one region as of one moment, for a transaction that has no timestamp. It travels only in the batch stream, as
- * `BraidTxnRead`. A store before 0.14.0 answers that command with an empty response.
+ * Reads keys or one page of a range as of one moment, for a transaction that has no timestamp. It travels only in the batch stream, as
+ * `BraidTxnRead`.
  */
 export interface TxnReadRequest {
   context?: Context | undefined;
   keys: Uint8Array[];
   /** The values of these keys stay empty in the reply. */
   keysWithoutValues: Uint8Array[];
+  /** It replaces the keys. */
+  page?: TxnPage | undefined;
+  earlier?: EarlierReads | undefined;
+}
+
+/** The first entries of the part of a range that is in the region. */
+export interface TxnPage {
+  startKey: Uint8Array;
+  endKey: Uint8Array;
+  limit: number;
+  reverse: boolean;
+  keysOnly: boolean;
+  /** The entries are counted instead of returned. */
+  counts: boolean;
+}
+
+/** What a transaction has read before, and when. */
+export interface EarlierReads {
+  /** From the reply to a read. */
+  memory: number;
+  revision: string;
+  /** In a versioned region, the timestamp of the reads replaces those two. */
+  ts: string;
+  ranges: KeyRange[];
+  /** Only a read has these two. A commit has checks instead. */
+  keys: Uint8Array[];
+  firstExpiryMs: number;
 }
 
 export interface TxnReadReply {
   regionError?: Error | undefined;
   error: string;
-  /** If it is "versioned" or "old-store", nothing was read, and the transaction needs a timestamp. */
+  /** If it is "versioned", nothing was read, and the transaction needs a timestamp. */
   obstacle: string;
   /** One for each of `keys`, and then one for each of `keys_without_values`. The entries have no keys. */
   found: Previous[];
   /** The read has seen every write of the region up to this revision. */
   revision: string;
+  /** The id of the leader's memory of later writes, or 0 if it has none. */
+  memory: number;
+  /**
+   * Every store of the cluster knows pages, the ranges of a commit, `by`, `present` and turns. A client must not send those before it
+   * has seen this, because an older store would ignore them.
+   */
+  checksRanges: boolean;
+  /** What this read returns has not changed since `earlier.revision`. */
+  fitsEarlier: boolean;
+  /** The keys and ranges of `earlier` have not changed since then. */
+  earlierHolds: boolean;
+  entries: Entry[];
+  /** The boundary of the rest of the range. It is absent if the page reaches the end of the range or of the region. */
+  resumeKey?: Uint8Array | undefined;
+  counted?: CountedPage | undefined;
 }
 
 /**
- * Commits a transaction in one region if all of its checks hold. It travels only in the batch stream, as `BraidTxnCommit`, and needs
- * a `write_id`. The replicas store that id, so `BraidWriteOutcome` finds it after restarts and moves.
+ * Commits a transaction in one region if all of its checks hold, and its ranges are unchanged. It travels only in the batch stream, as
+ * `BraidTxnCommit`, and needs a `write_id`. The replicas store that id, so `BraidWriteOutcome` finds it after restarts and moves.
  */
 export interface TxnCommitRequest {
   context?: Context | undefined;
   checks: Check[];
   /** They have no conditions of their own. */
   ops: WriteOp[];
+  /** A key that has a check is judged only by that, even if it is in one of the ranges. */
+  earlier?:
+    | EarlierReads
+    | undefined;
+  /** So many of the first checks hold if their keys were not written since `earlier.revision`. Their values have no TTL. */
+  optionalChecks: number;
+  /** The id of the turn that this commit ends, or 0. */
+  turn: number;
+}
+
+/**
+ * Waits until a transaction that has lost a conflict can run undisturbed by other commits. It travels only in the batch stream, as
+ * `BraidTxnTurn`.
+ */
+export interface TxnTurnRequest {
+  context?:
+    | Context
+    | undefined;
+  /** A random number below 2^53. */
+  id: number;
+  /** The turn lasts at most this long. 0 ends it. */
+  holdMs: number;
+  /** What the last attempt has used. */
+  readKeys: Uint8Array[];
+  readRanges: KeyRange[];
+  writtenKeys: Uint8Array[];
+}
+
+export interface TxnTurnReply {
+  regionError?: Error | undefined;
+  error: string;
 }
 
 export interface Check {
@@ -182,6 +262,16 @@ export interface TxnCommitReply {
     | undefined;
   /** If the key of that check has no value, the cluster time in Unix milliseconds. Otherwise 0. */
   absentAtMs: number;
+  /** A key in one of the ranges that was written since they were read. */
+  changedKey?:
+    | Uint8Array
+    | undefined;
+  /** The key of an operation with `by` whose value is not a counter, or would be out of range. */
+  notCounterKey?:
+    | Uint8Array
+    | undefined;
+  /** As in the reply to a read. It is set only if nothing was written. */
+  checksRanges: boolean;
 }
 
 export interface AdjustRequest {
@@ -296,6 +386,8 @@ export interface CountRequest {
   endKey: Uint8Array;
   /** The timestamp of a transaction or snapshot. With 0, the newest values are counted. */
   ts: string;
+  /** The read at `ts` neither makes nor keeps the region versioned. */
+  isOptional?: boolean | undefined;
 }
 
 export interface CountReply {
@@ -903,6 +995,7 @@ function createBaseWriteOp(): WriteOp {
     ttlMs: 0,
     expireAtMs: 0,
     condition: undefined,
+    by: undefined,
   };
 }
 
@@ -925,6 +1018,9 @@ export const WriteOp: MessageFns<WriteOp> = {
     }
     if (message.condition !== undefined) {
       Condition.encode(message.condition, writer.uint32(50).fork()).join();
+    }
+    if (message.by !== undefined) {
+      writer.uint32(56).sint64(message.by);
     }
     return writer;
   },
@@ -988,6 +1084,14 @@ export const WriteOp: MessageFns<WriteOp> = {
             }
 
             message.condition = Condition.decode(reader, reader.uint32());
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.by = longToNumber(reader.sint64());
             continue;
           }
         }
@@ -1115,6 +1219,9 @@ export const Condition: MessageFns<Condition> = {
       case "absent":
         writer.uint32(24).bool(message.is.value);
         break;
+      case "present":
+        writer.uint32(32).bool(message.is.value);
+        break;
     }
     return writer;
   },
@@ -1154,6 +1261,14 @@ export const Condition: MessageFns<Condition> = {
             }
 
             message.is = { $case: "absent", value: reader.bool() };
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.is = { $case: "present", value: reader.bool() };
             continue;
           }
         }
@@ -1271,7 +1386,7 @@ export const WriteReply: MessageFns<WriteReply> = {
 };
 
 function createBaseTxnReadRequest(): TxnReadRequest {
-  return { context: undefined, keys: [], keysWithoutValues: [] };
+  return { context: undefined, keys: [], keysWithoutValues: [], page: undefined, earlier: undefined };
 }
 
 export const TxnReadRequest: MessageFns<TxnReadRequest> = {
@@ -1284,6 +1399,12 @@ export const TxnReadRequest: MessageFns<TxnReadRequest> = {
     }
     for (const v of message.keysWithoutValues) {
       writer.uint32(26).bytes(v!);
+    }
+    if (message.page !== undefined) {
+      TxnPage.encode(message.page, writer.uint32(34).fork()).join();
+    }
+    if (message.earlier !== undefined) {
+      EarlierReads.encode(message.earlier, writer.uint32(42).fork()).join();
     }
     return writer;
   },
@@ -1325,6 +1446,231 @@ export const TxnReadRequest: MessageFns<TxnReadRequest> = {
             message.keysWithoutValues.push(reader.bytes());
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.page = TxnPage.decode(reader, reader.uint32());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.earlier = EarlierReads.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseTxnPage(): TxnPage {
+  return {
+    startKey: new Uint8Array(0),
+    endKey: new Uint8Array(0),
+    limit: 0,
+    reverse: false,
+    keysOnly: false,
+    counts: false,
+  };
+}
+
+export const TxnPage: MessageFns<TxnPage> = {
+  encode(message: TxnPage, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.startKey.length !== 0) {
+      writer.uint32(10).bytes(message.startKey);
+    }
+    if (message.endKey.length !== 0) {
+      writer.uint32(18).bytes(message.endKey);
+    }
+    if (message.limit !== 0) {
+      writer.uint32(24).uint32(message.limit);
+    }
+    if (message.reverse !== false) {
+      writer.uint32(32).bool(message.reverse);
+    }
+    if (message.keysOnly !== false) {
+      writer.uint32(40).bool(message.keysOnly);
+    }
+    if (message.counts !== false) {
+      writer.uint32(48).bool(message.counts);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TxnPage {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTxnPage();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.startKey = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.endKey = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.limit = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.reverse = reader.bool();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.keysOnly = reader.bool();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.counts = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseEarlierReads(): EarlierReads {
+  return { memory: 0, revision: "0", ts: "0", ranges: [], keys: [], firstExpiryMs: 0 };
+}
+
+export const EarlierReads: MessageFns<EarlierReads> = {
+  encode(message: EarlierReads, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.memory !== 0) {
+      writer.uint32(8).uint64(message.memory);
+    }
+    if (message.revision !== "0") {
+      writer.uint32(16).uint64(message.revision);
+    }
+    if (message.ts !== "0") {
+      writer.uint32(24).uint64(message.ts);
+    }
+    for (const v of message.ranges) {
+      KeyRange.encode(v!, writer.uint32(34).fork()).join();
+    }
+    for (const v of message.keys) {
+      writer.uint32(42).bytes(v!);
+    }
+    if (message.firstExpiryMs !== 0) {
+      writer.uint32(48).uint64(message.firstExpiryMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): EarlierReads {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseEarlierReads();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.memory = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.revision = reader.uint64().toString();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.ts = reader.uint64().toString();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.ranges.push(KeyRange.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.keys.push(reader.bytes());
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.firstExpiryMs = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1339,7 +1685,20 @@ export const TxnReadRequest: MessageFns<TxnReadRequest> = {
 };
 
 function createBaseTxnReadReply(): TxnReadReply {
-  return { regionError: undefined, error: "", obstacle: "", found: [], revision: "0" };
+  return {
+    regionError: undefined,
+    error: "",
+    obstacle: "",
+    found: [],
+    revision: "0",
+    memory: 0,
+    checksRanges: false,
+    fitsEarlier: false,
+    earlierHolds: false,
+    entries: [],
+    resumeKey: undefined,
+    counted: undefined,
+  };
 }
 
 export const TxnReadReply: MessageFns<TxnReadReply> = {
@@ -1358,6 +1717,27 @@ export const TxnReadReply: MessageFns<TxnReadReply> = {
     }
     if (message.revision !== "0") {
       writer.uint32(40).uint64(message.revision);
+    }
+    if (message.memory !== 0) {
+      writer.uint32(48).uint64(message.memory);
+    }
+    if (message.checksRanges !== false) {
+      writer.uint32(56).bool(message.checksRanges);
+    }
+    if (message.fitsEarlier !== false) {
+      writer.uint32(64).bool(message.fitsEarlier);
+    }
+    if (message.earlierHolds !== false) {
+      writer.uint32(72).bool(message.earlierHolds);
+    }
+    for (const v of message.entries) {
+      Entry.encode(v!, writer.uint32(82).fork()).join();
+    }
+    if (message.resumeKey !== undefined) {
+      writer.uint32(90).bytes(message.resumeKey);
+    }
+    if (message.counted !== undefined) {
+      CountedPage.encode(message.counted, writer.uint32(98).fork()).join();
     }
     return writer;
   },
@@ -1415,6 +1795,62 @@ export const TxnReadReply: MessageFns<TxnReadReply> = {
             message.revision = reader.uint64().toString();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.memory = longToNumber(reader.uint64());
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.checksRanges = reader.bool();
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.fitsEarlier = reader.bool();
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.earlierHolds = reader.bool();
+            continue;
+          }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.entries.push(Entry.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.resumeKey = reader.bytes();
+            continue;
+          }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.counted = CountedPage.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1429,7 +1865,7 @@ export const TxnReadReply: MessageFns<TxnReadReply> = {
 };
 
 function createBaseTxnCommitRequest(): TxnCommitRequest {
-  return { context: undefined, checks: [], ops: [] };
+  return { context: undefined, checks: [], ops: [], earlier: undefined, optionalChecks: 0, turn: 0 };
 }
 
 export const TxnCommitRequest: MessageFns<TxnCommitRequest> = {
@@ -1442,6 +1878,15 @@ export const TxnCommitRequest: MessageFns<TxnCommitRequest> = {
     }
     for (const v of message.ops) {
       WriteOp.encode(v!, writer.uint32(26).fork()).join();
+    }
+    if (message.earlier !== undefined) {
+      EarlierReads.encode(message.earlier, writer.uint32(34).fork()).join();
+    }
+    if (message.optionalChecks !== 0) {
+      writer.uint32(40).uint32(message.optionalChecks);
+    }
+    if (message.turn !== 0) {
+      writer.uint32(48).uint64(message.turn);
     }
     return writer;
   },
@@ -1481,6 +1926,188 @@ export const TxnCommitRequest: MessageFns<TxnCommitRequest> = {
             }
 
             message.ops.push(WriteOp.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.earlier = EarlierReads.decode(reader, reader.uint32());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.optionalChecks = reader.uint32();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.turn = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseTxnTurnRequest(): TxnTurnRequest {
+  return { context: undefined, id: 0, holdMs: 0, readKeys: [], readRanges: [], writtenKeys: [] };
+}
+
+export const TxnTurnRequest: MessageFns<TxnTurnRequest> = {
+  encode(message: TxnTurnRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.context !== undefined) {
+      Context.encode(message.context, writer.uint32(10).fork()).join();
+    }
+    if (message.id !== 0) {
+      writer.uint32(16).uint64(message.id);
+    }
+    if (message.holdMs !== 0) {
+      writer.uint32(24).uint32(message.holdMs);
+    }
+    for (const v of message.readKeys) {
+      writer.uint32(34).bytes(v!);
+    }
+    for (const v of message.readRanges) {
+      KeyRange.encode(v!, writer.uint32(42).fork()).join();
+    }
+    for (const v of message.writtenKeys) {
+      writer.uint32(50).bytes(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TxnTurnRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTxnTurnRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.context = Context.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.id = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.holdMs = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.readKeys.push(reader.bytes());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.readRanges.push(KeyRange.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.writtenKeys.push(reader.bytes());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseTxnTurnReply(): TxnTurnReply {
+  return { regionError: undefined, error: "" };
+}
+
+export const TxnTurnReply: MessageFns<TxnTurnReply> = {
+  encode(message: TxnTurnReply, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.regionError !== undefined) {
+      Error.encode(message.regionError, writer.uint32(10).fork()).join();
+    }
+    if (message.error !== "") {
+      writer.uint32(18).string(message.error);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TxnTurnReply {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTxnTurnReply();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.regionError = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.error = reader.string();
             continue;
           }
         }
@@ -1554,7 +2181,17 @@ export const Check: MessageFns<Check> = {
 };
 
 function createBaseTxnCommitReply(): TxnCommitReply {
-  return { regionError: undefined, error: "", obstacle: "", revision: "0", failedCheck: undefined, absentAtMs: 0 };
+  return {
+    regionError: undefined,
+    error: "",
+    obstacle: "",
+    revision: "0",
+    failedCheck: undefined,
+    absentAtMs: 0,
+    changedKey: undefined,
+    notCounterKey: undefined,
+    checksRanges: false,
+  };
 }
 
 export const TxnCommitReply: MessageFns<TxnCommitReply> = {
@@ -1576,6 +2213,15 @@ export const TxnCommitReply: MessageFns<TxnCommitReply> = {
     }
     if (message.absentAtMs !== 0) {
       writer.uint32(48).uint64(message.absentAtMs);
+    }
+    if (message.changedKey !== undefined) {
+      writer.uint32(58).bytes(message.changedKey);
+    }
+    if (message.notCounterKey !== undefined) {
+      writer.uint32(66).bytes(message.notCounterKey);
+    }
+    if (message.checksRanges !== false) {
+      writer.uint32(72).bool(message.checksRanges);
     }
     return writer;
   },
@@ -1639,6 +2285,30 @@ export const TxnCommitReply: MessageFns<TxnCommitReply> = {
             }
 
             message.absentAtMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.changedKey = reader.bytes();
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.notCounterKey = reader.bytes();
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.checksRanges = reader.bool();
             continue;
           }
         }
@@ -2441,7 +3111,7 @@ export const LockReply: MessageFns<LockReply> = {
 };
 
 function createBaseCountRequest(): CountRequest {
-  return { context: undefined, startKey: new Uint8Array(0), endKey: new Uint8Array(0), ts: "0" };
+  return { context: undefined, startKey: new Uint8Array(0), endKey: new Uint8Array(0), ts: "0", isOptional: undefined };
 }
 
 export const CountRequest: MessageFns<CountRequest> = {
@@ -2457,6 +3127,9 @@ export const CountRequest: MessageFns<CountRequest> = {
     }
     if (message.ts !== "0") {
       writer.uint32(32).uint64(message.ts);
+    }
+    if (message.isOptional !== undefined) {
+      writer.uint32(40).bool(message.isOptional);
     }
     return writer;
   },
@@ -2504,6 +3177,14 @@ export const CountRequest: MessageFns<CountRequest> = {
             }
 
             message.ts = reader.uint64().toString();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.isOptional = reader.bool();
             continue;
           }
         }

@@ -1,0 +1,568 @@
+/**
+ * The reads of an attempt that stays within one region (`one-region.ts`). They all show one state of it.
+ *
+ *   first read ─► the moment: a revision, and the id of the leader's memory of later writes
+ *   later read ─┬─ what it shows is unchanged since the moment ─────────────────────► it belongs to the same state
+ *               ├─ the memory says that the earlier reads are unchanged ────────────► the moment moves on
+ *               └─ otherwise the earlier reads are repeated, and must be the same ──► the moment moves on, or the function runs again
+ *
+ * A plain region needs no timestamp for that. In a versioned region the reads take one, so that no function runs again there, but they
+ * do not keep the region versioned.
+ */
+import { assert } from '../../base/assert.ts';
+import { copyBytes, toLatin1 } from '../../base/bytes.ts';
+import { type KeyRange, rangeCovers } from '../../base/key-range.ts';
+import { laterTs } from '../../meta/timestamp.ts';
+import { type TimestampReason, TRANSACTION_BYTES_MAX } from '../../meta/txn.ts';
+import type { CountedPage, EarlierReads, TxnReadReply, TxnReadRequest } from '../../rpc/services/data.ts';
+import type { CallLimits } from '../core/call.ts';
+import type { ClientCore } from '../core/client-core.ts';
+import { BATCH_KEYS_MAX } from '../core/defaults.ts';
+import { EntryTooLargeError } from '../core/errors.ts';
+import type { CachedRegion } from '../core/region-cache.ts';
+import { RegroupSignal } from '../core/request-router.ts';
+import { type CountStep, countStepOf } from '../kv/count.ts';
+import { storedEntryOf } from '../kv/entry-stream.ts';
+import type { StoredEntry } from '../kv/records.ts';
+import { TooEarlyError } from './failures.ts';
+import { pageOf, quickTimestamp, READ_IN_REGION, type Span, widened, wireRange } from './one-region-calls.ts';
+import { type RangeReader, RangeReads } from './range-reads.ts';
+import { type ReadSet, revisionOf } from './read-set.ts';
+import { coveredBy, type Page, type PageRequest, ReadsAt } from './reads.ts';
+
+/** A read is tried this many times, while its region changes between plain and versioned, or the earlier reads keep being overtaken. */
+const TRIES_MAX = 6;
+/** Reading so few keys again costs less than a second call would. */
+const REREAD_KEYS = 4;
+/** If the leader has no memory, each read repeats all earlier ones, so their number is limited. */
+const UNREMEMBERED_KEYS_MAX = 64;
+
+/** A read of a range throws this if the attempt has left this path. */
+export const LEFT: Error = new Error('the attempt needs timestamps');
+/** The region has become versioned or plain, so the other kind of reading must be tried. */
+const SWITCHED = new Error('the region has changed its kind');
+
+export type Found = readonly (StoredEntry | undefined)[];
+
+interface Wanted {
+  readonly key: Uint8Array;
+  readonly hasValue: boolean;
+}
+
+interface Seen extends Wanted {
+  readonly entry: StoredEntry | undefined;
+}
+
+/** The timestamp at which everything that the attempt has read is valid, and the monotonic time at which it was requested. */
+export interface Start {
+  readonly reads: ReadsAt;
+  readonly startedMs: number;
+}
+
+/** The reads show the state that this region had at this revision or later. */
+interface Moment {
+  readonly region: CachedRegion;
+  readonly memory: number;
+  readonly revision: bigint;
+}
+
+interface Answer {
+  readonly reply: TxnReadReply;
+  readonly moment: Moment;
+}
+
+const earlierAt = (moment: Moment | undefined, ranges: readonly KeyRange[] = []): EarlierReads => ({
+  memory: moment?.memory ?? 0,
+  revision: String(moment?.revision ?? 0n),
+  ts: '0',
+  ranges: ranges.map(wireRange),
+  keys: [],
+  firstExpiryMs: 0,
+});
+
+const foundIn = ({ found }: TxnReadReply): (StoredEntry | undefined)[] =>
+  found.map(({ entry }) => entry && storedEntryOf(entry));
+
+export class RegionReads implements RangeReader {
+  /** Why the attempt has left this path. */
+  reason: TimestampReason | undefined;
+  /** A read has found that this key has changed, and no state that fits the earlier reads. The function must run again. */
+  changedKey: Uint8Array | undefined;
+  /** It is set while the attempt reads a versioned region. */
+  start: Start | undefined;
+  span: Span | undefined;
+  hasRead = false;
+  readonly ranges: RangeReads = new RangeReads();
+  readonly #core: ClientCore;
+  readonly #limits: CallLimits;
+  readonly #readSet: ReadSet;
+  readonly #needOldValues: () => void;
+  /** The keys that the function has asked for, by their text in Latin-1. */
+  readonly #asked = new Map<string, Wanted>();
+  /** Those of them that may not have been read yet. */
+  #missing: Wanted[] = [];
+  /** One consistent state of the keys that have been read. It may also hold keys that were read ahead. */
+  readonly #seen = new Map<string, Seen>();
+  #keysAhead: readonly Uint8Array[];
+  #bytes = 0;
+  #moment: Moment | undefined;
+  /** The last read. Reads run one after another, so that each fits all earlier ones. */
+  #last: Promise<unknown> = Promise.resolve();
+
+  /** @param keysAhead the first read includes these keys of an earlier attempt, so that the later ones cannot be interrupted */
+  constructor(
+    core: ClientCore,
+    limits: CallLimits,
+    readSet: ReadSet,
+    needOldValues: () => void,
+    keysAhead: readonly Uint8Array[],
+  ) {
+    this.#core = core;
+    this.#limits = limits;
+    this.#readSet = readSet;
+    this.#needOldValues = needOldValues;
+    this.#keysAhead = keysAhead.slice(0, BATCH_KEYS_MAX);
+  }
+
+  get keys(): Uint8Array[] {
+    return Array.from(this.#asked.values(), ({ key }) => key);
+  }
+
+  valueOf(key: Uint8Array): Uint8Array | undefined {
+    const seen = this.#seen.get(toLatin1(key));
+    return seen?.hasValue === true ? seen.entry?.value : undefined;
+  }
+
+  /** Returns Infinity for a key without a TTL, and undefined for one that was not read by itself. */
+  expiryOf(key: Uint8Array): number | undefined {
+    const seen = this.#seen.get(toLatin1(key));
+    return seen && (seen.entry?.expireAtMs ?? Infinity);
+  }
+
+  /** Tells the store of a commit when the attempt has read. */
+  earlier(ranges: readonly KeyRange[]): EarlierReads | undefined {
+    const ts = this.start?.reads.ts;
+    const isNeeded = ranges.length > 0 || (this.#moment?.memory ?? 0) !== 0;
+    return isNeeded ? { ...earlierAt(this.#moment, ranges), ts: String(ts ?? 0n) } : undefined;
+  }
+
+  /** Resolves when no read is in flight. The first reason counts. */
+  leave(reason: TimestampReason): Promise<unknown> {
+    this.reason ??= reason;
+    return this.#last;
+  }
+
+  /** @throws the error, unless the protocol with timestamps overcomes it */
+  leaveAfter(error: unknown): void {
+    if (error instanceof RegroupSignal) {
+      this.reason ??= 'regions';
+    } else if (error instanceof EntryTooLargeError) {
+      this.reason ??= 'size';
+    } else if (error !== SWITCHED) {
+      throw error;
+    }
+  }
+
+  /** Returns whether the attempt stays on this path with these further keys. */
+  admits(keys: readonly Uint8Array[]): boolean {
+    if (this.reason === undefined) {
+      const span = keys.reduce(widened, this.span) as Span;
+      this.span = span;
+      this.reason = this.#core.router.cache.locate(span.first)?.contains(span.last) === false ? 'regions' : undefined;
+    }
+    return this.reason === undefined;
+  }
+
+  /** Returns whether all stores can check ranges and add to counters. Otherwise the attempt leaves this path. */
+  async requireSupport(reason: TimestampReason): Promise<boolean> {
+    const { txnHints } = this.#core;
+    if (!txnHints.checksRanges) {
+      await this.#ask({}).catch((error: unknown) => this.leaveAfter(error));
+    }
+    this.reason ??= txnHints.checksRanges ? undefined : reason;
+    return this.reason === undefined;
+  }
+
+  /**
+   * Returns undefined, or no entries, if the attempt has left this path. The reads of one turn share a call.
+   * @param note is called with the result before any later read begins
+   * @throws TooEarlyError
+   */
+  read(keys: readonly Uint8Array[], hasValue: boolean, note: (found: Found) => void): Promise<Found> | undefined {
+    const isRemembered = this.#moment?.memory !== 0 || this.#core.txnHints.checksRanges;
+    if (!isRemembered && this.#asked.size > UNREMEMBERED_KEYS_MAX) {
+      this.reason ??= 'size';
+    }
+    if (!this.#admitsRead(keys)) {
+      return undefined;
+    }
+    for (const key of keys) {
+      const text = toLatin1(key);
+      const before = this.#asked.get(text);
+      if (before === undefined || (hasValue && !before.hasValue)) {
+        const wanted = { key, hasValue };
+        this.#asked.set(text, wanted);
+        this.#missing.push(wanted);
+      }
+    }
+    return this.#inOrder(async () => {
+      let at = 0;
+      const lacksAny = (): boolean => {
+        while (at < keys.length && !this.#lacks({ key: keys[at] as Uint8Array, hasValue })) {
+          at++;
+        }
+        return at < keys.length;
+      };
+      while (lacksAny()) {
+        if (!(await this.#try(() => this.#fetchKeys()))) {
+          return [];
+        }
+      }
+      // The function owns the bytes that it gets, and may ask for a key again.
+      const found = keys.map((key) => {
+        const entry = this.#seen.get(toLatin1(key))?.entry;
+        return entry && { ...entry, key, value: copyBytes(entry.value) };
+      });
+      note(found);
+      return found;
+    });
+  }
+
+  /** Returns whether a scan may begin on this path. One with a limit may end before it leaves its first region. */
+  admitsRange(range: KeyRange, mayEndEarly: boolean): boolean {
+    const region = this.#core.router.cache.locate(range.start)?.region;
+    if (!mayEndEarly && region !== undefined && !rangeCovers(region.range, range)) {
+      this.reason ??= 'regions';
+    }
+    return this.reason === undefined;
+  }
+
+  /** @throws LEFT, TooEarlyError */
+  page(request: PageRequest): Promise<Page> {
+    const { range, reverse } = request;
+    return this.#readRange(
+      range,
+      (reader) => reader.page(request),
+      (page) => this.ranges.addPage(coveredBy(page, range, reverse), page.entries, reverse),
+    );
+  }
+
+  /** @throws LEFT, TooEarlyError */
+  count(range: KeyRange): Promise<CountStep> {
+    return this.#readRange(
+      range,
+      (reader) => reader.count(range),
+      (step) => this.ranges.addCount({ start: range.start, end: step.rest?.start ?? range.end }, step),
+    );
+  }
+
+  /** Moves to the present state. @throws TooEarlyError if anything that was read is different there */
+  async refresh(): Promise<void> {
+    this.start = undefined;
+    await this.#try(async () => this.start !== undefined || (await this.#reread([])));
+  }
+
+  /** Returns whether the ranges are the same at a timestamp. */
+  async areRangesSameAt(reads: ReadsAt): Promise<boolean> {
+    return (await this.ranges.findChange(reads.rangeReader(this.#limits), this.#readSet)) === undefined;
+  }
+
+  #admitsRead(keys: readonly Uint8Array[]): boolean {
+    if (this.#bytes + this.ranges.bytes > TRANSACTION_BYTES_MAX) {
+      this.reason ??= 'size';
+    }
+    const isAdmitted = this.admits(keys);
+    this.hasRead ||= isAdmitted;
+    return isAdmitted;
+  }
+
+  #inOrder<T>(read: () => Promise<T>): Promise<T> {
+    const result = this.#last.then(read);
+    this.#last = result.catch(() => {});
+    return result;
+  }
+
+  /** Repeats a step until it returns true. Returns false if the attempt has left this path. */
+  async #try(step: () => Promise<boolean>): Promise<boolean> {
+    const core = this.#core;
+    for (let tries = 0; this.reason === undefined && tries < TRIES_MAX; tries++) {
+      try {
+        if (this.start === undefined && this.#cachedRegion?.isVersioned === true) {
+          // If PD does not answer quickly, the region may have become plain meanwhile. Only its store's word makes the attempt wait.
+          await this.#takeStart(() =>
+            tries > 0 ? core.timestamps.take(this.#limits) : quickTimestamp(core, this.#limits),
+          );
+        }
+        if (await step()) {
+          return true;
+        }
+      } catch (error) {
+        this.leaveAfter(error);
+      }
+    }
+    this.reason ??= 'changed';
+    return false;
+  }
+
+  get #cachedRegion(): CachedRegion | undefined {
+    return this.#core.router.cache.locate((this.span as Span).first);
+  }
+
+  #lacks({ key, hasValue }: Wanted): boolean {
+    const seen = this.#seen.get(toLatin1(key));
+    return seen === undefined || (hasValue && !seen.hasValue && seen.entry !== undefined);
+  }
+
+  // ------------------------------------------------------------------------------------------------ in a versioned region
+
+  /** The attempt gets the timestamp only if everything that it has read is the same there. */
+  async #takeStart(take: () => Promise<bigint | undefined>): Promise<void> {
+    const startedMs = this.#core.env.clock.monoMs();
+    this.#needOldValues();
+    const ts = await take();
+    if (ts === undefined) {
+      return;
+    }
+    const reads = new ReadsAt(this.#core, ts, true);
+    const earlier = this.#earlier();
+    const keys = earlier.map(({ key }) => key);
+    const found = keys.length === 0 ? [] : await this.#optional(reads.get(keys, this.#limits, true));
+    this.changedKey ??= await this.ranges.findChange(this.#readerAt(reads), this.#readSet);
+    this.#advance(earlier, found, undefined);
+    this.start = { reads, startedMs };
+  }
+
+  /** Turns the answer of a region that keeps no versions for the timestamp into {@link SWITCHED}. */
+  #optional<T>(reading: Promise<T>): Promise<T> {
+    return reading.catch((error: unknown) => {
+      const region = this.#cachedRegion;
+      if (!(error instanceof TooEarlyError)) {
+        throw error;
+      }
+      this.start = undefined;
+      if (region !== undefined) {
+        region.isVersioned = false;
+      }
+      throw SWITCHED;
+    });
+  }
+
+  #readerAt(reads: ReadsAt): RangeReader {
+    return {
+      page: (request) => this.#optional(reads.page(request, this.#limits, true)),
+      count: (range) => this.#optional(reads.count(range, this.#limits, true)),
+    };
+  }
+
+  // ------------------------------------------------------------------------------------------------ in a plain region
+
+  /** @throws SWITCHED if the region is versioned */
+  async #ask(fields: Partial<TxnReadRequest>, span: Span = this.span as Span): Promise<Answer> {
+    const core = this.#core;
+    const request = { keys: [], keysWithoutValues: [], ...fields };
+    const [reply, region] = await core.run(READ_IN_REGION, { span, request }, this.#limits, (...answer) => answer);
+    core.txnHints.checksRanges ||= reply.checksRanges;
+    region.isVersioned = reply.obstacle === 'versioned';
+    if (reply.obstacle !== '') {
+      this.reason ??= region.isVersioned ? undefined : (reply.obstacle as TimestampReason);
+      throw SWITCHED;
+    }
+    const revision = BigInt(reply.revision);
+    region.revision = laterTs(region.revision, revision);
+    return { reply, moment: { region, memory: reply.memory, revision } };
+  }
+
+  /** @param onAnswer is called with each answer before its result is returned */
+  #plainReader(earlier: EarlierReads | undefined, onAnswer: (answer: Answer) => void): RangeReader {
+    const ask = async (request: PageRequest, counts: boolean): Promise<Answer> => {
+      const { range, reverse } = request;
+      const page = { ...request, ...wireRange(range), counts };
+      const answer = await this.#ask({ page, earlier }, widened(this.span, range.start));
+      if (reverse && !rangeCovers(answer.moment.region.region.range, range)) {
+        throw new RegroupSignal(undefined);
+      }
+      onAnswer(answer);
+      return answer;
+    };
+    return {
+      page: (request) => ask(request, false).then(({ reply, moment }) => pageOf(reply, request, moment.region)),
+      count: (range) =>
+        ask({ range, limit: 0, reverse: false, keysOnly: false }, true).then(({ reply, moment }) =>
+          countStepOf(reply.counted as CountedPage, range, moment.region),
+        ),
+    };
+  }
+
+  /** Returns whether a read with this answer may be used. If not, the earlier reads must be repeated first. */
+  async #accepts({ reply, moment }: Answer): Promise<boolean> {
+    const before = this.#moment;
+    if (reply.fitsEarlier) {
+      return true;
+    }
+    const earlier = this.#earlier();
+    if (earlier.length > 0 || !this.ranges.isEmpty) {
+      const expiries = earlier.map(({ entry }) => entry?.expireAtMs ?? Infinity);
+      const question = this.#question(
+        before,
+        earlier,
+        expiries.reduce((a, b) => Math.min(a, b), Infinity),
+      );
+      if (before?.memory !== moment.memory || !(await this.#ask({ earlier: question })).reply.earlierHolds) {
+        return false;
+      }
+    }
+    this.#advance(earlier, undefined, moment);
+    return true;
+  }
+
+  #question(since: Moment | undefined, keys: readonly Seen[], firstExpiryMs: number): EarlierReads {
+    const expiryMs = Math.min(firstExpiryMs, this.ranges.firstExpiryMs);
+    return {
+      ...earlierAt(since, this.ranges.ranges),
+      keys: keys.map(({ key }) => key),
+      firstExpiryMs: expiryMs === Infinity ? 0 : expiryMs,
+    };
+  }
+
+  async #readRange<T>(
+    range: KeyRange,
+    read: (reader: RangeReader) => Promise<T>,
+    add: (result: T) => void,
+  ): Promise<T> {
+    let result: T | undefined;
+    const step = async (): Promise<boolean> => {
+      if (this.start !== undefined) {
+        result = await read(this.#readerAt(this.start.reads));
+        return true;
+      }
+      let answer: Answer | undefined;
+      result = await read(this.#plainReader(this.#moment && earlierAt(this.#moment), (got) => (answer = got)));
+      const isAccepted = await this.#accepts(answer as Answer);
+      if (!isAccepted) {
+        await this.#reread([]);
+      }
+      return isAccepted;
+    };
+    const run = async (): Promise<T> => {
+      if (!(await this.requireSupport('range')) || !(await this.#try(step))) {
+        throw LEFT;
+      }
+      add(result as T);
+      return result as T;
+    };
+    return this.#admitsRead([range.start]) ? this.#inOrder(run) : Promise.reject(LEFT);
+  }
+
+  /** Reads the next keys that are missing. */
+  async #fetchKeys(): Promise<boolean> {
+    const batch = this.#missing.slice(0, BATCH_KEYS_MAX);
+    assert(batch.length > 0, 'a key that was asked for is neither read nor missing');
+    const missing = batch.filter((one) => this.#lacks(one));
+    const isDone = missing.length === 0 || (await this.#fetch(missing));
+    this.#missing = isDone ? this.#missing.slice(batch.length) : this.#missing;
+    return isDone;
+  }
+
+  async #fetch(missing: readonly Wanted[]): Promise<boolean> {
+    if (this.start !== undefined) {
+      const keys = missing.map(({ key }) => key);
+      this.#add(missing, await this.#optional(this.start.reads.get(keys, this.#limits, true)));
+      return true;
+    }
+    const moment = this.#moment;
+    if (moment !== undefined && moment.memory !== 0 && (this.#seen.size > REREAD_KEYS || !this.ranges.isEmpty)) {
+      const wanted = missing.toSorted((a, b) => Number(b.hasValue) - Number(a.hasValue));
+      const keys = wanted.map(({ key }) => key);
+      const keysWithoutValues = keys.splice(wanted.filter(({ hasValue }) => hasValue).length);
+      const answer = await this.#ask({ keys, keysWithoutValues, earlier: earlierAt(moment) });
+      const found = foundIn(answer.reply);
+      if (this.#areOlder(found, answer) || (await this.#accepts(answer))) {
+        this.#add(wanted, found);
+        return true;
+      }
+    }
+    return this.#reread(missing);
+  }
+
+  /** A value that is not newer than the earlier reads belongs to their state, whatever has happened to their keys since. */
+  #areOlder(found: Found, { moment: { region } }: Answer): boolean {
+    const moment = this.#moment;
+    return moment?.region === region && found.every((entry) => (entry?.revision ?? Infinity) <= moment.revision);
+  }
+
+  /** Reads keys together with everything that was read before. Returns false if a range has been written meanwhile. */
+  async #reread(missing: readonly Wanted[]): Promise<boolean> {
+    let since: Moment | undefined;
+    if (!this.ranges.isEmpty) {
+      const reader = this.#plainReader(undefined, ({ moment }) => (since ??= moment));
+      this.changedKey ??= await this.ranges.findChange(reader, this.#readSet);
+      this.#requireUnchanged();
+    }
+    const cached = this.#cachedRegion;
+    const ahead = this.#keysAhead.filter((key) => cached?.contains(key) === true && !this.#asked.has(toLatin1(key)));
+    const withValues = [...missing.filter((one) => one.hasValue), ...ahead.map((key) => ({ key, hasValue: true }))];
+    const wanted = [...withValues, ...missing.filter((one) => !one.hasValue)];
+    // Only its value shows whether a key with a TTL was changed or merely renewed.
+    const mayRenew = this.#readSet.expiring().length > 0;
+    const isCompared = ({ hasValue, entry }: Seen): boolean => mayRenew && hasValue && entry?.expireAtMs !== undefined;
+    const earlier = this.#earlier();
+    const [compared, checked] = [earlier.filter(isCompared), earlier.filter((seen) => !isCompared(seen))];
+    const keys = [...compared, ...wanted, ...checked].map(({ key }) => key);
+    const keysWithoutValues = keys.splice(compared.length + withValues.length);
+    const request = { keys, keysWithoutValues, earlier: since && this.#question(since, [], Infinity) };
+    const answer = await this.#ask(request, ahead.reduce(widened, this.span));
+    const present = foundIn(answer.reply);
+    const found = present.splice(compared.length, wanted.length);
+    if (missing.length === 0 || !this.#areOlder(found, answer)) {
+      if (since !== undefined && !answer.reply.earlierHolds) {
+        return false;
+      }
+      this.#advance([...compared, ...checked], present, answer.moment);
+    }
+    this.#keysAhead = [];
+    this.#add(wanted, found);
+    return true;
+  }
+
+  // ------------------------------------------------------------------------------------------------ the state
+
+  /** Returns the keys that have been read for the function. */
+  #earlier(): Seen[] {
+    return [...this.#seen].flatMap(([text, seen]) => (this.#asked.has(text) ? [seen] : []));
+  }
+
+  #requireUnchanged(): void {
+    if (this.changedKey !== undefined) {
+      throw new TooEarlyError();
+    }
+  }
+
+  /**
+   * Moves to a later state, in which the keys that were read ahead may have other values.
+   * @param present the entries of the earlier keys in that state, unless they are known to be the same
+   */
+  #advance(earlier: readonly Seen[], present: Found | undefined, moment: Moment | undefined): void {
+    const isSame = ({ entry }: Seen, i: number): boolean =>
+      present === undefined || revisionOf(entry) === revisionOf(present[i]);
+    this.changedKey ??= earlier.find(
+      (seen, i) => !isSame(seen, i) && !this.#readSet.acceptRenewal(seen.key, present?.[i]),
+    )?.key;
+    this.#requireUnchanged();
+    this.#moment = moment;
+    this.#seen.clear();
+    // The function may still ask for the details of a renewed key, and they must fit the later state.
+    earlier.forEach((seen, i) =>
+      this.#seen.set(toLatin1(seen.key), isSame(seen, i) ? seen : { ...seen, entry: present?.[i] }),
+    );
+  }
+
+  #add(wanted: readonly Wanted[], found: Found): void {
+    wanted.forEach(({ key, hasValue }, i) => {
+      const text = toLatin1(key);
+      if (hasValue || this.#seen.get(text)?.hasValue !== true) {
+        this.#seen.set(text, { key, hasValue, entry: found[i] });
+        this.#bytes += key.length + (found[i]?.value.length ?? 0);
+      }
+    });
+  }
+}

@@ -1,0 +1,75 @@
+/** Decides the commits of an entry when it is proposed. Only then is their place among the other writes of the region final. */
+import { toLatin1 } from '../../base/bytes.ts';
+import { textRangeOf } from '../../base/key-texts.ts';
+import { withItem, withoutFirst } from '../../base/short-list.ts';
+import type { WriteOp } from '../../codec/command.ts';
+import { NO_REVISION } from '../../meta/revision.ts';
+import { keepsOldValues } from '../maintenance/room.ts';
+import type { EarlierReads, EntryOutcome, WriteRequest } from '../messages.ts';
+import { RANGES_UNCERTAIN } from '../refusal.ts';
+import type { Replica } from '../replica.ts';
+import { keysOfOp } from '../write/operations.ts';
+import { writesOf } from '../write/state.ts';
+import { checkedKeys, type WriteMemory } from './write-memory.ts';
+
+type Check = Extract<WriteOp, { type: 'check' }>;
+
+/**
+ * Replaces a commit with a check that never holds. The refusal then comes after the writes before it have been applied, when the
+ * memory can tell whether they had an effect. It also spares the fast path from answering in the middle of a proposal.
+ */
+function refused(request: WriteRequest): WriteRequest {
+  const key = keysOfOp(request.ops[0] as WriteOp)[0] as Uint8Array;
+  return {
+    ...request,
+    ops: [{ type: 'check', key, expects: { type: 'revision', revision: NO_REVISION }, nowMs: 0 }],
+    respond: (outcome) =>
+      request.respond(outcome.type === 'ok' ? { type: 'refused', error: RANGES_UNCERTAIN } : outcome),
+  };
+}
+
+function decided(request: WriteRequest, reads: EarlierReads, memory: WriteMemory | undefined): WriteRequest {
+  const { ops } = request;
+  const { revision, ranges, optionalChecks = 0 } = reads;
+  if (memory?.reaches(reads) !== true) {
+    return ranges.length === 0 ? request : refused(request);
+  }
+  // A key with a check of its own is judged by that check, so the renewal of a lease in a range need not be a conflict.
+  if (ranges.length > 0 && memory.writes.mayHaveChanged(ranges.map(textRangeOf), revision, checkedKeys(ops))) {
+    return refused(request);
+  }
+  for (let i = 0; i < optionalChecks; i++) {
+    if (memory.writes.hasKey(toLatin1((ops[i] as Check).key), revision, 'proposed')) {
+      return request;
+    }
+  }
+  return optionalChecks === 0 ? request : { ...request, ops: ops.slice(optionalChecks) };
+}
+
+const hasReads = ({ header }: WriteRequest): boolean => header.reads !== undefined;
+
+/** Returns the requests as they must enter the log. {@link endProposal} must get the same list. */
+export function beginProposal(replica: Replica, admitted: readonly WriteRequest[]): readonly WriteRequest[] {
+  const memory = replica.ctx.memories.of(replica);
+  // The queue of a versioned region has already checked the ranges.
+  const isPlain = memory !== undefined || (admitted.some(hasReads) && !keepsOldValues(replica.region));
+  const requests = isPlain
+    ? admitted.map((request) => {
+        const { reads } = request.header;
+        const proposed = reads === undefined ? request : decided(request, reads, memory);
+        memory?.noteProposed(proposed);
+        return proposed;
+      })
+    : admitted;
+  const writes = writesOf(replica);
+  writes.proposed = withItem(writes.proposed, requests);
+  return requests;
+}
+
+/** Call this before the requests are answered. */
+export function endProposal(replica: Replica, requests: readonly WriteRequest[], outcome: EntryOutcome): void {
+  const writes = writesOf(replica);
+  const { proposed } = writes;
+  writes.proposed = proposed[0] === requests ? withoutFirst(proposed) : proposed.filter((one) => one !== requests);
+  replica.ctx.memories.noteAnswered(replica, requests, outcome);
+}

@@ -2,86 +2,15 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { FULL_RANGE, rangeContains } from '../../src/base/key-range.ts';
 import { connectWith } from '../../src/client/connect.ts';
-import { BATCH_METHOD } from '../../src/client/core/wire.ts';
-import { decodeBatchRequest } from '../../src/codec/batch-commands.ts';
-import { decodeTxnRequest } from '../../src/codec/txn-wire/request.ts';
 import { commitIdsRange } from '../../src/engine/keyspace.ts';
-import { all, range, type Transaction } from '../../src/index.ts';
+import { all, range } from '../../src/index.ts';
 import { RegionAccess } from '../../src/kv/region-access.ts';
 import { numbered } from '../support/stubs.ts';
 import { fill, keysOf, type Numbers, numbersOf } from '../support/txn-progress.ts';
-import { CalmCluster } from './calm-cluster.ts';
-import type { FullConfig } from './full-case.ts';
-import { type Intercepted, interceptSends } from './intercepted-net.ts';
 import { ClusterView } from '../../src/region/cluster-view.ts';
 import { StorePd } from '../../src/server/pd-client.ts';
+import { reasonIn, scenario, type Setup, transfer, type Tx } from './one-region-scenario.ts';
 import { longTest } from '../support/depth.ts';
-
-type Tx = Transaction<string, number>;
-
-interface Setup {
-  readonly calm: CalmCluster;
-  readonly db: Numbers;
-  readonly other: Numbers;
-  /** Returns the transactional commands that `db` has sent since the last call. A prewrite is shown with its reason. */
-  readonly sent: () => string[];
-  /** Says of each region whether it is versioned. */
-  readonly regions: () => Promise<string>;
-  /** Resolves with the next commit of `db`, and does not send it. */
-  readonly holdCommit: () => Promise<Intercepted>;
-}
-
-function namesIn(message: Uint8Array): string[] {
-  return decodeBatchRequest(message).requests.flatMap(({ cmd }) => {
-    if (cmd?.$case === 'BraidTxn') {
-      const { request, options } = decodeTxnRequest(cmd.value.request);
-      return [request.type === 'prewrite' ? `prewrite: ${options.reason}` : `${request.type} at a timestamp`];
-    }
-    return cmd?.$case === 'BraidTxnRead' ? ['read'] : cmd?.$case === 'BraidTxnCommit' ? ['commit'] : [];
-  });
-}
-
-/** The keys a, b and c are in the first of two regions, and have the value 1. */
-const scenario = (script: (setup: Setup) => Promise<void>, config: Partial<FullConfig> = {}, limitMs?: number) =>
-  CalmCluster.run(
-    ['m'],
-    async (calm) => {
-      const { core } = await calm.cluster.connect('client-2');
-      const names: string[] = [];
-      let hold: ((sent: Intercepted) => void) | undefined;
-      const net = interceptSends(core.env.net, BATCH_METHOD, (sent) => {
-        const found = namesIn(sent.message);
-        names.push(...found);
-        const take = found.includes('commit') ? hold : undefined;
-        hold = take === undefined ? hold : undefined;
-        take?.(sent);
-        return take !== undefined;
-      });
-      const db = numbersOf(await connectWith({ ...core.env, net }, { pd: core.options.pd }));
-      await fill(db, ['a', 'b', 'c', 'x']);
-      await script({
-        calm,
-        db,
-        other: numbersOf(calm.db),
-        sent: () => names.splice(0),
-        regions: async () => {
-          await calm.sleep(500);
-          return (await calm.admin.regions()).regions.map(({ versionedFor }) => versionedFor ?? 'plain').join();
-        },
-        holdCommit: () => new Promise((resolve) => (hold = resolve)),
-      });
-    },
-    { redirectsSdk: false, ...config },
-    limitMs === undefined ? {} : { limitMs },
-  );
-
-async function transfer(tx: Tx, from = 'a', to = 'b'): Promise<void> {
-  const [source = 0, target = 0] = [await tx.get(from), await tx.get(to)];
-  tx.put(from, source - 1);
-  tx.put(to, target + 1);
-}
-
-const reasonIn = (sent: readonly string[]) => sent.find((name) => name.startsWith('prewrite'));
 
 test('a transaction in a plain region sends only its reads and one write, also without PD', () =>
   scenario(async ({ calm, db, sent, regions }) => {
@@ -296,11 +225,24 @@ describe('every attempt sees one state', () => {
     }),
   );
 
-  test('only the first reader that needs versions runs again', () =>
+  test('a quick reader runs again, and leaves the region plain', () =>
     scenario(async (setup) => {
       expect(await readBoth(setup, ['a', 'b'], false, { attemptsMax: 1 })).toEqual([[1], [2, 2]]);
-      expect(await setup.regions()).toBe('transaction,plain');
-      expect(await readBoth(setup, ['a', 'b'], false)).toEqual([[2, 2]]);
+      expect(await setup.regions()).toBe('plain,plain');
+    }));
+
+  test('only the first slow reader that needs versions runs again', () =>
+    scenario(async (setup) => {
+      const { calm, db, other } = setup;
+      let runs = 0;
+      await db.transaction(async (tx) => {
+        await tx.get('a');
+        await calm.sleep(200);
+        await (++runs === 1 ? fill(other, ['a', 'b']) : undefined);
+        await tx.get('b');
+      });
+      expect([runs, await setup.regions()]).toEqual([2, 'transaction,plain']);
+      expect(await readBoth(setup, ['a', 'b'], false)).toEqual([[1, 1]]);
     }));
 
   test.each<[string, boolean, object, string]>([
@@ -413,10 +355,20 @@ describe('every attempt sees one state', () => {
 
 test.each<[string, (tx: Tx) => unknown, object?]>([
   ['regions', (tx) => tx.get('x')],
-  ['range', (tx) => tx.scan(range('b', 'd')).toArray()],
-  ['range', (tx) => tx.deleteRange(range('c', 'd'))],
-  ['size', (tx) => tx.getMany(keysOf('k', 64))],
-  ['size', (tx) => keysOf('k', 64).forEach((key) => tx.put(key, 1))],
+  ['regions', (tx) => tx.scan(range('b', 'y')).toArray()],
+  ['regions', (tx) => tx.scan(range('b', 'y'), { limit: 3 }).toArray()],
+  ['regions', (tx) => tx.scan(range('b', 'y'), { limit: 1, reverse: true }).toArray()],
+  [
+    'regions',
+    (tx) =>
+      tx.count(range('b', 'd')).then(() =>
+        tx
+          .scan(range('b', 'd'))
+          .toArray()
+          .then(() => tx.get('x')),
+      ),
+  ],
+  ['size', (tx) => keysOf('k'.repeat(8000), 1100).forEach((key) => tx.put(key, 1))],
   ['details', () => {}, { details: true }],
 ])('a transaction continues with timestamps without running again, because of %s', (reason, step, options) =>
   scenario(async ({ db, sent }) => {

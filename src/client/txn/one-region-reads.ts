@@ -92,6 +92,8 @@ export class RegionReads implements RangeReader {
   start: Start | undefined;
   span: Span | undefined;
   hasRead = false;
+  /** How long the function has waited for these reads. */
+  waitedMs = 0;
   readonly ranges: RangeReads = new RangeReads();
   readonly #core: ClientCore;
   readonly #limits: CallLimits;
@@ -277,8 +279,11 @@ export class RegionReads implements RangeReader {
   }
 
   #inOrder<T>(read: () => Promise<T>): Promise<T> {
+    const { clock } = this.#core.env;
+    const askedMs = clock.monoMs();
+    const done = (): void => void (this.waitedMs += clock.monoMs() - askedMs);
     const result = this.#last.then(read);
-    this.#last = result.catch(() => {});
+    this.#last = result.then(done, done);
     return result;
   }
 
@@ -300,7 +305,7 @@ export class RegionReads implements RangeReader {
         this.leaveAfter(error);
       }
     }
-    this.reason ??= 'changed';
+    this.reason ??= this.ranges.isEmpty ? 'changed' : 'range';
     return false;
   }
 

@@ -109,13 +109,13 @@ async function send(
     .run(COMMIT_IN_REGION, { span, request, writes, bytes, afterRevision }, limits, (...answer) => answer)
     .catch((error: unknown) => Promise.reject((isUnknown(error) ? withOutcome(error, 'unknown') : error) as Error));
   core.txnHints.checksRanges ||= reply.checksRanges;
-  region.revision = laterTs(region.revision, BigInt(reply.revision));
   if (reply.obstacle === 'range') {
     return 'uncertain';
   }
   if (reply.obstacle !== '') {
     return reads.leave(reply.obstacle as TimestampReason).then(() => undefined);
   }
+  region.revision = laterTs(region.revision, BigInt(reply.revision));
   return outcomeOf(reply, checks, writes);
 }
 

@@ -1,6 +1,6 @@
 /** Runs a transaction's function and its commit until they succeed. `contention.ts` decides what happens after a conflict. */
 import { onAbort } from '../../base/abort.ts';
-import { commonPrefixLength, prefixEnd } from '../../base/bytes.ts';
+import { commonPrefixLength, keyAfter, prefixEnd } from '../../base/bytes.ts';
 import type { Mutation } from '../../codec/txn-command.ts';
 import type { Guard } from '../coordination/guard.ts';
 import type { CallLimits } from '../core/call.ts';
@@ -58,6 +58,8 @@ const LONG_ATTEMPT_MS = 5000;
 
 /** An attempt that takes this long is likely to meet the renewal of a lease. */
 const RENEWAL_RISK_MS = 250;
+/** Repeating less work than this costs less than versions cost the other writers of the region. */
+const SLOW_READER_MS = 100;
 /** The regions around a key are switched on for at most this long. */
 const SWITCH_ON_MS_MAX = 1000;
 
@@ -78,6 +80,8 @@ export class TransactionRun<R> {
   #interruptions = 0;
   /** The attempts that were interrupted. They count as conflicts if the function turns out to write. */
   readonly #uncounted: Attempt[] = [];
+  /** How long the function has worked in those attempts, apart from its reads. */
+  #lostWorkMs = 0;
   /** The key at which the last restart was caused. */
   #earlyKey: Uint8Array | undefined;
 
@@ -142,6 +146,7 @@ export class TransactionRun<R> {
         this.#leftMs() <= FUNCTION_GRACE_MS;
       throw isOverdue && this.#conflicts.isRangeHot ? this.#timeout() : error;
     } finally {
+      this.#keepVersionsForReaders();
       this.#contention.close();
       reader.close();
     }
@@ -282,6 +287,7 @@ export class TransactionRun<R> {
     this.#hasExtendedDeadline ||= !isFree;
     if (attempt.oneRegion.changedKey !== undefined) {
       this.#uncounted.push(attempt);
+      this.#lostWorkMs += nowMs - calledMs - attempt.oneRegion.waitedMs;
       if (
         ++this.#interruptions >= INTERRUPTIONS_MAX &&
         (await quickTimestamp(this.#core, this.#limits)) !== undefined
@@ -309,6 +315,19 @@ export class TransactionRun<R> {
           `the transaction took ${Math.round(tookMs)} ms, which is longer than the history that the cluster keeps`,
         );
       }
+    }
+  }
+
+  /** If a slow function had to run again without having a conflict, its region becomes versioned, so that the next one need not. */
+  #keepVersionsForReaders(): void {
+    const core = this.#core;
+    const start = this.#uncounted[0]?.oneRegion.changedKey;
+    if (start !== undefined && this.#lostWorkMs >= SLOW_READER_MS) {
+      const limits = { ...this.#limits, dueMs: core.env.clock.monoMs() + 2 * SWITCH_ON_MS_MAX, signal: undefined };
+      // Without PD, the attempt to switch would delay the writes of the region.
+      void quickTimestamp(core, limits)
+        .then((ts) => (ts === undefined ? undefined : switchOn(core, { start, end: keyAfter(start) }, () => limits)))
+        .catch(() => {});
     }
   }
 

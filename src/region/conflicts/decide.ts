@@ -1,15 +1,13 @@
 /** Decides the commits of an entry when it is proposed. Only then is their place among the other writes of the region final. */
 import { toLatin1 } from '../../base/bytes.ts';
 import { textRangeOf } from '../../base/key-texts.ts';
-import { withItem, withoutFirst } from '../../base/short-list.ts';
 import type { WriteOp } from '../../codec/command.ts';
 import { NO_REVISION } from '../../meta/revision.ts';
 import { keepsOldValues } from '../maintenance/room.ts';
-import type { EarlierReads, EntryOutcome, WriteRequest } from '../messages.ts';
+import type { EarlierReads, WriteRequest } from '../messages.ts';
 import { RANGES_UNCERTAIN } from '../refusal.ts';
 import type { Replica } from '../replica.ts';
 import { keysOfOp } from '../write/operations.ts';
-import { writesOf } from '../write/state.ts';
 import { checkedKeys, type WriteMemory } from './write-memory.ts';
 
 type Check = Extract<WriteOp, { type: 'check' }>;
@@ -48,28 +46,17 @@ function decided(request: WriteRequest, reads: EarlierReads, memory: WriteMemory
 
 const hasReads = ({ header }: WriteRequest): boolean => header.reads !== undefined;
 
-/** Returns the requests as they must enter the log. {@link endProposal} must get the same list. */
-export function beginProposal(replica: Replica, admitted: readonly WriteRequest[]): readonly WriteRequest[] {
+/** Returns the requests of the next entry as they must enter the log, and remembers their writes. */
+export function decideCommits(replica: Replica, admitted: readonly WriteRequest[]): readonly WriteRequest[] {
   const memory = replica.ctx.memories.of(replica);
   // The queue of a versioned region has already checked the ranges.
-  const isPlain = memory !== undefined || (admitted.some(hasReads) && !keepsOldValues(replica.region));
-  const requests = isPlain
-    ? admitted.map((request) => {
-        const { reads } = request.header;
-        const proposed = reads === undefined ? request : decided(request, reads, memory);
-        memory?.noteProposed(proposed);
-        return proposed;
-      })
-    : admitted;
-  const writes = writesOf(replica);
-  writes.proposed = withItem(writes.proposed, requests);
-  return requests;
-}
-
-/** Call this before the requests are answered. */
-export function endProposal(replica: Replica, requests: readonly WriteRequest[], outcome: EntryOutcome): void {
-  const writes = writesOf(replica);
-  const { proposed } = writes;
-  writes.proposed = proposed[0] === requests ? withoutFirst(proposed) : proposed.filter((one) => one !== requests);
-  replica.ctx.memories.noteAnswered(replica, requests, outcome);
+  if (memory === undefined && (!admitted.some(hasReads) || keepsOldValues(replica.region))) {
+    return admitted;
+  }
+  return admitted.map((request) => {
+    const { reads } = request.header;
+    const proposed = reads === undefined ? request : decided(request, reads, memory);
+    memory?.noteProposed(proposed);
+    return proposed;
+  });
 }

@@ -1,15 +1,24 @@
 /** The write memories of a store. A region has one only while transactions read it, and together they are limited in bytes. */
 import type { RegionId } from '../../base/ids.ts';
 import { MIB } from '../../base/units.ts';
-import { keepsOldValues } from '../maintenance/room.ts';
+import type { Region } from '../../meta/region.ts';
+import { isWoundDown } from '../../meta/versioning.ts';
 import type { EntryOutcome, WriteRequest } from '../messages.ts';
-import type { Replica } from '../replica.ts';
+import type { WritesView } from '../write/state.ts';
 import { WriteMemory } from './write-memory.ts';
 
 /** This holds about 20,000 keys. A longer memory would mostly give the garbage collector more to move. */
 const BYTES_MAX: number = 4 * MIB;
 const REGIONS_MAX = 4096;
 const IDLE_MS_MAX = 10_000;
+
+interface Replica {
+  readonly regionId: RegionId;
+  readonly region: Region;
+  readonly isLeader: boolean;
+  readonly node: { readonly term: number; appliedInTerm(): boolean };
+  readonly writes: WritesView;
+}
 
 export class WriteMemories {
   readonly #all = new Map<RegionId, WriteMemory>();
@@ -41,7 +50,8 @@ export class WriteMemories {
   use(replica: Replica, nowMs: number): WriteMemory | undefined {
     const { regionId, region, node } = replica;
     let memory = this.of(replica);
-    if (memory === undefined && replica.isLeader && node.appliedInTerm() && !keepsOldValues(region)) {
+    const isPlain = region.versioning === undefined || isWoundDown(region.versioning);
+    if (memory === undefined && isPlain && replica.isLeader && node.appliedInTerm()) {
       this.#forget(regionId);
       if (this.#all.size === REGIONS_MAX) {
         this.#forget(this.#all.keys().next().value as RegionId);

@@ -20,13 +20,13 @@
  * The answer does not wait for the data to reach this disk. The entry is in the logs of a majority, and every replica computes
  * the same result from it, also after a crash. Only reads must wait for the data: see `conflictIndex` of the pipeline.
  */
-import { NO_ITEMS, withItem } from '../../base/short-list.ts';
+import { NO_ITEMS, withItem, withoutFirst } from '../../base/short-list.ts';
 import type { Savings, Stamp, WriteCommand, WriteOp } from '../../codec/command.ts';
 import { encodeRaftCommand } from '../../codec/raft-records.ts';
 import type { RegionError } from '../../codec/region-error.ts';
 import type { RegionEpoch } from '../../meta/region.ts';
 import { type Revision, revisionAfter } from '../../meta/revision.ts';
-import { beginProposal, endProposal } from '../conflicts/decide.ts';
+import { decideCommits } from '../conflicts/decide.ts';
 import { isBiased } from '../bias.ts';
 import type { EntryOutcome, OpResult, WriteOutcome, WriteRequest } from '../messages.ts';
 import { epochNotMatchOf, messageOnly, staleCommand, undetermined } from '../refusal.ts';
@@ -125,9 +125,20 @@ function answerApplied(requests: readonly WriteRequest[], all: readonly OpResult
   }
 }
 
+/** Returns the requests as they must enter the log. {@link answerWrites} must get the same list. */
+export function beginProposal(replica: Replica, admitted: readonly WriteRequest[]): readonly WriteRequest[] {
+  const requests = decideCommits(replica, admitted);
+  const writes = writesOf(replica);
+  writes.proposed = withItem(writes.proposed, requests);
+  return requests;
+}
+
 /** Answers the requests of one write entry from the outcome of its entry. */
 export function answerWrites(replica: Replica, requests: readonly WriteRequest[], outcome: EntryOutcome): void {
-  endProposal(replica, requests, outcome);
+  const writes = writesOf(replica);
+  const { proposed } = writes;
+  writes.proposed = proposed[0] === requests ? withoutFirst(proposed) : proposed.filter((one) => one !== requests);
+  replica.ctx.memories.noteAnswered(replica, requests, outcome);
   switch (outcome.type) {
     case 'write-applied':
       answerApplied(requests, outcome.results, outcome.firstRevision);

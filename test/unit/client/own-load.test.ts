@@ -128,7 +128,9 @@ describe('a storm of retries', () => {
 
 describe('a store that misses its probes', () => {
   const commit = async ({ db, clock }: Awaited<ReturnType<typeof open>>, keys: number, timeoutMs: number) =>
-    clock.drive(codeOf(db.transaction(async (tx) => void times(keys, (i) => tx.put(`k${i}`, 'v')), { timeoutMs })));
+    clock.drive(
+      codeOf(db.transaction((tx) => void times(keys, (i) => tx.put(`k${i}`, 'v')), { timeoutMs, details: true })),
+    );
 
   test('gets each prewrite and each read once if it is only slow', async () => {
     const world = await open();
@@ -155,7 +157,7 @@ describe('a store that misses its probes', () => {
   test('gets its calls again if only the connection is dead', async () => {
     const world = await open();
     world.dropConnections();
-    // So many keys need prewrites, which may be repeated. The fake stores remember no outcomes.
+    // With `details`, the commit uses prewrites, which may be repeated. The fake stores remember no outcomes.
     expect(await commit(world, 100, 2_500)).toBe('ok');
   });
 

@@ -3,7 +3,6 @@ import { EMPTY_BYTES } from '../../../base/bytes.ts';
 import { regionId } from '../../../base/ids.ts';
 import { intersectRanges, type KeyRange } from '../../../base/key-range.ts';
 import { NO_ITEMS } from '../../../base/short-list.ts';
-import { isExpired } from '../../../codec/data-value.ts';
 import type * as wire from '../../../gen/braid/data/v1/data.ts';
 import { ONE_ORDER_LEVEL } from '../../../meta/feature-level.ts';
 import { keepsOldValues } from '../../../region/maintenance/room.ts';
@@ -77,8 +76,9 @@ export const readInRegion: Handler<'BraidTxnRead'> = (store, request, call, resp
     if (earlier !== undefined && present !== undefined) {
       const reads = earlierReadsOf(earlier);
       reply.fitsEarlier = present.isUnchanged({ ...reads, ranges }, used);
-      reply.earlierHolds =
-        present.isUnwritten(reads, earlier.keys) && !isExpired(earlier.firstExpiryMs, access.nowMs() || Infinity);
+      const { keys: earlierKeys, firstExpiryMs } = earlier;
+      const isInTime = firstExpiryMs === 0 || (cluster.nowMs() ?? Infinity) < firstExpiryMs;
+      reply.earlierHolds = isInTime && present.isUnwritten(reads, earlierKeys);
     }
     respond(reply);
   };

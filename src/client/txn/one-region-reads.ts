@@ -160,7 +160,7 @@ export class RegionReads implements RangeReader {
       this.reason ??= 'regions';
     } else if (error instanceof EntryTooLargeError) {
       this.reason ??= 'size';
-    } else if (error !== SWITCHED) {
+    } else if (error !== SWITCHED && error !== LEFT) {
       throw error;
     }
   }

@@ -20,7 +20,7 @@ import { conditionToWire } from '../kv/data-calls.ts';
 import type { CommitOutcome, Conflict } from './commit.ts';
 import { isUnknown, TooEarlyError, withOutcome } from './failures.ts';
 import { COMMIT_IN_REGION, type Span } from './one-region-calls.ts';
-import { LEFT, type RegionReads } from './one-region-reads.ts';
+import type { RegionReads } from './one-region-reads.ts';
 import { isInAny, type OwnWrite } from './own-writes.ts';
 import { pagesOf } from './range-reads.ts';
 import type { ExpiringRead, ReadSet } from './read-set.ts';
@@ -156,7 +156,8 @@ export async function commitInRegion(
     if (error instanceof TooEarlyError && reads.changedKey !== undefined) {
       outcome = changed(reads.changedKey);
     } else {
-      outcome = error === LEFT ? undefined : void reads.leaveAfter(error);
+      outcome = undefined;
+      reads.leaveAfter(error);
     }
   }
   if (outcome === 'uncertain') {

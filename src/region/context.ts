@@ -34,7 +34,7 @@ import type { LockWaits } from './txn/lock-waits.ts';
 import type { TxnServices } from './txn/services.ts';
 import type { RecentWrites } from './write/recent-writes.ts';
 import type { WriteTokens } from './write/write-tokens.ts';
-import type { WriteBuffer } from '../storage/values.ts';
+import type { ReadKeys, WriteBuffer } from '../storage/values.ts';
 import type { Freshness } from './freshness/freshness.ts';
 
 /** A replica, as far as whoever takes its place has to know it. */
@@ -68,7 +68,7 @@ export interface Router {
   hasReplica(region: RegionId): boolean;
   hasApply(region: RegionId): boolean;
   /** See {@link Pipeline.conflictIndex}; 0 without an apply FSM. */
-  applyConflict(region: RegionId, keys: readonly Uint8Array[] | undefined): number;
+  applyConflict(region: RegionId, keys: ReadKeys | undefined): number;
   /** Returns the answered writes of the region's applier that may not be in the engine yet, oldest first. */
   unwritten(region: RegionId): readonly WriteBuffer[];
   /** See {@link Pipeline.historyTail}; undefined without an apply FSM. */

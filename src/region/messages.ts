@@ -121,6 +121,8 @@ export interface ReadRequest {
   readonly maxStaleMs?: number | undefined;
   /** Nothing but `keys` is read. Default false: anything of the region may be. */
   readonly isPointRead?: boolean;
+  /** Nothing but this range is read, so the read need not wait until other writes are in the engine. */
+  readonly range?: KeyRange | undefined;
   /** The point read looks into the outcome's `unwritten` before the engine, so it need not wait for the database. */
   readonly acceptsUnwritten?: boolean;
   /** Only the history is read, which a paused region still shows. */

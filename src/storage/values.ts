@@ -37,6 +37,9 @@ const isEmptyState = ({ touchedTs, lock }: KeyState): boolean => touchedTs === 0
 const isInAny = (ranges: readonly KeyRange[], key: Uint8Array): boolean =>
   ranges.some((range) => rangeContains(range, key));
 
+/** What a read looks at. */
+export type ReadKeys = readonly Uint8Array[] | KeyRange;
+
 /** What operations are executed on. */
 export interface WriteTarget {
   /** What follows belongs to this commit. */
@@ -271,8 +274,11 @@ export class WriteBuffer implements WriteTarget {
     return buffer && buffer.#newestOf(text);
   }
 
-  /** Whether the buffer writes one of the keys, or its key state. */
-  touches(keys: readonly Uint8Array[]): boolean {
+  /** Whether the buffer writes one of the keys or its key state, or a value in the range. */
+  touches(keys: ReadKeys): boolean {
+    if ('start' in keys) {
+      return this.#keys.some((key) => rangeContains(keys, key));
+    }
     if (this.#states !== undefined) {
       return keys.some((key) => this.#touchesText(toLatin1(key)));
     }

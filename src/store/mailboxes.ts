@@ -23,7 +23,7 @@ import type { Replica } from '../region/replica.ts';
 import { answerLost } from './answer-lost.ts';
 import { ApplySlot } from './apply-slot.ts';
 import type { Booked } from './tick-wheel.ts';
-import type { WriteBuffer } from '../storage/values.ts';
+import type { ReadKeys, WriteBuffer } from '../storage/values.ts';
 
 export interface ReplicaSlot extends Booked {
   /** In the order in which they were made. */
@@ -221,7 +221,7 @@ export class Mailboxes implements Router {
     return this.#appliers.has(region);
   }
 
-  applyConflict(region: RegionId, keys: readonly Uint8Array[] | undefined): number {
+  applyConflict(region: RegionId, keys: ReadKeys | undefined): number {
     return this.#appliers.get(region)?.pipeline.conflictIndex(keys) ?? 0;
   }
 

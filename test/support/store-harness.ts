@@ -349,7 +349,7 @@ export class StoreHarness implements Router {
     return this.peers.has(region);
   }
 
-  applyConflict(region: RegionId, keys: readonly Uint8Array[] | undefined): number {
+  applyConflict(region: RegionId, keys: Parameters<Router['applyConflict']>[1]): number {
     return this.applies.get(region)?.pipeline.conflictIndex(keys) ?? 0;
   }
 

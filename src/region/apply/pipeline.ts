@@ -20,7 +20,7 @@ import type { WriteBatch } from '../../env/engine.ts';
 import { type Revision, revisionBits } from '../../meta/revision.ts';
 import type { Entry } from '../../raft/types.ts';
 import { applyStates } from '../../storage/region-records.ts';
-import { WriteBuffer } from '../../storage/values.ts';
+import { type ReadKeys, WriteBuffer } from '../../storage/values.ts';
 import type { HistoryTail } from '../changes/read.ts';
 import type { Recording } from '../changes/recorder.ts';
 import type { StoreContext } from '../context.ts';
@@ -304,7 +304,7 @@ export class Pipeline {
   }
 
   /** Returns the index that must be durable before `keys` (any key, if undefined) may be read from the engine, or 0 if none. */
-  conflictIndex(keys: readonly Uint8Array[] | undefined): number {
+  conflictIndex(keys: ReadKeys | undefined): number {
     return this.#flights.findLast(({ writes }) => keys === undefined || writes.touches(keys))?.after.appliedIndex ?? 0;
   }
 

@@ -28,7 +28,7 @@ import { type PendingRead, readsOf } from './state.ts';
 import { waitsForQueue } from '../txn/queue.ts';
 import { noteUse } from '../txn/use.ts';
 import { proposeBatch } from '../write/propose.ts';
-import type { WriteBuffer } from '../../storage/values.ts';
+import type { ReadKeys, WriteBuffer } from '../../storage/values.ts';
 
 /** Reads of one region waiting for a read index. */
 const PENDING_READS_MAX = 20_000;
@@ -132,7 +132,9 @@ export function indexToAwait<Path extends InRegion>(backlog: Backlog<Path>, path
   if (readsUnwritten(path, request)) {
     return backlog.lastUnexecuted(path, keys);
   }
-  return Math.max(backlog.lastUnexecuted(path, keys), backlog.lastUnwritten(path, keys));
+  // A scan of a versioned region also needs the key states.
+  const range = path.region.versioning === undefined ? request.range : undefined;
+  return Math.max(backlog.lastUnexecuted(path, keys), backlog.lastUnwritten(path, keys ?? range));
 }
 
 type InRegion = Pick<Replica, 'region'>;
@@ -152,7 +154,7 @@ export function permitOf<Path extends InRegion>(backlog: Backlog<Path>, path: Pa
 export interface Backlog<Path> {
   lastUnexecuted(path: Path, keys: readonly Uint8Array[] | undefined): number;
   /** Searches the entries that were executed and answered, but whose effects are not in the database yet. */
-  lastUnwritten(path: Path, keys: readonly Uint8Array[] | undefined): number;
+  lastUnwritten(path: Path, keys: ReadKeys | undefined): number;
   /** Returns the effects of those entries, oldest first. */
   unwritten(path: Path): readonly WriteBuffer[];
 }

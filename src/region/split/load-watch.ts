@@ -29,6 +29,8 @@ export const SAMPLES_MIN = 20;
 export const BALANCE_MAX = 0.5;
 /** Share of scans that a split may cut. */
 export const CONTAINED_MAX = 0.5;
+/** A boundary may have this much worse a score than the best one if it is shorter, so that related keys stay together. */
+const SCORE_TOLERANCE = 0.2;
 /** Samples drawn per kept one, so that the whole time is represented. */
 const DRAWN_PER_KEPT = 2;
 /** A longer scan counts as several, because reading its parts from different regions is worth another request. */
@@ -207,7 +209,7 @@ function chooseKey(samples: readonly Sample[], range: KeyRange): Uint8Array | un
     return undefined;
   }
   const newer = inside.splice(inside.length >> 1);
-  let best: { readonly key: Uint8Array; readonly score: number } | undefined;
+  const candidates: { readonly boundary: Uint8Array; readonly score: number }[] = [];
   for (const { key } of inside.filter((one) => !equalBytes(one.key, range.start))) {
     const before = newer.filter((one) => compareBytes(one.key, key) < 0);
     const cut = before.filter(({ last }) => last !== undefined && compareBytes(key, last) <= 0).length;
@@ -215,14 +217,14 @@ function chooseKey(samples: readonly Sample[], range: KeyRange): Uint8Array | un
     const right = newer.length - before.length;
     const balance = Math.abs(left - right) / Math.max(1, left + right);
     const contained = cut / newer.length;
-    if (balance > BALANCE_MAX || contained > CONTAINED_MAX) {
-      continue;
-    }
-    if (best === undefined || balance + contained < best.score) {
-      best = { key, score: balance + contained };
+    if (balance <= BALANCE_MAX && contained <= CONTAINED_MAX) {
+      candidates.push({ boundary: boundaryBefore(key, samples, range), score: balance + contained });
     }
   }
-  return best && boundaryBefore(best.key, samples, range);
+  const scoreMax = Math.min(...candidates.map(({ score }) => score)) + SCORE_TOLERANCE;
+  return candidates
+    .filter(({ score }) => score <= scoreMax)
+    .sort((a, b) => a.boundary.length - b.boundary.length || a.score - b.score)[0]?.boundary;
 }
 
 /** Returns the shortest boundary that divides the samples as `key` does. */

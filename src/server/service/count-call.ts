@@ -61,7 +61,7 @@ export const count: Handler<'BraidCount'> = (store, request, call, respond, fail
     return answer(emptyPage());
   }
   if (ts === '0') {
-    return access.read(context, call, { keys: [range.start] }, fail, (region) =>
+    return access.read(context, call, { keys: [range.start], range }, fail, (region) =>
       views.use(context, call, region, fail, (view) => countNewest(view, intersectRanges(range, region.range)), answer),
     );
   }

@@ -76,6 +76,8 @@ export type Fail = (regionError: WireRegionError | undefined, error: string) => 
 
 export interface RangeRead {
   readonly keys: readonly Uint8Array[];
+  /** See {@link ReadRequest.range}. */
+  readonly range?: KeyRange;
   /** Whether only the change history is read, which a paused region still allows. */
   readonly isHistory?: boolean;
   /** Whether the reader waits for later changes. The state of a hibernated replica is then enough, so the replica need not wake. */
@@ -133,13 +135,14 @@ export class WireAccess {
   read(
     context: Context | undefined,
     call: CallInfo,
-    { keys, isHistory, isPatient = false, openedAt }: RangeRead,
+    { keys, range, isHistory, isPatient = false, openedAt }: RangeRead,
     fail: Fail,
     allowed: (region: Region) => void,
   ): void {
     this.#options.backend.read({
       header: headerOf(context ?? NO_CONTEXT, call.nowMs, call.timeoutMs),
       keys,
+      range,
       isPointRead: false,
       ...(isHistory === true ? { isHistory, isPatient } : { maxStaleMs: maxStaleMsOf(context) }),
       ...(openedAt === undefined ? {} : { openedAt }),

@@ -96,7 +96,7 @@ export const readInRegion: Handler<'BraidTxnRead'> = (store, request, call, resp
     });
     return;
   }
-  access.read(context, call, { keys: NO_ITEMS }, fail, (region) => {
+  access.read(context, call, { keys: NO_ITEMS, range: rangeOf(page) }, fail, (region) => {
     const range = intersectRanges(rangeOf(page), region.range);
     if (range === undefined) {
       fail(undefined, 'the range has no keys in this region');

@@ -576,7 +576,10 @@ export interface Region {
   reportSeen: boolean;
   /** Neither split nor merged automatically, because of a Partition or of PinRegion. */
   pinned: boolean;
-  /** Why the region is versioned: "transaction", "snapshot", "backup" or "ending". It is absent for a plain region. */
+  /**
+   * Why the region is versioned: "transaction", "snapshot", "backup" or "ending". It is absent for a plain region.
+   * "transaction:regions" and the like also say why the last transaction took timestamps.
+   */
   versionedFor?:
     | string
     | undefined;

@@ -53,7 +53,7 @@ export interface RegionReport {
   isVersioned?:
     | boolean
     | undefined;
-  /** "transaction", "snapshot", "backup" or "ending". Older stores give no reason. */
+  /** "transaction", "snapshot", "backup" or "ending", or "transaction:" and the reason why the last transaction took timestamps. */
   versionedFor?:
     | string
     | undefined;

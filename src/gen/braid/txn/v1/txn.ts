@@ -63,13 +63,13 @@ export interface Mutation {
 
 /**
  * The fields that each type of request uses. Flags are listed from bit 1 upwards. Bit 0 makes any request fail with
- * "too early" if its keys were not yet versioned at `ts`. An optional get fails in the same way instead of making its region
+ * "too early" if its keys were not yet versioned at `ts`. An optional read fails in the same way instead of making its region
  * versioned, and does not keep it versioned.
  *
  * | type | fields | flags |
  * |---|---|---|
  * | 1 get | ts, keys, isolation, resolved_locks, committed_locks | optional |
- * | 2 scan | the same without keys; one range, limit, max_bytes | reverse, keys only |
+ * | 2 scan | the same without keys; one range, limit, max_bytes | reverse, keys only, optional |
  * | 3 prewrite | ts, primary, mutations, keys (read, not written), secondaries, ttl_ms, limit (size of the transaction), second_ts (minimum commit), third_ts (maximum commit), for_update_ts (if pessimistic), ranges (scanned) | one phase, async, one phase if the store can check the ranges |
  * | 4 commit, 6 resolve | ts, second_ts (commit), keys | |
  * | 5 rollback, 8 check secondaries | ts, keys | |

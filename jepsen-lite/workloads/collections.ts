@@ -55,6 +55,18 @@ const incrementAtStore: Step = (turn) => {
   return Promise.all([once(1), once(2 + turn.rng.below(4))]).then(([first]) => first);
 };
 
+/** A transaction that scans the counter first conflicts with the other additions, and must wait for its turn. */
+const addInTransaction: Step = (turn) => {
+  const [key, by, scans] = [cellOf(turn), 1 + turn.rng.below(5), turn.rng.chance(0.3)];
+  return turn.record({ f: 'increment', key, by }, () =>
+    turn.db.transaction(async (tx) => {
+      await (scans ? tx.scan(keysWith(key)).toArray() : undefined);
+      tx.add(key, by);
+      return done();
+    }),
+  );
+};
+
 const readCounter: Step = (turn) =>
   turn.record({ f: 'read-counter', key: cellOf(turn) }, async () => ({
     f: 'count',
@@ -73,4 +85,8 @@ export const COLLECTION_WORKLOADS: readonly Workload[] = [
   collection('append', 'all reads of a list lie on one line of versions', append, readList),
   collection('counter', 'every acknowledged increment counts exactly once', increment, readCounter),
   collection('increment', 'the same for increments that the store executes', incrementAtStore, readCounter),
+  {
+    ...collection('txn-add', 'the same for additions in transactions', addInTransaction, readCounter),
+    hasTransactions: true,
+  },
 ];

@@ -29,7 +29,7 @@ export interface Actor extends Pick<Turn, 'rng' | 'db' | 'read' | 'unique' | 're
   readonly transactor: Transactor;
   /** The keys of the workload in ascending order. No other key lies between them. */
   readonly keys: readonly string[];
-  /** If it is set, a step uses only these keys, and neither scans nor takes a snapshot. They are a part of `keys`. */
+  /** If it is set, a step uses only these keys, and takes no snapshot. They are a part of `keys`. */
   readonly nearKeys?: readonly string[] | undefined;
   /** The share of steps that are plain calls. */
   readonly plainShare: number;

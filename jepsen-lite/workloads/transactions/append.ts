@@ -16,8 +16,8 @@ function transact({ rng, keys, nearKeys, unique, record, transactor }: Actor): P
     const key = rng.pick(nearKeys ?? keys);
     return rng.chance(0.5) ? { key } : { key, append: unique() };
   });
-  // A scan after a get makes the SDK continue with timestamps from what it has read.
-  const scansFrom = nearKeys === undefined && rng.chance(0.3) ? rng.below(steps.length) : Infinity;
+  // A scan after a get must fit what the transaction has read.
+  const scansFrom = rng.chance(0.3) ? rng.below(steps.length) : Infinity;
   return record({ f: 'lists', steps, isolation: transactor.isolation }, () =>
     transactor.transact(async (tx) => {
       const values: (string | null)[] = [];

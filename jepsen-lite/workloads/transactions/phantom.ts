@@ -15,7 +15,7 @@ function claim(actor: Actor): Promise<unknown> {
   const { start, end } = rangeOf(actor);
   const [key, element, reverse] = [rng.pick(keys), unique(), rng.chance(0.3)];
   // Reading each absent key must keep claims apart just as reading the range does.
-  const scans = actor.nearKeys === undefined && rng.chance(0.8);
+  const scans = rng.chance(0.8);
   return record({ f: 'claim', start, end, key, element }, () =>
     transactor.transact(async (tx) => {
       const elements = scans
@@ -68,7 +68,9 @@ export const PHANTOM: TransactionWorkload = {
     // Snapshot isolation permits the write skew of two claims.
     const mayClaim = transactor.isolation === 'serializable';
     if (nearKeys !== undefined) {
-      return (mayClaim && nearKeys.length === keys.length && rng.chance(0.7) ? claim : clear)(actor);
+      return (
+        mayClaim && nearKeys.length === keys.length && rng.chance(0.7) ? rng.pick([claim, claim, release]) : clear
+      )(actor);
     }
     return rng.pick(mayClaim ? [claim, claim, claim, release, release, inspect] : [release, inspect])(actor);
   },

@@ -140,6 +140,24 @@ const TRANSACTION_RATES = {
     'snapshots of a TiKV client': 0.7,
     'restore points': 1.5,
   },
+  conflicts: {
+    'conflicts: checks dropped by the leader': 3,
+    'conflicts: checks kept for apply': 1,
+    'conflicts: answers before the proposal': 0.3,
+    'conflicts: ranges passed in a plain region': 2,
+    'conflicts: ranges passed in a versioned region': 1,
+    'conflicts: ranges refused': 1,
+    'conflicts: ranges read again': 2,
+    'conflicts: memory too short': 3,
+    'conflicts: memory replaced': 0.7,
+    'conflicts: turns granted': 2,
+    'conflicts: commits held for a turn': 1,
+    'conflicts: turns timed out': 0.1,
+    'conflicts: commits with an addition': 1,
+    'path timestamps: regions': 0.3,
+    'one-region commits in a region that has just merged': 0.1,
+    'other attempts replayed': 5,
+  },
   locks: { 'path one-region: versioned': 0.5, 'path timestamps: if-holding': 1 },
   swarm: { 'path one-region: plain': 0.2, 'path one-region: versioned': 0.5, 'one-region commits with a TTL': 0.4 },
 };
@@ -291,7 +309,13 @@ export function transactionSummary(checks) {
     (what) => checks[`old values that commits with timestamps ${what}`] ?? 0,
   );
   const oldValues = `old values that commits with timestamps dropped: ${dropped} of ${dropped + kept}\n`;
-  return lines.some(({ total }) => total > 0) ? lines.map(({ text }) => text).join('') + oldValues : '';
+  const decisions = Object.keys(checks)
+    .filter((name) => name.startsWith('conflicts: '))
+    .sort()
+    .map((name) => `${name} ${checks[name]}\n`);
+  return lines.some(({ total }) => total > 0)
+    ? [...lines.map(({ text }) => text), oldValues, ...decisions].join('')
+    : '';
 }
 
 /** How often invariant S2 judged a read. It is empty if no history had such a reader. */

@@ -109,6 +109,7 @@ const PROFILES = [
   'archive',
   'lost-writes',
   'observers',
+  'conflicts',
   'swarm',
   'unhealed',
 ];

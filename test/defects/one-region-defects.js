@@ -1,28 +1,37 @@
 /** Planted defects of transactions that stay within one region; see `sim-defects.js`. */
 
 const CLIENT = 'src/client/txn/one-region.ts';
-const CHECKS = 'const checks = this.#checks(compared);';
+const CHECKED_KEYS = 'of readSet.keys.entries()) {';
 
 const LIST = [
   // The commit checks everything that was read.
   {
     name: 'commit-checks-only-written-keys',
-    file: CLIENT,
-    find: CHECKS,
-    replace:
-      'const checks = this.#checks(compared).filter(({ key }) => keys.some((one) => toLatin1(one) === toLatin1(key)));',
+    edits: [
+      {
+        file: CLIENT,
+        find: '{ readSet, compared }: RegionCommit',
+        replace: '{ readSet, compared, writes }: RegionCommit',
+      },
+      {
+        file: CLIENT,
+        find: CHECKED_KEYS,
+        replace:
+          'of [...readSet.keys.entries()].filter(([read]) => writes.some(({ key }) => equalBytes(key, read)))) {',
+      },
+    ],
   },
   {
     name: 'commit-ignores-absent-keys',
     file: CLIENT,
-    find: CHECKS,
-    replace: 'const checks = this.#checks(compared).filter(({ key }) => this.#readSet.keys.get(key) >= 0n);',
+    find: CHECKED_KEYS,
+    replace: 'of [...readSet.keys.entries()].filter(([, revision]) => revision >= 0n)) {',
   },
   // Every attempt sees one state.
   {
     name: 'later-read-ignores-earlier-reads',
-    file: CLIENT,
-    find: 'this.#advance([...compared, ...checked], present);',
+    file: 'src/client/txn/one-region-reads.ts',
+    find: 'this.#advance([...compared, ...checked], present, answer.moment);',
     replace: '',
   },
   {
@@ -34,9 +43,9 @@ const LIST = [
   {
     name: 'revision-is-taken-after-the-read',
     test: 'test/sim/one-region.test.ts',
-    file: 'src/server/service/txn/one-region.ts',
-    find: "obstacle: '', found, revision });",
-    replace: "obstacle: '', found, revision: String(store.history.historyTail(id)?.newestTs ?? 0n) });",
+    file: 'src/server/service/txn/one-region-read.ts',
+    find: '{ ...NOT_READ, revision, memory,',
+    replace: '{ ...NOT_READ, revision: String(backend.newestRevision(id)), memory,',
   },
   {
     name: 'get-answers-from-before-the-expiry',
@@ -57,8 +66,8 @@ const LIST = [
     name: 'has-needs-no-right',
     test: 'test/unit/server/access-rules.test.ts',
     file: 'src/server/service/calls.ts',
-    find: '[...request.keys, ...request.keysWithoutValues]',
-    replace: 'request.keys',
+    find: '...request.keysWithoutValues,',
+    replace: '',
   },
   // A commit whose answer was lost has a known outcome, and is applied once.
   {

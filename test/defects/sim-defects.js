@@ -12,6 +12,7 @@
 import { APPLY_DEFECTS } from './apply-defects.js';
 import { BACKUP_DEFECTS } from './backup-defects.js';
 import { CALL_DEFECTS } from './call-defects.js';
+import { CONFLICT_DEFECTS } from './conflict-defects.js';
 import { FAST_PATH_DEFECTS } from './fast-path-defects.js';
 import { LEASE_DEFECTS } from './lease-defects.js';
 import { UNHEALED_DEFECTS } from './unhealed-defects.js';
@@ -794,6 +795,7 @@ export const DEFECTS = [
   ...NEAREST_DEFECTS,
   ...ONE_REGION_DEFECTS,
   ...OBSERVER_DEFECTS,
+  ...CONFLICT_DEFECTS,
 ].map(({ name, room, profile, test, edits, file, find, replace }) => ({
   name,
   room,

@@ -67,14 +67,15 @@ describe('planted defects', () => {
 
   // The search stops at the first finding. It begins at a seed that is likely to have one, but any change of timing may move that.
   // CI has no time for the last ones, which search the longest.
-  for (const [name, firstSeed, checker, profile = 'swarm'] of firstInCi(29, [
+  for (const [name, firstSeed, checker, profile = 'swarm'] of firstInCi(30, [
+    ['memory-ignores-proposals-in-flight', 3, 'C1|C2', 'conflicts'],
     ['expiry-is-shown-beside-older-values', 11, 'O1', 'observers'],
     ['point-has-a-later-put-without-an-earlier', 69, 'O1', 'observers'],
     ['point-has-a-later-commit-without-an-earlier', 25, 'O1', 'observers'],
     ['tikv-snapshot-shows-a-later-commit', 7, 'O1', 'observers'],
     ['tikv-snapshot-shows-half-a-commit-after-a-merge', 116, 'O1', 'observers'],
-    ['commit-checks-only-written-keys', 9, 'TX5', 'transactions'],
-    ['later-read-ignores-earlier-reads', 8, 'TX12', 'transactions'],
+    ['commit-checks-only-written-keys', 15, 'TX5', 'transactions'],
+    ['later-read-ignores-earlier-reads', 11, 'TX12', 'transactions'],
     ['stored-commit-id-is-not-found', 16, 'X1|X2', 'lost-writes'],
     ['merge-undoes-a-repair', 1, 'PL1', 'placement'],
     ['merge-leaves-a-full-zone', 1, 'PL1', 'placement'],
@@ -106,6 +107,15 @@ describe('planted defects', () => {
     ['outcome-ignores-own-proposals', 1, 'X1|X2', 'lost-writes'],
     ['resumed-backup-takes-a-new-timestamp', 1, 'B3|B5', 'backup'],
     ['backup-reads-each-region-at-its-own-moment', 1, 'B3|B5', 'backup'],
+    ['memory-ignores-conditional-writes', 3, 'C1|C2', 'conflicts'],
+    ['memory-ignores-range-deletions', 4, 'C1|C2', 'conflicts'],
+    ['commit-ignores-the-expiry-of-a-key', 21, 'C1', 'conflicts'],
+    ['commit-ignores-an-expiry-in-a-range', 21, 'C1', 'conflicts'],
+    ['later-read-ignores-an-expiry', 14, 'C1|C2', 'conflicts'],
+    ['memory-trusts-reads-from-before-a-split', 7, 'C1|C2', 'conflicts'],
+    ['memory-trusts-reads-from-before-a-merge', 19, 'C1|C2', 'conflicts'],
+    ['memory-trusts-what-it-has-forgotten', 1, 'C1|C2', 'conflicts'],
+    ['versioned-region-ignores-ranges', 5, 'C1', 'conflicts'],
   ] as const)) {
     longTest(`the profile ${profile} finds ${name}`, { concurrent: true }, async () => {
       const search = ['--profile', profile, '--first-seed', String(firstSeed), '--seeds', '100', '--jobs', '1'];

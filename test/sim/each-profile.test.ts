@@ -6,7 +6,7 @@ import { runSweep } from './sweep.ts';
 import { ALL_PROFILES, draw, runCase } from './worlds.ts';
 
 const QUICK_PROFILES = ALL_PROFILES.filter((name) =>
-  ['lite', 'merge-storm', 'move-storm', 'storage', 'transactions', 'observers', 'pd'].includes(name),
+  ['lite', 'merge-storm', 'move-storm', 'storage', 'transactions', 'observers', 'conflicts', 'pd'].includes(name),
 );
 
 test.each(byDepth(QUICK_PROFILES, [...ALL_PROFILES]))('a history of the profile %s violates no invariant', (profile) =>

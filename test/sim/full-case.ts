@@ -122,6 +122,8 @@ export interface FullConfig extends SimConfig {
   readonly peerDownMs?: number;
   /** How often leaders look for values that have expired; default: as the product. */
   readonly expiryCheckMs?: number;
+  /** The size of each store's memory of recent writes. Default: as in the product. */
+  readonly writeMemoryBytes?: number;
   /** Where the nemesis splits regions, if the clients are not those of `full-clients.ts`. */
   readonly splitPoints?: readonly string[];
   readonly transactions?: TxnConfig;
@@ -159,6 +161,7 @@ export interface FullCase {
     | 'archive'
     | 'lost-writes'
     | 'observers'
+    | 'conflicts'
     | 'swarm'
     | 'unhealed';
   readonly config: FullConfig;

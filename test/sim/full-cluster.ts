@@ -640,6 +640,7 @@ export class FullCluster {
     const store = await RaftStore.open({
       env,
       config: this.#raftstore,
+      ...(this.config.writeMemoryBytes !== undefined && { writeMemoryBytes: this.config.writeMemoryBytes }),
       storeId: ident.storeId,
       engine,
       transport: this.#isChecked ? this.#watched(machine, transport) : transport,

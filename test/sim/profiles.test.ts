@@ -47,6 +47,7 @@ const RUNS: readonly (readonly [profile: string, seeds: number])[] = [
   ['archive', 12],
   ['lost-writes', 12],
   ['observers', 100],
+  ['conflicts', 100],
 ];
 
 /** Points that no history can pass, and why. */

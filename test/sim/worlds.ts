@@ -15,6 +15,7 @@ import { runSwarm } from './swarm/world.ts';
 import { drawArchiveCase, runArchives } from './transactions/archives.ts';
 import { drawBackupCase, runBackups } from './transactions/backups.ts';
 import { drawTxnCase } from './transactions/case.ts';
+import { drawConflictsCase, runConflicts } from './transactions/conflicts.ts';
 import { drawLockCase, runLocks } from './transactions/locks.ts';
 import { drawLostWritesCase, runLostWrites } from './transactions/lost-writes.ts';
 import { drawObserversCase, runObservers } from './transactions/observers.ts';
@@ -36,6 +37,7 @@ export const ALL_PROFILES: readonly AnyProfile[] = [
   'archive',
   'lost-writes',
   'observers',
+  'conflicts',
   'swarm',
   'unhealed',
 ];
@@ -58,6 +60,7 @@ const drawOwn = (profile: Exclude<AnyProfile, 'sweep'>, seed: number): WorldCase
   profile === 'archive' ||
   profile === 'lost-writes' ||
   profile === 'observers' ||
+  profile === 'conflicts' ||
   profile === 'unhealed' ||
   profile === 'swarm'
     ? {
@@ -67,6 +70,7 @@ const drawOwn = (profile: Exclude<AnyProfile, 'sweep'>, seed: number): WorldCase
         archive: drawArchiveCase,
         'lost-writes': drawLostWritesCase,
         observers: drawObserversCase,
+        conflicts: drawConflictsCase,
         swarm: drawSwarmCase,
         unhealed: drawUnhealedCase,
       }[profile](seed)
@@ -98,6 +102,7 @@ export function runCase(simCase: WorldCase, options: { readonly trace?: boolean 
           archive: runArchives,
           'lost-writes': runLostWrites,
           observers: runObservers,
+          conflicts: runConflicts,
           swarm: runSwarm,
           unhealed: runUnhealed,
         }[profile];

@@ -281,7 +281,9 @@ export class RegionModel {
         const { descriptor } = region;
         const epoch = { ...descriptor.epoch, version: descriptor.epoch.version + 1 };
         region.descriptor = { ...descriptor, epoch, maintenance: admin.maintenance };
-        this.upkeep.onChange(descriptor, region.descriptor, region.index, region.digest.rows);
+        // A lock may still become a value, so it counts as a key.
+        const locks = this.txn.ledger.within(descriptor.range).filter(({ state }) => state.lock).length;
+        this.upkeep.onChange(descriptor, region.descriptor, region.index, region.digest.rows + locks);
         const imported = this.edits.onChange(region.descriptor);
         if (imported !== undefined) {
           this.#import(region, imported);

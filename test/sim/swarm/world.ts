@@ -28,14 +28,14 @@ const LIMIT_MS = 120_000;
 /** Times are rounded, and timestamps advance in steps. */
 const ROUNDING_MS = 10;
 /** No fault excuses these errors. */
-const BUG_CODES = ['Internal', 'InvalidArgument', 'Codec', 'Unsupported', 'PermissionDenied'];
+export const BUG_CODES: readonly string[] = ['Internal', 'InvalidArgument', 'Codec', 'Unsupported', 'PermissionDenied'];
 const LEARNER_RULES = [
   { group: 'swarm', id: 'voter', index: 1, override: true, role: 'voter', count: 1 },
   { group: 'swarm', id: 'learners', index: 2, role: 'learner', count: 2 },
 ] as const;
 
 /** Sets limits of `scripts/sim-limits.js`, and returns their previous values. Only the bundle of `npm run sim` has them. */
-function setLimits(limits: SwarmConfig['limits']): SwarmConfig['limits'] {
+export function setLimits(limits: SwarmConfig['limits']): SwarmConfig['limits'] {
   const { simLimits } = globalThis as { simLimits?: Record<string, (value: number) => number> };
   return Object.fromEntries(Object.entries(limits).map(([name, value]) => [name, simLimits?.[name]?.(value) ?? value]));
 }

@@ -161,6 +161,8 @@ export function drawTxnCase(seed: number, fixedDurationMs?: number): FullCase {
     keys: rng.pick([3, 4, 6]),
     roles: [],
     levelAtMs: 0,
+    // A key takes about 160 bytes.
+    writeMemoryBytes: rng.fork('memory').pick([0, 400, 1_000, 3_000, 2 ** 20, 2 ** 20]),
     // A region becomes plain after several collections, and PD orders each in its reply to a heartbeat.
     ...(load !== 'mixed' && { raftstore: { ...drawn.raftstore, storeHeartbeatMs: 100 } }),
     splitKeys: 0,

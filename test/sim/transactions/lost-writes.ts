@@ -27,7 +27,10 @@ const DURATION_MS = 4_000;
 const TIMEOUT_MS = 20_000;
 const KEYS = ['c0', 'c1', 'c2', 'c3', 'c4', 'c5'];
 const LOSS_CHANCE = 0.08;
-const POWER_LOSSES_MS = [1_200, 3_600];
+const POWER_LOSSES_MS = [3_600];
+/** After this time, the next commit of a transaction is followed by another power loss. */
+const AIMED_LOSS_MS = 600;
+const OUTAGE_MS = 100;
 
 /** Transactions may make regions versioned, which half of the histories avoid. */
 const hasTransactions = (seed: number): boolean => seed % 2 === 0;
@@ -35,7 +38,7 @@ const hasTransactions = (seed: number): boolean => seed % 2 === 0;
 export function drawLostWritesCase(seed: number): FullCase {
   const { config, schedule } = drawTxnCase(seed, DURATION_MS);
   const powerLosses = POWER_LOSSES_MS.filter(() => hasTransactions(seed)).map(
-    (atMs): FullAction => ({ atMs, kind: 'crash-all', a: 0, b: seed, c: 0, forMs: 100 }),
+    (atMs): FullAction => ({ atMs, kind: 'crash-all', a: 0, b: seed, c: 0, forMs: OUTAGE_MS }),
   );
   return {
     seed,
@@ -90,7 +93,22 @@ const TRANSACTIONS: readonly ((db: Numbers, key: string, other: string) => Promi
 class LostWritesWorld extends TxnWorld {
   readonly #counters = new Map(KEYS.map((key) => [key, { returned: [] as number[], unknown: 0 }]));
 
+  /** A power loss at a random time seldom falls between a commit and its answer. */
+  async #losePowerAfterCommit(): Promise<void> {
+    const { cluster } = this;
+    const commits = (): number => cluster.invariants.counts['one-region commits in the log'] ?? 0;
+    await this.sleep(AIMED_LOSS_MS);
+    for (const before = commits(); commits() === before && !this.isOver; ) {
+      await this.sleep(0.2);
+    }
+    const ids = this.isOver ? [] : [...cluster.machines.keys()];
+    ids.forEach((id) => cluster.crashStore(id, 'power-loss'));
+    await this.sleep(OUTAGE_MS);
+    ids.forEach((id) => cluster.bootStore(id));
+  }
+
   protected override async work(n: number): Promise<void> {
+    const powerLoss = n === 0 && hasTransactions(this.simCase.seed) ? this.#losePowerAfterCommit() : undefined;
     const rng = this.cluster.rng.fork(`client-${n}`);
     const process = await this.cluster.connect(`client-${n}`, { lazy: true });
     const db = await this.#connectBadly(process, rng);
@@ -109,7 +127,7 @@ class LostWritesWorld extends TxnWorld {
       }
       await this.sleep(rng.below(30));
     }
-    await db.close();
+    await Promise.all([db.close(), powerLoss]);
     process.kill();
   }
 

@@ -230,10 +230,10 @@ export class Attempt implements Source {
   async increment(key: Uint8Array, by: number, ttlMs: number): Promise<number> {
     this.lifetime.use();
     const stored = this.#needsStored(key) ? await this.#readWithTtl(key) : undefined;
-    this.lifetime.use();
+    let sum: number;
     try {
       // Another increment of this attempt may have finished during the read.
-      return this.#addTo(this.#current(key, stored), key, by, ttlMs);
+      sum = this.#addTo(this.#current(key, stored), key, by, ttlMs);
     } catch (error) {
       // If the caller does not await this, its function returns first, and the transaction fails instead of dropping the error.
       this.lifetime.beginRead();
@@ -241,6 +241,8 @@ export class Attempt implements Source {
       this.lifetime.endRead();
       return this.#failRead(error);
     }
+    this.lifetime.use();
+    return sum;
   }
 
   /** Turns the additions into puts, because the protocol with timestamps has none. Call this after the function has ended. */

@@ -63,7 +63,7 @@ describe('LoadWatch', () => {
         load.noteKey(keyOf(i % 4 === 0 ? i : 900 + (i % 100)));
       }
     });
-    expect(Number(found?.key.slice(1))).toBeGreaterThan(899);
+    expect(found?.key).toMatch(/^k9[1-6]/);
   });
 
   test('leaves a region alone that stays at the limit, or pauses in between', () => {

@@ -6,6 +6,7 @@ import type { Peer } from '../../../src/meta/region.ts';
 import type { DropReason, ProposeResult } from '../../../src/raft/ready.ts';
 import type { WriteOutcome } from '../../../src/region/messages.ts';
 import { Proposals } from '../../../src/region/proposal-queue.ts';
+import { WriteMemories } from '../../../src/region/conflicts/memories.ts';
 import type { Replica } from '../../../src/region/replica.ts';
 import { proposeBatch } from '../../../src/region/write/propose.ts';
 import { Writes } from '../../../src/region/write/state.ts';
@@ -35,8 +36,8 @@ function answerTo(result: ProposeResult, leader: Peer | undefined): WriteOutcome
     leaderPeer: () => leader,
     writes,
     proposals: new Proposals(),
-    node: { proposeQuietly: () => result },
-    ctx: { leaseClock: { nowMs: () => 100 }, cluster: { nowMs: () => 100 } },
+    node: { term: 1, proposeQuietly: () => result },
+    ctx: { leaseClock: { nowMs: () => 100 }, cluster: { nowMs: () => 100 }, memories: new WriteMemories(1) },
   } as unknown as Replica);
   return answers[0];
 }

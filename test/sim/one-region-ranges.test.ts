@@ -223,6 +223,18 @@ describe('every attempt sees one state of its ranges', () => {
     }),
   );
 
+  test('a page that ends early in reverse', () =>
+    scenario(async ({ db, other }) => {
+      const seen: number[][] = [];
+      await db.transaction(async (tx) => {
+        const state = [await get(tx)];
+        await (seen.push(state) === 1 ? other.transaction((own) => transfer(own, 'a', 'c')) : undefined);
+        const [last] = await tx.scan(BD, { reverse: true, limit: 1 }).toArray();
+        state.push(last!.value);
+      });
+      expect(seen).toEqual([[1], [0, 2]]);
+    }));
+
   test('a value that has expired since the earlier reads does not count as old', () =>
     scenario(async ({ calm, db, other }) => {
       await other.put('a', 1, { ttlMs: 500 });
@@ -257,6 +269,16 @@ describe('tx.add', () => {
         ),
       ).toBe('Conflict');
       expect([await db.get('count'), await regions()]).toEqual([82, 'plain,plain']);
+    }));
+
+  test('does not hide a change of its counter from a scan of the same transaction', () =>
+    scenario(async ({ db, other }) => {
+      const scanAndAdd = async (tx: Tx) => {
+        await tx.scan(BD).toArray();
+        tx.add('b');
+      };
+      expect(await around(db, scanAndAdd, () => other.increment('b', 10))).toBe('Conflict');
+      expect(await db.get('b')).toBe(11);
     }));
 
   test('is right across regions', () =>

@@ -223,6 +223,28 @@ describe('every attempt sees one state of its ranges', () => {
     }),
   );
 
+  test('a fetched value that has changed is no renewal, even if the function has so far only asked for its key', () =>
+    scenario(async ({ db, other }) => {
+      await other.put('c', 100, { ttlMs: 60_000 });
+      const move = (tx: Tx) => {
+        tx.put('c', 0, { ttlMs: 60_000 });
+        tx.put('a', 101);
+      };
+      const sums: number[] = [];
+      let runs = 0;
+      await db.transaction(async (tx) => {
+        let sum = 0;
+        runs++;
+        await tx.has('c');
+        for await (const { key, value } of tx.scan(BD)) {
+          await (runs === 1 && key === 'b' ? other.transaction(move) : undefined);
+          sum += key === 'b' ? (await tx.get('a'))! : value;
+        }
+        tx.put('e', sums[sums.push(sum) - 1]!);
+      });
+      expect([sums, await db.get('e')]).toEqual([[101], 101]);
+    }));
+
   test('a page that ends early in reverse', () =>
     scenario(async ({ db, other }) => {
       const seen: number[][] = [];

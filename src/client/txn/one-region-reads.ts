@@ -245,7 +245,7 @@ export class RegionReads implements RangeReader {
     return this.#readRange(
       range,
       (reader) => reader.page(request),
-      (page) => this.ranges.addPage(coveredBy(page, range, reverse), page.entries, reverse),
+      (page) => this.ranges.addPage(coveredBy(page, range, reverse), page.entries, request),
     );
   }
 

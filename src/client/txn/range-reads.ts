@@ -2,7 +2,7 @@
  * What an attempt has found in ranges without a timestamp of its own. If no store can say whether those ranges have changed, reading
  * them again can: a page must have the same keys with the same revisions, and a count the same result.
  */
-import { toLatin1 } from '../../base/bytes.ts';
+import { copyBytes, equalBytes, toLatin1 } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { keyOfText } from '../../base/key-texts.ts';
 import { SCAN_ASK_MAX } from '../core/defaults.ts';
@@ -24,15 +24,22 @@ export interface Row {
   readonly key: string;
   readonly revision: bigint;
   readonly expireAtMs: number | undefined;
+  /** Only a row with a TTL keeps its value, and only if the page had values. */
+  readonly value: Uint8Array | undefined;
 }
 
-const rowOf = (entry: StoredEntry): Row => ({
+const rowOf = (entry: StoredEntry, keysOnly: boolean): Row => ({
   key: toLatin1(entry.key),
   revision: revisionOf(entry),
   expireAtMs: entry.expireAtMs,
+  value: keysOnly || entry.expireAtMs === undefined ? undefined : copyBytes(entry.value),
 });
 
 const hasTtl = ({ expireAtMs }: Row): boolean => expireAtMs !== undefined;
+
+/** An open scan may still hand out the value that it has fetched, so that must be the same even if the function has not seen it yet. */
+const isRenewed = (row: Row, entry: StoredEntry, readSet: ReadSet): boolean =>
+  hasTtl(row) && equalBytes(row.value ?? entry.value, entry.value) && readSet.acceptRenewal(entry.key, entry);
 
 /** Yields the pages of a whole range in key order. */
 export async function* pagesOf(
@@ -77,10 +84,10 @@ export class RangeReads {
   }
 
   /** @param range the part of the request that the entries cover */
-  addPage(range: KeyRange, entries: readonly StoredEntry[], reverse: boolean): void {
-    const rows = entries.map(rowOf);
+  addPage(range: KeyRange, entries: readonly StoredEntry[], { reverse, keysOnly }: PageRequest): void {
+    const rows = entries.map((entry) => rowOf(entry, keysOnly));
     this.#pages.push({ range, rows: reverse ? rows.reverse() : rows });
-    this.bytes += rows.reduce((sum, { key }) => sum + ROW_BYTES + key.length, ROW_BYTES);
+    this.bytes += rows.reduce((sum, { key, value }) => sum + ROW_BYTES + key.length + (value?.length ?? 0), ROW_BYTES);
   }
 
   addCount(range: KeyRange, tally: Tally): void {
@@ -93,11 +100,11 @@ export class RangeReads {
       let at = 0;
       for await (const entries of pagesOf((request) => reader.page(request), range, !rows.some(hasTtl))) {
         for (const entry of entries) {
-          const [before, now] = [rows[at], rowOf(entry)];
+          const [before, now] = [rows[at], rowOf(entry, rows[at]?.value === undefined)];
           if (before?.key !== now.key) {
             return keyOfText(before === undefined || now.key < before.key ? now.key : before.key);
           }
-          if (before.revision !== now.revision && !(hasTtl(before) && readSet.acceptRenewal(entry.key, entry))) {
+          if (before.revision !== now.revision && !isRenewed(before, entry, readSet)) {
             return entry.key;
           }
           rows[at++] = now;

@@ -35,7 +35,7 @@ const CALM_MS = 300;
 const SPLIT_MS = 100;
 const CLIENT_TIMEOUT_MS = 1_500;
 const LIMIT_MS = 60_000;
-/** The cluster time differs from the true time by no more than this. */
+/** A store that learns the cluster time later differs from the running ones by no more than this. */
 const TIME_ERROR_MS = 20;
 /** With this number, the action `maintain` reloads all regions. */
 const RELOAD = 7;
@@ -122,6 +122,12 @@ class ConflictsWorld extends TxnWorld {
 
   readonly #ttlOf = (rng: Rng): { ttlMs?: number } =>
     rng.chance(this.#ttlShare) ? { ttlMs: rng.pick([10, 30, 100, 5_000]) + rng.below(20) } : {};
+
+  /** Values expire by the stores' cluster time. It lags the true time if the reports of their clocks were slow to reach a new PD. */
+  #clusterTimes(trueMs: number): number[] {
+    const known = [...this.cluster.machines.values()].flatMap(({ store }) => store?.cluster.nowMs() ?? []);
+    return [trueMs, ...known];
+  }
 
   override async run(): Promise<void> {
     const pageKeys = this.#rng.pick([1, 2, undefined]);
@@ -214,16 +220,16 @@ class ConflictsWorld extends TxnWorld {
     const name = `the transaction that ${client.name} began at ${scheduler.nowMs.toFixed(1)} ms`;
     const knownPuts = this.#knownPuts.length;
     const running = numbersOf(client.braid).transaction(async (tx) => {
-      const expiredMs = { read: client.host.clock.wallMs() - TIME_ERROR_MS, commit: 0 };
+      const expiredMs = { read: Math.min(...this.#clusterTimes(client.host.clock.wallMs())) - TIME_ERROR_MS, commit: 0 };
       const attempt = { steps: [], expiredMs, request: invariants.model.txn.ledger.request };
       attempts.push(attempt);
       const program = { keys, calls, lastKey, rng: createRng(seed), unique: this.#unique, ttlOf: this.#ttlOf, pause };
       await runProgram(tx, program, attempt);
-      expiredMs.commit = client.host.clock.wallMs() - TIME_ERROR_MS;
+      expiredMs.commit = Math.min(...this.#clusterTimes(client.host.clock.wallMs())) - TIME_ERROR_MS;
     });
     const outcome = await this.#outcomeOf(client, running);
     scheduler.trace.add(outcome, attempts.length);
-    const endMs = outcome === 'info' ? Infinity : client.host.clock.wallMs() + TIME_ERROR_MS;
+    const endMs = outcome === 'info' ? Infinity : Math.max(...this.#clusterTimes(client.host.clock.wallMs())) + TIME_ERROR_MS;
     this.#transactions.push({ name, attempts, knownPuts, outcome, endMs });
     if (outcome === 'ok') {
       this.#noteKnownPuts(attempts.at(-1)!);

@@ -220,7 +220,10 @@ class ConflictsWorld extends TxnWorld {
     const name = `the transaction that ${client.name} began at ${scheduler.nowMs.toFixed(1)} ms`;
     const knownPuts = this.#knownPuts.length;
     const running = numbersOf(client.braid).transaction(async (tx) => {
-      const expiredMs = { read: Math.min(...this.#clusterTimes(client.host.clock.wallMs())) - TIME_ERROR_MS, commit: 0 };
+      const expiredMs = {
+        read: Math.min(...this.#clusterTimes(client.host.clock.wallMs())) - TIME_ERROR_MS,
+        commit: 0,
+      };
       const attempt = { steps: [], expiredMs, request: invariants.model.txn.ledger.request };
       attempts.push(attempt);
       const program = { keys, calls, lastKey, rng: createRng(seed), unique: this.#unique, ttlOf: this.#ttlOf, pause };
@@ -229,7 +232,8 @@ class ConflictsWorld extends TxnWorld {
     });
     const outcome = await this.#outcomeOf(client, running);
     scheduler.trace.add(outcome, attempts.length);
-    const endMs = outcome === 'info' ? Infinity : Math.max(...this.#clusterTimes(client.host.clock.wallMs())) + TIME_ERROR_MS;
+    const endMs =
+      outcome === 'info' ? Infinity : Math.max(...this.#clusterTimes(client.host.clock.wallMs())) + TIME_ERROR_MS;
     this.#transactions.push({ name, attempts, knownPuts, outcome, endMs });
     if (outcome === 'ok') {
       this.#noteKnownPuts(attempts.at(-1)!);

@@ -122,9 +122,12 @@ export class TxnWorld extends FullWorld {
     await this.start();
     const own = await this.pump(cluster.connect('admin'), LIMIT_MS, 'connecting');
     const admin = own.braid.admin();
-    const switches = (['merge-checker', 'balance-leader', 'balance-region'] as const).map((name) =>
-      admin.setSwitch(name, false),
-    );
+    const switches = (['merge-checker', 'balance-leader', 'balance-region'] as const).map(async (name) => {
+      // The simulated network may already reset connections.
+      while ((await admin.setSwitch(name, false).catch(() => undefined)) === undefined) {
+        await this.sleep(200);
+      }
+    });
     await this.pump(Promise.all(switches), LIMIT_MS, 'setting switches');
     const rng = cluster.rng.fork('first-splits');
     const keys = [...new Set(Array.from({ length: splitAtStart }, () => rng.pick(splitPoints)))].sort().map(toBytes);

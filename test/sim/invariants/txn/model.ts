@@ -87,7 +87,12 @@ export class TxnModel {
       'with a timestamp in a plain region': this.#commitTs !== undefined,
     };
     for (const key of this.#commitTs === undefined ? [] : [...read, ...written]) {
-      const earlierTs = this.ledger.of(key).changes.findLast(({ requestTs }) => requestTs !== undefined)?.requestTs;
+      // The commit itself may just have removed an expired value of the key.
+      const earlierTs = this.ledger
+        .of(key)
+        .changes.findLast(
+          ({ request, requestTs }) => requestTs !== undefined && request < this.ledger.request,
+        )?.requestTs;
       if (earlierTs !== undefined && earlierTs >= this.#commitTs!) {
         violated('TX15', `a commit at ${this.#commitTs} follows a change of ${key} at ${earlierTs}`);
       }

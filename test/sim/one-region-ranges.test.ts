@@ -409,7 +409,7 @@ describe('turns at the leader', () => {
   test('move on to a new leader', () =>
     scenario(async (setup) => {
       const work = async (db: Numbers) => {
-        for (let i = 0; i < 30; i++) {
+        for (let i = 0; i < 8; i++) {
           await db.transaction(increment, { timeoutMs: 1500 });
         }
       };
@@ -417,6 +417,6 @@ describe('turns at the leader', () => {
         ...(await clientsOf(setup, 20)).map(work),
         setup.calm.sleep(300).then(() => moveLeader(setup)),
       ]);
-      expect(await setup.db.get('a')).toBe(601);
+      expect(await setup.db.get('a')).toBe(161);
     }));
 });

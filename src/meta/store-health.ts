@@ -21,6 +21,8 @@ export interface StoreObservation {
 export interface HealthReport {
   readonly incarnation: number;
   readonly cpuPercent: number;
+  /** The share of the same time in which its event loop was not idle. It is undefined if the store does not measure that. */
+  readonly busyPercent?: number | undefined;
   readonly observations: StoreObservation[];
   readonly shedAgoMs?: number | undefined;
   readonly wasStarved: boolean;

@@ -50,6 +50,7 @@ export interface RegionInfo {
   readonly bytesReadPerSecond: number;
   /** Keys read and written. */
   readonly keysPerSecond: number;
+  readonly keysWrittenPerSecond: number;
   /** Its highest loads during the last `split-merge-interval`. */
   readonly loadPeaks: readonly LoadPeak[];
   /** Monotonic time of the leader's last accepted report in this process; undefined before the first. */
@@ -106,6 +107,7 @@ export function regionInfoFromHeartbeat(
     bytesWrittenPerSecond,
     bytesReadPerSecond,
     keysPerSecond,
+    keysWrittenPerSecond: perSecond(heartbeat.keysWritten, seconds, same?.keysWrittenPerSecond),
     loadPeaks: addLoad(previous?.loadPeaks ?? NO_ITEMS, load, nowMs, peakPeriodMs),
     reportedAtMs: nowMs,
   };
@@ -158,6 +160,7 @@ export function unreportedRegion(region: Region): RegionInfo {
     bytesWrittenPerSecond: 0,
     bytesReadPerSecond: 0,
     keysPerSecond: 0,
+    keysWrittenPerSecond: 0,
     loadPeaks: NO_ITEMS,
     reportedAtMs: undefined,
   };

@@ -17,7 +17,8 @@ import {
   rangesOverlap,
 } from '../../base/key-range.ts';
 import type { Region } from '../../meta/region.ts';
-import { type RegionInfo, trafficOf } from './region-info.ts';
+import type { RegionInfo } from './region-info.ts';
+import { workOf } from './work.ts';
 
 /** Why a report was not accepted. */
 export type StaleReason = 'overlap-version' | 'own-version' | 'own-conf-ver' | 'own-term';
@@ -47,7 +48,7 @@ interface MutableSets {
   readonly pending: Set<RegionId>;
   sizeBytes: number;
   unmeasured: number;
-  traffic: number;
+  work: number;
 }
 
 const NO_SETS: StoreRegionSets = {
@@ -172,9 +173,9 @@ export class RegionTree {
     return this.#byStore.get(store)?.unmeasured ?? 0;
   }
 
-  /** Returns the bytes per second of all regions that a store leads. */
-  ledTraffic(store: StoreId): number {
-    return this.#byStore.get(store)?.traffic ?? 0;
+  /** Returns the work of all replicas on a store. */
+  workOn(store: StoreId): number {
+    return this.#byStore.get(store)?.work ?? 0;
   }
 
   /**
@@ -250,7 +251,7 @@ export class RegionTree {
   #index(info: RegionInfo): void {
     const { region } = info;
     this.#byId.set(region.id, info);
-    this.#addTraffic(info, 1);
+    this.#addWork(info, 1);
     if (info.reportedAtMs !== undefined) {
       this.#reportedCount++;
     }
@@ -283,7 +284,7 @@ export class RegionTree {
 
   #unindex(info: RegionInfo): void {
     const { region } = info;
-    this.#addTraffic(info, -1);
+    this.#addWork(info, -1);
     if (info.reportedAtMs !== undefined) {
       this.#reportedCount--;
     }
@@ -306,8 +307,8 @@ export class RegionTree {
     this.#byStart.set(region.range.start, info);
     this.#byId.set(region.id, info);
     this.#reportedCount += Number(info.reportedAtMs !== undefined) - Number(previous.reportedAtMs !== undefined);
-    this.#addTraffic(previous, -1);
-    this.#addTraffic(info, 1);
+    this.#addWork(previous, -1);
+    this.#addWork(info, 1);
     const grownBytes = info.sizeBytes - previous.sizeBytes;
     for (const peer of region.peers) {
       const sets = this.#setsOf(peer.storeId);
@@ -331,10 +332,13 @@ export class RegionTree {
     }
   }
 
-  /** The rates are rounded, so that the sum returns to exactly zero. */
-  #addTraffic(info: RegionInfo, sign: 1 | -1): void {
-    if (info.leader !== undefined) {
-      this.#setsOf(info.leader.storeId).traffic += sign * Math.round(trafficOf(info));
+  /** The amounts are whole numbers, so the sums return to exactly zero. */
+  #addWork(info: RegionInfo, sign: 1 | -1): void {
+    const { leader, follower } = workOf(info);
+    if (leader > 0) {
+      for (const { id, storeId } of info.region.peers) {
+        this.#setsOf(storeId).work += sign * (id === info.leader?.id ? leader : follower);
+      }
     }
   }
 
@@ -348,7 +352,7 @@ export class RegionTree {
         pending: new Set(),
         sizeBytes: 0,
         unmeasured: 0,
-        traffic: 0,
+        work: 0,
       };
       this.#byStore.set(store, sets);
     }

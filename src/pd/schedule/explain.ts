@@ -251,7 +251,7 @@ export function explainStore(context: ExplainContext, id: StoreId, blockers: rea
       'data',
       `${formatNumberOf(load?.regions ?? 0, 'replica')}, ${formatBytes(load?.sizeBytes ?? 0)}, weight ${round(load?.regionWeight ?? regionWeight)}, score ${load === undefined ? 0 : formatBytes(regionScore(load))}`,
     ),
-    fine('traffic', `${formatBytes(cluster.tree.ledTraffic(id))} per second through its leaders`),
+    fine('traffic', `${formatBytes(cluster.tree.workOn(id))} per second through its leaders`),
     ...blockers.map((refusal) => ({ name: 'keeps-it-from-being-removed', detail: '', refusal })),
   ];
 }
@@ -289,7 +289,7 @@ export function explainScheduler(context: ExplainContext, name: string): Finding
       `${formatNumberOf(load.regions, 'replica')}, ${formatBytes(load.sizeBytes)}, score ${formatBytes(regionScore(load))}`,
     'evict-leader': (load) =>
       `${settingsOf(cluster.store(load.storeId)).leadersEvicted ? 'leaders are evicted' : 'can hold leaders'}, ${formatNumberOf(load.leaders, 'leader')}`,
-    'hot-region': (load) => `${formatBytes(cluster.tree.ledTraffic(load.storeId))} a second`,
+    'hot-region': (load) => `${formatBytes(cluster.tree.workOn(load.storeId))} a second`,
     'grant-leader': (load) =>
       `${cluster.schedulers.record('grant-leader').stores.includes(load.storeId) ? 'receives all leaders that it can' : 'holds the remaining leaders'}, leader of ${load.leaders} of ${load.regions} regions`,
     'shuffle-leader': (load) => `leader of ${load.leaders} of ${load.regions} regions`,

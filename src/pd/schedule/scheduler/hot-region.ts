@@ -22,7 +22,7 @@ export function scheduleHotRegion(
   const loads = cluster
     .stores()
     .filter(({ record }) => cluster.isUsable(record.store.id, nowMs))
-    .map(({ record }) => ({ id: record.store.id, traffic: cluster.tree.ledTraffic(record.store.id) }))
+    .map(({ record }) => ({ id: record.store.id, traffic: cluster.tree.workOn(record.store.id) }))
     .sort((a, b) => b.traffic - a.traffic || a.id - b.id);
   // The busiest store may have nothing that can move, so the others are examined too.
   const hot = loads

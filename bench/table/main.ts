@@ -24,6 +24,7 @@ import { type Context, type Part, type TableFlags, dataSet } from './context.ts'
 import { deletePart } from './delete.ts';
 import { devPart, devSet } from './dev.ts';
 import { growthPart, logCopiesPart } from './growth.ts';
+import { hotTablePart } from './hot-table.ts';
 import { largeLevelPart, largePart, largeSet } from './large.ts';
 import { loadPart } from './load.ts';
 import { cachePart, peersPart } from './peers.ts';
@@ -59,6 +60,7 @@ const PARTS: Readonly<Record<string, Part>> = {
   fresh: freshPart,
   written: writtenPart,
   'scale-out': scaleOutPart,
+  'hot-table': hotTablePart,
   restart: restartPart,
   dev: devPart,
   changes: changesPart,
@@ -149,7 +151,10 @@ export function define(command: Command): void {
     new Option('--puts <count>', 'puts of one round in the part "written"')
       .default(1_000_000)
       .argParser(count(1_000, 1e9)),
-    new Option('--only-puts', 'in the part "production", measure only puts, and omit the bare cluster'),
+    new Option(
+      '--only-puts',
+      'in the parts "production" and "hot-table", measure only puts, and omit the bare cluster',
+    ),
     new Option('--only-transactions', 'the same for transactions of 64 callers on any two keys').conflicts('onlyPuts'),
     new Option('--check', 'exit with 5 if a goal is missed'),
   ]) {

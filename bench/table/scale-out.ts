@@ -7,6 +7,7 @@ import { rewrite, twoKeys } from '../transactions/ongoing.ts';
 import { type Cluster, openBraid, storesOf } from './braid.ts';
 import { type Series, measure, ratioRow } from './compare.ts';
 import { type Context, dataSet, transactionWarmupMs, untilQuiet } from './context.ts';
+import { hotTablePart } from './hot-table.ts';
 import type { Row } from './rows.ts';
 import { type Opened, openStored } from './stored.ts';
 
@@ -105,7 +106,10 @@ async function prepareCluster(context: Context, braid: Side, workloads: readonly
   }
 }
 
-export const scaleOutPart = (context: Context): AsyncIterable<Row> => scaleOut(context, ['get', 'put']);
+export async function* scaleOutPart(context: Context): AsyncIterable<Row> {
+  yield* scaleOut(context, ['get', 'put']);
+  yield* hotTablePart(context);
+}
 
 export async function* scaleOut(context: Context, workloads: readonly Calls[]): AsyncIterable<Row> {
   using limits = createCpuLimits(6 + 3, context.storeCpu / 100);

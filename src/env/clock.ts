@@ -12,6 +12,8 @@ export interface Clock {
   wallMs(): number;
   /** The CPU time that the process has used. Only the platform's clock has it. */
   cpuMs?(): number;
+  /** The time for which the event loop has not been idle, including waits for a CPU. Only the platform's clock has it. */
+  busyMs?(): number;
   /** Calls `fn` once after at least `delayMs` (0 to 2^31-1). `tag` names the timer in traces. */
   setTimer(delayMs: number, fn: () => void, tag: string): TimerId;
   /** Cancels a timer; unknown and fired timers are ignored. */

@@ -647,6 +647,12 @@ export class Placement {
     return made.value === undefined ? ok({ operator: undefined }) : this.#submit(made.value, options);
   }
 
+  /** Returns why a store may not split a region at these keys on its own initiative. */
+  reviewSplit(info: RegionInfo, keys: readonly Uint8Array[], cause: 'size' | 'load'): Refusal | undefined {
+    const obstacle = cause === 'load' ? this.coordinator.loadSplitObstacle(info) : undefined;
+    return obstacle ?? this.affinities.reviewSplit(info, keys);
+  }
+
   /** All checks of a merge with their outcome. */
   explainMerge(source: RegionId, target: RegionId, automatic: boolean): readonly Check[] {
     const context = this.coordinator.mergeContext();

@@ -63,7 +63,7 @@ export class LeaderFitness {
   /** When each reason to transfer leaders was last logged. */
   readonly #loggedMs = new Map<string, number>();
   /** The ticks in the window, each with the CPU time of the process by then. */
-  #ticks: { readonly atMs: number; readonly cpuMs: number; readonly lateMs: number }[] = [];
+  #ticks: { readonly atMs: number; readonly cpuMs: number; readonly busyMs: number; readonly lateMs: number }[] = [];
   /** When each store has first and last said that it reaches PD. */
   readonly #answers = new Map<StoreId, { readonly firstMs: number; readonly lastMs: number }>();
   /** When each store has last said that it does not reach PD. */
@@ -110,10 +110,12 @@ export class LeaderFitness {
 
   report(): HealthReport {
     const [first, last] = [this.#ticks[0], this.#ticks.at(-1)];
-    const share = first && last ? (last.cpuMs - first.cpuMs) / Math.max(1, last.atMs - first.atMs) : 0;
+    const percentOf = (time: 'cpuMs' | 'busyMs'): number =>
+      first && last ? Math.round((100 * (last[time] - first[time])) / Math.max(1, last.atMs - first.atMs)) : 0;
     return {
       incarnation: this.#ctx.liveness.incarnation,
-      cpuPercent: Math.round(100 * share),
+      cpuPercent: percentOf('cpuMs'),
+      busyPercent: this.#ctx.clock.busyMs && percentOf('busyMs'),
       observations: this.links.observations(),
       shedAgoMs: this.#shed && Math.floor(this.#ctx.clock.monoMs() - this.#shed.atMs),
       wasStarved: this.#shed?.isStarved === true,
@@ -196,7 +198,12 @@ export class LeaderFitness {
   /** Calls to a starved store reach their deadlines sooner than PD could act. */
   #shedIfStarved(nowMs: number): void {
     const { clock, config, cluster } = this.#ctx;
-    const tick = { atMs: nowMs, cpuMs: clock.cpuMs?.() ?? 0, lateMs: this.#overdueMs(nowMs) };
+    const tick = {
+      atMs: nowMs,
+      cpuMs: clock.cpuMs?.() ?? 0,
+      busyMs: clock.busyMs?.() ?? 0,
+      lateMs: this.#overdueMs(nowMs),
+    };
     const last = this.#ticks.at(-1) ?? tick;
     const isBusy = 100 * (tick.cpuMs - last.cpuMs) >= BUSY_CPU_PERCENT * (nowMs - last.atMs);
     const addedMs = (isBusy ? 0 : Math.min(tick.lateMs, COUNTED_STALL_MS_MAX)) - FORGIVEN_SHARE * config.tickMs;

@@ -56,7 +56,7 @@ const MOTIVES: Readonly<Record<string, string>> = {
   'adopted-merge': 'the stores were already merging when PD learned of it',
   'balance-region': 'data was unevenly distributed across stores',
   'balance-leader': 'leaders were unevenly distributed across stores',
-  'hot-region': 'one store had a large share of the traffic',
+  'hot-region': 'one store had a large share of the load',
   'evict-leader': 'leaders are evicted from the store',
 };
 

@@ -42,6 +42,10 @@ class PlatformClock implements RealClock {
     return (user + system) / 1000;
   }
 
+  busyMs(): number {
+    return performance.eventLoopUtilization().active;
+  }
+
   setTimer(delayMs: number, fn: () => void, _tag: string): TimerId {
     const id = ++this.#lastId as TimerId;
     this.#arm(id, this.monoMs() + delayMs, delayMs, fn);

@@ -79,8 +79,10 @@ export function regionInfoFromHeartbeat(
   nowMs: number,
   peakPeriodMs: number = 0,
 ): RegionInfo {
-  const seconds = heartbeat.intervalEndSeconds - heartbeat.intervalStartSeconds;
   const same = previous?.region.epoch.version === heartbeat.region.epoch.version ? previous : undefined;
+  // The first report of a new leader covers a time in which it served nothing.
+  const isNewLeader = same?.leader !== undefined && same.leader.id !== heartbeat.leader.id;
+  const seconds = isNewLeader ? 0 : heartbeat.intervalEndSeconds - heartbeat.intervalStartSeconds;
   const bytesWrittenPerSecond = perSecond(heartbeat.bytesWritten, seconds, same?.bytesWrittenPerSecond);
   const bytesReadPerSecond = perSecond(heartbeat.bytesRead, seconds, same?.bytesReadPerSecond);
   const keysPerSecond = perSecond(heartbeat.keysRead + heartbeat.keysWritten, seconds, same?.keysPerSecond);

@@ -39,6 +39,8 @@ export interface StoreRegionSets {
   readonly leaders: ReadonlySet<RegionId>;
   readonly learners: ReadonlySet<RegionId>;
   readonly pending: ReadonlySet<RegionId>;
+  /** The regions that have requests. */
+  readonly working: ReadonlySet<RegionId>;
 }
 
 interface MutableSets {
@@ -46,6 +48,7 @@ interface MutableSets {
   readonly leaders: Set<RegionId>;
   readonly learners: Set<RegionId>;
   readonly pending: Set<RegionId>;
+  readonly working: Set<RegionId>;
   sizeBytes: number;
   unmeasured: number;
   work: number;
@@ -56,6 +59,7 @@ const NO_SETS: StoreRegionSets = {
   leaders: new Set(),
   learners: new Set(),
   pending: new Set(),
+  working: new Set(),
 };
 
 /** A region made anew by disaster recovery: first epoch, but not the whole key space. It may displace anything. */
@@ -337,7 +341,9 @@ export class RegionTree {
     const { leader, follower } = workOf(info);
     if (leader > 0) {
       for (const { id, storeId } of info.region.peers) {
-        this.#setsOf(storeId).work += sign * (id === info.leader?.id ? leader : follower);
+        const sets = this.#setsOf(storeId);
+        sets.work += sign * (id === info.leader?.id ? leader : follower);
+        sets.working[sign === 1 ? 'add' : 'delete'](info.region.id);
       }
     }
   }
@@ -350,6 +356,7 @@ export class RegionTree {
         leaders: new Set(),
         learners: new Set(),
         pending: new Set(),
+        working: new Set(),
         sizeBytes: 0,
         unmeasured: 0,
         work: 0,

@@ -24,6 +24,7 @@ export interface Problem {
     | 'RegionUnderReplicated'
     | 'RegionKeepsReturning'
     | 'AffinityNearLimit'
+    | 'StoreOverloaded'
     | 'KeySpaceHole'
     | 'TooFewStores'
     | 'MemberSilent'

@@ -7,6 +7,7 @@ import { isInJointState } from '../../meta/region.ts';
 import type { Rng } from '../../env/rng.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import type { RegionInfo } from '../cluster/region-info.ts';
+import type { Problem } from '../cluster/statistics.ts';
 import { CHECKERS, type Checker, type CheckerContext } from './checker/checkers.ts';
 import type { MergeCheckerContext } from './checker/merge-choice.ts';
 import { MergeRuns } from './checker/merge-runs.ts';
@@ -19,11 +20,12 @@ import { type SchedulerContext, scheduleLeaderBalance } from './scheduler/balanc
 import { scheduleRegionBalance } from './scheduler/balance-region.ts';
 import { leaveImpairedStores, leavePausedStores, scheduleLeaderEviction } from './scheduler/evict-leader.ts';
 import { scheduleLeaderGrant } from './scheduler/grant-leader.ts';
-import { scheduleHotRegion } from './scheduler/hot-region.ts';
+import { overloadWarnings, scheduleHotRegion } from './scheduler/hot-region.ts';
 import { projectedLoads } from './scheduler/load.ts';
 import { LoadWindow } from './scheduler/load-window.ts';
 import { scheduleRandomMerge } from './scheduler/random-merge.ts';
 import { RecentMoves } from './scheduler/recent-moves.ts';
+import { Relief } from './scheduler/relief.ts';
 import { SearchCursors } from './scheduler/search-cursors.ts';
 import { scheduleLeaderShuffle } from './scheduler/shuffle-leader.ts';
 import { scheduleRegionShuffle } from './scheduler/shuffle-region.ts';
@@ -90,7 +92,7 @@ export class Coordinator {
   readonly #startedMs: number;
   readonly #splits = new Map<RegionId, { readonly atMs: number; readonly cause: SplitCause | undefined }>();
   readonly #blocked = new Map<RegionId, Blocked>();
-  /** When the lead of a region was moved because of its traffic. */
+  /** When a region was last moved because of its load. */
   readonly #movedForTraffic = new Map<RegionId, number>();
   readonly #window = new LoadWindow();
   readonly #moves = new RecentMoves();
@@ -329,21 +331,34 @@ export class Coordinator {
     }
   }
 
-  /** One round of all schedulers. Call it every `schedulerIntervalMs`. */
-  schedulerRound(): void {
-    const nowMs = this.#nowMs();
-    this.#window.note(projectedLoads(this.#cluster, this.#controller), nowMs);
-    const context: SchedulerContext = {
+  #schedulerContext(): SchedulerContext {
+    return {
       cluster: this.#cluster,
       controller: this.#controller,
       factory: this.#factory,
-      nowMs,
+      nowMs: this.#nowMs(),
       keepsLeaders: this.#keepsLeaders(),
       window: this.#window,
       moves: this.#moves,
       cursors: this.#cursors,
       runs: this.#runs,
     };
+  }
+
+  /** Returns why a region should not be split for its load. */
+  loadSplitObstacle(info: RegionInfo): Refusal | undefined {
+    const loads = projectedLoads(this.#cluster, this.#controller);
+    return new Relief(this.#cluster, loads, this.#nowMs()).splitObstacle(info);
+  }
+
+  overloadWarnings(): Problem[] {
+    return overloadWarnings(this.#schedulerContext());
+  }
+
+  /** One round of all schedulers. Call it every `schedulerIntervalMs`. */
+  schedulerRound(): void {
+    const context = this.#schedulerContext();
+    this.#window.note(projectedLoads(this.#cluster, this.#controller), context.nowMs);
     // Somebody waits for it, and schedulers may be off just because stores are restarted.
     for (const group of leavePausedStores(context)) {
       this.#controller.submit(group);

@@ -4,10 +4,13 @@ import { escapeKey } from '../../base/bytes.ts';
 import { formatBytes, formatDurationMs, formatNumberOf } from '../../base/units.ts';
 import { maintenanceOf } from '../../meta/maintenance.ts';
 import type { Cluster } from '../cluster/cluster.ts';
+import { busyPercentOf, costOf } from '../cluster/load.ts';
 import { type RegionInfo, isHealthy, trafficOf, votersOf } from '../cluster/region-info.ts';
 import { settingsOf } from '../cluster/store-info.ts';
+import { workOf } from '../cluster/work.ts';
 import { CHECKERS, type CheckerContext } from './checker/checkers.ts';
 import { firstRefusal, mergeChecks } from './checker/merge-checks.ts';
+import { isQuiet, usageOf } from './checker/merge-usage.ts';
 import { isSilent } from './checker/peer-condition.ts';
 import type { Coordinator } from './coordinator.ts';
 import {
@@ -111,7 +114,7 @@ export function explainRegion(context: ExplainContext, info: RegionInfo, affinit
   if (info.versionedFor !== undefined) {
     findings.push(fine('versioned', `${VERSIONING_REASONS[info.versionedFor]}, so its writes are slower and need PD`));
   }
-  findings.push(...affinity, ...loadFindings(cluster, info), ...ruleFindings(cluster, info));
+  findings.push(...affinity, ...loadFindings(context, info), ...ruleFindings(cluster, info));
   const merge = coordinator.mergeContext();
   const checker: CheckerContext = { cluster, factory: context.factory, nowMs: context.nowMs, merge };
   for (const one of CHECKERS) {
@@ -163,16 +166,20 @@ function maintenanceFinding(info: RegionInfo): Finding {
     : { name: 'maintenance', detail: '', refusal };
 }
 
-/** The leader decides about splits by load, and reports why it makes none. */
-function loadFindings({ config }: Cluster, info: RegionInfo): Finding[] {
-  const load = `${info.keysPerSecond} keys and ${formatBytes(trafficOf(info))} per second`;
-  if (info.loadSplitObstacle !== undefined) {
-    return [fine('load', `${load}; it is not split, because ${info.loadSplitObstacle}`)];
+/** A split by load needs a key, which the leader looks for, and a store that it would relieve. */
+function loadFindings({ cluster, coordinator }: ExplainContext, info: RegionInfo): Finding[] {
+  const { leader, follower } = costOf(cluster, info);
+  const load = `${info.keysPerSecond} keys and ${formatBytes(trafficOf(info))} per second, which take about ${Math.round(leader)} % of the leader's time and ${Math.round(follower)} % of each follower's`;
+  if (info.loadSplitObstacle === undefined && isQuiet(cluster.config, usageOf({ ...info, loadPeaks: [] }, 0))) {
+    return workOf(info).leader === 0 ? [] : [fine('load', load)];
   }
+  const obstacle = info.loadSplitObstacle ?? coordinator.loadSplitObstacle(info)?.message;
   const rule = 'it splits if this stays above raftstore.load-split-qps or load-split-flow';
-  return info.keysPerSecond > config.mergeQpsMax || trafficOf(info) > config.mergeFlowMaxBytes
-    ? [fine('load', `${load}; ${rule}`)]
-    : [];
+  return [fine('load', `${load}; ${obstacle === undefined ? rule : `it is not split, because ${obstacle}`}`)];
+}
+
+function storeLoadText(cluster: Cluster, store: StoreId): string {
+  return `the work of reading ${formatBytes(cluster.tree.workOn(store))} a second, busy for ${busyPercentOf(cluster, store)} % of its time`;
 }
 
 /** Returns a remark on the leaders of a store that balancing may not move, or an empty string. */
@@ -251,7 +258,7 @@ export function explainStore(context: ExplainContext, id: StoreId, blockers: rea
       'data',
       `${formatNumberOf(load?.regions ?? 0, 'replica')}, ${formatBytes(load?.sizeBytes ?? 0)}, weight ${round(load?.regionWeight ?? regionWeight)}, score ${load === undefined ? 0 : formatBytes(regionScore(load))}`,
     ),
-    fine('traffic', `${formatBytes(cluster.tree.workOn(id))} per second through its leaders`),
+    fine('traffic', storeLoadText(cluster, id)),
     ...blockers.map((refusal) => ({ name: 'keeps-it-from-being-removed', detail: '', refusal })),
   ];
 }
@@ -289,7 +296,7 @@ export function explainScheduler(context: ExplainContext, name: string): Finding
       `${formatNumberOf(load.regions, 'replica')}, ${formatBytes(load.sizeBytes)}, score ${formatBytes(regionScore(load))}`,
     'evict-leader': (load) =>
       `${settingsOf(cluster.store(load.storeId)).leadersEvicted ? 'leaders are evicted' : 'can hold leaders'}, ${formatNumberOf(load.leaders, 'leader')}`,
-    'hot-region': (load) => `${formatBytes(cluster.tree.workOn(load.storeId))} a second`,
+    'hot-region': (load) => storeLoadText(cluster, load.storeId),
     'grant-leader': (load) =>
       `${cluster.schedulers.record('grant-leader').stores.includes(load.storeId) ? 'receives all leaders that it can' : 'holds the remaining leaders'}, leader of ${load.leaders} of ${load.regions} regions`,
     'shuffle-leader': (load) => `leader of ${load.leaders} of ${load.regions} regions`,

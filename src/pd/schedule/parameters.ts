@@ -159,18 +159,19 @@ const SPECS: Specs = {
     spec(
       'ratio',
       'ratio',
-      'Minimum ratio between the traffic of the busiest store and that of the target store after the move.',
-      [1.25, 1, HOT_RATIO_MAX],
+      'Minimum ratio of the load of a store to the mean, and to the load of the target store after the move.',
+      [1.1, 1, HOT_RATIO_MAX],
     ),
-    spec('min-rate', 'bytes-per-second', 'Regions and stores with less traffic are never hot.', [
-      1 * MIB,
-      1,
-      HOT_RATE_MAX_BYTES,
-    ]),
+    spec(
+      'min-rate',
+      'bytes-per-second',
+      'A region with less load is never hot. A key counts as 3 KiB, and a write as three reads.',
+      [1 * MIB, 1, HOT_RATE_MAX_BYTES],
+    ),
     spec(
       'rest',
       'milliseconds',
-      'After a leader is moved because of its traffic, it is not moved again for this long, because reports lag.',
+      'After a region is moved because of its load, it is not moved again for this long, because reports lag.',
       [60_000, 0, HOUR_MS],
     ),
     interval,

@@ -35,7 +35,7 @@ export class SplitRequests {
       asked === 'admin' && this.#ctx.placement.controller.runningOn(region.id)?.maker === AFFINITY_MAKER;
     const cause = isChosenHere ? 'affinity' : asked;
     const isAutomatic = cause === 'size' || cause === 'load';
-    const checked = this.#checkSplit(region, count) ?? (isAutomatic ? this.#checkKeys(region.id, keys) : undefined);
+    const checked = this.#checkSplit(region, count) ?? (isAutomatic ? this.#review(region.id, keys, cause) : undefined);
     if (checked !== undefined) {
       return refused(checked);
     }
@@ -63,10 +63,10 @@ export class SplitRequests {
     }
   }
 
-  #checkKeys(id: RegionId, keys: readonly Uint8Array[]): Refusal | undefined {
-    return this.#ctx.act(({ cluster, affinities }) => {
-      const info = cluster.tree.get(id);
-      return info && affinities.reviewSplit(info, keys);
+  #review(id: RegionId, keys: readonly Uint8Array[], cause: 'size' | 'load'): Refusal | undefined {
+    return this.#ctx.act((placement) => {
+      const info = placement.cluster.tree.get(id);
+      return info && placement.reviewSplit(info, keys, cause);
     });
   }
 

@@ -100,7 +100,7 @@ export const SWITCHES: readonly SwitchInfo[] = [
     name: 'hot-region',
     kind: 'scheduler',
     enabledByDefault: true,
-    description: 'Moves the leaders of hot regions from the busiest store to the least busy one.',
+    description: 'Moves the leaders of hot regions off the busiest stores, and their replicas if that is not enough.',
   },
   {
     name: 'grant-leader',

@@ -41,6 +41,7 @@ export const REFUSAL_CODES = [
   'MergedTooLarge',
   'WouldSplitAgain',
   'UsedTogether',
+  'SplitNotNeeded',
   'WouldSpreadVersioning',
   // People rest, drain, take away or reload the region.
   'MaintenanceConflict',

@@ -10,7 +10,8 @@ import type { Coordinator } from './coordinator.ts';
 import { checkPeerTarget } from './filter/store-filter.ts';
 import type { OperatorController } from './operator/controller.ts';
 import { describeProgress } from './operator/progress.ts';
-import { balancingSpaceBytes, moveObstacle } from './scheduler/balance-region.ts';
+import { moveObstacle } from './filter/move-obstacle.ts';
+import { balancingSpaceBytes } from './scheduler/balance-region.ts';
 import type { SwitchName, Switches } from './switches.ts';
 
 interface Scheduling {

@@ -122,7 +122,10 @@ function addStatusCalls(builder: ServiceBuilder, context: ServiceContext): void 
       },
       runningOperators: placement.controller.running().length,
       problems: problemsOf(context).map(problemToWire),
-      warnings: affinityWarnings(placement.affinities, placement.cluster).map(problemToWire),
+      warnings: [
+        ...affinityWarnings(placement.affinities, placement.cluster),
+        ...placement.coordinator.overloadWarnings(),
+      ].map(problemToWire),
       processes: processesToWire(processes),
       warmup: {
         done: warmup.done,

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { moveObstacle } from '../../../src/pd/schedule/scheduler/balance-region.ts';
+import { moveObstacle } from '../../../src/pd/schedule/filter/move-obstacle.ts';
 import { R, S, World, accepted } from './world.ts';
 
 function pass(world: World, ms: number, dead: readonly number[]): void {

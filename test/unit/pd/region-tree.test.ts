@@ -163,16 +163,18 @@ describe('staleness', () => {
 });
 
 describe('sets per store', () => {
-  test('the traffic of a region counts for the store of its present leader', () => {
-    const first = { ...info({ id: 1, start: '', end: 'm', on: ['1', '2'] }), bytesReadPerSecond: 10.3 };
+  test('reads count for the store of the present leader, and writes for all replicas', () => {
+    const first = { ...info({ id: 1, start: '', end: 'm', on: ['1', '2'] }), bytesReadPerSecond: 10 };
     const tree = treeOf();
-    const traffic = () => [1, 2].map((store) => tree.ledTraffic(storeId(store)));
+    const work = () => [1, 2].map((store) => tree.workOn(storeId(store)));
     tree.offer(first);
-    expect(traffic()).toEqual([10, 0]);
-    tree.offer({ ...first, leader: first.region.peers[1], bytesWrittenPerSecond: 5.4 });
-    expect(traffic()).toEqual([0, 16]);
+    expect(work()).toEqual([10, 0]);
+    tree.offer({ ...first, leader: first.region.peers[1], bytesWrittenPerSecond: 5 });
+    expect(work()).toEqual([10, 25]);
+    tree.offer({ ...first, keysPerSecond: 3, keysWrittenPerSecond: 1 });
+    expect(work()).toEqual([10 + 5 * 3_072, 2 * 3_072]);
     tree.remove(regionId(1));
-    expect(traffic()).toEqual([0, 0]);
+    expect([...work(), tree.ofStore(storeId(1)).working.size]).toEqual([0, 0, 0]);
   });
 
   test('they follow every change of peers, leader, pending peers and size', () => {

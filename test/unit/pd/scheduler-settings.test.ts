@@ -115,7 +115,7 @@ describe('parameters', () => {
         .map((spec) => settings.valueOf('balance-leader', spec)),
     ).toEqual([1, 4]);
     expect([settings.value('evict-leader', 'batch'), settings.value('split-checker', 'batch')]).toEqual([8, 16]);
-    expect([settings.value('hot-region', 'ratio'), settings.value('hot-region', 'min-rate')]).toEqual([1.25, MIB]);
+    expect([settings.value('hot-region', 'ratio'), settings.value('hot-region', 'min-rate')]).toEqual([1.1, MIB]);
     expect(settings.value('hot-region', 'rest')).toBe(60_000);
   });
 
@@ -268,7 +268,7 @@ describe('what a parameter changes', () => {
       }
       return makers(world);
     };
-    settings.set('hot-region', { 'min-rate': 50 * MIB });
+    settings.set('hot-region', { 'min-rate': 70 * MIB });
     expect(hot()).toEqual([]);
     settings.set('hot-region', { 'min-rate': MIB, ratio: 3 });
     expect(hot()).toEqual([]);

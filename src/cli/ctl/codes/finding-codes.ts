@@ -51,6 +51,11 @@ export const STATUS_CODES: readonly CodeEntry[] = entriesOf('ctl status', 'none 
     'Raise placement.affinity-size-max, or begin the keys that change together with a common prefix.',
   ],
   [
+    'StoreOverloaded',
+    'A store is saturated, and has far more load than the mean. This warning does not fail the check.',
+    'Find its hot regions with braid ctl region top, and see why they stay with braid ctl explain region ID.',
+  ],
+  [
     'ReplicaDamaged',
     'The data of a replica differs from the other replicas.',
     'Wait until the replica is replaced, and check its disk.',

@@ -63,6 +63,11 @@ export const PLACEMENT_CODES: readonly CodeEntry[] = entriesOf('placement servic
     'Nothing needs to be done. Set placement.affinity-size-max to 0 to allow such splits.',
   ],
   [
+    'SplitNotNeeded',
+    'PD has refused a split by load, because it would relieve no busy store.',
+    'No action is needed. To split the region anyway, use braid ctl region split.',
+  ],
+  [
     'WouldSplitAgain',
     'The stores would split the merged region again.',
     'No action is needed. The regions are large enough.',

@@ -5,6 +5,7 @@ import { earlyPhaseOf } from '../../../meta/split-phases.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
 import { peakAt } from '../../cluster/peak-load.ts';
 import { type RegionInfo, trafficOf } from '../../cluster/region-info.ts';
+import { KEY_BYTES, workOf } from '../../cluster/work.ts';
 import { type PlacementConfig, SPLIT_SIZE_SHARE } from '../../defaults.ts';
 
 /** The size and the peak load of one or more regions. */
@@ -13,6 +14,8 @@ export interface Usage {
   readonly keys: number;
   readonly keysPerSecond: number;
   readonly bytesPerSecond: number;
+  /** The present work of its leader. */
+  readonly work: number;
 }
 
 /** A region above the split size still absorbs a neighbor that takes at most this share of the room that it has left. */
@@ -25,6 +28,7 @@ export function usageOf(info: RegionInfo, nowMs: number): Usage {
     keys: info.keys,
     keysPerSecond: Math.max(peak.keys, info.keysPerSecond),
     bytesPerSecond: Math.max(peak.bytes, trafficOf(info)),
+    work: workOf(info).leader,
   };
 }
 
@@ -33,10 +37,14 @@ export const addUsage = (a: Usage, b: Usage): Usage => ({
   keys: a.keys + b.keys,
   keysPerSecond: a.keysPerSecond + b.keysPerSecond,
   bytesPerSecond: a.bytesPerSecond + b.bytesPerSecond,
+  work: a.work + b.work,
 });
 
+/** Writes cost more than reads, so the work must also be no more than that of reads at both limits. */
 export const isQuiet = (config: PlacementConfig, usage: Usage): boolean =>
-  usage.keysPerSecond <= config.mergeQpsMax && usage.bytesPerSecond <= config.mergeFlowMaxBytes;
+  usage.keysPerSecond <= config.mergeQpsMax &&
+  usage.bytesPerSecond <= config.mergeFlowMaxBytes &&
+  usage.work <= KEY_BYTES * config.mergeQpsMax + config.mergeFlowMaxBytes;
 
 export const leavesRoom = (config: PlacementConfig, source: Usage, target: Usage): boolean =>
   source.bytes + target.bytes <= config.mergedSizeMaxBytes &&

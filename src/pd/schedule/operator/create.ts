@@ -32,6 +32,8 @@ import type { OperatorGroup } from './waiting-queue.ts';
 
 /** Who makes an operator and how urgent it is. */
 export interface Maker {
+  /** The store that should lead after replicas have moved. By default, the builder chooses one. */
+  readonly leader?: StoreId | undefined;
   readonly name: string;
   readonly kind: OperatorKind;
   readonly priority: Priority;
@@ -357,7 +359,7 @@ export class OperatorFactory {
       return refused(refusal);
     }
     return buildSteps(
-      { region: info, wanted, joint: cluster.config.jointConsensus },
+      { region: info, wanted, joint: cluster.config.jointConsensus, ...(maker.leader && { leader: maker.leader }) },
       {
         takePeerId: () => {
           const id = this.#takeId();

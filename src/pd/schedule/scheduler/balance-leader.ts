@@ -10,6 +10,7 @@ import type { OperatorGroup } from '../operator/waiting-queue.ts';
 import { type StoreLoad, leaderScore, projectedLoads } from './load.ts';
 import type { LoadWindow } from './load-window.ts';
 import type { RecentMoves } from './recent-moves.ts';
+import { Relief } from './relief.ts';
 import type { SearchCursors } from './search-cursors.ts';
 
 export interface SchedulerContext {
@@ -38,6 +39,7 @@ export function scheduleLeaderBalance(context: SchedulerContext): OperatorGroup 
     context.cluster.isUsable(load.storeId, context.nowMs),
   );
   const { sources, targets } = context.window.sides(loads, leaderScore);
+  const relief = new Relief(context.cluster, loads, context.nowMs);
   for (const source of sources) {
     if (context.keepsLeaders(source.storeId)) {
       continue;
@@ -48,7 +50,7 @@ export function scheduleLeaderBalance(context: SchedulerContext): OperatorGroup 
       }
       // A new store that leads all of its few replicas would be searched for in vain, once for every other store.
       const group =
-        target.regions > target.leaders ? moveOneLeader(context, source.storeId, target.storeId) : undefined;
+        target.regions > target.leaders ? moveOneLeader(context, relief, source.storeId, target.storeId) : undefined;
       if (group !== undefined) {
         return group;
       }
@@ -61,7 +63,12 @@ export function scheduleLeaderBalance(context: SchedulerContext): OperatorGroup 
 const isWorthIt = (source: StoreLoad, target: StoreLoad, tolerance: number): boolean =>
   (source.leaders - tolerance) / source.leaderWeight > (target.leaders + tolerance) / target.leaderWeight;
 
-function moveOneLeader(context: SchedulerContext, from: StoreId, to: StoreId): OperatorGroup | undefined {
+function moveOneLeader(
+  context: SchedulerContext,
+  relief: Relief,
+  from: StoreId,
+  to: StoreId,
+): OperatorGroup | undefined {
   const { cluster, controller, factory } = context;
   if (checkOptionalLeaderTarget(cluster, to, context.nowMs) !== undefined) {
     return undefined;
@@ -81,6 +88,7 @@ function moveOneLeader(context: SchedulerContext, from: StoreId, to: StoreId): O
       cluster.claims.pausedReason(info) !== undefined ||
       context.runs.isMerging(info, context.nowMs) ||
       context.moves.hasLeft('lead', id, to, context.nowMs) ||
+      relief.isUpsetBy(info, 'lead', from, to) ||
       !cluster.rulesWantLeadOn(info, to)
     ) {
       continue;

@@ -2,16 +2,14 @@
 import type { StoreId } from '../../../base/ids.ts';
 import { GIB } from '../../../base/units.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
-import { type RegionInfo, isHealthy, peerOn } from '../../cluster/region-info.ts';
 import { type StoreInfo, isPaused, spareBytes } from '../../cluster/store-info.ts';
-import { isSilent } from '../checker/peer-condition.ts';
-import { stayingStores } from '../checker/placement-choice.ts';
-import { movedRoles, relocationCosts } from '../filter/relocation.ts';
+import { moveObstacle } from '../filter/move-obstacle.ts';
 import { checkPeerTarget, checkRoom, checkStable } from '../filter/store-filter.ts';
 import type { LimitDirection } from '../operator/store-limit.ts';
 import type { OperatorGroup } from '../operator/waiting-queue.ts';
 import type { SchedulerContext } from './balance-leader.ts';
 import { REPLICA_COST_BYTES, type StoreLoad, projectedLoads, regionScore } from './load.ts';
+import { Relief } from './relief.ts';
 
 /** Regions looked at per pair of stores. */
 const CANDIDATES_MAX = 64;
@@ -31,8 +29,13 @@ export function scheduleRegionBalance(context: SchedulerContext): OperatorGroup 
   const bySize = (a: StoreLoad, b: StoreLoad): number => regionScore(a) - regionScore(b) || a.storeId - b.storeId;
   const { sources, targets } = context.window.sides(loads, regionScore);
   const budgets = new Map(loads.map((load) => [load.storeId, intakeBytes(context, load)]));
-  const move = (source: StoreLoad, target: StoreLoad, sizeBytesMax: number): OperatorGroup | undefined =>
-    moveOneReplica(context, source.storeId, target.storeId, Math.min(sizeBytesMax, budgets.get(target.storeId) ?? 0));
+  const move = (
+    source: StoreLoad,
+    { storeId }: StoreLoad,
+    bytesMax: number,
+    relief?: Relief,
+  ): OperatorGroup | undefined =>
+    moveOneReplica(context, source.storeId, storeId, Math.min(bytesMax, budgets.get(storeId) ?? 0), relief);
   // The fullest store goes first, so that one store does not use up the space that all of them need.
   for (const source of loads.filter((load) => mustShed(context, load)).sort((a, b) => bySize(b, a))) {
     for (const target of targets) {
@@ -43,11 +46,12 @@ export function scheduleRegionBalance(context: SchedulerContext): OperatorGroup 
     }
   }
   const tolerance = usualSizeBytes(cluster, loads) * cluster.config.regionToleranceRatio;
+  const relief = new Relief(cluster, loads, context.nowMs);
   const readyTargets = withinLimit(context, targets, 'add');
   for (const source of withinLimit(context, sources, 'remove')) {
     const limit = regionScore(source) - tolerance;
     for (const target of readyTargets.filter((load) => regionScore(load) < limit)) {
-      const group = move(source, target, equalizingBytes(source, target));
+      const group = move(source, target, equalizingBytes(source, target), relief);
       if (group !== undefined) {
         return group;
       }
@@ -99,7 +103,7 @@ export const balancingSpaceBytes = (cluster: Cluster, info: StoreInfo): number =
   spareBytes(info, cluster.config) - Math.min(MARGIN_SHARE * (info.stats?.capacityBytes ?? 0), MARGIN_BYTES_MAX);
 
 /** Returns how much a store can take now. Replicas that are arriving or have just arrived may be missing from its heartbeat. */
-function intakeBytes({ cluster, window, nowMs }: SchedulerContext, load: StoreLoad): number {
+export function intakeBytes({ cluster, window, nowMs }: SchedulerContext, load: StoreLoad): number {
   const { storeId } = load;
   if (
     (checkPeerTarget(cluster, storeId, nowMs) ?? checkRoom(cluster, storeId) ?? checkStable(cluster, storeId)) !==
@@ -111,11 +115,13 @@ function intakeBytes({ cluster, window, nowMs }: SchedulerContext, load: StoreLo
   return balancingSpaceBytes(cluster, cluster.store(storeId) as StoreInfo) - Math.max(0, load.sizeBytes - before);
 }
 
+/** @param relief it is omitted if space matters more than load */
 function moveOneReplica(
   context: SchedulerContext,
   from: StoreId,
   to: StoreId,
   sizeBytesMax: number,
+  relief: Relief | undefined,
 ): OperatorGroup | undefined {
   const { cluster, controller, factory, cursors, moves, nowMs } = context;
   if (sizeBytesMax <= 0) {
@@ -135,45 +141,17 @@ function moveOneReplica(
       info.sizeBytes > sizeBytesMax ||
       context.runs.isMerging(info, nowMs) ||
       moves.hasLeft('replica', id, to, nowMs) ||
+      relief?.isUpsetBy(info, 'replica', from, to) === true ||
       moveObstacle(cluster, info, from, to, nowMs) !== undefined
     ) {
       continue;
     }
-    const made = factory.move(info, from, to, { name: 'balance-region', kind: 'region', priority: 'low' });
+    // The work of a hot leader must go where it was expected to.
+    const leader = relief?.isHot(info) === true && info.leader?.storeId === from ? to : undefined;
+    const made = factory.move(info, from, to, { name: 'balance-region', kind: 'region', priority: 'low', leader });
     if (made.type === 'ok' && made.value !== undefined) {
       return made.value;
     }
   }
   return undefined;
-}
-
-/** Returns why balancing does not move a replica to a store that has none, as the predicate of a sentence about the region. */
-export function moveObstacle(
-  cluster: Cluster,
-  info: RegionInfo,
-  from: StoreId,
-  to: StoreId,
-  nowMs: number,
-): string | undefined {
-  const leaving = peerOn(info, from);
-  if (leaving === undefined || !isHealthy(info) || info.merging || !cluster.isFullyReplicated(info)) {
-    return 'is being repaired or merged';
-  }
-  // The leader of an idle region may not have noticed that a replica is gone.
-  const silent = info.region.peers.find((peer) => isSilent(info, peer, { cluster, nowMs }));
-  if (silent !== undefined) {
-    return `has a replica on store ${silent.storeId}, which is unreachable`;
-  }
-  if (cluster.claims.protects(info, from) || cluster.claims.pausedReason(info) !== undefined) {
-    return 'is paused, or placed by a Partition';
-  }
-  // The drain might have to copy the region back to the store that it would leave now.
-  if (stayingStores(cluster, info, leaving).some(({ state }) => state === 'offline')) {
-    return 'first has to leave a store that is being drained';
-  }
-  const cost = relocationCosts(cluster, info, movedRoles(info, from, to), nowMs).find(({ kind }) => kind !== 'busy');
-  if (cost?.kind === 'isolation') {
-    return 'would have its replicas in fewer failure domains';
-  }
-  return cost && (cost.kind === 'rule' ? 'is bound by a placement rule' : `has to wait: ${cost.refusal.message}`);
 }

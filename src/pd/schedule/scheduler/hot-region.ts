@@ -1,64 +1,109 @@
-/**
- * Spreads traffic: moves the lead of a busy region from the store whose leaders carry most bytes to the one that
- * carries least, if that makes the busiest store less busy. The simple form of tikv/pd's hot-region scheduler: leaders
- * only, one dimension (bytes read and written per second, as leaders report them).
- */
-import { type RegionInfo, isHealthy, isPending, peerOn, trafficOf } from '../../cluster/region-info.ts';
-import { checkOptionalLeaderTarget } from '../filter/store-filter.ts';
+/** Spreads the work of hot regions. It moves leaders first, and replicas only if a store stays well above the mean. */
+import type { StoreId } from '../../../base/ids.ts';
+import { busyPercentOf, SATURATED_PERCENT } from '../../cluster/load.ts';
+import type { RegionInfo } from '../../cluster/region-info.ts';
+import type { Problem } from '../../cluster/statistics.ts';
 import type { OperatorGroup } from '../operator/waiting-queue.ts';
 import type { SchedulerContext } from './balance-leader.ts';
+import { intakeBytes } from './balance-region.ts';
+import { projectedLoads, type StoreLoad, workScore } from './load.ts';
+import { type MoveKind, movedWork, Relief } from './relief.ts';
 
-/** At most one transfer. `isResting` answers for regions that were moved a short time ago. */
-export function scheduleHotRegion(
-  context: SchedulerContext,
-  isResting: (info: RegionInfo) => boolean,
-): OperatorGroup | undefined {
-  const { cluster, controller, factory, nowMs } = context;
-  const minBytesPerSecond = cluster.schedulers.value('hot-region', 'min-rate');
-  const ratioMin = cluster.schedulers.value('hot-region', 'ratio');
-  if (!controller.hasRoomFor('leader', 1)) {
-    return undefined;
+/** The busiest store may have nothing that can move, so this many are examined. */
+const SOURCES_MAX = 8;
+/** This many regions of each are examined. */
+const CANDIDATES_MAX = 64;
+/** A saturated store is reported when it has this many times the mean work. */
+const REPORTED_RATIO = 1.5;
+
+type IsResting = (info: RegionInfo) => boolean;
+
+/** Returns at most one move. `isResting` is true for a region that was moved a short time ago. */
+export function scheduleHotRegion(context: SchedulerContext, isResting: IsResting): OperatorGroup | undefined {
+  const { cluster, controller, window, nowMs } = context;
+  const relief = new Relief(cluster, projectedLoads(cluster, controller), nowMs);
+  // Reports are noisy after a split or a move, so a target is judged by its highest recent load, and a copy by the source's lowest.
+  const targets = relief.stores.toReversed().map((load) => window.highest(load, workScore));
+  for (const kind of ['lead', 'replica'] as const) {
+    const sources = relief.stores
+      .map((load) => (kind === 'lead' ? load : window.lowest(load, workScore)))
+      .filter((load) => relief.needs(kind, load) && !context.keepsLeaders(load.storeId));
+    const hasRoom = controller.hasRoomFor(kind === 'lead' ? 'leader' : 'region', 1);
+    for (const source of hasRoom ? sources.slice(0, SOURCES_MAX) : []) {
+      for (const info of candidatesOn(context, relief, kind, source.storeId, isResting)) {
+        const group = moveOff(context, relief, { info, kind, source }, targets);
+        if (group !== undefined) {
+          return group;
+        }
+      }
+    }
   }
-  const loads = cluster
-    .stores()
-    .filter(({ record }) => cluster.isUsable(record.store.id, nowMs))
-    .map(({ record }) => ({ id: record.store.id, traffic: cluster.tree.workOn(record.store.id) }))
-    .sort((a, b) => b.traffic - a.traffic || a.id - b.id);
-  // The busiest store may have nothing that can move, so the others are examined too.
-  const hot = loads
-    .filter(({ id, traffic }) => traffic >= minBytesPerSecond && !context.keepsLeaders(id))
-    .flatMap((source) =>
-      [...cluster.tree.ofStore(source.id).leaders]
-        .map((id) => cluster.tree.get(id))
-        .filter((info): info is RegionInfo => info !== undefined && trafficOf(info) >= minBytesPerSecond)
-        .sort((a, b) => trafficOf(b) - trafficOf(a) || a.region.id - b.region.id)
-        .map((info) => ({ source, info })),
-    );
-  for (const { source, info } of hot) {
-    if (!isHealthy(info) || info.merging || isResting(info) || controller.runningOn(info.region.id) !== undefined) {
-      continue;
-    }
-    if (cluster.claims.pinnedReason(info) !== undefined || cluster.claims.pausedReason(info) !== undefined) {
-      continue;
-    }
-    for (const target of [...loads].reverse()) {
-      const peer = peerOn(info, target.id);
-      if (source.traffic < (target.traffic + trafficOf(info)) * ratioMin) {
-        break;
-      }
-      if (
-        peer?.role !== 'voter' ||
-        isPending(info, peer) ||
-        !cluster.rulesWantLeadOn(info, target.id) ||
-        checkOptionalLeaderTarget(cluster, target.id, nowMs) !== undefined
-      ) {
-        continue;
-      }
-      const made = factory.transferLeader(info, target.id, { name: 'hot-region', kind: 'leader', priority: 'low' });
+  return undefined;
+}
+
+/** Returns the regions whose move would take the most work off the store. */
+function candidatesOn(
+  { cluster, controller, runs, nowMs }: SchedulerContext,
+  relief: Relief,
+  kind: MoveKind,
+  store: StoreId,
+  isResting: IsResting,
+): RegionInfo[] {
+  return [...cluster.tree.ofStore(store).working]
+    .map((id) => cluster.tree.get(id) as RegionInfo)
+    .filter((info) => relief.isHot(info) && (kind === 'replica' || info.leader?.storeId === store))
+    .filter((info) => !isResting(info) && !runs.isMerging(info, nowMs) && !controller.runningOn(info.region.id))
+    .map((info) => ({ info, work: movedWork(info, kind, store) }))
+    .filter(({ work }) => work > 0)
+    .sort((a, b) => b.work - a.work || a.info.region.id - b.info.region.id)
+    .slice(0, CANDIDATES_MAX)
+    .map(({ info }) => info);
+}
+
+function moveOff(
+  context: SchedulerContext,
+  relief: Relief,
+  { info, kind, source }: { info: RegionInfo; kind: MoveKind; source: StoreLoad },
+  targets: readonly StoreLoad[],
+): OperatorGroup | undefined {
+  const { controller, factory, moves, nowMs } = context;
+  const from = source.storeId;
+  const work = movedWork(info, kind, from);
+  const hasRoom = (target: StoreLoad): boolean =>
+    info.sizeBytes < intakeBytes(context, target) &&
+    controller.isWithinLimit(target.storeId, 'add', info.sizeBytes) &&
+    !moves.hasLeft('replica', info.region.id, target.storeId, nowMs);
+  for (const target of targets) {
+    const to = target.storeId;
+    if (
+      relief.fits(source, target, work) &&
+      (kind === 'lead' || hasRoom(target)) &&
+      relief.allows(info, kind, from, to)
+    ) {
+      const maker = { name: 'hot-region', kind: kind === 'lead' ? 'leader' : 'region', priority: 'low' } as const;
+      const made =
+        kind === 'lead'
+          ? factory.transferLeader(info, to, maker)
+          : factory.move(info, from, to, { ...maker, ...(info.leader?.storeId === from && { leader: to }) });
       if (made.type === 'ok' && made.value !== undefined) {
         return made.value;
       }
     }
   }
   return undefined;
+}
+
+/** Reports the saturated stores that have stayed far above the mean, which moves and splits have therefore not relieved. */
+export function overloadWarnings({ cluster, controller, window, nowMs }: SchedulerContext): Problem[] {
+  const { stores, mean } = new Relief(cluster, projectedLoads(cluster, controller), nowMs);
+  return stores
+    .filter((load) => window.lowest(load, workScore).work > REPORTED_RATIO * mean)
+    .filter(({ storeId }) => busyPercentOf(cluster, storeId) >= SATURATED_PERCENT)
+    .slice(0, SOURCES_MAX)
+    .map(({ storeId, work }) => ({
+      code: 'StoreOverloaded',
+      message: `store ${storeId} is saturated, and has ${(work / mean).toFixed(1)} times the mean load`,
+      hint: 'find its hot regions with braid ctl region top, and see why they stay with braid ctl explain region ID',
+      storeId,
+    }));
 }

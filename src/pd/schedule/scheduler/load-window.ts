@@ -3,7 +3,7 @@
  * of two stores again and again; balancing looks only at differences that held all that time, and does not follow.
  */
 import type { StoreId } from '../../../base/ids.ts';
-import { type StoreLoad, leaderScore, regionScore } from './load.ts';
+import { type StoreLoad, leaderScore, regionScore, workScore } from './load.ts';
 
 /** Loads within one bucket are kept as their extremes. */
 const BUCKET_MS = 1_000;
@@ -20,6 +20,8 @@ interface Bucket {
 const STEADY_MS: ReadonlyMap<Score, number> = new Map([
   [leaderScore, 5_000],
   [regionScore, 30_000],
+  // This spans at least one whole report of every region.
+  [workScore, 15_000],
 ]);
 const KEPT_MS: number = Math.max(...STEADY_MS.values());
 

@@ -3,6 +3,7 @@ import type { StoreId } from '../../../base/ids.ts';
 import { MIB } from '../../../base/units.ts';
 import { dataWeights, settingsOf } from '../../cluster/store-info.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
+import { workOf } from '../../cluster/work.ts';
 import type { OperatorController } from '../operator/controller.ts';
 import type { Operator } from '../operator/operator.ts';
 
@@ -11,12 +12,16 @@ export interface StoreLoad {
   leaders: number;
   regions: number;
   sizeBytes: number;
+  /** See `cluster/work.ts`. */
+  work: number;
   readonly leaderWeight: number;
   readonly regionWeight: number;
 }
 
 /** Leaders relative to the store's share. */
 export const leaderScore = (load: StoreLoad): number => load.leaders / load.leaderWeight;
+
+export const workScore = (load: StoreLoad): number => load.work;
 
 /** Every replica costs something, however small its data: a store full of empty regions is loaded, too. */
 export const REPLICA_COST_BYTES: number = 1 * MIB;
@@ -37,6 +42,7 @@ export function projectedLoads(cluster: Cluster, controller: OperatorController)
       leaders: sets.leaders.size,
       regions: sets.peers.size,
       sizeBytes: cluster.tree.sizeOfStoreBytes(record.store.id),
+      work: cluster.tree.workOn(record.store.id),
       leaderWeight,
       regionWeight: weightOf(info),
     });
@@ -49,22 +55,27 @@ export function projectedLoads(cluster: Cluster, controller: OperatorController)
 
 /** Steps that are done already show in the map and count no more. */
 function addInfluence(operator: Operator, cluster: Cluster, loads: ReadonlyMap<StoreId, StoreLoad>): void {
-  let leader = cluster.tree.get(operator.regionId)?.leader?.storeId;
+  const info = cluster.tree.get(operator.regionId);
+  const work = info === undefined ? { leader: 0, follower: 0 } : workOf(info);
+  let leader = info?.leader?.storeId;
   for (const step of operator.steps.slice(operator.currentIndex)) {
     if (step.type === 'add-learner' || step.type === 'remove-peer') {
       const load = loads.get(step.storeId);
       if (load !== undefined) {
         const sign = step.type === 'add-learner' ? 1 : -1;
         load.regions += sign;
+        load.work += sign * work.follower;
         load.sizeBytes += sign * operator.sizeBytes;
       }
     } else if (step.type === 'transfer-leader') {
       const [from, to] = [leader === undefined ? undefined : loads.get(leader), loads.get(step.toStore)];
       if (from !== undefined) {
         from.leaders--;
+        from.work -= work.leader - work.follower;
       }
       if (to !== undefined) {
         to.leaders++;
+        to.work += work.leader - work.follower;
       }
       leader = step.toStore;
     }

@@ -249,7 +249,11 @@ export interface HealthReport {
     | number
     | undefined;
   /** For how long all of its syncs have been slow. Absent if they are not. */
-  slowSyncsForMs?: number | undefined;
+  slowSyncsForMs?:
+    | number
+    | undefined;
+  /** The share of the same time as in `cpu_percent` in which its event loop was not idle. */
+  busyPercent?: number | undefined;
 }
 
 /** What the reporting store has seen of one incarnation of another store. */
@@ -1915,6 +1919,7 @@ function createBaseHealthReport(): HealthReport {
     wasStarved: false,
     syncMs: undefined,
     slowSyncsForMs: undefined,
+    busyPercent: undefined,
   };
 }
 
@@ -1940,6 +1945,9 @@ export const HealthReport: MessageFns<HealthReport> = {
     }
     if (message.slowSyncsForMs !== undefined) {
       writer.uint32(56).uint64(message.slowSyncsForMs);
+    }
+    if (message.busyPercent !== undefined) {
+      writer.uint32(64).uint32(message.busyPercent);
     }
     return writer;
   },
@@ -2011,6 +2019,14 @@ export const HealthReport: MessageFns<HealthReport> = {
             }
 
             message.slowSyncsForMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.busyPercent = reader.uint32();
             continue;
           }
         }

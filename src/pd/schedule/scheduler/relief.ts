@@ -1,0 +1,115 @@
+/** Decides which moves and splits relieve a store. The schedulers and the review of splits all ask here, so that none undoes another. */
+import type { StoreId } from '../../../base/ids.ts';
+import { sumOf } from '../../../base/sum.ts';
+import type { Cluster } from '../../cluster/cluster.ts';
+import { busyPercentOf, SATURATED_PERCENT } from '../../cluster/load.ts';
+import { isHealthy, isPending, peerOn, type RegionInfo } from '../../cluster/region-info.ts';
+import { isPaused } from '../../cluster/store-info.ts';
+import { workOf } from '../../cluster/work.ts';
+import { checkOptionalLeaderTarget } from '../filter/store-filter.ts';
+import { moveObstacle } from '../filter/move-obstacle.ts';
+import { type Refusal, refuse } from '../verdict.ts';
+import type { StoreLoad } from './load.ts';
+
+/** Copies and splits cost more than a change of the leader, so a store must be this much further above the mean for them. */
+const COSTLY_MARGIN = 1.05;
+/** A store that works for less of its time needs neither copies nor splits. */
+const BUSY_PERCENT = 50;
+
+export type MoveKind = 'lead' | 'replica';
+
+/** Returns the work that leaves a store with its replica of a region, or only with the leadership. */
+export function movedWork(info: RegionInfo, kind: MoveKind, from: StoreId): number {
+  const { leader, follower } = workOf(info);
+  return info.leader?.storeId !== from ? follower : kind === 'lead' ? leader - follower : leader;
+}
+
+export class Relief {
+  /** The stores that can take work, the busiest first. */
+  readonly stores: readonly StoreLoad[];
+  readonly mean: number;
+  readonly #cluster: Cluster;
+  readonly #nowMs: number;
+  readonly #ratio: number;
+  readonly #hotWork: number;
+
+  constructor(cluster: Cluster, loads: readonly StoreLoad[], nowMs: number) {
+    this.#cluster = cluster;
+    this.#nowMs = nowMs;
+    this.#ratio = cluster.schedulers.value('hot-region', 'ratio');
+    this.#hotWork = cluster.schedulers.value('hot-region', 'min-rate');
+    this.stores = loads
+      .filter(({ storeId }) => cluster.isUsable(storeId, nowMs) && !isPaused(cluster.store(storeId)))
+      .sort((a, b) => b.work - a.work || a.storeId - b.storeId);
+    this.mean = sumOf(this.stores, ({ work }) => work) / Math.max(1, this.stores.length);
+  }
+
+  isHot(info: RegionInfo): boolean {
+    return workOf(info).leader >= this.#hotWork;
+  }
+
+  /** A store that does not measure its time counts as busy. */
+  isBusy(store: StoreId): boolean {
+    return (this.#cluster.store(store)?.stats?.health?.busyPercent ?? BUSY_PERCENT) >= BUSY_PERCENT;
+  }
+
+  needs(kind: MoveKind, { storeId, work }: StoreLoad): boolean {
+    const limit = this.#ratio * this.mean;
+    return work > 0 && (kind === 'lead' ? work >= limit : work >= COSTLY_MARGIN * limit && this.isBusy(storeId));
+  }
+
+  /** The target must stay clearly below what the source has now, or the work would move back. A slow one may be saturated by less. */
+  fits(source: StoreLoad, target: StoreLoad, work: number): boolean {
+    const isSaturated = ({ storeId }: StoreLoad): boolean => busyPercentOf(this.#cluster, storeId) >= SATURATED_PERCENT;
+    return source.work >= this.#ratio * (target.work + work) && (isSaturated(source) || !isSaturated(target));
+  }
+
+  /** Whether a move for the sake of counts or data would only give the hot-region scheduler work. */
+  isUpsetBy(info: RegionInfo, kind: MoveKind, from: StoreId, to: StoreId): boolean {
+    const work = this.isHot(info) ? movedWork(info, kind, from) : 0;
+    const workOn = (store: StoreId): number => this.stores.find(({ storeId }) => storeId === store)?.work ?? 0;
+    return work > 0 && workOn(to) + work >= Math.min(workOn(from), this.#ratio * this.mean);
+  }
+
+  /** Whether the rules and the state of the region and of the stores allow a move. A leader's replica takes the leadership along. */
+  allows(info: RegionInfo, kind: MoveKind, from: StoreId, to: StoreId): boolean {
+    const [cluster, nowMs] = [this.#cluster, this.#nowMs];
+    const peer = peerOn(info, to);
+    const leads = info.leader?.storeId === from;
+    if (leads && (!cluster.rulesWantLeadOn(info, to) || checkOptionalLeaderTarget(cluster, to, nowMs) !== undefined)) {
+      return false;
+    }
+    if (!isHealthy(info) || info.merging || (cluster.claims.pinnedReason(info) ?? cluster.claims.pausedReason(info))) {
+      return false;
+    }
+    return kind === 'lead'
+      ? leads && peer?.role === 'voter' && !isPending(info, peer)
+      : peer === undefined && moveObstacle(cluster, info, from, to, nowMs) === undefined;
+  }
+
+  /** Every part of a region makes calls with many keys more expensive, so a split by load must be what lets work leave a busy store. */
+  splitObstacle(info: RegionInfo): Refusal | undefined {
+    const source = this.stores.find(({ storeId }) => storeId === info.leader?.storeId);
+    if (source === undefined) {
+      return undefined;
+    }
+    const from = source.storeId;
+    const canMove = (share: number): boolean =>
+      this.stores.toReversed().some((target) => {
+        const kind = peerOn(info, target.storeId) === undefined ? 'replica' : 'lead';
+        return (
+          this.fits(source, target, share * movedWork(info, kind, from)) &&
+          this.allows(info, kind, from, target.storeId)
+        );
+      });
+    const why = (text: string): Refusal =>
+      refuse('SplitNotNeeded', text, 'no action is needed', { region_id: info.region.id, store_id: from });
+    if (!this.isBusy(from)) {
+      return why(`store ${from} is busy for only ${busyPercentOf(this.#cluster, from)} % of its time`);
+    }
+    if (!this.needs('replica', source) || !canMove(0)) {
+      return why(`no store with clearly less load than store ${from} could take a part of it`);
+    }
+    return this.isHot(info) && canMove(1) ? why('the whole region can move to a store with less load') : undefined;
+  }
+}

@@ -89,27 +89,30 @@ export class Relief {
 
   /** Every part of a region makes calls with many keys more expensive, so a split by load must be what lets work leave a busy store. */
   splitObstacle(info: RegionInfo): Refusal | undefined {
-    const source = this.stores.find(({ storeId }) => storeId === info.leader?.storeId);
-    if (source === undefined) {
-      return undefined;
-    }
-    const from = source.storeId;
-    const canMove = (share: number): boolean =>
-      this.stores.toReversed().some((target) => {
-        const kind = peerOn(info, target.storeId) === undefined ? 'replica' : 'lead';
-        return (
-          this.fits(source, target, share * movedWork(info, kind, from)) &&
-          this.allows(info, kind, from, target.storeId)
-        );
-      });
+    const leader = info.leader?.storeId;
+    const isLoaded = (store: StoreId): boolean =>
+      store === leader || (peerOn(info, store) !== undefined && workOf(info).follower > 0);
+    const sources = this.stores.filter(({ storeId }) => isLoaded(storeId));
     const why = (text: string): Refusal =>
-      refuse('SplitNotNeeded', text, 'no action is needed', { region_id: info.region.id, store_id: from });
-    if (!this.isBusy(from)) {
-      return why(`store ${from} is busy for only ${busyPercentOf(this.#cluster, from)} % of its time`);
+      refuse('SplitNotNeeded', text, 'no action is needed', { region_id: info.region.id });
+    if (leader !== undefined && !sources.some(({ storeId }) => this.isBusy(storeId))) {
+      return why(`store ${leader} is busy for only ${busyPercentOf(this.#cluster, leader)} % of its time`);
     }
-    if (!this.needs('replica', source) || !canMove(0)) {
-      return why(`no store with clearly less load than store ${from} could take a part of it`);
+    const needy = sources.filter((source) => this.needs('replica', source) && this.#canShed(source, info, 0));
+    if (needy.length === 0) {
+      return why('no store with clearly less load could take a part of it');
     }
-    return this.isHot(info) && canMove(1) ? why('the whole region can move to a store with less load') : undefined;
+    return this.isHot(info) && needy.every((source) => this.#canShed(source, info, 1))
+      ? why('the whole region can move to a store with less load')
+      : undefined;
+  }
+
+  #canShed(source: StoreLoad, info: RegionInfo, share: number): boolean {
+    const from = source.storeId;
+    return this.stores.toReversed().some((target) => {
+      const kind = peerOn(info, target.storeId) === undefined ? 'replica' : 'lead';
+      const work = share * movedWork(info, kind, from);
+      return this.fits(source, target, work) && this.allows(info, kind, from, target.storeId);
+    });
   }
 }

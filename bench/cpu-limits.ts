@@ -3,7 +3,6 @@ import { mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
 const ROOT = '/sys/fs/cgroup';
-const PERIOD_US = 100_000;
 
 /** Dispose of it after the processes have exited. */
 export interface CpuLimits extends Disposable {
@@ -11,8 +10,11 @@ export interface CpuLimits extends Disposable {
   apply(pids: readonly (number | undefined)[]): void;
 }
 
-/** Returns undefined if this process may not create cgroups with a CPU limit. */
-export function createCpuLimits(count: number, cores: number): CpuLimits | undefined {
+/**
+ * Returns undefined if this process may not create cgroups with a CPU limit.
+ * @param periodUs a process that has used its share stalls for the rest of this time
+ */
+export function createCpuLimits(count: number, cores: number, periodUs: number = 100_000): CpuLimits | undefined {
   const groups: string[] = [];
   const remove = (): void => groups.forEach((group) => rmdirSync(group));
   const set = (group: string, name: string, value: number | string | undefined): void =>
@@ -22,15 +24,15 @@ export function createCpuLimits(count: number, cores: number): CpuLimits | undef
     const inVersion1 = /^\d+:(?:\w+,)*cpu(?:,\w+)*:(.*)$/m.exec(own)?.[1];
     const parent =
       inVersion1 === undefined ? join(ROOT, /^0::(.*)$/m.exec(own)?.[1] ?? '') : join(ROOT, 'cpu', inVersion1);
-    const quotaUs = Math.round(cores * PERIOD_US);
+    const quotaUs = Math.round(cores * periodUs);
     while (groups.length < count) {
       const group = join(parent, `braid-bench-${process.pid}-${groups.length}`);
       mkdirSync(group);
       groups.push(group);
       if (inVersion1 === undefined) {
-        set(group, 'cpu.max', `${quotaUs} ${PERIOD_US}`);
+        set(group, 'cpu.max', `${quotaUs} ${periodUs}`);
       } else {
-        set(group, 'cpu.cfs_period_us', PERIOD_US);
+        set(group, 'cpu.cfs_period_us', periodUs);
         set(group, 'cpu.cfs_quota_us', quotaUs);
       }
     }

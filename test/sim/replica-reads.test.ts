@@ -19,13 +19,13 @@ const machine = ({ calm }: Zones, n: number): Machine => calm.cluster.machines.g
 const replicasOn = ({ store }: Machine) => [...store!.inspect().replicas.values()].map(({ fsm }) => fsm.replica);
 
 /** Reads every 50 ms, and returns how long each read took and the machines that served them. */
-async function readFor(zones: Zones, db: Braid<string, string>, ms: number) {
+async function readFor(zones: Zones, db: Braid<string, string>, ms: number, timeoutMs?: number) {
   const { scheduler, machines } = zones.calm.cluster;
   zones.sent.length = 0;
   const reads: Promise<number>[] = [];
   for (let left = ms; left > 0; left -= 50) {
     const startMs = scheduler.nowMs;
-    reads.push(db.get('a').then(() => scheduler.nowMs - startMs));
+    reads.push(db.get('a', { timeoutMs }).then(() => scheduler.nowMs - startMs));
     await zones.calm.sleep(50);
   }
   const tookMs = await Promise.all(reads);
@@ -106,6 +106,35 @@ test('follower reads leave a lagging replica promptly, and return to it', () =>
     zones.delayToNear(0);
     await readFor(zones, db, 6_000);
     expect((await readFor(zones, db, 2_000)).servedBy).toEqual([2, 3]);
+  }));
+
+test.each([FOLLOWER, NEAREST])(
+  'reads with %j leave a frozen store within a deadline of 1 s, and return to it',
+  (options) =>
+    Zones.run(async (zones) => {
+      const [connected, fresh] = [await viewOf(zones, options), await viewOf(zones, options)];
+      await readFor(zones, connected, 3_000);
+      zones.near.host!.clock.stall(8_000);
+      const [{ tookMs }] = await Promise.all([
+        readFor(zones, connected, 6_000, 1_000),
+        readFor(zones, fresh, 6_000, 1_000),
+      ]);
+      expect(Math.max(...tookMs)).toBeLessThan(450);
+      expect(Math.max(...tookMs.slice(15))).toBeLessThan(50);
+      await readFor(zones, connected, 6_000);
+      expect((await readFor(zones, connected, 2_000)).servedBy).toContain(3);
+    }),
+);
+
+test('follower reads stay at stores that are only far away', () =>
+  Zones.run(async (zones) => {
+    for (const n of [1, 2, 3]) {
+      zones.calm.cluster.network.line(`store-${n}`, 'client-near-0').shape = { delayMs: 450, bytesPerSecond: Infinity };
+    }
+    const { tookMs, servedBy } = await readFor(zones, await viewOf(zones, FOLLOWER), 3_000);
+    expect(Math.min(...tookMs)).toBeGreaterThan(450);
+    expect(servedBy).toEqual([2, 3]);
+    expect(zones.sent.filter(({ outcome }) => outcome !== 'ok')).toEqual([]);
   }));
 
 test('follower reads do not wait for PD or a backoff while a store lacks its replica', () =>

@@ -134,6 +134,11 @@ export class Call implements WheelItem {
     return this.isRepeatable || this.writeId !== undefined;
   }
 
+  /** Whether this is a follower read or a nearest read that another replica could serve, and that a store does not hold on purpose. */
+  get isReplicaRead(): boolean {
+    return this.read !== 'leader' && this.kind.avoids === undefined && this.kind.isLongPoll !== true;
+  }
+
   /** Describes the call for error messages. */
   describe(): string {
     return this.kind.describe(this.args);

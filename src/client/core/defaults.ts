@@ -55,6 +55,11 @@ export const PROBE_TIMEOUT_MS = 1000;
 export const PROBE_TIMEOUT_MS_MAX = 4000;
 /** A store is probed when it has unanswered commands and has sent nothing for this long. */
 export const STALL_MS = 1000;
+/**
+ * With follower reads or nearest reads in flight, a store is probed after this shorter silence. The reads leave it if the probe takes
+ * this much longer than a round trip.
+ */
+export const REPLICA_SILENCE_MS = 200;
 /** The timeout of one attempt of a routing call to one PD endpoint. */
 export const PD_TRY_TIMEOUT_MS = 2000;
 /** The timeout of one attempt of a query to the administration service, whose responses may be large. */

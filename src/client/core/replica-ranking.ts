@@ -4,7 +4,7 @@
  *   follower: the voters other than the leader, in random order
  *   nearest:  the replicas in the client's zone; without any, those whose round trip is shorter than the leader's, or else the leader
  *
- * A replica that has refused a read is avoided for a while. A nearest read still tries one of them if all are avoided, because its bound may be larger.
+ * A replica that has refused a read, or was silent, is avoided for a while. A nearest read still tries one of them if all are avoided, because its bound may be larger.
  */
 import type { StoreId } from '../../base/ids.ts';
 import { isVoterRole, type Peer } from '../../meta/region.ts';
@@ -123,7 +123,7 @@ export class ReplicaRanking {
   #isUp(store: StoreId): boolean {
     const conn = this.#pool.conn(store);
     conn.probeIfDue();
-    return conn.isAvailable;
+    return conn.isAvailable && !conn.isSilent;
   }
 
   /** Returns whether the region will be looked up. No refusal tells a reader at replicas of an added replica or of a new leader. */

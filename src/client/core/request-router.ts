@@ -446,6 +446,14 @@ export class RequestRouter implements StoreConnOwner {
     }
   }
 
+  onSilent(call: Call, cause: unknown): void {
+    if (call.phase === 'in-flight') {
+      this.#traceRpc(call, outcomeOf(cause), briefOf(cause));
+    }
+    this.#ranking.noteRefusal(call.entry as CachedRegion, call, call.peer as Peer);
+    this.#retryNow(call, cause);
+  }
+
   /**
    * Ends a write whose answer is lost with its true result, or sends it again. Meanwhile it stays in flight, but on no connection.
    * @param loss continues the description of the call in an error

@@ -29,6 +29,7 @@ import {
   BATCH_COMMANDS_MAX,
   PROBE_TIMEOUT_MS,
   PROBE_TIMEOUT_MS_MAX,
+  REPLICA_SILENCE_MS,
   STALL_MS,
   STORE_BACKOFF_CAP_MS,
 } from './defaults.ts';
@@ -78,6 +79,8 @@ export interface StoreConnOwner {
   onUnsent(call: Call, cause: unknown): void;
   /** The call was sent and no answer will come. */
   onLost(call: Call, cause: unknown): void;
+  /** The store may be frozen, so the follower read or nearest read should try another replica. */
+  onSilent(call: Call, cause: unknown): void;
   /** The store is overloaded, and the call is not sent because the answer would come too late. */
   onTooLate(call: Call): void;
   /** Resolves when an available store has answered as the leader of the call's region, or when the search has failed. */
@@ -102,7 +105,7 @@ export interface StoreConnOptions {
 
 type State =
   | { readonly type: 'idle' }
-  | { readonly type: 'connecting' }
+  | { readonly type: 'connecting'; readonly sinceMs: number }
   | { readonly type: 'open'; readonly channel: Channel }
   /** The store is unresponsive, but the connection is intact. Sent calls keep waiting for their answers; new calls are rerouted. */
   | { readonly type: 'stalled'; readonly channel: Channel; readonly cause: unknown }
@@ -149,6 +152,10 @@ export class StoreConn {
   #lastReplyMs = 0;
   #stallTimer: TimerId | undefined;
   #stallProbeRuns = false;
+  #silenceTimer: TimerId | undefined;
+  #silenceProbe: 'none' | 'running' | 'overdue' = 'none';
+  /** The shortest time that a probe has taken. */
+  #roundTripMs = Infinity;
   /** Aborts when the store is no longer stalled. */
   #stallEnded: AbortController | undefined;
   /** The request ids of long polls, which the store holds until something changes. They do not count against the send window. */
@@ -175,6 +182,11 @@ export class StoreConn {
     return this.#state.type === 'open';
   }
 
+  /** Whether reads that can choose their replica should avoid the store, although it does not count as stalled yet. */
+  get isSilent(): boolean {
+    return this.#silenceProbe === 'overdue';
+  }
+
   /** Whether a message will leave in this turn of the event loop, which further calls can share. */
   get isAboutToSend(): boolean {
     return this.#queue.length > 0 && this.#flushScheduled && this.#hasRoom;
@@ -199,6 +211,9 @@ export class StoreConn {
     call.conn = this;
     // The owner admits no more calls than the queue holds.
     this.#queue.forcePush(call);
+    if (call.isReplicaRead) {
+      this.#armSilenceTimer(REPLICA_SILENCE_MS);
+    }
     if (this.#state.type === 'open') {
       this.#scheduleFlush();
       this.#readsInRow = call.isWrite || call.read === 'follower' ? 0 : this.#readsInRow + 1;
@@ -211,7 +226,7 @@ export class StoreConn {
   }
 
   #connectFirst(): void {
-    this.#state = { type: 'connecting' };
+    this.#state = { type: 'connecting', sinceMs: this.#env.clock.monoMs() };
     this.#reconnect = this.#connect(0);
   }
 
@@ -342,11 +357,12 @@ export class StoreConn {
     return withClientId(this.#env.net.dial(address), this.#clientId);
   }
 
-  #probe(channel: Channel, timeoutMs: number): Promise<number> {
+  async #probe(channel: Channel, timeoutMs: number): Promise<number> {
+    const sentMs = this.#env.clock.monoMs();
     const probe = (): Promise<number> => probeHealth(channel, timeoutMs);
-    return this.#tracer === undefined
-      ? probe()
-      : this.#tracer.call({ method: HEALTH_METHOD, endpoint: channel.address }, probe);
+    const token = await (this.#tracer?.call({ method: HEALTH_METHOD, endpoint: channel.address }, probe) ?? probe());
+    this.#roundTripMs = Math.min(this.#roundTripMs, this.#env.clock.monoMs() - sentMs);
+    return token;
   }
 
   #isClosed(): boolean {
@@ -473,6 +489,10 @@ export class StoreConn {
     if (this.#stallTimer !== undefined) {
       this.#env.clock.clearTimer(this.#stallTimer);
       this.#stallTimer = undefined;
+    }
+    if (this.#silenceTimer !== undefined) {
+      this.#env.clock.clearTimer(this.#silenceTimer);
+      this.#silenceTimer = undefined;
     }
   }
 
@@ -796,6 +816,78 @@ export class StoreConn {
       void this.#probeStalled(this.#state.channel);
     }
   };
+
+  #armSilenceTimer(afterMs: number): void {
+    this.#silenceTimer ??= this.#env.clock.setTimer(Math.max(1, afterMs), this.#onSilenceTimer, 'client-silence');
+  }
+
+  readonly #onSilenceTimer = (): void => {
+    this.#silenceTimer = undefined;
+    const [state, nowMs] = [this.#state, this.#env.clock.monoMs()];
+    if (state.type === 'connecting') {
+      this.#armSilenceTimer(REPLICA_SILENCE_MS);
+      // A distant store needs long to connect, so only the reads leave that cannot wait for the attempt to fail.
+      if (nowMs - state.sinceMs > 1.5 * REPLICA_SILENCE_MS) {
+        this.#handBackReplicaReads(({ dueMs }) => dueMs - nowMs < PROBE_TIMEOUT_MS);
+      }
+    } else if (state.type === 'open' && this.#silenceProbe === 'none') {
+      const oldest = [...this.#inFlight.values()].find((call) => call.isReplicaRead);
+      const leftMs = Math.max(this.#lastReplyMs, oldest?.sentMs ?? 0) + REPLICA_SILENCE_MS - nowMs;
+      if (oldest === undefined && this.#queue.length === 0) {
+        return;
+      }
+      if (leftMs > 0) {
+        this.#armSilenceTimer(leftMs);
+      } else {
+        void this.#probeSilent(state.channel);
+      }
+    }
+  };
+
+  /** Tells a frozen store from a slow read, which would be as slow at another replica. */
+  async #probeSilent(channel: Channel): Promise<void> {
+    const { clock } = this.#env;
+    const heardMs = this.#lastReplyMs;
+    const isUnheard = (): boolean => this.isOpen && this.#channel === channel && this.#lastReplyMs === heardMs;
+    const onOverdue = (): void => {
+      if (isUnheard()) {
+        this.#silenceProbe = 'overdue';
+        this.#handBackReplicaReads(() => true);
+      }
+    };
+    this.#silenceProbe = 'running';
+    const timer = clock.setTimer(REPLICA_SILENCE_MS + this.#roundTripMs, onOverdue, 'client-silence');
+    try {
+      // The store counts as stalled no sooner than for any other call.
+      await this.#probe(channel, STALL_MS + PROBE_TIMEOUT_MS - REPLICA_SILENCE_MS);
+    } catch (failure) {
+      if (this.isSilent && isUnheard()) {
+        this.#stall(channel, new RpcError(RpcStatus.UNAVAILABLE, `no responses, and ${briefOf(failure)}`));
+      }
+    }
+    clock.clearTimer(timer);
+    this.#silenceProbe = 'none';
+    if (this.isOpen) {
+      this.#armSilenceTimer(REPLICA_SILENCE_MS);
+    }
+  }
+
+  #handBackReplicaReads(matches: (call: Call) => boolean): void {
+    const leaves = (call: Call): boolean => call.isReplicaRead && matches(call);
+    const [sent, queued] = [[...this.#inFlight.values()], this.#queue.drain().filter((call) => this.#isHeld(call))];
+    sent.filter(leaves).forEach(({ requestId }) => this.#forget(requestId));
+    queued.filter((call) => !leaves(call)).forEach((call) => this.#queue.forcePush(call));
+    const cause = new RpcError(RpcStatus.UNAVAILABLE, `store ${this.storeId} is not responding`);
+    for (const call of [...sent, ...queued].filter(leaves)) {
+      // A handler of an earlier call may have ended this one.
+      if (call.conn === this) {
+        call.conn = undefined;
+        this.#owner.onSilent(call, cause);
+      }
+    }
+    this.#scheduleFlush();
+    this.#leaveIfUseless();
+  }
 
   /** A silent store that has lost a leadership counts as stalled without waiting for the timeout of its probe. */
   #stallIfReplaced(channel: Channel): void {

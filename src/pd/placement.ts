@@ -41,7 +41,7 @@ import {
   explainScheduler,
   explainStore,
 } from './schedule/explain.ts';
-import { checkRelocation, relocationWarnings, rolesOf } from './schedule/filter/relocation.ts';
+import { relocationWarnings } from './schedule/filter/relocation.ts';
 import type { WantedRole } from './schedule/operator/builder.ts';
 import { OperatorController, type OutgoingCommand } from './schedule/operator/controller.ts';
 import { type Made, type MaintenanceWish, type Maker, OperatorFactory } from './schedule/operator/create.ts';
@@ -54,6 +54,7 @@ import { type Goal, goalOf } from './schedule/outcome/goal.ts';
 import { type InheritedOperator, InheritedOperators } from './schedule/outcome/inherited.ts';
 import { LateOutcomes } from './schedule/outcome/late-outcomes.ts';
 import type { PlacementRule } from './schedule/placement/rule.ts';
+import { planScatter } from './schedule/scatter.ts';
 import { notAdded } from './schedule/scheduler-plan.ts';
 import { type RulePlan, type RulePlanView, planDeleteRule, planSetRule } from './schedule/placement/rule-plan.ts';
 import { type SwitchName, Switches, isSwitchName } from './schedule/switches.ts';
@@ -687,16 +688,14 @@ export class Placement {
     };
   }
 
-  /** Moves a region's replicas to the least used stores that separate them as well. Used by the scatter calls. */
+  /** Moves a region's replicas to the least used stores that separate them as well, and its leader to the one that leads least. */
   scatterRegion(id: RegionId, group: string, options: RequestOptions = {}): Result<Submitted> {
-    return this.#request(id, { note: group, ...options }, (info) =>
-      this.#factory.reshape(info, this.#scattered(info), `scatter region ${id}`, {
-        name: 'scatter-region',
-        kind: 'region',
-        priority: 'high',
-        note: options.note ?? group,
-      }),
-    );
+    return this.#request(id, { note: group, ...options }, (info) => {
+      const { roles, leader, purpose } = planScatter(this.cluster, this.controller, info, this.#clock.monoMs());
+      const note = options.note ?? group;
+      const maker: Maker = { name: 'scatter-region', kind: 'region', priority: 'high', purpose, note, leader };
+      return this.#factory.reshape(info, roles, `scatter region ${id}`, maker);
+    });
   }
 
   /**
@@ -900,27 +899,6 @@ export class Placement {
         'wait until it has finished, or cancel it',
       )
     );
-  }
-
-  /** For every voter the usable store with the fewest peers, its own store winning ties. */
-  #scattered(info: RegionInfo): Map<StoreId, WantedRole> {
-    let wanted = rolesOf(info);
-    const nowMs = this.#clock.monoMs();
-    const peersOn = (id: StoreId): number =>
-      this.cluster.tree.ofStore(id).peers.size - (info.region.peers.some((peer) => peer.storeId === id) ? 1 : 0);
-    for (const peer of info.region.peers) {
-      const others = [...wanted].filter(([id]) => id !== peer.storeId);
-      const on = (id: StoreId): typeof wanted =>
-        new Map([...others, [id, peer.role === 'learner' ? 'learner' : 'voter']]);
-      const chosen = this.cluster
-        .stores()
-        .map(({ record }) => record.store.id)
-        .filter((id) => id === peer.storeId || (!wanted.has(id) && !info.region.peers.some((p) => p.storeId === id)))
-        .sort((a, b) => peersOn(a) - peersOn(b) || Number(b === peer.storeId) - Number(a === peer.storeId) || a - b)
-        .find((id) => checkRelocation(this.cluster, info, on(id), 'optional', nowMs) === undefined);
-      wanted = on(chosen ?? peer.storeId);
-    }
-    return wanted;
   }
 }
 

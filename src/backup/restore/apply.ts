@@ -67,7 +67,7 @@ export async function applyRestore(job: RestoreJob, plan: RestorePlan): Promise<
 async function writeEntries(job: RestoreJob): Promise<EntryReport> {
   const lease = new BoundaryLease();
   try {
-    await splitAhead(job.cluster.admin, job.files, job.keys, lease, job.cluster.limits).catch((error: unknown) => {
+    await splitAhead(job.cluster.admin, job, lease, job.cluster.limits).catch((error: unknown) => {
       // A user may not list the regions. They then split as they grow.
       if (!(error instanceof PermissionDeniedError)) {
         throw error;

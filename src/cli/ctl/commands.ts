@@ -442,7 +442,7 @@ function regionCommands(region: Command, app: App): void {
   });
   addCommand<OperatorFlags>(region, app, {
     usage: 'scatter <id>',
-    summary: 'Move the replicas of a region to the least used stores',
+    summary: 'Move the replicas and the leader of a region to the least used stores',
     arguments: { id: 'region id' },
     examples: ['braid ctl region scatter 2', 'braid ctl region scatter 2 --dry-run'],
     modes: LIST_MODES,

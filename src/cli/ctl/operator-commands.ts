@@ -115,7 +115,7 @@ const WISHES: Readonly<Record<string, Wish>> = {
   },
   'scatter-region': {
     usage: 'REGION',
-    summary: 'move the replicas to the least used stores',
+    summary: 'move the replicas and the leader to the least used stores',
     arguments: [0, 0],
     prepare: (region, _, options) => (admin) => admin.scatterRegion(region, options),
   },

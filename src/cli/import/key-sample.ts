@@ -2,11 +2,9 @@
 import { EMPTY_BYTES, compareBytes, copyBytes, equalBytes, shortestSeparator } from '../../base/bytes.ts';
 import { type KeyRange, rangeContains } from '../../base/key-range.ts';
 import { seededRandom } from '../bench/workload.ts';
-import type { RegionLimits } from '../../client/admin/split-ahead.ts';
+import { PLANNED_FILL, type RegionLimits } from '../../client/admin/split-ahead.ts';
 
 const SAMPLES_MAX = 8_192;
-/** Regions are planned this full, like the parts of a split by size, so that an uneven sample causes no second split. */
-const FILL = 2 / 3;
 
 /** A key, and the rows since the previous sample, for which it stands. */
 interface Sample {
@@ -63,7 +61,7 @@ export class KeySample {
     if (total <= 1) {
       return [];
     }
-    const part = total / Math.max(2, Math.round(total / FILL));
+    const part = total / Math.max(2, Math.round(total / PLANNED_FILL));
     const borders: Uint8Array[] = [];
     let [before, nextAt] = [0, part];
     let previous = range.start;

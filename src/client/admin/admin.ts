@@ -503,7 +503,7 @@ export class AdminClient implements AsyncDisposable {
     return reply.findings.map(findingFromWire);
   }
 
-  /** Moves a region's replicas to the least used stores. */
+  /** Moves a region's replicas and its leader to the least used stores. */
   scatterRegion(regionId: number, options: OperatorRequestOptions = {}): Promise<Submission> {
     return this.#submit(
       adminMethods.scatterRegion,

@@ -38,7 +38,7 @@ const RESUME_RETRY_MS = 250;
 const REMEMBERED_MAX = 4_096;
 
 /** These refusals end by themselves: a new leader still lacks reports, and cleans up what the operator has left behind. */
-const TEMPORARY: ReadonlySet<string> = new Set([
+export const TEMPORARY_REFUSALS: ReadonlySet<string> = new Set([
   'NoLeader',
   'PendingPeer',
   'JointState',
@@ -125,7 +125,7 @@ export async function waitForOperator(
     operatorMs = Math.max(operatorMs, latest.timeoutMs + OPERATOR_MARGIN_MS);
     leftMs = (options.timeoutMs === undefined ? resumedMs + operatorMs : startMs + options.timeoutMs) - clock.monoMs();
     const refusal = resume && (await refusalOf(resume({ timeoutMs, signal })));
-    if (resume !== undefined && (refusal === undefined || (TEMPORARY.has(refusal.reason) && leftMs > 0))) {
+    if (resume !== undefined && (refusal === undefined || (TEMPORARY_REFUSALS.has(refusal.reason) && leftMs > 0))) {
       resumedMs = refusal === undefined ? clock.monoMs() : resumedMs;
       holdMs = 0;
       await sleep(clock, RESUME_RETRY_MS, 'client-operator-poll', signal);

@@ -1,4 +1,4 @@
-/** Splits regions before a bulk load, so that the load is spread from the start and no store has to find the boundaries. */
+/** Splits and scatters regions before a bulk load, so that the load is spread from the start and no store has to find the boundaries. */
 import { compareBytes } from '../../base/bytes.ts';
 import { type KeyRange, rangeContains } from '../../base/key-range.ts';
 import { MIB } from '../../base/units.ts';
@@ -6,6 +6,7 @@ import type { AdminClient } from './admin.ts';
 import type { BoundaryLease } from './boundary-lease.ts';
 import { OperatorFailedError, PermissionDeniedError, RefusedError } from '../core/errors.ts';
 import type { CallOptions } from '../core/options.ts';
+import { scatterAhead } from './scatter-ahead.ts';
 
 /** The size and the number of keys above which stores split a region. */
 export interface RegionLimits {
@@ -13,6 +14,8 @@ export interface RegionLimits {
   readonly keys: number;
 }
 
+/** Regions are planned this full, like the parts of a split by size, so that an uneven load causes no second split. */
+export const PLANNED_FILL: number = 2 / 3;
 /** For a cluster that does not report its own limits. */
 const DEFAULT_LIMITS: RegionLimits = { bytes: 96 * MIB, keys: 960_000 };
 /** Boundaries that one operator creates. */
@@ -31,6 +34,7 @@ export interface SplitPlan {
 /** Returns how many splits were made. A region that cannot be split now is split later, by its size. */
 export async function splitRegions(admin: AdminClient, plan: SplitPlan, limits: CallOptions): Promise<number> {
   let splits = 0;
+  const starts: Uint8Array[][] = [];
   const { regions } = await admin.regions({ ...limits, start: plan.start });
   // PD would obey a request to split a pinned region or a Partition, but their boundaries are the administrator's choice.
   const planned = regions
@@ -43,12 +47,14 @@ export async function splitRegions(admin: AdminClient, plan: SplitPlan, limits: 
   }
   for (const { id, range, keys } of planned) {
     const inside = keys.filter((key) => compareBytes(range.start, key) < 0);
+    starts.push([range.start], inside);
     for (let end = inside.length; end > 0; end -= KEYS_MAX) {
       if (await split(admin, id, inside.slice(Math.max(0, end - KEYS_MAX), end), plan.reason, limits)) {
         splits++;
       }
     }
   }
+  await scatterAhead(admin, starts.flat(), plan.reason, limits);
   return splits;
 }
 

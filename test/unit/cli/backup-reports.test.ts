@@ -12,8 +12,10 @@ import { estimateBytes } from '../../../src/backup/create/estimate.ts';
 import type { Manifest, RangeFile } from '../../../src/backup/format/manifest.ts';
 import { KeyMapping } from '../../../src/backup/restore/key-mapping.ts';
 import { boundariesOf, splitAhead } from '../../../src/backup/restore/boundaries.ts';
+import { createRng } from '../../../src/env/rng.ts';
+import { InstantClock } from '../../support/instant-clock.ts';
 import { brokenOff } from '../../support/region-fake.ts';
-import { stub } from '../../support/stubs.ts';
+import { numbered, stub } from '../../support/stubs.ts';
 import { backupDirectory, ENTRIES, NEVER, RULE, World } from './backup-world.ts';
 
 const { fresh, backupOf } = backupDirectory();
@@ -147,6 +149,8 @@ describe('splitting ahead of a restore', () => {
   const filesOf = (count: number, bytes: number, regionOf = (i: number): number => i): RangeFile[] =>
     Array.from({ length: count }, (_, i) => fileOf(keyOf(i), keyOf(i + 1), { regionId: regionOf(i), bytes }));
 
+  const UNREAD = { blocks: () => expect.unreachable('no file needs to be read') };
+
   function adminOf(more: Readonly<Record<string, unknown>> = {}) {
     const calls: string[] = [];
     const admin = {
@@ -158,6 +162,8 @@ describe('splitting ahead of a restore', () => {
         settings: new Map([['raftstore.region-max-size', { value: address === 'up:1' ? 30 : 1e9 }]]),
       }),
       regions: async () => ({ regions: [{ id: 1, range: rangeOf('', '') }] }),
+      core: { env: { clock: new InstantClock(), rng: createRng(1) } },
+      region: async () => ({ region: { id: 1, range: rangeOf('', ''), pinned: true } }),
       async splitRegion(id: number, keys: Uint8Array[]) {
         calls.push(`split ${id} ${fromUtf8(keys[0]!)}..${fromUtf8(keys.at(-1)!)}`);
         return { type: 'started', operator: { id: 9 } };
@@ -170,15 +176,51 @@ describe('splitting ahead of a restore', () => {
     } as unknown as AdminClient;
     const kept: KeyRange[] = [];
     const lease = stub<BoundaryLease>({ keep: async (_: AdminClient, range: KeyRange) => void kept.push(range) });
-    return { calls, kept, split: (files: RangeFile[]) => splitAhead(admin, files, ALL_KEYS, lease, { signal: NEVER }) };
+    return {
+      calls,
+      kept,
+      split: (files: RangeFile[]) =>
+        splitAhead(admin, { backup: UNREAD, files, keys: ALL_KEYS }, lease, { signal: NEVER }),
+    };
   }
 
-  test('draws a boundary after a third of a region, and never inside a region of the backup', () => {
-    const borders = (files: RangeFile[], keys = ALL_KEYS): string[] => boundariesOf(files, keys, 30).map(fromUtf8);
-    expect(borders(filesOf(4, 10))).toEqual(['k101', 'k102', 'k103']);
-    expect(borders(filesOf(5, 9))).toEqual(['k102', 'k104']);
-    expect(borders(filesOf(4, 10, (i) => Number(i > 2)))).toEqual(['k103']);
-    expect(borders(filesOf(12, 10), new KeyMapping(utf8('k11')))).toEqual(['k110', 'k111']);
+  const borders = async (files: RangeFile[], keys = ALL_KEYS): Promise<string[]> =>
+    (await boundariesOf({ backup: UNREAD, files, keys }, { bytes: 30, keys: 1_000 })).map(fromUtf8);
+
+  test('draws a boundary after a third of a region, and never inside a region of the backup that fits', async () => {
+    expect(await borders(filesOf(4, 10))).toEqual(['k101', 'k102', 'k103']);
+    expect(await borders(filesOf(5, 9))).toEqual(['k102', 'k104']);
+    expect(await borders(filesOf(4, 10, (i) => Number(i > 2)))).toEqual(['k103']);
+    expect(await borders(filesOf(12, 10), new KeyMapping(utf8('k11')))).toEqual(['k110', 'k111']);
+  });
+
+  test('divides a region of the backup that is too large between its small files', async () => {
+    expect(await borders(filesOf(8, 7, () => 1))).toEqual(['k103', 'k106']);
+  });
+
+  test.each([
+    { bytes: 1_000, keys: 1_000 },
+    { bytes: 1e9, keys: 10 },
+  ])('divides a file that exceeds %o at its selected and renamed keys', async (limits) => {
+    const entries = ['a', 'k'].flatMap((prefix) =>
+      numbered(20, (i) => ({
+        key: utf8(`${prefix}${i + 10}-long`),
+        value: new Uint8Array(92),
+        expireAtMs: 0,
+        revision: 0n,
+      })),
+    );
+    const backup = {
+      async *blocks() {
+        yield* [entries.slice(0, 27), entries.slice(27)];
+      },
+    };
+    const content = {
+      backup,
+      files: [fileOf('', '', { bytes: 4_000, entries: 40 })],
+      keys: new KeyMapping(utf8('k'), utf8('n')),
+    };
+    expect((await boundariesOf(content, limits)).map(fromUtf8)).toEqual(['n17', 'n24']);
   });
 
   test.each([

@@ -26,10 +26,12 @@ export interface Cost {
   readonly refusal: Refusal;
 }
 
-export type Purpose = 'optional' | 'merge' | 'repair' | 'request';
+export type Purpose = 'optional' | 'small-scatter' | 'merge' | 'repair' | 'request';
 
 const ACCEPTED: Readonly<Record<Purpose, readonly CostKind[]>> = {
   optional: [],
+  // A store reports itself busy while it receives the other parts of a split, and a nearly empty replica adds little to that.
+  'small-scatter': ['busy'],
   // Merges have their own limit for each store.
   merge: ['busy'],
   // A missing replica is worse than any of these. The rule checker has already chosen the store for the rule that it repairs.

@@ -32,7 +32,7 @@ export interface BuildRequest {
   /** Wanted peers, store by store. Peers on stores not named here are removed. */
   readonly wanted: ReadonlyMap<StoreId, WantedRole>;
   /** Where the leader shall end up; undefined lets the planner choose, keeping it where it is if possible. */
-  readonly leader?: StoreId;
+  readonly leader?: StoreId | undefined;
   /** Change several peers in one joint step. */
   readonly joint: boolean;
 }

@@ -32,13 +32,13 @@ import type { OperatorGroup } from './waiting-queue.ts';
 
 /** Who makes an operator and how urgent it is. */
 export interface Maker {
-  /** The store that should lead after replicas have moved. By default, the builder chooses one. */
-  readonly leader?: StoreId | undefined;
   readonly name: string;
   readonly kind: OperatorKind;
   readonly priority: Priority;
   /** Decides which costs a move may have. By default, it follows from the kind and the priority. */
   readonly purpose?: Purpose | undefined;
+  /** The store that leads after a change of the replicas. By default, the leader stays if it can. */
+  readonly leader?: StoreId | undefined;
   /** Given by whoever asked. */
   readonly note?: string;
   /** The id of the operator that is resumed. */
@@ -359,7 +359,7 @@ export class OperatorFactory {
       return refused(refusal);
     }
     return buildSteps(
-      { region: info, wanted, joint: cluster.config.jointConsensus, ...(maker.leader && { leader: maker.leader }) },
+      { region: info, wanted, leader: maker.leader, joint: cluster.config.jointConsensus },
       {
         takePeerId: () => {
           const id = this.#takeId();

@@ -1,0 +1,60 @@
+/** Chooses the stores and the leader of a region that is scattered. Running operators count, so that concurrent requests choose different stores. */
+import type { StoreId } from '../../base/ids.ts';
+import { MIB } from '../../base/units.ts';
+import type { Cluster } from '../cluster/cluster.ts';
+import { type RegionInfo, isDown, peerOn } from '../cluster/region-info.ts';
+import { type Purpose, type Roles, checkRelocation, rolesOf } from './filter/relocation.ts';
+import { checkOptionalLeaderTarget } from './filter/store-filter.ts';
+import type { OperatorController } from './operator/controller.ts';
+import { type StoreLoad, projectedLoads } from './scheduler/load.ts';
+
+export interface Scattering {
+  readonly roles: Roles;
+  /** Undefined if the leader stays where it can. */
+  readonly leader: StoreId | undefined;
+  readonly purpose: Purpose;
+}
+
+export function planScatter(
+  cluster: Cluster,
+  controller: OperatorController,
+  info: RegionInfo,
+  nowMs: number,
+): Scattering {
+  const loads = projectedLoads(cluster, controller);
+  const purpose = info.sizeBytes <= MIB ? 'small-scatter' : 'optional';
+  const hasReplica = (id: StoreId): boolean => peerOn(info, id) !== undefined;
+  const byReplicas = ranked(loads, hasReplica, (load, added) => (load.regions + added) / load.regionWeight);
+  let roles = rolesOf(info);
+  // The replica on the fullest store gets the first choice.
+  for (const from of byReplicas.filter(hasReplica).reverse()) {
+    const movedTo = (to: StoreId): typeof roles =>
+      new Map([...roles].map(([id, role]) => [id === from ? to : id, role]));
+    const to = byReplicas
+      .slice(0, byReplicas.indexOf(from))
+      .filter((id) => !roles.has(id) && !hasReplica(id))
+      .find((id) => checkRelocation(cluster, info, movedTo(id), purpose, nowMs) === undefined);
+    roles = movedTo(to ?? from);
+  }
+  const leads = (id: StoreId): boolean => id === info.leader?.storeId;
+  const leader = ranked(loads, leads, (load, added) => (load.leaders + added) / load.leaderWeight).find(
+    (id) =>
+      roles.get(id) === 'voter' &&
+      !info.region.peers.some((peer) => peer.storeId === id && isDown(info, peer)) &&
+      checkOptionalLeaderTarget(cluster, id, nowMs) === undefined &&
+      cluster.rulesWantLeadOn(info, id),
+  );
+  return { roles, leader: cluster.claims.pinnedReason(info) === undefined ? leader : undefined, purpose };
+}
+
+/** Orders the stores by the score that they would have with the replica or the leader. A store that has it already wins a tie. */
+function ranked(
+  loads: readonly StoreLoad[],
+  has: (id: StoreId) => boolean,
+  scoreOf: (load: StoreLoad, added: number) => number,
+): StoreId[] {
+  return loads
+    .map((load) => ({ load, added: Number(!has(load.storeId)) }))
+    .sort((a, b) => scoreOf(a.load, a.added) - scoreOf(b.load, b.added) || a.added - b.added)
+    .map(({ load }) => load.storeId);
+}

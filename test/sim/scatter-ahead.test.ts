@@ -1,0 +1,81 @@
+/** The regions of a bulk load are spread over the stores before it begins, on the whole stack. */
+import { expect, test, vi } from 'vitest';
+import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
+import { BoundaryLease } from '../../src/client/admin/boundary-lease.ts';
+import { splitRegions } from '../../src/client/admin/split-ahead.ts';
+import { RefusedError, UnsupportedError } from '../../src/client/core/errors.ts';
+import { numbered } from '../support/stubs.ts';
+import { CalmCluster } from './calm-cluster.ts';
+
+const onStores = (stores: number, script: (calm: CalmCluster) => Promise<void>, zones?: string[]): Promise<void> =>
+  CalmCluster.run(['m'], script, { stores, balance: false, splitKeys: 0, ...(zones && { zones }) });
+
+/** Splits the keys from the prefix on, and returns how long that took. */
+async function prepare({ admin, cluster }: CalmCluster, prefix: string, count: number): Promise<number> {
+  const [startMs, lease] = [cluster.scheduler.nowMs, new BoundaryLease()];
+  const keys = numbered(count, (i) => utf8(`${prefix}${i + 10}`));
+  await splitRegions(admin, { start: utf8(prefix), bordersFor: () => keys, reason: 'test', lease }, {});
+  await lease.release();
+  return cluster.scheduler.nowMs - startMs;
+}
+
+async function layoutOf({ admin, cluster }: CalmCluster) {
+  const { regions } = await admin.regions();
+  const stores = [...cluster.machines.values()].map(({ storeId }) => storeId);
+  return {
+    regions,
+    replicas: stores.map((id) => regions.filter(({ peers }) => peers.some(({ storeId }) => storeId === id)).length),
+    leaders: stores.map((id) => regions.filter(({ leader }) => leader?.storeId === id).length),
+  };
+}
+
+const spread = (counts: readonly number[]): number => Math.max(...counts) - Math.min(...counts);
+
+test('five stores get equal shares of the replicas and the leaders', () =>
+  onStores(5, async (calm) => {
+    const tookMs = await prepare(calm, 'n', 28);
+    const { replicas, leaders } = await layoutOf(calm);
+    expect(spread(replicas)).toBeLessThanOrEqual(2);
+    expect(spread(leaders)).toBeLessThanOrEqual(2);
+    expect(tookMs).toBeLessThan(5_000);
+  }));
+
+test('the only store of a zone keeps a replica of every region', () =>
+  onStores(
+    5,
+    async (calm) => {
+      await calm.until(async () => (await layoutOf(calm)).replicas[0] === 2);
+      await prepare(calm, 'n', 10);
+      const [alone, ...others] = (await layoutOf(calm)).replicas;
+      expect(alone).toBe(12);
+      expect(spread(others)).toBeLessThanOrEqual(2);
+    },
+    ['z1', 'z2', 'z2', 'z3', 'z3'],
+  ));
+
+test('three stores share the leaders and copy nothing, and a pinned region stays as it is', () =>
+  onStores(3, async (calm) => {
+    await calm.admin.pinRegion((await calm.region('a')).id, true);
+    const [pinned, { epoch }] = [await calm.region('a'), await calm.region('n')];
+    await prepare(calm, 'a', 3);
+    await prepare(calm, 'n', 10);
+    const { regions, leaders } = await layoutOf(calm);
+    expect(leaders).toEqual([4, 4, 4]);
+    expect(regions[0]).toMatchObject({ epoch: pinned.epoch, leader: pinned.leader });
+    expect(
+      regions.filter((one) => one.epoch.confVer !== epoch.confVer).map(({ range }) => fromUtf8(range.start)),
+    ).toEqual([]);
+  }));
+
+test('the load begins if PD refuses, lacks the call, or cannot finish a move', () =>
+  onStores(5, async (calm) => {
+    const scatter = vi.spyOn(calm.admin, 'scatterRegion');
+    scatter.mockRejectedValue(new RefusedError('OperatorExists', 'the region has an operator'));
+    expect(await prepare(calm, 'n', 3)).toBeLessThan(3_000);
+    scatter.mockRejectedValue(new UnsupportedError('PD is too old'));
+    expect(await prepare(calm, 'o', 3)).toBeLessThan(1_000);
+    scatter.mockRestore();
+    const { replicas } = await layoutOf(calm);
+    calm.cluster.machines.get(1 + replicas.indexOf(0))!.host!.clock.stall(60_000);
+    expect(await prepare(calm, 'p', 3)).toBeLessThan(12_000);
+  }));

@@ -1,8 +1,9 @@
 /** Stores with data and load around the placement logic. They split as real ones do, and a step takes twenty seconds. */
 import { compareBytes, fromUtf8, utf8 } from '../../../src/base/bytes.ts';
+import { sumOf } from '../../../src/base/sum.ts';
 import { MIB } from '../../../src/base/units.ts';
 import { createRng, type Rng } from '../../../src/env/rng.ts';
-import type { StoreHeartbeat } from '../../../src/meta/heartbeat.ts';
+import type { RegionHeartbeat, StoreHeartbeat } from '../../../src/meta/heartbeat.ts';
 import type { UsedSpan } from '../../../src/meta/transaction-sample.ts';
 import type { PlacementConfig } from '../../../src/pd/defaults.ts';
 import { numbered } from '../../support/stubs.ts';
@@ -15,8 +16,10 @@ const STEP_MS = 20_000;
 const PLACES = 1_000_000;
 /** The leaders report this many transactions of each load in one step. */
 const DRAWN = 48;
-/** The percentage of a core for one key per second. */
-const CPU = { plain: 0.002, within: 0.003, across: 0.018 };
+/** The percentage of a leader's core for one key per second, and for one byte. These differ from PD's measure on purpose. */
+const CPU = { get: 0.002, put: 0.007, within: 0.003, withTimestamps: 0.016, across: 0.018, byte: 0.5 / MIB };
+/** A follower spends this share of its leader's time on a load that writes. */
+const FOLLOWER_SHARE = 0.5;
 
 export type Area = readonly [from: number, to: number];
 
@@ -24,14 +27,25 @@ export interface Load {
   /** A transaction uses one key of each area, and a plain call has only one area. */
   readonly areas: readonly [Area, Area?];
   readonly keysPerSecond: number;
+  /** Plain calls are gets unless they are puts, and transactions come from the SDK unless they are TiKV's. */
+  readonly kind?: 'put' | 'tikv';
+  readonly valueBytes?: number;
 }
 
-interface Traffic {
-  all: number;
-  transactions: number;
-  cpu: number;
-  readonly spans: UsedSpan[];
-}
+/** What a part of the key space serves per second, and the percentages of a core that this takes. */
+const NO_TRAFFIC = {
+  all: 0,
+  written: 0,
+  bytesRead: 0,
+  bytesWritten: 0,
+  transactions: 0,
+  crossing: 0,
+  tikv: 0,
+  leaderCpu: 0,
+  followerCpu: 0,
+};
+
+type Traffic = typeof NO_TRAFFIC;
 
 const keyAt = (place: number): Uint8Array => utf8(String(place).padStart(6, '0'));
 const placeOf = (key: Uint8Array): number =>
@@ -56,11 +70,18 @@ export class AffinityWorld extends World {
   stats: Partial<StoreHeartbeat> = {};
   /** The boundaries that merges have removed and splits have made. */
   readonly changes: { readonly type: 'merge' | 'split'; readonly place: number; readonly atMs: number }[] = [];
+  /** So many rounds of operators finish in one step. Copies of large regions allow only one. */
+  roundsPerStep = 20;
+  /** The percentage of a core that each store would need, which can exceed 100. */
+  readonly demand: Map<number, number> = new Map();
+  readonly #stores: readonly number[];
   readonly #rng: Rng;
-  #traffic = new Map<TrueRegion, Traffic>();
+  #spans = new Map<TrueRegion, UsedSpan[]>();
 
-  constructor(config: Partial<PlacementConfig> = {}, seed = 1) {
-    super(config, [1, 2, 3, 4]);
+  constructor(config: Partial<PlacementConfig> = {}, seed = 1, storeCount = 4) {
+    const stores = numbered(storeCount, (i) => i + 1);
+    super(config, stores);
+    this.#stores = stores;
     this.#rng = createRng(seed);
     this.placement.switches.set('merge-checker', true);
     this.region({ id: 1, on: ['1', '2', '3'] });
@@ -105,7 +126,7 @@ export class AffinityWorld extends World {
       [...this.regions.values()].forEach((truth) => this.#splitIfDue(truth));
       this.placement.tickSchedulers();
       this.placement.tickPatrol();
-      for (let rounds = 0; rounds < 20 && this.#carryOut(); rounds++) {
+      for (let rounds = 0; rounds < this.roundsPerStep && this.#carryOut(); rounds++) {
         this.#reportAll(false);
         this.placement.affinities.tick();
       }
@@ -125,54 +146,87 @@ export class AffinityWorld extends World {
     return Math.round(this.data.reduce((sum, { area, bytes }) => sum + bytes * shareOf(area, part), 0));
   }
 
-  #loadIn(part: Area): number {
-    const rates = this.loads.flatMap(({ areas, keysPerSecond }) =>
-      areas.map((area) => (keysPerSecond * shareOf(area!, part)) / areas.length),
-    );
-    return rates.reduce((sum, rate) => sum + rate, 0);
+  #trafficIn(part: Area): Traffic {
+    const traffic = { ...NO_TRAFFIC };
+    for (const { areas, keysPerSecond, kind, valueBytes = 0 } of this.loads) {
+      const [first, second] = [shareOf(areas[0], part), shareOf(areas[1] ?? areas[0], part)];
+      const rate = (keysPerSecond * (first + second)) / 2;
+      let [written, cpu] = kind === 'put' ? [rate, rate * CPU.put] : [0, rate * CPU.get];
+      if (areas.length === 2) {
+        const within = keysPerSecond * first * second;
+        written = rate / 2;
+        cpu = within * (kind === 'tikv' ? CPU.withTimestamps : CPU.within) + (rate - within) * CPU.across;
+        traffic.transactions += rate;
+        traffic.tikv += kind === 'tikv' ? rate : 0;
+        traffic.crossing += kind === 'tikv' ? 0 : rate - within;
+      }
+      cpu += (rate + 2 * written) * valueBytes * CPU.byte;
+      traffic.all += rate;
+      traffic.written += written;
+      traffic.bytesRead += (rate - written) * valueBytes;
+      traffic.bytesWritten += written * valueBytes;
+      traffic.leaderCpu += cpu;
+      traffic.followerCpu += written === 0 ? 0 : FOLLOWER_SHARE * cpu;
+    }
+    return traffic;
+  }
+
+  /** Returns the highest demand of a store if the key space had many regions, which all stores shared evenly. */
+  evenDemand(): number {
+    const parts = numbered(1_000, (i) => this.#trafficIn([1_000 * i, 1_000 * (i + 1)]));
+    return sumOf(parts, ({ leaderCpu, followerCpu }) => leaderCpu + 2 * followerCpu) / this.#stores.length;
   }
 
   #serve(): void {
     const regions = [...this.regions.values()].map((truth) => [truth, areaOf(truth)] as const);
-    this.#traffic = new Map(regions.map(([truth]) => [truth, { all: 0, transactions: 0, cpu: 0, spans: [] }]));
-    const trafficAt = (place: number): Traffic =>
-      this.#traffic.get(regions.find(([, [from, to]]) => from <= place && place < to)![0])!;
+    this.#spans = new Map(regions.map(([truth]) => [truth, []]));
     for (const { areas, keysPerSecond } of this.loads) {
-      for (const [truth, region] of regions) {
-        const traffic = this.#traffic.get(truth)!;
-        const rate = areas.reduce((sum, area) => sum + (keysPerSecond * shareOf(area!, region)) / areas.length, 0);
-        const within = areas.reduce((product, area) => product * shareOf(area!, region), 1) * keysPerSecond;
-        traffic.all += rate;
-        traffic.transactions += areas.length === 1 ? 0 : rate;
-        traffic.cpu += areas.length === 1 ? rate * CPU.plain : within * CPU.within + (rate - within) * CPU.across;
-      }
       for (let n = 0; n < DRAWN && areas.length === 2; n++) {
         const [first, last] = areas.map((area) => draw(area!, this.#rng)).sort((a, b) => a - b) as [number, number];
-        const span = { first: keyAt(first), last: keyAt(last), keysPerSecond: keysPerSecond / DRAWN };
-        trafficAt(this.#rng.pick([first, last])).spans.push(span);
+        const place = this.#rng.pick([first, last]);
+        const [truth] = regions.find(([, [from, to]]) => from <= place && place < to)!;
+        this.#spans.get(truth)!.push({ first: keyAt(first), last: keyAt(last), keysPerSecond: keysPerSecond / DRAWN });
       }
     }
-    for (const store of [1, 2, 3, 4]) {
-      const cpu = [...this.#traffic].reduce(
-        (sum, [{ leader }, one]) => sum + (leader.storeId === store ? one.cpu : 0),
-        0,
-      );
+    this.#stores.forEach((store) => this.demand.set(store, 0));
+    for (const [{ region, leader }, area] of regions) {
+      const { leaderCpu, followerCpu } = this.#trafficIn(area);
+      for (const { storeId } of region.peers) {
+        this.demand.set(storeId, this.demand.get(storeId)! + (storeId === leader.storeId ? leaderCpu : followerCpu));
+      }
+    }
+    for (const [store, cpu] of this.demand) {
       const health = { incarnation: 1, cpuPercent: Math.min(100, cpu), observations: [], wasStarved: false };
       this.beat(store, { health, ...this.stats });
     }
   }
 
+  override heartbeatOf(id: number): RegionHeartbeat {
+    const { all, written, bytesRead, bytesWritten } = this.#trafficIn(areaOf(this.truth(id)));
+    return {
+      ...super.heartbeatOf(id),
+      keysRead: Math.round(all - written),
+      keysWritten: Math.round(written),
+      bytesRead: Math.round(bytesRead),
+      bytesWritten: Math.round(bytesWritten),
+      loadSplitObstacle: this.loadSplitObstacle,
+    };
+  }
+
   #reportAll(hasSamples: boolean): void {
     for (const truth of this.regions.values()) {
-      truth.sizeBytes = Math.max(1, this.#bytesIn(areaOf(truth)));
+      const area = areaOf(truth);
+      truth.sizeBytes = Math.max(1, this.#bytesIn(area));
       truth.keys = Math.floor(truth.sizeBytes / 1024);
-      const { all = 0, transactions = 0, spans = [] } = this.#traffic.get(truth) ?? {};
-      const sample = { keysPerSecond: all, transactionKeysPerSecond: transactions, spans };
+      const traffic = hasSamples ? this.#trafficIn(area) : NO_TRAFFIC;
+      const sample = {
+        keysPerSecond: traffic.all,
+        transactionKeysPerSecond: traffic.transactions,
+        spans: this.#spans.get(truth) ?? [],
+      };
       this.placement.onRegionHeartbeat({
         ...this.heartbeatOf(truth.region.id),
-        keysRead: Math.round(all),
-        loadSplitObstacle: this.loadSplitObstacle,
-        transactions: hasSamples && transactions > 0 ? sample : undefined,
+        transactions: traffic.transactions > 0 ? sample : undefined,
       });
     }
   }
@@ -190,9 +244,12 @@ export class AffinityWorld extends World {
     };
     const parts = Math.max(1, Math.round(truth.sizeBytes / (64 * MIB)));
     const bySize = numbered(parts - 1, (i) => placeAfter((i + 1) * 64 * MIB, (part) => this.#bytesIn(part)));
-    const load = this.#loadIn([from, to]);
-    const byLoad =
-      load > 10_000 ? [placeAfter(load * (0.4 + this.#rng.float() / 5), (part) => this.#loadIn(part))] : [];
+    const loadIn = (part: Area): number => {
+      const { all, bytesRead, bytesWritten } = this.#trafficIn(part);
+      return Math.max(all / 10_000, (bytesRead + bytesWritten) / (30 * MIB));
+    };
+    const load = loadIn([from, to]);
+    const byLoad = load > 1 ? [placeAfter(load * (0.4 + this.#rng.float() / 5), loadIn)] : [];
     for (const wanted of [byLoad, bySize]) {
       const keys = [...new Set(wanted)]
         .filter((place) => place < to)

@@ -19,17 +19,9 @@ import type { RegionInfo } from '../cluster/region-info.ts';
 import { type Refusal, refuse } from '../schedule/verdict.ts';
 import { quietKeys, sharedEdges } from './boundaries.ts';
 import { type KeyGroup, keyGroups } from './key-groups.ts';
+import { needsSpreading } from './load.ts';
 import { type AffinityScheduling, mergeRun, splitAt } from './operators.ts';
-import {
-  type Growth,
-  growthOf,
-  mergeObstacle,
-  needsSpreading,
-  PREFIX_HINT,
-  type Run,
-  runOf,
-  sizeLimitOf,
-} from './runs.ts';
+import { type Growth, growthOf, mergeObstacle, PREFIX_HINT, type Run, runOf, sizeLimitOf } from './runs.ts';
 import { SAMPLE_AGE_MS_MAX, Samples } from './samples.ts';
 import type { SavedAffinities } from '../state/affinity-record.ts';
 

@@ -1,6 +1,5 @@
 /** Finds the run of regions that a group of keys needs, and judges whether it can be one region. It changes nothing. */
 import { keyAfter } from '../../base/bytes.ts';
-import type { StoreId } from '../../base/ids.ts';
 import { intersectRanges, type KeyRange, rangeContains, rangesEqual } from '../../base/key-range.ts';
 import { sumOf } from '../../base/sum.ts';
 import { formatBytes } from '../../base/units.ts';
@@ -10,6 +9,7 @@ import { DEFAULT_PLACEMENT_CONFIG } from '../defaults.ts';
 import { keptApart, type MergeCheckContext } from '../schedule/checker/merge-checks.ts';
 import { type Refusal, refuse } from '../schedule/verdict.ts';
 import type { End, KeyGroup } from './key-groups.ts';
+import { mergedPercent } from './load.ts';
 import type { Samples } from './samples.ts';
 
 /** Transactions keep a run together only if they use this many keys per second, and this share of all its keys. */
@@ -21,10 +21,8 @@ const GROWTH_MS = 50_000;
 const DISK_SHARE = 1 / 16;
 /** A merge leaves this much room, so that the result is not split again soon. */
 const FILL_SHARE = 0.9;
-/** A transaction within one region costs about this share of one across regions. */
-const ONE_REGION_COST = 1 / 6;
-/** A merge may load a store with this much of a core, and a store is saturated from the second figure on. */
-const CPU_PERCENT = { fits: 70, saturated: 90 } as const;
+/** A merge may load a store for this much of its time. */
+const FITS_PERCENT = 70;
 
 export const PREFIX_HINT = 'begin the keys that change together with a common prefix, so that they are neighbors';
 
@@ -137,45 +135,13 @@ export function mergeObstacle(
   return barrier ?? (regions.length === 1 ? undefined : checkLoad(context.cluster, samples, regions));
 }
 
-const cpuPercentOf = (cluster: Cluster, store: StoreId): number => cluster.store(store)?.stats?.health?.cpuPercent ?? 0;
-
-const ledWork = ({ tree }: Cluster, samples: Samples, store: StoreId): number =>
-  sumOf([...tree.ofStore(store).leaders], (id) => samples.workOf(tree.get(id) as RegionInfo).all);
-
-/** The leaders of the regions spend their CPU time in proportion to the keys that they serve. */
 function checkLoad(cluster: Cluster, samples: Samples, regions: readonly RegionInfo[]): Refusal | undefined {
-  const remaining = new Map<StoreId, number>();
-  for (const info of regions) {
-    const { all, transactions } = samples.workOf(info);
-    if (info.leader !== undefined) {
-      const { storeId } = info.leader;
-      remaining.set(storeId, (remaining.get(storeId) ?? 0) + all - (1 - ONE_REGION_COST) * transactions);
-    }
-  }
-  if (sumOf([...remaining.values()], (keys) => keys) <= cluster.config.mergeQpsMax) {
-    return undefined;
-  }
-  const percent = sumOf(
-    [...remaining],
-    ([store, keys]) => (cpuPercentOf(cluster, store) * keys) / Math.max(1, ledWork(cluster, samples, store)),
-  );
-  return percent <= CPU_PERCENT.fits
+  const percent = mergedPercent(cluster, samples, regions);
+  return percent <= FITS_PERCENT
     ? undefined
     : refuse(
         'WouldSplitAgain',
         `one store would need about ${Math.round(percent)} % of a core for their load`,
         PREFIX_HINT,
       );
-}
-
-/** Whether the leader's store is saturated by work in this region that its parts could do on several stores. */
-export function needsSpreading(cluster: Cluster, samples: Samples, info: RegionInfo): boolean {
-  const { leader, loadSplitObstacle } = info;
-  const { all, transactions } = samples.workOf(info);
-  return (
-    leader !== undefined &&
-    loadSplitObstacle === undefined &&
-    cpuPercentOf(cluster, leader.storeId) >= CPU_PERCENT.saturated &&
-    all - transactions > Math.max(cluster.config.mergeQpsMax, ledWork(cluster, samples, leader.storeId) / 2)
-  );
 }

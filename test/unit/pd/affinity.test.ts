@@ -23,6 +23,7 @@ const [INDEX, RECORDS, ARCHIVE]: [Area, Area, Area] = [
 ];
 const BOTH: Area = [INDEX[0], RECORDS[1]];
 const ORDERS: Load = { areas: [INDEX, RECORDS], keysPerSecond: 8_000 };
+const IMAGES: Load = { areas: [[190_000, 230_000]], keysPerSecond: 250, valueBytes: MIB };
 const TENANTS = numbered(4, (i): Area => [500_000 + i * 100_000, 600_000 + i * 100_000]);
 const inTenants = (keysPerSecond: number): Load[] => TENANTS.map((area) => ({ areas: [area, area], keysPerSecond }));
 
@@ -112,6 +113,11 @@ test.each<[string, RegExp, (world: AffinityWorld) => void, (() => void)?]>([
         { ...ORDERS, keysPerSecond: 20_000 },
         { areas: [BOTH], keysPerSecond: 60_000 },
       ]),
+  ],
+  [
+    'have large values between an index and its records',
+    /would need about 1\d\d % of a core/,
+    (world) => (world.loads = [{ ...ORDERS, keysPerSecond: 1_000 }, IMAGES]),
   ],
 ])('regions that %s are not merged, and PD says so', (_, reason, change) => {
   const world = loaded();

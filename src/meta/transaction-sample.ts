@@ -19,5 +19,9 @@ export interface TransactionSample {
   readonly keysPerSecond: number;
   /** The part of them that transactions have used, including the requests that name only one key. */
   readonly transactionKeysPerSecond: number;
+  /** The part of those that took timestamps only because their transactions crossed regions. */
+  readonly crossingKeysPerSecond: number;
+  /** The part that took timestamps for another reason, as TiKV's clients do, and would also take them within one region. */
+  readonly timestampKeysPerSecond: number;
   readonly spans: readonly UsedSpan[];
 }

@@ -13,17 +13,19 @@ export function noteUsedKeys(
   store: TxnStore,
   region: RegionId,
   request: TxnRequest,
-  { otherKey }: TxnCallOptions,
+  { otherKey, reason }: TxnCallOptions,
 ): void {
   if (request.type === 'get') {
     const { keys } = request;
-    store.transactionsOf?.(region)?.note(keys.length, otherKey === undefined ? keys : [...keys, otherKey]);
+    store.transactionsOf?.(region)?.noteTimestamped(keys.length, otherKey === undefined ? keys : [...keys, otherKey]);
   } else if (request.type === 'prewrite') {
     const keys = keysOfCommand(request);
     const other = [request.primary, otherKey].find((key) => key && !keys.some((own) => equalBytes(own, key)));
     const used = other === undefined ? keys : [...keys, other];
-    store.transactionsOf?.(region)?.note(keys.length, used, PREWRITE_WEIGHT * used.length);
+    const watch = store.transactionsOf?.(region);
+    watch?.noteTimestamped(keys.length, used, PREWRITE_WEIGHT * used.length);
+    watch?.noteReason(reason);
   } else if (request.type === 'commit' || request.type === 'validate' || request.type === 'pessimistic-lock') {
-    store.transactionsOf?.(region)?.note(request.keys.length, NO_ITEMS);
+    store.transactionsOf?.(region)?.noteTimestamped(request.keys.length, NO_ITEMS);
   }
 }

@@ -129,7 +129,7 @@ export class Affinities {
   /** Returns why a store may not split a region at these keys, and starts a split at better ones if there are any. */
   reviewSplit(info: RegionInfo, wanted: readonly Uint8Array[]): Refusal | undefined {
     const { id, range } = info.region;
-    const work = this.#samples.workOf(info).all;
+    const work = this.#samples.usageOf(info).keysPerSecond;
     const keys = quietKeys(wanted, range, { groups: this.#groups, kept: this.keptIn(info), work });
     if (keys.length === wanted.length && keys.every((key, i) => equalBytes(key, wanted[i] as Uint8Array))) {
       return undefined;

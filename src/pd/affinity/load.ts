@@ -3,11 +3,13 @@ import { sumOf } from '../../base/sum.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import { busyPercentOf, costOf, SATURATED_PERCENT } from '../cluster/load.ts';
 import type { RegionInfo } from '../cluster/region-info.ts';
-import { KEY_BYTES, type Rates, workOf } from '../cluster/work.ts';
+import { type Cost, KEY_BYTES, type Rates, workOf } from '../cluster/work.ts';
 import type { Samples } from './samples.ts';
 
 /** A transaction of the SDK within one region costs about this share of one across regions. */
 const ONE_REGION_COST = 1 / 6;
+/** A merge or a split may load a store for this much of its time. */
+export const FITS_PERCENT = 70;
 
 /** Returns the rates of a share of a region's keys. Large values are left out, because they cost the same on every path. */
 function partOf(info: RegionInfo, share: number): Rates {
@@ -23,12 +25,15 @@ function partOf(info: RegionInfo, share: number): Rates {
 /** A store that is busy with so little work spends its time on something else, such as a compaction. */
 const isSlight = ({ config }: Cluster, work: number): boolean => work <= KEY_BYTES * config.mergeQpsMax;
 
-/** Returns the percentage of its time that the leader of the merged regions would need. */
+/**
+ * Returns the percentage of its time that the leader of the merged regions would need. Transactions that keep their timestamps
+ * save some requests too, but no such saving is certain.
+ */
 export function mergedPercent(cluster: Cluster, samples: Samples, regions: readonly RegionInfo[]): number {
   const remaining = (measure: (rates: Rates, info: RegionInfo) => number): number =>
     sumOf(regions, (info) => {
-      const { all, transactions } = samples.workOf(info);
-      return measure(info, info) - (1 - ONE_REGION_COST) * measure(partOf(info, transactions / Math.max(1, all)), info);
+      const crossing = partOf(info, samples.usageOf(info).crossing);
+      return measure(info, info) - (1 - ONE_REGION_COST) * measure(crossing, info);
     });
   const work = remaining((rates) => workOf(rates).leader);
   return isSlight(cluster, work) ? 0 : remaining((rates, info) => costOf(cluster, info, rates).leader);
@@ -44,7 +49,14 @@ export function needsSpreading(cluster: Cluster, samples: Samples, info: RegionI
   ) {
     return false;
   }
-  const { all, transactions } = samples.workOf(info);
-  const cheap = costOf(cluster, info, partOf(info, transactions / Math.max(1, all)));
-  return costOf(cluster, info).leader - cheap.leader > busyPercent / 2;
+  const { cheap, crossing } = samples.usageOf(info);
+  const [whole, together] = [costOf(cluster, info), costOf(cluster, info, partOf(info, cheap + crossing))];
+  // A split makes the cheap transactions expensive, which only a large cluster can make up for.
+  const onAllReplicas = ({ leader, follower }: Cost): number => leader + (info.region.peers.length - 1) * follower;
+  const splitPercent = onAllReplicas(whole) + (1 / ONE_REGION_COST - 1) * onAllReplicas(together);
+  const stores = cluster.stores().filter(({ record }) => record.store.state === 'up').length;
+  return (
+    whole.leader - together.leader > busyPercent / 2 ||
+    (whole.leader > busyPercent / 2 && splitPercent / stores <= FITS_PERCENT)
+  );
 }

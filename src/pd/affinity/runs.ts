@@ -9,7 +9,7 @@ import { DEFAULT_PLACEMENT_CONFIG } from '../defaults.ts';
 import { keptApart, type MergeCheckContext } from '../schedule/checker/merge-checks.ts';
 import { type Refusal, refuse } from '../schedule/verdict.ts';
 import type { End, KeyGroup } from './key-groups.ts';
-import { mergedPercent } from './load.ts';
+import { FITS_PERCENT, mergedPercent } from './load.ts';
 import type { Samples } from './samples.ts';
 
 /** Transactions keep a run together only if they use this many keys per second, and this share of all its keys. */
@@ -21,8 +21,6 @@ const GROWTH_MS = 50_000;
 const DISK_SHARE = 1 / 16;
 /** A merge leaves this much room, so that the result is not split again soon. */
 const FILL_SHARE = 0.9;
-/** A merge may load a store for this much of its time. */
-const FITS_PERCENT = 70;
 
 export const PREFIX_HINT = 'begin the keys that change together with a common prefix, so that they are neighbors';
 
@@ -76,7 +74,7 @@ export function runOf({ tree }: Cluster, samples: Samples, group: KeyGroup): Run
     }
   }
   const range = intersectRanges(group.range, rangeOf(regions));
-  const work = sumOf(regions, (info) => samples.workOf(info).all);
+  const work = sumOf(regions, (info) => samples.usageOf(info).keysPerSecond);
   return range !== undefined && group.keysPerSecond >= NOTABLE.share * work ? { range, regions } : undefined;
 }
 

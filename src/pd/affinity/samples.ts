@@ -22,11 +22,13 @@ interface Recent {
   readonly samples: readonly [TransactionSample, ...TransactionSample[]];
 }
 
-export interface Work {
+export interface Usage {
   /** All keys that are read and written per second. */
-  readonly all: number;
-  /** The part of them that transactions use. */
-  readonly transactions: number;
+  readonly keysPerSecond: number;
+  /** The share of them whose transactions would take the cheap path within one region, but cross regions. */
+  readonly crossing: number;
+  /** The share whose transactions take that path already. */
+  readonly cheap: number;
 }
 
 export const weightOf = (spans: readonly UsedSpan[]): number => sumOf(spans, ({ keysPerSecond }) => keysPerSecond);
@@ -72,13 +74,15 @@ export class Samples {
     });
   }
 
-  workOf({ region, keysPerSecond }: RegionInfo): Work {
+  usageOf({ region, keysPerSecond }: RegionInfo): Usage {
     const samples = this.#recent.get(region.id)?.samples;
-    return samples === undefined
-      ? { all: keysPerSecond, transactions: 0 }
-      : {
-          all: sumOf(samples, (sample) => sample.keysPerSecond) / samples.length,
-          transactions: sumOf(samples, (sample) => sample.transactionKeysPerSecond) / samples.length,
-        };
+    if (samples === undefined) {
+      return { keysPerSecond, crossing: 0, cheap: 0 };
+    }
+    const all = sumOf(samples, (sample) => sample.keysPerSecond);
+    const crossing = sumOf(samples, (sample) => sample.crossingKeysPerSecond);
+    const cheap =
+      sumOf(samples, (sample) => sample.transactionKeysPerSecond - sample.timestampKeysPerSecond) - crossing;
+    return { keysPerSecond: all / samples.length, crossing: crossing / (all || 1), cheap: cheap / (all || 1) };
   }
 }

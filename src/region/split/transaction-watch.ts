@@ -2,6 +2,7 @@
 import { commonPrefixLength, compareBytes, copyBytes, equalBytes } from '../../base/bytes.ts';
 import type { Rng } from '../../env/rng.ts';
 import { SAMPLE_MS_MIN, SPANS_MAX, type TransactionSample } from '../../meta/transaction-sample.ts';
+import type { TimestampReason } from '../../meta/txn.ts';
 
 /** A busy region reports early, so that PD knows its transactions before the region asks for a split by load. */
 const BUSY_REQUESTS = 1_000;
@@ -22,6 +23,9 @@ export class TransactionWatch {
   readonly #keysBefore: number;
   readonly #drawn: Drawn[] = [];
   #transactionKeys = 0;
+  #timestampKeys = 0;
+  #prewrites = 0;
+  #crossingPrewrites = 0;
   /** The requests that have named several keys. */
   #requests = 0;
 
@@ -56,6 +60,18 @@ export class TransactionWatch {
     }
   }
 
+  /** Like {@link note}, for a request of a transaction that takes timestamps. */
+  noteTimestamped(count: number, used: readonly Uint8Array[], weight?: number): void {
+    this.#timestampKeys += count;
+    this.note(count, used, weight);
+  }
+
+  /** Only prewrites say why their transactions take timestamps, so they stand for all such requests. */
+  noteReason(reason: TimestampReason | undefined): void {
+    this.#prewrites++;
+    this.#crossingPrewrites += Number(reason === 'regions');
+  }
+
   isReady(nowMs: number): boolean {
     return nowMs - this.#sinceMs >= SAMPLE_MS_MIN;
   }
@@ -70,9 +86,12 @@ export class TransactionWatch {
     let bytes = 0;
     const drawn = this.#drawn.filter(({ first, last }) => (bytes += first.length + last.length) <= SAMPLE_BYTES_MAX);
     const scale = (perSecond * this.#requests) / drawn.length;
+    const crossingKeys = (this.#timestampKeys * this.#crossingPrewrites) / Math.max(1, this.#prewrites);
     return {
       keysPerSecond: perSecond * Math.max(keys - this.#keysBefore, this.#transactionKeys),
       transactionKeysPerSecond: perSecond * this.#transactionKeys,
+      crossingKeysPerSecond: perSecond * crossingKeys,
+      timestampKeysPerSecond: perSecond * (this.#timestampKeys - crossingKeys),
       spans: drawn
         .filter(({ first, last }) => !equalBytes(first, last))
         .map(({ first, last, weight }) => ({ first, last, keysPerSecond: scale * weight })),

@@ -68,3 +68,22 @@ test('a report that omits spans with long keys still stands for all the work', (
   const { spans } = watch.sample(10_000, 0);
   expect([spans.length, weightOf(spans)]).toEqual([4, 100]);
 });
+
+test.each([
+  [['regions', 'regions'], 4, 0],
+  [['regions', undefined], 2, 2],
+  [['details', undefined], 0, 4],
+] as const)('prewrites with the reasons %j stand for %i crossing keys and %i others', (reasons, crossing, other) => {
+  const watch = new TransactionWatch(createRng(1), 0, 0);
+  const store = { transactionsOf: () => watch } as unknown as TxnStore;
+  for (const reason of reasons) {
+    noteUsedKeys(store, regionId(1), { type: 'get', ts: 5n, keys: [utf8('a')] }, {});
+    noteUsedKeys(store, regionId(1), prewrite(5n, { a: 'v' }), { reason });
+  }
+  watch.note(3, []);
+  expect(watch.sample(1_000, 0)).toMatchObject({
+    transactionKeysPerSecond: 7,
+    crossingKeysPerSecond: crossing,
+    timestampKeysPerSecond: other,
+  });
+});

@@ -222,6 +222,8 @@ export class AffinityWorld extends World {
       const sample = {
         keysPerSecond: traffic.all,
         transactionKeysPerSecond: traffic.transactions,
+        crossingKeysPerSecond: traffic.crossing,
+        timestampKeysPerSecond: traffic.tikv,
         spans: this.#spans.get(truth) ?? [],
       };
       this.placement.onRegionHeartbeat({

@@ -27,8 +27,8 @@ const IMAGES: Load = { areas: [[190_000, 230_000]], keysPerSecond: 250, valueByt
 const TENANTS = numbered(4, (i): Area => [500_000 + i * 100_000, 600_000 + i * 100_000]);
 const inTenants = (keysPerSecond: number): Load[] => TENANTS.map((area) => ({ areas: [area, area], keysPerSecond }));
 
-function loaded(config: Partial<PlacementConfig> = {}, seed?: number): AffinityWorld {
-  const world = new AffinityWorld(withPlacementDefaults(config), seed);
+function loaded(config: Partial<PlacementConfig> = {}, seed?: number, stores?: number): AffinityWorld {
+  const world = new AffinityWorld(withPlacementDefaults(config), seed, stores);
   world.data.push(
     { area: INDEX, bytes: 200 * MIB },
     { area: RECORDS, bytes: 800 * MIB },
@@ -38,8 +38,8 @@ function loaded(config: Partial<PlacementConfig> = {}, seed?: number): AffinityW
   return world;
 }
 
-function merged(): AffinityWorld {
-  const world = loaded();
+function merged(stores?: number): AffinityWorld {
+  const world = loaded({}, 1, stores);
   expect(world.regionsIn(BOTH)).toBeGreaterThan(12);
   world.loads = [ORDERS];
   world.run(5 * MINUTE);
@@ -119,6 +119,11 @@ test.each<[string, RegExp, (world: AffinityWorld) => void, (() => void)?]>([
     /would need about 1\d\d % of a core/,
     (world) => (world.loads = [{ ...ORDERS, keysPerSecond: 1_000 }, IMAGES]),
   ],
+  [
+    "TiKV's clients keep busy",
+    /would need about 1\d\d % of a core/,
+    (world) => (world.loads = [{ ...ORDERS, kind: 'tikv' }]),
+  ],
 ])('regions that %s are not merged, and PD says so', (_, reason, change) => {
   const world = loaded();
   world.loads = [ORDERS];
@@ -185,6 +190,23 @@ test('a store that is saturated by a load that no split would spread keeps the r
   world.loads = [ORDERS, { areas: [BOTH], keysPerSecond: 50_000 }];
   world.run(2 * MINUTE);
   expect(world.regionsIn(BOTH)).toBe(1);
+});
+
+test("a light load of TiKV's clients is merged, and is split again when it saturates the store", () => {
+  const world = loaded();
+  world.loads = [{ ...ORDERS, keysPerSecond: 2_000, kind: 'tikv' }];
+  world.run(5 * MINUTE);
+  expect(world.regionsIn(BOTH)).toBe(1);
+  world.loads = [{ ...ORDERS, kind: 'tikv' }];
+  world.run(10 * MINUTE);
+  expect(world.regionsIn(BOTH)).toBeGreaterThan(12);
+});
+
+test('cheap transactions that saturate a store are spread if the cluster is large enough to pay for it', () => {
+  const world = merged(24);
+  world.loads = [{ ...ORDERS, keysPerSecond: 35_000 }];
+  world.run(5 * MINUTE);
+  expect(world.regionsIn(BOTH)).toBeGreaterThan(12);
 });
 
 test('each tenant gets a region of its own', () => {

@@ -78,6 +78,10 @@ export interface TransactionSample {
   /** The part of them that transactions have used. */
   transactionKeysPerSecond: number;
   spans: UsedSpan[];
+  /** The part of the transactions' keys that took timestamps only because the transactions crossed regions. */
+  crossingKeysPerSecond: number;
+  /** The part that took timestamps for another reason, and would also take them within one region. */
+  timestampKeysPerSecond: number;
 }
 
 /** One transaction has used both keys. They need not be in the reporting region. */
@@ -772,7 +776,13 @@ export const RegionReport: MessageFns<RegionReport> = {
 };
 
 function createBaseTransactionSample(): TransactionSample {
-  return { keysPerSecond: 0, transactionKeysPerSecond: 0, spans: [] };
+  return {
+    keysPerSecond: 0,
+    transactionKeysPerSecond: 0,
+    spans: [],
+    crossingKeysPerSecond: 0,
+    timestampKeysPerSecond: 0,
+  };
 }
 
 export const TransactionSample: MessageFns<TransactionSample> = {
@@ -785,6 +795,12 @@ export const TransactionSample: MessageFns<TransactionSample> = {
     }
     for (const v of message.spans) {
       UsedSpan.encode(v!, writer.uint32(26).fork()).join();
+    }
+    if (message.crossingKeysPerSecond !== 0) {
+      writer.uint32(33).double(message.crossingKeysPerSecond);
+    }
+    if (message.timestampKeysPerSecond !== 0) {
+      writer.uint32(41).double(message.timestampKeysPerSecond);
     }
     return writer;
   },
@@ -824,6 +840,22 @@ export const TransactionSample: MessageFns<TransactionSample> = {
             }
 
             message.spans.push(UsedSpan.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 4: {
+            if (tag !== 33) {
+              break;
+            }
+
+            message.crossingKeysPerSecond = reader.double();
+            continue;
+          }
+          case 5: {
+            if (tag !== 41) {
+              break;
+            }
+
+            message.timestampKeysPerSecond = reader.double();
             continue;
           }
         }

@@ -2,7 +2,7 @@
  * The one owner of the decisions to keep a key range in one region, to merge its regions, and to let it be split again.
  *
  * ```text
- * samples.ts ─► key-groups.ts ─► runs.ts ─► seen ─ a minute ─► held ─ too large, saturated, or unused for an hour ─► released
+ * samples.ts ─► key-groups.ts ─► runs.ts ─► seen ─ a minute ─► held ─ releases.ts, or unused for an hour ─► released
  *                                            │                  │
  *                       splits avoid it ◄────┴──────────────────┴────► its regions merge
  * ```
@@ -11,7 +11,7 @@
  */
 import { equalBytes } from '../../base/bytes.ts';
 import { type KeyRange, rangeCovers, rangesEqual, rangesOverlap } from '../../base/key-range.ts';
-import { formatBytes } from '../../base/units.ts';
+import { formatDurationMs } from '../../base/units.ts';
 import type { RegionHeartbeat } from '../../meta/heartbeat.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import type { EventInput } from '../cluster/events.ts';
@@ -19,18 +19,17 @@ import type { RegionInfo } from '../cluster/region-info.ts';
 import { type Refusal, refuse } from '../schedule/verdict.ts';
 import { quietKeys, sharedEdges } from './boundaries.ts';
 import { type KeyGroup, keyGroups } from './key-groups.ts';
-import { needsSpreading } from './load.ts';
 import { type AffinityScheduling, mergeRun, splitAt } from './operators.ts';
-import { type Growth, growthOf, mergeObstacle, PREFIX_HINT, type Run, runOf, sizeLimitOf } from './runs.ts';
+import { CAUSES, Releases } from './releases.ts';
+import { type Growth, growthOf, mergeObstacle, type Run, runOf, sizeLimitOf } from './runs.ts';
 import { SAMPLE_AGE_MS_MAX, Samples } from './samples.ts';
 import type { SavedAffinities } from '../state/affinity-record.ts';
 
 const EVALUATION_MS = 2_500;
 /** Transactions must use a run for this long before it is merged. */
 const LASTING_MS = 60_000;
-/** A range is held for this long after its last use, and is not held again for this long after a release. */
+/** A range is held for this long after its last use. */
 const HOUR_MS = 3_600_000;
-const SATURATED_MS = 15_000;
 const AFFINITIES_MAX = 512;
 
 /** The samples vary, so several of these may overlap. Each expires on its own, which lets a held range shrink. */
@@ -47,15 +46,8 @@ export interface Affinity {
   blockedMs?: number;
   /** Why its last round of merges did not start. */
   delay?: Refusal | undefined;
-  saturatedSinceMs?: number | undefined;
   growth?: Growth | undefined;
 }
-
-const SATURATED: Refusal = refuse(
-  'WouldSplitAgain',
-  'less than an hour ago, a region with these keys saturated its store with other work than transactions',
-  PREFIX_HINT,
-);
 
 export interface AffinityOptions extends AffinityScheduling {
   readonly cluster: Cluster;
@@ -70,12 +62,13 @@ export class Affinities {
   #all: Affinity[] = [];
   /** The affinities that the last evaluation has seen. */
   #current = new Map<Affinity, KeyGroup>();
-  #released: { readonly range: KeyRange; readonly untilMs: number; readonly why: Refusal }[] = [];
+  readonly #releases: Releases;
   #evaluatedAtMs = -Infinity;
   #limitBytes = 0;
 
   constructor(options: AffinityOptions) {
     this.#options = options;
+    this.#releases = new Releases(options.cluster, this.#samples);
   }
 
   /** The size up to which regions are kept together. */
@@ -88,14 +81,13 @@ export class Affinities {
   }
 
   get toSave(): SavedAffinities {
-    const saturated = this.#released.filter(({ why }) => why === SATURATED).map(({ range }) => range);
-    return { held: this.held, saturated };
+    return { held: this.held, released: this.#releases.toSave(this.#options.nowMs()) };
   }
 
-  load({ held, saturated }: SavedAffinities): void {
+  load({ held, released }: SavedAffinities): void {
     const untilMs = this.#options.nowMs() + HOUR_MS;
     this.#all = held.map((range) => ({ range, sinceMs: 0, seenMs: -Infinity, heldUntilMs: untilMs, keysPerSecond: 0 }));
-    this.#released = saturated.map((range) => ({ range, untilMs, why: SATURATED }));
+    this.#releases.load(released, this.#options.nowMs());
   }
 
   note(heartbeat: RegionHeartbeat): void {
@@ -161,16 +153,16 @@ export class Affinities {
   #evaluate(nowMs: number): void {
     const { cluster } = this.#options;
     const { limitBytes } = this;
-    // A higher limit is the administrator's answer to a release, so it takes effect at once.
-    const isRaised = limitBytes > this.#limitBytes;
-    this.#released = this.#released.filter(({ untilMs, why }) => nowMs < untilMs && (why === SATURATED || !isRaised));
+    if (limitBytes > this.#limitBytes) {
+      this.#releases.onLimitRaised();
+    }
     this.#limitBytes = limitBytes;
     this.#evaluatedAtMs = nowMs;
     const isAlive = (one: Affinity): boolean => this.isHeld(one) || nowMs - one.seenMs <= SAMPLE_AGE_MS_MAX;
     this.#all = limitBytes === 0 ? [] : this.#all.filter(isAlive);
     this.#groups = limitBytes === 0 ? [] : keyGroups(this.#samples.spans(cluster.tree, nowMs));
     this.#current = new Map();
-    this.#all.filter((one) => this.isHeld(one)).forEach((one) => this.#releaseIfDue(one, nowMs));
+    this.#releaseHarmful(nowMs);
     for (const group of this.#groups) {
       const run = runOf(cluster, this.#samples, group);
       if (run !== undefined) {
@@ -199,7 +191,7 @@ export class Affinities {
     const growth = growthOf(regions, oldest?.growth, nowMs);
     const context = this.#options.coordinator.mergeContext();
     const obstacle =
-      this.#released.find((one) => rangesOverlap(one.range, range))?.why ??
+      this.#releases.obstacle(range, nowMs) ??
       mergeObstacle(context, this.#samples, regions, this.#limitBytes, growth.bytesPerHour);
     const sinceMs = oldest?.sinceMs ?? nowMs;
     // One sample that misses some regions must not start a merge that the next one finds too large.
@@ -219,25 +211,14 @@ export class Affinities {
     }
   }
 
-  #releaseIfDue(affinity: Affinity, nowMs: number): void {
+  #releaseHarmful(nowMs: number): void {
     const { cluster, event } = this.#options;
-    const regions = this.#all.includes(affinity) ? cluster.tree.overlaps(affinity.range) : [];
-    const large = regions.find(({ sizeBytes }) => sizeBytes > this.#limitBytes);
-    const busy = regions.find((info) => needsSpreading(cluster, this.#samples, info));
-    affinity.saturatedSinceMs = busy && (affinity.saturatedSinceMs ?? nowMs);
-    const region = (large ?? (nowMs - (affinity.saturatedSinceMs ?? nowMs) >= SATURATED_MS ? busy : undefined))?.region;
-    if (region === undefined) {
-      return;
+    const regions = new Set(this.held.flatMap((range) => cluster.tree.overlaps(range)));
+    for (const [{ region }, cause] of this.#releases.due(regions, this.#limitBytes, nowMs)) {
+      const pause = formatDurationMs(this.#releases.add(region.range, cause, nowMs));
+      this.#all = this.#all.filter(({ range }) => !rangesOverlap(range, region.range));
+      const message = `region ${region.id} may be split for ${pause} although transactions use its keys together, because it ${CAUSES[cause].text}`;
+      event({ type: 'affinity-ended', message, regionId: region.id });
     }
-    const outgrown = `outgrew ${formatBytes(this.#limitBytes)}`;
-    const hint = `raise placement.affinity-size-max, or ${PREFIX_HINT}`;
-    const why = large
-      ? refuse('WouldSplitAgain', `less than an hour ago, a region with these keys ${outgrown}`, hint)
-      : SATURATED;
-    const cause = large ? outgrown : 'saturated its store with other work';
-    this.#released.push({ range: region.range, untilMs: nowMs + HOUR_MS, why });
-    this.#all = this.#all.filter(({ range }) => !rangesOverlap(range, region.range));
-    const message = `region ${region.id} may be split although transactions use its keys together, because it ${cause}`;
-    event({ type: 'affinity-ended', message, regionId: region.id });
   }
 }

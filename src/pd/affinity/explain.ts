@@ -6,7 +6,7 @@ import type { RegionInfo } from '../cluster/region-info.ts';
 import type { Problem } from '../cluster/statistics.ts';
 import type { Finding } from '../schedule/explain.ts';
 import type { Affinities, Affinity } from './affinities.ts';
-import { PREFIX_HINT } from './runs.ts';
+import { SIZE_HINT } from './runs.ts';
 import { SAMPLE_AGE_MS_MAX } from './samples.ts';
 
 const WARNING_SHARE = 0.75;
@@ -51,7 +51,7 @@ export function affinityWarnings(affinities: Affinities, { tree, claims }: Clust
     .map(({ region, sizeBytes }) => ({
       code: 'AffinityNearLimit',
       message: `region ${region.id} holds ${formatBytes(sizeBytes)} that transactions use together; at ${formatBytes(limitBytes)} it is split, and each of them then costs several times as much`,
-      hint: `raise placement.affinity-size-max, which counts up to a sixteenth of the smallest disk, or ${PREFIX_HINT}`,
+      hint: SIZE_HINT,
       regionId: region.id,
     }));
 }

@@ -60,3 +60,6 @@ export function needsSpreading(cluster: Cluster, samples: Samples, info: RegionI
     (whole.leader > busyPercent / 2 && splitPercent / stores <= FITS_PERCENT)
   );
 }
+
+export const isMostlyTransactions = (samples: Samples, info: RegionInfo): boolean =>
+  workOf(partOf(info, samples.usageOf(info).transactions)).leader > workOf(info).leader / 2;

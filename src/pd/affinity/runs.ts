@@ -23,6 +23,7 @@ const DISK_SHARE = 1 / 16;
 const FILL_SHARE = 0.9;
 
 export const PREFIX_HINT = 'begin the keys that change together with a common prefix, so that they are neighbors';
+export const SIZE_HINT: string = `raise placement.affinity-size-max, which counts up to a sixteenth of the smallest disk, or ${PREFIX_HINT}`;
 
 export interface Run {
   /** The part of the regions that the transactions use. */
@@ -122,7 +123,7 @@ export function mergeObstacle(
     return refuse(
       'MergedTooLarge',
       `the regions hold ${formatBytes(bytes)}${growth}, which leaves no room below ${formatBytes(limitBytes)}`,
-      `raise placement.affinity-size-max, which counts up to a sixteenth of the smallest disk, or ${PREFIX_HINT}`,
+      SIZE_HINT,
       { limit: limitBytes },
     );
   }

@@ -25,7 +25,9 @@ interface Recent {
 export interface Usage {
   /** All keys that are read and written per second. */
   readonly keysPerSecond: number;
-  /** The share of them whose transactions would take the cheap path within one region, but cross regions. */
+  /** The share of them that transactions use. */
+  readonly transactions: number;
+  /** The share whose transactions would take the cheap path within one region, but cross regions. */
   readonly crossing: number;
   /** The share whose transactions take that path already. */
   readonly cheap: number;
@@ -77,12 +79,13 @@ export class Samples {
   usageOf({ region, keysPerSecond }: RegionInfo): Usage {
     const samples = this.#recent.get(region.id)?.samples;
     if (samples === undefined) {
-      return { keysPerSecond, crossing: 0, cheap: 0 };
+      return { keysPerSecond, transactions: 0, crossing: 0, cheap: 0 };
     }
     const all = sumOf(samples, (sample) => sample.keysPerSecond);
-    const crossing = sumOf(samples, (sample) => sample.crossingKeysPerSecond);
-    const cheap =
-      sumOf(samples, (sample) => sample.transactionKeysPerSecond - sample.timestampKeysPerSecond) - crossing;
-    return { keysPerSecond: all / samples.length, crossing: crossing / (all || 1), cheap: cheap / (all || 1) };
+    const shareOf = (rate: (sample: TransactionSample) => number): number => sumOf(samples, rate) / (all || 1);
+    const transactions = shareOf((sample) => sample.transactionKeysPerSecond);
+    const crossing = shareOf((sample) => sample.crossingKeysPerSecond);
+    const cheap = transactions - crossing - shareOf((sample) => sample.timestampKeysPerSecond);
+    return { keysPerSecond: all / samples.length, transactions, crossing, cheap };
   }
 }

@@ -9,11 +9,12 @@ import { bySoak, longTest } from '../../support/depth.ts';
 import { numbered } from '../../support/stubs.ts';
 import { AffinityWorld, type Area, HOUR, type Load, MINUTE } from './affinity-world.ts';
 import { accepted } from './world.ts';
-import { FULL_RANGE } from '../../../src/base/key-range.ts';
+import { FULL_RANGE, rangesEqual } from '../../../src/base/key-range.ts';
+import { encodeRecord } from '../../../src/codec/record.ts';
 import { FEATURE_LEVEL } from '../../../src/meta/feature-level.ts';
 import { AffinityKeeper } from '../../../src/pd/affinity/keeper.ts';
 import type { LeaderContext } from '../../../src/pd/leader-context.ts';
-import { NO_AFFINITIES, type SavedAffinities } from '../../../src/pd/state/affinity-record.ts';
+import { decodeAffinities, NO_AFFINITIES, type SavedAffinities } from '../../../src/pd/state/affinity-record.ts';
 import { loadPdConfig } from '../../../src/server/config.ts';
 
 const [INDEX, RECORDS, ARCHIVE]: [Area, Area, Area] = [
@@ -161,20 +162,44 @@ test('growth is announced, ends the affinity, and a higher limit restores it', (
   expect(world.regionsIn(BOTH)).toBe(1);
 });
 
-test('a store that gets saturated lets the region split, and it stays split for an hour', () => {
+const GETS: Load = { areas: [BOTH], keysPerSecond: 50_000 };
+
+test('gets that keep a store busy, or saturate it for 40 s in every 100, do not end an affinity', () => {
   const world = merged();
-  world.loads = [ORDERS, { areas: [BOTH], keysPerSecond: 20_000 }];
+  world.loads = [ORDERS, { ...GETS, keysPerSecond: 20_000 }];
   world.run(5 * MINUTE);
-  expect(world.regionsIn(BOTH)).toBe(1);
-  world.loads = [ORDERS, { areas: [BOTH], keysPerSecond: 50_000 }];
-  world.run(2 * MINUTE);
-  world.loads = [ORDERS];
-  world.restart();
-  world.run(55 * MINUTE);
-  expect(world.regionsIn(BOTH)).toBeGreaterThan(8);
-  expect(world.explanation(250_000)).toContain('saturated its store');
-  world.run(10 * MINUTE);
-  expect(world.regionsIn(BOTH)).toBe(1);
+  let step = 0;
+  world.run(10 * MINUTE, () => (world.loads = step++ % 5 < 2 ? [ORDERS, GETS] : [ORDERS]));
+  expect([world.regionsIn(BOTH), world.placement.affinities.toSave.released]).toEqual([1, []]);
+});
+
+test('minutes of saturation pause an affinity for five minutes, and then for twice as long each time', () => {
+  const world = merged();
+  for (const minutes of [5, 10, 20]) {
+    world.loads = [ORDERS, GETS];
+    world.run(3 * MINUTE);
+    world.loads = [ORDERS];
+    world.restart();
+    world.run((minutes - 1) * MINUTE);
+    expect(world.regionsIn(BOTH)).toBeGreaterThan(8);
+    expect(world.explanation(250_000)).toMatch(/saturated its store with other work.*waits another [12]m/);
+    world.run(5 * MINUTE);
+    expect(world.regionsIn(BOTH)).toBe(1);
+  }
+  world.run(90 * MINUTE);
+  world.loads = [ORDERS, GETS];
+  world.run(3 * MINUTE);
+  expect(world.placement.affinities.toSave.released).toMatchObject([{ cause: 'calls', pauseMs: 5 * MINUTE }]);
+});
+
+test('the record of version 0.14.0 opens, and its pauses last an hour', () => {
+  const [start, end] = [utf8('a'), utf8('b')];
+  const { held, released } = decodeAffinities(encodeRecord(1, [[[start, end]], [[start, end]]]));
+  expect([held, released.map(({ range }) => range)].flat().map((one) => rangesEqual(one, { start, end }))).toEqual([
+    true,
+    true,
+  ]);
+  expect(released).toMatchObject([{ cause: 'calls', pauseMs: HOUR }]);
 });
 
 test('a store that the transactions themselves saturate keeps the region', () => {
@@ -188,7 +213,7 @@ test('a store that is saturated by a load that no split would spread keeps the r
   const world = merged();
   world.loadSplitObstacle = 'the load is concentrated on one key';
   world.loads = [ORDERS, { areas: [BOTH], keysPerSecond: 50_000 }];
-  world.run(2 * MINUTE);
+  world.run(5 * MINUTE);
   expect(world.regionsIn(BOTH)).toBe(1);
 });
 
@@ -200,6 +225,7 @@ test("a light load of TiKV's clients is merged, and is split again when it satur
   world.loads = [{ ...ORDERS, kind: 'tikv' }];
   world.run(10 * MINUTE);
   expect(world.regionsIn(BOTH)).toBeGreaterThan(12);
+  expect(world.placement.affinities.toSave.released).toMatchObject([{ cause: 'transactions', pauseMs: HOUR }]);
 });
 
 test('cheap transactions that saturate a store are spread if the cluster is large enough to pay for it', () => {

@@ -21,7 +21,7 @@ import { quietKeys, sharedEdges } from './boundaries.ts';
 import { type KeyGroup, keyGroups } from './key-groups.ts';
 import { type AffinityScheduling, mergeRun, splitAt } from './operators.ts';
 import { CAUSES, Releases } from './releases.ts';
-import { type Growth, growthOf, mergeObstacle, type Run, runOf, sizeLimitOf } from './runs.ts';
+import { coreOf, type Growth, growthOf, mergeObstacle, type Run, runOf, sizeLimitOf } from './runs.ts';
 import { SAMPLE_AGE_MS_MAX, Samples } from './samples.ts';
 import type { SavedAffinities } from '../state/affinity-record.ts';
 
@@ -44,6 +44,8 @@ export interface Affinity {
   obstacle?: Refusal | undefined;
   /** When it last had an obstacle. */
   blockedMs?: number;
+  /** The regions of this range are being merged. That continues without transactions, or a job with pauses would never see its end. */
+  merging?: KeyRange | undefined;
   /** Why its last round of merges did not start. */
   delay?: Refusal | undefined;
   growth?: Growth | undefined;
@@ -81,12 +83,20 @@ export class Affinities {
   }
 
   get toSave(): SavedAffinities {
-    return { held: this.held, released: this.#releases.toSave(this.#options.nowMs()) };
+    const merging = this.#all.flatMap((one) => one.merging ?? []);
+    return { held: this.held, released: this.#releases.toSave(this.#options.nowMs()), merging };
   }
 
-  load({ held, released }: SavedAffinities): void {
+  load({ held, released, merging }: SavedAffinities): void {
     const untilMs = this.#options.nowMs() + HOUR_MS;
-    this.#all = held.map((range) => ({ range, sinceMs: 0, seenMs: -Infinity, heldUntilMs: untilMs, keysPerSecond: 0 }));
+    this.#all = held.map((range) => ({
+      range,
+      sinceMs: 0,
+      seenMs: -Infinity,
+      heldUntilMs: untilMs,
+      keysPerSecond: 0,
+      merging: merging.find((core) => rangeCovers(range, core)),
+    }));
     this.#releases.load(released, this.#options.nowMs());
   }
 
@@ -108,7 +118,7 @@ export class Affinities {
     const { cluster, nowMs } = this.#options;
     return (
       (affinity.obstacle === undefined && nowMs() - affinity.seenMs <= SAMPLE_AGE_MS_MAX) ||
-      (this.isHeld(affinity) && cluster.tree.scan(affinity.range, 2).length === 1)
+      (this.isHeld(affinity) && (affinity.merging !== undefined || cluster.tree.scan(affinity.range, 2).length === 1))
     );
   }
 
@@ -137,15 +147,27 @@ export class Affinities {
 
   /** Call this every `schedulerIntervalMs`. */
   tick(): void {
-    const { cluster, nowMs } = this.#options;
+    const { nowMs } = this.#options;
     if (nowMs() - this.#evaluatedAtMs >= EVALUATION_MS) {
       this.#evaluate(nowMs());
     }
-    for (const [affinity, group] of this.#current) {
-      if (this.isHeld(affinity) && affinity.obstacle === undefined) {
-        const edgesOf = ({ region }: RegionInfo): Uint8Array[] => sharedEdges(this.#groups, group, region.range);
-        const regions = cluster.tree.overlaps(affinity.range);
-        affinity.delay = regions.length > 1 ? mergeRun(this.#options, regions, this.#limitBytes, edgesOf) : undefined;
+    this.#merge(nowMs());
+  }
+
+  #merge(nowMs: number): void {
+    const handled: KeyRange[] = [];
+    // Of the ranges that overlap, the latest one decides.
+    for (const affinity of this.#all.filter((one) => one.merging !== undefined).sort((a, b) => b.seenMs - a.seenMs)) {
+      const core = affinity.merging as KeyRange;
+      const regions = this.#options.cluster.tree.overlaps(core);
+      if (regions.length <= 1) {
+        Object.assign(affinity, { merging: undefined, delay: undefined, heldUntilMs: nowMs + HOUR_MS });
+      } else if (!handled.some((other) => rangesOverlap(other, core))) {
+        handled.push(core);
+        const group = this.#current.get(affinity);
+        const edgesOf = ({ region }: RegionInfo): Uint8Array[] =>
+          group === undefined ? [] : sharedEdges(this.#groups, group, region.range);
+        affinity.delay = affinity.obstacle ?? mergeRun(this.#options, regions, this.#limitBytes, edgesOf);
       }
     }
   }
@@ -169,9 +191,23 @@ export class Affinities {
         this.#see(group, run, nowMs);
       }
     }
+    for (const affinity of this.#all) {
+      if (affinity.merging !== undefined && !this.#current.has(affinity)) {
+        affinity.obstacle = this.#obstacle(affinity.range, cluster.tree.overlaps(affinity.merging), affinity.growth);
+      }
+    }
   }
 
-  #see(group: KeyGroup, { range, regions }: Run, nowMs: number): void {
+  #obstacle(range: KeyRange, regions: readonly RegionInfo[], growth: Growth | undefined): Refusal | undefined {
+    const context = this.#options.coordinator.mergeContext();
+    return (
+      this.#releases.obstacle(range, context.nowMs) ??
+      mergeObstacle(context, this.#samples, regions, this.#limitBytes, growth?.bytesPerHour ?? 0)
+    );
+  }
+
+  #see(group: KeyGroup, run: Run, nowMs: number): void {
+    const { range, regions } = run;
     // The range moves with appended keys, so an affinity continues an earlier one that reached the same regions.
     const reached = [range, ...[regions[0], regions.at(-1)].map((info) => (info as RegionInfo).region.range)];
     const earlier = this.#all
@@ -189,10 +225,7 @@ export class Affinities {
       this.#all.push(affinity);
     }
     const growth = growthOf(regions, oldest?.growth, nowMs);
-    const context = this.#options.coordinator.mergeContext();
-    const obstacle =
-      this.#releases.obstacle(range, nowMs) ??
-      mergeObstacle(context, this.#samples, regions, this.#limitBytes, growth.bytesPerHour);
+    const obstacle = this.#obstacle(range, regions, growth);
     const sinceMs = oldest?.sinceMs ?? nowMs;
     // One sample that misses some regions must not start a merge that the next one finds too large.
     const blockedMs = obstacle ? nowMs : Math.max(...earlier.map((one) => one.blockedMs ?? -Infinity));
@@ -205,9 +238,17 @@ export class Affinities {
       obstacle,
     });
     this.#current.set(affinity, group);
-    if (nowMs - Math.max(sinceMs, blockedMs) >= LASTING_MS) {
+    // A short use renews a range that is whole already.
+    const isRenewed =
+      obstacle === undefined &&
+      regions.length === 1 &&
+      this.#all.some((one) => this.isHeld(one) && rangesOverlap(one.range, range));
+    if (isRenewed || nowMs - Math.max(sinceMs, blockedMs) >= LASTING_MS) {
       affinity.heldUntilMs = nowMs + HOUR_MS;
       this.#all = this.#all.filter((one) => one === affinity || !rangeCovers(range, one.range));
+    }
+    if (this.isHeld(affinity) && obstacle === undefined && regions.length > 1) {
+      affinity.merging = coreOf(run, group);
     }
   }
 

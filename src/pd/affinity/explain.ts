@@ -25,13 +25,16 @@ function describe(affinities: Affinities, { tree }: Cluster, affinity: Affinity,
   const { length } = tree.overlaps(range);
   const finding = (detail: string): Finding[] => [{ name: 'affinity', detail, refusal: undefined }];
   const notSplit = `the range is not split below ${formatBytes(affinities.limitBytes)} (placement.affinity-size-max)`;
-  if (nowMs - seenMs > SAMPLE_AGE_MS_MAX) {
+  const isUsed = nowMs - seenMs <= SAMPLE_AGE_MS_MAX;
+  if (!isUsed && affinity.merging === undefined) {
     const left = formatDurationMs(Math.ceil((heldUntilMs - nowMs) / 60_000) * 60_000);
     return finding(
       `transactions have used ${formatRange(range)} together, so ${notSplit}; without them, that ends in ${left}`,
     );
   }
-  const use = `transactions use ${formatRange(range)} together, about ${Math.round(keysPerSecond)} keys per second`;
+  const use = isUsed
+    ? `transactions use ${formatRange(range)} together, about ${Math.round(keysPerSecond)} keys per second`
+    : `transactions have used ${formatRange(range)} together`;
   const refusal = affinity.obstacle ?? affinity.delay;
   if (refusal !== undefined) {
     const result = length === 1 ? 'its region may be split' : `its ${length} regions are not merged`;

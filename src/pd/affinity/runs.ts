@@ -79,6 +79,13 @@ export function runOf({ tree }: Cluster, samples: Samples, group: KeyGroup): Run
   return range !== undefined && group.keysPerSecond >= NOTABLE.share * work ? { range, regions } : undefined;
 }
 
+/** Returns a short range across all boundaries of a run with several regions. No split at the edge of its group cuts that range. */
+export function coreOf({ regions }: Run, { ends }: KeyGroup): KeyRange {
+  const first = (regions[0] as RegionInfo).region.range;
+  const start = ends.findLast(({ key }) => rangeContains(first, key))?.key ?? first.start;
+  return { start, end: keyAfter((regions.at(-1) as RegionInfo).region.range.start) };
+}
+
 export const rangeOf = (regions: readonly RegionInfo[]): KeyRange => ({
   start: (regions[0] as RegionInfo).region.range.start,
   end: (regions.at(-1) as RegionInfo).region.range.end,

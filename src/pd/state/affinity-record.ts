@@ -24,16 +24,19 @@ export interface SavedAffinities {
   /** These ranges are not split. */
   readonly held: readonly KeyRange[];
   readonly released: readonly Release[];
+  /** The regions of these parts of held ranges are being merged. */
+  readonly merging: readonly KeyRange[];
 }
 
-export const NO_AFFINITIES: SavedAffinities = { held: [], released: [] };
+export const NO_AFFINITIES: SavedAffinities = { held: [], released: [], merging: [] };
 
 const rangeFields = ({ start, end }: KeyRange): unknown[] => [start, end];
 
-export const encodeAffinities = ({ held, released }: SavedAffinities): Uint8Array =>
+export const encodeAffinities = ({ held, released, merging }: SavedAffinities): Uint8Array =>
   encodeRecord(VERSION, [
     held.map(rangeFields),
     released.map(({ range, cause, pauseMs }) => [...rangeFields(range), cause, pauseMs]),
+    merging.map(rangeFields),
   ]);
 
 function rangeIn(entry: unknown): KeyRange {
@@ -53,5 +56,5 @@ function releaseIn(entry: unknown): Release {
 export function decodeAffinities(bytes: Uint8Array): SavedAffinities {
   const { fields } = decodeRecord(bytes, 'affinities', VERSION, 2);
   const listAt = (index: number): readonly unknown[] => fieldArray(fields[index] ?? [], 'affinities');
-  return { held: listAt(0).map(rangeIn), released: listAt(1).map(releaseIn) };
+  return { held: listAt(0).map(rangeIn), released: listAt(1).map(releaseIn), merging: listAt(2).map(rangeIn) };
 }

@@ -235,6 +235,25 @@ test('cheap transactions that saturate a store are spread if the cluster is larg
   expect(world.regionsIn(BOTH)).toBeGreaterThan(12);
 });
 
+test.each([
+  ['runs for 20 s in every 100', 5, false],
+  ['has ended, also under a new leader of PD', Infinity, true],
+])('slow merges finish and last if the job that began them %s', (_, period, restarts) => {
+  const world = loaded();
+  const [before, changes] = [world.regionsIn(BOTH), world.changes.length];
+  world.roundsPerStep = 1;
+  world.loads = [ORDERS];
+  world.run(80_000);
+  expect(world.regionsIn(BOTH)).toBeGreaterThan(4);
+  if (restarts) {
+    world.restart();
+  }
+  let step = 1;
+  world.run(restarts ? 10 * MINUTE : 80 * MINUTE, () => (world.loads = step++ % period === 0 ? [ORDERS] : []));
+  expect(world.regionsIn(BOTH)).toBe(1);
+  expect(world.changes.slice(changes).map(({ type }) => type)).toEqual(numbered(before - 1, () => 'merge'));
+});
+
 test('each tenant gets a region of its own', () => {
   const world = loaded();
   world.loads = inTenants(2_000);

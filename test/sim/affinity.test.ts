@@ -142,6 +142,7 @@ longTest('growth is announced, and then ends the affinity', () =>
     await world.fill(...numbered(5, (i) => `n${i}`));
     await world.transact(90, recordAndIndex);
     expect((await world.boundaries()).length).toBeGreaterThan(20);
+    expect(await admin.status()).toMatchObject({ problems: [], warnings: [{ code: 'AffinityLost' }] });
   }),
 );
 

@@ -51,6 +51,12 @@ export interface Affinity {
   growth?: Growth | undefined;
 }
 
+export interface Lost {
+  readonly range: KeyRange;
+  readonly why: Refusal;
+  readonly seenMs: number;
+}
+
 export interface AffinityOptions extends AffinityScheduling {
   readonly cluster: Cluster;
   readonly nowMs: () => number;
@@ -65,6 +71,7 @@ export class Affinities {
   /** The affinities that the last evaluation has seen. */
   #current = new Map<Affinity, KeyGroup>();
   readonly #releases: Releases;
+  #lost: readonly Lost[] = [];
   #evaluatedAtMs = -Infinity;
   #limitBytes = 0;
 
@@ -80,6 +87,11 @@ export class Affinities {
 
   get held(): KeyRange[] {
     return this.#all.filter((one) => this.isHeld(one)).map(({ range }) => range);
+  }
+
+  /** The ranges in use that have been released, or have been too large for a minute. */
+  get lost(): readonly Lost[] {
+    return this.#lost;
   }
 
   get toSave(): SavedAffinities {
@@ -184,6 +196,7 @@ export class Affinities {
     this.#all = limitBytes === 0 ? [] : this.#all.filter(isAlive);
     this.#groups = limitBytes === 0 ? [] : keyGroups(this.#samples.spans(cluster.tree, nowMs));
     this.#current = new Map();
+    this.#lost = this.#lost.filter(({ seenMs }) => nowMs - seenMs <= SAMPLE_AGE_MS_MAX);
     this.#releaseHarmful(nowMs);
     for (const group of this.#groups) {
       const run = runOf(cluster, this.#samples, group);
@@ -238,6 +251,7 @@ export class Affinities {
       obstacle,
     });
     this.#current.set(affinity, group);
+    this.#noteLost(affinity);
     // A short use renews a range that is whole already.
     const isRenewed =
       obstacle === undefined &&
@@ -250,6 +264,14 @@ export class Affinities {
     if (this.isHeld(affinity) && obstacle === undefined && regions.length > 1) {
       affinity.merging = coreOf(run, group);
     }
+  }
+
+  /** A range stays on the list when a sample shifts its ends, which restarts its minute. */
+  #noteLost({ range, obstacle, sinceMs, seenMs }: Affinity): void {
+    const others = this.#lost.filter((one) => !rangesOverlap(one.range, range));
+    const hasLasted = others.length < this.#lost.length || seenMs - sinceMs >= LASTING_MS;
+    const why = obstacle?.code === 'MergedTooLarge' && hasLasted ? obstacle : this.#releases.obstacle(range, seenMs);
+    this.#lost = why === undefined ? others : [...others, { range, why, seenMs }];
   }
 
   #releaseHarmful(nowMs: number): void {

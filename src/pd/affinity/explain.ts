@@ -46,15 +46,27 @@ function describe(affinities: Affinities, { tree }: Cluster, affinity: Affinity,
   return finding(length === 1 ? `${use}, so ${notSplit}` : `${use}, so its ${length} regions ${merge}`);
 }
 
+/** Names the ranges that will soon be split, and those whose transactions pay for a split now. */
 export function affinityWarnings(affinities: Affinities, { tree, claims }: Cluster): Problem[] {
   const { limitBytes } = affinities;
-  return [...new Set(affinities.held.flatMap((range) => tree.overlaps(range)))]
+  const near = [...new Set(affinities.held.flatMap((range) => tree.overlaps(range)))]
     .filter((info) => info.sizeBytes > WARNING_SHARE * limitBytes && claims.pinnedReason(info) === undefined)
-    .slice(0, SHOWN_MAX)
-    .map(({ region, sizeBytes }) => ({
-      code: 'AffinityNearLimit',
-      message: `region ${region.id} holds ${formatBytes(sizeBytes)} that transactions use together; at ${formatBytes(limitBytes)} it is split, and each of them then costs several times as much`,
-      hint: SIZE_HINT,
-      regionId: region.id,
-    }));
+    .map(
+      ({ region, sizeBytes }): Problem => ({
+        code: 'AffinityNearLimit',
+        message: `region ${region.id} holds ${formatBytes(sizeBytes)} that transactions use together; at ${formatBytes(limitBytes)} it is split, and each of them then costs several times as much`,
+        hint: SIZE_HINT,
+        regionId: region.id,
+      }),
+    );
+  const lost = affinities.lost.map(({ range, why: { message, hint } }): Problem => {
+    const regionId = tree.find(range.start)?.region.id;
+    return {
+      code: 'AffinityLost',
+      message: `transactions use ${formatRange(range)} together, and cost several times as much because it is not kept in one region: ${message}`,
+      hint,
+      ...(regionId === undefined ? {} : { regionId }),
+    };
+  });
+  return [...lost, ...near].slice(0, SHOWN_MAX);
 }

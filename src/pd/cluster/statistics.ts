@@ -25,6 +25,7 @@ export interface Problem {
     | 'RegionKeepsReturning'
     | 'AffinityNearLimit'
     | 'StoreOverloaded'
+    | 'AffinityLost'
     | 'KeySpaceHole'
     | 'TooFewStores'
     | 'MemberSilent'

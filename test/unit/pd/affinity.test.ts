@@ -48,6 +48,9 @@ function merged(stores?: number): AffinityWorld {
   return world;
 }
 
+const warningsIn = ({ placement }: AffinityWorld): string[] =>
+  affinityWarnings(placement.affinities, placement.cluster).map(({ code }) => code);
+
 const mergesIn = ({ changes }: AffinityWorld): number => changes.filter(({ type }) => type === 'merge').length;
 
 test('a region stays whole for an hour after its last transactions, also under a new leader of PD', () => {
@@ -148,18 +151,30 @@ test('regions that would outgrow the limit within an hour are not merged', () =>
 
 test('growth is announced, ends the affinity, and a higher limit restores it', () => {
   const world = merged();
-  const warnings = (): string[] =>
-    affinityWarnings(world.placement.affinities, world.placement.cluster).map(({ code }) => code);
+  const warnings = (): string[] => warningsIn(world);
   expect(warnings()).toEqual([]);
   world.data[1]!.bytes = 1.5 * GIB;
   world.run(MINUTE);
   expect([warnings(), world.regionsIn(BOTH)]).toEqual([['AffinityNearLimit'], 1]);
   world.data[1]!.bytes = 2 * GIB;
   world.run(MINUTE);
-  expect([warnings(), world.regionsIn(BOTH) > 30]).toEqual([[], true]);
+  expect([warnings(), world.regionsIn(BOTH) > 30]).toEqual([['AffinityLost'], true]);
   world.placement.cluster.setSettings(new Map([['affinity-size-max', 4 * GIB]]));
   world.run(10 * MINUTE);
-  expect(world.regionsIn(BOTH)).toBe(1);
+  expect([warnings(), world.regionsIn(BOTH)]).toEqual([[], 1]);
+});
+
+test('the warning about an outgrown range stays for as long as its transactions run', () => {
+  const world = merged();
+  world.data[1]!.bytes = 2 * GIB;
+  world.run(20_000);
+  world.run(65 * MINUTE, () => expect(warningsIn(world)).toEqual(['AffinityLost']));
+  world.restart();
+  world.run(2 * MINUTE);
+  expect(warningsIn(world)).toEqual(['AffinityLost']);
+  world.loads = [];
+  world.run(MINUTE);
+  expect(warningsIn(world)).toEqual([]);
 });
 
 const GETS: Load = { areas: [BOTH], keysPerSecond: 50_000 };
@@ -183,6 +198,7 @@ test('minutes of saturation pause an affinity for five minutes, and then for twi
     world.run((minutes - 1) * MINUTE);
     expect(world.regionsIn(BOTH)).toBeGreaterThan(8);
     expect(world.explanation(250_000)).toMatch(/saturated its store with other work.*waits another [12]m/);
+    expect(warningsIn(world)).toEqual(['AffinityLost']);
     world.run(5 * MINUTE);
     expect(world.regionsIn(BOTH)).toBe(1);
   }

@@ -56,6 +56,11 @@ export const STATUS_CODES: readonly CodeEntry[] = entriesOf('ctl status', 'none 
     'Find its hot regions with braid ctl region top, and see why they stay with braid ctl explain region ID.',
   ],
   [
+    'AffinityLost',
+    'Transactions use the keys of a range together, but the range is too large for one region, or has recently done harm as one. This warning does not fail the check.',
+    'Follow the hint that is printed with it.',
+  ],
+  [
     'ReplicaDamaged',
     'The data of a replica differs from the other replicas.',
     'Wait until the replica is replaced, and check its disk.',

@@ -14,6 +14,8 @@ export interface PartitionProgress {
   readonly startMs?: number | undefined;
   /** The group was restored without its changes after this timestamp, and the sink has not got the `reset` record yet. */
   readonly lostAfter?: string | undefined;
+  /** The share of its time in which the task has recently waited for the sink to take this partition's changes. */
+  readonly busyPercent?: number | undefined;
   /** Why the position does not move. Read it with `asFailure`. */
   readonly failure?: DeliveryFailure | undefined;
 }

@@ -912,7 +912,7 @@ const SPLIT_CAUSES: Readonly<Record<SplitCause, string>> = {
   admin: 'it was requested',
   size: 'it was too large or had too many keys',
   load: 'its load was too high',
-  affinity: 'transactions do not cross that boundary',
+  affinity: 'transactions do not cross that boundary, or a task group needs more partitions',
 };
 
 const admin = (what: string, options: RequestOptions): Maker => ({

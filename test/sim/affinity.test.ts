@@ -20,7 +20,7 @@ function run(script: (world: World) => Promise<void>, config: Partial<FullConfig
   const placement = { affinitySizeMaxBytes: 1024 * KIB, mergeSourceSizeMaxBytes: 1, ...config.placement };
   const raftstore = { ...SMALL_REGIONS, ...config.raftstore };
   const all = { automaticMerge: true, ...config, placement, raftstore };
-  return CalmCluster.run(['~'], (calm) => script(new World(calm)), all, { limitMs: 400_000 });
+  return CalmCluster.run(['~'], (calm) => script(new World(calm)), all, { limitMs: 600_000 });
 }
 
 class World {
@@ -143,6 +143,40 @@ longTest('growth is announced, and then ends the affinity', () =>
     await world.transact(90, recordAndIndex);
     expect((await world.boundaries()).length).toBeGreaterThan(20);
     expect(await admin.status()).toMatchObject({ problems: [], warnings: [{ code: 'AffinityLost' }] });
+  }),
+);
+
+soakTest('a task group keeps its partitions while it needs them, and gets them back when it falls behind', () =>
+  run(async (world) => {
+    const { calm } = world;
+    await world.fill('index', 'record');
+    await calm.admin.streams.create('all');
+    // Twenty changes a second need two tasks.
+    let handlerMs = 100;
+    const handled = [0, 0, 0, 0];
+    const tasks = handled.map((_, i) =>
+      calm.db.subscribe({ stream: 'all', group: 'billing', concurrency: 1 }, async () => {
+        await calm.sleep(handlerMs);
+        handled[i]!++;
+      }),
+    );
+    await Promise.all(tasks.map(({ ready }) => ready));
+    const before = await world.boundaries();
+    await world.transact(90, recordAndIndex);
+    expect(await world.boundaries()).toEqual(expect.arrayContaining(before));
+    expect(await world.explanation()).toMatch(/one task of group billing would need about (1[89]|2[01])\d %/);
+
+    handlerMs = 1;
+    await world.transact(110, recordAndIndex);
+    expect(await world.boundaries()).toEqual([]);
+
+    handlerMs = 100;
+    await world.transact(270, recordAndIndex);
+    handled.fill(0);
+    await world.transact(20, recordAndIndex);
+    expect(Math.min(...handled)).toBeGreaterThan(40);
+    expect(await world.explanation()).toContain('more changes than one task of a group could handle');
+    await Promise.all(tasks.map((task) => task.close()));
   }),
 );
 

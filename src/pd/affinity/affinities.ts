@@ -17,9 +17,9 @@ import type { Cluster } from '../cluster/cluster.ts';
 import type { EventInput } from '../cluster/events.ts';
 import type { RegionInfo } from '../cluster/region-info.ts';
 import { type Refusal, refuse } from '../schedule/verdict.ts';
-import { quietKeys, sharedEdges } from './boundaries.ts';
+import { evenKeys, quietKeys, sharedEdges } from './boundaries.ts';
 import { type KeyGroup, keyGroups } from './key-groups.ts';
-import { type AffinityScheduling, mergeRun, splitAt } from './operators.ts';
+import { type AffinityScheduling, mergeRun, splitAt, splitForTasks } from './operators.ts';
 import { CAUSES, Releases } from './releases.ts';
 import { coreOf, type Growth, growthOf, mergeObstacle, type Run, runOf, sizeLimitOf } from './runs.ts';
 import { SAMPLE_AGE_MS_MAX, Samples } from './samples.ts';
@@ -31,6 +31,8 @@ const LASTING_MS = 60_000;
 /** A range is held for this long after its last use. */
 const HOUR_MS = 3_600_000;
 const AFFINITIES_MAX = 512;
+/** A region is split into at most this many partitions for the tasks of a group. */
+const PARTS_MAX = 64;
 
 /** The samples vary, so several of these may overlap. Each expires on its own, which lets a held range shrink. */
 export interface Affinity {
@@ -277,7 +279,15 @@ export class Affinities {
   #releaseHarmful(nowMs: number): void {
     const { cluster, event } = this.#options;
     const regions = new Set(this.held.flatMap((range) => cluster.tree.overlaps(range)));
-    for (const [{ region }, cause] of this.#releases.due(regions, this.#limitBytes, nowMs)) {
+    for (const { info, cause, tasks } of this.#releases.due(regions, this.#limitBytes, nowMs)) {
+      const { region } = info;
+      // No store asks for this split, because the region may be neither large nor hot.
+      if (
+        tasks !== undefined &&
+        !splitForTasks(this.#options, info, evenKeys(this.#groups, region.range, Math.min(tasks, PARTS_MAX)))
+      ) {
+        continue;
+      }
       const pause = formatDurationMs(this.#releases.add(region.range, cause, nowMs));
       this.#all = this.#all.filter(({ range }) => !rangesOverlap(range, region.range));
       const message = `region ${region.id} may be split for ${pause} although transactions use its keys together, because it ${CAUSES[cause].text}`;

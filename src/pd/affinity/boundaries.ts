@@ -38,3 +38,10 @@ export function quietKeys(
     return [...nearestFirst, key].filter(isAllowed).slice(0, 1);
   });
 }
+
+/** Returns the keys that divide the sampled transactions of a region into about so many equal parts. */
+export function evenKeys(groups: readonly KeyGroup[], region: KeyRange, parts: number): Uint8Array[] {
+  const keys = groups.flatMap(({ ends }) => ends.map(({ key }) => key)).filter((key) => cuts(key, region));
+  const partAt = (i: number): number => Math.floor((i * parts) / keys.length);
+  return keys.filter((_, i) => i > 0 && partAt(i) > partAt(i - 1));
+}

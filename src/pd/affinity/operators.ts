@@ -32,6 +32,18 @@ export function splitAt(
   return isFree ? offer(controller, factory.split(info, keys, SPLIT)) : undefined;
 }
 
+/** Starts a split for a task group, in the middle if there are no keys. Returns whether it has started. */
+export function splitForTasks(
+  { controller, factory }: AffinityScheduling,
+  info: RegionInfo,
+  keys: readonly Uint8Array[],
+): boolean {
+  return (
+    controller.runningOn(info.region.id) === undefined &&
+    offer(controller, factory.split(info, keys, SPLIT)) === undefined
+  );
+}
+
 /**
  * Starts the next round of merges that make the regions one, and returns why it could not.
  * @param edgesOf returns the keys at which a region must first be separated from the data of other transactions

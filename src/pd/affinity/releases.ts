@@ -1,6 +1,6 @@
 /** Decides when a held region does harm, and remembers for how long its keys are then not kept together. */
 import type { RegionId } from '../../base/ids.ts';
-import { type KeyRange, rangesOverlap } from '../../base/key-range.ts';
+import { type KeyRange, rangesEqual, rangesOverlap } from '../../base/key-range.ts';
 import { formatDurationMs } from '../../base/units.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import type { RegionInfo } from '../cluster/region-info.ts';
@@ -15,17 +15,35 @@ const HOUR_MS = 3_600_000;
 const PAUSE_MS_MAX = 24 * HOUR_MS;
 /** A store must have been saturated for this much longer than it was not. Moves of other regions may relieve it meanwhile. */
 const SATURATED_MS = 2 * MINUTE_MS;
+/** The lag of a group must have grown by this much. A lag that shrinks is an old backlog, which no split divides. */
+const BEHIND_MS = MINUTE_MS;
+/** A task that waits less for its sink lags for another reason, such as an old lock. */
+const BUSY_TASK_PERCENT = 50;
 
 /** A burst of other calls passes. The other causes last, or show that the merge was a mistake, so their first pause is long. */
 export const CAUSES: Readonly<Record<ReleaseCause, { text: string; hint: string; pauseMs: number }>> = {
   size: { text: 'outgrew placement.affinity-size-max', hint: SIZE_HINT, pauseMs: HOUR_MS },
   calls: { text: 'saturated its store with other work than transactions', hint: PREFIX_HINT, pauseMs: 5 * MINUTE_MS },
   transactions: { text: 'saturated its store with transactions', hint: PREFIX_HINT, pauseMs: HOUR_MS },
+  group: {
+    text: 'had more changes than one task of a group could handle',
+    hint: 'speed up the sink of the group, or leave the regions separate',
+    pauseMs: HOUR_MS,
+  },
 };
 
 interface Strain {
   readonly atMs: number;
   readonly saturatedMs: number;
+  /** By task group, the least lag since its task became busy. */
+  readonly lagsMs: ReadonlyMap<string, number>;
+}
+
+export interface Harm {
+  readonly info: RegionInfo;
+  readonly cause: ReleaseCause;
+  /** The number of tasks of the group that has fallen behind. */
+  readonly tasks?: number;
 }
 
 export class Releases {
@@ -66,23 +84,30 @@ export class Releases {
   }
 
   /** Examines all held regions, and returns those that must be released. */
-  due(regions: Iterable<RegionInfo>, limitBytes: number, nowMs: number): [RegionInfo, ReleaseCause][] {
+  due(regions: Iterable<RegionInfo>, limitBytes: number, nowMs: number): Harm[] {
     // A pause is remembered after its end, so that the next one can be longer.
     this.#all = this.#all.filter(({ untilMs, pauseMs }) => nowMs < untilMs + pauseMs + HOUR_MS);
     const before = this.#strains;
     this.#strains = new Map();
-    return [...regions].flatMap((info): [RegionInfo, ReleaseCause][] => {
-      const { atMs = nowMs, saturatedMs = 0 } = before.get(info.region.id) ?? {};
+    const busy = this.#cluster.busyPartitions.filter(({ busyPercent }) => busyPercent >= BUSY_TASK_PERCENT);
+    return [...regions].flatMap((info): Harm[] => {
+      const { atMs = nowMs, saturatedMs = 0, lagsMs } = before.get(info.region.id) ?? {};
       const sign = needsSpreading(this.#cluster, this.#samples, info) ? 1 : -1;
-      const strain = { atMs: nowMs, saturatedMs: Math.max(0, saturatedMs + sign * (nowMs - atMs)) };
+      const partitions = busy.filter(({ range }) => rangesEqual(range, info.region.range));
+      const strain = {
+        atMs: nowMs,
+        saturatedMs: Math.max(0, saturatedMs + sign * (nowMs - atMs)),
+        lagsMs: new Map(partitions.map(({ group, lagMs }) => [group, Math.min(lagMs, lagsMs?.get(group) ?? lagMs)])),
+      };
       this.#strains.set(info.region.id, strain);
       if (info.sizeBytes > limitBytes) {
-        return [[info, 'size']];
+        return [{ info, cause: 'size' }];
       }
       if (strain.saturatedMs >= SATURATED_MS) {
-        return [[info, isMostlyTransactions(this.#samples, info) ? 'transactions' : 'calls']];
+        return [{ info, cause: isMostlyTransactions(this.#samples, info) ? 'transactions' : 'calls' }];
       }
-      return [];
+      const behind = partitions.find(({ group, lagMs }) => lagMs - (lagsMs?.get(group) ?? lagMs) >= BEHIND_MS);
+      return behind === undefined ? [] : [{ info, cause: 'group', tasks: behind.tasks }];
     });
   }
 

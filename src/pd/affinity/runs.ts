@@ -3,6 +3,7 @@ import { keyAfter } from '../../base/bytes.ts';
 import { intersectRanges, type KeyRange, rangeContains, rangesEqual } from '../../base/key-range.ts';
 import { sumOf } from '../../base/sum.ts';
 import { formatBytes } from '../../base/units.ts';
+import { checkTasks } from '../cluster/busy-partitions.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import type { RegionInfo } from '../cluster/region-info.ts';
 import { DEFAULT_PLACEMENT_CONFIG } from '../defaults.ts';
@@ -144,7 +145,7 @@ export function mergeObstacle(
 function checkLoad(cluster: Cluster, samples: Samples, regions: readonly RegionInfo[]): Refusal | undefined {
   const percent = mergedPercent(cluster, samples, regions);
   return percent <= FITS_PERCENT
-    ? undefined
+    ? checkTasks(cluster.busyPartitions, regions)
     : refuse(
         'WouldSplitAgain',
         `one store would need about ${Math.round(percent)} % of a core for their load`,

@@ -26,6 +26,7 @@ import {
 import { type OfferVerdict, RegionTree, type StaleReason } from './region-tree.ts';
 import { type StoreInfo, type StoreLiveness, type StoreRecord, isUp, isolationScore } from './store-info.ts';
 import { judgedLiveness, judgeStores, type StoreHealth, withComplaint } from './store-health.ts';
+import type { BusyPartition } from './busy-partitions.ts';
 import { IncomingBytes } from './incoming-bytes.ts';
 import { VacatedRanges } from './vacated.ts';
 
@@ -87,6 +88,8 @@ export class Cluster {
   readonly incomingBytes: IncomingBytes = new IncomingBytes();
   /** The states of the stores, as of a recent heartbeat. */
   health: ReadonlyMap<StoreId, StoreHealth> = new Map();
+  /** The leader refreshes them before each round of the schedulers. */
+  busyPartitions: readonly BusyPartition[] = [];
   #judgedAtMs = -Infinity;
   /** What administrators have set for checkers and schedulers. */
   readonly schedulers: SchedulerSettings;

@@ -7,7 +7,7 @@ const VERSION = 1;
 
 export const AFFINITIES_KEY: Uint8Array = utf8('pd/affinities');
 
-const CAUSES = ['calls', 'transactions', 'size'] as const;
+const CAUSES = ['calls', 'transactions', 'group', 'size'] as const;
 /** Version 0.14.0 stored only the range of a release. */
 const OLD_PAUSE_MS = 3_600_000;
 

@@ -1,23 +1,15 @@
 /** Task groups at a glance, from what the placement service keeps of them: for lists, metrics and the dashboard. */
 import { taskFailureIn } from '../../meta/delivery-failure.ts';
-import { lowReachedMs, type PartitionRecord, partitionRecords } from '../../meta/partition-record.ts';
-import type { Checkpoint, GroupSummary } from '../../meta/task-group.ts';
+import { lowReachedMs } from '../../meta/partition-record.ts';
+import type { GroupSummary } from '../../meta/task-group.ts';
 import type { PdNode } from '../../pd/pd-node.ts';
 import type { Stream } from '../../pd/stream/stream.ts';
 import type { GroupCoordinator } from '../../pd/taskgroup/coordinator.ts';
 import { type GroupFacts, groupProblems } from '../../pd/taskgroup/health.ts';
+import { openPartitions } from '../../pd/taskgroup/partitions.ts';
 
 /** What lags are measured against. A new leader that has yet to hear enough clocks goes by its own. */
 export const lagTimeOf = (node: PdNode): number => Math.floor(node.processes.nowMs() ?? node.taskGroups.wallMs());
-
-/** The dashboard and monitors ask often, and most checkpoints have not changed since. */
-const parsed = new WeakMap<Checkpoint, readonly PartitionRecord[]>();
-
-function recordsIn(checkpoint: Checkpoint): readonly PartitionRecord[] {
-  const records = parsed.get(checkpoint) ?? [...partitionRecords([checkpoint]).values()];
-  parsed.set(checkpoint, records);
-  return records;
-}
 
 /** A store that lacks space has history deleted in every region that it holds a replica of. */
 function spaceCutOf(node: PdNode, { range }: Stream): GroupFacts['spaceCut'] {
@@ -34,7 +26,7 @@ function spaceCutOf(node: PdNode, { range }: Stream): GroupFacts['spaceCut'] {
 export function summaryOf(node: PdNode, { group, liveMembers }: GroupCoordinator, nowMs: number): GroupSummary {
   const { name, createdMs, stream, brokers, config, generation, isRebalancing } = group.head;
   const checkpoints = [...group.checkpoints.values()];
-  const open = checkpoints.flatMap(recordsIn).filter(({ state }) => state !== 'FINISHED');
+  const open = openPartitions(group);
   const running = new Set(liveMembers.map(({ taskId }) => taskId));
   const phase = running.size === 0 ? 'empty' : isRebalancing ? 'rebalancing' : 'stable';
   const summary: GroupFacts['group'] = {

@@ -22,6 +22,7 @@ import { failureOf } from './failures.ts';
 import type { Lease } from './lease.ts';
 import type { Ledger } from './ledger.ts';
 import { isRefusal, persist, STOPPED, type TaskEnv } from './patience.ts';
+import type { SinkTime } from './sink-time.ts';
 
 /** When nothing was stored for so long, reading waits for the checkpoint: all of it would come again. */
 const UNSTORED_MS_MAX = 30_000;
@@ -31,6 +32,8 @@ const HELD_UP: Error = new Error('the sink has acknowledged nothing for a minute
 const STALL_MS = 5_000;
 /** How long a handover waits for the sink. Tasks are added because it is slow, and a page may take it minutes. */
 const RELEASE_MS = 2_000;
+/** The share of time in which the sink is busy is measured over at least this time. */
+const BUSY_WINDOW_MS = 10_000;
 const LAPSED: Error = new Error('the membership of the task is not confirmed');
 
 export interface ReaderContext {
@@ -41,6 +44,7 @@ export interface ReaderContext {
   readonly sink: Sink;
   readonly ledger: Ledger;
   readonly lease: Lease;
+  readonly sinkTime: SinkTime;
   /** How long a read waits for a change before it brings the watermark alone. */
   readonly waitMs: () => number;
 }
@@ -70,6 +74,7 @@ export class PartitionReader {
   readonly #reading = new AbortController();
   #delivering = new AbortController();
   #traffic: { bytes: number; readonly sinceMs: number };
+  #busy: { ms: number; readonly sinceMs: number };
   #progress: PartitionProgress = { ts: '0', number: 0, watermark: '0' };
   #stored: PartitionProgress = this.#progress;
   #unstored: { changes: number; readonly sinceMs: number } | undefined;
@@ -91,6 +96,7 @@ export class PartitionReader {
     this.#context = context;
     this.#claim = claim;
     this.#traffic = { bytes: 0, sinceMs: context.env.clock.monoMs() };
+    this.#busy = { ms: 0, sinceMs: context.env.clock.monoMs() };
     this.ended = this.#run();
   }
 
@@ -215,11 +221,26 @@ export class PartitionReader {
       const changes = withLast(page.changes);
       await this.#deliver(changes);
       const reachedTs = laterTs(BigInt(this.#progress.watermark), page.watermark ?? after.ts);
-      await this.#advance({ ts: String(after.ts), number: after.number, watermark: String(reachedTs) });
+      await this.#advance({
+        ts: String(after.ts),
+        number: after.number,
+        watermark: String(reachedTs),
+        busyPercent: this.#takeBusyPercent(),
+      });
       if (children !== undefined) {
         return this.#finish(children);
       }
     }
+  }
+
+  #takeBusyPercent(): number | undefined {
+    const { ms, sinceMs } = this.#busy;
+    const nowMs = this.#context.env.clock.monoMs();
+    if (nowMs - sinceMs < BUSY_WINDOW_MS) {
+      return this.#progress.busyPercent;
+    }
+    this.#busy = { ms: 0, sinceMs: nowMs };
+    return Math.round((1_000 * ms) / (nowMs - sinceMs)) / 10 || undefined;
   }
 
   /** Delivers some entries as they are now, and answers with the key to go on with. */
@@ -333,7 +354,12 @@ export class PartitionReader {
 
   async #deliver(changes: readonly SinkChange[]): Promise<void> {
     if (changes.length > 0) {
-      await this.#write(changes.map((change) => ({ type: 'change', token: this.#claim.token, change })));
+      const endWait = this.#context.sinkTime.begin();
+      try {
+        await this.#write(changes.map((change) => ({ type: 'change', token: this.#claim.token, change })));
+      } finally {
+        this.#busy.ms += endWait();
+      }
       this.#unstored ??= { changes: 0, sinceMs: this.#context.env.clock.monoMs() };
       this.#unstored.changes += changes.length;
       this.#traffic.bytes += bytesOf(changes);

@@ -15,6 +15,7 @@ import { Lease } from './lease.ts';
 import { Ledger } from './ledger.ts';
 import { isRefusal, Latch, persist, STOPPED, settlesWithin } from './patience.ts';
 import { PartitionReader, type ReaderContext } from './reader.ts';
+import { SinkTime } from './sink-time.ts';
 import { SyncLink } from './sync-link.ts';
 import { SyncReader } from './sync-reader.ts';
 import { drawUuid } from './uuid.ts';
@@ -71,6 +72,7 @@ export class TaskLoop {
       stream: info,
       ledger: new Ledger(env, backend.checkpoints, signal),
       lease: new Lease(env, settings),
+      sinkTime: new SinkTime(env.clock),
       waitMs: () => quietWaitMs(this.#readers.size),
     };
     this.#watermarks = new Watermarks(this.#context, options.group, signal);

@@ -70,6 +70,10 @@ export class AffinityWorld extends World {
   stats: Partial<StoreHeartbeat> = {};
   /** The boundaries that merges have removed and splits have made. */
   readonly changes: { readonly type: 'merge' | 'split'; readonly place: number; readonly atMs: number }[] = [];
+  /** A task group reads all changes. Each of its tasks handles so many of them in a second. */
+  group: { readonly tasks: number; readonly changesPerTask: number } | undefined;
+  /** By region, how far the group is behind. */
+  lagsMs: Map<number, number> = new Map();
   /** So many rounds of operators finish in one step. Copies of large regions allow only one. */
   roundsPerStep = 20;
   /** The percentage of a core that each store would need, which can exceed 100. */
@@ -121,6 +125,7 @@ export class AffinityWorld extends World {
       beforeStep?.();
       this.advance(STEP_MS);
       this.#serve();
+      this.#deliver();
       this.#reportAll(true);
       this.placement.affinities.tick();
       [...this.regions.values()].forEach((truth) => this.#splitIfDue(truth));
@@ -199,6 +204,21 @@ export class AffinityWorld extends World {
       const health = { incarnation: 1, cpuPercent: Math.min(100, cpu), observations: [], wasStarved: false };
       this.beat(store, { health, ...this.stats });
     }
+  }
+
+  #deliver(): void {
+    const { tasks = 0, changesPerTask = 1 } = this.group ?? {};
+    const regions = tasks === 0 ? [] : [...this.regions.values()];
+    const needs = regions.map((truth) => this.#trafficIn(areaOf(truth)).written / changesPerTask);
+    const total = sumOf(needs, (need) => need);
+    const partitions = regions.map(({ region: { id, range } }, i) => {
+      const need = needs[i]!;
+      const available = Math.min(1, (tasks * need) / total);
+      const lagMs = need === 0 ? 0 : Math.max(0, (this.lagsMs.get(id) ?? 0) + STEP_MS * (1 - available / need));
+      return { id, group: 'billing', tasks, range, lagMs, busyPercent: 100 * (lagMs > 0 ? available : need) };
+    });
+    this.lagsMs = new Map(partitions.map(({ id, lagMs }) => [id, lagMs]));
+    this.placement.cluster.busyPartitions = partitions.filter(({ busyPercent }) => tasks > 1 && busyPercent > 0);
   }
 
   override heartbeatOf(id: number): RegionHeartbeat {

@@ -128,6 +128,11 @@ test.each<[string, RegExp, (world: AffinityWorld) => void, (() => void)?]>([
     /would need about 1\d\d % of a core/,
     (world) => (world.loads = [{ ...ORDERS, kind: 'tikv' }]),
   ],
+  [
+    'keep several tasks of a group busy',
+    /one task of group billing would need about 200 % of its time/,
+    (world) => (world.group = { tasks: 4, changesPerTask: 2_000 }),
+  ],
 ])('regions that %s are not merged, and PD says so', (_, reason, change) => {
   const world = loaded();
   world.loads = [ORDERS];
@@ -268,6 +273,36 @@ test.each([
   world.run(restarts ? 10 * MINUTE : 80 * MINUTE, () => (world.loads = step++ % period === 0 ? [ORDERS] : []));
   expect(world.regionsIn(BOTH)).toBe(1);
   expect(world.changes.slice(changes).map(({ type }) => type)).toEqual(numbered(before - 1, () => 'merge'));
+});
+
+test.each([
+  ['spare tasks', { tasks: 4, changesPerTask: 20_000 }],
+  ['one task, which more partitions would not help', { tasks: 1, changesPerTask: 2_000 }],
+])('a group with %s prevents no merge', (_, group) => {
+  const world = loaded();
+  [world.loads, world.group] = [[ORDERS], group];
+  world.run(10 * MINUTE);
+  expect(world.regionsIn(BOTH)).toBe(1);
+});
+
+test('a group that falls behind gets a partition for each task, also in a small region, and keeps them', () => {
+  const world = new AffinityWorld(withPlacementDefaults({}));
+  world.data.push({ area: BOTH, bytes: MIB });
+  world.loads = [{ ...ORDERS, keysPerSecond: 140 }];
+  world.run(2 * MINUTE);
+  world.group = { tasks: 4, changesPerTask: 36 };
+  world.run(4 * MINUTE);
+  expect([world.regionsIn(BOTH), warningsIn(world)]).toEqual([4, ['AffinityLost']]);
+  world.run(70 * MINUTE);
+  expect([world.regionsIn(BOTH), Math.max(...world.lagsMs.values())]).toEqual([4, 0]);
+});
+
+test('a group that works off an old backlog leaves the region whole', () => {
+  const world = merged();
+  world.group = { tasks: 4, changesPerTask: 5_000 };
+  world.lagsMs = new Map([...world.regions.keys()].map((id) => [id, HOUR]));
+  world.run(10 * MINUTE);
+  expect(world.regionsIn(BOTH)).toBe(1);
 });
 
 test('each tenant gets a region of its own', () => {

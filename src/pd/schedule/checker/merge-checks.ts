@@ -6,6 +6,7 @@ import type { RegionId } from '../../../base/ids.ts';
 import { areSiblings, isInJointState } from '../../../meta/region.ts';
 import { compareBytes, escapeKey } from '../../../base/bytes.ts';
 import { formatBytes } from '../../../base/units.ts';
+import { checkTasks } from '../../cluster/busy-partitions.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
 import type { RegionInfo } from '../../cluster/region-info.ts';
 import { checkRelocation, rolesOf } from '../filter/relocation.ts';
@@ -157,7 +158,10 @@ function automaticChecks(context: MergeCheckContext, source: RegionInfo, target:
     { name: 'source-fully-replicated', refusal: checkReplicated(context, source) },
     { name: 'target-fully-replicated', refusal: checkReplicated(context, target) },
     { name: 'not-split-again', refusal: checkSplitAgain(context, source, target) },
-    { name: 'not-busy', refusal: checkLoad(context, source, target) },
+    {
+      name: 'not-busy',
+      refusal: checkLoad(context, source, target) ?? checkTasks(context.cluster.busyPartitions, [source, target]),
+    },
     { name: 'same-versioning', refusal: checkVersioning(source, target) },
     { name: 'target-stores-have-space', refusal: lacksSpace ? move : undefined },
     { name: 'source-may-move', refusal: lacksSpace ? undefined : move },

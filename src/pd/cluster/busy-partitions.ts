@@ -1,0 +1,35 @@
+/** What task groups need from placement. A region is one partition of a stream, so only one task of a group can read it. */
+import { type KeyRange, rangesOverlap } from '../../base/key-range.ts';
+import { type Refusal, refuse } from '../schedule/verdict.ts';
+import type { RegionInfo } from './region-info.ts';
+
+/** A merge may keep a task busy for this much of its time. */
+const FITS_PERCENT = 70;
+
+/** A partition that gives work to a group with several tasks. */
+export interface BusyPartition {
+  readonly group: string;
+  readonly tasks: number;
+  readonly range: KeyRange;
+  /** The share of one task's time that it takes. */
+  readonly busyPercent: number;
+  readonly lagMs: number;
+}
+
+/** Returns why a task could not keep up with these neighbors as one region. */
+export function checkTasks(partitions: readonly BusyPartition[], regions: readonly RegionInfo[]): Refusal | undefined {
+  const percents = new Map<string, number>();
+  for (const { group, range, busyPercent } of partitions) {
+    if (regions.some(({ region }) => rangesOverlap(range, region.range))) {
+      percents.set(group, (percents.get(group) ?? 0) + busyPercent);
+    }
+  }
+  const [group, percent = 0] = [...percents].find(([, sum]) => sum > FITS_PERCENT) ?? [];
+  return group === undefined
+    ? undefined
+    : refuse(
+        'WouldSplitAgain',
+        `one task of group ${group} would need about ${Math.round(percent)} % of its time for their changes`,
+        'speed up the sink of the group, or leave the regions separate',
+      );
+}

@@ -278,7 +278,12 @@ export class Affinities {
 
   #releaseHarmful(nowMs: number): void {
     const { cluster, event } = this.#options;
-    const regions = new Set(this.held.flatMap((range) => cluster.tree.overlaps(range)));
+    // The administrator decides about the size and the load of a Partition or a pinned region.
+    const regions = new Set(
+      this.held
+        .flatMap((range) => cluster.tree.overlaps(range))
+        .filter((info) => cluster.claims.pinnedReason(info) === undefined),
+    );
     for (const { info, cause, tasks } of this.#releases.due(regions, this.#limitBytes, nowMs)) {
       const { region } = info;
       // No store asks for this split, because the region may be neither large nor hot.

@@ -129,12 +129,20 @@ export class AffinityWorld extends World {
       this.#reportAll(true);
       this.placement.affinities.tick();
       [...this.regions.values()].forEach((truth) => this.#splitIfDue(truth));
+      this.#reconcile();
       this.placement.tickSchedulers();
       this.placement.tickPatrol();
       for (let rounds = 0; rounds < this.roundsPerStep && this.#carryOut(); rounds++) {
         this.#reportAll(false);
         this.placement.affinities.tick();
       }
+    }
+  }
+
+  #reconcile(): void {
+    const change = this.placement.reconcile();
+    if (change !== undefined) {
+      this.placement.resources.store.apply(change);
     }
   }
 
@@ -281,6 +289,7 @@ export class AffinityWorld extends World {
       if (
         keys.length > 0 &&
         controller.runningOn(id) === undefined &&
+        cluster.claims.pinnedReason(cluster.tree.get(id)!) === undefined &&
         affinities.reviewSplit(cluster.tree.get(id)!, keys) === undefined
       ) {
         coordinator.noteSplit([id, ...this.splitTruth(id, keys)], wanted === byLoad ? 'load' : 'size');

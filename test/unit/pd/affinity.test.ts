@@ -1,6 +1,6 @@
 /** PD's decisions about affinities, with default settings and real sizes. */
 import { expect, test } from 'vitest';
-import { utf8 } from '../../../src/base/bytes.ts';
+import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import { GIB, MIB } from '../../../src/base/units.ts';
 import { createRng } from '../../../src/env/rng.ts';
 import { affinityWarnings } from '../../../src/pd/affinity/explain.ts';
@@ -301,6 +301,24 @@ test('a group that works off an old backlog leaves the region whole', () => {
   const world = merged();
   world.group = { tasks: 4, changesPerTask: 5_000 };
   world.lagsMs = new Map([...world.regions.keys()].map((id) => [id, HOUR]));
+  world.run(10 * MINUTE);
+  expect(world.regionsIn(BOTH)).toBe(1);
+});
+
+test('a Partition inside an affinity gets its own region and keeps it, until it is deleted', () => {
+  const world = merged();
+  const { resources, cluster } = world.placement;
+  world.addStore(2, [{ key: 'name', value: 'pod2' }]);
+  const spec = { range: { start: '22', end: '26' }, primary: 'pod2' };
+  resources.store.apply(resources.planApply([{ kind: 'Partition', metadata: { name: 'part' }, spec }]).change!);
+  world.run(5 * MINUTE);
+  const changes = world.changes.length;
+  world.run(10 * MINUTE);
+  const { region, leader } = cluster.tree.find(utf8('23'))!;
+  expect([fromUtf8(region.range.start), fromUtf8(region.range.end), leader?.storeId]).toEqual(['22', '26', 2]);
+  expect([resources.store.partition('part')?.status.ready, world.changes.length]).toEqual([true, changes]);
+  expect(world.explanation(150_000)).toMatch(/are not merged: .*Partition part/);
+  resources.store.apply(resources.planDelete('Partition', 'part', 0).change!);
   world.run(10 * MINUTE);
   expect(world.regionsIn(BOTH)).toBe(1);
 });

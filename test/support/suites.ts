@@ -72,7 +72,7 @@ const ALSO_LONG = files(
   'sim/neighbors',
   'sim/one-region',
   'sim/replica-reads',
-  'unit/pd/affinity',
+  'unit/pd/workloads',
   'sim/queues',
   'sim/replay',
   'unit/region/admission.isolated',

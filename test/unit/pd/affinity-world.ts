@@ -12,7 +12,7 @@ import { decodeAffinities, encodeAffinities } from '../../../src/pd/state/affini
 
 export const MINUTE = 60_000;
 export const HOUR: number = 60 * MINUTE;
-const STEP_MS = 20_000;
+export const STEP_MS = 20_000;
 const PLACES = 1_000_000;
 /** The leaders report this many transactions of each load in one step. */
 const DRAWN = 48;
@@ -36,6 +36,7 @@ export interface Load {
 const NO_TRAFFIC = {
   all: 0,
   written: 0,
+  prewritten: 0,
   bytesRead: 0,
   bytesWritten: 0,
   transactions: 0,
@@ -54,10 +55,12 @@ const placeOf = (key: Uint8Array): number =>
       .padEnd(6, '0')
       .replace(/:.*/, (rest) => '9'.repeat(rest.length)),
   );
-const areaOf = ({ region: { range } }: TrueRegion): Area => [
-  placeOf(range.start),
-  range.end.length === 0 ? PLACES : placeOf(range.end),
-];
+const knownAreas = new WeakMap<object, Area>();
+function areaOf({ region: { range } }: TrueRegion): Area {
+  const area = knownAreas.get(range) ?? [placeOf(range.start), range.end.length === 0 ? PLACES : placeOf(range.end)];
+  knownAreas.set(range, area);
+  return area;
+}
 const shareOf = ([from, to]: Area, [start, end]: Area): number =>
   Math.max(0, Math.min(to, end) - Math.max(from, start)) / (to - from);
 const draw = ([from, to]: Area, rng: Rng): number => from + rng.below(to - from);
@@ -69,7 +72,12 @@ export class AffinityWorld extends World {
   loadSplitObstacle: string | undefined;
   stats: Partial<StoreHeartbeat> = {};
   /** The boundaries that merges have removed and splits have made. */
-  readonly changes: { readonly type: 'merge' | 'split'; readonly place: number; readonly atMs: number }[] = [];
+  readonly changes: {
+    readonly type: 'merge' | 'split';
+    readonly place: number;
+    readonly atMs: number;
+    cause?: 'load' | 'size';
+  }[] = [];
   /** A task group reads all changes. Each of its tasks handles so many of them in a second. */
   group: { readonly tasks: number; readonly changesPerTask: number } | undefined;
   /** By region, how far the group is behind. */
@@ -135,6 +143,7 @@ export class AffinityWorld extends World {
       for (let rounds = 0; rounds < this.roundsPerStep && this.#carryOut(); rounds++) {
         this.#reportAll(false);
         this.placement.affinities.tick();
+        this.placement.tickSchedulers();
       }
     }
   }
@@ -169,9 +178,12 @@ export class AffinityWorld extends World {
         const within = keysPerSecond * first * second;
         written = rate / 2;
         cpu = within * (kind === 'tikv' ? CPU.withTimestamps : CPU.within) + (rate - within) * CPU.across;
-        traffic.transactions += rate;
-        traffic.tikv += kind === 'tikv' ? rate : 0;
-        traffic.crossing += kind === 'tikv' ? 0 : rate - within;
+        // With timestamps, a key is written twice: by the prewrite and by the commit.
+        const timestamped = kind === 'tikv' ? rate : rate - within;
+        traffic.prewritten += timestamped / 2;
+        traffic.all += timestamped / 2;
+        traffic.transactions += rate + timestamped / 2;
+        traffic[kind === 'tikv' ? 'tikv' : 'crossing'] += 1.5 * timestamped;
       }
       cpu += (rate + 2 * written) * valueBytes * CPU.byte;
       traffic.all += rate;
@@ -188,6 +200,10 @@ export class AffinityWorld extends World {
   evenDemand(): number {
     const parts = numbered(1_000, (i) => this.#trafficIn([1_000 * i, 1_000 * (i + 1)]));
     return sumOf(parts, ({ leaderCpu, followerCpu }) => leaderCpu + 2 * followerCpu) / this.#stores.length;
+  }
+
+  changesPerSecond(): number {
+    return this.#trafficIn([0, PLACES]).written;
   }
 
   #serve(): void {
@@ -209,7 +225,8 @@ export class AffinityWorld extends World {
       }
     }
     for (const [store, cpu] of this.demand) {
-      const health = { incarnation: 1, cpuPercent: Math.min(100, cpu), observations: [], wasStarved: false };
+      const busyPercent = Math.round(Math.min(100, cpu));
+      const health = { incarnation: 1, cpuPercent: busyPercent, busyPercent, observations: [], wasStarved: false };
       this.beat(store, { health, ...this.stats });
     }
   }
@@ -230,11 +247,11 @@ export class AffinityWorld extends World {
   }
 
   override heartbeatOf(id: number): RegionHeartbeat {
-    const { all, written, bytesRead, bytesWritten } = this.#trafficIn(areaOf(this.truth(id)));
+    const { all, written, prewritten, bytesRead, bytesWritten } = this.#trafficIn(areaOf(this.truth(id)));
     return {
       ...super.heartbeatOf(id),
-      keysRead: Math.round(all - written),
-      keysWritten: Math.round(written),
+      keysRead: Math.round(all - written - prewritten),
+      keysWritten: Math.round(written + prewritten),
       bytesRead: Math.round(bytesRead),
       bytesWritten: Math.round(bytesWritten),
       loadSplitObstacle: this.loadSplitObstacle,
@@ -281,18 +298,20 @@ export class AffinityWorld extends World {
     const load = loadIn([from, to]);
     const byLoad = load > 1 ? [placeAfter(load * (0.4 + this.#rng.float() / 5), loadIn)] : [];
     for (const wanted of [byLoad, bySize]) {
+      const cause = wanted === byLoad ? 'load' : 'size';
       const keys = [...new Set(wanted)]
         .filter((place) => place < to)
         .map(keyAt)
         .filter((key) => compareBytes(key, range.start) > 0);
-      const { cluster, controller, affinities, coordinator } = this.placement;
+      const { cluster, controller, coordinator } = this.placement;
       if (
         keys.length > 0 &&
         controller.runningOn(id) === undefined &&
         cluster.claims.pinnedReason(cluster.tree.get(id)!) === undefined &&
-        affinities.reviewSplit(cluster.tree.get(id)!, keys) === undefined
+        this.placement.reviewSplit(cluster.tree.get(id)!, keys, cause) === undefined
       ) {
-        coordinator.noteSplit([id, ...this.splitTruth(id, keys)], wanted === byLoad ? 'load' : 'size');
+        coordinator.noteSplit([id, ...this.splitTruth(id, keys)], cause);
+        this.changes.slice(-keys.length).forEach((change) => (change.cause = cause));
         return;
       }
     }

@@ -2,10 +2,8 @@
 import { expect, test } from 'vitest';
 import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import { GIB, MIB } from '../../../src/base/units.ts';
-import { createRng } from '../../../src/env/rng.ts';
 import { affinityWarnings } from '../../../src/pd/affinity/explain.ts';
 import { type PlacementConfig, withPlacementDefaults } from '../../../src/pd/defaults.ts';
-import { bySoak, longTest } from '../../support/depth.ts';
 import { numbered } from '../../support/stubs.ts';
 import { AffinityWorld, type Area, HOUR, type Load, MINUTE } from './affinity-world.ts';
 import { accepted } from './world.ts';
@@ -398,45 +396,3 @@ test.each<[Partial<PlacementConfig>, AffinityWorld['stats'], number]>([
   world.beat(2, stats);
   expect(world.placement.affinities.limitBytes).toBe(limit);
 });
-
-const PATTERNS: readonly Load[][] = [
-  [],
-  [ORDERS],
-  [ORDERS, ...inTenants(500)],
-  [{ areas: [ARCHIVE, ARCHIVE], keysPerSecond: 4_000 }],
-  [{ areas: [RECORDS, ARCHIVE], keysPerSecond: 4_000 }],
-  [ORDERS, { areas: [BOTH], keysPerSecond: 60_000 }],
-  inTenants(2_000),
-];
-
-longTest.each(numbered(bySoak(1, 4), (i) => i + 1))(
-  'no boundary is merged and split again within an hour, in days of waves, growth and changing patterns (seed %i)',
-  (seed) => {
-    const [world, rng, days] = [loaded({}, seed), createRng(seed), bySoak(2, 7)];
-    for (let hours = 0; hours < 24 * days; hours += 3) {
-      const pattern = PATTERNS[(seed + hours / 3 + Math.floor(hours / 21)) % PATTERNS.length]!;
-      const periodMs = rng.pick([4, 20, 50]) * MINUTE;
-      world.run(3 * HOUR, () => {
-        const wave = Math.max(0, 0.6 + 0.7 * Math.cos((2 * Math.PI * world.time.nowMs) / periodMs));
-        world.loads = wave === 0 ? [] : pattern.map((load) => ({ ...load, keysPerSecond: wave * load.keysPerSecond }));
-        // The records pass the limit after two thirds of the time.
-        world.data[1]!.bytes += (1.5 * GIB) / (days * 24 * 180);
-      });
-      if (rng.chance(0.3)) {
-        world.restart();
-      }
-    }
-    const merges = world.changes.filter(({ type }) => type === 'merge');
-    // A store does not split at exactly the old key, so any nearby one counts.
-    const undone = merges.filter((merge) =>
-      world.changes.some(
-        ({ type, place, atMs }) =>
-          type === 'split' && atMs > merge.atMs && atMs < merge.atMs + HOUR && Math.abs(place - merge.place) < 5_000,
-      ),
-    );
-    expect(undone.map(({ place, atMs }) => `${place} after ${Math.round(atMs / MINUTE)} min`)).toEqual([]);
-    expect(merges.length).toBeGreaterThan(50);
-    expect(world.regionsIn(BOTH)).toBeGreaterThan(30);
-  },
-  600_000,
-);

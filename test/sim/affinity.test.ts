@@ -20,7 +20,7 @@ function run(script: (world: World) => Promise<void>, config: Partial<FullConfig
   const placement = { affinitySizeMaxBytes: 1024 * KIB, mergeSourceSizeMaxBytes: 1, ...config.placement };
   const raftstore = { ...SMALL_REGIONS, ...config.raftstore };
   const all = { automaticMerge: true, ...config, placement, raftstore };
-  return CalmCluster.run(['~'], (calm) => script(new World(calm)), all, { limitMs: 600_000 });
+  return CalmCluster.run(['~'], (calm) => script(new World(calm)), all, { limitMs: 900_000 });
 }
 
 class World {
@@ -167,7 +167,7 @@ soakTest('a task group keeps its partitions while it needs them, and gets them b
     expect(await world.explanation()).toMatch(/one task of group billing would need about (1[89]|2[01])\d %/);
 
     handlerMs = 1;
-    await world.transact(110, recordAndIndex);
+    await world.transact(330, recordAndIndex);
     expect(await world.boundaries()).toEqual([]);
 
     handlerMs = 100;

@@ -2,6 +2,7 @@
 import type { RegionId } from '../../base/ids.ts';
 import { type KeyRange, rangesEqual, rangesOverlap } from '../../base/key-range.ts';
 import { formatDurationMs } from '../../base/units.ts';
+import { TASKS_HINT } from '../cluster/busy-partitions.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import type { RegionInfo } from '../cluster/region-info.ts';
 import { type Refusal, refuse } from '../schedule/verdict.ts';
@@ -27,7 +28,7 @@ export const CAUSES: Readonly<Record<ReleaseCause, { text: string; hint: string;
   transactions: { text: 'saturated its store with transactions', hint: PREFIX_HINT, pauseMs: HOUR_MS },
   group: {
     text: 'had more changes than one task of a group could handle',
-    hint: 'speed up the sink of the group, or leave the regions separate',
+    hint: TASKS_HINT,
     pauseMs: HOUR_MS,
   },
 };

@@ -5,6 +5,10 @@ import type { RegionInfo } from './region-info.ts';
 
 /** A merge may keep a task busy for this much of its time. */
 const FITS_PERCENT = 70;
+/** The tasks of a group that lags this much are saturated, so their time does not show what a partition needs. */
+const BEHIND_MS = 30_000;
+
+export const TASKS_HINT = 'speed up the sink of the group, or leave the regions separate';
 
 /** A partition that gives work to a group with several tasks. */
 export interface BusyPartition {
@@ -19,8 +23,11 @@ export interface BusyPartition {
 /** Returns why a task could not keep up with these neighbors as one region. */
 export function checkTasks(partitions: readonly BusyPartition[], regions: readonly RegionInfo[]): Refusal | undefined {
   const percents = new Map<string, number>();
-  for (const { group, range, busyPercent } of partitions) {
+  for (const { group, range, busyPercent, lagMs } of partitions) {
     if (regions.some(({ region }) => rangesOverlap(range, region.range))) {
+      if (lagMs >= BEHIND_MS) {
+        return refuse('WouldSplitAgain', `group ${group} has not caught up with their changes`, TASKS_HINT);
+      }
       percents.set(group, (percents.get(group) ?? 0) + busyPercent);
     }
   }
@@ -30,6 +37,6 @@ export function checkTasks(partitions: readonly BusyPartition[], regions: readon
     : refuse(
         'WouldSplitAgain',
         `one task of group ${group} would need about ${Math.round(percent)} % of its time for their changes`,
-        'speed up the sink of the group, or leave the regions separate',
+        TASKS_HINT,
       );
 }

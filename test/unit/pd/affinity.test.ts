@@ -131,6 +131,17 @@ test.each<[string, RegExp, (world: AffinityWorld) => void, (() => void)?]>([
     /one task of group billing would need about 200 % of its time/,
     (world) => (world.group = { tasks: 4, changesPerTask: 2_000 }),
   ],
+  [
+    'have a group that other changes overload',
+    /group billing has not caught up/,
+    (world) => {
+      world.group = { tasks: 4, changesPerTask: 100 };
+      world.loads = [
+        { ...ORDERS, keysPerSecond: 400 },
+        { areas: [ARCHIVE], keysPerSecond: 4_000, kind: 'put' },
+      ];
+    },
+  ],
 ])('regions that %s are not merged, and PD says so', (_, reason, change) => {
   const world = loaded();
   world.loads = [ORDERS];

@@ -20,8 +20,9 @@ import { type Refusal, refuse } from '../schedule/verdict.ts';
 import { evenKeys, quietKeys, sharedEdges } from './boundaries.ts';
 import { type KeyGroup, keyGroups } from './key-groups.ts';
 import { type AffinityScheduling, mergeRun, splitAt, splitForTasks } from './operators.ts';
+import { Overloads } from './overloads.ts';
 import { CAUSES, Releases } from './releases.ts';
-import { coreOf, type Growth, growthOf, mergeObstacle, type Run, runOf, sizeLimitOf } from './runs.ts';
+import { coreOf, type Growth, growthOf, loadObstacle, mergeObstacle, type Run, runOf, sizeLimitOf } from './runs.ts';
 import { SAMPLE_AGE_MS_MAX, Samples } from './samples.ts';
 import type { SavedAffinities } from '../state/affinity-record.ts';
 
@@ -73,6 +74,7 @@ export class Affinities {
   /** The affinities that the last evaluation has seen. */
   #current = new Map<Affinity, KeyGroup>();
   readonly #releases: Releases;
+  readonly #overloads = new Overloads();
   #lost: readonly Lost[] = [];
   #evaluatedAtMs = -Infinity;
   #limitBytes = 0;
@@ -215,10 +217,13 @@ export class Affinities {
 
   #obstacle(range: KeyRange, regions: readonly RegionInfo[], growth: Growth | undefined): Refusal | undefined {
     const context = this.#options.coordinator.mergeContext();
-    return (
-      this.#releases.obstacle(range, context.nowMs) ??
-      mergeObstacle(context, this.#samples, regions, this.#limitBytes, growth?.bytesPerHour ?? 0)
-    );
+    const lasting = mergeObstacle(context, regions, this.#limitBytes, growth?.bytesPerHour ?? 0);
+    // The load is also followed during a pause, which may end in a dip.
+    const overload =
+      lasting !== undefined || regions.length === 1
+        ? undefined
+        : this.#overloads.review(range, loadObstacle(context.cluster, this.#samples, regions), context.nowMs);
+    return this.#releases.obstacle(range, context.nowMs) ?? lasting ?? overload;
   }
 
   #see(group: KeyGroup, run: Run, nowMs: number): void {

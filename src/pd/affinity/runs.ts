@@ -119,7 +119,6 @@ export function growthOf(regions: readonly RegionInfo[], before: Growth | undefi
  */
 export function mergeObstacle(
   context: MergeCheckContext,
-  samples: Samples,
   regions: readonly RegionInfo[],
   limitBytes: number,
   growthBytes: number,
@@ -135,14 +134,14 @@ export function mergeObstacle(
       { limit: limitBytes },
     );
   }
-  const barrier = regions
+  return regions
     .slice(1)
     .map((right, i) => keptApart(context, regions[i] as RegionInfo, right))
     .find((refusal) => refusal !== undefined);
-  return barrier ?? (regions.length === 1 ? undefined : checkLoad(context.cluster, samples, regions));
 }
 
-function checkLoad(cluster: Cluster, samples: Samples, regions: readonly RegionInfo[]): Refusal | undefined {
+/** Returns why one store, or one task of a group, could not bear the present load of the regions. */
+export function loadObstacle(cluster: Cluster, samples: Samples, regions: readonly RegionInfo[]): Refusal | undefined {
   const percent = mergedPercent(cluster, samples, regions);
   return percent <= FITS_PERCENT
     ? checkTasks(cluster.busyPartitions, regions)

@@ -332,6 +332,17 @@ test('a Partition inside an affinity gets its own region and keeps it, until it 
   expect(world.regionsIn(BOTH)).toBe(1);
 });
 
+test('a dip of a heavy load starts no merge, but its end does', () => {
+  const world = loaded();
+  world.loads = [{ ...ORDERS, kind: 'tikv' }];
+  world.run(3 * MINUTE);
+  world.loads = [{ ...ORDERS, kind: 'tikv', keysPerSecond: 2_000 }];
+  world.run(5 * MINUTE);
+  expect([mergesIn(world), world.explanation(250_000)]).toEqual([0, expect.stringContaining('at a recent peak')]);
+  world.run(7 * MINUTE);
+  expect(world.regionsIn(BOTH)).toBe(1);
+});
+
 test('each tenant gets a region of its own', () => {
   const world = loaded();
   world.loads = inTenants(2_000);

@@ -15,7 +15,7 @@ test.each(Object.entries(KNOWN_WORKLOADS))('%s', (_, workload) => {
 const KNOWN_FAILURES: ReadonlySet<number> = new Set([21, 26, 37, 38, 50, 58]);
 const SEEDS = numbered(bySoak(12, 100), (i) => i + 1).filter((seed) => !KNOWN_FAILURES.has(seed));
 
-test.each(byDepth([3], SEEDS))('the generated workload of seed %i', (seed) => {
+test.each(byDepth([33], SEEDS))('the generated workload of seed %i', (seed) => {
   const workload = drawWorkload(seed);
   expect(runWorkload(workload), JSON.stringify(workload)).toEqual([]);
 });

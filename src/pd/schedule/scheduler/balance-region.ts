@@ -141,7 +141,7 @@ function moveOneReplica(
       info.sizeBytes > sizeBytesMax ||
       context.runs.isMerging(info, nowMs) ||
       moves.hasLeft('replica', id, to, nowMs) ||
-      relief?.isUpsetBy(info, 'replica', from, to) === true ||
+      (relief !== undefined && (moves.wasMovedForLoad(id, nowMs) || relief.isUpsetBy(info, 'replica', from, to))) ||
       moveObstacle(cluster, info, from, to, nowMs) !== undefined
     ) {
       continue;

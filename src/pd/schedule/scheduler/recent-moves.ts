@@ -9,6 +9,8 @@ import type { Operator } from '../operator/operator.ts';
 /** How long the lead, or a replica, is not brought back to where it was. */
 const LEAD_MS = 60_000;
 const REPLICA_MS = 300_000;
+/** In the pause between two bursts, a hot region looks cold, and balancing would undo what the last burst needed. */
+const FOR_LOAD_MS = 600_000;
 /** Moves remembered; the oldest go first. */
 const MOVES_MAX = 10_000;
 
@@ -20,17 +22,19 @@ export class RecentMoves {
   /** `info`: the region before the operator does anything. */
   note(operator: Operator, info: RegionInfo | undefined, nowMs: number): void {
     const left = info?.leader?.storeId;
+    if (operator.maker === 'hot-region') {
+      this.#add(`load ${operator.regionId}`, nowMs + FOR_LOAD_MS);
+    }
     for (const step of operator.steps) {
       if (step.type === 'remove-peer') {
-        this.#add('replica', operator.regionId, step.storeId, nowMs + REPLICA_MS);
+        this.#add(keyOf('replica', operator.regionId, step.storeId), nowMs + REPLICA_MS);
       } else if (step.type === 'transfer-leader' && left !== undefined) {
-        this.#add('lead', operator.regionId, left, nowMs + LEAD_MS);
+        this.#add(keyOf('lead', operator.regionId, left), nowMs + LEAD_MS);
       }
     }
   }
 
-  #add(what: What, region: RegionId, store: StoreId, untilMs: number): void {
-    const key = keyOf(what, region, store);
+  #add(key: string, untilMs: number): void {
     this.#untilMs.delete(key);
     this.#untilMs.set(key, untilMs);
     for (const oldest of this.#untilMs.keys()) {
@@ -39,6 +43,10 @@ export class RecentMoves {
       }
       this.#untilMs.delete(oldest);
     }
+  }
+
+  wasMovedForLoad(region: RegionId, nowMs: number): boolean {
+    return nowMs < (this.#untilMs.get(`load ${region}`) ?? -Infinity);
   }
 
   /** Whether the region's lead, or its replica, left the store a short time ago. */

@@ -3,10 +3,9 @@ import type { StoreId } from '../../../base/ids.ts';
 import { sumOf } from '../../../base/sum.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
 import { busyPercentOf, SATURATED_PERCENT } from '../../cluster/load.ts';
-import { peakAt } from '../../cluster/peak-load.ts';
-import { isHealthy, isPending, peerOn, type RegionInfo, trafficOf } from '../../cluster/region-info.ts';
+import { isHealthy, isPending, peerOn, type RegionInfo } from '../../cluster/region-info.ts';
 import { isPaused } from '../../cluster/store-info.ts';
-import { KEY_BYTES, workOf } from '../../cluster/work.ts';
+import { workOf } from '../../cluster/work.ts';
 import { checkOptionalLeaderTarget } from '../filter/store-filter.ts';
 import { moveObstacle } from '../filter/move-obstacle.ts';
 import { type Refusal, refuse } from '../verdict.ts';
@@ -16,8 +15,6 @@ import type { StoreLoad } from './load.ts';
 const COSTLY_MARGIN = 1.05;
 /** A store that works for less of its time needs neither copies nor splits. */
 const BUSY_PERCENT = 50;
-/** The load of a region is in a dip if its recent peak was this many times as high. */
-const DIP_RATIO = 1.5;
 
 export type MoveKind = 'lead' | 'replica';
 
@@ -69,12 +66,6 @@ export class Relief {
 
   /** Whether a move for the sake of counts or data would only give the hot-region scheduler work. */
   isUpsetBy(info: RegionInfo, kind: MoveKind, from: StoreId, to: StoreId): boolean {
-    // In the pause between two bursts, a move would seem harmless and undo what the last burst needed.
-    const peak = peakAt(info.loadPeaks, this.#nowMs);
-    const peakWork = KEY_BYTES * peak.keys + peak.bytes;
-    if (peakWork >= this.#hotWork && peakWork > DIP_RATIO * (KEY_BYTES * info.keysPerSecond + trafficOf(info))) {
-      return true;
-    }
     const work = this.isHot(info) ? movedWork(info, kind, from) : 0;
     const workOn = (store: StoreId): number => this.stores.find(({ storeId }) => storeId === store)?.work ?? 0;
     return work > 0 && workOn(to) + work >= Math.min(workOn(from), this.#ratio * this.mean);

@@ -38,7 +38,6 @@ import type { PdState } from './state/pd-state.ts';
 import type { RegionLog } from './state/state-log.ts';
 import { StoreRequests } from './stores/store-requests.ts';
 import { TaskGroupKeeper } from './taskgroup/keeper.ts';
-import { busyPartitionsOf } from './taskgroup/partitions.ts';
 import { ArchiveMonitor } from './stream/archive-monitor.ts';
 import { StreamKeeper } from './stream/stream-keeper.ts';
 import { PeriodicTasks } from './time/periodic-tasks.ts';
@@ -210,8 +209,7 @@ export class PdNode implements LeaderContext {
     every('patrolIntervalMs', 'pd-patrol', () => placement.tickPatrol());
     const affinities = new AffinityKeeper(this);
     every('schedulerIntervalMs', 'pd-schedule', () => {
-      const nowMs = this.processes.nowMs() ?? this.env.clock.wallMs();
-      placement.cluster.busyPartitions = this.taskGroups.all().flatMap((group) => busyPartitionsOf(group, nowMs));
+      placement.cluster.busyPartitions = this.taskGroups.busyPartitions(this.processes.nowMs());
       affinities.tick();
       placement.tickSchedulers();
     });

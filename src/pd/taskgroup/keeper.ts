@@ -1,7 +1,9 @@
 /** The task groups of one leadership: creates and drops them, and has a coordinator for each. */
 import type { CheckpointTransaction, GroupDefinition, GroupRef } from '../../meta/task-group.ts';
+import type { BusyPartition } from '../cluster/busy-partitions.ts';
 import type { Author, EventInput } from '../cluster/events.ts';
 import { GroupCoordinator, type GroupHome } from './coordinator.ts';
+import { busyPartitionsOf, type ParsedCheckpoints } from './partitions.ts';
 import { GroupRefusedError, groupLimit, groupNotFound, requireSameGroup, requireValid } from './refusals.ts';
 import type { GroupCommand } from './state.ts';
 
@@ -9,6 +11,7 @@ const told = (author: Author, message: string): EventInput[] => [{ type: 'task-g
 
 /** Every method throws GroupRefusedError, and those that change something also what a proposal throws. */
 export class TaskGroupKeeper {
+  readonly parsed: ParsedCheckpoints = new WeakMap();
   readonly #home: GroupHome;
   readonly #coordinators = new Map<string, GroupCoordinator>();
   #createdMs = 0;
@@ -17,6 +20,11 @@ export class TaskGroupKeeper {
   constructor(home: GroupHome) {
     this.#home = home;
     this.all();
+  }
+
+  /** @param nowMs the cluster time, if it is known */
+  busyPartitions(nowMs: number = this.wallMs()): BusyPartition[] {
+    return this.all().flatMap((group) => busyPartitionsOf(group, nowMs, this.parsed));
   }
 
   wallMs(): number {

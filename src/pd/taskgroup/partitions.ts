@@ -7,24 +7,25 @@ import type { GroupCoordinator } from './coordinator.ts';
 import type { TaskGroup } from './state.ts';
 
 /** Placement, the dashboard and monitors ask often, and most checkpoints have not changed since. */
-const parsed = new WeakMap<Checkpoint, readonly PartitionRecord[]>();
+export type ParsedCheckpoints = WeakMap<Checkpoint, readonly PartitionRecord[]>;
 
-function recordsIn(checkpoint: Checkpoint): readonly PartitionRecord[] {
-  const records = parsed.get(checkpoint) ?? [...partitionRecords([checkpoint]).values()];
-  parsed.set(checkpoint, records);
-  return records;
+export function openPartitions({ checkpoints }: TaskGroup, parsed: ParsedCheckpoints): PartitionRecord[] {
+  const recordsIn = (checkpoint: Checkpoint): readonly PartitionRecord[] => {
+    const records = parsed.get(checkpoint) ?? [...partitionRecords([checkpoint]).values()];
+    parsed.set(checkpoint, records);
+    return records;
+  };
+  return [...checkpoints.values()].flatMap(recordsIn).filter(({ state }) => state !== 'FINISHED');
 }
-
-export const openPartitions = ({ checkpoints }: TaskGroup): PartitionRecord[] =>
-  [...checkpoints.values()].flatMap(recordsIn).filter(({ state }) => state !== 'FINISHED');
 
 /** More partitions help neither a single task nor a sink that fails. @param nowMs the cluster time */
 export function busyPartitionsOf(
   { group, liveMembers }: Pick<GroupCoordinator, 'group' | 'liveMembers'>,
   nowMs: number,
+  parsed: ParsedCheckpoints = new WeakMap(),
 ): BusyPartition[] {
   const tasks = liveMembers.length;
-  return (tasks < 2 ? [] : openPartitions(group)).flatMap((record) => {
+  return (tasks < 2 ? [] : openPartitions(group, parsed)).flatMap((record) => {
     const { busyPercent, failure } = record.progress;
     if (record.state !== 'OPEN' || failure !== undefined || typeof busyPercent !== 'number' || busyPercent <= 0) {
       return [];

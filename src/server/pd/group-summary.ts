@@ -26,7 +26,7 @@ function spaceCutOf(node: PdNode, { range }: Stream): GroupFacts['spaceCut'] {
 export function summaryOf(node: PdNode, { group, liveMembers }: GroupCoordinator, nowMs: number): GroupSummary {
   const { name, createdMs, stream, brokers, config, generation, isRebalancing } = group.head;
   const checkpoints = [...group.checkpoints.values()];
-  const open = openPartitions(group);
+  const open = openPartitions(group, node.taskGroups.parsed);
   const running = new Set(liveMembers.map(({ taskId }) => taskId));
   const phase = running.size === 0 ? 'empty' : isRebalancing ? 'rebalancing' : 'stable';
   const summary: GroupFacts['group'] = {

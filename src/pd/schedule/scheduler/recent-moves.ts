@@ -11,6 +11,8 @@ const LEAD_MS = 60_000;
 const REPLICA_MS = 300_000;
 /** In the pause between two bursts, a hot region looks cold, and balancing would undo what the last burst needed. */
 const FOR_LOAD_MS = 600_000;
+/** A cluster that has needed such a move is expected to have bursts for this long. */
+const ANY_FOR_LOAD_MS = 86_400_000;
 /** Moves remembered; the oldest go first. */
 const MOVES_MAX = 10_000;
 
@@ -24,6 +26,7 @@ export class RecentMoves {
     const left = info?.leader?.storeId;
     if (operator.maker === 'hot-region') {
       this.#add(`load ${operator.regionId}`, nowMs + FOR_LOAD_MS);
+      this.#add('load any', nowMs + ANY_FOR_LOAD_MS);
     }
     for (const step of operator.steps) {
       if (step.type === 'remove-peer') {
@@ -45,7 +48,7 @@ export class RecentMoves {
     }
   }
 
-  wasMovedForLoad(region: RegionId, nowMs: number): boolean {
+  wasMovedForLoad(region: RegionId | 'any', nowMs: number): boolean {
     return nowMs < (this.#untilMs.get(`load ${region}`) ?? -Infinity);
   }
 

@@ -3,9 +3,10 @@ import type { StoreId } from '../../../base/ids.ts';
 import { sumOf } from '../../../base/sum.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
 import { busyPercentOf, SATURATED_PERCENT } from '../../cluster/load.ts';
-import { isHealthy, isPending, peerOn, type RegionInfo } from '../../cluster/region-info.ts';
+import { peakAt } from '../../cluster/peak-load.ts';
+import { isHealthy, isPending, peerOn, type RegionInfo, trafficOf } from '../../cluster/region-info.ts';
 import { isPaused } from '../../cluster/store-info.ts';
-import { workOf } from '../../cluster/work.ts';
+import { KEY_BYTES, workOf } from '../../cluster/work.ts';
 import { checkOptionalLeaderTarget } from '../filter/store-filter.ts';
 import { moveObstacle } from '../filter/move-obstacle.ts';
 import { type Refusal, refuse } from '../verdict.ts';
@@ -15,6 +16,7 @@ import type { StoreLoad } from './load.ts';
 const COSTLY_MARGIN = 1.05;
 /** A store that works for less of its time needs neither copies nor splits. */
 const BUSY_PERCENT = 50;
+const BURST_RATIO = 1.5;
 
 export type MoveKind = 'lead' | 'replica';
 
@@ -46,6 +48,13 @@ export class Relief {
 
   isHot(info: RegionInfo): boolean {
     return workOf(info).leader >= this.#hotWork;
+  }
+
+  /** Whether the region was recently hot, and has far less load now. */
+  isBetweenBursts(info: RegionInfo): boolean {
+    const peak = peakAt(info.loadPeaks, this.#nowMs);
+    const peakWork = KEY_BYTES * peak.keys + peak.bytes;
+    return peakWork >= this.#hotWork && peakWork > BURST_RATIO * (KEY_BYTES * info.keysPerSecond + trafficOf(info));
   }
 
   /** A store that does not measure its time counts as busy. */

@@ -42,7 +42,7 @@ const viewOf = ({ db }: CalmCluster) => db.withCodec({ key: utf8, value: utf8 })
 test.each([
   ['a view', Braid.prototype, Object.keys(CALLS)],
   ['a snapshot', Reader.prototype, Object.keys(READS)],
-  ['a transaction', Transaction.prototype, ['put', 'update', 'increment', 'delete', 'deleteRange']],
+  ['a transaction', Transaction.prototype, ['put', 'update', 'increment', 'add', 'delete', 'deleteRange']],
 ])('the workload in swarm/calls.ts has every data call of %s', (_, prototype, made) => {
   expect(Object.getOwnPropertyNames(prototype).filter((name) => ![...made, ...WITHOUT_DATA].includes(name))).toEqual(
     [],

@@ -74,7 +74,10 @@ async function transaction(user: User, guard: TransactionOptions = {}): Promise<
     // Snapshot isolation checks only for writes, so a value that was read may have expired by the commit.
     attempt.reads.push(...(options.isolation === 'snapshot' ? [] : reads));
     for (const write of writes) {
-      if (write.type === 'put' && Number(textOf(write)) % 3 === 0) {
+      if (write.type === 'put' && Number(textOf(write)) % 6 === 0) {
+        tx.delete(write.key);
+        tx.add(write.key, Number(textOf(write)), ttl);
+      } else if (write.type === 'put' && Number(textOf(write)) % 3 === 0) {
         tx.delete(write.key);
         await tx.increment(write.key, Number(textOf(write)), ttl);
       } else if (write.type === 'put' && Number(textOf(write)) % 6 === 1) {

@@ -145,7 +145,8 @@ test.for(['level', 'lmdb'])(
     // On a busy machine, a short attempt may end before the store has answered. None may succeed.
     let outcome = '';
     await waitFor('an answer to the deletion', async () => {
-      const deletion = client.transaction((tx) => tx.deleteRange(prefix('k')), { timeoutMs: 2_000 });
+      // With `details`, the region becomes versioned, and must keep the deleted values.
+      const deletion = client.transaction((tx) => tx.deleteRange(prefix('k')), { timeoutMs: 2_000, details: true });
       outcome = await deletion.then(
         () => 'committed',
         ({ code }: BraidError) => code,

@@ -61,6 +61,11 @@ export function keyFields(start: string, end: string): Fields[] {
     { ops: each(WriteOp) },
     { keysWithoutValues: keys },
     { checks: each(Check) },
+    { page: { ...range, limit: 9, reverse: false, keysOnly: false, counts: false } },
+    { earlier: { memory: 0, revision: '0', ts: '0', ranges: [range], keys: [], firstExpiryMs: 0 } },
+    { readKeys: keys },
+    { readRanges: [range] },
+    { writtenKeys: keys },
   ];
 }
 

@@ -126,7 +126,7 @@ const NOT_KEYS =
   'value previousValue ttls txnInfos pessimisticActions forUpdateTsConstraints regionIds owner added renewed removed'.split(
     ' ',
   );
-const READS = /Get|TxnRead|Scan|Checksum|Count|Changes/;
+const READS = /Get|TxnRead|TxnTurn|Scan|Checksum|Count|Changes/;
 /** Sends every call of a store in every way, with each of its key fields in turn inside, outside and across the rights. */
 async function tryAllCalls({ channel, context }: Awaited<ReturnType<typeof leaderOf>>): Promise<void> {
   let denials = 0;
@@ -166,9 +166,9 @@ async function tryAllCalls({ channel, context }: Awaited<ReturnType<typeof leade
     await check({}, false);
     for (const [variants, isDenied] of [
       [keyFields('till/a', 'till/b'), true],
-      [keyFields('catalog/a', 'catalog/b').filter((one) => !('checks' in one)), !READS.test(name)],
-      // A commit needs only the right to read the keys that it checks.
-      [keyFields('catalog/a', 'catalog/b').filter((one) => 'checks' in one), false],
+      [keyFields('catalog/a', 'catalog/b').filter((one) => !('checks' in one || 'earlier' in one)), !READS.test(name)],
+      // A commit needs only the right to read the keys and ranges that it checks.
+      [keyFields('catalog/a', 'catalog/b').filter((one) => 'checks' in one || 'earlier' in one), false],
       [keyFields('shop/a', 'till/b').slice(0, RANGE_FIELDS), true],
       [keyFields('catalog/a', 'shop/b').slice(0, RANGE_FIELDS), true],
       [keyFields('shop/a', '').slice(0, RANGE_FIELDS), true],

@@ -257,13 +257,21 @@ export const FLOODS: {
   BraidWriteOutcome: { ...POINT, request: (data, n) => ({ key: pick(data, n), writeId: n + 1, sentVersion: 1 }) },
   BraidTxnRead: { request: ({ keys }) => ({ keys: [...keys], keysWithoutValues: [] }) },
   BraidTxnTurn: {
-    request: ({ keys }, n) => ({ id: n + 1, holdMs: 1000, readKeys: [...keys], writtenKeys: [...keys] }),
+    request: ({ keys }, n) => ({
+      id: n + 1,
+      holdMs: 1000,
+      readKeys: [...keys],
+      readRanges: [],
+      writtenKeys: [...keys],
+    }),
   },
   // The checks make every replica read the stored values, and then fail.
   BraidTxnCommit: {
     request: (data, n) => ({
       checks: data.keys.map((key) => ({ key, condition: { is: { $case: 'revision', value: '1' } } })),
       ops: [{ key: pick(data, n), delete: true, value: EMPTY_BYTES, ttlMs: 0, expireAtMs: 0 }],
+      optionalChecks: 0,
+      turn: 0,
     }),
   },
   BraidCount: { request: (data) => ({ ...bounds(data), ts: String(data.snapshotTs) }) },

@@ -42,6 +42,7 @@ const DELETIONS = {
 
 test.each([
   ['batch', 'watched', false],
+  ['transaction', 'watched', false],
   ['transaction', 'versioned', false],
   ['batch', 'versioned', true],
 ] as const)('a %s in a %s region copies every old value in pages; with a crash: %s', (kind, region, crashes) =>

@@ -63,6 +63,7 @@ function* executePlain(
   count: number,
   entryOps: readonly WriteOp[],
   results: OpResult[],
+  isCommit: boolean,
 ): Steps<void> {
   let locks: readonly LockInfo[] = NO_ITEMS;
   let ts = fetchedTs;
@@ -86,7 +87,7 @@ function* executePlain(
     return;
   }
   records.data.setCommitTs?.(ts);
-  yield* executeRequest(count, entryOps, new KeepingTarget(records, ts), revision, results);
+  yield* executeRequest(count, entryOps, new KeepingTarget(records, ts), revision, results, isCommit);
 }
 
 function forgetKeys({ records }: CommandInput, { keys }: ForgetKeys): TxnResult {
@@ -147,7 +148,7 @@ export function* executeVersioned(
       const result = command.type === 'prewrite' ? yield* prewrite(input, command) : executeCommand(input, command);
       results.push({ type: 'txn', result });
     } else {
-      yield* executePlain(input, count, ops, results);
+      yield* executePlain(input, count, ops, results, stamp?.commits?.includes(i) === true);
     }
     newest = revision;
     revision = revisionAfter(revision);

@@ -3,7 +3,7 @@
  * but the entry and the state of the region: every replica must come to the same bytes.
  */
 import { assert } from '../../base/assert.ts';
-import { copyBytes, equalBytes } from '../../base/bytes.ts';
+import { copyBytes, EMPTY_BYTES, equalBytes } from '../../base/bytes.ts';
 import { isEmptyRange } from '../../base/key-range.ts';
 import { STEP_ITEMS, type Steps } from '../../base/steps.ts';
 import type { Expectation, WriteCommand, WriteOp } from '../../codec/command.ts';
@@ -112,9 +112,10 @@ function execute(op: WriteOp, buffer: WriteTarget, revision: Revision, isStamped
       return found === undefined ? DONE : { type: 'kept', revision: found.revision };
     }
     case 'check': {
-      // The answer to a commit contains no values.
-      const previous = liveValue(buffer, op.key, op.nowMs, isStamped, !isCommit);
-      return { type: 'checked', holds: holds(op.expects, previous), previous };
+      const found = liveValue(buffer, op.key, op.nowMs, isStamped, !isCommit);
+      // The answer to a commit contains no values, and all those that it checks might not fit into memory.
+      const previous = isCommit && found !== undefined ? { ...found, value: EMPTY_BYTES } : found;
+      return { type: 'checked', holds: holds(op.expects, found), previous };
     }
     case 'increment':
     case 'touch':
@@ -132,7 +133,7 @@ function executeUpTo(
   revision: Revision,
   results: OpResult[],
   wasAllowed: boolean,
-  isCommit = false,
+  isCommit: boolean,
 ): boolean {
   let isAllowed = wasAllowed;
   while (results.length < end) {
@@ -151,14 +152,15 @@ export function* executeRequest(
   buffer: WriteTarget,
   revision: Revision,
   results: OpResult[],
+  isCommit: boolean,
 ): Steps<void> {
   const end = results.length + count;
   let isAllowed = true;
   while (end - results.length > STEP_ITEMS) {
-    isAllowed = executeUpTo(results.length + STEP_ITEMS, ops, buffer, revision, results, isAllowed);
+    isAllowed = executeUpTo(results.length + STEP_ITEMS, ops, buffer, revision, results, isAllowed, isCommit);
     yield;
   }
-  executeUpTo(end, ops, buffer, revision, results, isAllowed);
+  executeUpTo(end, ops, buffer, revision, results, isAllowed, isCommit);
 }
 
 export interface WriteResult {
@@ -200,7 +202,7 @@ export function* executeWrite(
     }
     commits += Number(isCommit);
     if (count > STEP_ITEMS) {
-      yield* executeRequest(count, ops, buffer, revision, results);
+      yield* executeRequest(count, ops, buffer, revision, results, isCommit);
     } else {
       executeUpTo(results.length + count, ops, buffer, revision, results, true, isCommit);
     }

@@ -26,10 +26,23 @@ const PAGE_BYTES: number = MIB;
 const LOOKUP_BYTES = 4096;
 
 /** Whether the result of an operation is independent of the content of the value that it replaces. */
-const acceptsStub = (op: WriteOp): boolean =>
-  op.type === 'txn'
-    ? op.command.type !== 'pessimistic-lock' || !op.command.returnsValues
-    : op.type === 'put' || op.type === 'delete' || op.type === 'expire';
+function acceptsStub(op: WriteOp, isCommit: boolean): boolean {
+  switch (op.type) {
+    case 'txn':
+      return op.command.type !== 'pessimistic-lock' || !op.command.returnsValues;
+    case 'check':
+      return isCommit && op.expects.type !== 'value' && op.expects.type !== 'counter';
+    default:
+      return op.type === 'put' || op.type === 'delete' || op.type === 'expire';
+  }
+}
+
+/** Returns the keys whose content matters, in Latin-1. */
+function keysNeededWhole({ ops, stamp }: Write['command']): Set<string> {
+  const commits = new Set(stamp?.commits);
+  const inCommit = stamp?.requests.flatMap((count, i) => Array<boolean>(count).fill(commits.has(i)));
+  return new Set(ops.flatMap((op, i) => (acceptsStub(op, inCommit?.[i] === true) ? [] : keysOfOp(op).map(toLatin1))));
+}
 
 const nextStep = (applier: Applier): Applying<void> => delay(applier, 0, 'large-write');
 
@@ -53,7 +66,7 @@ export function* applyLargeWrite(applier: Applier, write: Write): Applying<Entry
 
 function* readStubs(applier: Applier, { command, keys }: Write): Applying<ReplacedValues> {
   const replaced = new ReplacedValues(applier.ctx.engine);
-  const whole = new Set(command.ops.flatMap((op) => (acceptsStub(op) ? [] : keysOfOp(op).map(toLatin1))));
+  const whole = keysNeededWhole(command);
   let bytes = Infinity;
   const all = mayCopyValues(applier.region, command.ops) ? [...keys.values, ...keys.expiries] : [];
   for (const [i, key] of all.entries()) {

@@ -15,7 +15,7 @@ import { lineMap } from './line-map.js';
 export const COMPACT = { minifyWhitespace: true, minifySyntax: true, lineLimit: 500 };
 
 /** The test cluster contains a whole server, which its users do not step through. */
-const layoutOf = (path) => (basename(dirname(path)) === 'testing' ? { minifyWhitespace: true, lineLimit: 500 } : {});
+const layoutOf = (path) => (basename(dirname(path)) === 'testing' ? COMPACT : {});
 
 /** The bundler renames some classes, for example `Braid` to `_Braid`. Its option `keepNames` would slow down every closure. */
 const ENTRY_FOOTER = `for (const [name, value] of Object.entries(module.exports))

@@ -2,6 +2,7 @@
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import { gzipSync } from 'node:zlib';
 import { Command } from 'commander';
 import { build } from 'esbuild';
 
@@ -26,6 +27,7 @@ export async function writeOutlines(root, directory) {
   }
   rmSync(outdir, { recursive: true });
   for (const outline of outlineOf(program).commands) {
-    writeFileSync(join(directory, `outline-${outline.name}.json`), JSON.stringify(outline));
+    // Every subcommand repeats the common options, so the text shrinks to a tenth.
+    writeFileSync(join(directory, `outline-${outline.name}.json.gz`), gzipSync(JSON.stringify(outline)));
   }
 }

@@ -1,5 +1,6 @@
 /** The words of the command tree without its code. The build writes them down, so that a Tab loads no command. */
 import { existsSync, readFileSync } from 'node:fs';
+import { gunzipSync } from 'node:zlib';
 import { Argument, type Command, Option } from 'commander';
 
 export interface Outline {
@@ -44,8 +45,8 @@ export function addOutline(parent: Command, outline: Outline): void {
   }
 }
 
-/** Of a command of the first level; undefined where nothing is built. */
+/** Returns the outline of a top-level command, or undefined if the program runs from its sources. */
 export function builtOutline(name: string): Outline | undefined {
-  const file = new URL(`outline-${name}.json`, import.meta.url);
-  return existsSync(file) ? (JSON.parse(readFileSync(file, 'utf8')) as Outline) : undefined;
+  const file = new URL(`outline-${name}.json.gz`, import.meta.url);
+  return existsSync(file) ? (JSON.parse(gunzipSync(readFileSync(file)).toString()) as Outline) : undefined;
 }

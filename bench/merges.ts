@@ -107,7 +107,7 @@ async function duringMerges(
   await admin.setSwitch('merge-checker', true);
   const windows: Promise<Window>[] = [];
   let merging = 1;
-  for (let changedMs = performance.now(); performance.now() - changedMs < settleMs; ) {
+  for (let changedMs = performance.now(); performance.now() - changedMs < settleMs;) {
     const counted = sleep(1_000, undefined, { signal }).then(() =>
       Promise.all([admin.status(), admin.operators({ kind: 'merge' })]),
     );

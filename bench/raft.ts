@@ -80,7 +80,7 @@ class Group {
 
   /** Runs until nobody has anything to do. */
   settle(): void {
-    for (let isBusy = true; isBusy; ) {
+    for (let isBusy = true; isBusy;) {
       isBusy = false;
       for (const member of this.members.values()) {
         while (member.node.hasReady()) {

@@ -23,7 +23,7 @@ export async function cutIntoRegions(pd: string, data: DataSet, regions: number)
   }
   await using admin = await connectAdmin({ pd, timeoutMs: LIMIT_MS });
   const borders = Array.from({ length: regions - 1 }, (_, i) => data.key(Math.floor(((i + 1) * keys) / regions)));
-  for (let at = 0; at < borders.length; ) {
+  for (let at = 0; at < borders.length;) {
     const first = borders[at] as Uint8Array;
     const next = borders.slice(at, at + KEYS_PER_SPLIT);
     // A region that the balancer has in hand refuses for a moment.

@@ -128,7 +128,7 @@ async function measure(peers: readonly Peer[], watchers: number, puts: number): 
   const runs: { put: (latency: Latency) => Promise<void>; latency: Latency }[] = [];
   for (const peer of peers) {
     const put = await startWatchers(peer, watchers);
-    for (const endMs = performance.now() + WARM_UP_MS; performance.now() < endMs; ) {
+    for (const endMs = performance.now() + WARM_UP_MS; performance.now() < endMs;) {
       await put();
     }
     runs.push({ put, latency: { afterAnswer: new Histogram(), afterStart: new Histogram() } });

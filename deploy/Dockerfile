@@ -1,6 +1,6 @@
 # One image for stores, placement members, tasks and commands. From the root of the sources:
 #   docker build --file deploy/Dockerfile --tag braid:0.15.0 .
-ARG NODE_IMAGE=node:24-bookworm-slim
+ARG NODE_IMAGE=node:26-trixie-slim
 
 FROM ${NODE_IMAGE} AS build
 WORKDIR /opt/braid

@@ -6,16 +6,11 @@ const state = db.sub('recipe/lock/').withCodec({ value: json() });
 await state.put('last-invoice', 0);
 
 async function work(name) {
-  // With TypeScript or Node 24, `await using lock = ...` replaces the try block.
-  const lock = await db.lock('recipe/locks/invoices');
-  try {
-    const number = (await state.get('last-invoice')) + 1;
-    // Pass lock.signal to slow work, and lock.token to other systems that can reject outdated tokens.
-    await state.transaction((tx) => tx.put('last-invoice', number), { ifHolding: lock });
-    console.log(`${name} wrote invoice ${number}`);
-  } finally {
-    await lock.release();
-  }
+  await using lock = await db.lock('recipe/locks/invoices');
+  const number = (await state.get('last-invoice')) + 1;
+  // Pass lock.signal to slow work, and lock.token to other systems that can reject outdated tokens.
+  await state.transaction((tx) => tx.put('last-invoice', number), { ifHolding: lock });
+  console.log(`${name} wrote invoice ${number}`);
 }
 
 await Promise.all(['ann', 'bob', 'eve'].map(work));

@@ -129,7 +129,7 @@ async function bundleCommand() {
     },
     platform: 'node',
     format: 'esm',
-    target: 'node20',
+    target: 'node26',
     chunkNames: '[name]-[hash]',
     sourcemap: 'linked',
     sourcesContent: false,
@@ -161,7 +161,7 @@ async function bundlePage() {
     bundle: true,
     minify: true,
     format: 'esm',
-    target: 'es2023',
+    target: 'es2025',
     banner: { js: `/*! Contains Preact.\n${licenseOf('preact', [])}*/` },
     logLevel: 'warning',
   });

@@ -50,7 +50,7 @@ const isBundled = (name) => name.startsWith('@peculiar/');
 export async function bundleLibrary(root, directory, entries, packages) {
   // Maps lead from where the files will be to the sources.
   const outdir = join(root, 'dist');
-  const common = { platform: 'node', target: 'node20', sourcesContent: false, logLevel: 'warning' };
+  const common = { platform: 'node', target: 'node26', sourcesContent: false, logLevel: 'warning' };
   const { outputFiles, metafile } = await build({
     ...common,
     entryPoints: entries.map((entry) => join(root, 'src', entry.replace(/\.js$/, '.ts'))),

@@ -57,7 +57,7 @@ async function bundle(files: readonly string[], outdir: string): Promise<string[
     packages: 'external',
     platform: 'node',
     format: 'esm',
-    target: 'node20',
+    target: 'node26',
     sourcemap: 'linked',
     sourcesContent: false,
     plugins: [keepApart(paths), keepLocations],

@@ -10,20 +10,15 @@
  * code is 0 only if nothing failed.
  */
 import { spawnSync } from 'node:child_process';
-import { createRequire } from 'node:module';
 import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const ROOT = dirname(dirname(fileURLToPath(import.meta.url)));
-const require = createRequire(join(ROOT, 'package.json'));
-const loader = require.resolve('tsx');
 
 const [dir] = process.argv.slice(2);
 const result = spawnSync(
   process.execPath,
   [
-    '--import',
-    `file://${loader}`,
     join(ROOT, 'test/conformance/run-folder.ts'),
     ...(dir === undefined ? [] : [resolve(process.env.INIT_CWD ?? process.cwd(), dir)]),
   ],

@@ -1,4 +1,4 @@
-/** Source of observability/grafana.json, which `node --import tsx scripts/grafana.ts` writes. */
+/** Source of observability/grafana.json, which `node scripts/grafana.ts` writes. */
 import { writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 

@@ -18,7 +18,7 @@ export async function writeOutlines(root, directory) {
     packages: 'external',
     platform: 'node',
     format: 'esm',
-    target: 'node20',
+    target: 'node26',
   });
   const { COMMAND_GROUPS, outlineOf } = await import(pathToFileURL(join(outdir, 'stdin.js')).href);
   const program = new Command();

@@ -59,7 +59,7 @@ async function bundleTo(output, entry, defect) {
     bundle: true,
     platform: 'node',
     format: 'esm',
-    target: 'node20',
+    target: 'node26',
     packages: 'external',
     logLevel: 'error',
     plugins: defect === undefined ? [] : [planting(defect)],

@@ -48,7 +48,7 @@ async function writeScript(root, directory, external, { name, groups, options })
     plugins: [withoutOtherCommands(groups)],
     platform: 'node',
     format: 'cjs',
-    target: 'node20',
+    target: 'node26',
     // A script has no loader of modules.
     supported: { 'dynamic-import': false },
     define: { 'import.meta.url': 'scriptUrl' },

@@ -32,9 +32,9 @@ export async function appendChanges(store: ObjectStore, entries: number): Promis
         : ({ type: 'put', value: valueOf(entries + i) } as const);
     return { ...content, key, expireAtMs: 0, revision: revisionOf(i), number: 0, commitTs: 0n };
   };
-  for (let i = 0; i < entries; ) {
+  for (let i = 0; i < entries;) {
     const changes: ArchivedChange[] = [];
-    for (let bytes = 0; i < entries && bytes < ARCHIVE_DEFAULTS.batchBytes; ) {
+    for (let bytes = 0; i < entries && bytes < ARCHIVE_DEFAULTS.batchBytes;) {
       const change = changeOf(++i);
       changes.push(change);
       bytes += changeBytes(change);

@@ -20,7 +20,7 @@ export function encodePuts(puts: readonly Put[]): Uint8Array {
 export function forEachPut(frame: Uint8Array, take: (...put: Put) => void): void {
   const { buffer, byteOffset } = frame;
   const view = new DataView(buffer);
-  for (let at = byteOffset; at < byteOffset + frame.length; ) {
+  for (let at = byteOffset; at < byteOffset + frame.length;) {
     const key = new Uint8Array(buffer, at + HEAD_BYTES, view.getUint32(at, true));
     const value = new Uint8Array(buffer, at + HEAD_BYTES + key.length, view.getUint32(at + 4, true));
     take(key, value);

@@ -28,7 +28,6 @@ export function sdkClient(
   { sdk }: Build,
   scratch: string,
 ): Client {
-  // The client runs without tsx, which would also process the SDK that is measured.
   const outfile = join(scratch, 'client.mjs');
   buildSync({
     entryPoints: [CLIENT_PROCESS],
@@ -36,7 +35,7 @@ export function sdkClient(
     bundle: true,
     platform: 'node',
     format: 'esm',
-    target: 'node20',
+    target: 'node26',
   });
   const args = [outfile, sdk, pd, String(keys), String(valueBytes)];
   const child = new BenchChild('client', process.execPath, args, { ipc: true });

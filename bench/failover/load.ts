@@ -58,7 +58,7 @@ export async function underLoad(
     if (!endsEarly) {
       return wait(OUTAGE_MS);
     }
-    for (const endMs = performance.now() + OUTAGE_MS; performance.now() < endMs; ) {
+    for (const endMs = performance.now() + OUTAGE_MS; performance.now() < endMs;) {
       await wait(CHECK_MS);
       const ended = await Promise.all(kinds.map(({ attempts }) => Promise.all(attempts)));
       if (ended.every((attempts) => attempts.at(-1)?.failure === undefined)) {

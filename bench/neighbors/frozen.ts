@@ -79,7 +79,7 @@ export async function runBesideFrozen(
     latenciesMs.push(performance.now() - startMs);
   };
   await time(() => lock.release());
-  for (const endMs = performance.now() + durationMs; performance.now() < endMs; ) {
+  for (const endMs = performance.now() + durationMs; performance.now() < endMs;) {
     await time(() => db.get(KEYS.small));
     await time(() => db.get(KEYS.large));
     await time(() => db.put(KEYS.large, large));

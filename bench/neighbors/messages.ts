@@ -5,7 +5,7 @@ import { BenchChild } from '../child-process.ts';
 
 export function startClient(name: 'quiet' | 'frozen', argument: string): BenchChild {
   const script = fileURLToPath(new URL(`${name}-process.ts`, import.meta.url));
-  return new BenchChild(name, process.execPath, ['--import', 'tsx', script, argument], { ipc: true });
+  return new BenchChild(name, process.execPath, [script, argument], { ipc: true });
 }
 
 export async function nextMessage(child: BenchChild, request?: string): Promise<unknown> {

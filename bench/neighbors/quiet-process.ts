@@ -4,7 +4,7 @@ import { connect } from '../../src/client/real.ts';
 import { realClock } from '../../src/env/real/real-clock.ts';
 import { startQuiet } from '../../test/support/neighbors/quiet.ts';
 
-const db = await connect({ pd: process.argv[2] as string });
+const db = await connect({ pd: process.argv[2] });
 process.once('disconnect', () => process.exit());
 process.send?.('ready');
 while (process.connected) {

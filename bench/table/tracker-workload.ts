@@ -148,7 +148,7 @@ export class Tracker {
   async verify(page: Tx['page']): Promise<void> {
     for (let tenant = 0; tenant < this.tenants; tenant++) {
       const entries: Entry[] = [];
-      for (let range = under(tenant), isDone = false; !isDone; ) {
+      for (let range = under(tenant), isDone = false; !isDone;) {
         const found = await page(range, CHECK_PAGE);
         entries.push(...found);
         range = { ...range, start: Uint8Array.of(...(found.at(-1)?.key ?? []), 0) };

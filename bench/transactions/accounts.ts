@@ -64,7 +64,7 @@ export const braidBank = (db: Braid): Bank => ({
 /** Returns the occurrences of a length-delimited field. */
 export function fieldsOf(message: Uint8Array, wanted: number): Uint8Array[] {
   const found: Uint8Array[] = [];
-  for (const reader = new BinaryReader(message); reader.pos < reader.len; ) {
+  for (const reader = new BinaryReader(message); reader.pos < reader.len;) {
     const [field, wireType] = reader.tag();
     if (field === wanted) {
       found.push(reader.bytes());
@@ -76,7 +76,7 @@ export function fieldsOf(message: Uint8Array, wanted: number): Uint8Array[] {
 }
 
 export function numberOf(message: Uint8Array, wanted: number): bigint {
-  for (const reader = new BinaryReader(message); reader.pos < reader.len; ) {
+  for (const reader = new BinaryReader(message); reader.pos < reader.len;) {
     const [field, wireType] = reader.tag();
     if (field === wanted) {
       return BigInt(reader.int64());

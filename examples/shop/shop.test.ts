@@ -1,4 +1,4 @@
-/** Tests the shop over HTTP, with the rights that it has in production: `npx tsx --test examples/shop/shop.test.ts`. */
+/** Tests the shop over HTTP, with the rights that it has in production: `node --test examples/shop/shop.test.ts`. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';

@@ -33,7 +33,7 @@ async function drill(plan: DrillPlan, surroundings: Surroundings): Promise<numbe
   mkdirSync(surroundings.parent, { recursive: true });
   const directory = mkdtempSync(join(realpathSync(surroundings.parent), 'drill-'));
   surroundings.say(`the record of this run is kept in ${directory}`);
-  const command = [process.execPath, '--import', 'tsx', CONDUCTOR, directory, JSON.stringify(plan)];
+  const command = [process.execPath, CONDUCTOR, directory, JSON.stringify(plan)];
   const exitCode = await runGroup(command, surroundings, 'inherit', dataOf(directory));
   if (exitCode === null || exitCode === VERDICTS.pass.exitCode) {
     rmSync(dataOf(directory), { recursive: true, force: true, maxRetries: 5 });

@@ -11,7 +11,6 @@ import { Page } from './page.ts';
 import { CommandFailure, type Daemon, PORTS, type Site } from './site.ts';
 import { Traffic, WATCHER } from './traffic.ts';
 
-export const TSX: string = `node --import '${import.meta.resolve('tsx')}'`;
 /** After a restore, billing receives every order again before it reaches the new ones. */
 const REDELIVERY_MS_PER_ORDER = 50;
 const PROBLEMS_SHOWN = 5;
@@ -112,7 +111,7 @@ export class Drill {
   /** Returns the URL of the shop. */
   async startShop(): Promise<string> {
     const main = `${this.site.package}/examples/shop/main.ts`;
-    const line = `${asUser('shop')} PORT=0 TIMEOUT_MS=${this.plan.timeout} ${TSX} '${main}'`;
+    const line = `${asUser('shop')} PORT=0 TIMEOUT_MS=${this.plan.timeout} node '${main}'`;
     const { readyLine } = await this.site.start('shop', 0, line);
     return readyLine.slice(readyLine.indexOf('http:'));
   }

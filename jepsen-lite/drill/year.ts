@@ -10,7 +10,7 @@ import { RunFailure } from '../run/verdict.ts';
 import { demand, PATIENCE_MS } from '../run/waiting.ts';
 import { readTables } from './audit.ts';
 import type { DrillPlan } from './command.ts';
-import { asUser, type Drill, TSX } from './drill.ts';
+import { asUser, type Drill } from './drill.ts';
 import { call } from './http.ts';
 import { forMachine } from './page.ts';
 import {
@@ -60,7 +60,7 @@ async function whenAllowed(action: () => Promise<unknown>): Promise<void> {
 
 async function flood(drill: Drill): Promise<string> {
   const ms = drill.share(1 / 180, 2000, 20_000);
-  const calls = Number(await drill.site.run(`${asUser('neighbor')} ${TSX} '${FLOOD}' ${ms}`));
+  const calls = Number(await drill.site.run(`${asUser('neighbor')} node '${FLOOD}' ${ms}`));
   if (!(calls > 0)) {
     throw new RunFailure('vacuous', 'no call of the neighbor succeeded');
   }

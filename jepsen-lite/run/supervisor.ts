@@ -108,12 +108,7 @@ export async function supervise(
   writeFileSync(join(directory, 'plan.json'), `${JSON.stringify(plan, undefined, 2)}\n`);
   surroundings.say(`the record of this run is kept in ${directory}`);
   const prefix = plan.network === 'namespaces' ? ISOLATED : [];
-  await runGroup(
-    [...prefix, process.execPath, '--import', 'tsx', CONDUCTOR, directory],
-    surroundings,
-    'inherit',
-    dataOf(directory),
-  );
+  await runGroup([...prefix, process.execPath, CONDUCTOR, directory], surroundings, 'inherit', dataOf(directory));
   const run = recheck(directory);
   if (!blamesProduct(run.verdict) || plan.defect !== undefined) {
     rmSync(dataOf(directory), { recursive: true, force: true, maxRetries: 5 });

@@ -12,8 +12,7 @@ export const CLIENT_GO_VERSIONS = {
 export type ClientName = keyof typeof CLIENT_GO_VERSIONS;
 
 const YCSB = 'github.com/pingcap/go-ycsb@v1.0.3';
-/** The newer client-go asks for this release of Go. */
-const GO_MINOR_MIN = 25;
+const GO_MINOR_MIN = 27;
 const BUILD_LIMIT_MS = 10 * 60_000;
 /** Without optimization and debugging information, a cold build takes much less processor time. */
 const QUICK_BUILD = ['build', '-trimpath', '-gcflags=all=-N -l -dwarf=false', '-ldflags=-s -w'];

@@ -119,7 +119,7 @@ export class Load {
   async #run(client: Client): Promise<void> {
     const { clients, rate } = this.#stage.plan;
     const beatMs = (1000 * clients * OPERATIONS_PER_STEP) / rate;
-    for (let beat = 0; !this.#isStopped; ) {
+    for (let beat = 0; !this.#isStopped;) {
       beat = Math.max(beat + 1, Math.ceil(performance.now() / beatMs));
       await wait(Math.max(0, beat * beatMs - performance.now()));
       // Consecutive steps share a workload, so that they also contend when slow answers have put the clients on different beats.

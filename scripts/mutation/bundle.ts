@@ -156,7 +156,7 @@ export class Bundle {
       packages: 'external',
       platform: 'node',
       format: 'esm',
-      target: 'node20',
+      target: 'node26',
       logLevel: 'error',
       plugins: [{ name: 'mutants', setup: (context) => context.onLoad({ filter: /\.[jt]s$/ }, load) }],
     });

@@ -37,7 +37,7 @@ export interface JsonShape {
 /** Takes no memory. The text need not be valid. */
 export function shapeOf(text: string): JsonShape {
   const shape = { depth: 0, containers: 0, parts: 0, fields: 0 };
-  for (let at = 0, depth = 0; at >= 0 && at < text.length; ) {
+  for (let at = 0, depth = 0; at >= 0 && at < text.length;) {
     const code = text.charCodeAt(at++);
     if (code === QUOTE) {
       at = stringEnd(text, at);

@@ -74,7 +74,7 @@ const flipped = (bytes: Uint8Array, isNegative: boolean): Uint8Array =>
 /** Returns undefined if the bytes are not a tuple, or if it has an element of another type. */
 export function decodeTuple(bytes: Uint8Array): TupleElement[] | undefined {
   const elements: TupleElement[] = [];
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const found = elementAt(bytes, at);
     if (found === undefined || found.end > bytes.length) {
       return undefined;

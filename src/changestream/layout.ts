@@ -73,7 +73,7 @@ async function captureOn(context: LayoutContext, parts: Reached[], most: number 
   // Neighbours may have merged between two questions, and even split again at the same key.
   const isBeside = async (last: Reached, next: HistoryPart): Promise<boolean> =>
     equalBytes(next.start, last.end) && (next.openTs <= last.after.ts || (await isWritten(context, last)));
-  for (let setbacks = 0; setbacks < SETBACKS_MAX; ) {
+  for (let setbacks = 0; setbacks < SETBACKS_MAX;) {
     const last = parts.at(-1);
     if (last !== undefined && (parts.length >= most || compareEnds(last.end, range.end) >= 0)) {
       return parts;

@@ -81,7 +81,7 @@ export const partitionReader = (
   async read(stream, partition, after, { waitMs, signal }) {
     let changes: readonly RawChange[] = [];
     // Stores cut pages by size, also inside a commit.
-    for (let from: ChangePosition = after; ; ) {
+    for (let from: ChangePosition = after; ;) {
       const page = await access.page(partition, from, changes.length === 0 ? waitMs : 0, {
         range: stream.range,
         signal,

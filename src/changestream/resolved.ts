@@ -34,7 +34,7 @@ export const pauseAfter = ({ ranges }: Pick<Mark, 'ranges'>, leastMs: number): n
 /** Returns the revision up to which a partition must be read. */
 export function revisionFor({ ranges }: Pick<Mark, 'ranges'>, keys: KeyRange): bigint {
   let first = 0;
-  for (let last = ranges.length - 1; first < last; ) {
+  for (let last = ranges.length - 1; first < last;) {
     const middle = Math.ceil((first + last) / 2);
     if (compareBytes((ranges[middle] as MarkedRange).start, keys.start) <= 0) {
       first = middle;

@@ -17,7 +17,7 @@ export async function keepResolving(
   resolved: ResolvedTs,
 ): Promise<never> {
   const pause = (ms: number): Promise<void> => sleep(access.clock, ms, 'client-watch', watch.ended);
-  for (let failures = 0; ; ) {
+  for (let failures = 0; ;) {
     let mark: Mark;
     try {
       mark = await takeMark(watch.ended);

@@ -29,9 +29,7 @@ export interface PartitionStart {
 }
 
 export type StartPoint =
-  | { readonly type: 'now' }
-  | { readonly type: 'earliest' }
-  | { readonly type: 'time'; readonly ts: bigint };
+  { readonly type: 'now' } | { readonly type: 'earliest' } | { readonly type: 'time'; readonly ts: bigint };
 
 export type PartitionPage =
   | {

@@ -131,7 +131,7 @@ export class FileSink implements Sink {
   async write(data: string | Uint8Array): Promise<void> {
     const bytes = typeof data === 'string' ? utf8(data) : data;
     try {
-      for (let at = 0; at < bytes.length; ) {
+      for (let at = 0; at < bytes.length;) {
         at += writeSync(this.#fd, bytes, at);
       }
     } catch (cause) {

@@ -8,8 +8,6 @@ if (args.includes('--debug')) {
   // written down: no server and no other command may do that.
   process.setSourceMapsEnabled(true);
 }
-// On Node 20, the AWS SDK would print a paragraph about its future versions with every command that uses S3.
-process.env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] ??= 'true';
 if (args[0] === '__supervise') {
   (await import('./lock/supervisor.ts')).supervise();
 } else {

@@ -56,7 +56,7 @@ export const replyBytes = ({ $case, value }: Reply): number => rowOf($case, unde
 // ------------------------------------------------------------------------------------------------------------ reading
 
 function readIds(r: WireReader, into: number[]): void {
-  for (const end = r.sectionEnd(); r.isBefore(end); ) {
+  for (const end = r.sectionEnd(); r.isBefore(end);) {
     into.push(r.uint64());
   }
 }
@@ -74,7 +74,7 @@ function readIdField(r: WireReader, tag: number, ids: number[]): void {
 
 function readRequest(r: WireReader): BatchCommandsRequest_Request {
   const request: BatchCommandsRequest_Request = { cmd: undefined };
-  for (const end = r.sectionEnd(); r.isBefore(end); ) {
+  for (const end = r.sectionEnd(); r.isBefore(end);) {
     const tag = r.tag();
     const row = BY_TAG[tag];
     if (row === undefined) {
@@ -88,7 +88,7 @@ function readRequest(r: WireReader): BatchCommandsRequest_Request {
 
 function readResponse(r: WireReader): BatchCommandsResponse_Response {
   const response: BatchCommandsResponse_Response = { cmd: undefined };
-  for (const end = r.sectionEnd(); r.isBefore(end); ) {
+  for (const end = r.sectionEnd(); r.isBefore(end);) {
     const tag = r.tag();
     const row = BY_TAG[tag];
     if (row === undefined) {
@@ -141,7 +141,7 @@ export function splitBatchRequest(bytes: Uint8Array, pieceBytes: number): Reques
   const ends: { readonly offset: number; readonly commands: number }[] = [];
   let last = { offset: 0, commands: 0 };
   try {
-    for (const r = new WireReader(bytes, BATCH_MESSAGE_FIELDS_MAX); r.isBefore(r.length); ) {
+    for (const r = new WireReader(bytes, BATCH_MESSAGE_FIELDS_MAX); r.isBefore(r.length);) {
       const tag = r.tag();
       if (tag === S1) {
         if (last.offset - (ends.at(-1)?.offset ?? 0) >= pieceBytes) {

@@ -379,7 +379,7 @@ function readPeer(r: WireReader): Peer {
   let id = 0;
   let store = 0;
   let role = 0;
-  for (const end = r.sectionEnd(); r.isBefore(end); ) {
+  for (const end = r.sectionEnd(); r.isBefore(end);) {
     const tag = r.tag();
     if (tag === FIELD_1_VARINT) {
       id = r.uint64();
@@ -401,7 +401,7 @@ function readPeer(r: WireReader): Peer {
 function readEpoch(r: WireReader): RegionEpoch {
   let confVer = 0;
   let version = 0;
-  for (const end = r.sectionEnd(); r.isBefore(end); ) {
+  for (const end = r.sectionEnd(); r.isBefore(end);) {
     const tag = r.tag();
     if (tag === FIELD_1_VARINT) {
       confVer = r.uint64();
@@ -417,7 +417,7 @@ function readEpoch(r: WireReader): RegionEpoch {
 function readRange(r: WireReader): KeyRange {
   let start = EMPTY_BYTES;
   let end = EMPTY_BYTES;
-  for (const sectionEnd = r.sectionEnd(); r.isBefore(sectionEnd); ) {
+  for (const sectionEnd = r.sectionEnd(); r.isBefore(sectionEnd);) {
     const tag = r.tag();
     if (tag === FIELD_1_SECTION) {
       start = r.bytesCopy();
@@ -436,7 +436,7 @@ function readRegion(r: WireReader): Region {
   let endKey = EMPTY_BYTES;
   let epoch: RegionEpoch = { confVer: 0, version: 0 };
   const peers: Peer[] = [];
-  for (const end = r.sectionEnd(); r.isBefore(end); ) {
+  for (const end = r.sectionEnd(); r.isBefore(end);) {
     const tag = r.tag();
     if (tag === FIELD_1_VARINT) {
       id = r.uint64();
@@ -458,7 +458,7 @@ function readRegion(r: WireReader): Region {
 /** A message whose only field is a region at number 1. */
 function readRegionField(r: WireReader): Region | undefined {
   let region: Region | undefined;
-  for (const end = r.sectionEnd(); r.isBefore(end); ) {
+  for (const end = r.sectionEnd(); r.isBefore(end);) {
     const tag = r.tag();
     if (tag === FIELD_1_SECTION) {
       region = readRegion(r);
@@ -474,7 +474,7 @@ function readEntry(r: WireReader): Entry {
   let term = 0;
   let index = 0;
   let data = EMPTY_BYTES;
-  for (const end = r.sectionEnd(); r.isBefore(end); ) {
+  for (const end = r.sectionEnd(); r.isBefore(end);) {
     const tag = r.tag();
     if (tag === FIELD_1_VARINT) {
       type = r.uint32();
@@ -500,7 +500,7 @@ function readNumbers(r: WireReader, tag: number, into: number[]): void {
     into.push(r.uint64());
     return;
   }
-  for (const end = r.sectionEnd(); r.isBefore(end); ) {
+  for (const end = r.sectionEnd(); r.isBefore(end);) {
     into.push(r.uint64());
   }
 }
@@ -508,7 +508,7 @@ function readNumbers(r: WireReader, tag: number, into: number[]): void {
 function readConfState(r: WireReader): ConfState {
   const lists: [number[], number[], number[], number[]] = [[], [], [], []];
   let autoLeave = false;
-  for (const end = r.sectionEnd(); r.isBefore(end); ) {
+  for (const end = r.sectionEnd(); r.isBefore(end);) {
     const tag = r.tag();
     const list = lists[(tag >>> 3) - 1];
     if (list !== undefined && ((tag & 7) === 0 || (tag & 7) === 2)) {
@@ -528,7 +528,7 @@ function readSnapshot(r: WireReader): Snapshot {
   let index = 0;
   let term = 0;
   let confState: ConfState = { voters: [], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
-  for (const end = r.sectionEnd(); r.isBefore(end); ) {
+  for (const end = r.sectionEnd(); r.isBefore(end);) {
     const tag = r.tag();
     if (tag === FIELD_1_SECTION) {
       data = r.bytesCopy();
@@ -567,7 +567,7 @@ function readRaft(r: WireReader): Message {
     voteCommitTerm: 0,
     promiseMs: 0,
   };
-  for (const end = r.sectionEnd(); r.isBefore(end); ) {
+  for (const end = r.sectionEnd(); r.isBefore(end);) {
     const tag = r.tag();
     switch (tag) {
       case RAFT_TYPE:
@@ -633,7 +633,7 @@ function readRaft(r: WireReader): Message {
 
 function readWantRollback(r: WireReader): number {
   let commit = 0;
-  for (const end = r.sectionEnd(); r.isBefore(end); ) {
+  for (const end = r.sectionEnd(); r.isBefore(end);) {
     const tag = r.tag();
     if (tag === FIELD_1_VARINT) {
       commit = r.uint64();
@@ -649,7 +649,7 @@ function readHashReport(r: WireReader): PeerMessageBody {
   let sizeBytes = 0;
   let index = 0;
   let hash: Uint8Array = EMPTY_BYTES;
-  for (const end = r.sectionEnd(); r.isBefore(end); ) {
+  for (const end = r.sectionEnd(); r.isBefore(end);) {
     const tag = r.tag();
     if (tag === FIELD_1_VARINT) {
       index = r.uint64();
@@ -674,7 +674,7 @@ function readEnvelope(r: WireReader): PeerMessage | undefined {
   let epoch: RegionEpoch = { confVer: 0, version: 0 };
   let range: KeyRange | undefined;
   let body: PeerMessageBody | undefined;
-  for (const end = r.sectionEnd(); r.isBefore(end); ) {
+  for (const end = r.sectionEnd(); r.isBefore(end);) {
     const tag = r.tag();
     switch (tag) {
       case ENVELOPE_REGION_ID:

@@ -191,12 +191,7 @@ export interface Acquired {
 
 /** `expired-unlock` and `absent-ignored` decide nothing. They only allow the caller to remove the pessimistic lock that it has met. */
 export type StatusAction =
-  | 'none'
-  | 'expired-rollback'
-  | 'absent-rollback'
-  | 'pushed'
-  | 'expired-unlock'
-  | 'absent-ignored';
+  'none' | 'expired-rollback' | 'absent-rollback' | 'pushed' | 'expired-unlock' | 'absent-ignored';
 
 /** With a lock, the transaction is undecided. Without one, it committed at `commitTs`, or was rolled back if that is 0. */
 export interface TxnStatus {

@@ -175,13 +175,7 @@ export const STEP_REFUSALS: Readonly<Record<StepRefusalCode, RefusalWord>> = {
 
 /** The step as the placement service sends it; `commit-merge` stands for the target's part of a merge. */
 export type RefusedStep =
-  | 'change-peer'
-  | 'change-peer-joint'
-  | 'transfer-leader'
-  | 'merge'
-  | 'commit-merge'
-  | 'split'
-  | 'set-maintenance';
+  'change-peer' | 'change-peer-joint' | 'transfer-leader' | 'merge' | 'commit-merge' | 'split' | 'set-maintenance';
 
 export const REFUSED_STEPS: readonly RefusedStep[] = [
   'change-peer',

@@ -91,12 +91,7 @@ export type Assertion = 'none' | 'exists' | 'not-exists';
 
 /** `read-changed` and `read-committed` concern a key that was read. The others concern a key that is written. */
 export type ConflictReason =
-  | 'optimistic'
-  | 'self-rolled-back'
-  | 'read-changed'
-  | 'read-committed'
-  | 'pessimistic-retry'
-  | 'late-constraint';
+  'optimistic' | 'self-rolled-back' | 'read-changed' | 'read-committed' | 'pessimistic-retry' | 'late-constraint';
 
 export type AbortCode =
   /** The start timestamp is below the safe point, so the old values or the outcome may have been collected. */

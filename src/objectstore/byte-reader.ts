@@ -14,7 +14,7 @@ export class ByteReader implements AsyncDisposable {
   /** Returns the next bytes without consuming them. They are fewer than `length` only at the end. */
   async peek(length: number): Promise<Uint8Array> {
     const parts = this.#buffered.length === 0 ? [] : [this.#buffered];
-    for (let total = this.#buffered.length; total < length; ) {
+    for (let total = this.#buffered.length; total < length;) {
       const next = await this.#parts.next();
       if (next.done === true) {
         break;

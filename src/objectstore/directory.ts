@@ -70,7 +70,7 @@ export class DirectoryStore implements ObjectStore {
     try {
       for await (const part of partsOf(content)) {
         // A disk that is nearly full accepts only some of the bytes.
-        for (let offset = 0; offset < part.length; ) {
+        for (let offset = 0; offset < part.length;) {
           offset += (await writing(path, () => file.write(part, offset))).bytesWritten;
         }
       }

@@ -73,7 +73,7 @@ export class S3Store implements ObjectStore {
     const connection = this.#connection;
     let backOff = connection.retries();
     let first: { readonly ETag?: string | undefined; readonly ContentLength?: number | undefined } | undefined;
-    for (let offset = 0; offset === 0 || offset !== first?.ContentLength; ) {
+    for (let offset = 0; offset === 0 || offset !== first?.ContentLength;) {
       let body: Readable | undefined;
       try {
         const input = offset === 0 ? address : { ...address, Range: `bytes=${offset}-`, IfMatch: first?.ETag };

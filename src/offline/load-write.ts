@@ -109,7 +109,7 @@ export class StoreLoad {
       }
     }
     for (const target of this.targets) {
-      for (const cursor = valueCursor(this.#engine, target.cleared); !cursor.isDone; ) {
+      for (const cursor = valueCursor(this.#engine, target.cleared); !cursor.isDone;) {
         this.#signal.throwIfAborted();
         target.removed += (await cursor.next({ limit: BATCH_ROWS, keysOnly: true })).entries.length;
       }

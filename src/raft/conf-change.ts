@@ -22,8 +22,7 @@ import {
 } from './types.ts';
 
 export type ConfChangeResult =
-  | { readonly type: 'ok'; readonly membership: Membership }
-  | { readonly type: 'error'; readonly message: string };
+  { readonly type: 'ok'; readonly membership: Membership } | { readonly type: 'error'; readonly message: string };
 
 /** The change that leaves a joint configuration. */
 export const LEAVE_JOINT: ConfChangeV2 = Object.freeze({

@@ -170,7 +170,7 @@ function sequenceLength(bytes: Uint8Array, at: number): number {
 /** Bytes as a double-quoted string; control characters, quotes and invalid bytes escaped. */
 export function quoteBytes(bytes: Uint8Array): string {
   let text = '"';
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const length = sequenceLength(bytes, at);
     if (length === 0) {
       text += `\\x${(bytes[at] as number).toString(16).padStart(2, '0')}`;

@@ -5,12 +5,7 @@ import type { ConfState, Role } from './types.ts';
 
 /** Why a proposal or a read was certainly not taken. */
 export type DropReason =
-  | 'no-leader'
-  | 'not-leader'
-  | 'removed'
-  | 'transferring'
-  | 'uncommitted-limit'
-  | 'too-many-reads';
+  'no-leader' | 'not-leader' | 'removed' | 'transferring' | 'uncommitted-limit' | 'too-many-reads';
 
 export type StepResult =
   | { readonly type: 'ok' }

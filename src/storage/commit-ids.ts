@@ -58,7 +58,7 @@ export class CommitIdSweeper {
   /** @param write stores a batch, and is called for every page */
   async sweep(engine: Engine, write: (batch: WriteBatch) => Promise<void>): Promise<void> {
     const [before, seen] = [this.#seen, new Map<string, bigint>()];
-    for (const cursor = new Cursor(engine, [commitIdsRange(FULL_RANGE)]); !cursor.isDone; ) {
+    for (const cursor = new Cursor(engine, [commitIdsRange(FULL_RANGE)]); !cursor.isDone;) {
       const batch = engine.createBatch();
       for (const [key] of (await cursor.next({ limit: PAGE_RECORDS, keysOnly: true })).entries) {
         const [name, revision] = [toLatin1(keyOfTimedKey(key)), tsOfTimedKey(key)];

@@ -80,7 +80,7 @@ export async function* keyPages(
   keys: readonly Uint8Array[],
   admit?: AdmitRead,
 ): AsyncGenerator<(Uint8Array | undefined)[]> {
-  for (let at = 0, count = PAGE_KEYS_MAX; at < keys.length; ) {
+  for (let at = 0, count = PAGE_KEYS_MAX; at < keys.length;) {
     const page = await readPrefix(view, keys.slice(at, at + count), admit);
     yield page;
     at += page.length;
@@ -167,7 +167,7 @@ export async function deleteRanges(
   { batchKeys = DELETE_BATCH_MAX, isReplica = false }: DeleteOptions = {},
   write: (batch: WriteBatch) => Promise<unknown> = (batch) => engine.write(batch),
 ): Promise<boolean> {
-  for (const cursor = new Cursor(engine, ranges); !cursor.isDone; ) {
+  for (const cursor = new Cursor(engine, ranges); !cursor.isDone;) {
     const batch = engine.createBatch();
     const page = await cursor.next({ limit: batchKeys, keysOnly: true, measuresValueFiles: isReplica });
     deletePage(batch, page);

@@ -28,7 +28,7 @@ export async function* walkRecords(
   range: KeyRange,
 ): AsyncGenerator<readonly WalkedRecord[], void, undefined> {
   let { start } = range;
-  for (const cursor = new Cursor(engine, [range]); !cursor.isDone; ) {
+  for (const cursor = new Cursor(engine, [range]); !cursor.isDone;) {
     const whole = await cursor.next({ limit: PAGE_RECORDS, maxBytes: PAGE_BYTES }).catch(reasonOf);
     const page =
       typeof whole === 'string' ? await cursor.next({ limit: PAGE_RECORDS, keysOnly: true }).catch(reasonOf) : whole;

@@ -181,7 +181,7 @@ export class StateIndex implements WriteObserver {
     this.#status = 'loading';
     // A lock that did not fit may still be in flight.
     await this.#lastWrite;
-    for (const cursor = new Cursor(this.#engine, [ALL_STATES]); !cursor.isDone && this.#status === 'loading'; ) {
+    for (const cursor = new Cursor(this.#engine, [ALL_STATES]); !cursor.isDone && this.#status === 'loading';) {
       checkpoint();
       const visible = this.#visible;
       const { entries } = await cursor.next({ limit: PAGE_KEYS });
@@ -197,7 +197,7 @@ export class StateIndex implements WriteObserver {
         }
       }
     }
-    for (const cursor = new Cursor(this.#engine, [ALL_OUTCOMES]); !cursor.isDone && this.#status === 'loading'; ) {
+    for (const cursor = new Cursor(this.#engine, [ALL_OUTCOMES]); !cursor.isDone && this.#status === 'loading';) {
       checkpoint();
       const { entries } = await cursor.next({ limit: PAGE_KEYS, keysOnly: true });
       entries.forEach(([stored]) => this.#noteOutcome(stored));

@@ -361,7 +361,7 @@ export async function* unsettledStates(
     return;
   }
   const keys = [...found].sort();
-  for (let at = 0; at < keys.length; ) {
+  for (let at = 0; at < keys.length;) {
     const next = keys.slice(at, at + KEYS_PER_READ).map(bytesOf);
     // A variable of the generator would keep the records in memory while it waits for the next page.
     const { states, bytes } = await readPrefix(view, next.map(keyStateKey)).then((stored) => ({

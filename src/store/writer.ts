@@ -110,7 +110,7 @@ export class StoreWriter {
       const lazy = this.#lazy;
       this.#lazy = [];
       this.#options.failpoints.hit('lazy::before-submit');
-      for (let at = 0; at < lazy.length; ) {
+      for (let at = 0; at < lazy.length;) {
         const batch = this.#options.engine.createBatch();
         const from = at;
         while (at < lazy.length && batch.count < SHARED_OPERATIONS && batch.bytes < SHARED_BYTES) {

@@ -89,7 +89,7 @@ export async function* followGroup(
   const reader = new SyncReader(syncLog);
   const cim = await catchUp(reader, signal);
   let reading: Promise<LoggedMessage[]> | undefined;
-  for (let news: LoggedMessage[] = []; ; ) {
+  for (let news: LoggedMessage[] = []; ;) {
     const [standing, entries] = await persist(attempts, () => Promise.all([ask(), checkpoints.read()]));
     for (const entry of news.splice(0)) {
       const { type, generation = 0 } = entry.message;

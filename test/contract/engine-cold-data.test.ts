@@ -23,7 +23,7 @@ const textOf = (value: Uint8Array | undefined): string | undefined => value && B
 
 async function scanned(engine: Engine, range: KeyRange, options: Omit<ScanOptions, 'range'>): Promise<string[]> {
   const rows: string[] = [];
-  for (let rest = range, more = true; more && rows.length < 10_000; ) {
+  for (let rest = range, more = true; more && rows.length < 10_000;) {
     const page = await engine.scan({ ...options, range: rest });
     for (const [key, value] of page.entries) {
       rows.push(`${toHex(key)} ${textOf(value)}`);

@@ -49,7 +49,7 @@ const userKey = (i: number) => dataKey(Uint8Array.of(i));
 
 async function content(from: Engine, reverse = false) {
   const rows: [string, string][] = [];
-  for (let range = FULL_RANGE, more = true; more && rows.length < 1000; ) {
+  for (let range = FULL_RANGE, more = true; more && rows.length < 1000;) {
     const page = await from.scan({ range, reverse, limit: 17, maxBytes: reverse ? 2000 : 20_000 });
     for (const [key, value] of page.entries) {
       rows.push([toHex(key), fromUtf8(value)]);

@@ -49,7 +49,7 @@ const userKey = (i: number): Uint8Array => dataKey(utf8(`a${String(i).padStart(6
 const logKey = (i: number): Uint8Array => raftLogKey(regionId(3), logIndex(i));
 
 async function each(key: (i: number) => Uint8Array, to: number, value: (() => Uint8Array) | undefined): Promise<void> {
-  for (let i = 0; i < to; ) {
+  for (let i = 0; i < to;) {
     const batch = engine.createBatch();
     for (const end = Math.min(to, i + 256); i < end; i++) {
       if (value === undefined) {
@@ -137,7 +137,7 @@ describe('space of deleted records', () => {
   test('of logs comes back although a view was open while LevelDB compacted them', async () => {
     await each(logKey, 256, value);
     const view = engine.snapshot();
-    for (let i = 0; i < 8 * RECORDS; ) {
+    for (let i = 0; i < 8 * RECORDS;) {
       const batch = engine.createBatch();
       for (const end = i + 512; i < end; i++) {
         batch.put(logKey(i), value());

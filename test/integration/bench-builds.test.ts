@@ -14,17 +14,7 @@ test('a side with an archive is measured and profiled, and its copy is removed',
     '.+archive --no-control --loads versioned-put --cache half --keys 1000 --regions 2 --warmup 10ms --duration 200ms';
   const { stdout } = await promisify(execFile)(
     process.execPath,
-    [
-      '--import',
-      'tsx',
-      'bench/main.ts',
-      'builds',
-      ...args.split(' '),
-      '--dir',
-      directory.path,
-      '--profiles',
-      directory.path,
-    ],
+    ['bench/main.ts', 'builds', ...args.split(' '), '--dir', directory.path, '--profiles', directory.path],
     { signal, killSignal: 'SIGINT' },
   );
   expect(stdout).toMatch(/^\.\+archive( +[\d.]+){8}$/m);

@@ -16,14 +16,10 @@ test('the table loads its data once, and prints and saves every row of its parts
   using directory = new TemporaryDirectory();
   const flags = '--keys 1000 --peers level --rounds 1 --warmup 10ms --duration 200ms --settle 10ms'.split(' ');
   const table = (...args: string[]): Promise<{ stdout: string; stderr: string }> =>
-    promisify(execFile)(
-      process.execPath,
-      ['--import', 'tsx', 'bench/main.ts', 'table', ...args, ...flags, '--dir', directory.path],
-      {
-        signal,
-        killSignal: 'SIGINT',
-      },
-    );
+    promisify(execFile)(process.execPath, ['bench/main.ts', 'table', ...args, ...flags, '--dir', directory.path], {
+      signal,
+      killSignal: 'SIGINT',
+    });
   const { stdout, stderr } = await table('load', 'cache', 'mixed', 'fresh', 'tracker');
   expect(stderr).toMatch(/loading .*braid-1000x1024/);
   expect((await table('prepare', 'braid')).stderr).not.toContain('loading');

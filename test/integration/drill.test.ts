@@ -13,7 +13,7 @@ soakTest(
     // With the long timeout, a busy machine delays a request instead of failing it.
     const flags = ['--dir', directory.path, '--duration', '0s', '--rate', '4', '--replace', '1', '--timeout', '2m'];
     const { error, output } = await new Promise<{ error: unknown; output: string }>((resolve) => {
-      const args = ['--import', 'tsx', 'jepsen-lite/main.ts', 'drill', ...flags];
+      const args = ['jepsen-lite/main.ts', 'drill', ...flags];
       execFile(process.execPath, args, { signal }, (cause, stdout, stderr) =>
         resolve({ error: cause, output: stderr + stdout }),
       );

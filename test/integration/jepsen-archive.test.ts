@@ -17,7 +17,7 @@ test.runIf(hasS3Server('the fault tests of archives'))(
     using directory = new TemporaryDirectory();
     // Without a duration, each fault is injected until it has had an effect once.
     const plan = ['--workload', 'archive,txn-bank', '--fault', FAULTS.join(), '--duration', '0s'];
-    const args = ['--import', 'tsx', 'jepsen-lite/main.ts', '--dir', directory.path, ...LOAD, ...plan];
+    const args = ['jepsen-lite/main.ts', '--dir', directory.path, ...LOAD, ...plan];
     const { stdout } = await promisify(execFile)(process.execPath, args, { signal });
     expect(stdout).toMatch(/pass/i);
   },

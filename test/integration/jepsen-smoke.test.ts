@@ -10,18 +10,7 @@ test('clients get right answers while a store is killed and restarted', { timeou
   const load = ['--stores', '3', '--rate', '100', '--clients', '6', '--regions-max', '4', '--first-success', '2m'];
   const { stdout } = await promisify(execFile)(
     process.execPath,
-    [
-      '--import',
-      'tsx',
-      'jepsen-lite/main.ts',
-      '--dir',
-      directory.path,
-      ...load,
-      '--duration',
-      '10s',
-      '--kill-every',
-      '4s',
-    ],
+    ['jepsen-lite/main.ts', '--dir', directory.path, ...load, '--duration', '10s', '--kill-every', '4s'],
     { signal },
   );
   expect(stdout).toMatch(/pass/i);

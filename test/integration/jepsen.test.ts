@@ -33,7 +33,7 @@ afterEach(async () => {
 /** Resolves with its exit code, once the conductor has ended, too. */
 function jepsen(...args: readonly string[]): Promise<unknown> {
   output = '';
-  child = spawn(process.execPath, ['--import', 'tsx', 'jepsen-lite/main.ts', '--dir', parent.path, ...args]);
+  child = spawn(process.execPath, ['jepsen-lite/main.ts', '--dir', parent.path, ...args]);
   for (const stream of [child.stdout, child.stderr]) {
     stream?.on('data', (text) => {
       output += String(text);

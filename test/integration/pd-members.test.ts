@@ -75,7 +75,7 @@ describe('three members', () => {
   const initialCluster = (): string[] => slots.slice(0, 3).map(({ name, address }) => `${name}=http://${address}`);
 
   async function until(what: string, done: () => boolean | Promise<boolean>): Promise<void> {
-    for (const deadlineMs = clock.monoMs() + 8_000; !(await done()); ) {
+    for (const deadlineMs = clock.monoMs() + 8_000; !(await done());) {
       if (clock.monoMs() > deadlineMs) {
         throw new Error(`not in time: ${what}`);
       }

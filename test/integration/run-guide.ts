@@ -19,7 +19,6 @@ export async function runGuide(page: string, kafkaPort?: number): Promise<void> 
   symlinkSync(join(ROOT, 'examples'), join(project, 'examples'));
   symlinkSync(join(ROOT, 'node_modules/age-encryption'), join(project, 'node_modules/age-encryption'));
   symlinkSync(join(ROOT, 'node_modules/zod'), join(project, 'node_modules/zod'));
-  symlinkSync(join(ROOT, 'node_modules/.bin/tsx'), join(bin, 'tsx'));
   const shopPort = await freePortBase(1);
   const env = userEnvironment(directory.join('global'));
   await using runner = await PageRunner.open(project, {

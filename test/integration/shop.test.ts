@@ -24,12 +24,7 @@ test('the tutorial has at most 1,200 words, and its code is that of the example'
 
 test('it compiles strictly, and its own tests pass', async () => {
   await run('node_modules/.bin/tsc', ['-p', 'examples/shop']);
-  const { stdout } = await run(process.execPath, [
-    '--import',
-    'tsx',
-    '--test-reporter=tap',
-    'examples/shop/shop.test.ts',
-  ]);
+  const { stdout } = await run(process.execPath, ['--test-reporter=tap', 'examples/shop/shop.test.ts']);
   expect(stdout).toMatch(/^# pass 7\n# fail 0$/m);
 });
 
@@ -46,7 +41,7 @@ test('it takes its cluster and its certificate from the environment, and stops o
       BRAID_TLS_KEY: key,
     };
   };
-  const main = ['--import', 'tsx', 'examples/shop/main.ts'];
+  const main = ['examples/shop/main.ts'];
   await run(process.execPath, [...main, 'set-up'], envOf());
   const shop = spawn(process.execPath, main, { cwd: ROOT, env: envOf('shop'), stdio: ['ignore', 'pipe', 'inherit'] });
   onTestFinished(() => void shop.kill('SIGKILL'));

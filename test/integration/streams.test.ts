@@ -167,7 +167,7 @@ test('a watch goes on behind a backup with exactly what that lacks', async () =>
   await db.put('saved/z', 'later');
   const seen = await take(db.watch(prefix('saved/'), { from: position }), 2);
   expect(seen.map(brief).toSorted()).toEqual(['saved/a=later', 'saved/z=later']);
-  await expect(db.watch(prefix('s'), { from: seen[0]?.position as string }).ready).rejects.toThrow('a different range');
+  await expect(db.watch(prefix('s'), { from: seen[0]?.position }).ready).rejects.toThrow('a different range');
 });
 
 test('history is read while a region drains or rests; one that is unavailable is waited for', async () => {

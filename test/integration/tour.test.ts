@@ -102,7 +102,7 @@ test.each(Object.entries(STORIES))(
 );
 
 const run = (...args: string[]) =>
-  spawnSync(process.execPath, ['--import', 'tsx', 'src/tour/main.ts', ...args], {
+  spawnSync(process.execPath, ['src/tour/main.ts', ...args], {
     cwd: ROOT,
     encoding: 'utf8',
     timeout: 100_000,

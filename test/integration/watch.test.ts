@@ -55,7 +55,7 @@ describe('watches', () => {
       await view.put(`k${i}`, String(i));
     }
     const [, , third] = await take(watch, 5);
-    const next = await take(view.watch(all(), { from: third?.position as string }), 7);
+    const next = await take(view.watch(all(), { from: third?.position }), 7);
     expect(next.map(brief)).toEqual(['k3=3', 'k4=4', 'k5=5', 'k6=6', 'k7=7', 'k8=8', 'k9=9']);
   });
 

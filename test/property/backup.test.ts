@@ -2,7 +2,7 @@
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { AppError } from '../../src/base/app-error.ts';
 import { compareBytes, equalBytes, prefixEnd, startsWith, utf8 } from '../../src/base/bytes.ts';
@@ -151,7 +151,7 @@ const stepsArb = fc.array(
 describe('any entries, backed up and restored, are the same', () => {
   test('through a directory, while regions split and merge and connections break', async () => {
     await fc.assert(
-      fc.asyncProperty(entriesArb, stepsArb, stepsArb, async (entries, steps, laterSteps) => {
+      fc.property(entriesArb, stepsArb, stepsArb, async (entries, steps, laterSteps) => {
         const from = faultyCluster(entries, steps);
         const path = fresh();
         const output = await openDirectory(path, originOf([FULL_RANGE]));
@@ -176,7 +176,7 @@ describe('any entries, backed up and restored, are the same', () => {
       entries.map((one) => ({ ...one, key: one.key.slice(0, 3).map((byte) => byte % 3) })),
     );
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         crowded,
         crowded,
         stepsArb,
@@ -217,7 +217,7 @@ describe('any entries, backed up and restored, are the same', () => {
 
   test('through a stream', async () => {
     await fc.assert(
-      fc.asyncProperty(entriesArb, stepsArb, async (entries, steps) => {
+      fc.property(entriesArb, stepsArb, async (entries, steps) => {
         const from = faultyCluster(entries, steps);
         const parts: Uint8Array[] = [];
         const output = new TarOutput(originOf([FULL_RANGE]), (bytes) => {
@@ -237,7 +237,7 @@ describe('any entries, backed up and restored, are the same', () => {
 
   test('with one prefix, under another one', async () => {
     await fc.assert(
-      fc.asyncProperty(entriesArb, bordersArb, keyArb, keyArb, async (entries, borders, prefix, other) => {
+      fc.property(entriesArb, bordersArb, keyArb, keyArb, async (entries, borders, prefix, other) => {
         const from = faultyCluster(
           [...entries, ...entries.map((one) => ({ ...one, key: Uint8Array.of(...prefix, ...one.key) }))],
           [borders],
@@ -269,7 +269,7 @@ async function* inPieces(parts: readonly Uint8Array[], size: number): AsyncGener
 
 test('every key of a filled cluster is treated by the policy', async () => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       entriesArb,
       entriesArb,
       fc.constantFrom<ConflictPolicy>('keep', 'replace', 'newer'),
@@ -337,7 +337,7 @@ describe('a damaged file', () => {
 
   test('is refused with its name and the place, whatever was done to it', async () => {
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.array(fullEntryArb, { maxLength: 20 }),
         fc.array(
           fc.record({
@@ -382,7 +382,7 @@ describe('a damaged file', () => {
   test('of random bytes behind a right beginning is refused as well', async () => {
     const start = (await rangeFile([])).subarray(0, 10);
     await fc.assert(
-      fc.asyncProperty(fc.uint8Array({ maxLength: 200 }), async (noise) => {
+      fc.property(fc.uint8Array({ maxLength: 200 }), async (noise) => {
         await expect(readBack(Buffer.concat([start, noise]))).rejects.toThrow(BackupError);
       }),
       { numRuns: 300 },
@@ -401,7 +401,7 @@ test('a manifest with any change to its values is refused', async () => {
   writeFileSync(file, JSON.stringify(JSON.parse(text)));
   expect((await BackupReader.open(path)).manifest.files).toHaveLength(1);
   await fc.assert(
-    fc.asyncProperty(fc.nat(text.length - 1), fc.integer({ min: 32, max: 126 }), async (at, code) => {
+    fc.property(fc.nat(text.length - 1), fc.integer({ min: 32, max: 126 }), async (at, code) => {
       const changed = text.slice(0, at) + String.fromCharCode(code) + text.slice(at + 1);
       writeFileSync(file, changed);
       const isSame = ((): boolean => {
@@ -421,52 +421,47 @@ test('a manifest with any change to its values is refused', async () => {
 
 test('a backup that fails at any point is resumed there, and counts every key once', async () => {
   await fc.assert(
-    fc.asyncProperty(
-      entriesArb,
-      bordersArb,
-      fc.array(fc.nat(12), { maxLength: 4 }),
-      async (entries, borders, deaths) => {
-        const path = fresh();
-        const from = faultyCluster(entries, []);
-        from.borders = borders;
-        for (const death of deaths) {
-          let steps = 0;
-          const dying = new RegionFake({
-            onStep: () => {
-              if (steps++ >= death) {
-                throw new AppError('Internal', 'killed');
-              }
-            },
-          });
-          dying.borders = borders;
-          entries.forEach(({ key, value, expireAtMs }) => dying.put(key, value, expireAtMs));
-          const output = await openDirectory(path, originOf([FULL_RANGE]));
-          const isDone = await backUp(dying, output).then(
-            () => true,
-            () => false,
-          );
-          await output[Symbol.asyncDispose]();
-          if (isDone) {
-            break;
-          }
-          await expect(BackupReader.open(path)).rejects.toThrow(/not finished/);
+    fc.property(entriesArb, bordersArb, fc.array(fc.nat(12), { maxLength: 4 }), async (entries, borders, deaths) => {
+      const path = fresh();
+      const from = faultyCluster(entries, []);
+      from.borders = borders;
+      for (const death of deaths) {
+        let steps = 0;
+        const dying = new RegionFake({
+          onStep: () => {
+            if (steps++ >= death) {
+              throw new AppError('Internal', 'killed');
+            }
+          },
+        });
+        dying.borders = borders;
+        entries.forEach(({ key, value, expireAtMs }) => dying.put(key, value, expireAtMs));
+        const output = await openDirectory(path, originOf([FULL_RANGE]));
+        const isDone = await backUp(dying, output).then(
+          () => true,
+          () => false,
+        );
+        await output[Symbol.asyncDispose]();
+        if (isDone) {
+          break;
         }
-        if (!existsSync(join(path, 'manifest.json'))) {
-          const output = await openDirectory(path, originOf([FULL_RANGE]));
-          await backUp(from, output);
-          await output[Symbol.asyncDispose]();
+        await expect(BackupReader.open(path)).rejects.toThrow(/not finished/);
+      }
+      if (!existsSync(join(path, 'manifest.json'))) {
+        const output = await openDirectory(path, originOf([FULL_RANGE]));
+        await backUp(from, output);
+        await output[Symbol.asyncDispose]();
+      }
+      const backup = await BackupReader.open(path);
+      let read = 0;
+      for (const file of backup.manifest.files) {
+        for await (const block of backup.blocks(file)) {
+          read += block.length;
         }
-        const backup = await BackupReader.open(path);
-        let read = 0;
-        for (const file of backup.manifest.files) {
-          for await (const block of backup.blocks(file)) {
-            read += block.length;
-          }
-        }
-        expect(read).toBe(from.content().length);
-        rmSync(path, { recursive: true });
-      },
-    ),
+      }
+      expect(read).toBe(from.content().length);
+      rmSync(path, { recursive: true });
+    }),
     { numRuns: 20 },
   );
 });

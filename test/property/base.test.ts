@@ -1,5 +1,5 @@
 /** Laws of byte strings, ranges, units, the ordered map and the random generator. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import {
   compareBytes,
@@ -38,8 +38,8 @@ const properRange = range.filter((each) => !isEmptyRange(each));
 const id = fc.maxSafeNat();
 
 describe('bytes', () => {
-  test('escaped keys read back, are printable and differ when keys differ', () => {
-    fc.assert(
+  test('escaped keys read back, are printable and differ when keys differ', async () => {
+    await fc.assert(
       fc.property(bytes, bytes, (a, b) => {
         const text = escapeKey(a);
         expect(unescapeKey(text)).toEqual(a);
@@ -49,8 +49,8 @@ describe('bytes', () => {
     );
   });
 
-  test('unescapeKey never throws, and what it accepts survives a round trip', () => {
-    fc.assert(
+  test('unescapeKey never throws, and what it accepts survives a round trip', async () => {
+    await fc.assert(
       fc.property(fc.string({ unit: fc.constantFrom('\\', 'x', '0', 'f', 'g', 'é', ' ') }), (text) => {
         const parsed = unescapeKey(text);
         if (parsed !== undefined) {
@@ -60,16 +60,16 @@ describe('bytes', () => {
     );
   });
 
-  test('hex reads back', () => {
-    fc.assert(
+  test('hex reads back', async () => {
+    await fc.assert(
       fc.property(bytes, (a) => {
         expect(fromHex(toHex(a))).toEqual(a);
       }),
     );
   });
 
-  test('nothing lies between a key and keyAfter of it', () => {
-    fc.assert(
+  test('nothing lies between a key and keyAfter of it', async () => {
+    await fc.assert(
       fc.property(bytes, bytes, (a, b) => {
         const next = keyAfter(a);
         expect(compareBytes(a, next)).toBeLessThan(0);
@@ -78,8 +78,8 @@ describe('bytes', () => {
     );
   });
 
-  test('prefixEnd bounds exactly the keys with the prefix', () => {
-    fc.assert(
+  test('prefixEnd bounds exactly the keys with the prefix', async () => {
+    await fc.assert(
       fc.property(narrow, narrow, (prefix, other) => {
         const inside = compareBytes(prefix, other) <= 0 && isBeforeEnd(other, prefixEnd(prefix));
         expect(inside).toBe(startsWith(other, prefix));
@@ -90,8 +90,8 @@ describe('bytes', () => {
 });
 
 describe('ranges', () => {
-  test('intersect where both contain the key', () => {
-    fc.assert(
+  test('intersect where both contain the key', async () => {
+    await fc.assert(
       fc.property(properRange, properRange, narrow, (a, b, k) => {
         const common = intersectRanges(a, b);
         const isInBoth = rangeContains(a, k) && rangeContains(b, k);
@@ -104,8 +104,8 @@ describe('ranges', () => {
     );
   });
 
-  test('that cover another contain every key of it', () => {
-    fc.assert(
+  test('that cover another contain every key of it', async () => {
+    await fc.assert(
       fc.property(properRange, properRange, narrow, (outer, inner, k) => {
         expect(rangeCovers(outer, inner) && rangeContains(inner, k) && !rangeContains(outer, k)).toBe(false);
         expect(rangeCovers(FULL_RANGE, inner)).toBe(true);
@@ -113,8 +113,8 @@ describe('ranges', () => {
     );
   });
 
-  test('of user keys map to the stored range that holds exactly their data keys', () => {
-    fc.assert(
+  test('of user keys map to the stored range that holds exactly their data keys', async () => {
+    await fc.assert(
       fc.property(properRange, narrow, (users, k) => {
         const stored = keyspace.dataRange(users);
         expect(rangeContains(stored, keyspace.dataKey(k))).toBe(rangeContains(users, k));
@@ -124,8 +124,8 @@ describe('ranges', () => {
 });
 
 describe('keyspace', () => {
-  test('raft log keys order as their numbers do and read back', () => {
-    fc.assert(
+  test('raft log keys order as their numbers do and read back', async () => {
+    await fc.assert(
       fc.property(id, id, id, id, (r1, i1, r2, i2) => {
         const a = keyspace.raftLogKey(regionId(r1), logIndex(i1));
         const b = keyspace.raftLogKey(regionId(r2), logIndex(i2));
@@ -138,9 +138,9 @@ describe('keyspace', () => {
 });
 
 describe('units', () => {
-  test('whole numbers with a unit read as that many units', () => {
+  test('whole numbers with a unit read as that many units', async () => {
     const number = fc.integer({ min: 0, max: 1_000_000 });
-    fc.assert(
+    await fc.assert(
       fc.property(number, (n) => {
         expect(parseDurationMs(`${n}s`)).toBe(n * 1000);
         expect(parseSizeBytes(`${n}MiB`)).toBe(n * 1024 * 1024);
@@ -148,8 +148,8 @@ describe('units', () => {
     );
   });
 
-  test('any text is a number or refused', () => {
-    fc.assert(
+  test('any text is a number or refused', async () => {
+    await fc.assert(
       fc.property(fc.string(), (text) => {
         for (const parsed of [parseDurationMs(text), parseSizeBytes(text)]) {
           expect(parsed === undefined || (Number.isFinite(parsed) && parsed >= 0)).toBe(true);
@@ -160,8 +160,8 @@ describe('units', () => {
 });
 
 describe('KeyMap', () => {
-  test('agrees with a sorted list', () => {
-    fc.assert(
+  test('agrees with a sorted list', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.tuple(key, fc.nat())), narrow, (entries, probe) => {
         const map = new KeyMap<number>();
         const model = new Map<string, [Uint8Array, number]>();
@@ -183,8 +183,8 @@ describe('KeyMap', () => {
 });
 
 describe('Rng', () => {
-  test('draws within its bounds, and the same for the same seed', () => {
-    fc.assert(
+  test('draws within its bounds, and the same for the same seed', async () => {
+    await fc.assert(
       fc.property(fc.maxSafeInteger(), fc.integer({ min: 1, max: 2 ** 32 }), (seed, n) => {
         const [a, b] = [createRng(seed), createRng(seed)];
         for (let i = 0; i < 20; i++) {
@@ -196,8 +196,8 @@ describe('Rng', () => {
     );
   });
 
-  test('forks depend on seed and label only', () => {
-    fc.assert(
+  test('forks depend on seed and label only', async () => {
+    await fc.assert(
       fc.property(fc.maxSafeInteger(), fc.string(), fc.nat({ max: 50 }), (seed, label, draws) => {
         const [fresh, used] = [createRng(seed), createRng(seed)];
         for (let i = 0; i < draws; i++) {

@@ -1,7 +1,7 @@
 /** Any table, written in any way people and programs write tables, is imported row by row, or refused as a whole. */
 import { gzipSync } from 'node:zlib';
 import { parse } from 'csv-parse/sync';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import iconv from 'iconv-lite';
 import { describe, expect, test } from 'vitest';
 import { runAlone } from '../unit/cli/harness.ts';
@@ -107,7 +107,7 @@ async function imported(
 describe('a table in any dialect, encoding and line end', () => {
   test('gives the same rows, or is refused with the flag that helps and without a row', async () => {
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         table,
         dialect,
         fc.constantFrom([], ['People of 2024', '']),
@@ -132,7 +132,7 @@ describe('a table in any dialect, encoding and line end', () => {
 
   test('always gives the same rows when the flags say how it is written', async () => {
     await fc.assert(
-      fc.asyncProperty(table, dialect, fc.boolean(), async (given, how, hasNames) => {
+      fc.property(table, dialect, fc.boolean(), async (given, how, hasNames) => {
         const text = write(given, { ...how, hasMark: false }, hasNames ? ['7\t7,7;7|7'] : []);
         const flags = [
           ...['--format', 'csv', '--delimiter', how.delimiter, '--quote', '"', '--no-trim'],
@@ -147,7 +147,7 @@ describe('a table in any dialect, encoding and line end', () => {
 
   test('has the rows that another reader finds', async () => {
     await fc.assert(
-      fc.asyncProperty(table, fc.constantFrom('\n', '\r\n'), async (given, lineEnd) => {
+      fc.property(table, fc.constantFrom('\n', '\r\n'), async (given, lineEnd) => {
         const how = { delimiter: ',', lineEnd, isAllQuoted: false, encoding: 'utf-8', hasMark: false };
         const file = write(given, how);
         expect((await imported(file)).values).toEqual(parse(file, { columns: true, record_delimiter: lineEnd }));

@@ -1,5 +1,5 @@
 /** What the SDK says about its writes, held against what the stores did, under random faults and topology changes. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { AppError } from '../../src/base/app-error.ts';
 import { connectWith } from '../../src/client/connect.ts';
@@ -113,7 +113,7 @@ async function write(db: Braid, kind: number, key: string, value: string): Promi
 
 test('a write reported as done happened once, one reported as not applied never, and an unknown one at most once', async () => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(arbInterference, { minLength: 1, maxLength: 60 }),
       fc.array(fc.tuple(fc.integer({ min: 0, max: 400 }), arbEvent), { maxLength: 25 }),
       fc.array(

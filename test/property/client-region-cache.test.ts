@@ -1,5 +1,5 @@
 /** The region cache against a list that is searched from end to end. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { compareBytes } from '../../src/base/bytes.ts';
 import { peerId, regionId, storeId } from '../../src/base/ids.ts';
@@ -208,8 +208,8 @@ function compare(cache: RegionCache, model: Model): void {
 }
 
 describe('RegionCache', () => {
-  test('it agrees with an exhaustive search after any history', () => {
-    fc.assert(
+  test('it agrees with an exhaustive search after any history', async () => {
+    await fc.assert(
       fc.property(fc.array(arbStep, { maxLength: 40 }), (steps) => {
         const cache = new RegionCache(1000);
         const model = new Model();
@@ -222,8 +222,8 @@ describe('RegionCache', () => {
     );
   });
 
-  test('no region is ever replaced by an older view of itself', () => {
-    fc.assert(
+  test('no region is ever replaced by an older view of itself', async () => {
+    await fc.assert(
       fc.property(fc.array(arbRegion, { maxLength: 40 }), (regions) => {
         const cache = new RegionCache(1000);
         const newest = new Map<number, Region>();
@@ -243,8 +243,8 @@ describe('RegionCache', () => {
     );
   });
 
-  test('it never holds more regions than it may, and always the one just inserted', () => {
-    fc.assert(
+  test('it never holds more regions than it may, and always the one just inserted', async () => {
+    await fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 5 }),
         fc.array(fc.integer({ min: 0, max: 60 }), { minLength: 1, maxLength: 80 }),

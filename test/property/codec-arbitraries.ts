@@ -1,5 +1,5 @@
 /** Random domain values for the codec properties. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { type PeerId, type RegionId, type StoreId, peerId, regionId, storeId } from '../../src/base/ids.ts';
 import type { KeyRange } from '../../src/base/key-range.ts';
 import type { AdminCommand, Expectation, RaftCommand, WriteOp } from '../../src/codec/command.ts';

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
 import { BadMessageError } from '../../src/codec/bad-message-error.ts';
@@ -181,8 +181,8 @@ const RUNS = { numRuns: runsOf(500) };
 const UNKNOWN = Uint8Array.of(0xc2, 0x3e, 3, 1, 2, 3, 0xc8, 0x3e, 0x96, 0x01, 0xcd, 0x3e, 9, 9, 9, 9);
 
 describe('BatchCommandsRequest', () => {
-  test('the hand-written encoder writes the bytes of the generated one', () => {
-    fc.assert(
+  test('the hand-written encoder writes the bytes of the generated one', async () => {
+    await fc.assert(
       fc.property(request, (message) => {
         expect(hex(encodeBatchRequest(message))).toBe(hex(BatchCommandsRequest.encode(message).finish()));
       }),
@@ -190,8 +190,8 @@ describe('BatchCommandsRequest', () => {
     );
   });
 
-  test('the hand-written decoder reads what the generated one reads', () => {
-    fc.assert(
+  test('the hand-written decoder reads what the generated one reads', async () => {
+    await fc.assert(
       fc.property(request, (message) => {
         const encoded = BatchCommandsRequest.encode(message).finish();
         expect(decodeBatchRequest(encoded)).toEqual(BatchCommandsRequest.decode(encoded));
@@ -258,8 +258,8 @@ describe('BatchCommandsRequest', () => {
     );
   });
 
-  test('cut messages are refused, damaged ones refused or read, and nothing else happens', () => {
-    fc.assert(
+  test('cut messages are refused, damaged ones refused or read, and nothing else happens', async () => {
+    await fc.assert(
       fc.property(request, fc.nat(), fc.nat(255), (message, at, byte) => {
         const encoded = encodeBatchRequest(message);
         fc.pre(encoded.length > 0);
@@ -295,8 +295,8 @@ describe('BatchCommandsRequest', () => {
 });
 
 describe('BatchCommandsResponse', () => {
-  test('the hand-written encoder writes the bytes of the generated one', () => {
-    fc.assert(
+  test('the hand-written encoder writes the bytes of the generated one', async () => {
+    await fc.assert(
       fc.property(response, (message) => {
         expect(hex(encodeBatchResponse(message))).toBe(hex(BatchCommandsResponse.encode(message).finish()));
       }),
@@ -304,8 +304,8 @@ describe('BatchCommandsResponse', () => {
     );
   });
 
-  test('the hand-written decoder reads what the generated one reads', () => {
-    fc.assert(
+  test('the hand-written decoder reads what the generated one reads', async () => {
+    await fc.assert(
       fc.property(response, (message) => {
         const encoded = BatchCommandsResponse.encode(message).finish();
         expect(decodeBatchResponse(encoded)).toEqual(BatchCommandsResponse.decode(encoded));
@@ -315,8 +315,8 @@ describe('BatchCommandsResponse', () => {
     );
   });
 
-  test('cut or damaged messages are refused with BadMessageError or read', () => {
-    fc.assert(
+  test('cut or damaged messages are refused with BadMessageError or read', async () => {
+    await fc.assert(
       fc.property(response, fc.nat(), fc.nat(255), (message, at, byte) => {
         const encoded = encodeBatchResponse(message);
         fc.pre(encoded.length > 0);

@@ -1,5 +1,5 @@
 /** Blocks of the change history and stored change summaries decode to what was encoded. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { decodeBlock, encodeBlock, offsetOfBlock } from '../../src/codec/change-block.ts';
 import { type Change, encodeChange, type FoundChange } from '../../src/codec/change-record.ts';
@@ -29,11 +29,11 @@ const change: fc.Arbitrary<Change> = fc.oneof(
 /** The decoders may return a Buffer, which a structured clone turns into a plain Uint8Array. */
 const plain = structuredClone;
 
-test('a block returns its changes and its offset, as does a single change', () => {
+test('a block returns its changes and its offset, as does a single change', async () => {
   const changes = fc.array(fc.record({ ts, number: fc.nat(), change, commitTs: fc.option(ts, { nil: undefined }) }), {
     minLength: 1,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(changes, fc.constantFrom(0, 2 ** 40), (unsorted, offset) => {
       const found = unsorted.toSorted((a, b) => Number(a.ts - b.ts));
       const last = found.at(-1) as FoundChange;
@@ -48,11 +48,11 @@ test('a block returns its changes and its offset, as does a single change', () =
   );
 });
 
-test('a summary returns its keys, ranges and periods', () => {
+test('a summary returns its keys, ranges and periods', async () => {
   const periods = fc.array(fc.record({ fromTs: ts, toTs: ts }), { maxLength: 4 });
   const activities = fc.array(fc.record({ start: bytes, end: bytes, periods }));
   const numbers = { regionId: fc.nat(), version: fc.nat(), index: fc.nat(), throughTs: ts };
-  fc.assert(
+  await fc.assert(
     fc.property(fc.record({ ...numbers, keys: activities, ranges: activities }), (record) => {
       expect(plain(decodeSummary(encodeSummary(record)))).toEqual(record);
     }),

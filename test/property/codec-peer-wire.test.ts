@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { BadMessageError } from '../../src/codec/bad-message-error.ts';
 import { COPY_PHASES, type PeerMessage } from '../../src/codec/peer-message.ts';
@@ -111,16 +111,16 @@ const wireEnvelope = (message: PeerMessage): RaftEnvelope => ({
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 
 describe('frames between stores', () => {
-  test('a frame decodes to the messages it was made of', () => {
-    fc.assert(
+  test('a frame decodes to the messages it was made of', async () => {
+    await fc.assert(
       fc.property(fc.array(peerMessage, { maxLength: 5 }), (messages) => {
         expect(decodeFrame(encodeFrame(messages))).toEqual(messages);
       }),
     );
   });
 
-  test('the hand-written bytes are those of the generated code', () => {
-    fc.assert(
+  test('the hand-written bytes are those of the generated code', async () => {
+    await fc.assert(
       fc.property(fc.array(peerMessage, { maxLength: 3 }), (messages) => {
         const generated = RaftFrame.encode({ envelopes: messages.map(wireEnvelope) }).finish();
         expect(hex(encodeFrame(messages))).toBe(hex(generated));
@@ -128,8 +128,8 @@ describe('frames between stores', () => {
     );
   });
 
-  test('decoded bytes do not share memory with the frame', () => {
-    fc.assert(
+  test('decoded bytes do not share memory with the frame', async () => {
+    await fc.assert(
       fc.property(peerMessage, (message) => {
         const frame = encodeFrame([message]);
         const decoded = decodeFrame(frame);
@@ -139,8 +139,8 @@ describe('frames between stores', () => {
     );
   });
 
-  test('fields that are not known yet are skipped, at every depth', () => {
-    fc.assert(
+  test('fields that are not known yet are skipped, at every depth', async () => {
+    await fc.assert(
       fc.property(peerMessage, (message) => {
         const unknown = Uint8Array.of(0xc2, 0x3e, 3, 1, 2, 3, 0xc8, 0x3e, 0x96, 0x01, 0xcd, 0x3e, 9, 9, 9, 9);
         const envelope = Buffer.concat([RaftEnvelope.encode(wireEnvelope(message)).finish(), unknown]);
@@ -152,8 +152,8 @@ describe('frames between stores', () => {
     );
   });
 
-  test('cut or damaged frames are refused with BadMessageError or decode to something, and nothing else happens', () => {
-    fc.assert(
+  test('cut or damaged frames are refused with BadMessageError or decode to something, and nothing else happens', async () => {
+    await fc.assert(
       fc.property(
         fc.array(peerMessage, { minLength: 1, maxLength: 2 }),
         fc.nat(),
@@ -222,8 +222,8 @@ describe('frames between stores', () => {
     expect(() => decodeFrame(tooLarge)).toThrow(/2\^53-1/);
   });
 
-  test('parts of a snapshot transfer survive the wire', () => {
-    fc.assert(
+  test('parts of a snapshot transfer survive the wire', async () => {
+    await fc.assert(
       fc.property(peerMessage, fc.uint8Array(), fc.nat(), (message, payload, sequence) => {
         const head = encodeSnapshotPart({ type: 'message', message, sizeBytes: sequence + 1 });
         expect(decodeSnapshotPart(head)).toEqual({ type: 'message', message, sizeBytes: sequence + 1 });

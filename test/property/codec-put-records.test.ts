@@ -1,5 +1,5 @@
 /** The short way of plain puts against msgpackr. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { toHex } from '../../src/base/bytes.ts';
 import type { RaftCommand, WriteCommand } from '../../src/codec/command.ts';
@@ -38,8 +38,8 @@ function expectSamePuts(...[pairs, version, nowMs, isOne]: Parameters<typeof put
   expect(hexOf(decodePlainPuts(bytes))).toBe(toHex(bytes));
 }
 
-test('puts have the same bytes, and are read back', () => {
-  fc.assert(fc.property(fc.array(fc.tuple(anyBytes, anyBytes)), number, number, fc.boolean(), expectSamePuts));
+test('puts have the same bytes, and are read back', async () => {
+  await fc.assert(fc.property(fc.array(fc.tuple(anyBytes, anyBytes)), number, number, fc.boolean(), expectSamePuts));
   for (const length of EDGES) {
     expectSamePuts(
       Array.from({ length }, (_, i) => [Uint8Array.of(i), Uint8Array.of(1)]),
@@ -50,8 +50,8 @@ test('puts have the same bytes, and are read back', () => {
   }
 });
 
-test('the ids of requests have the same bytes, and are read back in all formats', () => {
-  fc.assert(
+test('the ids of requests have the same bytes, and are read back in all formats', async () => {
+  await fc.assert(
     fc.property(fc.array(number, { minLength: 2, maxLength: 20 }), fc.boolean(), (ids, dropsOldValues) => {
       const pairs = ids.map((): [Uint8Array, Uint8Array] => [Uint8Array.of(1), Uint8Array.of(2)]);
       const puts = putsOf(pairs, 1, 5, false);
@@ -69,10 +69,10 @@ test('the ids of requests have the same bytes, and are read back in all formats'
   );
 });
 
-test('entries and states have the same bytes', () => {
+test('entries and states have the same bytes', async () => {
   const ts = fc.oneof(fc.constant(0n), fc.bigInt(0n, 2n ** 64n - 1n));
   const numbers = fc.tuple(number, number, number, number, number, number);
-  fc.assert(
+  await fc.assert(
     fc.property(numbers, anyBytes, ts, (all, data, maxRevision) => {
       const [a, b, c, d, e, f] = all;
       expectRecord(encodeEntry({ type: 2, term: a, index: b, data }), 1, [2, a, b, data]);

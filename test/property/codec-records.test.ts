@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import {
   decodeApplyState,
@@ -77,16 +77,16 @@ const forms: readonly Form[] = [
 ];
 
 describe.each(forms)('record of a $name', ({ values, encode, decode }) => {
-  test('decodes to the value it was made of', () => {
-    fc.assert(
+  test('decodes to the value it was made of', async () => {
+    await fc.assert(
       fc.property(values, (value) => {
         expect(plain(decode(encode(value as never)))).toEqual(plain(value));
       }),
     );
   });
 
-  test('is the same for equal values', () => {
-    fc.assert(
+  test('is the same for equal values', async () => {
+    await fc.assert(
       fc.property(values, (value) => {
         const encoded = encode(value as never);
         expect(plain(encode(decode(encoded) as never))).toEqual(plain(encoded));
@@ -94,8 +94,8 @@ describe.each(forms)('record of a $name', ({ values, encode, decode }) => {
     );
   });
 
-  test('owns its bytes after decoding', () => {
-    fc.assert(
+  test('owns its bytes after decoding', async () => {
+    await fc.assert(
       fc.property(values, (value) => {
         const encoded = Uint8Array.from(encode(value as never));
         const decoded = decode(encoded);
@@ -105,8 +105,8 @@ describe.each(forms)('record of a $name', ({ values, encode, decode }) => {
     );
   });
 
-  test('is refused with BadRecord when cut, and refused or read when damaged', () => {
-    fc.assert(
+  test('is refused with BadRecord when cut, and refused or read when damaged', async () => {
+    await fc.assert(
       fc.property(values, fc.nat(), fc.nat(255), (value, at, byte) => {
         const encoded = encode(value as never);
         const cut = encoded.subarray(0, at % encoded.length);
@@ -124,8 +124,8 @@ describe.each(forms)('record of a $name', ({ values, encode, decode }) => {
   });
 });
 
-test('a stored value of either format gives back its bytes, and an expiry that is never earlier', () => {
-  fc.assert(
+test('a stored value of either format gives back its bytes, and an expiry that is never earlier', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array(), fc.nat(EXPIRY_MS_MAX), commitTs, (value, expireAtMs, revision) => {
       const decoded = decodeDataValue(encodeDataValue(value, expireAtMs, asRevision(revision)));
       expect(plain(decoded?.value)).toEqual([...value]);

@@ -1,5 +1,5 @@
 /** The hand-written codecs of braid.txn.v1: round trips, agreement with the generated code, and arbitrary input. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { BadMessageError } from '../../src/codec/bad-message-error.ts';
 import type { TxnRequest, TxnResponse } from '../../src/codec/txn-request.ts';
@@ -150,8 +150,8 @@ function check<T>(
   decode: (bytes: Uint8Array) => T,
   viaGenerated: (bytes: Uint8Array) => Uint8Array,
 ): void {
-  test('is decoded to what was encoded, also after the generated code has read and written it', () => {
-    fc.assert(
+  test('is decoded to what was encoded, also after the generated code has read and written it', async () => {
+    await fc.assert(
       fc.property(messages, (message) => {
         const encoded = encode(message);
         expect(decode(encoded)).toEqual(message);
@@ -161,9 +161,9 @@ function check<T>(
     );
   });
 
-  test('is either decoded or refused when it is cut off or changed', () => {
+  test('is either decoded or refused when it is cut off or changed', async () => {
     const changes = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { maxLength: 4 });
-    fc.assert(
+    await fc.assert(
       fc.property(messages, changes, fc.nat(20), (message, changed, cut) => {
         const whole = encode(message);
         const bytes = new Uint8Array(whole.subarray(0, Math.max(0, whole.length - cut)));

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
 import { peerId, regionId, storeId } from '../../src/base/ids.ts';
@@ -70,8 +70,8 @@ const toWireRoute = (route: ReturnType<typeof fromWireRoute> & object) => ({
 const somePeer = peer.filter((p) => p.id !== 0 || p.storeId !== 0);
 
 describe('domain values through protobuf bytes', () => {
-  test('regions', () => {
-    fc.assert(
+  test('regions', async () => {
+    await fc.assert(
       fc.property(region, (value) => {
         const bytes = WireRegion.encode(toWireRegion(value)).finish();
         expect(fromWireRegion(WireRegion.decode(bytes))).toEqual(value);
@@ -79,8 +79,8 @@ describe('domain values through protobuf bytes', () => {
     );
   });
 
-  test('regions own their keys after decoding', () => {
-    fc.assert(
+  test('regions own their keys after decoding', async () => {
+    await fc.assert(
       fc.property(region, (value) => {
         const bytes = WireRegion.encode(toWireRegion(value)).finish();
         const decoded = fromWireRegion(WireRegion.decode(bytes));
@@ -90,8 +90,8 @@ describe('domain values through protobuf bytes', () => {
     );
   });
 
-  test('stores, with both state fields filled', () => {
-    fc.assert(
+  test('stores, with both state fields filled', async () => {
+    await fc.assert(
       fc.property(store, (value) => {
         const wire = WireStore.decode(WireStore.encode(toWireStore(value)).finish());
         expect(fromWireStore(wire)).toEqual(value);
@@ -100,8 +100,8 @@ describe('domain values through protobuf bytes', () => {
     );
   });
 
-  test('region errors', () => {
-    fc.assert(
+  test('region errors', async () => {
+    await fc.assert(
       fc.property(regionError, (value) => {
         // A leader that is all zero means "none" on the wire.
         fc.pre(value.type !== 'not-leader' || value.leader === undefined || value.leader.id !== 0);
@@ -113,8 +113,8 @@ describe('domain values through protobuf bytes', () => {
     );
   });
 
-  test('region heartbeats', () => {
-    fc.assert(
+  test('region heartbeats', async () => {
+    await fc.assert(
       fc.property(heartbeat, uint64, (value, clusterId) => {
         const report = toWireReport(toRequestHeader(clusterId, 7), value);
         const decoded = RegionReport.decode(RegionReport.encode(report).finish());
@@ -144,8 +144,8 @@ describe('domain values through protobuf bytes', () => {
     expect(fromWireStoreReport(StoreReport.decode(bytes))).toEqual(failing);
   });
 
-  test('operator steps', () => {
-    fc.assert(
+  test('operator steps', async () => {
+    await fc.assert(
       fc.property(region, epoch, peer, step, (target, at, targetPeer, value) => {
         const reply = { regionId: target.id, epoch: at, targetPeer, step: value };
         const bytes = RegionHeartbeatResponse.encode(toWireReply(toResponseHeader(1n), reply)).finish();
@@ -155,8 +155,8 @@ describe('domain values through protobuf bytes', () => {
     );
   });
 
-  test('orders also say what pdpb has no word for, and older stores read the rest', () => {
-    fc.assert(
+  test('orders also say what pdpb has no word for, and older stores read the rest', async () => {
+    await fc.assert(
       fc.property(region, epoch, peer, fc.oneof(step, maintenanceStep), (target, at, targetPeer, value) => {
         const reply = { regionId: target.id, epoch: at, targetPeer, step: value };
         const bytes = RegionOrder.encode(toWireOrder(toResponseHeader(1n), reply)).finish();
@@ -172,8 +172,8 @@ describe('domain values through protobuf bytes', () => {
     expect(fromWireReply(wireMessage(RegionHeartbeatResponse, { header: { clusterId: '1' } }))).toBeUndefined();
   });
 
-  test('routes, with and without a leader', () => {
-    fc.assert(
+  test('routes, with and without a leader', async () => {
+    await fc.assert(
       fc.property(
         region.filter((r) => r.id !== 0),
         fc.option(somePeer, { nil: undefined }),
@@ -188,8 +188,8 @@ describe('domain values through protobuf bytes', () => {
     expect(fromWireRoute(wireMessage(GetRegionResponse))).toBeUndefined();
   });
 
-  test('cluster ids of 64 bits', () => {
-    fc.assert(
+  test('cluster ids of 64 bits', async () => {
+    await fc.assert(
       fc.property(uint64, safeInt, (clusterId, sender) => {
         const request = RequestHeader.decode(RequestHeader.encode(toRequestHeader(clusterId, sender)).finish());
         expect([BigInt(request.clusterId), request.senderId]).toEqual([clusterId, sender]);
@@ -199,8 +199,8 @@ describe('domain values through protobuf bytes', () => {
     );
   });
 
-  test('time stamps and ids of splits', () => {
-    fc.assert(
+  test('time stamps and ids of splits', async () => {
+    await fc.assert(
       fc.property(fc.bigInt({ min: 0n, max: 2n ** 63n - 1n }), (tso) => {
         expect(fromWireTimestamp(toWireTimestamp(tso))).toBe(tso);
       }),

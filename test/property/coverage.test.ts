@@ -1,5 +1,5 @@
 /** The recorded ranges of a part agree with a plain list of everything that was added. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { compareBytes } from '../../src/base/bytes.ts';
 import { isEmptyRange, rangeContains, rangeCovers } from '../../src/base/key-range.ts';
@@ -13,8 +13,8 @@ const key = fc.constantFrom(...KEYS);
 const range = fc.record({ start: key, end: key });
 const asked = range.filter((one) => !isEmptyRange(one));
 
-test('a key is recorded since the first range that contains it, and a child inherits its keys', () => {
-  fc.assert(
+test('a key is recorded since the first range that contains it, and a child inherits its keys', async () => {
+  await fc.assert(
     fc.property(fc.array(range, { minLength: 1, maxLength: 6 }), asked, (added, wanted) => {
       const coverage = new Coverage();
       added.forEach((one, i) =>
@@ -34,11 +34,11 @@ test('a key is recorded since the first range that contains it, and a child inhe
   );
 });
 
-test('short bounds contain the range', () => {
+test('short bounds contain the range', async () => {
   const long = fc
     .array(fc.constantFrom(254, 255), { minLength: 126, maxLength: 131 })
     .map((one) => Uint8Array.from(one));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.record({ start: long, end: long }), (one) => {
       const short = withShortBounds(one);
       expect(Math.max(short.start.length, short.end.length)).toBeLessThanOrEqual(128);
@@ -47,9 +47,9 @@ test('short bounds contain the range', () => {
   );
 });
 
-test('bounds count like a sorted array, also after replacements', () => {
+test('bounds count like a sorted array, also after replacements', async () => {
   const bytes = fc.array(fc.constantFrom(...LETTERS), { maxLength: 6 }).map((one) => Uint8Array.from(one));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(bytes, { maxLength: 60 }), fc.array(bytes), (added, keys) => {
       const sorted = added.toSorted(compareBytes);
       const bounds = new Bounds([...sorted.map(() => Uint8Array.of(7, 7, 7)), undefined]);

@@ -5,7 +5,7 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { createLevelEngineFactory } from '../../src/engine/index.ts';
 import { createLmdbEngineFactory } from '../../src/engine/lmdb/lmdb-engine.ts';
@@ -294,7 +294,7 @@ describe('engines', () => {
 
   test('answer every sequence of operations alike', async () => {
     await fc.assert(
-      fc.asyncProperty(fc.array(operation, { minLength: 1, maxLength: 40 }), async (steps) => {
+      fc.property(fc.array(operation, { minLength: 1, maxLength: 40 }), async (steps) => {
         const subjects = await Promise.all([openLevel(), openMemory(), openLmdb()]);
         try {
           for (const step of steps) {

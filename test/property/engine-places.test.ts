@@ -1,6 +1,6 @@
 /** The journal's index against a plain map, and its checksum against zlib's. */
 import { crc32 } from 'node:zlib';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { toHex } from '../../src/base/bytes.ts';
 import { logIndex, regionId } from '../../src/base/ids.ts';
@@ -23,8 +23,8 @@ const step = fc.oneof(
 
 const newSegment = () => ({ liveBytes: 0, end: 0 }) as Segment;
 
-test('places are those of a map, whatever is overwritten, deleted and retired', () => {
-  fc.assert(
+test('places are those of a map, whatever is overwritten, deleted and retired', async () => {
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 30, size: 'max' }), (steps) => {
       const places = new Places();
       const segments = [newSegment()];
@@ -69,8 +69,8 @@ test('places are those of a map, whatever is overwritten, deleted and retired', 
   );
 });
 
-test('short checksums are those of zlib', () => {
-  fc.assert(
+test('short checksums are those of zlib', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ minLength: 1, maxLength: 160, size: 'max' }), fc.nat(2 ** 32 - 1), (bytes, before) => {
       expect(crcOf(bytes, before)).toBe(crc32(bytes, before));
       expect(crcOf(bytes.subarray(0, 0), before)).toBe(before);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { PointCache, UNKNOWN } from '../../src/engine/level/cache/point-cache.ts';
 
@@ -9,9 +9,9 @@ const step = fc.record({
   value: fc.option(fc.uint8Array({ maxLength: 120, size: 'max' }), { nil: undefined }),
 });
 
-test('it has the newest value of a key or none, however reads and writes overlap and the ring wraps', () => {
+test('it has the newest value of a key or none, however reads and writes overlap and the ring wraps', async () => {
   let hits = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer({ min: 0, max: 1500 }), fc.array(step, { maxLength: 200, size: 'max' }), (bytes, steps) => {
       const cache = new PointCache(bytes);
       const newest = new Map<string, Uint8Array | undefined>();

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { bytesToAlign, nextMerges, planGroup, planMerges, type PlanRegion } from '../../src/meta/merge-plan.ts';
 
@@ -42,12 +42,12 @@ test('empty regions merge in pairs on any stores', () => {
   expect(nextMerges(planGroup(regions))).toHaveLength(3);
 });
 
-test('planning again after each merge reaches the planned regions and copies the planned bytes', () => {
+test('planning again after each merge reaches the planned regions and copies the planned bytes', async () => {
   const shape = fc.tuple(
     fc.integer({ min: 2, max: 3_000 }),
     fc.subarray([1, 2, 3, 4, 5, 6], { minLength: 3, maxLength: 3 }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(shape, { maxLength: 40, size: 'max' }), fc.nat(), (shapes, choice) => {
       let regions = shapes.map(([bytes, stores], id) => region(id, bytes, stores));
       const plan = planMerges(regions, LIMITS);

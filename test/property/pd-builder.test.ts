@@ -1,5 +1,5 @@
 /** Plans from any peer set to any other, carried out step by step on a model of a region. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { type StoreId, peerId, storeId } from '../../src/base/ids.ts';
 import type { PeerChange, RegionStep } from '../../src/meta/heartbeat.ts';
@@ -125,8 +125,8 @@ function expectSafe(
 }
 
 describe('plans from any peer set to any other', () => {
-  test('keep quorums and a leader at every step, account for every membership change, and end as wished', () => {
-    fc.assert(
+  test('keep quorums and a leader at every step, account for every membership change, and end as wished', async () => {
+    await fc.assert(
       fc.property(scenario, ({ from, to, leaderPick, wish, joint, leaders }) => {
         const peers: Peer[] = [...from].map(([store, role]) => ({
           id: peerId(100 + store),

@@ -3,7 +3,7 @@
  * service, edits, deletions. At every moment statuses tell only what is so; in the end, when nothing disturbs any more,
  * every document has come true.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { rangesEqual, rangesOverlap } from '../../src/base/key-range.ts';
 import { parseDocument } from '../../src/pd/documents/parse.ts';
@@ -228,9 +228,9 @@ class Chaos {
 }
 
 describe('documents', () => {
-  test('come true whatever disturbs them on the way', () => {
+  test('come true whatever disturbs them on the way', async () => {
     const completed = new Map<string, number>();
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(disturbance, { minLength: 5, maxLength: 60 }), (disturbances) => {
         const chaos = new Chaos();
         disturbances.forEach((one) => chaos.run(one));
@@ -249,7 +249,7 @@ describe('documents', () => {
     }
   }, 120_000);
 
-  test('of any shape are taken or refused with the path of a field, and never break anything', () => {
+  test('of any shape are taken or refused with the path of a field, and never break anything', async () => {
     const word = fc.constantFrom(
       'kind',
       'metadata',
@@ -279,7 +279,7 @@ describe('documents', () => {
         fc.dictionary(word, tie('document'), { maxKeys: 5 }),
       ),
     }));
-    fc.assert(
+    await fc.assert(
       fc.property(document, (value) => {
         const parsed = parseDocument(value);
         if (parsed.type === 'refused') {

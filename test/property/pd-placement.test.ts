@@ -2,7 +2,7 @@
  * The whole placement logic against pretend stores: random splits, moves, merges and restarts, with commands and
  * reports lost, repeated, late and out of order. After every event the rules that must never be broken are checked.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { type RegionId, regionId, storeId } from '../../src/base/ids.ts';
 import { rangeContains, rangesOverlap } from '../../src/base/key-range.ts';
@@ -311,8 +311,8 @@ class Scenario {
 }
 
 describe('placement under random faults', () => {
-  test('keeps its rules after every event, and repairs everything once the faults are over', () => {
-    fc.assert(
+  test('keeps its rules after every event, and repairs everything once the faults are over', async () => {
+    await fc.assert(
       fc.property(fc.array(event, { maxLength: 150 }), (events) => {
         const scenario = new Scenario();
         for (const one of events) {

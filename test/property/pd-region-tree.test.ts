@@ -1,5 +1,5 @@
 /** Region reports of a random history of splits, merges and membership changes, delivered in any order. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { compareBytes, equalBytes } from '../../src/base/bytes.ts';
 import { type RegionId, peerId, regionId, storeId } from '../../src/base/ids.ts';
@@ -133,8 +133,8 @@ function expectNoOverlap(tree: RegionTree): void {
 const versionAt = (tree: RegionTree, key: Uint8Array): number => tree.find(key)?.region.epoch.version ?? 0;
 
 describe('region tree under reports in any order', () => {
-  test('never holds overlapping regions, never goes back in version for a key, and ends at the truth', () => {
-    fc.assert(
+  test('never holds overlapping regions, never goes back in version for a key, and ends at the truth', async () => {
+    await fc.assert(
       fc.property(
         fc.array(change, { maxLength: 40 }),
         fc.array(fc.nat(), { maxLength: 120 }),
@@ -175,8 +175,8 @@ describe('region tree under reports in any order', () => {
     );
   });
 
-  test('its sets per store agree with a count from scratch', () => {
-    fc.assert(
+  test('its sets per store agree with a count from scratch', async () => {
+    await fc.assert(
       fc.property(fc.array(change, { maxLength: 30 }), fc.array(fc.nat(), { maxLength: 60 }), (changes, deliveries) => {
         const history = new History();
         changes.forEach((step) => history.apply(step));

@@ -2,7 +2,7 @@
  * Random rules, stores and regions, with stores that die meanwhile: the rule checker comes to rest, then the rules are
  * met as far as stores allow, and on the way no region has fewer voters than both before and after.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { isInJointState } from '../../src/meta/region.ts';
 import { hasRole } from '../../src/pd/schedule/placement/fit.ts';
@@ -45,8 +45,8 @@ const rule: fc.Arbitrary<Omit<PlacementRule, 'id'>> = fc.record({
 });
 
 describe('the rule checker', () => {
-  test('comes to rest with the rules met as far as stores allow', () => {
-    fc.assert(
+  test('comes to rest with the rules met as far as stores allow', async () => {
+    await fc.assert(
       fc.property(
         fc.array(fc.record({ zone: fc.constantFrom(...ZONES), ssd: fc.boolean() }), { minLength: 3, maxLength: 7 }),
         fc.array(rule, { minLength: 1, maxLength: 4 }),

@@ -1,7 +1,7 @@
 /**
  * Runs the adversary of the consensus core over many seeds, or shows which seed finds each planted defect:
  *
- *   npx tsx test/property/raft-adversary-search.ts [--from SEED] [--seeds COUNT] [--leases] [--defect NAME | --defects]
+ *   node test/property/raft-adversary-search.ts [--from SEED] [--seeds COUNT] [--leases] [--defect NAME | --defects]
  *
  * Without a defect every violation is printed with its seed, and the exit code tells whether there was one. With a
  * defect (or all of them) the search ends at the first seed that notices; not noticing is the failure then.

@@ -1,6 +1,6 @@
 /**
  * The adversary against the core: no promise may break, and every planted defect must be noticed. More seeds:
- * `npx tsx test/property/raft-adversary-search.ts --seeds 100000`.
+ * `node test/property/raft-adversary-search.ts --seeds 100000`.
  */
 import { describe, expect, test } from 'vitest';
 import { RAFT_DEFECTS } from '../defects/raft-defects.js';

@@ -1,5 +1,5 @@
 /** The log (storage, unstable part, cursors) against a plain array. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { entriesSizeBytes, entrySizeBytes, UNLIMITED } from '../../src/raft/entry.ts';
 import { MemoryStorage } from '../../src/raft/memory-storage.ts';
@@ -179,8 +179,8 @@ function prefix(entries: readonly Entry[], limit: number): Entry[] {
 }
 
 describe('the raft log', () => {
-  test('behaves like an array whatever is appended, overwritten, persisted, applied and compacted', () => {
-    fc.assert(
+  test('behaves like an array whatever is appended, overwritten, persisted, applied and compacted', async () => {
+    await fc.assert(
       fc.property(fc.array(op, { maxLength: 40 }), fc.integer({ min: 1, max: 200 }), (ops, limit) => {
         const pair = new Pair(limit);
         for (const step of ops) {
@@ -192,8 +192,8 @@ describe('the raft log', () => {
     );
   });
 
-  test('hands every committed entry out once and in order', () => {
-    fc.assert(
+  test('hands every committed entry out once and in order', async () => {
+    await fc.assert(
       fc.property(fc.array(op, { minLength: 10, maxLength: 60 }), fc.integer({ min: 1, max: 120 }), (ops, limit) => {
         const pair = new Pair(limit);
         for (const step of ops) {

@@ -1,5 +1,5 @@
 /** The two ways of driving a member, Ready and advance or storage messages, must not differ in what they commit. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { fromUtf8 } from '../../src/base/bytes.ts';
 import { EntryType, LEAVE_JOINT } from '../../src/raft/index.ts';
@@ -101,8 +101,8 @@ describe('driving a member', () => {
     { preVote: true, checkQuorum: true },
     { maxSizePerMsg: 0, maxCommittedSizePerReady: 60 },
   ]) {
-    test(`sync and async mode commit the same log from the same inputs, ${JSON.stringify(options)}`, () => {
-      fc.assert(
+    test(`sync and async mode commit the same log from the same inputs, ${JSON.stringify(options)}`, async () => {
+      await fc.assert(
         fc.property(fc.array(action, { maxLength: 25 }), (actions) => {
           const sync = run(actions, { ...options, asyncStorageWrites: false });
           const async = run(actions, { ...options, asyncStorageWrites: true });

@@ -1,5 +1,5 @@
 /** Quorum arithmetic and membership changes against naive models. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import {
   type ConfChangeBase,
@@ -44,8 +44,8 @@ function naiveVote(members: readonly Ballot[]): string {
 }
 
 describe('quorums', () => {
-  test('the commit index equals the definition taken literally', () => {
-    fc.assert(
+  test('the commit index equals the definition taken literally', async () => {
+    await fc.assert(
       fc.property(values, values, (a, b) => {
         expect(quorumValue(a, self)).toBe(naiveCommitted(a));
         expect(jointQuorumValue(a, b, self)).toBe(Math.min(naiveCommitted(a), naiveCommitted(b)));
@@ -54,8 +54,8 @@ describe('quorums', () => {
     );
   });
 
-  test('the vote result equals trying out every missing ballot', () => {
-    fc.assert(
+  test('the vote result equals trying out every missing ballot', async () => {
+    await fc.assert(
       fc.property(ballots, ballots, (a, b) => {
         expect(majorityVote(a, self)).toBe(naiveVote(a));
         const both = [naiveVote(a), naiveVote(b)];
@@ -67,8 +67,8 @@ describe('quorums', () => {
     );
   });
 
-  test('lowering a member below the commit index changes nothing', () => {
-    fc.assert(
+  test('lowering a member below the commit index changes nothing', async () => {
+    await fc.assert(
       fc.property(values, fc.nat(), (members, pick) => {
         const committed = quorumValue(members, self);
         const below = members.flatMap((v, i) => (v < committed ? [i] : []));
@@ -124,8 +124,8 @@ function checkInvariants({ config, progress }: Membership): void {
 }
 
 describe('membership changes', () => {
-  test('simple changes one by one give the same configuration as one joint change', () => {
-    fc.assert(
+  test('simple changes one by one give the same configuration as one joint change', async () => {
+    await fc.assert(
       fc.property(founders, fc.array(change, { maxLength: 8 }), (ids, changes) => {
         let membership = founded(ids);
         const taken: ConfChangeSingle[] = [];
@@ -163,8 +163,8 @@ describe('membership changes', () => {
     auto: fc.boolean(),
   });
 
-  test('any configuration is restored from its own description', () => {
-    fc.assert(
+  test('any configuration is restored from its own description', async () => {
+    await fc.assert(
       fc.property(founders, fc.array(step, { maxLength: 10 }), (ids, steps) => {
         let membership = founded(ids);
         for (const { kind, changes, auto } of steps) {
@@ -195,8 +195,8 @@ describe('membership changes', () => {
     );
   });
 
-  test('changes keep the progress of members that stay', () => {
-    fc.assert(
+  test('changes keep the progress of members that stay', async () => {
+    await fc.assert(
       fc.property(founders, fc.array(change, { maxLength: 4 }), (ids, changes) => {
         const membership = founded(ids);
         for (const p of membership.progress) {
@@ -215,8 +215,8 @@ describe('membership changes', () => {
     );
   });
 
-  test('descriptions are equal as sets', () => {
-    fc.assert(
+  test('descriptions are equal as sets', async () => {
+    await fc.assert(
       fc.property(fc.uniqueArray(fc.integer({ min: 1, max: 9 })), fc.boolean(), (voters, autoLeave) => {
         const state: ConfState = { voters, votersOutgoing: [], learners: [], learnersNext: [], autoLeave };
         expect(confStatesEquivalent(state, { ...state, voters: [...voters].reverse() })).toBe(true);
@@ -226,10 +226,10 @@ describe('membership changes', () => {
     );
   });
 
-  test('encodings come back equal, and other bytes are refused or decode to a valid change', () => {
+  test('encodings come back equal, and other bytes are refused or decode to a valid change', async () => {
     const transition = fc.integer({ min: 0, max: 2 }) as fc.Arbitrary<ConfChangeTransition>;
     const wide = fc.record({ type: change.map((c) => c.type), nodeId: fc.maxSafeNat() });
-    fc.assert(
+    await fc.assert(
       fc.property(
         transition,
         fc.array(wide, { maxLength: 5 }),
@@ -241,7 +241,7 @@ describe('membership changes', () => {
       ),
       { numRuns: RUNS },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 30 }), (bytes) => {
         const decoded = tryDecodeConfChangeV2(bytes);
         if (decoded !== undefined && bytes.length > 0) {

@@ -2,7 +2,7 @@
  * Gives the same inputs to two copies of one member. One is a plain `RawNode`. The other uses `SteadyState` whenever it may,
  * and hands over to its `RawNode` for every other input. Their messages, commit index and state must be the same.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import {
   EntryType,
@@ -221,7 +221,7 @@ const common = [
 ];
 const RUNS = runsOf(500);
 
-test('a leader in the steady state behaves like the full state machine', () => {
+test('a leader in the steady state behaves like the full state machine', async () => {
   const proposal = payload.map((data) => () => (member: Member) => member.propose(data));
   const acknowledgement = fc
     .record({ from: fc.integer({ min: 2, max: 7 }), lag: fc.nat(2), term: deviation, reject: deviation })
@@ -234,7 +234,7 @@ test('a leader in the steady state behaves like the full state machine', () => {
   const input = fc.oneof({ weight: 6, arbitrary: proposal }, { weight: 14, arbitrary: acknowledgement }, ...common);
   const groups = fc.record({ voters: fc.integer({ min: 1, max: 5 }), learners: fc.nat(2) });
   let steadyInputs = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(groups, fc.array(input, { maxLength: 40, size: 'max' }), (group, inputs) => {
       const others = idsFrom(2, group.voters + group.learners - 1);
       const elect: Input = (member) => {
@@ -251,7 +251,7 @@ test('a leader in the steady state behaves like the full state machine', () => {
   expect(steadyInputs).toBeGreaterThan(2 * RUNS);
 });
 
-test('a follower in the steady state behaves like the full state machine', () => {
+test('a follower in the steady state behaves like the full state machine', async () => {
   const app = (term: number, index: number, logTerm: number, payloads: Uint8Array[], commit: number) => {
     const entries = payloads.map((data, i) => ({ type: EntryType.Normal, term, index: index + 1 + i, data }));
     return messageOf(MsgType.App, LEADER, term, { index, logTerm, entries, commit });
@@ -279,7 +279,7 @@ test('a follower in the steady state behaves like the full state machine', () =>
     member.syncDisk();
   };
   let steadyInputs = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(input, { maxLength: 40, size: 'max' }), (inputs) => {
       steadyInputs += compare({ voters: 3, learners: 0 }, follow, inputs);
     }),

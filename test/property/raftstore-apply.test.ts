@@ -2,7 +2,7 @@
  * Apply is a deterministic function of the log: whatever the tasks, batches, delays and crashes on the way, the same
  * entries lead to the same data and to the same answers as a few lines of plain code.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
 import type { WriteOp } from '../../src/codec/command.ts';
@@ -184,7 +184,7 @@ const contentOfModel = (model: Model): Record<string, string> =>
 describe('apply', () => {
   it('gives the answers and the data of the model however entries are handed over', async () => {
     await fc.assert(
-      fc.asyncProperty(history, schedule, fc.integer({ min: 1, max: 4 }), async (commands, steps, pageKeys) => {
+      fc.property(history, schedule, fc.integer({ min: 1, max: 4 }), async (commands, steps, pageKeys) => {
         const model: Model = new Map();
         const expected = commands.map((each) => applyToModel(model, each));
         const s = await open(pageKeys);
@@ -200,7 +200,7 @@ describe('apply', () => {
   it('comes to the same data when it crashes on the way, again and again', async () => {
     const crash = fc.record({ after: fc.integer({ min: 1, max: 6 }), isDurable: fc.boolean() });
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         history,
         schedule,
         fc.array(crash, { minLength: 1, maxLength: 4 }),

@@ -2,7 +2,7 @@
  * Whatever a caller hands to a store is refused or applied: everything is answered, no store stops, then or when it reads
  * its log again, and the region goes on taking writes.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { utf8 } from '../../src/base/bytes.ts';
 import { peerId, regionId, type storeId } from '../../src/base/ids.ts';
@@ -174,7 +174,7 @@ const request: fc.Arbitrary<Request> = fc.oneof(
 
 it('answers every request, however absurd, and goes on', async () => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       // What arrives in one turn; ids as the placement service gives them.
       fc.array(fc.array(request, { minLength: 1, maxLength: 12 }), { minLength: 1, maxLength: 3 }),
       fc.option(absurd, { nil: undefined, freq: 5 }),

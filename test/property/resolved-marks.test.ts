@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { rangesOverlap } from '../../src/base/key-range.ts';
 import { ResolvedTs, revisionFor } from '../../src/changestream/resolved.ts';
@@ -7,9 +7,9 @@ import { laterTs } from '../../src/meta/timestamp.ts';
 const rangeOf = (start: number, end: number) => ({ start: Uint8Array.of(start), end: Uint8Array.of(end) });
 const mark = { askedTs: 0n, ts: 0n, ranges: [], isVersioned: true };
 
-test('a partition must be read up to the latest revision of the regions that it overlaps', () => {
+test('a partition must be read up to the latest revision of the regions that it overlaps', async () => {
   const revisions = fc.array(fc.bigInt({ min: 0n, max: 99n }), { minLength: 1, maxLength: 9 });
-  fc.assert(
+  await fc.assert(
     fc.property(revisions, fc.nat(40), fc.nat(20), (all, start, length) => {
       const ranges = all.map((revision, i) => ({ ...rangeOf(3 * i + 5, 3 * i + 8), revision }));
       const keys = rangeOf(start, start + length + 1);

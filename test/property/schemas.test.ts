@@ -1,6 +1,6 @@
 /** For generated schemas, values and calls: every accepted write reads back equal, and no update changes a field that it left alone. */
 import { type } from 'arktype';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import * as v from 'valibot';
 import { expect, test } from 'vitest';
 import { z } from 'zod';
@@ -97,7 +97,7 @@ const cases = fc.record({
 
 test('an accepted write reads back equal, and a write-back changes only what its program has changed', async () => {
   const counts = { written: 0, refused: 0, writtenBack: 0 };
-  const property = fc.asyncProperty(cases, ({ record: { field, input }, library, hasEncode, format, steps }) =>
+  const property = fc.property(cases, ({ record: { field, input }, library, hasEncode, format, steps }) =>
     withView(async (root) => {
       const value = format({ schema: field[library], ...(hasEncode && { encode: field.encode }) });
       const [db, raw] = [root.withCodec({ key: utf8, value }), root.withCodec({ key: utf8, value: format() })];
@@ -136,7 +136,7 @@ test('an accepted write reads back equal, and a write-back changes only what its
   expect(Math.min(...Object.values(counts))).toBeGreaterThan(20);
 });
 
-test('json() without a schema accepts exactly the values that it accepts when it reads them back', () => {
+test('json() without a schema accepts exactly the values that it accepts when it reads them back', async () => {
   const [quick, checked] = [json(), json({ validate: (value) => value })].map((codec) => (value: unknown) => {
     try {
       return codec.encode(value);
@@ -163,5 +163,5 @@ test('json() without a schema accepts exactly the values that it accepts when it
   const property = fc.property(anything, (value) => {
     expect(quick!(value)).toEqual(checked!(value));
   });
-  fc.assert(property, { numRuns: 1_000, examples });
+  await fc.assert(property, { numRuns: 1_000, examples });
 });

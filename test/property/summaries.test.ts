@@ -1,5 +1,5 @@
 /** What memory summarizes by a minimum or a maximum, against models that keep every input. Inputs collide and arrive out of order. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { EMPTY_BYTES, utf8 } from '../../src/base/bytes.ts';
 import { FULL_RANGE } from '../../src/base/key-range.ts';
@@ -38,8 +38,8 @@ const anyKey = fc.constantFrom(...KEYS);
 const anyTs = fc.bigInt(1n, 12n);
 const some = <T>(item: fc.Arbitrary<T>) => fc.array(item, { minLength: 1, maxLength: 12 });
 
-test('a bound is at least the highest timestamp of its key, and at most that of all keys', () => {
-  fc.assert(
+test('a bound is at least the highest timestamp of its key, and at most that of all keys', async () => {
+  await fc.assert(
     fc.property(fc.integer({ min: 1, max: 3 }), some(fc.tuple(anyKey, anyTs)), (slots, inputs) => {
       const highest = new HighestByKey(slots);
       inputs.forEach(([key, ts]) => highest.raise(key, ts));
@@ -65,7 +65,7 @@ test('the state index never hides a lock, a change, a commit or an outcome', asy
   });
   const proofs = { unsettled: 0, quiet: 0, outcomes: 0 };
   await fc.assert(
-    fc.asyncProperty(capacity, fc.array(write, { maxLength: 5 }), some(write), async (limits, stored, later) => {
+    fc.property(capacity, fc.array(write, { maxLength: 5 }), some(write), async (limits, stored, later) => {
       const engine = await instantEngine();
       const states = new Map<string, KeyState>();
       const outcomes = new Set<string>();
@@ -130,7 +130,7 @@ test('the state index never hides a lock, a change, a commit or an outcome', asy
   expect(Math.min(...Object.values(proofs))).toBeGreaterThan(0);
 });
 
-test('PD covers the newest claim of every client, and no more while it has room for all of them', () => {
+test('PD covers the newest claim of every client, and no more while it has room for all of them', async () => {
   const claim = fc.record({
     client: fc.nat(3),
     sequence: fc.nat(5),
@@ -138,7 +138,7 @@ test('PD covers the newest claim of every client, and no more while it has room 
     leftMs: fc.integer({ min: 1, max: 20_000 }),
     needsOldValues: fc.boolean(),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.constantFrom(0, 1, 2, 9), some(claim), fc.nat(26_000), (clientsMax, claims, laterMs) => {
       let nowMs = 0;
       const readers = new Readers(stub({ monoMs: () => nowMs }), 600_000, clientsMax);
@@ -157,9 +157,9 @@ test('PD covers the newest claim of every client, and no more while it has room 
   );
 });
 
-test("a client's claim covers all of its open readers", () => {
+test("a client's claim covers all of its open readers", async () => {
   const step = fc.record({ forMs: fc.integer({ min: 20, max: 5_000 }), isNeedy: fc.boolean(), closes: fc.nat(6) });
-  fc.assert(
+  await fc.assert(
     fc.property(some(step), (steps) => {
       let nowMs = 0;
       const readers = new OpenReaders(stub({ clock: { monoMs: () => nowMs }, rng: createRng(1) }), () =>
@@ -191,7 +191,7 @@ test('a transaction knows the first expiry of its gets, scans and counts', async
     expireAtMs: fc.option(fc.integer({ min: 1, max: 99 }), { nil: undefined }),
   });
   await fc.assert(
-    fc.asyncProperty(some(read), async (reads) => {
+    fc.property(some(read), async (reads) => {
       const entries = reads.map((one, i) => ({ ...one, key: Uint8Array.of(i), value: EMPTY_BYTES, revision: 1n }));
       const firstOf = (all: readonly { expireAtMs: number | undefined }[]) =>
         Math.min(...all.map(({ expireAtMs = Infinity }) => expireAtMs));
@@ -221,8 +221,8 @@ test('a transaction knows the first expiry of its gets, scans and counts', async
   );
 });
 
-test('a removal of expired values waits for the last of them, and a lock lives as long as its last claim', () => {
-  fc.assert(
+test('a removal of expired values waits for the last of them, and a lock lives as long as its last claim', async () => {
+  await fc.assert(
     fc.property(some(fc.integer({ min: 1, max: 99 })), (times) => {
       expect(lastExpiryOf(times.map((expiresAt) => stub({ expiresAt })))).toBe(Math.max(...times));
       const ops = times.map((expireAtMs) => ({ type: 'expire' as const, key: EMPTY_BYTES, expireAtMs }));

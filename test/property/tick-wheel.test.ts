@@ -1,10 +1,10 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { TickWheel, WHEEL_TICKS } from '../../src/store/tick-wheel.ts';
 
-test('everybody is called once, at the earliest tick booked, and within a turn of the wheel', () => {
+test('everybody is called once, at the earliest tick booked, and within a turn of the wheel', async () => {
   const ticks = fc.oneof(fc.integer({ min: 1, max: 1500 }), fc.constantFrom(WHEEL_TICKS, Infinity));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.tuple(ticks, fc.nat(700))), (steps) => {
       const wheel = new TickWheel();
       const item = { bookedFor: 0 };

@@ -1,5 +1,5 @@
 /** The stored forms of transactions, and scans that merge key states with data. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { compareBytes, EMPTY_BYTES, fromUtf8, toHex, utf8 } from '../../src/base/bytes.ts';
 import { FULL_RANGE, type KeyRange, rangeContains } from '../../src/base/key-range.ts';
@@ -55,8 +55,8 @@ test('the stored bytes do not change', () => {
   expect(toHex(encodeKeyState(decodeKeyState(encodeKeyState(state))))).toBe(toHex(encodeKeyState(state)));
 });
 
-test('old values are ordered by key and then by timestamp, and lie in the range of their key', () => {
-  fc.assert(
+test('old values are ordered by key and then by timestamp, and lie in the range of their key', async () => {
+  await fc.assert(
     fc.property(key, ts, key, ts, (a, aTs, b, bTs) => {
       const stored = oldValueKey(a, aTs);
       const order = Math.sign(compareBytes(a, b)) || Math.sign(Number(aTs - bTs));
@@ -72,7 +72,7 @@ test('old values are ordered by key and then by timestamp, and lie in the range 
   );
 });
 
-test('corrupt records and commands are decoded or refused with a RecordError', () => {
+test('corrupt records and commands are decoded or refused with a RecordError', async () => {
   const entry = (command: ReturnType<typeof prewrite | typeof commit | typeof checkStatus>) =>
     encodeRaftCommand({
       type: 'write',
@@ -90,7 +90,7 @@ test('corrupt records and commands are decoded or refused with a RecordError', (
       (command): (typeof samples)[number] => [entry(command), decodeRaftCommand],
     ),
   ];
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.constantFrom(...samples),
       fc.nat(),
@@ -110,12 +110,12 @@ test('corrupt records and commands are decoded or refused with a RecordError', (
   );
 });
 
-test('a merge and a split keep the timestamp from which each key can be read', () => {
+test('a merge and a split keep the timestamp from which each key can be read', async () => {
   const side = fc.option(
     fc.record({ sinceTs: fc.bigInt({ min: 1n, max: 9n }), safePoint: fc.bigInt({ min: 0n, max: 9n }) }),
     { nil: undefined },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(side, { minLength: 2, maxLength: 6 }), (sides) => {
       const regions = sides.map((own, i) => {
         const range = { start: Uint8Array.of(i), end: Uint8Array.of(i + 1) };

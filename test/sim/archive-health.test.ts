@@ -139,7 +139,7 @@ test.each(Array.from({ length: bySoak(2, 30) }, (_, i) => i + 1))(
           }
         }
       };
-      for (const faults = Object.values(FAULTS); faults.length > 0; ) {
+      for (const faults = Object.values(FAULTS); faults.length > 0;) {
         await site.write();
         await site.calm.sleep(rng.below(200));
         silent.add(await faults.splice(rng.below(faults.length), 1)[0]!(site, rng));

@@ -95,7 +95,7 @@ export class FullPeople {
     const { maintenance } = this.#admin;
     const everything = { range: FULL_RANGE };
     // A request or an operator that was on its way may still take something away.
-    for (let calm = 0; calm < GIVEN_BACK_LOOKS; ) {
+    for (let calm = 0; calm < GIVEN_BACK_LOOKS;) {
       try {
         const resting = (await this.#admin.stores()).filter(({ pause }) => pause !== undefined);
         for (const { id } of resting) {

@@ -357,7 +357,7 @@ export class FullWorld {
         await this.#mustDo(() => braid.delete(key), `deleting in ${request.key}`);
         continue;
       }
-      for (let isDone = false; !isDone; ) {
+      for (let isDone = false; !isDone;) {
         const mayFail = cluster.isFaultWaiting;
         this.history.invoke(process, request);
         const answer: Response | Failure = await this.pump(

@@ -116,7 +116,7 @@ test.each(cases)(
         const [badMs, goodMs] = [2_000 + rng.below(20_000), 2_000 + rng.below(35_000)];
         const changesDuring = async (forMs: number): Promise<ReturnType<typeof changesSoFar>> => {
           const before = changesSoFar(machines);
-          for (const endMs = calm.cluster.scheduler.nowMs + forMs; calm.cluster.scheduler.nowMs < endMs; ) {
+          for (const endMs = calm.cluster.scheduler.nowMs + forMs; calm.cluster.scheduler.nowMs < endMs;) {
             await (rhythm === 'constant' ? degrade(forMs) : degrade(badMs).then(() => calm.sleep(goodMs)));
           }
           const after = changesSoFar(machines);

@@ -52,7 +52,7 @@ class PromptReads {
       const startMs = scheduler.nowMs;
       let outcome: true | AppError | undefined;
       const read = this.#read(key, options).then((ended) => (outcome = ended));
-      for (let hasFailed = false; !hasFailed; ) {
+      for (let hasFailed = false; !hasFailed;) {
         hasFailed = (await Promise.race([read, world.sleep(PROMPT_MS)])) instanceof AppError;
         if (outcome === true) {
           const kind = hasApplied ? 'delayed beside a usable replica' : 'served';

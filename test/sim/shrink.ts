@@ -60,7 +60,7 @@ export async function shrinkCase<Case extends ShrinkableCase>(
     }
   }
   for (let size = Math.ceil(best.case.schedule.length / 2); size >= 1; size = size === 1 ? 0 : Math.ceil(size / 2)) {
-    for (let at = 0; at < best.case.schedule.length; ) {
+    for (let at = 0; at < best.case.schedule.length;) {
       const { schedule } = best.case;
       if (await attempt(withSchedule([...schedule.slice(0, at), ...schedule.slice(at + size)]))) {
         say(`${best.case.schedule.length} actions`);

@@ -1,4 +1,4 @@
-/** A real Kafka broker on loopback. It needs Java 17 or newer, and Maven, which fetches the broker once. */
+/** A real Kafka broker on loopback. It needs Java 25 or newer, and Maven, which fetches the broker once. */
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';

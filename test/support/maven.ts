@@ -47,15 +47,15 @@ function fetchLibraries(libraries: JavaLibraries): boolean {
   return status === 0;
 }
 
-/** False, with a notice that names `subject`, if Java 17 or the libraries are not available. */
+/** False, with a notice that names `subject`, if Java 25 or the libraries are not available. */
 export function canRunJava(subject: string, libraries: JavaLibraries): boolean {
   const { stderr } = spawnSync('java', ['-version'], { encoding: 'utf8' });
-  const hasJava = Number(/version "(\d+)/.exec(stderr ?? '')?.[1]) >= 17;
+  const hasJava = Number(/version "(\d+)/.exec(stderr ?? '')?.[1]) >= 25;
   if (hasJava && fetchLibraries(libraries)) {
     return true;
   }
   process.stderr.write(
-    `${subject} is not tested: ${hasJava ? 'Maven is missing or cannot fetch its libraries' : 'there is no Java 17 or newer'}\n`,
+    `${subject} is not tested: ${hasJava ? 'Maven is missing or cannot fetch its libraries' : 'there is no Java 25 or newer'}\n`,
   );
   return false;
 }

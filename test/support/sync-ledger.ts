@@ -32,7 +32,7 @@ export function buildLedger(directory: string): string | undefined {
     process.stderr.write('the sync ledger is not checked: there is no C compiler (cc)\n');
     return undefined;
   }
-  execFileSync('cc', ['-O1', '-shared', '-fPIC', '-o', library, SOURCE, '-ldl']);
+  execFileSync('cc', ['-std=gnu23', '-O1', '-shared', '-fPIC', '-o', library, SOURCE, '-ldl']);
   return library;
 }
 
@@ -106,7 +106,7 @@ function varint(bytes: Uint8Array, at: number): readonly [value: number, next: n
 
 function keysOf(batch: Uint8Array): string[] {
   const keys: string[] = [];
-  for (let at = BATCH_HEADER_BYTES; at < batch.length; ) {
+  for (let at = BATCH_HEADER_BYTES; at < batch.length;) {
     const tag = batch[at] as number;
     const [keyBytes, keyAt] = varint(batch, at + 1);
     keys.push(Buffer.from(batch.subarray(keyAt, keyAt + keyBytes)).toString('latin1'));
@@ -124,7 +124,7 @@ export function readLog(log: Uint8Array): LogRecord[] {
   const view = new DataView(log.buffer, log.byteOffset, log.length);
   const records: LogRecord[] = [];
   let parts: Uint8Array[] = [];
-  for (let at = 0; at + HEADER_BYTES <= log.length; ) {
+  for (let at = 0; at + HEADER_BYTES <= log.length;) {
     const left = BLOCK_BYTES - (at % BLOCK_BYTES);
     if (left < HEADER_BYTES) {
       at += left;

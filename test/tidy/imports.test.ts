@@ -187,7 +187,7 @@ describe('rooms of src', () => {
       ]),
     );
     // Files whose imports are all gone go, until nothing changes; what stays is in a circle or needs one.
-    for (let before = -1; before !== left.size; ) {
+    for (let before = -1; before !== left.size;) {
       before = left.size;
       for (const [path, targets] of left) {
         if (!targets.some((target) => left.has(target))) {

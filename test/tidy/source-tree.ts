@@ -52,7 +52,7 @@ export function stripCode(text: string, keepStrings = false): string {
   const blank = (from: number, to: number): void => {
     out += text.slice(from, to).replace(/[^\n]/g, ' ');
   };
-  for (let i = 0; i < text.length; ) {
+  for (let i = 0; i < text.length;) {
     const two = text.slice(i, i + 2);
     const c = text[i] as string;
     let end: number;

@@ -59,7 +59,7 @@ export async function listManifests(store: ObjectStore): Promise<number[]> {
     numbers = [...new Set([...numbers, ...found.flat()])].sort((a, b) => a - b);
   };
   // If the newest manifest is far ahead, then the next multiple of one of the strides is kept.
-  for (let block = -1; Math.floor(highest() / LISTED_MIN) > block; ) {
+  for (let block = -1; Math.floor(highest() / LISTED_MIN) > block;) {
     block = Math.floor(highest() / LISTED_MIN);
     await addFrom(STRIDES.map((stride) => (Math.floor(highest() / stride) + 1) * stride));
   }

@@ -191,7 +191,7 @@ async function announce({ cluster, writer, settings, onEvent }: JobParts, { keep
 
 /** Starts the tasks again after a temporary failure, and with a new chain after changes were lost. */
 async function followChains(parts: JobParts, end: AbortSignal | undefined): Promise<void> {
-  for (let hole: string | undefined; ; ) {
+  for (let hole: string | undefined; ;) {
     const failure = await follow(parts, hole, end);
     if (failure === undefined) {
       return;

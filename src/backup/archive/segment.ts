@@ -84,7 +84,7 @@ export function encodeBatch({ sequence, points, changes }: Batch): Uint8Array {
 function decodeChanges(bytes: Uint8Array, start: number): ArchivedChange[] {
   const content = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
   const changes: ArchivedChange[] = [];
-  for (let offset = start; offset < content.length; ) {
+  for (let offset = start; offset < content.length;) {
     const type = TYPES[content.readUInt8(offset)];
     const keyOffset = offset + CHANGE_HEAD_BYTES;
     const valueOffset = keyOffset + content.readUInt32BE(offset + 1);
@@ -109,7 +109,7 @@ function decodeChanges(bytes: Uint8Array, start: number): ArchivedChange[] {
 /** Decodes one batch at a time, because a segment can be far larger when it is unpacked. It throws if the bytes are malformed. */
 export function* batchesIn(segment: Uint8Array): Generator<Batch, void, undefined> {
   const bytes = Buffer.from(segment.buffer, segment.byteOffset, segment.length);
-  for (let offset = 0; offset < bytes.length; ) {
+  for (let offset = 0; offset < bytes.length;) {
     const end = offset + LENGTH_BYTES + bytes.readUInt32BE(offset);
     const content = brotliDecompressSync(bytes.subarray(offset + LENGTH_BYTES, end), {
       maxOutputLength: BATCH_BYTES_MAX,

@@ -62,7 +62,7 @@ export async function markRegions(
 ): Promise<RegionMark[]> {
   const marks: RegionMark[] = [];
   for (const { start, end } of ranges) {
-    for (let from: Uint8Array | undefined = start; from !== undefined; ) {
+    for (let from: Uint8Array | undefined = start; from !== undefined;) {
       const rest: KeyRange = { start: from, end };
       const part = await retryBudget.retrying(() => data.read(rest, { keysOnly: true, firstOnly: true }));
       part.close();

@@ -419,7 +419,7 @@ async function checkConfig(session: Session, admin: AdminClient): Promise<ExitCo
 
 async function auditedRestores(session: Session, admin: AdminClient): Promise<readonly AuditEntry[]> {
   const restores: AuditEntry[] = [];
-  for (let afterSequence = 0; ; ) {
+  for (let afterSequence = 0; ;) {
     const { entries, lastSequence } = await admin.audit({ ...session.limits(), afterSequence });
     restores.push(...entries.filter(({ type }) => type === 'restore'));
     afterSequence = entries.at(-1)?.sequence ?? lastSequence;

@@ -221,14 +221,14 @@ function setBit(bits: Uint8Array, i: number): void {
 
 async function writeAt(handle: FileHandle, words: Uint32Array, position: number): Promise<void> {
   const bytes = Buffer.from(words.buffer, words.byteOffset, words.byteLength);
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     at += (await handle.write(bytes, at, bytes.length - at, position + at)).bytesWritten;
   }
 }
 
 async function readAt(handle: FileHandle, words: Uint32Array, position: number): Promise<void> {
   const bytes = Buffer.from(words.buffer, words.byteOffset, words.byteLength);
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const { bytesRead } = await handle.read(bytes, at, bytes.length - at, position + at);
     if (bytesRead === 0) {
       throw new Error('a temporary file was truncated');

@@ -97,7 +97,7 @@ export class EtcdReader {
 
   #take(line: string): SourceRecord[] {
     const records: SourceRecord[] = [];
-    for (let rest = line; rest !== ''; ) {
+    for (let rest = line; rest !== '';) {
       const inner = this.#inner;
       const end = rest.indexOf(inner === undefined ? '[' : ']') + 1 || rest.length;
       const text = rest.substring(0, end);

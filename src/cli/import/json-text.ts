@@ -21,7 +21,7 @@ export const isJsonSpace = (code: number): boolean => code === 0x20 || code === 
  */
 export function firstValueEnd(line: string): number | 'open' | 'broken' {
   let depth = 0;
-  for (let at = 0; at < line.length; ) {
+  for (let at = 0; at < line.length;) {
     const code = line.charCodeAt(at);
     if (code === QUOTE) {
       at = stringEnd(line, at + 1);

@@ -34,8 +34,7 @@ export interface Row {
 }
 
 export type MappedRow =
-  | { readonly type: 'row'; readonly row: Row }
-  | { readonly type: 'reject'; readonly reject: Reject };
+  { readonly type: 'row'; readonly row: Row } | { readonly type: 'reject'; readonly reject: Reject };
 
 export function requireOneRawColumn({ valueAs, valueColumns }: Pick<MapperOptions, 'valueAs' | 'valueColumns'>): void {
   if (valueAs !== 'json' && valueAs !== 'raw' && valueColumns?.length !== 1) {

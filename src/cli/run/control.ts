@@ -154,7 +154,7 @@ export class StopRequests {
       remove();
     }
     if (process.connected) {
-      process.disconnect();
+      process.disconnect?.();
     }
   }
 }

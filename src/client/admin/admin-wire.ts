@@ -441,14 +441,7 @@ export type RegionFilter = (typeof FILTERS)[number];
 export const REGION_FILTERS: readonly RegionFilter[] = FILTERS;
 
 export type OperatorStatus =
-  | 'unknown'
-  | 'created'
-  | 'running'
-  | 'success'
-  | 'canceled'
-  | 'replaced'
-  | 'expired'
-  | 'timeout';
+  'unknown' | 'created' | 'running' | 'success' | 'canceled' | 'replaced' | 'expired' | 'timeout';
 export type OperatorPriority = 'low' | 'medium' | 'high' | 'urgent';
 export type StepState = 'waiting' | 'running' | 'done' | 'failed' | 'skipped';
 

@@ -20,14 +20,7 @@ type WireResult = WireApplied['results'][number];
 type WireDocument = NonNullable<WireResult['before']>;
 
 export type DocumentKind =
-  | 'Partition'
-  | 'Assignment'
-  | 'PlacementRule'
-  | 'Scheduler'
-  | 'Config'
-  | 'Stream'
-  | 'User'
-  | 'Revocation';
+  'Partition' | 'Assignment' | 'PlacementRule' | 'Scheduler' | 'Config' | 'Stream' | 'User' | 'Revocation';
 
 export interface DocumentCondition {
   readonly type: string;

@@ -27,10 +27,7 @@ type WireResult = ReplyOf<(typeof adminMethods)['setMaintenance']>['results'][nu
 
 /** Selects one region by id, the region that contains a key, or all regions that overlap a range or a Partition's range. */
 export type RegionChoice<Key = Uint8Array> =
-  | { readonly regionId: number }
-  | { readonly key: Key }
-  | { readonly range: KeyRange }
-  | { readonly partition: string };
+  { readonly regionId: number } | { readonly key: Key } | { readonly range: KeyRange } | { readonly partition: string };
 
 export interface SetMaintenanceOptions extends CallOptions {
   /** How long the `paused` or `unavailable` state lasts, in cluster time. By default, it lasts until it is changed. */

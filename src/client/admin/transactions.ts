@@ -129,7 +129,7 @@ export class Transactions {
     const maxTs = olderThanMs > 0 ? tsOfTime(jumps, timeOfTs(jumps, nowTs) - olderThanMs) : LATEST_TS;
     const found: LockInfo[] = [];
     const unread: LockList['unread'][number][] = [];
-    for (let rest: KeyRange | undefined = range; rest !== undefined && found.length <= limit; ) {
+    for (let rest: KeyRange | undefined = range; rest !== undefined && found.length <= limit;) {
       const part: KeyRange = rest;
       try {
         const request = { type: 'scan-locks', range: part, maxTs, limit: limit + 1 - found.length } as const;

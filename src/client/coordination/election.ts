@@ -113,7 +113,7 @@ export class Election<V> implements AsyncDisposable {
     let shown: { readonly id: string | undefined } | undefined;
     feed.isStale = true;
     try {
-      for (let failures = 0; !isOver(); ) {
+      for (let failures = 0; !isOver();) {
         try {
           await (feed.isStale ? feed.read(limits()) : feed.follow());
           failures = 0;

@@ -110,7 +110,7 @@ export class Lease<K, V> implements AsyncDisposable {
     const forget = onAbort(core.destroyed, () => tenure.end('has ended, because the client was closed'));
     core.consumers.add(this.#consumer);
     tenure.begin();
-    for (let failures = 0; !this.signal.aborted; ) {
+    for (let failures = 0; !this.signal.aborted;) {
       try {
         await sleep(clock, Math.max(0, Math.ceil(tenure.renewAtMs - clock.monoMs())), 'client-renewal', this.signal);
         await queueRenewal(core, tenure, this.#keys.routingKeys, () => this.#keys.renew(() => this.#limits()));

@@ -156,7 +156,7 @@ export class LockQueue {
     core.lockQueues.set(toLatin1(key), this);
     core.consumers.add(this);
     const forget = onAbort(core.destroyed, () => void this.close());
-    for (let failures = 0; ; ) {
+    for (let failures = 0; ;) {
       // Callers that were just answered often release or lock again immediately, and one write then serves them all.
       await new Promise<void>((resolve) => clock.defer(resolve, 'client-lock'));
       if (this.#isClosing) {

@@ -167,7 +167,7 @@ export class Groups {
     const find = (): Promise<GroupSummary> => this.get(name, options);
     yield* this.#reading(await find(), options, async function* ({ syncLog }, attempts) {
       const { begin, end } = await syncLog.bounds();
-      for (let from = begin; options.follow === true || from < end; ) {
+      for (let from = begin; options.follow === true || from < end;) {
         const entries = await persist(attempts, async () => {
           const page = await syncLog.read(from, attempts.signal);
           const last = page.at(-1);

@@ -39,7 +39,7 @@ export async function countRanges(
 ): Promise<Tally> {
   const sum = { ...tallyOf([]) };
   for (const range of ranges) {
-    for (let rest: KeyRange | undefined = range; rest !== undefined && !isEmptyRange(rest); ) {
+    for (let rest: KeyRange | undefined = range; rest !== undefined && !isEmptyRange(rest);) {
       const page: CountStep = await step(rest);
       sum.keys += page.keys;
       sum.bytes += page.bytes;
@@ -82,7 +82,7 @@ const countByScan = (core: ClientCore, range: KeyRange, limits: CallLimits): Pro
 
 /** Yields the parts of a range in its regions. The parts cover the range even if the regions change meanwhile. */
 async function* regionParts(core: ClientCore, range: KeyRange, limits: () => CallLimits): AsyncGenerator<KeyRange> {
-  for (let rest: KeyRange | undefined = range; rest !== undefined && !isEmptyRange(rest); ) {
+  for (let rest: KeyRange | undefined = range; rest !== undefined && !isEmptyRange(rest);) {
     const { region }: CachedRegion = core.router.cache.locate(rest.start) ?? (await core.locate(rest.start, limits()));
     yield partInRegion(rest, region.range);
     rest = partAfter(rest, region.range);

@@ -359,7 +359,7 @@ async function* pagesOf(
       details: { regionId },
     });
   try {
-    for (let page: ScanPage | undefined = first; page !== undefined; ) {
+    for (let page: ScanPage | undefined = first; page !== undefined;) {
       if (page.regionError !== undefined || page.error !== '') {
         throw interrupted(page.regionError?.message ?? page.error);
       }

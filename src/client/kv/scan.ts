@@ -184,7 +184,7 @@ export class Scan<T extends { readonly key: K }, K> implements AsyncIterable<T> 
     const { cache } = core.router;
     const requests: PageRequest[] = [];
     let range: KeyRange | undefined = first;
-    for (let missing = wanted; range !== undefined && missing > 0 && requests.length <= REGIONS_AHEAD_MAX; ) {
+    for (let missing = wanted; range !== undefined && missing > 0 && requests.length <= REGIONS_AHEAD_MAX;) {
       const earlier = sent[requests.length];
       const isSent = earlier !== undefined && rangesEqual(earlier.range, range);
       requests.push(isSent ? earlier : this.#send(range, wanted, requests.length === 0 ? cursor : undefined));

@@ -20,7 +20,7 @@ interface Running {
   open: { readonly request: RequestMessage; readonly span: Span | undefined } | undefined;
 }
 
-const requests = tracingChannel<unknown, RequestMessage>('braid:request');
+const requests = tracingChannel<RequestMessage>('braid:request');
 const events = { rpc: channel('braid:rpc'), retry: channel('braid:retry'), leader: channel('braid:leader') };
 /** Slows promises down only from its first use on. */
 const current = new AsyncLocalStorage<Running>();

@@ -453,7 +453,7 @@ export class Attempt implements Source {
     this.lifetime.beginRead();
     this.#reader?.needOldValues();
     try {
-      for (let moves = 0; ; ) {
+      for (let moves = 0; ;) {
         const begun = this.begin();
         try {
           const result = await run(await begun);

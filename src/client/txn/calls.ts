@@ -244,7 +244,7 @@ export class TxnCalls {
     const inFlightMax = grouping.isInOrder === true ? 1 : BATCH_GROUPS_MAX;
     const window = items.length > BATCH_KEYS_MAX ? new KeyWindow(core.env.clock) : undefined;
     try {
-      for (let from = 0; from < items.length && !(failure !== undefined && grouping.isInOrder === true); ) {
+      for (let from = 0; from < items.length && !(failure !== undefined && grouping.isInOrder === true);) {
         const first = keyOf(items[from] as Item);
         const region = core.router.cache.locate(first) ?? (await core.locate(first, limits));
         let to = from;
@@ -289,11 +289,11 @@ export class TxnCalls {
     limits: () => CallLimits,
   ): Promise<void> {
     const cover = async (part: KeyRange): Promise<void> => {
-      for (let rest: KeyRange | undefined = part; rest !== undefined; ) {
+      for (let rest: KeyRange | undefined = part; rest !== undefined;) {
         rest = partAfter(rest, await visit(rest));
       }
     };
-    for (let rest: KeyRange | undefined = range; rest !== undefined; ) {
+    for (let rest: KeyRange | undefined = range; rest !== undefined;) {
       const parts: KeyRange[] = [];
       while (rest !== undefined && parts.length < BATCH_GROUPS_MAX) {
         const { region } =

@@ -49,9 +49,7 @@ export interface Conflict {
 
 /** Unless the transaction is committed, it never will be, and it may be run again. `commitTs` is 0 if it took no timestamps. */
 export type CommitOutcome =
-  | { readonly type: 'committed'; readonly commitTs: bigint }
-  | Conflict
-  | { readonly type: 'too-early' };
+  { readonly type: 'committed'; readonly commitTs: bigint } | Conflict | { readonly type: 'too-early' };
 
 const EXPIRED: Conflict = { type: 'conflict', reason: 'expired', key: undefined };
 const ROLLED_BACK: Conflict = { type: 'conflict', reason: 'rolled-back', key: undefined };

@@ -47,7 +47,7 @@ export async function* pagesOf(
   whole: KeyRange,
   keysOnly: boolean,
 ): AsyncGenerator<readonly StoredEntry[]> {
-  for (let range: KeyRange | undefined = whole; range !== undefined; ) {
+  for (let range: KeyRange | undefined = whole; range !== undefined;) {
     const page: Page = await read({ range, limit: SCAN_ASK_MAX, reverse: false, keysOnly });
     yield page.entries;
     range = page.rest;

@@ -75,7 +75,7 @@ export async function openRangesSnapshot(
     heldTs: hold.ts,
     ts: source.ts,
     async *pages(whole) {
-      for (let range: KeyRange | undefined = whole; range !== undefined; ) {
+      for (let range: KeyRange | undefined = whole; range !== undefined;) {
         const page: Page = await source.page({ range, limit: SCAN_PAGE_MAX, reverse: false, keysOnly: false });
         if (page.entries.length > 0) {
           yield page.entries;

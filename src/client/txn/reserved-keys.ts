@@ -40,7 +40,7 @@ async function listRanges(
 ): Promise<Listed[] | undefined> {
   const entries: Listed[] = [];
   for (const whole of ranges) {
-    for (let range: KeyRange | undefined = whole; range !== undefined && entries.length <= keysMax; ) {
+    for (let range: KeyRange | undefined = whole; range !== undefined && entries.length <= keysMax;) {
       const page: Page = await reads.page({ range, limit: SCAN_ASK_MAX, reverse: false, keysOnly: true }, limits);
       entries.push(...page.entries);
       range = page.rest;

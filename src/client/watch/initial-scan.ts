@@ -31,7 +31,7 @@ export async function* initialPages(
 ): AsyncGenerator<readonly StoredEntry[], void, undefined> {
   const { ended, connection } = watch;
   const scanned: Scanned[] = [];
-  scans: for (let rest = range, failures = 0; !isEmptyRange(rest); ) {
+  scans: for (let rest = range, failures = 0; !isEmptyRange(rest);) {
     let newerKeys = 0;
     try {
       for await (const part of read(rest, ended)) {

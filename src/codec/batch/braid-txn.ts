@@ -7,7 +7,7 @@ import { readContext, readRegionError, S1, S2, S3, writeContext, writeRegionErro
 export const braidTxnCall: PartCodec<Call> = {
   read: (r) => {
     const m: Call = { context: undefined, request: EMPTY_BYTES };
-    for (const end = r.sectionEnd(); r.isBefore(end); ) {
+    for (const end = r.sectionEnd(); r.isBefore(end);) {
       const tag = r.tag();
       if (tag === S1) {
         m.context = readContext(r);
@@ -29,7 +29,7 @@ export const braidTxnCall: PartCodec<Call> = {
 export const braidTxnReply: PartCodec<Reply> = {
   read: (r) => {
     const m: Reply = { regionError: undefined, error: '', response: EMPTY_BYTES };
-    for (const end = r.sectionEnd(); r.isBefore(end); ) {
+    for (const end = r.sectionEnd(); r.isBefore(end);) {
       const tag = r.tag();
       if (tag === S3) {
         m.response = r.bytes();

@@ -49,7 +49,7 @@ const PAIR_BYTES_GUESS = 12;
 
 function readEpoch(r: WireReader): RegionEpoch {
   const epoch: RegionEpoch = { confVer: 0, version: 0 };
-  for (const end = r.sectionEnd(); r.isBefore(end); ) {
+  for (const end = r.sectionEnd(); r.isBefore(end);) {
     const tag = r.tag();
     if (tag === V1) {
       epoch.confVer = r.uint64();
@@ -64,7 +64,7 @@ function readEpoch(r: WireReader): RegionEpoch {
 
 function readPeer(r: WireReader): Peer {
   const peer: Peer = { id: 0, storeId: 0, role: 0, isWitness: false };
-  for (const end = r.sectionEnd(); r.isBefore(end); ) {
+  for (const end = r.sectionEnd(); r.isBefore(end);) {
     const tag = r.tag();
     if (tag === V1) {
       peer.id = r.uint64();
@@ -101,7 +101,7 @@ export function readContext(r: WireReader): Context {
     writeToken: undefined,
     maxStaleMs: undefined,
   };
-  for (const end = r.sectionEnd(); r.isBefore(end); ) {
+  for (const end = r.sectionEnd(); r.isBefore(end);) {
     const tag = r.tag();
     switch (tag) {
       case CONTEXT_REGION_ID:
@@ -164,7 +164,7 @@ export function readContext(r: WireReader): Context {
 
 export function readPair(r: WireReader): KvPair {
   const pair: KvPair = { error: undefined, key: EMPTY_BYTES, value: EMPTY_BYTES };
-  for (const end = r.sectionEnd(); r.isBefore(end); ) {
+  for (const end = r.sectionEnd(); r.isBefore(end);) {
     const tag = r.tag();
     if (tag === S2) {
       pair.key = r.bytes();

@@ -15,7 +15,7 @@ import { readPair, readRegionError, S1, S2, S3, sizeOfPairs, V4, writePairs, wri
 export const rawGetReply: PartCodec<RawGetResponse> = {
   read: (r) => {
     const m: RawGetResponse = { regionError: undefined, error: '', value: EMPTY_BYTES, notFound: false };
-    for (const end = r.sectionEnd(); r.isBefore(end); ) {
+    for (const end = r.sectionEnd(); r.isBefore(end);) {
       const tag = r.tag();
       if (tag === S3) {
         m.value = r.bytes();
@@ -44,7 +44,7 @@ export const rawGetReply: PartCodec<RawGetResponse> = {
 export const writeReply: PartCodec<RawPutResponse> = {
   read: (r) => {
     const m: RawPutResponse = { regionError: undefined, error: '' };
-    for (const end = r.sectionEnd(); r.isBefore(end); ) {
+    for (const end = r.sectionEnd(); r.isBefore(end);) {
       const tag = r.tag();
       if (tag === S1) {
         m.regionError = readRegionError(r);
@@ -92,7 +92,7 @@ export const kvsReply: PartCodec<RawScanResponse> = {
 
 function readPairs(r: WireReader, pairs: KvPair[]): WireRegionError | undefined {
   let regionError: WireRegionError | undefined;
-  for (const end = r.sectionEnd(); r.isBefore(end); ) {
+  for (const end = r.sectionEnd(); r.isBefore(end);) {
     const tag = r.tag();
     if (tag === S2) {
       pairs.push(readPair(r));

@@ -36,7 +36,7 @@ import type { WireReader } from '../wire-reader.ts';
 
 /** Elements of a packed field, saturated. */
 function readPackedSaturated(r: WireReader, into: number[]): void {
-  for (const end = r.sectionEnd(); r.isBefore(end); ) {
+  for (const end = r.sectionEnd(); r.isBefore(end);) {
     into.push(r.uint64Saturated());
   }
 }
@@ -44,7 +44,7 @@ function readPackedSaturated(r: WireReader, into: number[]): void {
 export const rawGetRequest: PartCodec<RawGetRequest> = {
   read: (r) => {
     const m: RawGetRequest = { context: undefined, key: EMPTY_BYTES, cf: '' };
-    for (const end = r.sectionEnd(); r.isBefore(end); ) {
+    for (const end = r.sectionEnd(); r.isBefore(end);) {
       const tag = r.tag();
       if (tag === S1) {
         m.context = readContext(r);
@@ -69,7 +69,7 @@ export const rawGetRequest: PartCodec<RawGetRequest> = {
 export const rawBatchGetRequest: PartCodec<RawBatchGetRequest> = {
   read: (r) => {
     const m: RawBatchGetRequest = { context: undefined, keys: [], cf: '' };
-    for (const end = r.sectionEnd(); r.isBefore(end); ) {
+    for (const end = r.sectionEnd(); r.isBefore(end);) {
       const tag = r.tag();
       if (tag === S1) {
         m.context = readContext(r);
@@ -101,7 +101,7 @@ export const rawPutRequest: PartCodec<RawPutRequest> = {
       ttl: 0,
       forCas: false,
     };
-    for (const end = r.sectionEnd(); r.isBefore(end); ) {
+    for (const end = r.sectionEnd(); r.isBefore(end);) {
       const tag = r.tag();
       if (tag === S1) {
         m.context = readContext(r);
@@ -135,7 +135,7 @@ export const rawPutRequest: PartCodec<RawPutRequest> = {
 export const rawBatchPutRequest: PartCodec<RawBatchPutRequest> = {
   read: (r) => {
     const m: RawBatchPutRequest = { context: undefined, pairs: [], cf: '', ttl: 0, forCas: false, ttls: [] };
-    for (const end = r.sectionEnd(); r.isBefore(end); ) {
+    for (const end = r.sectionEnd(); r.isBefore(end);) {
       const tag = r.tag();
       if (tag === S1) {
         m.context = readContext(r);
@@ -171,7 +171,7 @@ export const rawBatchPutRequest: PartCodec<RawBatchPutRequest> = {
 export const rawDeleteRequest: PartCodec<RawDeleteRequest> = {
   read: (r) => {
     const m: RawDeleteRequest = { context: undefined, key: EMPTY_BYTES, cf: '', forCas: false };
-    for (const end = r.sectionEnd(); r.isBefore(end); ) {
+    for (const end = r.sectionEnd(); r.isBefore(end);) {
       const tag = r.tag();
       if (tag === S1) {
         m.context = readContext(r);
@@ -199,7 +199,7 @@ export const rawDeleteRequest: PartCodec<RawDeleteRequest> = {
 export const rawBatchDeleteRequest: PartCodec<RawBatchDeleteRequest> = {
   read: (r) => {
     const m: RawBatchDeleteRequest = { context: undefined, keys: [], cf: '', forCas: false };
-    for (const end = r.sectionEnd(); r.isBefore(end); ) {
+    for (const end = r.sectionEnd(); r.isBefore(end);) {
       const tag = r.tag();
       if (tag === S1) {
         m.context = readContext(r);
@@ -235,7 +235,7 @@ export const rawScanRequest: PartCodec<RawScanRequest> = {
       reverse: false,
       endKey: EMPTY_BYTES,
     };
-    for (const end = r.sectionEnd(); r.isBefore(end); ) {
+    for (const end = r.sectionEnd(); r.isBefore(end);) {
       const tag = r.tag();
       if (tag === S1) {
         m.context = readContext(r);
@@ -272,7 +272,7 @@ export const rawScanRequest: PartCodec<RawScanRequest> = {
 export const rawDeleteRangeRequest: PartCodec<RawDeleteRangeRequest> = {
   read: (r) => {
     const m: RawDeleteRangeRequest = { context: undefined, startKey: EMPTY_BYTES, endKey: EMPTY_BYTES, cf: '' };
-    for (const end = r.sectionEnd(); r.isBefore(end); ) {
+    for (const end = r.sectionEnd(); r.isBefore(end);) {
       const tag = r.tag();
       if (tag === S1) {
         m.context = readContext(r);

@@ -53,7 +53,7 @@ export function writeRange(w: WireWriter, { start, end }: KeyRange): void {
 
 export function readRange(r: WireReader): KeyRange {
   const range = { start: EMPTY_BYTES, end: EMPTY_BYTES };
-  for (const end = r.sectionEnd(); r.isBefore(end); ) {
+  for (const end = r.sectionEnd(); r.isBefore(end);) {
     const tag = r.tag();
     if (tag === RANGE_START) {
       range.start = r.bytes();

@@ -366,7 +366,7 @@ function readMutation(r: WireReader): Mutation {
   let guard = 0;
   let expireAtMs = 0;
   let forUpdateTs = 0n;
-  for (const end = r.sectionEnd(); r.isBefore(end); ) {
+  for (const end = r.sectionEnd(); r.isBefore(end);) {
     const tag = r.tag();
     switch (tag) {
       case MUTATION_OP:

@@ -333,7 +333,7 @@ function readResponse(r: WireReader): TxnResponse {
 function readAcquired(r: WireReader): AcquiredKey {
   let value: Uint8Array | undefined;
   let conflictTs = 0n;
-  for (const end = r.sectionEnd(); r.isBefore(end); ) {
+  for (const end = r.sectionEnd(); r.isBefore(end);) {
     const tag = r.tag();
     if (tag === ACQUIRED_VALUE) {
       value = r.bytes();
@@ -350,7 +350,7 @@ function readEntry(r: WireReader): EntryAt {
   let key = EMPTY_BYTES;
   let error: KeyError | undefined;
   const found = { value: EMPTY_BYTES, expireAtMs: 0, revision: NO_REVISION, commitTs: 0n };
-  for (const end = r.sectionEnd(); r.isBefore(end); ) {
+  for (const end = r.sectionEnd(); r.isBefore(end);) {
     const tag = r.tag();
     switch (tag) {
       case ENTRY_KEY:
@@ -391,7 +391,7 @@ function readLock(r: WireReader): LockInfo {
     isAsync: false,
     secondaries,
   };
-  for (const end = r.sectionEnd(); r.isBefore(end); ) {
+  for (const end = r.sectionEnd(); r.isBefore(end);) {
     const tag = r.tag();
     switch (tag) {
       case LOCK_TYPE:
@@ -442,7 +442,7 @@ function readError(r: WireReader): KeyError {
   let secondTs = 0n;
   let lock: LockInfo | undefined;
   let message = '';
-  for (const end = r.sectionEnd(); r.isBefore(end); ) {
+  for (const end = r.sectionEnd(); r.isBefore(end);) {
     const tag = r.tag();
     switch (tag) {
       case TYPE:

@@ -31,7 +31,7 @@ function spread(
   const written = [...read];
   for (const cell of cells) {
     const [from, to] = overlapping(regions, cell);
-    for (let at = Math.max(from, offset); at < Math.min(to, end); ) {
+    for (let at = Math.max(from, offset); at < Math.min(to, end);) {
       const row = Math.floor((at - offset) / size);
       const next = Math.min(to, end, offset + (row + 1) * size);
       const share = (next - at) / (to - from);

@@ -51,7 +51,7 @@ export class RegionMirror {
 
   async #readPage(): Promise<void> {
     const start = this.#cursor;
-    const { regions, more } = await this.#source.regions({ start: fromHex(start) as Uint8Array, limit: PAGE });
+    const { regions, more } = await this.#source.regions({ start: fromHex(start), limit: PAGE });
     const rows = regions.map(regionRow);
     const end = (more ? rows.at(-1)?.end : undefined) ?? END_OF_KEYS;
     const first = rows[0]?.start ?? start;

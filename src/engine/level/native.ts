@@ -114,7 +114,7 @@ export async function walk(
     fillCache: false,
   });
   try {
-    for (let more = true; more; ) {
+    for (let more = true; more;) {
       const page = await iterator.nextv(WALK_PAGE_ENTRIES);
       page.forEach(([key, stored]) => visit(key, stored));
       more = page.length > 0;

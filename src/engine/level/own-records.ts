@@ -33,7 +33,7 @@ export function packList(items: readonly Uint8Array[]): Uint8Array {
 export function unpackList(packed: Uint8Array): Uint8Array[] {
   const bytes = bufferOf(packed);
   const items: Uint8Array[] = [];
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const start = at + LENGTH_BYTES;
     at = start + bytes.readUInt32LE(at);
     items.push(bytes.subarray(start, at));

@@ -34,7 +34,7 @@ export function encodeBucket(bucket: Bucket): Uint8Array {
 export function decodeBucket(bytes: Uint8Array): Bucket {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
   const bucket: [Uint8Array, Uint8Array][] = [];
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const tailEnd = at + 2 * LENGTH_BYTES + view.getUint32(at);
     const valueEnd = tailEnd + view.getUint32(at + LENGTH_BYTES);
     if (valueEnd > bytes.length) {

@@ -58,7 +58,7 @@ class RealWritableFile implements WritableFile {
 
   async write(bytes: Uint8Array, position: number): Promise<void> {
     // A disk that fills up takes a part, and names the reason at the next call.
-    for (let done = 0; done < bytes.length; ) {
+    for (let done = 0; done < bytes.length;) {
       const { bytesWritten } = await this.#handle.write(bytes, done, bytes.length - done, position + done);
       if (bytesWritten === 0) {
         throw new Error('no more bytes can be written to the file');

@@ -187,7 +187,7 @@ export class PlainReads {
       return { locks };
     }
     const versions: Stored[] = [];
-    for (let bytes = 0, groups = new RowGroups(rows, ts); !groups.isDone && bytes < maxBytes; ) {
+    for (let bytes = 0, groups = new RowGroups(rows, ts); !groups.isDone && bytes < maxBytes;) {
       const group = await Promise.all(
         groups.next(Infinity, bytes).map(async (row) => (await versionAt(view, versioning, row, ts)).stored),
       );

@@ -116,7 +116,7 @@ export async function getAt(input: ReadInput, read: GetAt): Promise<EntriesAt> {
   const { engine } = input;
   let entries: readonly EntryAt[] = NO_ITEMS;
   let bytes = 0;
-  for (const groups = new RowGroups(await readRows(engine, read.keys), read.ts); !groups.isDone; ) {
+  for (const groups = new RowGroups(await readRows(engine, read.keys), read.ts); !groups.isDone;) {
     const pending = entriesOf(input, { engine }, groups.next(Infinity, bytes), read);
     const group = pending instanceof Promise ? await pending : pending;
     entries = entries.length === 0 ? group : group.reduce(withItem, entries);
@@ -145,7 +145,7 @@ export const scanAt = (input: ReadInput, read: ScanAt): Promise<EntriesAt | TxnF
     while (rest !== undefined && entries.length < limit) {
       const page = await scanRows(view, rest, { reverse, limit: limit - entries.length, maxBytes }, read.ts);
       const heldBytes = engine.heldBytes;
-      for (const groups = new RowGroups(page.rows, read.ts); !groups.isDone; ) {
+      for (const groups = new RowGroups(page.rows, read.ts); !groups.isDone;) {
         for (const entry of await entriesOf(input, view, groups.next(limit - entries.length, bytes), read)) {
           entries.push(entry);
           bytes += entry.key.length + (entry.found?.value.length ?? 0);

@@ -36,12 +36,7 @@ const JUDGE_INTERVAL_MS = 250;
 
 /** Why a region report was dropped without asking the map. */
 export type MalformedReport =
-  | 'no-peers'
-  | 'no-leader'
-  | 'leader-not-a-peer'
-  | 'empty-range'
-  | 'store-removed'
-  | 'zero-id';
+  'no-peers' | 'no-leader' | 'leader-not-a-peer' | 'empty-range' | 'store-removed' | 'zero-id';
 
 export type ReportVerdict =
   | {

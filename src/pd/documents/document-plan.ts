@@ -62,12 +62,7 @@ export interface ConfigDocument {
 }
 
 export type AnyDocument =
-  | Resource
-  | RuleDocument
-  | SchedulerDocument
-  | ConfigDocument
-  | StreamDocument
-  | AccessDocument;
+  Resource | RuleDocument | SchedulerDocument | ConfigDocument | StreamDocument | AccessDocument;
 export type AnyResult = DocumentResult<AnyDocument>;
 
 /** The planned effect of a request. If `refusal` is set, nothing may be changed. */

@@ -82,7 +82,7 @@ export interface WriteAhead {
 /** Returns the small writes from an offset on, with the keys that each will read. */
 export function writesAhead(executor: Executor, entries: readonly Entry[], offset: number): WriteAhead[] {
   const found: WriteAhead[] = [];
-  for (let count = 0; count < AHEAD_KEYS_MAX && found.length < AHEAD_KEYS_MAX; ) {
+  for (let count = 0; count < AHEAD_KEYS_MAX && found.length < AHEAD_KEYS_MAX;) {
     const command = smallWriteIn(entries[offset + found.length]);
     const keys = command && keysRead(executor, command);
     if (command === undefined || keys === undefined || countOf(keys) > AHEAD_KEYS_MAX) {

@@ -97,7 +97,7 @@ export class HashJob {
     const wasBusy = watchLoad(ctx);
     try {
       const families = familiesOf({ versioning }).filter(({ isHashed }) => isHashed);
-      for (const cursor = familyCursor(ctx.engine, families, range); !cursor.isDone && !this.#isCancelled; ) {
+      for (const cursor = familyCursor(ctx.engine, families, range); !cursor.isDone && !this.#isCancelled;) {
         const startedMs = ctx.clock.monoMs();
         const page = await cursor.next({ limit: PAGE_KEYS, maxBytes: PAGE_BYTES, snapshot: this.#snapshot });
         const family = familyOf(page.covered.start);

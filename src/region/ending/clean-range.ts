@@ -148,7 +148,7 @@ export class RangeCleaner {
   }
 
   async #hasAny(gap: KeyRange): Promise<boolean> {
-    for (const cursor = familyCursor(this.#ctx.engine, FAMILIES, gap); !cursor.isDone; ) {
+    for (const cursor = familyCursor(this.#ctx.engine, FAMILIES, gap); !cursor.isDone;) {
       if ((await cursor.next({ limit: 1, keysOnly: true })).entries.length > 0) {
         return true;
       }

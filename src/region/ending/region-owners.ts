@@ -13,7 +13,7 @@ const OWNERS_MAX = 16_384;
 /** Who owns a range now, in key order. */
 export async function ownersOf(pd: Pick<PdClient, 'scanRegions'>, range: KeyRange): Promise<readonly Region[]> {
   const owners: Region[] = [];
-  for (let { start } = range; owners.length < OWNERS_MAX; ) {
+  for (let { start } = range; owners.length < OWNERS_MAX;) {
     const page = await pd.scanRegions({ start, end: range.end }, PAGE);
     owners.push(...page);
     const last = page.at(-1);

@@ -32,8 +32,7 @@ import { MIB } from '../../base/units.ts';
 const GAP_BYTES_MAX: number = 16 * MIB;
 
 export type Check =
-  | { readonly type: 'ok'; readonly minIndex: number }
-  | { readonly type: 'refused'; readonly refusal: AdminRefusal };
+  { readonly type: 'ok'; readonly minIndex: number } | { readonly type: 'refused'; readonly refusal: AdminRefusal };
 
 const refuse = (code: StepRefusalCode, message: string): Check => ({ type: 'refused', refusal: { code, message } });
 

@@ -74,7 +74,7 @@ export class VersionCollector {
     const { engine, clock } = this.#ctx;
     let liveBytes = 0;
     let hasDeleted = false;
-    for (const cursor = familyCursor(engine, [family], range); !cursor.isDone; ) {
+    for (const cursor = familyCursor(engine, [family], range); !cursor.isDone;) {
       this.#queue.checkpoint();
       const startedMs = clock.monoMs();
       const pause = yielding(this.#ctx, canWait, PAUSE_FACTOR);

@@ -225,7 +225,7 @@ export class WriteCharger {
     const shape = { limit: PAGE_KEYS, ...(keepsOldValues(region) ? { lengthsOnly: true } : { keysOnly: true }) };
     // Admission refuses a range that reaches beyond the region.
     const own = ranges.filter((range) => rangeCovers(region.range, range));
-    for (const cursor = valueCursor(engine, own); !cursor.isDone && isWanted(); ) {
+    for (const cursor = valueCursor(engine, own); !cursor.isDone && isWanted();) {
       (await cursor.next(shape)).entries.forEach(([key, value]) => cost.addDeletedInRange(key.length, value.length));
       await sleep(clock, 0, 'measure-write');
     }

@@ -3,7 +3,7 @@
  * files of its database.
  */
 import { readFileSync } from 'node:fs';
-import { createServer } from 'node:http2';
+import { createServer, type ServerHttp2Stream } from 'node:http2';
 import type { Socket } from 'node:net';
 import { RpcStatus } from '../../env/net.ts';
 
@@ -41,7 +41,7 @@ export function refuseCalls(socket: Socket, why: string, lingerMs: number): void
   socket.once('close', () => clearTimeout(timer));
   const status = { 'grpc-status': RpcStatus.UNAVAILABLE, 'grpc-message': encodeURIComponent(why) };
   createServer()
-    .on('stream', (stream) => {
+    .on('stream', (stream: ServerHttp2Stream) => {
       stream.on('error', () => undefined).resume();
       stream.respond({ ':status': 200, 'content-type': 'application/grpc', ...status }, { endStream: true });
       stream.session?.close();

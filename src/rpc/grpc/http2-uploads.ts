@@ -21,7 +21,7 @@ class MessageBoundaries {
   /** Returns whether the chunk completes a body. */
   take(chunk: Buffer): boolean {
     let hasCompleted = false;
-    for (let at = 0; at < chunk.length; ) {
+    for (let at = 0; at < chunk.length;) {
       if (this.#missingBytes > 0) {
         const count = Math.min(this.#missingBytes, chunk.length - at);
         at += count;

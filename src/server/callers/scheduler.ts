@@ -275,7 +275,7 @@ export class Scheduler {
     this.#virtualUs = Math.max(this.#virtualUs, flow.virtualUs);
     flow.virtualUs = this.#virtualUs;
     const queue = flow.nextQueue();
-    for (const endUs = this.#spentUs + QUANTUM_US; this.#spentUs < endUs && queue.isReady; ) {
+    for (const endUs = this.#spentUs + QUANTUM_US; this.#spentUs < endUs && queue.isReady;) {
       if (--flow.waiting === 0) {
         this.#backlogged.delete(flow);
       }

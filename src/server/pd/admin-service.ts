@@ -319,9 +319,7 @@ function addRegionCalls(builder: ServiceBuilder, context: ServiceContext): void 
 }
 
 type Which =
-  | { readonly $case: 'id'; readonly value: number }
-  | { readonly $case: 'key'; readonly value: Uint8Array }
-  | undefined;
+  { readonly $case: 'id'; readonly value: number } | { readonly $case: 'key'; readonly value: Uint8Array } | undefined;
 
 function findRegion(placement: Placement, which: Which): RegionInfo | undefined {
   const { tree } = placement.cluster;
@@ -501,9 +499,7 @@ function submitted(context: ServiceContext, result: Result<Submitted>, planned: 
 }
 
 type WhichOperator =
-  | { readonly $case: 'id'; readonly value: number }
-  | { readonly $case: 'regionId'; readonly value: number }
-  | undefined;
+  { readonly $case: 'id'; readonly value: number } | { readonly $case: 'regionId'; readonly value: number } | undefined;
 
 /** The latest one comes first. */
 function endedOperators({ controller, adopted }: Placement): Operator[] {

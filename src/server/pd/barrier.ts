@@ -234,7 +234,7 @@ export class Barriers {
     // The round trips of all later groups together are at most as long as that of this group.
     const limitOf = ({ roundTripMs }: Participant): number => Math.ceil(3 * roundTripMs + this.#slackMs);
     const startMs = clock.monoMs();
-    for (let rest = leaders; rest[0] !== undefined; ) {
+    for (let rest = leaders; rest[0] !== undefined;) {
       const [slowest] = rest;
       const group = rest.filter(
         ({ roundTripMs }) => slowest.roundTripMs < NEAR_MS || 2 * roundTripMs >= slowest.roundTripMs,

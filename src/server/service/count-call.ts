@@ -34,7 +34,7 @@ function add(page: CountedPage, key: Uint8Array, { value, expireAtMs }: Pick<Dat
 export async function countNewest(view: ScanView, range: KeyRange | undefined): Promise<CountedPage> {
   const page = emptyPage();
   let rest = range;
-  for (let readBytes = 0; rest !== undefined && page.keys < PAGE_KEYS && readBytes < PAGE_BYTES; ) {
+  for (let readBytes = 0; rest !== undefined && page.keys < PAGE_KEYS && readBytes < PAGE_BYTES;) {
     // A long count would displace the pages of other scans from the cache.
     const isCacheable = rest === range;
     const read: Page<[Uint8Array, DataValue]> = await view.read(

@@ -117,7 +117,7 @@ export class AbandonedLocks {
         }
       }
     }
-    for (let at = 0; at < unread.length; ) {
+    for (let at = 0; at < unread.length;) {
       this.#jobs.checkpoint();
       let bytesBefore = 0;
       const some = unread

@@ -123,7 +123,7 @@ export class ExpiryBacklog {
     const removals: Promise<boolean>[] = [];
     let nextExpiryMs = Infinity;
     let readMs = 0;
-    for (let start: Uint8Array | undefined = region.range.start; start !== undefined; ) {
+    for (let start: Uint8Array | undefined = region.range.start; start !== undefined;) {
       const isRefused = removals.length >= REMOVALS_IN_FLIGHT_MAX && !(await removals.shift());
       this.#jobs.checkpoint();
       if (isRefused || meta.regions.get(region.id)?.epoch.version !== region.epoch.version) {

@@ -11,7 +11,7 @@ export async function loadKafkaLibrary(): Promise<KafkaLibrary> {
     const { code, message } = cause as NodeJS.ErrnoException;
     const why = code === 'ERR_MODULE_NOT_FOUND' ? 'is not installed' : `cannot be loaded: ${message}`;
     throw new AppError('Unsupported', `Kafka needs the package @platformatic/kafka, which ${why}`, {
-      hint: 'run "npm install @platformatic/kafka@1" where braid is installed; add --global if braid is installed globally',
+      hint: 'run "npm install @platformatic/kafka@2" where braid is installed; add --global if braid is installed globally',
       cause,
     });
   }

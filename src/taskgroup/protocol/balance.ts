@@ -83,7 +83,7 @@ export function surplusMoves(before: Loads, me: string, movableOf: (taskID: stri
     load,
   }));
   const moves = new Map<string, string>();
-  for (let givers = tasks; givers.length > 0; ) {
+  for (let givers = tasks; givers.length > 0;) {
     const from = givers.reduce((a, b) => (b.load > a.load ? b : a));
     const to = tasks.reduce((a, b) => (b.load < a.load ? b : a));
     if (from.load - to.load < 2) {

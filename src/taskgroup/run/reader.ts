@@ -279,7 +279,7 @@ export class PartitionReader {
       }
       env.log.warn({ token, onExpired: settings.onExpired }, 'changes of a partition have expired; skipping them');
       await this.#tellReset(partition, settings.onExpired);
-      for (let key = settings.onExpired === 'backfill' ? partition.start : undefined; key !== undefined; ) {
+      for (let key = settings.onExpired === 'backfill' ? partition.start : undefined; key !== undefined;) {
         key = await this.#scanPage(partition, key);
       }
     }

@@ -24,7 +24,7 @@ export class SyncReader {
     const named = Number((last && this.#decode(last.value))?.epochOffset ?? begin);
     this.offset = named > begin && named < end ? named : begin;
     const pages: LoggedMessage[][] = [];
-    for (let from = -1; from < this.offset && this.offset < end; ) {
+    for (let from = -1; from < this.offset && this.offset < end;) {
       from = this.offset;
       pages.push(await this.next(signal));
     }

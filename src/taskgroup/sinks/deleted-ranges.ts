@@ -27,7 +27,7 @@ const isRange = (record: SinkRecord | undefined): record is ChangeRecord =>
 export const divertRanges =
   (write: Sink['write'], onRange: (record: ChangeRecord, signal: AbortSignal) => Promise<void>): Sink['write'] =>
   async (records, signal, onSafe) => {
-    for (let from = 0; from < records.length; ) {
+    for (let from = 0; from < records.length;) {
       const [start, first] = [from, records[from]];
       if (isRange(first)) {
         await onRange(first, signal);

@@ -1,7 +1,7 @@
 /**
  * Groups read one stream while regions change, and tasks, stores and the PD leader are killed and frozen.
  *
- *   npx tsx test/integration/group/soak.ts --minutes 10
+ *   node test/integration/group/soak.ts --minutes 10
  */
 import { cpSync, mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

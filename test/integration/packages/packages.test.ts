@@ -215,11 +215,10 @@ test('an uncaught error shows a readable line of the library', () => {
   expect(stderr.split('\n')[1]).toMatch(/^ +throw new \S*InvalidArgumentError\(`prefix takes [^;]*;$/);
 });
 
-test('the lock file is complete, and only two packages of the Kafka library may ask for a newer Node', () => {
+test('the lock file is complete, and no package asks for another Node', () => {
   run('node scripts/complete-lock.js --check', ROOT);
   const cwd = project('locked', 'cp "$SOURCES"/package*.json .');
-  const warned = run('npm ci --dry-run --ignore-scripts 2>&1', cwd).match(/(?<=EBADENGINE +package: ')\S+(?=@)/g) ?? [];
-  expect(['@platformatic/dynamic-buffer', '@platformatic/wasm-utils']).toEqual(expect.arrayContaining(warned));
+  expect(run('npm ci --dry-run --ignore-scripts 2>&1', cwd)).not.toContain('EBADENGINE');
 });
 
 test('the package unpacks to at most 17 MB', () => {

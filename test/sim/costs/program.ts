@@ -72,7 +72,7 @@ async function workerCode(planted: readonly Edit[]): Promise<string> {
     write: false,
     platform: 'node',
     format: 'esm',
-    target: 'node20',
+    target: 'node26',
     packages: 'external',
     logLevel: 'error',
     plugins: [simulatorCopies, planting({ name: 'of test/sim/costs/program.ts', edits: [...EDITS, ...planted] })],

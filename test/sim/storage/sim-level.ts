@@ -165,7 +165,7 @@ function iterate(rows: Rows, options: NativeIteratorOptions, device: Device, ski
   let isOver = false;
   const nextPage = (size: number): [Uint8Array, Uint8Array][] => {
     const page: [Uint8Array, Uint8Array][] = [];
-    for (let bytes = 0; !isOver && page.length < Math.max(1, size) && bytes <= highWaterMarkBytes; ) {
+    for (let bytes = 0; !isOver && page.length < Math.max(1, size) && bytes <= highWaterMarkBytes;) {
       device.counts.reads++;
       const next = cursor.next();
       isOver = next.done === true || !isInside(next.value[0]);

@@ -127,7 +127,7 @@ function drawTransactions(rng: Rng, clients: number, durationMs: number, load: L
 /** Alternates between a load and short mixed phases. The long phases leave a region the time to become plain under load. */
 function drawPhases(rng: Rng, load: Load, durationMs: number): Partial<TxnConfig> {
   const phases: Phase[] = [{ load, untilMs: 400 + rng.below(900) }];
-  for (let untilMs = phases[0]!.untilMs; untilMs < durationMs; ) {
+  for (let untilMs = phases[0]!.untilMs; untilMs < durationMs;) {
     untilMs += 150 + rng.below(250);
     phases.push({ load: 'mixed', untilMs });
     untilMs += 1_300 + rng.below(800);

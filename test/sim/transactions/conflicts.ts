@@ -152,7 +152,7 @@ class ConflictsWorld extends TxnWorld {
     const { cluster } = this;
     const rng = cluster.rng.fork(`client-${n}`);
     let client: ClientProcess | undefined;
-    for (let lives = 0; !this.isOver; ) {
+    for (let lives = 0; !this.isOver;) {
       if (client === undefined || !cluster.clients.has(client)) {
         client = await cluster.connect(`client-${n}-${++lives}`, { timeoutMs: CLIENT_TIMEOUT_MS, lazy: true });
       }

@@ -98,7 +98,7 @@ class LostWritesWorld extends TxnWorld {
     const { cluster } = this;
     const commits = (): number => cluster.invariants.counts['one-region commits in the log'] ?? 0;
     await this.sleep(AIMED_LOSS_MS);
-    for (const before = commits(); commits() === before && !this.isOver; ) {
+    for (const before = commits(); commits() === before && !this.isOver;) {
       await this.sleep(0.2);
     }
     const ids = this.isOver ? [] : [...cluster.machines.keys()];

@@ -34,7 +34,7 @@ export class PessimisticLocks {
   async take(keys: readonly string[], readsLatest: boolean): Promise<void> {
     const { rng } = this.#host;
     const isFirst = this.primary === undefined;
-    for (const left = [...new Set(keys)].filter((key) => !this.held.has(key)); left.length > 0; ) {
+    for (const left = [...new Set(keys)].filter((key) => !this.held.has(key)); left.length > 0;) {
       await this.#takeOne(left.splice(rng.below(left.length), 1)[0]!, readsLatest);
     }
     if (isFirst && readsLatest && this.held.size > 1 && rng.chance(0.2)) {

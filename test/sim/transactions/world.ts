@@ -278,7 +278,7 @@ export class TxnWorld extends FullWorld {
       // The first splits would divide the first transactions, and so make the regions versioned from the start.
       await this.sleep(LOOK_MS);
     }
-    for (let lives = 0; !this.isOver; ) {
+    for (let lives = 0; !this.isOver;) {
       const atMs = cluster.scheduler.nowMs - this.#beganMs;
       const load = phases.find(({ untilMs }) => atMs < untilMs)?.load ?? 'mixed';
       const style = load === 'mixed' ? (styles[n] ?? 'sdk') : 'sdk';

@@ -1,6 +1,6 @@
 /** The queue of an adapter on virtual time: what waits, for how long, and what happens at a close. */
 import { AsyncLocalStorage } from 'node:async_hooks';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { CallOrder, type Turn } from '../../../src/adapters/call-order.ts';
 import { CallQueue } from '../../../src/adapters/call-queue.ts';
@@ -35,13 +35,13 @@ async function open() {
   return { cluster, clock, db, calls, slowPut, codesOf };
 }
 
-test('a call is ready exactly when no earlier unfinished call conflicts with it', () => {
+test('a call is ready exactly when no earlier unfinished call conflicts with it', async () => {
   const call = fc.record({
     keys: fc.array(fc.nat(5), { minLength: 1, maxLength: 3 }),
     isRange: fc.boolean(),
     writes: fc.boolean(),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.oneof(call, call, fc.nat()), { minLength: 30 }), (steps) => {
       let unfinished: { id: number; used: number[]; writes: boolean }[] = [];
       const ready: Turn<number>[] = [];

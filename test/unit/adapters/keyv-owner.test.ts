@@ -1,4 +1,5 @@
 import { Keyv } from 'keyv';
+import { Keyv as Keyv6 } from 'keyv6';
 import { expect, test } from 'vitest';
 import { KeyvBraid } from '../../../src/adapters/keyv.ts';
 
@@ -6,14 +7,8 @@ const newStore = (): KeyvBraid => new KeyvBraid(new Promise<never>(() => {}));
 
 const keyv5 = (store: KeyvBraid, namespace = 'keyv'): unknown => new Keyv({ store, namespace });
 
-/** Does what the constructor of Keyv 6 does. That version needs a newer Node.js. */
-function keyv6(store: KeyvBraid, namespace?: string): void {
-  expect(store.capabilities.expires).toBe(true);
-  store.on('error', () => {});
-  if (namespace !== undefined) {
-    store.namespace = namespace;
-  }
-}
+const keyv6 = (store: KeyvBraid, namespace?: string): unknown =>
+  new Keyv6(namespace === undefined ? { store } : { store, namespace });
 
 test.each([
   [keyv5, keyv5],

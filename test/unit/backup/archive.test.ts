@@ -1,7 +1,7 @@
 /** The formats of an archive, the rule that cuts its log, the folding of changes, and the protection against a second writer. */
 import { readFileSync } from 'node:fs';
 import { brotliCompressSync } from 'node:zlib';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { Cut } from '../../../src/backup/archive/cut.ts';
 import { presenceProbes } from '../../../src/backup/archive/damage.ts';
@@ -66,8 +66,8 @@ describe('formats', () => {
     commitTs: fc.bigInt(0n, 2n ** 64n - 1n),
   });
 
-  test('concatenated segments return their batches', () => {
-    fc.assert(
+  test('concatenated segments return their batches', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.array(anyChange), { maxLength: 4 }), (lists) => {
         const segment = Buffer.concat(lists.map((changes, sequence) => encodeBatch({ sequence, changes, points: [] })));
         expect([...batchesIn(segment)].map(({ changes }) => changes.map(plain))).toEqual(
@@ -77,8 +77,8 @@ describe('formats', () => {
     );
   });
 
-  test('a malformed batch fails, or yields only changes within its bytes', () => {
-    fc.assert(
+  test('a malformed batch fails, or yields only changes within its bytes', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200, max: 3 }), (bytes) => {
         const packed = brotliCompressSync(Buffer.concat([Uint8Array.of(0, 0, 0, 2), utf8('{}'), bytes]));
         const segment = Buffer.concat([Uint8Array.of(0, 0, 0, packed.length), packed]);
@@ -97,10 +97,10 @@ describe('formats', () => {
     );
   });
 
-  test('any changed byte makes a manifest corrupt', () => {
+  test('any changed byte makes a manifest corrupt', async () => {
     const bytes = encodeManifest(MANIFEST);
     expect(decodeManifest(bytes, 'm')).toEqual(MANIFEST);
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(bytes.length - 1), fc.integer({ min: 1, max: 255 }), (at, bits) => {
         expect(
           decodeManifest(
@@ -186,7 +186,7 @@ describe('the cut', () => {
 
 test('folding returns the last change of each key in key order, whatever the order, the repeats and the memory', async () => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(fc.tuple(anyKey, fc.nat(50)), { maxLength: 120, size: 'max' }),
       fc.constantFrom(1, 3_000, Infinity),
       async (log, bytes) => {
@@ -208,8 +208,8 @@ test('folding returns the last change of each key in key order, whatever the ord
   );
 });
 
-test('the last deletion of a key is the latest range that covers it', () => {
-  fc.assert(
+test('the last deletion of a key is the latest range that covers it', async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.tuple(anyKey, fc.oneof(anyKey, fc.constant('')), fc.nat(20))),
       fc.array(anyKey),
@@ -229,7 +229,7 @@ test('the last deletion of a key is the latest range that covers it', () => {
 
 test('the newest manifest is found although a listing ends after 1,000 numbers', async () => {
   await fc.assert(
-    fc.asyncProperty(fc.integer({ min: 1, max: 40_000 }), async (number) => {
+    fc.property(fc.integer({ min: 1, max: 40_000 }), async (number) => {
       const newest = { ...MANIFEST, number };
       const store = Object.assign(new MemoryObjectStore(), {
         mayListPartly: true,

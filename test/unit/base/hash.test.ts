@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { toHex, utf8 } from '../../../src/base/bytes.ts';
 import { Hash64, hash64 } from '../../../src/base/hash.ts';
@@ -44,8 +44,8 @@ describe('Hash64', () => {
     expect(seen.size).toBe(1 + (16 * 15) / 2);
   });
 
-  it('depends only on the content', () => {
-    fc.assert(
+  it('depends only on the content', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.uint8Array({ maxLength: 40 })), (parts) => {
         const a = new Hash64();
         const b = new Hash64();

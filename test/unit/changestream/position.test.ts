@@ -1,5 +1,5 @@
 /** Positions of watches come back as they were, stay short, and nothing else is taken for one. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { LAST_NUMBER } from '../../../src/changestream/change.ts';
 import {
@@ -21,11 +21,11 @@ const reached: fc.Arbitrary<Reached> = fc
 const plain = (value: unknown): unknown =>
   JSON.parse(JSON.stringify(value, (_, one: unknown) => (typeof one === 'bigint' ? `${one}n` : one)));
 
-test('come back as they were', () => {
+test('come back as they were', async () => {
   const expected = fc
     .tuple(part, fc.array(fc.string(), { maxLength: 3 }))
     .map(([one, missing]) => ({ ...one, missing }));
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(reached, { minLength: 1, maxLength: 8 }),
       fc.array(expected, { maxLength: 3 }),
@@ -65,8 +65,8 @@ test('of very many regions are cut, and say from when on the others begin', () =
   expect(back.reached.every(({ after }) => after.ts > 60_000n)).toBe(true);
 });
 
-test('other text is no position', () => {
-  fc.assert(
+test('other text is no position', async () => {
+  await fc.assert(
     fc.property(fc.string({ maxLength: 60 }), (text) => {
       expect(decodePosition(text)).toBeUndefined();
     }),

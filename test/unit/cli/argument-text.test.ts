@@ -38,7 +38,7 @@ describe('an argument that is not UTF-8', () => {
 
   // Only Linux shows a process its own arguments as bytes.
   test.skipIf(platform() !== 'linux')('is found by the process itself', () => {
-    const script = `"${process.execPath}" --import tsx src/cli/main.ts get "$(printf 'caf\\351')"`;
+    const script = `"${process.execPath}" src/cli/main.ts get "$(printf 'caf\\351')"`;
     const ended = spawnSync('sh', ['-c', script], { encoding: 'utf8', cwd: new URL('../../..', import.meta.url) });
     expect(ended.status).toBe(1);
     expect(ended.stderr).toContain(String.raw`write a key as 'caf\xe9'`);

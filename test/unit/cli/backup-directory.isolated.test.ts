@@ -414,7 +414,7 @@ describe('a directory that tar packed', () => {
     archive.finalize();
     const parts: Buffer[] = [];
     for await (const part of archive) {
-      parts.push(part);
+      parts.push(part as Buffer);
     }
     return Buffer.concat(parts);
   }

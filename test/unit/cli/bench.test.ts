@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { type RunResult, runWorkload } from '../../../src/cli/bench/driver.ts';
 import { Histogram } from '../../../src/cli/bench/histogram.ts';
@@ -21,8 +21,8 @@ import { compareBytes } from '../../../src/base/bytes.ts';
 import { runAlone } from './harness.ts';
 
 describe('Histogram', () => {
-  test('knows every quantile to 0.1 percent', () => {
-    fc.assert(
+  test('knows every quantile to 0.1 percent', async () => {
+    await fc.assert(
       fc.property(
         fc.array(fc.integer({ min: 1, max: 2 ** 35 }), { minLength: 1, maxLength: 200 }),
         fc.nat(),

@@ -19,9 +19,9 @@ const regionsOf = (rates: readonly (readonly [read: number, written: number])[])
   );
 
 describe('the heat map', () => {
-  test('adds up to what the regions say, covers every key once and keeps its size', () => {
+  test('adds up to what the regions say, covers every key once and keeps its size', async () => {
     const rate = fc.integer({ min: 0, max: 1_000_000 });
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(fc.tuple(rate, rate), { minLength: 1, maxLength: 400 }),
         fc.integer({ min: 1, max: 20 }),

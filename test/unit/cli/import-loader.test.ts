@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
 import { DeadlineExceededError, EntryTooLargeError, UndeterminedResultError } from '../../../src/client/core/errors.ts';
@@ -110,7 +110,7 @@ describe('DuplicateKeys', () => {
   test('finds the same rows in memory and with a temporary file', async () => {
     const key = fc.oneof(fc.integer({ min: 0, max: 30 }).map(String), fc.constantFrom('x'.repeat(16), 'x'.repeat(17)));
     await fc.assert(
-      fc.asyncProperty(fc.array(key, { maxLength: 60 }), fc.constantFrom(7, 1000), async (keys, entriesInMemory) => {
+      fc.property(fc.array(key, { maxLength: 60 }), fc.constantFrom(7, 1000), async (keys, entriesInMemory) => {
         const found = new DuplicateKeys(entriesInMemory);
         try {
           for (const [i, one] of keys.entries()) {

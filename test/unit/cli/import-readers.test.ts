@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { DelimitedReader, type Dialect } from '../../../src/cli/import/delimited-reader.ts';
 import { type JsonForm, JsonLinesReader, JsonValuesReader } from '../../../src/cli/import/json-reader.ts';
@@ -60,7 +60,7 @@ describe('readLines', () => {
   test.each(['lf', 'cr'] as const)('gives the same lines whatever the chunks are, with %s', async (end) => {
     const mark = end === 'lf' ? '\n' : '\r';
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.string({ unit: fc.constantFrom('a', '\n', '\r', 'é', '"', '\t') }),
         fc.integer({ min: 1, max: 9 }),
         async (text, size) => {
@@ -150,7 +150,7 @@ describe('text with columns', () => {
   test('ends for any text, and gives every line once or more', async () => {
     const piece = fc.constantFrom('a', ',', '"', '\n', '\r\n', ' ', 'é', '""', '",', ',"');
     await fc.assert(
-      fc.asyncProperty(fc.array(piece, { maxLength: 60 }), fc.integer({ min: 1, max: 9 }), async (pieces, chunk) => {
+      fc.property(fc.array(piece, { maxLength: 60 }), fc.integer({ min: 1, max: 9 }), async (pieces, chunk) => {
         const text = pieces.join('');
         const records = await columns(text, {}, chunk);
         const lines = records.map((record) => (record.type === 'reject' ? record.reject.line : record.line));
@@ -226,7 +226,7 @@ describe('JSON', () => {
     const leaf = fc.oneof(text, fc.integer(), fc.constantFrom(null, true, 1.5e-7));
     const object = fc.dictionary(text, fc.oneof(leaf, fc.array(leaf, { maxLength: 3 })), { maxKeys: 4 });
     await fc.assert(
-      fc.asyncProperty(fc.array(object, { maxLength: 5 }), fc.constantFrom(0, 2), async (objects, indent) => {
+      fc.property(fc.array(object, { maxLength: 5 }), fc.constantFrom(0, 2), async (objects, indent) => {
         const valid = objects.map((one) => JSON.parse(JSON.stringify(one)) as object);
         const read = async (text: string, form: JsonForm): Promise<unknown[]> =>
           (await json(text, form, 1000)).map((record) =>

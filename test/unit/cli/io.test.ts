@@ -12,7 +12,7 @@ afterAll(() => rmSync(directory, { recursive: true, force: true }));
 /** Runs a line of the shell. */
 const shell = (line: string): { readonly status: number | null; readonly stdout: string; readonly stderr: string } =>
   spawnSync('bash', ['-c', line], { encoding: 'utf8', cwd: new URL('../../..', import.meta.url) });
-const RUN = `"${process.execPath}" --import tsx test/support/printing-program.ts`;
+const RUN = `"${process.execPath}" test/support/printing-program.ts`;
 
 // Whole processes are started and compiled here.
 vi.setConfig({ testTimeout: 60_000 });

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { compareValues, filterRows, parseCondition, sortRows, withFields } from '../../../src/cli/output/select.ts';
 import { FakeAdmin, event } from './fake-admin.ts';
@@ -93,9 +93,9 @@ describe('order', () => {
     expect(sortRows(SHAPE, ROWS, 'leader.store').map((one) => one.id)).toEqual([10, 1, 2]);
   });
 
-  test('is a total order over values of one kind', () => {
+  test('is a total order over values of one kind', async () => {
     const value = fc.oneof(fc.integer(), fc.bigInt(), fc.string(), fc.constant(undefined));
-    fc.assert(
+    await fc.assert(
       fc.property(value, value, (a, b) => {
         expect(Math.sign(compareValues(a, b)) + Math.sign(compareValues(b, a))).toBe(0);
         expect(compareValues(a, a)).toBe(0);

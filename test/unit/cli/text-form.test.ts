@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { equalBytes, utf8 } from '../../../src/base/bytes.ts';
 import { UsageError } from '../../../src/cli/failure.ts';
@@ -18,19 +18,19 @@ const bytes = (...values: number[]): Uint8Array => Uint8Array.from(values);
 const NOTHING = new Uint8Array(0);
 
 describe('keys', () => {
-  test.each(KEY_FORMATS)('every key printed as %s can be pasted back', (format) => {
-    fc.assert(
+  test.each(KEY_FORMATS)('every key printed as %s can be pasted back', async (format) => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 64 }), (key) => {
         expect(parseKey(formatKey(key, format), format)).toEqual(new Uint8Array(key));
       }),
     );
   });
 
-  test('in every script are printed as they are, and can be pasted back', () => {
+  test('in every script are printed as they are, and can be pasted back', async () => {
     const character = fc.oneof(
       ...([0x7f, 0x7ff, 0xd7ff, 0x10ffff] as const).map((max) => fc.nat({ max }).map((c) => String.fromCodePoint(c))),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(character, { maxLength: 20 }), (characters) => {
         const key = utf8(characters.join(''));
         const shown = formatKey(key, 'text');

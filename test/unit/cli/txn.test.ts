@@ -1,5 +1,5 @@
 /** `braid txn`: its input format and what it does. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { escapeKey, utf8 } from '../../../src/base/bytes.ts';
 import { InputFileError } from '../../../src/cli/failure.ts';
@@ -110,9 +110,9 @@ describe('the parser', () => {
     expect(parseScript('del 00ff', 'in', 'hex').success).toEqual([{ type: 'del', key: Uint8Array.of(0, 255) }]);
   });
 
-  test('any key and value can be written in quotes', () => {
+  test('any key and value can be written in quotes', async () => {
     const quoted = (bytes: Uint8Array): string => `"${escapeKey(bytes).replaceAll('"', '\\"')}"`;
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ minLength: 1 }), fc.uint8Array(), (key, value) => {
         const script = parse(`value(${quoted(key)}) = ${quoted(value)}\n\nput ${quoted(key)} ${quoted(value)}`);
         expect(script).toMatchObject({ conditions: [{ key, value }], success: [{ key, value }] });
@@ -121,14 +121,14 @@ describe('the parser', () => {
     );
   });
 
-  test('any text is either read or refused with its line', () => {
+  test('any text is either read or refused with its line', async () => {
     const pieces = fc.constantFrom(
       ...'if then else put get del value( mod( exists( ) = != < " \\ \\x --prefix --ttl 1s 0 a # \n \n \r\n'.split(' '),
       ' ',
       ' ',
       '\t',
     );
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(fc.oneof({ weight: 9, arbitrary: pieces }, fc.string({ unit: 'binary', maxLength: 2 })), {
           maxLength: 24,

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { parse } from 'yaml';
 import { yamlText } from '../../../src/documents/yaml-text.ts';
@@ -29,9 +29,9 @@ test('line ends of YAML 1.1 and turns of direction are escaped', () => {
   );
 });
 
-test('every text comes back from readers of both versions', () => {
+test('every text comes back from readers of both versions', async () => {
   const word = fc.string({ unit: fc.constantFrom(...'0127.:-+_eExobTZ =<~#\n\t\u0085é"\'\\'), maxLength: 8 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.oneof(word, fc.string()), { maxLength: 5 }), (texts) => {
       const value = texts.map((text) => ({ text, nothing: null }));
       for (const version of ['1.1', '1.2'] as const) {

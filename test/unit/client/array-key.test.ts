@@ -1,5 +1,5 @@
 /** Array keys, compared with fdb-tuple, which is an independent implementation of their encoding. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { pack, type TupleItem, unpack } from 'fdb-tuple';
 import { describe, expect, test } from 'vitest';
 import { formatArrayKey, parseArrayKey } from '../../../src/base/array-key-text.ts';
@@ -24,8 +24,8 @@ const foreign = (parts: readonly KeyPart[]): TupleItem[] =>
   parts.map((one) => (one instanceof Uint8Array ? Buffer.from(one) : one));
 
 describe('the encoding', () => {
-  test('has the bytes of fdb-tuple, and reads them as it does', () => {
-    fc.assert(
+  test('has the bytes of fdb-tuple, and reads them as it does', async () => {
+    await fc.assert(
       fc.property(key, (parts) => {
         const theirs = pack(foreign(parts));
         expect(toHex(arrayKey().encode(parts))).toBe(toHex(theirs));
@@ -48,17 +48,17 @@ describe('the encoding', () => {
     ['bigint', fc.bigInt()],
     ['date', fc.date({ noInvalidDate: true })],
     ['boolean', fc.boolean()],
-  ] as const)('sorts each %s by its value', (type, values: fc.Arbitrary<number | bigint | Date | boolean>) => {
+  ] as const)('sorts each %s by its value', async (type, values: fc.Arbitrary<number | bigint | Date | boolean>) => {
     const codec = arrayKey(type);
-    fc.assert(
+    await fc.assert(
       fc.property(values, values, (a, b) => {
         expect(Math.sign(compareBytes(codec.encode([a]), codec.encode([b])))).toBe(a < b ? -1 : a > b ? 1 : 0);
       }),
     );
   });
 
-  test('has a text form that gives the same bytes back', () => {
-    fc.assert(
+  test('has a text form that gives the same bytes back', async () => {
+    await fc.assert(
       fc.property(key, (parts) => {
         const bytes = arrayKey().encode(parts);
         expect(unescapeKey(`\\${formatArrayKey(bytes)}`)).toEqual(bytes);
@@ -85,8 +85,8 @@ describe('the encoding', () => {
     ',1]',
   ])('has no key %s', (text) => expect(parseArrayKey(text)).toBeUndefined());
 
-  test('reads arbitrary bytes, or fails with a CodecError', () => {
-    fc.assert(
+  test('reads arbitrary bytes, or fails with a CodecError', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ max: 0x28 }), (bytes) => {
         try {
           arrayKey().decode(bytes);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
 import { json } from '../../../src/client/kv/json-codec.ts';
@@ -67,8 +67,8 @@ describe('numbers that other programs wrote', () => {
     expect(codec.decode(utf8('9007199254740993'))).toBe('9007199254740993');
   });
 
-  test('every value that JavaScript writes is read as it was, in each mode', () => {
-    fc.assert(
+  test('every value that JavaScript writes is read as it was, in each mode', async () => {
+    await fc.assert(
       fc.property(fc.jsonValue(), (value) => {
         const stored = utf8(JSON.stringify(value));
         expect(json().decode(stored)).toEqual(JSON.parse(text(stored)));
@@ -78,8 +78,8 @@ describe('numbers that other programs wrote', () => {
     );
   });
 
-  test('every double with 17 digits, as many programs write them, is read', () => {
-    fc.assert(
+  test('every double with 17 digits, as many programs write them, is read', async () => {
+    await fc.assert(
       fc.property(fc.double({ noNaN: true, noDefaultInfinity: true }), (value) => {
         expect(json().decode(utf8(value.toPrecision(17)))).toBe(Number(value.toPrecision(17)));
       }),

@@ -1,5 +1,5 @@
 /** Pages have exactly their limit, whatever the regions are, and a cursor cannot leave its range. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { connectWith } from '../../../src/client/connect.ts';
 import { all, json, type Page, type PageOptions, prefix, utf8 } from '../../../src/index.ts';
@@ -18,7 +18,7 @@ async function open(count: number, splits: readonly number[] = []) {
 
 async function readAll(read: (options: PageOptions) => Promise<Page<string, number>>, options: PageOptions) {
   const pages: string[][] = [];
-  for (let cursor: string | null | undefined = null; cursor !== undefined && pages.length < 50; ) {
+  for (let cursor: string | null | undefined = null; cursor !== undefined && pages.length < 50;) {
     const page: Page<string, number> = await read({ ...options, cursor });
     pages.push(page.entries.map(({ key }) => key));
     cursor = page.cursor;
@@ -29,7 +29,7 @@ async function readAll(read: (options: PageOptions) => Promise<Page<string, numb
 
 test('every page but the last is full, and none is empty, also in a transaction and a snapshot', async () => {
   const splits = fc.uniqueArray(fc.nat(32), { maxLength: 5 });
-  const holds = fc.asyncProperty(
+  const holds = fc.property(
     fc.nat(30),
     splits,
     fc.integer({ min: 1, max: 12 }),

@@ -1,5 +1,5 @@
 /** Schemas, the codec for JavaScript's types, and mistakes with codecs that must not change or hide data. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import * as v from 'valibot';
 import { describe, expect, expectTypeOf, test } from 'vitest';
 import { z } from 'zod';
@@ -118,9 +118,9 @@ describe('msgpack', () => {
     expect(codec.decode(codec.encode(value))).toStrictEqual(value);
   });
 
-  test('gives equal values equal bytes, whatever it has encoded before', () => {
+  test('gives equal values equal bytes, whatever it has encoded before', async () => {
     const first = codec.encode({ a: { b: 1 } });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.dictionary(fc.string(), fc.nat()), (other) => {
         codec.decode(codec.encode(other));
         expect(codec.encode({ a: { b: 1 } })).toEqual(first);

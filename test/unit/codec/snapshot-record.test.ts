@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { toHex, utf8 } from '../../../src/base/bytes.ts';
 import { encodeRecord, RecordError } from '../../../src/codec/record.ts';
@@ -48,9 +48,9 @@ describe('records around snapshots', () => {
     );
   });
 
-  it('that an old version has staged carry any pairs', () => {
+  it('that an old version has staged carry any pairs', async () => {
     const pair = fc.tuple(fc.uint8Array({ maxLength: 20 }), fc.uint8Array({ maxLength: 300 }));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(pair), (pairs) => {
         expect(plain(decodePairs(encodeRecord(1, [pairs.flat()])))).toEqual(pairs);
       }),
@@ -82,8 +82,8 @@ describe('records around snapshots', () => {
 describe('flat frames', () => {
   const pairs = fc.array(fc.tuple(fc.uint8Array(), fc.uint8Array()));
 
-  it('hold their pairs, and no flipped bit passes', () => {
-    fc.assert(
+  it('hold their pairs, and no flipped bit passes', async () => {
+    await fc.assert(
       fc.property(pairs, fc.nat(), (list, bit) => {
         const chunk = dataChunk(0, list);
         expect([decodePairs(chunk.payload), isChunkIntact(chunk)]).toEqual([list, true]);
@@ -94,8 +94,8 @@ describe('flat frames', () => {
     );
   });
 
-  it('are refused or decoded exactly, whatever their bytes', () => {
-    fc.assert(
+  it('are refused or decoded exactly, whatever their bytes', async () => {
+    await fc.assert(
       fc.property(pairs, fc.nat(), fc.uint8Array(), (list, cut, tail) => {
         const { payload } = dataChunk(0, list);
         const bytes = Buffer.concat([payload.subarray(0, 1 + (cut % payload.length)), tail]);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { InvariantError } from '../../../src/base/assert.ts';
 import { concatBytes, toHex, utf8 } from '../../../src/base/bytes.ts';
@@ -36,8 +36,8 @@ describe('WireReader and WireWriter', () => {
     expect(new WireReader(TWO_53).bool()).toBe(true);
   });
 
-  test('decimal texts of 64 bits survive, repeated or not', () => {
-    fc.assert(
+  test('decimal texts of 64 bits survive, repeated or not', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.bigInt({ min: 1n, max: 2n ** 64n - 1n }), { minLength: 1, maxLength: 3 }), (values) => {
         const texts = [...values, ...values].map(String);
         const w = new WireWriter(0);
@@ -55,8 +55,8 @@ describe('WireReader and WireWriter', () => {
     );
   });
 
-  test('texts survive, repeated or not', () => {
-    fc.assert(
+  test('texts survive, repeated or not', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.constantFrom('', 'a', 'b', 'ab', 'größe', 'grösse'), { maxLength: 8 }), (texts) => {
         const w = new WireWriter(0);
         for (const text of texts.toReversed()) {

@@ -1,7 +1,7 @@
 /** What people type into the page stays one value, for the command line and for a shell. */
 import { execFileSync } from 'node:child_process';
 import { Command } from 'commander';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { ACTIONS, actionWords, commandLine, LOOKS, wordsOf } from '../../../src/dashboard/commands.ts';
 
@@ -10,8 +10,8 @@ const text = fc.oneof(
   fc.constantFrom('--force', '--', '-h', "it's $HOME", '~', 'a\nb', '*', 'ü'),
 );
 
-test('no value becomes a flag', () => {
-  fc.assert(
+test('no value becomes a flag', async () => {
+  await fc.assert(
     fc.property(text, text, (key, reason) => {
       const parser = new Command()
         .exitOverride()

@@ -1,5 +1,5 @@
 /** The mirror of the regions and the history of their traffic, against a key space that changes under them. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
 import { isBeforeEnd } from '../../../src/base/key-range.ts';
@@ -88,7 +88,7 @@ describe('the mirror of the regions', () => {
       size: 'max',
     });
     return fc.assert(
-      fc.asyncProperty(fc.array(changes, { maxLength: 5 }), async (looks) => {
+      fc.property(fc.array(changes, { maxLength: 5 }), async (looks) => {
         const space = new KeySpace(600);
         const mirror = new RegionMirror(space);
         const page = new Map<number, RegionRow>();
@@ -124,9 +124,9 @@ describe('the history of the traffic', () => {
   const loaded = (loads: readonly number[]): RegionRow[] =>
     new KeySpace(loads.length).all.map((region, i) => ({ ...regionRow(region), written: loads[i] as number }));
 
-  test('keeps its sum however the regions are cut later', () => {
+  test('keeps its sum however the regions are cut later', async () => {
     const loads = fc.array(fc.nat(1e6), { minLength: 1, maxLength: 300, size: 'max' });
-    fc.assert(
+    await fc.assert(
       fc.property(loads, loads, (before, after) => {
         const history = new HeatHistory();
         history.sample(loaded(before), 0);

@@ -1,5 +1,5 @@
 /** A record of the journal is read whole, or not at all. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { readRecord, recordBytes, writeRecord } from '../../../src/engine/level/journal/record.ts';
 
@@ -16,7 +16,7 @@ function record(number: number, values: readonly Uint8Array[]) {
   return { bytes, used: (last?.offset ?? 0) + (last?.length ?? 0) };
 }
 
-test('any changed or missing byte is noticed', () => {
+test('any changed or missing byte is noticed', async () => {
   const lists = fc.array(fc.uint8Array({ maxLength: 300, size: 'max' }), { minLength: 1 });
   const property = fc.property(lists, fc.nat(), fc.integer({ min: 1, max: 255 }), (values, where, mask) => {
     const { bytes, used } = record(5, values);
@@ -28,7 +28,7 @@ test('any changed or missing byte is noticed', () => {
     bytes[where % used] = (bytes[where % used] as number) ^ mask;
     expect(readRecord(bytes, 0, SALT)).toBeUndefined();
   });
-  fc.assert(property, { seed: 1, numRuns: 500 });
+  await fc.assert(property, { seed: 1, numRuns: 500 });
 });
 
 test('a sound item from an earlier life of the segment does not complete a torn record', () => {

@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { connect, createServer, type Socket } from 'node:net';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Wire } from '../../../jepsen-lite/network/flow.ts';
 import type { Disturbance } from '../../../jepsen-lite/network/network.ts';
@@ -47,8 +47,8 @@ test.each<[Disturbance, number, RegExp]>([
   expect(received).toMatch(inTheEnd);
 });
 
-test('the raw client reads the protobuf that it writes, and refuses what is cut off', () => {
-  fc.assert(
+test('the raw client reads the protobuf that it writes, and refuses what is cut off', async () => {
+  await fc.assert(
     fc.property(fc.bigInt(0n, 2n ** 64n - 1n), fc.string(), (number, text) => {
       const bytes = encode({ 1: number, 35: { 2: text } });
       expect([new Message(bytes).number(1), new Message(bytes).message(35).text(2)]).toEqual([number, text]);
@@ -57,8 +57,8 @@ test('the raw client reads the protobuf that it writes, and refuses what is cut 
   );
 });
 
-test('any bytes are a message or are refused', () => {
-  fc.assert(
+test('any bytes are a message or are refused', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array(), (bytes) => {
       try {
         return new Message(bytes).number(1) >= 0n;

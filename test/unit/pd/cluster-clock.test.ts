@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { ClusterClock, medianOffset } from '../../../src/pd/time/cluster-clock.ts';
 
@@ -20,8 +20,8 @@ describe('the median of the clocks', () => {
     expect(medianOffset([0, -4 * HOUR, 0], 4)).toBe(0);
   });
 
-  test('lies between the clocks of those that are right, whatever fewer than half of them show', () => {
-    fc.assert(
+  test('lies between the clocks of those that are right, whatever fewer than half of them show', async () => {
+    await fc.assert(
       fc.property(
         fc.array(fc.integer({ min: -100, max: 100 }), { minLength: 1, maxLength: 9 }),
         fc.array(fc.integer({ min: -1e12, max: 1e12 }), { maxLength: 8 }),
@@ -76,8 +76,8 @@ describe('cluster time', () => {
     expect(set.nowMs(0)).toBe(HOUR);
   });
 
-  test('never goes back, whatever the clocks do', () => {
-    fc.assert(
+  test('never goes back, whatever the clocks do', async () => {
+    await fc.assert(
       fc.property(
         fc.nat(1e9),
         fc.array(fc.tuple(fc.nat(30_000), fc.integer({ min: 0, max: 1e9 })), { maxLength: 50 }),

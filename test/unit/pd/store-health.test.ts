@@ -106,7 +106,7 @@ class Site {
 
   run(seconds: number): void {
     const { world } = this;
-    for (const endMs = world.time.nowMs + seconds * 1000; world.time.nowMs < endMs; ) {
+    for (const endMs = world.time.nowMs + seconds * 1000; world.time.nowMs < endMs;) {
       const nowMs = (world.time.nowMs += STEP_MS);
       for (const [id, { fitness, liveness }] of [...this.#stores].filter(([one]) => this.isRunning(one, nowMs))) {
         const due = this.#inFlight.filter(({ to, atMs }) => to === id && atMs <= nowMs);

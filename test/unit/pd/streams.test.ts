@@ -1,5 +1,5 @@
 /** Streams in the placement service: their documents and records, and how long pins keep changes. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { decodeCommand, encodeCommand } from '../../../src/pd/state/command-record.ts';
 import { decodeStreams, encodeStreams } from '../../../src/pd/state/stream-record.ts';
@@ -19,7 +19,7 @@ const HOUR_MS = 3_600_000;
 const plan = (streams: StreamSet, spec: unknown): StreamsPlan =>
   planStreams({ streams, wallMs: 1 }, [{ kind: 'Stream', metadata: { name: 's' }, spec }]);
 
-test('a spec is refused, or comes back from the log, the disk and an export as it was', () => {
+test('a spec is refused, or comes back from the log, the disk and an export as it was', async () => {
   const mostly = (...good: readonly unknown[]) =>
     fc.oneof({ weight: 5, arbitrary: fc.constantFrom(...good) }, { weight: 1, arbitrary: fc.jsonValue() });
   const specs = fc.record(
@@ -32,7 +32,7 @@ test('a spec is refused, or comes back from the log, the disk and an export as i
     },
     { requiredKeys: [] },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(specs, (spec) => {
       const { results, changes } = plan(NO_STREAMS, spec);
       expect(results[0]?.outcome).toBe(changes.streams === undefined ? 'refused' : 'created');

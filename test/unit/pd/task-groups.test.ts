@@ -1,5 +1,5 @@
 /** Task groups in the placement service: what is written is what is read back, and sessions across changes of the lead. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { toHex } from '../../../src/base/bytes.ts';
 import type { WriteBatch } from '../../../src/env/engine.ts';
@@ -56,7 +56,7 @@ const reason = (work: Promise<unknown>): Promise<unknown> =>
 const contentOf = ({ groups }: TaskGroupState): unknown =>
   new Map([...groups].map(([name, { head, log, checkpoints }]) => [name, [head, log.map(toHex), checkpoints]]));
 
-test('a member that restarts before every command of the log holds the same as one that never does', () => {
+test('a member that restarts before every command of the log holds the same as one that never does', async () => {
   const holds = fc.property(fc.array(commands, { minLength: 60, maxLength: 100 }), (all) => {
     const steady = new TaskGroupState(SMALL);
     const disk = new Map<string, Uint8Array>();
@@ -80,7 +80,7 @@ test('a member that restarts before every command of the log holds the same as o
       expect(disk.size).toBeLessThanOrEqual(10);
     }
   });
-  fc.assert(holds, { numRuns: 40, seed: 1 });
+  await fc.assert(holds, { numRuns: 40, seed: 1 });
 });
 
 describe('a session', () => {

@@ -424,7 +424,7 @@ describe('the raft log', () => {
     log.append(Array.from({ length: 30 }, (_, i) => entry(1, 81 + i, 'x'.repeat(i % 5))));
     const limit = 100;
     const pages: Entry[] = [];
-    for (let next = 51; next <= log.lastIndex; ) {
+    for (let next = 51; next <= log.lastIndex;) {
       const page = log.slice(next, log.lastIndex + 1, limit) as readonly Entry[];
       expect(page.length).toBeGreaterThan(0);
       if (next + page.length <= log.lastIndex) {

@@ -1,5 +1,5 @@
 /** The summary of a region's changes never omits one, and stays exact for quiet keys beside busy ones. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { EMPTY_BYTES, prefixEnd, utf8 } from '../../../src/base/bytes.ts';
 import { FULL_RANGE, isEmptyRange, type KeyRange, rangeContains, rangesOverlap } from '../../../src/base/key-range.ts';
@@ -13,7 +13,7 @@ function write(summary: ChangeSummary, key: string, ms: number): void {
   summary.noteKey(utf8(key), 16);
 }
 
-test('no change is omitted, whatever is merged, split or deleted', () => {
+test('no change is omitted, whatever is merged, split or deleted', async () => {
   const letters = fc.string({ unit: fc.constantFrom('a', 'b', 'c'), minLength: 1, maxLength: 4 });
   const key = fc.tuple(fc.constantFrom('', 'b'.repeat(127)), letters).map((parts) => utf8(parts.join('')));
   const range = fc.record({ start: key, end: fc.oneof(key, fc.constant(EMPTY_BYTES)) }).filter((r) => !isEmptyRange(r));
@@ -45,7 +45,7 @@ test('no change is omitted, whatever is merged, split or deleted', () => {
       expect(changes.filter(({ ts, touches }) => ts > afterTs && ts <= throughTs && touches(keys))).toEqual([]);
     }
   });
-  fc.assert(property, { seed: 33, numRuns: 50 });
+  await fc.assert(property, { seed: 33, numRuns: 50 });
 });
 
 test('a quiet prefix stays exact beside thousands of busy keys and deleted ranges', () => {

@@ -1,5 +1,5 @@
 /** A write wakes only the readers of its keys. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { EMPTY_BYTES, keyAfter, prefixEnd, utf8 } from '../../../src/base/bytes.ts';
 import { regionId } from '../../../src/base/ids.ts';
@@ -40,7 +40,7 @@ test('no reader is moved past commits that the feed has not seen', () => {
   expect(woken.get('config/')).toEqual({ quietTs: 10n, throughTs: 10n, changes: [] });
 });
 
-test('the index finds exactly the ranges that contain a key', () => {
+test('the index finds exactly the ranges that contain a key', async () => {
   const key = fc
     .uint8Array({ min: 254, maxLength: 3 })
     .chain((bytes) => fc.constantFrom(bytes, Uint8Array.of(0, ...bytes)));
@@ -57,5 +57,5 @@ test('the index finds exactly the ranges that contain a key', () => {
     const all: readonly { range: KeyRange }[] = items;
     expect(new Set(index.containing(asked))).toEqual(new Set(all.filter((item) => rangeContains(item.range, asked))));
   });
-  fc.assert(property, { seed: 8, numRuns: 200 });
+  await fc.assert(property, { seed: 8, numRuns: 200 });
 });

@@ -1,7 +1,7 @@
 /** Streams without HTTP/2, on real sockets. */
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, onTestFinished, test } from 'vitest';
 import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import { RpcError, RpcStatus, type StreamEnd, type StreamHandler } from '../../../src/env/net.ts';
@@ -189,7 +189,7 @@ function frame(body: Uint8Array) {
   return bytes;
 }
 
-test('frames are the same however they are cut', () => {
+test('frames are the same however they are cut', async () => {
   const property = fc.property(fc.array(fc.uint8Array()), fc.integer({ min: 1, max: 40 }), (bodies, step) => {
     const bytes = Buffer.concat(bodies.map(frame));
     const found: Uint8Array[] = [];
@@ -199,7 +199,7 @@ test('frames are the same however they are cut', () => {
     }
     expect(found).toEqual(bodies);
   });
-  fc.assert(property, { seed: 1, numRuns: 300 });
+  await fc.assert(property, { seed: 1, numRuns: 300 });
 });
 
 test('any flipped bit of a header is noticed at once', () => {

@@ -113,7 +113,7 @@ describe('GrpcNet', () => {
   });
 
   test('an answer that arrives while its reader computes counts, also after the deadline', async () => {
-    const server = spawn(process.execPath, ['--import', 'tsx', ANSWERING_SERVER], {
+    const server = spawn(process.execPath, [ANSWERING_SERVER], {
       stdio: ['pipe', 'pipe', 'inherit'],
     });
     const [address] = (await once(server.stdout, 'data')) as [Buffer];

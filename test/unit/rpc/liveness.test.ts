@@ -14,7 +14,7 @@ describe('the judge of a connection', () => {
       nowMs: () => nowMs,
     });
     const pass = (ms: number): void => {
-      for (const end = nowMs + ms; nowMs < end; ) {
+      for (const end = nowMs + ms; nowMs < end;) {
         nowMs += TICK_MS;
         liveness.tick();
       }

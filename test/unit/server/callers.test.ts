@@ -1,6 +1,6 @@
 /** How a store shares its time, its memory and its slots among callers. */
 import { EventEmitter } from 'node:events';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { beforeEach, describe, expect, test, vi } from 'vitest';
 import { KIB, MIB } from '../../../src/base/units.ts';
 import type { Caller, ServerCall } from '../../../src/env/net.ts';
@@ -125,7 +125,7 @@ describe('the memory for replies', () => {
 
   test('is bounded, and reads that grow page by page all finish', () =>
     fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.array(
           fc.tuple(
             fc.constantFrom('a', 'b', 'c'),

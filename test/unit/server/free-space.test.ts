@@ -128,7 +128,7 @@ test('while a disk is full, PD is asked again after each MiB and each second', a
   await check();
   expect(cluster.fullStores).toEqual([2]);
   state.pd = [];
-  for (let ms = 0; ms < 1000; ) {
+  for (let ms = 0; ms < 1000;) {
     ms += await check();
   }
   expect([cluster.fullStores, state.reports]).toEqual([[], 4]);

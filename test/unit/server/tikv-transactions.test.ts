@@ -1,5 +1,5 @@
 /** What the wire adds to the transactional core. The real clients in the long suite cover the ordinary calls. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { beforeEach, describe, expect, test } from 'vitest';
 import { compareBytes, fromUtf8, toHex, utf8 } from '../../../src/base/bytes.ts';
 import { decodeKey, encodeKey } from '../../../src/codec/encoded-key.ts';
@@ -185,9 +185,9 @@ describe('encoded keys', () => {
     expect(toHex(encodeKey(utf8('abcdefgh')))).toBe('6162636465666768ff0000000000000000f7');
   });
 
-  test('keep their order and decode again', () => {
+  test('keep their order and decode again', async () => {
     const key = fc.uint8Array({ maxLength: 20, max: 2 });
-    fc.assert(
+    await fc.assert(
       fc.property(key, key, (a, b) => {
         expect(decodeKey(encodeKey(a))).toEqual(a);
         expect(Math.sign(compareBytes(encodeKey(a), encodeKey(b)))).toBe(Math.sign(compareBytes(a, b)));

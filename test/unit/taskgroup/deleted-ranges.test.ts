@@ -1,5 +1,5 @@
 /** A receiver that knows only single keys ends with the keys of the cluster, whatever fails or is repeated. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { AppError } from '../../../src/base/app-error.ts';
 import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
@@ -34,53 +34,48 @@ function apply(keys: Set<string>, record: SinkRecord): void {
 
 test('deleted ranges arrive as the deletes of their keys', async () => {
   const faults = fc.array(fc.nat(3), { maxLength: 40 });
-  const holds = fc.asyncProperty(
-    fc.array(records, { maxLength: 20 }),
-    faults,
-    fc.nat(20),
-    async (all, dice, crashTo) => {
-      const [source, held, indexed] = [new Set<string>(), new Set<string>(), new Set<string>()];
-      all.forEach((record) => apply(source, record));
-      const step = async (run: () => void): Promise<void> => {
-        await Promise.resolve();
-        if (dice.pop() === 0) {
-          throw new AppError('Sink', 'later', { retry: 'backoff' });
-        }
-        run();
-      };
-      const index: KeyIndex = {
-        add: (keys) => step(() => keys.forEach((one) => indexed.add(fromUtf8(one)))),
-        remove: (keys) => step(() => keys.forEach((one) => indexed.delete(fromUtf8(one)))),
-        first: ({ start, end }) =>
-          Promise.resolve(
-            [...indexed]
-              .filter((name) => within(name, start, end))
-              .toSorted()
-              .slice(0, 2)
-              .map(utf8),
-          ),
-      };
-      const receive: Sink['write'] = async (some, _signal, onSafe) => {
-        for (const [i, record] of some.entries()) {
-          expect(record).not.toMatchObject({ change: { type: 'delete-range' } });
-          await step(() => apply(held, record));
-          onSafe?.(i + 1);
-        }
-      };
-      const write = expandRanges(receive, index);
-      // The second round is a task that resumes at an older checkpoint.
-      for (let safe of [0, crashTo]) {
-        for (let tries = 0; safe < all.length && tries < 100; tries++) {
-          const from = safe;
-          await write(all.slice(from), WANTED, (count) => {
-            safe = from + count;
-          }).catch((error: unknown) => expect(error).toBeInstanceOf(AppError));
-        }
-        expect(held).toEqual(source);
-        expect([...held].filter((name) => !indexed.has(name))).toEqual([]);
+  const holds = fc.property(fc.array(records, { maxLength: 20 }), faults, fc.nat(20), async (all, dice, crashTo) => {
+    const [source, held, indexed] = [new Set<string>(), new Set<string>(), new Set<string>()];
+    all.forEach((record) => apply(source, record));
+    const step = async (run: () => void): Promise<void> => {
+      await Promise.resolve();
+      if (dice.pop() === 0) {
+        throw new AppError('Sink', 'later', { retry: 'backoff' });
       }
-    },
-  );
+      run();
+    };
+    const index: KeyIndex = {
+      add: (keys) => step(() => keys.forEach((one) => indexed.add(fromUtf8(one)))),
+      remove: (keys) => step(() => keys.forEach((one) => indexed.delete(fromUtf8(one)))),
+      first: ({ start, end }) =>
+        Promise.resolve(
+          [...indexed]
+            .filter((name) => within(name, start, end))
+            .toSorted()
+            .slice(0, 2)
+            .map(utf8),
+        ),
+    };
+    const receive: Sink['write'] = async (some, _signal, onSafe) => {
+      for (const [i, record] of some.entries()) {
+        expect(record).not.toMatchObject({ change: { type: 'delete-range' } });
+        await step(() => apply(held, record));
+        onSafe?.(i + 1);
+      }
+    };
+    const write = expandRanges(receive, index);
+    // The second round is a task that resumes at an older checkpoint.
+    for (let safe of [0, crashTo]) {
+      for (let tries = 0; safe < all.length && tries < 100; tries++) {
+        const from = safe;
+        await write(all.slice(from), WANTED, (count) => {
+          safe = from + count;
+        }).catch((error: unknown) => expect(error).toBeInstanceOf(AppError));
+      }
+      expect(held).toEqual(source);
+      expect([...held].filter((name) => !indexed.has(name))).toEqual([]);
+    }
+  });
   await fc.assert(holds, { seed: 1, numRuns: 200 });
 });
 

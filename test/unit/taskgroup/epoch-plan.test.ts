@@ -1,5 +1,5 @@
 /** What a leader does with each kind of partition. The members are a and b; z is lost. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { PartitionRecord } from '../../../src/meta/partition-record.ts';
 import { fencePartition, holdingOf, takeClaim } from '../../../src/taskgroup/protocol/claims.ts';
@@ -65,8 +65,8 @@ test('an offer is good for one claim', () => {
   expect(owners).toEqual(['a', undefined]);
 });
 
-test('exactly the ownerless are offered, as evenly as can be, in whatever order they were read', () => {
-  fc.assert(
+test('exactly the ownerless are offered, as evenly as can be, in whatever order they were read', async () => {
+  await fc.assert(
     fc.property(fc.array(fc.constantFrom('a', 'b', 'z', ''), { maxLength: 40 }), (owners) => {
       const entries = owners.map((owner, i) => [`${i}-1`, record(owner)] as const);
       const plan = rebalance(new Map(entries));

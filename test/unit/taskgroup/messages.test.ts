@@ -1,5 +1,5 @@
 /** Messages of the sync topic: their JSON, and what each does to the consolidated state. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import { heartbeatTopic, syncTopic } from '../../../src/taskgroup/backend.ts';
@@ -81,8 +81,8 @@ describe('JSON', () => {
     expect(Object.keys(sent[0]?.connectorState[0] ?? {}).slice(0, 4)).toEqual(Object.keys(bareState));
   });
 
-  test('times are those of Date', () => {
-    fc.assert(
+  test('times are those of Date', async () => {
+    await fc.assert(
       fc.property(fc.integer({ min: 0, max: 2 ** 44 }), (ms) => isoTime(ms) === new Date(ms).toISOString()),
       { numRuns: 2_000 },
     );
@@ -107,9 +107,9 @@ describe('JSON', () => {
     expect(read.map((one) => [one.offset, one.message.connectorState])).toEqual([[0, whole.connectorState]]);
   });
 
-  test('no value in any field makes a task throw', () => {
+  test('no value in any field makes a task throw', async () => {
     const sound = message('IM', 2, { ...state('a', 9, 1), share: { x: { ...HOLDING, to: 'me' } } });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(26), fc.jsonValue({ maxDepth: 2 }), (place, junk) => {
         let at = 0;
         const read = decodeMessage(
@@ -171,9 +171,9 @@ describe('merging', () => {
     expect(fold(EPOCH, at(1), at(3), at(2)).states.get('a')?.stateTimestamp).toBe(isoTime(3));
   });
 
-  test('within an epoch neither order nor doubles matter', () => {
+  test('within an epoch neither order nor doubles matter', async () => {
     const one = fc.tuple(fc.nat(20), fc.nat(20)).map(([a, b]) => message('IM', 2, state('a', a), state('b', b)));
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(one),
         (list) => summary(fold(EPOCH, ...list)) === summary(fold(EPOCH, ...list.toReversed(), EPOCH, ...list)),

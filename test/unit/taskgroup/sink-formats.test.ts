@@ -1,5 +1,5 @@
 /** The lines that sinks write, and the texts that name sinks. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { utf8 } from '../../../src/base/bytes.ts';
 import { parseKafkaAddress } from '../../../src/taskgroup/kafka/address.ts';
@@ -146,14 +146,14 @@ describe('formats', () => {
     expect(parsed(changeOf('k', '1,"op":"delete"'), 'native', 'json')).toMatchObject({ op: 'put', encoding: 'utf8' });
   });
 
-  test('lose no byte', () => {
+  test('lose no byte', async () => {
     const bytes = fc.oneof(
       fc.uint8Array(),
       fc.string({ unit: fc.constantFrom(...'a\n"é😀') }).map((text) => utf8(`\uFEFF${text}`)),
     );
     const back = (text = '', encoding = 'utf8'): Uint8Array =>
       new Uint8Array(Buffer.from(text, encoding as BufferEncoding));
-    fc.assert(
+    await fc.assert(
       fc.property(bytes, bytes, fc.constantFrom<Encoding>('utf8', 'hex', 'base64'), (key, value, encoding) => {
         const found = parsed(changeOf('', '', { key, value }), 'native', encoding);
         expect([back(found['key'], found['keyEncoding']), back(found['value'], found['encoding'])]).toEqual([
@@ -205,10 +205,10 @@ describe('the text of a sink', () => {
     expect(() => parseSink(text)).toThrow(why);
   });
 
-  test('is understood or refused with a hint, whatever it is', () => {
+  test('is understood or refused with a hint, whatever it is', async () => {
     const start = fc.constantFrom('', 'jsonl:', 'kafka://', 'kafkas://a/t?', 'http://', 'http://%@a#', 'stdout?');
     const rest = fc.array(fc.oneof(fc.constantFrom(...'?#&=/:,@%[]', '__proto__', 'control', 'batch'), fc.string()));
-    fc.assert(
+    await fc.assert(
       fc.property(start, rest, fc.constantFrom(parseSink, parseKafkaAddress), (head, tail, parse) => {
         try {
           parse(head + tail.join(''));

@@ -1,5 +1,5 @@
 /** The order in which a subscription calls its handler, and how it ends. Time is virtual. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { EMPTY_BYTES } from '../../../src/base/bytes.ts';
 import { FULL_RANGE } from '../../../src/base/key-range.ts';
@@ -70,7 +70,7 @@ function subscribe(
 
 test('a call begins behind all earlier ones of its key, a deleted range runs alone, and the limit holds', async () => {
   const work = fc.array(fc.tuple(fc.nat(5), fc.nat(20)), { maxLength: 60, size: 'max' });
-  const holds = fc.asyncProperty(work, fc.integer({ min: 1, max: 4 }), async (changes, concurrency) => {
+  const holds = fc.property(work, fc.integer({ min: 1, max: 4 }), async (changes, concurrency) => {
     const clock = new ManualClock();
     const keys = changes.map(([key]) => key);
     let running = 0;

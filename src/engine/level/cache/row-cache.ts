@@ -133,7 +133,7 @@ export class RowCache {
   }
 
   #fillGaps(range: KeyRange, rows: readonly Row[], mark: number): void {
-    for (let start = range.start, at = 0; compareBytes(start, range.end) < 0; ) {
+    for (let start = range.start, at = 0; compareBytes(start, range.end) < 0;) {
       const from = at;
       const known = this.#runAt(start);
       const end = known?.end ?? lowest(lowest(range.end, this.#runs.higher(start)?.[0]), rows[at + RUN_ROWS]?.[0]);

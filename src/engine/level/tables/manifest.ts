@@ -18,7 +18,7 @@ const Tag = { Comparator: 1, CompactPointer: 5, DeletedFile: 6, NewFile: 7 } as 
 /** Up to the first that is not sound: either that one was never synced, or LevelDB refuses the manifest. */
 function* recordsOf(manifest: Buffer): Generator<Buffer> {
   const fragments: Buffer[] = [];
-  for (let at = 0; at + HEADER_BYTES <= manifest.length; ) {
+  for (let at = 0; at + HEADER_BYTES <= manifest.length;) {
     const end = at + HEADER_BYTES + manifest.readUInt16LE(at + 4);
     if (maskedCrc32c(manifest.subarray(at + 6, end)) !== manifest.readUInt32LE(at)) {
       return;

@@ -7,7 +7,7 @@ const LONG_LITERAL = 60;
 export function uncompress(input: Buffer): Buffer {
   const reader = new Cursor(input);
   const output = Buffer.alloc(reader.varint());
-  for (let filled = 0; filled < output.length; ) {
+  for (let filled = 0; filled < output.length;) {
     const tag = reader.fixed(1);
     const [kind, high] = [tag & 3, tag >>> 2];
     if (kind === 0) {

@@ -45,7 +45,7 @@ export function valuesOf(list: OwnRecord, isWanted: (end: number) => boolean = (
   const values: Listed[] = [];
   const { buffer, byteOffset, byteLength } = list.value;
   const view = new DataView(buffer, byteOffset, byteLength);
-  for (let at = 0, offset = startOf(list); at < byteLength; ) {
+  for (let at = 0, offset = startOf(list); at < byteLength;) {
     const keyEnd = at + LENGTH_BYTES + view.getUint32(at, true);
     const length = view.getFloat64(keyEnd + LENGTH_BYTES);
     if (isWanted(offset + length)) {

@@ -106,7 +106,7 @@ export class MergeRuns {
       return leavesRoom(cluster.config, total, usage) && isQuiet(cluster.config, addUsage(total, usage));
     };
     for (const side of ['previous', 'next'] as const) {
-      for (let last = start; members.length < RUN_REGIONS_MAX; ) {
+      for (let last = start; members.length < RUN_REGIONS_MAX;) {
         const info = cluster.tree.neighbours(last)[side];
         if (info === undefined || !mayJoin(context, last, info) || !fits(info)) {
           break;

@@ -33,7 +33,7 @@ export async function sendSnapshotFrame(
     await channel.unary(installSnapshot.path, bytes, { timeoutMs: PIECE_TIMEOUT_MS, metadata });
     return;
   }
-  for (let offset = 0, size = PIECE_BYTES; offset < bytes.length; ) {
+  for (let offset = 0, size = PIECE_BYTES; offset < bytes.length;) {
     const startedMs = clock.monoMs();
     const piece = { offset, totalBytes: bytes.length, data: bytes.subarray(offset, offset + size) };
     await unaryCall(channel, installSnapshotPiece, piece, { timeoutMs: PIECE_TIMEOUT_MS, metadata });

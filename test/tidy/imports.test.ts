@@ -302,7 +302,7 @@ describe('third-party packages', () => {
       ...manifest.optionalDependencies,
       ...manifest.devDependencies,
     });
-    expect(all.filter(([, version]) => !/^\d+\.\d+\.\d+$/.test(version))).toEqual([]);
+    expect(all.filter(([, version]) => !/^(npm:\w+@)?\d+\.\d+\.\d+$/.test(version))).toEqual([]);
   });
 
   test('are imported by one folder each', () => {

@@ -60,10 +60,10 @@ function findingsInSource(path: string, source: string): string[] {
     plugins: path.endsWith('.tsx') ? ['typescript', 'jsx'] : ['typescript'],
   });
   return (tokens as Token[]).flatMap(({ type, value, loc }) =>
-    ['string', 'template', 'jsxText'].includes(type.label ?? '') &&
+    ['string', '...${', '...`', 'jsxText'].includes(type.label ?? '') &&
     typeof value === 'string' &&
     value.includes(' ') &&
-    !FIXED_TEXTS.has(value)
+    !FIXED_TEXTS.has(value.replaceAll(/^[`}]|(`|\$\{)$/g, ''))
       ? findingsIn(`${path}:${loc.start.line}`, value.replaceAll(/\s+/g, ' '))
       : [],
   );

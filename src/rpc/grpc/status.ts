@@ -2,7 +2,7 @@
 import { Metadata, type ServiceError, status as GrpcStatus } from '@grpc/grpc-js';
 import { RpcError, RpcStatus, type RpcStatusCode, type StreamEnd } from '../../env/net.ts';
 import type { TlsFailure } from '../tls-failure.ts';
-import { INADEQUATE_TEXT } from './tls-diagnosis.ts';
+import { isTlsRefusal } from './tls-diagnosis.ts';
 
 /** grpc-js hands out no mark for "never left this process" except this text of its load balancer. */
 const NOT_CONNECTED_TEXT = 'No connection established';
@@ -16,7 +16,7 @@ const KNOWN_STATUS: ReadonlySet<number> = new Set(Object.values(RpcStatus));
 /** Codes without a name in the seam (data loss, unauthenticated) count as UNKNOWN. */
 function toStatusCode(code: number, details: string): RpcStatusCode {
   // grpc-js reports a refused connection as PERMISSION_DENIED, but the next one may show a renewed certificate.
-  if ((code === GrpcStatus.INTERNAL && details.startsWith(BROKEN_TEXT)) || details.startsWith(INADEQUATE_TEXT)) {
+  if ((code === GrpcStatus.INTERNAL && details.startsWith(BROKEN_TEXT)) || isTlsRefusal(details)) {
     return RpcStatus.UNAVAILABLE;
   }
   return KNOWN_STATUS.has(code) ? (code as RpcStatusCode) : RpcStatus.UNKNOWN;
@@ -24,7 +24,7 @@ function toStatusCode(code: number, details: string): RpcStatusCode {
 
 function neverLeft(code: number, details: string): boolean {
   return (
-    details.startsWith(INADEQUATE_TEXT) ||
+    isTlsRefusal(details) ||
     (code === GrpcStatus.UNAVAILABLE &&
       (details.startsWith(NOT_CONNECTED_TEXT) || details.startsWith(NOT_RESOLVED_TEXT)))
   );

@@ -16,12 +16,16 @@ const ANSWER_BYTES_MAX = 512;
 /** Failures of the network itself: TLS was never reached, and nobody has to be asked again. */
 const BELOW_TLS = /ECONNREFUSED|ETIMEDOUT|EHOSTUNREACH|ENETUNREACH|ENOTFOUND|EAI_AGAIN|resolution failed/i;
 
-/** Streams that fell to INADEQUATE_SECURITY, which nothing but our refusal uses. */
-export const INADEQUATE_TEXT = 'Protocol not secure enough';
+/**
+ * Whether a call ended with INADEQUATE_SECURITY, which only our refusal uses. gRPC reports that in the second way if the
+ * request was still being written.
+ */
+export const isTlsRefusal = (details: string): boolean =>
+  details.startsWith('Protocol not secure enough') || details === 'Write error: Session closed with error code 12';
 
 /** Whether the text of a failed call may hide a question of TLS. Such a call was certainly not carried out. */
 export const mayBeTls = (details: string): boolean =>
-  details.startsWith(INADEQUATE_TEXT) ||
+  isTlsRefusal(details) ||
   (details.startsWith('No connection established') && !BELOW_TLS.test(details.replace(/Resolution note:.*$/s, '')));
 
 const UNKNOWN_AUTHORITY: ReadonlySet<string> = new Set([

@@ -33,7 +33,10 @@ test('what has no map stays as it is, and no error is in the way', () => {
   const error = errorAt('/nowhere/built.js:2:9');
   nameSourceLines(error);
   expect(error.stack).toBe('Error: broken\n    at fail (/nowhere/built.js:2:9)');
-  const frozen = Object.freeze(errorAt(`${join(directory, 'built.js')}:2:9`));
+  const frozen = Object.defineProperty(new Error('broken'), 'stack', {
+    value: errorAt(`${join(directory, 'built.js')}:2:9`).stack,
+    writable: false,
+  });
   nameSourceLines(frozen);
   expect(frozen.stack).toContain('built.js:2:9');
   nameSourceLines('a text');

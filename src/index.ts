@@ -44,7 +44,7 @@ export { Lock, type LockedWork, type LockOptions } from './client/coordination/l
 export { Reader, ScanAt, type ScanAtOptions } from './client/txn/reader.ts';
 export type { TransactionResult } from './client/txn/run.ts';
 export { Snapshot, type SnapshotOptions } from './client/txn/snapshot.ts';
-export { Transaction, type TransactionOptions } from './client/txn/transaction.ts';
+export { type Expiry, Transaction, type TransactionOptions } from './client/txn/transaction.ts';
 export { Scan, type ScanPage } from './client/kv/scan.ts';
 export {
   type Codec,

@@ -36,7 +36,12 @@ const WITHOUT_DATA = [
   'regions',
   'close',
   'destroy',
+  'isolation',
+  'inOrder',
+  'abort',
 ];
+/** `table-model.test.ts` has a model for this call, with concurrent writers, splits and merges. */
+const IN_TABLE_MODEL = ['expiryOf'];
 const viewOf = ({ db }: CalmCluster) => db.withCodec({ key: utf8, value: utf8 });
 
 test.each([
@@ -44,9 +49,11 @@ test.each([
   ['a snapshot', Reader.prototype, Object.keys(READS)],
   ['a transaction', Transaction.prototype, ['put', 'update', 'increment', 'add', 'delete', 'deleteRange']],
 ])('the workload in swarm/calls.ts has every data call of %s', (_, prototype, made) => {
-  expect(Object.getOwnPropertyNames(prototype).filter((name) => ![...made, ...WITHOUT_DATA].includes(name))).toEqual(
-    [],
-  );
+  expect(
+    Object.getOwnPropertyNames(prototype).filter(
+      (name) => ![...made, ...WITHOUT_DATA, ...IN_TABLE_MODEL].includes(name),
+    ),
+  ).toEqual([]);
 });
 
 type Options = CompareAndSwapOptions<string> &

@@ -53,11 +53,15 @@ function rangeOf(rng: Rng) {
   return range(KEYS[first]!, rng.pick(KEYS.slice(first + 1)));
 }
 
+/** These members only serve helpers, and neither read nor write. */
+type Method = Exclude<keyof Tx, 'inOrder' | 'abort' | 'isolation'>;
+
 /** A new method of `tx` does not compile until it has an entry here. */
-const METHODS: { readonly [Name in keyof Tx]: (tx: Tx, rng: Rng, db: Numbers) => unknown } = {
+const METHODS: { readonly [Name in Method]: (tx: Tx, rng: Rng, db: Numbers) => unknown } = {
   get: (tx, rng) => tx.get(rng.pick(KEYS)),
   getMany: (tx, rng) => tx.getMany(numbered(1 + rng.below(20), () => rng.pick(KEYS))),
   has: (tx, rng) => tx.has(rng.pick(KEYS)),
+  expiryOf: (tx, rng) => tx.expiryOf(rng.pick(KEYS)),
   count: (tx, rng) => tx.count(rangeOf(rng)),
   scan: (tx, rng) =>
     tx
@@ -80,8 +84,8 @@ test.each(numbered(bySoak(2, 40), (i) => i + 1))(
       const rng = createRng(seed);
       const seen = observe(db);
       let conflicts = 0;
-      for (const first of Object.keys(METHODS) as (keyof Tx)[]) {
-        const names = [first, ...numbered(1 + rng.below(5), () => rng.pick(Object.keys(METHODS) as (keyof Tx)[]))];
+      for (const first of Object.keys(METHODS) as Method[]) {
+        const names = [first, ...numbered(1 + rng.below(5), () => rng.pick(Object.keys(METHODS) as Method[]))];
         const [argumentSeed, workMs] = [rng.below(2 ** 26), rng.pick([0, 60, 300])];
         await fill(other, KEYS);
         await other.transaction((tx) => tx.getMany(KEYS));

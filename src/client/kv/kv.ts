@@ -548,7 +548,7 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
         hasDetails: wantsDetails(options),
       };
       const run = new TransactionRun(this.#core, how, (attempt) =>
-        body(new Transaction(attempt, this.#view, this.#codecsOf)),
+        body(new Transaction(attempt, this.#view, this.#codecsOf, how.isSerializable)),
       );
       return how.hasDetails ? run.run() : run.run().then(({ value }) => value);
     });

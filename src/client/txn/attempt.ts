@@ -74,6 +74,8 @@ export class Attempt implements Source {
   #writtenBytes = 0;
   /** The latest update of each key, which the next one waits for. */
   #updates: KeyMap<Promise<unknown>> | undefined;
+  /** Resolves when the latest work of {@link inOrder} has ended. */
+  #lastInOrder: Promise<unknown> | undefined;
   readonly readSet: ReadSet = new ReadSet();
   readonly oneRegion: RegionReads;
   /** The keys whose values a schema without `encode` has changed when they were read, each with the changed field. */
@@ -263,6 +265,19 @@ export class Attempt implements Source {
   #current(key: Uint8Array, stored: Current | undefined): Current | undefined {
     const own = this.#buffered(key);
     return own === undefined ? stored : own.op === 'delete' ? undefined : appliedTo(own, stored);
+  }
+
+  async currentWithTtl(key: Uint8Array): Promise<Current | undefined> {
+    this.lifetime.use();
+    return this.#current(key, this.#needsStored(key) ? await this.#readWithTtl(key) : undefined);
+  }
+
+  inOrder<R>(work: () => R | Promise<R>): Promise<R> {
+    this.lifetime.use();
+    const ended = Promise.withResolvers<void>();
+    const result = (this.#lastInOrder ?? Promise.resolve()).then(work).finally(ended.resolve);
+    this.#lastInOrder = ended.promise;
+    return result;
   }
 
   /** With a `ttlMs` of 0, the value keeps its expiry time. */

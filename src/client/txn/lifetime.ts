@@ -47,6 +47,11 @@ export class Lifetime {
     }
   }
 
+  /** The attempt fails with this error when its function returns. */
+  abort(error: unknown): void {
+    this.#failure ??= { error };
+  }
+
   beginRead(): void {
     this.#openReads++;
   }

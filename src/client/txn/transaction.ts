@@ -33,29 +33,86 @@ export interface TransactionOptions extends CallOptions {
 /** Returns the prefix and codecs of a view. It throws if the view belongs to another connection. */
 export type ViewCodecs = <K, V>(view: Braid<K, V>) => EntryCodecs<K, V>;
 
-const PUT_OPTIONS = ['ttlMs'] as const;
-const UPDATE_OPTIONS = [...PUT_OPTIONS, 'explicitDelete'] as const;
+/** When a value expires. `tx.expiryOf` returns it, and `tx.put` takes it. */
+export class Expiry {
+  /** The time to live, for a value that the transaction has written, and for stores that cannot keep an expiry time. */
+  readonly ttlMs: number;
+  readonly expireAtMs: number | undefined;
+
+  constructor(ttlMs: number, expireAtMs: number | undefined) {
+    this.ttlMs = ttlMs;
+    this.expireAtMs = expireAtMs;
+  }
+}
+
+const TTL_OPTIONS = ['ttlMs'] as const;
+const PUT_OPTIONS = [...TTL_OPTIONS, 'expiry'] as const;
+const UPDATE_OPTIONS = [...TTL_OPTIONS, 'explicitDelete'] as const;
 
 /** One run of a transaction. Its reads see one consistent state and its own writes. It is valid only until its function ends. */
 export class Transaction<K = Uint8Array, V = Uint8Array> extends Reader<K, V> {
   readonly #attempt: Attempt;
   readonly #view: EntryCodecs<K, V>;
   readonly #codecsOf: ViewCodecs;
+  readonly #isSerializable: boolean;
 
   /** Applications get one from `db.transaction`. */
-  constructor(attempt: Attempt, view: EntryCodecs<K, V>, codecsOf: ViewCodecs) {
+  constructor(attempt: Attempt, view: EntryCodecs<K, V>, codecsOf: ViewCodecs, serializable: boolean) {
     super(attempt, view);
     this.#attempt = attempt;
     this.#view = view;
     this.#codecsOf = codecsOf;
+    this.#isSerializable = serializable;
   }
 
-  /** Buffers a write until the commit. The time to live counts from the commit. */
-  put(key: Input<K>, value: Input<V>, options?: { readonly ttlMs?: number | undefined }): void {
+  get isolation(): 'serializable' | 'snapshot' {
+    return this.#isSerializable ? 'serializable' : 'snapshot';
+  }
+
+  /** Buffers a write until the commit. The time to live counts from the commit. With `expiry`, the value expires with another one. */
+  put(
+    key: Input<K>,
+    value: Input<V>,
+    options?: { readonly ttlMs?: number | undefined; readonly expiry?: Expiry | undefined },
+  ): void {
     requireKnownOptions('put in a transaction', options, PUT_OPTIONS);
+    const expiry = options?.expiry;
+    if (expiry !== undefined && !(expiry instanceof Expiry && options?.ttlMs === undefined)) {
+      throw new InvalidArgumentError(
+        'expiry must be the result of tx.expiryOf, and cannot be used together with ttlMs',
+        {
+          hint: 'for example tx.put(key, value, { expiry: await tx.expiryOf(otherKey) })',
+        },
+      );
+    }
     const raw = entryKey(this.#view, key);
     refuseWriteBack(raw, this.#attempt.changedBySchema?.get(raw));
-    this.#attempt.write(raw, rawValue(this.#view, value, raw), ttlMsOf(options?.ttlMs));
+    this.#attempt.write(
+      raw,
+      rawValue(this.#view, value, raw),
+      expiry?.ttlMs ?? ttlMsOf(options?.ttlMs),
+      expiry?.expireAtMs,
+    );
+  }
+
+  /** Returns when a value expires, also if this transaction has written it. It is undefined for a permanent or absent value. */
+  expiryOf(key: Input<K>): Promise<Expiry | undefined> {
+    const reading = this.#attempt.currentWithTtl(entryKey(this.#view, key));
+    return guarded(reading.then((found) => (found?.ttlMs ? new Expiry(found.ttlMs, found.expireAtMs) : undefined)));
+  }
+
+  /**
+   * Runs `work` when the earlier calls of `inOrder` in this transaction have ended, through any view. A helper that reads and then
+   * writes needs this if its callers may run it concurrently. `work` must not await another such call.
+   */
+  inOrder<R>(work: () => R | Promise<R>): Promise<R> {
+    return this.#attempt.inOrder(work);
+  }
+
+  /** Throws the error, and makes the transaction fail with it even if the function catches it. Call it if a helper is left half done. */
+  abort(error: unknown): never {
+    this.#attempt.lifetime.abort(error);
+    throw error;
   }
 
   /**
@@ -82,7 +139,7 @@ export class Transaction<K = Uint8Array, V = Uint8Array> extends Reader<K, V> {
    * writers of the counter. A counter that expires keeps its expiry time.
    */
   increment(key: Input<K>, by: number = 1, options?: { readonly ttlMs?: number | undefined }): Promise<number> {
-    requireKnownOptions('increment in a transaction', options, PUT_OPTIONS);
+    requireKnownOptions('increment in a transaction', options, TTL_OPTIONS);
     requireCounterCodec(this.#view.value);
     requireAmount(by);
     return guarded(this.#attempt.increment(entryKey(this.#view, key), by, ttlMsOf(options?.ttlMs)));
@@ -93,7 +150,7 @@ export class Transaction<K = Uint8Array, V = Uint8Array> extends Reader<K, V> {
    * value is not a counter, the transaction fails and writes nothing. `ttlMs` applies only to a counter that has no expiry yet.
    */
   add(key: Input<K>, by: number = 1, options?: { readonly ttlMs?: number | undefined }): void {
-    requireKnownOptions('add in a transaction', options, PUT_OPTIONS);
+    requireKnownOptions('add in a transaction', options, TTL_OPTIONS);
     requireCounterCodec(this.#view.value);
     requireAmount(by);
     this.#attempt.add(entryKey(this.#view, key), by, ttlMsOf(options?.ttlMs));
@@ -122,7 +179,7 @@ export class Transaction<K = Uint8Array, V = Uint8Array> extends Reader<K, V> {
 
   /** Returns the same transaction with the prefix and codecs of another view of this connection. */
   use<K2, V2>(view: Braid<K2, V2>): Transaction<K2, V2> {
-    return new Transaction(this.#attempt, this.#codecsOf(view), this.#codecsOf);
+    return new Transaction(this.#attempt, this.#codecsOf(view), this.#codecsOf, this.#isSerializable);
   }
 }
 

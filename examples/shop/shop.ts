@@ -1,5 +1,6 @@
 /** The logic of a small shop: users, their orders, a billing job and a live view. `server.ts` serves it over HTTP. */
 import { type AdminClient, arrayKey, type Braid, json, within } from 'braidkv';
+import { table, UniqueViolationError } from 'braidkv/table';
 import { z } from 'zod';
 
 // Loose objects keep the fields that a newer version of the shop has stored.
@@ -18,28 +19,27 @@ export async function setUp(admin: AdminClient) {
 }
 
 export function openShop(db: Braid) {
-  const table = (name: string) => db.sub(['shop', name]);
+  const view = (name: string) => db.sub(['shop', name]);
   const byName = arrayKey('string');
   const byOrder = arrayKey('string', 'string'); // The customer and the id of the order.
   const byDate = arrayKey('string', 'date', 'string'); // The customer, the date and the id.
-  const users = table('users').withCodec({ key: byName, value: json(User) });
-  const emails = table('emails').withCodec({ key: byName, value: json<string>() });
-  const orders = table('orders').withCodec({ key: byDate, value: json(Order) });
-  const orderDates = table('order-dates').withCodec({ key: byOrder, value: json<number>() });
-  const invoices = table('invoices').withCodec({ key: byOrder, value: json<number>() });
-  const balances = table('balances').withCodec({ key: byName, value: json<number>() });
-  const unbilled = table('unbilled').withCodec({ key: byDate, value: json<string>() });
+  const users = table(view('customers'), {
+    key: byName,
+    value: json(User),
+    indexes: { email: { types: ['string'], unique: true, key: (user) => [user.email] } },
+  });
+  const orders = view('orders').withCodec({ key: byDate, value: json(Order) });
+  const orderDates = view('order-dates').withCodec({ key: byOrder, value: json<number>() });
+  const invoices = view('invoices').withCodec({ key: byOrder, value: json<number>() });
+  const balances = view('balances').withCodec({ key: byName, value: json<number>() });
+  const unbilled = view('unbilled').withCodec({ key: byDate, value: json<string>() });
 
   /** Creates or changes a user. Returns false if another user has the email address. */
   const saveUser = (id: string, user: User) =>
-    users.transaction(async (tx) => {
-      const [owner = id, old] = await Promise.all([tx.use(emails).get([user.email]), tx.get([id])]);
-      if (owner !== id) return false;
-      if (old) tx.use(emails).delete([old.email]);
-      tx.use(emails).put([user.email], id);
-      tx.put([id], { ...old, ...user });
-      return true;
-    });
+    users.update([id], (old) => ({ ...old, ...user })).then(
+      () => true,
+      (error) => (error instanceof UniqueViolationError ? false : Promise.reject(error)),
+    );
 
   /** Changes the name of a user, if there is one. */
   const renameUser = (id: string, name: string) => users.update([id], (user) => user && { ...user, name });
@@ -47,7 +47,7 @@ export function openShop(db: Braid) {
   /** The caller chooses the id, so a repeated call places nothing. Returns the order's date, or undefined for an unknown customer. */
   const placeOrder = (customer: string, id: string, order: Order, now = new Date()) =>
     orders.transaction(async (tx) => {
-      const [isKnown, placed] = await Promise.all([tx.use(users).has([customer]), tx.use(orderDates).get([customer, id])]);
+      const [isKnown, placed] = await Promise.all([users.in(tx).has([customer]), tx.use(orderDates).get([customer, id])]);
       if (!isKnown) return undefined;
       if (placed !== undefined) return new Date(placed);
       tx.use(orderDates).put([customer, id], now.getTime());

@@ -212,7 +212,10 @@ async function upgrade(drill: Drill): Promise<string> {
   await site.run(`braid archive verify ${ARCHIVE}`);
   await traffic.stop();
   await Promise.all(site.running('shop').map((shop) => shop.end()));
-  traffic.start(await drill.startShop());
+  const url = await drill.startShop();
+  // The example has no migration, and the shop of another version may keep its users under other keys.
+  await traffic.register(url);
+  traffic.start(url);
   const after = await versionOf();
   if (after === before) {
     throw new RunFailure('vacuous', `the cluster still has the version ${before}`);

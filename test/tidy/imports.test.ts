@@ -60,6 +60,7 @@ const ALLOWED: Readonly<Record<string, readonly string[]>> = {
     'dashboard',
   ],
   adapters: ['base', 'meta', 'client'],
+  table: ['base', 'client'],
   dashboard: ['base', 'client'],
   testing: [
     'base',
@@ -111,6 +112,7 @@ const PACKAGE_FOLDERS: Readonly<Record<string, string>> = {
 const ENTRY_POINTS: ReadonlySet<string> = new Set([
   'src/index.ts',
   'src/backup/index.ts',
+  'src/table/index.ts',
   'src/testing/index.ts',
   'src/client/kv/msgpack-codec.ts',
   'src/adapters/level/index.ts',

@@ -6,6 +6,7 @@ import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import * as backup from '../../../src/backup/index.ts';
 import * as sdk from '../../../src/index.ts';
+import * as tables from '../../../src/table/index.ts';
 import { startCluster } from '../../../src/testing/index.ts';
 import { skippedLines, stepsOf } from '../../support/manual-page.ts';
 import { ROOT, readText } from '../../tidy/source-tree.ts';
@@ -249,7 +250,7 @@ test('require and import give the same exports, under their own names', () => {
     'BraidStore',
   ];
   expect(run('node both.cjs', fromTarball).trim().split('\n').toSorted()).toEqual(
-    [...Object.keys(sdk), ...Object.keys(backup), ...others].toSorted(),
+    [...Object.keys(sdk), ...Object.keys(backup), ...Object.keys(tables), ...others].toSorted(),
   );
 });
 

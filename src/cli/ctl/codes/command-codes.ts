@@ -62,6 +62,21 @@ export const COMMAND_CODES: readonly CodeEntry[] = entriesOf('command', 'not mad
     'Close the iterator.',
   ],
   [
+    'UniqueViolation',
+    'Two records of a table would have the same key in a unique index.',
+    'Choose another value, or change the other record, which the error names.',
+  ],
+  [
+    'IndexNotReady',
+    'An index of a table is not built, is still being built, or was dropped.',
+    'Call build() of the index. A dropped index needs a new name.',
+  ],
+  [
+    'IndexMismatch',
+    'A table has an index that this program does not declare, or whose entries differ from its declaration.',
+    'Declare the index as it was built, and give a changed index a new name. After writes that bypassed the table, call check({ repair: true }).',
+  ],
+  [
     'LeaseLost',
     'A lock, a leadership or a lease has ended: it was released, deleted, or not renewed in time.',
     'Stop the work that depends on it, and acquire it again. If short outages cause this, use a longer TTL.',

@@ -210,7 +210,9 @@ const ADVICE_FOR_PROGRAMS: Readonly<Record<string, string>> = {
 
 /** Returns the entries for the codes that the SDK's error classes declare. */
 function sdkEntries(): CodeEntry[] {
-  const source = readFileSync(new URL('../src/client/core/errors.ts', import.meta.url), 'utf8');
+  const source = ['client/core', 'table']
+    .map((folder) => readFileSync(new URL(`../src/${folder}/errors.ts`, import.meta.url), 'utf8'))
+    .join('');
   const declared = source.match(/(?<=declare readonly code: ')\w+/g) ?? [];
   return [...declared, ...MAINTENANCE_CODES, 'TransactionRestart', 'Internal']
     .toSorted()

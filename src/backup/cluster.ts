@@ -1,7 +1,9 @@
 /** The connection to a cluster as backups and restores use it, and the options that both share. */
 import { utf8 } from '../base/bytes.ts';
+import { asArrayPrefix } from '../base/tuple-encoding.ts';
 import type { AdminClient } from '../client/admin/admin.ts';
 import { InvalidArgumentError, PermissionDeniedError } from '../client/core/errors.ts';
+import { encodePartialKey, type Prefix } from '../client/kv/array-key.ts';
 import { requireLimit } from '../client/kv/ranges.ts';
 import type { CallOptions } from '../client/core/options.ts';
 import type { RegionData } from '../client/kv/region-data.ts';
@@ -76,13 +78,16 @@ async function featureLevelOf(
 }
 
 /** Returns the bytes of a prefix that selects keys. Without a prefix, all keys are selected. */
-export const selectingPrefix = (prefix: string | Uint8Array | undefined): Uint8Array =>
+export const selectingPrefix = (prefix: Prefix | undefined): Uint8Array =>
   prefix === undefined ? utf8('') : requireLimit(prefixBytes(prefix), 'the prefix', 'for all keys, omit the prefix');
 
-/** A string stands for its UTF-8 bytes. */
-export function prefixBytes(prefix: string | Uint8Array): Uint8Array {
-  if (typeof prefix !== 'string' && !ArrayBuffer.isView(prefix)) {
-    throw new InvalidArgumentError('a prefix must be a string or a Uint8Array');
+/** A string stands for its UTF-8 bytes. `endOfPrefix` gives the end of the keys that the result selects. */
+export function prefixBytes(prefix: Prefix): Uint8Array {
+  if (Array.isArray(prefix)) {
+    return prefix.length === 0 ? utf8('') : asArrayPrefix(encodePartialKey(prefix));
   }
-  return typeof prefix === 'string' ? utf8(prefix) : prefix;
+  if (typeof prefix !== 'string' && !ArrayBuffer.isView(prefix)) {
+    throw new InvalidArgumentError('a prefix must be a string, a Uint8Array or an array');
+  }
+  return typeof prefix === 'string' ? utf8(prefix) : (prefix as Uint8Array);
 }

@@ -1,5 +1,6 @@
 /** Byte strings. Order is unsigned lexicographic everywhere, the order LevelDB and TiKV use. */
 import { parseArrayKey } from './array-key-text.ts';
+import { isArrayPrefix, tuplePrefixEnd } from './tuple-encoding.ts';
 
 export const EMPTY_BYTES: Uint8Array = new Uint8Array(0);
 
@@ -93,6 +94,10 @@ export function prefixEnd(prefix: Uint8Array): Uint8Array {
   return EMPTY_BYTES;
 }
 
+/** Returns the end of the keys with a prefix that a user has given. An array matches whole elements. */
+export const endOfPrefix = (prefix: Uint8Array): Uint8Array =>
+  isArrayPrefix(prefix) ? tuplePrefixEnd(prefix) : prefixEnd(prefix);
+
 export const toHex = (bytes: Uint8Array): string =>
   Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('hex');
 
@@ -140,6 +145,10 @@ export function unescapeKey(text: string): Uint8Array | undefined {
   }
   return copyBytes(bytes.subarray(0, length));
 }
+
+/** Whether a text is read as another key by {@link unescapeKey} than as UTF-8, or looks like an array. */
+export const isAmbiguousKeyText = (text: string): boolean =>
+  /^\[.*\]$|\\\[/s.test(text) || (text.includes('\\') && unescapeKey(text) !== undefined);
 
 /** Returns the shortest start of `key` that sorts after the smaller key `previous`. As a region boundary, it reveals the least of `key`. */
 export const shortestSeparator = (previous: Uint8Array, key: Uint8Array): Uint8Array =>

@@ -134,3 +134,10 @@ function terminatedAt(bytes: Uint8Array, start: number, isText: boolean): Found 
  * followed by 0xff belong to a longer string, which continues with a zero byte.
  */
 export const tuplePrefixEnd = (prefix: Uint8Array): Uint8Array => Uint8Array.from([...prefix, 0xff]);
+
+const ARRAY_PREFIX: unique symbol = Symbol('array prefix');
+
+/** Notes on encoded bytes that they end with whole elements, which the bytes alone do not show. */
+export const asArrayPrefix = (bytes: Uint8Array): Uint8Array => Object.defineProperty(bytes, ARRAY_PREFIX, {});
+
+export const isArrayPrefix = (bytes: Uint8Array): boolean => ARRAY_PREFIX in bytes;

@@ -2,7 +2,7 @@
 import type { Command } from 'commander';
 import { parseArrayKey } from '../base/array-key-text.ts';
 
-const KEY_NAMES: ReadonlySet<string> = new Set(['key', 'start', 'end', 'prefix', 'toPrefix', 'read', 'write']);
+const KEY_NAMES: ReadonlySet<string> = new Set('key start end at prefix toPrefix keyPrefix read write'.split(' '));
 
 /** Returns a line for stderr for each such key among the arguments and flags of a command. */
 export function arrayKeyNotes(command: Command): string {

@@ -7,7 +7,7 @@ import type { Command, Option } from 'commander';
 import { UsageError } from './failure.ts';
 
 const TARGET_FLAGS: ReadonlySet<string> = new Set(
-  `after at end expect filter from from-store group host if-revision key key-column key-prefix kind labels
+  `after at end expect filter from from-store group host if-revision key key-column key-columns key-prefix kind labels
   location-labels log lost-stores partition prefix region since start store stream to to-engine to-prefix to-store unset
   value-column value-columns`.split(/\s+/),
 );

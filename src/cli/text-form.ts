@@ -2,9 +2,9 @@
  * Keys, values, durations and sizes as the user writes and reads them. Keys have five reversible forms; values are
  * shown as text only when that loses nothing.
  */
-import { escapeKey, fromHex, fromUtf8, prefixEnd, toHex, unescapeKey } from '../base/bytes.ts';
+import { escapeKey, fromHex, fromUtf8, toHex, unescapeKey } from '../base/bytes.ts';
 import { keyLabel, readableKey } from '../base/readable-key.ts';
-import { tuplePrefixEnd } from '../base/tuple-encoding.ts';
+import { asArrayPrefix } from '../base/tuple-encoding.ts';
 import { UsageError } from './failure.ts';
 import type { OutputMode } from './output/mode.ts';
 
@@ -73,7 +73,8 @@ export function parseKey(text: string, format: KeyFormat): Uint8Array {
           String.raw`write a backslash as \\, other bytes as \xNN and an array as \["orders",1], or use --key-format hex`,
         );
       }
-      return key;
+      // As a prefix, an array matches whole elements.
+      return /\\\[\s*[^\s\]]/.test(text.replaceAll('\\\\', '')) ? asArrayPrefix(key) : key;
     }
     case 'hex': {
       const key = fromHex(text);
@@ -96,10 +97,6 @@ export function parseKey(text: string, format: KeyFormat): Uint8Array {
       return new Uint8Array(Buffer.from(text, 'base64'));
   }
 }
-
-/** Returns the end of the keys that start with a typed prefix. An array matches whole elements. */
-export const endOfPrefix = (text: string, prefix: Uint8Array): Uint8Array =>
-  text.replaceAll('\\\\', '').includes('\\[') && !text.endsWith('\\[]') ? tuplePrefixEnd(prefix) : prefixEnd(prefix);
 
 export interface ShownValue {
   readonly text: string;

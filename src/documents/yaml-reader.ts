@@ -39,7 +39,7 @@ function* limitedTokens(text: string, lines: LineCounter): Generator<CST.Token> 
   yield* parser.end();
 }
 
-/** Finds duplicate keys, which the library compares pair by pair, and aliases that would make an endless value. */
+/** Finds duplicate keys, which the library compares pair by pair, ambiguous numbers, and aliases that would make an endless value. */
 function checkNodes(document: Document, lines: LineCounter): void {
   const { isNode, isScalar, visit } = yamlLibrary();
   const refuse = (node: Node, message: string): never => {
@@ -52,6 +52,15 @@ function checkNodes(document: Document, lines: LineCounter): void {
       for (const key of map.items.map((pair) => pair.key).filter((one) => isScalar(one))) {
         if (keys.size === keys.add(key.value).size) {
           refuse(key, `Map keys must be unique, but ${JSON.stringify(String(key.value))} is repeated`);
+        }
+      }
+    },
+    // An array key stores an integer, a float and bytes differently, but all three would arrive as the same number.
+    Seq: (_, list) => {
+      for (const item of list.items.filter((one) => isScalar(one))) {
+        if (Number.isSafeInteger(item.value) && item.source !== String(item.value)) {
+          const ways = 'write that, put it in quotes for a string, or use encoding: hex for a key with a float or bytes';
+          refuse(item, `${item.source} in a list would be read as the integer ${String(item.value)}; ${ways}`);
         }
       }
     },

@@ -8,12 +8,12 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { assert } from '../base/assert.ts';
-import { utf8 } from '../base/bytes.ts';
 import { brandClasses } from '../base/brand.ts';
 import { AppError } from '../base/app-error.ts';
 import type { AdminClient } from '../client/admin/admin.ts';
 import { InvalidArgumentError } from '../client/core/errors.ts';
 import type { RegionDetails } from '../client/admin/admin-wire.ts';
+import { encodeRawKey, type RawKey } from '../client/kv/array-key.ts';
 import type { Channel } from '../env/net.ts';
 import type { Braid } from '../client/kv/kv.ts';
 import { type ConnectOptions, requireKnownOptions } from '../client/core/options.ts';
@@ -299,8 +299,8 @@ export class TestCluster implements AsyncDisposable {
    * Makes a store begin to split its region at a key, and keeps all splits from being applied. PD does not know of the split, so it
    * starts a merge into that region. If the hold is released while the source is frozen, the stores roll the merge back.
    */
-  async holdSplit(key: string | Uint8Array): Promise<TestHold> {
-    const splitKey = typeof key === 'string' ? utf8(key) : key;
+  async holdSplit(key: RawKey): Promise<TestHold> {
+    const splitKey = encodeRawKey(key);
     const region = await this.#ledRegion({ key: splitKey });
     const failure = `region ${region.id} did not begin to split`;
     let hasAnswered = false;

@@ -2,15 +2,15 @@
 import { toHex } from '../base/bytes.ts';
 import { InvalidArgumentError } from '../client/core/errors.ts';
 import { requireKnownOptions } from '../client/core/options.ts';
-import type { PartialKey } from '../client/kv/array-key.ts';
+import type { Prefix } from '../client/kv/array-key.ts';
 import { prefix } from '../client/kv/ranges.ts';
 
 /** The rights of a user, as in `braid ctl user add`. */
 export interface TestUser {
   /** The prefixes that the user may only read. */
-  readonly read?: readonly (string | Uint8Array | PartialKey)[] | undefined;
+  readonly read?: readonly Prefix[] | undefined;
   /** The prefixes that the user may read and write. */
-  readonly write?: readonly (string | Uint8Array | PartialKey)[] | undefined;
+  readonly write?: readonly Prefix[] | undefined;
   /** The task groups that the user may run. Create them with `cluster.admin()`. */
   readonly groups?: readonly string[] | undefined;
 }
@@ -28,7 +28,7 @@ export function requireUser(name: string, user: TestUser): void {
   }
 }
 
-const hexOf = (p: string | Uint8Array | PartialKey): string => toHex(prefix(p).start);
+const hexOf = (p: Prefix): string => toHex(prefix(p).start);
 
 export const userDocument = (
   name: string,

@@ -1,7 +1,8 @@
 /** Lists the archived changes of some keys, each with the restore point that comes just before it. */
-import { keyAfter, prefixEnd, toLatin1 } from '../../base/bytes.ts';
+import { endOfPrefix, keyAfter, toLatin1 } from '../../base/bytes.ts';
 import { InvalidArgumentError } from '../../client/core/errors.ts';
 import { requireKnownOptions } from '../../client/core/options.ts';
+import type { Prefix, RawKey } from '../../client/kv/array-key.ts';
 import { asRevision, revisionMs } from '../../meta/revision.ts';
 import { prefixBytes, selectingPrefix } from '../cluster.ts';
 import { Cut } from './cut.ts';
@@ -20,9 +21,9 @@ const REMEMBERED_MAX = 200_000;
 const WAITING_MAX = 20_000;
 
 export interface ChangeQuery {
-  readonly key?: string | Uint8Array | undefined;
+  readonly key?: RawKey | undefined;
   /** Without `key` and `prefix`, the changes of all keys are listed. */
-  readonly prefix?: string | Uint8Array | undefined;
+  readonly prefix?: Prefix | undefined;
   readonly sinceMs?: number | undefined;
   readonly untilMs?: number | undefined;
   readonly signal?: AbortSignal | undefined;
@@ -53,7 +54,7 @@ export async function* archivedChanges(
     throw new InvalidArgumentError('key and prefix cannot be used together');
   }
   const start = key === undefined ? selectingPrefix(prefix) : prefixBytes(key);
-  const range = { start, end: key === undefined ? prefixEnd(start) : keyAfter(start) };
+  const range = { start, end: key === undefined ? endOfPrefix(start) : keyAfter(start) };
   const archive = await ArchiveReader.open(await storeOf(location));
   const oldestMs = restorableSpans(archive.manifest)[0]?.fromMs ?? Infinity;
   const timeOf = ({ revision }: ArchivedChange): number => revisionMs(asRevision(revision));

@@ -8,7 +8,7 @@
  * ```
  */
 import { AppError } from '../../base/app-error.ts';
-import { compareBytes, prefixEnd } from '../../base/bytes.ts';
+import { compareBytes, endOfPrefix } from '../../base/bytes.ts';
 import { isoTime } from '../../base/iso-time.ts';
 import {
   formatRange,
@@ -200,7 +200,7 @@ async function undeleting(archive: ArchiveReader, point: RestorePoint, sinceMs: 
 
 function selectedRange({ manifest, store }: ArchiveReader, { prefix = '' }: RestoreOptions): KeyRange {
   const [start, archived] = [prefixBytes(prefix), keyRangeOf(manifest.range)];
-  const range = intersectRanges(archived, { start, end: prefixEnd(start) });
+  const range = intersectRanges(archived, { start, end: endOfPrefix(start) });
   if (range === undefined) {
     throw new AppError('NotRestorable', `${store.describe()} holds only the keys ${formatRange(archived)}`, {
       hint: 'choose a prefix within them',

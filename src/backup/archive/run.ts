@@ -15,7 +15,7 @@
  * A *chain* is a part of the log that lacks no change. A restore applies a chain to one of its bases: see `restore.ts`.
  */
 import { AppError } from '../../base/app-error.ts';
-import { prefixEnd, toHex } from '../../base/bytes.ts';
+import { endOfPrefix, toHex } from '../../base/bytes.ts';
 import { formatRange } from '../../base/key-range.ts';
 import { MIB } from '../../base/units.ts';
 import {
@@ -27,6 +27,7 @@ import {
   UnsupportedError,
 } from '../../client/core/errors.ts';
 import { requireKnownOptions } from '../../client/core/options.ts';
+import type { Prefix } from '../../client/kv/array-key.ts';
 import { sleep } from '../../env/clock.ts';
 import { archiveStreamName } from '../../meta/archive.ts';
 import { ONE_ORDER_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
@@ -73,7 +74,7 @@ export const storeOf = async (location: ArchiveLocation): Promise<ObjectStore> =
 /** The archive stores the durations and the rate that it is given, and uses them when a later call omits them. */
 export interface ArchiveOptions extends Omit<ClusterOptions, 'onEvent'> {
   /** Archives only the keys with this prefix. An existing archive keeps the keys that it began with. */
-  readonly prefix?: string | Uint8Array | undefined;
+  readonly prefix?: Prefix | undefined;
   /** How far back the archive can restore. The default is 7 days. */
   readonly keepMs?: number | undefined;
   /** How often all keys are copied again. The default is one day. */
@@ -280,7 +281,7 @@ async function openWriter(
     );
   }
   const start = selectingPrefix(prefix);
-  const range = hexRangeOf({ start, end: prefixEnd(start) });
+  const range = hexRangeOf({ start, end: endOfPrefix(start) });
   const newest = (await readNewestManifest(store))?.manifest;
   if (newest !== undefined) {
     requireSameCluster(cluster, store, newest);

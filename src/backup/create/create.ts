@@ -3,12 +3,13 @@
  *
  *   open or resume the output ─► copy a snapshot of the entries ─► save documents and task groups ─► write the manifest
  */
-import { compareBytes, prefixEnd, startsWith } from '../../base/bytes.ts';
-import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
+import { compareBytes, endOfPrefix } from '../../base/bytes.ts';
+import { compareEnds, FULL_RANGE, type KeyRange, rangeCovers } from '../../base/key-range.ts';
 import { KIB } from '../../base/units.ts';
 import { VERSION } from '../../base/version.ts';
 import { InvalidArgumentError } from '../../client/core/errors.ts';
 import { requireKnownOptions } from '../../client/core/options.ts';
+import type { Prefix } from '../../client/kv/array-key.ts';
 import { type ObjectStore, openLocation } from '../../objectstore/index.ts';
 import {
   type BackupClient,
@@ -40,7 +41,7 @@ export type BackupTarget = string | ObjectStore | TarTarget;
 
 export interface BackupOptions extends ClusterOptions {
   /** Saves only the keys with one of these prefixes. Without the option, all keys are saved. */
-  readonly prefixes?: readonly (string | Uint8Array)[] | undefined;
+  readonly prefixes?: readonly Prefix[] | undefined;
   /** Whether documents, users, settings and task groups are saved. The default is true, unless the client is a user. */
   readonly documents?: boolean | undefined;
   /** This has no effect, because every backup is as of one timestamp. */
@@ -124,13 +125,15 @@ async function finishBackup(
 }
 
 /** Returns the ranges of the prefixes in key order, without those that another one contains. */
-function rangesOf(prefixes: readonly (string | Uint8Array)[]): readonly KeyRange[] {
+function rangesOf(prefixes: readonly Prefix[]): readonly KeyRange[] {
   if (!Array.isArray(prefixes) || prefixes.length === 0) {
     throw new InvalidArgumentError('prefixes must be an array with at least one prefix', {
       hint: 'for all keys, omit prefixes',
     });
   }
-  const sorted = prefixes.map(prefixBytes).map(selectingPrefix).sort(compareBytes);
-  const outermost = sorted.filter((prefix, i) => !sorted.slice(0, i).some((shorter) => startsWith(prefix, shorter)));
-  return outermost.map((start) => ({ start, end: prefixEnd(start) }));
+  const sorted = prefixes
+    .map(prefixBytes)
+    .map((start) => ({ start: selectingPrefix(start), end: endOfPrefix(start) }))
+    .sort((a, b) => compareBytes(a.start, b.start) || compareEnds(b.end, a.end));
+  return sorted.filter((range, i) => !sorted.slice(0, i).some((earlier) => rangeCovers(earlier, range)));
 }

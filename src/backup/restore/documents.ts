@@ -2,12 +2,14 @@
  * Restores the documents of a backup in three parts, each of which succeeds or fails alone. Revocations are always merged, and first.
  * Users that the cluster lacks are created. The other documents are restored only if the cluster has none of its own.
  */
+import { isDeepStrictEqual } from 'node:util';
 import type { AdminClient } from '../../client/admin/admin.ts';
 import type { DocumentResult } from '../../client/admin/documents.ts';
 import { type BraidError, PermissionDeniedError, RefusedError } from '../../client/core/errors.ts';
 import type { CallOptions } from '../../client/core/options.ts';
 import { exportText, inApplyOrder, isWorthKeeping } from '../../documents/export.ts';
 import { parseYaml } from '../../documents/yaml-reader.ts';
+import { withLiteralKeys } from './literal-keys.ts';
 
 /** A cluster can have any number of revocations, and a request has a limited size. */
 const REVOCATIONS_PER_REQUEST = 5_000;
@@ -52,7 +54,7 @@ export async function planDocuments(
   scope: DocumentScope,
   limits: CallOptions,
 ): Promise<DocumentPlan> {
-  const saved = parseYaml(text);
+  const saved = parseYaml(text).map(withLiteralKeys);
   const revocations = saved.filter((one) => kindOf(one) === 'Revocation');
   const users = saved.filter((one) => kindOf(one) === 'User');
   const others = saved.filter((one) => !isAccess(one));
@@ -63,14 +65,14 @@ export async function planDocuments(
     return { revocations, users: [], others: [], notes: [] };
   }
   const own = (await admin.documents.list(limits)).documents.filter(isWorthKeeping);
-  const asSaved = (kept: typeof own): readonly unknown[] => parseYaml(exportText(inApplyOrder(kept)));
+  const asSaved = (kept: typeof own): readonly unknown[] => parseYaml(exportText(inApplyOrder(kept))).map(withLiteralKeys);
   const ownUsers = new Map(
-    asSaved(own.filter(({ kind }) => kind === 'User')).map((one) => [nameOf(one), JSON.stringify(one)]),
+    asSaved(own.filter(({ kind }) => kind === 'User')).map((one) => [nameOf(one), one]),
   );
-  const differing = users.filter((one) => (ownUsers.get(nameOf(one)) ?? JSON.stringify(one)) !== JSON.stringify(one));
+  const differing = users.filter((one) => !isDeepStrictEqual(ownUsers.get(nameOf(one)) ?? one, one));
   const ownOthers = asSaved(own.filter((one) => !isAccess(one)));
   // After an earlier run, the cluster has those of the backup.
-  const skipsOthers = others.length > 0 && ownOthers.length > 0 && JSON.stringify(ownOthers) !== JSON.stringify(others);
+  const skipsOthers = others.length > 0 && ownOthers.length > 0 && !isDeepStrictEqual(ownOthers, others);
   return {
     revocations,
     users: users.filter((one) => !ownUsers.has(nameOf(one))),

@@ -1,6 +1,7 @@
 /** Selects the keys of a backup that are restored, and gives them their new names. */
-import { concatBytes, prefixEnd, startsWith } from '../../base/bytes.ts';
-import { compareEnds, FULL_RANGE, intersectRanges, type KeyRange } from '../../base/key-range.ts';
+import { concatBytes, endOfPrefix, prefixEnd } from '../../base/bytes.ts';
+import { compareEnds, FULL_RANGE, intersectRanges, type KeyRange, rangeContains } from '../../base/key-range.ts';
+import { isArrayPrefix } from '../../base/tuple-encoding.ts';
 
 export class KeyMapping {
   readonly from: Uint8Array;
@@ -11,12 +12,12 @@ export class KeyMapping {
   constructor(from: Uint8Array, to: Uint8Array = from) {
     this.from = from;
     this.to = to;
-    this.#selected = from.length === 0 ? FULL_RANGE : { start: from, end: prefixEnd(from) };
+    this.#selected = from.length === 0 ? FULL_RANGE : { start: from, end: endOfPrefix(from) };
   }
 
   /** Returns the new name of a key, or undefined if the key is not selected. */
   keyOf(key: Uint8Array): Uint8Array | undefined {
-    if (this.from.length > 0 && !startsWith(key, this.from)) {
+    if (this.from.length > 0 && !rangeContains(this.#selected, key)) {
       return undefined;
     }
     return this.from === this.to ? key : this.#rename(key);
@@ -28,7 +29,8 @@ export class KeyMapping {
     if (selected === undefined) {
       return undefined;
     }
-    const reachesEnd = compareEnds(selected.end, this.#selected.end) === 0;
+    // The end of an array prefix starts with that prefix, so it is renamed like a key.
+    const reachesEnd = !isArrayPrefix(this.from) && compareEnds(selected.end, this.#selected.end) === 0;
     return { start: this.#rename(selected.start), end: reachesEnd ? prefixEnd(this.to) : this.#rename(selected.end) };
   }
 

@@ -1,4 +1,5 @@
 /** The options and the result of a restore. */
+import type { Prefix } from '../../client/kv/array-key.ts';
 import type { ClusterOptions } from '../cluster.ts';
 import type { DocumentProblem } from './documents.ts';
 import type { ConflictPolicy, RestoreCounts } from './entry-restorer.ts';
@@ -6,9 +7,9 @@ import type { GroupOutcome } from './groups.ts';
 
 export interface RestoreOptions extends ClusterOptions {
   /** Restores only the keys with this prefix. */
-  readonly prefix?: string | Uint8Array | undefined;
+  readonly prefix?: Prefix | undefined;
   /** Replaces `prefix` in the restored keys. */
-  readonly toPrefix?: string | Uint8Array | undefined;
+  readonly toPrefix?: Prefix | undefined;
   /** Accepts an empty `prefix`, which selects all keys, and an empty `toPrefix`, which removes `prefix` from the keys. */
   readonly allowEmpty?: boolean | undefined;
   /** What happens to a key that has another value in the cluster. The default, `refuse`, writes nothing at all then. */

@@ -1,8 +1,12 @@
 /** The settings of a group as flags. None has a default of its own: what is left out is the group's to say. */
 import type { Option } from 'commander';
+import { equalBytes, fromUtf8, utf8 } from '../../base/bytes.ts';
+import { keyLabel } from '../../base/readable-key.ts';
 import { parseDurationMs } from '../../base/units.ts';
 import { ALLOWED_CONFIG, DEFAULT_GROUP_CONFIG, type GroupConfig } from '../../taskgroup/config.ts';
 import { choice, count, duration, flag, sizeBytes } from '../common-options.ts';
+import { UsageError } from '../failure.ts';
+import { parseKey } from '../text-form.ts';
 
 type Name = keyof GroupConfig;
 
@@ -56,9 +60,18 @@ export const wordOf = (name: Name): string => FLAGS[name][0];
 /** Exact, and as the flag reads it. */
 export function settingText(name: Name, value: string | number): string {
   if (!name.endsWith('Ms')) {
-    return String(value);
+    return name === 'keyIndex' ? keyLabel(utf8(String(value))) : String(value);
   }
   return Number(value) % 1_000 === 0 ? `${Number(value) / 1_000}s` : `${value}ms`;
+}
+
+/** A group stores its settings as text. An array of strings is valid UTF-8. */
+function indexPrefix(text: string): string {
+  const prefix = parseKey(text, 'text');
+  if (!equalBytes(utf8(fromUtf8(prefix)), prefix)) {
+    throw new UsageError('the prefix of --key-index is not valid UTF-8', 'use a text, or an array of strings');
+  }
+  return fromUtf8(prefix);
 }
 
 export function settingFlag(name: Name): Option {
@@ -72,7 +85,7 @@ export function settingFlag(name: Name): Option {
     return taking('sink');
   }
   if (name === 'skipRecords' || name === 'keyIndex') {
-    return taking(name === 'keyIndex' ? 'prefix' : 'ids');
+    return name === 'keyIndex' ? taking('prefix').argParser(indexPrefix) : taking('ids');
   }
   const allowed = ALLOWED_CONFIG[name];
   if (!('least' in allowed)) {

@@ -7,9 +7,11 @@ import type { ExitCode } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { COMMON_MODES } from '../output/mode.ts';
 import type { Session } from '../session.ts';
+import { parseKey } from '../text-form.ts';
 import { delimiterNamed } from './delimiter.ts';
 import { encodingNamed } from './encoding.ts';
-import type { FormatFlags } from './format-flags.ts';
+import { type FormatFlags, keyColumnFormat } from './format-flags.ts';
+import { parseKeyColumn } from './key-columns.ts';
 import { LINE_BYTES_MAX } from './limits.ts';
 import type { LineEnd } from './line-reader.ts';
 import { IMPORT_FORMATS, type ImportFormat } from './record-reader.ts';
@@ -21,6 +23,7 @@ import { refuseTableOptions } from './recognise.ts';
 export interface ImportFlags {
   readonly format?: ImportFormat;
   readonly keyColumn?: string;
+  readonly keyColumns?: readonly string[];
   readonly keyPrefix: string;
   readonly valueColumns?: readonly string[];
   readonly valueAs: ValueForm;
@@ -52,7 +55,7 @@ export function registerImportCommand(program: Command, app: App): void {
     usage: 'import <file>',
     summary: 'Import the rows of a CSV, TSV or JSON file, or of a dump',
     details: [
-      'One column is the key. The value is the whole row as a JSON object, unless --value-columns or --value-as is given.',
+      'One column is the key, or several make up an array key. The value is the whole row as a JSON object, unless --value-columns or --value-as is given.',
       'With --format json and no --key-column, each member of one JSON object is an entry. A string is stored as its text, unless --value-as is given, and any other value as JSON.',
       'The delimiter and the header are detected and reported on stderr, and flags override them. Text is UTF-8, or UTF-16 with a byte order mark, unless --encoding is given.',
       'The whole file is checked before anything is stored. An ambiguous file is refused, and the error names the flag that resolves it.',
@@ -71,6 +74,7 @@ export function registerImportCommand(program: Command, app: App): void {
       'braid import packages.tsv.gz --columns package,version,section,size,description --key-column package --key-prefix pkg:',
       'braid import users.csv --key-column 1 --header --value-columns name,email',
       'braid import old.csv --key-column id --encoding windows-1250 --delimiter semicolon --header-row 4',
+      'braid import issues.csv --key-columns tenant,id:integer',
       'braid import events.jsonl --key-column id --concurrency 16',
       'consul kv export | braid import -',
       'braid scan -o jsonl | braid import - --format rows --pd other:2379',
@@ -86,7 +90,13 @@ export function registerImportCommand(program: Command, app: App): void {
         '--key-column <column>',
         'name or number (from 1) of the key column, or the key field of a JSON object, which may be nested, as in Item.id.S; not used with dumps or with one object of keys and values',
       ),
-      flag('--key-prefix <text>', 'prefix added to every key').default(''),
+      flag(
+        '--key-columns <columns>',
+        'columns of an array key, separated by commas; each is a string, unless :integer, :bigint, :float or :boolean follows it',
+      )
+        .argParser(words)
+        .conflicts('keyColumn'),
+      flag('--key-prefix <prefix>', 'prefix added to every key; after an array, the key column is one more element').default(''),
       flag('--value-columns <columns>', 'columns of the value, separated by commas; by default all').argParser(words),
       flag(
         '--value-as <form>',
@@ -180,7 +190,14 @@ export function formatOfName(file: string): ImportFormat | undefined {
 }
 
 function importFile(session: Session, file: string, flags: ImportFlags, formats: FormatFlags): Promise<ExitCode> {
-  const { keyColumn, keyPrefix, valueColumns, valueAs, columns, header, headerRow, delimiter, trim } = flags;
+  const { valueColumns, valueAs, columns, header, headerRow, delimiter, trim } = flags;
+  const keyColumns = flags.keyColumns?.map(parseKeyColumn);
+  const keyColumn = flags.keyColumn ?? keyColumns?.[0]?.name;
+  // Here --key-format describes the file, so it does not apply to the prefix.
+  const keyPrefix = parseKey(flags.keyPrefix, 'text');
+  if (keyColumns !== undefined && keyColumnFormat(formats) !== undefined) {
+    throw new UsageError('--key-format decodes one column, so it cannot be used with --key-columns', 'omit one of them');
+  }
   const named = formatOfName(file);
   const format = flags.format ?? named;
   if (format === 'jsonl' || format === 'json' || isForeign(format)) {
@@ -192,13 +209,14 @@ function importFile(session: Session, file: string, flags: ImportFlags, formats:
   ) {
     throw new UsageError(
       `the ${format} format already defines the key and the value`,
-      'omit --key-column, --value-columns and --value-as',
+      'omit --key-column, --key-columns, --value-columns and --value-as',
     );
   }
   const wantsValue = valueColumns === undefined ? valueAs === 'json' : valueAs === 'raw' && valueColumns[0] === 'value';
   const mayBeDump =
     flags.format === undefined &&
     !['csv', 'tsv', 'rows'].includes(named ?? '') &&
+    keyColumns === undefined &&
     (keyColumn ?? 'key') === 'key' &&
     wantsValue;
   const mayBeMembers = (keyColumn ?? valueColumns) === undefined && flags.format === 'json';
@@ -222,6 +240,7 @@ function importFile(session: Session, file: string, flags: ImportFlags, formats:
       mayBeDump,
       mayBeMembers,
       keyColumn,
+      keyColumns,
       valueColumns,
       columns,
       header,
@@ -234,7 +253,7 @@ function importFile(session: Session, file: string, flags: ImportFlags, formats:
       trim,
       recordCharsMax: LINE_BYTES_MAX,
     },
-    mapping: { keyColumn: keyColumn ?? '', keyPrefix, valueColumns, valueAs },
+    mapping: { keyColumn: keyColumn ?? '', keyColumns, keyPrefix, valueColumns, valueAs },
     formats,
     onDuplicate: flags.onDuplicate,
     batch: flags.batch,

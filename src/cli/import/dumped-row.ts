@@ -18,7 +18,7 @@ export interface DumpedRowOptions {
   /** The file's format decides `keyFormat`. */
   readonly isKeyFormatFixed?: boolean;
   /** Put before every key. */
-  readonly keyPrefix: string;
+  readonly keyPrefix: Uint8Array;
   readonly keyBytesMax: number;
   readonly entryBytesMax: number;
   /** Unix milliseconds; rows that expired before are passed over. */
@@ -30,7 +30,6 @@ export interface DumpedRowOptions {
 /** Maps records to rows; the same face as `RowMapper`. */
 export class DumpedRowMapper {
   readonly #options: DumpedRowOptions;
-  readonly #prefix: Uint8Array;
   /** Rows passed over because they have expired. */
   expired = 0;
   /** Lines that repeat the header, as in files that were joined. */
@@ -39,7 +38,6 @@ export class DumpedRowMapper {
 
   constructor(options: DumpedRowOptions) {
     this.#options = options;
-    this.#prefix = utf8(options.keyPrefix);
   }
 
   /** Undefined for a row that has expired. */
@@ -117,7 +115,7 @@ export class DumpedRowMapper {
     if (own.length === 0) {
       return rejected(line, 'EmptyKey', 'the key is empty');
     }
-    const key = concatBytes(this.#prefix, own);
+    const key = concatBytes(this.#options.keyPrefix, own);
     if (key.length > keyBytesMax) {
       return rejected(line, 'KeyTooLarge', `the key has ${key.length} bytes, the limit is ${keyBytesMax}`);
     }

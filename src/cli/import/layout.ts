@@ -4,12 +4,15 @@
  */
 import { closestName } from '../../client/core/options.ts';
 import { UsageError } from '../failure.ts';
+import type { KeyColumn } from './key-columns.ts';
 import { COLUMN_NAME_CHARS_MAX } from './limits.ts';
 import { rejected } from './source-record.ts';
 
 export interface LayoutOptions {
   /** Name or number (from 1) of the key column. */
   readonly keyColumn: string;
+  /** The columns of an array key. The first is `keyColumn`. */
+  readonly keyColumns?: readonly KeyColumn[] | undefined;
   /** Columns that make up the value; undefined means all of them. */
   readonly valueColumns: readonly string[] | undefined;
   readonly columns: readonly string[] | undefined;
@@ -23,7 +26,7 @@ export interface LayoutOptions {
 
 export interface Layout {
   readonly names: readonly string[];
-  readonly keyAt: number;
+  readonly keyAt: readonly number[];
   /** Undefined means all. */
   readonly valueAt: readonly number[] | undefined;
   /** The line with the names; 0 without one. */
@@ -110,7 +113,7 @@ export function resolveLayout(rows: readonly HeadRow[], options: LayoutOptions):
     return layoutOf(columns, options, own?.line ?? 0);
   }
   if (first === undefined) {
-    return layoutOf([keyColumn], { ...options, valueColumns: undefined }, 0);
+    return layoutOf([keyColumn], { ...options, keyColumns: undefined, valueColumns: undefined }, 0);
   }
   const isSearched = header === undefined && !isNumber(keyColumn);
   const found = named ?? (header === true ? first : isSearched ? findHeader(rows, keyColumn) : undefined);
@@ -195,12 +198,13 @@ function namesOf(fields: readonly string[]): readonly string[] {
 }
 
 function layoutOf(given: readonly string[], options: LayoutOptions, headerLine: number): Layout {
-  const keyAt = columnAt(given, options.keyColumn, '--key-column');
+  const keyNames = options.keyColumns?.map(({ name }) => name) ?? [options.keyColumn];
+  const keyAt = keyNames.map((name) => columnAt(given, name, options.keyColumns ? '--key-columns' : '--key-column'));
   const valueAt = options.valueColumns?.map((column) => columnAt(given, column, '--value-columns'));
   // Who names a column has chosen its spelling.
   const names = [...given];
-  [options.keyColumn, ...(options.valueColumns ?? [])].forEach((wanted, i) => {
-    const at = i === 0 ? keyAt : ((valueAt as readonly number[])[i - 1] as number);
+  [...keyNames, ...(options.valueColumns ?? [])].forEach((wanted, i) => {
+    const at = (keyAt[i] ?? valueAt?.[i - keyAt.length]) as number;
     if (plainName(given[at] as string) === plainName(wanted)) {
       names[at] = wanted;
     }

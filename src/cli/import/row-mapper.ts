@@ -1,9 +1,11 @@
 /** Turns records into keys and values. Pure: no I/O, no order between rows but that the names stand above them. */
-import { concatBytes, hasHalfPair } from '../../base/bytes.ts';
+import { hasHalfPair } from '../../base/bytes.ts';
+import { encodeTuple, isArrayPrefix, type TupleElement } from '../../base/tuple-encoding.ts';
 import { UsageError } from '../failure.ts';
 import type { KeyFormat } from '../text-form.ts';
 import { decodeColumn } from './binary-column.ts';
 import { compactJson, fieldAt } from './json-text.ts';
+import { elementOf, type KeyColumn } from './key-columns.ts';
 import { type Layout, plainName, wrongColumnCount } from './layout.ts';
 import { type Reject, type SourceRecord, rejected } from './source-record.ts';
 
@@ -13,12 +15,14 @@ export type ValueForm = (typeof VALUE_FORMS)[number];
 export interface MapperOptions {
   /** The field of a JSON object; of columns the layout says where the key is. */
   readonly keyColumn: string;
+  /** The columns of an array key. The first is `keyColumn`. */
+  readonly keyColumns?: readonly KeyColumn[] | undefined;
   /** Fields that make up the value; undefined means all of them. */
   readonly valueColumns: readonly string[] | undefined;
   /** `json`: an object of the columns. `raw`: the text of the only value column, or the whole row as it stands. The others decode that column. */
   readonly valueAs: ValueForm;
-  /** Put before every key. */
-  readonly keyPrefix: string;
+  /** Put before every key. After an array, the text of the key column is one more element. */
+  readonly keyPrefix: Uint8Array;
   /** The format that the key is decoded from. Without it, the text is the key. */
   readonly keyFormat?: KeyFormat | undefined;
   readonly keyBytesMax: number;
@@ -57,6 +61,7 @@ export class RowMapper {
   readonly #layout: Layout | undefined;
   /** Of each column of a JSON value its place and its name with what stands around it. */
   readonly #parts: readonly { readonly at: number; readonly name: string }[];
+  readonly #keyNames: readonly string[];
   /** Lines that repeat the header, as files have them that were joined. */
   repeatedHeaders = 0;
   #header: string | undefined;
@@ -65,6 +70,7 @@ export class RowMapper {
     requireOneRawColumn(options);
     this.#options = options;
     this.#layout = layout;
+    this.#keyNames = options.keyColumns?.map(({ name }) => name) ?? [options.keyColumn];
     const names = layout?.names ?? [];
     const shown = new Set(layout?.valueAt ?? names.keys());
     this.#parts = [...shown].map((at) => ({ at, name: `${JSON.stringify(names[at])}:` }));
@@ -116,20 +122,25 @@ export class RowMapper {
       }
       value = `${text}}`;
     }
-    return this.#row(line, fields[keyAt] ?? '', value);
+    return this.#row(line, keyAt.map((at) => fields[at] ?? ''), value);
   }
 
   #mapObject({ line, texts, raw }: SourceRecord & { readonly type: 'object' }): MappedRow {
-    const { keyColumn, valueColumns, valueAs } = this.#options;
+    const { valueColumns, valueAs } = this.#options;
+    const key: string[] = [];
+    for (const keyColumn of this.#keyNames) {
     const keyText = fieldAt(texts, keyColumn);
-    if (keyText === undefined || !/^["\d-]/.test(keyText)) {
+    const valid = this.#options.keyColumns === undefined ? /^["\d-]/ : /^["\dtf-]/;
+    if (keyText === undefined || !valid.test(keyText)) {
       const found =
         keyText === undefined ? `is missing${insteadOf(keyColumn, texts)}` : 'is neither a string nor a number';
       return rejected(line, 'NoKeyField', `the key field ${JSON.stringify(keyColumn)} ${found}`);
     }
-    const key = textOf(keyText);
-    if (hasHalfPair(key)) {
+    const part = textOf(keyText);
+    if (hasHalfPair(part)) {
       return halfPair(line, keyColumn);
+    }
+    key.push(part);
     }
     if (valueColumns === undefined) {
       return this.#row(line, key, raw);
@@ -153,19 +164,33 @@ export class RowMapper {
     return this.#row(line, key, `{${fields.join(',')}}`);
   }
 
-  #row(line: number, keyText: string, valueText: string): MappedRow {
-    const { keyPrefix, keyFormat, valueAs, keyBytesMax, entryBytesMax } = this.#options;
-    if (keyText === '') {
-      return rejected(line, 'EmptyKey', 'the key is empty');
+  /** Returns the key without the prefix, or the reason why the texts of the key columns are no key. */
+  #ownKey(texts: readonly string[]): Uint8Array | string {
+    const { keyColumns, keyPrefix, keyFormat } = this.#options;
+    if (keyColumns !== undefined) {
+      const elements = keyColumns.map((column, i) => elementOf(column, texts[i] as string));
+      const wrong = keyColumns[elements.indexOf(undefined)];
+      return wrong === undefined
+        ? encodeTuple(elements as TupleElement[])
+        : `the key column ${JSON.stringify(wrong.name)} is not of the type ${wrong.type}`;
     }
-    let key = bytesOf(keyPrefix + keyText);
-    if (keyFormat !== undefined) {
-      const own = decodeColumn(keyText, keyFormat === 'auto' ? 'text' : keyFormat);
-      if (own === undefined || own.length === 0) {
-        return rejected(line, 'NoKeyField', `the key is not in the format ${keyFormat}, which --key-format has chosen`);
-      }
-      key = concatBytes(bytesOf(keyPrefix), own);
+    if (keyFormat === undefined) {
+      return isArrayPrefix(keyPrefix) ? encodeTuple(texts) : bytesOf(texts[0] as string);
     }
+    const own = decodeColumn(texts[0] as string, keyFormat === 'auto' ? 'text' : keyFormat);
+    return own?.length ? own : `the key is not in the format ${keyFormat}, which --key-format has chosen`;
+  }
+
+  #row(line: number, keyTexts: readonly string[], valueText: string): MappedRow {
+    const { keyPrefix, valueAs, keyBytesMax, entryBytesMax } = this.#options;
+    if (keyTexts.includes('')) {
+      return rejected(line, 'EmptyKey', keyTexts.length === 1 ? 'the key is empty' : 'a key column is empty');
+    }
+    const own = this.#ownKey(keyTexts);
+    if (typeof own === 'string') {
+      return rejected(line, 'NoKeyField', own);
+    }
+    const key = keyPrefix.length === 0 ? own : Buffer.concat([keyPrefix, own]);
     if (key.length > keyBytesMax) {
       return rejected(line, 'KeyTooLarge', `the key has ${key.length} bytes, the limit is ${keyBytesMax}`);
     }

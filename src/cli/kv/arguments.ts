@@ -1,12 +1,12 @@
 /** Checks of keys, values and ranges as typed, made before anything is sent. */
-import { EMPTY_BYTES, compareBytes, utf8 } from '../../base/bytes.ts';
+import { EMPTY_BYTES, compareBytes, endOfPrefix, utf8 } from '../../base/bytes.ts';
 import { type KeyRange, formatRange } from '../../base/key-range.ts';
 import { ENTRY_BYTES_MAX, KEY_BYTES_MAX } from '../../client/core/defaults.ts';
 import { EntryTooLargeError, InvalidArgumentError } from '../../client/core/errors.ts';
 import { UsageError } from '../failure.ts';
 import { readAll } from '../io.ts';
 import type { Session } from '../session.ts';
-import { endOfPrefix, parseKey } from '../text-form.ts';
+import { parseKey } from '../text-form.ts';
 
 /** The key an argument stands for; neither empty nor too long. */
 export function keyArgument(session: Session, text: string): Uint8Array {
@@ -74,7 +74,7 @@ export function rangeArgument(
       throw new UsageError('START and --prefix cannot be used together', 'omit one of them');
     }
     const bytes = requireKeyLength(parseKey(prefix, format), 'the prefix');
-    return { start: bytes, end: endOfPrefix(prefix, bytes) };
+    return { start: bytes, end: endOfPrefix(bytes) };
   }
   const range = {
     start: start === undefined ? EMPTY_BYTES : requireKeyLength(parseKey(start, format), 'START'),

@@ -1,5 +1,6 @@
 /** What `braid offline load` reads: a backup, as a directory or an archive, or rows as a dump has them. */
 import { stat } from 'node:fs/promises';
+import { EMPTY_BYTES } from '../../base/bytes.ts';
 import { FULL_RANGE } from '../../base/key-range.ts';
 import { ENTRY_BYTES_MAX, KEY_BYTES_MAX } from '../../client/core/defaults.ts';
 import type { LoadSource } from '../../offline/load-write.ts';
@@ -71,7 +72,7 @@ async function ofRows(session: Session, file: ImportSource): Promise<LoadSource>
     trim: undefined,
     recordCharsMax: LINE_BYTES_MAX,
     // Expiry is judged by the time of each region, not by the clock of this machine.
-    mapperOf: ({ layout }) => new DumpedRowMapper({ ...limits, keyPrefix: '', keyFormat, nowMs: 0, layout }),
+    mapperOf: ({ layout }) => new DumpedRowMapper({ ...limits, keyPrefix: EMPTY_BYTES, keyFormat, nowMs: 0, layout }),
     onProgress: () => Promise.resolve(session.signal.throwIfAborted()),
   });
   return {

@@ -3,12 +3,12 @@
  * parts are introduced by the lines `if`, `then` and `else`, or separated by one empty line each, as for `etcdctl txn`.
  */
 import { AppError } from '../../base/app-error.ts';
-import { unescapeKey } from '../../base/bytes.ts';
+import { endOfPrefix, unescapeKey } from '../../base/bytes.ts';
 import { isEmptyRange, type KeyRange } from '../../base/key-range.ts';
 import { ENTRY_BYTES_MAX, KEY_BYTES_MAX } from '../../client/core/defaults.ts';
 import { span } from '../common-options.ts';
 import { InputFileError, UsageError } from '../failure.ts';
-import { endOfPrefix, type KeyFormat, parseKey } from '../text-form.ts';
+import { type KeyFormat, parseKey } from '../text-form.ts';
 
 export type Comparison = '=' | '!=' | '<' | '<=' | '>' | '>=';
 
@@ -181,7 +181,7 @@ function parseOperation(words: Words): Operation {
   const key = words.key(first);
   if (type !== 'put') {
     const range = isPrefix
-      ? { start: key, end: endOfPrefix(first?.text ?? '', key) }
+      ? { start: key, end: endOfPrefix(key) }
       : second && { start: key, end: words.key(second) };
     if (range !== undefined && isEmptyRange(range)) {
       throw new UsageError(

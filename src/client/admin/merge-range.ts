@@ -6,7 +6,7 @@ import { adminMethods } from '../../rpc/services/admin.ts';
 import { InvalidArgumentError, OperatorFailedError, RefusedError, refusedError } from '../core/errors.ts';
 import { type CallOptions, requireKnownOptions } from '../core/options.ts';
 import { refuseAmbiguity, requireFlag } from '../core/stray-fields.ts';
-import { encodeRawKey, type PartialKey, type RawKey } from '../kv/array-key.ts';
+import { encodeRawKey, type Prefix, type RawKey } from '../kv/array-key.ts';
 import { prefix as prefixRange, requireEnd } from '../kv/ranges.ts';
 import { isEnded, type OperatorInfo, type WireRangeRound } from './admin-wire.ts';
 import type { AdminClient } from './admin.ts';
@@ -16,7 +16,7 @@ import { type Check, poll, type WaitOptions } from './poll.ts';
 
 /** A prefix, or a range such as `prefix()`, `range()` and `all()` return. A bound that is omitted is open. */
 export type MergeRangeTarget =
-  | { readonly prefix: string | Uint8Array | PartialKey }
+  | { readonly prefix: Prefix }
   | { readonly start?: RawKey | undefined; readonly end?: RawKey | undefined };
 
 export interface MergeRangeOptions extends WaitOptions<MergeRangeProgress> {
@@ -72,7 +72,7 @@ export function rangeOf(call: string, target: MergeRangeTarget): KeyRange {
     prefix,
     start = '',
     end = EMPTY_BYTES,
-  }: { prefix?: string | Uint8Array | PartialKey; start?: RawKey | undefined; end?: RawKey | undefined } = target;
+  }: { prefix?: Prefix; start?: RawKey | undefined; end?: RawKey | undefined } = target;
   // `all()` and `from()` return empty bytes as their end.
   const endKey = end instanceof Uint8Array ? encodeRawKey(end) : requireEnd(encodeRawKey(end));
   const range = prefix === undefined ? { start: encodeRawKey(start), end: endKey } : prefixRange(prefix);

@@ -14,7 +14,7 @@ import { type DocumentCalls, type DocumentInfo, Documents } from './documents.ts
 import { RefusedError } from '../core/errors.ts';
 import { type CallOptions, requireKnownOptions } from '../core/options.ts';
 import { refuseAmbiguity } from '../core/stray-fields.ts';
-import type { PartialKey } from '../kv/array-key.ts';
+import type { Prefix } from '../kv/array-key.ts';
 import { all, prefix as prefixRange } from '../kv/ranges.ts';
 import { historyAccess } from '../watch/access.ts';
 import { changeSource } from '../watch/change-source.ts';
@@ -25,7 +25,7 @@ export interface StreamOptions extends CallOptions {
   /** The key range of the stream. Default: all keys. */
   readonly range?: KeyRange | undefined;
   /** The prefix of the stream's keys, as an alternative to `range`. */
-  readonly prefix?: string | Uint8Array | PartialKey | undefined;
+  readonly prefix?: Prefix | undefined;
   /** Which values consumers receive with each change. Default: `new`. */
   readonly values?: StreamInfo['values'] | undefined;
   /** How long changes are retained. Default: one day. */

@@ -1,7 +1,7 @@
 /** Changes for a program without a group: it reads all partitions itself, and keeps its own position. */
 import type { KeyRange } from '../../base/key-range.ts';
 import type { StreamInfo } from '../../changestream/index.ts';
-import type { PartialKey } from '../kv/array-key.ts';
+import type { Prefix } from '../kv/array-key.ts';
 import type { EntryCodecs } from '../kv/entry-codec.ts';
 import { forCaller, withCaller } from '../core/caller-stack.ts';
 import { InvalidArgumentError } from '../core/errors.ts';
@@ -20,7 +20,7 @@ const UNACKNOWLEDGED_MAX = 100_000;
 export interface SoloOptions {
   readonly group?: undefined;
   readonly stream?: string | undefined;
-  readonly prefix?: string | Uint8Array | PartialKey | undefined;
+  readonly prefix?: Prefix | undefined;
   readonly range?: KeyRange | undefined;
   /**
    * Where to start: `now` (default), `earliest`, `initial` (all existing entries, then the changes), a Date, a revision or a saved

@@ -31,6 +31,9 @@ export type PartialKey = readonly (KeyPart | Date)[];
 /** A key where no codec applies. A string stands for its UTF-8 bytes, and an array for the elements of an array key. */
 export type RawKey = string | Uint8Array | PartialKey;
 
+/** The start of keys. A string or bytes match byte by byte. An array matches whole elements: `['ann']` does not match `['anna', 1]`. */
+export type Prefix = RawKey;
+
 /** The arrays with which a key of a fixed length can begin. */
 export type Leading<K> = K extends readonly [infer First, ...infer Middle, unknown]
   ? readonly [First, ...Partial<Middle>]

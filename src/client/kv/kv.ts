@@ -22,7 +22,7 @@ import {
   type TouchResult,
   touch,
 } from './adjust.ts';
-import { encodeRawKey, type Leading, nestedCodec, type RawKey } from './array-key.ts';
+import { encodeRawKey, type Leading, nestedCodec, type Prefix } from './array-key.ts';
 import { type BatchWrite, type WriteResult, getMany, requireWritten, writeMany } from './batch.ts';
 import { argumentText } from '../core/argument-text.ts';
 import { type CallLimits, type ReadMode, keyText } from '../core/call.ts';
@@ -877,8 +877,8 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
    * await db.sub('users/').put('ann', 'Ann');
    * console.log(await db.has('users/ann')); // → true
    */
-  sub(prefix: RawKey): Braid<K, V>;
-  sub(prefix: RawKey): unknown {
+  sub(prefix: Prefix): Braid<K, V>;
+  sub(prefix: Prefix): unknown {
     const view = this.#view;
     return new Braid(this.#core, {
       ...view,

@@ -6,7 +6,7 @@ import type { TransactionResult } from '../txn/run.ts';
 import type { Snapshot, SnapshotOptions } from '../txn/snapshot.ts';
 import type { Transaction, TransactionOptions } from '../txn/transaction.ts';
 import type { Watch } from '../watch/typed-watch.ts';
-import type { RawKey } from './array-key.ts';
+import type { Prefix } from './array-key.ts';
 import type { Codec } from './codecs.ts';
 import type { WithDetails } from './kv-types.ts';
 import type { Braid } from './kv.ts';
@@ -44,7 +44,7 @@ export interface NestedOverloads<K, V> {
   scan: ForCallsOnly<Braid<NestedKey<K>, V>['scan']>;
   page: ForCallsOnly<Braid<NestedKey<K>, V>['page']>;
   changes: ForCallsOnly<Braid<NestedKey<K>, V>['changes']>;
-  sub(prefix: RawKey): NestedView<K, V>;
+  sub(prefix: Prefix): NestedView<K, V>;
   with(options: Parameters<Braid['with']>[0]): NestedView<K, V>;
   withCodec<V2>(codecs: { readonly key?: undefined; readonly value: Codec<V2> }): NestedView<K, V2>;
   watch: ForCallsOnly<(...args: Parameters<Braid['watch']>) => Watch<NestedKey<K>, V> & Watch<Unchecked, V>>;

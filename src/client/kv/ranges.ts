@@ -13,7 +13,7 @@ import {
 } from '../../base/bytes.ts';
 import { FULL_RANGE, type KeyRange, formatRange, isEmptyRange } from '../../base/key-range.ts';
 import { tuplePrefixEnd } from '../../base/tuple-encoding.ts';
-import { encodePartialKey, encodeRawKey, isArrayKey, type PartialKey, type RawKey } from './array-key.ts';
+import { encodePartialKey, encodeRawKey, isArrayKey, type PartialKey, type Prefix, type RawKey } from './array-key.ts';
 import { type Codec, type KeyCodec, type TupleCodec, encodeKey, utf8Codec } from './codecs.ts';
 import { argumentText } from '../core/argument-text.ts';
 import { InvalidArgumentError } from '../core/errors.ts';
@@ -51,7 +51,7 @@ const requirePrefix = (bytes: Uint8Array): Uint8Array => requireLimit(bytes, 'th
 export const requireEnd = (bytes: Uint8Array): Uint8Array =>
   requireLimit(bytes, 'the end of the range', 'for a range without an end, use from(start)');
 
-function toBytes(value: string | Uint8Array | PartialKey, side: Side = 'bound'): Uint8Array {
+function toBytes(value: RawKey, side: Side = 'bound'): Uint8Array {
   refusePromise(value, 'the boundary of the range');
   if (isArray(value)) {
     return remember(encodePartialKey(value), { parts: [...value], side });
@@ -124,7 +124,7 @@ function followsLongerKeys(codec: Codec<unknown>, parts: readonly unknown[]): bo
 }
 
 /** Returns the keys that start with `p`, which must not be empty. An array matches whole elements: `['ann']` does not include `['anna', 1]`. */
-export function prefix(p: string | Uint8Array | PartialKey): KeyRange;
+export function prefix(p: Prefix): KeyRange;
 /** Encodes the elements with a codec. A view does that automatically, so it is needed only elsewhere, as in `streams.create`. */
 export function prefix<K extends readonly unknown[]>(p: Partial<K>, codec: TupleCodec<K>): KeyRange;
 export function prefix(p: unknown, codec?: Codec<unknown>): KeyRange {
@@ -146,7 +146,7 @@ export function prefix(p: unknown, codec?: Codec<unknown>): KeyRange {
  * Returns the range from `start` (inclusive) to `end` (exclusive). `end` must not be empty. An array may have only the first
  * elements of a key, and then comes before all keys that start with them.
  */
-export function range(start: string | Uint8Array | PartialKey, end: string | Uint8Array | PartialKey): KeyRange;
+export function range(start: RawKey, end: RawKey): KeyRange;
 /** Returns the range between two arrays, which may have only the first elements of a key. An undefined bound leaves that side open. */
 export function range<K extends readonly unknown[]>(
   start: Partial<K> | undefined,
@@ -166,7 +166,7 @@ export function range(start: unknown, end: unknown, codec?: KeyCodec<unknown>): 
 }
 
 /** Returns the range of all keys at or after `start`. */
-export const from = (start: string | Uint8Array | PartialKey): KeyRange => ({
+export const from = (start: RawKey): KeyRange => ({
   start: toBytes(start),
   end: EMPTY_BYTES,
 });
@@ -188,7 +188,7 @@ export interface Bounds<T> {
  */
 export function within(p: PartialKey, bounds: Bounds<PartialKey>): KeyRange;
 export function within(p: string | Uint8Array, bounds: Bounds<string | Uint8Array>): KeyRange;
-export function within(p: RawKey, bounds: Bounds<RawKey>): KeyRange {
+export function within(p: Prefix, bounds: Bounds<RawKey>): KeyRange {
   requireKnownOptions('within', bounds, ['from', 'to']);
   const whole = prefix(p);
   const continued = (rest: RawKey): Uint8Array => {

@@ -2,7 +2,9 @@
  * Reads the fields of documents: plain values, as JSON or YAML parsers give them. Every refusal is thrown as a
  * {@link DocumentError} that names the path of the field and what is expected there.
  */
-import { fromHex, utf8 } from '../../base/bytes.ts';
+import { parseArrayKey } from '../../base/array-key-text.ts';
+import { fromHex, isAmbiguousKeyText, toHex, utf8 } from '../../base/bytes.ts';
+import { asArrayPrefix } from '../../base/tuple-encoding.ts';
 import { type Refusal, type RefusalCode, type Result, ok, refuse, refused } from '../schedule/verdict.ts';
 import type { KeyEncoding } from './resource.ts';
 
@@ -103,15 +105,37 @@ export function listOf(value: unknown, path: string): readonly unknown[] {
   return value as readonly unknown[];
 }
 
+/** A list is an array key. It is JSON, so the parser of the command line reads it. */
+function arrayKeyOf(list: readonly unknown[], path: string): Uint8Array {
+  // A larger number has lost digits before it arrives here.
+  const isRounded = list.some((part) => Number.isInteger(part) && !Number.isSafeInteger(part));
+  const key = isRounded ? undefined : parseArrayKey(JSON.stringify(list));
+  if (key === undefined || key.length === 0) {
+    const hint = 'list one or more strings, booleans and numbers below 2^53; other elements need encoding: hex';
+    fail(path, 'is not a valid array key', hint);
+  }
+  return asArrayPrefix(key);
+}
+
+function textKeyOf(text: string, path: string, encoding: KeyEncoding): Uint8Array {
+  if (encoding === 'text' && isAmbiguousKeyText(text)) {
+    fail(
+      path,
+      'is ambiguous: it looks like an array key or has an escape, but a document would read it literally',
+      `write an array key as a list without quotes around it, as in [shop, 1]; other keys need encoding: hex, where this text is ${toHex(utf8(text.substring(0, RANGE_KEY_BYTES_MAX)))}`,
+    );
+  }
+  return (
+    (encoding === 'hex' ? fromHex(text) : utf8(text)) ??
+    fail(path, 'is not hexadecimal', 'write two hexadecimal digits per byte, or omit range.encoding for text')
+  );
+}
+
 export function keyOf(value: unknown, path: string, encoding: KeyEncoding): Uint8Array {
   if (isAbsent(value)) {
     return new Uint8Array(0);
   }
-  const text = textOf(value, path);
-  const key = encoding === 'hex' ? fromHex(text) : utf8(text);
-  if (key === undefined) {
-    fail(path, 'is not hexadecimal', 'write two hexadecimal digits per byte, or omit range.encoding for text');
-  }
+  const key = Array.isArray(value) ? arrayKeyOf(value, path) : textKeyOf(textOf(value, path), path, encoding);
   if (key.length > RANGE_KEY_BYTES_MAX) {
     fail(path, `has ${key.length} bytes`, `keys of a range have at most ${RANGE_KEY_BYTES_MAX} bytes`);
   }

@@ -3,7 +3,7 @@
  * is expected there. Also accepts the forms of older documents: a missing kind if `spec.range` is present, `status` instead of
  * `type` in an entry of `assignedPods`, and a status, which is ignored with a warning.
  */
-import { type KeyRange, isEmptyRange } from '../../base/key-range.ts';
+import { isEmptyRange } from '../../base/key-range.ts';
 import { parseDurationMs } from '../../base/units.ts';
 import { MAINTENANCE_MODES } from '../../meta/maintenance.ts';
 import type { Result } from '../schedule/verdict.ts';
@@ -24,12 +24,13 @@ import {
   reading,
   wordOf,
 } from './fields.ts';
-import { refuseEmptyRange } from './range-field.ts';
+import { rangeOf } from './range-field.ts';
 import {
   ASSIGNMENT_TYPES,
   type AssignmentSpec,
   DOCUMENT_KINDS,
   type GapPolicy,
+  type KeyEncoding,
   type PartitionSpec,
   type PodAssignment,
   type PodRole,
@@ -66,15 +67,17 @@ function thresholdOf(value: unknown, path: string): number | undefined {
 
 // --------------------------------------------------------------------------------------------------------- partitions
 
+/** Returns the encoding in which PD shows the keys among `fields`. An array key need not be valid text. */
+const storedEncoding = (fields: Fields, path: string): KeyEncoding =>
+  ['start', 'end', 'splitKey'].some((name) => Array.isArray(fields[name]))
+    ? 'hex'
+    : encodingOf(fields['encoding'], `${path}.encoding`);
+
 function partitionSpec(value: unknown): PartitionSpec {
   const spec = fieldsOf(value, 'spec', ['range', 'primary', 'proxy', 'assignedPods', 'maintenance']);
   const written = fieldsOf(spec['range'], 'spec.range', ['start', 'end', 'encoding']);
-  refuseEmptyRange(spec['range']);
-  const encoding = encodingOf(written['encoding'], 'spec.range.encoding');
-  const range: KeyRange = {
-    start: keyOf(written['start'], 'spec.range.start', encoding),
-    end: keyOf(written['end'], 'spec.range.end', encoding),
-  };
+  const range = rangeOf(written);
+  const encoding = storedEncoding(written, 'spec.range');
   if (isEmptyRange(range)) {
     fail('spec.range.end', 'must be after spec.range.start', 'the start is inclusive and the end is exclusive');
   }
@@ -198,7 +201,7 @@ function splitSpec(params: unknown, path: string): AssignmentSpec {
     type: 'InWorkerSplit',
     partition: nameOf(given['partition'], `${path}.partition`),
     splitKey,
-    encoding,
+    encoding: storedEncoding(given, path),
     names,
   };
 }

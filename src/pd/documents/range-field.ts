@@ -1,7 +1,23 @@
-/** Reads and renders `spec.range` for documents that apply to all keys if it is omitted. */
-import { equalBytes, fromUtf8, toHex, utf8 } from '../../base/bytes.ts';
+/** Reads and renders the keys that a document applies to. */
+import { endOfPrefix, equalBytes, fromUtf8, isAmbiguousKeyText, toHex, utf8 } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { type Fields, encodingOf, fail, fieldsOf, isAbsent, isFields, keyOf } from './fields.ts';
+
+/** Reads `spec.prefix` or `spec.range`. Without them, the document applies to all keys. */
+export function keysOf({ prefix, range }: Fields): KeyRange {
+  // An empty field is most likely an unset template variable.
+  if (prefix === null || prefix === '') {
+    failEmpty('spec.prefix');
+  }
+  if (prefix === undefined) {
+    return rangeOf(range);
+  }
+  if (!isAbsent(range)) {
+    fail('spec.prefix', 'and spec.range cannot be used together', 'omit one of them');
+  }
+  const start = keyOf(prefix, 'spec.prefix', 'text');
+  return { start, end: endOfPrefix(start) };
+}
 
 export function rangeOf(value: unknown): KeyRange {
   refuseEmptyRange(value);
@@ -17,14 +33,14 @@ export function rangeOf(value: unknown): KeyRange {
 }
 
 /** A field without a value is most likely an unset template variable. An explicit empty string is taken as intended. */
-export function refuseEmptyRange(value: unknown): void {
+function refuseEmptyRange(value: unknown): void {
   const bound = isFields(value) ? ['start', 'end'].find((one) => value[one] === null) : undefined;
   if (value === null || bound !== undefined) {
     failEmpty(bound === undefined ? 'spec.range' : `spec.range.${bound}`);
   }
 }
 
-export const failEmpty = (field: string): never =>
+const failEmpty = (field: string): never =>
   fail(field, 'is empty, so it would not limit the keys', 'if that is intended, omit it');
 
 /** Renders the field as a user would write it. */
@@ -39,6 +55,6 @@ export function rangeShown({ start, end }: KeyRange): Fields {
   return Object.keys(range).length === 0 ? {} : { range };
 }
 
-/** Whether a key has no control characters and survives a round trip through text. */
+/** Whether a key has no control characters and is accepted as text with the same meaning. */
 export const isPlainText = (key: Uint8Array): boolean =>
-  key.every((byte) => byte >= 0x20 && byte !== 0x7f) && equalBytes(utf8(fromUtf8(key)), key);
+  key.every((byte) => byte >= 0x20 && byte !== 0x7f) && equalBytes(utf8(fromUtf8(key)), key) && !isAmbiguousKeyText(fromUtf8(key));

@@ -1,5 +1,5 @@
 /** Renders documents with exactly the fields of docs/operating/documents.md. Further details are reported outside the status. */
-import { fromUtf8, toHex } from '../../base/bytes.ts';
+import { fromUtf8, isAmbiguousKeyText, toHex } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import type { Assignment, AssignmentSpec, KeyEncoding, Partition, PartitionSpec, Resource } from './resource.ts';
 
@@ -7,8 +7,13 @@ type Shown = Readonly<Record<string, unknown>>;
 
 const keyText = (key: Uint8Array, encoding: KeyEncoding): string => (encoding === 'hex' ? toHex(key) : fromUtf8(key));
 
+/** A stored key may be a text that `apply` refuses. */
+const shownEncoding = (stored: KeyEncoding, ...keys: Uint8Array[]): KeyEncoding =>
+  keys.some((key) => isAmbiguousKeyText(fromUtf8(key))) ? 'hex' : stored;
+
 /** Renders a range, omitting unbounded ends. */
-function rangeShown(range: KeyRange, encoding: KeyEncoding): Shown {
+function rangeShown(range: KeyRange, stored: KeyEncoding): Shown {
+  const encoding = shownEncoding(stored, range.start, range.end);
   return {
     ...(range.start.length === 0 ? {} : { start: keyText(range.start, encoding) }),
     ...(range.end.length === 0 ? {} : { end: keyText(range.end, encoding) }),
@@ -33,16 +38,18 @@ function assignmentSpecShown(spec: AssignmentSpec): Shown {
   switch (spec.type) {
     case 'New':
       return { type: spec.type, newParams: { partition: spec.partition, primary: spec.primary } };
-    case 'InWorkerSplit':
+    case 'InWorkerSplit': {
+      const encoding = shownEncoding(spec.encoding, spec.splitKey);
       return {
         type: spec.type,
         splitParams: {
           partition: spec.partition,
-          splitKey: keyText(spec.splitKey, spec.encoding),
-          ...(spec.encoding === 'text' ? {} : { encoding: spec.encoding }),
+          splitKey: keyText(spec.splitKey, encoding),
+          ...(encoding === 'text' ? {} : { encoding }),
           ...(spec.names === undefined ? {} : { names: spec.names }),
         },
       };
+    }
     case 'InWorkerMerge':
       return {
         type: spec.type,

@@ -10,7 +10,7 @@ import {
 } from '../schedule/placement/rule.ts';
 import { type Refusal, type Result, refuse } from '../schedule/verdict.ts';
 import { envelopeOf, fail, fieldsOf, flagOf, headOf, isAbsent, listOf, reading, textOf, wordOf } from './fields.ts';
-import { rangeOf, rangeShown } from './range-field.ts';
+import { keysOf, rangeShown } from './range-field.ts';
 
 /** A parsed rule. Whether it is consistent with the other rules is decided later. */
 export interface ParsedRule {
@@ -50,6 +50,7 @@ function parse(document: unknown): ParsedRule {
   const spec = fieldsOf(fields['spec'], 'spec', [
     'index',
     'override',
+    'prefix',
     'range',
     'role',
     'count',
@@ -61,7 +62,7 @@ function parse(document: unknown): ParsedRule {
     ...name,
     index: isAbsent(spec['index']) ? 0 : integerOf(spec['index'], 'spec.index'),
     override: flagOf(spec['override'], 'spec.override'),
-    range: rangeOf(spec['range']),
+    range: keysOf(spec),
     role: wordOf(spec['role'], 'spec.role', RULE_ROLES),
     count: integerOf(spec['count'], 'spec.count'),
     constraints: isAbsent(spec['constraints'])

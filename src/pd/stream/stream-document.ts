@@ -1,6 +1,6 @@
 /** Streams as documents. */
 import { equalBytes, fromUtf8, prefixEnd } from '../../base/bytes.ts';
-import { type KeyRange, isEmptyRange } from '../../base/key-range.ts';
+import { isEmptyRange } from '../../base/key-range.ts';
 import { parseDurationMs } from '../../base/units.ts';
 import { STREAM_GRACE_MS } from '../../meta/capture.ts';
 import {
@@ -10,12 +10,11 @@ import {
   fieldsOf,
   headOf,
   isAbsent,
-  keyOf,
   nameOf,
   reading,
   wordOf,
 } from '../documents/fields.ts';
-import { failEmpty, isPlainText, rangeOf, rangeShown } from '../documents/range-field.ts';
+import { isPlainText, keysOf, rangeShown } from '../documents/range-field.ts';
 import type { Result } from '../schedule/verdict.ts';
 import { formatValue } from '../settings.ts';
 import { STREAM_VALUES, type Stream, type StreamSpec } from './stream.ts';
@@ -48,30 +47,18 @@ function parse(document: unknown): ParsedStream {
     fail('metadata.uid', 'does not belong to a Stream', 'omit it');
   }
   const written = fieldsOf(fields['spec'], 'spec', ['prefix', 'range', 'values', 'retention', 'maxRetention']);
-  // An empty field is most likely an unset template variable, and the range of a stream cannot be changed later.
-  if (written['prefix'] === null || written['prefix'] === '') {
-    failEmpty('spec.prefix');
+  const range = keysOf(written);
+  if (isEmptyRange(range)) {
+    fail('spec.range', 'is an empty range', 'write an end that sorts after the start');
   }
   const retentionMs = durationOf(written, 'retention', STREAM_GRACE_MS) ?? DAY_MS;
   const spec: StreamSpec = {
-    range: keysOf(written),
+    range,
     values: wordOf(written['values'] ?? 'new', 'spec.values', STREAM_VALUES),
     retentionMs,
     retentionMaxMs: durationOf(written, 'maxRetention', retentionMs) ?? Math.max(retentionMs, PINNED_MS_DEFAULT),
   };
   return { name, resourceVersion: head.resourceVersion, spec, warnings };
-}
-
-function keysOf({ prefix, range }: Fields): KeyRange {
-  if (!isAbsent(prefix) && !isAbsent(range)) {
-    fail('spec.prefix', 'and spec.range cannot be used together', 'omit one of them');
-  }
-  const start = keyOf(prefix, 'spec.prefix', 'text');
-  const keys = isAbsent(prefix) ? rangeOf(range) : { start, end: prefixEnd(start) };
-  if (isEmptyRange(keys)) {
-    fail('spec.range', 'is an empty range', 'write an end that sorts after the start');
-  }
-  return keys;
 }
 
 const durationShown = (ms: number): string => formatValue({ kind: 'duration' }, ms) as string;

@@ -5,6 +5,7 @@ import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import { isoTime, parseIsoTime } from '../../../src/base/iso-time.ts';
 import { VERSION } from '../../../src/base/version.ts';
 import { packageVersion } from '../../../src/cli/package-version.ts';
+import { arrayKey, prefix } from '../../../src/index.ts';
 import { MemoryObjectStore, type StoreCall } from '../../support/memory-object-store.ts';
 import { ENTRIES, RULE, World } from '../cli/backup-world.ts';
 
@@ -160,4 +161,30 @@ test('the times of a manifest are parsed as Date writes them', () => {
     expect([isoTime(ms), parseIsoTime(new Date(ms).toISOString())]).toEqual([new Date(ms).toISOString(), ms]);
   }
   expect(['', 'yesterday', '2025-02-29T00:00:00.000Z'].map(parseIsoTime)).toEqual([undefined, undefined, undefined]);
+});
+
+test('an array prefix selects whole elements in a backup and in a restore', async () => {
+  const text = (...parts: string[]): string => fromUtf8(arrayKey().encode(parts));
+  // These keys are not valid UTF-8.
+  const longer = (name: string): Uint8Array => arrayKey().encode([`${name}\0`, 'x']);
+  const source = new World({ [text('ann', 'x')]: '1', [text('anna', 'x')]: '2' });
+  source.regions.put(longer('ann'), utf8('3'));
+  const [part, whole] = [new MemoryObjectStore(), new MemoryObjectStore()];
+  const { ranges } = await createBackup(source.admin(), part, { prefixes: [['ann', 'x'], ['ann']] });
+  expect(ranges).toEqual([prefix(['ann'])]);
+  await createBackup(source.admin(), whole);
+  for (const [store, options] of [
+    [part, {}],
+    [whole, { prefix: ['ann'] }],
+  ] as const) {
+    const target = new World();
+    await restoreBackup(target.admin(), store, options);
+    expect(target.content()).toEqual({ [text('ann', 'x')]: '1' });
+  }
+  const target = new World({ [text('bob', 'old')]: '4' });
+  target.regions.put(longer('bob'), utf8('5'));
+  await restoreBackup(target.admin(), whole, { prefix: ['ann'], toPrefix: ['bob'], exact: true });
+  expect(target.content()).toEqual({ [text('bob', 'x')]: '1', [fromUtf8(longer('bob'))]: '5' });
+  await expect(restoreBackup(target.admin(), whole, { prefix: [] })).rejects.toThrow('prefix is empty');
+  await expect(createBackup(source.admin(), new MemoryObjectStore(), { prefixes: [[]] })).rejects.toThrow('is empty');
 });

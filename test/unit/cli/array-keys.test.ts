@@ -1,5 +1,5 @@
 /** Array keys on the command line, and hints that name flags there and options in a program. */
-import { expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { arrayKeyText } from '../../../src/base/array-key-text.ts';
 import { concatBytes, unescapeKey, utf8 } from '../../../src/base/bytes.ts';
 import { withFlags } from '../../../src/cli/option-flags.ts';
@@ -63,4 +63,51 @@ test('hints of the SDK name a flag only as part of a command, and the command li
   expect(withFlags('raise timeoutMs, or check the option tls.ca and the option keyFile')).toBe(
     'raise --timeout, or check --tls-ca (tls.ca) and --key-file',
   );
+});
+
+describe('import', () => {
+  async function imported(stdin: string, ...flags: string[]) {
+    const cluster = new FakeCluster();
+    const { code, stderr } = await runOn(cluster, ['import', '-', ...flags], { stdin });
+    const { stdout } = await runOn(cluster, ['scan', '--keys-only', '--no-headers']);
+    return { code, stderr, keys: stdout.split('\n').filter(Boolean) };
+  }
+  const SHOP = ['--key-prefix', String.raw`\["shop"]`];
+
+  test('the key column is one more element after an array prefix, and the key of a dump follows it unchanged', async () => {
+    expect(await imported('id,v\n7,a\n', '--key-column', 'id', ...SHOP)).toMatchObject({
+      code: 0,
+      keys: [String.raw`\["shop","7"]`],
+    });
+    expect((await imported('{"a":1}', '--format', 'json', ...SHOP)).keys).toEqual([String.raw`\["shop","a"]`]);
+    const row = JSON.stringify({ key: String.raw`\x15\x01`, value: 'v' });
+    expect((await imported(row, '--format', 'rows', ...SHOP)).keys).toEqual([String.raw`\["shop",1]`]);
+  });
+
+  test.each([
+    'v,t,n,big,f,b\nx,7,-2,9007199254740993,2,true\n',
+    '{"t":7,"n":"-2","big":9007199254740993,"f":2,"b":true}\n',
+  ])('builds an array key from several columns of %j', async (text) => {
+    expect(await imported(text, '--key-columns', 't,n:integer,big:bigint,f:float,b:boolean', ...SHOP)).toMatchObject({
+      code: 0,
+      keys: [String.raw`\["shop","7",-2,9007199254740993,2.0,true]`],
+    });
+  });
+
+  test('rejects a row whose key column is empty or has another type', async () => {
+    const outcome = await imported('t,n\na,1\n,2\na,1.5\na,9007199254740993\n', '--key-columns', 't,n:integer');
+    expect(outcome).toMatchObject({ code: 2, keys: [String.raw`\["a",1]`] });
+    expect(outcome.stderr).toMatch(/a key column is empty[^]*"n" is not of the type integer/);
+  });
+
+  test.each([
+    [['t,n:int'], 'neither NAME nor NAME:TYPE'],
+    [['t,m'], '--key-columns: there is no column "m"'],
+    [['t,n', '--key-column', 't'], 'cannot be used with'],
+    [['t,n', '--key-format', 'hex'], 'cannot be used with'],
+    [['t'], 'same key'],
+  ])('refuses --key-columns %j', async (flags, message) => {
+    const { keys, stderr } = await imported('t,n\na,1\na,2\n', '--key-columns', ...flags);
+    expect([keys, stderr]).toEqual([[], expect.stringContaining(message)]);
+  });
 });

@@ -10,7 +10,7 @@ const OPTIONS: MapperOptions & LayoutOptions = {
   columns: undefined,
   header: undefined,
   headerRow: undefined,
-  keyPrefix: '',
+  keyPrefix: Buffer.from(''),
   keyBytesMax: 8,
   entryBytesMax: 64,
 };
@@ -151,7 +151,7 @@ describe('rows', () => {
     expect(mapped({ valueColumns: ['b', 'a'] }, rows).out).toEqual(['1={"b":"y","a":"x"}']);
     expect(mapped({ valueColumns: ['b'], valueAs: 'raw' }, rows).out).toEqual(['1=y']);
     expect(mapped({ valueAs: 'raw' }, rows).out).toEqual(['1=1\tx\ty']);
-    expect(mapped({ keyPrefix: 'p:' }, [['id'], ['1']]).out).toEqual(['p:1={"id":"1"}']);
+    expect(mapped({ keyPrefix: Buffer.from('p:') }, [['id'], ['1']]).out).toEqual(['p:1={"id":"1"}']);
     expect(() => mapped({ valueAs: 'raw', valueColumns: ['a', 'b'] }, rows)).toThrow(/one value column/);
     expect(
       mapped({}, [
@@ -182,7 +182,7 @@ describe('rows', () => {
   });
 
   test('count the prefix against the limit of the key, in bytes', () => {
-    expect(mapped({ keyPrefix: 'é:' }, [['id'], ['12345'], ['123456']]).out).toEqual([
+    expect(mapped({ keyPrefix: Buffer.from('é:') }, [['id'], ['12345'], ['123456']]).out).toEqual([
       'é:12345={"id":"12345"}',
       '3:KeyTooLarge',
     ]);

@@ -85,6 +85,12 @@ export function decodeTuple(bytes: Uint8Array): TupleElement[] | undefined {
   return elements;
 }
 
+/** Returns the offset after the element that starts at `at`, or undefined if no whole element starts there. */
+export function elementEnd(bytes: Uint8Array, at: number): number | undefined {
+  const end = at < bytes.length ? elementAt(bytes, at)?.end : undefined;
+  return end !== undefined && end <= bytes.length ? end : undefined;
+}
+
 interface Found {
   readonly element: TupleElement;
   /** It is beyond the input if the element is truncated. */

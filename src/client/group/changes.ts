@@ -6,6 +6,7 @@ import type { SinkRecord, SinkReset } from '../../taskgroup/sink.ts';
 import type { RunningTask } from '../../taskgroup/task-options.ts';
 import { forCaller, withCaller } from '../core/caller-stack.ts';
 import type { ClientCore } from '../core/client-core.ts';
+import type { KeyPattern } from '../kv/array-key.ts';
 import type { EntryCodecs } from '../kv/entry-codec.ts';
 import { DeadlineExceededError } from '../core/errors.ts';
 import type { BadEntry } from '../kv/kv-types.ts';
@@ -19,7 +20,9 @@ import { requireFlag } from '../core/stray-fields.ts';
 
 const ACK_TIMEOUT_MS = 300_000;
 
-export interface ChangesOptions extends JoinOptions {
+export interface ChangesOptions<K = unknown> extends JoinOptions {
+  /** Delivers only the changes of array keys that start with this pattern, and acknowledges the others. All tasks need the same one. */
+  readonly pattern?: KeyPattern<K> | undefined;
   /** Acknowledges each change, or batch, when the loop asks for the next one. */
   readonly autoAck?: boolean | undefined;
   /** If the program holds changes and acknowledges none for this long, it leaves the group with an error. Default: 5 minutes. */
@@ -64,7 +67,7 @@ export class GroupChanges<K, V> implements AsyncIterable<GroupChange<K, V>>, Asy
   /** Resolves when the task has left the group for any reason. It never rejects: the loop throws the failure. */
   readonly ended: Promise<void>;
   readonly #core: ClientCore;
-  readonly #options: ChangesOptions;
+  readonly #options: Omit<ChangesOptions, 'pattern'>;
   readonly #sink = new AckSink((record) => this.#tell(record));
   readonly #stop = new AbortController();
   /** Pages that the program has, and when it last got or acknowledged something of each. */
@@ -76,9 +79,10 @@ export class GroupChanges<K, V> implements AsyncIterable<GroupChange<K, V>>, Asy
   #onSkipped: ((refusal: Error) => void) | undefined;
 
   /** For `Braid.changes`. */
-  constructor(core: ClientCore, groups: Groups, view: EntryCodecs<K, V>, options: ChangesOptions) {
+  constructor(core: ClientCore, groups: Groups, view: EntryCodecs<K, V>, options: ChangesOptions<K>) {
     requireKnownOptions('changes', options, [
       ...JOIN_OPTIONS,
+      'pattern',
       'autoAck',
       'ackTimeoutMs',
       'onBadEntry',
@@ -91,6 +95,7 @@ export class GroupChanges<K, V> implements AsyncIterable<GroupChange<K, V>>, Asy
     this.#view = view;
     this.#options = options;
     const {
+      pattern: _pattern,
       autoAck: _auto,
       onBadEntry: _bad,
       onReset: _reset,
@@ -243,6 +248,10 @@ export class GroupChanges<K, V> implements AsyncIterable<GroupChange<K, V>>, Asy
         page.ack(index);
         this.#touch(page);
       };
+      if (this.#view.filter?.selects(raw) === false) {
+        ack();
+        continue;
+      }
       const content = decodeOrReport(this.#view, raw, page.token, onBadEntry);
       yield content instanceof Promise ? content.then(ack) : { ...content, ack, isStale };
     }

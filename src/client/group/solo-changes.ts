@@ -1,7 +1,7 @@
 /** Changes for a program without a group: it reads all partitions itself, and keeps its own position. */
 import type { KeyRange } from '../../base/key-range.ts';
 import type { StreamInfo } from '../../changestream/index.ts';
-import type { Prefix } from '../kv/array-key.ts';
+import type { KeyPattern, Prefix } from '../kv/array-key.ts';
 import type { EntryCodecs } from '../kv/entry-codec.ts';
 import { forCaller, withCaller } from '../core/caller-stack.ts';
 import { InvalidArgumentError } from '../core/errors.ts';
@@ -16,12 +16,14 @@ import { requireFlag } from '../core/stray-fields.ts';
 
 const UNACKNOWLEDGED_MAX = 100_000;
 
-/** The options for reading changes without a group. Exactly one of `stream`, `prefix` and `range` selects the keys. */
-export interface SoloOptions {
+/** The options for reading changes without a group. One of `stream`, `prefix` and `range` selects the keys, unless `pattern` does. */
+export interface SoloOptions<K = unknown> {
   readonly group?: undefined;
   readonly stream?: string | undefined;
   readonly prefix?: Prefix | undefined;
   readonly range?: KeyRange | undefined;
+  /** Delivers only the changes of array keys that start with this pattern, such as `['tracker', ANY, 'issues']`. */
+  readonly pattern?: KeyPattern<K> | undefined;
   /**
    * Where to start: `now` (default), `earliest`, `initial` (all existing entries, then the changes), a Date, a revision or a saved
    * `position`.
@@ -52,7 +54,7 @@ type Place = Pick<Change<unknown, unknown>, 'position'>;
 export class SoloChanges<K, V> implements AsyncIterable<SoloChange<K, V>>, AsyncDisposable {
   /** Resolves when every later write will be delivered. An earlier write may be missed. */
   readonly ready: Promise<void>;
-  readonly #options: SoloOptions;
+  readonly #options: Omit<SoloOptions, 'pattern'>;
   readonly #opened: Promise<Watch<K, V>>;
   readonly #started: Promise<void>;
   /** The place before each change that was not acknowledged, oldest first, with the timestamp that was resolved there. */
@@ -63,20 +65,22 @@ export class SoloChanges<K, V> implements AsyncIterable<SoloChange<K, V>>, Async
   #latest: Place = { position: undefined };
 
   /** For `Braid.changes`. */
-  constructor(host: SoloHost<K, V>, options: SoloOptions) {
+  constructor(host: SoloHost<K, V>, options: SoloOptions<K>) {
     requireKnownOptions('changes without a group', options, [
       'group',
       'stream',
       'prefix',
       'range',
+      'pattern',
       'from',
       'autoAck',
       'onBadEntry',
       'onResolved',
       'signal',
     ]);
-    if ([options.stream, options.prefix, options.range].filter((one) => one !== undefined).length !== 1) {
-      throw new InvalidArgumentError('changes needs a group, or one of stream, prefix and range');
+    const sources = [options.stream, options.prefix, options.range].filter((one) => one !== undefined).length;
+    if (sources > 1 || (sources === 0 && options.pattern === undefined)) {
+      throw new InvalidArgumentError('changes needs a group, a pattern, or one of stream, prefix and range');
     }
     requireFlag(options.autoAck, 'autoAck');
     this.#options = options;
@@ -163,7 +167,7 @@ export class SoloChanges<K, V> implements AsyncIterable<SoloChange<K, V>>, Async
   }
 
   async #open(host: SoloHost<K, V>): Promise<Watch<K, V>> {
-    const { stream, prefix = '', range, from = 'now', signal, onBadEntry } = this.#options;
+    const { stream, prefix, range, from = 'now', signal, onBadEntry } = this.#options;
     const limits = signal === undefined ? {} : { signal };
     const options = {
       ...limits,
@@ -172,7 +176,10 @@ export class SoloChanges<K, V> implements AsyncIterable<SoloChange<K, V>>, Async
       ...(from === 'initial' ? { initial: true } : { from }),
     };
     if (stream === undefined) {
-      return host.watch(host.rawRange(range ?? prefixRange(prefix)), host.view, options);
+      const keys = prefix === undefined ? range : prefixRange(prefix);
+      const raw = (keys === undefined ? host.view.filter?.range : host.rawRange(keys)) as KeyRange;
+      host.view.filter?.requireMatchIn(raw, 'the range');
+      return host.watch(raw, host.view, options);
     }
     const info = await host.streams.get(stream, limits);
     this.#values = info.values;

@@ -13,5 +13,6 @@ export function viewOfStream<K, V>(view: EntryCodecs<K, V>, { name, range, value
       hint: 'call changes on a view without that prefix',
     });
   }
+  view.filter?.requireMatchIn(range, `stream ${name}`);
   return values === 'keys' ? { ...view, value: { ...value, decode: () => undefined as V } } : view;
 }

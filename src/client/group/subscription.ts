@@ -43,8 +43,8 @@ export interface HandlerOptions<K, V> {
 }
 
 export type SubscribeOptions<K = unknown, V = unknown> = (
-  | Omit<ChangesOptions, 'autoAck'>
-  | Omit<SoloOptions, 'autoAck'>
+  | Omit<ChangesOptions<K>, 'autoAck'>
+  | Omit<SoloOptions<K>, 'autoAck'>
 ) &
   HandlerOptions<K, V>;
 
@@ -67,7 +67,7 @@ export interface Feed<K, V> extends AsyncIterable<Fed<K, V>> {
 /** What a view lends. */
 export interface SubscriptionHost<K, V> {
   readonly core: Pick<ClientCore, 'consumers' | 'requireOpen'> & { readonly env: TaskEnv };
-  open(options: ChangesOptions | SoloOptions, keepsRaw: boolean): Feed<K, V>;
+  open(options: ChangesOptions<K> | SoloOptions<K>, keepsRaw: boolean): Feed<K, V>;
   rawKey(key: K): Uint8Array;
 }
 

@@ -34,6 +34,14 @@ export type RawKey = string | Uint8Array | PartialKey;
 /** The start of keys. A string or bytes match byte by byte. An array matches whole elements: `['ann']` does not match `['anna', 1]`. */
 export type Prefix = RawKey;
 
+/** In a {@link KeyPattern}, it matches any one element. */
+export const ANY: unique symbol = Symbol.for('braidkv.any');
+
+/** The leading elements of the array keys `K`, each of which may be {@link ANY}. */
+export type KeyPattern<K = unknown> = K extends readonly unknown[]
+  ? { readonly [I in keyof K]?: K[I] | typeof ANY }
+  : readonly (KeyPart | Date | typeof ANY)[];
+
 /** The arrays with which a key of a fixed length can begin. */
 export type Leading<K> = K extends readonly [infer First, ...infer Middle, unknown]
   ? readonly [First, ...Partial<Middle>]
@@ -96,23 +104,21 @@ const UNTYPED: PartType = {
 /** A prefix is never decoded, so it can hold a date without a declared type. */
 const UNTYPED_OR_DATE: PartType = { ...UNTYPED, store: (part) => UNTYPED.store(part) ?? TYPES.date.store(part) };
 
-function encodeParts(parts: readonly unknown[], typeAt: (index: number) => PartType): Uint8Array {
-  return encodeTuple(
-    Array.from(parts, (part, i) => {
+function storePart(part: unknown, i: number, { store, wanted }: PartType): TupleElement {
       refusePromise(part, `element ${i} of the key`);
-      const { store, wanted } = typeAt(i);
       const element = store(part);
       if (element === undefined) {
         const isDate = valueTypes.isDate(part);
         const got = !isDate ? argumentText(part) : Number.isNaN(part.getTime()) ? 'an invalid Date' : 'a Date';
         throw new InvalidArgumentError(`element ${i} of the key must be ${wanted}, got ${got}`, {
-          hint: "the codec lists the types of the elements, as in arrayKey('string', 'date', 'float')",
+          hint: part === ANY ? 'only watch and the option pattern of changes and subscribe take ANY' : "the codec lists the types of the elements, as in arrayKey('string', 'date', 'float')",
         });
       }
       return element;
-    }),
-  );
 }
+
+const encodeParts = (parts: readonly unknown[], typeAt: (index: number) => PartType): Uint8Array =>
+  encodeTuple(Array.from(parts, (part, i) => storePart(part, i, typeAt(i))));
 
 /** Encodes leading elements where no codec is known. */
 export const encodePartialKey = (parts: PartialKey): Uint8Array => encodeParts(parts, () => UNTYPED_OR_DATE);
@@ -128,8 +134,31 @@ const LAYOUTS: unique symbol = Symbol.for('braidkv.layouts');
 
 export const isArrayKey = (codec: Codec<unknown>): boolean => LAYOUTS in codec;
 
+/** A copy of an array codec may have other methods, so only the original has layouts. */
+function layoutsOf(codec: Codec<unknown>): readonly Layout[] | undefined {
+  const declared = (codec as { readonly [LAYOUTS]?: { layouts: readonly Layout[]; owner: unknown } })[LAYOUTS];
+  return declared?.owner === codec ? declared.layouts : undefined;
+}
+
 const beginsWith = (layout: Layout, parts: readonly unknown[]): boolean =>
-  parts.every((part, i) => layout[i]?.store(part) !== undefined);
+  parts.every((part, i) => (part === ANY ? i < layout.length : layout[i]?.store(part) !== undefined));
+
+/** Encodes each element of a pattern with its type in the codec. A wildcard is undefined. */
+export function encodePattern(codec: Codec<unknown>, parts: readonly unknown[]): (Uint8Array | undefined)[] {
+  const layouts = layoutsOf(codec);
+  if (layouts === undefined) {
+    throw new InvalidArgumentError('a pattern needs a view with array keys', {
+      hint: 'create one with withCodec({ key: arrayKey(...) })',
+    });
+  }
+  const types = layouts.find((layout) => beginsWith(layout, parts)) ?? layouts[0];
+  if (types !== undefined && parts.length > types.length) {
+    throw new InvalidArgumentError(`the pattern has ${parts.length} elements, but its codec has ${types.length}`);
+  }
+  return Array.from(parts, (part, i) =>
+    part === ANY ? undefined : encodeTuple([storePart(part, i, types?.[i] ?? UNTYPED_OR_DATE)]),
+  );
+}
 
 /** Returns whether a range could mean either layout. A whole number fits both an integer and a float, but their bytes differ. */
 function areAmbiguous(rest: Layout, whole: Layout): boolean {
@@ -145,9 +174,7 @@ function areAmbiguous(rest: Layout, whole: Layout): boolean {
  * there. Whole keys stay valid, because a program may also use `parts` as a namespace in front of them.
  */
 export function nestedCodec<K>(codec: Codec<K>, parts: PartialKey): Codec<K> {
-  const declared = (codec as { readonly [LAYOUTS]?: { layouts: readonly Layout[]; owner: unknown } })[LAYOUTS];
-  // A copy of an array codec may have other methods, which a nested view must not drop.
-  const known = declared?.owner === codec ? declared.layouts : [];
+  const known = layoutsOf(codec) ?? [];
   const [shortest = []] = known;
   const rest = shortest.slice(parts.length);
   const isNested =

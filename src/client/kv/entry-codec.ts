@@ -4,6 +4,7 @@ import { keyText } from '../core/call.ts';
 import type { Codec } from './codecs.ts';
 import type { StoredEntry } from './records.ts';
 import { BraidError, CodecError, briefOf } from '../core/errors.ts';
+import type { KeyFilter } from './key-filter.ts';
 import type { BadEntry, DetailedEntry, KeyValue } from './kv-types.ts';
 import type { ScannedEntry } from './scan.ts';
 import { type OnSchemaRead, observeSchemas } from './write-back.ts';
@@ -14,6 +15,8 @@ export interface EntryCodecs<K, V> {
   readonly value: Codec<V>;
   /** Each decoded change also carries its stored form, which a subscription needs for its dead letters. */
   readonly keepsRaw?: boolean;
+  /** Selects the changes that are delivered. Without it, all are. */
+  readonly filter?: KeyFilter | undefined;
   /** It is told of each value that is read through a schema, and that the caller may write back. */
   readonly onSchemaRead?: OnSchemaRead | undefined;
 }

@@ -22,7 +22,7 @@ import {
   type TouchResult,
   touch,
 } from './adjust.ts';
-import { encodeRawKey, type Leading, nestedCodec, type Prefix } from './array-key.ts';
+import { encodeRawKey, type KeyPattern, type Leading, nestedCodec, type Prefix } from './array-key.ts';
 import { type BatchWrite, type WriteResult, getMany, requireWritten, writeMany } from './batch.ts';
 import { argumentText } from '../core/argument-text.ts';
 import { type CallLimits, type ReadMode, keyText } from '../core/call.ts';
@@ -55,6 +55,7 @@ import {
   Subscription,
   type SubscriptionHost,
 } from '../group/subscription.ts';
+import { KeyFilter } from './key-filter.ts';
 import type {
   CompareAndSwapOptions,
   CompareAndSwapResult,
@@ -749,11 +750,17 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
 
   /**
    * Returns the changes in a range as they happen, in commit order for each key. The watch survives cluster failures, splits, merges and
-   * moves. After a restart, it can resume from the position of the last change that was handled.
+   * moves. After a restart, it can resume from the position of the last change that was handled. A pattern such as
+   * `['tracker', ANY, 'issues']` selects the array keys that start with these elements.
    */
-  watch(range: KeyRange, options: WatchOptions = {}): Watch<K, V> {
-    const raw = rawRange(this.#view, range, 'watch');
-    return this.#watch(raw, this.#view, options);
+  watch(range: KeyRange | KeyPattern<K>, options: WatchOptions = {}): Watch<K, V> {
+    const view = this.#filtered(Array.isArray(range) ? range : undefined);
+    return this.#watch(view.filter?.range ?? rawRange(view, range as KeyRange, 'watch'), view, options);
+  }
+
+  #filtered(pattern: unknown): EntryCodecs<K, V> {
+    const view = this.#view;
+    return pattern === undefined ? view : { ...view, filter: new KeyFilter(view.prefix, view.key, pattern) };
   }
 
   /** Watches a single key, as {@link watch} does a range. */
@@ -794,23 +801,24 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
    * Joins a group as one of its tasks. The task receives the changes in its share of a stream, at least once and in order for each key.
    * When tasks join or leave, the group continues after the acknowledged changes.
    */
-  changes(options: ChangesOptions): GroupChanges<K, V>;
+  changes(options: ChangesOptions<K>): GroupChanges<K, V>;
   /** Without a group, the caller receives all changes, and `position` tracks the changes that it has acknowledged. */
-  changes(options: SoloOptions): SoloChanges<K, V>;
-  changes(options: ChangesOptions | SoloOptions): GroupChanges<K, V> | SoloChanges<K, V> {
+  changes(options: SoloOptions<K>): SoloChanges<K, V>;
+  changes(options: ChangesOptions<K> | SoloOptions<K>): GroupChanges<K, V> | SoloChanges<K, V> {
     return this.#changes({ ...options, signal: options?.signal ?? this.#view.signal });
   }
 
-  #changes(options: ChangesOptions | SoloOptions): GroupChanges<K, V> | SoloChanges<K, V> {
+  #changes(options: ChangesOptions<K> | SoloOptions<K>): GroupChanges<K, V> | SoloChanges<K, V> {
     const { groups, streams } = this.admin();
+    const view = this.#filtered(options.pattern);
     if (options.group !== undefined) {
-      return new GroupChanges(this.#core, groups, this.#view, options);
+      return new GroupChanges(this.#core, groups, view, options);
     }
     const host: SoloHost<K, V> = {
-      view: this.#view,
+      view,
       streams,
       rawRange: (range) => rawRange(this.#view, range, 'changes'),
-      watch: (raw, view, how) => this.#watch(raw, view, how),
+      watch: (raw, codecs, how) => this.#watch(raw, codecs, how),
     };
     return new SoloChanges(host, options);
   }

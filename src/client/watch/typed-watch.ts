@@ -16,6 +16,9 @@ import { forCaller, rethrowWithCaller, withCaller } from '../core/caller-stack.t
 import { type Change, type ChangeContent, decodeOrReport } from './decode-change.ts';
 import { entryAsPut, initialPages, type ReadInitial } from './initial-scan.ts';
 
+/** How often a watch reports progress while it passes changes that its pattern does not select. */
+const SKIPPED_PROGRESS_MS = 1_000;
+
 export interface WatchOptions extends CallOptions {
   /**
    * Where to start: `now` (default), `earliest` (the oldest retained change), after a saved `position`, after a revision, or at a Date.
@@ -116,6 +119,7 @@ export class Watch<K, V> implements AsyncIterable<Change<K, V>>, AsyncDisposable
   readonly #resolved = new ResolvedTs();
   #synced: Promise<void> | undefined;
   #isSynced = false;
+  #skipReportedMs = -Infinity;
   /** Resolves when every later write will be delivered. An earlier write may be missed. */
   readonly ready: Promise<void>;
 
@@ -228,6 +232,8 @@ export class Watch<K, V> implements AsyncIterable<Change<K, V>>, AsyncDisposable
           await raw.changed();
         } else if (next === 'progress') {
           yield this.#progress('progress');
+        } else if (this.#options.view.filter?.selects(next.change) === false) {
+          this.#noteSkipped();
         } else {
           const content = this.#decode(next.change, next.token);
           if (content instanceof Promise) {
@@ -245,12 +251,25 @@ export class Watch<K, V> implements AsyncIterable<Change<K, V>>, AsyncDisposable
     }
   }
 
+  /** A range that is busy with other keys is never quiet, but the position that the reader saves must still advance. */
+  #noteSkipped(): void {
+    const nowMs = this.#options.access.clock.monoMs();
+    if (nowMs - this.#skipReportedMs >= SKIPPED_PROGRESS_MS) {
+      this.#skipReportedMs = nowMs;
+      this.#raw.reportProgress();
+    }
+  }
+
   async *#scan(): AsyncGenerator<Change<K, V>, void, undefined> {
-    const { initial, access, range } = this.#options;
+    const { initial, access, range, view } = this.#options;
     for await (const entries of initial === undefined ? [] : initialPages(this.#raw, access, range, initial)) {
       for (const entry of entries) {
         this.#raw.ended.throwIfAborted();
-        const content = this.#decode({ ...entryAsPut(entry), isInitial: true }, '');
+        const put = { ...entryAsPut(entry), isInitial: true };
+        if (view.filter?.selects(put) === false) {
+          continue;
+        }
+        const content = this.#decode(put, '');
         if (content instanceof Promise) {
           await content;
         } else {

@@ -65,6 +65,7 @@ export interface RunOptions {
   readonly argumentBytes?: NonNullable<CliIo['argumentBytes']>;
   /** Every write to standard output fails with it. */
   readonly outputError?: Error;
+  readonly commands?: readonly RegisterCommands[];
 }
 
 export interface RunOutcome {
@@ -98,7 +99,7 @@ export async function runWith(
     ...(options.argumentBytes === undefined ? {} : { argumentBytes: options.argumentBytes }),
     signal: options.signal ?? new AbortController().signal,
   };
-  const code = await runCli(args, io, connector, CLUSTER_COMMANDS);
+  const code = await runCli(args, io, connector, options.commands ?? CLUSTER_COMMANDS);
   return { code, stdout: stdout.text, stdoutBytes: stdout.bytes, stderr: stderr.text };
 }
 

@@ -38,11 +38,8 @@ function keyInputs(command: Command, path: readonly string[]): string[] {
 }
 
 const io = { env: {}, stdout: new MemorySink(), stderr: new MemorySink() };
-const program = buildProgram({ io } as unknown as App, [
-  ...CLUSTER_COMMANDS,
-  registerRunCommands,
-  registerOfflineCommands,
-]);
+const commands = [...CLUSTER_COMMANDS, registerRunCommands, registerOfflineCommands];
+const program = buildProgram({ io } as unknown as App, commands);
 const INPUTS = [...keyInputs(program, []), 'ctl operator add split-region 2 KEY'];
 
 const VALUES: Readonly<Record<string, string>> = { KEY: TEXT, '<region>': '2', '<mode>': 'paused', '<start>': '' };
@@ -63,7 +60,7 @@ test.each(INPUTS)('%s', async (line) => {
     .join(' ')
     .split(' ')
     .map((word) => VALUES[word] ?? (/^<(dir|file|location)/.test(word) ? directory : word.replace(/^<.*>$/, 'a')));
-  const { stderr } = await new FakeAdmin().run(words);
+  const { stderr } = await new FakeAdmin().run(words, { commands });
   const { calls, results } = vi.mocked(parseKey).mock;
   expect(results[calls.findIndex(([text]) => text === TEXT)]?.value, stderr).toEqual(BYTES);
 });

@@ -55,7 +55,16 @@ export {
   u64be,
   utf8Codec as utf8,
 } from './client/kv/codecs.ts';
-export { ANY, arrayKey, type KeyPart, type KeyPartTypes, type KeyPattern, type PartialKey, type Prefix, type RawKey } from './client/kv/array-key.ts';
+export {
+  ANY,
+  arrayKey,
+  type KeyPart,
+  type KeyPartTypes,
+  type KeyPattern,
+  type PartialKey,
+  type Prefix,
+  type RawKey,
+} from './client/kv/array-key.ts';
 export { DELETE } from './client/kv/update.ts';
 export type { Page, PageOptions } from './client/kv/page.ts';
 export type { Schema } from './client/kv/schema.ts';

@@ -59,7 +59,8 @@ function checkNodes(document: Document, lines: LineCounter): void {
     Seq: (_, list) => {
       for (const item of list.items.filter((one) => isScalar(one))) {
         if (Number.isSafeInteger(item.value) && item.source !== String(item.value)) {
-          const ways = 'write that, put it in quotes for a string, or use encoding: hex for a key with a float or bytes';
+          const ways =
+            'write that, put it in quotes for a string, or use encoding: hex for a key with a float or bytes';
           refuse(item, `${item.source} in a list would be read as the integer ${String(item.value)}; ${ways}`);
         }
       }

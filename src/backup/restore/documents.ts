@@ -65,10 +65,9 @@ export async function planDocuments(
     return { revocations, users: [], others: [], notes: [] };
   }
   const own = (await admin.documents.list(limits)).documents.filter(isWorthKeeping);
-  const asSaved = (kept: typeof own): readonly unknown[] => parseYaml(exportText(inApplyOrder(kept))).map(withLiteralKeys);
-  const ownUsers = new Map(
-    asSaved(own.filter(({ kind }) => kind === 'User')).map((one) => [nameOf(one), one]),
-  );
+  const asSaved = (kept: typeof own): readonly unknown[] =>
+    parseYaml(exportText(inApplyOrder(kept))).map(withLiteralKeys);
+  const ownUsers = new Map(asSaved(own.filter(({ kind }) => kind === 'User')).map((one) => [nameOf(one), one]));
   const differing = users.filter((one) => !isDeepStrictEqual(ownUsers.get(nameOf(one)) ?? one, one));
   const ownOthers = asSaved(own.filter((one) => !isAccess(one)));
   // After an earlier run, the cluster has those of the backup.

@@ -96,7 +96,10 @@ export function registerImportCommand(program: Command, app: App): void {
       )
         .argParser(words)
         .conflicts('keyColumn'),
-      flag('--key-prefix <prefix>', 'prefix added to every key; after an array, the key column is one more element').default(''),
+      flag(
+        '--key-prefix <prefix>',
+        'prefix added to every key; after an array, the key column is one more element',
+      ).default(''),
       flag('--value-columns <columns>', 'columns of the value, separated by commas; by default all').argParser(words),
       flag(
         '--value-as <form>',
@@ -196,7 +199,10 @@ function importFile(session: Session, file: string, flags: ImportFlags, formats:
   // Here --key-format describes the file, so it does not apply to the prefix.
   const keyPrefix = parseKey(flags.keyPrefix, 'text');
   if (keyColumns !== undefined && keyColumnFormat(formats) !== undefined) {
-    throw new UsageError('--key-format decodes one column, so it cannot be used with --key-columns', 'omit one of them');
+    throw new UsageError(
+      '--key-format decodes one column, so it cannot be used with --key-columns',
+      'omit one of them',
+    );
   }
   const named = formatOfName(file);
   const format = flags.format ?? named;

@@ -122,25 +122,29 @@ export class RowMapper {
       }
       value = `${text}}`;
     }
-    return this.#row(line, keyAt.map((at) => fields[at] ?? ''), value);
+    return this.#row(
+      line,
+      keyAt.map((at) => fields[at] ?? ''),
+      value,
+    );
   }
 
   #mapObject({ line, texts, raw }: SourceRecord & { readonly type: 'object' }): MappedRow {
     const { valueColumns, valueAs } = this.#options;
     const key: string[] = [];
     for (const keyColumn of this.#keyNames) {
-    const keyText = fieldAt(texts, keyColumn);
-    const valid = this.#options.keyColumns === undefined ? /^["\d-]/ : /^["\dtf-]/;
-    if (keyText === undefined || !valid.test(keyText)) {
-      const found =
-        keyText === undefined ? `is missing${insteadOf(keyColumn, texts)}` : 'is neither a string nor a number';
-      return rejected(line, 'NoKeyField', `the key field ${JSON.stringify(keyColumn)} ${found}`);
-    }
-    const part = textOf(keyText);
-    if (hasHalfPair(part)) {
-      return halfPair(line, keyColumn);
-    }
-    key.push(part);
+      const keyText = fieldAt(texts, keyColumn);
+      const valid = this.#options.keyColumns === undefined ? /^["\d-]/ : /^["\dtf-]/;
+      if (keyText === undefined || !valid.test(keyText)) {
+        const found =
+          keyText === undefined ? `is missing${insteadOf(keyColumn, texts)}` : 'is neither a string nor a number';
+        return rejected(line, 'NoKeyField', `the key field ${JSON.stringify(keyColumn)} ${found}`);
+      }
+      const part = textOf(keyText);
+      if (hasHalfPair(part)) {
+        return halfPair(line, keyColumn);
+      }
+      key.push(part);
     }
     if (valueColumns === undefined) {
       return this.#row(line, key, raw);

@@ -180,9 +180,7 @@ function parseOperation(words: Words): Operation {
   }
   const key = words.key(first);
   if (type !== 'put') {
-    const range = isPrefix
-      ? { start: key, end: endOfPrefix(key) }
-      : second && { start: key, end: words.key(second) };
+    const range = isPrefix ? { start: key, end: endOfPrefix(key) } : second && { start: key, end: words.key(second) };
     if (range !== undefined && isEmptyRange(range)) {
       throw new UsageError(
         'the range is empty, because END does not sort after START',
@@ -282,8 +280,7 @@ class Words {
   }
 
   key(word: Word | undefined): Uint8Array {
-    const isText = this.#keyFormat !== 'hex' && this.#keyFormat !== 'base64';
-    const key = word === undefined ? undefined : isText ? bytesOf(word) : parseKey(word.text, this.#keyFormat);
+    const key = word === undefined ? undefined : parseKey(word.text, this.#keyFormat);
     if (key === undefined || key.length === 0 || key.length > KEY_BYTES_MAX) {
       throw new UsageError(
         key?.length ? `the key has ${key.length} bytes` : 'the key is missing or empty',

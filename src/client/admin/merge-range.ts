@@ -16,8 +16,7 @@ import { type Check, poll, type WaitOptions } from './poll.ts';
 
 /** A prefix, or a range such as `prefix()`, `range()` and `all()` return. A bound that is omitted is open. */
 export type MergeRangeTarget =
-  | { readonly prefix: Prefix }
-  | { readonly start?: RawKey | undefined; readonly end?: RawKey | undefined };
+  { readonly prefix: Prefix } | { readonly start?: RawKey | undefined; readonly end?: RawKey | undefined };
 
 export interface MergeRangeOptions extends WaitOptions<MergeRangeProgress> {
   /** Returns the plan without starting a merge. */

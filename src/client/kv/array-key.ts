@@ -105,16 +105,19 @@ const UNTYPED: PartType = {
 const UNTYPED_OR_DATE: PartType = { ...UNTYPED, store: (part) => UNTYPED.store(part) ?? TYPES.date.store(part) };
 
 function storePart(part: unknown, i: number, { store, wanted }: PartType): TupleElement {
-      refusePromise(part, `element ${i} of the key`);
-      const element = store(part);
-      if (element === undefined) {
-        const isDate = valueTypes.isDate(part);
-        const got = !isDate ? argumentText(part) : Number.isNaN(part.getTime()) ? 'an invalid Date' : 'a Date';
-        throw new InvalidArgumentError(`element ${i} of the key must be ${wanted}, got ${got}`, {
-          hint: part === ANY ? 'only watch and the option pattern of changes and subscribe take ANY' : "the codec lists the types of the elements, as in arrayKey('string', 'date', 'float')",
-        });
-      }
-      return element;
+  refusePromise(part, `element ${i} of the key`);
+  const element = store(part);
+  if (element === undefined) {
+    const isDate = valueTypes.isDate(part);
+    const got = !isDate ? argumentText(part) : Number.isNaN(part.getTime()) ? 'an invalid Date' : 'a Date';
+    throw new InvalidArgumentError(`element ${i} of the key must be ${wanted}, got ${got}`, {
+      hint:
+        part === ANY
+          ? 'only watch and the option pattern of changes and subscribe take ANY'
+          : "the codec lists the types of the elements, as in arrayKey('string', 'date', 'float')",
+    });
+  }
+  return element;
 }
 
 const encodeParts = (parts: readonly unknown[], typeAt: (index: number) => PartType): Uint8Array =>

@@ -57,4 +57,6 @@ export function rangeShown({ start, end }: KeyRange): Fields {
 
 /** Whether a key has no control characters and is accepted as text with the same meaning. */
 export const isPlainText = (key: Uint8Array): boolean =>
-  key.every((byte) => byte >= 0x20 && byte !== 0x7f) && equalBytes(utf8(fromUtf8(key)), key) && !isAmbiguousKeyText(fromUtf8(key));
+  key.every((byte) => byte >= 0x20 && byte !== 0x7f) &&
+  equalBytes(utf8(fromUtf8(key)), key) &&
+  !isAmbiguousKeyText(fromUtf8(key));

@@ -140,7 +140,7 @@ test.each<[typeof createBackup | typeof restoreBackup, object]>([
   [createBackup, { concurrency: 0 }],
   [createBackup, { bytesPerSecond: 1 }],
   [restoreBackup, { onConflict: 'overwrite' }],
-  [restoreBackup, { prefix: ['a'] }],
+  [restoreBackup, { prefix: 1 }],
   [restoreBackup, { dryrun: true }],
   [createBackup, { prefixes: [] }],
   [createBackup, { prefixes: ['a', ''] }],

@@ -68,9 +68,9 @@ test('hints of the SDK name a flag only as part of a command, and the command li
 describe('import', () => {
   async function imported(stdin: string, ...flags: string[]) {
     const cluster = new FakeCluster();
-    const { code, stderr } = await runOn(cluster, ['import', '-', ...flags], { stdin });
+    const { code, stderr, stdout: summary } = await runOn(cluster, ['import', '-', ...flags], { stdin });
     const { stdout } = await runOn(cluster, ['scan', '--keys-only', '--no-headers']);
-    return { code, stderr, keys: stdout.split('\n').filter(Boolean) };
+    return { code, stderr, summary, keys: stdout.split('\n').filter(Boolean) };
   }
   const SHOP = ['--key-prefix', String.raw`\["shop"]`];
 
@@ -97,7 +97,7 @@ describe('import', () => {
   test('rejects a row whose key column is empty or has another type', async () => {
     const outcome = await imported('t,n\na,1\n,2\na,1.5\na,9007199254740993\n', '--key-columns', 't,n:integer');
     expect(outcome).toMatchObject({ code: 2, keys: [String.raw`\["a",1]`] });
-    expect(outcome.stderr).toMatch(/a key column is empty[^]*"n" is not of the type integer/);
+    expect(outcome.summary).toMatch(/a key column is empty[^]*"n" is not of the type integer/);
   });
 
   test.each([
@@ -105,7 +105,7 @@ describe('import', () => {
     [['t,m'], '--key-columns: there is no column "m"'],
     [['t,n', '--key-column', 't'], 'cannot be used with'],
     [['t,n', '--key-format', 'hex'], 'cannot be used with'],
-    [['t'], 'same key'],
+    [['t'], 'not unique'],
   ])('refuses --key-columns %j', async (flags, message) => {
     const { keys, stderr } = await imported('t,n\na,1\na,2\n', '--key-columns', ...flags);
     expect([keys, stderr]).toEqual([[], expect.stringContaining(message)]);

@@ -4,18 +4,21 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Command } from 'commander';
 import { afterAll, expect, test, vi } from 'vitest';
-import { fromUtf8 } from '../../../src/base/bytes.ts';
+import { fromUtf8, toHex } from '../../../src/base/bytes.ts';
 import type { App } from '../../../src/cli/command.ts';
+import { UsageError } from '../../../src/cli/failure.ts';
 import { settingFlag, settingText } from '../../../src/cli/group/config-flags.ts';
 import { registerOfflineCommands } from '../../../src/cli/offline/index.ts';
 import { buildProgram } from '../../../src/cli/program.ts';
 import { registerRunCommands } from '../../../src/cli/run/index.ts';
 import { parseKey } from '../../../src/cli/text-form.ts';
 import { arrayKey } from '../../../src/index.ts';
+import { World } from './backup-world.ts';
 import { FakeAdmin } from './fake-admin.ts';
 import { CLUSTER_COMMANDS, MemorySink } from './harness.ts';
 
-vi.mock('../../../src/cli/text-form.ts', { spy: true });
+vi.mock('../../../src/cli/text-form.ts', async (original) => ({ ...(await original<object>()), parseKey: vi.fn() }));
+const real = await vi.importActual<{ parseKey: typeof parseKey }>('../../../src/cli/text-form.ts');
 
 const TEXT = String.raw`\["shop",1]`;
 const BYTES = arrayKey().encode(['shop', 1]);
@@ -42,11 +45,21 @@ const commands = [...CLUSTER_COMMANDS, registerRunCommands, registerOfflineComma
 const program = buildProgram({ io } as unknown as App, commands);
 const INPUTS = [...keyInputs(program, []), 'ctl operator add split-region 2 KEY'];
 
-const VALUES: Readonly<Record<string, string>> = { KEY: TEXT, '<region>': '2', '<mode>': 'paused', '<start>': '' };
+const USER = { metadata: { name: 'a' }, spec: { read: [], write: [] } };
+const VALUES: Readonly<Record<string, string>> = {
+  KEY: TEXT,
+  '<region>': '2',
+  '<id>': '2',
+  '<state>': 'paused',
+  '<start>': '',
+};
 /** What a command needs before it reads its keys. */
 const REQUIRED: readonly (readonly [RegExp, string])[] = [
   [/^cas/, '--absent'],
   [/^touch/, '--ttl 1h'],
+  [/^ctl maintenance migrate/, '--to-store 3'],
+  [/^ctl region keep/, '--for 1h'],
+  [/^ctl rule set/, '--role voter --count 3'],
 ];
 
 test('the walk finds the inputs', () => {
@@ -54,18 +67,28 @@ test('the walk finds the inputs', () => {
 });
 
 test.each(INPUTS)('%s', async (line) => {
-  vi.mocked(parseKey).mockClear();
+  // The command ends as soon as it has parsed the key, so it needs no data.
+  vi.mocked(parseKey).mockImplementation((text, format) => {
+    const key = real.parseKey(text, format);
+    if (text === TEXT) {
+      throw new UsageError(`parsed as ${toHex(key)}`, 'the test ends here');
+    }
+    return key;
+  });
   const more = REQUIRED.filter(([pattern]) => pattern.test(line)).map(([, flags]) => flags);
   const words = [line, ...more]
     .join(' ')
     .split(' ')
     .map((word) => VALUES[word] ?? (/^<(dir|file|location)/.test(word) ? directory : word.replace(/^<.*>$/, 'a')));
-  const { stderr } = await new FakeAdmin().run(words, { commands });
-  const { calls, results } = vi.mocked(parseKey).mock;
-  expect(results[calls.findIndex(([text]) => text === TEXT)]?.value, stderr).toEqual(BYTES);
+  const world = new World();
+  world.overrides = { documents: { get: () => Promise.resolve(USER) } };
+  const backend = /^ctl user (grant|withdraw)/.test(line) ? world : new FakeAdmin();
+  const { stderr } = await backend.run(words, { commands });
+  expect(stderr).toContain(`parsed as ${toHex(BYTES)}`);
 });
 
 test('a group stores the array prefix of its key index as text, and shows it as it was typed', () => {
+  vi.mocked(parseKey).mockImplementation(real.parseKey);
   const parse = (text: string): string => settingFlag('keyIndex').parseArg!(text, '');
   expect([parse(TEXT), settingText('keyIndex', parse(TEXT))]).toEqual([fromUtf8(BYTES), TEXT]);
   expect(() => parse(String.raw`\[200]`)).toThrow('not valid UTF-8');

@@ -89,5 +89,5 @@ export function prefixBytes(prefix: Prefix): Uint8Array {
   if (typeof prefix !== 'string' && !ArrayBuffer.isView(prefix)) {
     throw new InvalidArgumentError('a prefix must be a string, a Uint8Array or an array');
   }
-  return typeof prefix === 'string' ? utf8(prefix) : (prefix as Uint8Array);
+  return typeof prefix === 'string' ? utf8(prefix) : prefix;
 }

@@ -47,7 +47,9 @@ function project(name: string, limitMs: number, more: Project = {}): ViteUserCon
     ...more,
     setupFiles: ['test/support/replay-line.ts', ...(more.setupFiles ?? [])],
   };
-  return { plugins: pluginsOf(name, test), test };
+  const plugins = pluginsOf(name, test);
+  // The module cache knows only the text of each file, so it would run an outdated bundle or keep a planted defect.
+  return { plugins, test: plugins.length === 0 ? test : { ...test, fsModuleCache: false } };
 }
 /** A whole sweep is one test, and takes more than ten minutes of CPU time. */
 const sweepScale = depth === 'soak' ? 4 : 1;

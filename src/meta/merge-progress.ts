@@ -27,6 +27,10 @@ export interface MergeReplica {
   readonly appliedIndex: number;
   readonly commitIndex: number;
   readonly lastIndex: number;
+  /** Of a frozen source: the first entry that some replica may lack. */
+  readonly minIndex?: number | undefined;
+  /** Of the leader of a frozen source: the stores whose votes for RollbackMerge it has counted. */
+  readonly rollbackVotes: number[];
 }
 
 /** A rollback follows a change of the target, so the target's epoch tells one attempt from the next. */

@@ -72,9 +72,13 @@ const PREPARING: Step = {
 const FROZEN: Step = {
   title: 'The source is frozen',
   file: 'src/region/merge/execute.ts',
-  tell: (merge) =>
-    areAll(merge, frozen(merge)) &&
-    `Region ${merge.sourceId} has applied PrepareMerge on ${named(frozen(merge))}, and takes no more writes, so that every store hands the same data to region ${merge.targetId}.`,
+  tell: (merge) => {
+    const { version, confVer } = frozen(merge)[0]?.source ?? {};
+    return (
+      areAll(merge, frozen(merge)) &&
+      `Region ${merge.sourceId} has applied PrepareMerge on ${named(frozen(merge))}. That has raised both numbers of its epoch, to version ${version} and conf-ver ${confVer}, so every later entry fails its epoch check, and every store hands the same data to region ${merge.targetId}. Reads stop too, because the target may soon take writes to these keys.`
+    );
+  },
 };
 
 const COMMITTING: Step = {
@@ -84,7 +88,7 @@ const COMMITTING: Step = {
     const index = heldIndex(merge, 'CommitMerge');
     return (
       index !== false &&
-      `The leader of region ${merge.targetId} has committed CommitMerge as entry ${index} of its own log, so that all its replicas take over the source at the same point.`
+      `Each frozen replica of the source offers CommitMerge to the target on its own store, and only the target's leader accepts, so no message between stores is needed. The leader of region ${merge.targetId} has committed it as entry ${index} of its own log, so that all its replicas take over the source at the same point.`
     );
   },
 };
@@ -110,7 +114,7 @@ const LAGGING: Step = {
     return (
       areAll(merge, frozen(merge), 1) &&
       lagging.length === 1 &&
-      `Region ${merge.sourceId} is frozen at entry ${ahead?.source?.appliedIndex} on ${named(frozen(merge))}, which are a majority, but its log on ${named(lagging)} ends at entry ${lagging[0]?.source?.lastIndex}, because the tour drops the entries on their way.`
+      `Region ${merge.sourceId} is frozen at entry ${ahead?.source?.appliedIndex} on ${named(frozen(merge))}, which are a majority, but its log on ${named(lagging)} ends at entry ${lagging[0]?.source?.lastIndex}, because the tour drops the entries on their way. PrepareMerge has recorded minIndex ${ahead?.source?.minIndex}, the first entry that some replica may lack, and CommitMerge will carry the entries from there on.`
     );
   },
 };
@@ -150,10 +154,12 @@ const VOTING: Step = {
   tell: (merge) => {
     const index = heldIndex(merge, 'RollbackMerge');
     const versions = new Set(merge.stores.map(({ target }) => target?.version));
+    const votes = merge.stores.find(({ source }) => source?.isLeader)?.source?.rollbackVotes ?? [];
     return (
       index !== false &&
       versions.size === 1 &&
-      `The split has moved region ${merge.targetId} to version ${[...versions].join()}, which CommitMerge can never match, so a majority of the source's replicas have voted, and their leader has committed RollbackMerge as entry ${index}.`
+      votes.length > 1 &&
+      `The split has moved region ${merge.targetId} to version ${[...versions].join()}, so CommitMerge, which names the target's old epoch, can never be applied. One store cannot tell whether it has only missed the merge, so the source's replicas vote. Their leader has counted the votes of stores ${listed(votes)}, a majority, and has committed RollbackMerge as entry ${index}.`
     );
   },
 };
@@ -165,7 +171,7 @@ const ROLLED_BACK: Step = {
     const done = at(merge, 'RollbackMerge', 'done');
     return (
       areAll(merge, done) &&
-      `Region ${merge.sourceId} serves again on ${named(done)}, with version ${done[0]?.source?.version}, so that no command of the failed attempt can still take effect.`
+      `Region ${merge.sourceId} serves again on ${named(done)}. RollbackMerge has raised its version to ${done[0]?.source?.version}, so that a repeated PrepareMerge of the failed attempt is refused. It is the target's changed epoch that stops a late CommitMerge.`
     );
   },
 };

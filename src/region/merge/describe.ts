@@ -3,7 +3,7 @@ import type { CatchUp, MergeReplica } from '../../meta/merge-progress.ts';
 import type { Replica } from '../replica.ts';
 
 export function describeReplica(replica: Replica, state: string): MergeReplica {
-  const { node, region } = replica;
+  const { node, region, merge } = replica;
   return {
     regionId: region.id,
     startKey: region.range.start,
@@ -16,6 +16,8 @@ export function describeReplica(replica: Replica, state: string): MergeReplica {
     appliedIndex: replica.appliedIndex,
     commitIndex: node.committed,
     lastIndex: node.lastIndex,
+    minIndex: merge.pending?.minIndex,
+    rollbackVotes: region.peers.filter(({ id }) => merge.rollbackVotes.includes(id)).map(({ storeId }) => storeId),
   };
 }
 

@@ -23,6 +23,12 @@ export interface MergeReplica {
   appliedIndex: number;
   commitIndex: number;
   lastIndex: number;
+  /** Of a frozen source: the first entry that some replica may lack. */
+  minIndex?:
+    | number
+    | undefined;
+  /** Of the leader of a frozen source: the stores whose votes for RollbackMerge it has counted. */
+  rollbackVotes: number[];
 }
 
 /** The source and the epoch of the target identify one attempt to merge. */
@@ -104,6 +110,8 @@ function createBaseMergeReplica(): MergeReplica {
     appliedIndex: 0,
     commitIndex: 0,
     lastIndex: 0,
+    minIndex: undefined,
+    rollbackVotes: [],
   };
 }
 
@@ -141,6 +149,16 @@ export const MergeReplica: MessageFns<MergeReplica> = {
     }
     if (message.lastIndex !== 0) {
       writer.uint32(88).uint64(message.lastIndex);
+    }
+    if (message.minIndex !== undefined) {
+      writer.uint32(96).uint64(message.minIndex);
+    }
+    if (message.rollbackVotes.length !== 0) {
+      writer.uint32(106).fork();
+      for (const v of message.rollbackVotes) {
+        writer.uint64(v);
+      }
+      writer.join();
     }
     return writer;
   },
@@ -245,6 +263,32 @@ export const MergeReplica: MessageFns<MergeReplica> = {
 
             message.lastIndex = longToNumber(reader.uint64());
             continue;
+          }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.minIndex = longToNumber(reader.uint64());
+            continue;
+          }
+          case 13: {
+            if (tag === 104) {
+              message.rollbackVotes.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 106) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.rollbackVotes.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
           }
         }
         if ((tag & 7) === 4 || tag === 0) {

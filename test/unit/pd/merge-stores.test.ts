@@ -29,6 +29,7 @@ const replica = (fields: Partial<MergeReplica>): MergeReplica => ({
   appliedIndex: 50,
   commitIndex: 50,
   lastIndex: 50,
+  rollbackVotes: [],
   ...fields,
 });
 
@@ -112,7 +113,7 @@ test('CatchUpLogs has the times of the store that waited longest', () => {
 });
 
 test('a merge with a lasting obstacle is not worth waiting for', () => {
-  const checks = (...codes: string[]): Check[] => codes.map((code) => ({ name: code, refusal: { code } }) as Check);
-  expect(hasOnlyBriefObstacles(checks('NoLeader'))).toBe(true);
-  expect(hasOnlyBriefObstacles(checks('NoLeader', 'NotAdjacent'))).toBe(false);
+  const checks = (...names: string[]): Check[] => names.map((name) => ({ name, refusal: {} }) as Check);
+  expect(hasOnlyBriefObstacles(checks('source-has-leader'))).toBe(true);
+  expect(hasOnlyBriefObstacles(checks('source-has-leader', 'neighbors'))).toBe(false);
 });

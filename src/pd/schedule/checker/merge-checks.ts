@@ -15,7 +15,7 @@ import type { OperatorController } from '../operator/controller.ts';
 import { isAligned } from '../operator/merge-pair.ts';
 import { ruleName } from '../placement/rule.ts';
 import { leftAsItIs, refusedMerge } from '../maintenance-rules.ts';
-import { type Refusal, refuse, regionNotFound } from '../verdict.ts';
+import { type Refusal, type RefusalCode, refuse, regionNotFound } from '../verdict.ts';
 import { addUsage, isQuiet, leavesRoom, unsplitLimits, usageOf } from './merge-usage.ts';
 
 export interface MergeCheckContext {
@@ -36,14 +36,85 @@ export interface Check {
   readonly refusal: Refusal | undefined;
 }
 
-/** An affinity has its own rules for size and load, and its transactions make all of its regions versioned anyway. */
-const REPLACED_BY_AFFINITY: ReadonlySet<string> = new Set([
-  'started-long-ago',
-  'source-small',
-  'not-split-again',
-  'not-busy',
-  'same-versioning',
-]);
+/**
+ * - `automatic`: a requested merge ignores the rule.
+ * - `no-affinity`: an affinity has its own rules for size and load, and makes all of its regions versioned anyway.
+ * - `brief`: the obstacle follows a split, an election or another operator, and usually ends within moments.
+ * - `busy`: a target fails the rule only until its own alignment or merge has ended.
+ * - `run`: the obstacle lasts, so it keeps a neighbor out of a run of automatic merges.
+ * - `range`: waiting does not help, so the merge of a range leaves the boundary.
+ */
+type Trait = 'automatic' | 'no-affinity' | 'brief' | 'busy' | 'run' | 'range';
+
+type Judge<Regions extends unknown[]> = (context: MergeCheckContext, ...regions: Regions) => Refusal | undefined;
+
+interface Rule {
+  readonly name: string;
+  readonly traits: readonly Trait[];
+  readonly judge: Judge<[source: RegionInfo, target: RegionInfo, automatic: boolean]>;
+}
+
+type RegionRow = readonly [name: string, judge: Judge<[info: RegionInfo, automatic: boolean]>, ...traits: Trait[]];
+
+const ofPair = (name: string, judge: Rule['judge'], ...traits: Trait[]): Rule => ({ name, judge, traits });
+
+/** A run and a busy neighbor concern only the target. */
+const ofSource = ([name, judge, ...traits]: RegionRow): Rule =>
+  ofPair(
+    `source-${name}`,
+    (c, source, _, automatic) => judge(c, source, automatic),
+    ...traits.filter((trait) => trait !== 'run' && trait !== 'busy'),
+  );
+
+const ofTarget = ([name, judge, ...traits]: RegionRow): Rule =>
+  ofPair(`target-${name}`, (c, _, target, automatic) => judge(c, target, automatic), ...traits);
+
+const ofBoth = (...rows: RegionRow[]): Rule[] => [...rows.map(ofSource), ...rows.map(ofTarget)];
+
+const moveRefusal =
+  (isSpace: boolean): Rule['judge'] =>
+  (c, source, target) => {
+    const refusal = checkMove(c, source, target);
+    return (refusal?.code === 'StoreLowOnSpace') === isSpace ? refusal : undefined;
+  };
+
+/** The reasons why a boundary stays, in the order in which they are reported. */
+const RULES: readonly Rule[] = [
+  ofPair('neighbors', (_, source, target) => checkNeighbors(source, target)),
+  ofPair('boundary-not-kept', checkKept, 'run', 'range'),
+  ...ofBoth(
+    ['not-paused', (c, info) => c.cluster.claims.pausedReason(info), 'run', 'range'],
+    ['not-held', (c, info, automatic) => (automatic ? undefined : c.cluster.claims.heldReason(info)), 'range'],
+    ['has-leader', (_, info) => checkLeader(info), 'brief'],
+    ['not-joint', (_, info) => checkJoint(info), 'brief', 'busy'],
+    ['no-down-peer', (_, info) => checkDown(info), 'run'],
+    ['no-pending-peer', checkPending, 'brief', 'busy'],
+    ['not-damaged', checkDamage, 'run'],
+    ['not-merging', (_, info) => checkMerging(info), 'brief', 'busy'],
+    ['no-operator', checkOperator, 'brief', 'busy'],
+  ),
+  ofPair('same-maintenance', (_, source, target) => refusedMerge(source, target)),
+  ofPair('target-stores-usable', checkStores),
+  ofPair('no-rule-border', checkRuleBorder, 'run', 'range'),
+  ofPair('merged-size', checkMergedSize),
+  ...ofBoth(['not-pinned', (c, info) => c.cluster.claims.pinnedReason(info), 'automatic', 'run', 'range']),
+  ...ofBoth(['available', (_, info) => leftAsItIs(info), 'automatic', 'run', 'range']),
+  ofPair('merge-limit', checkMergeLimit, 'automatic'),
+  ofPair('started-long-ago', checkStarted, 'automatic', 'no-affinity'),
+  ...ofBoth(['not-recently-split', checkRecentlySplit, 'automatic']),
+  ofSource(['small', checkSmall, 'automatic', 'no-affinity']),
+  ofTarget(['size-known', (c, info) => (info.sizeBytes === 0 ? checkSmall(c, info) : undefined), 'automatic', 'run']),
+  ...ofBoth(['fully-replicated', checkReplicated, 'automatic', 'busy', 'run']),
+  ofPair('not-split-again', checkSplitAgain, 'automatic', 'no-affinity'),
+  ofPair('not-busy', checkLoad, 'automatic', 'no-affinity'),
+  ofPair('same-versioning', (_, source, target) => checkVersioning(source, target), 'automatic', 'no-affinity', 'run'),
+  ofPair('target-stores-have-space', moveRefusal(true), 'automatic', 'busy'),
+  ofPair('source-may-move', moveRefusal(false), 'automatic', 'busy'),
+];
+
+const rulesWith = (trait: Trait): Rule[] => RULES.filter(({ traits }) => traits.includes(trait));
+const [RUN_RULES, RANGE_RULES] = [rulesWith('run'), rulesWith('range')];
+const hasTrait = ({ name }: Check, trait: Trait): boolean => rulesWith(trait).some((rule) => rule.name === name);
 
 /** All checks with their outcome; later ones assume nothing about earlier ones except that both regions exist. */
 export function mergeChecks(
@@ -62,67 +133,18 @@ export function mergeChecks(
   if (source === undefined || target === undefined || sourceId === targetId) {
     return checks;
   }
-  checks.push(
-    { name: 'neighbors', refusal: checkNeighbors(source, target) },
-    { name: 'boundary-not-kept', refusal: checkKept(context, source, target) },
-  );
-  for (const [side, info] of [
-    ['source', source],
-    ['target', target],
-  ] as const) {
-    checks.push(
-      { name: `${side}-not-paused`, refusal: context.cluster.claims.pausedReason(info) },
-      { name: `${side}-not-held`, refusal: automatic ? undefined : context.cluster.claims.heldReason(info) },
-      { name: `${side}-has-leader`, refusal: checkLeader(info) },
-      { name: `${side}-not-joint`, refusal: checkJoint(info) },
-      { name: `${side}-no-down-peer`, refusal: checkDown(info) },
-      { name: `${side}-no-pending-peer`, refusal: checkPending(context, info) },
-      { name: `${side}-not-damaged`, refusal: checkDamage(context, info) },
-      { name: `${side}-not-merging`, refusal: checkMerging(info) },
-      { name: `${side}-no-operator`, refusal: checkOperator(context, info, automatic) },
-    );
-  }
-  checks.push(
-    { name: 'same-maintenance', refusal: refusedMerge(source, target) },
-    { name: 'target-stores-usable', refusal: checkStores(context, source, target) },
-    { name: 'no-rule-border', refusal: checkRuleBorder(context, source, target) },
-    { name: 'merged-size', refusal: checkMergedSize(context, source, target) },
-  );
-  if (automatic) {
-    const applies = ({ name }: Check): boolean =>
-      context.affinitySizeMaxBytes === undefined || !REPLACED_BY_AFFINITY.has(name);
-    checks.push(...automaticChecks(context, source, target).filter(applies));
-  }
-  return checks;
+  const ignored = !automatic ? 'automatic' : context.affinitySizeMaxBytes === undefined ? undefined : 'no-affinity';
+  const rules = ignored === undefined ? RULES : RULES.filter(({ traits }) => !traits.includes(ignored));
+  return [...checks, ...rules.map(({ name, judge }) => ({ name, refusal: judge(context, source, target, automatic) }))];
 }
 
 export const firstRefusal = (checks: readonly Check[]): Refusal | undefined =>
   checks.find((check) => check.refusal !== undefined)?.refusal;
 
-/** These obstacles follow a split, an election or another operator, and usually end within moments. */
-const BRIEF_OBSTACLES: ReadonlySet<string> = new Set([
-  'NoLeader',
-  'PendingPeer',
-  'JointState',
-  'OperatorExists',
-  'MergeInProgress',
-]);
-
 /** Whether the merge is refused now, but is worth waiting for. */
 export const hasOnlyBriefObstacles = (checks: readonly Check[]): boolean =>
   firstRefusal(checks) !== undefined &&
-  checks.every(({ refusal }) => refusal === undefined || BRIEF_OBSTACLES.has(refusal.code));
-
-/** A neighbor fails these checks only until its own alignment or merge has ended. */
-const BUSY_TARGET_CHECKS: ReadonlySet<string> = new Set([
-  'target-not-joint',
-  'target-no-pending-peer',
-  'target-not-merging',
-  'target-no-operator',
-  'target-fully-replicated',
-  'target-stores-have-space',
-  'source-may-move',
-]);
+  checks.every((check) => check.refusal === undefined || hasTrait(check, 'brief'));
 
 /** Whether a region may move to the anchor's stores now. It must be able to merge into the neighbor there, or the copy would be wasted. */
 export function mayAlign(
@@ -135,70 +157,29 @@ export function mayAlign(
     canAnchor(context, anchor) &&
     (!automatic || checkMove(context, info, anchor) === undefined) &&
     mergeChecks(context, info.region.id, neighbor.region.id, automatic).every(
-      ({ name, refusal }) => refusal === undefined || (isBusy && BUSY_TARGET_CHECKS.has(name)),
+      (check) => check.refusal === undefined || (isBusy && hasTrait(check, 'busy')),
     )
   );
 }
 
-/** Checks that protect against merging what was just split, or what would be split again. */
-function automaticChecks(context: MergeCheckContext, source: RegionInfo, target: RegionInfo): Check[] {
-  const move = checkMove(context, source, target);
-  const lacksSpace = move?.code === 'StoreLowOnSpace';
-  return [
-    { name: 'source-not-pinned', refusal: context.cluster.claims.pinnedReason(source) },
-    { name: 'target-not-pinned', refusal: context.cluster.claims.pinnedReason(target) },
-    { name: 'source-available', refusal: leftAsItIs(source) },
-    { name: 'target-available', refusal: leftAsItIs(target) },
-    { name: 'merge-limit', refusal: checkMergeLimit(context) },
-    { name: 'started-long-ago', refusal: checkStarted(context) },
-    { name: 'source-not-recently-split', refusal: checkRecentlySplit(context, source) },
-    { name: 'target-not-recently-split', refusal: checkRecentlySplit(context, target) },
-    { name: 'source-small', refusal: checkSmall(context, source) },
-    { name: 'target-size-known', refusal: target.sizeBytes === 0 ? checkSmall(context, target) : undefined },
-    { name: 'source-fully-replicated', refusal: checkReplicated(context, source) },
-    { name: 'target-fully-replicated', refusal: checkReplicated(context, target) },
-    { name: 'not-split-again', refusal: checkSplitAgain(context, source, target) },
-    {
-      name: 'not-busy',
-      refusal: checkLoad(context, source, target) ?? checkTasks(context.cluster.busyPartitions, [source, target]),
-    },
-    { name: 'same-versioning', refusal: checkVersioning(source, target) },
-    { name: 'target-stores-have-space', refusal: lacksSpace ? move : undefined },
-    { name: 'source-may-move', refusal: lacksSpace ? undefined : move },
-  ];
-}
-
-/** The checks that most regions fail as a source. The patrol runs them first, because it visits thousands of regions a second. */
+/** A shortcut through the rules that most regions fail as a source, because the patrol visits thousands of regions a second. */
 export const sourceRefusal = (context: MergeCheckContext, source: RegionInfo): Refusal | undefined =>
   context.cluster.claims.pinnedReason(source) ??
   checkSmall(context, source) ??
   checkStarted(context) ??
   checkRecentlySplit(context, source);
 
-/** Whether no lasting reason keeps a neighbor out of a region's run. An operator or a recent split only delays its merge. */
+/** Whether no lasting reason keeps a neighbor out of a region's run. */
 export function mayJoin(context: MergeCheckContext, info: RegionInfo, neighbor: RegionInfo): boolean {
-  const { cluster, controller } = context;
-  const isChanging = controller.runningOn(neighbor.region.id) !== undefined;
-  const refusal =
-    cluster.claims.pinnedReason(neighbor) ??
-    cluster.claims.pausedReason(neighbor) ??
-    leftAsItIs(neighbor) ??
-    checkDown(neighbor) ??
-    checkDamage(context, neighbor) ??
-    (isChanging ? undefined : checkReplicated(context, neighbor)) ??
-    checkRuleBorder(context, info, neighbor) ??
-    checkKept(context, info, neighbor) ??
-    checkVersioning(info, neighbor);
-  return refusal === undefined && neighbor.sizeBytes > 0;
+  const isBusy = context.controller.runningOn(neighbor.region.id) !== undefined;
+  return RUN_RULES.every(
+    ({ traits, judge }) => (isBusy && traits.includes('busy')) || judge(context, info, neighbor, true) === undefined,
+  );
 }
 
-/** Returns why the merge of a range leaves the boundary between two neighbors. Waiting does not change these reasons. */
-export function keptApart(context: MergeCheckContext, left: RegionInfo, right: RegionInfo): Refusal | undefined {
-  const { claims } = context.cluster;
-  const claimOf = (info: RegionInfo): Refusal | undefined =>
-    claims.pinnedReason(info) ?? claims.pausedReason(info) ?? claims.heldReason(info) ?? leftAsItIs(info);
-  return claimOf(left) ?? claimOf(right) ?? checkRuleBorder(context, left, right) ?? checkKept(context, left, right);
-}
+/** Returns why the merge of a range leaves the boundary between two neighbors. */
+export const keptApart = (context: MergeCheckContext, left: RegionInfo, right: RegionInfo): Refusal | undefined =>
+  RANGE_RULES.map(({ judge }) => judge(context, left, right, false)).find(Boolean);
 
 /** Whether other regions may be aligned with this one. `checkMove` decides for each of them. */
 export const canAnchor = (context: MergeCheckContext, info: RegionInfo): boolean =>
@@ -215,23 +196,30 @@ export const checkMove = (context: MergeCheckContext, source: RegionInfo, target
 
 const about = (info: RegionInfo): Record<string, number> => ({ region_id: info.region.id });
 
+const refuseRegion = (info: RegionInfo, code: RefusalCode, predicate: string, hint: string, more = {}): Refusal =>
+  refuse(code, `region ${info.region.id} ${predicate}`, hint, { ...about(info), ...more });
+
+function refusePair(
+  source: RegionInfo,
+  target: RegionInfo,
+  code: RefusalCode,
+  predicate: string,
+  hint: string,
+): Refusal {
+  const ids = { source_id: source.region.id, target_id: target.region.id };
+  return refuse(code, `regions ${ids.source_id} and ${ids.target_id} ${predicate}`, hint, ids);
+}
+
 function checkDifferent(source: RegionId, target: RegionId): Refusal | undefined {
-  return source === target
-    ? refuse('SameRegion', `region ${source} cannot be merged with itself`, 'name one of its neighbors as the target', {
-        region_id: source,
-      })
-    : undefined;
+  const [text, hint] = [`region ${source} cannot be merged with itself`, 'name one of its neighbors as the target'];
+  return source === target ? refuse('SameRegion', text, hint, { region_id: source }) : undefined;
 }
 
 function checkNeighbors(source: RegionInfo, target: RegionInfo): Refusal | undefined {
+  const hint = 'merge adjacent regions one at a time; show a region to see its neighbors';
   return areSiblings(source.region, target.region)
     ? undefined
-    : refuse(
-        'NotAdjacent',
-        `regions ${source.region.id} and ${target.region.id} are not adjacent`,
-        'merge adjacent regions one at a time; show a region to see its neighbors',
-        { source_id: source.region.id, target_id: target.region.id },
-      );
+    : refusePair(source, target, 'NotAdjacent', 'are not adjacent', hint);
 }
 
 function checkKept({ cluster }: MergeCheckContext, a: RegionInfo, b: RegionInfo): Refusal | undefined {
@@ -239,23 +227,18 @@ function checkKept({ cluster }: MergeCheckContext, a: RegionInfo, b: RegionInfo)
 }
 
 function checkLeader(info: RegionInfo): Refusal | undefined {
-  return info.leader !== undefined
+  return info.leader
     ? undefined
-    : refuse(
-        'NoLeader',
-        `region ${info.region.id} has no known leader`,
-        'wait until its leader has reported',
-        about(info),
-      );
+    : refuseRegion(info, 'NoLeader', 'has no known leader', 'wait until its leader has reported');
 }
 
 function checkJoint(info: RegionInfo): Refusal | undefined {
   return isInJointState(info.region)
-    ? refuse(
+    ? refuseRegion(
+        info,
         'JointState',
-        `region ${info.region.id} is in the middle of a membership change`,
+        'is in the middle of a membership change',
         'wait until it has left the joint state',
-        about(info),
       )
     : undefined;
 }
@@ -304,12 +287,7 @@ function checkDamage({ cluster }: MergeCheckContext, { region }: RegionInfo): Re
 
 function checkMerging(info: RegionInfo): Refusal | undefined {
   return info.merging
-    ? refuse(
-        'MergeInProgress',
-        `region ${info.region.id} is already being merged`,
-        'wait until that merge has finished',
-        about(info),
-      )
+    ? refuseRegion(info, 'MergeInProgress', 'is already being merged', 'wait until that merge has finished')
     : undefined;
 }
 
@@ -319,12 +297,9 @@ function checkOperator(context: MergeCheckContext, info: RegionInfo, automatic: 
   if (running === undefined || (!automatic && running.priority !== 'urgent' && running.isCancelable)) {
     return undefined;
   }
-  return refuse(
-    'OperatorExists',
-    `region ${info.region.id} already has operator ${running.id} (${running.brief})`,
-    'wait until it has finished, or cancel it',
-    { ...about(info), operator_id: running.id },
-  );
+  const predicate = `already has operator ${running.id} (${running.brief})`;
+  const hint = 'wait until it has finished, or cancel it';
+  return refuseRegion(info, 'OperatorExists', predicate, hint, { operator_id: running.id });
 }
 
 /** New peers must never be brought to a store that is silent or being emptied. */
@@ -368,38 +343,26 @@ function checkMergedSize(context: MergeCheckContext, source: RegionInfo, target:
 }
 
 function checkMergeLimit(context: MergeCheckContext): Refusal | undefined {
+  const hint = 'wait, or allow more: braid ctl scheduler config merge-checker limit=N';
   return context.controller.hasRoomFor('merge', 2)
     ? context.controller.limitRefusal('merge-checker', 'merge')
-    : refuse(
-        'MergeLimit',
-        'the limit of running merges has been reached',
-        'wait, or allow more: braid ctl scheduler config merge-checker limit=N',
-      );
+    : refuse('MergeLimit', 'the limit of running merges has been reached', hint);
 }
 
-function checkStarted(context: MergeCheckContext): Refusal | undefined {
-  const interval = context.cluster.config.splitMergeIntervalMs;
-  return context.nowMs - context.startedMs >= interval
-    ? undefined
-    : refuse(
-        'RecentlyStarted',
-        'PD has just started and does not know which regions were split recently',
-        'wait for split-merge-interval (braid ctl scheduler config merge-checker), or merge manually',
-        { interval_ms: interval },
-      );
+const INTERVAL_HINT = 'wait for split-merge-interval (braid ctl scheduler config merge-checker), or merge manually';
+
+function checkStarted({ cluster, nowMs, startedMs }: MergeCheckContext): Refusal | undefined {
+  const interval_ms = cluster.config.splitMergeIntervalMs;
+  const text = 'PD has just started and does not know which regions were split recently';
+  return nowMs - startedMs < interval_ms ? refuse('RecentlyStarted', text, INTERVAL_HINT, { interval_ms }) : undefined;
 }
 
 function checkRecentlySplit(context: MergeCheckContext, info: RegionInfo): Refusal | undefined {
-  const at = context.splitAtMs(info.region.id);
-  const interval = context.cluster.config.splitMergeIntervalMs;
-  return at === undefined || context.nowMs - at >= interval
-    ? undefined
-    : refuse(
-        'RecentlySplit',
-        `region ${info.region.id} was split ${Math.floor((context.nowMs - at) / 1000)} s ago`,
-        'wait for split-merge-interval (braid ctl scheduler config merge-checker), or merge manually',
-        { ...about(info), interval_ms: interval },
-      );
+  const ageMs = context.nowMs - (context.splitAtMs(info.region.id) ?? -Infinity);
+  const interval_ms = context.cluster.config.splitMergeIntervalMs;
+  return ageMs < interval_ms
+    ? refuseRegion(info, 'RecentlySplit', `was split ${Math.floor(ageMs / 1000)} s ago`, INTERVAL_HINT, { interval_ms })
+    : undefined;
 }
 
 export const isSmall = ({ cluster: { config } }: MergeCheckContext, { sizeBytes, keys }: RegionInfo): boolean =>
@@ -407,29 +370,23 @@ export const isSmall = ({ cluster: { config } }: MergeCheckContext, { sizeBytes,
 
 function checkSmall(context: MergeCheckContext, info: RegionInfo): Refusal | undefined {
   const { config } = context.cluster;
-  const { sizeBytes, keys } = info;
-  return isSmall(context, info)
-    ? undefined
-    : refuse(
-        'TooLarge',
-        `region ${info.region.id} has ${sizeBytes === 0 ? 'an unknown size' : `${formatBytes(sizeBytes)} in ${keys} keys`}`,
-        `only regions up to ${formatBytes(config.mergeSourceSizeMaxBytes)} and ${config.mergeSourceKeysMax} keys are merged automatically`,
-        about(info),
-      );
+  if (isSmall(context, info)) {
+    return undefined;
+  }
+  const size = info.sizeBytes === 0 ? 'an unknown size' : `${formatBytes(info.sizeBytes)} in ${info.keys} keys`;
+  const hint = `only regions up to ${formatBytes(config.mergeSourceSizeMaxBytes)} and ${config.mergeSourceKeysMax} keys are merged automatically`;
+  return refuseRegion(info, 'TooLarge', `has ${size}`, hint);
 }
 
 function checkReplicated(context: MergeCheckContext, info: RegionInfo): Refusal | undefined {
+  if (context.cluster.isFullyReplicated(info)) {
+    return undefined;
+  }
   const segment = context.cluster.rulesOf(info);
-  return context.cluster.isFullyReplicated(info)
-    ? undefined
-    : refuse(
-        'NotFullyReplicated',
-        segment.isDefault
-          ? `region ${info.region.id} does not have exactly ${context.cluster.config.maxReplicas} voters and no learners`
-          : `region ${info.region.id} does not have the replicas that ${segment.rules.map(ruleName).join(', ')} require`,
-        'wait until it has been repaired',
-        about(info),
-      );
+  const wanted = segment.isDefault
+    ? `exactly ${context.cluster.config.maxReplicas} voters and no learners`
+    : `the replicas that ${segment.rules.map(ruleName).join(', ')} require`;
+  return refuseRegion(info, 'NotFullyReplicated', `does not have ${wanted}`, 'wait until it has been repaired');
 }
 
 /** The sum must stay clear of the size at which stores split, or merging and splitting would alternate for ever. */
@@ -443,27 +400,22 @@ function checkSplitAgain(context: MergeCheckContext, source: RegionInfo, target:
   const fits =
     source.sizeBytes <= 1 ||
     (source.sizeBytes + target.sizeBytes <= limits.bytes && source.keys + target.keys <= limits.keys);
+  const predicate = 'together would have too little room to grow';
   return fits && leavesRoom(context.cluster.config, usageOf(source, context.nowMs), usageOf(target, context.nowMs))
     ? undefined
-    : refuse(
-        'WouldSplitAgain',
-        `regions ${source.region.id} and ${target.region.id} together would have too little room to grow`,
-        'nothing to do: they are large enough',
-        { source_id: source.region.id, target_id: target.region.id },
-      );
+    : refusePair(source, target, 'WouldSplitAgain', predicate, 'nothing to do: they are large enough');
 }
 
 /** The parts of a split by load are often small. They stay apart for as long as the load lasts. */
 function checkLoad({ cluster, nowMs }: MergeCheckContext, source: RegionInfo, target: RegionInfo): Refusal | undefined {
   const sum = addUsage(usageOf(source, nowMs), usageOf(target, nowMs));
-  return isQuiet(cluster.config, sum)
-    ? undefined
-    : refuse(
-        'WouldSplitAgain',
-        `regions ${source.region.id} and ${target.region.id} together recently served up to ${sum.keysPerSecond} keys and ${formatBytes(sum.bytesPerSecond)} per second`,
-        'nothing to do: they are merged when the load stays below merge-qps-max and merge-flow-max for split-merge-interval',
-        { source_id: source.region.id, target_id: target.region.id },
-      );
+  if (isQuiet(cluster.config, sum)) {
+    return checkTasks(cluster.busyPartitions, [source, target]);
+  }
+  const predicate = `together recently served up to ${sum.keysPerSecond} keys and ${formatBytes(sum.bytesPerSecond)} per second`;
+  const hint =
+    'nothing to do: they are merged when the load stays below merge-qps-max and merge-flow-max for split-merge-interval';
+  return refusePair(source, target, 'WouldSplitAgain', predicate, hint);
 }
 
 /** The merged region would be versioned, so the writes to the plain one would become slower and would need PD. */

@@ -7,6 +7,7 @@
  * long enough, are checked when the write is applied. If it cannot vouch for a range, the attempt reads everything again and repeats
  * the commit. Anything else makes the attempt leave this path with a reason, and it continues with timestamps from what it has read.
  */
+import { assert } from '../../base/assert.ts';
 import { equalBytes, toLatin1 } from '../../base/bytes.ts';
 import { keyOfText } from '../../base/key-texts.ts';
 import type { TimestampReason } from '../../meta/txn.ts';
@@ -19,7 +20,7 @@ import { notIncremented } from '../kv/adjust.ts';
 import { conditionToWire } from '../kv/data-calls.ts';
 import type { CommitOutcome, Conflict } from './commit.ts';
 import { isUnknown, TooEarlyError, withOutcome } from './failures.ts';
-import { COMMIT_IN_REGION, type Span } from './one-region-calls.ts';
+import { COMMIT_IN_REGION } from './one-region-calls.ts';
 import type { RegionReads } from './one-region-reads.ts';
 import { isInAny, type OwnWrite } from './own-writes.ts';
 import { pagesOf } from './range-reads.ts';
@@ -102,7 +103,8 @@ async function send(
   if (!reads.admits(writes.map(({ key }) => key)) || (isNew && !(await reads.requireSupport('old-store')))) {
     return undefined;
   }
-  const span = reads.span as Span;
+  const { span } = reads;
+  assert(span !== undefined, 'a commit in one region has no keys');
   const afterRevision = core.router.cache.locate(span.first)?.revision ?? 0n;
   const request = { checks, optionalChecks, earlier: reads.earlier(ranges), turn: commit.takeTurnId() };
   const [reply, region] = await core
@@ -127,6 +129,7 @@ function outcomeOf(reply: TxnCommitReply, checks: readonly PlannedCheck[], write
     throw notIncremented(notCounterKey, writes.find(({ key }) => equalBytes(key, notCounterKey))?.by ?? 0, 'unknown');
   }
   const check = failedCheck === undefined ? undefined : checks[failedCheck];
+  assert(failedCheck === undefined || check !== undefined, 'the store has failed a check that was not sent');
   if (check !== undefined && check.expireAtMs <= absentAtMs) {
     return { type: 'conflict', reason: 'expired', key: undefined };
   }

@@ -15,6 +15,8 @@ export interface ActionForm extends CommandForm {
   readonly hasPlan?: true;
   /** The value that has to be typed to go on. */
   readonly confirms?: string;
+  /** The dialog begins with it. */
+  readonly warning?: string;
 }
 
 export type Values = Readonly<Record<string, string | number>>;
@@ -55,8 +57,16 @@ export const ACTIONS = {
   pauseRegion: { title: 'Pause', words: 'ctl maintenance pause <region> --for=<for>', hasPlan: true },
   drainRegion: { title: 'Drain', words: 'ctl maintenance drain <region>', hasPlan: true },
   resumeRegion: { title: 'Resume', words: 'ctl maintenance resume <region>', hasPlan: true },
+  resumeScheduling: { title: 'Resume scheduling', words: 'ctl region resume <region>' },
   pauseStore: { title: 'Pause', words: 'ctl maintenance pause --store=<store> --for=<for> --detach', hasPlan: true },
-  drainStore: { title: 'Drain', words: 'ctl store drain <store> --yes', hasPlan: true, confirms: 'store' },
+  removeStore: {
+    title: 'Remove',
+    words: 'ctl store drain <store> --yes',
+    hasPlan: true,
+    confirms: 'store',
+    warning: 'This removes the store permanently. You can cancel the removal only until its last replica has moved.',
+  },
+  cancelRemoval: { title: 'Cancel removal', words: 'ctl store cancel-drain <store>' },
   resumeStore: { title: 'Resume', words: 'ctl maintenance resume --store=<store>', hasPlan: true },
   pauseScheduler: { title: 'Pause', words: 'ctl scheduler pause <name> --for=<for>' },
   resumeScheduler: { title: 'Resume', words: 'ctl scheduler resume <name>' },

@@ -27,6 +27,11 @@ export interface Traffic {
   readonly written: number;
 }
 
+/** These marks of a region have their own links and counts. */
+export const UNDER_REPLICATED = 'under-replicated';
+export const NO_QUORUM = 'no quorum';
+export const SCHEDULING_PAUSED = 'scheduling paused';
+
 export type ReplicaRole = 'leader' | 'follower' | 'learner' | 'pending' | 'down' | 'damaged';
 
 export interface RegionRow extends Span, Traffic {

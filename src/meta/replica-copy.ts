@@ -1,7 +1,7 @@
 /** The progress of a replica that is catching up, as its leader reports it, and the words in which every command shows it. */
 import { formatAge, formatBytes } from '../base/units.ts';
 
-const PHASES = ['receiving', 'installing', 'replaying', 'abandoned'] as const;
+const PHASES = ['receiving', 'installing', 'replaying', 'abandoned', 'refused'] as const;
 
 export interface ReplicaCopy {
   readonly storeId: number;
@@ -17,6 +17,8 @@ export interface ReplicaCopy {
   readonly logBytesPerSecond: number;
   /** The replica will not catch up at these rates. */
   readonly isFallingBehind: boolean;
+  /** Why the store has `refused` the snapshot. */
+  readonly refusal?: string | undefined;
 }
 
 /** Leaves out the copies whose phase this version does not know. */
@@ -42,6 +44,9 @@ export function describeCopy(copy: ReplicaCopy, series = { before: 0, count: 1 }
   const rate = formatRate(bytesPerSecond);
   const growth = `the region's log grows by ${formatRate(logBytesPerSecond)}`;
   const leftBytes = totalBytes - doneBytes;
+  if (phase === 'refused') {
+    return `${store} refuses the snapshot for now: ${copy.refusal}`;
+  }
   if (phase === 'abandoned') {
     const cause = copy.isFallingBehind ? '' : ', and the other replicas have no space for more of it';
     return `${store} cannot catch up: it takes in ${rate}, while ${growth}${cause}; the copy is repeated after a pause, or when the writes slow down`;

@@ -190,7 +190,7 @@ export class PdNode implements LeaderContext {
     placement.switches.load(state.switches);
     this.schedulers.load();
     placement.load([...state.stores.values()], regions, state.meta.bootstrapped);
-    placement.inherited.load(state.audit.entries, this.env.clock.wallMs());
+    placement.outcomes.inherit(state.audit.entries);
     placement.resources.load(state);
     placement.affinities.load(state.affinities);
     this.#pump();

@@ -46,13 +46,12 @@ import type { WantedRole } from './schedule/operator/builder.ts';
 import { OperatorController, type OutgoingCommand } from './schedule/operator/controller.ts';
 import { type Made, type MaintenanceWish, type Maker, OperatorFactory } from './schedule/operator/create.ts';
 import { type MigrationGoal, planMigration } from './schedule/operator/migrate.ts';
-import type { Operator, Times } from './schedule/operator/operator.ts';
+import type { Operator } from './schedule/operator/operator.ts';
 import { refusedByPause } from './schedule/operator/store-guard.ts';
 import type { OperatorGroup } from './schedule/operator/waiting-queue.ts';
-import { AdoptedMerges } from './schedule/outcome/adopted-merges.ts';
 import { type Goal, goalOf } from './schedule/outcome/goal.ts';
-import { type InheritedOperator, InheritedOperators } from './schedule/outcome/inherited.ts';
-import { LateOutcomes } from './schedule/outcome/late-outcomes.ts';
+import type { InheritedOperator } from './schedule/outcome/earlier-requests.ts';
+import { Outcomes } from './schedule/outcome/outcomes.ts';
 import type { PlacementRule } from './schedule/placement/rule.ts';
 import { planScatter } from './schedule/scatter.ts';
 import { notAdded } from './schedule/scheduler-plan.ts';
@@ -137,9 +136,7 @@ export class Placement {
   readonly affinities: Affinities;
   readonly resources: Resources;
   readonly redirects: ClusterRedirects;
-  readonly inherited: InheritedOperators;
-  readonly adopted: AdoptedMerges;
-  readonly #outcomes: LateOutcomes;
+  readonly outcomes: Outcomes;
   /** The operators whose goal is in the audit log. */
   readonly #audited = new WeakSet<Operator>();
   readonly #reconciler: Reconciler;
@@ -159,10 +156,7 @@ export class Placement {
     this.switches = new Switches(clock);
     this.cluster = new Cluster(options.config);
     this.events = new EventList(options.config.eventHistoryMax);
-    this.inherited = new InheritedOperators(this.cluster.tree);
-    const now = (): Times => ({ monoMs: clock.monoMs(), wallMs: clock.wallMs() });
-    this.adopted = new AdoptedMerges(this.cluster, now);
-    this.#outcomes = new LateOutcomes(this.cluster, now);
+    this.outcomes = new Outcomes(this.cluster, () => ({ monoMs: clock.monoMs(), wallMs: clock.wallMs() }));
     this.controller = new OperatorController({
       cluster: this.cluster,
       clock,
@@ -267,29 +261,11 @@ export class Placement {
       if (heartbeat.refusal !== undefined) {
         this.controller.onRefusal(verdict.info, heartbeat.refusal);
       }
-      if (heartbeat.mergeTarget !== undefined) {
-        this.#adoptMerge(verdict.info, heartbeat.mergeTarget);
+      if (heartbeat.mergeTarget !== undefined && !this.controller.runningOn(heartbeat.region.id)?.isMergeSource) {
+        this.outcomes.adopt(verdict.info, heartbeat.mergeTarget, this.#hooks.takeId);
       }
     }
     return verdict;
-  }
-
-  /** Gives the merge of a frozen source an operator, unless it has one. A requested merge keeps its id. */
-  #adoptMerge(frozen: RegionInfo, target: Region): void {
-    const source = frozen.region.id;
-    if (
-      this.controller.runningOn(source)?.isMergeSource ||
-      this.adopted.has(source) ||
-      this.#outcomes.followsMerge(source)
-    ) {
-      return;
-    }
-    const requested = this.inherited.findMerge(source, target.id);
-    const id = requested?.id ?? this.#hooks.takeId();
-    if (id !== undefined) {
-      this.adopted.adopt(id, frozen, target, requested);
-      this.inherited.forget(id);
-    }
   }
 
   /** A store names the parts of a split it applied. */
@@ -351,7 +327,7 @@ export class Placement {
       this.tally.noteEvent(event);
       const cause =
         event.type === 'split' ? this.coordinator.splitCause(event.regionId ?? verdict.info.region.id) : undefined;
-      this.event(cause === undefined ? event : { ...event, message: `${event.message}: ${SPLIT_CAUSES[cause]}` });
+      this.event(cause === undefined ? event : { ...event, reason: SPLIT_CAUSES[cause] });
     }
     const isTold = this.controller.runningOn(verdict.info.region.id)?.maker === MAINTENANCE_MAKER;
     const changed =
@@ -366,10 +342,11 @@ export class Placement {
   }
 
   #updateOutcomes(): void {
-    for (const operator of this.#outcomes.update()) {
+    const { succeeded, ended } = this.outcomes.update();
+    for (const operator of succeeded) {
       this.#reportEnd(operator, 'had been stopped too late, and ended with success');
     }
-    for (const operator of this.adopted.update()) {
+    for (const operator of ended) {
       this.#hooks.onOperatorEnd?.(operator);
     }
   }
@@ -477,7 +454,7 @@ export class Placement {
   }
 
   #onOperatorEnd(operator: Operator): void {
-    this.#outcomes.follow(operator);
+    this.outcomes.follow(operator);
     this.returning.note(this.cluster, operator, this.#clock.monoMs());
     this.tally.add(operator, this.cluster.config);
     const end = operator.reason === undefined ? operator.status : `${operator.status}: ${operator.reason.text}`;
@@ -494,7 +471,7 @@ export class Placement {
       actor: operator.maker,
     };
     if (operator.reason?.code !== 'AdminStop' && this.#audited.has(operator)) {
-      this.auditedEvent(event);
+      this.auditedEvent(event, operator.status === 'success' ? goalOf(operator.steps) : undefined);
     } else {
       this.event(event);
     }
@@ -703,7 +680,7 @@ export class Placement {
    * @param reason given, if only as an empty text, when a person asks: that is kept in the audit log
    */
   cancelOperator(operator: Operator, actor: string, reason?: string, certificate?: string): Refusal | undefined {
-    if (!operator.hasEnded && this.adopted.find(operator.id) === operator) {
+    if (!operator.hasEnded && this.outcomes.openMerges().includes(operator)) {
       const message = `operator ${operator.id} only watches a merge that the stores have begun`;
       return refuse('MergeInProgress', message, 'wait until the stores commit it or roll it back');
     }
@@ -862,7 +839,7 @@ export class Placement {
     if (refusal !== undefined) {
       return refused(refusal);
     }
-    this.inherited.forget(operator.id);
+    this.outcomes.forget(operator.id);
     this.coordinator.noteMove(operator);
     const event: EventInput = {
       type: 'operator-started',

@@ -110,6 +110,7 @@ export interface SnapshotSource {
   readonly isLong?: boolean;
   /** Returns true once the follower could no longer use the snapshot. */
   readonly isOutdated?: () => boolean;
+  readonly onRefused?: (reason: string) => void;
   close(): void;
 }
 

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import axe from 'axe-core';
-import { type Browser, chromium, type Page } from 'playwright-core';
+import { type Browser, type BrowserContextOptions, chromium, type Page } from 'playwright-core';
 
 const NAMES = ['chromium', 'chromium-browser', 'google-chrome'];
 const WAIT_MS = 60_000;
@@ -24,8 +24,13 @@ export const launch = (): Promise<Browser> =>
   });
 
 /** @param faults gets errors of the page's script, what its content policy blocks, and requests to other servers */
-export async function open(browser: Browser, url: string, faults: string[]): Promise<Page> {
-  const page = await browser.newPage({ viewport: { width: 1400, height: 900 }, reducedMotion: 'reduce' });
+export async function open(
+  browser: Browser,
+  url: string,
+  faults: string[],
+  options: BrowserContextOptions = {},
+): Promise<Page> {
+  const page = await browser.newPage({ viewport: { width: 1400, height: 900 }, reducedMotion: 'reduce', ...options });
   page.setDefaultTimeout(WAIT_MS);
   page.on('pageerror', (error) => faults.push(error.message));
   page.on('console', (line) => line.text().includes('Content Security Policy') && faults.push(line.text()));

@@ -11,6 +11,8 @@ import { writeCertificates } from '../../src/cli/run/dev-tls.ts';
 import { ACTIONS, type ActionForm, LOOKS } from '../../src/dashboard/commands.ts';
 import type { Frame, Output } from '../../src/dashboard/model.ts';
 import { createAuthority } from '../support/certificates.ts';
+import { IS_LONG } from '../support/depth.ts';
+import { CHROMIUM, launch, open, show } from './browser.ts';
 import { braid, Program, TemporaryDirectory, waitFor } from './cluster.ts';
 
 const TOKEN = 'a-token-for-this-test';
@@ -169,4 +171,19 @@ test('with TLS a certificate has the rights of its role, and a stranger has none
   expect((await outputOf(`${url}api/look/audit`, as('read'))).tables[0]?.rows.flat()).toContain(
     'dashboard:admin (certificate cluster)',
   );
+  if (CHROMIUM !== undefined && IS_LONG) {
+    await using browser = await launch();
+    for (const [name, role] of [
+      ['read', 'Read-only'],
+      ['admin', 'Signed in'],
+    ] as const) {
+      const { cert: certPath, key: keyPath } = filesOf(directory.join('certs'), name);
+      const clientCertificates = [{ origin: new URL(url).origin, certPath, keyPath }];
+      // The browser does not know the test's CA.
+      const page = await open(browser, url, [], { clientCertificates, ignoreHTTPSErrors: true });
+      await page.locator('.rights', { hasText: role }).waitFor();
+      await show(page, 'audit');
+      await page.getByText('dashboard:admin (certificate cluster)').waitFor();
+    }
+  }
 });

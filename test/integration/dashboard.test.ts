@@ -12,8 +12,16 @@ import { amountOf } from '../../src/dashboard/amounts.ts';
 import type { LoadPoint } from '../../src/dashboard/model.ts';
 import { type Braid, connect, prefix, json } from '../../src/index.ts';
 import { CHROMIUM, inspect, launch, open, show } from './browser.ts';
-import { freePort, freePortBase, Program, TemporaryDirectory, TestCluster, waitFor } from './cluster.ts';
-import { ctl } from './ctl.ts';
+import {
+  freePort,
+  freePortBase,
+  Program,
+  TemporaryDirectory,
+  TestCluster,
+  type TestStore,
+  waitFor,
+} from './cluster.ts';
+import { ctl, tryCtl } from './ctl.ts';
 
 const faults: string[] = [];
 let directory: TemporaryDirectory;
@@ -224,6 +232,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
       pdSettings: [
         // An operator on a killed store must stay until its test has canceled it.
         'placement.store-down=30m',
+        'placement.store-disconnected=8s',
         'placement.step-store-silent=20m',
         `dashboard.addr=${address}`,
         `dashboard.token-file=${directory.join('token')}`,
@@ -265,6 +274,10 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
       return true;
     });
     expect(await inspect(page, 'region')).toEqual([]);
+    await page.setViewportSize({ width: 400, height: 700 });
+    const box = await checks.getByRole('cell', { name: 'balance-region is switched off' }).boundingBox();
+    expect(Number(box?.x) + Number(box?.width)).toBeLessThan(400);
+    await page.setViewportSize({ width: 1400, height: 900 });
   });
 
   test('loses a border when the command line merges, and tells where the region went', async () => {
@@ -274,6 +287,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     await columns().nth(2).waitFor({ state: 'detached' });
     expect(await columns().nth(1).getAttribute('title')).toContain(' from f ');
     const merge = page.getByRole('listitem').filter({ hasText: 'requested: too small' }).filter({ hasText: 'success' });
+    await merge.getByText('CatchUpLogs').waitFor();
     expect(await merge.innerText()).toMatch(/PrepareMerge.*CatchUpLogs.*CommitMerge/s);
     await show(page, `region?id=${source}`);
     await page.getByText(`region does not exist: region ${source} was merged into region ${target}`).waitFor();
@@ -342,6 +356,42 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     expect(await inspect(page, 'keys')).toEqual([]);
   });
 
+  test('reads the selected key again, and brings its value into a narrow window', async () => {
+    await page.setViewportSize({ width: 400, height: 500 });
+    await show(page, 'keys?prefix=k/1');
+    const select = (): Promise<void> => page.getByRole('link', { name: 'k/100' }).click();
+    for (const value of ['first', 'second']) {
+      await db.put('k/100', value);
+      await select();
+      await page.locator('.value', { hasText: value }).waitFor();
+      await waitFor('a visible value', async () => Number((await page.locator('.value').boundingBox())?.y) < 480);
+    }
+    await db.delete('k/100');
+    await select();
+    await page.locator('.failure').waitFor();
+    await page.setViewportSize({ width: 1400, height: 900 });
+  });
+
+  test('keeps the fields of a failed action editable', async () => {
+    await show(page, `region?id=${await regionAt('a')}`);
+    await button('Split…').click();
+    await page.getByLabel('Split key').fill('z');
+    await button('Run').click();
+    await page.getByRole('heading', { name: 'Failed' }).waitFor();
+    await page.getByLabel('Split key').fill('b');
+    await page.getByText('dry run: nothing was started').waitFor();
+    await close();
+  });
+
+  test('resumes the scheduling of a region', async () => {
+    const id = await regionAt('a');
+    await ctl(cluster, 'region', 'pause', String(id));
+    await button('Resume scheduling…').waitFor();
+    expect(await button('Resume…').count()).toBe(0);
+    expect(await act('Resume scheduling')).toBe(`braid ctl region resume ${id}`);
+    expect((await admin.region(id)).region.pause).toBeUndefined();
+  });
+
   test('lists the callers of a store, and shows their names as text', async () => {
     const name = '<img/src=x><b>&amp;"';
     await using caller = await connect({ pd: [cluster.pdAddress], name, timeoutMs: 60_000 });
@@ -376,16 +426,87 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     await page.getByRole('cell', { name: 'resize the disk' }).waitFor();
     expect(await inspect(page, 'maintenance')).toEqual([]);
     expect(await act('Resume')).toBe(`braid ctl maintenance resume ${id}`);
-    await page.getByText('Every region and store is available').waitFor();
+    await page.getByText('No region or store is in maintenance').waitFor();
+  });
+
+  test('agrees with the command line while stores are removed, paused and frozen', async () => {
+    const { id, peers } = (await admin.region({ key: utf8('a') })).region;
+    const [removed, paused] = peers.map(({ storeId }) => cluster.stores.find((one) => one.id === storeId)!) as [
+      TestStore,
+      TestStore,
+    ];
+    const agree = async (...states: string[]): Promise<void> => {
+      for (const [i, store] of [removed, paused].entries()) {
+        await show(page, `store?id=${store.id}`);
+        const badges = page.locator('.card .head').first().locator('.badge');
+        await waitFor(`the state ${states[i]}`, async () => (await badges.allInnerTexts()).join(', ') === states[i]);
+        expect(await ctl(cluster, 'store', 'list')).toMatch(new RegExp(`^ *${store.id} +\\S+ +${states[i]}  `, 'm'));
+      }
+    };
+    // The replicas stay, so that the removal lasts.
+    await admin.setSwitch('replica-checker', false);
+    await show(page, `store?id=${paused.id}`);
+    await act('Pause', { Duration: '15m' });
+    await show(page, `store?id=${removed.id}`);
+    await act('Remove', { [`Type ${removed.id}`]: String(removed.id) });
+    await page.getByText(/3 of 3 replicas left, 0 % done in .*, no estimate yet/).waitFor();
+    await agree('removing', 'up, paused');
+    await show(page, 'overview');
+    [removed, paused].forEach(({ program }) => program.child.kill('SIGSTOP'));
+    try {
+      await agree('removing', 'disconnected, paused');
+      await show(page, `store?id=${removed.id}`);
+      await page.locator('.trouble', { hasText: 'has been unreachable' }).first().waitFor();
+      await show(page, `region?id=${id}`);
+      await page.getByRole('table', { name: 'Peers' }).getByText('down for').nth(1).waitFor();
+      expect((await ctl(cluster, 'region', 'show', String(id))).match(/down for/g)).toHaveLength(2);
+      await show(page, 'maintenance');
+      await page.locator('.figure', { hasText: 'no quorum' }).getByText('3 of 3 regions').waitFor();
+      await page.locator('.figure', { hasText: 'all requests are served' }).getByText('0 of 3 regions').waitFor();
+      expect((await ctl(cluster, 'region', 'list')).match(/no quorum/g)).toHaveLength(3);
+    } finally {
+      [removed, paused].forEach(({ program }) => program.child.kill('SIGCONT'));
+    }
+    await show(page, `store?id=${removed.id}`);
+    expect(await act('Cancel removal')).toBe(`braid ctl store cancel-drain ${removed.id}`);
+    await ctl(cluster, 'maintenance', 'resume', '--store', String(paused.id));
+    await admin.setSwitch('replica-checker', true);
+    await agree('up', 'up');
+    await waitFor('a healthy cluster', async () => (await tryCtl(cluster, 'check')).code === 0);
+  });
+
+  test('shows keys as they are, and stays healthy while they are split off', async () => {
+    const keys = ['-', '2026-03-01T00:00:00.123Z', 'a  b', 'b/אב/גד'];
+    await show(page, 'overview');
+    await page.locator('.health.good').waitFor();
+    await page.evaluate(`new MutationObserver(() => (window.wasRed ||= document.querySelector('.health.bad') !== null))
+      .observe(document.body, { subtree: true, attributes: true, childList: true })`);
+    await split(...keys);
+    await columns().nth(6).waitFor();
+    expect(await page.evaluate('window.wasRed')).toBe(false);
+    const start = page.locator('dl > div', { has: page.getByText('start', { exact: true }) }).locator('code');
+    for (const key of keys) {
+      await show(page, `region?id=${await regionAt(key)}`);
+      expect(await start.innerText()).toBe(key);
+    }
+    const lefts = await page.evaluate<number[]>(`[2, 3, 5, 6].map((at) => {
+      const [text, range] = [document.querySelector('dd code').firstChild, document.createRange()];
+      range.setStart(text, at);
+      range.setEnd(text, at + 1);
+      return range.getBoundingClientRect().left;
+    })`);
+    expect(lefts).toEqual(lefts.toSorted((a, b) => a - b));
   });
 
   test('shows how far an operator is, and cancels it', async () => {
     await calm();
     const { id, peers } = (await admin.region({ key: utf8('a') })).region;
     const spare = cluster.stores.find((store) => peers.every(({ storeId }) => storeId !== store.id));
+    await show(page, 'overview');
     await spare?.kill();
     await admin.moveRegion(id, { fromStore: peers[0]?.storeId ?? 0, toStore: spare?.id ?? 0 });
     const operator = await admin.operator({ regionId: id });
+    await page.locator('.health', { hasText: `store ${spare?.id} does not answer the dashboard` }).waitFor();
     await show(page, `operator?id=${operator.id}`);
     await page.getByText(/\d of \d steps, now: /).waitFor();
     expect(await inspect(page, 'operator')).toEqual([]);
@@ -394,12 +515,14 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
   });
 
   test('puts regions together where they do not fit, and finds one by its key', async () => {
-    await split(...Array.from({ length: 100 }, (_, i) => `n${100 + i}`));
+    for (const from of [100, 200, 300]) {
+      await split(...Array.from({ length: 100 }, (_, i) => `n${from + i}`));
+    }
     await show(page, 'regions');
-    await page.getByText('1–25 of 103').waitFor();
-    expect(await columns().count()).toBe(52);
+    await page.getByText('1–25 of 307').waitFor();
+    expect(await columns().count()).toBe(62);
     await columns().nth(10).click();
-    await waitFor('two regions', async () => (await columns().count()) === 2);
+    await waitFor('five regions', async () => (await columns().count()) === 5);
     await page.getByLabel('Key or prefix').pressSequentially('n177-x');
     await page.getByRole('link', { name: `Region ${await regionAt('n177')} from n177` }).waitFor();
     await waitFor('one region', async () => (await columns().count()) === 1);
@@ -432,13 +555,14 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     expect(await inspect(page, 'store')).toEqual([]);
   });
 
-  test('drains a store only when its id is typed', async () => {
+  test('removes a store only when its id is typed', async () => {
     const id = (await page.getByRole('heading', { level: 1 }).innerText()).replace('Store ', '');
-    await button('Drain…').click();
+    await button('Remove…').click();
+    await page.locator('dialog h2 + p', { hasText: 'removes the store permanently' }).waitFor();
     await page.getByRole('dialog').getByText('dry run').waitFor();
     expect(await button('Run').isDisabled()).toBe(true);
     await close();
-    expect(await act('Drain', { [`Type ${id}`]: id })).toBe(`braid ctl store drain ${id} --yes`);
+    expect(await act('Remove', { [`Type ${id}`]: id })).toBe(`braid ctl store drain ${id} --yes`);
     expect((await admin.store(Number(id))).state).toMatch(/^remov/);
   });
 

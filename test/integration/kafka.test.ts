@@ -38,7 +38,8 @@ import { splitAtKafka } from '../support/manual-page.ts';
 import { MemoryGroups } from '../support/memory-group.ts';
 import { changeOf, TS, testSink, WANTED, WATERMARK } from '../support/sink-records.ts';
 import { readText } from '../tidy/source-tree.ts';
-import { TestCluster, waitFor } from './cluster.ts';
+import { CHROMIUM, launch, open as openPage } from './browser.ts';
+import { freePort, TestCluster, waitFor } from './cluster.ts';
 import { STREAM, Tasks, Writer, createStream, keyOf } from './group/tasks.ts';
 import { runGuide } from './run-guide.ts';
 
@@ -184,7 +185,8 @@ describe.skipIf(!canRunBroker())('Kafka', () => {
   sinkContract('Kafka', topicDestination);
 
   test('carries tasks of the built program, which the cluster lists and evicts', { timeout: 240_000 }, async () => {
-    await using cluster = await TestCluster.start({ stores: 1 });
+    const dashboard = `127.0.0.1:${await freePort()}`;
+    await using cluster = await TestCluster.start({ stores: 1, pdSettings: [`dashboard.addr=${dashboard}`] });
     const db = await cluster.client({ timeoutMs: 60_000 });
     const { groups } = db.admin();
     await createStream(cluster, db, 2);
@@ -193,6 +195,15 @@ describe.skipIf(!canRunBroker())('Kafka', () => {
     await tasks.untilReading(2);
     await using writer = new Writer(db, 50);
     await waitFor('both tasks in the description', async () => (await groups.describe('built')).tasks.length === 2);
+    if (CHROMIUM !== undefined) {
+      const faults: string[] = [];
+      await using browser = await launch();
+      const page = await openPage(browser, `http://${dashboard}/#/streams`, faults);
+      await page.getByRole('table', { name: 'Task groups' }).getByRole('link', { name: 'built' }).click();
+      await page.getByText('The tasks and partitions of this group are stored in Kafka').waitFor();
+      await page.getByRole('row', { name: new RegExp(`^built ${STREAM} `) }).waitFor();
+      expect([faults, await page.locator('.failure').count()]).toEqual([[], 0]);
+    }
     await killed.kill();
     await groups.evict('built', /task (built-\S+)/.exec(killed.stderr)?.[1] as string);
     await tasks.untilReading(2);

@@ -50,6 +50,9 @@ test.each(['commit', 'rollback'])('a merge that is canceled after PrepareMerge r
   const command = ctl('region', 'merge', source, target, '--wait');
   await hold.reached();
   expect(await admin.cancelOperator({ regionId: source })).toMatchObject({ status: 'canceled', outcome: 'pending' });
+  await waitFor('the frozen merge in the list', async () =>
+    (await admin.operators()).some(({ regionId }) => regionId === source),
+  );
   if (end === 'rollback') {
     await admin.waitOperator(await started(() => admin.splitRegion(target, ['t'])));
   }

@@ -8,7 +8,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Sink } from '../../src/cli/io.ts';
 import { runTour } from '../../src/tour/tour.ts';
 import { ROOT } from '../tidy/source-tree.ts';
-import { CHROMIUM, inspect, launch, open } from './browser.ts';
+import { CHROMIUM, inspect, launch, open, show } from './browser.ts';
 import { ensureBuilt, waitFor } from './cluster.ts';
 
 const PROMPT = 'Press Enter to continue.';
@@ -50,6 +50,15 @@ const STORIES: Readonly<Record<string, readonly (readonly string[])[]>> = {
   ],
 };
 
+/** The reasons that each story must give. */
+const REASONS: Readonly<Record<string, RegExp>> = {
+  ordinary:
+    /both numbers of its epoch, to version \d+ and conf-ver \d+.*Reads stop.*offers CommitMerge to the target on its own store/,
+  'catch-up': /has recorded minIndex \d+/,
+  rollback: /the votes of stores \d+(, \d+)? and \d+, a majority.*the target's changed epoch that stops/,
+  snapshot: /needs only a majority/,
+};
+
 const STORE_ROW = /^ *(\d+) +(alignment|\w+Merge|CatchUpLogs|unknown) +(\w+) +\S+ +\S+ +\S+ +(\S+) +(.*)$/gm;
 
 test.each(Object.entries(STORIES))(
@@ -88,11 +97,18 @@ test.each(Object.entries(STORIES))(
         if (page !== undefined && index === 1) {
           faults.push(...(await inspect(page, `tour-${name}`)));
         }
+        if (page !== undefined && index === 1 && name === 'catch-up') {
+          for (const view of ['overview', 'timeline', 'merges']) {
+            await show(page, view);
+            await page.locator('.phases .running', { hasText: 'CatchUpLogs' }).waitFor();
+          }
+        }
         expect(output.split(PROMPT)).toHaveLength(index + 2);
         stdin.write('\n');
       }
       await ended;
       expect(output).toMatch(/All [1-9]\d+ acknowledged writes were read back/);
+      expect(output.replaceAll('\n', ' ')).toMatch(REASONS[name]!);
       expect(faults).toEqual([]);
     } finally {
       stop.abort();

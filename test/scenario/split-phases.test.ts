@@ -40,6 +40,19 @@ scenario('an early split creates no part that is small enough to be merged again
   await cluster.until('a split', () => cluster.store(1).regionCount() === 2);
 });
 
+const HIBERNATING = { ...ALONE, config: { ...ALONE.config, hibernateFromRegions: 1 } };
+
+scenario('an idle region gets its early split when PD no longer refuses it', HIBERNATING, async ({ cluster }) => {
+  cluster.splitIds.refuses = true;
+  for (let i = 0; i < 10; i++) {
+    await cluster.mustPut(`k${i}`, 'x'.repeat(1_000));
+  }
+  await cluster.advance(60_000);
+  expect(cluster.store(1).regionCount()).toBe(1);
+  cluster.splitIds.refuses = false;
+  await cluster.until('a split', () => cluster.store(1).regionCount() > 1, 20_000);
+});
+
 const PHASES = {
   'an early split': { regionInitialSizeBytes: 30_000 },
   'a split at the full size': { regionSplitSizeBytes: 15_000, regionMaxSizeBytes: 25_000 },

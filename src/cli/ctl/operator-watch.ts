@@ -132,10 +132,14 @@ export async function watchOperator(session: Session, admin: AdminClient, id: nu
     const ended = await admin.waitOperator(id, {
       signal: session.signal,
       ...(session.isTimeoutGiven ? { timeoutMs: session.leftMs } : {}),
-      onProgress: (operator) => display?.show(operator),
+      // A merge that has succeeded is shown below, with the reports of its stores.
+      onProgress: (operator) =>
+        operator.isMergeSource && operator.status === 'success' ? undefined : display?.show(operator),
     });
     // The merge has succeeded even if the reports of its stores cannot be read.
-    return ended.isMergeSource ? await admin.operator(id, { signal: session.signal }).catch(() => ended) : ended;
+    const last = ended.isMergeSource ? await admin.operator(id, { signal: session.signal }).catch(() => ended) : ended;
+    display?.show(last);
+    return last;
   } catch (error) {
     if (session.signal.aborted) {
       throw new WaitEndedError(

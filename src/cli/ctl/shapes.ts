@@ -15,6 +15,7 @@ import type {
   StorePause,
   SwitchInfo,
 } from '../../client/admin/admin-wire.ts';
+import { drainProgress, lacksQuorum, storeStates } from '../../client/admin/conditions.ts';
 import { describeCopy } from '../../meta/replica-copy.ts';
 import type { Column } from '../output/table.ts';
 import type { ListShape, Section, Single } from '../output/printer.ts';
@@ -46,15 +47,12 @@ export const differenceText = (ms: number | undefined): string =>
 
 const pauseWord = ({ unavailable }: StorePause): string => (unavailable === true ? 'unavailable' : 'paused');
 
-const stateOf = ({ state, pause, storageError }: StoreInfo): string =>
-  `${storageError === undefined ? state : 'storage error'}${pause === undefined ? '' : `, ${pauseWord(pause)}`}`;
-
 export const STORE_SHAPE: ListShape<StoreInfo> = {
   kind: 'StoreList',
   columns: [
     { head: 'id', cell: (store) => store.id, align: 'right' },
     { head: 'address', cell: (store) => store.address },
-    { head: 'state', cell: stateOf },
+    { head: 'state', cell: (store) => storeStates(store).join(', ') },
     { head: 'regions', cell: (store) => store.regionCount, align: 'right' },
     { head: 'leaders', cell: (store) => store.leaderCount, align: 'right' },
     {
@@ -131,14 +129,7 @@ export function storeSingle(store: StoreInfo): Single {
         value: `${store.leadersEvicted ? 'leaders evicted, ' : ''}leader weight ${store.leaderWeight}, region weight ${store.regionWeight}, ${store.limitPerMinute === 0 ? 'no limit' : `${store.limitPerMinute} large replicas per minute`}`,
       },
       { name: 'settings version', value: store.settingsVersion },
-      ...(store.removal === undefined
-        ? []
-        : [
-            {
-              name: 'draining',
-              value: `${store.regionCount} of ${store.removal.peers} replicas left since ${timeText(store.removal.sinceUnixMs)}`,
-            },
-          ]),
+      ...(store.removal === undefined ? [] : [{ name: 'draining', value: drainProgress(store, Date.now()).text }]),
       ...(store.pause === undefined ? [] : [{ name: pauseWord(store.pause), value: storePauseText(store.pause) }]),
       { name: 'last heartbeat', value: ageText(store.lastHeartbeatAgeMs) },
       { name: 'clock', value: `${differenceText(store.clockDifferenceMs)} from cluster time` },
@@ -209,37 +200,20 @@ export function peersText(region: RegionDetails): string {
 
 /** What keeps a region from being ordinary; empty when nothing does. */
 function remarkText(region: RegionDetails): string {
-  const remarks: string[] = [];
-  if (region.leader === undefined) {
-    remarks.push('no leader');
-  }
-  if (region.merging) {
-    remarks.push('merging');
-  }
-  if (region.partition !== undefined) {
-    remarks.push(`Partition ${region.partition}`);
-  } else if (region.pinned) {
-    remarks.push('pinned');
-  }
-  if (region.pause !== undefined) {
-    remarks.push('paused');
-  }
-  if (!isPlainState(region)) {
-    remarks.push(`maintenance: ${modeOf(region)}`);
-  }
-  if (region.downPeers.length > 0) {
-    remarks.push(`${region.downPeers.length} down`);
-  }
-  if (region.pendingPeers.length > 0) {
-    remarks.push(`${region.pendingPeers.length} pending`);
-  }
-  if (region.damagedPeerIds.length > 0) {
-    remarks.push(`${region.damagedPeerIds.length} corrupt`);
-  }
-  if (region.operatorId !== undefined) {
-    remarks.push(`operator ${region.operatorId}`);
-  }
-  return remarks.join(', ');
+  const counted = ({ length }: readonly unknown[], word: string): string | false => length > 0 && `${length} ${word}`;
+  const remarks = [
+    region.leader === undefined && 'no leader',
+    lacksQuorum(region) && 'no quorum',
+    region.merging && 'merging',
+    region.partition === undefined ? region.pinned && 'pinned' : `Partition ${region.partition}`,
+    region.pause !== undefined && 'paused',
+    !isPlainState(region) && `maintenance: ${modeOf(region)}`,
+    counted(region.downPeers, 'down'),
+    counted(region.pendingPeers, 'pending'),
+    counted(region.damagedPeerIds, 'corrupt'),
+    region.operatorId !== undefined && `operator ${region.operatorId}`,
+  ];
+  return remarks.filter(Boolean).join(', ');
 }
 
 /** Open ends are null; `range` says the same in words. */
@@ -377,35 +351,25 @@ export function regionShape(format: KeyFormat): ListShape<RegionDetails> {
   };
 }
 
-interface PeerRow extends AdminPeer {
-  readonly isLeader: boolean;
-  readonly state: string;
-}
-
-const PEER_COLUMNS: readonly Column<PeerRow>[] = [
+const peerColumns = (region: RegionDetails): readonly Column<AdminPeer>[] => [
   { head: 'peer', cell: (peer) => peer.id, align: 'right' },
   { head: 'store', cell: (peer) => peer.storeId, align: 'right' },
-  { head: 'role', cell: (peer) => `${peer.role}${peer.isLeader ? ', leader' : ''}` },
-  { head: 'state', cell: (peer) => peer.state },
+  { head: 'role', cell: (peer) => `${peer.role}${region.leader?.id === peer.id ? ', leader' : ''}` },
+  { head: 'state', cell: (peer) => peerState(region, peer) },
 ];
 
-function peerRows(region: RegionDetails): PeerRow[] {
-  return region.peers.map((peer) => {
-    const down = region.downPeers.find((d) => d.peer.id === peer.id);
-    const isPending = region.pendingPeers.some((p) => p.id === peer.id);
-    const copy = region.copies?.find(({ storeId }) => storeId === peer.storeId);
-    return {
-      ...peer,
-      isLeader: region.leader?.id === peer.id,
-      state: region.damagedPeerIds.includes(peer.id)
-        ? 'corrupt, not serving'
-        : down === undefined
-          ? isPending
-            ? `catching up${copy === undefined ? '' : `: ${describeCopy(copy)}`}`
-            : 'ok'
-          : `down for ${formatAge(down.downSeconds * 1000)}`,
-    };
-  });
+function peerState(region: RegionDetails, { id, storeId }: AdminPeer): string {
+  const down = region.downPeers.find(({ peer }) => peer.id === id);
+  const copy = region.copies?.find((one) => one.storeId === storeId);
+  if (region.damagedPeerIds.includes(id)) {
+    return 'corrupt, not serving';
+  }
+  if (down !== undefined) {
+    return `down for ${formatAge(down.downSeconds * 1000)}`;
+  }
+  return region.pendingPeers.some((peer) => peer.id === id)
+    ? `catching up${copy ? `: ${describeCopy(copy)}` : ''}`
+    : 'ok';
 }
 
 export interface RegionView {
@@ -471,7 +435,7 @@ export function regionSingle({ region, previous, next }: RegionView, format: Key
       { name: 'left neighbor', value: neighbour(previous) },
       { name: 'right neighbor', value: neighbour(next) },
     ],
-    sections: [section('Peers', PEER_COLUMNS, peerRows(region))],
+    sections: [section('Peers', peerColumns(region), region.peers)],
   };
 }
 

@@ -3,6 +3,7 @@ import type { Command, Option } from 'commander';
 import { formatMeasured, formatNumberOf } from '../../base/units.ts';
 import type { AdminClient } from '../../client/admin/admin.ts';
 import type { StoreInfo, StoreSettingsChange } from '../../client/admin/admin-wire.ts';
+import { drainProgress } from '../../client/admin/conditions.ts';
 import { type App, addCommand } from '../command.ts';
 import { type ExpectVersionFlag, expectedVersion, expectVersionFlag, flag, reasonFlag } from '../common-options.ts';
 import { confirmByName } from '../confirm.ts';
@@ -10,7 +11,6 @@ import { EXIT_DONE, type ExitCode } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { LIST_MODES } from '../output/mode.ts';
 import type { Session } from '../session.ts';
-import { formatAge } from '../text-form.ts';
 import { storeSingle } from './shapes.ts';
 import { resolveStore } from './store-name.ts';
 import { progressPrinter, runWait } from './waiting.ts';
@@ -249,21 +249,8 @@ export async function drainStore(session: Session, storeId: number, flags: Drain
   return show(session, await watchDrain(session, admin, started));
 }
 
-/** Describes the progress of a drain: the replicas left, the share that is done, and an estimate from the rate so far. */
-export function drainLine(store: StoreInfo, nowUnixMs: number): string {
-  const { removal } = store;
-  if (store.state === 'removed') {
-    return `store ${store.id} is empty and removed`;
-  }
-  if (removal === undefined || removal.peers === 0) {
-    return `store ${store.id}: ${formatNumberOf(store.regionCount, 'replica')} left`;
-  }
-  const done = Math.max(0, removal.peers - store.regionCount);
-  const percent = Math.min(100, Math.floor((100 * done) / removal.peers));
-  const elapsedMs = Math.max(1, nowUnixMs - removal.sinceUnixMs);
-  const left = done === 0 ? 'no estimate yet' : `about ${formatAge((elapsedMs / done) * store.regionCount)} left`;
-  return `store ${store.id}: ${store.regionCount} of ${removal.peers} replicas left, ${percent} % done in ${formatAge(elapsedMs)}, ${left}`;
-}
+export const drainLine = (store: StoreInfo, nowUnixMs: number): string =>
+  `store ${store.id}${store.state === 'removed' ? ' is empty and removed' : `: ${drainProgress(store, nowUnixMs).text}`}`;
 
 async function watchDrain(session: Session, admin: AdminClient, started: StoreInfo): Promise<StoreInfo> {
   const print = progressPrinter(session, { redraws: true });

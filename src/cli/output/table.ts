@@ -23,12 +23,10 @@ const EMPTY_CELL = '-';
 /** Control characters would break lines and columns, and those for the direction of text would mix up cells. */
 const UNFIT = /[\u0000-\u001f\u007f-\u009f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]/g;
 
-function cellText(value: string | number): string {
-  const text = String(value).replace(UNFIT, (c) => escapeKey(utf8(c)));
-  return text === '' ? EMPTY_CELL : text;
-}
+const escaped = (value: string | number): string => String(value).replace(UNFIT, (c) => escapeKey(utf8(c)));
+const cellText = (value: string | number): string => escaped(value) || EMPTY_CELL;
 
-/** A table before it is laid out. */
+/** A table before it is laid out. Its empty cells are still empty. */
 export interface Cells {
   readonly title: string;
   readonly heads: readonly string[];
@@ -38,7 +36,7 @@ export interface Cells {
 export const cellsOf = <R>(title: string, columns: readonly Column<R>[], rows: readonly R[]): Cells => ({
   title,
   heads: columns.map(({ head }) => head),
-  rows: rows.map((row) => columns.map(({ cell }) => cellText(cell(row)))),
+  rows: rows.map((row) => columns.map(({ cell }) => escaped(cell(row)))),
 });
 
 const pad = (text: string, width: number, align: 'left' | 'right'): string => {

@@ -576,7 +576,9 @@ export interface ClusterEvent {
   readonly storeId: number | undefined;
   readonly operatorId: number | undefined;
   readonly actor: string;
-  /** The reason that the actor gave, or an empty string if there was none. */
+  /** The region that a `merge` has removed. */
+  readonly sourceRegionId?: number;
+  /** The reason that the actor gave, the cause of a split, or an empty string. */
   readonly reason: string;
   /** The name in the certificate with which the actor connected. It is absent without TLS. */
   readonly certificate?: string;
@@ -965,6 +967,7 @@ export const eventsFromWire = (reply: WireEvents): ClusterEvents => ({
     type: event.type,
     message: event.message,
     regionId: given(event.regionId),
+    ...(event.sourceRegionId !== undefined && { sourceRegionId: event.sourceRegionId }),
     storeId: given(event.storeId),
     operatorId: given(event.operatorId),
     actor: event.actor,

@@ -2,7 +2,17 @@
 import { toHex } from '../../base/bytes.ts';
 import { keyLabel } from '../../base/readable-key.ts';
 import { type AdminPeer, describeCopy, type OperatorInfo, type RegionDetails } from '../../client/admin/admin-wire.ts';
-import { type ChangeKind, END_OF_KEYS, type OperatorRow, type RegionRow, type ReplicaRole } from '../model.ts';
+import { lacksQuorum } from '../../client/admin/conditions.ts';
+import {
+  type ChangeKind,
+  END_OF_KEYS,
+  type OperatorRow,
+  type RegionRow,
+  type ReplicaRole,
+  NO_QUORUM,
+  SCHEDULING_PAUSED,
+  UNDER_REPLICATED,
+} from '../model.ts';
 
 function roleOf(region: RegionDetails, { id, role }: AdminPeer): ReplicaRole {
   if (region.damagedPeerIds.includes(id)) {
@@ -35,9 +45,11 @@ export function regionRow(region: RegionDetails): RegionRow {
     written: Math.round(region.bytesWrittenPerSecond),
     marks: [
       region.leader === undefined && 'no leader',
+      lacksQuorum(region) && NO_QUORUM,
+      region.downPeers.some(({ peer }) => peer.role !== 'learner') && UNDER_REPLICATED,
       mode !== 'available' && mode,
       region.merging && 'merging',
-      region.pause !== undefined && 'scheduling paused',
+      region.pause !== undefined && SCHEDULING_PAUSED,
       region.pinned && region.partition === undefined && 'pinned',
     ].filter((mark) => mark !== false),
     ...(region.copies !== undefined && { copies: region.copies.map((copy) => describeCopy(copy)) }),

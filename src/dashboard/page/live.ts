@@ -2,7 +2,6 @@
 import { type Context, createContext } from 'preact';
 import { useContext } from 'preact/hooks';
 import type { Changes, EventRow, Frame, MissingLoad, OperatorRow, RegionRow, Summary, Visitor } from '../model.ts';
-import { withOutages } from '../outage.ts';
 import { ask, NotAdmittedError, request } from './requests.ts';
 
 /** The server sends twice a second. */
@@ -82,8 +81,7 @@ async function followConnection(tell: (news: Live) => void): Promise<void> {
         events: changed(rows.events, frame.events, (a, b) => b.id - a.id),
       };
       const { trouble, seenUnixMs, missingLoad, unixMs: nowMs } = frame;
-      const reported = summary && { ...summary, ...rows, missingLoad, nowMs };
-      const cluster = reported && { ...reported, regionRows: withOutages(rows.regionRows, reported.stores) };
+      const cluster = summary && { ...summary, ...rows, missingLoad, nowMs };
       tell({ trouble, ...(cluster && { seenUnixMs, cluster }) });
       // A browser has six connections to a server for all of its tabs.
       if (document.hidden) {

@@ -56,10 +56,12 @@ export interface ClusterEvent {
   readonly type: EventType;
   readonly message: string;
   readonly regionId?: RegionId;
+  /** The region that a `merge` has removed. */
+  readonly sourceRegionId?: RegionId;
   readonly storeId?: StoreId;
   readonly operatorId?: number;
   readonly actor?: string;
-  /** What the actor gave as the reason; undefined or empty when none was. */
+  /** What the actor gave as the reason, or the cause of a split; undefined or empty when none was. */
   readonly reason?: string;
   /** The name in the certificate with which the actor connected. */
   readonly certificate?: string | undefined;
@@ -216,11 +218,8 @@ export function eventsOfReport(
   const events: EventInput[] = [];
   for (const gone of evicted) {
     if (rangeCovers(region.range, gone.region.range)) {
-      events.push({
-        type: 'merge',
-        message: `region ${gone.region.id} was merged into region ${region.id}`,
-        regionId: region.id,
-      });
+      const message = `region ${gone.region.id} was merged into region ${region.id}`;
+      events.push({ type: 'merge', message, regionId: region.id, sourceRegionId: gone.region.id });
     } else if (previous === undefined && rangeCovers(gone.region.range, region.range)) {
       // The new part has reported before the region that it comes from.
       const { id } = gone.region;

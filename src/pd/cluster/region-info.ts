@@ -36,6 +36,8 @@ export interface RegionInfo {
   readonly keys: number;
   /** The leader said that PrepareMerge was applied and neither committed nor rolled back yet. */
   readonly merging: boolean;
+  /** The monotonic time of the first report of that merge. */
+  readonly mergingSinceMs?: number | undefined;
   /** The latest comparison of its replicas that a leader told of. */
   readonly consistency: ConsistencyReport | undefined;
   /** It drains, and no key is left. */
@@ -100,6 +102,7 @@ export function regionInfoFromHeartbeat(
     sizeBytes: heartbeat.approximateSizeBytes > 0 ? heartbeat.approximateSizeBytes : (previous?.sizeBytes ?? 1),
     keys: heartbeat.approximateSizeBytes > 0 ? heartbeat.approximateKeys : (previous?.keys ?? 0),
     merging: heartbeat.merging,
+    mergingSinceMs: heartbeat.merging ? (same?.mergingSinceMs ?? nowMs) : undefined,
     consistency: heartbeat.consistency ?? previous?.consistency,
     isDrained: heartbeat.isDrained ?? false,
     loadSplitObstacle: heartbeat.loadSplitObstacle,

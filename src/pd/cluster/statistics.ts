@@ -1,13 +1,15 @@
 /** Figures and problems of the cluster as a whole, computed from the map when asked. */
+import type { RegionId } from '../../base/ids.ts';
 import { formatRange } from '../../base/key-range.ts';
+import { formatAge } from '../../base/units.ts';
 import { isPlain, maintenanceOf } from '../../meta/maintenance.ts';
 import { isInJointState } from '../../meta/region.ts';
 import { CANNOT_CATCH_UP_HINT, cannotCatchUp, describeCopy } from '../../meta/replica-copy.ts';
 import type { GroupProblem } from '../../meta/task-group.ts';
 import type { Cluster } from './cluster.ts';
-import { type RegionInfo, learnersOf, votersOf } from './region-info.ts';
+import { type DownPeer, isDown, type RegionInfo, learnersOf, votersOf } from './region-info.ts';
 import { judgeStores, type StoreHealth } from './store-health.ts';
-import { isLowOnSpace } from './store-info.ts';
+import { absentMs, isLowOnSpace } from './store-info.ts';
 
 export interface Problem {
   readonly code:
@@ -18,6 +20,7 @@ export interface Problem {
     | 'StoreLowOnSpace'
     | 'RegionWithoutLeader'
     | 'RegionDownPeer'
+    | 'RegionFrozen'
     | 'CannotCatchUp'
     | 'ReplicaDamaged'
     | 'RegionDamaged'
@@ -58,11 +61,22 @@ export type RegionFilter =
   | 'paused'
   | 'maintenance';
 
+/** Adds the replicas on absent stores to those that the leader reports. A region without a majority has no leader to report them. */
+export function downPeersOf(info: RegionInfo, cluster: Cluster, nowMs: number): DownPeer[] {
+  const absent = info.region.peers.flatMap((peer) => {
+    const store = cluster.store(peer.storeId);
+    const isAbsent = store !== undefined && cluster.liveness(peer.storeId, nowMs) !== 'up' && !isDown(info, peer);
+    return isAbsent ? { peer, downSeconds: Math.floor(absentMs(store, nowMs) / 1000) } : [];
+  });
+  return [...info.downPeers, ...absent];
+}
+
 /** Whether a region belongs into a filtered list; `with-operator` and `paused` are answered by the caller. */
 export function matchesFilter(
   info: RegionInfo,
   filter: Exclude<RegionFilter, 'with-operator' | 'paused'>,
   cluster: Cluster,
+  nowMs: number,
 ): boolean {
   switch (filter) {
     case 'all':
@@ -70,7 +84,7 @@ export function matchesFilter(
     case 'without-leader':
       return info.leader === undefined;
     case 'down-peer':
-      return info.downPeers.length > 0;
+      return downPeersOf(info, cluster, nowMs).length > 0;
     case 'pending-peer':
       return info.pendingPeers.length > 0;
     case 'maintenance':
@@ -106,127 +120,113 @@ export function storageFault({ region }: RegionInfo, cluster: Cluster): string |
   return failed.length > 0 && failed.length * 2 >= voters.length ? failed.join('; ') : undefined;
 }
 
-export interface RegionTotals {
+export interface RegionTotals extends Record<keyof typeof COUNTED, number> {
   total: number;
-  withoutLeader: number;
-  withDownPeers: number;
-  withPendingPeers: number;
-  underReplicated: number;
-  overReplicated: number;
-  inJointState: number;
-  withLearners: number;
   unmeasured: number;
   sizeBytes: number;
   keys: number;
 }
 
-export function regionTotals(cluster: Cluster): RegionTotals {
-  const totals: RegionTotals = {
-    total: 0,
-    withoutLeader: 0,
-    withDownPeers: 0,
-    withPendingPeers: 0,
-    underReplicated: 0,
-    overReplicated: 0,
-    inJointState: 0,
-    withLearners: 0,
-    unmeasured: 0,
-    sizeBytes: 0,
-    keys: 0,
+const COUNTED = {
+  withoutLeader: 'without-leader',
+  withDownPeers: 'down-peer',
+  withPendingPeers: 'pending-peer',
+  underReplicated: 'under-replicated',
+  overReplicated: 'over-replicated',
+  inJointState: 'joint-state',
+  withLearners: 'learner',
+} as const;
+
+export function regionTotals(cluster: Cluster, nowMs: number): RegionTotals {
+  const infos = [...cluster.tree.values()];
+  const sum = (of: (info: RegionInfo) => number | boolean): number =>
+    infos.reduce((n, info) => n + Number(of(info)), 0);
+  const counts = Object.entries(COUNTED).map(([name, filter]) => [
+    name,
+    sum((info) => matchesFilter(info, filter, cluster, nowMs)),
+  ]);
+  return {
+    total: infos.length,
+    ...(Object.fromEntries(counts) as Record<keyof typeof COUNTED, number>),
+    unmeasured: sum(({ sizeBytes }) => sizeBytes === 0),
+    sizeBytes: sum(({ sizeBytes }) => sizeBytes),
+    keys: sum(({ keys }) => keys),
   };
-  for (const info of cluster.tree.values()) {
-    totals.total++;
-    totals.withoutLeader += Number(matchesFilter(info, 'without-leader', cluster));
-    totals.withDownPeers += Number(matchesFilter(info, 'down-peer', cluster));
-    totals.withPendingPeers += Number(matchesFilter(info, 'pending-peer', cluster));
-    totals.underReplicated += Number(matchesFilter(info, 'under-replicated', cluster));
-    totals.overReplicated += Number(matchesFilter(info, 'over-replicated', cluster));
-    totals.inJointState += Number(matchesFilter(info, 'joint-state', cluster));
-    totals.withLearners += Number(matchesFilter(info, 'learner', cluster));
-    totals.unmeasured += Number(info.sizeBytes === 0);
-    totals.sizeBytes += info.sizeBytes;
-    totals.keys += info.keys;
-  }
-  return totals;
 }
 
 /** Problems listed per kind at most; the rest is one more line. */
 const PROBLEMS_PER_KIND_MAX = 8;
 
+/** For this long after a split, its parts may not have reported yet. */
+const SPLIT_GRACE_MS = 5_000;
+/** A merge usually freezes its source for milliseconds. */
+const FROZEN_MS_MAX = 10_000;
+
 /** What keeps the cluster from being healthy, worst first. */
-export function findProblems(cluster: Cluster, nowMs: number): Problem[] {
+export function findProblems(
+  cluster: Cluster,
+  nowMs: number,
+  splitAtMs: (id: RegionId) => number | undefined = () => undefined,
+): Problem[] {
+  const isSplitting = (info: RegionInfo | undefined): boolean =>
+    nowMs - ((info && splitAtMs(info.region.id)) ?? -Infinity) < SPLIT_GRACE_MS;
   if (!cluster.bootstrapped) {
     return [{ code: 'NotBootstrapped', message: 'the cluster has no store yet', hint: 'start a store' }];
   }
-  const problems: Problem[] = [];
-  for (const hole of cluster.tree.holes(PROBLEMS_PER_KIND_MAX)) {
-    problems.push({
-      code: 'KeySpaceHole',
-      message: `no known region covers ${formatRange(hole)}`,
-      hint: 'wait for the next reports; if this persists, a region has lost its quorum',
-    });
-  }
-  problems.push(...regionProblems(cluster), ...storeProblems(cluster, nowMs));
-  return problems;
+  const hint = 'wait for the next reports; if this persists, a region has lost its quorum';
+  const holes = cluster.tree
+    .holes(PROBLEMS_PER_KIND_MAX)
+    .filter(({ start }) => !isSplitting(cluster.routeTo(start)))
+    .map((hole): Problem => ({ code: 'KeySpaceHole', message: `no known region covers ${formatRange(hole)}`, hint }));
+  return [...holes, ...regionProblems(cluster, nowMs, isSplitting), ...storeProblems(cluster, nowMs)];
 }
 
-function regionProblems(cluster: Cluster): Problem[] {
+function regionProblems(cluster: Cluster, nowMs: number, isSplitting: (info: RegionInfo) => boolean): Problem[] {
   const found: Problem[] = [];
-  const count = { leader: 0, down: 0, under: 0, damaged: 0, slow: 0 };
+  const counts = new Map<string, number>();
   for (const info of cluster.tree.values()) {
-    const wanted = cluster.wantedVotersOf(info);
     const regionId = info.region.id;
-    if (info.leader === undefined) {
-      count.leader++;
-      if (count.leader <= PROBLEMS_PER_KIND_MAX) {
-        found.push({
-          code: 'RegionWithoutLeader',
-          message: `region ${regionId} has no known leader`,
-          hint: 'check that most of its stores are up',
-          regionId,
-        });
+    const add = (code: Problem['code'], message: string, hint: string, storeId?: number): void => {
+      const count = (counts.get(code) ?? 0) + 1;
+      counts.set(code, count);
+      if (count <= PROBLEMS_PER_KIND_MAX) {
+        found.push({ code, message, hint, regionId, ...(storeId !== undefined && { storeId }) });
       }
+    };
+    if (info.leader === undefined && !isSplitting(info)) {
+      add('RegionWithoutLeader', `region ${regionId} has no known leader`, 'check that most of its stores are up');
     }
-    const [down] = info.downPeers;
-    if (down !== undefined && ++count.down <= PROBLEMS_PER_KIND_MAX) {
-      found.push({
-        code: 'RegionDownPeer',
-        message: `region ${regionId} lost contact with its peer on store ${down.peer.storeId}`,
-        hint: `check store ${down.peer.storeId}`,
-        regionId,
-        storeId: down.peer.storeId,
-      });
+    const frozenMs = nowMs - (info.mergingSinceMs ?? nowMs);
+    if (frozenMs >= FROZEN_MS_MAX) {
+      const message = `region ${regionId} has been frozen by a merge for ${formatAge(frozenMs)}, and serves nothing`;
+      add('RegionFrozen', message, `find its merge: braid ctl operator list --region ${regionId}`);
+    }
+    const down = info.downPeers[0]?.peer.storeId;
+    if (down !== undefined) {
+      const message = `region ${regionId} lost contact with its peer on store ${down}`;
+      add('RegionDownPeer', message, `check store ${down}`, down);
     }
     const slow = info.copies?.find(cannotCatchUp);
-    if (slow !== undefined && ++count.slow <= PROBLEMS_PER_KIND_MAX) {
-      const message = `region ${regionId}: ${describeCopy(slow)}`;
-      found.push({ code: 'CannotCatchUp', message, hint: CANNOT_CATCH_UP_HINT, regionId, storeId: slow.storeId });
+    if (slow !== undefined) {
+      add('CannotCatchUp', `region ${regionId}: ${describeCopy(slow)}`, CANNOT_CATCH_UP_HINT, slow.storeId);
     }
     for (const peer of info.region.peers) {
+      const { storeId } = peer;
       const damage = cluster.damageOf(regionId, peer);
-      if (damage !== undefined && ++count.damaged <= PROBLEMS_PER_KIND_MAX) {
-        found.push({
-          code: damage.reason === 'unclear' ? 'RegionDamaged' : 'ReplicaDamaged',
-          message:
-            damage.reason === 'unclear'
-              ? `the replicas of region ${regionId} hold different data at log index ${damage.index} and no majority agrees; store ${peer.storeId} does not serve the region`
-              : `the replica of region ${regionId} on store ${peer.storeId} differs from the others at log index ${damage.index} and does not serve requests`,
-          hint:
-            damage.reason === 'unclear'
-              ? 'compare the stores with a backup, keep the correct replica and remove the others'
-              : `it is replaced automatically; check store ${peer.storeId} for a failing disk`,
-          regionId,
-          storeId: peer.storeId,
-        });
+      if (damage?.reason === 'unclear') {
+        const message = `the replicas of region ${regionId} hold different data at log index ${damage.index} and no majority agrees; store ${storeId} does not serve the region`;
+        const hint = 'compare the stores with a backup, keep the correct replica and remove the others';
+        add('RegionDamaged', message, hint, storeId);
+      } else if (damage !== undefined) {
+        const message = `the replica of region ${regionId} on store ${storeId} differs from the others at log index ${damage.index} and does not serve requests`;
+        const hint = `it is replaced automatically; check store ${storeId} for a failing disk`;
+        add('ReplicaDamaged', message, hint, storeId);
       }
     }
-    if (votersOf(info.region).length < wanted && ++count.under <= PROBLEMS_PER_KIND_MAX) {
-      found.push({
-        code: 'RegionUnderReplicated',
-        message: `region ${regionId} has ${votersOf(info.region).length} of ${wanted} voters`,
-        hint: `braid ctl explain region ${regionId}`,
-        regionId,
-      });
+    const [voters, wanted] = [votersOf(info.region).length, cluster.wantedVotersOf(info)];
+    if (voters < wanted) {
+      const message = `region ${regionId} has ${voters} of ${wanted} voters`;
+      add('RegionUnderReplicated', message, `braid ctl explain region ${regionId}`);
     }
   }
   return found;

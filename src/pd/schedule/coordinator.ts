@@ -17,7 +17,7 @@ import type { OperatorFactory } from './operator/create.ts';
 import type { Operator } from './operator/operator.ts';
 import type { OperatorGroup } from './operator/waiting-queue.ts';
 import { type SchedulerContext, scheduleLeaderBalance } from './scheduler/balance-leader.ts';
-import { scheduleRegionBalance } from './scheduler/balance-region.ts';
+import { explainRegionBalance, scheduleRegionBalance } from './scheduler/balance-region.ts';
 import { leaveImpairedStores, leavePausedStores, scheduleLeaderEviction } from './scheduler/evict-leader.ts';
 import { scheduleLeaderGrant } from './scheduler/grant-leader.ts';
 import { overloadWarnings, scheduleHotRegion } from './scheduler/hot-region.ts';
@@ -349,6 +349,10 @@ export class Coordinator {
   loadSplitObstacle(info: RegionInfo): Refusal | undefined {
     const loads = projectedLoads(this.#cluster, this.#controller);
     return new Relief(this.#cluster, loads, this.#nowMs()).splitObstacle(info);
+  }
+
+  explainBalance(info: RegionInfo): string {
+    return explainRegionBalance(this.#schedulerContext(), info);
   }
 
   overloadWarnings(): Problem[] {

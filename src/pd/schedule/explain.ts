@@ -3,6 +3,7 @@ import type { StoreId } from '../../base/ids.ts';
 import { escapeKey } from '../../base/bytes.ts';
 import { formatBytes, formatDurationMs, formatNumberOf } from '../../base/units.ts';
 import { maintenanceOf } from '../../meta/maintenance.ts';
+import type { Peer } from '../../meta/region.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import { busyPercentOf, costOf } from '../cluster/load.ts';
 import { type RegionInfo, isHealthy, trafficOf, votersOf } from '../cluster/region-info.ts';
@@ -10,7 +11,7 @@ import { settingsOf } from '../cluster/store-info.ts';
 import { workOf } from '../cluster/work.ts';
 import { CHECKERS, type CheckerContext } from './checker/checkers.ts';
 import { firstRefusal, mergeChecks } from './checker/merge-checks.ts';
-import { isQuiet, usageOf } from './checker/merge-usage.ts';
+import { isQuiet, unsplitLimits, usageOf } from './checker/merge-usage.ts';
 import { isSilent } from './checker/peer-condition.ts';
 import type { Coordinator } from './coordinator.ts';
 import {
@@ -53,10 +54,9 @@ export interface ExplainContext {
 
 const fine = (name: string, detail: string): Finding => ({ name, detail, refusal: undefined });
 
-function switchFinding(context: ExplainContext, name: SwitchName): Finding {
-  const refusal = context.coordinator.stoppedReason(name);
-  return { name: 'switched-on', detail: refusal === undefined ? 'it is running' : '', refusal };
-}
+/** Has the detail only if nothing is in the way. */
+const finding = (name: string, detail: string, refusal: Refusal | undefined): Finding =>
+  refusal === undefined ? fine(name, detail) : { name, detail: '', refusal };
 
 /** Health of a region, what every checker would do with it now, and merges with its neighbours. */
 export function explainRegion(context: ExplainContext, info: RegionInfo, affinity: readonly Finding[] = []): Finding[] {
@@ -67,78 +67,56 @@ export function explainRegion(context: ExplainContext, info: RegionInfo, affinit
   const paused = cluster.claims.pausedReason(info);
   // The region's leader reports a replica as down much later than PD misses its store.
   const down = info.region.peers.filter((peer) => isSilent(info, peer, context));
+  const stores = (peers: readonly Peer[]): string => peers.map((peer) => peer.storeId).join(', ') || 'none';
+  const sickness = refuse(
+    down.length > 0 ? 'DownPeer' : info.pendingPeers.length > 0 ? 'PendingPeer' : 'JointState',
+    `down: ${stores(down)}; catching up: ${stores(info.pendingPeers)} (stores)`,
+    repairHint(context, info, context.nowMs, down[0]?.storeId),
+    details,
+  );
+  const voters = `${votersOf(info.region).length} of ${cluster.wantedVotersOf(info)} voters, none down or catching up`;
+  const busy =
+    running &&
+    refuse('OperatorExists', describeProgress(running), `show it: braid ctl operator show ${running.id}`, {
+      ...details,
+      operator_id: running.id,
+    });
   const findings: Finding[] = [
-    paused === undefined
-      ? fine('not-paused', 'operators may run')
-      : { name: 'not-paused', detail: '', refusal: paused },
+    finding('not-paused', 'operators may run', paused),
     maintenanceFinding(info),
     info.leader === undefined
-      ? {
-          name: 'leader',
-          detail: '',
-          refusal: refuse('NoLeader', `region ${id} has no known leader`, 'check its stores', details),
-        }
+      ? finding('leader', '', refuse('NoLeader', `region ${id} has no known leader`, 'check its stores', details))
       : {
           name: 'leader',
           detail: `peer ${info.leader.id} on store ${info.leader.storeId}`,
           refusal: checkConnected(cluster, info.leader.storeId),
         },
-    isHealthy(info) && down.length === 0
-      ? fine(
-          'healthy',
-          `${votersOf(info.region).length} of ${cluster.wantedVotersOf(info)} voters, none down or catching up`,
-        )
-      : {
-          name: 'healthy',
-          detail: '',
-          refusal: refuse(
-            down.length > 0 ? 'DownPeer' : info.pendingPeers.length > 0 ? 'PendingPeer' : 'JointState',
-            `down: ${down.map((peer) => peer.storeId).join(', ') || 'none'}; catching up: ${info.pendingPeers.map((peer) => peer.storeId).join(', ') || 'none'} (stores)`,
-            repairHint(context, info, context.nowMs, down[0]?.storeId),
-            details,
-          ),
-        },
-    running === undefined
-      ? fine('operator', 'none is running')
-      : {
-          name: 'operator',
-          detail: '',
-          refusal: refuse(
-            'OperatorExists',
-            describeProgress(running),
-            `show it: braid ctl operator show ${running.id}`,
-            { ...details, operator_id: running.id },
-          ),
-        },
+    finding('healthy', voters, isHealthy(info) && down.length === 0 ? undefined : sickness),
+    finding('operator', 'none is running', busy),
   ];
   if (info.versionedFor !== undefined) {
     findings.push(fine('versioned', `${VERSIONING_REASONS[info.versionedFor]}, so its writes are slower and need PD`));
   }
-  findings.push(...affinity, ...loadFindings(context, info), ...ruleFindings(cluster, info));
+  findings.push(
+    sizeFinding(cluster, info, affinity.length > 0),
+    ...affinity,
+    ...loadFindings(context, info),
+    ...ruleFindings(cluster, info),
+  );
   const merge = coordinator.mergeContext();
   const checker: CheckerContext = { cluster, factory: context.factory, nowMs: context.nowMs, merge };
   for (const one of CHECKERS) {
-    const state = switchFinding(context, one.name);
-    if (state.refusal !== undefined) {
-      findings.push({ ...state, name: one.name });
-      continue;
-    }
-    if (paused !== undefined && one.name !== 'joint-state-checker') {
-      findings.push({ name: one.name, detail: '', refusal: paused });
-      continue;
-    }
-    const verdict = one.check(info, checker);
-    const limit = verdict.type === 'operator' ? controller.limitRefusal(one.name, one.kind) : undefined;
-    if (limit !== undefined) {
-      findings.push({ name: one.name, detail: '', refusal: limit });
-      continue;
-    }
+    const stopped = coordinator.stoppedReason(one.name) ?? (one.name === 'joint-state-checker' ? undefined : paused);
+    const verdict = stopped === undefined ? one.check(info, checker) : undefined;
     findings.push(
-      verdict.type === 'blocked'
-        ? { name: one.name, detail: '', refusal: verdict.refusal }
-        : fine(one.name, verdict.type === 'nothing' ? 'nothing to do' : `would ${verdict.group[0].brief}`),
+      verdict?.type === 'operator'
+        ? finding(one.name, `would ${verdict.group[0].brief}`, controller.limitRefusal(one.name, one.kind))
+        : finding(one.name, 'nothing to do', verdict?.type === 'blocked' ? verdict.refusal : stopped),
     );
   }
+  findings.push(
+    finding('balance-region', coordinator.explainBalance(info), coordinator.stoppedReason('balance-region')),
+  );
   const blocked = coordinator.blockedReason(id);
   if (blocked !== undefined) {
     findings.push({ name: 'latest-attempt', detail: '', refusal: blocked });
@@ -147,11 +125,7 @@ export function explainRegion(context: ExplainContext, info: RegionInfo, affinit
   for (const other of [previous, next]) {
     if (other !== undefined) {
       const refusal = firstRefusal(mergeChecks(merge, id, other.region.id, false));
-      findings.push(
-        refusal === undefined
-          ? fine(`merge-into-${other.region.id}`, 'possible as a manual merge')
-          : { name: `merge-into-${other.region.id}`, detail: '', refusal },
-      );
+      findings.push(finding(`merge-into-${other.region.id}`, 'possible as a manual merge', refusal));
     }
   }
   return findings;
@@ -161,9 +135,27 @@ export function explainRegion(context: ExplainContext, info: RegionInfo, affinit
 function maintenanceFinding(info: RegionInfo): Finding {
   const { mode } = maintenanceOf(info.region);
   const refusal = lockedByPeople(info) ?? (mode === 'unavailable' ? leftAsItIs(info) : undefined);
-  return refusal === undefined
-    ? fine('maintenance', mode === 'available' ? mode : `${mode}: it is split and merged on request only`)
-    : { name: 'maintenance', detail: '', refusal };
+  const detail = mode === 'available' ? mode : `${mode}: it is split and merged on request only`;
+  return finding('maintenance', detail, refusal);
+}
+
+/** The leader splits a region by the limits of its own store, and PD only allows or refuses that. */
+function sizeFinding(cluster: Cluster, info: RegionInfo, hasAffinity: boolean): Finding {
+  const { claims } = cluster;
+  const stores = info.leader ? [info.leader.storeId] : info.region.peers.map(({ storeId }) => storeId);
+  const { bytes, keys } = unsplitLimits(cluster, stores, 0);
+  const limit = `the split size of ${formatBytes(bytes)} or ${formatNumberOf(keys, 'key')}`;
+  if (info.sizeBytes <= bytes && info.keys <= keys) {
+    return fine('size', info.sizeBytes === 0 ? 'it is not measured yet' : `it is within ${limit}`);
+  }
+  const oneKey = info.keys <= 1 ? refuse('OneKey', 'it has only one key', 'store smaller values') : undefined;
+  const obstacle =
+    oneKey ?? claims.pausedReason(info) ?? claims.pinnedReason(info) ?? claims.heldReason(info) ?? leftAsItIs(info);
+  const outlook =
+    'its leader splits it after its next measurement, or within half a minute if PD has refused that before';
+  return obstacle === undefined
+    ? fine('size', `it is above ${limit}, so ${outlook}${hasAffinity ? ', unless its affinity keeps it whole' : ''}`)
+    : { name: 'size', detail: '', refusal: { ...obstacle, message: `it is above ${limit}, but ${obstacle.message}` } };
 }
 
 /** A split by load needs a key, which the leader looks for, and a store that it would relieve. */
@@ -206,25 +198,12 @@ function ruleFindings(cluster: Cluster, info: RegionInfo): Finding[] {
     const name = `rule ${ruleName(rule)}`;
     const where = rule.constraints.length === 0 ? '' : ` where ${rule.constraints.map(formatConstraint).join(' and ')}`;
     const text = `${held.length} of ${rule.count} ${rule.role}${rule.count === 1 ? '' : 's'}${where}, on stores ${held.map(({ peer }) => peer?.storeId).join(', ') || 'none'}`;
-    return held.length === rule.count
-      ? fine(name, text)
-      : {
-          name,
-          detail: '',
-          refusal: refuse('NotFullyReplicated', text, 'see the replica-checker for the planned repair', details),
-        };
+    const unmet = refuse('NotFullyReplicated', text, 'see the replica-checker for the planned repair', details);
+    return finding(name, text, held.length === rule.count ? undefined : unmet);
   });
   if (border !== undefined) {
-    findings.push({
-      name: 'rule-border',
-      detail: '',
-      refusal: refuse(
-        'RuleBorder',
-        `placement rules change at ${escapeKey(border)}`,
-        'the split-checker splits it there',
-        details,
-      ),
-    });
+    const text = `placement rules change at ${escapeKey(border)}`;
+    findings.push(finding('rule-border', '', refuse('RuleBorder', text, 'the split-checker splits it there', details)));
   }
   return findings;
 }
@@ -240,8 +219,6 @@ export function explainStore(context: ExplainContext, id: StoreId, blockers: rea
   const room = lack?.code === 'StoreLowOnSpace' ? { ...lack, hint: lowSpaceHint(context, id, nowMs) } : lack;
   const leads = checkOptionalLeaderTarget(cluster, id, nowMs);
   const limit = limitPerMinute ?? cluster.config.storeLimitPerMinute;
-  const finding = (name: string, detail: string, refusal: Refusal | undefined): Finding =>
-    refusal === undefined ? fine(name, detail) : { name, detail: '', refusal };
   return [
     finding('usable', 'up and sending heartbeats', usable),
     finding('has-room', 'space, snapshots and pending peers are within their limits', room),
@@ -273,7 +250,7 @@ export function explainScheduler(context: ExplainContext, name: string): Finding
     return undefined;
   }
   const { cluster, controller } = context;
-  const findings = [switchFinding(context, known.name)];
+  const findings = [finding('switched-on', 'it is running', context.coordinator.stoppedReason(known.name))];
   const kind =
     name === 'balance-region' || name === 'shuffle-region'
       ? 'region'
@@ -284,11 +261,7 @@ export function explainScheduler(context: ExplainContext, name: string): Finding
           : 'leader';
   const count = controller.countOf(kind);
   const limit = controller.limitRefusal(name, kind);
-  findings.push({
-    name: 'limit',
-    detail: limit === undefined ? `${count} operators of kind ${kind} are running` : '',
-    refusal: limit,
-  });
+  findings.push(finding('limit', `${count} operators of kind ${kind} are running`, limit));
   const describe: Readonly<Partial<Record<SwitchName, (load: ReturnType<typeof projectedLoads>[number]) => string>>> = {
     'balance-leader': (load) =>
       `${formatNumberOf(load.leaders, 'leader')}, score ${round(leaderScore(load))}${boundLeaders(cluster, load.storeId)}`,
@@ -323,21 +296,15 @@ function parameterFindings({ schedulers }: Cluster, name: SwitchName): Finding[]
   return parametersOf(name).map((spec) => {
     const value = schedulers.valueOf(name, spec);
     const initial = spec.defaultOf(schedulers.configured);
-    const note = value === initial ? 'the default' : `by default ${formatParameter(initial, spec.unit)}`;
-    return fine(`parameter ${spec.name}`, `${formatParameter(value, spec.unit)}, ${note}: ${spec.description}`);
+    const note = value === initial ? 'the default' : `by default ${FORMATS[spec.unit](initial)}`;
+    return fine(`parameter ${spec.name}`, `${FORMATS[spec.unit](value)}, ${note}: ${spec.description}`);
   });
 }
 
-function formatParameter(value: number, unit: ParameterUnit): string {
-  switch (unit) {
-    case 'count':
-    case 'ratio':
-      return String(value);
-    case 'bytes':
-      return formatBytes(value);
-    case 'bytes-per-second':
-      return `${formatBytes(value)} a second`;
-    case 'milliseconds':
-      return formatDurationMs(value);
-  }
-}
+const FORMATS: Readonly<Record<ParameterUnit, (value: number) => string>> = {
+  count: String,
+  ratio: String,
+  bytes: formatBytes,
+  'bytes-per-second': (value) => `${formatBytes(value)} a second`,
+  milliseconds: formatDurationMs,
+};

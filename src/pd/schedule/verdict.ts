@@ -42,6 +42,7 @@ export const REFUSAL_CODES = [
   'WouldSplitAgain',
   'UsedTogether',
   'SplitNotNeeded',
+  'OneKey',
   'WouldSpreadVersioning',
   // People rest, drain, take away or reload the region.
   'MaintenanceConflict',

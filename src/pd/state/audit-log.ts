@@ -30,7 +30,7 @@ export interface AuditInput {
   readonly reason: string;
   /** The name in the actor's certificate. Older members drop it, so it does not count towards the size of the log. */
   readonly certificate?: string;
-  /** The goal of the operator that was started, as JSON. Older members drop it too. */
+  /** The goal that an operator was started with, or that it has reached at its end, as JSON. Older members drop it too. */
   readonly goal?: string;
   /** 0 = none is concerned. */
   readonly regionId: number;

@@ -22,7 +22,7 @@ import type { StoreContext } from '../context.ts';
 import type { Replica } from '../replica.ts';
 import { type Report, reportOf } from './state.ts';
 import type { ProgressView } from '../../raft/ready.ts';
-import { isCatchingUp, reportedCopies, silenceMs } from '../snapshot/catch-up.ts';
+import { copiesAndRefusal, isCatchingUp, reportedCopies, silenceMs } from '../snapshot/catch-up.ts';
 
 /** A sleeper with nothing new reports at every fourth interval, but well before anybody calls its silence suspect. */
 const QUIET_INTERVALS = 3.5;
@@ -81,7 +81,9 @@ export function regionHeartbeat(replica: Replica): RegionHeartbeat {
     term: term(node.term),
     downPeers: down,
     pendingPeers: pending,
-    ...(replica.snapshots.copies === undefined ? {} : { copies: reportedCopies(replica) }),
+    ...(pending.length === 0 && replica.snapshots.copies === undefined
+      ? {}
+      : { copies: copiesAndRefusal(replica, pending) }),
     approximateSizeBytes: replica.size.bytes,
     approximateKeys: replica.size.keys,
     bytesWritten: report.bytesWritten,

@@ -8,6 +8,7 @@
  *   keeps the log that the follower needs, and tells PD the rates
  * ```
  */
+import { assert } from '../../base/assert.ts';
 import type { CopyProgressBody } from '../../codec/peer-message.ts';
 import { isVoterRole, type Peer } from '../../meta/region.ts';
 import type { ReplicaCopy } from '../../meta/replica-copy.ts';
@@ -71,8 +72,7 @@ function ownProgress(replica: Replica): Progress | undefined {
 export function startCopy(replica: Replica, to: Peer, index: number): Copy {
   const copies = (snapshotsOf(replica).copies ??= new Map<number, Copy>());
   const time = { nowMs: replica.ctx.clock.monoMs(), timeoutMs: timeoutMsOf(replica) };
-  const copy = new Copy(to, index, time, copies.get(to.storeId));
-  copy.sizeBytes = replica.size.bytes;
+  const copy = new Copy(to, { index, sizeBytes: replica.size.bytes }, time, copies.get(to.storeId));
   copies.set(to.storeId, copy);
   return copy;
 }
@@ -82,10 +82,11 @@ export function copyOf({ snapshots }: Replica, peerId: number): Copy | undefined
   return snapshots.copies && [...snapshots.copies.values()].find((copy) => copy.peerId === peerId);
 }
 
-export function endCopy(replica: Replica, { storeId }: Copy): void {
+export function endCopy(replica: Replica, copy: Copy): void {
   const state = snapshotsOf(replica);
-  state.copies?.delete(storeId);
-  state.copies = state.copies?.size === 0 ? undefined : state.copies;
+  assert(state.copies?.get(copy.storeId) === copy, 'a copy ends after another one has replaced it');
+  state.copies.delete(copy.storeId);
+  state.copies = state.copies.size === 0 ? undefined : state.copies;
 }
 
 /** A new leader learns of a copy in this way, too. */
@@ -102,11 +103,9 @@ export function onCopyProgress(replica: Replica, from: Peer, body: CopyProgressB
     return;
   }
   const copy = known?.peerId === from.id && !known.isAbandoned ? known : startCopy(replica, from, 0);
-  copy.enter(phase);
-  copy.index = phase === 'replaying' ? copy.index : index;
-  copy.sizeBytes = sizeBytes || replica.size.bytes;
   const atMs = replica.ctx.clock.monoMs();
-  copy.reported = { atMs, untilMs: atMs + REPORT_TICKS * replica.ctx.config.maintenanceTickMs, index, bytes };
+  const untilMs = atMs + REPORT_TICKS * replica.ctx.config.maintenanceTickMs;
+  copy.noteReport(phase, { atMs, untilMs, index, bytes }, sizeBytes || replica.size.bytes);
 }
 
 /** Returns the time since the last sign of life of a follower, which sends only its reports while it installs. */
@@ -122,7 +121,7 @@ const isSilent = (replica: Replica, peerId: number): boolean =>
 /** Whether a follower says that it is far from having applied the entries that it has stored. */
 export function hasMuchToApply(replica: Replica, peerId: number): boolean {
   const copy = copyOf(replica, peerId);
-  return copy?.phase === 'replaying' && copy.hasFreshReport(replica.ctx.clock.monoMs());
+  return copy?.isReplaying === true && copy.hasFreshReport(replica.ctx.clock.monoMs());
 }
 
 /**
@@ -177,7 +176,7 @@ export function reviewCopies(replica: Replica, isCovered: (index: number) => boo
     const neededAfter = Math.max(copy.index, match ?? 0);
     const isInstalled = match !== undefined && copy.isInstalledAt(match);
     if (isInstalled && !copy.isAbandoned) {
-      copy.enter('replaying');
+      copy.becomeReplaying(match);
     }
     const applied = hasMuchToApply(replica, copy.peerId) ? copy.reported?.index : undefined;
     copy.sample(nowMs, storage.logSize.appendedBytes, storage.logSize.behind(applied ?? neededAfter));
@@ -203,4 +202,16 @@ export function reportedCopies(replica: Replica): ReplicaCopy[] {
         : nowMs - copy.startedMs >= timeoutMsOf(replica) && !isSilent(replica, copy.peerId),
     )
     .map((copy) => copy.report());
+}
+
+/** Adds a recent refusal of a snapshot. It causes no report of its own, because most refusals end within moments. */
+export function copiesAndRefusal(replica: Replica, pending: readonly Peer[]): ReplicaCopy[] {
+  const copies = reportedCopies(replica);
+  const { storeId = 0, reason, atMs = -Infinity } = replica.snapshots.refused ?? {};
+  const isOfStore = (one: { readonly storeId: number }): boolean => one.storeId === storeId;
+  const isRecent = replica.ctx.clock.monoMs() - atMs < REPORT_TICKS * replica.ctx.config.maintenanceTickMs;
+  const none = { doneBytes: 0, totalBytes: 0, bytesPerSecond: 0, logBytesPerSecond: 0, isFallingBehind: false };
+  return isRecent && pending.some(isOfStore) && !copies.some(isOfStore)
+    ? [...copies, { ...none, storeId, phase: 'refused', refusal: reason }]
+    : copies;
 }

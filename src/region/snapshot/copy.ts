@@ -1,4 +1,10 @@
-/** What a leader knows of one follower that is catching up: its phase, and its rate against that of the log. */
+/**
+ * What a leader knows of one follower that is catching up: its state, and its rate against that of the log.
+ *
+ *   receiving ◄─► installing ◄─► replaying    The follower's reports lead from any of these to any other.
+ *       └─────────────┴──────────────┴──► abandoned, which is final. The next attempt is a new copy.
+ */
+import { assert } from '../../base/assert.ts';
 import type { ReplicaCopy } from '../../meta/replica-copy.ts';
 
 /** Rates are averages over so many election timeouts. */
@@ -6,7 +12,11 @@ const WINDOW_TIMEOUTS = 30;
 /** The least pause after an abandoned copy, in election timeouts. */
 const PAUSE_TIMEOUTS_MIN = 60;
 
-export type CopyPhase = Exclude<ReplicaCopy['phase'], 'abandoned'>;
+type CopyPhase = Exclude<ReplicaCopy['phase'], 'abandoned' | 'refused'>;
+
+type State =
+  | { readonly type: CopyPhase }
+  | { readonly type: 'abandoned'; readonly from: CopyPhase; readonly untilMs: number; readonly copy: ReplicaCopy };
 
 /** The last report of a follower. */
 interface Reported {
@@ -36,14 +46,12 @@ export class Copy {
   readonly peerId: number;
   readonly storeId: number;
   readonly startedMs: number;
-  /** The index of the follower's snapshot, or 0 if it needs only the log. */
-  index: number;
-  phase: CopyPhase;
-  reported: Reported | undefined;
+  #state: State;
+  #index: number;
+  #reported: Reported | undefined;
   /** The estimated size of the snapshot. */
-  sizeBytes = 0;
-  /** The last time at which the follower had come further. */
-  progressedMs: number;
+  #sizeBytes: number;
+  #progressedMs: number;
   readonly #timeoutMs: number;
   #samples: Sample[] = [];
   #leftBytes = 0;
@@ -52,25 +60,44 @@ export class Copy {
   #start: Sample | undefined;
   /** The length of the pause after the last abandoned copy to the same store. */
   #pauseMs: number;
-  #abandoned: { readonly untilMs: number; readonly copy: ReplicaCopy } | undefined;
 
   constructor(
     to: { readonly id: number; readonly storeId: number },
-    index: number,
+    { index, sizeBytes }: { readonly index: number; readonly sizeBytes: number },
     { nowMs, timeoutMs }: { readonly nowMs: number; readonly timeoutMs: number },
     earlier: Copy | undefined,
   ) {
     this.peerId = to.id;
     this.storeId = to.storeId;
-    this.index = index;
-    this.phase = index === 0 ? 'replaying' : 'receiving';
-    this.startedMs = this.progressedMs = nowMs;
+    this.#index = index;
+    this.#sizeBytes = sizeBytes;
+    this.#state = { type: index === 0 ? 'replaying' : 'receiving' };
+    this.startedMs = this.#progressedMs = nowMs;
     this.#timeoutMs = timeoutMs;
     this.#pauseMs = earlier === undefined ? 0 : earlier.#pauseMs;
   }
 
+  /** The index of the follower's snapshot, or 0 if it needs only the log. */
+  get index(): number {
+    return this.#index;
+  }
+
+  get reported(): Reported | undefined {
+    return this.#reported;
+  }
+
+  /** The last time at which the follower had come further. */
+  get progressedMs(): number {
+    return this.#progressedMs;
+  }
+
   get isAbandoned(): boolean {
-    return this.#abandoned !== undefined;
+    return this.#state.type === 'abandoned';
+  }
+
+  /** A follower continues to replay what it has after its copy was abandoned. */
+  get isReplaying(): boolean {
+    return (this.#state.type === 'abandoned' ? this.#state.from : this.#state.type) === 'replaying';
   }
 
   /** Whether the follower has replayed no faster than the log has grown, for a whole window. */
@@ -78,7 +105,7 @@ export class Copy {
     const samples = this.#samples;
     const spanMs = (samples.at(-1)?.atMs ?? 0) - (samples[0]?.atMs ?? 0);
     return (
-      this.phase === 'replaying' &&
+      this.isReplaying &&
       spanMs >= WINDOW_TIMEOUTS * this.#timeoutMs &&
       rateOf(samples, 'logBytes') > rateOf(samples, 'doneBytes')
     );
@@ -86,13 +113,13 @@ export class Copy {
 
   /** Call this regularly. @param lackedBytes the part of the log that the follower has not applied */
   sample(nowMs: number, logBytes: number, lackedBytes: number): void {
-    const isReplaying = this.phase === 'replaying';
+    const { isReplaying } = this;
     const doneBytes = isReplaying ? logBytes - lackedBytes : (this.reported?.bytes ?? 0);
     const sample = { atMs: nowMs, doneBytes, logBytes };
     if (doneBytes > (this.#samples.at(-1)?.doneBytes ?? -Infinity)) {
-      this.progressedMs = nowMs;
+      this.#progressedMs = nowMs;
     }
-    this.#leftBytes = isReplaying ? lackedBytes : Math.max(0, this.sizeBytes - doneBytes);
+    this.#leftBytes = isReplaying ? lackedBytes : Math.max(0, this.#sizeBytes - doneBytes);
     this.#start ??= sample;
     this.#samples.push(sample);
     while (nowMs - (this.#samples[1]?.atMs ?? nowMs) >= WINDOW_TIMEOUTS * this.#timeoutMs) {
@@ -109,29 +136,44 @@ export class Copy {
     return match > this.index || (match === this.index && match === this.#installedIndex);
   }
 
-  enter(phase: CopyPhase): void {
-    if (phase !== this.phase) {
-      this.phase = phase;
-      this.reported = undefined;
-      this.#start = undefined;
+  noteReport(phase: CopyPhase, reported: Reported, sizeBytes: number): void {
+    this.#become(phase);
+    this.#index = phase === 'replaying' ? this.#index : reported.index;
+    this.#sizeBytes = sizeBytes;
+    this.#reported = reported;
+  }
+
+  /** @param match the follower's position in the log, which must show the installation */
+  becomeReplaying(match: number): void {
+    assert(this.isInstalledAt(match), 'a copy replays before its snapshot is installed');
+    this.#become('replaying');
+  }
+
+  #become(type: CopyPhase): void {
+    assert(!this.isAbandoned, 'an abandoned copy continues');
+    if (type !== this.#state.type) {
+      this.#state = { type };
+      this.#reported = this.#start = undefined;
       this.#samples = [];
     }
   }
 
   /** Each pause is at least as long as the copy before it, and twice as long as the last pause. */
   abandon(nowMs: number): void {
+    const from = this.#state.type;
+    assert(from !== 'abandoned', 'a copy is abandoned twice');
     this.#pauseMs = Math.max(PAUSE_TIMEOUTS_MIN * this.#timeoutMs, nowMs - this.startedMs, 2 * this.#pauseMs);
     const copy = { ...this.report(), phase: 'abandoned' } as const;
-    this.#abandoned = { untilMs: nowMs + this.#pauseMs, copy };
+    this.#state = { type: 'abandoned', from, untilMs: nowMs + this.#pauseMs, copy };
   }
 
   /** Whether another copy would end like this one. The pause ends early if the writes have slowed down enough. */
   isPaused(nowMs: number): boolean {
-    const abandoned = this.#abandoned;
+    const state = this.#state;
     return (
-      abandoned !== undefined &&
-      nowMs < abandoned.untilMs &&
-      rateOf(this.#samples, 'logBytes') > Math.min(abandoned.copy.bytesPerSecond, abandoned.copy.logBytesPerSecond) / 2
+      state.type === 'abandoned' &&
+      nowMs < state.untilMs &&
+      rateOf(this.#samples, 'logBytes') > Math.min(state.copy.bytesPerSecond, state.copy.logBytesPerSecond) / 2
     );
   }
 
@@ -143,27 +185,29 @@ export class Copy {
   rulesOutSnapshot(nowMs: number, firstIndex: number): boolean {
     return this.isAbandoned
       ? this.isPaused(nowMs)
-      : this.phase !== 'replaying' && this.hasFreshReport(nowMs) && this.index + 1 >= firstIndex;
+      : !this.isReplaying && this.hasFreshReport(nowMs) && this.index + 1 >= firstIndex;
   }
 
   /** Whether the next copy to this store must still know of this one, to pause longer. */
   isRemembered(nowMs: number): boolean {
-    return this.#abandoned !== undefined && nowMs < this.#abandoned.untilMs + this.#pauseMs;
+    return this.#state.type === 'abandoned' && nowMs < this.#state.untilMs + this.#pauseMs;
   }
 
   report(): ReplicaCopy {
-    const skippedBytes = this.phase === 'replaying' ? (this.#start?.doneBytes ?? 0) : 0;
+    const state = this.#state;
+    if (state.type === 'abandoned') {
+      return state.copy;
+    }
+    const skippedBytes = this.isReplaying ? (this.#start?.doneBytes ?? 0) : 0;
     const doneBytes = Math.max(0, (this.#samples.at(-1)?.doneBytes ?? 0) - skippedBytes);
-    return (
-      this.#abandoned?.copy ?? {
-        storeId: this.storeId,
-        phase: this.phase,
-        doneBytes,
-        totalBytes: this.phase === 'receiving' && this.sizeBytes === 0 ? 0 : doneBytes + this.#leftBytes,
-        bytesPerSecond: rateOf(this.#samples, 'doneBytes'),
-        logBytesPerSecond: rateOf(this.#samples, 'logBytes'),
-        isFallingBehind: this.isFallingBehind,
-      }
-    );
+    return {
+      storeId: this.storeId,
+      phase: state.type,
+      doneBytes,
+      totalBytes: state.type === 'receiving' && this.#sizeBytes === 0 ? 0 : doneBytes + this.#leftBytes,
+      bytesPerSecond: rateOf(this.#samples, 'doneBytes'),
+      logBytesPerSecond: rateOf(this.#samples, 'logBytes'),
+      isFallingBehind: this.isFallingBehind,
+    };
   }
 }

@@ -70,7 +70,10 @@ export function sendSnapshot(replica: Replica, message: Message): void {
   const envelope = replica.envelope(to, { type: 'raft', message }, true);
   const sizeBytes = replica.size.bytes;
   const isLong = isLongTransfer(ctx.config, sizeBytes);
-  ctx.transport.sendSnapshot(envelope, { ...source, sizeBytes, isLong, isOutdated }, done);
+  const onRefused = (reason: string): void => {
+    snapshotsOf(replica).refused = { storeId: to.storeId, reason, atMs: ctx.clock.monoMs() };
+  };
+  ctx.transport.sendSnapshot(envelope, { ...source, sizeBytes, isLong, isOutdated, onRefused }, done);
 }
 
 /** Call this when a transfer has ended. The copy of a snapshot that was sent lasts until the follower reports its installation. */

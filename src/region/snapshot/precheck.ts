@@ -15,5 +15,8 @@ export function rangeObstacle(ctx: StoreContext, region: Region, peerId: number)
       }
     }
   }
-  return obstacle ?? (ctx.workers.isCleaning(region.range) ? 'the range is still being cleaned' : undefined);
+  return (
+    obstacle ??
+    (ctx.workers.isCleaning(region.range) ? 'it is still deleting the data of an earlier replica' : undefined)
+  );
 }

@@ -51,6 +51,8 @@ export interface SnapshotsView {
   readonly generating: Generating;
   /** The followers that are catching up, by store. `catch-up.ts` maintains them. */
   readonly copies: ReadonlyMap<number, Copy> | undefined;
+  /** The last snapshot that a store has refused. It outlives its copy, because each attempt is a new one. */
+  readonly refused: { readonly storeId: number; readonly reason: string; readonly atMs: number } | undefined;
 }
 
 const NONE = { type: 'none' } as const;
@@ -59,6 +61,7 @@ export class Snapshots implements SnapshotsView {
   installing: Installing = NONE;
   generating: Generating = NONE;
   copies: Map<number, Copy> | undefined;
+  refused: SnapshotsView['refused'];
   nextRequestId = 1;
 }
 

@@ -34,9 +34,14 @@ const PAUSE_CHECKS_MAX = 15;
 export const mayAskForSplit = ({ ctx, splits }: Replica): boolean =>
   splits.refusals === 0 || ctx.clock.monoMs() >= splits.askAtMs;
 
-/** Returns whether it is time to ask PD again about a large region. */
-export const isSplitDue = (replica: Replica): boolean =>
-  isLarge(replica) && !replica.splits.isIndivisible && mayAskForSplit(replica);
+/** Returns whether it is time to ask PD again. In an early phase, a region has a plan although it is not large. */
+export function isSplitDue(replica: Replica): boolean {
+  const { isIndivisible, refusals, plan } = replica.splits;
+  return (isLarge(replica) ? !isIndivisible : refusals > 0 && plan !== undefined) && mayAskForSplit(replica);
+}
+
+const respondAll = (requests: readonly AdminRequest[], answer: Parameters<AdminRequest['respond']>[0]): void =>
+  requests.forEach((request) => request.respond(answer));
 
 function checkKeys(replica: Replica, keys: readonly Uint8Array[]): AdminRefusal | undefined {
   const { range } = replica.region;
@@ -78,22 +83,18 @@ export function startSplit(
 ): void {
   const refusal = checkAdmin(replica, 'batch-split');
   if (refusal !== undefined) {
-    for (const request of requests) {
-      request.respond(refusal);
-    }
+    respondAll(requests, refusal);
     return;
   }
   const splits = splitsOf(replica);
   const bad = checkKeys(replica, keys);
-  const busy: AdminRefusal | undefined =
-    splits.pending === undefined
-      ? undefined
-      : { code: 'SplitRunning', message: `region ${replica.regionId} is already being split` };
+  const busy: AdminRefusal | undefined = splits.pending && {
+    code: 'SplitRunning',
+    message: `region ${replica.regionId} is already being split`,
+  };
   const rejected = bad ?? busy;
   if (rejected !== undefined) {
-    for (const request of requests) {
-      request.respond({ type: 'rejected', refusal: rejected });
-    }
+    respondAll(requests, { type: 'rejected', refusal: rejected });
     return;
   }
   askForIds(replica, keys, requests, cause);
@@ -133,9 +134,7 @@ export function onSplitIds(
   const { keys, requests, cause } = pending;
   const reject = (code: StepRefusalCode, message: string): void => {
     replica.log.info({ code, reason: message }, 'split not executed');
-    for (const request of requests) {
-      request.respond({ type: 'rejected', refusal: { code, message } });
-    }
+    respondAll(requests, { type: 'rejected', refusal: { code, message } });
   };
   if (ids === undefined) {
     const { clock, config } = replica.ctx;
@@ -164,9 +163,7 @@ export function onSplitIds(
   }
   const refusal = checkAdmin(replica, 'batch-split');
   if (refusal !== undefined) {
-    for (const request of requests) {
-      request.respond(refusal);
-    }
+    respondAll(requests, refusal);
     return;
   }
   const children = keys.map((splitKey, i) => {
@@ -179,9 +176,7 @@ export function onSplitIds(
     }
   });
   if (proposal.type === 'refused') {
-    for (const request of requests) {
-      request.respond(proposal);
-    }
+    respondAll(requests, proposal);
     return;
   }
   replica.ctx.meta.counters.splits[cause]++;

@@ -36,6 +36,7 @@ export interface SplitsView {
   readonly askAtMs: number;
   /** The last measurement found the region too large, but found no key to split it at. */
   readonly isIndivisible: boolean;
+  readonly plan: SplitPlan | undefined;
 }
 
 export class Splits implements SplitsView {

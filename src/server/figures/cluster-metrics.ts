@@ -60,8 +60,8 @@ export function addClusterMetrics(metrics: Metrics, leading: Leading): void {
       }),
     );
   const totals = metrics.shared(() => {
-    const cluster = leading()?.node.placement.cluster;
-    return cluster === undefined ? undefined : regionTotals(cluster);
+    const context = leading();
+    return context && regionTotals(context.node.placement.cluster, context.clock.monoMs());
   });
   gauge('braid_pd_problem', '1 for each kind of problem that "braid ctl status" reports.', (context) =>
     by(

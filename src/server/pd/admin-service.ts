@@ -107,7 +107,7 @@ function addStatusCalls(builder: ServiceBuilder, context: ServiceContext): void 
   builder.unary(adminMethods.getStatus, (request, call) => {
     context.check(request.header, call);
     const nowMs = context.clock.monoMs();
-    const totals = regionTotals(placement.cluster);
+    const totals = regionTotals(placement.cluster, nowMs);
     const warmup = placement.coordinator.warmup();
     const processes = node.processes.status();
     return {
@@ -168,8 +168,11 @@ export function problemsOf(context: ServiceContext): Problem[] {
   const { node } = context;
   const { placement } = node;
   const nowMs = context.clock.monoMs();
+  const merges = placement.coordinator.mergeContext();
   return [
-    ...findProblems(placement.cluster, nowMs).map((problem) => withWaitReason(placement, problem, nowMs)),
+    ...findProblems(placement.cluster, nowMs, (id) => merges.splitAtMs(id)).map((problem) =>
+      withWaitReason(placement, problem, nowMs),
+    ),
     ...placement.returning.problems(placement.cluster, nowMs),
     ...documentProblems(placement.resources.store),
     ...memberProblems(context.members()),
@@ -349,7 +352,7 @@ function listRegions(context: ServiceContext, request: ListRegionsRequest): List
       ? placement.controller.runningOn(info.region.id) !== undefined
       : filter === 'paused'
         ? placement.resources.pauses.on(info) !== undefined
-        : matchesFilter(info, filter, placement.cluster));
+        : matchesFilter(info, filter, placement.cluster, context.clock.monoMs()));
   const found: RegionInfo[] = [];
   let next: RegionInfo | undefined;
   for (const info of tree.scan({ start: request.start, end: request.end }, Number.POSITIVE_INFINITY)) {
@@ -391,7 +394,7 @@ function addChangeCalls(builder: ServiceBuilder, context: ServiceContext): void 
   ): Promise<SubmitOperatorResponse> => {
     context.check(request.header, call);
     const resumedId = request.options?.resumes;
-    const resumes = resumedId === undefined ? undefined : context.node.placement.inherited.find(resumedId);
+    const resumes = resumedId === undefined ? undefined : context.node.placement.outcomes.inherited(resumedId);
     if (resumedId !== undefined && (resumes?.state !== 'missed' || resumes.canceledBy !== undefined)) {
       return { refusal: undefined, operator: undefined, nothingToDo: true };
     }
@@ -502,21 +505,26 @@ type WhichOperator =
   { readonly $case: 'id'; readonly value: number } | { readonly $case: 'regionId'; readonly value: number } | undefined;
 
 /** The latest one comes first. */
-function endedOperators({ controller, adopted }: Placement): Operator[] {
-  const ended = [...controller.history(), ...adopted.history];
-  return adopted.history.length > 0 ? ended.sort((a, b) => b.finishedWallMs - a.finishedWallMs) : ended;
+function endedOperators({ controller, outcomes }: Placement): Operator[] {
+  const ended = [...controller.history(), ...outcomes.history];
+  return outcomes.history.length > 0 ? ended.sort((a, b) => b.finishedWallMs - a.finishedWallMs) : ended;
 }
 
 function findOperator(placement: Placement, which: WhichOperator): Operator | undefined {
-  const { controller, adopted } = placement;
+  const { controller, outcomes } = placement;
   switch (which?.$case) {
     case 'id':
-      return controller.find(which.value) ?? adopted.find(which.value);
+      return (
+        controller.find(which.value) ??
+        [...outcomes.openMerges(), ...outcomes.history].find((one) => one.id === which.value)
+      );
     case 'regionId': {
       const region: RegionId = id(regionId, which.value);
       const isOfRegion = (operator: Operator): boolean => operator.regionId === region;
       return (
-        controller.runningOn(region) ?? adopted.running().find(isOfRegion) ?? endedOperators(placement).find(isOfRegion)
+        controller.runningOn(region) ??
+        outcomes.openMerges().find(isOfRegion) ??
+        endedOperators(placement).find(isOfRegion)
       );
     }
     case undefined:
@@ -547,7 +555,7 @@ function addOperatorCalls(builder: ServiceBuilder, context: ServiceContext): voi
     .unary(adminMethods.listOperators, (request, call) => {
       context.check(request.header, call);
       const operators = [
-        ...placement.adopted.running(),
+        ...placement.outcomes.openMerges(),
         ...controller.running(),
         ...(request.includeWaiting ? controller.waiting() : []),
       ];
@@ -561,7 +569,7 @@ function addOperatorCalls(builder: ServiceBuilder, context: ServiceContext): voi
       context.check(request.header, call);
       const operator = findOperator(placement, request.which);
       if (operator === undefined) {
-        const inherited = request.which?.$case === 'id' ? placement.inherited.find(request.which.value) : undefined;
+        const inherited = request.which?.$case === 'id' ? placement.outcomes.inherited(request.which.value) : undefined;
         return inherited === undefined
           ? { refusal: refusalToWire(operatorMissing(request.which)), operator: undefined }
           : { refusal: undefined, operator: inheritedToWire(inherited, cluster.config) };
@@ -578,7 +586,7 @@ function addOperatorCalls(builder: ServiceBuilder, context: ServiceContext): voi
         (request.regionId === 0 || region === request.regionId) && finishedMs >= request.sinceUnixMs;
       const limit = request.limit || Infinity;
       const own = endedOperators(placement).filter((operator) => isWanted(operator.regionId, operator.finishedWallMs));
-      const inherited = placement.inherited
+      const inherited = placement.outcomes
         .unfinished()
         .filter((operator) => isWanted(operator.regionId, operator.endedWallMs))
         .map((operator) => inheritedToWire(operator, cluster.config));

@@ -26,7 +26,7 @@ import { versioningText } from '../../meta/versioning.ts';
 import type { ClusterEvent } from '../../pd/cluster/events.ts';
 import type { RegionPause } from '../../pd/cluster/pauses.ts';
 import type { RegionInfo } from '../../pd/cluster/region-info.ts';
-import { type Problem, regionFault } from '../../pd/cluster/statistics.ts';
+import { downPeersOf, type Problem, regionFault } from '../../pd/cluster/statistics.ts';
 import { absentMs, type StoreInfo, settingsOf } from '../../pd/cluster/store-info.ts';
 import type { Cluster } from '../../pd/cluster/cluster.ts';
 import type { PlacementConfig } from '../../pd/defaults.ts';
@@ -92,7 +92,7 @@ export const refusalToWire = (refusal: Refusal): WireRefusal => ({
 const peerToWire = (peer: Peer): WirePeer => ({ id: peer.id, storeId: peer.storeId, role: ROLES[peer.role] });
 
 export function regionToWire(info: RegionInfo, placement: Placement, nowMs: number): WireRegion {
-  const { region } = info;
+  const { region, consistency: check } = info;
   return {
     id: region.id,
     startKey: region.range.start,
@@ -103,7 +103,7 @@ export function regionToWire(info: RegionInfo, placement: Placement, nowMs: numb
     term: info.term,
     sizeBytes: info.sizeBytes,
     keys: info.keys,
-    downPeers: info.downPeers.map((down) => ({ peer: peerToWire(down.peer), downSeconds: down.downSeconds })),
+    downPeers: downPeersOf(info, placement.cluster, nowMs).map((down) => ({ ...down, peer: peerToWire(down.peer) })),
     pendingPeers: info.pendingPeers.map(peerToWire),
     copies: [...(info.copies ?? [])],
     operatorId: placement.controller.runningOn(region.id)?.id ?? 0,
@@ -116,10 +116,7 @@ export function regionToWire(info: RegionInfo, placement: Placement, nowMs: numb
     pinned: placement.resources.pinnedReason(info) !== undefined,
     hasAffinity: placement.affinities.keptIn(info).length > 0 || undefined,
     partition: placement.resources.partitionOf(info)?.meta.name ?? '',
-    consistency:
-      info.consistency === undefined
-        ? undefined
-        : { index: info.consistency.index, unixMs: wallMs(info.consistency.wallMs), result: info.consistency.result },
+    consistency: check && { index: check.index, unixMs: wallMs(check.wallMs), result: check.result },
     damagedPeerIds: region.peers
       .filter((peer) => placement.cluster.damageOf(region.id, peer) !== undefined)
       .map((peer) => peer.id),
@@ -131,53 +128,42 @@ export function regionToWire(info: RegionInfo, placement: Placement, nowMs: numb
 
 function maintenanceToWire({ region, isDrained }: RegionInfo): WireRegion['maintenance'] {
   const { maintenance } = region;
-  return maintenance === undefined
-    ? undefined
-    : {
-        mode: maintenance.mode,
-        version: maintenance.version,
-        sinceUnixMs: maintenance.sinceMs,
-        untilUnixMs: maintenance.resumeAtMs,
-        by: maintenance.by,
-        reason: maintenance.reason,
-        lock:
-          maintenance.lock === undefined ? undefined : { kind: maintenance.lock.kind, holder: maintenance.lock.holder },
-        draining: maintenance.isDraining,
-        keysAtStart: maintenance.keysAtStart,
-        drained: isDrained,
-        afterDrain: maintenance.afterDrain ?? '',
-      };
+  return (
+    maintenance && {
+      mode: maintenance.mode,
+      version: maintenance.version,
+      sinceUnixMs: maintenance.sinceMs,
+      untilUnixMs: maintenance.resumeAtMs,
+      by: maintenance.by,
+      reason: maintenance.reason,
+      lock: maintenance.lock && { kind: maintenance.lock.kind, holder: maintenance.lock.holder },
+      draining: maintenance.isDraining,
+      keysAtStart: maintenance.keysAtStart,
+      drained: isDrained,
+      afterDrain: maintenance.afterDrain ?? '',
+    }
+  );
 }
 
 const pauseToWire = (pause: RegionPause | undefined): WireRegion['pause'] =>
-  pause === undefined
-    ? undefined
-    : {
-        reason: pause.reason,
-        actor: pause.actor,
-        sinceUnixMs: pause.sinceWallMs,
-        untilUnixMs: pause.untilWallMs ?? 0,
-        regionId: pause.regionId,
-      };
+  pause && {
+    reason: pause.reason,
+    actor: pause.actor,
+    sinceUnixMs: pause.sinceWallMs,
+    untilUnixMs: pause.untilWallMs ?? 0,
+    regionId: pause.regionId,
+  };
 
-function storeState(info: StoreInfo, cluster: Cluster, nowMs: number): StoreState {
-  switch (info.record.store.state) {
-    case 'tombstone':
-      return StoreState.STORE_STATE_REMOVED;
-    case 'offline':
-      return StoreState.STORE_STATE_REMOVING;
-    case 'up':
-      break;
-  }
-  switch (cluster.liveness(info.record.store.id, nowMs) ?? 'down') {
-    case 'up':
-      return StoreState.STORE_STATE_UP;
-    case 'disconnected':
-      return StoreState.STORE_STATE_DISCONNECTED;
-    case 'down':
-      return StoreState.STORE_STATE_DOWN;
-  }
-}
+const STORE_STATES = {
+  tombstone: StoreState.STORE_STATE_REMOVED,
+  offline: StoreState.STORE_STATE_REMOVING,
+  up: StoreState.STORE_STATE_UP,
+  disconnected: StoreState.STORE_STATE_DISCONNECTED,
+  down: StoreState.STORE_STATE_DOWN,
+} as const;
+
+const storeState = ({ record: { store } }: StoreInfo, cluster: Cluster, nowMs: number): StoreState =>
+  STORE_STATES[store.state === 'up' ? (cluster.liveness(store.id, nowMs) ?? 'down') : store.state];
 
 export const processesToWire = ({ timeMs, featureLevel, processes }: ProcessesStatus): WireProcesses => ({
   clusterUnixMs: timeMs ?? 0,
@@ -236,19 +222,15 @@ export function storeToWire(info: StoreInfo, node: PdNode, nowMs: number): WireS
     clockDifferenceMs: node.processes.differenceOfStore(store.id),
     engine: stats?.engine ?? '',
     isClosed: stats?.isClosed,
-    pause:
-      pause === undefined
-        ? undefined
-        : {
-            sinceUnixMs: pause.sinceWallMs,
-            untilUnixMs: pause.untilWallMs,
-            actor: pause.actor,
-            reason: pause.reason,
-            unavailable: pause.isUnavailable,
-            leadersLeft: leadersLeft(placement.cluster, store.id),
-          },
-    storageError:
-      stats?.storageError === undefined ? undefined : { ...stats.storageError, forMs: wallMs(absentMs(info, nowMs)) },
+    pause: pause && {
+      sinceUnixMs: pause.sinceWallMs,
+      untilUnixMs: pause.untilWallMs,
+      actor: pause.actor,
+      reason: pause.reason,
+      unavailable: pause.isUnavailable,
+      leadersLeft: leadersLeft(placement.cluster, store.id),
+    },
+    storageError: stats?.storageError && { ...stats.storageError, forMs: wallMs(absentMs(info, nowMs)) },
   };
 }
 
@@ -264,30 +246,21 @@ function blockerToWire(refusal: Refusal, store: StoreId): WireProblem {
 
 export function storesSummary(placement: Placement, nowMs: number): StoresSummary {
   const { cluster } = placement;
-  const summary: StoresSummary = {
-    up: 0,
-    disconnected: 0,
-    down: 0,
-    removing: 0,
-    removed: 0,
-    capacityBytes: 0,
-    usedBytes: 0,
-    availableBytes: 0,
+  const states = cluster.stores().map((info) => storeState(info, cluster, nowMs));
+  const count = (state: StoreState): number => states.filter((one) => one === state).length;
+  const members = cluster.stores().filter(({ record }) => record.store.state !== 'tombstone');
+  const sum = (of: `${'capacity' | 'used' | 'available'}Bytes`): number =>
+    members.reduce((bytes, { stats }) => bytes + (stats?.[of] ?? 0), 0);
+  return {
+    up: count(StoreState.STORE_STATE_UP),
+    disconnected: count(StoreState.STORE_STATE_DISCONNECTED),
+    down: count(StoreState.STORE_STATE_DOWN),
+    removing: count(StoreState.STORE_STATE_REMOVING),
+    removed: count(StoreState.STORE_STATE_REMOVED),
+    capacityBytes: sum('capacityBytes'),
+    usedBytes: sum('usedBytes'),
+    availableBytes: sum('availableBytes'),
   };
-  for (const info of cluster.stores()) {
-    const state = storeState(info, cluster, nowMs);
-    summary.up += Number(state === StoreState.STORE_STATE_UP);
-    summary.disconnected += Number(state === StoreState.STORE_STATE_DISCONNECTED);
-    summary.down += Number(state === StoreState.STORE_STATE_DOWN);
-    summary.removing += Number(state === StoreState.STORE_STATE_REMOVING);
-    summary.removed += Number(state === StoreState.STORE_STATE_REMOVED);
-    if (state !== StoreState.STORE_STATE_REMOVED) {
-      summary.capacityBytes += info.stats?.capacityBytes ?? 0;
-      summary.usedBytes += info.stats?.usedBytes ?? 0;
-      summary.availableBytes += info.stats?.availableBytes ?? 0;
-    }
-  }
-  return summary;
 }
 
 export const problemToWire = (problem: Problem): WireProblem => ({
@@ -316,6 +289,7 @@ export const eventToWire = (event: ClusterEvent): WireEvent => ({
   type: event.type,
   message: event.message,
   regionId: event.regionId ?? 0,
+  sourceRegionId: event.sourceRegionId,
   storeId: event.storeId ?? 0,
   operatorId: event.operatorId ?? 0,
   actor: event.actor ?? '',
@@ -365,6 +339,10 @@ export function operatorToWire(
   planned = false,
   reports?: StoreReports,
 ): WireOperator {
+  // CatchUpLogs can outlast its operator, so only the stores can say that it is done.
+  const phases = phaseProgress(operator, config, reports).filter(
+    ({ name, state }) => reports !== undefined || name !== 'catch-up' || state !== 'done',
+  );
   return {
     id: planned ? 0 : operator.id,
     regionId: operator.regionId,
@@ -385,7 +363,7 @@ export function operatorToWire(
     timeoutMs: wallMs(operator.timeoutMs),
     epoch: { confVer: operator.epoch.confVer, version: operator.epoch.version },
     steps: stepsToWire(operator, config),
-    phases: phaseProgress(operator, config, reports).map((phase) => ({
+    phases: phases.map((phase) => ({
       name: phase.name,
       state: STEP_STATES[phase.state],
       startedUnixMs: wallMs(phase.startedWallMs),

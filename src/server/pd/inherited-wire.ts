@@ -2,7 +2,7 @@
 import { type Operator, OperatorPriority, OperatorStatus } from '../../gen/braid/admin/v1/admin.ts';
 import type { PlacementConfig } from '../../pd/defaults.ts';
 import type { EndReason } from '../../pd/schedule/operator/status.ts';
-import type { InheritedOperator } from '../../pd/schedule/outcome/inherited.ts';
+import type { InheritedOperator } from '../../pd/schedule/outcome/earlier-requests.ts';
 
 const KINDS = { merge: 'merge', split: 'split', 'split-at': 'split', leader: 'leader', peers: 'region' } as const;
 

@@ -96,6 +96,7 @@ export class SnapshotSends {
         this.#transfers.delete(transfer);
         this.#long -= long;
         if (problem?.startsWith(REFUSED) === true && !this.#isClosed) {
+          source.onRefused?.(problem.slice(REFUSED.length));
           this.#options.env.clock.setTimer(REFUSAL_PAUSE_MS, () => done(false), 'snapshot-refused');
         } else {
           done(problem === undefined);

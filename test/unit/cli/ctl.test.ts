@@ -281,12 +281,20 @@ describe('changing stores', () => {
     const at: StoreInfo = {
       ...storeInfoFromWire(store(2)),
       regionCount: 30,
-      removal: { sinceUnixMs: now - 60_000, peers: 120, sizeBytes: 1 },
+      regionSizeBytes: 30e6,
+      removal: { sinceUnixMs: now - 60_000, peers: 120, sizeBytes: 120e6 },
     };
     expect(drainLine(at, now)).toBe(
       `store 2: 30 of 120 replicas left, 75 % done in ${formatAge(60_000)}, about ${formatAge(20_000)} left`,
     );
-    expect(drainLine({ ...at, regionCount: 120 }, now)).toContain('no estimate yet');
+    expect(drainLine({ ...at, regionCount: 120, regionSizeBytes: 120e6 }, now)).toContain('no estimate yet');
+    const oneLarge = {
+      ...at,
+      regionCount: 1,
+      regionSizeBytes: 1e9,
+      removal: { sinceUnixMs: now - 2000, peers: 4, sizeBytes: 1.2e9 },
+    };
+    expect(drainLine(oneLarge, now)).toBe('store 2: 1 of 4 replicas left, 16 % done in 2.0s, no estimate yet');
     expect(drainLine({ ...at, state: 'removed' }, now)).toContain('removed');
   });
 

@@ -185,7 +185,7 @@ describe('draining', () => {
 describe('the status', () => {
   test('lists what is not simply available, and any region that is named', async () => {
     const admin = new FakeAdmin();
-    expect((await admin.run(['ctl', 'maintenance', 'status'])).stderr).toContain('every region is available');
+    expect((await admin.run(['ctl', 'maintenance', 'status'])).stderr).toContain('no region is in maintenance');
     await admin.run(['ctl', 'maintenance', 'drain', '4', '--reason', 'moved']);
     expect(await json(admin, 'status')).toMatchObject({
       kind: 'MaintenanceStatus',

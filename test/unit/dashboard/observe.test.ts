@@ -34,6 +34,7 @@ class KeySpace implements RegionSource {
         id,
         range,
         peers: [],
+        downPeers: [],
         merging: false,
         pinned: false,
         bytesReadPerSecond: 0,

@@ -33,7 +33,9 @@ describe('splits', () => {
     world.splitTruth(1, [utf8('m')]);
     world.report(1);
     const events = world.placement.events.after(0, 100).filter(({ type }) => type === 'split');
-    expect(events.map(({ message }) => message)).toEqual([`region 1 split off its left part: ${text}`]);
+    expect(events.map(({ message, reason }) => [message, reason])).toEqual([
+      ['region 1 split off its left part', text],
+    ]);
   });
 });
 

@@ -1,6 +1,7 @@
 /** The outcome of an operator that ends early, and the events of its regions. */
 import { describe, expect, test } from 'vitest';
 import { FULL_RANGE } from '../../../src/base/key-range.ts';
+import { findProblems } from '../../../src/pd/cluster/statistics.ts';
 import { phaseProgress } from '../../../src/pd/schedule/operator/progress.ts';
 import { nextRound, planRange } from '../../../src/pd/schedule/range-merge.ts';
 import { decodeAudit, encodeAudit } from '../../../src/pd/state/audit-log.ts';
@@ -126,7 +127,7 @@ describe('a new PD leader', () => {
     const entries = audits.map(({ audit }, i) => decodeAudit(encodeAudit({ ...audit, sequence: i + 1 })));
     return () => {
       world.restart();
-      world.placement.inherited.load(entries, world.time.wallMs());
+      world.placement.outcomes.inherit(entries);
       world.beatAll();
     };
   }
@@ -136,9 +137,9 @@ describe('a new PD leader', () => {
       const world = twoRegions();
       const { id } = accepted(request(world, { actor: 'ann' }));
       recordAudit(world, state === 'reached')();
-      expect(world.placement.inherited.find(id)?.state).toBe('undecided');
+      expect(world.placement.outcomes.inherited(id)?.state).toBe('undecided');
       world.report(1);
-      expect(world.placement.inherited.find(id)?.state).toBe(state);
+      expect(world.placement.outcomes.inherited(id)?.state).toBe(state);
     });
   });
 
@@ -150,12 +151,12 @@ describe('a new PD leader', () => {
       const report = () => world.placement.onRegionHeartbeat({ ...world.heartbeatOf(1), mergeTarget });
       const restart = recordAudit(world, true);
       report();
-      expect(world.placement.adopted.running()).toEqual([]);
+      expect(world.placement.outcomes.openMerges()).toEqual([]);
       world.advance(5_000);
       (isRequested ? restart : () => world.restart())();
       report();
       report();
-      const [operator, ...others] = world.placement.adopted.running();
+      const [operator, ...others] = world.placement.outcomes.openMerges();
       expect([others, world.take()]).toEqual([[], []]);
       const phases = () =>
         phaseProgress(operator!, world.placement.cluster.config).map(
@@ -173,7 +174,7 @@ describe('a new PD leader', () => {
       world.report(2);
       expect([operator.id, operator.status]).toEqual([requested.id, 'success']);
       expect(operator.finishedWallMs - operator.startedWallMs).toBe(7_000);
-      expect([world.placement.adopted.running(), world.placement.adopted.history]).toEqual([[], [operator]]);
+      expect([world.placement.outcomes.openMerges(), world.placement.outcomes.history]).toEqual([[], [operator]]);
     });
 
     test('that nobody has requested, until it is rolled back', () => {
@@ -206,15 +207,28 @@ describe('a new PD leader', () => {
       }
       world.advance(operator.timeoutMs + 1);
       world.placement.tickOperators();
-      expect([operator.outcome, world.placement.adopted.running()]).toEqual([outcome, []]);
+      expect([operator.outcome, world.placement.outcomes.openMerges()]).toEqual([outcome, []]);
     });
 
-    test('unless it still follows the canceled operator', () => {
+    test('unless it still follows the canceled operator, which is listed and reported while its source is frozen', () => {
       const world = twoRegions();
-      world.placement.cancelOperator(accepted(world.placement.mergeRegions(R(1), R(2))), 'ann');
+      const { placement } = world;
+      const operator = accepted(placement.mergeRegions(R(1), R(2)));
+      placement.cancelOperator(operator, 'ann');
       world.settle();
-      world.placement.onRegionHeartbeat({ ...world.heartbeatOf(1), mergeTarget: world.truth(2).region });
-      expect(world.placement.adopted.running()).toEqual([]);
+      const state = (afterMs: number) => {
+        wait(world, afterMs);
+        placement.onRegionHeartbeat({ ...world.heartbeatOf(1), mergeTarget: world.truth(2).region });
+        return [
+          placement.outcomes.openMerges(),
+          findProblems(placement.cluster, world.time.nowMs).map(({ code }) => code),
+        ];
+      };
+      expect(state(0)).toEqual([[operator], []]);
+      expect(state(10_000)).toEqual([[operator], ['RegionFrozen']]);
+      world.commitMerge(1, 2);
+      world.report(2);
+      expect([placement.outcomes.openMerges(), findProblems(placement.cluster, world.time.nowMs)]).toEqual([[], []]);
     });
   });
 
@@ -225,7 +239,7 @@ describe('a new PD leader', () => {
     Array.from({ length: 3 }, () => step(world));
     restart();
     world.report(1);
-    const resumes = world.placement.inherited.find(id);
+    const resumes = world.placement.outcomes.inherited(id);
     expect(resumes).toMatchObject({ state: 'missed', hasMoved: true });
     const operator = accepted(world.placement.moveRegion(R(1), S(3), S(4), { resumes }));
     world.settle();
@@ -240,7 +254,8 @@ describe('a new PD leader', () => {
     world.report(1);
     world.report(2);
     world.placement.tickPatrol();
-    const resume = () => world.placement.moveRegion(R(1), S(3), S(4), { resumes: world.placement.inherited.find(id) });
+    const resume = () =>
+      world.placement.moveRegion(R(1), S(3), S(4), { resumes: world.placement.outcomes.inherited(id) });
     expect(resume()).toMatchObject({ refusal: { code: 'OperatorExists' } });
     world.settle();
     const operator = accepted(resume());
@@ -261,9 +276,9 @@ describe('a new PD leader', () => {
     accepted(world.placement.transferLeader(R(1), S(1)));
     world.settle();
     world.restart();
-    world.placement.inherited.load(entries, world.time.wallMs());
+    world.placement.outcomes.inherit(entries);
     world.report(1);
-    expect(world.placement.inherited.find(id)?.state).toBe('reached');
+    expect(world.placement.outcomes.inherited(id)?.state).toBe('reached');
   });
 
   test('merges a range only when it knows the sizes, which decide what is copied', () => {
@@ -284,7 +299,7 @@ describe('a new PD leader', () => {
     const operator = accepted(REQUESTS.transfer(world, { actor: 'ann' }));
     wait(world, operator.timeoutMs + 1);
     recordAudit(world, false)();
-    expect([operator.status, world.placement.inherited.find(operator.id)]).toEqual(['timeout', undefined]);
+    expect([operator.status, world.placement.outcomes.inherited(operator.id)]).toEqual(['timeout', undefined]);
   });
 
   test('knows that the target of a merge was canceled', () => {
@@ -292,7 +307,7 @@ describe('a new PD leader', () => {
     const { id, related } = accepted(world.placement.mergeRegions(R(1), R(2), { actor: 'ann' }));
     world.placement.cancelOperator(related!, 'bob', '');
     recordAudit(world, false)();
-    expect(world.placement.inherited.find(id)?.canceledBy).toBe('bob');
+    expect(world.placement.outcomes.inherited(id)?.canceledBy).toBe('bob');
   });
 });
 

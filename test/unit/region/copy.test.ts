@@ -14,7 +14,7 @@ function replay(copy: Copy, fromSeconds: number, seconds: number, logRate: numbe
 }
 
 const started = (seconds: number, earlier?: Copy): Copy =>
-  new Copy(TO, 0, { nowMs: seconds * 1000, timeoutMs: 1000 }, earlier);
+  new Copy(TO, { index: 0, sizeBytes: 0 }, { nowMs: seconds * 1000, timeoutMs: 1000 }, earlier);
 
 test.each([
   [29, 100, 50, false],
@@ -36,7 +36,7 @@ test.each([
 });
 
 test('only the report of its own replica and snapshot, or a later entry, shows that a copy is installed', () => {
-  const copy = new Copy(TO, 8, { nowMs: 0, timeoutMs: 1000 }, undefined);
+  const copy = new Copy(TO, { index: 8, sizeBytes: 0 }, { nowMs: 0, timeoutMs: 1000 }, undefined);
   const afterReport = (peerId: number, index: number): boolean[] => {
     copy.noteInstalled(peerId, index);
     return [7, 8, 9].map((match) => copy.isInstalledAt(match));
@@ -76,16 +76,18 @@ test.each([
 });
 
 test('the snapshot of a region that has not been measured has no total', () => {
-  const copy = new Copy(TO, 9, { nowMs: 0, timeoutMs: 1000 }, undefined);
+  const copy = new Copy(TO, { index: 9, sizeBytes: 0 }, { nowMs: 0, timeoutMs: 1000 }, undefined);
+  const report = (second: number, sizeBytes: number): void =>
+    copy.noteReport('receiving', { atMs: second * 1000, untilMs: Infinity, index: 9, bytes: second * 100 }, sizeBytes);
   for (const second of [0, 1, 2]) {
-    copy.reported = { atMs: second * 1000, untilMs: Infinity, index: 9, bytes: second * 100 };
+    report(second, 0);
     copy.sample(second * 1000, 0, 0);
   }
   expect(describeCopy(copy.report())).toBe('copied 200 B at 100 B/s to store 2; the region is still being measured');
-  copy.sizeBytes = 900;
+  report(2, 900);
   copy.sample(2000, 0, 0);
   expect(describeCopy(copy.report())).toBe('copied 200 B of 900 B at 100 B/s, now to store 2; about 7.0s left');
-  copy.sizeBytes = 150;
+  report(2, 150);
   copy.sample(2000, 0, 0);
   expect(describeCopy(copy.report())).toMatch(/^copied 200 B at 100 B\/s to store 2; .* the rest is unknown$/);
 });
@@ -96,4 +98,13 @@ test('a follower makes progress only while it comes further', () => {
   expect(copy.progressedMs).toBe(0);
   replay(copy, 11, 10, 100, 1);
   expect(copy.progressedMs).toBe(21_000);
+});
+
+test('a copy replays only after its installation, and an abandoned one is final', () => {
+  const copy = new Copy(TO, { index: 8, sizeBytes: 0 }, { nowMs: 0, timeoutMs: 1000 }, undefined);
+  expect(() => copy.becomeReplaying(8)).toThrow('before its snapshot is installed');
+  copy.becomeReplaying(9);
+  copy.abandon(0);
+  expect(() => copy.abandon(0)).toThrow('abandoned twice');
+  expect(() => copy.becomeReplaying(9)).toThrow('an abandoned copy continues');
 });

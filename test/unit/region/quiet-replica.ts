@@ -10,6 +10,7 @@ import { Hibernation } from '../../../src/region/hibernation/state.ts';
 import { initialApplyState } from '../../../src/region/log/storage.ts';
 import type { Replica } from '../../../src/region/replica.ts';
 import { Report } from '../../../src/region/report/state.ts';
+import { NO_SPLITS } from '../../../src/region/split/state.ts';
 import { type Partly, patch, someRegion, stub } from '../../support/stubs.ts';
 
 export type ReplicaChange = Partly<Replica>;
@@ -78,6 +79,7 @@ export function quietReplica(role: 'leader' | 'follower', changes: ReplicaChange
     appliedIndex: 10,
     isActive: true,
     isInitialized: true,
+    splits: { ...NO_SPLITS },
     isMerging: false,
     isSplitting: false,
     leaderPeer: () => region.peers[0],

@@ -7,6 +7,7 @@ import { encodeSnapshotDescriptor } from '../../../src/codec/snapshot-record.ts'
 import { raftLogKey, raftStateKey } from '../../../src/engine/keyspace.ts';
 import type { WriteBatch } from '../../../src/env/engine.ts';
 import type { Region } from '../../../src/meta/region.ts';
+import { describeCopy } from '../../../src/meta/replica-copy.ts';
 import { NO_REVISION } from '../../../src/meta/revision.ts';
 import type { Entry, Snapshot } from '../../../src/raft/types.ts';
 import type { SnapshotSource } from '../../../src/region/context.ts';
@@ -15,7 +16,7 @@ import { confStateOf } from '../../../src/region/log/storage.ts';
 import type { StoreMeta } from '../../../src/region/region-map.ts';
 import type { Replica } from '../../../src/region/replica.ts';
 import { acceptSnapshot, onSnapshotInstalled, onSnapshotPersisted } from '../../../src/region/snapshot/accept.ts';
-import { isCatchingUp, reviewCopies, startCopy } from '../../../src/region/snapshot/catch-up.ts';
+import { copiesAndRefusal, isCatchingUp, reviewCopies, startCopy } from '../../../src/region/snapshot/catch-up.ts';
 import { dropAccepted } from '../../../src/region/snapshot/notices.ts';
 import {
   onSnapshotGenerated,
@@ -123,6 +124,18 @@ describe('a leader', () => {
       [true, false, false, false],
       [true, true, true, false],
     ]);
+  });
+
+  test('remembers why a store has refused, until that is old', () => {
+    const { replica, calls } = sending();
+    (calls('sendSnapshot')[0]![1] as SnapshotSource).onRefused?.('it is still deleting');
+    onTransferEnded(replica, 12, 8, false);
+    expect(copiesAndRefusal(replica, [voter(12, 2)]).map((copy) => describeCopy(copy))).toEqual([
+      'store 2 refuses the snapshot for now: it is still deleting',
+    ]);
+    const laterMs = replica.ctx.clock.monoMs() + 3 * replica.ctx.config.maintenanceTickMs;
+    patch(replica, { ctx: { clock: { monoMs: () => laterMs } } });
+    expect(copiesAndRefusal(replica, [voter(12, 2)]).map(({ phase }) => phase)).not.toContain('refused');
   });
 
   test('reports a failure if the frozen data has expired', () => {
@@ -248,7 +261,7 @@ describe('a follower', () => {
     ctx.meta.arrivals.accept(merged);
     expect(rangeObstacle(ctx, merged, 11)).toBeUndefined();
     patch(ctx, { workers: { isCleaning: () => true } });
-    expect(rangeObstacle(ctx, merged, 11)).toContain('cleaned');
+    expect(rangeObstacle(ctx, merged, 11)).toContain('still deleting');
     ctx.meta.arrivals.accept(sketchRegion({ id: 9, start: 'x' }));
     expect(rangeObstacle(ctx, merged, 11)).toContain('region 9');
     expect(ctx.meta.arrivals.occupant(span('', 'x'), merged.id)).toBeUndefined();

@@ -401,8 +401,9 @@ describe('snapshots', () => {
   test('that the receiver does not want fail', async () => {
     receiver.refusal = 'busy';
     const from = await source(3);
-    expect(await send(from)).toBe(false);
-    expect(from.isClosed()).toBe(true);
+    const onRefused = vi.fn();
+    expect(await send({ ...from, source: { ...from.source, onRefused } })).toBe(false);
+    expect([from.isClosed(), onRefused.mock.calls]).toEqual([true, [['busy']]]);
   });
 
   test('that fail give their place back: as many failures as there are places, then one arrives', async () => {

@@ -38,6 +38,7 @@ export const STATUS_CODES: readonly CodeEntry[] = entriesOf('ctl status', 'none 
     'A region has a replica that is down.',
     'Wait until the replica is replaced, or restart its store.',
   ],
+  ['RegionFrozen', 'The source of a merge has served nothing for ten seconds or more.', READ],
   ['CannotCatchUp', "A region's log grows faster than a replica catches up. The message has both rates.", READ],
   ['RegionUnderReplicated', 'A region has fewer replicas than required.', 'braid ctl explain region ID.'],
   [

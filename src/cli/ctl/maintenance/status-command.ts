@@ -53,7 +53,7 @@ export function statusCommand(maintenance: Command, app: App): void {
             : (await chosenRegions(session, admin, choice)).map((one) => regionRow(one, keyFormat));
       await session.printer.list(STATUS_SHAPE, rows);
       if (options.store === undefined && rows.every((row) => row.region === undefined)) {
-        await session.printer.note('every region is available');
+        await session.printer.note('no region is in maintenance');
       }
       return EXIT_DONE;
     },

@@ -77,8 +77,10 @@ function Dialog({ wish, onClose }: { readonly wish: Wish; readonly onClose: () =
     ...Object.fromEntries(fields.map((field) => [field.name, field.choices?.[0] ?? ''])),
     ...wish.values,
   });
-  const [isSent, setSent] = useState(false);
-  const [result, setResult] = useState<Output>();
+  const [result, setResult] = useState<Output | 'running'>();
+  const stage =
+    result === undefined ? 'Plan' : result === 'running' ? 'Running' : result.exitCode === 0 ? 'Accepted' : 'Failed';
+  const isSent = stage === 'Running' || stage === 'Accepted';
   const hasPlan = mayAct && form.hasPlan === true && !isSent;
   const plan = usePlan(name, values, hasPlan);
   useLayoutEffect(() => dialog.current?.showModal(), []);
@@ -93,15 +95,15 @@ function Dialog({ wish, onClose }: { readonly wish: Wish; readonly onClose: () =
   const isReady = mayAct && !isSent && values['confirmed'] === toType && (!hasPlan || plan !== undefined);
   const run = (event: Event): void => {
     event.preventDefault();
-    setSent(true);
+    setResult('running');
     void send(`act/${name}`, values).then(setResult);
   };
   const edit = (event: Event): void => {
     const input = event.target as HTMLInputElement;
     setValues({ ...values, [input.name]: input.value });
+    setResult(undefined);
   };
-  const output = isSent ? result && withLiveOperator(result, cluster?.operators ?? []) : plan;
-  const stage = !isSent ? 'Plan' : result === undefined ? 'Running' : result.exitCode === 0 ? 'Accepted' : 'Failed';
+  const output = result === 'running' ? undefined : result ? withLiveOperator(result, cluster?.operators ?? []) : plan;
   return (
     <dialog ref={dialog} onClose={onClose} aria-labelledby="wish">
       <form onSubmit={run} onInput={edit}>
@@ -111,6 +113,7 @@ function Dialog({ wish, onClose }: { readonly wish: Wish; readonly onClose: () =
             ?.join(' ')
             .replace(/^name /, '')}
         </h2>
+        {form.warning && <p class="trouble">{form.warning}</p>}
         <fieldset disabled={isSent}>
           {inputs.map((field) => (
             <label key={field.name}>
@@ -129,7 +132,7 @@ function Dialog({ wish, onClose }: { readonly wish: Wish; readonly onClose: () =
         </fieldset>
         <pre class="command">{line}</pre>
         <div aria-live="polite">
-          {(hasPlan || isSent) && (
+          {(hasPlan || result) && (
             <>
               <h3>{stage}</h3>
               {output ? <Printout output={output} name={stage} /> : <Empty isBusy>Sending…</Empty>}

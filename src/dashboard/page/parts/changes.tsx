@@ -2,8 +2,10 @@
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { formatAge } from '../../../base/units.ts';
-import type { ChangeKind, OperatorRow } from '../../model.ts';
+import type { OperatorPhase } from '../../../client/admin/admin-wire.ts';
+import type { ChangeKind, OperatorRow, Output } from '../../model.ts';
 import { type Cluster, useCluster } from '../live.ts';
+import { useAnswer } from '../requests.ts';
 import { linkTo } from '../route.ts';
 import { Action } from './action.tsx';
 import { Empty } from './layout.tsx';
@@ -22,6 +24,7 @@ export interface Change {
 /** An event this close to the end of an operator of its region tells of the same. */
 const SAME_MS = 2_000;
 const PAGE = 30;
+const LIVE_MS = 600;
 
 export function changeOf(operator: OperatorRow): Change {
   const { id, kind, startUnixMs, regionId, brief, why } = operator;
@@ -30,14 +33,13 @@ export function changeOf(operator: OperatorRow): Change {
 
 /** Latest first. */
 export function changesOf({ operators, events }: Cluster): Change[] {
-  const own = events.flatMap(({ id, type, unixMs, regionId, message }): Change[] => {
+  const own = events.flatMap(({ id, type, unixMs, regionId, message: what, reason: why }): Change[] => {
     const kind = type === 'split' ? 'split' : type === 'leader-changed' ? 'leader' : undefined;
     const tellsOfIt = (one: OperatorRow): boolean =>
       one.regionId === regionId &&
       unixMs >= one.startUnixMs &&
       unixMs <= (one.finishedUnixMs ?? unixMs) + SAME_MS &&
       (one.kind === 'split') === (kind === 'split');
-    const [what = '', why = ''] = message.split(': ');
     return kind === undefined || operators.some(tellsOfIt)
       ? []
       : [{ key: `event ${id}`, kind, unixMs, regionId, what, why }];
@@ -64,6 +66,29 @@ function Phases({ phases, endMs }: { readonly phases: OperatorRow['phases']; rea
       ))}
     </ol>
   );
+}
+
+/** Makes PD ask the stores of a merge repeatedly, and returns the JSON of `ctl operator show`. */
+export function useMerge<Shown>({ id }: OperatorRow): { shown: Shown | undefined; failure: string | undefined } {
+  const { value, error } = useAnswer<Output>('look/merge', { operator: id }, LIVE_MS);
+  const failure = error ?? (value?.exitCode === 0 ? undefined : value?.text);
+  return { shown: value && failure === undefined ? (JSON.parse(value.text) as Shown) : undefined, failure };
+}
+
+/** These fields of a phase differ between the JSON of the command and the SDK. */
+type Phase = OperatorPhase & Readonly<Record<'startedAt' | 'finishedAt', string | null>>;
+
+const unixMsOf = (time: string | null): number | undefined => (time === null ? undefined : Date.parse(time));
+
+/** Only the stores know how far CatchUpLogs is. An answer about another status is too old or too new to stand beside this one. */
+function AskedProgress({ operator }: { readonly operator: OperatorRow }): VNode {
+  const { shown } = useMerge<{ status: string; phases: Phase[] }>(operator);
+  const phases = (shown?.status === operator.status ? shown : undefined)?.phases.map((phase) => ({
+    ...phase,
+    startedUnixMs: unixMsOf(phase.startedAt),
+    finishedUnixMs: unixMsOf(phase.finishedAt),
+  }));
+  return <Progress operator={{ ...operator, phases: phases ?? operator.phases }} />;
 }
 
 function Progress({ operator }: { readonly operator: OperatorRow }): VNode {
@@ -100,6 +125,7 @@ export function ChangeList({ changes, empty }: { readonly changes: readonly Chan
   if (changes.length === 0) {
     return <Empty>{empty}</Empty>;
   }
+  const latestMerge = changes.find(({ kind }) => kind === 'merge')?.operator;
   return (
     <>
       <ol class="changes">
@@ -113,7 +139,7 @@ export function ChangeList({ changes, empty }: { readonly changes: readonly Chan
             </div>
             {operator && (
               <>
-                <Progress operator={operator} />
+                {operator === latestMerge ? <AskedProgress operator={operator} /> : <Progress operator={operator} />}
                 <span class="end">
                   <small>{formatAge(Math.max(0, (operator.finishedUnixMs ?? nowMs) - unixMs))}</small>{' '}
                   <Badge word={operator.status} />

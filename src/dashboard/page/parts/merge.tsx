@@ -1,14 +1,8 @@
 /** A merge on each of its stores: both replicas with their ranges, epochs and logs, and the step that the store has reached. */
 import type { VNode } from 'preact';
-import type {
-  MergeProgress,
-  MergeReplica,
-  OperatorPhase,
-  StoreMergeProgress,
-} from '../../../client/admin/admin-wire.ts';
-import type { OperatorRow, Output } from '../../model.ts';
-import { useAnswer } from '../requests.ts';
-import { ChangeList, changeOf } from './changes.tsx';
+import type { MergeProgress, MergeReplica, StoreMergeProgress } from '../../../client/admin/admin-wire.ts';
+import type { OperatorRow } from '../../model.ts';
+import { ChangeList, changeOf, useMerge } from './changes.tsx';
 import { Empty } from './layout.tsx';
 import { Badge, Link, Linked } from './words.tsx';
 
@@ -21,7 +15,6 @@ type Store = Pick<StoreMergeProgress, 'storeId' | 'step' | 'state' | 'detail'> &
 type Merge = Omit<MergeProgress, 'stores'> & { readonly stores: readonly Store[] };
 type Side = 'source' | 'target';
 
-const LIVE_MS = 600;
 /** A log shows this many entries. They have the same indexes on all stores, so that a lag can be seen. */
 const SHOWN_ENTRIES = 12;
 
@@ -126,27 +119,14 @@ function Drawing({ merge }: { readonly merge: Merge }): VNode {
   );
 }
 
-/** These fields of a phase differ between the JSON of the command and the SDK. */
-type Phase = OperatorPhase & Readonly<Record<'startedAt' | 'finishedAt', string | null>>;
-
-const unixMsOf = (time: string | null): number | undefined => (time === null ? undefined : Date.parse(time));
-
-/** Shows the operator of a merge, and below it the stores. Its phases come from the same answer, because a list lacks CatchUpLogs. */
+/** Shows the operator of a merge, and below it the stores. */
 export function MergeStores({ operator }: { readonly operator: OperatorRow }): VNode {
-  const { value, error } = useAnswer<Output>('look/merge', { operator: operator.id }, LIVE_MS);
-  const failure = error ?? (value?.exitCode === 0 ? undefined : value?.text);
-  const shown =
-    value && failure === undefined ? (JSON.parse(value.text) as { merge?: Merge; phases: Phase[] }) : undefined;
-  const phases = shown?.phases.map((phase) => ({
-    ...phase,
-    startedUnixMs: unixMsOf(phase.startedAt),
-    finishedUnixMs: unixMsOf(phase.finishedAt),
-  }));
+  const { shown, failure } = useMerge<{ merge?: Merge }>(operator);
   return (
     <>
-      <ChangeList changes={[changeOf({ ...operator, phases: phases ?? operator.phases })]} empty="" />
+      <ChangeList changes={[changeOf(operator)]} empty="" />
       {failure !== undefined && <pre class="failure">{failure}</pre>}
-      {(value ?? failure) === undefined && <Empty isBusy>Asking the stores…</Empty>}
+      {(shown ?? failure) === undefined && <Empty isBusy>Asking the stores…</Empty>}
       {shown &&
         (shown.merge ? (
           <Drawing merge={shown.merge} />

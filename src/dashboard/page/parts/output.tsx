@@ -26,9 +26,14 @@ interface Extras {
 
 /** The few seconds that every consumer is behind must not fill the bar. */
 const LAG_SCALE_MIN_MS = 30_000;
-const EMPTY_CELL = '-';
+/** A key can look like a time, a state or the name of a region, so the head decides what a cell is. */
+const KEY_HEADS = /^(start|end|key|prefix|ranges?|\w+ neighbor)$/;
+const TIME_HEADS = /^(time|since|until|created|started|expires)$/;
 
 function cellOf(head: string, text = '', links: Extras['links'] = {}): ComponentChildren {
+  if (KEY_HEADS.test(head)) {
+    return <code>{text}</code>;
+  }
   const isId = /^(region|store|operator)$/.test(head) && /^\d+$/.test(text);
   const view = isId || head === 'code' ? head : links[head];
   if (view !== undefined && text !== '') {
@@ -44,7 +49,7 @@ function cellOf(head: string, text = '', links: Extras['links'] = {}): Component
       </div>
     ));
   }
-  const unixMs = /^\d{4}-\d\d-\d\dT[\d:.]+Z$/.test(text) ? Date.parse(text) : 0;
+  const unixMs = TIME_HEADS.test(head) && /^\d{4}-\d\d-\d\dT[\d:.]+Z$/.test(text) ? Date.parse(text) : 0;
   return unixMs > 0 ? <time title={text}>{momentText(unixMs)}</time> : <Linked text={text} />;
 }
 
@@ -75,7 +80,7 @@ function Printed({
 }: Extras & { readonly table: OutputTable; readonly name: string }): VNode {
   const { heads } = table;
   const rows = table.rows.map(
-    (cells): Row => Object.fromEntries(heads.map((head, i) => [head, cells[i] === EMPTY_CELL ? undefined : cells[i]])),
+    (cells): Row => Object.fromEntries(heads.map((head, i) => [head, cells[i] || undefined])),
   );
   if (heads.join() === 'field,value') {
     return (
@@ -116,7 +121,7 @@ function Checks({ table, name }: { readonly table: OutputTable; readonly name: s
   const failed = rows.filter((row) => row[table.heads.indexOf('outcome')] === 'refused');
   const passed = rows.filter((row) => !failed.includes(row));
   return (
-    <>
+    <div class="checks">
       {failed.length > 0 && <Printed table={{ ...table, rows: failed }} name={name} />}
       {passed.length > 0 && (
         <details class="passed">
@@ -124,7 +129,7 @@ function Checks({ table, name }: { readonly table: OutputTable; readonly name: s
           <Printed table={{ ...table, rows: passed }} name={`Passed: ${name}`} />
         </details>
       )}
-    </>
+    </div>
   );
 }
 

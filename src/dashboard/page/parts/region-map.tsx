@@ -6,12 +6,13 @@ import type { VNode } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import { formatCount, formatMeasured, formatNumberOf } from '../../../base/units.ts';
 import type { StoreInfo } from '../../../client/admin/admin-wire.ts';
+import { storeStates } from '../../../client/admin/conditions.ts';
 import type { RegionRow, ReplicaRole } from '../../model.ts';
 import { type Run, runsOf, sumOf } from '../../spans.ts';
 import { useCluster } from '../live.ts';
 import { linkTo } from '../route.ts';
 import { percent, useWidth } from './layout.tsx';
-import { Badge, keyShortener, rateText, storeState } from './words.tsx';
+import { Badge, keyShortener, rateText } from './words.tsx';
 
 /** Worst first. */
 const SIGNS: Readonly<Record<ReplicaRole, string>> = {
@@ -90,12 +91,10 @@ function describe({ all, first, sizeBytes, traffic, marks }: MapColumn): string 
 
 function Cell({ column, store }: { readonly column: MapColumn; readonly store: StoreInfo }): VNode {
   const roles = column.roles.get(store.id) ?? [];
-  const worst = ROLES.find((role) => roles.includes(role));
-  if (worst === undefined) {
+  const role = ROLES.find((one) => roles.includes(one));
+  if (role === undefined) {
     return <span class="cell" />;
   }
-  // Leaders report a replica as down much later than the store is missed.
-  const role = store.state === 'down' || store.state === 'disconnected' || store.storageError ? 'down' : worst;
   if (column.all.length === 1 || (role !== 'leader' && role !== 'follower')) {
     return <span class={`cell ${role}`}>{SIGNS[role]}</span>;
   }
@@ -106,6 +105,11 @@ function Cell({ column, store }: { readonly column: MapColumn; readonly store: S
       <i class="leader" style={{ height: height(roles.filter((one) => one === 'leader').length) }} />
     </span>
   );
+}
+
+function LaneState({ store }: { readonly store: StoreInfo }): VNode {
+  const word = storeStates(store).find((one) => one !== 'up');
+  return word === undefined ? <small>{store.labels['name']}</small> : <Badge word={word} />;
 }
 
 /** The map is one stop of the tab key; the arrows go from column to column. */
@@ -148,7 +152,7 @@ export function RegionMap({
           {stores.map((store) => (
             <span key={store.id}>
               <a href={linkTo('store', { id: store.id })}>store {store.id}</a>
-              {storeState(store) === 'up' ? <small>{store.labels['name']}</small> : <Badge word={storeState(store)} />}
+              <LaneState store={store} />
             </span>
           ))}
           {hasPartitions && <span class="thin">partition</span>}

@@ -1,7 +1,6 @@
 /** Text of the cluster as the page shows it: what it names becomes a link, a state gets a sign beside its colour. */
 import type { VNode } from 'preact';
 import { formatBytes } from '../../../base/units.ts';
-import type { StoreInfo } from '../../../client/admin/admin-wire.ts';
 import type { RegionRow } from '../../model.ts';
 import { linkTo } from '../route.ts';
 
@@ -23,8 +22,11 @@ export function keyShortener(rows: readonly Pick<RegionRow, 'start' | 'label'>[]
   return (label) => (length > SHARED_CHARS_KEPT && label.startsWith(shared) ? `…${label.slice(shared.length)}` : label);
 }
 
-export const storeState = ({ storageError, pause, state }: StoreInfo): string =>
-  storageError ? 'error' : pause ? 'paused' : state;
+export const isInMaintenance = ({ marks }: RegionRow): boolean =>
+  marks.some((mark) => /^(paused|draining|unavailable)$/.test(mark));
+
+export const Badges = ({ words }: { readonly words: readonly string[] }): VNode[] =>
+  words.map((word) => <Badge key={word} word={word} />);
 
 export const Link = ({ view, id }: { readonly view: string; readonly id: string | number }): VNode => (
   <a href={linkTo(view, { id })}>{id}</a>
@@ -40,7 +42,10 @@ export function Linked({ text }: { readonly text: string }): VNode {
 
 const TONES = [
   ['good', /^(ok|up|on|success|done|ready|available|completed?|stable|passed|open)$/i],
-  ['bad', /^(down|disconnected|unreachable|error|failed|timeout|unavailable|degraded|expired|no leader|no quorum)$/i],
+  [
+    'bad',
+    /^(down|disconnected|unreachable|(storage )?error|failed|timeout|unavailable|degraded|expired|no leader|no quorum)$/i,
+  ],
   ['warn', /^(refused|paused|draining|removing|canceled|replaced|off|under-replicated)$/i],
 ] as const;
 

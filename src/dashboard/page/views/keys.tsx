@@ -1,6 +1,6 @@
 /** The read-only key browser. Keys and values are rendered only as text, and are read only on request. */
 import type { VNode } from 'preact';
-import { useContext, useState } from 'preact/hooks';
+import { useContext, useEffect, useState } from 'preact/hooks';
 import { formatBytes } from '../../../base/units.ts';
 import type { KeyPage, ShownEntry } from '../../model.ts';
 import { LiveContext } from '../live.ts';
@@ -12,7 +12,7 @@ import { linkHere, linkTo, parameter } from '../route.ts';
 const Pending = ({ error }: { readonly error: string | undefined }): VNode =>
   error === undefined ? <Empty isBusy>Loading…</Empty> : <pre class="failure">{error}</pre>;
 
-function KeyList(): VNode {
+function KeyList({ onSelect }: { readonly onSelect: () => void }): VNode {
   const after = parameter('after');
   const { value: page, error } = useAnswer<KeyPage>('keys', { prefix: parameter('prefix'), after }, ONCE);
   if (page === undefined) {
@@ -24,7 +24,7 @@ function KeyList(): VNode {
       <ol class="key-list" aria-label="Keys">
         {page.keys.map(({ id, label }) => (
           <li key={id}>
-            <a href={linkHere({ key: id })} aria-current={id === parameter('key')}>
+            <a href={linkHere({ key: id })} aria-current={id === parameter('key')} onClick={onSelect}>
               <code>{label}</code>
             </a>
           </li>
@@ -44,6 +44,11 @@ const expiryText = (unixMs: number | undefined): string =>
 
 function Entry(): VNode {
   const { value: entry, error } = useAnswer<ShownEntry>('entry', { key: parameter('key') }, ONCE);
+  // In a narrow window, the value is below the list.
+  useEffect(
+    () => void document.querySelector('.pair > :last-child')?.scrollIntoView({ block: 'nearest' }),
+    [entry, error],
+  );
   if (entry === undefined) {
     return <Pending error={error} />;
   }
@@ -75,8 +80,9 @@ function Entry(): VNode {
 
 export function Keys(): VNode {
   const refusal = useContext(LiveContext).visitor?.dataRefusal;
-  // A search for the same prefix does not change the address, but must read again.
+  // The same search or the same key does not change the address, but must be read again.
   const [searches, setSearches] = useState(0);
+  const [selections, setSelections] = useState(0);
   if (refusal !== undefined) {
     return <Empty>{refusal}</Empty>;
   }
@@ -103,9 +109,11 @@ export function Keys(): VNode {
   return (
     <div class="pair">
       <Card title="In key order" tools={form}>
-        <KeyList key={searches} />
+        <KeyList key={searches} onSelect={() => setSelections(selections + 1)} />
       </Card>
-      <Card title="Value">{parameter('key') === '' ? <Empty>Select a key to see its value.</Empty> : <Entry />}</Card>
+      <Card title="Value">
+        {parameter('key') === '' ? <Empty>Select a key to see its value.</Empty> : <Entry key={selections} />}
+      </Card>
     </div>
   );
 }

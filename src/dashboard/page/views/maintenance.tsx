@@ -1,6 +1,7 @@
 /** What rests or drains, by whose wish, and what clients are refused meanwhile. */
 import type { VNode } from 'preact';
 import { formatCount } from '../../../base/units.ts';
+import { NO_QUORUM } from '../../model.ts';
 import { useCluster } from '../live.ts';
 import { Action } from '../parts/action.tsx';
 import { Card } from '../parts/layout.tsx';
@@ -14,6 +15,7 @@ const MODES = {
   draining: 'puts are refused; reads and deletes are served',
   paused: 'reads and writes are refused',
   unavailable: 'reads and writes are refused; no snapshots, splits or merges',
+  [NO_QUORUM]: 'reads and writes fail, because too many replicas are down',
 } as const;
 
 export function Maintenance(): VNode {
@@ -38,9 +40,13 @@ export function Maintenance(): VNode {
       <Look
         title="In maintenance"
         look="maintenance"
-        empty="Every region and store is available. Select one to pause or drain it."
-        action={({ region, store = '' }) =>
-          region ? <Action name="resumeRegion" values={{ region }} /> : <Action name="resumeStore" values={{ store }} />
+        empty="No region or store is in maintenance. Select one to pause or drain it."
+        action={({ region, store = '', state }) =>
+          region ? (
+            <Action name="resumeRegion" values={{ region }} />
+          ) : (
+            <Action name={state === 'draining' ? 'cancelRemoval' : 'resumeStore'} values={{ store }} />
+          )
         }
       />
       <div class="pair">

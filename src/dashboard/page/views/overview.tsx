@@ -2,8 +2,8 @@
 import type { ComponentChildren, VNode } from 'preact';
 import { useContext } from 'preact/hooks';
 import { formatBytes, formatCount, formatMeasured, formatNumberOf } from '../../../base/units.ts';
-import type { HeatMap } from '../../model.ts';
-import { NO_QUORUM, UNDER_REPLICATED } from '../../outage.ts';
+import { storeStates } from '../../../client/admin/conditions.ts';
+import { type HeatMap, NO_QUORUM, UNDER_REPLICATED } from '../../model.ts';
 import { sumOf } from '../../spans.ts';
 import { LiveContext, useCluster } from '../live.ts';
 import { ChangeList, changesOf } from '../parts/changes.tsx';
@@ -11,37 +11,50 @@ import { Card } from '../parts/layout.tsx';
 import { LoadCharts, LoadPeriod, TRAFFIC_CHARTS } from '../parts/load.tsx';
 import { causesFirst, Problems } from '../parts/problems.tsx';
 import { RegionMap } from '../parts/region-map.tsx';
-import { Linked, rateText, storeState } from '../parts/words.tsx';
+import { isInMaintenance, Linked, rateText } from '../parts/words.tsx';
 import { useAnswer } from '../requests.ts';
 import { linkTo, periodMs } from '../route.ts';
 
 const CHANGES_SHOWN = 6;
 
 function Health(): VNode {
-  const { problems, regions, stores, regionRows } = useCluster();
+  const { problems, regions, stores, regionRows, missingLoad } = useCluster();
   const { trouble } = useContext(LiveContext);
   const [worst] = causesFirst(problems);
+  // PD waits longer before it judges a store, because it acts on that.
+  const silent = missingLoad.find(({ reason }) => reason === 'unreachable');
+  const concern = worst?.message ?? (silent && `store ${silent.storeId} does not answer the dashboard`);
   const marked = (mark: string): number => regionRows.filter(({ marks }) => marks.includes(mark)).length;
   const troubles = [
-    [marked(NO_QUORUM), { mark: NO_QUORUM }, 'without a quorum'],
-    [regions.withoutLeader, { filter: 'without-leader' }, 'without a leader'],
-    [marked(UNDER_REPLICATED), { mark: UNDER_REPLICATED }, 'under-replicated with a replica down'],
-    [regions.underReplicated, { filter: 'under-replicated' }, 'with too few replicas'],
-  ] as const;
-  const resting = [
+    [marked(NO_QUORUM), 'region', 'without a quorum', linkTo('regions', { mark: NO_QUORUM })],
+    [regions.withoutLeader, 'region', 'without a leader', linkTo('regions', { filter: 'without-leader' })],
     [
-      regionRows.filter(({ marks }) => marks.some((mark) => /^(paused|draining|unavailable)$/.test(mark))).length,
+      marked(UNDER_REPLICATED),
       'region',
+      'under-replicated with a replica down',
+      linkTo('regions', { mark: UNDER_REPLICATED }),
     ],
-    [stores.filter(({ pause, removal }) => pause ?? removal).length, 'store'],
+    [regions.underReplicated, 'region', 'with too few replicas', linkTo('regions', { filter: 'under-replicated' })],
   ] as const;
+  const maintained = [
+    [regionRows.filter(isInMaintenance).length, 'region', 'in maintenance', linkTo('maintenance')],
+    [stores.filter(({ pause, removal }) => pause ?? removal).length, 'store', 'in maintenance', linkTo('maintenance')],
+  ] as const;
+  // The new parts of a split are counted before they are a problem.
+  const remarks = [...(worst ? troubles : []), ...maintained].filter(([count]) => count > 0);
   const [tone, verdict] =
-    trouble !== undefined ? ['warn', 'Last seen'] : worst ? ['bad', 'Needs attention'] : ['good', 'Healthy'];
+    trouble !== undefined
+      ? ['warn', 'Last seen']
+      : worst
+        ? ['bad', 'Needs attention']
+        : silent
+          ? ['warn', 'Uncertain']
+          : ['good', 'Healthy'];
   return (
     <p class={`health ${tone}`}>
       <b role="status">{verdict}:</b>{' '}
-      {worst ? (
-        <Linked text={worst.message} />
+      {concern ? (
+        <Linked text={concern} />
       ) : (
         <>
           <a href={linkTo('regions')}>{formatNumberOf(regions.total, 'region')}</a> on{' '}
@@ -49,25 +62,11 @@ function Health(): VNode {
           replicas
         </>
       )}
-      {troubles.map(
-        ([count, selection, words]) =>
-          count > 0 && (
-            <>
-              ;{' '}
-              <a href={linkTo('regions', selection)}>
-                {formatNumberOf(count, 'region')} {words}
-              </a>
-            </>
-          ),
-      )}
-      {resting.map(
-        ([count, what]) =>
-          count > 0 && (
-            <>
-              ; <a href={linkTo('maintenance')}>{formatNumberOf(count, what)} in maintenance</a>
-            </>
-          ),
-      )}
+      {remarks.map(([count, what, words, href]) => (
+        <>
+          ; <a href={href}>{`${formatNumberOf(count, what)} ${words}`}</a>
+        </>
+      ))}
       .
     </p>
   );
@@ -115,7 +114,7 @@ export function Overview(): VNode {
         <Figure
           name="Stores up"
           href={linkTo('stores')}
-          value={`${stores.filter((store) => storeState(store) === 'up').length} of ${stores.length}`}
+          value={`${stores.filter((store) => storeStates(store)[0] === 'up').length} of ${stores.length}`}
         >
           {free.length > 0 && `least free: ${formatBytes(Math.min(...free))}`}
         </Figure>

@@ -2,8 +2,7 @@
 import type { VNode } from 'preact';
 import { useMemo } from 'preact/hooks';
 import { formatCount, formatMeasured } from '../../../base/units.ts';
-import type { RegionRow } from '../../model.ts';
-import { NO_QUORUM, UNDER_REPLICATED } from '../../outage.ts';
+import { type RegionRow, SCHEDULING_PAUSED } from '../../model.ts';
 import { overlapping } from '../../spans.ts';
 import { useCluster } from '../live.ts';
 import { Action, DURATION } from '../parts/action.tsx';
@@ -11,7 +10,7 @@ import { Card, Empty, KeyChoice } from '../parts/layout.tsx';
 import { Look } from '../parts/output.tsx';
 import { RegionMap } from '../parts/region-map.tsx';
 import { type Column, Table } from '../parts/table.tsx';
-import { Badge, Link, Linked, rateText } from '../parts/words.tsx';
+import { Badges, isInMaintenance, Link, Linked, rateText } from '../parts/words.tsx';
 import { chosenKeys, parameter } from '../route.ts';
 import { EventsOf } from './events.tsx';
 
@@ -44,7 +43,7 @@ export const REGION_COLUMNS: readonly Column<RegionRow>[] = [
   {
     head: 'state',
     value: ({ marks }) => marks.join(', '),
-    cell: ({ marks }) => marks.map((mark) => <Badge key={mark} word={mark} />),
+    cell: ({ marks }) => <Badges words={marks} />,
   },
 ];
 
@@ -103,9 +102,8 @@ function Actions({
       <Action name="lead" values={values} fields={[{ name: 'to', label: 'To store', choices: followers }]} />
       <Action name="pauseRegion" values={values} fields={[DURATION]} />
       <Action name="drainRegion" values={values} />
-      {region.marks.some((mark) => mark !== UNDER_REPLICATED && mark !== NO_QUORUM) && (
-        <Action name="resumeRegion" values={values} />
-      )}
+      {isInMaintenance(region) && <Action name="resumeRegion" values={values} />}
+      {region.marks.includes(SCHEDULING_PAUSED) && <Action name="resumeScheduling" values={values} />}
     </>
   );
 }
@@ -116,7 +114,7 @@ export function Region(): VNode {
   const at = regionRows.findIndex((row) => row.id === id);
   const region = regionRows[at];
   if (region === undefined) {
-    const end = events.find(({ type, message }) => type === 'merge' && message.startsWith(`region ${id} `));
+    const end = events.find(({ sourceRegionId }) => sourceRegionId === id);
     return (
       <>
         <Empty>
@@ -137,9 +135,7 @@ export function Region(): VNode {
     <>
       {region.marks.length > 0 && (
         <p class="tools">
-          {region.marks.map((mark) => (
-            <Badge key={mark} word={mark} />
-          ))}
+          <Badges words={region.marks} />
         </p>
       )}
       {region.copies?.map((copy) => (

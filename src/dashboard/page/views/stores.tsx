@@ -2,12 +2,13 @@
 import type { ComponentChildren, VNode } from 'preact';
 import { formatAge, formatBytes, formatCount, formatMeasured } from '../../../base/units.ts';
 import type { StoreInfo } from '../../../client/admin/admin-wire.ts';
+import { drainProgress, storeStates } from '../../../client/admin/conditions.ts';
 import { useCluster } from '../live.ts';
 import { Action, DURATION } from '../parts/action.tsx';
 import { Bar, Card, Empty } from '../parts/layout.tsx';
 import { DISK_CHARTS, LoadCharts, LoadPeriod, RESOURCE_CHARTS, TRAFFIC_CHARTS } from '../parts/load.tsx';
 import { Look } from '../parts/output.tsx';
-import { Badge, Linked, storeState } from '../parts/words.tsx';
+import { Badges, Linked } from '../parts/words.tsx';
 import { linkTo, parameter } from '../route.ts';
 import { EventsOf } from './events.tsx';
 
@@ -20,18 +21,13 @@ const SHARES = [
 const CALLERS_LEGEND =
   "Rates cover about the last ten seconds. Work is the caller's part of the work for all callers, not of the store's capacity. Open calls are not answered yet, and waiting ones need their turn or memory. Scans are open scan streams. Memory holds requests and unsent replies.";
 
-function Removal({ store: { removal, regionCount, blockers } }: { readonly store: StoreInfo }): VNode | undefined {
-  const { nowMs } = useCluster();
-  if (removal === undefined) {
-    return undefined;
-  }
-  const moved = Math.max(0, removal.peers - regionCount);
+function Removal({ store }: { readonly store: StoreInfo }): VNode {
+  const { share, text } = drainProgress(store, useCluster().nowMs);
+  const { blockers } = store;
   return (
     <>
       <p>
-        <progress aria-label="Replicas moved away" max={removal.peers} value={moved} /> {moved} of {removal.peers}{' '}
-        replicas moved
-        {moved > 0 && `, about ${formatAge(((nowMs - removal.sinceUnixMs) / moved) * regionCount)} left`}
+        <progress aria-label="Data moved away" value={share} /> {text}
       </p>
       {blockers[0] && (
         <p class="trouble">
@@ -49,12 +45,13 @@ export function StoreCard({
   readonly store: StoreInfo;
   readonly children?: ComponentChildren;
 }): VNode {
-  const { stores } = useCluster();
+  const { stores, problems } = useCluster();
   const { id, address, labels, version, engine, capacityBytes, availableBytes, lastHeartbeatAgeMs } = store;
   const facts = [address, ...Object.entries(labels).map((label) => label.join('=')), engine, version];
   const values = { store: id };
+  const problem = problems.find(({ storeId, regionId }) => storeId === id && regionId === undefined);
   return (
-    <Card title={<a href={linkTo('store', { id })}>Store {id}</a>} tools={<Badge word={storeState(store)} />}>
+    <Card title={<a href={linkTo('store', { id })}>Store {id}</a>} tools={<Badges words={storeStates(store)} />}>
       <small>{facts.filter(Boolean).join(' · ')}</small>
       <div class="shares">
         {SHARES.map(([name, field, text]) => (
@@ -68,18 +65,14 @@ export function StoreCard({
         <Bar share={1 - availableBytes / capacityBytes} />
         {capacityBytes === 0 ? 'unknown' : `${formatBytes(availableBytes)} free`}
       </div>
-      {store.storageError && <p class="trouble">{store.storageError.reason}</p>}
-      <Removal store={store} />
+      {problem && <p class="trouble">{problem.message}</p>}
+      {store.removal && <Removal store={store} />}
       {children}
       <div class="tools">
-        {(store.pause ?? store.removal) ? (
-          <Action name="resumeStore" values={values} />
-        ) : (
-          <>
-            <Action name="pauseStore" values={values} fields={[DURATION]} />
-            <Action name="drainStore" values={values} />
-          </>
-        )}
+        {store.pause && <Action name="resumeStore" values={values} />}
+        {store.removal && <Action name="cancelRemoval" values={values} />}
+        {!store.pause && !store.removal && <Action name="pauseStore" values={values} fields={[DURATION]} />}
+        {!store.pause && !store.removal && <Action name="removeStore" values={values} />}
         <small>
           {lastHeartbeatAgeMs === undefined
             ? 'no heartbeat yet'

@@ -115,7 +115,7 @@ const replicaChecker: Checker = {
   name: 'replica-checker',
   kind: 'replica',
   check: (info, context) => {
-    const maker: Maker = { name: 'replica-checker', kind: 'replica', priority: 'high' };
+    const maker: Maker = { name: 'replica-checker', kind: 'replica', priority: 'high', ...causeOf(info, context) };
     const unknown = checkVotersKnown(info, context);
     if (unknown !== undefined) {
       return { type: 'blocked', refusal: unknown };
@@ -150,6 +150,13 @@ const replicaChecker: Checker = {
       : verdictOf(context.factory.move(info, better.from, better.to, { ...maker, priority: 'medium' }));
   },
 };
+
+/** Names the store that makes a repair necessary, if there is one. */
+function causeOf(info: RegionInfo, context: CheckerContext): Pick<Maker, 'note'> | undefined {
+  const id = info.region.peers.find((peer) => isLost(info, peer, context))?.storeId;
+  const isRemoved = id !== undefined && context.cluster.store(id)?.record.store.state === 'offline';
+  return id === undefined ? undefined : { note: `store ${id} is ${isRemoved ? 'being removed' : 'down'}` };
+}
 
 const tokens =
   (info: RegionInfo, { merge }: CheckerContext) =>

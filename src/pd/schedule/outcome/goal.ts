@@ -1,11 +1,4 @@
-/**
- * What an operator is meant to achieve, and whether the regions show it. An operator only knows what PD has sent, so the regions
- * decide its outcome whenever it ends early:
- *
- *   canceled, replaced or timed out ─► late-outcomes.ts ─┐
- *                                                        ├─► judgeGoal
- *   started by an earlier PD leader ─► inherited.ts ─────┘
- */
+/** What an operator is meant to achieve, and whether the regions show it. */
 import { EMPTY_BYTES, equalBytes, fromHex, toHex } from '../../../base/bytes.ts';
 import type { RegionId, StoreId } from '../../../base/ids.ts';
 import { isLeftNeighbour, rangeCovers, rangesEqual } from '../../../base/key-range.ts';

@@ -1,7 +1,8 @@
 /** Moves replicas off stores that are low on space, and from stores above their share of the data to those below. Isolation never suffers. */
 import type { StoreId } from '../../../base/ids.ts';
-import { GIB } from '../../../base/units.ts';
+import { formatBytes, GIB } from '../../../base/units.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
+import { peerOn, type RegionInfo } from '../../cluster/region-info.ts';
 import { type StoreInfo, isPaused, spareBytes } from '../../cluster/store-info.ts';
 import { moveObstacle } from '../filter/move-obstacle.ts';
 import { checkPeerTarget, checkRoom, checkStable } from '../filter/store-filter.ts';
@@ -17,16 +18,44 @@ const CANDIDATES_MAX = 64;
 const MARGIN_SHARE = 0.05;
 const MARGIN_BYTES_MAX: number = 4 * GIB;
 
+const bySize = (a: StoreLoad, b: StoreLoad): number => regionScore(a) - regionScore(b) || a.storeId - b.storeId;
+
+const usableLoads = ({ cluster, controller, nowMs }: SchedulerContext): StoreLoad[] =>
+  projectedLoads(cluster, controller).filter(
+    ({ storeId }) => cluster.isUsable(storeId, nowMs) && !isPaused(cluster.store(storeId)),
+  );
+
+/** Says whether a region may move from the fullest of its stores to the emptiest other one. */
+export function explainRegionBalance(context: SchedulerContext, info: RegionInfo): string {
+  const { cluster, nowMs } = context;
+  const loads = usableLoads(context).sort(bySize);
+  const source = loads.findLast(({ storeId }) => peerOn(info, storeId) !== undefined);
+  const target = loads.find(({ storeId }) => peerOn(info, storeId) === undefined);
+  if (source === undefined || target === undefined) {
+    return 'there is no usable store that a replica could move to';
+  }
+  const [from, to] = [source.storeId, target.storeId];
+  const isFull = mustShed(context, source);
+  const tolerance = toleranceBytes(cluster, loads);
+  const reason =
+    !isFull && regionScore(source) - regionScore(target) <= tolerance
+      ? `stays, because the first score exceeds the second by no more than the tolerance of ${formatBytes(tolerance)}`
+      : !isFull && info.sizeBytes > equalizingBytes(source, target)
+        ? 'is so large that its move would only reverse the difference'
+        : info.sizeBytes > intakeBytes(context, target)
+          ? `cannot go there now: see "braid ctl explain store ${to}"`
+          : stayReason(context, info, from, to, isFull ? undefined : new Relief(cluster, loads, nowMs));
+  const scores = `store ${from} has the score ${formatBytes(regionScore(source))}, and store ${to} ${formatBytes(regionScore(target))}`;
+  return `${scores}; the region ${reason ?? 'may move there when the difference has lasted and the limits allow it'}`;
+}
+
 /** At most one move; undefined when data is spread well enough, is being moved to and fro, or nothing fits. */
 export function scheduleRegionBalance(context: SchedulerContext): OperatorGroup | undefined {
   const { cluster, controller } = context;
   if (!controller.hasRoomFor('region', 1)) {
     return undefined;
   }
-  const loads = projectedLoads(cluster, controller).filter(
-    ({ storeId }) => cluster.isUsable(storeId, context.nowMs) && !isPaused(cluster.store(storeId)),
-  );
-  const bySize = (a: StoreLoad, b: StoreLoad): number => regionScore(a) - regionScore(b) || a.storeId - b.storeId;
+  const loads = usableLoads(context);
   const { sources, targets } = context.window.sides(loads, regionScore);
   const budgets = new Map(loads.map((load) => [load.storeId, intakeBytes(context, load)]));
   const move = (
@@ -45,7 +74,7 @@ export function scheduleRegionBalance(context: SchedulerContext): OperatorGroup 
       }
     }
   }
-  const tolerance = usualSizeBytes(cluster, loads) * cluster.config.regionToleranceRatio;
+  const tolerance = toleranceBytes(cluster, loads);
   const relief = new Relief(cluster, loads, context.nowMs);
   const readyTargets = withinLimit(context, targets, 'add');
   for (const source of withinLimit(context, sources, 'remove')) {
@@ -86,6 +115,9 @@ function usualSizeBytes(cluster: Cluster, loads: readonly StoreLoad[]): number {
   return regions === 0 ? 0 : Math.min(size / regions, cluster.config.regionMaxSizeBytes) + REPLICA_COST_BYTES;
 }
 
+const toleranceBytes = (cluster: Cluster, loads: readonly StoreLoad[]): number =>
+  usualSizeBytes(cluster, loads) * cluster.config.regionToleranceRatio;
+
 /** A larger region would leave the source emptier than the target, and the next round would move something back. */
 const equalizingBytes = (source: StoreLoad, target: StoreLoad): number =>
   (regionScore(source) - regionScore(target)) / (1 / source.regionWeight + 1 / target.regionWeight) -
@@ -115,6 +147,24 @@ export function intakeBytes({ cluster, window, nowMs }: SchedulerContext, load: 
   return balancingSpaceBytes(cluster, cluster.store(storeId) as StoreInfo) - Math.max(0, load.sizeBytes - before);
 }
 
+/** Returns the predicate of a sentence about the region. */
+function stayReason(
+  context: SchedulerContext,
+  info: RegionInfo,
+  from: StoreId,
+  to: StoreId,
+  relief: Relief | undefined,
+): string | undefined {
+  const { cluster, runs, moves, nowMs } = context;
+  const { id } = info.region;
+  if (runs.isMerging(info, nowMs) || moves.hasLeft('replica', id, to, nowMs)) {
+    return 'is about to merge, or has recently left that store';
+  }
+  return relief !== undefined && (moves.wasMovedForLoad(id, nowMs) || relief.isUpsetBy(info, 'replica', from, to))
+    ? 'stays, because its move would make the load uneven'
+    : moveObstacle(cluster, info, from, to, nowMs);
+}
+
 /** @param relief it is omitted if space matters more than load */
 function moveOneReplica(
   context: SchedulerContext,
@@ -123,7 +173,7 @@ function moveOneReplica(
   sizeBytesMax: number,
   relief: Relief | undefined,
 ): OperatorGroup | undefined {
-  const { cluster, controller, factory, cursors, moves, nowMs } = context;
+  const { cluster, controller, factory, cursors } = context;
   if (sizeBytesMax <= 0) {
     return undefined;
   }
@@ -137,13 +187,7 @@ function moveOneReplica(
     if (++seen > CANDIDATES_MAX) {
       return undefined;
     }
-    if (
-      info.sizeBytes > sizeBytesMax ||
-      context.runs.isMerging(info, nowMs) ||
-      moves.hasLeft('replica', id, to, nowMs) ||
-      (relief !== undefined && (moves.wasMovedForLoad(id, nowMs) || relief.isUpsetBy(info, 'replica', from, to))) ||
-      moveObstacle(cluster, info, from, to, nowMs) !== undefined
-    ) {
+    if (info.sizeBytes > sizeBytesMax || stayReason(context, info, from, to, relief) !== undefined) {
       continue;
     }
     // The work of a hot leader must go where it was expected to.

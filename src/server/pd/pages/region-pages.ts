@@ -146,7 +146,9 @@ export function regionsPages(
       return filter === undefined
         ? undefined
         : regionsPage(
-            tree.scan(EVERYTHING, Number.POSITIVE_INFINITY).filter((info) => matchesFilter(info, filter, cluster)),
+            tree
+              .scan(EVERYTHING, Number.POSITIVE_INFINITY)
+              .filter((info) => matchesFilter(info, filter, cluster, context.clock.monoMs())),
           );
     }
     default: {

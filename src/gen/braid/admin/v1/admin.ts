@@ -1187,6 +1187,8 @@ export interface Event {
   auditSequence: number;
   /** The name in the certificate with which the actor connected. */
   certificate: string;
+  /** Of a `merge`: the region that no longer exists. */
+  sourceRegionId?: number | undefined;
 }
 
 export interface ListAuditRequest {
@@ -10055,6 +10057,7 @@ function createBaseEvent(): Event {
     reason: "",
     auditSequence: 0,
     certificate: "",
+    sourceRegionId: undefined,
   };
 }
 
@@ -10092,6 +10095,9 @@ export const Event: MessageFns<Event> = {
     }
     if (message.certificate !== "") {
       writer.uint32(90).string(message.certificate);
+    }
+    if (message.sourceRegionId !== undefined) {
+      writer.uint32(96).uint64(message.sourceRegionId);
     }
     return writer;
   },
@@ -10195,6 +10201,14 @@ export const Event: MessageFns<Event> = {
             }
 
             message.certificate = reader.string();
+            continue;
+          }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.sourceRegionId = longToNumber(reader.uint64());
             continue;
           }
         }

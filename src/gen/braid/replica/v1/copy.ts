@@ -12,7 +12,7 @@ export const protobufFileName = "braid/replica/v1/copy.proto";
 /** The progress of a replica that is catching up. */
 export interface ReplicaCopy {
   storeId: number;
-  /** "receiving", "installing", "replaying" or "abandoned". */
+  /** "receiving", "installing", "replaying", "abandoned" or "refused". */
   phase: string;
   /** The finished part and the whole of the phase. The whole is an estimate. */
   doneBytes: number;
@@ -22,6 +22,8 @@ export interface ReplicaCopy {
   logBytesPerSecond: number;
   /** The replica will not catch up at these rates. */
   isFallingBehind: boolean;
+  /** Why the store refuses the snapshot. */
+  refusal?: string | undefined;
 }
 
 function createBaseReplicaCopy(): ReplicaCopy {
@@ -33,6 +35,7 @@ function createBaseReplicaCopy(): ReplicaCopy {
     bytesPerSecond: 0,
     logBytesPerSecond: 0,
     isFallingBehind: false,
+    refusal: undefined,
   };
 }
 
@@ -58,6 +61,9 @@ export const ReplicaCopy: MessageFns<ReplicaCopy> = {
     }
     if (message.isFallingBehind !== false) {
       writer.uint32(56).bool(message.isFallingBehind);
+    }
+    if (message.refusal !== undefined) {
+      writer.uint32(66).string(message.refusal);
     }
     return writer;
   },
@@ -129,6 +135,14 @@ export const ReplicaCopy: MessageFns<ReplicaCopy> = {
             }
 
             message.isFallingBehind = reader.bool();
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.refusal = reader.string();
             continue;
           }
         }

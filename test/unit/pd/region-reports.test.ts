@@ -1,0 +1,114 @@
+/** What PD says about a region to the commands and the dashboard. */
+import { expect, test } from 'vitest';
+import { MIB } from '../../../src/base/units.ts';
+import { regionDetailsFromWire } from '../../../src/client/admin/admin-wire.ts';
+import { lacksQuorum } from '../../../src/client/admin/conditions.ts';
+import { findProblems } from '../../../src/pd/cluster/statistics.ts';
+import { refuse } from '../../../src/pd/schedule/verdict.ts';
+import { operatorToWire, regionToWire } from '../../../src/server/pd/admin-wire.ts';
+import { accepted, key, R, S, World } from './world.ts';
+
+function oneRegion(sizeBytes = MIB, keys = 10): World {
+  const world = new World({ warmupMaxMs: 0 }, [1, 2, 3, 4]);
+  world.region({ id: 1, on: ['1', '2', '3'], sizeBytes, keys });
+  return world;
+}
+
+function reason({ placement }: World, name: string): string | undefined {
+  const finding = placement.explainRegion(R(1))?.find((one) => one.name === name);
+  return finding?.refusal?.message ?? finding?.detail;
+}
+
+test.each([
+  [MIB / 2, 1, false, /^it is within the split size of 1(\.0)? MiB/],
+  [3 * MIB, 1, false, /^it is above the split size of 1(\.0)? MiB.*, but it has only one key$/],
+  [39 * MIB, 39, true, /^it is above the split size.*, but it is pinned$/],
+  [39 * MIB, 39, false, /^it is above the split size.*, so its leader splits it/],
+])(
+  'the size of %i bytes in %i keys is judged by the limit of its store (pinned: %s)',
+  (bytes, keys, isPinned, text) => {
+    const world = oneRegion(bytes, keys);
+    world.beat(1, {
+      splitSettings: { regionInitialSizeBytes: MIB, regionMaxSizeBytes: 96 * MIB, regionMaxKeys: 1_000 },
+    });
+    world.placement.cluster.claims.pinnedReason = () =>
+      isPinned ? refuse('RegionPinned', 'it is pinned', '') : undefined;
+    expect(reason(world, 'size')).toMatch(text);
+  },
+);
+
+test.each([
+  [1, MIB, 'stays, because the first score exceeds the second by no more than the tolerance'],
+  [1, 2_000 * MIB, 'is so large that its move would only reverse the difference'],
+  [20, MIB, 'may move there'],
+])(
+  'balancing says what it does with one of %i regions of %i bytes while a store is empty',
+  (count, sizeBytes, text) => {
+    const world = new World({ warmupMaxMs: 0 }, [1, 2, 3, 4]);
+    for (let id = 1; id <= count; id++) {
+      world.region({ id, start: `k${100 + id}`, end: `k${101 + id}`, on: ['1', '2', '3'], sizeBytes });
+    }
+    expect(reason(world, 'balance-region')).toContain(`and store 4 0 B; the region ${text}`);
+  },
+);
+
+test('the move of a drain names the store', () => {
+  const { placement, time } = oneRegion();
+  const planned = placement.planStoreState(S(3), 'removing', false);
+  placement.cluster.applyStoreRecord(planned.type === 'ok' ? planned.value! : expect.unreachable(), time.nowMs);
+  placement.tickPatrol();
+  expect(placement.controller.runningOn(R(1))?.note).toBe('store 3 is being removed');
+});
+
+test('a move shows why the store refuses its snapshot', () => {
+  const world = oneRegion();
+  const operator = accepted(world.placement.moveRegion(R(1), S(3), S(4)));
+  world.take().forEach((command) => world.execute(command));
+  world.truth(1).pending.add(4);
+  const rates = { doneBytes: 0, totalBytes: 0, bytesPerSecond: 0, logBytesPerSecond: 0, isFallingBehind: false };
+  const copies = [{ ...rates, storeId: 4, phase: 'refused', refusal: 'it is still deleting' }] as const;
+  world.placement.onRegionHeartbeat({ ...world.heartbeatOf(1), copies });
+  expect(operator.stepTimes[0]?.detail).toBe('store 4 refuses the snapshot for now: it is still deleting');
+});
+
+test.each([
+  [[4], [], false],
+  [[1], [1], false],
+  [[1, 2], [1, 2], true],
+])('without the stores %j, the replicas on %j are down although no leader says so', (absent, down, isLost) => {
+  const world = oneRegion();
+  world.advance(30_000);
+  world.beatAll(absent);
+  const { placement, time } = world;
+  const region = regionDetailsFromWire(regionToWire(placement.cluster.tree.get(R(1))!, placement, time.nowMs));
+  expect([region.downPeers.map(({ peer }) => peer.storeId), lacksQuorum(region)]).toEqual([down, isLost]);
+});
+
+test.each([
+  ['KeySpaceHole', false],
+  ['RegionWithoutLeader', true],
+])('a split causes %s only if its parts do not report soon', (code, isNamed) => {
+  const world = oneRegion();
+  const { cluster, coordinator } = world.placement;
+  const parts = [R(1), ...world.splitTruth(1, [key('m')])];
+  coordinator.noteSplit(parts);
+  world.report(1);
+  world.placement.onSplitReport(isNamed ? parts.map((id) => world.truth(id).region) : []);
+  const codes = (afterMs: number): string[] =>
+    findProblems(cluster, world.time.nowMs + afterMs, (id) => coordinator.mergeContext().splitAtMs(id)).map(
+      (problem) => problem.code,
+    );
+  expect([codes(0), codes(5_000)]).toEqual([[], [code]]);
+});
+
+test('CatchUpLogs is not called done without the reports of the stores', () => {
+  const world = new World();
+  world.region({ id: 1, end: 'm', on: ['1', '2', '3'] });
+  world.region({ id: 2, start: 'm', on: ['1', '2', '3'] });
+  const operator = accepted(world.placement.mergeRegions(R(1), R(2)));
+  world.settle();
+  world.commitMerge(1, 2);
+  world.report(2);
+  const { phases } = operatorToWire(operator, world.placement.cluster.config);
+  expect([operator.status, ...phases.map(({ name }) => name)]).toEqual(['success', 'align', 'prepare', 'commit']);
+});

@@ -296,7 +296,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
   test('draws the phases of that merge in proportion to their durations', async () => {
     await show(page, 'overview');
     const phases = page.locator('.changes > li', { hasText: 'requested: too small' }).locator('.phases .done');
-    await phases.nth(2).waitFor();
+    await phases.nth(3).waitFor();
     const durations = (await phases.locator('small').allInnerTexts()).map((text) => amountOf(text) ?? 0);
     const bars = await phases.locator('div').all();
     const widths = await Promise.all(bars.map(async (bar) => Number((await bar.boundingBox())?.width)));
@@ -435,10 +435,12 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
       TestStore,
       TestStore,
     ];
+    const cardOf = (store: TestStore): Locator =>
+      page.locator('.card', { has: page.getByRole('heading', { name: `Store ${store.id}`, exact: true }) });
     const agree = async (...states: string[]): Promise<void> => {
+      await show(page, 'stores');
       for (const [i, store] of [removed, paused].entries()) {
-        await show(page, `store?id=${store.id}`);
-        const badges = page.locator('.card .head').first().locator('.badge');
+        const badges = cardOf(store).locator('.badge');
         await waitFor(`the state ${states[i]}`, async () => (await badges.allInnerTexts()).join(', ') === states[i]);
         expect(await ctl(cluster, 'store', 'list')).toMatch(new RegExp(`^ *${store.id} +\\S+ +${states[i]}  `, 'm'));
       }
@@ -455,8 +457,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     [removed, paused].forEach(({ program }) => program.child.kill('SIGSTOP'));
     try {
       await agree('removing', 'disconnected, paused');
-      await show(page, `store?id=${removed.id}`);
-      await page.locator('.trouble', { hasText: 'has been unreachable' }).first().waitFor();
+      await cardOf(removed).getByText('has been unreachable').first().waitFor();
       await show(page, `region?id=${id}`);
       await page.getByRole('table', { name: 'Peers' }).getByText('down for').nth(1).waitFor();
       expect((await ctl(cluster, 'region', 'show', String(id))).match(/down for/g)).toHaveLength(2);

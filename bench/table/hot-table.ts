@@ -17,8 +17,8 @@ const CLIENTS_PER_STORE = 96;
 /** After longer stalls, a store would take itself for starved and give up its leaders. */
 const PERIOD_US = 25_000;
 const ROUND_MS = 15_000;
-/** The rounds before the stores are added, until the goal must be reached, and after that. The last ones of each phase are compared. */
-const ROUNDS = { before: 8, spreading: 20, steady: 4, compared: 3 } as const;
+/** The rounds without limits, before the stores are added, until the goal must be reached, and after that. The last ones of each phase are compared. */
+const ROUNDS = { warmup: 2, before: 6, spreading: 20, steady: 4, compared: 3 } as const;
 const GOALS = { get: 2.4, put: 2 } as const;
 
 type Calls = keyof typeof GOALS;
@@ -48,7 +48,6 @@ async function* spread(whole: Context, workload: Calls): AsyncIterable<Row> {
   const data = dataSet(KEYS, VALUE_BYTES);
   await fill(target, data, context.signal, {});
   const run = async (rounds: number): Promise<RunResult[]> => {
-    limits.apply(storesOf(target).map(({ process }) => process.pid));
     const { length } = storesOf(target);
     const runs: RunResult[] = [];
     while (runs.length < rounds) {
@@ -60,8 +59,13 @@ async function* spread(whole: Context, workload: Calls): AsyncIterable<Row> {
     }
     return runs;
   };
+  const limit = (): void => limits.apply(storesOf(target).map(({ process }) => process.pid));
+  // A limited store needs minutes to compile its code, which would understate the rate of the first three.
+  await run(ROUNDS.warmup);
+  limit();
   const before = await run(ROUNDS.before);
   await Promise.all(Array.from({ length: STORES.after - STORES.before }, () => target.cluster.addStore()));
+  limit();
   const spreading = await run(ROUNDS.spreading);
   const placed = await peersByRegion(target);
   const steady = await run(ROUNDS.steady);

@@ -9,7 +9,9 @@ import type { Samples } from './samples.ts';
 /** A transaction of the SDK within one region costs about this share of one across regions. */
 const ONE_REGION_COST = 1 / 6;
 /** A merge or a split may load a store for this much of its time. */
-export const FITS_PERCENT = 70;
+const FITS_PERCENT = 70;
+/** Transactions that keep their timestamps gain little from a merge, so it must leave room for a peak that PD has not seen yet. */
+const FITS_WITH_TIMESTAMPS_PERCENT = 40;
 
 /** Returns the rates of a share of a region's keys. Large values are left out, because they cost the same on every path. */
 function partOf(info: RegionInfo, share: number): Rates {
@@ -37,6 +39,15 @@ export function mergedPercent(cluster: Cluster, samples: Samples, regions: reado
     });
   const work = remaining((rates) => workOf(rates).leader);
   return isSlight(cluster, work) ? 0 : remaining((rates, info) => costOf(cluster, info, rates).leader);
+}
+
+/** Returns the highest `mergedPercent` with which the regions are merged. */
+export function mergedPercentMax(samples: Samples, regions: readonly RegionInfo[]): number {
+  const gain = sumOf(regions, (info) => {
+    const { keysPerSecond, crossing, timestamps } = samples.usageOf(info);
+    return keysPerSecond * (crossing - timestamps);
+  });
+  return gain < 0 ? FITS_WITH_TIMESTAMPS_PERCENT : FITS_PERCENT;
 }
 
 /** Whether the leader's store is saturated by work in this region that its parts could do on several stores. */

@@ -10,7 +10,7 @@ import { DEFAULT_PLACEMENT_CONFIG } from '../defaults.ts';
 import { keptApart, type MergeCheckContext } from '../schedule/checker/merge-checks.ts';
 import { type Refusal, refuse } from '../schedule/verdict.ts';
 import type { End, KeyGroup } from './key-groups.ts';
-import { FITS_PERCENT, mergedPercent } from './load.ts';
+import { mergedPercent, mergedPercentMax } from './load.ts';
 import type { Samples } from './samples.ts';
 
 /** Transactions keep a run together only if they use this many keys per second, and this share of all its keys. */
@@ -143,7 +143,7 @@ export function mergeObstacle(
 /** Returns why one store, or one task of a group, could not bear the present load of the regions. */
 export function loadObstacle(cluster: Cluster, samples: Samples, regions: readonly RegionInfo[]): Refusal | undefined {
   const percent = mergedPercent(cluster, samples, regions);
-  return percent <= FITS_PERCENT
+  return percent <= mergedPercentMax(samples, regions)
     ? checkTasks(cluster.busyPartitions, regions)
     : refuse(
         'WouldSplitAgain',

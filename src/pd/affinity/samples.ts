@@ -31,6 +31,8 @@ export interface Usage {
   readonly crossing: number;
   /** The share whose transactions take that path already. */
   readonly cheap: number;
+  /** The share whose transactions take timestamps even within one region. */
+  readonly timestamps: number;
 }
 
 export const weightOf = (spans: readonly UsedSpan[]): number => sumOf(spans, ({ keysPerSecond }) => keysPerSecond);
@@ -79,13 +81,14 @@ export class Samples {
   usageOf({ region, keysPerSecond }: RegionInfo): Usage {
     const samples = this.#recent.get(region.id)?.samples;
     if (samples === undefined) {
-      return { keysPerSecond, transactions: 0, crossing: 0, cheap: 0 };
+      return { keysPerSecond, transactions: 0, crossing: 0, cheap: 0, timestamps: 0 };
     }
     const all = sumOf(samples, (sample) => sample.keysPerSecond);
     const shareOf = (rate: (sample: TransactionSample) => number): number => sumOf(samples, rate) / (all || 1);
     const transactions = shareOf((sample) => sample.transactionKeysPerSecond);
     const crossing = shareOf((sample) => sample.crossingKeysPerSecond);
-    const cheap = transactions - crossing - shareOf((sample) => sample.timestampKeysPerSecond);
-    return { keysPerSecond: all / samples.length, transactions, crossing, cheap };
+    const timestamps = shareOf((sample) => sample.timestampKeysPerSecond);
+    const cheap = transactions - crossing - timestamps;
+    return { keysPerSecond: all / samples.length, transactions, crossing, cheap, timestamps };
   }
 }

@@ -2,7 +2,6 @@
 import { GIB, KIB, MIB } from '../../../src/base/units.ts';
 import { createRng, type Rng } from '../../../src/env/rng.ts';
 import { withPlacementDefaults } from '../../../src/pd/defaults.ts';
-import type { Operator } from '../../../src/pd/schedule/operator/operator.ts';
 import { numbered } from '../../support/stubs.ts';
 import { AffinityWorld, type Area, HOUR, type Load, MINUTE, STEP_MS } from './affinity-world.ts';
 
@@ -100,10 +99,6 @@ function runPhase(world: AffinityWorld, { jobs, group, growthBytes = 0, restartM
   };
   [world.loads, world.group] = [jobs, group];
   world.data[2]!.bytes += growthBytes;
-  // Jobs with different rhythms move the hot spots, and leaders may follow them. Nothing else may.
-  const hasMovingLoad = new Set(jobs.map(({ rhythm }) => rhythm)).size > 1;
-  const followsLoad = ({ maker, steps }: Operator): boolean =>
-    hasMovingLoad && maker === 'hot-region' && steps.every(({ type }) => type === 'transfer-leader');
   const canSpread = world.evenDemand() <= EVEN_PERCENT_MAX;
   const canDeliver = group !== undefined && world.changesPerSecond() <= 0.6 * group.tasks * group.changesPerTask;
   for (let ms = 0; ms < PHASE_MS; ms += STEP_MS) {
@@ -122,7 +117,7 @@ function runPhase(world: AffinityWorld, { jobs, group, growthBytes = 0, restartM
     const busiest = Math.max(...world.demand.values());
     note('a store', busiest >= 90, busiest >= 100 && canSpread);
     note('a task', Math.max(0, ...world.lagsMs.values()) > lagMs, canDeliver);
-    const operator = world.ended.slice(operators).find((one) => !followsLoad(one));
+    const operator = world.ended[operators];
     const change = operator === undefined ? world.changes[changes]?.type : `${operator.maker}: ${operator.brief}`;
     if (ms >= PHASE_MS - REST_MS && change !== undefined) {
       found.set('rest', `placement still changes after ${minutesOf(ms)} (${change})`);

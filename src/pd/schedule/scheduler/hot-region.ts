@@ -1,6 +1,5 @@
 /** Spreads the work of hot regions. It moves leaders first, and replicas only if a store stays well above the mean. */
 import type { StoreId } from '../../../base/ids.ts';
-import { busyPercentOf, SATURATED_PERCENT } from '../../cluster/load.ts';
 import type { RegionInfo } from '../../cluster/region-info.ts';
 import type { Problem } from '../../cluster/statistics.ts';
 import type { OperatorGroup } from '../operator/waiting-queue.ts';
@@ -73,9 +72,12 @@ function moveOff(
     info.sizeBytes < intakeBytes(context, target) &&
     controller.isWithinLimit(target.storeId, 'add', info.sizeBytes) &&
     !moves.hasLeft('replica', info.region.id, target.storeId, nowMs);
+  // Between two bursts, the store that they overload looks like the best target.
+  const mayReturn = info.leader?.storeId !== from || relief.isSaturated(source);
   for (const target of targets) {
     const to = target.storeId;
     if (
+      (mayReturn || !moves.hasLeft('lead', info.region.id, to, nowMs)) &&
       relief.fits(source, target, work) &&
       (kind === 'lead' || hasRoom(target)) &&
       relief.allows(info, kind, from, to)
@@ -95,10 +97,11 @@ function moveOff(
 
 /** Reports the saturated stores that have stayed far above the mean, which moves and splits have therefore not relieved. */
 export function overloadWarnings({ cluster, controller, window, nowMs }: SchedulerContext): Problem[] {
-  const { stores, mean } = new Relief(cluster, projectedLoads(cluster, controller), nowMs);
+  const relief = new Relief(cluster, projectedLoads(cluster, controller), nowMs);
+  const { stores, mean } = relief;
   return stores
     .filter((load) => window.lowest(load, workScore).work > REPORTED_RATIO * mean)
-    .filter(({ storeId }) => busyPercentOf(cluster, storeId) >= SATURATED_PERCENT)
+    .filter((load) => relief.isSaturated(load))
     .slice(0, SOURCES_MAX)
     .map(({ storeId, work }) => ({
       code: 'StoreOverloaded',

@@ -11,8 +11,8 @@ const LEAD_MS = 60_000;
 const REPLICA_MS = 300_000;
 /** In the pause between two bursts, a hot region looks cold, and balancing would undo what the last burst needed. */
 const FOR_LOAD_MS = 600_000;
-/** A cluster that has needed such a move is expected to have bursts for this long. */
-const ANY_FOR_LOAD_MS = 86_400_000;
+/** After such a move, the load is expected to return for this long. */
+const RETURNING_LOAD_MS = 86_400_000;
 /** Moves remembered; the oldest go first. */
 const MOVES_MAX = 10_000;
 
@@ -24,15 +24,16 @@ export class RecentMoves {
   /** `info`: the region before the operator does anything. */
   note(operator: Operator, info: RegionInfo | undefined, nowMs: number): void {
     const left = info?.leader?.storeId;
-    if (operator.maker === 'hot-region') {
+    const isForLoad = operator.maker === 'hot-region';
+    if (isForLoad) {
       this.#add(`load ${operator.regionId}`, nowMs + FOR_LOAD_MS);
-      this.#add('load any', nowMs + ANY_FOR_LOAD_MS);
+      this.#add('load any', nowMs + RETURNING_LOAD_MS);
     }
     for (const step of operator.steps) {
       if (step.type === 'remove-peer') {
         this.#add(keyOf('replica', operator.regionId, step.storeId), nowMs + REPLICA_MS);
       } else if (step.type === 'transfer-leader' && left !== undefined) {
-        this.#add(keyOf('lead', operator.regionId, left), nowMs + LEAD_MS);
+        this.#add(keyOf('lead', operator.regionId, left), nowMs + (isForLoad ? RETURNING_LOAD_MS : LEAD_MS));
       }
     }
   }

@@ -13,7 +13,7 @@ import { type Refusal, refuse } from '../verdict.ts';
 import type { StoreLoad } from './load.ts';
 
 /** Copies and splits cost more than a change of the leader, so a store must be this much further above the mean for them. */
-const COSTLY_MARGIN = 1.05;
+const COSTLY_MARGIN = 1.1;
 /** A store that works for less of its time needs neither copies nor splits. */
 const BUSY_PERCENT = 50;
 const BURST_RATIO = 1.5;
@@ -62,6 +62,10 @@ export class Relief {
     return (this.#cluster.store(store)?.stats?.health?.busyPercent ?? BUSY_PERCENT) >= BUSY_PERCENT;
   }
 
+  isSaturated({ storeId }: StoreLoad): boolean {
+    return busyPercentOf(this.#cluster, storeId) >= SATURATED_PERCENT;
+  }
+
   needs(kind: MoveKind, { storeId, work }: StoreLoad): boolean {
     const limit = this.#ratio * this.mean;
     return work > 0 && (kind === 'lead' ? work >= limit : work >= COSTLY_MARGIN * limit && this.isBusy(storeId));
@@ -69,8 +73,7 @@ export class Relief {
 
   /** The target must stay clearly below what the source has now, or the work would move back. A slow one may be saturated by less. */
   fits(source: StoreLoad, target: StoreLoad, work: number): boolean {
-    const isSaturated = ({ storeId }: StoreLoad): boolean => busyPercentOf(this.#cluster, storeId) >= SATURATED_PERCENT;
-    return source.work >= this.#ratio * (target.work + work) && (isSaturated(source) || !isSaturated(target));
+    return source.work >= this.#ratio * (target.work + work) && (this.isSaturated(source) || !this.isSaturated(target));
   }
 
   /** Whether a move for the sake of counts or data would only give the hot-region scheduler work. */

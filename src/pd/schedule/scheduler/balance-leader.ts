@@ -88,7 +88,7 @@ function moveOneLeader(
       cluster.claims.pausedReason(info) !== undefined ||
       context.runs.isMerging(info, context.nowMs) ||
       context.moves.hasLeft('lead', id, to, context.nowMs) ||
-      context.moves.wasMovedForLoad(relief.isBetweenBursts(info) ? 'any' : id, context.nowMs) ||
+      relief.isPlacedForLoad(info, context.moves) ||
       relief.isUpsetBy(info, 'lead', from, to) ||
       !cluster.rulesWantLeadOn(info, to)
     ) {

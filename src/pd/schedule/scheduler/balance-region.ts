@@ -160,7 +160,7 @@ function stayReason(
   if (runs.isMerging(info, nowMs) || moves.hasLeft('replica', id, to, nowMs)) {
     return 'is about to merge, or has recently left that store';
   }
-  return relief !== undefined && (moves.wasMovedForLoad(id, nowMs) || relief.isUpsetBy(info, 'replica', from, to))
+  return relief !== undefined && (relief.isPlacedForLoad(info, moves) || relief.isUpsetBy(info, 'replica', from, to))
     ? 'stays, because its move would make the load uneven'
     : moveObstacle(cluster, info, from, to, nowMs);
 }

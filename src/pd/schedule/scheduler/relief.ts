@@ -11,6 +11,7 @@ import { checkOptionalLeaderTarget } from '../filter/store-filter.ts';
 import { moveObstacle } from '../filter/move-obstacle.ts';
 import { type Refusal, refuse } from '../verdict.ts';
 import type { StoreLoad } from './load.ts';
+import type { RecentMoves } from './recent-moves.ts';
 
 /** Copies and splits cost more than a change of the leader, so a store must be this much further above the mean for them. */
 const COSTLY_MARGIN = 1.1;
@@ -50,11 +51,13 @@ export class Relief {
     return workOf(info).leader >= this.#hotWork;
   }
 
-  /** Whether the region was recently hot, and has far less load now. */
-  isBetweenBursts(info: RegionInfo): boolean {
+  /** Whether balancing must leave the region where it is. Between two bursts, its move would look harmless and upset the next one. */
+  isPlacedForLoad(info: RegionInfo, moves: RecentMoves): boolean {
     const peak = peakAt(info.loadPeaks, this.#nowMs);
     const peakWork = KEY_BYTES * peak.keys + peak.bytes;
-    return peakWork >= this.#hotWork && peakWork > BURST_RATIO * (KEY_BYTES * info.keysPerSecond + trafficOf(info));
+    const isBetweenBursts =
+      peakWork >= this.#hotWork && peakWork > BURST_RATIO * (KEY_BYTES * info.keysPerSecond + trafficOf(info));
+    return moves.wasMovedForLoad(isBetweenBursts ? 'any' : info.region.id, this.#nowMs);
   }
 
   /** A store that does not measure its time counts as busy. */

@@ -23,14 +23,16 @@ export function scheduleHotRegion(context: SchedulerContext, isResting: IsRestin
   const relief = new Relief(cluster, projectedLoads(cluster, controller), nowMs);
   // Reports are noisy after a split or a move, so a target is judged by its highest recent load, and a copy by the source's lowest.
   const targets = relief.stores.toReversed().map((load) => window.highest(load, workScore));
+  let steadyTargets: readonly StoreLoad[] | undefined;
   for (const kind of ['lead', 'replica'] as const) {
     const sources = relief.stores
       .map((load) => (kind === 'lead' ? load : window.lowest(load, workScore)))
       .filter((load) => relief.needs(kind, load) && !context.keepsLeaders(load.storeId));
     const hasRoom = controller.hasRoomFor(kind === 'lead' ? 'leader' : 'region', 1);
     for (const source of hasRoom ? sources.slice(0, SOURCES_MAX) : []) {
+      const open = relief.isSaturated(source) ? targets : (steadyTargets ??= targets.filter(({ storeId }) => !relief.expectsLoad(storeId)));
       for (const info of candidatesOn(context, relief, kind, source.storeId, isResting)) {
-        const group = moveOff(context, relief, { info, kind, source }, targets);
+        const group = moveOff(context, relief, { info, kind, source }, open);
         if (group !== undefined) {
           return group;
         }

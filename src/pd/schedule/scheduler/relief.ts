@@ -53,11 +53,23 @@ export class Relief {
 
   /** Whether balancing must leave the region where it is. Between two bursts, its move would look harmless and upset the next one. */
   isPlacedForLoad(info: RegionInfo, moves: RecentMoves): boolean {
+    return moves.wasMovedForLoad(this.#isBetweenBursts(info) ? 'any' : info.region.id, this.#nowMs);
+  }
+
+  /** Whether a store leads a region whose load is about to return, which makes it look like a better target than it is. */
+  expectsLoad(store: StoreId): boolean {
+    const { tree } = this.#cluster;
+    return tree
+      .ofStore(store)
+      .working.values()
+      .map((id) => tree.get(id) as RegionInfo)
+      .some((info) => info.leader?.storeId === store && this.#isBetweenBursts(info));
+  }
+
+  #isBetweenBursts(info: RegionInfo): boolean {
     const peak = peakAt(info.loadPeaks, this.#nowMs);
     const peakWork = KEY_BYTES * peak.keys + peak.bytes;
-    const isBetweenBursts =
-      peakWork >= this.#hotWork && peakWork > BURST_RATIO * (KEY_BYTES * info.keysPerSecond + trafficOf(info));
-    return moves.wasMovedForLoad(isBetweenBursts ? 'any' : info.region.id, this.#nowMs);
+    return peakWork >= this.#hotWork && peakWork > BURST_RATIO * (KEY_BYTES * info.keysPerSecond + trafficOf(info));
   }
 
   /** A store that does not measure its time counts as busy. */

@@ -9,6 +9,7 @@
  *
  * Stores only report, and ask before they split. The held ranges are stored, so no restart and no new leader ends one.
  */
+import { assert } from '../../base/assert.ts';
 import { equalBytes } from '../../base/bytes.ts';
 import { type KeyRange, rangeCovers, rangesEqual, rangesOverlap } from '../../base/key-range.ts';
 import { formatDurationMs } from '../../base/units.ts';
@@ -270,6 +271,7 @@ export class Affinities {
     }
     if (this.isHeld(affinity) && obstacle === undefined && regions.length > 1) {
       affinity.merging = coreOf(run, group);
+      assert(rangesOverlap(range, affinity.merging), 'an affinity merges the regions of its own keys');
     }
   }
 

@@ -1,4 +1,5 @@
 /** Decides when a held region does harm, and remembers for how long its keys are then not kept together. */
+import { assert } from '../../base/assert.ts';
 import type { RegionId } from '../../base/ids.ts';
 import { type KeyRange, rangesEqual, rangesOverlap } from '../../base/key-range.ts';
 import { formatDurationMs } from '../../base/units.ts';
@@ -119,6 +120,7 @@ export class Releases {
     );
     const doubled = cause === 'size' ? [] : earlier.map(({ pauseMs }) => 2 * pauseMs);
     const pauseMs = Math.min(PAUSE_MS_MAX, Math.max(CAUSES[cause].pauseMs, ...doubled));
+    assert(pauseMs >= CAUSES[cause].pauseMs, 'a pause is never shorter than the first one');
     this.#all.push({ range, cause, pauseMs, untilMs: nowMs + pauseMs });
     return pauseMs;
   }

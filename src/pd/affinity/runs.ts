@@ -1,4 +1,5 @@
 /** Finds the run of regions that a group of keys needs, and judges whether it can be one region. It changes nothing. */
+import { assert } from '../../base/assert.ts';
 import { keyAfter } from '../../base/bytes.ts';
 import { intersectRanges, type KeyRange, rangeContains, rangesEqual } from '../../base/key-range.ts';
 import { sumOf } from '../../base/sum.ts';
@@ -82,6 +83,7 @@ export function runOf({ tree }: Cluster, samples: Samples, group: KeyGroup): Run
 
 /** Returns a short range across all boundaries of a run with several regions. No split at the edge of its group cuts that range. */
 export function coreOf({ regions }: Run, { ends }: KeyGroup): KeyRange {
+  assert(regions.length > 1, 'only a run with several regions has boundaries');
   const first = (regions[0] as RegionInfo).region.range;
   const start = ends.findLast(({ key }) => rangeContains(first, key))?.key ?? first.start;
   return { start, end: keyAfter((regions.at(-1) as RegionInfo).region.range.start) };

@@ -30,7 +30,9 @@ export function scheduleHotRegion(context: SchedulerContext, isResting: IsRestin
       .filter((load) => relief.needs(kind, load) && !context.keepsLeaders(load.storeId));
     const hasRoom = controller.hasRoomFor(kind === 'lead' ? 'leader' : 'region', 1);
     for (const source of hasRoom ? sources.slice(0, SOURCES_MAX) : []) {
-      const open = relief.isSaturated(source) ? targets : (steadyTargets ??= targets.filter(({ storeId }) => !relief.expectsLoad(storeId)));
+      const open = relief.isSaturated(source)
+        ? targets
+        : (steadyTargets ??= targets.filter(({ storeId }) => !relief.expectsLoad(storeId)));
       for (const info of candidatesOn(context, relief, kind, source.storeId, isResting)) {
         const group = moveOff(context, relief, { info, kind, source }, open);
         if (group !== undefined) {

@@ -122,3 +122,19 @@ test('a pattern has the types of its view, and one that cannot match is refused'
   await expect(issues.changes({ stream: 'other', pattern: PATTERN }).ready).rejects.toThrow('can match the pattern');
   await expect(issues.changes({ group: 'other', pattern: PATTERN }).ready).rejects.toThrow('can match the pattern');
 });
+
+test('a group refuses a task that would skip the changes of its other tasks', async () => {
+  const { rows } = viewsOf('shared');
+  await db.admin().streams.create('shared', { prefix: 'shared/' });
+  const join = (pattern?: typeof PATTERN | readonly string[]) => rows.changes({ group: 'shared', pattern });
+  const refused = (text: string) => ({ reason: 'GroupDiffers', message: expect.stringContaining(text) });
+  const unfiltered = join();
+  await unfiltered.ready;
+  await expect(join(PATTERN).ready).rejects.toMatchObject(refused('running tasks without a pattern'));
+  await unfiltered.close();
+  await using first = join(PATTERN);
+  await first.ready;
+  await expect(join(['tracker', 'acme']).ready).rejects.toMatchObject(refused('another pattern'));
+  await using second = join(PATTERN);
+  await second.ready;
+});

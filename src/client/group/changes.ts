@@ -21,7 +21,7 @@ import { requireFlag } from '../core/stray-fields.ts';
 const ACK_TIMEOUT_MS = 300_000;
 
 export interface ChangesOptions<K = unknown> extends JoinOptions {
-  /** Delivers only the changes of array keys that start with this pattern, and acknowledges the others. All tasks need the same one. */
+  /** Delivers only the changes of array keys that start with this pattern, and acknowledges the others. A group refuses a second pattern. */
   readonly pattern?: KeyPattern<K> | undefined;
   /** Acknowledges each change, or batch, when the loop asks for the next one. */
   readonly autoAck?: boolean | undefined;
@@ -106,6 +106,7 @@ export class GroupChanges<K, V> implements AsyncIterable<GroupChange<K, V>>, Asy
     this.#watchAcks(requireTimeoutMs(ackTimeoutMs, 'ackTimeoutMs') ?? ACK_TIMEOUT_MS);
     const started = groups.run({
       ...joining,
+      pattern: view.filter?.id,
       signal: this.#stop.signal,
       openSink: ({ stream, onSkipped }) => this.#openSink(stream, onSkipped),
     });

@@ -8,8 +8,9 @@ import { groupSettings } from '../../taskgroup/settings.ts';
 import type { GroupOrigin, RunningTask } from '../../taskgroup/task-options.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { openBackend, requireBrokers, withoutOptions } from './backend.ts';
-import { openGroup } from './coordinator-calls.ts';
+import { coordinatorCalls, openGroup } from './coordinator-calls.ts';
 import type { GroupSummary, RunOptions } from './options.ts';
+import { requirePattern } from './stored-pattern.ts';
 
 /** @param known the group, unless it is new */
 export async function startTask(
@@ -18,7 +19,7 @@ export async function startTask(
   origin: GroupOrigin,
   options: RunOptions,
 ): Promise<RunningTask> {
-  const { group: name, kafka, signal, ordinal, onStatus } = options;
+  const { group: name, kafka, signal, ordinal, onStatus, pattern } = options;
   const { clock, rng } = core.env;
   const config = known?.config ?? {};
   checkConfig(config);
@@ -33,6 +34,9 @@ export async function startTask(
     await requireBrokers(core, kafka, signal);
   }
   const group = await openGroup(core, { name, stream: stream.name, brokers });
+  if (pattern !== undefined) {
+    await requirePattern(coordinatorCalls(core, group), name, known, pattern);
+  }
   const backend = await openBackend(core, group, options);
   const task = runTask({
     ...origin,

@@ -1,5 +1,5 @@
 /** Selects changes by a pattern of array keys. It compares stored bytes, because the codecs of a view cannot read other tables. */
-import { compareBytes, concatBytes, startsWith } from '../../base/bytes.ts';
+import { compareBytes, concatBytes, startsWith, toHex } from '../../base/bytes.ts';
 import { type KeyRange, rangeCovers, rangesOverlap } from '../../base/key-range.ts';
 import { elementEnd, tuplePrefixEnd } from '../../base/tuple-encoding.ts';
 import type { RawChange } from '../../changestream/change.ts';
@@ -28,6 +28,11 @@ export class KeyFilter {
     this.#elements = encodePattern(codec, pattern);
     const fixed = this.#elements.slice(0, [...this.#elements, undefined].indexOf(undefined));
     this.range = below(concatBytes(prefix, ...(fixed as Uint8Array[])));
+  }
+
+  /** Two filters that select the same keys with the same elements have the same text. */
+  get id(): string {
+    return [this.#prefix, ...this.#elements].map((bytes) => (bytes === undefined ? '*' : toHex(bytes))).join('');
   }
 
   /** Whether the key of a change matches. A deleted range is selected unless it cannot have held a matching key. */

@@ -25,7 +25,7 @@ export const PLACEMENT_CODES: readonly CodeEntry[] = entriesOf('placement servic
   ['InvalidArgument', 'The request is invalid.', 'Read the message.'],
   // Task groups.
   ['GroupNotFound', 'The task group does not exist or was dropped.', 'braid group list.'],
-  ['GroupDiffers', 'The group reads a different stream or uses a different backend.', 'braid group describe NAME.'],
+  ['GroupDiffers', 'The group has a different stream, backend or pattern.', 'braid group describe NAME.'],
   ['GroupActive', 'Tasks of the group are running.', 'Stop them first.'],
   ['GroupLimit', 'There are too many groups, tasks or checkpoints.', 'Stop tasks, or braid group drop NAME.'],
   ['TaskNotFound', 'The group has no such task.', 'braid group describe NAME.'],

@@ -15,8 +15,8 @@ export interface BusyPartition {
   readonly group: string;
   readonly tasks: number;
   readonly range: KeyRange;
-  /** The share of one task's time that it takes. */
-  readonly busyPercent: number;
+  /** The share of one task's time that it takes. It is undefined until a new partition has been measured. */
+  readonly busyPercent: number | undefined;
   readonly lagMs: number;
 }
 
@@ -27,6 +27,9 @@ export function checkTasks(partitions: readonly BusyPartition[], regions: readon
     if (regions.some(({ region }) => rangesOverlap(range, region.range))) {
       if (lagMs >= BEHIND_MS) {
         return refuse('WouldSplitAgain', `group ${group} has not caught up with their changes`, TASKS_HINT);
+      }
+      if (busyPercent === undefined) {
+        return refuse('WouldSplitAgain', `group ${group} has only begun to read their changes`, 'wait for a minute');
       }
       percents.set(group, (percents.get(group) ?? 0) + busyPercent);
     }

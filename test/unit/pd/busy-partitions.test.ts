@@ -1,6 +1,10 @@
 /** From the waits of a task to the partitions that placement respects. */
 import { expect, test } from 'vitest';
+import { FULL_RANGE } from '../../../src/base/key-range.ts';
 import { partitionKey } from '../../../src/meta/partition-record.ts';
+import { tsAt } from '../../../src/meta/timestamp.ts';
+import { checkTasks } from '../../../src/pd/cluster/busy-partitions.ts';
+import type { RegionInfo } from '../../../src/pd/cluster/region-info.ts';
 import type { GroupCoordinator } from '../../../src/pd/taskgroup/coordinator.ts';
 import { busyPartitionsOf } from '../../../src/pd/taskgroup/partitions.ts';
 import { SinkTime } from '../../../src/taskgroup/run/sink-time.ts';
@@ -33,4 +37,29 @@ test.each([
   const group = { head: { name: 'g' }, checkpoints: new Map([[checkpoint.key, checkpoint]]) };
   const coordinator = { group, liveMembers: numbered(tasks, () => ({})) } as unknown as GroupCoordinator;
   expect(busyPartitionsOf(coordinator, 5_000)).toMatchObject(expected);
+});
+
+test.each([
+  ['is new and follows a busy parent', 80, 5_000, 'group g has only begun to read their changes'],
+  ['is new and follows an idle parent', undefined, 5_000, undefined],
+  ['has stayed idle for a minute', 80, 61_000, undefined],
+])('the merge of a partition that %s', (_, busyPercent, nowMs, message) => {
+  const common = { start: '', end: '', startTs: '0', children: [], owner: '' };
+  const progress = { ts: '0', number: 0, watermark: String(tsAt(nowMs)) };
+  const records = {
+    '1-0': { ...common, state: 'FINISHED', parents: [], progress: { ...progress, busyPercent } },
+    '1-1': { ...common, state: 'OPEN', parents: ['1-0'], progress },
+  };
+  const checkpoints = new Map(
+    Object.entries(records).map(([token, record]) => [
+      token,
+      { key: partitionKey(token), value: JSON.stringify(record), version: 1 },
+    ]),
+  );
+  const coordinator = {
+    group: { head: { name: 'g' }, checkpoints },
+    liveMembers: [{}, {}],
+  } as unknown as GroupCoordinator;
+  const regions = [{ region: { range: FULL_RANGE } } as RegionInfo];
+  expect(checkTasks(busyPartitionsOf(coordinator, nowMs), regions)?.message).toBe(message);
 });

@@ -203,6 +203,7 @@ export class Affinities {
     this.#current = new Map();
     this.#lost = this.#lost.filter(({ seenMs }) => nowMs - seenMs <= SAMPLE_AGE_MS_MAX);
     this.#releaseHarmful(nowMs);
+    cluster.splitForTasks = this.#releases.pausedFor('group', nowMs);
     for (const group of this.#groups) {
       const run = runOf(cluster, this.#samples, group);
       if (run !== undefined) {

@@ -75,6 +75,10 @@ export class Releases {
     this.#all = this.#all.filter(({ cause }) => cause !== 'size');
   }
 
+  pausedFor(cause: ReleaseCause, nowMs: number): KeyRange[] {
+    return this.#all.filter((one) => one.cause === cause && nowMs < one.untilMs).map(({ range }) => range);
+  }
+
   obstacle(range: KeyRange, nowMs: number): Refusal | undefined {
     const release = this.#all.find((one) => nowMs < one.untilMs && rangesOverlap(one.range, range));
     if (release === undefined) {

@@ -146,7 +146,7 @@ export function mergeObstacle(
 export function loadObstacle(cluster: Cluster, samples: Samples, regions: readonly RegionInfo[]): Refusal | undefined {
   const percent = mergedPercent(cluster, samples, regions);
   return percent <= mergedPercentMax(samples, regions)
-    ? checkTasks(cluster.busyPartitions, regions)
+    ? checkTasks(cluster, regions)
     : refuse(
         'WouldSplitAgain',
         `one store would need about ${Math.round(percent)} % of a core for their load`,

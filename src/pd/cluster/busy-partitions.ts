@@ -20,10 +20,22 @@ export interface BusyPartition {
   readonly lagMs: number;
 }
 
+export interface TaskNeeds {
+  readonly busyPartitions: readonly BusyPartition[];
+  readonly splitForTasks: readonly KeyRange[];
+}
+
 /** Returns why a task could not keep up with these neighbors as one region. */
-export function checkTasks(partitions: readonly BusyPartition[], regions: readonly RegionInfo[]): Refusal | undefined {
+export function checkTasks(
+  { busyPartitions, splitForTasks }: TaskNeeds,
+  regions: readonly RegionInfo[],
+): Refusal | undefined {
+  // A merge in a quiet moment would last, because a paused affinity splits nothing.
+  if (splitForTasks.some((range) => regions.every(({ region }) => rangesOverlap(range, region.range)))) {
+    return refuse('WouldSplitAgain', 'they were recently split for the tasks of a group', TASKS_HINT);
+  }
   const percents = new Map<string, number>();
-  for (const { group, range, busyPercent, lagMs } of partitions) {
+  for (const { group, range, busyPercent, lagMs } of busyPartitions) {
     if (regions.some(({ region }) => rangesOverlap(range, region.range))) {
       if (lagMs >= BEHIND_MS) {
         return refuse('WouldSplitAgain', `group ${group} has not caught up with their changes`, TASKS_HINT);

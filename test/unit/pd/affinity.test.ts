@@ -306,6 +306,21 @@ test('a group that falls behind gets a partition for each task, also in a small 
   expect([world.regionsIn(BOTH), Math.max(...world.lagsMs.values())]).toEqual([4, 0]);
 });
 
+test('a quiet time during the pause does not take the partitions from a group', () => {
+  const world = new AffinityWorld(withPlacementDefaults({}));
+  const busy = [{ ...ORDERS, keysPerSecond: 140 }];
+  world.data.push({ area: BOTH, bytes: MIB });
+  world.loads = busy;
+  world.run(2 * MINUTE);
+  world.group = { tasks: 4, changesPerTask: 36 };
+  world.run(4 * MINUTE);
+  world.loads = [];
+  world.run(15 * MINUTE);
+  world.loads = busy;
+  world.run(5 * MINUTE);
+  expect([world.regionsIn(BOTH), Math.max(...world.lagsMs.values())]).toEqual([4, 0]);
+});
+
 test('a group that works off an old backlog leaves the region whole', () => {
   const world = merged();
   world.group = { tasks: 4, changesPerTask: 5_000 };

@@ -61,5 +61,7 @@ test.each([
     liveMembers: [{}, {}],
   } as unknown as GroupCoordinator;
   const regions = [{ region: { range: FULL_RANGE } } as RegionInfo];
-  expect(checkTasks(busyPartitionsOf(coordinator, nowMs), regions)?.message).toBe(message);
+  expect(
+    checkTasks({ busyPartitions: busyPartitionsOf(coordinator, nowMs), splitForTasks: [] }, regions)?.message,
+  ).toBe(message);
 });

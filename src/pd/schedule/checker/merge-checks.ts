@@ -410,7 +410,7 @@ function checkSplitAgain(context: MergeCheckContext, source: RegionInfo, target:
 function checkLoad({ cluster, nowMs }: MergeCheckContext, source: RegionInfo, target: RegionInfo): Refusal | undefined {
   const sum = addUsage(usageOf(source, nowMs), usageOf(target, nowMs));
   if (isQuiet(cluster.config, sum)) {
-    return checkTasks(cluster.busyPartitions, [source, target]);
+    return checkTasks(cluster, [source, target]);
   }
   const predicate = `together recently served up to ${sum.keysPerSecond} keys and ${formatBytes(sum.bytesPerSecond)} per second`;
   const hint =

@@ -10,7 +10,7 @@ import { adminMethods } from '../../rpc/services/admin.ts';
 import { type RegionDetails, type WireHeader, type WireRefusal, regionDetailsFromWire } from './admin-wire.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { OPERATOR_WAIT_MS_MAX } from '../core/defaults.ts';
-import { AbortError, BraidError, RefusedError } from '../core/errors.ts';
+import { AbortError, BraidError, InvalidArgumentError, RefusedError } from '../core/errors.ts';
 import type { CallOptions } from '../core/options.ts';
 import { refuseStrayFields } from '../core/stray-fields.ts';
 
@@ -138,6 +138,18 @@ export interface ApplyOptions extends CallOptions {
   readonly certificates?: readonly Certificate[] | undefined;
 }
 
+/** A list can be an array key, so an element that JSON would turn into another value would select other keys. */
+function refuseChangedElement(this: Record<string, unknown>, name: string, value: unknown): unknown {
+  const given = this[name];
+  if (Array.isArray(this) && (typeof given === 'bigint' || (typeof value === 'string' && typeof given !== 'string'))) {
+    const type = typeof given === 'bigint' ? 'a bigint' : 'an object such as a Date';
+    throw new InvalidArgumentError(`element ${name} of a list in a document is ${type}, which JSON cannot hold`, {
+      hint: 'write the string or number that the key has; other keys need a range with encoding: hex',
+    });
+  }
+  return value;
+}
+
 export class Documents {
   readonly #calls: DocumentCalls;
 
@@ -149,10 +161,10 @@ export class Documents {
    * Creates and changes documents atomically: either all are applied or none.
    * @throws DocumentsRefusedError
    */
-  apply(documents: readonly unknown[], options: ApplyOptions = {}): Promise<readonly DocumentResult[]> {
+  async apply(documents: readonly unknown[], options: ApplyOptions = {}): Promise<readonly DocumentResult[]> {
     const request = {
       header: this.#calls.header(),
-      documents: documents.map((document) => JSON.stringify(document) ?? 'null'),
+      documents: documents.map((document) => JSON.stringify(document, refuseChangedElement) ?? 'null'),
       dryRun: options.dryRun ?? false,
       force: options.force ?? false,
       certificates: [...(options.certificates ?? [])],

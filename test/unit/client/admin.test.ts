@@ -77,6 +77,21 @@ async function open(build: (builder: ServiceBuilder, requests: unknown[]) => Ser
 }
 
 describe('AdminClient', () => {
+  test.each([new Date(0), 1n])('a document with %o in an array key is not sent', async (element) => {
+    const { cluster, admin, requests } = await open((builder, log) =>
+      builder.unary(adminMethods.applyDocuments, (request) => {
+        log.push(request);
+        return { results: [] };
+      }),
+    );
+    const stream = { kind: 'Stream', metadata: { name: 's' }, spec: { prefix: ['day', element] } };
+    await expect(cluster.clock.drive(admin.documents.apply([stream]))).rejects.toMatchObject({
+      code: 'InvalidArgument',
+      message: expect.stringContaining('element 1 of a list'),
+    });
+    expect(requests).toEqual([]);
+  });
+
   test('a refusal becomes an error with its stable word, and nothing is sent twice', async () => {
     const { cluster, admin, requests } = await open((builder, log) =>
       builder.unary(adminMethods.mergeRegion, (request) => {

@@ -65,3 +65,18 @@ test.each([
     checkTasks({ busyPartitions: busyPartitionsOf(coordinator, nowMs), splitForTasks: [] }, regions)?.message,
   ).toBe(message);
 });
+
+test.each([
+  ['one group add up', 'g', 'one task of group g would need about 80 % of its time for their changes'],
+  ['different groups stay apart', 'h', undefined],
+])('the shares of %s in a merge', (_, second, message) => {
+  const busyPartitions = ['g', second].map((group) => ({
+    group,
+    tasks: 2,
+    range: FULL_RANGE,
+    busyPercent: 40,
+    lagMs: 0,
+  }));
+  const regions = [{ region: { range: FULL_RANGE } } as RegionInfo];
+  expect(checkTasks({ busyPartitions, splitForTasks: [] }, regions)?.message).toBe(message);
+});

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import { sumOf } from '../../../src/base/sum.ts';
-import { MIB } from '../../../src/base/units.ts';
+import { GIB, MIB } from '../../../src/base/units.ts';
 import { numbered } from '../../support/stubs.ts';
 import { R, S, type TrueRegion, World } from './world.ts';
 
@@ -19,11 +19,13 @@ const placeOf = (key: Uint8Array): number => (key.length === 0 ? 0 : Number(from
 class TableWorld extends World {
   load = { reads: 0, writes: 0 };
   canSplit = true;
+  /** Stores with a disk of 1 GiB. */
+  readonly small = new Set<number>();
   readonly stores: number[];
 
-  constructor(count: number) {
+  constructor(count: number, locationLabels: string[] = []) {
     const stores = numbered(count, (i) => i + 1);
-    super({ warmupMaxMs: 0 }, stores);
+    super({ warmupMaxMs: 0, locationLabels }, stores);
     this.stores = stores;
     this.region({ id: 1, end: keyAt(PLACES), on: ['1', '2', '3'] });
     for (const i of stores) {
@@ -59,6 +61,7 @@ class TableWorld extends World {
       for (const store of this.stores) {
         const busyPercent = Math.min(100, Math.round(this.#cpuOf(store)));
         this.beat(store, {
+          ...(this.small.has(store) && { capacityBytes: GIB, availableBytes: GIB, usedBytes: 0 }),
           health: { incarnation: 1, cpuPercent: 0, busyPercent, observations: [], wasStarved: false },
         });
       }
@@ -190,4 +193,32 @@ test('a saturated store that nothing can relieve is reported, and its region sta
   world.canSplit = true;
   world.run(5);
   expect(world.placement.coordinator.overloadWarnings()).toEqual([]);
+});
+
+test('a hot region keeps a replica in every zone, although that leaves two stores saturated', () => {
+  const world = new TableWorld(6, ['zone']);
+  for (const store of world.stores) {
+    world.addStore(store, [{ key: 'zone', value: `z${Math.min(store, 3)}` }]);
+  }
+  world.run(2);
+  const { length } = world.ended;
+  world.load = WRITES;
+  world.run(5);
+  const removals = world.ended
+    .slice(length)
+    .flatMap(({ steps }) => steps.filter((step) => step.type === 'remove-peer'));
+  expect(new Set(removals.map(({ storeId }) => storeId)).intersection(new Set([1, 2]))).toEqual(new Set());
+  expect(removals.length).toBeGreaterThan(0);
+});
+
+test('a hot region is not copied to a store whose disk is too small for it', () => {
+  const world = new TableWorld(4);
+  world.small.add(4);
+  world.truth(1).sizeBytes = 2 * GIB;
+  world.splitTruth(1, [utf8(keyAt(256)), utf8(keyAt(512)), utf8(keyAt(768))]);
+  world.canSplit = false;
+  world.load = READS;
+  world.run(5);
+  expect(world.table.filter(({ region }) => region.peers.some(({ storeId }) => storeId === 4))).toEqual([]);
+  expect(world.busiestShare).toBe(0.5);
 });

@@ -69,7 +69,7 @@ function lowerPriority(pid: number): void {
 }
 
 /**
- * With `NODE_EXTRA_CA_CERTS`, Node.js 20 parses all root certificates at every start, which takes longer than a short command of braid.
+ * With `NODE_EXTRA_CA_CERTS`, Node.js parses those certificates at every start, which slows down every short command of braid.
  * The tests start thousands of processes, and only npm contacts other hosts. So they omit the variable if npm has its own certificates.
  */
 function inheritedEnvironment(): NodeJS.ProcessEnv {

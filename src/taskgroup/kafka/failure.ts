@@ -68,10 +68,11 @@ export const reasonOf = (error: unknown): string | undefined => refusalOf(error)
 export const responseOf = (error: unknown): unknown =>
   causesOf(error).find(({ response }) => response !== undefined)?.response;
 
-/** Whether the peer accepted the connection, and closed it instead of answering. */
+/** Whether the peer accepted the connection, and closed it or sent a TLS alert instead of answering. */
 export const isHangUp = (error: unknown): boolean =>
   causesOf(error).some(
-    ({ code, message }) => code === 'ECONNRESET' || code === 'EPIPE' || message === 'Connection closed',
+    ({ code, message }) =>
+      code === 'ECONNRESET' || code === 'EPIPE' || ['Connection closed', 'Broker requires TLS.'].includes(message),
   );
 
 /** The id that a coordinator hands out by refusing the first request to join. */

@@ -84,7 +84,11 @@ export async function startStatusServer(
       return;
     }
     const page = findPage(routes, request.url ?? '/');
-    answer(response, page ?? jsonPage({ error: `no page ${path}`, pages: Object.keys(routes) }, 404));
+    answer(
+      response,
+      page ??
+        jsonPage({ error: `no page ${path}; "braid ctl" shows settings and regions`, pages: Object.keys(routes) }, 404),
+    );
   });
   server.headersTimeout = HEADERS_TIMEOUT_MS;
   server.maxConnections = CONNECTIONS_MAX;

@@ -104,6 +104,13 @@ export const isByItself = ({ changeId }: Maintenance): boolean => changeId.inclu
 /** How a leader ends a reload: the region is given back, or stays away because no majority of its replicas agrees. */
 export type ReloadEnd = 'done' | 'unclear';
 
+/** Returns the id of the change that ends a reload. It lists the stores whose replicas did not take part. */
+export const reloadEndId = (holder: string, how: ReloadEnd, uncompared: readonly number[]): string =>
+  [holder, ...uncompared.map((storeId) => `without-${storeId}`), how].join('/');
+
+export const wasCompared = ({ changeId }: Maintenance, storeId: number): boolean =>
+  !changeId.split('/').includes(`without-${storeId}`);
+
 /** Whether a reload has left the region for people to decide on. */
 export const isUndecided = ({ changeId }: Maintenance): boolean => changeId.endsWith('/unclear');
 
@@ -211,7 +218,3 @@ export function unequalModes(
         message: `region ${source.id} is ${from.mode}, region ${target.id} is ${to.mode}`,
       };
 }
-
-/** The remark in the result of a reload about a replica that did not take part. Commands recognize it by these words. */
-export const uncomparedRemark = (storeId: number): string =>
-  `the replica on store ${storeId} is compared before it serves`;

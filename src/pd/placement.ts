@@ -465,13 +465,14 @@ export class Placement {
   #reportEnd(operator: Operator, text: string): void {
     const event: EventInput = {
       type: 'operator-ended',
+      ...(operator.status === 'success' && { subtype: 'success' }),
       message: `operator ${operator.id} (${operator.brief}) ${text}`,
       regionId: operator.regionId,
       operatorId: operator.id,
       actor: operator.maker,
     };
     if (operator.reason?.code !== 'AdminStop' && this.#audited.has(operator)) {
-      this.auditedEvent(event, operator.status === 'success' ? goalOf(operator.steps) : undefined);
+      this.auditedEvent(event);
     } else {
       this.event(event);
     }

@@ -26,7 +26,7 @@ export async function applyRestore(job: RestoreJob, plan: RestorePlan): Promise<
       const replaced = conflicts - kept;
       await options.onEvent?.({ type: 'planned', added: written - replaced, replaced, deleted });
     }
-    await admin.auditRestore(auditText(job), limits);
+    await admin.auditRestore(auditText(job), { ...limits, isArchive: job.backup.isPointInTime });
   }
   // Documents come before the entries, so that Partitions and placement rules decide where those are stored.
   const documents = await restoreDocuments(admin, plan.documents, { ...limits, dryRun: isDryRun });

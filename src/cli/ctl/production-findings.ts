@@ -26,7 +26,7 @@ export interface ProductionFacts {
   readonly users: readonly Pick<User, 'read' | 'write' | 'fingerprints' | 'acceptByName'>[];
   readonly archives: readonly Pick<ArchiveStatus, 'location' | 'newestPointUnixMs'>[];
   /** The entries of the audit log that record a restore, oldest first. */
-  readonly restores: readonly Pick<AuditEntry, 'unixMs' | 'message'>[];
+  readonly restores: readonly Pick<AuditEntry, 'unixMs' | 'subtype'>[];
   readonly nowMs: number;
 }
 
@@ -139,7 +139,7 @@ const monitoring = ({ told }: ProductionFacts): ProductionFinding[] =>
   );
 
 function rehearsal({ restores, archives, nowMs }: ProductionFacts): ProductionFinding[] {
-  const last = restores.findLast(({ message }) => message.includes(' of the archive of cluster '));
+  const last = restores.findLast(({ subtype }) => subtype === 'archive');
   const location = archives.find((archive) => archive.location !== undefined)?.location;
   return ofCluster(
     last === undefined || nowMs - last.unixMs > REHEARSAL_AGE_MAX_MS,

@@ -593,6 +593,8 @@ export interface AuditEntry {
   readonly unixMs: number;
   /** The type of the corresponding cluster event. */
   readonly type: string;
+  /** `success` for an operator that has ended so, `removing` for the start of a store's removal, and `archive` for a restore of one. */
+  readonly subtype?: string;
   readonly message: string;
   readonly regionId: number | undefined;
   readonly storeId: number | undefined;
@@ -980,8 +982,9 @@ export const eventsFromWire = (reply: WireEvents): ClusterEvents => ({
 });
 
 export const auditFromWire = ({ entries, oldestSequence, lastSequence }: WireAudit): AuditPage => ({
-  entries: entries.map(({ certificate, ...entry }) => ({
+  entries: entries.map(({ certificate, subtype, ...entry }) => ({
     ...entry,
+    ...(subtype !== undefined && { subtype }),
     ...(certificate !== '' && { certificate }),
     regionId: given(entry.regionId),
     storeId: given(entry.storeId),

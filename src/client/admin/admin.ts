@@ -905,8 +905,12 @@ export class AdminClient implements AsyncDisposable {
   }
 
   /** Records in the audit log that a restore begins. */
-  async auditRestore(description: string, options?: CallOptions): Promise<void> {
-    await this.#read(adminMethods.auditRestore, { header: this.#header(), description }, options);
+  async auditRestore(
+    description: string,
+    options?: CallOptions & { readonly isArchive?: boolean | undefined },
+  ): Promise<void> {
+    const request = { header: this.#header(), description, isArchive: options?.isArchive === true };
+    await this.#read(adminMethods.auditRestore, request, options, ['isArchive']);
   }
 
   /**

@@ -98,4 +98,4 @@ assert(BATCH_BYTES_TARGET <= ENTRY_BYTES_MAX, 'a message target above the entry 
 assert(SCAN_PAGE_DEFAULT <= SCAN_PAGE_MAX, 'default page above the maximum');
 assert(REGION_BACKOFF_CAP_MS <= STORE_BACKOFF_CAP_MS, 'a region must not wait longer than a store');
 
-export { AFTER_DRAIN, DRAINED, uncomparedRemark } from '../../meta/maintenance.ts';
+export { AFTER_DRAIN, DRAINED } from '../../meta/maintenance.ts';

@@ -7,7 +7,7 @@ import type { RegionId, StoreId } from '../../base/ids.ts';
 import { rangeCovers, rangesEqual } from '../../base/key-range.ts';
 import { isByItself, maintenanceOf } from '../../meta/maintenance.ts';
 import { findPeer, type Region } from '../../meta/region.ts';
-import { AUDIT_NAME_CHARS_MAX, AUDIT_TEXT_CHARS_MAX, type AuditInput } from '../state/audit-log.ts';
+import { AUDIT_NAME_CHARS_MAX, AUDIT_TEXT_CHARS_MAX, type AuditInput, type AuditSubtype } from '../state/audit-log.ts';
 import type { RegionInfo } from './region-info.ts';
 
 export type EventType =
@@ -54,6 +54,7 @@ export interface ClusterEvent {
   readonly sequence: number;
   readonly wallMs: number;
   readonly type: EventType;
+  readonly subtype?: AuditSubtype | undefined;
   readonly message: string;
   readonly regionId?: RegionId;
   /** The region that a `merge` has removed. */
@@ -83,6 +84,7 @@ export type EventInput = Omit<ClusterEvent, 'sequence' | 'wallMs' | 'audit'>;
 export const auditOf = (event: EventInput, wallMs: number): AuditInput => ({
   wallMs: Math.max(0, Math.floor(wallMs)),
   type: event.type,
+  ...(event.subtype !== undefined && { subtype: event.subtype }),
   message: event.message.substring(0, AUDIT_TEXT_CHARS_MAX),
   actor: (event.actor ?? '').substring(0, AUDIT_TEXT_CHARS_MAX),
   reason: (event.reason ?? '').substring(0, AUDIT_TEXT_CHARS_MAX),

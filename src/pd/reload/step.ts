@@ -1,6 +1,6 @@
 /** What a reload does next, judged by the regions as they were reported. Only plans: nothing takes effect here. */
 import { rangesEqual } from '../../base/key-range.ts';
-import { isMade, isUndecided, maintenanceOf } from '../../meta/maintenance.ts';
+import { isMade, isUndecided, maintenanceOf, wasCompared } from '../../meta/maintenance.ts';
 import type { RegionInfo } from '../cluster/region-info.ts';
 import type { RegionTree } from '../cluster/region-tree.ts';
 import { changeIdOf, passed, type ReloadJob, type ReloadOrder, type ReloadTurn, withResult } from './job.ts';
@@ -31,9 +31,13 @@ export function nextStep(job: ReloadJob, tree: RegionTree): ReloadStep {
     if (state.lock?.kind === 'reload') {
       return { type: 'comparing', turn, info };
     }
-    return isUndecided(state)
-      ? ended('ReplicaDamaged', `region ${turn.regionId} stays unavailable: ${state.reason}`)
-      : ended('', state.reason);
+    if (isUndecided(state)) {
+      return ended('ReplicaDamaged', `region ${turn.regionId} stays unavailable: ${state.reason}`);
+    }
+    // A majority can finish a reload. That is not what was asked for if the files of the named store were never read.
+    return wasCompared(state, job.storeId)
+      ? ended('', state.reason)
+      : ended('StoreNotCompared', `store ${job.storeId} did not answer, so only the other replicas were compared`);
   }
   if (state.version > turn.version + 1) {
     // One of the changes may have been the lock, and somebody has broken it: it is not taken again against their will.

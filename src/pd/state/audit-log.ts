@@ -17,6 +17,16 @@ export const AUDIT_NAME_CHARS_MAX = 128;
 /** What an entry takes besides its texts. */
 const ENTRY_BYTES = 64;
 
+/** Distinguishes entries of one type: an operator's success, the start of a store's removal, and the restore of an archive. */
+export type AuditSubtype = 'success' | 'removing' | 'archive';
+
+/** Versions before 0.15.0 stored no subtype, so the entries that they wrote get it from their text. */
+const SUBTYPES_OF_OLD_ENTRIES: ReadonlyMap<string, readonly [RegExp, AuditSubtype]> = new Map([
+  ['operator-ended', [/ended with success$/, 'success']],
+  ['store-state', [/(?:is to be|was set to) removing$/, 'removing']],
+  ['restore', [/ of the archive of cluster /, 'archive']],
+]);
+
 /** An entry before it has its place. */
 export interface AuditInput {
   /** Wall clock of the lead that took the request. */
@@ -30,8 +40,9 @@ export interface AuditInput {
   readonly reason: string;
   /** The name in the actor's certificate. Older members drop it, so it does not count towards the size of the log. */
   readonly certificate?: string;
-  /** The goal that an operator was started with, or that it has reached at its end, as JSON. Older members drop it too. */
+  /** The goal that an operator was started with, as JSON. Older members drop it too. */
   readonly goal?: string;
+  readonly subtype?: AuditSubtype;
   /** 0 = none is concerned. */
   readonly regionId: number;
   readonly storeId: number;
@@ -134,8 +145,9 @@ export const packAudit = (input: AuditInput): readonly unknown[] => [
   input.regionId,
   input.storeId,
   input.operatorId,
-  ...((input.certificate ?? input.goal) === undefined ? [] : [input.certificate ?? '']),
-  ...(input.goal === undefined ? [] : [input.goal]),
+  ...((input.certificate ?? input.goal ?? input.subtype) === undefined ? [] : [input.certificate ?? '']),
+  ...((input.goal ?? input.subtype) === undefined ? [] : [input.goal ?? '']),
+  ...(input.subtype === undefined ? [] : [input.subtype]),
 ];
 
 function text(value: unknown): string {
@@ -148,6 +160,9 @@ function text(value: unknown): string {
 /** @throws RecordError */
 export function unpackAudit(value: unknown): AuditInput {
   const f = fieldArray(value, 'audit entry');
+  const [pattern, ofText] = SUBTYPES_OF_OLD_ENTRIES.get(text(f[1])) ?? [];
+  const subtype =
+    f[10] === undefined ? (pattern?.test(text(f[2])) === true ? ofText : undefined) : (text(f[10]) as AuditSubtype);
   return {
     wallMs: fieldInt(f[0], 'time of an audit entry'),
     type: text(f[1]),
@@ -158,7 +173,8 @@ export function unpackAudit(value: unknown): AuditInput {
     storeId: fieldInt(f[6], 'store of an audit entry'),
     operatorId: fieldInt(f[7], 'operator of an audit entry'),
     ...(f[8] !== undefined && (f[8] !== '' || f[9] === undefined) && { certificate: text(f[8]) }),
-    ...(f[9] !== undefined && { goal: text(f[9]) }),
+    ...(f[9] !== undefined && (f[9] !== '' || f[10] === undefined) && { goal: text(f[9]) }),
+    ...(subtype !== undefined && { subtype }),
   };
 }
 

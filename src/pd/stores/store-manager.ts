@@ -83,6 +83,7 @@ export class StoreManager {
     const { actor, reason = '', certificate } = options;
     const event: EventInput = {
       type: 'store-state',
+      ...(target === 'removing' && { subtype: target }),
       message: `store ${id} was set to ${target}`,
       storeId: id,
       actor,

@@ -15,7 +15,7 @@ export class MaintenanceCounters {
       count(this.transitions[before.mode], after.mode);
     }
     if (before.lock?.kind === 'reload') {
-      const isDone = after.changeId === `${before.lock.holder}/done`;
+      const isDone = after.changeId.startsWith(`${before.lock.holder}/`) && !isUndecided(after);
       this.reloads[isDone ? 'done' : isUndecided(after) ? 'unclear' : 'broken']++;
     }
   }

@@ -9,7 +9,7 @@ import {
   maintenanceOf,
   type MaintenanceChange,
   type ReloadEnd,
-  uncomparedRemark,
+  reloadEndId,
 } from '../../meta/maintenance.ts';
 import { formatDataSummary } from '../../meta/data-summary.ts';
 import { proposeAdmin, checkAdmin } from '../admin-proposal.ts';
@@ -105,8 +105,9 @@ function compareForReload(replica: Replica, maintenance: Maintenance, lock: NonN
     startConsistencyCheck(replica);
     return;
   }
+  const uncompared = region.peers.filter(({ id }) => finished.silent.includes(id)).map(({ storeId }) => storeId);
   const end = (how: ReloadEnd, change: Partial<MaintenanceChange>): void =>
-    propose(replica, { ...by(maintenance), changeId: `${lock.holder}/${how}`, ...change });
+    propose(replica, { ...by(maintenance), changeId: reloadEndId(lock.holder, how, uncompared), ...change });
   const holds = (peer: number): string[] => [finished.summaries.get(peer) ?? []].flat().map(formatDataSummary);
   if (finished.result === 'unclear') {
     const held = region.peers.flatMap(({ id, storeId }) => holds(id).map((text) => `; store ${storeId} has ${text}`));
@@ -124,7 +125,7 @@ function compareForReload(replica: Replica, maintenance: Maintenance, lock: NonN
   const remarks = [
     ...region.peers.flatMap(({ id }) => (finished.divergent.includes(id) ? [] : holds(id))).slice(0, 1),
     ...on(finished.divergent, 'differs and is replaced'),
-    ...region.peers.filter(({ id }) => finished.silent.includes(id)).map(({ storeId }) => uncomparedRemark(storeId)),
+    ...uncompared.map((storeId) => `the replica on store ${storeId} is compared before it serves`),
   ];
   end('done', { to: lock.returnsTo, reason: ['reloaded', ...remarks].join('; ') });
 }

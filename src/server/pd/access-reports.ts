@@ -44,9 +44,9 @@ export class AccessReports {
           table: await this.#answer(report, context.watchCaller(call)),
         };
       })
-      .unary(adminMethods.auditRestore, async ({ header, description }, call) => {
+      .unary(adminMethods.auditRestore, async ({ header, ...restore }, call) => {
         context.check(header, call);
-        await this.audit.noteRestore(description, authorOf(header, call), (call.role ?? 'admin') !== 'admin');
+        await this.audit.noteRestore(restore, authorOf(header, call), (call.role ?? 'admin') !== 'admin');
         return {};
       });
   }

@@ -44,10 +44,16 @@ export class CallerAudit {
   }
 
   /** @param isLimited the caller is no administrator */
-  async noteRestore(description: string, author: Author, isLimited: boolean): Promise<void> {
+  async noteRestore(
+    { description, isArchive }: { readonly description: string; readonly isArchive: boolean },
+    author: Author,
+    isLimited: boolean,
+  ): Promise<void> {
     if (!isLimited || this.#mayAdd.restore(author.certificate ?? '')) {
       const message = `a restore began: ${description}`;
-      await this.#node.auditor.change(undefined, [{ type: 'restore', message, ...author }]);
+      await this.#node.auditor.change(undefined, [
+        { type: 'restore', subtype: isArchive ? 'archive' : undefined, message, ...author },
+      ]);
     }
   }
 

@@ -252,7 +252,9 @@ export class FakeAdmin {
   term = 7;
   events: WireEvent[] = [event(7, 'merge', 'region 4 went into 2')];
   /** The audit log; answers hold two at a time. */
-  audit: ReplyOf<typeof adminMethods.listAudit>['entries'] = [auditEntry(3, 'store 2 was set to removing')];
+  audit: ReplyOf<typeof adminMethods.listAudit>['entries'] = [
+    { ...auditEntry(3, 'store 2 was set to removing'), subtype: 'removing' },
+  ];
   /** Called before events, regions and operators are read. */
   onEvents: (() => void) | undefined;
   onRegions: (() => void) | undefined;

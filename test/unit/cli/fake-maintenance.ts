@@ -61,8 +61,6 @@ export class FakeMaintenance {
     return { refusal: results.length === 1 ? results[0]?.refusal : undefined, results, rest: undefined };
   }
 
-  reloadMessage = 'reloaded';
-
   /** A reload of the first two regions that has ended. */
   reload(): ReplyOf<typeof adminMethods.getReload> {
     const results = this.#regions()
@@ -73,7 +71,7 @@ export class FakeMaintenance {
         endKey,
         from: 'available',
         code: this.refused.get(id) ?? '',
-        message: this.refused.has(id) ? 'not now' : this.reloadMessage,
+        message: this.refused.has(id) ? 'not now' : 'reloaded',
       }));
     const counts = { total: results.length, done: results.length, failed: this.refused.size };
     return {

@@ -130,14 +130,11 @@ describe('a reload', () => {
     expect((await admin.run(['ctl', 'maintenance', 'reload', '2', '4'])).code).toBe(3);
   });
 
-  test.each([
-    ['1', 2, /refused +StoreNotCompared: store 1 did not answer/],
-    ['2', 0, / reloaded +the replica on store 1 /],
-  ])('with --store %s, while store 1 was not compared, ends with %i', async (store, code, row) => {
+  test('that has not compared the named store ends with 2, because the regions were reloaded', async () => {
     const admin = new FakeAdmin();
-    admin.maintenance.reloadMessage = 'reloaded; the replica on store 1 is compared before it serves';
-    const ended = await admin.run(['ctl', 'maintenance', 'reload', '--store', store]);
-    expect(ended).toMatchObject({ code, stdout: expect.stringMatching(row) });
+    admin.maintenance.refused.set(2, 'StoreNotCompared').set(4, 'StoreNotCompared');
+    const ended = await admin.run(['ctl', 'maintenance', 'reload', '--store', '1']);
+    expect(ended).toMatchObject({ code: 2, stdout: expect.stringMatching(/refused +StoreNotCompared/) });
   });
 
   test.each([

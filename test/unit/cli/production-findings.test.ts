@@ -25,7 +25,7 @@ const member = (isVoter: boolean) => ({ isVoter, clientUrls: ['https://h:2379'] 
 const user = { read: [], write: ['73'], fingerprints: ['f'], acceptByName: false };
 const restore = (day: number, source: string) => ({
   unixMs: day * DAY_MS,
-  message: `a restore began: all keys of the ${source} of cluster 7 from 1970-01-01`,
+  ...(source === 'archive' && { subtype: source }),
 });
 
 const READY: ProductionFacts = {

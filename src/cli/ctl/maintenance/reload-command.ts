@@ -4,7 +4,6 @@ import type { KeyRange } from '../../../base/key-range.ts';
 import { formatNumberOf } from '../../../base/units.ts';
 import type { AdminClient } from '../../../client/admin/admin.ts';
 import type { RegionDetails } from '../../../client/admin/admin-wire.ts';
-import { uncomparedRemark } from '../../../client/core/defaults.ts';
 import type { ReloadInfo, ReloadResult } from '../../../client/admin/maintenance.ts';
 import { type ReloadStatus, reloadText } from '../../../client/admin/wait.ts';
 import { agreedSummaryIn } from '../../../meta/data-summary.ts';
@@ -112,8 +111,7 @@ async function reload(session: Session, ids: readonly string[], flags: ReloadFla
     return EXIT_DONE;
   }
   session.hasChanged = true;
-  const { reload: last, results } = await follow(session, admin, begun);
-  const rows = results.map((row) => withoutStore(row, storeId));
+  const { reload: last, results: rows } = await follow(session, admin, begun);
   await list(rows, 'reloaded');
   if (rows.some(({ code }) => code === 'ReplicaDamaged')) {
     await printer.note(
@@ -125,19 +123,11 @@ async function reload(session: Session, ids: readonly string[], flags: ReloadFla
   }
   const isWhole = last.failed === 0 && last.state === 'ended' && rows.every(({ code }) => code === undefined);
   const isUntouched =
-    last.failed === last.done && !rows.some(({ code, from }) => LEFT_UNAVAILABLE.has(code) && from !== 'unavailable');
+    last.failed === last.done &&
+    !rows.some(
+      ({ code, from }) => code === 'StoreNotCompared' || (LEFT_UNAVAILABLE.has(code) && from !== 'unavailable'),
+    );
   return isWhole ? EXIT_DONE : isUntouched ? EXIT_REFUSED : EXIT_PARTLY;
-}
-
-/** A majority can finish a reload. That is not what was asked for if the files of the named store were never read. */
-function withoutStore(row: ReloadResult, storeId: number | undefined): ReloadResult {
-  return storeId !== undefined && row.code === undefined && row.message.includes(uncomparedRemark(storeId))
-    ? {
-        ...row,
-        code: 'StoreNotCompared',
-        message: `store ${storeId} did not answer, so only the other replicas were compared`,
-      }
-    : row;
 }
 
 /** Waits for the reload, and prints a line whenever more regions are done. */

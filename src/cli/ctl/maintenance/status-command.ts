@@ -19,9 +19,6 @@ import { allAudit } from './log-command.ts';
 import { drainText, isPlainState, modeOf, stateObject } from './state-text.ts';
 import { resolveStore } from '../store-name.ts';
 
-/** The audit entry for the start of a drain. Entries that earlier versions stored use the first wording. */
-const DRAIN_STARTED = /(?:is to be|was set to) removing$/;
-
 export function statusCommand(maintenance: Command, app: App): void {
   addCommand<ChoiceFlags & { readonly store?: string }>(maintenance, app, {
     usage: 'status [region]',
@@ -108,7 +105,7 @@ async function storeRows(session: Session, admin: AdminClient, stores: readonly 
   return stores.map((store) =>
     storeRow(
       store,
-      audit.findLast(({ storeId, message }) => storeId === store.id && DRAIN_STARTED.test(message)),
+      audit.findLast(({ storeId, subtype }) => storeId === store.id && subtype === 'removing'),
     ),
   );
 }

@@ -29,7 +29,7 @@ export function earlierRequests(entries: readonly AuditEntry[], endedWallMs: num
       running.canceledBy = entry.actor;
     } else if (entry.type === 'operator-ended' && running?.id === entry.operatorId) {
       running.endedWallMs = entry.wallMs;
-      if (entry.goal !== undefined) {
+      if (entry.subtype === 'success') {
         running.state = 'reached';
       } else if (running.canceledBy === undefined) {
         // It had failed before this leader took over, and must not be resumed.

@@ -1216,6 +1216,8 @@ export interface AuditEntry {
   reason: string;
   /** The name in the certificate with which the actor connected. */
   certificate: string;
+  /** `success` for an operator, `removing` for a store, and `archive` for a restore. */
+  subtype?: string | undefined;
 }
 
 export interface AuditRestoreRequest {
@@ -1224,6 +1226,7 @@ export interface AuditRestoreRequest {
     | undefined;
   /** Names the backup and the keys. */
   description: string;
+  isArchive: boolean;
 }
 
 export interface AuditRestoreResponse {
@@ -10304,6 +10307,7 @@ function createBaseAuditEntry(): AuditEntry {
     actor: "",
     reason: "",
     certificate: "",
+    subtype: undefined,
   };
 }
 
@@ -10338,6 +10342,9 @@ export const AuditEntry: MessageFns<AuditEntry> = {
     }
     if (message.certificate !== "") {
       writer.uint32(82).string(message.certificate);
+    }
+    if (message.subtype !== undefined) {
+      writer.uint32(90).string(message.subtype);
     }
     return writer;
   },
@@ -10435,6 +10442,14 @@ export const AuditEntry: MessageFns<AuditEntry> = {
             message.certificate = reader.string();
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.subtype = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -10449,7 +10464,7 @@ export const AuditEntry: MessageFns<AuditEntry> = {
 };
 
 function createBaseAuditRestoreRequest(): AuditRestoreRequest {
-  return { header: undefined, description: "" };
+  return { header: undefined, description: "", isArchive: false };
 }
 
 export const AuditRestoreRequest: MessageFns<AuditRestoreRequest> = {
@@ -10459,6 +10474,9 @@ export const AuditRestoreRequest: MessageFns<AuditRestoreRequest> = {
     }
     if (message.description !== "") {
       writer.uint32(18).string(message.description);
+    }
+    if (message.isArchive !== false) {
+      writer.uint32(24).bool(message.isArchive);
     }
     return writer;
   },
@@ -10490,6 +10508,14 @@ export const AuditRestoreRequest: MessageFns<AuditRestoreRequest> = {
             }
 
             message.description = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.isArchive = reader.bool();
             continue;
           }
         }

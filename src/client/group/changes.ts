@@ -106,7 +106,7 @@ export class GroupChanges<K, V> implements AsyncIterable<GroupChange<K, V>>, Asy
     this.#watchAcks(requireTimeoutMs(ackTimeoutMs, 'ackTimeoutMs') ?? ACK_TIMEOUT_MS);
     const started = groups.run({
       ...joining,
-      pattern: view.filter?.id,
+      filterId: view.filter?.id,
       signal: this.#stop.signal,
       openSink: ({ stream, onSkipped }) => this.#openSink(stream, onSkipped),
     });

@@ -65,7 +65,7 @@ export class Groups {
 
   /** Starts a task that delivers to a sink. Programs that want the changes themselves call `db.changes`. */
   async run(options: RunOptions): Promise<RunningTask> {
-    requireKnownOptions('run', options, [...JOIN_OPTIONS, 'ordinal', 'openSink', 'pattern']);
+    requireKnownOptions('run', options, [...JOIN_OPTIONS, 'ordinal', 'openSink', 'filterId']);
     requireCount(options.ordinal, 'ordinal');
     if (typeof options.group !== 'string') {
       throw new InvalidArgumentError('a task needs the name of its group', {

@@ -42,7 +42,7 @@ export interface RunOptions extends JoinOptions {
   /** A number that becomes part of the task id, to distinguish several tasks in one process. */
   readonly ordinal?: number | undefined;
   /** @internal Identifies the changes that the sink takes, if it skips the others. */
-  readonly pattern?: string | undefined;
+  readonly filterId?: string | undefined;
   /** Called once, before the task joins. The task closes the sink. */
   readonly openSink: (opening: {
     readonly taskID: string;

@@ -19,7 +19,7 @@ export async function startTask(
   origin: GroupOrigin,
   options: RunOptions,
 ): Promise<RunningTask> {
-  const { group: name, kafka, signal, ordinal, onStatus, pattern } = options;
+  const { group: name, kafka, signal, ordinal, onStatus, filterId } = options;
   const { clock, rng } = core.env;
   const config = known?.config ?? {};
   checkConfig(config);
@@ -34,8 +34,8 @@ export async function startTask(
     await requireBrokers(core, kafka, signal);
   }
   const group = await openGroup(core, { name, stream: stream.name, brokers });
-  if (pattern !== undefined) {
-    await requirePattern(coordinatorCalls(core, group), name, known, pattern);
+  if (filterId !== undefined) {
+    await requirePattern(coordinatorCalls(core, group), name, known, filterId);
   }
   const backend = await openBackend(core, group, options);
   const task = runTask({

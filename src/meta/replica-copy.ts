@@ -1,7 +1,7 @@
 /** The progress of a replica that is catching up, as its leader reports it, and the words in which every command shows it. */
 import { formatAge, formatBytes } from '../base/units.ts';
 
-const PHASES = ['receiving', 'installing', 'replaying', 'abandoned', 'refused'] as const;
+const PHASES = ['receiving', 'installing', 'replaying', 'abandoned'] as const;
 
 export interface ReplicaCopy {
   readonly storeId: number;
@@ -17,7 +17,7 @@ export interface ReplicaCopy {
   readonly logBytesPerSecond: number;
   /** The replica will not catch up at these rates. */
   readonly isFallingBehind: boolean;
-  /** Why the store has `refused` the snapshot. */
+  /** Why the store refuses the snapshot that it should be receiving. */
   readonly refusal?: string | undefined;
 }
 
@@ -44,7 +44,7 @@ export function describeCopy(copy: ReplicaCopy, series = { before: 0, count: 1 }
   const rate = formatRate(bytesPerSecond);
   const growth = `the region's log grows by ${formatRate(logBytesPerSecond)}`;
   const leftBytes = totalBytes - doneBytes;
-  if (phase === 'refused') {
+  if (copy.refusal !== undefined) {
     return `${store} refuses the snapshot for now: ${copy.refusal}`;
   }
   if (phase === 'abandoned') {

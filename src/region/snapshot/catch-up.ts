@@ -212,6 +212,6 @@ export function copiesAndRefusal(replica: Replica, pending: readonly Peer[]): Re
   const isRecent = replica.ctx.clock.monoMs() - atMs < REPORT_TICKS * replica.ctx.config.maintenanceTickMs;
   const none = { doneBytes: 0, totalBytes: 0, bytesPerSecond: 0, logBytesPerSecond: 0, isFallingBehind: false };
   return isRecent && pending.some(isOfStore) && !copies.some(isOfStore)
-    ? [...copies, { ...none, storeId, phase: 'refused', refusal: reason }]
+    ? [...copies, { ...none, storeId, phase: 'receiving', refusal: reason }]
     : copies;
 }

@@ -12,7 +12,7 @@ const WINDOW_TIMEOUTS = 30;
 /** The least pause after an abandoned copy, in election timeouts. */
 const PAUSE_TIMEOUTS_MIN = 60;
 
-type CopyPhase = Exclude<ReplicaCopy['phase'], 'abandoned' | 'refused'>;
+type CopyPhase = Exclude<ReplicaCopy['phase'], 'abandoned'>;
 
 type State =
   | { readonly type: CopyPhase }

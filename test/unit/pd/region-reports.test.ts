@@ -66,7 +66,7 @@ test('a move shows why the store refuses its snapshot', () => {
   world.take().forEach((command) => world.execute(command));
   world.truth(1).pending.add(4);
   const rates = { doneBytes: 0, totalBytes: 0, bytesPerSecond: 0, logBytesPerSecond: 0, isFallingBehind: false };
-  const copies = [{ ...rates, storeId: 4, phase: 'refused', refusal: 'it is still deleting' }] as const;
+  const copies = [{ ...rates, storeId: 4, phase: 'receiving', refusal: 'it is still deleting' }] as const;
   world.placement.onRegionHeartbeat({ ...world.heartbeatOf(1), copies });
   expect(operator.stepTimes[0]?.detail).toBe('store 4 refuses the snapshot for now: it is still deleting');
 });

@@ -135,7 +135,7 @@ describe('a leader', () => {
     ]);
     const laterMs = replica.ctx.clock.monoMs() + 3 * replica.ctx.config.maintenanceTickMs;
     patch(replica, { ctx: { clock: { monoMs: () => laterMs } } });
-    expect(copiesAndRefusal(replica, [voter(12, 2)]).map(({ phase }) => phase)).not.toContain('refused');
+    expect(copiesAndRefusal(replica, [voter(12, 2)]).flatMap(({ refusal }) => refusal ?? [])).toEqual([]);
   });
 
   test('reports a failure if the frozen data has expired', () => {

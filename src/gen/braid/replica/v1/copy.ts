@@ -12,7 +12,7 @@ export const protobufFileName = "braid/replica/v1/copy.proto";
 /** The progress of a replica that is catching up. */
 export interface ReplicaCopy {
   storeId: number;
-  /** "receiving", "installing", "replaying", "abandoned" or "refused". */
+  /** "receiving", "installing", "replaying" or "abandoned". */
   phase: string;
   /** The finished part and the whole of the phase. The whole is an estimate. */
   doneBytes: number;

@@ -198,7 +198,8 @@ longTest('a busy region is split between its tenants', () =>
     const inTenant = (rng: Rng): string[] => [rng.pick(tenants)].flatMap((one) => [anyIn(one, rng), anyIn(one, rng)]);
     await world.transact(90, inTenant, 40);
     const inside = await Promise.all(tenants.map((one) => world.boundaries(`${one}/000`, `${one}/099+`)));
-    expect([inside.flat(), (await world.boundaries('t1', 't6')).length]).toEqual([[], 4]);
+    // Four regions already give the three stores two, two and one of the tenants. A fifth would relieve none.
+    expect([inside.flat(), (await world.boundaries('t1', 't6')).length]).toEqual([[], 3]);
   }, BY_LOAD),
 );
 

@@ -101,8 +101,12 @@ function runTest(args) {
   const scratch = mkdtempSync(join(tmpdir(), 'braid-replay-'));
   const report = join(scratch, 'report.json');
   try {
-    const pattern =
-      values.test === undefined ? [] : ['-t', `^${values.test.replaceAll(/[.*+?^${}()|[\]\\]/g, '\\$&')}$`];
+    // Vitest puts " > " between the names of the suites and of the test.
+    const title = values.test
+      ?.split(' ')
+      .map((word) => RegExp.escape(word))
+      .join(' (?:> )?');
+    const pattern = title === undefined ? [] : ['-t', `^${title}$`];
     const code = runNode(
       [vitest, 'run', file, ...pattern, '--reporter=default', '--reporter=json', `--outputFile.json=${report}`],
       { TEST_REPLAY: JSON.stringify(choice), TEST_DEPTH: 'soak' },

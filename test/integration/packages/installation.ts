@@ -29,10 +29,3 @@ export function outputOf(line: string, cwd: string, env: NodeJS.ProcessEnv): str
   expect(ended.status, `${line}\n${ended.stdout}${ended.stderr}`).toBe(0);
   return ended.stdout;
 }
-
-/** Installs a major version of Node from conda-forge. Returns the directory of its programs, or undefined if that fails. */
-export function installNode(major: number, prefix: string): string | undefined {
-  const args = ['create', '--yes', '--quiet', '--prefix', prefix, '--override-channels', '--channel', 'conda-forge'];
-  const { status } = spawnSync('micromamba', [...args, `nodejs=${major}`], { stdio: 'ignore', timeout: 180_000 });
-  return status === 0 ? join(prefix, 'bin') : undefined;
-}

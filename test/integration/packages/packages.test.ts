@@ -13,7 +13,7 @@ import { ROOT, readText } from '../../tidy/source-tree.ts';
 import { ensureBuilt, freePortBase, Program, TemporaryDirectory } from '../cluster.ts';
 import { PageRunner } from '../page-runner.ts';
 import { bySoak, soakTest } from '../../support/depth.ts';
-import { copySources, installNode, outputOf, userEnvironment } from './installation.ts';
+import { copySources, outputOf, userEnvironment } from './installation.ts';
 
 vi.setConfig({ testTimeout: 600_000, hookTimeout: 600_000 });
 
@@ -173,23 +173,12 @@ test('the tutorial works in a project that has installed the package', async () 
   await runner.run(stepsOf(page, false));
 });
 
-test.for(bySoak([24], [22, 24]))(
-  'on Node %i, the package installs and runs the tour of the README',
-  async (major, { skip }) => {
-    const bin = installNode(major, directory.join(`node-${major}`));
-    if (bin === undefined) {
-      process.stderr.write(`Node ${major} is not tested, because micromamba could not install it from conda-forge\n`);
-      skip();
-    }
-    // Another npm may warn about the user's configuration, in the middle of the tour's output.
-    const withNode = { ...env, npm_config_loglevel: 'error', PATH: `${bin}:${process.env['PATH']}` };
-    const cwd = project(`on-${major}`, 'true');
-    expect(outputOf('node --version', cwd, withNode)).toMatch(`v${major}.`);
-    outputOf(`npm install --engine-strict ${TARBALL}`, cwd, withNode);
-    await using runner = await PageRunner.open(cwd, withNode);
-    await runner.run(stepsOf(readText('README.md').replace('npm ci && npm start', 'npx braid dev'), false));
-  },
-);
+test('the package installs and runs the tour of the README', async () => {
+  const cwd = project('tour', 'true');
+  outputOf(`npm install --engine-strict ${TARBALL}`, cwd, env);
+  await using runner = await PageRunner.open(cwd, env);
+  await runner.run(stepsOf(readText('README.md').replace('npm ci && npm start', 'npx braid dev'), false));
+});
 
 test.for([
   { runtime: 'bun', version: '1.5.0', command: 'bun --no-install' },

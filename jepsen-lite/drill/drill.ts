@@ -29,7 +29,7 @@ export class Drill {
   readonly plan: DrillPlan;
   readonly site: Site;
   readonly journal: Journal;
-  readonly page: Page = new Page();
+  readonly page: Page;
   readonly traffic: Traffic;
   #db: Braid | undefined;
 
@@ -37,6 +37,8 @@ export class Drill {
     this.plan = plan;
     this.site = site;
     this.journal = journal;
+    // An operator sets up an older version by its own manual, and keeps those files after the upgrade.
+    this.page = new Page(plan.old === undefined ? undefined : site.package);
     this.traffic = new Traffic(journal, plan.rate);
   }
 

@@ -22,12 +22,14 @@ const sectionOf = (steps: readonly PageStep[]): Section => ({
 });
 
 export class Page {
-  readonly #steps: ReadonlyMap<string, readonly PageStep[]> = new Map(
-    readFileSync(join(ROOT, PAGE), 'utf8')
-      .split(/^## /m)
-      .map((text) => [text.slice(0, text.indexOf('\n')), stepsOf(text, false)]),
-  );
+  readonly #steps: ReadonlyMap<string, readonly PageStep[]>;
   readonly #used = new Set<string>();
+
+  /** @param root the directory of the package whose manual is followed */
+  constructor(root: string = ROOT) {
+    const sections = readFileSync(join(root, PAGE), 'utf8').split(/^## /m);
+    this.#steps = new Map(sections.map((text) => [text.slice(0, text.indexOf('\n')), stepsOf(text, false)]));
+  }
 
   section(heading: string): Section {
     const steps = this.#steps.get(heading);

@@ -93,6 +93,17 @@ export const buriedRegion = (region: Region, dead: Peer): Region =>
 
 export const isVoterRole = (role: PeerRole): boolean => role !== 'learner';
 
+/** A region in a joint state needs a majority of its old voters, and one of its new voters. */
+export const lacksQuorum = (region: {
+  readonly peers: readonly { readonly id: number; readonly role: PeerRole }[];
+  readonly downPeers: readonly { readonly peer: { readonly id: number } }[];
+}): boolean =>
+  ['incoming-voter', 'demoting-voter'].some((absent) => {
+    const voters = region.peers.filter(({ role }) => isVoterRole(role) && role !== absent);
+    const down = voters.filter(({ id }) => region.downPeers.some(({ peer }) => peer.id === id));
+    return down.length > 0 && 2 * down.length >= voters.length;
+  });
+
 /** Whether the region is between two memberships (joint consensus). */
 export const isInJointState = (region: Region): boolean =>
   region.peers.some((p) => p.role === 'incoming-voter' || p.role === 'demoting-voter');

@@ -71,7 +71,9 @@ test('a shop returns exactly after its prefix was deleted', { timeout: 180_000 }
   ]);
   const restore = ['restore', path, '--to', items[0]!.restoreTo, '--prefix', 'shop/'];
 
+  expect((await run('ctl', 'check', 'production')).stdout).toContain('RestoreNotRehearsed');
   await json(...restore, '--to-prefix', 'old/');
+  expect((await run('ctl', 'check', 'production')).stdout).not.toContain('RestoreNotRehearsed');
   expect(await content('old/')).toEqual(shop);
   expect(await run(...restore)).toMatchObject({
     code: 3,

@@ -453,6 +453,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     await act('Remove', { [`Type ${removed.id}`]: String(removed.id) });
     await page.getByText(/3 of 3 replicas left, 0 % done in .*, no estimate yet/).waitFor();
     await agree('removing', 'up, paused');
+    expect(await ctl(cluster, 'maintenance', 'status')).toMatch(new RegExp(` ${removed.id} .* draining .* dashboard `));
     await show(page, 'overview');
     [removed, paused].forEach(({ program }) => program.child.kill('SIGSTOP'));
     try {
@@ -465,6 +466,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
       await page.locator('.figure', { hasText: 'no quorum' }).getByText('3 of 3 regions').waitFor();
       await page.locator('.figure', { hasText: 'all requests are served' }).getByText('0 of 3 regions').waitFor();
       expect((await ctl(cluster, 'region', 'list')).match(/no quorum/g)).toHaveLength(3);
+      expect((await tryCtl(cluster, 'check')).stdout).toMatch(/RegionWithout(Quorum|Leader)/);
     } finally {
       [removed, paused].forEach(({ program }) => program.child.kill('SIGCONT'));
     }

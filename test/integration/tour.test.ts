@@ -5,7 +5,16 @@ import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import type { Browser } from 'playwright-core';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { utf8 } from '../../src/base/bytes.ts';
+import { finish } from '../../src/cli/demo/reshape.ts';
 import type { Sink } from '../../src/cli/io.ts';
+import { serveDashboard } from '../../src/cli/run/dashboard.ts';
+import { createEngineFactory } from '../../src/engine/index.ts';
+import { createPinoLogger, realEnv } from '../../src/env/real/index.ts';
+import { createGrpcNet } from '../../src/rpc/grpc/grpc-net.ts';
+import { DEFAULT_PD_PROCESS_CONFIG } from '../../src/server/settings.ts';
+import { startCluster } from '../../src/testing/index.ts';
+import { clusterOptions } from '../../src/tour/stage.ts';
 import { runTour } from '../../src/tour/tour.ts';
 import { ROOT } from '../tidy/source-tree.ts';
 import { CHROMIUM, inspect, launch, open, show } from './browser.ts';
@@ -116,6 +125,35 @@ test.each(Object.entries(STORIES))(
     }
   },
 );
+
+// Needs a browser.
+test.skipIf(CHROMIUM === undefined)('the dashboard shows a canceled merge while its source stays frozen', async () => {
+  await using cluster = await startCluster(clusterOptions({}));
+  const env = realEnv({
+    net: createGrpcNet({}),
+    engines: createEngineFactory(),
+    log: createPinoLogger({ level: 'error' }),
+  });
+  const config = { ...DEFAULT_PD_PROCESS_CONFIG, dashboard: { addr: '127.0.0.1:0', tokenFile: '' } };
+  using dashboard = await serveDashboard(env, config, cluster.pd[0]!);
+  const admin = await cluster.admin();
+  const regionAt = async (key: string): Promise<number> => (await admin.region({ key: utf8(key) })).region.id;
+  await finish(admin, admin.splitRegion(await regionAt('m'), [utf8('m')]));
+  const hold = cluster.holdMerge('frozen');
+  const regions = await waitFor('both regions', async () => ({
+    source: await regionAt('a'),
+    target: await regionAt('m'),
+  }));
+  const merge = await waitFor('the merge', () => admin.mergeRegions(regions));
+  await using page = await open(browser!, `${dashboard.url}#/maintenance`, []);
+  await page.locator('.figure', { hasText: 'merging' }).getByText('1 of 2 regions').waitFor();
+  await page.locator('.figure', { hasText: 'all requests are served' }).getByText('1 of 2 regions').waitFor();
+  await admin.cancelOperator(merge.type === 'started' ? merge.operator.id : expect.unreachable());
+  await show(page, 'operators');
+  await page.locator('.card', { hasText: 'Running and waiting' }).getByText('canceled').waitFor();
+  hold.release();
+  await page.getByText('No operator is running.').waitFor();
+});
 
 const run = (...args: string[]) =>
   spawnSync(process.execPath, ['src/tour/main.ts', ...args], {

@@ -129,7 +129,9 @@ export function storeSingle(store: StoreInfo): Single {
         value: `${store.leadersEvicted ? 'leaders evicted, ' : ''}leader weight ${store.leaderWeight}, region weight ${store.regionWeight}, ${store.limitPerMinute === 0 ? 'no limit' : `${store.limitPerMinute} large replicas per minute`}`,
       },
       { name: 'settings version', value: store.settingsVersion },
-      ...(store.removal === undefined ? [] : [{ name: 'draining', value: drainProgress(store, Date.now()).text }]),
+      ...(store.removal === undefined || store.state === 'removed'
+        ? []
+        : [{ name: 'draining', value: drainProgress(store, Date.now()).text }]),
       ...(store.pause === undefined ? [] : [{ name: pauseWord(store.pause), value: storePauseText(store.pause) }]),
       { name: 'last heartbeat', value: ageText(store.lastHeartbeatAgeMs) },
       { name: 'clock', value: `${differenceText(store.clockDifferenceMs)} from cluster time` },

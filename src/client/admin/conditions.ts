@@ -1,6 +1,8 @@
 /** What follows from PD's reports of stores and regions, in the words that the commands and the dashboard share. */
 import { formatAge, MIB } from '../../base/units.ts';
-import type { RegionDetails, StoreInfo } from './admin-wire.ts';
+import type { StoreInfo } from './admin-wire.ts';
+
+export { lacksQuorum } from '../../meta/region.ts';
 
 /** Moving an empty replica takes about as long as copying this much. */
 const REPLICA_BYTES: number = MIB;
@@ -15,20 +17,15 @@ export const storeStates = ({ state, pause, storageError }: StoreInfo): string[]
 /** The share of a drain counts bytes. Small replicas say nothing about the time of a much larger one, so they give no estimate. */
 export function drainProgress(store: StoreInfo, nowUnixMs: number): { readonly share: number; readonly text: string } {
   const { peers = 0, sizeBytes = 0, sinceUnixMs = nowUnixMs } = store.removal ?? {};
+  if (store.regionCount === 0) {
+    return { share: 1, text: 'no replica is left, and PD is about to remove the store' };
+  }
   const left = store.regionSizeBytes + store.regionCount * REPLICA_BYTES;
   const moved = Math.max(0, sizeBytes + peers * REPLICA_BYTES - left);
-  const share = left === 0 ? 1 : moved / (moved + left);
+  const share = moved / (moved + left);
   const elapsedMs = Math.max(0, nowUnixMs - sinceUnixMs);
   const hasRate = share >= ESTIMATE_SHARE_MIN && moved * store.regionCount >= left && moved > 0;
   const estimate = hasRate ? `about ${formatAge((elapsedMs * left) / moved)} left` : 'no estimate yet';
   const done = `${Math.floor(100 * share)} % done in ${formatAge(elapsedMs)}`;
   return { share, text: `${store.regionCount} of ${peers} replicas left, ${done}, ${estimate}` };
 }
-
-/** A region in a joint state needs a majority of its old voters, and one of its new voters. */
-export const lacksQuorum = ({ peers, downPeers }: RegionDetails): boolean =>
-  ['incoming-voter', 'demoting-voter'].some((absent) => {
-    const voters = peers.filter(({ role }) => role !== 'learner' && role !== absent);
-    const down = voters.filter(({ id }) => downPeers.some(({ peer }) => peer.id === id));
-    return down.length > 0 && 2 * down.length >= voters.length;
-  });

@@ -1,9 +1,9 @@
 /** Figures and problems of the cluster as a whole, computed from the map when asked. */
 import type { RegionId } from '../../base/ids.ts';
 import { formatRange } from '../../base/key-range.ts';
-import { formatAge } from '../../base/units.ts';
+import { formatAge, formatNumberOf } from '../../base/units.ts';
 import { isPlain, maintenanceOf } from '../../meta/maintenance.ts';
-import { isInJointState } from '../../meta/region.ts';
+import { isInJointState, lacksQuorum } from '../../meta/region.ts';
 import { CANNOT_CATCH_UP_HINT, cannotCatchUp, describeCopy } from '../../meta/replica-copy.ts';
 import type { GroupProblem } from '../../meta/task-group.ts';
 import type { Cluster } from './cluster.ts';
@@ -19,6 +19,7 @@ export interface Problem {
     | 'SafePointStuck'
     | 'StoreLowOnSpace'
     | 'RegionWithoutLeader'
+    | 'RegionWithoutQuorum'
     | 'RegionDownPeer'
     | 'RegionFrozen'
     | 'CannotCatchUp'
@@ -196,6 +197,12 @@ function regionProblems(cluster: Cluster, nowMs: number, isSplitting: (info: Reg
     if (info.leader === undefined && !isSplitting(info)) {
       add('RegionWithoutLeader', `region ${regionId} has no known leader`, 'check that most of its stores are up');
     }
+    // PD keeps the last leader of a region, because no replica is left that could report another.
+    const downPeers = downPeersOf(info, cluster, nowMs);
+    if (info.leader !== undefined && downPeers.length > 0 && lacksQuorum({ peers: info.region.peers, downPeers })) {
+      const stores = downPeers.map(({ peer }) => peer.storeId).join(', ');
+      add('RegionWithoutQuorum', `region ${regionId} has no quorum`, `bring back its stores that are down: ${stores}`);
+    }
     const frozenMs = nowMs - (info.mergingSinceMs ?? nowMs);
     if (frozenMs >= FROZEN_MS_MAX) {
       const message = `region ${regionId} has been frozen by a merge for ${formatAge(frozenMs)}, and serves nothing`;
@@ -239,7 +246,7 @@ function storeProblems(cluster: Cluster, nowMs: number): Problem[] {
   if (usable < cluster.config.maxReplicas) {
     found.push({
       code: 'TooFewStores',
-      message: `${usable} usable stores cannot hold ${cluster.config.maxReplicas} replicas`,
+      message: `${formatNumberOf(usable, 'usable store')} cannot hold ${cluster.config.maxReplicas} replicas`,
       hint: members.length < cluster.config.maxReplicas ? 'add stores' : 'bring the other stores back, or add stores',
     });
   }

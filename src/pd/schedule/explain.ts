@@ -75,12 +75,17 @@ export function explainRegion(context: ExplainContext, info: RegionInfo, affinit
     details,
   );
   const voters = `${votersOf(info.region).length} of ${cluster.wantedVotersOf(info)} voters, none down or catching up`;
+  // A merge outlasts its operator if that is canceled.
+  const frozen = info.merging
+    ? refuse('MergeInProgress', 'a merge has frozen it', `find it: braid ctl operator list --region ${id}`, details)
+    : undefined;
   const busy =
-    running &&
-    refuse('OperatorExists', describeProgress(running), `show it: braid ctl operator show ${running.id}`, {
-      ...details,
-      operator_id: running.id,
-    });
+    running === undefined
+      ? frozen
+      : refuse('OperatorExists', describeProgress(running), `show it: braid ctl operator show ${running.id}`, {
+          ...details,
+          operator_id: running.id,
+        });
   const findings: Finding[] = [
     finding('not-paused', 'operators may run', paused),
     maintenanceFinding(info),
@@ -98,7 +103,7 @@ export function explainRegion(context: ExplainContext, info: RegionInfo, affinit
     findings.push(fine('versioned', `${VERSIONING_REASONS[info.versionedFor]}, so its writes are slower and need PD`));
   }
   findings.push(
-    sizeFinding(cluster, info, affinity.length > 0),
+    sizeFinding(cluster, info, affinity.length > 0, frozen),
     ...affinity,
     ...loadFindings(context, info),
     ...ruleFindings(cluster, info),
@@ -109,9 +114,11 @@ export function explainRegion(context: ExplainContext, info: RegionInfo, affinit
     const stopped = coordinator.stoppedReason(one.name) ?? (one.name === 'joint-state-checker' ? undefined : paused);
     const verdict = stopped === undefined ? one.check(info, checker) : undefined;
     findings.push(
-      verdict?.type === 'operator'
-        ? finding(one.name, `would ${verdict.group[0].brief}`, controller.limitRefusal(one.name, one.kind))
-        : finding(one.name, 'nothing to do', verdict?.type === 'blocked' ? verdict.refusal : stopped),
+      verdict?.type !== 'operator'
+        ? finding(one.name, 'nothing to do', verdict?.type === 'blocked' ? verdict.refusal : stopped)
+        : busy === undefined
+          ? finding(one.name, `would ${verdict.group[0].brief}`, controller.limitRefusal(one.name, one.kind))
+          : fine(one.name, 'nothing to do until the running change has ended'),
     );
   }
   findings.push(
@@ -140,7 +147,7 @@ function maintenanceFinding(info: RegionInfo): Finding {
 }
 
 /** The leader splits a region by the limits of its own store, and PD only allows or refuses that. */
-function sizeFinding(cluster: Cluster, info: RegionInfo, hasAffinity: boolean): Finding {
+function sizeFinding(cluster: Cluster, info: RegionInfo, hasAffinity: boolean, frozen: Refusal | undefined): Finding {
   const { claims } = cluster;
   const stores = info.leader ? [info.leader.storeId] : info.region.peers.map(({ storeId }) => storeId);
   const { bytes, keys } = unsplitLimits(cluster, stores, 0);
@@ -150,9 +157,14 @@ function sizeFinding(cluster: Cluster, info: RegionInfo, hasAffinity: boolean): 
   }
   const oneKey = info.keys <= 1 ? refuse('OneKey', 'it has only one key', 'store smaller values') : undefined;
   const obstacle =
-    oneKey ?? claims.pausedReason(info) ?? claims.pinnedReason(info) ?? claims.heldReason(info) ?? leftAsItIs(info);
-  const outlook =
-    'its leader splits it after its next measurement, or within half a minute if PD has refused that before';
+    oneKey ??
+    frozen ??
+    claims.pausedReason(info) ??
+    claims.pinnedReason(info) ??
+    claims.heldReason(info) ??
+    leftAsItIs(info);
+  // A limit that depends on the number of regions can fall below the size of an idle region, which is not measured again.
+  const outlook = 'its leader splits it after further writes, or within half a minute if PD has refused that before';
   return obstacle === undefined
     ? fine('size', `it is above ${limit}, so ${outlook}${hasAffinity ? ', unless its affinity keeps it whole' : ''}`)
     : { name: 'size', detail: '', refusal: { ...obstacle, message: `it is above ${limit}, but ${obstacle.message}` } };

@@ -295,6 +295,9 @@ describe('changing stores', () => {
       removal: { sinceUnixMs: now - 2000, peers: 4, sizeBytes: 1.2e9 },
     };
     expect(drainLine(oneLarge, now)).toBe('store 2: 1 of 4 replicas left, 16 % done in 2.0s, no estimate yet');
+    expect(drainLine({ ...at, regionCount: 0, regionSizeBytes: 0 }, now)).toBe(
+      'store 2: no replica is left, and PD is about to remove the store',
+    );
     expect(drainLine({ ...at, state: 'removed' }, now)).toContain('removed');
   });
 

@@ -2,11 +2,11 @@
 import { expect, test } from 'vitest';
 import { MIB } from '../../../src/base/units.ts';
 import { regionDetailsFromWire } from '../../../src/client/admin/admin-wire.ts';
-import { lacksQuorum } from '../../../src/client/admin/conditions.ts';
+import { lacksQuorum } from '../../../src/meta/region.ts';
 import { findProblems } from '../../../src/pd/cluster/statistics.ts';
 import { refuse } from '../../../src/pd/schedule/verdict.ts';
 import { operatorToWire, regionToWire } from '../../../src/server/pd/admin-wire.ts';
-import { accepted, key, R, S, World } from './world.ts';
+import { accepted, key, peersOf, R, S, World } from './world.ts';
 
 function oneRegion(sizeBytes = MIB, keys = 10): World {
   const world = new World({ warmupMaxMs: 0 }, [1, 2, 3, 4]);
@@ -52,6 +52,13 @@ test.each([
   },
 );
 
+test("balancing compares the fullest of a region's stores with the emptiest other one", () => {
+  const world = new World({ warmupMaxMs: 0 }, [1, 2, 3, 4, 5, 6]);
+  world.region({ id: 1, end: 'm', on: ['1', '2', '3'], sizeBytes: MIB });
+  world.region({ id: 2, start: 'm', on: ['2', '4', '6'], sizeBytes: 50 * MIB });
+  expect(reason(world, 'balance-region')).toMatch(/^store 2 has the score .*, and store 5 0 B;/);
+});
+
 test('the move of a drain names the store', () => {
   const { placement, time } = oneRegion();
   const planned = placement.planStoreState(S(3), 'removing', false);
@@ -69,6 +76,7 @@ test('a move shows why the store refuses its snapshot', () => {
   const copies = [{ ...rates, storeId: 4, phase: 'receiving', refusal: 'it is still deleting' }] as const;
   world.placement.onRegionHeartbeat({ ...world.heartbeatOf(1), copies });
   expect(operator.stepTimes[0]?.detail).toBe('store 4 refuses the snapshot for now: it is still deleting');
+  expect(reason(world, 'learner-checker')).toBe('nothing to do until the running change has ended');
 });
 
 test.each([
@@ -82,6 +90,26 @@ test.each([
   const { placement, time } = world;
   const region = regionDetailsFromWire(regionToWire(placement.cluster.tree.get(R(1))!, placement, time.nowMs));
   expect([region.downPeers.map(({ peer }) => peer.storeId), lacksQuorum(region)]).toEqual([down, isLost]);
+  expect(
+    findProblems(placement.cluster, time.nowMs).filter(({ code }) => code === 'RegionWithoutQuorum'),
+  ).toMatchObject(isLost ? [{ regionId: 1, hint: 'bring back its stores that are down: 1, 2' }] : []);
+});
+
+test.each([
+  [['1', '2'], [1], true],
+  [['1', '2', '3', '4'], [1], false],
+  [['1', '2', '3', '4'], [1, 2], true],
+])('of the voters %j, those on %j are down, and the quorum is lost: %s', (on, down, isLost) => {
+  const peers = peersOf(1, on);
+  const downPeers = peers.filter(({ storeId }) => down.includes(storeId)).map((peer) => ({ peer }));
+  expect(lacksQuorum({ peers, downPeers })).toBe(isLost);
+});
+
+test('a frozen source is not called idle or about to split after its operator was canceled', () => {
+  const world = oneRegion(200 * MIB, 200);
+  world.placement.onRegionHeartbeat({ ...world.heartbeatOf(1), merging: true });
+  expect(reason(world, 'operator')).toBe('a merge has frozen it');
+  expect(reason(world, 'size')).toMatch(/^it is above the split size.*, but a merge has frozen it$/);
 });
 
 test.each([

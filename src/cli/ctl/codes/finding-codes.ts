@@ -34,6 +34,11 @@ export const STATUS_CODES: readonly CodeEntry[] = entriesOf('ctl status', 'none 
     'Start the stores that hold its replicas.',
   ],
   [
+    'RegionWithoutQuorum',
+    'Too many replicas of a region are down, so its keys cannot be read or written.',
+    'Start the stores that hold its replicas.',
+  ],
+  [
     'RegionDownPeer',
     'A region has a replica that is down.',
     'Wait until the replica is replaced, or restart its store.',

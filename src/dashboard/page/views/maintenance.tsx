@@ -10,9 +10,11 @@ import { RegionMap } from '../parts/region-map.tsx';
 import { Badge } from '../parts/words.tsx';
 import { StoreCard } from './stores.tsx';
 
+/** A region counts for the last of these that it has. */
 const MODES = {
   available: 'all requests are served',
   draining: 'puts are refused; reads and deletes are served',
+  merging: 'reads and writes wait until the merge has ended',
   paused: 'reads and writes are refused',
   unavailable: 'reads and writes are refused; no snapshots, splits or merges',
   [NO_QUORUM]: 'reads and writes fail, because too many replicas are down',
@@ -20,7 +22,9 @@ const MODES = {
 
 export function Maintenance(): VNode {
   const { regionRows, stores } = useCluster();
-  const modes = regionRows.map(({ marks }) => marks.find((mark) => mark in MODES) ?? 'available');
+  const modes = regionRows.map(
+    ({ marks }) => Object.keys(MODES).findLast((mode) => marks.includes(mode)) ?? 'available',
+  );
   return (
     <>
       <div class="figures">

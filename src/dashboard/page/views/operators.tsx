@@ -14,6 +14,10 @@ import { EventsOf } from './events.tsx';
 
 const tookMs = ({ startUnixMs, finishedUnixMs = 0 }: OperatorRow): number => Math.max(0, finishedUnixMs - startUnixMs);
 
+/** The stores continue a merge whose operator was canceled. */
+const isInFlight = ({ finishedUnixMs, kind, isOpen }: OperatorRow): boolean =>
+  finishedUnixMs === undefined || (kind === 'merge' && isOpen);
+
 const COLUMNS: readonly Column<OperatorRow>[] = [
   { head: 'operator', value: ({ id }) => id, cell: ({ id }) => <Link view="operator" id={id} /> },
   { head: 'what', value: ({ brief }) => brief, cell: ({ brief }) => <Linked text={brief} /> },
@@ -36,10 +40,7 @@ export function Operators(): VNode {
   return (
     <>
       <Card title="Running and waiting">
-        <ChangeList
-          changes={operators.filter((one) => one.finishedUnixMs === undefined).map(changeOf)}
-          empty="No operator is running."
-        />
+        <ChangeList changes={operators.filter(isInFlight).map(changeOf)} empty="No operator is running." />
       </Card>
       <Card title="Ended">
         <Table

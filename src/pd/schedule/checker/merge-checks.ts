@@ -373,7 +373,10 @@ function checkSmall(context: MergeCheckContext, info: RegionInfo): Refusal | und
   if (isSmall(context, info)) {
     return undefined;
   }
-  const size = info.sizeBytes === 0 ? 'an unknown size' : `${formatBytes(info.sizeBytes)} in ${info.keys} keys`;
+  const size =
+    info.sizeBytes === 0
+      ? 'an unknown size'
+      : `${formatBytes(info.sizeBytes)} in ${info.keys} ${info.keys === 1 ? 'key' : 'keys'}`;
   const hint = `only regions up to ${formatBytes(config.mergeSourceSizeMaxBytes)} and ${config.mergeSourceKeysMax} keys are merged automatically`;
   return refuseRegion(info, 'TooLarge', `has ${size}`, hint);
 }

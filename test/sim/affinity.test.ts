@@ -2,6 +2,8 @@
 import { expect, test } from 'vitest';
 import { fromUtf8, utf8 } from '../../src/base/bytes.ts';
 import { KIB } from '../../src/base/units.ts';
+// Virtual time would race ahead while the SDK loads this module on demand.
+import '../../src/client/group/start-task.ts';
 import { createRng, type Rng } from '../../src/env/rng.ts';
 import { longTest, soakTest } from '../support/depth.ts';
 import { numbered } from '../support/stubs.ts';
@@ -166,8 +168,9 @@ soakTest('a task group keeps its partitions while it needs them, and gets them b
     expect(await world.boundaries()).toEqual(expect.arrayContaining(before));
     expect(await world.explanation()).toMatch(/one task of group billing would need about (1[89]|2[01])\d %/);
 
+    // PD remembers the overload for three times its 90 seconds, and then waits for another minute.
     handlerMs = 1;
-    await world.transact(330, recordAndIndex);
+    await world.transact(420, recordAndIndex);
     expect(await world.boundaries()).toEqual([]);
 
     handlerMs = 100;

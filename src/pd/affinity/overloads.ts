@@ -21,10 +21,11 @@ export class Overloads {
   review(range: KeyRange, why: Refusal | undefined, nowMs: number): Refusal | undefined {
     this.#all = this.#all.filter(({ seenMs, untilMs }) => nowMs < untilMs || nowMs - seenMs <= SAMPLE_AGE_MS_MAX);
     const before = this.#all.find((one) => rangesOverlap(one.range, range));
-    if (why === undefined) {
+    // A wait for a measurement is no overload.
+    if (why?.code !== 'WouldSplitAgain') {
       return before && nowMs < before.untilMs
         ? { ...before.why, message: `at a recent peak, ${before.why.message}` }
-        : undefined;
+        : why;
     }
     const { seenMs = nowMs, untilMs = nowMs } = before ?? {};
     // What is left also runs down while the overload lasts.

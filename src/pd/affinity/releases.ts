@@ -95,7 +95,7 @@ export class Releases {
     this.#all = this.#all.filter(({ untilMs, pauseMs }) => nowMs < untilMs + pauseMs + HOUR_MS);
     const before = this.#strains;
     this.#strains = new Map();
-    const busy = this.#cluster.busyPartitions.filter(({ busyPercent = 0 }) => busyPercent >= BUSY_TASK_PERCENT);
+    const busy = this.#cluster.busyPartitions.filter(({ busyPercent }) => busyPercent >= BUSY_TASK_PERCENT);
     return [...regions].flatMap((info): Harm[] => {
       const { atMs = nowMs, saturatedMs = 0, lagsMs } = before.get(info.region.id) ?? {};
       const sign = needsSpreading(this.#cluster, this.#samples, info) ? 1 : -1;

@@ -1,5 +1,6 @@
 /** What task groups need from placement. A region is one partition of a stream, so only one task of a group can read it. */
 import { type KeyRange, rangesOverlap } from '../../base/key-range.ts';
+import { sumOf } from '../../base/sum.ts';
 import { type Refusal, refuse } from '../schedule/verdict.ts';
 import type { RegionInfo } from './region-info.ts';
 
@@ -7,6 +8,8 @@ import type { RegionInfo } from './region-info.ts';
 const FITS_PERCENT = 70;
 /** The tasks of a group that lags this much are saturated, so their time does not show what a partition needs. */
 const BEHIND_MS = 30_000;
+/** Another merge would lose the estimate of a new partition, so one of this size must be measured first. */
+const NOTABLE_PERCENT = 5;
 
 export const TASKS_HINT = 'speed up the sink of the group, or leave the regions separate';
 
@@ -15,8 +18,10 @@ export interface BusyPartition {
   readonly group: string;
   readonly tasks: number;
   readonly range: KeyRange;
-  /** The share of one task's time that it takes. It is undefined until a new partition has been measured. */
-  readonly busyPercent: number | undefined;
+  /** The share of one task's time that it takes. */
+  readonly busyPercent: number;
+  /** The partition is too new to be measured, and has the share of its parents. */
+  readonly isEstimate?: boolean;
   readonly lagMs: number;
 }
 
@@ -34,24 +39,23 @@ export function checkTasks(
   if (splitForTasks.some((range) => regions.every(({ region }) => rangesOverlap(range, region.range)))) {
     return refuse('WouldSplitAgain', 'they were recently split for the tasks of a group', TASKS_HINT);
   }
-  const percents = new Map<string, number>();
-  for (const { group, range, busyPercent, lagMs } of busyPartitions) {
-    if (regions.some(({ region }) => rangesOverlap(range, region.range))) {
-      if (lagMs >= BEHIND_MS) {
-        return refuse('WouldSplitAgain', `group ${group} has not caught up with their changes`, TASKS_HINT);
-      }
-      if (busyPercent === undefined) {
-        return refuse('WouldSplitAgain', `group ${group} has only begun to read their changes`, 'wait for a minute');
-      }
-      percents.set(group, (percents.get(group) ?? 0) + busyPercent);
+  const inside = busyPartitions.filter(({ range }) => regions.some(({ region }) => rangesOverlap(range, region.range)));
+  const behind = inside.find(({ lagMs }) => lagMs >= BEHIND_MS);
+  if (behind !== undefined) {
+    return refuse('WouldSplitAgain', `group ${behind.group} has not caught up with their changes`, TASKS_HINT);
+  }
+  for (const [group, partitions] of Map.groupBy(inside, (partition) => partition.group)) {
+    const percent = sumOf(partitions, ({ busyPercent }) => busyPercent);
+    if (percent > FITS_PERCENT) {
+      const text = `one task of group ${group} would need about ${Math.round(percent)} % of its time for their changes`;
+      return refuse('WouldSplitAgain', text, TASKS_HINT);
     }
   }
-  const [group, percent = 0] = [...percents].find(([, sum]) => sum > FITS_PERCENT) ?? [];
-  return group === undefined
-    ? undefined
-    : refuse(
-        'WouldSplitAgain',
-        `one task of group ${group} would need about ${Math.round(percent)} % of its time for their changes`,
-        TASKS_HINT,
-      );
+  const unmeasured = inside.find(
+    ({ isEstimate, busyPercent }) => isEstimate === true && busyPercent >= NOTABLE_PERCENT,
+  );
+  return (
+    unmeasured &&
+    refuse('RecentlySplit', `group ${unmeasured.group} has only begun to read their changes`, 'wait for a minute')
+  );
 }

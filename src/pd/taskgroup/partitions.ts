@@ -1,5 +1,6 @@
 /** Reads the partitions of task groups from their checkpoints. */
 import { EMPTY_BYTES, fromHex } from '../../base/bytes.ts';
+import { sumOf } from '../../base/sum.ts';
 import { type PartitionRecord, partitionRecords, reachedMs } from '../../meta/partition-record.ts';
 import type { Checkpoint } from '../../meta/task-group.ts';
 import { tsMs } from '../../meta/timestamp.ts';
@@ -22,9 +23,18 @@ function allPartitions({ checkpoints }: TaskGroup, parsed: ParsedCheckpoints): [
 export const openPartitions = (group: TaskGroup, parsed: ParsedCheckpoints): PartitionRecord[] =>
   allPartitions(group, parsed).flatMap(([, record]) => (record.state === 'FINISHED' ? [] : [record]));
 
-function busyPercentOf(record: PartitionRecord | undefined): number | undefined {
-  const percent = record?.progress.busyPercent;
-  return typeof percent === 'number' && percent > 0 ? percent : undefined;
+function measuredPercent({ progress: { busyPercent } }: PartitionRecord): number {
+  return typeof busyPercent === 'number' && busyPercent > 0 ? busyPercent : 0;
+}
+
+/** Without this estimate, every split and every merge would make a busy range look idle for a moment. */
+function inheritedPercent(record: PartitionRecord, all: ReadonlyMap<string, PartitionRecord>): number {
+  const isNew = reachedMs(record) - tsMs(BigInt(record.startTs)) < MEASURED_MS;
+  const parents = isNew ? record.parents.flatMap((token) => all.get(token) ?? []) : [];
+  // A parent that is still open counts for itself.
+  return sumOf(parents, (parent) =>
+    parent.state === 'FINISHED' ? measuredPercent(parent) / Math.max(1, parent.children.length) : 0,
+  );
 }
 
 /** More partitions help neither a single task nor a sink that fails. @param nowMs the cluster time */
@@ -35,17 +45,22 @@ export function busyPartitionsOf(
 ): BusyPartition[] {
   const tasks = liveMembers.length;
   const records = new Map(tasks < 2 ? [] : allPartitions(group, parsed));
-  // Without this, every split and every merge would make a busy range look idle for a moment.
-  const followsBusyParent = (record: PartitionRecord): boolean =>
-    reachedMs(record) - tsMs(BigInt(record.startTs)) < MEASURED_MS &&
-    record.parents.some((token) => busyPercentOf(records.get(token)) !== undefined);
   return [...records.values()].flatMap((record) => {
-    const busyPercent = busyPercentOf(record);
-    const isBusy = record.state === 'OPEN' && (busyPercent !== undefined || followsBusyParent(record));
-    if (!isBusy || record.progress.failure !== undefined) {
+    const measured = measuredPercent(record);
+    const busyPercent = measured || inheritedPercent(record, records);
+    if (record.state !== 'OPEN' || record.progress.failure !== undefined || busyPercent === 0) {
       return [];
     }
     const range = { start: fromHex(record.start) ?? EMPTY_BYTES, end: fromHex(record.end) ?? EMPTY_BYTES };
-    return [{ group: group.head.name, tasks, range, busyPercent, lagMs: nowMs - reachedMs(record) }];
+    return [
+      {
+        group: group.head.name,
+        tasks,
+        range,
+        busyPercent,
+        isEstimate: measured === 0,
+        lagMs: nowMs - reachedMs(record),
+      },
+    ];
   });
 }

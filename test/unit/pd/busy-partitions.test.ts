@@ -40,7 +40,14 @@ test.each([
 });
 
 test.each([
-  ['is new and follows a busy parent', 80, 5_000, 'group g has only begun to read their changes'],
+  ['is new and follows a busy parent', 30, 5_000, 'group g has only begun to read their changes'],
+  [
+    'is new and follows a very busy parent',
+    80,
+    5_000,
+    'one task of group g would need about 80 % of its time for their changes',
+  ],
+  ['is new and follows a nearly idle parent', 2, 5_000, undefined],
   ['is new and follows an idle parent', undefined, 5_000, undefined],
   ['has stayed idle for a minute', 80, 61_000, undefined],
 ])('the merge of a partition that %s', (_, busyPercent, nowMs, message) => {

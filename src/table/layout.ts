@@ -57,8 +57,13 @@ export interface Row {
   readonly bytes: Uint8Array;
 }
 
+interface Entry {
+  readonly key: Uint8Array;
+  readonly indexKey: readonly unknown[];
+}
+
 /** The entries of one record in one index, by the Latin-1 text of their keys. */
-export type Entries = ReadonlyMap<string, { readonly key: Uint8Array; readonly indexKey: readonly unknown[] }>;
+export type Entries = ReadonlyMap<string, Entry>;
 
 /** It is half of the limit for keys, which leaves the rest to the prefix. */
 const ENTRY_KEY_BYTES_MAX = 4096;
@@ -93,40 +98,50 @@ export class IndexLayout {
   }
 
   entriesOf(row: Omit<Row, 'bytes'> | undefined): Entries {
-    const found = row && this.#keysOf(row.value, row.key);
-    if (row === undefined || found === undefined) {
-      return new Map();
+    const entries = new Map<string, Entry>();
+    for (const entry of row === undefined ? [] : this.listOf(row)) {
+      entries.set(toLatin1(entry.key), entry);
+    }
+    return entries;
+  }
+
+  /** Returns the entries of a record, which may repeat. */
+  listOf(row: Omit<Row, 'bytes'>): Entry[] {
+    const found = this.#keysOf(row.value, row.key);
+    if (found === undefined) {
+      return [];
     }
     // An element of a key is never an array, so one key cannot be mistaken for a list.
     const indexKeys = (Array.isArray(found) && found.every(Array.isArray) ? found : [found]) as unknown[][];
-    const suffix = encodeTuple(this.isUnique ? [] : [row.id]);
-    return new Map(
-      indexKeys.map((indexKey) => {
-        const key = this.#entryKey(indexKey, suffix, row);
-        return [toLatin1(key), { key, indexKey }];
-      }),
-    );
+    const suffix = this.isUnique ? undefined : encodeTuple([row.id]);
+    return indexKeys.map((indexKey) => ({ key: this.#entryKey(indexKey, suffix, row), indexKey }));
   }
 
-  #entryKey(indexKey: readonly unknown[], suffix: Uint8Array, row: Pick<Row, 'key'>): Uint8Array {
-    const refusal = (problem: string, hint: string): InvalidArgumentError =>
-      new InvalidArgumentError(`the index "${this.name}" cannot hold the record ${keyText(row.key)}: ${problem}`, {
-        hint,
-        details: { index: this.name },
-      });
+  #entryKey(indexKey: readonly unknown[], suffix: Uint8Array | undefined, row: Pick<Row, 'key'>): Uint8Array {
     let key: Uint8Array;
     try {
-      key = concatBytes(this.codec.encode(indexKey), suffix);
+      key = this.codec.encode(indexKey);
     } catch (error) {
-      throw refusal((error as Error).message, 'return an array with the declared types, a list of them, or undefined');
+      throw this.#refusal(
+        row,
+        (error as Error).message,
+        'return an array with the declared types, a list of them, or undefined',
+      );
     }
+    key = suffix === undefined ? key : concatBytes(key, suffix);
     if (key.length > ENTRY_KEY_BYTES_MAX) {
-      throw refusal(
+      throw this.#refusal(
+        row,
         `its entry has ${key.length} bytes, but the limit is ${ENTRY_KEY_BYTES_MAX}`,
         'index a hash instead',
       );
     }
     return key;
+  }
+
+  #refusal(row: Pick<Row, 'key'>, problem: string, hint: string): InvalidArgumentError {
+    const message = `the index "${this.name}" cannot hold the record ${keyText(row.key)}: ${problem}`;
+    return new InvalidArgumentError(message, { hint, details: { index: this.name } });
   }
 }
 
@@ -181,7 +196,7 @@ export class Layout {
   }
 
   decode(id: Uint8Array, bytes: Uint8Array): Row {
-    const value = decodePresent(this.valueCodec, id, copyBytes(bytes));
+    const value = decodePresent(this.valueCodec, id, bytes);
     if (isPromise(value)) {
       throw new InvalidArgumentError('the value codec of a table returned a promise', {
         hint: 'make decode synchronous',

@@ -1,5 +1,5 @@
 /** Reads records through an index. A query checks every record that it returns against the entry that led to it. */
-import { toLatin1 } from '../base/bytes.ts';
+import { equalBytes } from '../base/bytes.ts';
 import { isEmptyRange, type KeyRange } from '../base/key-range.ts';
 import { InvalidArgumentError } from '../client/core/errors.ts';
 import type { KeyValue } from '../client/kv/kv-types.ts';
@@ -37,7 +37,7 @@ async function recordsOf(
       return [];
     }
     const key = layout.keyOf(id);
-    const entry = index.entriesOf({ id, key, value }).get(toLatin1(entryKey));
+    const entry = index.listOf({ id, key, value }).find((one) => equalBytes(one.key, entryKey));
     if (entry === undefined) {
       throw entriesDiffer(index.name);
     }

@@ -92,7 +92,7 @@ describe('the explained codes', () => {
   test('are suggested when a word is close to them', async () => {
     const outcome = await runAlone(['ctl', 'explain', 'code', 'quorum']);
     expect(outcome).toMatchObject({ code: 1, stdout: '' });
-    expect(outcome.stderr).toContain('did you mean WouldLoseQuorum?');
+    expect(outcome.stderr).toContain('did you mean WouldLoseQuorum or RegionWithoutQuorum?');
     expect((await runAlone(['ctl', 'explain', 'code', 'NotAdjacnt'])).stderr).toContain('did you mean NotAdjacent?');
   });
 });

@@ -50,6 +50,11 @@ class Registers {
     }
   }
 
+  async awaitWrites(count: number): Promise<void> {
+    const goal = this.writes + count;
+    await waitFor(`${count} more writes`, () => this.writes >= goal || this.problems.length > 0);
+  }
+
   async stop(): Promise<void> {
     this.#isStopped = true;
     await Promise.all(this.#loops);
@@ -103,15 +108,16 @@ describe('regions under load', () => {
       client,
       Array.from({ length: 20 }, (_, i) => keyOf(i * 5)),
     );
+    await load.awaitWrites(100);
     const done = await settled(client, () => admin.mergeRegions({ source: left.id, target: right.id }));
     expect(done.status).toBe('success');
     const merged = await waitFor('one region', async () => {
       const regions = await client.regions(all());
       return regions.length === 1 ? regions[0] : undefined;
     });
+    await load.awaitWrites(100);
     await load.stop();
     expect(load.problems).toEqual([]);
-    expect(load.writes).toBeGreaterThan(100);
     expect(merged.id).toBe(right.id);
     expect(merged.epoch.version).toBeGreaterThan(right.epoch.version);
   });

@@ -3,7 +3,9 @@ import { EMPTY_BYTES } from '../../../base/bytes.ts';
 import { regionId } from '../../../base/ids.ts';
 import { intersectRanges, type KeyRange } from '../../../base/key-range.ts';
 import { NO_ITEMS } from '../../../base/short-list.ts';
+import { KIB } from '../../../base/units.ts';
 import type * as wire from '../../../gen/braid/data/v1/data.ts';
+import type { Page } from '../../../kv/region-access.ts';
 import { ONE_ORDER_LEVEL } from '../../../meta/feature-level.ts';
 import { keepsOldValues } from '../../../region/maintenance/room.ts';
 import type { EarlierReads } from '../../../region/messages.ts';
@@ -35,6 +37,10 @@ export const earlierReadsOf = (earlier: wire.EarlierReads, optionalChecks?: numb
   optionalChecks,
 });
 
+/** A page of small entries takes several steps of the view, which saves round trips in a long scan. */
+const STEPS_MAX = 4;
+const MORE_BYTES_MAX: number = 512 * KIB;
+
 interface PageRead {
   readonly reply: Partial<wire.TxnReadReply>;
   readonly covered: KeyRange;
@@ -48,9 +54,18 @@ async function readPage(view: ScanView, range: KeyRange, page: wire.TxnPage): Pr
     const end = counted.resumeKey.length === 0 ? range.end : counted.resumeKey;
     return { reply: { counted }, covered: { start: range.start, end }, bytes: counted.bytes };
   }
-  const { entries, rest, bytes } = await view.read(range, reverse, Math.max(1, limit), true, (key, value) =>
-    entryOf(key, value, keysOnly),
-  );
+  const wanted = Math.max(1, limit);
+  const step = (part: KeyRange, count: number): Promise<Page<wire.Entry>> =>
+    view.read(part, reverse, count, true, (key, value) => entryOf(key, value, keysOnly));
+  let { entries, rest, bytes } = await step(range, wanted);
+  for (
+    let steps = 1;
+    steps < STEPS_MAX && rest !== undefined && entries.length < wanted && bytes < MORE_BYTES_MAX;
+    steps++
+  ) {
+    const next = await step(rest, wanted - entries.length);
+    [entries, rest, bytes] = [entries.concat(next.entries), next.rest, bytes + next.bytes];
+  }
   const resumeKey = reverse ? rest?.end : rest?.start;
   const covered = { ...range, ...(resumeKey && (reverse ? { start: resumeKey } : { end: resumeKey })) };
   return { reply: { entries, resumeKey }, covered, bytes };

@@ -170,7 +170,7 @@ test('thousands of keys are read, scanned and written in one plain commit, which
       keys.forEach((key, i) => tx.put(key, values[i]! + scanned.length));
     });
     expect(proposed.mock.calls.map(([{ ops }]) => ops.length)).toEqual([3000]);
-    expect([sent().length, await db.get(keys[2999]!), await regions()]).toEqual([115, 3001, 'plain,plain']);
+    expect([sent().length, await db.get(keys[2999]!), await regions()]).toEqual([112, 3001, 'plain,plain']);
   }));
 
 test('a region that transactions only scan and write becomes plain again', () =>

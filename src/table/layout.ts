@@ -196,7 +196,8 @@ export class Layout {
   }
 
   decode(id: Uint8Array, bytes: Uint8Array): Row {
-    const value = decodePresent(this.valueCodec, id, bytes);
+    // A codec may decode in place, and a write stores these bytes afterwards.
+    const value = decodePresent(this.valueCodec, id, copyBytes(bytes));
     if (isPromise(value)) {
       throw new InvalidArgumentError('the value codec of a table returned a promise', {
         hint: 'make decode synchronous',

@@ -10,7 +10,7 @@ test('a codec that decodes in place does not change the bytes that are stored', 
     encode: (numbers: unknown) => Uint8Array.from(numbers as number[]).reverse(),
     decode: (bytes: Uint8Array) => [...bytes.reverse()],
   };
-  const layout = new Layout(view, { key: bytesCodec, value, indexes: {} } as ConstructorParameters<typeof Layout>[1]);
+  const layout = new Layout(view, { key: bytesCodec, value, indexes: {} });
   const row = layout.encode(Uint8Array.of(7), [1, 2, 3]);
   expect([row.value, [...row.bytes]]).toEqual([
     [1, 2, 3],

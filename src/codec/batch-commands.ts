@@ -55,16 +55,12 @@ export const replyBytes = ({ $case, value }: Reply): number => rowOf($case, unde
 
 // ------------------------------------------------------------------------------------------------------------ reading
 
-function readIds(r: WireReader, into: number[]): void {
-  for (const end = r.sectionEnd(); r.isBefore(end);) {
-    into.push(r.uint64());
-  }
-}
-
-/** Reads a field of a request message that is not a command. */
+/** Reads the ids of the commands, which may be packed or not, and skips any other field. */
 function readIdField(r: WireReader, tag: number, ids: number[]): void {
   if (tag === S2) {
-    readIds(r, ids);
+    for (const end = r.sectionEnd(); r.isBefore(end);) {
+      ids.push(r.uint64());
+    }
   } else if (tag === V2) {
     ids.push(r.uint64());
   } else {
@@ -183,10 +179,6 @@ export function decodeBatchResponse(bytes: Uint8Array): BatchCommandsResponse {
       const tag = r.tag();
       if (tag === S1) {
         message.responses.push(readResponse(r));
-      } else if (tag === S2) {
-        readIds(r, message.requestIds);
-      } else if (tag === V2) {
-        message.requestIds.push(r.uint64());
       } else if (tag === V3) {
         message.transportLayerLoad = r.uint64Saturated();
       } else if (tag === S4) {
@@ -194,7 +186,7 @@ export function decodeBatchResponse(bytes: Uint8Array): BatchCommandsResponse {
       } else if (tag === WRITE_TOKEN) {
         message.writeToken = r.uint64();
       } else {
-        r.skip(tag);
+        readIdField(r, tag, message.requestIds);
       }
     }
   } catch (cause) {

@@ -1,16 +1,17 @@
 /**
  * braid.peer.v1 frames: messages between stores as bytes. Written by hand because every Raft message of every region
- * passes here; `test/property/codec-peer-wire.test.ts` holds it against the generated code.
+ * passes here. Snapshots and all other bodies are rare, so they go through the generated code.
+ * `test/property/codec-peer-wire.test.ts` compares the bytes of both.
  *
  * Decoded byte fields are copies, unless one is most of a large frame: log entries are kept longer than frames.
  */
 import { EMPTY_BYTES } from '../base/bytes.ts';
 import { peerId, regionId, storeId } from '../base/ids.ts';
 import type { KeyRange } from '../base/key-range.ts';
-import { CopyProgress, Freshness, PdReach, Pulse, ReplicaReads, SizeReport, Sleep } from '../gen/braid/peer/v1/peer.ts';
+import * as wire from '../gen/braid/peer/v1/peer.ts';
 import type { ProcessReport } from '../meta/heartbeat.ts';
-import type { Peer, PeerRole, Region, RegionEpoch } from '../meta/region.ts';
-import { type ConfState, type Entry, type EntryType, type Message, MsgType, type Snapshot } from '../raft/types.ts';
+import type { Peer, PeerRole, RegionEpoch } from '../meta/region.ts';
+import { type Entry, type EntryType, type Message, MsgType, type Snapshot } from '../raft/types.ts';
 import { assert, unreachable } from '../base/assert.ts';
 import { BadMessageError } from './bad-message-error.ts';
 import { COPY_PHASES, type PeerMessage, type PeerMessageBody } from './peer-message.ts';
@@ -22,6 +23,7 @@ import {
 } from './snapshot-record.ts';
 import { WireReader } from './wire-reader.ts';
 import { WireWriter } from './wire-writer.ts';
+import { fromWireRegion, toWireRegion } from './meta-wire.ts';
 
 /** First part of a snapshot transfer, and all following ones. */
 export type SnapshotPart =
@@ -76,13 +78,9 @@ const ENVELOPE_REPLICA_READS = section(25);
 const FIELD_1_VARINT = varint(1);
 const FIELD_2_VARINT = varint(2);
 const FIELD_3_VARINT = varint(3);
-const FIELD_4_VARINT = varint(4);
-const FIELD_5_VARINT = varint(5);
 const FIELD_1_SECTION = section(1);
 const FIELD_2_SECTION = section(2);
-const FIELD_3_SECTION = section(3);
 const FIELD_4_SECTION = section(4);
-const FIELD_5_SECTION = section(5);
 
 const RAFT_TYPE = varint(1);
 const RAFT_TO = varint(2);
@@ -117,8 +115,7 @@ const ENTRY_BYTES_GUESS = 32;
 
 // ------------------------------------------------------------------------------------------------------------ writing
 
-function sizeGuess(message: PeerMessage): number {
-  const { body } = message;
+function sizeGuess(body: PeerMessageBody): number {
   let size = ENVELOPE_BYTES_GUESS;
   if (body.type === 'raft') {
     size += body.message.context.length + (body.message.snapshot?.data.length ?? 0);
@@ -151,18 +148,6 @@ function writeRange(w: WireWriter, tag: number, range: KeyRange): void {
   w.section(tag, before);
 }
 
-function writeRegion(w: WireWriter, tag: number, region: Region): void {
-  const before = w.size;
-  for (let i = region.peers.length - 1; i >= 0; i--) {
-    writePeer(w, FIELD_5_SECTION, region.peers[i] as Peer);
-  }
-  writeEpoch(w, FIELD_4_SECTION, region.epoch);
-  w.optionalBytes(FIELD_3_SECTION, region.range.end);
-  w.optionalBytes(FIELD_2_SECTION, region.range.start);
-  w.optionalNumber(FIELD_1_VARINT, region.id);
-  w.section(tag, before);
-}
-
 function writeEntry(w: WireWriter, tag: number, entry: Entry): void {
   const before = w.size;
   w.optionalBytes(FIELD_4_SECTION, entry.data);
@@ -172,30 +157,9 @@ function writeEntry(w: WireWriter, tag: number, entry: Entry): void {
   w.section(tag, before);
 }
 
-function writePacked(w: WireWriter, tag: number, values: readonly number[]): void {
-  if (values.length > 0) {
-    const before = w.size;
-    for (let i = values.length - 1; i >= 0; i--) {
-      w.number(values[i] as number);
-    }
-    w.section(tag, before);
-  }
-}
-
-function writeSnapshot(w: WireWriter, tag: number, { data, metadata }: Snapshot): void {
-  const before = w.size;
-  const { confState } = metadata;
-  const beforeConf = w.size;
-  w.optionalBool(FIELD_5_VARINT, confState.autoLeave);
-  writePacked(w, FIELD_4_SECTION, confState.learnersNext);
-  writePacked(w, FIELD_3_SECTION, confState.learners);
-  writePacked(w, FIELD_2_SECTION, confState.votersOutgoing);
-  writePacked(w, FIELD_1_SECTION, confState.voters);
-  w.section(FIELD_4_SECTION, beforeConf);
-  w.optionalNumber(FIELD_3_VARINT, metadata.term);
-  w.optionalNumber(FIELD_2_VARINT, metadata.index);
-  w.optionalBytes(FIELD_1_SECTION, data);
-  w.section(tag, before);
+function encodeSnapshot({ data, metadata }: Snapshot): Uint8Array {
+  // The generated code does not change the lists, although its types would allow that.
+  return wire.RaftSnapshot.encode({ data, ...metadata } as wire.RaftSnapshot).finish();
 }
 
 function writeRaft(w: WireWriter, tag: number, m: Message): void {
@@ -209,7 +173,7 @@ function writeRaft(w: WireWriter, tag: number, m: Message): void {
   w.optionalNumber(RAFT_REJECT_HINT, m.rejectHint);
   w.optionalBool(RAFT_REJECT, m.reject);
   if (m.snapshot !== null) {
-    writeSnapshot(w, RAFT_SNAPSHOT, m.snapshot);
+    w.bytes(RAFT_SNAPSHOT, encodeSnapshot(m.snapshot));
   }
   w.optionalNumber(RAFT_VOTE, m.vote);
   w.optionalNumber(RAFT_COMMIT, m.commit);
@@ -226,76 +190,45 @@ function writeRaft(w: WireWriter, tag: number, m: Message): void {
 }
 
 function writeBody(w: WireWriter, body: PeerMessageBody): void {
-  const before = w.size;
   switch (body.type) {
     case 'raft':
-      writeRaft(w, ENVELOPE_RAFT, body.message);
-      return;
-    case 'gc':
-      if (body.mergeTarget !== undefined) {
-        writeRegion(w, FIELD_1_SECTION, body.mergeTarget);
-      }
-      w.section(ENVELOPE_GC, before);
-      return;
+      return writeRaft(w, ENVELOPE_RAFT, body.message);
+    case 'gc': {
+      const mergeTarget = body.mergeTarget && toWireRegion(body.mergeTarget);
+      return w.bytes(ENVELOPE_GC, wire.Gc.encode({ mergeTarget }).finish());
+    }
     case 'check-stale-peer':
-      w.section(ENVELOPE_CHECK_STALE, before);
-      return;
-    case 'check-stale-peer-response':
-      writeRegion(w, FIELD_1_SECTION, body.region);
-      w.section(ENVELOPE_CHECK_STALE_RESPONSE, before);
-      return;
+      return w.bytes(ENVELOPE_CHECK_STALE, EMPTY_BYTES);
+    case 'check-stale-peer-response': {
+      const region = toWireRegion(body.region);
+      return w.bytes(ENVELOPE_CHECK_STALE_RESPONSE, wire.CheckStalePeerResponse.encode({ region }).finish());
+    }
     case 'want-rollback-merge':
-      w.optionalNumber(FIELD_1_VARINT, body.commit);
-      w.section(ENVELOPE_WANT_ROLLBACK, before);
-      return;
+      return w.bytes(ENVELOPE_WANT_ROLLBACK, wire.WantRollbackMerge.encode(body).finish());
     case 'wake-up':
-      w.section(ENVELOPE_WAKE_UP, before);
-      return;
+      return w.bytes(ENVELOPE_WAKE_UP, EMPTY_BYTES);
     case 'hash-report':
-      if (body.read !== undefined) {
-        // Zero is written too, because an absent count is unknown.
-        w.number(body.read.sizeBytes);
-        w.number(FIELD_4_VARINT);
-        w.number(body.read.keys);
-        w.number(FIELD_3_VARINT);
-      }
-      w.optionalBytes(FIELD_2_SECTION, body.hash);
-      w.optionalNumber(FIELD_1_VARINT, body.index);
-      w.section(ENVELOPE_HASH_REPORT, before);
-      return;
+      return w.bytes(ENVELOPE_HASH_REPORT, wire.HashReport.encode({ ...body, ...body.read }).finish());
     case 'sleep':
-      w.optionalNumber(FIELD_3_VARINT, body.life);
-      w.optionalNumber(FIELD_2_VARINT, body.index);
-      w.optionalNumber(FIELD_1_VARINT, body.term);
-      w.section(ENVELOPE_SLEEP, before);
-      return;
+      return w.bytes(ENVELOPE_SLEEP, wire.Sleep.encode(body).finish());
     case 'pd-reach':
-      w.optionalBool(FIELD_1_VARINT, body.reachesPd);
-      w.section(ENVELOPE_PD_REACH, before);
-      return;
+      return w.bytes(ENVELOPE_PD_REACH, wire.PdReach.encode(body).finish());
     case 'freshness-request':
+      return w.bytes(ENVELOPE_FRESHNESS_REQUEST, wire.Freshness.encode(body).finish());
     case 'freshness-reply':
-      w.raw(Freshness.encode(body).finish());
-      w.section(body.type === 'freshness-request' ? ENVELOPE_FRESHNESS_REQUEST : ENVELOPE_FRESHNESS_REPLY, before);
-      return;
+      return w.bytes(ENVELOPE_FRESHNESS_REPLY, wire.Freshness.encode(body).finish());
     case 'replica-reads':
-      w.raw(ReplicaReads.encode(body).finish());
-      w.section(ENVELOPE_REPLICA_READS, before);
-      return;
+      return w.bytes(ENVELOPE_REPLICA_READS, wire.ReplicaReads.encode(body).finish());
     case 'size-report':
-      w.raw(SizeReport.encode(body).finish());
-      w.section(ENVELOPE_SIZE_REPORT, before);
-      return;
-    case 'copy-progress':
-      w.raw(CopyProgress.encode({ ...body, phase: COPY_PHASES.indexOf(body.phase) }).finish());
-      w.section(ENVELOPE_COPY_PROGRESS, before);
-      return;
+      return w.bytes(ENVELOPE_SIZE_REPORT, wire.SizeReport.encode(body).finish());
+    case 'copy-progress': {
+      const phase = COPY_PHASES.indexOf(body.phase);
+      return w.bytes(ENVELOPE_COPY_PROGRESS, wire.CopyProgress.encode({ ...body, phase }).finish());
+    }
     case 'pulse':
-      w.raw(Pulse.encode(body).finish());
-      w.section(ENVELOPE_PULSE, before);
-      return;
+      return w.bytes(ENVELOPE_PULSE, wire.Pulse.encode(body).finish());
     default:
-      unreachable(body);
+      return unreachable(body);
   }
 }
 
@@ -314,7 +247,7 @@ function writeEnvelope(w: WireWriter, tag: number, message: PeerMessage): void {
 
 /** One frame with all messages, in order, behind `front`. */
 export function encodeFrame(messages: readonly PeerMessage[], front: Uint8Array = EMPTY_BYTES): Uint8Array {
-  const w = new WireWriter(messages.reduce((sum, message) => sum + sizeGuess(message), 0));
+  const w = new WireWriter(messages.reduce((sum, { body }) => sum + sizeGuess(body), 0));
   for (let i = messages.length - 1; i >= 0; i--) {
     writeEnvelope(w, FRAME_ENVELOPE, messages[i] as PeerMessage);
   }
@@ -331,14 +264,7 @@ export interface GroupFrame {
 
 /** braid.pd.v1 GroupFrame, and SnapshotRequest with its one message. */
 export function encodeGroupFrame({ messages, sender }: GroupFrame): Uint8Array {
-  let bytes = 0;
-  for (const message of messages) {
-    bytes += ENVELOPE_BYTES_GUESS + message.context.length + (message.snapshot?.data.length ?? 0);
-    for (const entry of message.entries) {
-      bytes += entry.data.length + ENTRY_BYTES_GUESS;
-    }
-  }
-  const w = new WireWriter(bytes);
+  const w = new WireWriter(messages.reduce((sum, message) => sum + sizeGuess({ type: 'raft', message }), 0));
   if (sender !== undefined) {
     w.optionalNumber(GROUP_STALLED_SECONDS, sender.stalledSeconds ?? 0);
     w.optionalNumber(GROUP_FEATURE_LEVEL, sender.featureLevel);
@@ -352,7 +278,7 @@ export function encodeGroupFrame({ messages, sender }: GroupFrame): Uint8Array {
 
 export function encodeSnapshotPart(part: SnapshotPart): Uint8Array {
   if (part.type === 'message') {
-    const w = new WireWriter(sizeGuess(part.message));
+    const w = new WireWriter(sizeGuess(part.message.body));
     w.optionalNumber(CHUNK_SIZE_BYTES, Math.round(part.sizeBytes ?? 0));
     writeEnvelope(w, CHUNK_MESSAGE, part.message);
     return w.finish();
@@ -430,45 +356,6 @@ function readRange(r: WireReader): KeyRange {
   return { start, end };
 }
 
-function readRegion(r: WireReader): Region {
-  let id = 0;
-  let start = EMPTY_BYTES;
-  let endKey = EMPTY_BYTES;
-  let epoch: RegionEpoch = { confVer: 0, version: 0 };
-  const peers: Peer[] = [];
-  for (const end = r.sectionEnd(); r.isBefore(end);) {
-    const tag = r.tag();
-    if (tag === FIELD_1_VARINT) {
-      id = r.uint64();
-    } else if (tag === FIELD_2_SECTION) {
-      start = r.bytesCopy();
-    } else if (tag === FIELD_3_SECTION) {
-      endKey = r.bytesCopy();
-    } else if (tag === FIELD_4_SECTION) {
-      epoch = readEpoch(r);
-    } else if (tag === FIELD_5_SECTION) {
-      peers.push(readPeer(r));
-    } else {
-      r.skip(tag);
-    }
-  }
-  return { id: regionId(id), range: { start, end: endKey }, epoch, peers };
-}
-
-/** A message whose only field is a region at number 1. */
-function readRegionField(r: WireReader): Region | undefined {
-  let region: Region | undefined;
-  for (const end = r.sectionEnd(); r.isBefore(end);) {
-    const tag = r.tag();
-    if (tag === FIELD_1_SECTION) {
-      region = readRegion(r);
-    } else {
-      r.skip(tag);
-    }
-  }
-  return region;
-}
-
 function readEntry(r: WireReader): Entry {
   let type = 0;
   let term = 0;
@@ -494,54 +381,8 @@ function readEntry(r: WireReader): Entry {
   return { type: type as EntryType, term, index, data };
 }
 
-/** Packed and unpacked forms are both legal. */
-function readNumbers(r: WireReader, tag: number, into: number[]): void {
-  if ((tag & 7) === 0) {
-    into.push(r.uint64());
-    return;
-  }
-  for (const end = r.sectionEnd(); r.isBefore(end);) {
-    into.push(r.uint64());
-  }
-}
-
-function readConfState(r: WireReader): ConfState {
-  const lists: [number[], number[], number[], number[]] = [[], [], [], []];
-  let autoLeave = false;
-  for (const end = r.sectionEnd(); r.isBefore(end);) {
-    const tag = r.tag();
-    const list = lists[(tag >>> 3) - 1];
-    if (list !== undefined && ((tag & 7) === 0 || (tag & 7) === 2)) {
-      readNumbers(r, tag, list);
-    } else if (tag === FIELD_5_VARINT) {
-      autoLeave = r.bool();
-    } else {
-      r.skip(tag);
-    }
-  }
-  const [voters, votersOutgoing, learners, learnersNext] = lists;
-  return { voters, votersOutgoing, learners, learnersNext, autoLeave };
-}
-
 function readSnapshot(r: WireReader): Snapshot {
-  let data = EMPTY_BYTES;
-  let index = 0;
-  let term = 0;
-  let confState: ConfState = { voters: [], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
-  for (const end = r.sectionEnd(); r.isBefore(end);) {
-    const tag = r.tag();
-    if (tag === FIELD_1_SECTION) {
-      data = r.bytesCopy();
-    } else if (tag === FIELD_2_VARINT) {
-      index = r.uint64();
-    } else if (tag === FIELD_3_VARINT) {
-      term = r.uint64();
-    } else if (tag === FIELD_4_SECTION) {
-      confState = readConfState(r);
-    } else {
-      r.skip(tag);
-    }
-  }
+  const { data, index, term, confState = wire.ConfState.decode(EMPTY_BYTES) } = wire.RaftSnapshot.decode(r.bytesCopy());
   return { data, metadata: { index, term, confState } };
 }
 
@@ -631,39 +472,9 @@ function readRaft(r: WireReader): Message {
   return m;
 }
 
-function readWantRollback(r: WireReader): number {
-  let commit = 0;
-  for (const end = r.sectionEnd(); r.isBefore(end);) {
-    const tag = r.tag();
-    if (tag === FIELD_1_VARINT) {
-      commit = r.uint64();
-    } else {
-      r.skip(tag);
-    }
-  }
-  return commit;
-}
-
 function readHashReport(r: WireReader): PeerMessageBody {
-  let keys: number | undefined;
-  let sizeBytes = 0;
-  let index = 0;
-  let hash: Uint8Array = EMPTY_BYTES;
-  for (const end = r.sectionEnd(); r.isBefore(end);) {
-    const tag = r.tag();
-    if (tag === FIELD_1_VARINT) {
-      index = r.uint64();
-    } else if (tag === FIELD_2_SECTION) {
-      hash = r.bytesCopy();
-    } else if (tag === FIELD_3_VARINT) {
-      keys = r.uint64();
-    } else if (tag === FIELD_4_VARINT) {
-      sizeBytes = r.uint64();
-    } else {
-      r.skip(tag);
-    }
-  }
-  return { type: 'hash-report', index, hash, ...(keys === undefined ? {} : { read: { keys, sizeBytes } }) };
+  const { index, hash, keys, sizeBytes = 0 } = wire.HashReport.decode(r.bytesCopy());
+  return { type: 'hash-report', index, hash, ...(keys !== undefined && { read: { keys, sizeBytes } }) };
 }
 
 /** A body type this program does not know (from a newer store) gives undefined. */
@@ -695,54 +506,56 @@ function readEnvelope(r: WireReader): PeerMessage | undefined {
       case ENVELOPE_RAFT:
         body = { type: 'raft', message: readRaft(r) };
         break;
-      case ENVELOPE_GC:
-        body = { type: 'gc', mergeTarget: readRegionField(r) };
+      case ENVELOPE_GC: {
+        const { mergeTarget } = wire.Gc.decode(r.bytes());
+        body = { type: 'gc', mergeTarget: mergeTarget && fromWireRegion(mergeTarget) };
         break;
+      }
       case ENVELOPE_CHECK_STALE:
         r.skip(tag);
         body = { type: 'check-stale-peer' };
         break;
       case ENVELOPE_CHECK_STALE_RESPONSE: {
-        const current = readRegionField(r);
+        const current = wire.CheckStalePeerResponse.decode(r.bytes()).region;
         if (current === undefined) {
           throw new Error('an answer about a stale peer names no region');
         }
-        body = { type: 'check-stale-peer-response', region: current };
+        body = { type: 'check-stale-peer-response', region: fromWireRegion(current) };
         break;
       }
       case ENVELOPE_WANT_ROLLBACK:
-        body = { type: 'want-rollback-merge', commit: readWantRollback(r) };
+        body = { type: 'want-rollback-merge', ...wire.WantRollbackMerge.decode(r.bytes()) };
         break;
       case ENVELOPE_WAKE_UP:
         r.skip(tag);
         body = { type: 'wake-up' };
         break;
       case ENVELOPE_SLEEP:
-        body = { type: 'sleep', ...Sleep.decode(r.bytes()) };
+        body = { type: 'sleep', ...wire.Sleep.decode(r.bytes()) };
         break;
       case ENVELOPE_PD_REACH:
-        body = { type: 'pd-reach', ...PdReach.decode(r.bytes()) };
+        body = { type: 'pd-reach', ...wire.PdReach.decode(r.bytes()) };
         break;
       case ENVELOPE_FRESHNESS_REQUEST:
-        body = { type: 'freshness-request', ...Freshness.decode(r.bytes()) };
+        body = { type: 'freshness-request', ...wire.Freshness.decode(r.bytes()) };
         break;
       case ENVELOPE_FRESHNESS_REPLY:
-        body = { type: 'freshness-reply', ...Freshness.decode(r.bytes()) };
+        body = { type: 'freshness-reply', ...wire.Freshness.decode(r.bytes()) };
         break;
       case ENVELOPE_REPLICA_READS:
-        body = { type: 'replica-reads', ...ReplicaReads.decode(Uint8Array.from(r.bytes())) };
+        body = { type: 'replica-reads', ...wire.ReplicaReads.decode(Uint8Array.from(r.bytes())) };
         break;
       case ENVELOPE_SIZE_REPORT:
-        body = { type: 'size-report', ...SizeReport.decode(r.bytes()) };
+        body = { type: 'size-report', ...wire.SizeReport.decode(r.bytes()) };
         break;
       case ENVELOPE_COPY_PROGRESS: {
-        const progress = CopyProgress.decode(r.bytes());
+        const progress = wire.CopyProgress.decode(r.bytes());
         const phase = COPY_PHASES[progress.phase];
         body = phase && { type: 'copy-progress', ...progress, phase };
         break;
       }
       case ENVELOPE_PULSE:
-        body = { type: 'pulse', ...Pulse.decode(r.bytes()) };
+        body = { type: 'pulse', ...wire.Pulse.decode(r.bytes()) };
         break;
       case ENVELOPE_HASH_REPORT:
         body = readHashReport(r);

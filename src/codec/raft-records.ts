@@ -173,19 +173,14 @@ function unpackCapture(value: unknown): Capture {
   };
 }
 
-/** What most regions do not have. */
+/** Most regions have none of these states, so the list ends with the last one that is set. */
 function packStates({ maintenance, capture, versioning }: Region): unknown[] {
-  if (versioning !== undefined) {
-    return [
-      maintenance === undefined ? null : packMaintenance(maintenance),
-      capture === undefined ? null : packCapture(capture),
-      packVersioning(versioning),
-    ];
-  }
-  if (capture === undefined) {
-    return maintenance === undefined ? [] : [packMaintenance(maintenance)];
-  }
-  return [maintenance === undefined ? null : packMaintenance(maintenance), packCapture(capture)];
+  const states = [
+    maintenance === undefined ? null : packMaintenance(maintenance),
+    capture === undefined ? null : packCapture(capture),
+    versioning === undefined ? null : packVersioning(versioning),
+  ];
+  return states.slice(0, states.findLastIndex(Boolean) + 1);
 }
 
 const packRegion = (region: Region): unknown[] => [

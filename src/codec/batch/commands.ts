@@ -7,6 +7,8 @@ import {
   RawCASResponse,
   RawCoprocessorRequest,
   RawCoprocessorResponse,
+  RawDeleteRangeRequest,
+  RawDeleteRangeResponse,
 } from '../../gen/kvrpcpb.ts';
 import {
   type BatchCommandsRequest_Request,
@@ -42,7 +44,6 @@ import {
   rawBatchDeleteRequest,
   rawBatchGetRequest,
   rawBatchPutRequest,
-  rawDeleteRangeRequest,
   rawDeleteRequest,
   rawGetRequest,
   rawPutRequest,
@@ -66,7 +67,7 @@ export const COMMANDS: Commands = {
   RawDelete: { field: 17, request: rawDeleteRequest, reply: writeReply },
   RawBatchDelete: { field: 18, request: rawBatchDeleteRequest, reply: writeReply },
   RawScan: { field: 19, request: rawScanRequest, reply: kvsReply },
-  RawDeleteRange: { field: 20, request: rawDeleteRangeRequest, reply: writeReply },
+  RawDeleteRange: pointRow(20, RawDeleteRangeRequest, RawDeleteRangeResponse),
   RawBatchScan: { field: 21, request: generated(RawBatchScanRequest), reply: kvsReply },
   RawCoprocessor: { field: 34, request: generated(RawCoprocessorRequest), reply: generated(RawCoprocessorResponse) },
   GetHealthFeedback: {

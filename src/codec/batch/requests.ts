@@ -5,7 +5,6 @@ import type {
   RawBatchGetRequest,
   RawBatchPutRequest,
   RawDeleteRequest,
-  RawDeleteRangeRequest,
   RawGetRequest,
   RawPutRequest,
   RawScanRequest,
@@ -263,34 +262,6 @@ export const rawScanRequest: PartCodec<RawScanRequest> = {
     w.optionalString(S5, m.cf);
     w.optionalBool(V4, m.keyOnly);
     w.optionalNumber(V3, m.limit);
-    w.optionalBytes(S2, m.startKey);
-    writeContext(w, m.context);
-  },
-  sizeOf: unsized,
-};
-
-export const rawDeleteRangeRequest: PartCodec<RawDeleteRangeRequest> = {
-  read: (r) => {
-    const m: RawDeleteRangeRequest = { context: undefined, startKey: EMPTY_BYTES, endKey: EMPTY_BYTES, cf: '' };
-    for (const end = r.sectionEnd(); r.isBefore(end);) {
-      const tag = r.tag();
-      if (tag === S1) {
-        m.context = readContext(r);
-      } else if (tag === S2) {
-        m.startKey = r.bytes();
-      } else if (tag === S3) {
-        m.endKey = r.bytes();
-      } else if (tag === S4) {
-        m.cf = r.string();
-      } else {
-        r.skip(tag);
-      }
-    }
-    return m;
-  },
-  write: (w, m) => {
-    w.optionalString(S4, m.cf);
-    w.optionalBytes(S3, m.endKey);
     w.optionalBytes(S2, m.startKey);
     writeContext(w, m.context);
   },

@@ -33,6 +33,6 @@ export function assert(
 }
 
 /** Ends an exhaustive switch over a union; reaching it at run time is an invariant violation. */
-export function unreachable(value: never, what = 'unreachable variant'): never {
-  throw new InvariantError(what, { value: JSON.stringify(value) });
+export function unreachable(value: never): never {
+  throw new InvariantError('unreachable variant', { value: JSON.stringify(value) });
 }

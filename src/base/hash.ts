@@ -4,8 +4,6 @@
  * Not for hostile input and not a substitute for the engine's per-record checksums.
  */
 
-export const HASH64_BYTES = 8;
-
 const BLOCK_BYTES = 16_384;
 /** Input is copied here, because a view reads words much faster than single bytes, and a view of each short input would cost more than the copy. */
 const block: Uint8Array = new Uint8Array(BLOCK_BYTES + 4);

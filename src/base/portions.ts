@@ -5,13 +5,12 @@ export function* portionsOf<T>(
   items: Iterable<T>,
   sizeOf: (item: T) => number,
   sizeMax: number,
-  countMax: number = Number.POSITIVE_INFINITY,
 ): Generator<T[], void, undefined> {
   let portion: T[] = [];
   let size = 0;
   for (const item of items) {
     const more = sizeOf(item);
-    if (portion.length > 0 && (size + more > sizeMax || portion.length >= countMax)) {
+    if (portion.length > 0 && size + more > sizeMax) {
       yield portion;
       portion = [];
       size = 0;

@@ -57,21 +57,8 @@ export function formatBytes(bytes: number): string {
 export const formatMeasured = (bytes: number, unmeasured: number = Number(bytes === 0)): string =>
   unmeasured === 0 ? formatBytes(bytes) : bytes === 0 ? 'unknown' : `>${formatBytes(bytes)}`;
 
-export function formatDurationMs(ms: number): string {
-  if (ms < 1000) {
-    return `${Math.round(ms)}ms`;
-  }
-  const s = ms / 1000;
-  if (s < 60) {
-    return `${s.toFixed(1)}s`;
-  }
-  const m = Math.floor(s / 60);
-  if (m < 60) {
-    return `${m}m${Math.floor(s % 60)}s`;
-  }
-  const h = Math.floor(m / 60);
-  return h < 48 ? `${h}h${m % 60}m` : `${Math.floor(h / 24)}d${h % 24}h`;
-}
+/** Formats a duration like {@link formatAge}, but without leading zeros: `4m5s`. */
+export const formatDurationMs = (ms: number): string => formatAge(ms).replace(/([hm])0(?=\d)/, '$1');
 
 /** Milliseconds as people read them: `850ms`, `12.3s`, `4m05s`, `2h07m`, `3d4h`. */
 export function formatAge(ms: number): string {

@@ -58,45 +58,29 @@ export const BUDGET_SHARES: Readonly<Record<string, string>> = {
 /** Setting one of these, even to its default, changes the limit of affinities. */
 const CHANGE_EACH_OTHER: ReadonlySet<string> = new Set(['placement.region-max-size', 'placement.affinity-size-max']);
 
-/** Every key of a role with its meaning, default and environment variable. Loading it changes nothing. */
-export function configSample(role: Role): string {
-  const out: string[] = [];
-  let section = '';
-  for (const setting of SETTINGS[role]) {
-    if (setting.section !== section) {
-      ({ section } = setting);
-      out.push(...(out.length === 0 ? [] : ['']), `[${section}]`);
-    }
-    out.push(`# ${setting.description}`);
-    if (setting.words !== undefined) {
-      out.push(`# One of ${setting.words.join(', ')}.`);
-    }
-    const share = BUDGET_SHARES[settingName(setting)];
-    if (share !== undefined) {
-      out.push(`# The default is ${share} of server.memory-budget, within limits.`);
-    }
-    out.push(
-      `# Environment: ${settingVariable(setting)}`,
-      `${share === undefined && !CHANGE_EACH_OTHER.has(settingName(setting)) ? '' : '# '}${setting.key} = ${formatSetting(setting, setting.initial)}`,
-    );
-  }
-  return `${out.join('\n')}\n`;
+/** Prints the settings under the heads of their sections. */
+function inSections(settings: readonly Setting[], linesOf: (setting: Setting) => readonly string[]): string {
+  const sections = [...Map.groupBy(settings, ({ section }) => section)];
+  return `${sections.map(([name, own]) => [`[${name}]`, ...own.flatMap(linesOf)].join('\n')).join('\n\n')}\n`;
 }
 
-/** A file that sets only the given values, named by `section.key`. */
+/** Returns every key of a role with its meaning, default and environment variable. Loading it changes nothing. */
+export function configSample(role: Role): string {
+  return inSections(SETTINGS[role], (setting) => {
+    const share = BUDGET_SHARES[settingName(setting)];
+    const isDerived = share !== undefined || CHANGE_EACH_OTHER.has(settingName(setting));
+    return [
+      `# ${setting.description}`,
+      ...(setting.words === undefined ? [] : [`# One of ${setting.words.join(', ')}.`]),
+      ...(share === undefined ? [] : [`# The default is ${share} of server.memory-budget, within limits.`]),
+      `# Environment: ${settingVariable(setting)}`,
+      `${isDerived ? '# ' : ''}${setting.key} = ${formatSetting(setting, setting.initial)}`,
+    ];
+  });
+}
+
+/** Returns a file that sets only the given values, which are named by `section.key`. */
 export function configFile(role: Role, values: Readonly<Record<string, unknown>>): string {
-  const out: string[] = [];
-  let section = '';
-  for (const setting of SETTINGS[role]) {
-    const value = values[settingName(setting)];
-    if (value === undefined) {
-      continue;
-    }
-    if (setting.section !== section) {
-      ({ section } = setting);
-      out.push(...(out.length === 0 ? [] : ['']), `[${section}]`);
-    }
-    out.push(`${setting.key} = ${formatSetting(setting, value)}`);
-  }
-  return `${out.join('\n')}\n`;
+  const given = SETTINGS[role].filter((setting) => values[settingName(setting)] !== undefined);
+  return inSections(given, (setting) => [`${setting.key} = ${formatSetting(setting, values[settingName(setting)])}`]);
 }

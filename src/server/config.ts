@@ -163,10 +163,9 @@ function refuseWildcard(section: string, addr: string, advertiseAddr: string): v
 }
 
 function load<T>(role: Role, sources: ConfigSources): LoadedConfig<T> {
-  const values = new Map<string, Value>();
-  for (const setting of SETTINGS[role]) {
-    values.set(settingName(setting), { value: setting.initial, origin: 'default' });
-  }
+  const values = new Map<string, Value>(
+    SETTINGS[role].map((setting) => [settingName(setting), { value: setting.initial, origin: 'default' }]),
+  );
   if (sources.file !== undefined) {
     readFile(role, sources.file, values);
   }
@@ -206,7 +205,7 @@ function readFile(role: Role, path: string, values: Map<string, Value>): void {
     throw new ConfigError(`${where}: ${what}`, 'the file must be TOML: sections in brackets, then key = value');
   }
   const lines = new LineFinder(path, text);
-  const bySection = groupSettings(role);
+  const bySection = Map.groupBy(SETTINGS[role], ({ section }) => section);
   for (const [section, content] of Object.entries(sections)) {
     const known = bySection.get(section);
     if (known === undefined) {
@@ -219,23 +218,13 @@ function readFile(role: Role, path: string, values: Map<string, Value>): void {
       );
     }
     for (const [key, raw] of Object.entries(content)) {
-      const setting = known.get(key);
+      const setting = known.find((one) => one.key === key);
       if (setting === undefined) {
         throw unknownKey(lines.of(section, key), `${section}.${key}`, allNames(role));
       }
       accept(setting, raw, 'file', `${lines.of(section, key)}: ${settingName(setting)}`, values);
     }
   }
-}
-
-function groupSettings(role: Role): Map<string, Map<string, Setting>> {
-  const sections = new Map<string, Map<string, Setting>>();
-  for (const setting of SETTINGS[role]) {
-    const section = sections.get(setting.section) ?? new Map<string, Setting>();
-    section.set(setting.key, setting);
-    sections.set(setting.section, section);
-  }
-  return sections;
 }
 
 const allNames = (role: Role): string[] => SETTINGS[role].map(settingName);

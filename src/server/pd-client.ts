@@ -34,7 +34,7 @@ import type { Logger } from '../env/log.ts';
 import { type Channel, type Net, RpcError, RpcStatus } from '../env/net.ts';
 import type { Rng } from '../env/rng.ts';
 import type { RegionOrder, RegionReport, StoreReport, AccessReport } from '../gen/braid/placement/v1/placement.ts';
-import { ErrorType, type RequestHeader, SplitReason } from '../gen/pdpb.ts';
+import { ErrorType, type RequestHeader, type ResponseHeader, SplitReason } from '../gen/pdpb.ts';
 import { FEATURE_LEVEL } from '../meta/feature-level.ts';
 import type {
   ClusterReport,
@@ -472,8 +472,10 @@ export class StorePd implements PdClient {
     return { entries: table?.entries, term };
   }
 
-  /** No walk that has started so far has larger safe points. */
-  /** @param afterMonoMs the moment for which `floorTs` is wanted */
+  /**
+   * No walk that has started so far has larger safe points.
+   * @param afterMonoMs the moment for which `floorTs` is wanted
+   */
   async safePoints(afterMonoMs: number = -Infinity): Promise<StartPoints> {
     const ageMs = afterMonoMs === -Infinity ? undefined : this.#options.env.clock.monoMs() - afterMonoMs;
     const reply = await this.#ask(placementMethods.getSafePoints, { header: this.#header(), ageMs });
@@ -670,14 +672,7 @@ export class StorePd implements PdClient {
   }
 
   /** @throws PlacementRefusedError for an error in the answer's header */
-  async #ask<
-    Request,
-    Reply extends {
-      readonly header?:
-        | { readonly error?: { readonly type: ErrorType; readonly message: string } | undefined }
-        | undefined;
-    },
-  >(
+  async #ask<Request, Reply extends { readonly header?: ResponseHeader | undefined }>(
     method: UnaryMethod<Request, Reply>,
     request: Request,
     metadata?: Readonly<Record<string, string>>,
@@ -691,10 +686,7 @@ export class StorePd implements PdClient {
 }
 
 /** @throws PlacementRefusedError for an error in the answer's header */
-function checkHeader(
-  path: string,
-  header: { readonly error?: { readonly type: ErrorType; readonly message: string } | undefined } | undefined,
-): void {
+function checkHeader(path: string, header: ResponseHeader | undefined): void {
   const error = header?.error;
   if (error !== undefined && error.type !== ErrorType.OK) {
     throw new PlacementRefusedError(

@@ -2,6 +2,7 @@
 import { createServer, type Server, type ServerResponse } from 'node:http';
 import { AppError } from '../base/app-error.ts';
 import { isTrustedHost, untrustedHostMessage } from '../base/host-header.ts';
+import type { AddressInfo } from 'node:net';
 
 export interface StatusPage {
   readonly contentType: 'application/json' | 'text/plain; version=0.0.4; charset=utf-8' | 'text/plain; charset=utf-8';
@@ -96,12 +97,10 @@ export async function startStatusServer(
     server.once('error', (cause) => reject(new StatusListenError(address, cause)));
     server.listen(Number(address.slice(colon + 1)), host, resolve);
   });
-  return { address: `${address.slice(0, colon)}:${boundPort(server)}`, close: () => closeServer(server) };
-}
-
-function boundPort(server: Server): number {
-  const bound = server.address();
-  return bound !== null && typeof bound === 'object' ? bound.port : 0;
+  return {
+    address: `${address.slice(0, colon)}:${(server.address() as AddressInfo).port}`,
+    close: () => closeServer(server),
+  };
 }
 
 function closeServer(server: Server): Promise<void> {

@@ -125,23 +125,6 @@ const storePage = (statusAddr: string): Page =>
     404,
   );
 
-type Closer = () => void | Promise<void>;
-
-/** Closes in reverse order of opening. */
-class Closers {
-  readonly #closers: Closer[] = [];
-
-  add(closer: Closer): void {
-    this.#closers.push(closer);
-  }
-
-  async closeAll(): Promise<void> {
-    for (let closer = this.#closers.pop(); closer !== undefined; closer = this.#closers.pop()) {
-      await closer();
-    }
-  }
-}
-
 /**
  * Resolves when the store serves.
  * @throws ConfigError, UnavailableError (no placement service), DirectoryClusterMismatchError, DataDirError,
@@ -153,20 +136,21 @@ export async function startStore(options: StoreOptions): Promise<StoreProcess> {
   const startSeconds = Math.floor(env.clock.wallMs() / 1000);
   const pd = new StorePd({ env, endpoints: config.server.pd.map(stripScheme), version: options.version ?? '' });
   const guard = new DamageGuard({ env, config, pd, startSeconds });
-  const closers = new Closers();
-  closers.add(() => pd.close());
+  const closers = new AsyncDisposableStack();
+  closers.defer(() => pd.close());
   try {
     return await open(options, { closers, pd, guard, startSeconds });
   } catch (cause) {
     await guard.fence(cause);
-    await closers.closeAll();
+    await closers.disposeAsync();
     throw cause;
   }
 }
 
 /** What a start needs even if it fails. */
 interface Start {
-  readonly closers: Closers;
+  /** It closes the parts in the reverse order of their opening. */
+  readonly closers: AsyncDisposableStack;
   readonly pd: StorePd;
   readonly guard: DamageGuard;
   readonly startSeconds: number;
@@ -232,12 +216,12 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     engines: guard,
     log: env.log,
   });
-  closers.add(() => ballast.close());
+  closers.defer(() => ballast.close());
   const directory = { path: server.dataDir, engines: ballast, pd, log: env.log };
   const { engine, ident } = await openDataDir({ ...directory, reservedId: options.reservedId });
   // Undefined until the first part serves: a disk that fails before ends the process.
   const living: { life?: StoreLife<StorePart> } = {};
-  closers.add(() => (living.life?.store ?? { release: () => engine.close() }).release());
+  closers.defer(() => (living.life?.store ?? { release: () => engine.close() }).release());
   const identity: StoreIdentity = { clusterId: String(ident.clusterId), storeId: ident.storeId };
   const log = env.log.child({ store: ident.storeId });
   const storeEnv: Env = { ...env, log };
@@ -249,7 +233,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     storeId: ident.storeId,
     saved: savedAccess,
   });
-  closers.add(() => access.close());
+  closers.defer(() => access.close());
   const hasTls = config.tls.cert !== '';
   if (hasTls && !isPdDown) {
     await access.report().catch((cause: unknown) => {
@@ -282,7 +266,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
   } catch (cause) {
     throw new ListenError(server.addr, cause);
   }
-  closers.add(() => listener.close(CLOSE_GRACE_MS));
+  closers.defer(() => listener.close(CLOSE_GRACE_MS));
   const address = server.advertiseAddr === '' ? listener.address : server.advertiseAddr;
 
   // The status port is bound before anybody learns its address, and answers as soon as there is something to say.
@@ -296,7 +280,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
           [address, ...server.allowedHosts],
         );
   if (status !== undefined) {
-    closers.add(() => status.close());
+    closers.defer(() => status.close());
   }
 
   const self: Store = {
@@ -310,7 +294,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
   };
   const cluster = new ClusterView(clock, saved?.featureLevel);
   const introductions = new Introductions(env, identity);
-  closers.add(() => introductions.close());
+  closers.defer(() => introductions.close());
   const announcer: Announcer = new Announcer({
     env: storeEnv,
     pd,
@@ -336,15 +320,15 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     maySave: () => announcer.hasJoined && living.life?.isServing !== false,
     log,
   });
-  closers.add(() => stores.close());
-  closers.add(() => announcer.stop());
+  closers.defer(() => stores.close());
+  closers.defer(() => announcer.stop());
   const metrics = options.metrics ?? new Metrics();
   const requestMetrics = new RequestMetrics(metrics);
   const txnMetrics = new TransactionMetrics(metrics);
   const callers = new Callers(clock, callerLimits(server.memoryBudgetBytes));
   const startUnixMs = clock.wallMs();
   const txn = connectTransactions(env, pd, config.server.pd.map(stripScheme), ident.clusterId);
-  closers.add(() => txn.close());
+  closers.defer(() => txn.close());
   const openPart = (database: Engine): Promise<StorePart> =>
     StorePart.open({
       env: storeEnv,
@@ -370,7 +354,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     });
   const first = await openPart(engine);
   const part = (): StorePart => living.life?.store ?? first;
-  closers.add(() => part().close());
+  closers.defer(() => part().close());
   pd.onStep = (step) => part().store.onStep(step);
   pd.onRemoved = () => options.onFatal(new StoreRemovedError(ident.storeId));
 
@@ -446,7 +430,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     startSeconds,
     isMaxSizeGiven: (options.origins?.get('raftstore.region-max-size') ?? 'default') !== 'default',
   });
-  closers.add(() => heartbeats.stop());
+  closers.defer(() => heartbeats.stop());
   // What has expired, and what may be written, is known before the first request.
   if (isAnnounced) {
     await heartbeats.send();
@@ -514,7 +498,7 @@ async function open(options: StoreOptions, { closers, pd, guard, startSeconds }:
     tikv.endStreams();
     part().streams.end();
     health.endWatches();
-    await closers.closeAll();
+    await closers.disposeAsync();
     log.info({ tookMs: Math.round(clock.monoMs() - startMs) }, 'the store has stopped');
   };
   let closing: Promise<void> | undefined;

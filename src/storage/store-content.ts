@@ -307,8 +307,7 @@ async function stagedFacts(engine: Engine, bad: BadRecord[]): Promise<readonly S
         continue;
       }
       const id = stagingIdOfKey(walked.key);
-      const facts = found.get(id) ?? { record: undefined, rows: 0, bytes: 0 };
-      found.set(id, facts);
+      const facts = found.getOrInsert(id, { record: undefined, rows: 0, bytes: 0 });
       facts.rows++;
       facts.bytes += walked.key.length;
       const what = `a record of staged snapshot ${id}`;

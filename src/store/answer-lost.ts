@@ -4,16 +4,7 @@ import type { ReplicaMsg } from '../region/messages.ts';
 
 /** Answers a request inside a message that no replica will handle. */
 export function answerLost(msg: ReplicaMsg, error: RegionError): void {
-  switch (msg.type) {
-    case 'write':
-      msg.request.respond({ type: 'refused', error });
-      return;
-    case 'read':
-      msg.request.respond({ type: 'refused', error });
-      return;
-    case 'admin':
-      msg.request.respond({ type: 'refused', error });
-      return;
-    default:
+  if (msg.type === 'write' || msg.type === 'read' || msg.type === 'admin') {
+    msg.request.respond({ type: 'refused', error });
   }
 }

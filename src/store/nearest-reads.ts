@@ -122,9 +122,7 @@ export class NearestReads {
       const store = isRead && replica.isActive ? replica.leaderPeer()?.storeId : undefined;
       if (store !== undefined) {
         const { id, epoch, versioning } = replica.region;
-        const regions = byStore.get(store) ?? [];
-        regions.push({ regionId: id, version: epoch.version, index: commitIndexOf(slot) });
-        byStore.set(store, regions);
+        byStore.getOrInsert(store, []).push({ regionId: id, version: epoch.version, index: commitIndexOf(slot) });
         mayHaveLocks ||= versioning !== undefined;
       }
     }

@@ -46,7 +46,7 @@ import { AbandonedLocks } from './jobs/abandoned-locks.ts';
 import { ExpiryBacklog } from './jobs/expiry-backlog.ts';
 import { type ExpiryHost, TTL_SWEEP_DEFAULTS, TtlSweeper } from './jobs/ttl-sweep.ts';
 import { WatchedExpiry } from './jobs/watched-expiry.ts';
-import { createWorkers, type StoreWorkers } from './jobs/workers.ts';
+import { StoreWorkers } from './jobs/workers.ts';
 import { loadRegions } from './load.ts';
 import type { StoreCounters } from '../region/counters.ts';
 import type { HistoryTail } from '../region/changes/read.ts';
@@ -221,7 +221,7 @@ export class RaftStore {
       onConsistencyCheck: () => this.#checkNextRegion(),
     });
     const log = env.log.child({ store: storeId });
-    this.#workers = createWorkers({
+    this.#workers = new StoreWorkers({
       cluster: this.cluster,
       engine,
       config,

@@ -23,11 +23,7 @@ export class ReplicaLoad {
 
   /** @param key one of the keys that were read */
   note(region: RegionId, keys: number, bytes: number, key: Uint8Array | undefined): void {
-    let counted = this.#counted.get(region);
-    if (counted === undefined) {
-      counted = { keys: 0, bytes: 0, reads: 0, samples: [] };
-      this.#counted.set(region, counted);
-    }
+    const counted = this.#counted.getOrInsertComputed(region, () => ({ keys: 0, bytes: 0, reads: 0, samples: [] }));
     counted.keys += keys;
     counted.bytes += bytes;
     if (key !== undefined) {
@@ -47,9 +43,7 @@ export class ReplicaLoad {
     for (const [regionId, { keys, bytes, samples }] of this.#counted) {
       const store = this.#mailboxes.replicaOf(regionId)?.leaderPeer()?.storeId;
       if (store !== undefined && store !== storeId) {
-        const regions = byStore.get(store) ?? [];
-        regions.push({ regionId, keys, bytes, samples });
-        byStore.set(store, regions);
+        byStore.getOrInsert(store, []).push({ regionId, keys, bytes, samples });
       }
     }
     this.#counted.clear();

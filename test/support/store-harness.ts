@@ -44,7 +44,7 @@ import type {
   StoreMsg,
 } from '../../src/region/messages.ts';
 import { StoreMeta } from '../../src/region/region-map.ts';
-import { createWorkers, type StoreWorkers } from '../../src/store/jobs/workers.ts';
+import { StoreWorkers } from '../../src/store/jobs/workers.ts';
 import { createMemoryEngineFactory } from '../sim/memory/memory-engine.ts';
 import { drainMicrotasks, ManualClock } from './manual-clock.ts';
 import { WriteMemories } from '../../src/region/conflicts/memories.ts';
@@ -220,7 +220,7 @@ export class StoreHarness implements Router {
       abort,
       cluster: new ClusterView(clock),
     };
-    this.workers = createWorkers(env);
+    this.workers = new StoreWorkers(env);
     this.ctx = {
       leaseClock: new LeaseClock(clock),
       ...env,

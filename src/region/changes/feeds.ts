@@ -85,9 +85,7 @@ export class Feeds {
           ? feed.waiters.all().filter(({ range }) => rangesOverlap(range, change))
           : feed.waiters.containing(change.key);
       for (const waiter of waiters) {
-        const changes = concerned.get(waiter) ?? [];
-        concerned.set(waiter, changes);
-        changes.push(found);
+        concerned.getOrInsert(waiter, []).push(found);
       }
     }
     feed.throughTs = throughTs;

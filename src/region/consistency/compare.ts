@@ -187,17 +187,8 @@ export function judge(
   members: readonly number[],
   hashes: ReadonlyMap<number, Uint8Array>,
 ): { readonly result: CheckResult; readonly majority: Uint8Array | undefined; readonly divergent: readonly number[] } {
-  const votes = new Map<string, { readonly hash: Uint8Array; count: number }>();
-  for (const id of voters) {
-    const hash = hashes.get(id);
-    if (hash !== undefined) {
-      const word = toHex(hash);
-      const vote = votes.get(word) ?? { hash, count: 0 };
-      vote.count++;
-      votes.set(word, vote);
-    }
-  }
-  const majority = [...votes.values()].find((vote) => vote.count * 2 > voters.length)?.hash;
+  const reported = voters.map((id) => hashes.get(id)).filter((hash) => hash !== undefined);
+  const majority = [...Map.groupBy(reported, toHex).values()].find(({ length }) => length * 2 > voters.length)?.[0];
   if (majority !== undefined) {
     const word = toHex(majority);
     const divergent = members.filter((id) => {

@@ -24,11 +24,6 @@ export class OwnHash {
     this.#regionId = regionId;
   }
 
-  /** A verdict may still ask for its hash. */
-  get isInUse(): boolean {
-    return this.#job !== undefined;
-  }
-
   /** Only the applier can report these. A running job needs no applier, because its result arrives as a task. */
   get hasEarlyResults(): boolean {
     return this.#early.length > 0;

@@ -106,11 +106,6 @@ export class RangeCleaner {
     await this.#cleanGaps();
   }
 
-  /** Resolves when no task is being worked on at the moment. */
-  idle(): Promise<void> {
-    return this.#queue.idle();
-  }
-
   async stop(): Promise<void> {
     this.#isStopped = true;
     await this.#queue.stop();

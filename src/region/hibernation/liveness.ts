@@ -217,12 +217,7 @@ export class StoreLiveness {
   }
 
   #other(store: number): OtherStore {
-    let other = this.#others.get(store);
-    if (other === undefined) {
-      other = new OtherStore();
-      this.#others.set(store, other);
-    }
-    return other;
+    return this.#others.getOrInsertComputed(store, () => new OtherStore());
   }
 }
 

@@ -38,8 +38,7 @@ export class Arrivals {
   }
 
   dieWith(target: RegionId, source: RegionId, isBound: boolean): void {
-    const sources = this.#dying.get(target) ?? new Map<RegionId, boolean>();
-    this.#dying.set(target, sources.set(source, false));
+    this.#dying.getOrInsert(target, new Map()).set(source, false);
     this.#isBound.set(source, isBound);
   }
 

@@ -39,15 +39,8 @@ export const holdUntilMs = ({ deadlineMonoMs }: RequestHeader, sinceMs: number, 
 export const describeLock = ({ key, startTs }: LockInfo): string =>
   `key ${escapeKey(key)} is locked by transaction ${startTs}`;
 
-export function byTransaction(locks: readonly LockInfo[]): Iterable<readonly LockInfo[]> {
-  const groups = new Map<bigint, LockInfo[]>();
-  for (const lock of locks) {
-    const group = groups.get(lock.startTs) ?? [];
-    group.push(lock);
-    groups.set(lock.startTs, group);
-  }
-  return groups.values();
-}
+export const byTransaction = (locks: readonly LockInfo[]): Iterable<readonly LockInfo[]> =>
+  Map.groupBy(locks, ({ startTs }) => startTs).values();
 
 /** Returns whether the command may have removed locks of its transaction. */
 const endsLocks = (command: TxnCommand, result: TxnResult): boolean =>
@@ -87,8 +80,7 @@ export class LockWaits {
     if (this.#trackedKeys + mutations.length > TRACKED_KEYS_MAX) {
       return;
     }
-    const placed = this.#placed.get(startTs) ?? { keys: new Set<string>(), atMs: this.#clock.monoMs() };
-    this.#placed.set(startTs, placed);
+    const placed = this.#placed.getOrInsertComputed(startTs, () => ({ keys: new Set(), atMs: this.#clock.monoMs() }));
     this.#trackedKeys -= placed.keys.size;
     mutations.forEach(({ key }) => placed.keys.add(toLatin1(key)));
     this.#trackedKeys += placed.keys.size;

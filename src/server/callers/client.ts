@@ -45,9 +45,8 @@ export class Client implements Transfer {
     this.caller = call.caller;
     this.transport = transport;
     this.#call = call;
-    this.subaccount = account.subaccounts.get(this.id) ?? new Subaccount();
+    this.subaccount = account.subaccounts.getOrInsertComputed(this.id, () => new Subaccount());
     this.subaccount.clients.add(this);
-    account.subaccounts.set(this.id, this.subaccount);
   }
 
   get isGone(): boolean {

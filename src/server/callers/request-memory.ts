@@ -35,10 +35,6 @@ export class RequestMemory {
     this.#stalls = stalls;
   }
 
-  get usedBytes(): number {
-    return this.#encodedBytes + this.#decoded.requestBytes + this.#decoded.longPollBytes;
-  }
-
   /** Returns whether a message may skip {@link decodeInTurn}. */
   mayDecodeNow({ undecoded, queued, account }: Client, bytes: number): boolean {
     return bytes <= SMALL_MESSAGE_BYTES && undecoded === 0 && (queued === 0 || !account.flow.queues.decode.isHeld);

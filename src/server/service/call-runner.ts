@@ -59,7 +59,7 @@ export class CallRunner {
     this.#store = {
       ...options,
       access,
-      views: new ScanViews({ ...options, access }),
+      views: new ScanViews(access),
       locks: new LockService(options),
       turns: new Turns(options.clock),
       changes: new ChangeReads(options, access),

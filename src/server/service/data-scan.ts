@@ -47,14 +47,12 @@ const NO_PAGE: ScanPage = Object.freeze({
 
 export class DataScans {
   readonly #options: KvOptions;
-  readonly #access: WireAccess;
   readonly #calls: CallRunner;
   readonly #scans = new Set<DataScan>();
 
   constructor(options: KvOptions, calls: CallRunner) {
     this.#calls = calls;
     this.#options = options;
-    this.#access = calls.access;
   }
 
   get running(): number {
@@ -64,7 +62,7 @@ export class DataScans {
   /** @param done called once, when the stream is over */
   serve(stream: Stream, call: ServerCall, done: (isFailed: boolean) => void): void {
     const scan = new DataScan(
-      { kv: this.#options, access: this.#access, calls: this.#calls, stream, call },
+      { kv: this.#options, access: this.#calls.access, calls: this.#calls, stream, call },
       (isFailed) => {
         this.#scans.delete(scan);
         done(isFailed);
@@ -76,7 +74,7 @@ export class DataScans {
   /** Breaks every scan off; the clients go on at another store. */
   stop(): void {
     for (const scan of [...this.#scans]) {
-      scan.cancel(RpcStatus.UNAVAILABLE, `store ${this.#access.storeId} is stopping`);
+      scan.cancel(RpcStatus.UNAVAILABLE, `store ${this.#calls.access.storeId} is stopping`);
     }
   }
 }
@@ -177,7 +175,7 @@ class DataScan {
     }
     if (!calls.callers.takeScanStream(this.#ticket.client)) {
       const reason = `this caller has ${this.#ticket.client.account.scanStreams} scans open, which is all of its share`;
-      this.#fail(toWireRegionError({ type: 'server-is-busy', reason, backoffMs: 0 }), '');
+      access.refuseForNow(reason, this.#fail);
       return;
     }
     access.read(context, this.#ticket, { keys: [], openedAt }, this.#fail, (region) => {

@@ -27,8 +27,7 @@ export class SharedChannels {
   }
 
   async borrow(storeId: number): Promise<BorrowedChannel> {
-    const shared = this.#byStore.get(storeId) ?? { channel: this.#dial(storeId), users: 0 };
-    this.#byStore.set(storeId, shared);
+    const shared = this.#byStore.getOrInsertComputed(storeId, () => ({ channel: this.#dial(storeId), users: 0 }));
     this.#stopTimer(shared);
     shared.users++;
     const release = (isBroken: boolean): void => {

@@ -12,8 +12,9 @@ import { peerMethods } from '../../rpc/services/peer.ts';
 import type { StoreIdentity } from '../service/request-context.ts';
 import { ACK_EVERY_FRAMES } from './ack-watch.ts';
 import { checkCaller, type Introduction, introductionOf } from './identity.ts';
-import { Link, type LinkEnv } from './link.ts';
+import { Link, type LinkEnv, type LinkStats } from './link.ts';
 import { receiveTransfer, SnapshotSends, type SnapshotTarget } from './snapshot-transfer.ts';
+import { sumOf } from '../../base/sum.ts';
 
 export interface TransportOptions {
   readonly env: LinkEnv;
@@ -30,11 +31,7 @@ export interface TransportOptions {
   readonly featureLevel?: () => number;
 }
 
-export interface TransportStats {
-  readonly sentMessages: number;
-  readonly sentFrames: number;
-  readonly droppedMessages: number;
-  readonly connects: number;
+export interface TransportStats extends Readonly<LinkStats> {
   readonly openLinks: number;
 }
 
@@ -52,10 +49,7 @@ export class StoreTransport implements PeerTransport {
     this.#options = options;
     this.#featureLevel = options.featureLevel ?? (() => FLOOR_LEVEL);
     this.#snapshots = new SnapshotSends({
-      env: options.env,
-      self: options.self,
-      engine: options.engine,
-      resolve: options.resolve,
+      ...options,
       sendsMax: options.snapshotSendsMax,
       chunkBytes: options.snapshotChunkBytes,
       featureLevel: this.#featureLevel,
@@ -88,17 +82,14 @@ export class StoreTransport implements PeerTransport {
   }
 
   stats(): TransportStats {
-    let stats: TransportStats = { sentMessages: 0, sentFrames: 0, droppedMessages: 0, connects: 0, openLinks: 0 };
-    for (const link of this.#links.values()) {
-      stats = {
-        sentMessages: stats.sentMessages + link.stats.sentMessages,
-        sentFrames: stats.sentFrames + link.stats.sentFrames,
-        droppedMessages: stats.droppedMessages + link.stats.droppedMessages,
-        connects: stats.connects + link.stats.connects,
-        openLinks: stats.openLinks + (link.isOpen ? 1 : 0),
-      };
-    }
-    return stats;
+    const links = [...this.#links.values()];
+    return {
+      sentMessages: sumOf(links, ({ stats }) => stats.sentMessages),
+      sentFrames: sumOf(links, ({ stats }) => stats.sentFrames),
+      droppedMessages: sumOf(links, ({ stats }) => stats.droppedMessages),
+      connects: sumOf(links, ({ stats }) => stats.connects),
+      openLinks: links.filter(({ isOpen }) => isOpen).length,
+    };
   }
 
   async close(): Promise<void> {
@@ -112,16 +103,8 @@ export class StoreTransport implements PeerTransport {
   #linkTo(toStore: number): Link {
     let link = this.#links.get(toStore);
     if (link === undefined) {
-      link = new Link({
-        env: this.#options.env,
-        self: this.#options.self,
-        toStore,
-        queueBytesMax: this.#options.queueBytesMax,
-        introduce: this.#options.introduce,
-        featureLevel: this.#featureLevel,
-        resolve: this.#options.resolve,
-        onUnreachable: (storeId) => this.onUnreachable(storeId),
-      });
+      const onUnreachable = (storeId: number): void => this.onUnreachable(storeId);
+      link = new Link({ ...this.#options, toStore, featureLevel: this.#featureLevel, onUnreachable });
       if (this.#isClosed) {
         link.close();
       }

@@ -94,7 +94,7 @@ export class Resolver implements LockResolver {
       return false;
     }
     let areGone = true;
-    for (const [commitTs, group] of groupBy([...decision.locks, ...locks], (one) => outcomeOf(one, decision))) {
+    for (const [commitTs, group] of Map.groupBy([...decision.locks, ...locks], (one) => outcomeOf(one, decision))) {
       const responses = await this.#calls.sendForKeys(
         sortedOnce(group.map(({ key }) => key)),
         (keys) => ({ type: 'resolve', startTs: lock.startTs, commitTs, keys }),
@@ -185,18 +185,7 @@ function outcomeOf({ minCommitTs }: LockInfo, decision: Decision): bigint {
 
 /** A client can choose the start timestamp of another user's transaction, so a primary decides only the locks that name it. */
 const byPrimary = (locks: readonly LockInfo[]): Iterable<readonly LockInfo[]> =>
-  groupBy(locks, ({ primary }) => toLatin1(primary)).values();
-
-function groupBy<Key>(locks: readonly LockInfo[], keyOf: (lock: LockInfo) => Key): Map<Key, LockInfo[]> {
-  const groups = new Map<Key, LockInfo[]>();
-  for (const lock of locks) {
-    const key = keyOf(lock);
-    const group = groups.get(key) ?? [];
-    group.push(lock);
-    groups.set(key, group);
-  }
-  return groups;
-}
+  Map.groupBy(locks, ({ primary }) => toLatin1(primary)).values();
 
 const sortedOnce = (keys: readonly Uint8Array[]): Uint8Array[] =>
   keys.toSorted(compareBytes).filter((key, i, all) => i === 0 || compareBytes(all[i - 1] as Uint8Array, key) !== 0);

@@ -9,6 +9,7 @@ import { JobQueue } from '../../region/jobs/job-queue.ts';
 import { refusedRead } from '../../region/maintenance/gate.ts';
 import { StateIndex } from '../../storage/state-index.ts';
 import { lockInfoOf, readStates } from '../../storage/versions.ts';
+import { keyOfText } from '../../base/key-texts.ts';
 
 /** A younger lock most likely has a live client. An older one is left to the garbage collection. */
 const AGE_MS_MIN = 2_000;
@@ -33,8 +34,6 @@ interface Due {
   readonly key: string;
   readonly entry: { readonly bytes: number };
 }
-
-const bytesOf = (key: string): Uint8Array => Buffer.from(key, 'latin1');
 
 const resolvesAlike = (a: Lock, b: Lock): boolean =>
   a.startTs === b.startTs &&
@@ -89,9 +88,7 @@ export class AbandonedLocks {
     const group = (due: Due): void => {
       const lock = this.#seen.get(due.entry)?.lock;
       if (lock !== undefined && lock.type !== 'pessimistic') {
-        const members = groups.get(lock.startTs) ?? [];
-        members.push(due);
-        groups.set(lock.startTs, members);
+        groups.getOrInsert(lock.startTs, []).push(due);
       }
     };
     const unread: Due[] = [];
@@ -135,7 +132,7 @@ export class AbandonedLocks {
     let last: { readonly start: string; readonly end: string; readonly isServed: boolean } | undefined;
     return (key) => {
       if (last === undefined || key < last.start || (last.end !== '' && key >= last.end)) {
-        const region = this.#ctx.meta.regionOfKey(bytesOf(key));
+        const region = this.#ctx.meta.regionOfKey(keyOfText(key));
         last = region && {
           start: toLatin1(region.range.start),
           end: toLatin1(region.range.end),
@@ -149,7 +146,7 @@ export class AbandonedLocks {
   async #read(locks: readonly Due[]): Promise<void> {
     const states = await readStates(
       this.#ctx.engine,
-      locks.map(({ key }) => bytesOf(key)),
+      locks.map(({ key }) => keyOfText(key)),
     );
     let last: Required<Seen> | undefined;
     for (const [i, { entry }] of locks.entries()) {
@@ -171,7 +168,7 @@ export class AbandonedLocks {
       this.#jobs.checkpoint();
       const some = locks
         .slice(at, at + KEYS_PER_RESOLUTION)
-        .map(({ key, entry }) => ({ ...(this.#seen.get(entry)?.lock as Lock), key: bytesOf(key) }));
+        .map(({ key, entry }) => ({ ...(this.#seen.get(entry)?.lock as Lock), key: keyOfText(key) }));
       areGone = await this.#ctx.locks.resolver.resolve(some, false);
     }
   }

@@ -89,8 +89,7 @@ export class WatchedExpiry {
       if (region === undefined || refusedRead(region) !== undefined || nowMs - entry.firstDueMs > OVERDUE_MS_MAX) {
         this.#queue.drop(entry, nowMs);
       } else if (!entry.isProposed && this.#host.isLeader(region.id)) {
-        const removal = removals.get(region) ?? { entries: [], bytes: 0 };
-        removals.set(region, removal);
+        const removal = removals.getOrInsert(region, { entries: [], bytes: 0 });
         removal.entries.push(entry);
         removal.bytes += entry.key.length;
         if (removal.bytes >= REMOVAL_BYTES) {

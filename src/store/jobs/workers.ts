@@ -334,5 +334,3 @@ export class StoreWorkers implements Workers {
     );
   }
 }
-
-export const createWorkers = (env: WorkersEnv): StoreWorkers => new StoreWorkers(env);

@@ -32,15 +32,11 @@ export interface ScanView {
 
 const pairOf = (key: Uint8Array, { value }: DataValue): KvPair => ({ key, value });
 
-export interface ScanViewsOptions {
-  readonly access: WireAccess;
-}
-
 export class ScanViews {
-  readonly #options: ScanViewsOptions;
+  readonly #access: WireAccess;
 
-  constructor(options: ScanViewsOptions) {
-    this.#options = options;
+  constructor(access: WireAccess) {
+    this.#access = access;
   }
 
   /** Runs `work` on a view of the engine taken now, and answers. */
@@ -52,7 +48,7 @@ export class ScanViews {
     work: (view: ScanView) => Promise<T>,
     done: (result: T) => void,
   ): void {
-    const { access } = this.#options;
+    const access = this.#access;
     const { engine } = call;
     let snapshot: EngineSnapshot;
     try {

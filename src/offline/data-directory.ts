@@ -17,7 +17,7 @@ import { DirectoryInUseError, FrozenCopy } from './frozen-copy.ts';
 /** The directory cannot be used by an offline command. */
 export class OfflineDirectoryError extends AppError {
   constructor(message: string, hint: string, cause?: unknown) {
-    super('DataDir', message, { hint, ...(cause === undefined ? {} : { cause }) });
+    super('DataDir', message, { hint, cause });
   }
 }
 

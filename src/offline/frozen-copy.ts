@@ -80,12 +80,12 @@ export type FrozenState =
 export class FrozenCopy implements AsyncDisposable {
   readonly files: DatabaseFiles;
   readonly state: FrozenState;
-  readonly #close: () => Promise<void>;
+  readonly #opened: AsyncDisposableStack;
 
-  private constructor(files: DatabaseFiles, state: FrozenState, close: () => Promise<void>) {
+  private constructor(files: DatabaseFiles, state: FrozenState, opened: AsyncDisposableStack) {
     this.files = files;
     this.state = state;
-    this.#close = close;
+    this.#opened = opened;
   }
 
   /**
@@ -93,45 +93,36 @@ export class FrozenCopy implements AsyncDisposable {
    * @throws DirectoryInUseError, or EngineOpenError if the directory is not a database that this binary can open
    */
   static async open(path: string): Promise<FrozenCopy> {
-    const scratch = await makeScratch();
-    const opened: Engine[] = [];
-    const isLmdb = (await engineOf(path)) === 'lmdb';
-    const close = async (): Promise<void> => {
-      for (const engine of opened.toReversed()) {
-        await engine.close();
-      }
-      await rm(scratch, { recursive: true, force: true });
-    };
-    try {
-      if (isLmdb) {
-        await holdLock(join(path, LMDB_OWNER), scratch, opened, path);
-        return await FrozenCopy.#openLmdb(path, opened, close);
-      }
-      const hasLock = await holdLock(path, scratch, opened);
-      const files = await copyFiles(path, join(scratch, 'db')).catch((error: unknown) => {
-        throw isNoSpace(error) ? new ScratchError(error) : error;
-      });
-      if (!hasLock && (await exists(join(path, LOCK)))) {
-        // A process started on the directory while its files were being copied.
-        throw new DirectoryInUseError(path);
-      }
-      return new FrozenCopy(files, await openCopy(path, join(scratch, 'db'), opened), close);
-    } catch (error) {
-      await close();
-      throw error;
+    const scratch = await mkdtemp(join(tmpdir(), SCRATCH_PREFIX)).catch((error: unknown) => {
+      throw new ScratchError(error);
+    });
+    await using opened = new AsyncDisposableStack();
+    opened.defer(() => rm(scratch, { recursive: true, force: true }));
+    if ((await engineOf(path)) === 'lmdb') {
+      await holdLock(join(path, LMDB_OWNER), scratch, opened, path);
+      return await FrozenCopy.#openLmdb(path, opened);
     }
+    const hasLock = await holdLock(path, scratch, opened);
+    const files = await copyFiles(path, join(scratch, 'db')).catch((error: unknown) => {
+      throw isNoSpace(error) ? new ScratchError(error) : error;
+    });
+    if (!hasLock && (await exists(join(path, LOCK)))) {
+      // A process started on the directory while its files were being copied.
+      throw new DirectoryInUseError(path);
+    }
+    return new FrozenCopy(files, await openCopy(path, join(scratch, 'db'), opened), opened.move());
   }
 
-  static async #openLmdb(path: string, opened: Engine[], close: () => Promise<void>): Promise<FrozenCopy> {
+  static async #openLmdb(path: string, opened: AsyncDisposableStack): Promise<FrozenCopy> {
     const { LMDB_FILE, openLmdbForReading } = await loadLmdb();
     const files: DatabaseFiles = { tables: 1, tableBytes: (await stat(join(path, LMDB_FILE))).size, logs: [] };
     try {
       const engine = await openLmdbForReading(path);
-      opened.push(engine);
-      return new FrozenCopy(files, { type: 'sound', engine }, close);
+      opened.defer(() => engine.close());
+      return new FrozenCopy(files, { type: 'sound', engine }, opened.move());
     } catch (error) {
       if (error instanceof EngineOpenError && isDamage(error)) {
-        return new FrozenCopy(files, { type: 'damaged', error }, close);
+        return new FrozenCopy(files, { type: 'damaged', error }, opened.move());
       }
       throw error;
     }
@@ -146,15 +137,7 @@ export class FrozenCopy implements AsyncDisposable {
   }
 
   [Symbol.asyncDispose](): Promise<void> {
-    return this.#close();
-  }
-}
-
-async function makeScratch(): Promise<string> {
-  try {
-    return await mkdtemp(join(tmpdir(), SCRATCH_PREFIX));
-  } catch (error) {
-    throw new ScratchError(error);
+    return this.#opened.disposeAsync();
   }
 }
 
@@ -162,7 +145,12 @@ async function makeScratch(): Promise<string> {
  * Takes the lock of the database. Returns false if there is no lock file, as in a copy that omitted it: no process holds the lock
  * then.
  */
-async function holdLock(path: string, scratch: string, opened: Engine[], named: string = path): Promise<boolean> {
+async function holdLock(
+  path: string,
+  scratch: string,
+  opened: AsyncDisposableStack,
+  named: string = path,
+): Promise<boolean> {
   if (!(await exists(join(path, LOCK)))) {
     return false;
   }
@@ -170,7 +158,8 @@ async function holdLock(path: string, scratch: string, opened: Engine[], named: 
   await mkdir(holder);
   await symlink(resolve(path, LOCK), join(holder, LOCK));
   try {
-    opened.push(await createLevelEngineFactory({ blockCacheBytes: 0 }).open({ path: holder, createIfMissing: true }));
+    const engine = await createLevelEngineFactory({ blockCacheBytes: 0 }).open({ path: holder, createIfMissing: true });
+    opened.defer(() => engine.close());
   } catch (error) {
     throw nativeErrorCode(error) === 'LEVEL_LOCKED'
       ? new DirectoryInUseError(named, error)
@@ -205,13 +194,13 @@ async function copyFiles(from: string, to: string): Promise<DatabaseFiles> {
   return { tables, tableBytes, logs };
 }
 
-async function openCopy(path: string, copy: string, opened: Engine[]): Promise<FrozenState> {
+async function openCopy(path: string, copy: string, opened: AsyncDisposableStack): Promise<FrozenState> {
   try {
     const engine = await createLevelEngineFactory({ patrolRestMs: Infinity }).open({
       path: copy,
       createIfMissing: false,
     });
-    opened.push(engine);
+    opened.defer(() => engine.close());
     return { type: 'sound', engine };
   } catch (error) {
     if (!(error instanceof EngineOpenError)) {

@@ -136,12 +136,10 @@ export interface PlanOptions {
 }
 
 export function planRecovery(survivors: readonly Survivor[], options: PlanOptions): RecoverPlan {
-  const replicas = new Map<number, Replica[]>();
-  for (const survivor of survivors) {
-    for (const facts of survivor.regions.filter(isLive)) {
-      replicas.set(facts.id, [...(replicas.get(facts.id) ?? []), { survivor, facts }]);
-    }
-  }
+  const live = survivors.flatMap((survivor) =>
+    survivor.regions.filter(isLive).map((facts): Replica => ({ survivor, facts })),
+  );
+  const replicas = Map.groupBy(live, ({ facts }): number => facts.id);
   // The most up-to-date replica of each region supplies its descriptor.
   const best = [...replicas.values()].map((all) => all.toSorted(byKnowledge)[0] as Replica);
   const survivingOf = (id: number): readonly Surviving[] =>
@@ -172,6 +170,9 @@ export function planRecovery(survivors: readonly Survivor[], options: PlanOption
     healthy: best.length - settled.length,
   };
 }
+
+/** Returns the action of a region that waits for a start of its store, without a change of its log. */
+const startFirst = (reason: string): RecoverAction => ({ type: 'start-first', reason, commitsLog: false });
 
 interface Known {
   readonly best: readonly Replica[];
@@ -247,10 +248,7 @@ function planRegion(
     );
   }
   if (facts.state === 'applying') {
-    return {
-      ...base,
-      action: { type: 'start-first', reason: 'a snapshot is being installed in it', commitsLog: false },
-    };
+    return { ...base, action: startFirst('a snapshot is being installed in it') };
   }
   const changes = [...(survivor.tails.get(region.id) ?? [])].filter((type) => RANGE_CHANGES.has(type));
   const dead = survivor.takeovers
@@ -293,11 +291,7 @@ function afterTarget(plan: RegionPlan, plans: readonly RegionPlan[], best: reado
   if (target?.action.type === 'start-first') {
     return {
       ...plan,
-      action: {
-        type: 'start-first',
-        reason: `it is being merged into region ${merge.target.id}, which has to start first`,
-        commitsLog: false,
-      },
+      action: startFirst(`it is being merged into region ${merge.target.id}, which has to start first`),
     };
   }
   const { directory, ident } = plan.chosen;
@@ -329,16 +323,11 @@ function takersOf(
 /** Leaves a source unchanged until the target has applied the CommitMerge in its log that absorbs the source. */
 function afterTaker(plan: RegionPlan, takers: ReturnType<typeof takersOf>): RegionPlan {
   const taker = takers.get(plan.region.id);
-  return taker === undefined || plan.action.type === 'refused'
-    ? plan
-    : {
-        ...plan,
-        action: {
-          type: 'start-first',
-          reason: `the log of region ${taker.target} on store ${taker.storeId} absorbs it, so that region has to start first`,
-          commitsLog: false,
-        },
-      };
+  if (taker === undefined || plan.action.type === 'refused') {
+    return plan;
+  }
+  const reason = `the log of region ${taker.target} on store ${taker.storeId} absorbs it, so that region has to start first`;
+  return { ...plan, action: startFirst(reason) };
 }
 
 /** Formats the number of voters on lost stores and the total number of voters, such as "2 of 3". */

@@ -1,5 +1,5 @@
 /** Executes a recovery plan. For each region it writes a durable backup of the records that it replaces, and then one synced batch. */
-import { open, readFile } from 'node:fs/promises';
+import { appendFile, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Engine } from '../env/engine.ts';
 import { syncDirectory } from '../env/real/directories.ts';
@@ -15,13 +15,7 @@ export const BACKUP_FILE = 'unsafe-recover.jsonl';
 
 /** Appends a line and makes it durable. */
 async function writeBackup(directory: string, line: object): Promise<void> {
-  const file = await open(join(directory, BACKUP_FILE), 'a', 0o600);
-  try {
-    await file.writeFile(`${JSON.stringify(line)}\n`);
-    await file.sync();
-  } finally {
-    await file.close();
-  }
+  await appendFile(join(directory, BACKUP_FILE), `${JSON.stringify(line)}\n`, { mode: 0o600, flush: true });
   await syncDirectory(directory);
 }
 

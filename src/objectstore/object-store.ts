@@ -114,13 +114,8 @@ export const partsOf = (content: ObjectContent): Iterable<Uint8Array> | AsyncIte
   ArrayBuffer.isView(content) ? [content] : content;
 
 /** Returns the whole listing of a prefix. */
-export async function listAll(store: ObjectStore, prefix: string, after?: string): Promise<ObjectInfo[]> {
-  const objects: ObjectInfo[] = [];
-  for await (const object of store.list(prefix, after)) {
-    objects.push(object);
-  }
-  return objects;
-}
+export const listAll = (store: ObjectStore, prefix: string, after?: string): Promise<ObjectInfo[]> =>
+  Array.fromAsync(store.list(prefix, after));
 
 export const hasObject = async (store: ObjectStore, name: string): Promise<boolean> =>
   store.has?.(name) ?? (await listAll(store, name)).some((object) => object.name === name);

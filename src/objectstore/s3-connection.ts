@@ -100,15 +100,9 @@ export class S3Connection {
 
   /** Rejects with a temporary failure if the server takes too long to settle `answer`. */
   async inTime<T>(answer: Promise<T>, uploadBytes = 0): Promise<T> {
-    let timer: NodeJS.Timeout | undefined;
-    const deadline = new Promise<never>((_, reject) => {
-      timer = setTimeout(() => reject(timedOut()), this.#answerMs + uploadBytes / SLOW_BYTES_PER_MS);
-    });
-    try {
-      return await Promise.race([answer, deadline]);
-    } finally {
-      clearTimeout(timer);
-    }
+    const deadline = Promise.withResolvers<never>();
+    using _timer = setTimeout(() => deadline.reject(timedOut()), this.#answerMs + uploadBytes / SLOW_BYTES_PER_MS);
+    return await Promise.race([answer, deadline.promise]);
   }
 
   /** Returns a function for a series of failures. It waits before the next try, or throws the failure if there is to be none. */

@@ -28,11 +28,7 @@ export async function takeBase(job: ArchiveJob, mayDiscard: boolean): Promise<bo
   const firstSequence = writer.draft.sequence + 1;
   const writeRange = async (content: AsyncIterable<Uint8Array>): Promise<string> => {
     // A file is small, and in memory it can be sent again.
-    const parts: Uint8Array[] = [];
-    for await (const part of content) {
-      parts.push(part);
-    }
-    const name = await writer.write('base', Buffer.concat(parts));
+    const name = await writer.write('base', Buffer.concat(await Array.fromAsync(content)));
     written.push(name);
     return name;
   };

@@ -1,6 +1,7 @@
 /** Reads a range file and checks it on the way. An error names the file and the offset of the corruption. */
 import { compareBytes, fromUtf8 } from '../../base/bytes.ts';
 import { isBeforeEnd } from '../../base/key-range.ts';
+import { ByteReader } from '../../objectstore/byte-reader.ts';
 import { BackupError, CorruptBackupError } from '../errors.ts';
 import { type BackupEntry, decodeBlock } from './entry-block.ts';
 import {
@@ -18,45 +19,6 @@ import { type RangeEnd, type RangeHead, parseEnd, parseHead } from './range-text
 import type { RangeSummary } from './range-writer.ts';
 import { newSha256 } from './sha256.ts';
 
-/** Cuts a stream of bytes into pieces of the requested lengths. */
-class ByteReader {
-  readonly #parts: AsyncIterator<Uint8Array>;
-  readonly #onBytes: (bytes: Uint8Array) => void;
-  #left: Uint8Array = new Uint8Array(0);
-  at = 0;
-
-  constructor(source: AsyncIterable<Uint8Array>, onBytes: (bytes: Uint8Array) => void) {
-    this.#parts = source[Symbol.asyncIterator]();
-    this.#onBytes = onBytes;
-  }
-
-  /** Returns fewer than `length` bytes only at the end of the stream. */
-  async take(length: number): Promise<Uint8Array> {
-    const taken: Uint8Array[] = [];
-    let missing = length;
-    while (missing > 0) {
-      if (this.#left.length === 0) {
-        const next = await this.#parts.next();
-        if (next.done === true) {
-          break;
-        }
-        this.#onBytes(next.value);
-        this.#left = next.value;
-      }
-      const part = this.#left.subarray(0, missing);
-      this.#left = this.#left.subarray(part.length);
-      missing -= part.length;
-      taken.push(part);
-    }
-    this.at += length - missing;
-    return taken.length === 1 ? (taken[0] as Uint8Array) : Buffer.concat(taken);
-  }
-
-  async close(): Promise<void> {
-    await this.#parts.return?.();
-  }
-}
-
 interface Frame {
   readonly head: FrameHead;
   /** The offset of the frame in its file. */
@@ -69,13 +31,15 @@ export class RangeReader implements AsyncDisposable {
   readonly #name: string;
   readonly #bytes: ByteReader;
   readonly #hash = newSha256();
+  /** The offset of the next byte in the file. */
+  #at = 0;
   #checksum = 0;
   #head: RangeHead | undefined;
   #end: (RangeEnd & RangeSummary) | undefined;
 
   private constructor(source: AsyncIterable<Uint8Array>, name: string) {
     this.#name = name;
-    this.#bytes = new ByteReader(source, (bytes) => this.#hash.update(bytes));
+    this.#bytes = new ByteReader(source);
   }
 
   /** @param name what errors call the file */
@@ -84,7 +48,7 @@ export class RangeReader implements AsyncDisposable {
     try {
       await reader.#readHead();
     } catch (error) {
-      await reader.#bytes.close();
+      await reader[Symbol.asyncDispose]();
       throw error;
     }
     return reader;
@@ -132,11 +96,19 @@ export class RangeReader implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.#bytes.close();
+    await this.#bytes[Symbol.asyncDispose]();
+  }
+
+  /** Returns fewer than `length` bytes only at the end of the file. */
+  async #take(length: number): Promise<Uint8Array> {
+    const { bytes } = await this.#bytes.take(length);
+    this.#hash.update(bytes);
+    this.#at += bytes.length;
+    return bytes;
   }
 
   async #readHead(): Promise<void> {
-    const first = await this.#bytes.take(PREAMBLE_BYTES);
+    const first = await this.#take(PREAMBLE_BYTES);
     const version = versionIn(first);
     if (version === undefined) {
       throw new BackupError('not-a-backup', `${this.#name} is not a file of a backup`);
@@ -165,26 +137,26 @@ export class RangeReader implements AsyncDisposable {
     ) {
       throw this.#corruption(frame.at, 'the entries do not match the counts in the trailer of the file');
     }
-    const fileBytes = this.#bytes.at;
-    if ((await this.#bytes.take(1)).length > 0) {
+    const fileBytes = this.#at;
+    if ((await this.#take(1)).length > 0) {
       throw this.#corruption(fileBytes, 'there is data after the trailer');
     }
     this.#end = { ...end, fileBytes, sha256: this.#hash.digest('hex') };
   }
 
   async #nextFrame(): Promise<Frame> {
-    const { at } = this.#bytes;
-    const bytes = await this.#bytes.take(FRAME_HEAD_BYTES);
+    const at = this.#at;
+    const bytes = await this.#take(FRAME_HEAD_BYTES);
     if (bytes.length < FRAME_HEAD_BYTES) {
-      throw this.#corruption(this.#bytes.at, 'the file is truncated');
+      throw this.#corruption(this.#at, 'the file is truncated');
     }
     const head = readFrameHead(bytes);
     if (head === undefined) {
       throw this.#corruption(at, 'no block begins there');
     }
-    const stored = await this.#bytes.take(head.storedBytes);
+    const stored = await this.#take(head.storedBytes);
     if (stored.length < head.storedBytes) {
-      throw this.#corruption(this.#bytes.at, 'the file is truncated');
+      throw this.#corruption(this.#at, 'the file is truncated');
     }
     if (checksumOf(bytes, stored, this.#checksum) !== head.checksum) {
       throw this.#corruption(at, 'the checksum of the block that begins there is wrong');

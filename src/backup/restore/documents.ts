@@ -3,6 +3,7 @@
  * Users that the cluster lacks are created. The other documents are restored only if the cluster has none of its own.
  */
 import { isDeepStrictEqual } from 'node:util';
+import { portionsOf } from '../../base/portions.ts';
 import type { AdminClient } from '../../client/admin/admin.ts';
 import type { DocumentResult } from '../../client/admin/documents.ts';
 import { type BraidError, PermissionDeniedError, RefusedError } from '../../client/core/errors.ts';
@@ -65,8 +66,8 @@ export async function planDocuments(
     return { revocations, users: [], others: [], notes: [] };
   }
   const own = (await admin.documents.list(limits)).documents.filter(isWorthKeeping);
-  const asSaved = (kept: typeof own): readonly unknown[] =>
-    parseYaml(exportText(inApplyOrder(kept))).map(withLiteralKeys);
+  const asSaved = (selected: typeof own): readonly unknown[] =>
+    parseYaml(exportText(inApplyOrder(selected))).map(withLiteralKeys);
   const ownUsers = new Map(asSaved(own.filter(({ kind }) => kind === 'User')).map((one) => [nameOf(one), one]));
   const differing = users.filter((one) => !isDeepStrictEqual(ownUsers.get(nameOf(one)) ?? one, one));
   const ownOthers = asSaved(own.filter((one) => !isAccess(one)));
@@ -108,8 +109,7 @@ export async function restoreDocuments(
       return error;
     }
   };
-  for (let at = 0; at < revocations.length; at += REVOCATIONS_PER_REQUEST) {
-    const some = revocations.slice(at, at + REVOCATIONS_PER_REQUEST);
+  for (const some of portionsOf(revocations, () => 1, REVOCATIONS_PER_REQUEST)) {
     // One revocation that is refused must not leave the other certificates valid.
     const { results = [] } = ((await apply('revocations', some)) ?? {}) as { results?: readonly DocumentResult[] };
     await apply(

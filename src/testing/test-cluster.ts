@@ -397,12 +397,12 @@ export class TestCluster implements AsyncDisposable {
     return this.#options.startTimeoutMs ?? START_TIMEOUT_MS;
   }
 
-  async #waitUntil(failure: string, holds: () => Promise<boolean> | boolean): Promise<void> {
+  async #waitUntil(failure: string | (() => string), holds: () => Promise<boolean> | boolean): Promise<void> {
     const clock = realClock();
     const deadlineMs = clock.monoMs() + this.#timeoutMs;
     while (!(await holds())) {
       if (clock.monoMs() >= deadlineMs || this.#closing !== undefined) {
-        throw new TestClusterError(failure);
+        throw new TestClusterError(typeof failure === 'string' ? failure : failure());
       }
       await sleep(clock, POLL_MS, 'test-cluster');
     }
@@ -441,8 +441,6 @@ export class TestCluster implements AsyncDisposable {
 
   /** The first one founds the cluster; each further one joins and votes before the next one comes. */
   async #startPds(count: number): Promise<void> {
-    const clock = realClock();
-    const deadlineMs = clock.monoMs() + this.#timeoutMs;
     for (let number = 1; number <= count; number++) {
       const slot: PdSlot = {
         number,
@@ -454,12 +452,7 @@ export class TestCluster implements AsyncDisposable {
       await this.#startPd(slot);
       this.#pds.push(slot);
       const voters = (): number => slot.running?.process.member.group.membership.confState.voters.length ?? 0;
-      while (voters() < number) {
-        if (clock.monoMs() >= deadlineMs) {
-          throw new TestClusterError(`PD member ${number} did not join in time`);
-        }
-        await sleep(clock, POLL_MS, 'test-cluster');
-      }
+      await this.#waitUntil(`PD member ${number} did not join in time`, () => voters() >= number);
     }
   }
 
@@ -555,30 +548,20 @@ export class TestCluster implements AsyncDisposable {
 
   /** Every region has its replicas and a leader. */
   async #waitForReplicas(replicas: number): Promise<void> {
-    const clock = realClock();
-    const deadlineMs = clock.monoMs() + this.#timeoutMs;
     await using admin = await connectAdmin(this.#adminOptions);
-    for (;;) {
-      const { regions } = await admin.regions();
-      const isReady =
-        regions.length > 0 &&
-        regions.every(
-          (region) =>
-            region.leader !== undefined &&
-            region.pendingPeers.length === 0 &&
-            region.peers.filter((peer) => peer.role === 'voter').length === replicas,
-        );
-      if (isReady) {
-        return;
-      }
-      if (clock.monoMs() >= deadlineMs) {
-        const state = regions.map(
-          ({ id, peers, leader }) => `region ${id}: ${peers.length} replicas, leader ${leader?.id ?? 'unknown'}`,
-        );
-        throw new TestClusterError(`the regions did not get their ${replicas} replicas in time: ${state.join('; ')}`);
-      }
-      await sleep(clock, POLL_MS, 'test-cluster');
-    }
+    let regions: readonly RegionDetails[] = [];
+    const isReady = ({ leader, pendingPeers, peers }: RegionDetails): boolean =>
+      leader !== undefined &&
+      pendingPeers.length === 0 &&
+      peers.filter(({ role }) => role === 'voter').length === replicas;
+    const stateOf = ({ id, peers, leader }: RegionDetails): string =>
+      `region ${id}: ${peers.length} replicas, leader ${leader?.id ?? 'unknown'}`;
+    const failure = (): string =>
+      `the regions did not get their ${replicas} replicas in time: ${regions.map(stateOf).join('; ')}`;
+    await this.#waitUntil(failure, async () => {
+      ({ regions } = await admin.regions());
+      return regions.length > 0 && regions.every(isReady);
+    });
   }
 
   async #close(): Promise<void> {

@@ -15,7 +15,6 @@ export interface Change {
   readonly key: string;
   readonly kind: ChangeKind;
   readonly unixMs: number;
-  readonly regionId: number | undefined;
   readonly what: string;
   readonly why: string;
   readonly operator?: OperatorRow;
@@ -27,8 +26,8 @@ const PAGE = 30;
 const LIVE_MS = 600;
 
 export function changeOf(operator: OperatorRow): Change {
-  const { id, kind, startUnixMs, regionId, brief, why } = operator;
-  return { key: `operator ${id}`, kind, unixMs: startUnixMs, regionId, what: brief, why, operator };
+  const { id, kind, startUnixMs, brief, why } = operator;
+  return { key: `operator ${id}`, kind, unixMs: startUnixMs, what: brief, why, operator };
 }
 
 /** Latest first. */
@@ -40,9 +39,7 @@ export function changesOf({ operators, events }: Cluster): Change[] {
       unixMs >= one.startUnixMs &&
       unixMs <= (one.finishedUnixMs ?? unixMs) + SAME_MS &&
       (one.kind === 'split') === (kind === 'split');
-    return kind === undefined || operators.some(tellsOfIt)
-      ? []
-      : [{ key: `event ${id}`, kind, unixMs, regionId, what, why }];
+    return kind === undefined || operators.some(tellsOfIt) ? [] : [{ key: `event ${id}`, kind, unixMs, what, why }];
   });
   return [...operators.map(changeOf), ...own].sort((a, b) => b.unixMs - a.unixMs);
 }

@@ -7,11 +7,12 @@ import { type Command, Option } from 'commander';
 import { BraidError } from '../client/core/errors.ts';
 import { type CommonOptions, addCommonOptions, flag, listFlags } from './common-options.ts';
 import { endOf } from './ending.ts';
-import { type ExitCode, EXIT_FAILURE, EXIT_NO, EXIT_PARTLY, EXIT_REFUSED } from './exit-code.ts';
+import { EXIT_DONE, EXIT_FAILURE, EXIT_NO, EXIT_PARTLY, EXIT_REFUSED, type ExitCode } from './exit-code.ts';
 import type { FlagSource } from './contexts.ts';
-import { UsageError } from './failure.ts';
+import { refuseTogether } from './failure.ts';
+import { addExamples } from './help-sections.ts';
 import { type CliIo, demandingReader } from './io.ts';
-import type { OutputMode } from './output/mode.ts';
+import { LIST_MODES, type OutputMode } from './output/mode.ts';
 import { type Connector, type OptionSources, Session } from './session.ts';
 import { type KeyFormat, defaultKeyFormat } from './text-form.ts';
 import { watch } from './watch.ts';
@@ -37,9 +38,10 @@ export interface CommandSpec<Options> {
   readonly details?: string;
   readonly arguments?: Readonly<Record<string, string>>;
   readonly examples: readonly [string, string, ...string[]];
-  readonly modes: readonly OutputMode[];
-  /** Output mode unless told otherwise. */
-  readonly mode: OutputMode;
+  /** The output modes that it accepts. The default is {@link LIST_MODES}. */
+  readonly modes?: readonly OutputMode[];
+  /** The output mode without `-o`. The default is the first of `modes`. */
+  readonly mode?: OutputMode;
   readonly options?: readonly Option[];
   /** Completes "cannot …" in the first line of an error. */
   readonly task: (args: readonly string[], options: Options) => string;
@@ -51,7 +53,8 @@ export interface CommandSpec<Options> {
   readonly isWatchable?: boolean;
   /** Whether its output is a copy of data that is trusted to be complete. It then fails if the reader goes away. */
   readonly isExport?: (args: readonly string[], options: Options) => boolean;
-  readonly run: (session: Session, args: readonly string[], options: Options) => Promise<ExitCode>;
+  /** A command that returns no exit code exits with 0. */
+  readonly run: (session: Session, args: readonly string[], options: Options) => Promise<ExitCode | void>;
 }
 
 /** Adds a leaf command. `Options` are the command's own flags under their camel-case names. */
@@ -78,8 +81,9 @@ export function addCommand<Options extends object>(parent: Command, app: App, sp
       command.addOption(option);
     }
   }
-  addCommonOptions(command, spec.modes, spec.mode);
-  command.addHelpText('after', `\nExamples:\n${spec.examples.map((example) => `  ${example}`).join('\n')}`);
+  const { modes = LIST_MODES, mode = modes[0] ?? 'table' } = spec;
+  addCommonOptions(command, modes, mode);
+  addExamples(command, spec.examples);
   command.action(async (...given: unknown[]) => {
     // Commander hands over the arguments, then the options, then the command.
     const args = given
@@ -87,7 +91,7 @@ export function addCommand<Options extends object>(parent: Command, app: App, sp
       .flatMap((arg) => (arg === undefined ? [] : (arg as string | string[])));
     const typed = command.opts<Options & CommonOptions & { readonly keyFormat?: KeyFormat }>();
     // What is raw unless told otherwise has no keys in its output, only in remarks for people.
-    const isData = typed.output === 'raw' && spec.mode === 'raw';
+    const isData = typed.output === 'raw' && mode === 'raw';
     const options = { ...typed, keyFormat: typed.keyFormat ?? (isData ? 'auto' : defaultKeyFormat(typed.output)) };
     const sources: OptionSources = {
       timeout: sourceOf(command, 'timeout'),
@@ -133,14 +137,12 @@ async function execute(
   options: CommonOptions,
   sources: OptionSources,
   task: string,
-  run: (session: Session) => Promise<ExitCode>,
+  run: (session: Session) => Promise<ExitCode | void>,
 ): Promise<ExitCode> {
-  const session = new Session(app.io, options, sources, app.connector);
+  await using session = new Session(app.io, options, sources, app.connector);
   try {
-    if (options.quiet && options.verbose) {
-      throw new UsageError('--quiet and --verbose cannot be used together', 'omit one of them');
-    }
-    const code = await run(session);
+    refuseTogether({ '--quiet': options.quiet, '--verbose': options.verbose });
+    const code = (await run(session)) ?? EXIT_DONE;
     await session.trace?.finish();
     return code;
   } catch (error) {
@@ -148,7 +150,5 @@ async function execute(
     await session.trace?.finish();
     const claimsNoChange = code === EXIT_REFUSED || (code === EXIT_FAILURE && error instanceof BraidError);
     return session.hasChanged && claimsNoChange ? EXIT_PARTLY : code;
-  } finally {
-    await session[Symbol.asyncDispose]();
   }
 }

@@ -7,6 +7,7 @@ import { parseDurationMs, parseSizeBytes } from '../base/units.ts';
 import { closestName } from '../client/core/options.ts';
 import { UsageError } from './failure.ts';
 import type { OutputMode } from './output/mode.ts';
+import type { PrinterOptions } from './output/printer.ts';
 import { type Condition, parseCondition } from './output/select.ts';
 import { KEY_FORMATS, type KeyFormat, VALUE_FORMATS, type ValueFormat } from './text-form.ts';
 
@@ -15,44 +16,25 @@ export const PD_DEFAULT = '127.0.0.1:2379';
 export const TIMEOUT_MS_DEFAULT = 10_000;
 const TIMEOUT_MS_MAX = 2 ** 31 - 1;
 
-export interface CommonOptions {
+export interface CommonOptions extends PrinterOptions {
   readonly pd: string;
   readonly context?: string;
   readonly tlsCa?: string;
   readonly tlsCert?: string;
   readonly tlsKey?: string;
-  readonly output: OutputMode;
   readonly timeout: number;
   readonly keyFormat: KeyFormat;
   readonly valueFormat: ValueFormat;
-  readonly headers: boolean;
-  readonly columns: readonly string[] | undefined;
-  readonly sortBy: string | undefined;
-  /** Flags of lists alone; without them in every other command. */
-  readonly where?: readonly Condition[];
-  readonly limit?: number;
-  readonly fields?: readonly string[];
   /** Of commands that change something; see {@link reasonFlag}. */
   readonly reason?: string;
-  readonly quiet: boolean;
   readonly verbose: boolean;
   readonly debug: boolean;
 }
 
-/** The environment twin of a long flag: `--key-format` is `BRAID_KEY_FORMAT`. */
-export const envTwin = (flag: string): string =>
-  `BRAID_${flag
-    .replace(/^--(?:no-)?/, '')
-    .replaceAll('-', '_')
-    .toUpperCase()}`;
-
 /** Returns an option with the name of its environment variable, which `variables.ts` allows or refuses. `--no-x` has `BRAID_NO_X`. */
 export function flag(flags: string, description: string): Option {
   const long = /--[a-z-]+/.exec(flags)?.[0] ?? '';
-  const option = new Option(flags, description);
-  return option.env(
-    long.startsWith('--no-') ? `BRAID_${long.slice(2).replaceAll('-', '_').toUpperCase()}` : envTwin(long),
-  );
+  return new Option(flags, description).env(`BRAID_${long.slice(2).replaceAll('-', '_').toUpperCase()}`);
 }
 
 /** A parser that accepts the given words and suggests the nearest one otherwise. */
@@ -123,6 +105,9 @@ export const words = (text: string): readonly string[] => text.split(',').map((w
 
 export const positive: (text: string) => number = count(1, Number.MAX_SAFE_INTEGER);
 
+/** Collects the values of a flag that may be repeated. */
+export const repeated = (text: string, before: readonly string[] | undefined): string[] => [...(before ?? []), text];
+
 /** Conditions of several `--where` add up. */
 function conditions(text: string, before: readonly Condition[] | undefined): readonly Condition[] {
   const condition = parseCondition(text);
@@ -175,9 +160,6 @@ export interface ExpectEpochFlag {
   readonly expectVersion?: Epoch;
 }
 
-export const expectedEpoch = ({ expectVersion }: ExpectEpochFlag): { readonly expectEpoch?: Epoch } =>
-  expectVersion === undefined ? {} : { expectEpoch: expectVersion };
-
 /** Flags of commands that list things: which rows, how many, what of each. */
 export const listFlags = (): Option[] => [
   flag('--where <condition>', 'show only rows that match, for example size<1MiB; may be repeated').argParser(
@@ -191,32 +173,33 @@ export const listFlags = (): Option[] => [
 
 const GROUP = 'Common options:';
 
-/** Adds the flags for reaching a cluster and for output. */
+/** Returns the flags for reaching a cluster and for output. */
+const commonOptions = (modes: readonly OutputMode[], mode: OutputMode): Option[] => [
+  flag('--pd <endpoints>', 'PD endpoints as host:port, separated by commas').default(PD_DEFAULT),
+  flag('--context <name>', 'cluster to connect to, by the name given in "braid ctl context add"'),
+  flag('--tls-ca <file>', 'CA certificate (PEM) of a cluster that uses TLS'),
+  flag('--tls-cert <file>', 'client certificate (PEM) for a cluster that uses TLS'),
+  flag('--tls-key <file>', 'private key (PEM) of --tls-cert'),
+  flag('-o, --output <mode>', `output format: ${modes.join(', ')}`)
+    .default(mode)
+    .argParser(choice(modes)),
+  flag('--timeout <duration>', 'timeout of the command').default(TIMEOUT_MS_DEFAULT, '10s').argParser(duration),
+  flag('--key-format <format>', `format of keys in arguments and output: ${KEY_FORMATS.join(', ')}`)
+    .default(undefined, 'auto in tables; escaped in jsonl, raw and name; otherwise text')
+    .argParser(choice(KEY_FORMATS)),
+  flag('--value-format <format>', `format of printed values: ${VALUE_FORMATS.join(', ')}`)
+    .default('auto')
+    .argParser(choice(VALUE_FORMATS)),
+  flag('--no-headers', 'omit table headers'),
+  flag('--columns <heads>', 'table columns to show, separated by commas').argParser(words),
+  flag('--sort-by <head>', 'column or field to sort by; a leading - reverses the order'),
+  flag('-q, --quiet', 'suppress informational messages on stderr').default(false),
+  flag('-v, --verbose', 'report endpoints, leaders and retries on stderr').default(false),
+  flag('--debug', 'like --verbose, and also print every call and the stack trace of an error').default(false),
+];
+
 export function addCommonOptions(command: Command, modes: readonly OutputMode[], mode: OutputMode): void {
-  const common = [
-    flag('--pd <endpoints>', 'PD endpoints as host:port, separated by commas').default(PD_DEFAULT),
-    flag('--context <name>', 'cluster to connect to, by the name given in "braid ctl context add"'),
-    flag('--tls-ca <file>', 'CA certificate (PEM) of a cluster that uses TLS'),
-    flag('--tls-cert <file>', 'client certificate (PEM) for a cluster that uses TLS'),
-    flag('--tls-key <file>', 'private key (PEM) of --tls-cert'),
-    flag('-o, --output <mode>', `output format: ${modes.join(', ')}`)
-      .default(mode)
-      .argParser(choice(modes)),
-    flag('--timeout <duration>', 'timeout of the command').default(TIMEOUT_MS_DEFAULT, '10s').argParser(duration),
-    flag('--key-format <format>', `format of keys in arguments and output: ${KEY_FORMATS.join(', ')}`)
-      .default(undefined, 'auto in tables; escaped in jsonl, raw and name; otherwise text')
-      .argParser(choice(KEY_FORMATS)),
-    flag('--value-format <format>', `format of printed values: ${VALUE_FORMATS.join(', ')}`)
-      .default('auto')
-      .argParser(choice(VALUE_FORMATS)),
-    flag('--no-headers', 'omit table headers'),
-    flag('--columns <heads>', 'table columns to show, separated by commas').argParser(words),
-    flag('--sort-by <head>', 'column or field to sort by; a leading - reverses the order'),
-    flag('-q, --quiet', 'suppress informational messages on stderr').default(false),
-    flag('-v, --verbose', 'report endpoints, leaders and retries on stderr').default(false),
-    flag('--debug', 'like --verbose, and also print every call and the stack trace of an error').default(false),
-  ];
-  for (const option of common) {
+  for (const option of commonOptions(modes, mode)) {
     // A command may give a flag a meaning of its own.
     if (!command.options.some((own) => own.long === option.long)) {
       command.addOption(option.helpGroup(GROUP));
@@ -224,38 +207,18 @@ export function addCommonOptions(command: Command, modes: readonly OutputMode[],
   }
 }
 
-/** Common flags typed before the command word, with whether they take a value. */
-const LEADING_FLAGS: Readonly<Record<string, boolean>> = {
-  '--pd': true,
-  '--context': true,
-  '--tls-ca': true,
-  '--tls-cert': true,
-  '--tls-key': true,
-  '-o': true,
-  '--output': true,
-  '--timeout': true,
-  '--key-format': true,
-  '--value-format': true,
-  '--no-headers': false,
-  '--columns': true,
-  '--sort-by': true,
-  '-q': false,
-  '--quiet': false,
-  '-v': false,
-  '--verbose': false,
-  '--debug': false,
-};
-
 /** Moves common flags typed before the command (`braid --pd X get k`) behind it, where the command reads them. */
 export function hoistLeadingFlags(args: readonly string[]): string[] {
+  const common = args[0]?.startsWith('-') === true ? commonOptions([], 'table') : [];
   let at = 0;
   while (at < args.length) {
     const word = args[at] as string;
-    const takesValue = LEADING_FLAGS[word.split('=', 1)[0] as string];
-    if (takesValue === undefined) {
+    const [name] = word.split('=', 1);
+    const option = common.find(({ long, short }) => name === long || name === short);
+    if (option === undefined) {
       break;
     }
-    at += takesValue && !word.includes('=') ? 2 : 1;
+    at += option.required && !word.includes('=') ? 2 : 1;
   }
   if (at === 0 || at >= args.length) {
     return [...args];

@@ -7,7 +7,6 @@ import { Argument, type Command, type Option } from 'commander';
 import { type App, addCommand } from './command.ts';
 import { PD_DEFAULT } from './common-options.ts';
 import { type FlagSource, type Target, type TlsFiles, loadContexts, targetOf } from './contexts.ts';
-import { EXIT_DONE } from './exit-code.ts';
 import { UsageError } from './failure.ts';
 
 const LIVE_LIMIT_MS = 300;
@@ -136,25 +135,21 @@ async function liveWords({ connector, io }: App, typed: readonly string[], live:
   }
   const { pd, tls } = await targetOfWords(typed, io.env);
   const limits = { timeoutMs: LIVE_LIMIT_MS };
-  const admin = await connector.admin({ pd, tls, timeoutMs: LIVE_LIMIT_MS, waits: false, onTrace: undefined });
-  try {
-    switch (live) {
-      case 'store':
-        return (await admin.stores(limits)).map((store) => String(store.id));
-      case 'region':
-        return (await admin.regions({ ...limits, limit: REGIONS_MAX })).regions.map((region) => String(region.id));
-      case 'operator':
-        return (await admin.operators(limits)).map((operator) => String(operator.id));
-      case 'switch':
-        return (await admin.switches(limits)).map((one) => one.name);
-      case 'parameter': {
-        const name = typed[typed.indexOf('config') + 1];
-        const found = (await admin.schedulers.list(limits)).find((one) => one.name === name);
-        return found?.parameters.map((one) => `${one.name}=`) ?? [];
-      }
+  await using admin = await connector.admin({ pd, tls, timeoutMs: LIVE_LIMIT_MS, waits: false, onTrace: undefined });
+  switch (live) {
+    case 'store':
+      return (await admin.stores(limits)).map((store) => String(store.id));
+    case 'region':
+      return (await admin.regions({ ...limits, limit: REGIONS_MAX })).regions.map((region) => String(region.id));
+    case 'operator':
+      return (await admin.operators(limits)).map((operator) => String(operator.id));
+    case 'switch':
+      return (await admin.switches(limits)).map((one) => one.name);
+    case 'parameter': {
+      const name = typed[typed.indexOf('config') + 1];
+      const found = (await admin.schedulers.list(limits)).find((one) => one.name === name);
+      return found?.parameters.map((one) => `${one.name}=`) ?? [];
     }
-  } finally {
-    await admin.close();
   }
 }
 
@@ -166,17 +161,15 @@ function targetOfWords(words: readonly string[], env: App['io']['env']): Promise
   };
   const source = (flag: string, variable: string): FlagSource =>
     valueOf(flag) !== undefined ? 'flag' : env[variable] !== undefined ? 'variable' : 'default';
-  const file = (name: keyof TlsFiles): Partial<TlsFiles> => {
-    const path = valueOf(`--tls-${name}`) ?? env[`BRAID_TLS_${name.toUpperCase()}`];
-    return path === undefined ? {} : { [name]: path };
-  };
+  const file = (name: keyof TlsFiles): string | undefined =>
+    valueOf(`--tls-${name}`) ?? env[`BRAID_TLS_${name.toUpperCase()}`];
   return targetOf(
     {
       pd: valueOf('--pd') ?? env['BRAID_PD'] ?? PD_DEFAULT,
       pdSource: source('--pd', 'BRAID_PD'),
       context: valueOf('--context') ?? env['BRAID_CONTEXT'],
       contextSource: source('--context', 'BRAID_CONTEXT'),
-      tls: { ...file('ca'), ...file('cert'), ...file('key') },
+      tls: { ca: file('ca'), cert: file('cert'), key: file('key') },
     },
     env,
   );
@@ -190,7 +183,6 @@ export function registerCompletion(ctl: Command, app: App): void {
     arguments: { shell: 'bash, zsh or fish' },
     examples: ['source <(braid ctl completion bash)', 'braid ctl completion fish | source'],
     modes: ['raw'],
-    mode: 'raw',
     task: () => 'print the completion script',
     run: async (session, [shell]) => {
       const script = SCRIPTS[shell as string];
@@ -198,7 +190,6 @@ export function registerCompletion(ctl: Command, app: App): void {
         throw new UsageError(`there is no script for ${JSON.stringify(shell)}`, 'give bash, zsh or fish');
       }
       await session.io.stdout.write(script);
-      return EXIT_DONE;
     },
   });
 }

@@ -22,16 +22,12 @@ export async function confirmByName(
     throw new UsageError(`${plan} Confirmation needs a terminal`, 'add --yes to confirm, or --dry-run to see the plan');
   }
   await session.io.stderr.write(`${plan}\nType ${name} to continue: `);
-  const lines = createInterface({ input: Readable.from(session.io.stdin) });
-  try {
-    for await (const line of lines) {
-      if (line.trim() === name) {
-        return;
-      }
-      break;
+  using lines = createInterface({ input: Readable.from(session.io.stdin) });
+  for await (const line of lines) {
+    if (line.trim() === name) {
+      return;
     }
-  } finally {
-    lines.close();
+    break;
   }
   throw new AppError('Refused', 'you did not confirm it', { hint: 'nothing was changed' });
 }

@@ -11,10 +11,11 @@
  *
  * Of certificates it holds only the paths.
  */
-import { open, readFile, rename } from 'node:fs/promises';
+import { readFile, rename, writeFile } from 'node:fs/promises';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
-import { closestName, parseEndpoint, requireScheme } from '../client/core/options.ts';
-import { InputFileError, UsageError } from './failure.ts';
+import type { Optional } from '../base/optional.ts';
+import { parseEndpoint, requireScheme } from '../client/core/options.ts';
+import { InputFileError, UsageError, didYouMean, messageOf, refuseTogether } from './failure.ts';
 import { YamlError, parseYaml } from '../documents/yaml-reader.ts';
 import { yamlText } from '../documents/yaml-text.ts';
 import { makeDirectories } from '../env/real/directories.ts';
@@ -81,6 +82,7 @@ export async function loadContexts(env: Variables): Promise<Contexts> {
   if (path === undefined) {
     return NO_CONTEXTS;
   }
+  const hint = 'fix the file, or set BRAID_CONTEXTS to another file';
   let bytes: Uint8Array;
   try {
     bytes = await readFile(path);
@@ -88,13 +90,7 @@ export async function loadContexts(env: Variables): Promise<Contexts> {
     if ((cause as { readonly code?: unknown }).code === 'ENOENT') {
       return NO_CONTEXTS;
     }
-    throw new InputFileError(
-      `${path} cannot be read: ${String(cause)}`,
-      'fix the file, or set BRAID_CONTEXTS to another file',
-      {
-        cause,
-      },
-    );
+    throw new InputFileError(`${path} cannot be read: ${String(cause)}`, hint, { cause });
   }
   try {
     const [content, ...others] = parseYaml(decodeTextFile(bytes));
@@ -104,10 +100,7 @@ export async function loadContexts(env: Variables): Promise<Contexts> {
     return content === undefined ? NO_CONTEXTS : readContexts(content);
   } catch (cause) {
     const line = cause instanceof YamlError || cause instanceof TextEncodingError ? `:${cause.line}` : '';
-    const why = cause instanceof Error ? cause.message : String(cause);
-    throw new InputFileError(`${path}${line}: ${why}`, 'fix the file, or set BRAID_CONTEXTS to another file', {
-      cause,
-    });
+    throw new InputFileError(`${path}${line}: ${messageOf(cause)}`, hint, { cause });
   }
 }
 
@@ -190,17 +183,11 @@ export async function saveContexts(env: Variables, { current, byName }: Contexts
   try {
     makeDirectories(dirname(path), DIRECTORY_MODE);
     const temporary = `${path}.${process.pid}.tmp`;
-    const handle = await open(temporary, 'w', FILE_MODE);
-    try {
-      await handle.writeFile(yamlText(content));
-      await handle.sync();
-    } finally {
-      await handle.close();
-    }
+    await writeFile(temporary, yamlText(content), { mode: FILE_MODE, flush: true });
     await rename(temporary, path);
   } catch (cause) {
     throw new InputFileError(
-      `${path} cannot be written: ${cause instanceof Error ? cause.message : String(cause)}`,
+      `${path} cannot be written: ${messageOf(cause)}`,
       'check its permissions, or set BRAID_CONTEXTS to another file',
       { cause },
     );
@@ -212,15 +199,11 @@ export function clusterOf({ byName }: Contexts, name: string): Cluster {
   const found = byName.get(name);
   if (found === undefined) {
     const names = [...byName.keys()];
-    const closest = closestName(name, names);
-    throw new UsageError(
-      `there is no context ${JSON.stringify(name)}`,
-      closest === undefined
-        ? names.length === 0
-          ? 'add one with "braid ctl context add NAME --pd ENDPOINTS"'
-          : `contexts are ${names.join(', ')}`
-        : `did you mean ${closest}?`,
-    );
+    const otherwise =
+      names.length === 0
+        ? 'add one with "braid ctl context add NAME --pd ENDPOINTS"'
+        : `contexts are ${names.join(', ')}`;
+    throw new UsageError(`there is no context ${JSON.stringify(name)}`, didYouMean(name, names) ?? otherwise);
   }
   return found;
 }
@@ -236,7 +219,7 @@ export interface Wanted {
   readonly context: string | undefined;
   readonly contextSource: FlagSource;
   /** What flags and variables say, as it was typed. */
-  readonly tls?: Partial<TlsFiles>;
+  readonly tls?: Optional<TlsFiles>;
 }
 
 /** A cluster, and what named it. */
@@ -266,9 +249,7 @@ export async function targetOf(wanted: Wanted, env: Variables): Promise<Target> 
     from,
     context: undefined,
   });
-  if (pdSource === 'flag' && contextSource === 'flag') {
-    throw new UsageError('--pd and --context cannot be used together', 'omit one of them');
-  }
+  refuseTogether({ '--pd': pdSource === 'flag', '--context': contextSource === 'flag' });
   if (pdSource === 'flag') {
     return typed('--pd');
   }
@@ -286,7 +267,7 @@ export async function targetOf(wanted: Wanted, env: Variables): Promise<Target> 
 }
 
 /** What was given wins over what the context says; paths become absolute. @throws UsageError */
-function tlsFiles(given: Partial<TlsFiles> | undefined, known: TlsFiles | undefined): TlsFiles | undefined {
+function tlsFiles(given: Optional<TlsFiles> | undefined, known: TlsFiles | undefined): TlsFiles | undefined {
   const path = (name: keyof TlsFiles): string | undefined => {
     const file = given?.[name];
     if (file === undefined || file === '') {

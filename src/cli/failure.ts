@@ -4,6 +4,7 @@
  */
 import { inspect } from 'node:util';
 import { AppError, type AppErrorOptions } from '../base/app-error.ts';
+import { closestName } from '../client/core/options.ts';
 import { withFlags } from './option-flags.ts';
 import { withoutKeys, withoutUrlCredentials } from '../base/credentials.ts';
 
@@ -22,6 +23,31 @@ export class InputFileError extends AppError {
 
   constructor(message: string, hint: string, options: Omit<AppErrorOptions, 'hint'> = {}) {
     super('InputFile', message, { ...options, hint });
+  }
+}
+
+const systemCodeOf = (error: unknown): string => (error as NodeJS.ErrnoException).code ?? String(error);
+
+export function unreadableFile(path: string, cause: unknown): InputFileError {
+  const why = systemCodeOf(cause) === 'ENOENT' ? 'there is no such file' : systemCodeOf(cause);
+  return new InputFileError(`${path} cannot be read: ${why}`, 'check the path', { cause });
+}
+
+export const unwritableFile = (path: string, cause: unknown, hint: string): InputFileError =>
+  new InputFileError(`${path} cannot be written: ${systemCodeOf(cause)}`, hint, { cause });
+
+export const messageOf = (error: unknown): string => (error instanceof Error ? error.message : String(error));
+
+/** Returns a hint that names the closest known word, or undefined if none is close. */
+export function didYouMean(word: string, known: readonly string[]): string | undefined {
+  const closest = closestName(word, known);
+  return closest === undefined ? undefined : `did you mean ${closest}?`;
+}
+
+/** Refuses flags or arguments if all of them are given. Each key is the name that the message shows. */
+export function refuseTogether(given: Readonly<Record<string, unknown>>): void {
+  if (Object.values(given).every((value) => value !== undefined && value !== false)) {
+    throw new UsageError(`${Object.keys(given).join(' and ')} cannot be used together`, 'omit one of them');
   }
 }
 
@@ -50,7 +76,6 @@ export function formatFailure(task: string, error: unknown, debug: boolean): str
   const code = error instanceof AppError ? error.code : 'Internal';
   // A refusal carries the cluster's own word for why.
   const reason: unknown = error instanceof AppError && 'reason' in error ? error.reason : undefined;
-  const message = error instanceof Error ? error.message : String(error);
   const words = typeof reason === 'string' ? `${code}: ${reason}` : code;
   const hint =
     (error instanceof AppError ? error.hint : undefined) ??
@@ -58,7 +83,7 @@ export function formatFailure(task: string, error: unknown, debug: boolean): str
     NEXT_STEPS[code] ??
     'run the command again with --debug and report the output as a bug';
   let text = `error: cannot ${shorten(oneLine(task))}\n`;
-  text += `why:   ${oneLine(message)} (${words})\n`;
+  text += `why:   ${oneLine(messageOf(error))} (${words})\n`;
   text += `next:  ${oneLine(withFlags(hint))}\n`;
   if (debug) {
     text += withoutUrlCredentials(withoutKeys(stacks(error)));

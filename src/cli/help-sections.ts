@@ -16,5 +16,9 @@ export function arrangeHelp(parent: Command, sections: HelpSections, examples: r
     parent.commandsGroup(heading);
   }
   parent.helpCommand('help [command]', 'Print help for a command');
-  parent.addHelpText('after', `\nExamples:\n${examples.map((example) => `  ${example}`).join('\n')}`);
+  addExamples(parent, examples);
+}
+
+export function addExamples(command: Command, examples: readonly string[]): void {
+  command.addHelpText('after', `\nExamples:\n${examples.map((example) => `  ${example}`).join('\n')}`);
 }

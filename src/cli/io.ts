@@ -7,6 +7,7 @@ import { closeSync, fstatSync, writeSync } from 'node:fs';
 import { isatty } from 'node:tty';
 import { AppError } from '../base/app-error.ts';
 import { utf8 } from '../base/bytes.ts';
+import { messageOf } from './failure.ts';
 import type { Cells } from './output/table.ts';
 
 /** Where text or bytes go. */
@@ -57,10 +58,7 @@ export class OutputError extends AppError {
 }
 
 /** `no space left on device` of `ENOSPC: no space left on device, write`. */
-function reasonOf(cause: unknown): string {
-  const message = cause instanceof Error ? cause.message : String(cause);
-  return message.replace(/^(E[A-Z0-9]+): (.*), \w+$/, '$2 ($1)');
-}
+const reasonOf = (cause: unknown): string => messageOf(cause).replace(/^(E[A-Z0-9]+): (.*), \w+$/, '$2 ($1)');
 
 /** What the system says when nobody reads a pipe or a socket any more. Everything else is a failure. */
 const READER_GONE_CODES: ReadonlySet<unknown> = new Set(['EPIPE', 'ECONNRESET']);
@@ -150,25 +148,13 @@ export class FileSink implements Sink {
 }
 
 /** For remarks: that nobody can read them must not end the work they are about. */
-class RemarkSink implements Sink {
-  readonly #sink: Sink;
-
-  constructor(sink: Sink) {
-    this.#sink = sink;
-  }
-
-  get isTerminal(): boolean {
-    return this.#sink.isTerminal;
-  }
-
-  get columns(): number {
-    return this.#sink.columns;
-  }
-
-  write(data: string | Uint8Array): Promise<void> {
-    return this.#sink.write(data).catch(() => undefined);
-  }
-}
+const forRemarks = (sink: Sink): Sink => ({
+  isTerminal: sink.isTerminal,
+  get columns() {
+    return sink.columns;
+  },
+  write: (data) => sink.write(data).catch(() => undefined),
+});
 
 /** For output that is of no use unless it is complete, such as a backup: a reader that goes away is a failure. */
 export const demandingReader = (sink: Sink): Sink => ({
@@ -217,7 +203,7 @@ export function processIo(): CliIo {
   return {
     env: process.env,
     stdout: stdoutSink(),
-    stderr: new RemarkSink(new StreamSink(process.stderr)),
+    stderr: forRemarks(new StreamSink(process.stderr)),
     // Read lazily: touching process.stdin keeps the process alive. So does waiting for it, which Ctrl-C must end.
     stdin: {
       [Symbol.asyncIterator]: () => {

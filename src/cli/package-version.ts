@@ -5,8 +5,6 @@ import { readFileSync } from 'node:fs';
 export const packageFile = (path: string): URL => new URL(`../../${path}`, import.meta.url);
 
 export function packageVersion(): string {
-  const manifest = JSON.parse(readFileSync(packageFile('package.json'), 'utf8')) as {
-    version: string;
-  };
+  const manifest = JSON.parse(readFileSync(packageFile('package.json'), 'utf8')) as { version: string };
   return manifest.version;
 }

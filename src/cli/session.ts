@@ -36,20 +36,20 @@ export interface ConnectorOptions {
   readonly waits: boolean;
   /** Told what the client does; undefined unless somebody wants to know. */
   readonly onTrace: TraceHook | undefined;
-  readonly zone?: string;
+  readonly zone?: string | undefined;
 }
 
 const CLIENT_NAME = 'braid-cli';
 
 const connectOptions = (options: ConnectorOptions): ConnectOptions => ({
   pd: options.pd,
-  ...(options.tls === undefined ? {} : { tls: options.tls }),
+  tls: options.tls,
   name: CLIENT_NAME,
-  ...(options.zone === undefined ? {} : { zone: options.zone }),
+  zone: options.zone,
   timeoutMs: options.timeoutMs,
   connectTimeoutMs: options.timeoutMs,
   failFast: !options.waits,
-  ...(options.onTrace === undefined ? {} : { onTrace: options.onTrace }),
+  onTrace: options.onTrace,
 });
 
 /** Who makes a change, for the audit log: what people say, else who is logged in. */
@@ -91,16 +91,7 @@ export class Session implements AsyncDisposable {
       options.verbose || options.debug
         ? new CommandTrace(io, { isDebug: options.debug, elapsedMs: () => this.elapsedMs })
         : undefined;
-    this.printer = new Printer(io, {
-      mode: options.output,
-      hasHead: options.headers,
-      columns: options.columns,
-      sortBy: options.sortBy,
-      where: options.where ?? [],
-      limit: options.limit,
-      fields: options.fields,
-      isQuiet: options.quiet,
-    });
+    this.printer = new Printer(io, options);
   }
 
   get signal(): AbortSignal {
@@ -124,10 +115,7 @@ export class Session implements AsyncDisposable {
 
   /** The data interface; its calls share the command's deadline and end at Ctrl-C. */
   async db(zone?: string): Promise<Braid> {
-    this.#db ??= await this.#connector.data({
-      ...(await this.#connectorOptions()),
-      ...(zone !== undefined && { zone }),
-    });
+    this.#db ??= await this.#connector.data({ ...(await this.#connectorOptions()), zone });
     return this.#db.with({ timeoutMs: this.leftMs, signal: this.signal });
   }
 
@@ -144,6 +132,15 @@ export class Session implements AsyncDisposable {
     return { timeoutMs: this.leftMs, signal: this.signal };
   }
 
+  /** Returns a signal that aborts at Ctrl-C, and after `--timeout` if the user has given one. */
+  watchSignal(): AbortSignal {
+    const end = new AbortController();
+    if (this.isTimeoutGiven) {
+      setTimeout(() => end.abort(), this.leftMs).unref();
+    }
+    return AbortSignal.any([this.signal, end.signal]);
+  }
+
   async [Symbol.asyncDispose](): Promise<void> {
     await this.#db?.close({ drainMs: 0 });
     await this.#admin?.close();
@@ -153,11 +150,7 @@ export class Session implements AsyncDisposable {
   target(): Promise<Target> {
     const { pd, context, tlsCa, tlsCert, tlsKey } = this.options;
     const { pd: pdSource, context: contextSource } = this.#sources;
-    const tls = {
-      ...(tlsCa === undefined ? {} : { ca: tlsCa }),
-      ...(tlsCert === undefined ? {} : { cert: tlsCert }),
-      ...(tlsKey === undefined ? {} : { key: tlsKey }),
-    };
+    const tls = { ca: tlsCa, cert: tlsCert, key: tlsKey };
     return targetOf({ pd, pdSource, context, contextSource, tls }, this.io.env);
   }
 

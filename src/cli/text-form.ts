@@ -3,6 +3,7 @@
  * shown as text only when that loses nothing.
  */
 import { escapeKey, fromHex, fromUtf8, toHex, unescapeKey } from '../base/bytes.ts';
+import type { KeyRange } from '../base/key-range.ts';
 import { keyLabel, readableKey } from '../base/readable-key.ts';
 import { asArrayPrefix } from '../base/tuple-encoding.ts';
 import { UsageError } from './failure.ts';
@@ -59,6 +60,15 @@ export const formatStart = (key: Uint8Array, format: KeyFormat): string =>
 /** Exclusive end of a range: empty is plus infinity. */
 export const formatEnd = (key: Uint8Array, format: KeyFormat): string =>
   key.length === 0 ? END_OF_KEYS : formatKey(key, format);
+
+export const rangeText = ({ start, end }: KeyRange, format: KeyFormat): string =>
+  `[${formatStart(start, format)}, ${formatEnd(end, format)})`;
+
+/** Returns the fields of a range in a document. An open end is null. */
+export const boundsObject = ({ start, end }: KeyRange, format: KeyFormat): Readonly<Record<string, string | null>> => ({
+  startKey: start.length === 0 ? null : formatKey(start, format),
+  endKey: end.length === 0 ? null : formatKey(end, format),
+});
 
 /** Reverse of {@link formatKey}. Refuses broken escapes with the way out. */
 export function parseKey(text: string, format: KeyFormat): Uint8Array {

@@ -1,7 +1,6 @@
 /** `braid version`. */
 import type { Command } from 'commander';
 import { type App, addCommand } from './command.ts';
-import { EXIT_DONE } from './exit-code.ts';
 import { COMMON_MODES } from './output/mode.ts';
 import { packageVersion } from './package-version.ts';
 
@@ -11,7 +10,6 @@ export function registerVersionCommand(program: Command, app: App): void {
     summary: 'Print the version of braid',
     examples: ['braid version', 'braid version -o json'],
     modes: COMMON_MODES,
-    mode: 'table',
     task: () => 'print the version',
     run: async (session) => {
       const version = packageVersion();
@@ -24,7 +22,6 @@ export function registerVersionCommand(program: Command, app: App): void {
           { name: 'platform', value: `${process.platform}-${process.arch}` },
         ],
       });
-      return EXIT_DONE;
     },
   });
 }

@@ -7,7 +7,7 @@ import { type LocationFlags, locationFlags } from '../backup/location-flags.ts';
 import { type App, addCommand } from '../command.ts';
 import { choice, flag, positive } from '../common-options.ts';
 import { EXIT_DONE, type ExitCode } from '../exit-code.ts';
-import { UsageError } from '../failure.ts';
+import { refuseTogether } from '../failure.ts';
 import { COMMON_MODES } from '../output/mode.ts';
 import type { ListShape } from '../output/printer.ts';
 import type { Session } from '../session.ts';
@@ -41,7 +41,6 @@ export function registerChangesCommand(archive: Command, app: App): void {
       'braid archive changes /mnt/backup/braid --key shop/order/17 -o jsonl',
     ],
     modes: COMMON_MODES,
-    mode: 'table',
     options: [
       flag('--key <key>', 'only this key'),
       flag('--prefix <key>', 'only keys with this prefix'),
@@ -59,9 +58,7 @@ export function registerChangesCommand(archive: Command, app: App): void {
 }
 
 async function listChanges(session: Session, location: string, flags: ChangesFlags): Promise<ExitCode> {
-  if (flags.key !== undefined && flags.prefix !== undefined) {
-    throw new UsageError('--key and --prefix cannot be used together', 'omit one of them');
-  }
+  refuseTogether({ '--key': flags.key, '--prefix': flags.prefix });
   const [key, prefix] = [flags.key, flags.prefix].map((text) =>
     text === undefined ? undefined : parseKey(text, session.options.keyFormat),
   );

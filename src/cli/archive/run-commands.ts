@@ -49,7 +49,6 @@ export function registerRunCommands(archive: Command, app: App): void {
       'braid archive run s3://backups/braid --keep 30d --key-file archive.key',
     ],
     modes: COMMON_MODES,
-    mode: 'table',
     options: [
       flag('--keep <duration>', `how far back the archive can restore (default: ${formatAge(keepMs)})`).argParser(span),
       flag(
@@ -79,7 +78,6 @@ export function registerRunCommands(archive: Command, app: App): void {
     arguments: { archive: 'a directory, or s3://BUCKET/PATH' },
     examples: ['braid archive stop /mnt/backup/braid', 'braid archive stop s3://backups/braid --key-file archive.key'],
     modes: COMMON_MODES,
-    mode: 'table',
     options: locationFlags(),
     task: ([location]) => `stop the archive ${location}`,
     run: async (session, [location], flags) => {
@@ -91,7 +89,6 @@ export function registerRunCommands(archive: Command, app: App): void {
         onEvent: (event) => (event.type === 'warning' ? print(event) : undefined),
       });
       await session.printer.note(`the archive ${store.describe()} is stopped; its restore points remain`);
-      return EXIT_DONE;
     },
   });
 }

@@ -12,7 +12,7 @@ import { type App, addCommand } from '../command.ts';
 import { flag, span } from '../common-options.ts';
 import { EXIT_DONE, EXIT_NO, type ExitCode } from '../exit-code.ts';
 import { COMMON_MODES } from '../output/mode.ts';
-import { section, type Single } from '../output/printer.ts';
+import { type Single, sectionIfAny } from '../output/printer.ts';
 import type { Column } from '../output/table.ts';
 import type { Session } from '../session.ts';
 import { formatAge, formatCount, formatKey } from '../text-form.ts';
@@ -34,7 +34,6 @@ export function registerStatusCommands(archive: Command, app: App): void {
     arguments: { archive: 'a directory, or s3://BUCKET/PATH' },
     examples: ['braid archive status /mnt/backup/braid', 'braid archive status s3://backups/braid --max-lag 5m'],
     modes: COMMON_MODES,
-    mode: 'table',
     options: [
       flag(
         '--max-lag <duration>',
@@ -55,7 +54,6 @@ export function registerStatusCommands(archive: Command, app: App): void {
       'braid archive verify s3://backups/braid --key-file archive.key',
     ],
     modes: COMMON_MODES,
-    mode: 'table',
     options: locationFlags(),
     task: ([location]) => `verify the archive ${location}`,
     run: (session, [location], flags) => verify(session, location as string, flags),
@@ -176,12 +174,10 @@ function statusSingle(session: Session, found: ArchiveStatus): Single {
       { name: 'stream', value: stream, isWide: true },
     ],
     sections: [
-      ...(restorable.length === 0 ? [] : [section('Restorable', SPAN_COLUMNS, restorable)]),
-      ...(holes.length === 0
-        ? []
-        : [section<Hole>('Holes', [...SPAN_COLUMNS, { head: 'reason', cell: ({ reason }) => reason }], holes)]),
-      ...(gaps.length === 0 ? [] : [section('Gaps without restore points', SPAN_COLUMNS, gaps)]),
-      ...(problems.length === 0 ? [] : [section('Damage', PROBLEM_COLUMNS, problems)]),
+      sectionIfAny('Restorable', SPAN_COLUMNS, restorable),
+      sectionIfAny<Hole>('Holes', [...SPAN_COLUMNS, { head: 'reason', cell: ({ reason }) => reason }], holes),
+      sectionIfAny('Gaps without restore points', SPAN_COLUMNS, gaps),
+      sectionIfAny('Damage', PROBLEM_COLUMNS, problems),
     ],
   };
 }

@@ -5,8 +5,7 @@ import { BYTES_PER_SECOND_MIN, createBackup } from '../../backup/create/create.t
 import { countEntries } from '../../backup/format/manifest.ts';
 import { formatBytes } from '../../base/units.ts';
 import { type App, addCommand } from '../command.ts';
-import { count, flag, sizeBytes } from '../common-options.ts';
-import { EXIT_DONE, type ExitCode } from '../exit-code.ts';
+import { count, flag, repeated, sizeBytes } from '../common-options.ts';
 import { UsageError } from '../failure.ts';
 import { COMMON_MODES } from '../output/mode.ts';
 import type { Session } from '../session.ts';
@@ -42,11 +41,8 @@ export function registerBackupCommand(program: Command, app: App): Command {
       'braid backup verify backups/monday',
     ],
     modes: COMMON_MODES,
-    mode: 'table',
     options: [
-      flag('--prefix <key>', 'only keys with this prefix; may be repeated').argParser(
-        (text: string, before: readonly string[] | undefined) => [...(before ?? []), text],
-      ),
+      flag('--prefix <key>', 'only keys with this prefix; may be repeated').argParser(repeated),
       flag(
         '--no-documents',
         'omit Partitions, Assignments, placement rules, schedulers, streams, task groups and settings',
@@ -64,7 +60,7 @@ export function registerBackupCommand(program: Command, app: App): Command {
   });
 }
 
-async function backup(session: Session, dir: string, flags: BackupFlags): Promise<ExitCode> {
+async function backup(session: Session, dir: string, flags: BackupFlags): Promise<void> {
   if (flags.rate !== undefined && flags.rate < BYTES_PER_SECOND_MIN) {
     throw new UsageError(
       `--rate is below ${formatBytes(BYTES_PER_SECOND_MIN)} per second`,
@@ -96,5 +92,4 @@ async function backup(session: Session, dir: string, flags: BackupFlags): Promis
   } else {
     await printer.single(contentSingle(manifest, options.keyFormat));
   }
-  return EXIT_DONE;
 }

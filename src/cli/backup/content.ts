@@ -1,20 +1,11 @@
 /** Prints the manifest of a backup as a table or a document. */
-import type { KeyRange } from '../../base/key-range.ts';
 import { formatBytes } from '../../base/units.ts';
 import { positionBehind } from '../../changestream/position.ts';
 import type { Single } from '../output/printer.ts';
-import { type KeyFormat, formatAge, formatCount, formatEnd, formatNumberOf, formatStart } from '../text-form.ts';
+import { type KeyFormat, boundsObject, formatAge, formatCount, formatNumberOf, rangeText } from '../text-form.ts';
 import { countEntries, type Manifest } from '../../backup/format/manifest.ts';
 
 const isoOrNull = (ms: number): string | null => (ms === 0 ? null : new Date(ms).toISOString());
-
-const rangeText = ({ start, end }: KeyRange, format: KeyFormat): string =>
-  `[${formatStart(start, format)}, ${formatEnd(end, format)})`;
-
-const rangeObject = ({ start, end }: KeyRange, format: KeyFormat): object => ({
-  startKey: start.length === 0 ? null : formatStart(start, format),
-  endKey: end.length === 0 ? null : formatEnd(end, format),
-});
 
 /** @param more fields that follow those of the manifest */
 export function contentSingle(manifest: Manifest, format: KeyFormat, more: Partial<Single> = {}): Single {
@@ -40,7 +31,7 @@ export function contentSingle(manifest: Manifest, format: KeyFormat, more: Parti
       featureLevel: manifest.featureLevel,
       startedAt: isoOrNull(manifest.startedAtMs),
       finishedAt: isoOrNull(manifest.finishedAtMs),
-      ranges: manifest.ranges.map((range) => rangeObject(range, format)),
+      ranges: manifest.ranges.map((range) => boundsObject(range, format)),
       consistentAt: consistentAt?.toString() ?? null,
       entries,
       sizeBytes: bytes,
@@ -50,7 +41,7 @@ export function contentSingle(manifest: Manifest, format: KeyFormat, more: Parti
       position,
       files: files.map((file) => ({
         file: file.file,
-        ...rangeObject(file.range, format),
+        ...boundsObject(file.range, format),
         regionId: file.regionId,
         readAt: isoOrNull(file.readAtMs),
         revision: file.revision,
@@ -78,11 +69,11 @@ export function contentSingle(manifest: Manifest, format: KeyFormat, more: Parti
               : `${new Date(first).toISOString()}${last === first ? '' : `, the latest region ${formatAge(last - first)} later`}`,
       },
       { name: 'documents', value: documents === undefined ? 'left out' : documents.documents },
-      ...(groups === undefined ? [] : [{ name: 'task groups', value: groups.groups }]),
+      { name: 'task groups', value: groups?.groups },
       { name: 'program', value: manifest.braidVersion, isWide: true },
       { name: 'position', value: position ?? 'not known', isWide: true },
       ...(more.fields ?? []),
     ],
-    ...(more.sections === undefined ? {} : { sections: more.sections }),
+    sections: more.sections ?? [],
   };
 }

@@ -22,7 +22,7 @@ import { allowEmptyFlag, type BoundFlags, refuseEmptyBounds } from '../empty-bou
 import { EXIT_DONE, EXIT_PARTLY, type ExitCode } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { COMMON_MODES } from '../output/mode.ts';
-import { section, type Single } from '../output/printer.ts';
+import { type Single, sectionIfAny } from '../output/printer.ts';
 import type { Column } from '../output/table.ts';
 import type { Session } from '../session.ts';
 import { formatAge, formatCount, formatKey, formatNumberOf, parseKey } from '../text-form.ts';
@@ -67,7 +67,6 @@ export function registerRestoreCommand(program: Command, app: App): void {
       'ssh archive "cat monday.tar" | braid restore -',
     ],
     modes: COMMON_MODES,
-    mode: 'table',
     options: [
       flag('--dry-run', 'verify the backup and compare it with the cluster without writing anything'),
       flag(
@@ -108,16 +107,8 @@ async function restore(session: Session, dir: string, flags: RestoreFlags): Prom
   const [prefix, toPrefix] = [flags.prefix, flags.toPrefix].map((text) =>
     text === undefined ? undefined : parseKey(text, options.keyFormat),
   );
-  const {
-    to,
-    undeleteSince,
-    dryRun,
-    exact,
-    onConflict = exact === true ? 'replace' : 'refuse',
-    documents,
-    groups,
-    concurrency,
-  } = flags;
+  const { to, undeleteSince, dryRun, exact, documents, groups, concurrency } = flags;
+  const onConflict = flags.onConflict ?? (exact === true ? 'replace' : 'refuse');
   if (exact === true && onConflict !== 'replace') {
     throw new UsageError(
       `--exact replaces values, so it cannot be used with --on-conflict ${onConflict}`,
@@ -174,9 +165,9 @@ async function restore(session: Session, dir: string, flags: RestoreFlags): Prom
   }
   await printer.single(summarySingle(session, result, flags));
   if (sinceMs !== undefined && keepsDeletions) {
-    const kept = formatNumberOf(result.deletionsKept ?? 0, 'deletion');
+    const deletions = formatNumberOf(result.deletionsKept ?? 0, 'deletion');
     await io.stderr.write(
-      `--undelete-since does not undo ${kept} of single keys; a range that a transaction deletes is recorded in that way\n` +
+      `--undelete-since does not undo ${deletions} of single keys; a range that a transaction deletes is recorded in that way\n` +
         `next: to return those keys, run "braid restore" again with --to ${isoTime(sinceMs)} --on-conflict keep, and without --undelete-since\n`,
     );
   }
@@ -245,7 +236,7 @@ function summarySingle(session: Session, result: Restored, { dryRun, exact }: Re
       elapsedMs: Math.round(elapsedMs),
     },
     fields: [
-      ...(point === undefined ? [] : [{ name: 'restore point', value: isoTime(point.untilMs) }]),
+      { name: 'restore point', value: point && isoTime(point.untilMs) },
       { name: 'entries', value: formatCount(result.entries) },
       {
         name: isDryRun ? 'would write' : 'written',
@@ -257,10 +248,10 @@ function summarySingle(session: Session, result: Restored, { dryRun, exact }: Re
         name: 'conflicts',
         value: result.conflicts === 0 ? '0' : `${formatCount(result.conflicts)}, ${formatCount(result.kept)} kept`,
       },
-      ...(exact === true ? [{ name: isDryRun ? 'would delete' : 'deleted', value: formatCount(result.deleted) }] : []),
+      { name: isDryRun ? 'would delete' : 'deleted', value: exact && formatCount(result.deleted) },
       { name: 'documents', value: documents },
       { name: 'time', value: formatAge(elapsedMs) },
     ],
-    sections: groups.length === 0 ? [] : [section('Task groups', GROUP_OUTCOME_COLUMNS, groups)],
+    sections: [sectionIfAny('Task groups', GROUP_OUTCOME_COLUMNS, groups)],
   };
 }

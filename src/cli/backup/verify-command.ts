@@ -4,7 +4,7 @@ import { verifyBackup } from '../../backup/verify.ts';
 import { type App, addCommand } from '../command.ts';
 import { EXIT_DONE, EXIT_NO, type ExitCode } from '../exit-code.ts';
 import { COMMON_MODES } from '../output/mode.ts';
-import { section } from '../output/printer.ts';
+import { sectionIfAny } from '../output/printer.ts';
 import type { Session } from '../session.ts';
 import { contentSingle } from './content.ts';
 import { type LocationFlags, locationFlags, sourceOf } from './location-flags.ts';
@@ -18,7 +18,6 @@ export function registerVerifyCommand(backup: Command, app: App): void {
     arguments: { dir: 'directory, tar file or s3://BUCKET/PATH of a backup, or - for stdin' },
     examples: ['braid backup verify backups/monday', 'braid backup verify monday.tar'],
     modes: COMMON_MODES,
-    mode: 'table',
     options: locationFlags(),
     task: ([dir]) => `verify ${dir === '-' ? 'the backup from stdin' : dir}`,
     run: (session, [dir], flags) => verify(session, dir as string, flags),
@@ -32,9 +31,7 @@ async function verify(session: Session, dir: string, flags: LocationFlags): Prom
     contentSingle(manifest, session.options.keyFormat, {
       document: { kind: 'Backup', sound: damage.length === 0, damage },
       fields: [{ name: 'verified', value: damage.length === 0 ? 'the backup is intact' : 'corrupt' }],
-      ...(damage.length === 0
-        ? {}
-        : { sections: [section('Damage', [{ head: 'what', cell: (what: string) => what }], damage)] }),
+      sections: [sectionIfAny('Damage', [{ head: 'what', cell: (what: string) => what }], damage)],
     }),
   );
   return damage.length === 0 ? EXIT_DONE : EXIT_NO;

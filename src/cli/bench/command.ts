@@ -6,7 +6,7 @@ import { prefix } from '../../client/kv/ranges.ts';
 import { type App, addCommand } from '../command.ts';
 import { count, duration, flag, sizeBytes, words } from '../common-options.ts';
 import { EXIT_DONE, EXIT_NO, EXIT_PARTLY } from '../exit-code.ts';
-import { InputFileError } from '../failure.ts';
+import { InputFileError, messageOf, unreadableFile, unwritableFile } from '../failure.ts';
 import { COMMON_MODES } from '../output/mode.ts';
 import { packageVersion } from '../package-version.ts';
 import { formatCount } from '../text-form.ts';
@@ -46,9 +46,7 @@ export const planFlags = (roundsDefault: number): Option[] => [
   flag('--clients <counts>', 'client counts to measure, separated by commas')
     .default(CLIENTS_DEFAULT, CLIENTS_DEFAULT.join(','))
     .argParser((text) => words(text).map(count(1, CLIENTS_MAX))),
-  flag('--value-size <size>', 'bytes per value')
-    .default(VALUE_BYTES_DEFAULT)
-    .argParser((text) => boundedSize(text)),
+  flag('--value-size <size>', 'bytes per value').default(VALUE_BYTES_DEFAULT).argParser(boundedSize),
   flag('--keys <count>', 'keys in the data set').default(KEYS_DEFAULT).argParser(count(1, KEYS_MAX)),
   flag('--scan-limit <count>', 'entries per scan').default(SCAN_LIMIT_DEFAULT).argParser(count(1, 10_000)),
   flag('--duration <duration>', 'measured time per run').default(DURATION_MS_DEFAULT, '10s').argParser(duration),
@@ -100,7 +98,6 @@ export function registerBenchCommands(program: Command, app: App): void {
     arguments: { workloads: WORKLOAD_NAMES.join(', ') },
     examples: ['braid bench run put --clients 64', 'braid bench run --duration 30s --rounds 3 --save after.json'],
     modes: COMMON_MODES,
-    mode: 'table',
     options: [...planFlags(1), flag('--save <file>', 'save the full result to this file, for "bench compare"')],
     task: () => 'measure the cluster',
     run: async (session, names, flags) => {
@@ -110,20 +107,16 @@ export function registerBenchCommands(program: Command, app: App): void {
       const startedAt = new Date().toISOString();
       await db.deleteRange(prefix(BENCH_PREFIX));
       const runs = [];
+      const note = (text: string): void => void session.printer.note(text).catch(() => {});
       try {
         for (let round = 1; round <= plan.rounds; round++) {
           const results = await measureRound(target, plan, round, session.signal, {
-            onStart: (text) => void session.printer.note(text).catch(() => {}),
-            onResult: (result) =>
-              void session.printer
-                .note(
-                  `  ${formatCount(result.perSecond)} ops/s, p50 ${formatUs(result.latency.p50Us)} ms, p99 ${formatUs(result.latency.p99Us)} ms`,
-                )
-                .catch(() => {}),
-            onError: (code, error) =>
-              void session.printer
-                .note(`  first ${code}: ${error instanceof Error ? error.message : String(error)}`)
-                .catch(() => {}),
+            onStart: note,
+            onResult: ({ perSecond, latency }) =>
+              note(
+                `  ${formatCount(perSecond)} ops/s, p50 ${formatUs(latency.p50Us)} ms, p99 ${formatUs(latency.p99Us)} ms`,
+              ),
+            onError: (code, error) => note(`  first ${code}: ${messageOf(error)}`),
           });
           runs.push(...results);
         }
@@ -162,7 +155,6 @@ export function registerBenchCommands(program: Command, app: App): void {
       'braid bench compare main.json branch.json --fail-below 0.9',
     ],
     modes: COMMON_MODES,
-    mode: 'table',
     options: [
       flag('--fail-below <ratio>', 'exit with code 5 if any throughput ratio is below this value').argParser((text) => {
         const ratio = Number(text);
@@ -201,11 +193,7 @@ export async function saveReport(report: BenchReport, file: string): Promise<voi
   try {
     await writeFile(file, `${JSON.stringify(report, undefined, 2)}\n`);
   } catch (error) {
-    throw new InputFileError(
-      `${file} cannot be written: ${(error as NodeJS.ErrnoException).code ?? String(error)}`,
-      'name another file',
-      { cause: error },
-    );
+    throw unwritableFile(file, error, 'name another file');
   }
 }
 
@@ -214,12 +202,7 @@ export async function loadReport(file: string): Promise<BenchReport> {
   try {
     text = decodeTextFile(await readFile(file));
   } catch (error) {
-    const code = (error as NodeJS.ErrnoException).code ?? String(error);
-    throw new InputFileError(
-      `${file} cannot be read: ${code === 'ENOENT' ? 'there is no such file' : code}`,
-      'check the path',
-      { cause: error },
-    );
+    throw unreadableFile(file, error);
   }
   return parseReport(text, file);
 }

@@ -3,7 +3,7 @@
  * over rounds, ratios between two targets in one file, ratios between two files. Nothing here measures.
  */
 import { API_VERSION } from '../../documents/export.ts';
-import { InputFileError } from '../failure.ts';
+import { InputFileError, messageOf } from '../failure.ts';
 import { type WorkloadName, type WorkloadSettings, WORKLOAD_NAMES } from './workload.ts';
 import type { LatencySummary, RunResult } from './driver.ts';
 
@@ -73,17 +73,7 @@ export function median(values: readonly number[]): number {
 
 /** In the order in which the runs first appear. */
 export function cellsOf(report: BenchReport): Cell[] {
-  const groups = new Map<string, RunResult[]>();
-  for (const run of report.runs) {
-    const name = cellName(run);
-    const group = groups.get(name);
-    if (group === undefined) {
-      groups.set(name, [run]);
-    } else {
-      group.push(run);
-    }
-  }
-  return [...groups.values()].map((runs) => {
+  return [...Map.groupBy(report.runs, cellName).values()].map((runs) => {
     const first = runs[0] as RunResult;
     const of = (pick: (latency: LatencySummary) => number): number => median(runs.map((run) => pick(run.latency)));
     const throughputs = runs.map((run) => run.perSecond);
@@ -188,7 +178,7 @@ export function parseReport(text: string, file: string): BenchReport {
   try {
     value = JSON.parse(text);
   } catch (error) {
-    return refuse(error instanceof Error ? error.message : String(error));
+    return refuse(messageOf(error));
   }
   const report = value as Partial<BenchReport>;
   if (typeof value !== 'object' || value === null || report.kind !== 'BenchReport') {

@@ -1,4 +1,5 @@
 /** How benchmark results look as tables. */
+import { amountColumn } from '../output/table.ts';
 import { formatCount } from '../text-form.ts';
 import type { ListShape } from '../output/printer.ts';
 import type { Cell, Ratio } from './report.ts';
@@ -17,14 +18,9 @@ export const CELL_SHAPE: ListShape<Cell> = {
     { head: 'target', cell: (cell) => cell.target },
     { head: 'workload', cell: (cell) => cell.workload },
     { head: 'clients', cell: (cell) => cell.clients, align: 'right' },
-    { head: 'ops/s', cell: (cell) => formatCount(cell.perSecond), value: (cell) => cell.perSecond, align: 'right' },
-    { head: 'low', cell: (cell) => formatCount(cell.perSecondLow), value: (cell) => cell.perSecondLow, align: 'right' },
-    {
-      head: 'high',
-      cell: (cell) => formatCount(cell.perSecondHigh),
-      value: (cell) => cell.perSecondHigh,
-      align: 'right',
-    },
+    amountColumn('ops/s', (cell) => cell.perSecond, formatCount),
+    amountColumn('low', (cell) => cell.perSecondLow, formatCount),
+    amountColumn('high', (cell) => cell.perSecondHigh, formatCount),
     { head: 'p50-ms', cell: (cell) => formatUs(cell.latency.p50Us), align: 'right' },
     { head: 'p99-ms', cell: (cell) => formatUs(cell.latency.p99Us), align: 'right' },
     { head: 'p99.9-ms', cell: (cell) => formatUs(cell.latency.p999Us), align: 'right' },
@@ -44,18 +40,8 @@ export function ratioShape(baseName: string, otherName: string): ListShape<Ratio
       { head: 'target', cell: (ratio) => ratio.other.target },
       { head: 'workload', cell: (ratio) => ratio.workload },
       { head: 'clients', cell: (ratio) => ratio.clients, align: 'right' },
-      {
-        head: `${baseName}-ops/s`,
-        cell: (ratio) => formatCount(ratio.base.perSecond),
-        value: (ratio) => ratio.base.perSecond,
-        align: 'right',
-      },
-      {
-        head: `${otherName}-ops/s`,
-        cell: (ratio) => formatCount(ratio.other.perSecond),
-        value: (ratio) => ratio.other.perSecond,
-        align: 'right',
-      },
+      amountColumn(`${baseName}-ops/s`, (ratio) => ratio.base.perSecond, formatCount),
+      amountColumn(`${otherName}-ops/s`, (ratio) => ratio.other.perSecond, formatCount),
       { head: 'throughput', cell: (ratio) => formatRatio(ratio.throughput), align: 'right' },
       { head: 'p50', cell: (ratio) => formatRatio(ratio.p50), align: 'right' },
       { head: 'p99', cell: (ratio) => formatRatio(ratio.p99), align: 'right' },

@@ -5,7 +5,6 @@ import { shellWord } from '../../base/shell-word.ts';
 import { type Role, ROLES } from '../../rpc/roles.ts';
 import { type App, addCommand } from '../command.ts';
 import { choice, span, words } from '../common-options.ts';
-import { EXIT_DONE } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { COMMON_MODES } from '../output/mode.ts';
 import { AUTHORITY, filesOf, flagsOf, checkName } from './files.ts';
@@ -82,7 +81,6 @@ export function registerCertCommands(program: Command, app: App): void {
       'braid cert create ada --role admin --valid-for 30d --replace',
     ],
     modes: COMMON_MODES,
-    mode: 'table',
     task: ([name]) => `create a certificate for ${name}`,
     run: async ({ printer, io, options }, [name = ''], flags) => {
       const holder = holderOf(name, flags);
@@ -108,7 +106,6 @@ export function registerCertCommands(program: Command, app: App): void {
           { name: 'use with', value: flagsOf(files).map(shellWord).join(' ') },
         ],
       });
-      return EXIT_DONE;
     },
   });
 }

@@ -2,7 +2,7 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { existsSync, linkSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { makeDirectories } from '../../env/real/directories.ts';
-import { InputFileError } from '../failure.ts';
+import { InputFileError, messageOf } from '../failure.ts';
 import { AUTHORITY, filesOf } from './files.ts';
 import { type Holder, issue, type KeyedCertificate, newAuthority } from './issue.ts';
 import { identityOf } from '../../rpc/grpc/certificate-role.ts';
@@ -11,8 +11,6 @@ import { withoutPemText } from '../../base/credentials.ts';
 
 const AUTHORITY_VALID_MS: number = 10 * 365 * 86_400_000;
 const OTHER_DIRECTORY = 'use --dir with an empty directory to create a new CA';
-
-const messageOf = (cause: unknown): string => (cause instanceof Error ? cause.message : String(cause));
 
 /** Running processes follow these files, so each appears whole. */
 function save(directory: string, name: string, { certificate, key }: KeyedCertificate, replaces: boolean): void {

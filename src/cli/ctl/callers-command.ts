@@ -3,8 +3,6 @@ import type { Command } from 'commander';
 import { formatBytes } from '../../base/units.ts';
 import type { CallerUsage } from '../../client/admin/callers.ts';
 import { type App, addCommand } from '../command.ts';
-import { EXIT_DONE } from '../exit-code.ts';
-import { LIST_MODES } from '../output/mode.ts';
 import type { ListShape } from '../output/printer.ts';
 import { resolveStore } from './store-name.ts';
 
@@ -35,15 +33,12 @@ export function callersCommand(store: Command, app: App): void {
       "A caller is a certificate's name with TLS, and otherwise one client. Rates cover about the last ten seconds. WORK is the caller's part of the store's work for all callers, and WAITING counts the calls that wait for their turn or for memory.",
     arguments: { id: 'store id or name' },
     examples: ['braid ctl store callers 1', 'braid ctl store callers 1 -w'],
-    modes: LIST_MODES,
-    mode: 'table',
     isWatchable: true,
     task: ([id]) => `list the callers of store ${id}`,
     run: async (session, [id]) => {
       const storeId = await resolveStore(session, id as string);
       const admin = await session.admin();
       await session.printer.list(CALLER_SHAPE, await admin.callers(storeId, session.limits()));
-      return EXIT_DONE;
     },
   });
 }

@@ -1,19 +1,20 @@
 /** `braid ctl check`: what is not as it should be, for monitors: the exit code tells. */
 import type { Command } from 'commander';
+import { portionsOf } from '../../base/portions.ts';
 import { formatNumberOf } from '../../base/units.ts';
 import type { AdminClient } from '../../client/admin/admin.ts';
-import type { AuditEntry, PlacementMember, Problem, ProcessInfo, StoreInfo } from '../../client/admin/admin-wire.ts';
+import type { PlacementMember, Problem, ProcessInfo, StoreInfo } from '../../client/admin/admin-wire.ts';
 import { ServerRefusedError, briefOf } from '../../client/core/errors.ts';
-import { closestName } from '../../client/core/options.ts';
 import { type App, addCommand } from '../command.ts';
 import { span, flag } from '../common-options.ts';
 import { completeWith } from '../completion.ts';
 import { EXIT_DONE, EXIT_NO, type ExitCode } from '../exit-code.ts';
-import { UsageError } from '../failure.ts';
+import { UsageError, didYouMean } from '../failure.ts';
 import { COMMON_MODES } from '../output/mode.ts';
 import type { ListShape } from '../output/printer.ts';
+import { amountColumn } from '../output/table.ts';
 import type { Session } from '../session.ts';
-import { type KeyFormat, formatAge } from '../text-form.ts';
+import { type KeyFormat, formatAge, rangeText } from '../text-form.ts';
 import {
   CERTIFICATE_NOTICE_MS,
   type CertificateOwner,
@@ -25,17 +26,16 @@ import {
   type RegionFinding,
   type Told,
   configFindings,
+  numberOf,
   mergeSuggestion,
   regionFindings,
 } from './check-findings.ts';
+import { allAudit } from './maintenance/log-command.ts';
 import { type ProductionFinding, productionFindings } from './production-findings.ts';
-import { consistencyShape, differenceText, PROBLEM_SHAPE, rangeObject, rangeText, timeText } from './shapes.ts';
+import { consistencyShape, differenceText, PROBLEM_SHAPE, rangeObject, timeText } from './shapes.ts';
 import { checkTransactions } from './txn-commands.ts';
 import { expiryOf, userOf } from './user-changes.ts';
 import { withoutPemText } from '../../base/credentials.ts';
-
-const WORDS = ['health', 'regions', 'consistency', 'config', 'clocks', 'transactions', 'production'] as const;
-type What = (typeof WORDS)[number];
 
 /** Six times the interval in which regions report by default. */
 const STALE_AFTER_DEFAULT_MS = 60_000;
@@ -46,23 +46,26 @@ const ANSWER_LIMIT_MS = 3_000;
 
 const CLOCK_PROBLEMS: ReadonlySet<string> = new Set(['ClockDiffers', 'ClusterTimeUnknown']);
 
-const TASKS: Readonly<Record<What, string>> = {
-  health: 'check the cluster',
-  regions: 'check the regions',
-  consistency: 'check the replicas',
-  config: 'compare the configuration',
-  clocks: 'compare the clocks',
-  transactions: 'check the transactions',
-  production: 'check the setup for production',
-};
-
 interface CheckFlags {
   readonly staleAfter: number;
   readonly certificateNotice: number;
 }
 
-const whatOf = (word: string | undefined): What | undefined =>
-  word === undefined ? 'health' : WORDS.find((one) => one === word);
+interface Check {
+  readonly task: string;
+  readonly run: (session: Session, admin: AdminClient, flags: CheckFlags) => Promise<ExitCode>;
+}
+
+const CHECKS: ReadonlyMap<string, Check> = new Map([
+  ['health', { task: 'check the cluster', run: checkHealth }],
+  ['regions', { task: 'check the regions', run: checkRegions }],
+  ['consistency', { task: 'check the replicas', run: checkConsistency }],
+  ['config', { task: 'compare the configuration', run: checkConfig }],
+  ['clocks', { task: 'compare the clocks', run: checkClocks }],
+  ['transactions', { task: 'check the transactions', run: checkTransactions }],
+  ['production', { task: 'check the setup for production', run: checkProduction }],
+]);
+const WORDS = [...CHECKS.keys()];
 
 export function checkCommand(ctl: Command, app: App): void {
   const command = addCommand<CheckFlags>(ctl, app, {
@@ -79,7 +82,6 @@ export function checkCommand(ctl: Command, app: App): void {
       'braid ctl check -q',
     ],
     modes: COMMON_MODES,
-    mode: 'table',
     isWatchable: true,
     options: [
       flag('--stale-after <duration>', 'for "regions": report a leader that has sent no heartbeat for this long')
@@ -89,45 +91,26 @@ export function checkCommand(ctl: Command, app: App): void {
         .default(CERTIFICATE_NOTICE_MS, formatAge(CERTIFICATE_NOTICE_MS))
         .argParser(span),
     ],
-    task: ([what]) => TASKS[whatOf(what) ?? 'health'],
-    run: async (session, [word], options) => {
-      const what = whatOf(word);
-      if (what === undefined) {
-        const closest = closestName(word as string, WORDS);
-        throw new UsageError(
-          `${JSON.stringify(word)} is not a known check`,
-          closest === undefined ? `choose one of ${WORDS.join(', ')}` : `did you mean ${closest}?`,
-        );
+    task: ([what = 'health']) => CHECKS.get(what)?.task ?? 'check the cluster',
+    run: async (session, [what = 'health'], options) => {
+      const check = CHECKS.get(what);
+      if (check === undefined) {
+        const hint = didYouMean(what, WORDS) ?? `choose one of ${WORDS.join(', ')}`;
+        throw new UsageError(`${JSON.stringify(what)} is not a known check`, hint);
       }
-      const admin = await session.admin();
-      switch (what) {
-        case 'health':
-          return checkHealth(session, admin, options.certificateNotice);
-        case 'regions':
-          return checkRegions(session, admin, options.staleAfter);
-        case 'consistency':
-          return checkConsistency(session, admin);
-        case 'config':
-          return checkConfig(session, admin);
-        case 'clocks':
-          return checkClocks(session, admin);
-        case 'transactions':
-          return checkTransactions(session, admin);
-        case 'production':
-          return checkProduction(session, admin);
-      }
+      return check.run(session, await session.admin(), options);
     },
   });
   completeWith(command, WORDS);
 }
 
-async function checkHealth(session: Session, admin: AdminClient, noticeMs: number): Promise<ExitCode> {
+async function checkHealth(session: Session, admin: AdminClient, flags: CheckFlags): Promise<ExitCode> {
   const { bootstrapped, problems: reported, warnings } = await admin.status(session.limits());
   const told = await askReachable(session, admin);
-  const owners = await certificateOwners(session, admin, told);
+  const owners = await certificateOwners(session, told);
   const problems = [
     ...reported,
-    ...certificateProblems(owners, Date.now(), noticeMs),
+    ...certificateProblems(owners, Date.now(), flags.certificateNotice),
     ...told.flatMap(failpointProblems),
   ];
   const isHealthy = bootstrapped && problems.length === 0;
@@ -174,20 +157,14 @@ async function askReachable(session: Session, admin: AdminClient): Promise<reado
 }
 
 function failpointProblems({ subject, settings }: Told): Problem[] {
-  const [message, hint] = [
-    `${subject} injects faults, because BRAID_FAILPOINTS is set`,
-    'restart it without that variable',
-  ];
+  const message = `${subject} injects faults, because BRAID_FAILPOINTS is set`;
+  const hint = 'restart it without that variable';
   return settings?.hasFailpoints
     ? [{ code: 'FailpointsSet', message, hint, storeId: undefined, regionId: undefined }]
     : [];
 }
 
-async function certificateOwners(
-  session: Session,
-  admin: AdminClient,
-  told: readonly Told[],
-): Promise<readonly CertificateOwner[]> {
+async function certificateOwners(session: Session, told: readonly Told[]): Promise<readonly CertificateOwner[]> {
   const { tls } = await session.target();
   if (tls === undefined) {
     return [];
@@ -196,15 +173,11 @@ async function certificateOwners(
     tls.cert === undefined
       ? []
       : [{ subject: `this client (${withoutPemText(tls.cert)})`, certificateExpiryUnixMs: expiryOfFile(tls.cert) }];
-  return [
-    ...told.map(({ subject, settings }) => ({ subject, ...settings })),
-    ...own,
-    ...(await userOwners(session, admin)),
-  ];
+  return [...told.map(({ subject, settings }) => ({ subject, ...settings })), ...own, ...(await userOwners(session))];
 }
 
-async function userOwners(session: Session, admin: AdminClient): Promise<readonly CertificateOwner[]> {
-  const { documents } = await admin.documents.list(session.limits());
+async function userOwners(session: Session): Promise<readonly CertificateOwner[]> {
+  const { documents } = await (await session.admin()).documents.list(session.limits());
   return documents
     .filter(({ kind }) => kind === 'User')
     .map((document) => ({
@@ -220,12 +193,7 @@ const CLOCK_SHAPE: ListShape<ProcessInfo> = {
   kind: 'ClockList',
   columns: [
     { head: 'process', cell: ({ name }) => name },
-    {
-      head: 'difference',
-      cell: ({ clockDifferenceMs }) => differenceText(clockDifferenceMs),
-      value: ({ clockDifferenceMs }) => clockDifferenceMs,
-      align: 'right',
-    },
+    amountColumn('difference', (info) => info.clockDifferenceMs, differenceText),
     { head: 'level', cell: ({ featureLevel }) => featureLevel ?? '?', align: 'right' },
   ],
   toObject: (info) => ({ ...info }),
@@ -293,7 +261,7 @@ const regionFindingShape = (format: KeyFormat): ListShape<RegionFinding> => ({
   name: (finding) => String(finding.regionId ?? '-'),
 });
 
-async function checkRegions(session: Session, admin: AdminClient, staleAfterMs: number): Promise<ExitCode> {
+async function checkRegions(session: Session, admin: AdminClient, flags: CheckFlags): Promise<ExitCode> {
   const [{ regions, holes }, under, over, regionMaxSizeBytes] = await Promise.all([
     admin.regions(session.limits()),
     admin.regions({ ...session.limits(), filter: 'under-replicated' }),
@@ -307,7 +275,7 @@ async function checkRegions(session: Session, admin: AdminClient, staleAfterMs: 
     underReplicated: idsOf(under),
     overReplicated: idsOf(over),
     regionMaxSizeBytes,
-    staleAfterMs,
+    staleAfterMs: flags.staleAfter,
   });
   await session.printer.list(regionFindingShape(session.options.keyFormat), findings, {
     healthy: findings.length === 0,
@@ -322,15 +290,10 @@ async function checkRegions(session: Session, admin: AdminClient, staleAfterMs: 
   return findings.length === 0 ? EXIT_DONE : EXIT_NO;
 }
 
-async function splitSizeOf(session: Session, admin: AdminClient): Promise<number | undefined> {
-  const { leader } = admin;
-  if (leader === undefined) {
-    return undefined;
-  }
-  const told = await ask(session, admin, 'leader', leader);
-  const value = told.settings?.settings.get('placement.region-max-size')?.value;
-  return typeof value === 'number' ? value : undefined;
-}
+const splitSizeOf = async (session: Session, admin: AdminClient): Promise<number | undefined> =>
+  admin.leader === undefined
+    ? undefined
+    : numberOf(await ask(session, admin, 'leader', admin.leader), 'placement.region-max-size');
 
 // -------------------------------------------------------------------------------------------------- configuration
 
@@ -374,8 +337,7 @@ async function askAll(
       .map(({ id, address }) => ({ subject: `store ${id}`, address })),
   ];
   const told: Told[] = [];
-  for (let at = 0; at < asked.length; at += ASKED_AT_ONCE) {
-    const some = asked.slice(at, at + ASKED_AT_ONCE);
+  for (const some of portionsOf(asked, () => 1, ASKED_AT_ONCE)) {
     told.push(...(await Promise.all(some.map(({ subject, address }) => ask(session, admin, subject, address)))));
   }
   return told;
@@ -403,40 +365,24 @@ async function checkConfig(session: Session, admin: AdminClient): Promise<ExitCo
   ]);
   const told = await askAll(session, admin, stores, members);
   const findings = configFindings({ stores, members, maxReplicas, told, runTime });
-  await session.printer.list(CONFIG_FINDING_SHAPE, findings, {
-    healthy: findings.length === 0,
-    processes: told.length,
-  });
+  const healthy = findings.length === 0;
+  await session.printer.list(CONFIG_FINDING_SHAPE, findings, { healthy, processes: told.length });
   await session.printer.note(
-    findings.length === 0
-      ? `${told.length} processes agree`
-      : `${findings.length} findings in ${told.length} processes`,
+    healthy ? `${told.length} processes agree` : `${findings.length} findings in ${told.length} processes`,
   );
-  return findings.length === 0 ? EXIT_DONE : EXIT_NO;
+  return healthy ? EXIT_DONE : EXIT_NO;
 }
 
 // ------------------------------------------------------------------------------------------------------ production
 
-async function auditedRestores(session: Session, admin: AdminClient): Promise<readonly AuditEntry[]> {
-  const restores: AuditEntry[] = [];
-  for (let afterSequence = 0; ;) {
-    const { entries, lastSequence } = await admin.audit({ ...session.limits(), afterSequence });
-    restores.push(...entries.filter(({ type }) => type === 'restore'));
-    afterSequence = entries.at(-1)?.sequence ?? lastSequence;
-    if (afterSequence >= lastSequence) {
-      return restores;
-    }
-  }
-}
-
 async function checkProduction(session: Session, admin: AdminClient): Promise<ExitCode> {
-  const [status, members, stores, { documents }, streams, restores, { tls }] = await Promise.all([
+  const [status, members, stores, { documents }, streams, audit, { tls }] = await Promise.all([
     admin.status(session.limits()),
     admin.placementMembers(session.limits()),
     admin.stores(session.limits()),
     admin.documents.list(session.limits()),
     admin.streams.list(session.limits()),
-    auditedRestores(session, admin),
+    allAudit(session, admin, 0),
     session.target(),
   ]);
   const findings = productionFindings({
@@ -448,16 +394,15 @@ async function checkProduction(session: Session, admin: AdminClient): Promise<Ex
     told: await askAll(session, admin, stores, members),
     users: documents.filter(({ kind }) => kind === 'User').map(userOf),
     archives: streams.flatMap(({ archive }) => archive ?? []),
-    restores,
+    restores: audit.entries.filter(({ type }) => type === 'restore'),
     nowMs: Date.now(),
   });
-  await session.printer.list({ ...CONFIG_FINDING_SHAPE, kind: 'ProductionFindingList' }, findings, {
-    healthy: findings.length === 0,
-  });
+  const healthy = findings.length === 0;
+  await session.printer.list({ ...CONFIG_FINDING_SHAPE, kind: 'ProductionFindingList' }, findings, { healthy });
   await session.printer.note(
-    findings.length === 0
+    healthy
       ? 'the cluster is set up for production'
       : `${formatNumberOf(findings.length, 'finding')}; docs/operating/production.md has the full steps`,
   );
-  return findings.length === 0 ? EXIT_DONE : EXIT_NO;
+  return healthy ? EXIT_DONE : EXIT_NO;
 }

@@ -243,28 +243,19 @@ function withRunTime(member: Told, runTime: ConfigFacts['runTime']): Told {
 }
 
 export const unanswered = (told: readonly Told[]): readonly ConfigFinding[] =>
-  told.flatMap(({ subject, failure }) =>
-    failure === undefined
-      ? []
-      : [
-          {
-            code: 'NoAnswer' as const,
-            subject,
-            setting: undefined,
-            message: `it did not report its settings: ${failure}`,
-            hint: 'start it, or check that its address is reachable from this machine',
-          },
-        ],
-  );
+  told
+    .filter(({ failure }) => failure !== undefined)
+    .map(({ subject, failure }) => ({
+      code: 'NoAnswer',
+      subject,
+      setting: undefined,
+      message: `it did not report its settings: ${failure}`,
+      hint: 'start it, or check that its address is reachable from this machine',
+    }));
 
 /** The value most of them have; of equally many the one of the first. */
-function usual<T>(values: readonly T[]): T | undefined {
-  const counts = new Map<T, number>();
-  for (const value of values) {
-    counts.set(value, (counts.get(value) ?? 0) + 1);
-  }
-  return [...counts].toSorted(([, a], [, b]) => b - a)[0]?.[0];
-}
+const usual = <T>(values: readonly T[]): T | undefined =>
+  [...Map.groupBy(values, (value) => value)].toSorted(([, a], [, b]) => b.length - a.length)[0]?.[0];
 
 function versions(told: readonly Told[]): readonly ConfigFinding[] {
   const known = told.filter(({ settings }) => settings !== undefined && settings.version !== '');
@@ -373,7 +364,7 @@ function counts({ stores, members, maxReplicas }: ConfigFacts): readonly ConfigF
   return found;
 }
 
-const numberOf = (told: Told | undefined, name: string): number | undefined => {
+export const numberOf = (told: Told | undefined, name: string): number | undefined => {
   const value = told?.settings?.settings.get(name)?.value;
   return typeof value === 'number' ? value : undefined;
 };

@@ -4,15 +4,15 @@ import { compareBytes } from '../../base/bytes.ts';
 import { type ProcessesInfo, REGION_FILTERS, type RegionFilter } from '../../client/admin/admin-wire.ts';
 import { formatMeasured, formatNumberOf } from '../../base/units.ts';
 import { type App, addCommand } from '../command.ts';
-import { choice, type ExpectEpochFlag, expectedEpoch, expectEpochFlag, flag, reasonFlag } from '../common-options.ts';
+import { type ExpectEpochFlag, choice, expectEpochFlag, flag, reasonFlag, repeated } from '../common-options.ts';
 import { registerCompletion } from '../completion.ts';
 import { EXIT_DONE, EXIT_NO } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { arrangeHelp, type HelpSections } from '../help-sections.ts';
 import { rangeArgument } from '../kv/arguments.ts';
-import { COMMON_MODES, LIST_MODES } from '../output/mode.ts';
-import { section } from '../output/printer.ts';
-import { formatAge, formatCount, parseId, parseKey } from '../text-form.ts';
+import { COMMON_MODES } from '../output/mode.ts';
+import { section, sectionIfAny } from '../output/printer.ts';
+import { formatAge, formatCount, parseId, parseKey, rangeText } from '../text-form.ts';
 import { checkCommand } from './check-command.ts';
 import { contextCommands } from './context-commands.ts';
 import { registerDocumentCommands } from './documents.ts';
@@ -27,7 +27,7 @@ import { mergeCommand } from './merge-command.ts';
 import { txnCommands } from './txn-commands.ts';
 import { ruleCommands } from './rule-commands.ts';
 import { operatorCommands } from './operator-commands.ts';
-import { type OperatorFlags, finishOperator, operatorFlags, requestOptions } from './operator-request.ts';
+import { type OperatorFlags, operatorFlags, runOperator } from './operator-request.ts';
 import { regionKeepCommands } from './keep-commands.ts';
 import { regionPauseCommands } from './pause-commands.ts';
 import { schedulerCommands } from './scheduler-commands.ts';
@@ -38,13 +38,12 @@ import {
   operatorObject,
   operatorShape,
   problemSection,
-  rangeText,
   refusalObject,
   refusalText,
   regionShape,
-  regionSingle,
+  showRegion,
+  showStore,
   storeObject,
-  storeSingle,
   timeText,
 } from './shapes.ts';
 import { resolveStore } from './store-name.ts';
@@ -136,7 +135,6 @@ function statusCommand(ctl: Command, app: App): void {
     summary: 'Show health, stores, regions, running operators and problems on one screen',
     examples: ['braid ctl status', 'braid ctl status -o json --pd 10.0.0.1:2379,10.0.0.2:2379'],
     modes: COMMON_MODES,
-    mode: 'table',
     isWatchable: true,
     task: () => 'show the status',
     run: async (session) => {
@@ -146,7 +144,7 @@ function statusCommand(ctl: Command, app: App): void {
         admin.stores(session.limits()),
         admin.operators(session.limits()),
       ]);
-      const { regions, warmup } = status;
+      const { regions, warmup, processes } = status;
       const isHealthy = status.bootstrapped && status.problems.length === 0;
       const concerns = [
         [regions.withoutLeader, 'without leader'],
@@ -182,15 +180,11 @@ function statusCommand(ctl: Command, app: App): void {
             value: status.members.map((m) => `${m.name}${m.isLeader ? '*' : ''} ${m.clientUrls.join(' ')}`).join(', '),
           },
           { name: 'uptime', value: formatAge(status.uptimeMs) },
-          ...(status.processes === undefined
-            ? []
-            : [
-                {
-                  name: 'cluster time',
-                  value: timeText(status.processes.clusterUnixMs) ?? 'unknown, so no entries expire',
-                },
-                { name: 'feature level', value: levelText(status.processes) },
-              ]),
+          {
+            name: 'cluster time',
+            value: processes && (timeText(processes.clusterUnixMs) ?? 'unknown, so no entries expire'),
+          },
+          { name: 'feature level', value: processes && levelText(processes) },
           {
             name: 'scheduling',
             value: warmup.done
@@ -209,19 +203,14 @@ function statusCommand(ctl: Command, app: App): void {
             STORE_SHAPE.columns.filter((column) => session.printer.mode === 'wide' || column.isWide !== true),
             stores,
           ),
-          ...(operators.length === 0
-            ? []
-            : [
-                section(
-                  'Operators',
-                  operatorShape(Date.now()).columns.filter((column) => column.isWide !== true),
-                  operators,
-                ),
-              ]),
-          ...(status.problems.length === 0 ? [] : [problemSection('Problems', status.problems)]),
+          sectionIfAny(
+            'Operators',
+            operatorShape(Date.now()).columns.filter((column) => column.isWide !== true),
+            operators,
+          ),
+          problemSection('Problems', status.problems),
         ],
       });
-      return EXIT_DONE;
     },
   });
 }
@@ -234,18 +223,12 @@ function storeCommands(store: Command, app: App): void {
     isList: true,
     summary: 'List stores',
     examples: ['braid ctl store list', 'braid ctl store list --sort-by -regions -o wide'],
-    modes: LIST_MODES,
-    mode: 'table',
     isWatchable: true,
     options: [flag('--all', 'include removed stores')],
     task: () => 'list stores',
     run: async (session, _, options) => {
       const admin = await session.admin();
-      await session.printer.list(
-        STORE_SHAPE,
-        await admin.stores({ ...session.limits(), includeRemoved: options.all ?? false }),
-      );
-      return EXIT_DONE;
+      await session.printer.list(STORE_SHAPE, await admin.stores({ ...session.limits(), includeRemoved: options.all }));
     },
   });
   addCommand<object>(store, app, {
@@ -253,16 +236,13 @@ function storeCommands(store: Command, app: App): void {
     summary: 'Show one store',
     arguments: { id: 'store id or name' },
     examples: ['braid ctl store show 1', 'braid ctl store show 1 -o yaml'],
-    modes: LIST_MODES,
-    mode: 'table',
     isWatchable: true,
     isQuestion: true,
     task: ([id]) => `show store ${id}`,
     run: async (session, [id]) => {
       const storeId = await resolveStore(session, id as string);
       const admin = await session.admin();
-      await session.printer.single(storeSingle(await admin.store(storeId, session.limits())));
-      return EXIT_DONE;
+      await showStore(session, await admin.store(storeId, session.limits()));
     },
   });
   callersCommand(store, app);
@@ -289,8 +269,6 @@ function regionCommands(region: Command, app: App): void {
       'braid ctl region list --store 2 --filter pending-peer',
       'braid ctl region list --sort-by -keys -o wide',
     ],
-    modes: LIST_MODES,
-    mode: 'table',
     isWatchable: true,
     options: [
       flag('--prefix <prefix>', 'only regions that hold keys with this prefix'),
@@ -307,10 +285,10 @@ function regionCommands(region: Command, app: App): void {
         ...session.limits(),
         start: range.start,
         end: range.end,
-        ...(options.store === undefined ? {} : { storeId: await resolveStore(session, options.store) }),
-        ...(options.filter === undefined ? {} : { filter: options.filter }),
+        storeId: options.store === undefined ? undefined : await resolveStore(session, options.store),
+        filter: options.filter,
         // What is chosen or ordered here is chosen among all of them.
-        ...(options.limit === undefined || session.printer.isChoosy ? {} : { limit: options.limit }),
+        limit: session.printer.isChoosy ? undefined : options.limit,
       });
       const format = session.options.keyFormat;
       await session.printer.list(regionShape(format), regions, {
@@ -323,7 +301,6 @@ function regionCommands(region: Command, app: App): void {
       if (more) {
         await session.printer.note(`there are more regions than the ${regions.length} listed`);
       }
-      return EXIT_DONE;
     },
   });
   addCommand<object>(region, app, {
@@ -331,37 +308,19 @@ function regionCommands(region: Command, app: App): void {
     summary: 'Show one region with its peers and neighbors',
     arguments: { id: 'region id' },
     examples: ['braid ctl region show 2', 'braid ctl region show 2 -o json --key-format hex'],
-    modes: LIST_MODES,
-    mode: 'table',
     isWatchable: true,
     isQuestion: true,
     task: ([id]) => `show region ${id}`,
-    run: async (session, [id]) => {
-      const regionId = parseId(id as string, 'region');
-      const admin = await session.admin();
-      await session.printer.single(
-        regionSingle(await admin.region(regionId, session.limits()), session.options.keyFormat),
-      );
-      return EXIT_DONE;
-    },
+    run: (session, [id]) => showRegion(session, parseId(id as string, 'region')),
   });
   addCommand<object>(region, app, {
     usage: 'locate <key>',
     summary: 'Show the region that holds a key',
     arguments: { key: 'the key' },
     examples: ['braid ctl region locate user:1', 'braid ctl region locate user:1 -o name'],
-    modes: LIST_MODES,
-    mode: 'table',
     isQuestion: true,
     task: ([key]) => `locate ${key}`,
-    run: async (session, [text]) => {
-      const key = parseKey(text as string, session.options.keyFormat);
-      const admin = await session.admin();
-      await session.printer.single(
-        regionSingle(await admin.region({ key }, session.limits()), session.options.keyFormat),
-      );
-      return EXIT_DONE;
-    },
+    run: (session, [key]) => showRegion(session, { key: parseKey(key as string, session.options.keyFormat) }),
   });
   addCommand<OperatorFlags & { key?: readonly string[]; force?: true }>(region, app, {
     usage: 'split <id>',
@@ -370,12 +329,8 @@ function regionCommands(region: Command, app: App): void {
       'The region is split in the middle of its data, or at each --key, which becomes the first key of a new region.',
     arguments: { id: 'region id' },
     examples: ['braid ctl region split 2 --key m', 'braid ctl region split 2 --detach'],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [
-      flag('--key <key>', 'key at which to split; may be repeated').argParser(
-        (key: string, earlier: readonly string[] | undefined) => [...(earlier ?? []), key],
-      ),
+      flag('--key <key>', 'key at which to split; may be repeated').argParser(repeated),
       flag('--force', 'split the region even if it is paused for maintenance; both halves stay paused'),
       ...operatorFlags(),
     ],
@@ -388,9 +343,10 @@ function regionCommands(region: Command, app: App): void {
       if (keys[0]?.length === 0) {
         throw new UsageError('the split key is empty', 'give a key inside the region, after its start key');
       }
-      const request = { ...requestOptions(session, options), force: options.force ?? false };
-      const admin = await session.admin();
-      return finishOperator(session, admin, await admin.splitRegion(regionId, keys, request), options);
+      const force = options.force ?? false;
+      return runOperator(session, options, (admin, request) =>
+        admin.splitRegion(regionId, keys, { ...request, force }),
+      );
     },
   });
   mergeCommand(region, app);
@@ -399,8 +355,6 @@ function regionCommands(region: Command, app: App): void {
     summary: 'Move a replica from one store to another',
     arguments: { id: 'region id' },
     examples: ['braid ctl region move 2 --from 1 --to 4', 'braid ctl region move 2 --from 1 --to 4 --detach -o name'],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [
       flag('--from <store>', 'source store (id or name)').makeOptionMandatory(),
       flag('--to <store>', 'destination store (id or name)').makeOptionMandatory(),
@@ -413,9 +367,7 @@ function regionCommands(region: Command, app: App): void {
         fromStore: await resolveStore(session, options.from),
         toStore: await resolveStore(session, options.to),
       };
-      const request = requestOptions(session, options);
-      const admin = await session.admin();
-      return finishOperator(session, admin, await admin.moveRegion(regionId, move, request), options);
+      return runOperator(session, options, (admin, request) => admin.moveRegion(regionId, move, request));
     },
   });
   addCommand<ExpectEpochFlag & { off?: true }>(region, app, {
@@ -423,21 +375,16 @@ function regionCommands(region: Command, app: App): void {
     summary: 'Exclude a region from automatic splits and merges',
     arguments: { id: 'region id' },
     examples: ['braid ctl region pin 2', 'braid ctl region pin 2 --off'],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [flag('--off', 'unpin the region'), reasonFlag(), expectEpochFlag()],
     task: ([id]) => `change the pin of region ${id}`,
     run: async (session, [id], options) => {
       const regionId = parseId(id as string, 'region');
       const admin = await session.admin();
-      const limits = { ...session.limits(), ...expectedEpoch(options) };
+      const limits = { ...session.limits(), expectEpoch: options.expectVersion };
       if (!(await admin.pinRegion(regionId, options.off !== true, limits))) {
         await session.printer.note('nothing to do: the region is already in the requested state');
       }
-      await session.printer.single(
-        regionSingle(await admin.region(regionId, session.limits()), session.options.keyFormat),
-      );
-      return EXIT_DONE;
+      await showRegion(session, regionId);
     },
   });
   addCommand<OperatorFlags>(region, app, {
@@ -445,15 +392,11 @@ function regionCommands(region: Command, app: App): void {
     summary: 'Move the replicas and the leader of a region to the least used stores',
     arguments: { id: 'region id' },
     examples: ['braid ctl region scatter 2', 'braid ctl region scatter 2 --dry-run'],
-    modes: LIST_MODES,
-    mode: 'table',
     options: operatorFlags(),
     task: ([id]) => `scatter region ${id}`,
     run: async (session, [id], options) => {
       const regionId = parseId(id as string, 'region');
-      const request = requestOptions(session, options);
-      const admin = await session.admin();
-      return finishOperator(session, admin, await admin.scatterRegion(regionId, request), options);
+      return runOperator(session, options, (admin, request) => admin.scatterRegion(regionId, request));
     },
   });
   addCommand<OperatorFlags & { to: string }>(region, app, {
@@ -461,8 +404,6 @@ function regionCommands(region: Command, app: App): void {
     summary: 'Make another replica the leader',
     arguments: { id: 'region id' },
     examples: ['braid ctl region transfer-leader 2 --to 3', 'braid ctl region transfer-leader 2 --to 3 --wait -q'],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [
       flag('--to <store>', 'store (id or name) whose replica becomes the leader').makeOptionMandatory(),
       ...operatorFlags(),
@@ -471,9 +412,7 @@ function regionCommands(region: Command, app: App): void {
     run: async (session, [id], options) => {
       const regionId = parseId(id as string, 'region');
       const toStore = await resolveStore(session, options.to);
-      const request = requestOptions(session, options);
-      const admin = await session.admin();
-      return finishOperator(session, admin, await admin.transferLeader(regionId, toStore, request), options);
+      return runOperator(session, options, (admin, request) => admin.transferLeader(regionId, toStore, request));
     },
   });
 }
@@ -502,7 +441,6 @@ function explainCommands(group: Command, app: App): void {
     arguments: { source: 'id of the region that would be absorbed', target: 'id of the region that would absorb it' },
     examples: ['braid ctl explain merge 4 2', 'braid ctl explain merge 4 2 --automatic -o json'],
     modes: COMMON_MODES,
-    mode: 'table',
     isQuestion: true,
     options: [flag('--automatic', 'include the checks that apply only to automatic merges')],
     task: ([source, target]) => `explain the merge of ${source} into ${target}`,

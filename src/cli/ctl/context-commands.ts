@@ -13,9 +13,7 @@ import {
   requireContextName,
   saveContexts,
 } from '../contexts.ts';
-import { EXIT_DONE } from '../exit-code.ts';
 import { InputFileError, UsageError } from '../failure.ts';
-import { LIST_MODES } from '../output/mode.ts';
 import type { ListShape } from '../output/printer.ts';
 import { isPemText, secretPathText, withoutPemText } from '../../base/credentials.ts';
 
@@ -64,13 +62,10 @@ export function contextCommands(ctl: Command, app: App): void {
     usage: 'list',
     summary: 'List contexts',
     examples: ['braid ctl context list', 'braid ctl context list -o name'],
-    modes: LIST_MODES,
-    mode: 'table',
     isList: true,
     task: () => 'list contexts',
     run: async (session) => {
       await session.printer.list(CONTEXT_SHAPE, rowsOf(await loadContexts(session.io.env)));
-      return EXIT_DONE;
     },
   });
   addCommand<object>(group, app, {
@@ -78,8 +73,6 @@ export function contextCommands(ctl: Command, app: App): void {
     summary: 'Show a context, or the cluster that commands currently connect to',
     arguments: { name: 'name of the context' },
     examples: ['braid ctl context show', 'braid ctl context show production -o json'],
-    modes: LIST_MODES,
-    mode: 'table',
     task: ([name]) => (name === undefined ? 'show the cluster in use' : `show context ${name}`),
     run: async (session, [name]) => {
       const target: Target =
@@ -101,7 +94,6 @@ export function contextCommands(ctl: Command, app: App): void {
           { name: 'selected by', value: target.from },
         ],
       });
-      return EXIT_DONE;
     },
   });
   addCommand<{ replace?: true; use?: true }>(group, app, {
@@ -115,8 +107,6 @@ export function contextCommands(ctl: Command, app: App): void {
       'braid ctl context add test --pd 127.0.0.1:2379 --replace --use',
       'braid ctl context add secret --pd 10.0.0.1:2379 --tls-ca ca.pem --tls-cert ada.pem --tls-key ada-key.pem',
     ],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [flag('--replace', 'replace the context if it exists'), flag('--use', 'also make it the current context')],
     task: ([name]) => `add context ${name}`,
     run: async (session, [given], options) => {
@@ -142,7 +132,6 @@ export function contextCommands(ctl: Command, app: App): void {
       };
       await saveContexts(session.io.env, contexts);
       await session.printer.list(CONTEXT_SHAPE, oneRow(contexts, name));
-      return EXIT_DONE;
     },
   });
   addCommand<object>(group, app, {
@@ -150,8 +139,6 @@ export function contextCommands(ctl: Command, app: App): void {
     summary: 'Set the context that commands use by default',
     arguments: { name: 'name of the context' },
     examples: ['braid ctl context use production', 'braid ctl context use test -o name'],
-    modes: LIST_MODES,
-    mode: 'table',
     task: ([name]) => `use context ${name}`,
     run: async (session, [given]) => {
       const name = given as string;
@@ -160,7 +147,6 @@ export function contextCommands(ctl: Command, app: App): void {
       const contexts: Contexts = { ...before, current: name };
       await saveContexts(session.io.env, contexts);
       await session.printer.list(CONTEXT_SHAPE, oneRow(contexts, name));
-      return EXIT_DONE;
     },
   });
   addCommand<object>(group, app, {
@@ -169,8 +155,6 @@ export function contextCommands(ctl: Command, app: App): void {
     details: 'If it is the current context, no context is current afterwards. The cluster is not affected.',
     arguments: { name: 'name of the context' },
     examples: ['braid ctl context remove test', 'braid ctl context remove test -o json'],
-    modes: LIST_MODES,
-    mode: 'table',
     task: ([name]) => `remove context ${name}`,
     run: async (session, [given]) => {
       const name = given as string;
@@ -179,7 +163,6 @@ export function contextCommands(ctl: Command, app: App): void {
       const byName = new Map([...before.byName].filter(([each]) => each !== name));
       await saveContexts(session.io.env, { current: before.current === name ? undefined : before.current, byName });
       await session.printer.list(CONTEXT_SHAPE, oneRow(before, name));
-      return EXIT_DONE;
     },
   });
 }

@@ -1,7 +1,7 @@
 /** Reads files of documents: several YAML or JSON documents, from a file or from stdin. What they mean is not decided here. */
 import { readFile, stat } from 'node:fs/promises';
 import { decodeTextFile, TextEncodingError } from '../../base/text-file.ts';
-import { InputFileError, UsageError } from '../failure.ts';
+import { InputFileError, UsageError, messageOf } from '../failure.ts';
 import { type CliIo, readAll } from '../io.ts';
 import { YamlError, parseYaml } from '../../documents/yaml-reader.ts';
 
@@ -31,11 +31,7 @@ async function readBytes(io: CliIo, path: string): Promise<Uint8Array> {
     if (cause instanceof InputFileError) {
       throw cause;
     }
-    throw new InputFileError(
-      `${path} cannot be read: ${cause instanceof Error ? cause.message : String(cause)}`,
-      'check the path given with -f',
-      { cause },
-    );
+    throw new InputFileError(`${path} cannot be read: ${messageOf(cause)}`, 'check the path given with -f', { cause });
   }
 }
 

@@ -2,7 +2,8 @@
 import type { DocumentInfo, DocumentResult } from '../../client/admin/documents.ts';
 import { exportedDocument } from '../../documents/export.ts';
 import { type Document, toPlainYaml } from '../output/document.ts';
-import { type Field, type ListShape, type Section, type Single, section } from '../output/printer.ts';
+import { type Field, type ListShape, type Section, type Single, sectionIfAny } from '../output/printer.ts';
+import type { Column } from '../output/table.ts';
 import { formatAge, type KeyFormat } from '../text-form.ts';
 import { modeOf, stateText } from './maintenance/state-text.ts';
 import { regionObject } from './shapes.ts';
@@ -162,45 +163,27 @@ export const DOCUMENT_SHAPE: ListShape<DocumentInfo> = {
   name: ({ kind, metadata }) => documentName({ kind, name: metadata.name }),
 };
 
+const CONDITION_COLUMNS: readonly Column<DocumentInfo['conditions'][number]>[] = [
+  { head: 'condition', cell: ({ type }) => type },
+  { head: 'message', cell: ({ message }) => message },
+];
+
 export function documentSingle(document: DocumentInfo, format: KeyFormat, nowUnixMs: number): Single {
   const { kind, metadata, conditions, createdUnixMs, remainingMs } = document;
-  const sections: Section[] = [];
-  if (conditions.length > 0) {
-    sections.push(
-      section(
-        'Conditions',
-        [
-          { head: 'condition', cell: ({ type }) => type },
-          { head: 'message', cell: ({ message }) => message },
-        ],
-        conditions,
-      ),
-    );
-  }
+  const isSetting = metadata.uid === '';
+  const age = `${formatAge(Math.max(0, nowUnixMs - createdUnixMs))}${isSetting ? ' ago' : ''}`;
+  const change = `by ${document.changedBy}${document.changeReason === '' ? '' : `: ${document.changeReason}`}`;
+  const sections = [sectionIfAny('Conditions', CONDITION_COLUMNS, conditions)];
   const fields: Field[] = [
     { name: 'kind', value: kind },
     { name: 'name', value: metadata.name },
     { name: 'what', value: whatText(document) },
     { name: 'status', value: statusText(document) },
-    ...(metadata.uid === '' ? [] : [{ name: 'generation', value: metadata.generation }]),
+    { name: 'generation', value: isSetting ? undefined : metadata.generation },
     { name: 'version', value: metadata.resourceVersion },
-    ...(metadata.uid === '' ? [] : [{ name: 'uid', value: metadata.uid }]),
-    ...(createdUnixMs === 0
-      ? []
-      : [
-          {
-            name: metadata.uid === '' ? 'changed' : 'age',
-            value: `${formatAge(Math.max(0, nowUnixMs - createdUnixMs))}${metadata.uid === '' ? ' ago' : ''}`,
-          },
-        ]),
-    ...(document.changedBy === ''
-      ? []
-      : [
-          {
-            name: 'last change',
-            value: `by ${document.changedBy}${document.changeReason === '' ? '' : `: ${document.changeReason}`}`,
-          },
-        ]),
+    { name: 'uid', value: isSetting ? undefined : metadata.uid },
+    { name: isSetting ? 'changed' : 'age', value: createdUnixMs === 0 ? undefined : age },
+    { name: 'last change', value: document.changedBy === '' ? undefined : change },
   ];
   if (kind === 'Partition') {
     fields.push(
@@ -242,16 +225,15 @@ const cellOf = (name: string) => ({
 });
 
 /** Every setting of a config with where it comes from; every parameter of a scheduler. */
-function observedSections(observed: Fields): Section[] {
+function observedSections(observed: Fields): (Section | undefined)[] {
   const rowsOf = (name: string): Fields[] => (Array.isArray(observed[name]) ? (observed[name] as Fields[]) : []);
-  const [settings, parameters] = [rowsOf('settings'), rowsOf('parameters')];
   return [
-    ...(settings.length === 0
-      ? []
-      : [section('Settings', ['name', 'value', 'source', 'otherwise', 'min', 'max'].map(cellOf), settings)]),
-    ...(parameters.length === 0
-      ? []
-      : [section('Parameters', ['name', 'value', 'default', 'min', 'max', 'description'].map(cellOf), parameters)]),
+    sectionIfAny('Settings', ['name', 'value', 'source', 'otherwise', 'min', 'max'].map(cellOf), rowsOf('settings')),
+    sectionIfAny(
+      'Parameters',
+      ['name', 'value', 'default', 'min', 'max', 'description'].map(cellOf),
+      rowsOf('parameters'),
+    ),
   ];
 }
 

@@ -16,8 +16,8 @@ const SETTING_KINDS: readonly DocumentKind[] = ['PlacementRule', 'Scheduler', 'C
 const LOOK_MS = 1_000;
 
 export interface WhichDocuments {
-  readonly kind?: DocumentKind;
-  readonly name?: string;
+  readonly kind: DocumentKind | undefined;
+  readonly name: string | undefined;
 }
 
 /** A watch prints changes as they come. @throws UsageError for flags that need a whole list */
@@ -32,16 +32,9 @@ export function requireUnordered(session: Session): void {
 /** One document, complete for `describe`, in the words of its author for `get`. */
 export async function printDocument(session: Session, document: DocumentInfo, isDeleted = false): Promise<void> {
   const shown = { ...plainDocument(document), ...(isDeleted ? { deleted: true } : {}) };
-  switch (session.printer.mode) {
-    case 'yaml':
-      await session.io.stdout.write(toPlainYaml(shown));
-      break;
-    case 'json':
-      await session.io.stdout.write(toJson(shown));
-      break;
-    default:
-      await session.io.stdout.write(toJsonLine(shown));
-  }
+  const { mode } = session.printer;
+  const toText = mode === 'yaml' ? toPlainYaml : mode === 'json' ? toJson : toJsonLine;
+  await session.io.stdout.write(toText(shown));
 }
 
 /** What is there, then every change until Ctrl-C or `--timeout`. A document that is not there is waited for. */
@@ -49,10 +42,7 @@ export async function watchDocuments(session: Session, admin: AdminClient, which
   requireUnordered(session);
   const isMeant = ({ kind, metadata }: DocumentInfo): boolean =>
     (which.kind === undefined || which.kind === kind) && (which.name === undefined || which.name === metadata.name);
-  const { documents, version } = await admin.documents.list({
-    ...session.limits(),
-    ...(which.kind === undefined ? {} : { kind: which.kind }),
-  });
+  const { documents, version } = await admin.documents.list({ ...session.limits(), kind: which.kind });
   const present = documents.filter(isMeant);
   const show = new ChangePrinter(session);
   for (const document of present) {
@@ -61,8 +51,7 @@ export async function watchDocuments(session: Session, admin: AdminClient, which
   await session.printer.note('watching for changes; press Ctrl-C to stop');
   // Without --timeout a watch has no end.
   const ended = new AbortController();
-  const timer = session.isTimeoutGiven ? setTimeout(() => ended.abort(), session.leftMs) : undefined;
-  const signal = AbortSignal.any([session.signal, ended.signal]);
+  const signal = AbortSignal.any([session.watchSignal(), ended.signal]);
   const follow = async (changes: AsyncIterable<DocumentChange>): Promise<void> => {
     for await (const { document, isDeleted } of changes) {
       if (isMeant(document)) {
@@ -82,7 +71,6 @@ export async function watchDocuments(session: Session, admin: AdminClient, which
     }
   } finally {
     ended.abort();
-    clearTimeout(timer);
   }
   return session.signal.aborted ? EXIT_INTERRUPTED : EXIT_DONE;
 }
@@ -104,7 +92,7 @@ async function* settingChanges(
     }
     let found: readonly DocumentInfo[];
     try {
-      found = (await admin.documents.list({ signal, ...(kind === undefined ? {} : { kind }) })).documents;
+      found = (await admin.documents.list({ signal, kind })).documents;
     } catch (error) {
       if (error instanceof BraidError && error.retryable && !(error instanceof RefusedError)) {
         continue;

@@ -1,7 +1,6 @@
 /** `braid ctl apply`, `get`, `describe`, `delete`, `diff`, `export`, `retry`: documents of all kinds. */
 import type { Command } from 'commander';
 import { formatAge } from '../../base/units.ts';
-import type { AdminClient } from '../../client/admin/admin.ts';
 import type {
   DocumentInfo,
   DocumentKind,
@@ -9,21 +8,21 @@ import type {
   DocumentsRefusedError,
 } from '../../client/admin/documents.ts';
 import { DeadlineExceededError, RefusedError } from '../../client/core/errors.ts';
-import { closestName } from '../../client/core/options.ts';
 import { type App, addCommand } from '../command.ts';
 import {
+  type ExpectVersionFlag,
+  expectVersionFlag,
+  expectedVersion,
   flag,
   positive,
   reasonFlag,
-  type ExpectVersionFlag,
-  expectedVersion,
-  expectVersionFlag,
+  repeated,
 } from '../common-options.ts';
 import { WaitEndedError } from '../ending.ts';
-import { EXIT_DONE, EXIT_NO, type ExitCode } from '../exit-code.ts';
-import { UsageError } from '../failure.ts';
+import { EXIT_DONE, EXIT_NO } from '../exit-code.ts';
+import { UsageError, didYouMean, refuseTogether } from '../failure.ts';
 import { toPlainYaml } from '../output/document.ts';
-import { LIST_MODES, isMachineMode } from '../output/mode.ts';
+import { isMachineMode } from '../output/mode.ts';
 import type { Session } from '../session.ts';
 import { exportedDocument, exportText, inApplyOrder, isWorthKeeping } from '../../documents/export.ts';
 import { followCopies } from './document-copies.ts';
@@ -73,11 +72,8 @@ const WAIT_MS_DEFAULT = 600_000;
 function kindOf(word: string, allowsAll: boolean): DocumentKind | undefined {
   const key = word.toLowerCase();
   if (!Object.hasOwn(KINDS, key) || (key === 'all' && !allowsAll)) {
-    const closest = closestName(word, Object.keys(KINDS));
-    throw new UsageError(
-      `${JSON.stringify(word)} is not a kind of document`,
-      closest === undefined ? `write ${allowsAll ? KIND_WORDS : ONE_KIND_WORDS}` : `did you mean ${closest}?`,
-    );
+    const hint = didYouMean(word, Object.keys(KINDS)) ?? `write ${allowsAll ? KIND_WORDS : ONE_KIND_WORDS}`;
+    throw new UsageError(`${JSON.stringify(word)} is not a kind of document`, hint);
   }
   return KINDS[key];
 }
@@ -102,7 +98,7 @@ export function registerDocumentCommands(ctl: Command, app: App): void {
 const fileFlag = (): ReturnType<typeof flag> =>
   flag('-f, --file <file>', 'file with YAML or JSON documents, or - for stdin; may be repeated')
     .makeOptionMandatory()
-    .argParser((path: string, before: readonly string[] | undefined) => [...(before ?? []), path]);
+    .argParser(repeated);
 
 // ---------------------------------------------------------------------------------------------------------- applying
 
@@ -124,8 +120,6 @@ function applyCommand(ctl: Command, app: App): void {
       'braid ctl apply -f a1.yaml --dry-run',
       "braid ctl apply -f examples/placement.yaml --reason 'new disks'",
     ],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [
       fileFlag(),
       flag('--dry-run', 'show the result for each document without applying it'),
@@ -135,7 +129,7 @@ function applyCommand(ctl: Command, app: App): void {
     ],
     task: () => 'apply the documents',
     run: async (session, _, options) => {
-      requireOneWay(options);
+      refuseTogether({ '--wait': options.wait, '--detach': options.detach });
       const documents = await readDocuments(session.io, options.file);
       return applyAndWait(session, documents, options);
     },
@@ -147,19 +141,18 @@ async function applyAndWait(
   session: Session,
   documents: readonly unknown[],
   flags: Omit<ApplyFlags, 'file'>,
-): Promise<ExitCode> {
+): Promise<void> {
   const admin = await session.admin();
   const { version } = await admin.documents.list(session.limits());
-  const results = await applied(session, admin, documents, flags.dryRun ?? false);
+  const results = await applied(session, documents, flags.dryRun ?? false);
   await session.printer.list(RESULT_SHAPE, results, flags.dryRun === true ? { dryRun: true } : {});
   await noteWarnings(session, results);
   const waits = flags.wait ?? (flags.detach === true ? false : session.io.stderr.isTerminal);
   if (flags.dryRun === true) {
     await session.printer.note('dry run: nothing was changed');
   } else if (waits) {
-    await waitSettled(session, admin, version, results);
+    await waitSettled(session, version, results);
   }
-  return EXIT_DONE;
 }
 
 interface MoveFlags extends Omit<ApplyFlags, 'file'> {
@@ -175,8 +168,6 @@ function moveCommand(ctl: Command, app: App): void {
     details: 'Creates an Assignment of type InterWorkerMove, which you can watch and delete like any other.',
     arguments: { partition: 'name of the Partition' },
     examples: ['braid ctl move part1 --to dstPod --wait', 'braid ctl move part1 --from srcPod --to dstPod --dry-run'],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [
       flag('--to <pod>', 'destination pod').makeOptionMandatory(),
       flag('--from <pod>', 'refuse unless this pod is the current primary'),
@@ -188,7 +179,7 @@ function moveCommand(ctl: Command, app: App): void {
     ],
     task: ([partition]) => `move partition ${partition}`,
     run: async (session, [name], options) => {
-      requireOneWay(options);
+      refuseTogether({ '--wait': options.wait, '--detach': options.detach });
       const admin = await session.admin();
       const partition = await admin.documents.get('Partition', name as string, session.limits());
       const { version } = await admin.documents.list(session.limits());
@@ -219,12 +210,6 @@ function primaryPod(spec: DocumentInfo['spec']): unknown {
     : spec['primary'];
 }
 
-function requireOneWay(flags: { readonly wait?: true; readonly detach?: true }): void {
-  if (flags.wait === true && flags.detach === true) {
-    throw new UsageError('--wait and --detach cannot be used together', 'omit one of them');
-  }
-}
-
 async function noteWarnings(session: Session, results: readonly DocumentResult[]): Promise<void> {
   for (const result of results) {
     for (const warning of result.warnings) {
@@ -240,10 +225,10 @@ const isDocumentsRefused = (error: unknown): error is DocumentsRefusedError =>
 /** Prints the result of every document also when one of them makes the whole request fail. */
 async function applied(
   session: Session,
-  admin: AdminClient,
   documents: readonly unknown[],
   dryRun: boolean,
 ): Promise<readonly DocumentResult[]> {
+  const admin = await session.admin();
   try {
     return await admin.documents.apply(documents, { ...session.limits(), dryRun });
   } catch (error) {
@@ -255,12 +240,8 @@ async function applied(
 }
 
 /** Follows the applied documents until each of them is as wished, with a line on stderr for every step. */
-async function waitSettled(
-  session: Session,
-  admin: AdminClient,
-  afterVersion: number,
-  results: readonly DocumentResult[],
-): Promise<void> {
+async function waitSettled(session: Session, afterVersion: number, results: readonly DocumentResult[]): Promise<void> {
+  const admin = await session.admin();
   session.hasChanged ||= results.some(({ outcome }) => outcome !== 'unchanged');
   const open = new Map(
     results.filter(({ after }) => after !== undefined).map((result) => [documentName(result), result] as const),
@@ -270,13 +251,8 @@ async function waitSettled(
   const timer = setTimeout(() => ended.abort(), limitMs);
   const signal = AbortSignal.any([session.signal, ended.signal]);
   const shown = new Map<string, string>();
-  const following = followCopies(
-    session,
-    admin,
-    results,
-    signal,
-    () => void (session.isTimeoutGiven || timer.refresh()),
-  );
+  const onProgress = (): void => void (session.isTimeoutGiven || timer.refresh());
+  const following = followCopies(session, admin, results, signal, onProgress);
   try {
     for (const [name, { after }] of open) {
       if (
@@ -298,9 +274,9 @@ async function waitSettled(
       if (shown.get(name) !== line && line !== '') {
         shown.set(name, line);
         await session.printer.note(`${name}: ${line}`);
-        if (!isDeleted && (document.remainingMs ?? 0) > 0) {
+        if (!isDeleted && document.remainingMs > 0) {
           await session.printer.note(
-            `${name}: waiting ${formatAge(document.remainingMs ?? 0)} for clients to refresh their routes (proxyThreshold)`,
+            `${name}: waiting ${formatAge(document.remainingMs)} for clients to refresh their routes (proxyThreshold)`,
           );
         }
       }
@@ -331,12 +307,10 @@ async function waitSettled(
   if (session.signal.aborted) {
     throw new WaitEndedError(stoppedText(results, open));
   }
-  throw new DeadlineExceededError(
-    `${[...open.keys()].join(', ')} did not settle within ${Math.round(limitMs / 1000)} s`,
-    {
-      hint: 'the change continues in the cluster; follow it with "braid ctl get all -w"',
-    },
-  );
+  const message = `${[...open.keys()].join(', ')} did not settle within ${Math.round(limitMs / 1000)} s`;
+  throw new DeadlineExceededError(message, {
+    hint: 'the change continues in the cluster; follow it with "braid ctl get all -w"',
+  });
 }
 
 /** What has been applied stays applied; `open` is what still waits. */
@@ -352,14 +326,11 @@ function diffCommand(ctl: Command, app: App): void {
     summary: 'Show what apply would change',
     details: 'The exit code is 0 if nothing would change and 5 if something would.',
     examples: ['braid ctl diff -f examples/part1.yaml', 'braid ctl export | braid ctl diff -f -'],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [fileFlag()],
     task: () => 'compare the documents',
     run: async (session, _, options) => {
       const documents = await readDocuments(session.io, options.file);
-      const admin = await session.admin();
-      const results = await applied(session, admin, documents, true);
+      const results = await applied(session, documents, true);
       const changed = results.filter(({ outcome }) => outcome !== 'unchanged');
       if (session.printer.mode === 'table' || session.printer.mode === 'wide') {
         for (const result of changed) {
@@ -399,14 +370,12 @@ function getCommand(ctl: Command, app: App): void {
       'Without a kind, lists all documents that users have written. With --watch, prints every change in order until Ctrl-C or --timeout.',
     arguments: { kind: KIND_WORDS, name: 'name of one document' },
     examples: ['braid ctl get partition', 'braid ctl get assignment a1 -w -o yaml', 'braid ctl get config -o yaml'],
-    modes: LIST_MODES,
-    mode: 'table',
     isQuestion: true,
     options: [flag('-w, --watch', 'print every change')],
     task: ([kind, name]) => `get ${[kind, name].filter((word) => word !== undefined).join(' ')}`,
     run: async (session, [kindWord, name], options) => {
       const kind = kindWord === undefined ? undefined : kindOf(kindWord, true);
-      const which = { ...(kind === undefined ? {} : { kind }), ...(name === undefined ? {} : { name }) };
+      const which = { kind, name };
       const admin = await session.admin();
       if (options.watch === true) {
         return watchDocuments(session, admin, which);
@@ -432,8 +401,6 @@ function describeCommand(ctl: Command, app: App): void {
       'Includes its conditions, its regions and the locations of their replicas. For the config, shows every setting with its value and source.',
     arguments: { kind: ONE_KIND_WORDS, name: 'name of the document' },
     examples: ['braid ctl describe partition part1', 'braid ctl describe config placement'],
-    modes: LIST_MODES,
-    mode: 'table',
     isQuestion: true,
     isWatchable: true,
     task: ([kind, name]) => `describe ${kind} ${name}`,
@@ -446,7 +413,6 @@ function describeCommand(ctl: Command, app: App): void {
       } else {
         await session.printer.single(documentSingle(document, keyFormat, Date.now()));
       }
-      return EXIT_DONE;
     },
   });
 }
@@ -459,7 +425,6 @@ function exportCommand(ctl: Command, app: App): void {
       'Status and versions are omitted. Completed Assignments and documents that hold only defaults are omitted unless you name them.',
     arguments: { kind: KIND_WORDS, name: 'name of one document' },
     examples: ['braid ctl export > documents.yaml', 'braid ctl export config > settings.yaml'],
-    modes: LIST_MODES,
     mode: 'yaml',
     isQuestion: true,
     isExport: () => true,
@@ -467,18 +432,13 @@ function exportCommand(ctl: Command, app: App): void {
     run: async (session, [kindWord, name]) => {
       const kind = kindWord === undefined ? undefined : kindOf(kindWord, true);
       const admin = await session.admin();
-      const { documents } = await admin.documents.list({
-        ...session.limits(),
-        ...(kind === undefined ? {} : { kind }),
-        ...(name === undefined ? {} : { name }),
-      });
+      const { documents } = await admin.documents.list({ ...session.limits(), kind, name });
       const chosen = inApplyOrder(documents.filter((document) => name !== undefined || isWorthKeeping(document)));
       if (session.printer.mode === 'yaml') {
         await session.io.stdout.write(exportText(chosen));
       } else {
         await session.printer.list({ ...DOCUMENT_SHAPE, toObject: exportedDocument }, chosen);
       }
-      return EXIT_DONE;
     },
   });
 }
@@ -500,8 +460,6 @@ function deleteCommand(ctl: Command, app: App): void {
       'No data is deleted: the region of a deleted Partition remains, without a name. A running Assignment is rolled back, or stops after a step that cannot be rolled back. A scheduler returns to its defaults, and the config returns to the values in the configuration file.',
     arguments: { kind: ONE_KIND_WORDS, name: 'name of the document' },
     examples: ['braid ctl delete assignment a1 --yes', 'braid ctl delete config placement --dry-run'],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [
       flag('--yes', 'do not ask for confirmation; required without a terminal'),
       flag('--dry-run', 'show what would happen without changing anything'),
@@ -521,13 +479,12 @@ function deleteCommand(ctl: Command, app: App): void {
       const result = await admin.documents.delete(kind, name, {
         ...session.limits(),
         dryRun: options.dryRun ?? false,
-        ...(options.expectVersion === undefined ? {} : { expectVersion: options.expectVersion }),
+        expectVersion: options.expectVersion,
       });
       await session.printer.list(RESULT_SHAPE, [result]);
       if (result.outcome === 'ending' && options.dryRun !== true && options.detach !== true) {
-        await waitSettled(session, admin, version, [result]);
+        await waitSettled(session, version, [result]);
       }
-      return EXIT_DONE;
     },
   });
 }
@@ -570,15 +527,12 @@ function retryCommand(retry: Command, app: App): void {
     summary: 'Retry an Assignment whose operators failed too often',
     arguments: { name: 'name of the Assignment' },
     examples: ['braid ctl retry assignment a1', 'braid ctl retry assignment a1 -o json'],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [reasonFlag(), expectVersionFlag('the document')],
     task: ([name]) => `retry assignment ${name}`,
     run: async (session, [name], options) => {
       const admin = await session.admin();
       const limits = { ...session.limits(), ...expectedVersion(options) };
       await session.printer.list(RESULT_SHAPE, [await admin.documents.retryAssignment(name as string, limits)]);
-      return EXIT_DONE;
     },
   });
 }

@@ -8,8 +8,7 @@ import type { AuditEntry, ClusterEvent, ClusterEvents } from '../../client/admin
 import { BraidError } from '../../client/core/errors.ts';
 import { type App, addCommand } from '../command.ts';
 import { flag, positive } from '../common-options.ts';
-import { EXIT_DONE, EXIT_INTERRUPTED, type ExitCode } from '../exit-code.ts';
-import { LIST_MODES } from '../output/mode.ts';
+import { EXIT_DONE, EXIT_INTERRUPTED } from '../exit-code.ts';
 import type { Session } from '../session.ts';
 import { rest } from '../watch.ts';
 import { requireUnordered } from './document-watch.ts';
@@ -31,7 +30,6 @@ interface EventFlags {
   readonly since?: number;
   readonly limit: number;
   readonly watch?: true;
-  readonly audit?: true;
 }
 
 export function eventsCommand(ctl: Command, app: App): void {
@@ -45,8 +43,6 @@ export function eventsCommand(ctl: Command, app: App): void {
       'braid ctl events -w --where type=merge',
       'braid ctl events --after 120 -o jsonl',
     ],
-    modes: LIST_MODES,
-    mode: 'table',
     isList: true,
     options: [
       flag('-w, --watch', 'follow new events'),
@@ -79,10 +75,9 @@ export function eventsCommand(ctl: Command, app: App): void {
         await session.printer.list(EVENT_SHAPE, found, { oldestSequence: first.oldestSequence, term: first.term });
         return EXIT_DONE;
       }
-      return watch(session, admin, first, found, {
-        isWanted,
-        seen: new Set(all.flatMap(({ auditSequence }) => auditSequence ?? [])),
-      });
+      const seen = new Set(all.flatMap(({ auditSequence }) => auditSequence ?? []));
+      await session.printer.stream(EVENT_SHAPE, follow(session, admin, first, found, { isWanted, seen }), true);
+      return session.signal.aborted ? EXIT_INTERRUPTED : EXIT_DONE;
     },
   });
 }
@@ -155,33 +150,15 @@ function unseen(events: readonly ClusterEvent[], { isWanted, seen }: Shown): Clu
   return found;
 }
 
-/** Prints `found`, then everything behind the last event of `first`. */
-async function watch(
-  session: Session,
-  admin: AdminClient,
-  first: ClusterEvents,
-  found: readonly ClusterEvent[],
-  shown: Shown,
-): Promise<ExitCode> {
-  const limit = new AbortController();
-  const timer = session.isTimeoutGiven ? setTimeout(() => limit.abort(), session.leftMs) : undefined;
-  const signal = AbortSignal.any([session.signal, limit.signal]);
-  try {
-    await session.printer.stream(EVENT_SHAPE, follow(session, admin, first, found, { ...shown, signal }), true);
-  } finally {
-    clearTimeout(timer);
-  }
-  return session.signal.aborted ? EXIT_INTERRUPTED : EXIT_DONE;
-}
-
+/** Yields `found`, and then every event after the last one of `first`. */
 async function* follow(
   session: Session,
   admin: AdminClient,
   first: ClusterEvents,
   found: readonly ClusterEvent[],
-  options: Shown & { readonly signal: AbortSignal },
+  options: Shown,
 ): AsyncGenerator<readonly ClusterEvent[]> {
-  const { signal, seen } = options;
+  const signal = session.watchSignal();
   yield found;
   let term = first.term;
   let sequence = first.events.at(-1)?.sequence ?? Math.max(0, first.oldestSequence - 1);
@@ -195,7 +172,7 @@ async function* follow(
       next = await admin.events({ timeoutMs: LOOK_TIMEOUT_MS, signal, afterSequence: sequence, afterTerm: term });
       if (next.term !== term) {
         // What the lead before kept in its last moments is there; the rest is not.
-        const afterSequence = Math.max(0, ...seen);
+        const afterSequence = Math.max(0, ...options.seen);
         kept = (await admin.audit({ timeoutMs: LOOK_TIMEOUT_MS, signal, afterSequence })).entries;
       }
     } catch (error) {

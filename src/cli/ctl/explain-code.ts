@@ -2,9 +2,7 @@
 import type { Command } from 'commander';
 import { closestName } from '../../client/core/options.ts';
 import { type App, addCommand } from '../command.ts';
-import { EXIT_DONE } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
-import { LIST_MODES } from '../output/mode.ts';
 import type { ListShape } from '../output/printer.ts';
 import { ALL_CODES, type CodeEntry, explanationsOf } from './codes/index.ts';
 
@@ -42,8 +40,6 @@ export function explainCodeCommand(group: Command, app: App): void {
       'for each.',
     arguments: { code: 'the code in parentheses in an error, a code in a table, or an exit code' },
     examples: ['braid ctl explain code UndeterminedResult', 'braid ctl explain code -o json'],
-    modes: LIST_MODES,
-    mode: 'table',
     isQuestion: true,
     task: ([code]) => (code === undefined ? 'list codes' : `explain the code ${code}`),
     run: async (session, [code]) => {
@@ -56,7 +52,6 @@ export function explainCodeCommand(group: Command, app: App): void {
         );
       }
       await session.printer.list(CODE_SHAPE, found);
-      return EXIT_DONE;
     },
   });
 }

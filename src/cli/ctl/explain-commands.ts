@@ -70,7 +70,6 @@ export function explainObjectCommands(group: Command, app: App): void {
       arguments: { [word]: argument },
       examples,
       modes: COMMON_MODES,
-      mode: 'table',
       isQuestion: true,
       task: ([name]) => `explain ${word} ${name}`,
       run: async (session, [name]) => {

@@ -5,12 +5,11 @@ import type { RegionDetails } from '../../client/admin/admin-wire.ts';
 import { type App, addCommand } from '../command.ts';
 import { choice, count, flag } from '../common-options.ts';
 import { completeWith } from '../completion.ts';
-import { EXIT_DONE } from '../exit-code.ts';
-import { UsageError } from '../failure.ts';
+import { UsageError, messageOf } from '../failure.ts';
 import { COMMON_MODES } from '../output/mode.ts';
-import { section } from '../output/printer.ts';
-import type { Column } from '../output/table.ts';
-import { type KeyFormat, formatEnd, formatStart } from '../text-form.ts';
+import { section, sectionIfAny } from '../output/printer.ts';
+import { type Column, rangeColumns } from '../output/table.ts';
+import { type KeyFormat, formatStart } from '../text-form.ts';
 import { HEAT_MEASURES, type HeatMeasure, type HeatRow, heatMap, heatOf } from './heat.ts';
 import { peersText, rangeObject } from './shapes.ts';
 
@@ -23,8 +22,7 @@ const rate = (bytesPerSecond: number): string => `${formatBytes(bytesPerSecond)}
 const percent = (share: number): string => `${(share * 100).toFixed(share > 0 && share < 0.1 ? 1 : 0)} %`;
 
 const rowColumns = (format: KeyFormat): readonly Column<HeatRow>[] => [
-  { head: 'start', cell: (row) => formatStart(row.range.start, format) },
-  { head: 'end', cell: (row) => formatEnd(row.range.end, format) },
+  ...rangeColumns(format, (row: HeatRow) => row.range),
   { head: 'regions', cell: (row) => row.regions, align: 'right' },
   { head: 'read', cell: (row) => rate(row.bytesReadPerSecond), align: 'right' },
   { head: 'written', cell: (row) => rate(row.bytesWrittenPerSecond), align: 'right' },
@@ -62,7 +60,6 @@ export function heatCommand(ctl: Command, app: App): void {
     arguments: { what: 'read or write; defaults to both' },
     examples: ['braid ctl heat', 'braid ctl heat write -w --rows 40'],
     modes: COMMON_MODES,
-    mode: 'table',
     isWatchable: true,
     options: [
       flag('--rows <count>', 'maximum number of rows').default(ROWS_DEFAULT).argParser(count(1, ROWS_MAX)),
@@ -108,13 +105,12 @@ export function heatCommand(ctl: Command, app: App): void {
         ],
         sections: [
           section('Heat', rowColumns(keyFormat), map.rows),
-          ...(top.length === 0 ? [] : [section('Top regions', topColumns(keyFormat), top)]),
+          sectionIfAny('Top regions', topColumns(keyFormat), top),
         ],
       });
       if (total === 0) {
         await session.printer.note('there is no recent traffic, or no region has reported yet');
       }
-      return EXIT_DONE;
     },
   });
   completeWith(command, HEAT_MEASURES);
@@ -124,9 +120,6 @@ function measureOf(word: string): HeatMeasure {
   try {
     return choice(HEAT_MEASURES)(word);
   } catch (cause) {
-    throw new UsageError(
-      `${JSON.stringify(word)} is not a kind of traffic`,
-      cause instanceof Error ? cause.message : 'use read or write',
-    );
+    throw new UsageError(`${JSON.stringify(word)} is not a kind of traffic`, messageOf(cause));
   }
 }

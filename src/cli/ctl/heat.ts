@@ -2,6 +2,8 @@
  * Where the traffic is: the key space cut into rows of cells, each cell one region or some neighbors, darker the more is
  * read or written there. Pure; what the rows say adds up to what the regions say.
  */
+import { portionsOf } from '../../base/portions.ts';
+import { sumOf } from '../../base/sum.ts';
 import type { RegionDetails } from '../../client/admin/admin-wire.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 
@@ -34,12 +36,7 @@ export interface HeatMap {
 export const heatOf = (region: RegionDetails, measure: HeatMeasure): number =>
   (measure === 'write' ? 0 : region.bytesReadPerSecond) + (measure === 'read' ? 0 : region.bytesWrittenPerSecond);
 
-const sum = (regions: readonly RegionDetails[], value: (region: RegionDetails) => number): number =>
-  regions.reduce((total, region) => total + value(region), 0);
-
-function chunks<T>(items: readonly T[], size: number): readonly (readonly T[])[] {
-  return Array.from({ length: Math.ceil(items.length / size) }, (_, i) => items.slice(i * size, (i + 1) * size));
-}
+const chunks = <T>(items: readonly T[], size: number): T[][] => [...portionsOf(items, () => 1, size)];
 
 /** Only nothing at all is blank, and only the hottest has the darkest shade. */
 export function shade(value: number, max: number): string {
@@ -58,7 +55,7 @@ export function heatMap(regions: readonly RegionDetails[], measure: HeatMeasure,
   const regionsPerCell = Math.max(1, Math.ceil(regions.length / (rowsMax * CELLS_PER_ROW)));
   const cells = chunks(regions, regionsPerCell).map((inside) => ({
     inside,
-    value: sum(inside, (region) => heatOf(region, measure)),
+    value: sumOf(inside, (region) => heatOf(region, measure)),
   }));
   const hottest = Math.max(0, ...cells.map(({ value }) => value));
   const total = cells.reduce((all, { value }) => all + value, 0);
@@ -69,13 +66,10 @@ export function heatMap(regions: readonly RegionDetails[], measure: HeatMeasure,
       const inside = row.flatMap((cell) => cell.inside);
       const value = row.reduce((all, cell) => all + cell.value, 0);
       return {
-        range: {
-          start: (inside[0] as RegionDetails).range.start,
-          end: (inside.at(-1) as RegionDetails).range.end,
-        },
+        range: { start: (inside[0] as RegionDetails).range.start, end: (inside.at(-1) as RegionDetails).range.end },
         regions: inside.length,
-        bytesReadPerSecond: sum(inside, (region) => region.bytesReadPerSecond),
-        bytesWrittenPerSecond: sum(inside, (region) => region.bytesWrittenPerSecond),
+        bytesReadPerSecond: sumOf(inside, (region) => region.bytesReadPerSecond),
+        bytesWrittenPerSecond: sumOf(inside, (region) => region.bytesWrittenPerSecond),
         share: total === 0 ? 0 : value / total,
         heat:
           cellsPerRow === 1
@@ -84,8 +78,8 @@ export function heatMap(regions: readonly RegionDetails[], measure: HeatMeasure,
       };
     }),
     regionsPerCell,
-    bytesReadPerSecond: sum(regions, (region) => region.bytesReadPerSecond),
-    bytesWrittenPerSecond: sum(regions, (region) => region.bytesWrittenPerSecond),
+    bytesReadPerSecond: sumOf(regions, (region) => region.bytesReadPerSecond),
+    bytesWrittenPerSecond: sumOf(regions, (region) => region.bytesWrittenPerSecond),
   };
 }
 

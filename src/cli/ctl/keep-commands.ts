@@ -5,27 +5,25 @@ import type { KeptRange } from '../../client/admin/admin-wire.ts';
 import { type App, addCommand } from '../command.ts';
 import { flag, reasonFlag, span } from '../common-options.ts';
 import { allowEmptyFlag, type BoundFlags } from '../empty-bounds.ts';
-import { EXIT_DONE } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
+import { rangeOfFlags } from '../kv/arguments.ts';
 import { COMMON_MODES } from '../output/mode.ts';
 import type { ListShape } from '../output/printer.ts';
-import { formatEnd, formatKey, formatStart, type KeyFormat } from '../text-form.ts';
-import { rangeOfFlags } from './merge-command.ts';
+import { rangeColumns } from '../output/table.ts';
+import { type KeyFormat, boundsObject } from '../text-form.ts';
 
 const keptShape = (format: KeyFormat): ListShape<KeptRange> => ({
   kind: 'KeptRangeList',
   columns: [
     { head: 'name', cell: ({ name }) => name },
-    { head: 'start', cell: ({ range }) => formatStart(range.start, format) },
-    { head: 'end', cell: ({ range }) => formatEnd(range.end, format) },
+    ...rangeColumns(format, ({ range }: KeptRange) => range),
     { head: 'until', cell: ({ untilUnixMs }) => isoTime(untilUnixMs) },
     { head: 'actor', cell: ({ actor }) => actor },
     { head: 'reason', cell: ({ reason }) => reason },
   ],
   toObject: ({ name, range, untilUnixMs, actor, reason }) => ({
     name,
-    startKey: range.start.length === 0 ? null : formatKey(range.start, format),
-    endKey: range.end.length === 0 ? null : formatKey(range.end, format),
+    ...boundsObject(range, format),
     until: isoTime(untilUnixMs),
     actor,
     reason,
@@ -33,7 +31,6 @@ const keptShape = (format: KeyFormat): ListShape<KeptRange> => ({
 });
 
 export function regionKeepCommands(region: Command, app: App): void {
-  const output = { modes: COMMON_MODES, mode: 'table' } as const;
   addCommand<BoundFlags & { readonly for?: number }>(region, app, {
     usage: 'keep <name>',
     summary: 'Keep the region boundaries of a key range for a time',
@@ -44,7 +41,7 @@ export function regionKeepCommands(region: Command, app: App): void {
       'braid ctl region keep sale --prefix orders/ --for 12h --reason "split ahead of the sale"',
       'braid ctl region keep migration --start a --end m --for 2d',
     ],
-    ...output,
+    modes: COMMON_MODES,
     options: [
       flag('--prefix <prefix>', 'keep the boundaries of the keys with this prefix'),
       flag('--start <key>', 'keep the boundaries from this key on'),
@@ -62,7 +59,6 @@ export function regionKeepCommands(region: Command, app: App): void {
       const admin = await session.admin();
       const kept = await admin.keepRange(name as string, range, { ...session.limits(), forMs: flags.for });
       await session.printer.list(keptShape(session.options.keyFormat), [kept]);
-      return EXIT_DONE;
     },
   });
   addCommand<object>(region, app, {
@@ -70,14 +66,13 @@ export function regionKeepCommands(region: Command, app: App): void {
     summary: 'List the key ranges whose boundaries are kept',
     details: 'The list includes the ranges that a running import or restore has split ahead.',
     examples: ['braid ctl region kept', 'braid ctl region kept -o json'],
-    ...output,
+    modes: COMMON_MODES,
     isList: true,
     isWatchable: true,
     task: () => 'list kept ranges',
     run: async (session) => {
       const admin = await session.admin();
       await session.printer.list(keptShape(session.options.keyFormat), await admin.keptRanges(session.limits()));
-      return EXIT_DONE;
     },
   });
   addCommand<object>(region, app, {
@@ -86,7 +81,7 @@ export function regionKeepCommands(region: Command, app: App): void {
     details: 'Prints the ranges that are still kept. They are not changed, even if they overlap the released one.',
     arguments: { name: 'the name of the kept range' },
     examples: ['braid ctl region release sale', 'braid ctl region release migration --reason finished'],
-    ...output,
+    modes: COMMON_MODES,
     options: [reasonFlag()],
     task: ([name]) => `release the range ${name}`,
     run: async (session, [name]) => {
@@ -95,7 +90,6 @@ export function regionKeepCommands(region: Command, app: App): void {
         await session.printer.note(`nothing to do: no range is kept as ${name}`);
       }
       await session.printer.list(keptShape(session.options.keyFormat), await admin.keptRanges(session.limits()));
-      return EXIT_DONE;
     },
   });
 }

@@ -7,9 +7,7 @@ import { LEADER_PRIORITY_MAX } from '../../meta/leader-priority.ts';
 import { type App, addCommand } from '../command.ts';
 import { type ExpectVersionFlag, expectedVersion, expectVersionFlag, flag, reasonFlag } from '../common-options.ts';
 import { confirmByName } from '../confirm.ts';
-import { EXIT_DONE, type ExitCode } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
-import { LIST_MODES } from '../output/mode.ts';
 import type { ListShape } from '../output/printer.ts';
 import type { Session } from '../session.ts';
 
@@ -62,15 +60,12 @@ export function memberCommands(ctl: Command, app: App): void {
     isList: true,
     summary: 'List the PD members with their roles and lag',
     examples: ['braid ctl pd member list', 'braid ctl pd member list -o json'],
-    modes: LIST_MODES,
-    mode: 'table',
     task: () => 'list the PD members',
     run: async (session) => {
       const admin = await session.admin();
       const { members, version } = await admin.placementMembership(session.limits());
       await session.printer.list(MEMBER_SHAPE, members, { version });
       await session.printer.note(`membership version ${version}`);
-      return EXIT_DONE;
     },
   });
   addCommand<RemoveFlags>(member, app, {
@@ -80,8 +75,6 @@ export function memberCommands(ctl: Command, app: App): void {
       'Remove a member that lost its data before it rejoins. The request is refused for the leader, or if too few reachable members would be left.',
     arguments: { member: 'name or id' },
     examples: ['braid ctl pd member remove pd3', 'braid ctl pd member remove pd3 --yes'],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [
       flag('--dry-run', 'show what would happen without changing anything'),
       flag('--yes', 'do not ask for confirmation'),
@@ -118,8 +111,6 @@ export function memberCommands(ctl: Command, app: App): void {
       'Without a name, PD chooses an up-to-date member, by priority. The command returns when that member is the leader. Leadership later returns to a member with a higher priority.',
     arguments: { member: 'name or id' },
     examples: ['braid ctl pd member transfer-leader', 'braid ctl pd member transfer-leader pd2'],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [reasonFlag(), expectMembership()],
     task: ([which]) => (which === undefined ? 'transfer PD leadership' : `transfer PD leadership to ${which}`),
     run: async (session, [which], options) => {
@@ -135,8 +126,6 @@ export function memberCommands(ctl: Command, app: App): void {
       'Leadership moves to the member with the highest priority once that member has been healthy for 10 seconds, or for longer if it has lost the leadership before.',
     arguments: { member: 'name or id', priority: `from 0, the default, to ${LEADER_PRIORITY_MAX}` },
     examples: ['braid ctl pd member set-priority pd1 10', 'braid ctl pd member set-priority pd1 0'],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [reasonFlag(), expectMembership()],
     task: ([which]) => `set the leader priority of ${which}`,
     run: async (session, [which, text = ''], options) => {
@@ -153,7 +142,7 @@ export function memberCommands(ctl: Command, app: App): void {
   });
 }
 
-async function show(session: Session, member: PlacementMember): Promise<ExitCode> {
+async function show(session: Session, member: PlacementMember): Promise<void> {
   await session.printer.single({
     document: { kind: 'PlacementMember', ...memberObject(member) },
     name: member.name,
@@ -165,7 +154,6 @@ async function show(session: Session, member: PlacementMember): Promise<ExitCode
       { name: 'priority', value: String(member.leaderPriority) },
     ],
   });
-  return EXIT_DONE;
 }
 
 /** @throws DeadlineExceededError when the handover came to nothing in time; it may still happen */

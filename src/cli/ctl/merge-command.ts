@@ -1,19 +1,16 @@
 /** `braid ctl region merge`: two regions, or all regions of a key range. */
 import type { Command } from 'commander';
-import type { KeyRange } from '../../base/key-range.ts';
 import { formatBytes, formatNumberOf } from '../../base/units.ts';
 import type { MergeRangeResult } from '../../client/admin/merge-range.ts';
 import { type App, addCommand } from '../command.ts';
 import { flag } from '../common-options.ts';
-import { allowEmptyFlag, type BoundFlags, refuseEmptyBounds } from '../empty-bounds.ts';
-import { EXIT_DONE, type ExitCode } from '../exit-code.ts';
+import { allowEmptyFlag, type BoundFlags } from '../empty-bounds.ts';
 import { UsageError } from '../failure.ts';
-import { rangeArgument } from '../kv/arguments.ts';
-import { LIST_MODES } from '../output/mode.ts';
-import { section, type Single } from '../output/printer.ts';
+import { rangeOfFlags } from '../kv/arguments.ts';
+import { type Single, sectionIfAny } from '../output/printer.ts';
 import type { Session } from '../session.ts';
 import { formatKey, parseId } from '../text-form.ts';
-import { finishOperator, type OperatorFlags, operatorFlags, requestOptions } from './operator-request.ts';
+import { type OperatorFlags, operatorFlags, runOperator } from './operator-request.ts';
 import { progressPrinter, runWait } from './waiting.ts';
 
 type MergeFlags = OperatorFlags & BoundFlags & { readonly keepPlain?: boolean };
@@ -36,8 +33,6 @@ and you can repeat it after an interruption. --dry-run shows the bytes to copy.`
       'braid ctl region merge --prefix logs/ --dry-run',
       'braid ctl region merge --start a --end m',
     ],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [
       flag('--prefix <prefix>', 'merge the regions that hold keys with this prefix'),
       flag('--start <key>', 'merge the regions from this key on'),
@@ -62,23 +57,12 @@ and you can repeat it after an interruption. --dry-run shows the bytes to copy.`
         throw new UsageError('--keep-plain applies only to the merge of a range', 'omit the flag');
       }
       const merge = { source: parseId(source, 'region'), target: parseId(target, 'region') };
-      const request = requestOptions(session, options);
-      const admin = await session.admin();
-      return finishOperator(session, admin, await admin.mergeRegions(merge, request), options);
+      return runOperator(session, options, (admin, request) => admin.mergeRegions(merge, request));
     },
   });
 }
 
-export function rangeOfFlags(session: Session, flags: BoundFlags): KeyRange {
-  const { prefix, start, end } = flags;
-  if (prefix !== undefined && (start ?? end) !== undefined) {
-    throw new UsageError('--prefix cannot be used together with --start or --end', 'omit one of them');
-  }
-  refuseEmptyBounds(flags);
-  return rangeArgument(session, start, end, prefix);
-}
-
-async function mergeRange(session: Session, flags: MergeFlags): Promise<ExitCode> {
+async function mergeRange(session: Session, flags: MergeFlags): Promise<void> {
   const { reason, keepPlain, dryRun = false } = flags;
   if ((flags.detach ?? flags.expectEpoch ?? flags.expectVersion) !== undefined) {
     throw new UsageError('--detach and --expect-version apply only to a merge of two regions', 'omit the flag');
@@ -117,7 +101,6 @@ async function mergeRange(session: Session, flags: MergeFlags): Promise<ExitCode
     );
   }
   await session.printer.single(resultOf(session, result, dryRun));
-  return EXIT_DONE;
 }
 
 function resultOf(session: Session, result: MergeRangeResult, dryRun: boolean): Single {
@@ -127,7 +110,7 @@ function resultOf(session: Session, result: MergeRangeResult, dryRun: boolean): 
   }));
   const shown = kept.slice(0, SHOWN_BOUNDARIES_MAX);
   const title = `Boundaries that stay${shown.length < kept.length ? ` (the first ${shown.length})` : ''}`;
-  const boundaries = section<(typeof kept)[number]>(
+  const boundaries = sectionIfAny<(typeof kept)[number]>(
     title,
     [
       { head: 'key', cell: ({ key }) => key },
@@ -143,6 +126,6 @@ function resultOf(session: Session, result: MergeRangeResult, dryRun: boolean): 
       { name: 'regions after', value: result.regionsAfter },
       { name: 'planned to copy', value: formatBytes(result.bytesToCopy) },
     ],
-    sections: kept.length === 0 ? [] : [boundaries],
+    sections: [boundaries],
   };
 }

@@ -1,15 +1,11 @@
 /** `braid ctl operator`: the changes under way, those that ended, and new ones by name. */
 import type { Command } from 'commander';
-import type { AdminClient, OperatorRequestOptions, Submission } from '../../client/admin/admin.ts';
-import { closestName } from '../../client/core/options.ts';
 import { type App, addCommand } from '../command.ts';
 import { flag, reasonFlag } from '../common-options.ts';
-import { EXIT_DONE, type ExitCode } from '../exit-code.ts';
-import { UsageError } from '../failure.ts';
-import { LIST_MODES } from '../output/mode.ts';
+import { UsageError, didYouMean } from '../failure.ts';
 import type { Session } from '../session.ts';
 import { parseId, parseKey } from '../text-form.ts';
-import { type OperatorFlags, finishOperator, operatorFlags, requestOptions, showOperator } from './operator-request.ts';
+import { type OperatorFlags, type Submit, operatorFlags, runOperator, showOperator } from './operator-request.ts';
 import { watchOperator } from './operator-watch.ts';
 import { operatorShape, operatorSingle } from './shapes.ts';
 import { resolveStore } from './store-name.ts';
@@ -28,8 +24,6 @@ const filterFlags = (): ReturnType<typeof flag>[] => [
   flag('--region <id>', 'only operators of this region'),
 ];
 
-type Submit = (admin: AdminClient) => Promise<Submission>;
-
 /** What can be asked of one region by name, as pd-ctl names it (tikv/pd tools/pd-ctl/pdctl/command/operator.go). */
 interface Wish {
   /** The arguments in words. */
@@ -38,94 +32,75 @@ interface Wish {
   /** How many there are behind the region, at least and at most. */
   readonly arguments: readonly [number, number];
   /** Checks the arguments and resolves store names before the request is submitted. */
-  readonly prepare: (
-    region: number,
-    more: readonly string[],
-    options: OperatorRequestOptions,
-    session: Session,
-  ) => Submit | Promise<Submit>;
+  readonly prepare: (region: number, more: readonly string[], session: Session) => Submit | Promise<Submit>;
 }
 
+/** Returns a request whose only argument after the region is a store. */
+const onStore = (summary: string, submitFor: (region: number, store: number) => Submit): Wish => ({
+  usage: 'REGION STORE',
+  summary,
+  arguments: [1, 1],
+  prepare: async (region, [store], session) => submitFor(region, await resolveStore(session, store as string)),
+});
+
 const WISHES: Readonly<Record<string, Wish>> = {
-  'transfer-leader': {
-    usage: 'REGION STORE',
-    summary: 'transfer leadership to the replica on a store',
-    arguments: [1, 1],
-    prepare: async (region, more, options, session) => {
-      const store = await resolveStore(session, more[0] as string);
-      return (admin) => admin.transferLeader(region, store, options);
-    },
-  },
+  'transfer-leader': onStore(
+    'transfer leadership to the replica on a store',
+    (region, store) => (admin, options) => admin.transferLeader(region, store, options),
+  ),
   'transfer-peer': {
     usage: 'REGION FROM TO',
     summary: 'move a replica from one store to another',
     arguments: [2, 2],
-    prepare: async (region, more, options, session) => {
-      const [from, to] = [
-        await resolveStore(session, more[0] as string),
-        await resolveStore(session, more[1] as string),
-      ];
-      return (admin) => admin.moveRegion(region, { fromStore: from, toStore: to }, options);
+    prepare: async (region, [from, to], session) => {
+      const fromStore = await resolveStore(session, from as string);
+      const toStore = await resolveStore(session, to as string);
+      return (admin, options) => admin.moveRegion(region, { fromStore, toStore }, options);
     },
   },
-  'add-peer': {
-    usage: 'REGION STORE',
-    summary: 'add a voting replica',
-    arguments: [1, 1],
-    prepare: async (region, more, options, session) => {
-      const store = await resolveStore(session, more[0] as string);
-      return (admin) => admin.addPeer(region, store, options);
-    },
-  },
-  'add-learner': {
-    usage: 'REGION STORE',
-    summary: 'add a non-voting replica',
-    arguments: [1, 1],
-    prepare: async (region, more, options, session) => {
-      const store = await resolveStore(session, more[0] as string);
-      return (admin) => admin.addPeer(region, store, { ...options, learner: true });
-    },
-  },
-  'remove-peer': {
-    usage: 'REGION STORE',
-    summary: 'remove the replica on a store',
-    arguments: [1, 1],
-    prepare: async (region, more, options, session) => {
-      const store = await resolveStore(session, more[0] as string);
-      return (admin) => admin.removePeer(region, store, options);
-    },
-  },
+  'add-peer': onStore(
+    'add a voting replica',
+    (region, store) => (admin, options) => admin.addPeer(region, store, options),
+  ),
+  'add-learner': onStore(
+    'add a non-voting replica',
+    (region, store) => (admin, options) => admin.addPeer(region, store, { ...options, learner: true }),
+  ),
+  'remove-peer': onStore(
+    'remove the replica on a store',
+    (region, store) => (admin, options) => admin.removePeer(region, store, options),
+  ),
   'merge-region': {
     usage: 'REGION TARGET',
     summary: 'merge the region into an adjacent region',
     arguments: [1, 1],
-    prepare: (region, more, options) => {
+    prepare: (region, more) => {
       const target = parseId(more[0] as string, 'region');
-      return (admin) => admin.mergeRegions({ source: region, target }, options);
+      return (admin, options) => admin.mergeRegions({ source: region, target }, options);
     },
   },
   'split-region': {
     usage: 'REGION [KEY...]',
     summary: 'split the region at the given keys, or in the middle',
     arguments: [0, 64],
-    prepare: (region, more, options, session) => {
+    prepare: (region, more, session) => {
       const keys = more.map((text) => parseKey(text, session.options.keyFormat));
-      return (admin) => admin.splitRegion(region, keys, options);
+      return (admin, options) => admin.splitRegion(region, keys, options);
     },
   },
   'scatter-region': {
     usage: 'REGION',
     summary: 'move the replicas and the leader to the least used stores',
     arguments: [0, 0],
-    prepare: (region, _, options) => (admin) => admin.scatterRegion(region, options),
+    prepare: (region) => (admin, options) => admin.scatterRegion(region, options),
   },
 };
 
-async function listOperators(session: Session, options: OperatorFilters, isEnded: boolean): Promise<ExitCode> {
+async function listOperators(session: Session, options: OperatorFilters, isEnded: boolean): Promise<void> {
   const regionId = options.region === undefined ? undefined : parseId(options.region, 'region');
   const admin = await session.admin();
   const found = isEnded
-    ? await admin.finishedOperators({ ...session.limits(), ...(regionId === undefined ? {} : { regionId }) })
+    ? await admin.finishedOperators({ ...session.limits(), regionId })
     : await admin.operators(session.limits());
   const shown = found.filter(
     (one) =>
@@ -136,7 +111,6 @@ async function listOperators(session: Session, options: OperatorFilters, isEnded
   if (shown.length === 0) {
     await session.printer.note(isEnded ? 'no finished operators' : 'no running operators');
   }
-  return EXIT_DONE;
 }
 
 export function operatorCommands(operator: Command, app: App): void {
@@ -145,8 +119,6 @@ export function operatorCommands(operator: Command, app: App): void {
     isList: true,
     summary: 'List running or finished operators',
     examples: ['braid ctl operator list', 'braid ctl operator list --ended --limit 10'],
-    modes: LIST_MODES,
-    mode: 'table',
     isWatchable: true,
     options: [flag('--ended', 'list finished operators, latest first'), ...filterFlags()],
     task: () => 'list operators',
@@ -159,8 +131,6 @@ export function operatorCommands(operator: Command, app: App): void {
       "For a merge, it also shows each store's step, the applied and last index of its source, the entries that it took from CommitMerge, and its path.",
     arguments: { id: 'operator id' },
     examples: ['braid ctl operator show 12', 'braid ctl operator show 12 --watch'],
-    modes: LIST_MODES,
-    mode: 'table',
     isQuestion: true,
     options: [flag('-w, --watch', 'follow the operator until it finishes')],
     task: ([id]) => `show operator ${id}`,
@@ -172,7 +142,6 @@ export function operatorCommands(operator: Command, app: App): void {
           ? await watchOperator(session, admin, operatorId)
           : await admin.operator(operatorId, session.limits());
       await session.printer.single(operatorSingle(found, Date.now(), session.options.keyFormat));
-      return EXIT_DONE;
     },
   });
   addCommand<OperatorFilters>(operator, app, {
@@ -181,8 +150,6 @@ export function operatorCommands(operator: Command, app: App): void {
     summary: 'List finished operators, latest first',
     details: 'This is the same as list --ended. The setting placement.operator-history-max limits the list.',
     examples: ['braid ctl operator history --kind merge', 'braid ctl operator history --region 2 --limit 5 -o json'],
-    modes: LIST_MODES,
-    mode: 'table',
     isWatchable: true,
     options: filterFlags(),
     task: () => 'list finished operators',
@@ -201,18 +168,14 @@ ${Object.entries(WISHES)
       'braid ctl operator add add-learner 2 4 --dry-run',
       'braid ctl operator add merge-region 4 2 --wait',
     ],
-    modes: LIST_MODES,
-    mode: 'table',
     options: operatorFlags(),
     task: ([what, region]) => `run ${what} on region ${region}`,
     run: async (session, [what, region, ...more], options) => {
       const wish = WISHES[what as string];
       if (wish === undefined) {
-        const near = closestName(what as string, Object.keys(WISHES));
-        throw new UsageError(
-          `there is no operator ${JSON.stringify(what)}`,
-          near === undefined ? `choose one of ${Object.keys(WISHES).join(', ')}` : `did you mean ${near}?`,
-        );
+        const hint =
+          didYouMean(what as string, Object.keys(WISHES)) ?? `choose one of ${Object.keys(WISHES).join(', ')}`;
+        throw new UsageError(`there is no operator ${JSON.stringify(what)}`, hint);
       }
       const [least, most] = wish.arguments;
       if (more.length < least || more.length > most) {
@@ -222,9 +185,7 @@ ${Object.entries(WISHES)
         );
       }
       const regionId = parseId(region as string, 'region');
-      const submit = await wish.prepare(regionId, more, requestOptions(session, options), session);
-      const admin = await session.admin();
-      return finishOperator(session, admin, await submit(admin), options);
+      return runOperator(session, options, await wish.prepare(regionId, more, session));
     },
   });
   addCommand<object>(operator, app, {
@@ -233,8 +194,6 @@ ${Object.entries(WISHES)
     details: 'Completed steps are not undone. The stores finish a prepared merge even if its operator is canceled.',
     arguments: { id: 'operator id' },
     examples: ['braid ctl operator cancel 12', 'braid ctl operator cancel 12 -o json'],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [reasonFlag()],
     task: ([id]) => `cancel operator ${id}`,
     run: async (session, [id]) => {
@@ -247,7 +206,6 @@ ${Object.entries(WISHES)
           `the stores already have the command, and may complete it; see the outcome with: braid ctl operator show ${ended.id} --watch`,
         );
       }
-      return EXIT_DONE;
     },
   });
 }

@@ -1,9 +1,8 @@
 /** Requests that become operators: their flags, and what is shown of them and of their end. */
 import type { AdminClient, OperatorRequestOptions, Submission } from '../../client/admin/admin.ts';
 import type { OperatorInfo } from '../../client/admin/admin-wire.ts';
-import { type Epoch, epoch, expectedEpoch, expectEpochFlag, flag } from '../common-options.ts';
-import { EXIT_DONE, type ExitCode } from '../exit-code.ts';
-import { UsageError } from '../failure.ts';
+import { type Epoch, epoch, expectEpochFlag, flag } from '../common-options.ts';
+import { UsageError, refuseTogether } from '../failure.ts';
 import { isMachineMode } from '../output/mode.ts';
 import type { Session } from '../session.ts';
 import { watchOperator } from './operator-watch.ts';
@@ -32,34 +31,32 @@ export const operatorFlags = (): ReturnType<typeof flag>[] => [
 ];
 
 /** @throws UsageError for flags that exclude each other */
-export function requestOptions(session: Session, flags: OperatorFlags): OperatorRequestOptions {
-  if (flags.wait === true && flags.detach === true) {
-    throw new UsageError('--wait and --detach cannot be used together', 'omit one of them');
-  }
+function requestOptions(session: Session, flags: OperatorFlags): OperatorRequestOptions {
+  refuseTogether({ '--wait': flags.wait, '--detach': flags.detach });
   if (flags.expectEpoch !== undefined && flags.expectVersion !== undefined) {
     throw new UsageError('--expect-epoch is an alias of --expect-version', 'omit one of them');
   }
   return {
     ...session.limits(),
     dryRun: flags.dryRun ?? false,
-    ...expectedEpoch({ ...(flags.expectEpoch === undefined ? {} : { expectVersion: flags.expectEpoch }), ...flags }),
-    ...(flags.reason === undefined ? {} : { reason: flags.reason }),
+    expectEpoch: flags.expectVersion ?? flags.expectEpoch,
+    reason: flags.reason,
   };
 }
 
-/** Reports what became of a change, waiting for its end if that is wanted. */
-export async function finishOperator(
-  session: Session,
-  admin: AdminClient,
-  submission: Submission,
-  flags: OperatorFlags,
-): Promise<ExitCode> {
+export type Submit = (admin: AdminClient, options: OperatorRequestOptions) => Promise<Submission>;
+
+/** Submits a change and reports what became of it, waiting for its end if that is wanted. */
+export async function runOperator(session: Session, flags: OperatorFlags, submit: Submit): Promise<void> {
+  const options = requestOptions(session, flags);
+  const admin = await session.admin();
+  const submission = await submit(admin, options);
   if (submission.type === 'nothing-to-do') {
     await session.printer.note('nothing to do: the region is already in the requested state');
     if (isMachineMode(session.printer.mode)) {
       await session.printer.single({ document: { kind: 'NothingToDo' }, fields: [] });
     }
-    return EXIT_DONE;
+    return;
   }
   for (const warning of submission.warnings ?? []) {
     await session.printer.note(`warning: ${warning}`);
@@ -67,17 +64,16 @@ export async function finishOperator(
   if (submission.type === 'planned') {
     await session.printer.note('dry run: nothing was started');
     await session.printer.single(operatorSingle(submission.operator, Date.now(), session.options.keyFormat));
-    return EXIT_DONE;
+    return;
   }
   const { operator } = submission;
   const waits = flags.wait ?? (flags.detach === true ? false : session.io.stderr.isTerminal);
   if (!waits) {
     await showOperator(session, operator);
     await session.printer.note(`follow it with: braid ctl operator show ${operator.id} --watch`);
-    return EXIT_DONE;
+    return;
   }
   await showOperator(session, await watchOperator(session, admin, operator.id));
-  return EXIT_DONE;
 }
 
 /** One line for people, the whole object for machines. */

@@ -4,11 +4,11 @@
  */
 import type { AdminClient } from '../../client/admin/admin.ts';
 import type { OperatorInfo, StepRefusal } from '../../client/admin/admin-wire.ts';
-import { WaitEndedError } from '../ending.ts';
 import type { Session } from '../session.ts';
 import type { Sink } from '../io.ts';
 import { formatAge } from '../text-form.ts';
 import { phaseTitle, refusalText } from './shapes.ts';
+import { runWait } from './waiting.ts';
 
 const REDRAW_MS = 200;
 /** Without a terminal, a stage whose detail changes is printed again after this time. */
@@ -128,25 +128,16 @@ export class OperatorDisplay {
 export async function watchOperator(session: Session, admin: AdminClient, id: number): Promise<OperatorInfo> {
   const display = session.options.quiet ? undefined : new OperatorDisplay(session.io.stderr);
   const timer = setInterval(() => display?.redraw(), REDRAW_MS);
+  const interrupted = `stopped watching; the operator continues, follow it with: braid ctl operator show ${id} --watch`;
+  // A merge that has succeeded is shown below, with the reports of its stores.
+  const onProgress = (operator: OperatorInfo): void =>
+    operator.isMergeSource && operator.status === 'success' ? undefined : display?.show(operator);
   try {
-    const ended = await admin.waitOperator(id, {
-      signal: session.signal,
-      ...(session.isTimeoutGiven ? { timeoutMs: session.leftMs } : {}),
-      // A merge that has succeeded is shown below, with the reports of its stores.
-      onProgress: (operator) =>
-        operator.isMergeSource && operator.status === 'success' ? undefined : display?.show(operator),
-    });
+    const ended = await runWait(session, interrupted, (limits) => admin.waitOperator(id, { ...limits, onProgress }));
     // The merge has succeeded even if the reports of its stores cannot be read.
     const last = ended.isMergeSource ? await admin.operator(id, { signal: session.signal }).catch(() => ended) : ended;
     display?.show(last);
     return last;
-  } catch (error) {
-    if (session.signal.aborted) {
-      throw new WaitEndedError(
-        `stopped watching; the operator continues, follow it with: braid ctl operator show ${id} --watch`,
-      );
-    }
-    throw error;
   } finally {
     clearInterval(timer);
     await display?.flush();

@@ -1,22 +1,19 @@
 /** `braid ctl region pause|resume`: regions that the placement service is to leave alone. */
-import type { Command } from 'commander';
+import type { Command, Option } from 'commander';
 import { type App, addCommand } from '../command.ts';
-import { span, type ExpectEpochFlag, expectedEpoch, expectEpochFlag, flag, reasonFlag } from '../common-options.ts';
-import { EXIT_DONE } from '../exit-code.ts';
-import { LIST_MODES } from '../output/mode.ts';
-import type { Session } from '../session.ts';
+import { span, type ExpectEpochFlag, expectEpochFlag, flag, reasonFlag } from '../common-options.ts';
 import { parseId } from '../text-form.ts';
-import { regionSingle } from './shapes.ts';
+import { showRegion } from './shapes.ts';
 
 interface PauseFlags extends ExpectEpochFlag {
   readonly for?: number;
   readonly reason?: string;
 }
 
-const showRegion = async (session: Session, id: number): Promise<void> => {
-  const admin = await session.admin();
-  await session.printer.single(regionSingle(await admin.region(id, session.limits()), session.options.keyFormat));
-};
+export const resumeAfterFlag = (): Option =>
+  flag('--for <time>', 'resume automatically after this time; by default the state lasts until you resume').argParser(
+    span,
+  );
 
 export function regionPauseCommands(region: Command, app: App): void {
   addCommand<PauseFlags>(region, app, {
@@ -26,13 +23,8 @@ export function regionPauseCommands(region: Command, app: App): void {
       'The region keeps serving requests. Its running operators are canceled, and new ones are refused with RegionPaused, except to leave a joint state. The pause applies to the keys of the region, so it also covers the halves of a later split. It persists across restarts.',
     arguments: { id: 'region id' },
     examples: ['braid ctl region pause 2 --reason "disk check" --for 10m', 'braid ctl region list --filter paused'],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [
-      flag(
-        '--for <time>',
-        'resume automatically after this time; by default the state lasts until you resume',
-      ).argParser(span),
+      resumeAfterFlag(),
       flag('--reason <text>', 'reason for the pause; recorded in the audit log and shown with every refusal'),
       expectEpochFlag(),
     ],
@@ -42,9 +34,9 @@ export function regionPauseCommands(region: Command, app: App): void {
       const admin = await session.admin();
       const { stoppedOperatorIds, goingOperatorIds } = await admin.pauseRegion(id, {
         ...session.limits(),
-        ...(options.reason === undefined ? {} : { reason: options.reason }),
-        ...(options.for === undefined ? {} : { forMs: options.for }),
-        ...expectedEpoch(options),
+        reason: options.reason,
+        forMs: options.for,
+        expectEpoch: options.expectVersion,
       });
       for (const operator of stoppedOperatorIds) {
         await session.printer.note(`operator ${operator} was stopped`);
@@ -55,7 +47,6 @@ export function regionPauseCommands(region: Command, app: App): void {
         );
       }
       await showRegion(session, id);
-      return EXIT_DONE;
     },
   });
   addCommand<ExpectEpochFlag>(region, app, {
@@ -64,18 +55,15 @@ export function regionPauseCommands(region: Command, app: App): void {
     details: 'Ends the pause for all keys of the region. Adjacent regions are not affected.',
     arguments: { id: 'region id' },
     examples: ['braid ctl region resume 2', 'braid ctl region resume 2 -o json'],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [reasonFlag(), expectEpochFlag()],
     task: ([id]) => `resume region ${id}`,
     run: async (session, [text], options) => {
       const id = parseId(text as string, 'region');
       const admin = await session.admin();
-      if (!(await admin.resumeRegion(id, { ...session.limits(), ...expectedEpoch(options) })).changed) {
+      if (!(await admin.resumeRegion(id, { ...session.limits(), expectEpoch: options.expectVersion })).changed) {
         await session.printer.note('nothing to do: it is not paused');
       }
       await showRegion(session, id);
-      return EXIT_DONE;
     },
   });
 }

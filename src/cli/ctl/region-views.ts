@@ -5,9 +5,10 @@ import type { RegionDetails } from '../../client/admin/admin-wire.ts';
 import { type App, addCommand } from '../command.ts';
 import { choice, flag, positive } from '../common-options.ts';
 import { EXIT_DONE, EXIT_NO } from '../exit-code.ts';
-import { COMMON_MODES, LIST_MODES } from '../output/mode.ts';
+import { COMMON_MODES } from '../output/mode.ts';
 import type { ListShape } from '../output/printer.ts';
-import { type KeyFormat, formatEnd, formatKey, formatStart, parseId } from '../text-form.ts';
+import { rangeColumns } from '../output/table.ts';
+import { type KeyFormat, boundsObject, parseId } from '../text-form.ts';
 import { regionShape } from './shapes.ts';
 
 const TOP_LIMIT = 10;
@@ -22,14 +23,8 @@ const MEASURE_WORDS = Object.keys(MEASURES);
 
 const holeShape = (format: KeyFormat): ListShape<KeyRange> => ({
   kind: 'HoleList',
-  columns: [
-    { head: 'start', cell: (hole) => formatStart(hole.start, format) },
-    { head: 'end', cell: (hole) => formatEnd(hole.end, format) },
-  ],
-  toObject: (hole) => ({
-    startKey: hole.start.length === 0 ? null : formatKey(hole.start, format),
-    endKey: hole.end.length === 0 ? null : formatKey(hole.end, format),
-  }),
+  columns: rangeColumns(format, (hole) => hole),
+  toObject: (hole) => boundsObject(hole, format),
 });
 
 export function regionViewCommands(region: Command, app: App): void {
@@ -39,8 +34,6 @@ export function regionViewCommands(region: Command, app: App): void {
     details: 'A region can be merged only with these regions.',
     arguments: { id: 'region id' },
     examples: ['braid ctl region siblings 2', 'braid ctl region siblings 2 -o name'],
-    modes: LIST_MODES,
-    mode: 'table',
     isList: true,
     isQuestion: true,
     isWatchable: true,
@@ -51,15 +44,12 @@ export function regionViewCommands(region: Command, app: App): void {
       const { previous, next } = await admin.region(regionId, session.limits());
       const siblings = [previous, next].filter((one) => one !== undefined);
       await session.printer.list(regionShape(session.options.keyFormat), siblings, { regionId });
-      return EXIT_DONE;
     },
   });
   addCommand<{ by: string; limit: number }>(region, app, {
     usage: 'top',
     summary: 'List the largest or busiest regions',
     examples: ['braid ctl region top', 'braid ctl region top --by written --limit 3'],
-    modes: LIST_MODES,
-    mode: 'table',
     isList: true,
     isWatchable: true,
     options: [
@@ -79,7 +69,6 @@ export function regionViewCommands(region: Command, app: App): void {
         column.head === `${by}/s` ? { ...column, isWide: false } : column,
       );
       await session.printer.list({ ...shape, columns }, sorted, { by });
-      return EXIT_DONE;
     },
   });
   addCommand<object>(region, app, {
@@ -89,7 +78,6 @@ export function regionViewCommands(region: Command, app: App): void {
       'The exit code is 5 if there are any. Holes after a split or a PD restart disappear when all regions have reported.',
     examples: ['braid ctl region holes', 'braid ctl region holes -o json --key-format hex'],
     modes: COMMON_MODES,
-    mode: 'table',
     isList: true,
     isWatchable: true,
     task: () => 'list holes',

@@ -9,13 +9,12 @@ import type {
   RuleSettings,
 } from '../../client/admin/rules.ts';
 import { type App, addCommand } from '../command.ts';
-import { choice, count, flag, words } from '../common-options.ts';
+import { choice, count, flag, repeated, words } from '../common-options.ts';
 import { confirmByName } from '../confirm.ts';
 import { refuseEmptyBound } from '../empty-bounds.ts';
-import { EXIT_DONE, type ExitCode } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
-import { LIST_MODES } from '../output/mode.ts';
 import type { ListShape } from '../output/printer.ts';
+import { rangeColumns } from '../output/table.ts';
 import type { Session } from '../session.ts';
 import { type KeyFormat, END_OF_KEYS, START_OF_KEYS, formatEnd, formatStart, parseKey } from '../text-form.ts';
 
@@ -60,8 +59,7 @@ const ruleShape = (format: KeyFormat): ListShape<RuleInfo> => ({
   kind: 'PlacementRuleList',
   columns: [
     { head: 'name', cell: nameOf },
-    { head: 'start', cell: (rule) => formatStart(rule.start, format) },
-    { head: 'end', cell: (rule) => formatEnd(rule.end, format) },
+    ...rangeColumns(format, (rule: RuleInfo) => rule),
     { head: 'role', cell: (rule) => rule.role },
     { head: 'count', cell: (rule) => rule.count, align: 'right' },
     { head: 'stores', cell: (rule) => constraintsText(rule) || 'any' },
@@ -117,16 +115,12 @@ const changeFlags = (): Option[] => [
   flag('--reason <text>', 'reason for the change; recorded with the event'),
 ];
 
-const collect = (text: string, before: readonly string[] | undefined): readonly string[] => [...(before ?? []), text];
-
 export function ruleCommands(rule: Command, app: App): void {
   addCommand<{ readonly at?: string; readonly group?: string }>(rule, app, {
     usage: 'list',
     isList: true,
     summary: 'List placement rules in the order they apply',
     examples: ['braid ctl rule list', 'braid ctl rule list --at user/1 -o wide'],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [
       flag('--at <key>', 'only rules that apply to this key'),
       flag('--group <name>', 'only rules of this group'),
@@ -136,13 +130,9 @@ export function ruleCommands(rule: Command, app: App): void {
     run: async (session, _, { at, group }) => {
       const { keyFormat } = session.options;
       const admin = await session.admin();
-      const rules = await admin.rules.list({
-        ...session.limits(),
-        ...(at === undefined ? {} : { key: parseKey(at, keyFormat) }),
-        ...(group === undefined ? {} : { group }),
-      });
+      const key = at === undefined ? undefined : parseKey(at, keyFormat);
+      const rules = await admin.rules.list({ ...session.limits(), key, group });
       await session.printer.list(ruleShape(keyFormat), rules);
-      return EXIT_DONE;
     },
   });
   addCommand<object>(rule, app, {
@@ -150,8 +140,6 @@ export function ruleCommands(rule: Command, app: App): void {
     summary: 'Show one placement rule',
     arguments: { rule: 'name as GROUP/ID' },
     examples: ['braid ctl rule get default/default', 'braid ctl rule get tenants/a -o yaml'],
-    modes: LIST_MODES,
-    mode: 'table',
     isQuestion: true,
     task: ([name]) => `show placement rule ${name}`,
     run: async (session, [text]) => {
@@ -171,15 +159,13 @@ export function ruleCommands(rule: Command, app: App): void {
       "braid ctl rule set default/ssd --start hot/ --end hot0 --role voter --count 3 --where 'disk = ssd' --override --index 1",
       "braid ctl rule set analytics/copy --role learner --count 1 --where 'zone in z9' --dry-run",
     ],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [
       flag('--start <key>', 'first key of the range; unbounded by default'),
       flag('--end <key>', 'end of the range, exclusive; unbounded by default'),
       flag('--role <role>', `role of the replicas: ${ROLES.join(', ')}`).argParser(choice(ROLES)),
       flag('--count <n>', 'number of replicas').argParser(count(1, COUNT_MAX)),
       flag('--where <condition>', "constraint on store labels, such as 'zone in a,b'; may be repeated").argParser(
-        collect,
+        repeated,
       ),
       flag('--location-labels <labels>', 'location labels, from the widest to the narrowest failure domain').argParser(
         words,
@@ -203,8 +189,6 @@ export function ruleCommands(rule: Command, app: App): void {
       'Replicas that only this rule requires are removed. Deleting default/default restores its initial definition.',
     arguments: { rule: 'name as GROUP/ID' },
     examples: ['braid ctl rule delete default/ssd', 'braid ctl rule delete default/ssd --yes'],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [...changeFlags(), flag('--yes', 'do not ask for confirmation')],
     task: ([name]) => `delete placement rule ${name}`,
     run: async (session, [text], flags) => {
@@ -228,12 +212,7 @@ export function ruleCommands(rule: Command, app: App): void {
 }
 
 function changeOptions(session: Session, { dryRun, expectVersion, reason }: ChangeFlags): RuleChangeOptions {
-  return {
-    ...session.limits(),
-    dryRun: dryRun ?? false,
-    ...(expectVersion === undefined ? {} : { expectVersion }),
-    ...(reason === undefined ? {} : { reason }),
-  };
+  return { ...session.limits(), dryRun: dryRun ?? false, expectVersion, reason };
 }
 
 function settingsOf(text: string, flags: SetFlags, format: KeyFormat): RuleSettings {
@@ -261,7 +240,7 @@ function settingsOf(text: string, flags: SetFlags, format: KeyFormat): RuleSetti
   };
 }
 
-async function report(session: Session, change: RuleChange, isDryRun: true | undefined): Promise<ExitCode> {
+async function report(session: Session, change: RuleChange, isDryRun: true | undefined): Promise<void> {
   const { outcome, regionsToChange, regionsToSplit, rule } = change;
   const effect =
     outcome === 'unchanged'
@@ -271,7 +250,7 @@ async function report(session: Session, change: RuleChange, isDryRun: true | und
   return show(session, rule, { outcome, regionsToSplit, regionsToChange });
 }
 
-async function show(session: Session, rule: RuleInfo, more: Record<string, unknown> = {}): Promise<ExitCode> {
+async function show(session: Session, rule: RuleInfo, more: Record<string, unknown> = {}): Promise<void> {
   const format = session.options.keyFormat;
   await session.printer.single({
     document: { kind: 'PlacementRule', ...ruleObject(rule, format), ...more },
@@ -287,5 +266,4 @@ async function show(session: Session, rule: RuleInfo, more: Record<string, unkno
       { name: 'version', value: rule.version },
     ],
   });
-  return EXIT_DONE;
 }

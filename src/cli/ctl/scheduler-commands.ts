@@ -1,7 +1,6 @@
 /** `braid ctl scheduler`: lists, pauses and configures the checkers and schedulers of PD. */
 import type { Command, Option } from 'commander';
 import type { AdminClient } from '../../client/admin/admin.ts';
-import { closestName } from '../../client/core/options.ts';
 import type { SchedulerChanged, SchedulerInfo, SchedulerParameter } from '../../client/admin/schedulers.ts';
 import { type App, addCommand } from '../command.ts';
 import {
@@ -13,9 +12,7 @@ import {
   flag,
   reasonFlag,
 } from '../common-options.ts';
-import { EXIT_DONE, type ExitCode } from '../exit-code.ts';
-import { UsageError } from '../failure.ts';
-import { LIST_MODES } from '../output/mode.ts';
+import { UsageError, didYouMean } from '../failure.ts';
 import type { ListShape } from '../output/printer.ts';
 import type { Session } from '../session.ts';
 import { parameterText, parseParameter, rangeText } from './parameter-text.ts';
@@ -86,14 +83,9 @@ async function findScheduler(admin: AdminClient, session: Session, name: string)
   const all = await admin.schedulers.list(session.limits());
   const found = all.find((one) => one.name === name);
   if (found === undefined) {
-    const closest = closestName(
-      name,
-      all.map((one) => one.name),
-    );
-    throw new UsageError(
-      `there is no scheduler ${JSON.stringify(name)}`,
-      closest === undefined ? 'list them: braid ctl scheduler list' : `did you mean ${closest}?`,
-    );
+    const names = all.map((one) => one.name);
+    const hint = didYouMean(name, names) ?? 'list them: braid ctl scheduler list';
+    throw new UsageError(`there is no scheduler ${JSON.stringify(name)}`, hint);
   }
   return found;
 }
@@ -112,7 +104,7 @@ const switchVersionFlag = (): Option =>
 const changeOptions = (session: Session, { dryRun, expectVersion }: ChangeFlags) => ({
   ...session.limits(),
   dryRun: dryRun ?? false,
-  ...(expectVersion === undefined ? {} : { expectVersion }),
+  expectVersion,
 });
 
 async function noteOutcome(
@@ -120,13 +112,12 @@ async function noteOutcome(
   { changed, scheduler }: SchedulerChanged,
   isDryRun: boolean,
 ): Promise<void> {
-  const notes = [
-    ...(changed ? [] : ['nothing to do: the requested state is already in effect']),
-    isDryRun ? 'dry run: nothing was changed' : `${scheduler.name} has version ${scheduler.version}`,
-  ];
-  for (const note of notes) {
-    await session.printer.note(note);
+  if (!changed) {
+    await session.printer.note('nothing to do: the requested state is already in effect');
   }
+  await session.printer.note(
+    isDryRun ? 'dry run: nothing was changed' : `${scheduler.name} has version ${scheduler.version}`,
+  );
 }
 
 export function schedulerCommands(ctl: Command, app: App): void {
@@ -146,8 +137,6 @@ function switchedCommands(group: Command, app: App): void {
     isList: true,
     summary: 'List checkers and schedulers with their state',
     examples: ['braid ctl scheduler list', 'braid ctl scheduler list -o json'],
-    modes: LIST_MODES,
-    mode: 'table',
     isWatchable: true,
     task: () => 'list schedulers',
     run: async (session) => {
@@ -161,7 +150,6 @@ function switchedCommands(group: Command, app: App): void {
         SCHEDULER_SHAPE,
         found.map((one) => ({ ...one, switchVersion: versions.get(one.name) })),
       );
-      return EXIT_DONE;
     },
   });
   const setSwitch = async (
@@ -169,15 +157,10 @@ function switchedCommands(group: Command, app: App): void {
     name: string,
     enabled: boolean,
     how: ExpectVersionFlag & { readonly for?: number },
-  ): Promise<ExitCode> => {
+  ): Promise<void> => {
     const admin = await session.admin();
-    const options = {
-      ...session.limits(),
-      ...expectedVersion(how),
-      ...(how.for === undefined ? {} : { offMs: how.for }),
-    };
+    const options = { ...session.limits(), ...expectedVersion(how), offMs: how.for };
     await session.printer.list(SWITCH_SHAPE, [await admin.setSwitch(name, enabled, options)]);
-    return EXIT_DONE;
   };
   addCommand<ExpectVersionFlag & { readonly for?: number }>(group, app, {
     usage: 'pause <name>',
@@ -185,8 +168,6 @@ function switchedCommands(group: Command, app: App): void {
     details: 'The pause persists across restarts. Operators that are already running continue.',
     arguments: { name: 'name, as shown by "list"' },
     examples: ['braid ctl scheduler pause balance-region --for 30m', 'braid ctl scheduler pause merge-checker'],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [
       flag('--for <time>', 'resume automatically after this time').argParser(span),
       reasonFlag(),
@@ -200,8 +181,6 @@ function switchedCommands(group: Command, app: App): void {
     summary: 'Resume a checker or scheduler',
     arguments: { name: 'name, as shown by "list"' },
     examples: ['braid ctl scheduler resume balance-region', 'braid ctl scheduler resume balance-region -o json'],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [reasonFlag(), switchVersionFlag()],
     task: ([name]) => `resume ${name}`,
     run: (session, [name], options) => setSwitch(session, name as string, true, options),
@@ -220,8 +199,6 @@ function presenceCommands(group: Command, app: App): void {
           : 'The scheduler creates no operators until it is added again. Operators that are already running continue. With --store, grant-leader or evict-leader stops acting on that store only. To stop a scheduler temporarily, pause it.',
       arguments: { name: 'name, as shown by "braid ctl scheduler list"' },
       examples: [`braid ctl scheduler ${verb} grant-leader --store 2`, `braid ctl scheduler ${verb} shuffle-leader`],
-      modes: LIST_MODES,
-      mode: 'table',
       options: [
         flag('--store <store>', 'store (id or name) that the scheduler acts on'),
         dryRunFlag(),
@@ -239,7 +216,6 @@ function presenceCommands(group: Command, app: App): void {
         const changed = await admin.schedulers[verb](found.name, options);
         await session.printer.list(SCHEDULER_SHAPE, [changed.scheduler]);
         await noteOutcome(session, changed, options.dryRun);
-        return EXIT_DONE;
       },
     });
   }
@@ -267,8 +243,6 @@ function configCommand(group: Command, app: App): void {
       'braid ctl scheduler config balance-leader tolerance=3 limit=2 --reason "night load"',
       'braid ctl scheduler config balance-leader --reset limit',
     ],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [
       flag('--reset [parameter]', 'reset a parameter to its default; without a name, reset all parameters'),
       dryRunFlag(),
@@ -282,8 +256,7 @@ function configCommand(group: Command, app: App): void {
       const { reset } = flags;
       if (settings.length === 0 && reset === undefined) {
         refuseIdleFlags(flags);
-        await showConfig(session, found);
-        return EXIT_DONE;
+        return showConfig(session, found);
       }
       const values = parseSettings(found, settings);
       const options = {
@@ -293,7 +266,6 @@ function configCommand(group: Command, app: App): void {
       const changed = await admin.schedulers.configure(found.name, values, options);
       await showConfig(session, changed.scheduler);
       await noteOutcome(session, changed, options.dryRun);
-      return EXIT_DONE;
     },
   });
 }
@@ -332,12 +304,8 @@ function parameterOf({ name, parameters }: SchedulerInfo, word: string): Schedul
   const found = parameters.find((one) => one.name === word);
   if (found === undefined) {
     const known = parameters.map((one) => one.name);
-    const closest = closestName(word, known);
     const list = known.length === 0 ? 'it has none' : `it has ${known.join(', ')}`;
-    throw new UsageError(
-      `${name} has no parameter ${JSON.stringify(word)}`,
-      closest === undefined ? list : `did you mean ${closest}?`,
-    );
+    throw new UsageError(`${name} has no parameter ${JSON.stringify(word)}`, didYouMean(word, known) ?? list);
   }
   return found;
 }

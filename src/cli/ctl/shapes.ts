@@ -17,11 +17,20 @@ import type {
 } from '../../client/admin/admin-wire.ts';
 import { drainProgress, lacksQuorum, storeStates } from '../../client/admin/conditions.ts';
 import { describeCopy } from '../../meta/replica-copy.ts';
-import type { Column } from '../output/table.ts';
-import type { ListShape, Section, Single } from '../output/printer.ts';
+import { type Column, amountColumn, rangeColumns } from '../output/table.ts';
+import { type ListShape, type Section, type Single, sectionIfAny } from '../output/printer.ts';
 import { section } from '../output/printer.ts';
+import type { Session } from '../session.ts';
 import { isPlainState, modeOf, stateObject, stateText } from './maintenance/state-text.ts';
-import { type KeyFormat, formatAge, formatCount, formatEnd, formatKey, formatStart } from '../text-form.ts';
+import {
+  type KeyFormat,
+  boundsObject,
+  formatAge,
+  formatCount,
+  formatEnd,
+  formatStart,
+  rangeText,
+} from '../text-form.ts';
 import { mergeObject, mergeSections } from './merge-shapes.ts';
 import { storeName } from './store-name.ts';
 import { VERSIONING_REASONS, versioningText } from '../../meta/versioning.ts';
@@ -67,26 +76,10 @@ export const STORE_SHAPE: ListShape<StoreInfo> = {
       value: (store) => store.usedBytes,
       align: 'right',
     },
-    {
-      head: 'capacity',
-      cell: (store) => formatMeasured(store.capacityBytes),
-      value: (store) => store.capacityBytes,
-      align: 'right',
-    },
-    {
-      head: 'heartbeat',
-      cell: (store) => ageText(store.lastHeartbeatAgeMs),
-      value: (store) => store.lastHeartbeatAgeMs,
-      align: 'right',
-    },
+    amountColumn('capacity', (store) => store.capacityBytes, formatMeasured),
+    amountColumn('heartbeat', (store) => store.lastHeartbeatAgeMs, ageText),
     { head: 'name', cell: (store) => storeName(store) ?? '' },
-    {
-      head: 'clock',
-      cell: (store) => differenceText(store.clockDifferenceMs),
-      value: (store) => store.clockDifferenceMs,
-      align: 'right',
-      isWide: true,
-    },
+    { ...amountColumn('clock', (store: StoreInfo) => store.clockDifferenceMs, differenceText), isWide: true },
     { head: 'engine', cell: ({ engine }) => engine ?? '', isWide: true },
     { head: 'version', cell: (store) => store.version, isWide: true },
     { head: 'status-address', cell: (store) => store.statusAddress, isWide: true },
@@ -104,7 +97,12 @@ export function storeObject(store: StoreInfo): Record<string, unknown> {
 export const storePauseText = ({ by, untilUnixMs, reason, leadersLeft }: StorePause): string =>
   `by ${by} until ${timeText(untilUnixMs) ?? ''}${reason === '' ? '' : `: ${reason}`}${leadersLeft === 0 ? '' : `; still holds ${formatNumberOf(leadersLeft, 'leader')}`}`;
 
-export function storeSingle(store: StoreInfo): Single {
+export const showStore = (session: Session, store: StoreInfo): Promise<void> =>
+  session.printer.single(storeSingle(store));
+
+function storeSingle(store: StoreInfo): Single {
+  const { storageError } = store;
+  const isDraining = store.removal !== undefined && store.state !== 'removed';
   return {
     document: { kind: 'Store', ...storeObject(store) },
     name: String(store.id),
@@ -113,25 +111,21 @@ export function storeSingle(store: StoreInfo): Single {
       { name: 'address', value: store.address },
       { name: 'status address', value: store.statusAddress },
       { name: 'state', value: `${store.state}${store.isBusy ? ', busy' : ''}${store.isStopping ? ', stopping' : ''}` },
-      ...(store.storageError === undefined
-        ? []
-        : [
-            {
-              name: 'storage error',
-              value: `${store.storageError.reason}; for ${formatAge(store.storageError.forMs)}, ${store.storageError.attempts} attempts to reopen the database`,
-            },
-          ]),
+      {
+        name: 'storage error',
+        value:
+          storageError &&
+          `${storageError.reason}; for ${formatAge(storageError.forMs)}, ${storageError.attempts} attempts to reopen the database`,
+      },
       { name: 'version', value: store.version },
-      ...(store.engine === undefined ? [] : [{ name: 'engine', value: store.engine }]),
+      { name: 'engine', value: store.engine },
       { name: 'labels', value: labelText(store) },
       {
         name: 'settings',
         value: `${store.leadersEvicted ? 'leaders evicted, ' : ''}leader weight ${store.leaderWeight}, region weight ${store.regionWeight}, ${store.limitPerMinute === 0 ? 'no limit' : `${store.limitPerMinute} large replicas per minute`}`,
       },
       { name: 'settings version', value: store.settingsVersion },
-      ...(store.removal === undefined || store.state === 'removed'
-        ? []
-        : [{ name: 'draining', value: drainProgress(store, Date.now()).text }]),
+      { name: 'draining', value: isDraining ? drainProgress(store, Date.now()).text : undefined },
       ...(store.pause === undefined ? [] : [{ name: pauseWord(store.pause), value: storePauseText(store.pause) }]),
       { name: 'last heartbeat', value: ageText(store.lastHeartbeatAgeMs) },
       { name: 'clock', value: `${differenceText(store.clockDifferenceMs)} from cluster time` },
@@ -152,7 +146,7 @@ export function storeSingle(store: StoreInfo): Single {
         value: `${store.sendingSnapshots} sending, ${store.receivingSnapshots} receiving, ${store.applyingSnapshots} applying`,
       },
     ],
-    sections: store.blockers.length === 0 ? [] : [problemSection('Not removed yet because', store.blockers)],
+    sections: [problemSection('Not removed yet because', store.blockers)],
   };
 }
 
@@ -185,8 +179,8 @@ export const SWITCH_SHAPE: ListShape<SwitchInfo> = {
   name: (one) => one.name,
 };
 
-export const problemSection = (title: string, problems: readonly Problem[]): Section =>
-  section(title, PROBLEM_COLUMNS, problems);
+export const problemSection = (title: string, problems: readonly Problem[]): Section | undefined =>
+  sectionIfAny(title, PROBLEM_COLUMNS, problems);
 
 // -------------------------------------------------------------------------------------------------------- regions
 
@@ -220,15 +214,8 @@ function remarkText(region: RegionDetails): string {
 
 /** Open ends are null; `range` says the same in words. */
 export function rangeObject(range: KeyRange, format: KeyFormat): Record<string, unknown> {
-  return {
-    startKey: range.start.length === 0 ? null : formatKey(range.start, format),
-    endKey: range.end.length === 0 ? null : formatKey(range.end, format),
-    range: rangeText(range, format),
-  };
+  return { ...boundsObject(range, format), range: rangeText(range, format) };
 }
-
-export const rangeText = (range: KeyRange, format: KeyFormat): string =>
-  `[${formatStart(range.start, format)}, ${formatEnd(range.end, format)})`;
 
 export function regionObject(region: RegionDetails, format: KeyFormat): Record<string, unknown> {
   const { id, range, leader, consistency, pause, maintenance: _, ...rest } = region;
@@ -302,15 +289,9 @@ export function regionShape(format: KeyFormat): ListShape<RegionDetails> {
     kind: 'RegionList',
     columns: [
       { head: 'id', cell: (region) => region.id, align: 'right' },
-      { head: 'start', cell: (region) => formatStart(region.range.start, format) },
-      { head: 'end', cell: (region) => formatEnd(region.range.end, format) },
+      ...rangeColumns(format, (region: RegionDetails) => region.range),
       { head: 'stores', cell: peersText },
-      {
-        head: 'size',
-        cell: (region) => formatMeasured(region.sizeBytes),
-        value: (region) => region.sizeBytes,
-        align: 'right',
-      },
+      amountColumn('size', (region) => region.sizeBytes, formatMeasured),
       {
         head: 'keys',
         cell: (region) => (region.sizeBytes === 0 ? 'unknown' : formatCount(region.keys)),
@@ -321,26 +302,11 @@ export function regionShape(format: KeyFormat): ListShape<RegionDetails> {
       { head: 'remarks', cell: remarkText },
       { head: 'term', cell: (region) => region.term, align: 'right', isWide: true },
       {
-        head: 'written/s',
-        cell: (region) => formatBytes(region.bytesWrittenPerSecond),
-        value: (region) => region.bytesWrittenPerSecond,
-        align: 'right',
+        ...amountColumn('written/s', (region: RegionDetails) => region.bytesWrittenPerSecond, formatBytes),
         isWide: true,
       },
-      {
-        head: 'read/s',
-        cell: (region) => formatBytes(region.bytesReadPerSecond),
-        value: (region) => region.bytesReadPerSecond,
-        align: 'right',
-        isWide: true,
-      },
-      {
-        head: 'reported',
-        cell: (region) => ageText(region.lastReportAgeMs),
-        value: (region) => region.lastReportAgeMs,
-        align: 'right',
-        isWide: true,
-      },
+      { ...amountColumn('read/s', (region: RegionDetails) => region.bytesReadPerSecond, formatBytes), isWide: true },
+      { ...amountColumn('reported', (region: RegionDetails) => region.lastReportAgeMs, ageText), isWide: true },
       {
         head: 'versioned',
         cell: (region) =>
@@ -374,16 +340,13 @@ function peerState(region: RegionDetails, { id, storeId }: AdminPeer): string {
     : 'ok';
 }
 
-export interface RegionView {
-  readonly region: RegionDetails;
-  readonly previous: RegionDetails | undefined;
-  readonly next: RegionDetails | undefined;
-}
-
-export function regionSingle({ region, previous, next }: RegionView, format: KeyFormat): Single {
+/** Prints a region, selected by its id or by a key, with its peers and neighbors. */
+export async function showRegion(session: Session, which: number | { readonly key: Uint8Array }): Promise<void> {
+  const { region, previous, next } = await (await session.admin()).region(which, session.limits());
+  const format = session.options.keyFormat;
   const neighbour = (other: RegionDetails | undefined): string =>
     other === undefined ? 'none' : `${other.id} ${rangeText(other.range, format)}`;
-  return {
+  await session.printer.single({
     document: {
       kind: 'Region',
       ...regionObject(region, format),
@@ -438,7 +401,7 @@ export function regionSingle({ region, previous, next }: RegionView, format: Key
       { name: 'right neighbor', value: neighbour(next) },
     ],
     sections: [section('Peers', peerColumns(region), region.peers)],
-  };
+  });
 }
 
 // ------------------------------------------------------------------------------------------------------ operators
@@ -459,18 +422,14 @@ export const phaseTitle = (phase: Pick<OperatorPhase, 'name' | 'title'> | undefi
 const tookMs = (operator: OperatorInfo, nowUnixMs: number): number | undefined =>
   spanMs(operator.startedUnixMs ?? operator.createdUnixMs, operator.finishedUnixMs ?? nowUnixMs);
 
-const tookText = (operator: OperatorInfo, nowUnixMs: number): string => {
-  const ms = tookMs(operator, nowUnixMs);
-  return ms === undefined ? '' : formatAge(ms);
-};
-
 const reasonText = (operator: OperatorInfo): string => {
   const why = operator.reason === '' ? operator.reasonCode : operator.reason;
   return why === '' ? operator.note : why;
 };
 
-function stepObject(step: OperatorStep): Record<string, unknown> {
-  const { startedUnixMs, finishedUnixMs, ...rest } = step;
+/** Replaces the times of a step or a phase with the fields that documents have. */
+function timedObject(stage: OperatorStep | OperatorPhase): Record<string, unknown> {
+  const { startedUnixMs, finishedUnixMs, ...rest } = stage;
   return {
     ...rest,
     startedAt: timeText(startedUnixMs),
@@ -492,16 +451,8 @@ export function operatorObject(operator: OperatorInfo): Record<string, unknown> 
     startedAt: timeText(startedUnixMs),
     finishedAt: timeText(finishedUnixMs),
     tookMs: spanMs(startedUnixMs, finishedUnixMs),
-    steps: steps.map(stepObject),
-    phases: phases.map((phase) => ({
-      name: phase.name,
-      ...(phase.title !== undefined && { title: phase.title }),
-      state: phase.state,
-      detail: phase.detail,
-      startedAt: timeText(phase.startedUnixMs),
-      finishedAt: timeText(phase.finishedUnixMs),
-      tookMs: spanMs(phase.startedUnixMs, phase.finishedUnixMs),
-    })),
+    steps: steps.map(timedObject),
+    phases: phases.map(timedObject),
   };
 }
 
@@ -518,12 +469,7 @@ export function operatorShape(nowUnixMs: number): ListShape<OperatorInfo> {
         cell: (operator) => phaseTitle(currentPhase(operator)),
         value: (operator) => currentPhase(operator)?.name ?? '',
       },
-      {
-        head: 'time',
-        cell: (operator) => tookText(operator, nowUnixMs),
-        value: (operator) => tookMs(operator, nowUnixMs),
-        align: 'right',
-      },
+      amountColumn('time', (operator) => tookMs(operator, nowUnixMs), textOr),
       { head: 'reason', cell: reasonText },
       { head: 'made-by', cell: (operator) => operator.desc, isWide: true },
       { head: 'priority', cell: (operator) => operator.priority, isWide: true },
@@ -549,39 +495,16 @@ const textOr = (ms: number | undefined): string => (ms === undefined ? '' : form
 export const refusalText = ({ storeId, code, count, message }: StepRefusal): string =>
   `store ${storeId} refused ${code}${count > 1 ? ` ${count} times` : ''}: ${message}`;
 
-function refusalFields({ lastRefusal, status, hint }: OperatorInfo): Single['fields'] {
-  const isOpen = status === 'running' || status === 'created';
-  return [
-    ...(lastRefusal === undefined ? [] : [{ name: 'last refusal', value: refusalText(lastRefusal) }]),
-    { name: 'next step', value: hint || (isOpen ? (lastRefusal?.hint ?? '') : '') },
-  ];
-}
+const PHASE_COLUMNS: readonly Column<OperatorPhase>[] = [
+  { head: 'phase', cell: phaseTitle },
+  { head: 'state', cell: (phase) => phase.state },
+  { head: 'time', cell: (phase) => textOr(spanMs(phase.startedUnixMs, phase.finishedUnixMs)), align: 'right' },
+  { head: 'detail', cell: (phase) => phase.detail },
+];
 
 export function operatorSingle(operator: OperatorInfo, nowUnixMs: number, format: KeyFormat): Single {
-  const { merge } = operator;
-  const sections: Section[] = [];
-  if (operator.phases.length > 0) {
-    sections.push(
-      section(
-        'Phases',
-        [
-          { head: 'phase', cell: (phase: OperatorPhase) => phaseTitle(phase) },
-          { head: 'state', cell: (phase) => phase.state },
-          {
-            head: 'time',
-            cell: (phase) => textOr(spanMs(phase.startedUnixMs, phase.finishedUnixMs)),
-            align: 'right',
-          },
-          { head: 'detail', cell: (phase) => phase.detail },
-        ],
-        operator.phases,
-      ),
-    );
-  }
-  sections.push(
-    ...(merge === undefined ? [] : mergeSections(merge, format)),
-    section('Steps', STEP_COLUMNS, operator.steps),
-  );
+  const { merge, lastRefusal } = operator;
+  const isOpen = operator.status === 'running' || operator.status === 'created';
   return {
     document: { kind: 'Operator', ...operatorObject(operator), ...(merge && { merge: mergeObject(merge, format) }) },
     name: String(operator.id),
@@ -597,16 +520,21 @@ export function operatorSingle(operator: OperatorInfo, nowUnixMs: number, format
       },
       { name: 'created by', value: operator.desc },
       { name: 'status', value: operator.status },
-      ...(operator.outcome === undefined ? [] : [{ name: 'outcome', value: operator.outcome }]),
-      ...(merge === undefined ? [] : [{ name: 'stores', value: merge.summary }]),
+      { name: 'outcome', value: operator.outcome },
+      { name: 'stores', value: merge?.summary },
       { name: 'reason', value: reasonText(operator) },
-      ...refusalFields(operator),
+      { name: 'last refusal', value: lastRefusal && refusalText(lastRefusal) },
+      { name: 'next step', value: operator.hint || (isOpen ? (lastRefusal?.hint ?? '') : '') },
       { name: 'created', value: timeText(operator.createdUnixMs) ?? '' },
-      { name: 'time', value: tookText(operator, nowUnixMs) },
+      { name: 'time', value: textOr(tookMs(operator, nowUnixMs)) },
       { name: 'time limit', value: formatAge(operator.timeoutMs) },
       { name: 'cancelable', value: operator.cancelable ? 'yes' : 'no' },
     ],
-    sections,
+    sections: [
+      sectionIfAny('Phases', PHASE_COLUMNS, operator.phases),
+      ...(merge === undefined ? [] : mergeSections(merge, format)),
+      section('Steps', STEP_COLUMNS, operator.steps),
+    ],
   };
 }
 

@@ -4,14 +4,12 @@ import { formatMeasured, formatNumberOf } from '../../base/units.ts';
 import type { AdminClient } from '../../client/admin/admin.ts';
 import type { StoreInfo, StoreSettingsChange } from '../../client/admin/admin-wire.ts';
 import { drainProgress } from '../../client/admin/conditions.ts';
-import { type App, addCommand } from '../command.ts';
+import { type App, type CommandSpec, addCommand } from '../command.ts';
 import { type ExpectVersionFlag, expectedVersion, expectVersionFlag, flag, reasonFlag } from '../common-options.ts';
 import { confirmByName } from '../confirm.ts';
-import { EXIT_DONE, type ExitCode } from '../exit-code.ts';
-import { UsageError } from '../failure.ts';
-import { LIST_MODES } from '../output/mode.ts';
+import { UsageError, refuseTogether } from '../failure.ts';
 import type { Session } from '../session.ts';
-import { storeSingle } from './shapes.ts';
+import { showStore } from './shapes.ts';
 import { resolveStore } from './store-name.ts';
 import { progressPrinter, runWait } from './waiting.ts';
 
@@ -42,8 +40,6 @@ export function storeChangeCommands(store: Command, app: App): void {
       'All replicas move to other stores, and then the store is marked as removed. The request is refused if too few stores would be left. Use cancel-drain to stop a drain in progress.',
     arguments: { id: 'store id or name' },
     examples: ['braid ctl store drain 3', 'braid ctl store drain 3 --yes --wait --timeout 30m'],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [
       flag('--wait', 'wait until the store is removed and show progress; the default on a terminal'),
       flag('--detach', 'return immediately; the default without a terminal'),
@@ -61,14 +57,12 @@ export function storeChangeCommands(store: Command, app: App): void {
     summary: 'Cancel the drain of a store and use the store again',
     arguments: { id: 'store id or name' },
     examples: ['braid ctl store cancel-drain 3', 'braid ctl store cancel-drain 3 -o json'],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [reasonFlag(), expectStore()],
     task: ([id]) => `cancel the drain of store ${id}`,
     run: async (session, [id], options) => {
       const admin = await session.admin();
       const limits = { ...session.limits(), ...expectedVersion(options) };
-      return show(session, await admin.setStoreState(await resolveStore(session, id as string), 'up', limits));
+      return showStore(session, await admin.setStoreState(await resolveStore(session, id as string), 'up', limits));
     },
   });
   addCommand<DrainFlags>(store, app, {
@@ -77,8 +71,6 @@ export function storeChangeCommands(store: Command, app: App): void {
     details: 'Its id cannot be reused. To remove a running store, use drain.',
     arguments: { id: 'store id or name' },
     examples: ['braid ctl store remove 3', 'braid ctl store remove 3 --yes'],
-    modes: LIST_MODES,
-    mode: 'table',
     options: planFlags(),
     task: ([id]) => `remove store ${id}`,
     run: async (session, [id], options) => {
@@ -88,7 +80,7 @@ export function storeChangeCommands(store: Command, app: App): void {
       await admin.setStoreState(storeId, 'removed', { ...session.limits(), ...expected, dryRun: true });
       if (options.dryRun === true) {
         await session.printer.note(`dry run: store ${storeId} would be marked as removed`);
-        return show(session, await admin.store(storeId, session.limits()));
+        return showStore(session, await admin.store(storeId, session.limits()));
       }
       await confirmByName(
         session,
@@ -96,7 +88,7 @@ export function storeChangeCommands(store: Command, app: App): void {
         String(storeId),
         options.yes,
       );
-      return show(session, await admin.setStoreState(storeId, 'removed', { ...session.limits(), ...expected }));
+      return showStore(session, await admin.setStoreState(storeId, 'removed', { ...session.limits(), ...expected }));
     },
   });
   settingCommand(store, app, {
@@ -144,10 +136,7 @@ export function storeChangeCommands(store: Command, app: App): void {
       if (leaderWeight === undefined && regionWeight === undefined) {
         throw new UsageError('no weight was given', 'give --leader or --region');
       }
-      return {
-        ...(leaderWeight === undefined ? {} : { leaderWeight }),
-        ...(regionWeight === undefined ? {} : { regionWeight }),
-      };
+      return { leaderWeight, regionWeight };
     },
   });
   settingCommand(store, app, {
@@ -178,25 +167,14 @@ export function storeChangeCommands(store: Command, app: App): void {
   });
 }
 
-interface SettingSpec {
-  readonly usage: string;
-  readonly summary: string;
-  readonly details: string;
-  readonly arguments: Readonly<Record<string, string>>;
-  readonly examples: readonly [string, string];
+interface SettingSpec extends Pick<CommandSpec<object>, 'usage' | 'summary' | 'details' | 'arguments' | 'examples'> {
   readonly options: readonly Option[];
   readonly change: (args: readonly string[], flags: Readonly<Record<string, unknown>>) => StoreSettingsChange;
 }
 
 function settingCommand(store: Command, app: App, spec: SettingSpec): void {
   addCommand<Readonly<Record<string, unknown>> & ExpectVersionFlag>(store, app, {
-    usage: spec.usage,
-    summary: spec.summary,
-    details: spec.details,
-    arguments: spec.arguments,
-    examples: spec.examples,
-    modes: LIST_MODES,
-    mode: 'table',
+    ...spec,
     options: [...spec.options, reasonFlag(), expectStore()],
     task: ([id]) => `change store ${id}`,
     run: async (session, args, flags) => {
@@ -204,49 +182,33 @@ function settingCommand(store: Command, app: App, spec: SettingSpec): void {
       const change = spec.change(args, flags);
       const admin = await session.admin();
       const limits = { ...session.limits(), ...expectedVersion(flags) };
-      return show(session, await admin.setStoreSettings(storeId, change, limits));
+      return showStore(session, await admin.setStoreSettings(storeId, change, limits));
     },
   });
 }
 
-async function show(session: Session, store: StoreInfo): Promise<ExitCode> {
-  await session.printer.single(storeSingle(store));
-  return EXIT_DONE;
-}
-
 /** Starts to drain a store. It waits for the end with --wait, and by default on a terminal. */
-export async function drainStore(session: Session, storeId: number, flags: DrainFlags): Promise<ExitCode> {
-  if (flags.wait === true && flags.detach === true) {
-    throw new UsageError('--wait and --detach cannot be used together', 'omit one of them');
-  }
+export async function drainStore(session: Session, storeId: number, flags: DrainFlags): Promise<void> {
+  refuseTogether({ '--wait': flags.wait, '--detach': flags.detach });
   const admin = await session.admin();
-  const physicallyDestroyed = flags.destroyed ?? false;
+  const request = { ...expectedVersion(flags), physicallyDestroyed: flags.destroyed ?? false };
   // The dry run reports a refusal before the user is asked to confirm.
-  const before = await admin.setStoreState(storeId, 'removing', {
-    ...session.limits(),
-    ...expectedVersion(flags),
-    physicallyDestroyed,
-    dryRun: true,
-  });
+  const before = await admin.setStoreState(storeId, 'removing', { ...session.limits(), ...request, dryRun: true });
   const plan = `${formatNumberOf(before.regionCount, 'replica')} (${formatMeasured(before.regionSizeBytes, before.unmeasuredRegions ?? 0)}) and ${formatNumberOf(before.leaderCount, 'leader')} will move away from store ${storeId}; then it is removed.`;
   if (flags.dryRun === true) {
     await session.printer.note(`dry run: ${plan}`);
-    return show(session, before);
+    return showStore(session, before);
   }
   await confirmByName(session, plan, String(storeId), flags.yes);
-  const started = await admin.setStoreState(storeId, 'removing', {
-    ...session.limits(),
-    ...expectedVersion(flags),
-    physicallyDestroyed,
-  });
+  const started = await admin.setStoreState(storeId, 'removing', { ...session.limits(), ...request });
   const waits = flags.wait ?? (flags.detach === true ? false : session.io.stderr.isTerminal);
   if (!waits) {
     await session.printer.note(
       `follow it with: braid ctl store show ${storeId}, or braid ctl explain store ${storeId}`,
     );
-    return show(session, started);
+    return showStore(session, started);
   }
-  return show(session, await watchDrain(session, admin, started));
+  return showStore(session, await watchDrain(session, admin, started));
 }
 
 export const drainLine = (store: StoreInfo, nowUnixMs: number): string =>

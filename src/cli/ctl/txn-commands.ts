@@ -11,14 +11,14 @@ import { UsageError } from '../failure.ts';
 import { rangeArgument } from '../kv/arguments.ts';
 import { COMMON_MODES } from '../output/mode.ts';
 import type { Session } from '../session.ts';
-import { formatAge, formatKey, formatNumberOf } from '../text-form.ts';
-import { PROBLEM_SHAPE, rangeText } from './shapes.ts';
+import { formatAge, formatKey, formatNumberOf, rangeText } from '../text-form.ts';
+import { PROBLEM_SHAPE } from './shapes.ts';
 import { lockShape, SAFE_POINT_SHAPE, safePointRows, waitShape } from './txn-shapes.ts';
 
 /** One region that does not answer must not use up the deadline of the command. */
 const REGION_SHARE = 1 / 3;
 
-const LIST = { isList: true, isWatchable: true, modes: COMMON_MODES, mode: 'table' } as const;
+const LIST = { isList: true, isWatchable: true, modes: COMMON_MODES } as const;
 
 async function readLocks(session: Session, admin: AdminClient, options: LockListOptions): Promise<LockList> {
   const { timeoutMs, signal } = session.limits();
@@ -49,7 +49,7 @@ export async function checkTransactions(session: Session, admin: AdminClient): P
   return isHealthy ? EXIT_DONE : EXIT_NO;
 }
 
-async function showSafePoints(session: Session): Promise<ExitCode> {
+async function showSafePoints(session: Session): Promise<void> {
   const status = await (await session.admin()).transactions.status(session.limits());
   const { historyMs, versionedRegions, blockers } = status;
   await session.printer.list(SAFE_POINT_SHAPE, safePointRows(status), { historyMs, versionedRegions, blockers });
@@ -63,7 +63,6 @@ async function showSafePoints(session: Session): Promise<ExitCode> {
         : `nothing holds back the garbage collection: old values are kept for at most ${formatAge(historyMs)} in ${formatNumberOf(versionedRegions, 'region')}`,
     );
   }
-  return EXIT_DONE;
 }
 
 export function txnCommands(ctl: Command, app: App): void {
@@ -108,7 +107,6 @@ export function txnCommands(ctl: Command, app: App): void {
     run: async (session) => {
       const { waits } = await (await session.admin()).transactions.status(session.limits());
       await session.printer.list(waitShape(session.options.keyFormat), waits);
-      return EXIT_DONE;
     },
   });
   addCommand<object>(txn, app, {
@@ -127,7 +125,6 @@ export function txnCommands(ctl: Command, app: App): void {
     arguments: { service: 'its name, as "braid ctl txn safe-points" shows it' },
     examples: ['braid ctl txn release old-export', 'braid ctl txn release old-export --yes'],
     modes: COMMON_MODES,
-    mode: 'table',
     options: [flag('--yes', 'do not ask for confirmation'), reasonFlag()],
     task: ([service]) => `release the safe point of ${service}`,
     run: async (session, [service = ''], { yes }) => {

@@ -8,10 +8,10 @@ import type { ApplyOptions, DocumentInfo } from '../../client/admin/documents.ts
 import { parseFingerprint } from '../../meta/access.ts';
 import { checkName, filesOf, flagsOf } from '../cert/files.ts';
 import { type App, addCommand } from '../command.ts';
-import { flag, reasonFlag, span, type ExpectVersionFlag, expectVersionFlag } from '../common-options.ts';
+import { type ExpectVersionFlag, expectVersionFlag, flag, reasonFlag, repeated, span } from '../common-options.ts';
 import { confirmByName } from '../confirm.ts';
 import type { TlsFiles } from '../contexts.ts';
-import { EXIT_DONE, type ExitCode, EXIT_PARTLY } from '../exit-code.ts';
+import { type ExitCode, EXIT_PARTLY } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { COMMON_MODES } from '../output/mode.ts';
 import type { Session } from '../session.ts';
@@ -54,20 +54,17 @@ interface RevokeFlags extends ExpectVersionFlag {
 
 /** Certificates state their time of issue in whole seconds. */
 const ISSUE_TIME_STEP_MS = 1_000;
-const OUTPUT = { modes: COMMON_MODES, mode: 'table' } as const;
-const NAMED = { ...OUTPUT, arguments: { name: 'name of the user' } } as const;
+const NAMED = { modes: COMMON_MODES, arguments: { name: 'name of the user' } } as const;
 const WAITS =
   'The command waits up to five seconds for the stores. If some have not confirmed the change, it names them and exits with 2.';
 
-const collect = (text: string, before: readonly string[] | undefined): string[] => [...(before ?? []), text];
-
 const rightFlags = (): Option[] => [
-  new Option('--write <prefix>', 'a prefix that the user may read and write; may be repeated').argParser(collect),
-  new Option('--read <prefix>', 'a prefix that the user may only read; may be repeated').argParser(collect),
+  new Option('--write <prefix>', 'a prefix that the user may read and write; may be repeated').argParser(repeated),
+  new Option('--read <prefix>', 'a prefix that the user may only read; may be repeated').argParser(repeated),
   new Option(
     '--group <name>',
     'a task group that the user may run, if it may read the whole stream; may be repeated',
-  ).argParser(collect),
+  ).argParser(repeated),
 ];
 
 const issueFlags = (): Option[] => [
@@ -249,20 +246,16 @@ async function revokeCertificate(session: Session, text: string, { yes, force }:
 
 async function revokeUser(session: Session, document: DocumentInfo, flags: RevokeFlags): Promise<ExitCode> {
   const user = withVersion(userOf(document), flags);
-  const cutoffs = newestSeenOf(document) === undefined ? [] : [`${user.name}@${CUTOFF_NOW}`];
+  const cutoffs = user.acceptByName ? [`${user.name}@${CUTOFF_NOW}`] : [];
   const revoked = [...user.fingerprints, ...seenFingerprintsOf(document), ...cutoffs];
   const code = await change(session, { ...user, fingerprints: [], acceptByName: false }, revoked, {
     force: flags.force === true,
   });
-  if (cutoffs.length > 0) {
+  if (user.acceptByName) {
     // A certificate that is issued right after this command must not fall into the revoked second.
     await pause(ISSUE_TIME_STEP_MS);
     await session.printer.note(
       'every certificate of this user whose validity has begun is revoked; if your issuer backdates certificates, wait that long before you issue the next one',
-    );
-  } else if (user.acceptByName) {
-    await session.printer.note(
-      'this version of PD revokes only the certificates that it remembers, so do not accept this user by name again',
     );
   }
   return code;
@@ -343,7 +336,7 @@ export function userCommands(ctl: Command, app: App): void {
       }),
   });
   addCommand<object>(parent, app, {
-    ...OUTPUT,
+    modes: COMMON_MODES,
     isList: true,
     isWatchable: true,
     usage: 'list',
@@ -356,7 +349,6 @@ export function userCommands(ctl: Command, app: App): void {
         USER_SHAPE,
         documents.map((document) => shownUser(session, document)),
       );
-      return EXIT_DONE;
     },
   });
   addCommand<object>(parent, app, {
@@ -368,7 +360,6 @@ export function userCommands(ctl: Command, app: App): void {
     task: ([name]) => `show the user ${name}`,
     run: async (session, [name = '']) => {
       await printUser(session, await readUser(session, name));
-      return EXIT_DONE;
     },
   });
   addCommand<RightFlags & ExpectVersionFlag>(parent, app, {
@@ -386,7 +377,7 @@ export function userCommands(ctl: Command, app: App): void {
       change(session, withRights(session, await userToChange(session, name, flags), flags)),
   });
   addCommand<ExpectVersionFlag & Pick<RightFlags, 'group'>>(parent, app, {
-    ...OUTPUT,
+    modes: COMMON_MODES,
     usage: 'withdraw <name> [prefix]',
     summary: 'Remove a prefix or a task group from the rights of a user',
     arguments: { ...NAMED.arguments, prefix: 'the prefix, exactly as it was granted' },
@@ -396,7 +387,7 @@ export function userCommands(ctl: Command, app: App): void {
       'braid ctl user withdraw shop --group billing',
     ],
     options: [
-      new Option('--group <name>', 'a task group that the user may no longer run; may be repeated').argParser(collect),
+      new Option('--group <name>', 'a task group that the user may no longer run; may be repeated').argParser(repeated),
       expectVersionFlag('user'),
       reasonFlag(),
     ],
@@ -433,7 +424,7 @@ export function userCommands(ctl: Command, app: App): void {
     options: [
       new Option('--old', 'keep the newest certificate of the user').conflicts('certificate'),
       new Option('--certificate <file>', 'instead of a name: a certificate, or its SHA-256 fingerprint').argParser(
-        collect,
+        repeated,
       ),
       flag('--yes', 'do not ask before revoking a certificate that may belong to a server'),
       new Option('--force', 'revoke even a key that a running store or PD member uses'),

@@ -51,10 +51,7 @@ export async function startDemo(options: ConnectOptions, say: (line: string) => 
   const db = await connect({ ...options, name: 'demo', lazy: true });
   const admin = db.admin();
   const stopped = new AbortController();
-  let begin = (): void => undefined;
-  const begun = new Promise<void>((resolve) => {
-    begin = resolve;
-  });
+  const { promise: begun, resolve: begin } = Promise.withResolvers<void>();
 
   /** Until it has succeeded or, with `everyMs`, until the end. */
   const keepAt = async (what: string, work: (turn: number) => Promise<unknown>, everyMs?: number): Promise<void> => {

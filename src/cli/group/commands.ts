@@ -1,13 +1,11 @@
 /** `braid group`: looking at task groups and changing them. Running a task has a file of its own. */
 import type { Command } from 'commander';
-import { onAbort } from '../../base/abort.ts';
 import type { GroupDescription } from '../../client/group/groups.ts';
 import type { GroupStart } from '../../client/group/options.ts';
 import { type App, addCommand } from '../command.ts';
 import { flag, reasonFlag } from '../common-options.ts';
 import { confirmByName } from '../confirm.ts';
-import { EXIT_DONE, type ExitCode } from '../exit-code.ts';
-import { COMMON_MODES, LIST_MODES } from '../output/mode.ts';
+import { COMMON_MODES } from '../output/mode.ts';
 import type { Session } from '../session.ts';
 import { between } from '../watch.ts';
 import { createCommand, setCommand } from './config-commands.ts';
@@ -47,19 +45,15 @@ export function registerGroupCommands(program: Command, app: App): void {
     .description(
       'Run and manage task groups. The tasks of a group share the partitions of a stream and take over when one fails.',
     );
-  for (const add of [
-    runCommand,
-    createCommand,
-    setCommand,
-    listCommand,
-    describeCommand,
-    logCommand,
-    resetCommand,
-    evictCommand,
-    dropCommand,
-  ]) {
-    add(group, app);
-  }
+  runCommand(group, app);
+  createCommand(group, app);
+  setCommand(group, app);
+  listCommand(group, app);
+  describeCommand(group, app);
+  logCommand(group, app);
+  resetCommand(group, app);
+  evictCommand(group, app);
+  dropCommand(group, app);
 }
 
 function listCommand(group: Command, app: App): void {
@@ -67,26 +61,18 @@ function listCommand(group: Command, app: App): void {
     usage: 'list',
     summary: 'List groups with their state, tasks, lag and problems',
     examples: ['braid group list', 'braid group list --where state=degraded -w'],
-    modes: LIST_MODES,
-    mode: 'table',
     isList: true,
     isWatchable: true,
     task: () => 'list groups',
     run: async (session) => {
       await session.printer.list(GROUP_SHAPE, await (await session.admin()).groups.list(session.limits()));
-      return EXIT_DONE;
     },
   });
 }
 
 /** Each call has the whole of `--timeout`; if the user has named one, the watching ends with it too. */
 function watchLimits(session: Session): ReturnType<Session['limits']> {
-  const end = new AbortController();
-  onAbort(session.signal, () => end.abort());
-  if (session.isTimeoutGiven) {
-    setTimeout(() => end.abort(), session.leftMs).unref();
-  }
-  return { timeoutMs: session.options.timeout, signal: end.signal };
+  return { timeoutMs: session.options.timeout, signal: session.watchSignal() };
 }
 
 function describeCommand(group: Command, app: App): void {
@@ -97,7 +83,6 @@ function describeCommand(group: Command, app: App): void {
     arguments: NAME,
     examples: ['braid group describe orders', 'braid group describe orders -w'],
     modes: COMMON_MODES,
-    mode: 'table',
     isQuestion: true,
     options: [
       flag('-w, --watch', 'print the group again whenever it changes, until Ctrl-C or --timeout'),
@@ -110,8 +95,7 @@ function describeCommand(group: Command, app: App): void {
       const print = (found: GroupDescription): Promise<void> =>
         printer.single(descriptionOf(found, printer.mode === 'wide'));
       if (watch !== true) {
-        await print(await groups.describe(name, { ...session.limits(), kafka }));
-        return EXIT_DONE;
+        return print(await groups.describe(name, { ...session.limits(), kafka }));
       }
       let shown = '';
       for await (const found of groups.follow(name, { ...watchLimits(session), kafka })) {
@@ -122,7 +106,6 @@ function describeCommand(group: Command, app: App): void {
           shown = text;
         }
       }
-      return EXIT_DONE;
     },
   });
 }
@@ -134,7 +117,6 @@ function logCommand(group: Command, app: App): void {
     arguments: NAME,
     examples: ['braid group log orders -w', 'braid group log orders -o jsonl'],
     modes: ['table', 'jsonl'],
-    mode: 'table',
     isQuestion: true,
     options: [flag('-w, --watch', 'follow new messages until Ctrl-C or --timeout'), accessFlag()],
     task: ([name]) => `read the sync topic of group ${name}`,
@@ -143,7 +125,6 @@ function logCommand(group: Command, app: App): void {
       const limits = watch === true ? watchLimits(session) : session.limits();
       const pages = groups.messages(name, { ...limits, kafka, follow: watch === true });
       await session.printer.stream(MESSAGE_SHAPE, pages, true);
-      return EXIT_DONE;
     },
   });
 }
@@ -154,7 +135,7 @@ async function confirmed(
   flags: Confirmed,
   { name, plan, outcome }: { readonly name: string; readonly plan: string; readonly outcome: string },
   change: (limits: { readonly timeoutMs: number; readonly signal: AbortSignal }) => Promise<void>,
-): Promise<ExitCode> {
+): Promise<void> {
   await (await session.admin()).groups.get(name, session.limits());
   if (flags.dryRun === true) {
     await session.printer.note(plan);
@@ -164,7 +145,6 @@ async function confirmed(
     await change({ timeoutMs: session.options.timeout, signal: session.signal });
   }
   await session.printer.single(outcomeOf(name, flags.dryRun === true ? 'unchanged' : outcome));
-  return EXIT_DONE;
 }
 
 function resetCommand(group: Command, app: App): void {
@@ -176,7 +156,6 @@ function resetCommand(group: Command, app: App): void {
     arguments: NAME,
     examples: ['braid group reset orders --to earliest', 'braid group reset orders --to 15m --yes'],
     modes: COMMON_MODES,
-    mode: 'table',
     options: [
       flag('--to <start>', STARTS).argParser(startPoint).makeOptionMandatory(),
       ...confirmFlags(),
@@ -200,13 +179,11 @@ function evictCommand(group: Command, app: App): void {
     arguments: { ...NAME, task: 'task id or member id, as "group describe" shows them' },
     examples: ['braid group evict orders m-3', 'braid group evict orders m-3 --reason "its machine is gone"'],
     modes: COMMON_MODES,
-    mode: 'table',
     options: [reasonFlag(), accessFlag()],
     task: ([name, task]) => `evict ${task} from group ${name}`,
     run: async (session, [name = '', task = ''], { kafka }) => {
       await (await session.admin()).groups.evict(name, task, { ...session.limits(), kafka });
       await session.printer.single(outcomeOf(name, 'evicted'));
-      return EXIT_DONE;
     },
   });
 }
@@ -218,7 +195,6 @@ function dropCommand(group: Command, app: App): void {
     arguments: NAME,
     examples: ['braid group drop orders', 'braid group drop orders --keep-topics --yes'],
     modes: COMMON_MODES,
-    mode: 'table',
     options: [
       ...confirmFlags(),
       accessFlag(),

@@ -2,7 +2,6 @@
 import type { Command } from 'commander';
 import { type App, addCommand } from '../command.ts';
 import { choice, flag, reasonFlag, words } from '../common-options.ts';
-import { EXIT_DONE } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { COMMON_MODES } from '../output/mode.ts';
 import { GROUP_NAMES, settingFlag, settingsOf, wordOf } from './config-flags.ts';
@@ -21,7 +20,6 @@ export function createCommand(group: Command, app: App): void {
       'braid group create search --stream orders --from initial --load bytes --tasks-min 2',
     ],
     modes: COMMON_MODES,
-    mode: 'table',
     options: [...originFlags(), ...GROUP_NAMES.map(settingFlag), reasonFlag()],
     task: ([name]) => `create group ${name}`,
     run: async (session, [name = ''], flags) => {
@@ -30,7 +28,6 @@ export function createCommand(group: Command, app: App): void {
       await session.printer.single(
         definitionOf(await groups.create(name, { ...settingsOf(flags), stream, from, kafka, ...session.limits() })),
       );
-      return EXIT_DONE;
     },
   });
 }
@@ -43,7 +40,6 @@ export function setCommand(group: Command, app: App): void {
     arguments: { name: 'name of the group' },
     examples: ['braid group set orders --on-expired backfill', 'braid group set orders --unset load,tasks-min'],
     modes: COMMON_MODES,
-    mode: 'table',
     options: [
       ...GROUP_NAMES.map(settingFlag),
       flag('--unset <names>', 'settings to reset to their defaults, separated by commas').argParser(
@@ -66,7 +62,6 @@ export function setCommand(group: Command, app: App): void {
       if (changed.members.length > 0) {
         await session.printer.note('Running tasks keep their sink and settings until they are restarted.');
       }
-      return EXIT_DONE;
     },
   });
 }

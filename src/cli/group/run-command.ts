@@ -6,7 +6,6 @@ import { ALLOWED_SETTINGS, allowedOf } from '../../taskgroup/settings.ts';
 import { type App, addCommand } from '../command.ts';
 import { count, flag, revision } from '../common-options.ts';
 import { moment } from '../ctl/moment.ts';
-import { EXIT_DONE } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { packageVersion } from '../package-version.ts';
 import type { Session } from '../session.ts';
@@ -57,7 +56,6 @@ export function runCommand(group: Command, app: App): void {
       'braid group run orders --kafka broker:9092 --sink kafka://broker:9092/orders --format debezium',
     ],
     modes: ['jsonl'],
-    mode: 'jsonl',
     options: [
       ...originFlags(),
       flag('--workers <count>', 'number of tasks in this process; each has its own sink, and all share one core')
@@ -68,7 +66,6 @@ export function runCommand(group: Command, app: App): void {
     task: ([name]) => `run a task of group ${name}`,
     run: async (session, [name = ''], flags) => {
       await untilStopped(session, (stop) => runUntil(stop, session, name, flags));
-      return EXIT_DONE;
     },
   });
 }

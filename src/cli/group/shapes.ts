@@ -3,7 +3,7 @@ import { formatBytes, formatDurationMs } from '../../base/units.ts';
 import type { GroupDescription, GroupMessage, GroupSummary } from '../../client/group/groups.ts';
 import type { DeliveryFailure } from '../../meta/delivery-failure.ts';
 import type { TaskState } from '../../taskgroup/protocol/message.ts';
-import { type ListShape, type Section, section, type Single } from '../output/printer.ts';
+import { type ListShape, type Single, section, sectionIfAny } from '../output/printer.ts';
 import type { Column } from '../output/table.ts';
 import { GROUP_NAMES, settingText, wordOf } from './config-flags.ts';
 
@@ -90,9 +90,6 @@ function failureRows({ partitions, taskFailure }: GroupDescription): readonly Fa
   return [...rows.values()];
 }
 
-const sectionIfAny = <Row>(title: string, columns: readonly Column<Row>[], rows: readonly Row[]): Section[] =>
-  rows.length === 0 ? [] : [section(title, columns, rows)];
-
 export const definitionOf = ({
   name,
   createdMs,
@@ -124,21 +121,17 @@ export const descriptionOf = (group: GroupDescription, isWide: boolean): Single 
     { name: 'open offers', value: group.offers.length },
     { name: 'recommended tasks', value: group.recommendedTasks },
     { name: 'watermark', value: group.watermark ?? '', isWide: true },
-    ...(group.skipped === undefined
-      ? []
-      : [
-          { name: 'skipped records', value: group.skipped.count },
-          {
-            name: 'last skipped',
-            value: `${new Date(group.skipped.last.sinceMs).toISOString()} ${group.skipped.last.message}`,
-          },
-        ]),
+    { name: 'skipped records', value: group.skipped?.count },
+    {
+      name: 'last skipped',
+      value: group.skipped && `${new Date(group.skipped.last.sinceMs).toISOString()} ${group.skipped.last.message}`,
+    },
   ],
   sections: [
-    ...sectionIfAny('problems', PROBLEM_COLUMNS, group.problems),
-    ...sectionIfAny('failures', FAILURE_COLUMNS, failureRows(group)),
+    sectionIfAny('problems', PROBLEM_COLUMNS, group.problems),
+    sectionIfAny('failures', FAILURE_COLUMNS, failureRows(group)),
     section('tasks', TASK_COLUMNS, group.tasks),
-    ...sectionIfAny('offers', OFFER_COLUMNS, group.offers),
+    sectionIfAny('offers', OFFER_COLUMNS, group.offers),
     section(
       'partitions',
       PARTITION_COLUMNS.filter((column) => isWide || column.isWide !== true),

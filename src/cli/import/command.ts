@@ -4,7 +4,7 @@ import { type Command, InvalidArgumentError, Option } from 'commander';
 import { type App, addCommand } from '../command.ts';
 import { choice, count, flag, positive, words } from '../common-options.ts';
 import type { ExitCode } from '../exit-code.ts';
-import { UsageError } from '../failure.ts';
+import { UsageError, refuseTogether } from '../failure.ts';
 import { COMMON_MODES } from '../output/mode.ts';
 import type { Session } from '../session.ts';
 import { parseKey } from '../text-form.ts';
@@ -80,7 +80,6 @@ export function registerImportCommand(program: Command, app: App): void {
       'braid scan -o jsonl | braid import - --format rows --pd other:2379',
     ],
     modes: COMMON_MODES,
-    mode: 'table',
     options: [
       flag(
         '--format <format>',
@@ -193,7 +192,7 @@ export function formatOfName(file: string): ImportFormat | undefined {
 }
 
 function importFile(session: Session, file: string, flags: ImportFlags, formats: FormatFlags): Promise<ExitCode> {
-  const { valueColumns, valueAs, columns, header, headerRow, delimiter, trim } = flags;
+  const { valueColumns, valueAs, header, headerRow, delimiter } = flags;
   const keyColumns = flags.keyColumns?.map(parseKeyColumn);
   const keyColumn = flags.keyColumn ?? keyColumns?.[0]?.name;
   // Here --key-format describes the file, so it does not apply to the prefix.
@@ -229,9 +228,7 @@ function importFile(session: Session, file: string, flags: ImportFlags, formats:
   if (format !== 'rows' && !isForeign(format) && !mayBeDump && !mayBeMembers && keyColumn === undefined) {
     throw noKeyColumn();
   }
-  if (header === false && headerRow !== undefined) {
-    throw new UsageError('--no-header and --header-row cannot be used together', 'omit one of them');
-  }
+  refuseTogether({ '--no-header': header === false, '--header-row': headerRow });
   if (flags.print === true && flags.dryRun !== true) {
     throw new UsageError('--print shows entries instead of storing them', 'add --dry-run, or omit --print');
   }
@@ -241,22 +238,14 @@ function importFile(session: Session, file: string, flags: ImportFlags, formats:
   return runImport(session, {
     file,
     reading: {
-      format: flags.format,
+      ...flags,
       formatOfName: named,
       mayBeDump,
       mayBeMembers,
       keyColumn,
       keyColumns,
-      valueColumns,
-      columns,
-      header,
-      headerRow,
-      allowShortRows: flags.allowShortRows,
       encoding: flags.encoding === undefined ? undefined : encodingNamed(flags.encoding),
-      lineEnd: flags.lineEnd,
       delimiter: delimiter === undefined ? undefined : delimiterNamed(delimiter),
-      quote: flags.quote,
-      trim,
       recordCharsMax: LINE_BYTES_MAX,
     },
     mapping: { keyColumn: keyColumn ?? '', keyColumns, keyPrefix, valueColumns, valueAs },

@@ -76,16 +76,13 @@ export function findDelimiter(lines: readonly SourceLine[], dialect: Dialect, hi
 
 function judge(lines: readonly SourceLine[], dialect: Dialect, { keyColumn }: DelimiterHints): Candidate {
   const rows = new DelimitedReader(dialect).readAll(lines).filter((record) => record.type === 'fields');
-  const counts = new Map<number, number>();
-  for (const { fields } of rows) {
-    counts.set(fields.length, (counts.get(fields.length) ?? 0) + 1);
-  }
-  const [columns = 1, most = 0] = [...counts].toSorted(([, a], [, b]) => b - a)[0] ?? [];
+  const byLength = Map.groupBy(rows, ({ fields }) => fields.length);
+  const [columns = 1, most = []] = [...byLength].toSorted(([, a], [, b]) => b.length - a.length)[0] ?? [];
   return {
     delimiter: dialect.delimiter,
     columns,
     hasKeyColumn:
       !/^\d+$/.test(keyColumn) && rows.slice(0, HEADER_ROWS_MAX).some(({ fields }) => hasName(fields, keyColumn)),
-    isRegular: most >= rows.length * REGULAR_SHARE,
+    isRegular: most.length >= rows.length * REGULAR_SHARE,
   };
 }

@@ -104,7 +104,8 @@ export class DuplicateKeys {
       const to = (starts[part] as number)++;
       sorted.set(this.#entries.subarray(i * WORDS, (i + 1) * WORDS), to * WORDS);
     }
-    await writeAt(this.#scratch.handle, sorted, this.#scratchEntries * ENTRY_BYTES);
+    // This appends, because the reads of the file name their positions and leave its own position unchanged.
+    await this.#scratch.handle.writeFile(new Uint8Array(sorted.buffer));
     this.#scratchEntries += this.#length;
     this.#length = 0;
   }
@@ -217,13 +218,6 @@ const hasBit = (bits: Uint8Array | undefined, i: number): boolean =>
 
 function setBit(bits: Uint8Array, i: number): void {
   bits[i >>> 3] = (bits[i >>> 3] as number) | (1 << (i & 7));
-}
-
-async function writeAt(handle: FileHandle, words: Uint32Array, position: number): Promise<void> {
-  const bytes = Buffer.from(words.buffer, words.byteOffset, words.byteLength);
-  for (let at = 0; at < bytes.length;) {
-    at += (await handle.write(bytes, at, bytes.length - at, position + at)).bytesWritten;
-  }
 }
 
 async function readAt(handle: FileHandle, words: Uint32Array, position: number): Promise<void> {

@@ -4,7 +4,7 @@
  * begins, so the file is refused as a whole.
  */
 import { shapeOf, stringEnd } from '../../base/json-shape.ts';
-import { InputFileError } from '../failure.ts';
+import { InputFileError, messageOf } from '../failure.ts';
 import { compactJson, fieldsOf, isJsonSpace } from './json-text.ts';
 import { BLOCK_CHARS_MAX, COLUMNS_MAX, JSON_DEPTH_MAX, JSON_PARTS_MAX } from './limits.ts';
 import type { SourceLine } from './line-reader.ts';
@@ -42,7 +42,7 @@ export function jsonRecord(text: string, line: number): SourceRecord {
   } catch (error) {
     const odd = /[:[,]\s*(NaN|[-+]?Infinity|undefined|None|True|False)\b/.exec(text)?.[1];
     const hint = odd === undefined ? '' : ` (${odd} is not valid in JSON; write null or a string)`;
-    return notJson(line, `not JSON: ${error instanceof Error ? error.message : String(error)}${hint}`);
+    return notJson(line, `not JSON: ${messageOf(error)}${hint}`);
   }
   if (typeof value !== 'object' || value === null || Array.isArray(value)) {
     return notJson(line, 'this is JSON, but not an object');

@@ -16,12 +16,12 @@ const CLOSE_OBJECT = 0x7d;
 export const isJsonSpace = (code: number): boolean => code === 0x20 || code === 0x0a || code === 0x0d || code === 0x09;
 
 /**
- * Behind the object or array that a line begins with; `open` if it goes on in the next line, `broken` if it cannot,
- * because no text in quotes spans lines.
+ * Returns the offset after the object or array that begins at `from`. The result is `open` if the value continues in the next line,
+ * and `broken` if it cannot, because no quoted string spans lines.
  */
-export function firstValueEnd(line: string): number | 'open' | 'broken' {
+export function firstValueEnd(line: string, from: number = 0): number | 'open' | 'broken' {
   let depth = 0;
-  for (let at = 0; at < line.length;) {
+  for (let at = from; at < line.length;) {
     const code = line.charCodeAt(at);
     if (code === QUOTE) {
       at = stringEnd(line, at + 1);
@@ -63,21 +63,8 @@ function valueEnd(text: string, at: number): number {
     }
     return at;
   }
-  let depth = 0;
-  do {
-    const code = text.charCodeAt(at);
-    if (code === QUOTE) {
-      at = stringEnd(text, at + 1);
-      continue;
-    }
-    if (code === OPEN_OBJECT || code === OPEN_ARRAY) {
-      depth++;
-    } else if (code === CLOSE_OBJECT || code === CLOSE_ARRAY) {
-      depth--;
-    }
-    at++;
-  } while (depth > 0);
-  return at;
+  // The text is valid JSON, so the value ends in it.
+  return firstValueEnd(text, at) as number;
 }
 
 export interface JsonFields {

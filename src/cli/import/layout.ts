@@ -14,12 +14,12 @@ export interface LayoutOptions {
   /** The columns of an array key. The first is `keyColumn`. */
   readonly keyColumns?: readonly KeyColumn[] | undefined;
   /** Columns that make up the value; undefined means all of them. */
-  readonly valueColumns: readonly string[] | undefined;
-  readonly columns: readonly string[] | undefined;
+  readonly valueColumns?: readonly string[] | undefined;
+  readonly columns?: readonly string[] | undefined;
   /** Undefined lets the first rows decide. */
-  readonly header: boolean | undefined;
+  readonly header?: boolean | undefined;
   /** The line that has the names. */
-  readonly headerRow: number | undefined;
+  readonly headerRow?: number | undefined;
   /** Whether a row may lack its last columns, which are then empty. */
   readonly allowShortRows?: boolean | undefined;
 }

@@ -17,20 +17,20 @@ import type { ImportSource } from './source.ts';
 /** What the user says about the file; undefined is for the file to tell. */
 export interface ReadingOptions extends Omit<LayoutOptions, 'keyColumn'> {
   /** Undefined for rows, which say it themselves. */
-  readonly keyColumn: string | undefined;
-  readonly format: ImportFormat | undefined;
+  readonly keyColumn?: string | undefined;
+  readonly format?: ImportFormat | undefined;
   /** No flag asks for anything but the keys and values of a dump of etcd or Consul, so the file is tested for being one. */
   readonly mayBeDump?: boolean;
   /** The format is `json` and no flag names a column, so the file may be one JSON object of keys and values. */
   readonly mayBeMembers?: boolean;
   /** The format that the name of the file ends in. */
-  readonly formatOfName: ImportFormat | undefined;
-  readonly encoding: string | undefined;
-  readonly lineEnd: LineEnd | undefined;
-  readonly delimiter: string | undefined;
+  readonly formatOfName?: ImportFormat | undefined;
+  readonly encoding?: string | undefined;
+  readonly lineEnd?: LineEnd | undefined;
+  readonly delimiter?: string | undefined;
   /** Empty for none. */
-  readonly quote: string | undefined;
-  readonly trim: boolean | undefined;
+  readonly quote?: string | undefined;
+  readonly trim?: boolean | undefined;
   readonly recordCharsMax: number;
 }
 
@@ -128,7 +128,7 @@ function startsLikeConsul(
   return areConsulEntries(records);
 }
 
-type TableOptions = Partial<Pick<ReadingOptions, 'delimiter' | 'quote' | 'trim' | 'columns' | 'header' | 'headerRow'>>;
+type TableOptions = Pick<ReadingOptions, 'delimiter' | 'quote' | 'trim' | 'columns' | 'header' | 'headerRow'>;
 
 /** Call for JSON input. @throws UsageError */
 export function refuseTableOptions({ delimiter, quote, trim, columns, header, headerRow }: TableOptions): void {

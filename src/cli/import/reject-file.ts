@@ -2,7 +2,7 @@
 import type { FileHandle } from 'node:fs/promises';
 import { open } from 'node:fs/promises';
 import { KIB } from '../../base/units.ts';
-import { InputFileError } from '../failure.ts';
+import { unwritableFile } from '../failure.ts';
 import type { Reject } from './source-record.ts';
 
 /** Longest text of a rejected row. */
@@ -22,11 +22,7 @@ export class RejectFile {
     try {
       return new RejectFile(await open(path, 'w'));
     } catch (error) {
-      throw new InputFileError(
-        `${path} cannot be written: ${(error as NodeJS.ErrnoException).code ?? String(error)}`,
-        'name another file with --rejects',
-        { cause: error },
-      );
+      throw unwritableFile(path, error, 'name another file with --rejects');
     }
   }
 
@@ -42,9 +38,7 @@ export class RejectFile {
   flush(): Promise<void> {
     const text = this.#waiting;
     this.#waiting = '';
-    this.#tail = this.#tail.then(async () => {
-      await this.#handle.writeFile(text);
-    });
+    this.#tail = this.#tail.then(() => this.#handle.writeFile(text));
     // Who awaits the last flush learns of the failure; nobody else has to.
     this.#tail.catch(() => {});
     return this.#tail;

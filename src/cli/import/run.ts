@@ -90,20 +90,13 @@ function mappersOf(session: Session, job: ImportJob, nowMs: number): (reading: R
   const { keyFormat } = session.options;
   const valueAs = job.formats.hasValueAs === true ? job.mapping.valueAs : 'raw';
   const ofMembers = { keyColumn: 'key', valueAs, valueColumns: valueAs === 'json' ? undefined : ['value'] };
+  const ofTable = { ...job.mapping, ...limits, keyFormat: keyColumnFormat(job.formats) };
   return ({ format, layout, jsonForm }) =>
     format === 'rows'
       ? new DumpedRowMapper({ ...limits, keyPrefix, keyFormat, nowMs, layout })
       : format === 'etcd' || format === 'consul'
         ? new ForeignDumpMapper(format, { ...limits, keyPrefix, nowMs })
-        : new RowMapper(
-            {
-              ...job.mapping,
-              ...(jsonForm === 'members' && ofMembers),
-              ...limits,
-              keyFormat: keyColumnFormat(job.formats),
-            },
-            layout,
-          );
+        : new RowMapper({ ...ofTable, ...(jsonForm === 'members' && ofMembers) }, layout);
 }
 
 async function check(
@@ -133,13 +126,9 @@ async function check(
     await progress.clear();
   }
   const { reading, duplicates, rows, rejected, spacedKeys } = checked;
-  if (source.sizeBytes > 0) {
-    await session.printer.note(reading.remark);
-  }
-  if (reading.layout?.remark !== undefined) {
-    await session.printer.note(reading.layout.remark);
-  }
   const remarks = [
+    source.sizeBytes > 0 ? reading.remark : undefined,
+    reading.layout?.remark,
     ...formatRemarks(job.formats, reading),
     checked.mapper instanceof ForeignDumpMapper ? checked.mapper.remark : undefined,
   ];

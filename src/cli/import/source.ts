@@ -10,7 +10,7 @@ import { basename, join } from 'node:path';
 import { Readable, pipeline } from 'node:stream';
 import { createGunzip } from 'node:zlib';
 import { KIB } from '../../base/units.ts';
-import { InputFileError } from '../failure.ts';
+import { InputFileError, unreadableFile } from '../failure.ts';
 import type { CliIo } from '../io.ts';
 
 const READ_BYTES: number = 256 * KIB;
@@ -21,7 +21,6 @@ export interface ImportSource {
   readonly sizeBytes: number;
   /** Bytes that the latest reading has taken from the file so far. */
   readonly readBytes: number;
-  readonly isCompressed: boolean;
   /** The unpacked content from its beginning. */
   content(): AsyncIterable<Uint8Array>;
   /** Gives the file back and removes a copy. */
@@ -43,7 +42,7 @@ export async function openSource(
     await onFound();
     found = await spool(io.stdin, io.signal);
   } else {
-    const handle = await openForReading(file);
+    const handle = await open(file, 'r').catch((error: unknown) => Promise.reject(unreadableFile(file, error)));
     try {
       const stats = await handle.stat();
       if (stats.isDirectory()) {
@@ -86,19 +85,6 @@ const fileOf = (handle: FileHandle, sizeBytes: number, close: () => Promise<void
   read: async (part, position) => (await handle.read(part, 0, part.length, position)).bytesRead,
   close,
 });
-
-async function openForReading(file: string): Promise<FileHandle> {
-  try {
-    return await open(file, 'r');
-  } catch (error) {
-    const code = (error as NodeJS.ErrnoException).code ?? String(error);
-    throw new InputFileError(
-      `${file} cannot be read: ${code === 'ENOENT' ? 'there is no such file' : code}`,
-      'check the path',
-      { cause: error },
-    );
-  }
-}
 
 class FileSource implements ImportSource {
   readonly #file: OpenFile;
@@ -229,7 +215,9 @@ export async function openScratchFile(): Promise<{ readonly handle: FileHandle; 
 /** Ends with the signal also while nothing comes. */
 async function* untilAborted<T>(source: AsyncIterable<T>, signal: AbortSignal): AsyncGenerator<T, void, undefined> {
   const iterator = source[Symbol.asyncIterator]();
-  const { promise, reject } = withRejection();
+  const { promise, reject } = Promise.withResolvers<never>();
+  // Nothing waits for the promise between two reads.
+  promise.catch(() => {});
   const onAbort = (): void => reject(signal.reason);
   signal.addEventListener('abort', onAbort, { once: true });
   try {
@@ -248,16 +236,6 @@ async function* untilAborted<T>(source: AsyncIterable<T>, signal: AbortSignal): 
       void iterator.return?.();
     }
   }
-}
-
-function withRejection(): { readonly promise: Promise<never>; readonly reject: (reason: unknown) => void } {
-  let reject: (reason: unknown) => void = () => {};
-  const promise = new Promise<never>((_, fail) => {
-    reject = fail;
-  });
-  // Nobody waits for it between two readings.
-  promise.catch(() => {});
-  return { promise, reject };
 }
 
 /** Forms that people try to import, by their first bytes; with the way to text. */

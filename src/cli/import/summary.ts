@@ -1,7 +1,8 @@
 /** What an import tells at its end, and how it prints entries that a dry run does not store. */
+import { sectionIfAny } from '../output/printer.ts';
+import type { Column } from '../output/table.ts';
 import { showValue, formatAge, formatCount, formatKey } from '../text-form.ts';
 import { toJsonLine } from '../output/document.ts';
-import { section } from '../output/printer.ts';
 import type { Session } from '../session.ts';
 import type { Loader } from './loader.ts';
 import type { Row } from './row-mapper.ts';
@@ -55,13 +56,22 @@ export function entryOf(session: Session, { key, value, expireAtMs }: Row): obje
 
 export const entryLine = (session: Session, row: Row): string => toJsonLine(entryOf(session, row));
 
+const entryColumns = ({ options }: Session): readonly Column<Row>[] => [
+  { head: 'key', cell: ({ key }) => formatKey(key, options.keyFormat) },
+  { head: 'value', cell: ({ value }) => cut(showValue(value, options.valueFormat).text) },
+];
+
+const REJECT_COLUMNS: readonly Column<Reject>[] = [
+  { head: 'line', cell: ({ line }) => line, align: 'right' },
+  { head: 'code', cell: ({ code }) => code },
+  { head: 'reason', cell: ({ reason }) => reason },
+];
+
 export async function printSummary(session: Session, ending: Ending): Promise<void> {
   const { file, tally, loader, expired, elapsedMs, isDryRun, isComplete, entries } = ending;
   const rowsPerSecond = elapsedMs > 0 ? Math.round((loader.writtenRows / elapsedMs) * 1000) : 0;
   const byCode = [...tally.byCode].toSorted(([, a], [, b]) => b - a);
   const shown = tally.kept.slice(0, REJECTS_SHOWN_MAX);
-  const optional = (name: string, count: number): { name: string; value: string }[] =>
-    count === 0 ? [] : [{ name, value: formatCount(count) }];
   await session.printer.single({
     document: {
       kind: 'ImportSummary',
@@ -85,41 +95,26 @@ export async function printSummary(session: Session, ending: Ending): Promise<vo
       { name: 'rows', value: formatCount(tally.rows) },
       { name: isDryRun ? 'would store' : 'stored', value: formatCount(loader.writtenRows) },
       { name: 'refused', value: formatCount(tally.rejected) },
-      ...optional('replaced', tally.replaced),
-      ...optional('expired', expired),
+      { name: 'replaced', value: tally.replaced === 0 ? undefined : formatCount(tally.replaced) },
+      { name: 'expired', value: expired === 0 ? undefined : formatCount(expired) },
       { name: 'time', value: formatAge(elapsedMs) },
       { name: 'rows per second', value: formatCount(rowsPerSecond) },
     ],
     sections: [
-      ...(entries.length === 0
-        ? []
-        : [
-            section(
-              loader.writtenRows > entries.length
-                ? `Entries, the first ${entries.length} (all of them with --print)`
-                : 'Entries',
-              [
-                { head: 'key', cell: (row: Row) => formatKey(row.key, session.options.keyFormat) },
-                { head: 'value', cell: (row: Row) => cut(showValue(row.value, session.options.valueFormat).text) },
-              ],
-              entries,
-            ),
-          ]),
-      ...(tally.rejected === 0
-        ? []
-        : [
-            section(
-              tally.rejected > shown.length
-                ? `Refused rows, the first ${shown.length} (all of them with --rejects FILE)`
-                : 'Refused rows',
-              [
-                { head: 'line', cell: (reject: Reject) => reject.line, align: 'right' },
-                { head: 'code', cell: (reject: Reject) => reject.code },
-                { head: 'reason', cell: (reject: Reject) => reject.reason },
-              ],
-              shown,
-            ),
-          ]),
+      sectionIfAny(
+        loader.writtenRows > entries.length
+          ? `Entries, the first ${entries.length} (all of them with --print)`
+          : 'Entries',
+        entryColumns(session),
+        entries,
+      ),
+      sectionIfAny(
+        tally.rejected > shown.length
+          ? `Refused rows, the first ${shown.length} (all of them with --rejects FILE)`
+          : 'Refused rows',
+        REJECT_COLUMNS,
+        shown,
+      ),
     ],
   });
 }

@@ -2,7 +2,7 @@
 import type { Command } from 'commander';
 import { type App, addCommand } from '../command.ts';
 import { flag, span } from '../common-options.ts';
-import { EXIT_DONE, EXIT_NO } from '../exit-code.ts';
+import { EXIT_DONE } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { COMMON_MODES, DATA_MODES } from '../output/mode.ts';
 import { formatAge, formatKey } from '../text-form.ts';
@@ -29,7 +29,7 @@ export function incrCommand(program: Command, app: App): Command {
         );
       }
       const raw = keyArgument(session, text as string);
-      const value = await (await session.db()).increment(raw, Number(amount), ttl === undefined ? {} : { ttlMs: ttl });
+      const value = await (await session.db()).increment(raw, Number(amount), { ttlMs: ttl });
       const key = formatKey(raw, session.options.keyFormat);
       await session.printer.single({
         document: { kind: 'IncrementResult', key, value },
@@ -39,7 +39,6 @@ export function incrCommand(program: Command, app: App): Command {
         ],
         raw: `${value}\n`,
       });
-      return EXIT_DONE;
     },
   });
 }
@@ -52,7 +51,6 @@ export function touchCommand(program: Command, app: App): Command {
     arguments: { key: 'the key' },
     examples: ['braid touch session:9 --ttl 30m', 'braid touch session:9 --persist'],
     modes: COMMON_MODES,
-    mode: 'table',
     options: [ttlFlag(), flag('--persist', 'remove the time to live, so that the key never expires')],
     task: ([key]) => `touch ${typed(key)}`,
     run: async (session, [text], { ttl, persist }) => {
@@ -65,12 +63,14 @@ export function touchCommand(program: Command, app: App): Command {
       const raw = keyArgument(session, text as string);
       const key = formatKey(raw, session.options.keyFormat);
       if (!(await (await session.db()).touch(raw, ttl ?? Infinity))) {
-        await absent(session, 'TouchResult', key);
-        return EXIT_NO;
+        return absent(session, 'TouchResult', key);
       }
-      await mutation(session, { kind: 'TouchResult', key, found: true, expires: ttl !== undefined, ttlMs: ttl }, [
-        ttl === undefined ? `${key} never expires` : `${key} expires in ${formatAge(ttl)}`,
-      ]);
+      const sentence = ttl === undefined ? `${key} never expires` : `${key} expires in ${formatAge(ttl)}`;
+      await mutation(
+        session,
+        { kind: 'TouchResult', key, found: true, expires: ttl !== undefined, ttlMs: ttl },
+        sentence,
+      );
       return EXIT_DONE;
     },
   });

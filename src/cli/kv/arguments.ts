@@ -3,7 +3,8 @@ import { EMPTY_BYTES, compareBytes, endOfPrefix, utf8 } from '../../base/bytes.t
 import { type KeyRange, formatRange } from '../../base/key-range.ts';
 import { ENTRY_BYTES_MAX, KEY_BYTES_MAX } from '../../client/core/defaults.ts';
 import { EntryTooLargeError, InvalidArgumentError } from '../../client/core/errors.ts';
-import { UsageError } from '../failure.ts';
+import { type BoundFlags, refuseEmptyBounds } from '../empty-bounds.ts';
+import { UsageError, refuseTogether } from '../failure.ts';
 import { readAll } from '../io.ts';
 import type { Session } from '../session.ts';
 import { parseKey } from '../text-form.ts';
@@ -61,6 +62,16 @@ export async function valueArgument(session: Session, key: Uint8Array, text: str
   return value;
 }
 
+/** Returns the range of `--prefix`, `--start` and `--end`. An empty bound needs `--allow-empty`. */
+export function rangeOfFlags(session: Session, flags: BoundFlags): KeyRange {
+  const { prefix, start, end } = flags;
+  if (prefix !== undefined && (start ?? end) !== undefined) {
+    throw new UsageError('--prefix cannot be used together with --start or --end', 'omit one of them');
+  }
+  refuseEmptyBounds(flags);
+  return rangeArgument(session, start, end, prefix);
+}
+
 /** The range of START, END and `--prefix`; undefined and empty ends are open. Refuses ranges that hold no key. */
 export function rangeArgument(
   session: Session,
@@ -70,9 +81,7 @@ export function rangeArgument(
 ): KeyRange {
   const format = session.options.keyFormat;
   if (prefix !== undefined) {
-    if (start !== undefined) {
-      throw new UsageError('START and --prefix cannot be used together', 'omit one of them');
-    }
+    refuseTogether({ START: start, '--prefix': prefix });
     const bytes = requireKeyLength(parseKey(prefix, format), 'the prefix');
     return { start: bytes, end: endOfPrefix(bytes) };
   }

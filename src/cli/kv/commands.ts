@@ -23,23 +23,18 @@ import { countCommand } from './count-command.ts';
 import { type ReadFlags, readFlags, readingDb } from './read-flags.ts';
 
 export function registerKvCommands(program: Command, app: App): void {
-  const groups = [
-    getCommand,
-    putCommand,
-    delCommand,
-    casCommand,
-    txnCommand,
-    scanCommand,
-    countCommand,
-    watchCommand,
-    ttlCommand,
-    touchCommand,
-    incrCommand,
-    lockCommand,
-  ];
-  for (const register of groups) {
-    register(program, app);
-  }
+  getCommand(program, app);
+  putCommand(program, app);
+  delCommand(program, app);
+  casCommand(program, app);
+  txnCommand(program, app);
+  scanCommand(program, app);
+  countCommand(program, app);
+  watchCommand(program, app);
+  ttlCommand(program, app);
+  touchCommand(program, app);
+  incrCommand(program, app);
+  lockCommand(program, app);
 }
 
 /** A value on stdout as it is; on a terminal the prompt must not follow it in the same line. */
@@ -64,8 +59,7 @@ function getCommand(program: Command, app: App): Command {
       const { value, details } = await readEntry(await readingDb(session, options), key, options.details ?? false);
       const keyText = formatKey(key, session.options.keyFormat);
       if (value === undefined) {
-        await absent(session, 'Value', keyText);
-        return EXIT_NO;
+        return absent(session, 'Value', keyText);
       }
       const shown = showValue(value, session.options.valueFormat);
       await session.printer.single({
@@ -81,12 +75,8 @@ function getCommand(program: Command, app: App): Command {
         fields: [
           { name: 'key', value: keyText },
           { name: 'value', value: shown.text },
-          ...(details === undefined
-            ? []
-            : [
-                { name: 'revision', value: details.revision ?? '(none)' },
-                { name: 'expires', value: details.expireAt ?? 'never' },
-              ]),
+          { name: 'revision', value: details && (details.revision ?? '(none)') },
+          { name: 'expires', value: details && (details.expireAt ?? 'never') },
           { name: 'encoding', value: shown.encoding, isWide: true },
           { name: 'size', value: value.length, isWide: true },
         ],
@@ -122,20 +112,16 @@ function putCommand(program: Command, app: App): Command {
     arguments: { key: 'the key', value: 'the value as text, or - to read it from stdin' },
     examples: ['braid put user:1 Ada', 'braid put image:7 - < seven.png', 'braid put session:9 open --ttl 30m'],
     modes: COMMON_MODES,
-    mode: 'table',
     options: [ttlFlag(), flag('--if-absent', 'only if the key has no value; exit code 5 otherwise')],
     task: ([key]) => `put ${typed(key)}`,
     run: async (session, [text, valueText], options) => {
       const key = keyArgument(session, text as string);
       const value = await valueArgument(session, key, valueText as string);
-      const { written } = await (await session.db()).put(key, value, {
-        ...(options.ttl === undefined ? {} : { ttlMs: options.ttl }),
-        ifAbsent: options.ifAbsent ?? false,
-      });
+      const db = await session.db();
+      const { written } = await db.put(key, value, { ttlMs: options.ttl, ifAbsent: options.ifAbsent ?? false });
       const keyText = formatKey(key, session.options.keyFormat);
-      await mutation(session, { kind: 'PutResult', key: keyText, written, sizeBytes: value.length }, [
-        written ? `stored ${keyText}` : `not stored: ${keyText} already has a value`,
-      ]);
+      const sentence = written ? `stored ${keyText}` : `not stored: ${keyText} already has a value`;
+      await mutation(session, { kind: 'PutResult', key: keyText, written, sizeBytes: value.length }, sentence);
       return written ? EXIT_DONE : EXIT_NO;
     },
   });
@@ -157,7 +143,6 @@ function casCommand(program: Command, app: App): Command {
     arguments: { key: 'the key', new: 'the new value, or - to read it from stdin' },
     examples: ['braid cas counter --expect 41 42', 'braid cas lock:report --absent worker-3 --ttl 30s'],
     modes: COMMON_MODES,
-    mode: 'table',
     options: [
       flag('--expect <value>', 'the expected current value'),
       flag('--absent', 'expect the key to have no value'),
@@ -178,18 +163,13 @@ function casCommand(program: Command, app: App): Command {
       const key = keyArgument(session, text as string);
       const value = await valueArgument(session, key, next as string);
       const db = await session.db();
-      const change = { value, ...(options.ttl === undefined ? {} : { ttlMs: options.ttl }) };
-      const {
-        swapped,
-        previous,
-        ...now
-      }: CompareAndSwapResult<Uint8Array> & { readonly revision?: bigint | undefined } = await (options.ifRevision ===
-      undefined
-        ? db.compareAndSwap(key, {
-            expected: options.expect === undefined ? undefined : utf8(options.expect),
-            ...change,
-          })
-        : db.compareAndSwap(key, { ifRevision: options.ifRevision, ...change }));
+      const { ifRevision, ttl: ttlMs } = options;
+      const expected = options.expect === undefined ? undefined : utf8(options.expect);
+      const result: CompareAndSwapResult<Uint8Array> & { readonly revision?: bigint | undefined } =
+        ifRevision === undefined
+          ? await db.compareAndSwap(key, { expected, value, ttlMs })
+          : await db.compareAndSwap(key, { ifRevision, value, ttlMs });
+      const { swapped, previous } = result;
       const keyText = formatKey(key, session.options.keyFormat);
       const shown = previous === undefined ? undefined : showValue(previous, session.options.valueFormat);
       await session.printer.single({
@@ -198,13 +178,13 @@ function casCommand(program: Command, app: App): Command {
           key: keyText,
           swapped,
           ...(shown === undefined ? { previous: null } : { previous: shown.text, previousEncoding: shown.encoding }),
-          ...(now.revision === undefined ? {} : { revision: String(now.revision) }),
+          revision: result.revision?.toString(),
         },
         fields: [
           { name: 'key', value: keyText },
           { name: 'swapped', value: swapped ? 'yes' : 'no' },
           { name: 'previous', value: shown === undefined ? '(absent)' : shown.text },
-          ...(now.revision === undefined ? [] : [{ name: 'revision', value: String(now.revision) }]),
+          { name: 'revision', value: result.revision?.toString() },
         ],
       });
       return swapped ? EXIT_DONE : EXIT_NO;
@@ -220,7 +200,6 @@ function ttlCommand(program: Command, app: App): Command {
     arguments: { key: 'the key' },
     examples: ['braid ttl session:9', 'braid ttl session:9 -o json'],
     modes: DATA_MODES,
-    mode: 'table',
     options: readFlags(),
     task: ([key]) => `read the time to live of ${typed(key)}`,
     run: async (session, [text], options) => {
@@ -228,8 +207,7 @@ function ttlCommand(program: Command, app: App): Command {
       const keyText = formatKey(key, session.options.keyFormat);
       const ttlMs = await (await readingDb(session, options)).ttl(key);
       if (ttlMs === undefined) {
-        await absent(session, 'TimeToLive', keyText);
-        return EXIT_NO;
+        return absent(session, 'TimeToLive', keyText);
       }
       const isEndless = ttlMs === Infinity;
       await session.printer.single({
@@ -238,7 +216,7 @@ function ttlCommand(program: Command, app: App): Command {
           key: keyText,
           found: true,
           expires: !isEndless,
-          ...(isEndless ? {} : { ttlMs }),
+          ttlMs: isEndless ? undefined : ttlMs,
         },
         fields: [
           { name: 'key', value: keyText },

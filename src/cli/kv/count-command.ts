@@ -3,7 +3,6 @@ import type { Command } from 'commander';
 import { type App, addCommand } from '../command.ts';
 import { flag } from '../common-options.ts';
 import { refuseEmptyBound } from '../empty-bounds.ts';
-import { EXIT_DONE } from '../exit-code.ts';
 import { DATA_MODES } from '../output/mode.ts';
 import { rangeArgument } from './arguments.ts';
 import { type ReadFlags, readFlags, readingDb } from './read-flags.ts';
@@ -17,7 +16,6 @@ export function countCommand(program: Command, app: App): Command {
     arguments: { start: 'first key', end: 'end of the range, exclusive' },
     examples: ['braid count', 'braid count --prefix user: -o raw', 'braid count a b -o json'],
     modes: DATA_MODES,
-    mode: 'table',
     options: [flag('--prefix <prefix>', 'count the keys with this prefix, instead of START and END'), ...readFlags()],
     task: () => 'count the range',
     run: async (session, [start, end], flags) => {
@@ -35,7 +33,6 @@ export function countCommand(program: Command, app: App): Command {
         ],
         raw: `${keys}\n`,
       });
-      return EXIT_DONE;
     },
   });
 }

@@ -6,14 +6,14 @@ import type { DeleteRangeProgress } from '../../client/kv/kv-types.ts';
 import { addCommand, type App } from '../command.ts';
 import { flag } from '../common-options.ts';
 import { confirmByName } from '../confirm.ts';
-import { allowEmptyFlag, type BoundFlags, refuseEmptyBounds } from '../empty-bounds.ts';
+import { allowEmptyFlag, type BoundFlags } from '../empty-bounds.ts';
 import { EXIT_DONE, EXIT_NO, type ExitCode } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { COMMON_MODES } from '../output/mode.ts';
 import { ProgressLine } from '../output/progress.ts';
 import type { Session } from '../session.ts';
 import { formatKey, formatNumberOf } from '../text-form.ts';
-import { EMPTY_KEY_RANGE, rangeArgument, storedKeyArgument } from './arguments.ts';
+import { EMPTY_KEY_RANGE, rangeOfFlags, storedKeyArgument } from './arguments.ts';
 import { emptyKeyFlag, mutation, revisionFlag, typed } from './key-command.ts';
 
 interface DelFlags extends BoundFlags {
@@ -37,7 +37,6 @@ export function delCommand(program: Command, app: App): Command {
       'braid del --start log/2024 --end log/2025 --yes',
     ],
     modes: COMMON_MODES,
-    mode: 'table',
     options: [
       revisionFlag(),
       emptyKeyFlag(),
@@ -66,14 +65,14 @@ async function deleteKey(session: Session, text: string, flags: DelFlags): Promi
   const keyText = formatKey(key, session.options.keyFormat);
   if (ifRevision !== undefined) {
     const { deleted, revision: current } = await db.delete(key, { ifRevision });
-    const found = current === undefined ? {} : { revision: String(current) };
-    await mutation(session, { kind: 'DeleteResult', key: keyText, deleted, ...found }, [
-      deleted ? `deleted ${keyText}` : `not deleted: ${keyText} has no value with revision ${ifRevision}`,
-    ]);
+    const sentence = deleted
+      ? `deleted ${keyText}`
+      : `not deleted: ${keyText} has no value with revision ${ifRevision}`;
+    await mutation(session, { kind: 'DeleteResult', key: keyText, deleted, revision: current?.toString() }, sentence);
     return deleted ? EXIT_DONE : EXIT_NO;
   }
   await (key.length === 0 ? db.deleteRange(EMPTY_KEY_RANGE) : db.delete(key));
-  await mutation(session, { kind: 'DeleteResult', key: keyText }, [`deleted ${keyText}`]);
+  await mutation(session, { kind: 'DeleteResult', key: keyText }, `deleted ${keyText}`);
   return EXIT_DONE;
 }
 
@@ -85,11 +84,7 @@ function rangeOf(session: Session, flags: DelFlags): KeyRange {
   if ((ifRevision ?? emptyKey) !== undefined) {
     throw new UsageError('--if-revision and --empty-key apply to a key, and not to a range', 'omit that flag');
   }
-  if (prefix !== undefined && (start ?? end) !== undefined) {
-    throw new UsageError('--prefix cannot be used together with --start or --end', 'omit one of them');
-  }
-  refuseEmptyBounds(flags);
-  return rangeArgument(session, start, end, prefix);
+  return rangeOfFlags(session, flags);
 }
 
 async function countKeys(db: Braid, range: KeyRange, line: ProgressLine): Promise<number> {
@@ -103,7 +98,7 @@ async function countKeys(db: Braid, range: KeyRange, line: ProgressLine): Promis
   return count;
 }
 
-async function deleteRange(session: Session, flags: DelFlags): Promise<ExitCode> {
+async function deleteRange(session: Session, flags: DelFlags): Promise<void> {
   const range = rangeOf(session, flags);
   const { keyFormat, timeout, quiet } = session.options;
   const db = (await session.db()).with({ timeoutMs: timeout });
@@ -113,8 +108,7 @@ async function deleteRange(session: Session, flags: DelFlags): Promise<ExitCode>
   const where = `in ${formatRange(range)}`;
   if (flags.dryRun === true) {
     const keys = await countKeys(db, range, new ProgressLine(session.io.stderr, quiet));
-    await mutation(session, { ...document, keys, regions }, [`would delete ${formatNumberOf(keys, 'key')} ${where}`]);
-    return EXIT_DONE;
+    return mutation(session, { ...document, keys, regions }, `would delete ${formatNumberOf(keys, 'key')} ${where}`);
   }
   const plan = `This permanently deletes all keys ${where}, which spans ${formatNumberOf(regions, 'region')}.`;
   await confirmByName(session, plan, 'delete', flags.yes);
@@ -140,8 +134,6 @@ async function deleteRange(session: Session, flags: DelFlags): Promise<ExitCode>
   }
   await drawn.then(() => line.clear());
   const keys = progress?.keysDeleted;
-  await mutation(session, { ...document, keys, regions: progress?.regionsDone }, [
-    `deleted ${keys === undefined ? 'all keys' : formatNumberOf(keys, 'key')} ${where}`,
-  ]);
-  return EXIT_DONE;
+  const sentence = `deleted ${keys === undefined ? 'all keys' : formatNumberOf(keys, 'key')} ${where}`;
+  await mutation(session, { ...document, keys, regions: progress?.regionsDone }, sentence);
 }

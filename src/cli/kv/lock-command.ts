@@ -49,7 +49,6 @@ export function lockCommand(program: Command, app: App): Command {
     arguments: { name: 'the key under which the lock is stored', command: 'the program and its arguments, after --' },
     examples: ['braid lock locks/migrate -- npm run migrate', 'braid lock locks/report --no-wait -- ./report.sh'],
     modes: ['table'],
-    mode: 'table',
     options: [
       flag('--ttl <duration>', 'how long the lock outlives this process if it dies')
         .default(TTL_MS_DEFAULT, '10s')

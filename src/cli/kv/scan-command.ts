@@ -11,7 +11,6 @@ import type { DetailedEntry, KeyValue, ScanOptions } from '../../client/kv/kv-ty
 import { type App, addCommand } from '../command.ts';
 import { count, flag, positive } from '../common-options.ts';
 import { refuseEmptyBound } from '../empty-bounds.ts';
-import { EXIT_DONE } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { DATA_MODES, isMachineMode } from '../output/mode.ts';
 import type { ListShape } from '../output/printer.ts';
@@ -124,7 +123,6 @@ export function scanCommand(program: Command, app: App): Command {
       'braid scan --prefix session: -o jsonl | braid import - --format rows --context other',
     ],
     modes: [...DATA_MODES, 'name', 'csv'],
-    mode: 'table',
     options: [
       flag('--prefix <prefix>', 'scan the keys with this prefix, instead of START and END'),
       flag('--limit <count>', 'maximum number of entries').argParser(positive),
@@ -152,8 +150,8 @@ export function scanCommand(program: Command, app: App): Command {
         reverse: flags.reverse ?? false,
         // A scan may take long; what must not take long is each of its pages.
         timeoutMs: session.options.timeout,
-        ...(flags.limit === undefined ? {} : { limit: flags.limit }),
-        ...(flags.pageSize === undefined ? {} : { pageSize: flags.pageSize }),
+        limit: flags.limit,
+        pageSize: flags.pageSize,
       };
       const isExpirySaid = !keysOnly && (isCsv || isMachineMode(session.printer.mode));
       const blocks = blocksOf(db, range, options, hasDetails || isExpirySaid);
@@ -164,7 +162,6 @@ export function scanCommand(program: Command, app: App): Command {
       } else if (session.io.stdout.isTerminal) {
         await session.printer.note(formatNumberOf(found, 'entry', 'entries'));
       }
-      return EXIT_DONE;
     },
   });
 }

@@ -10,8 +10,7 @@ import { type App, addCommand } from '../command.ts';
 import { choice, flag, positive, revision } from '../common-options.ts';
 import { moment } from '../ctl/moment.ts';
 import { refuseEmptyBound } from '../empty-bounds.ts';
-import { EXIT_DONE } from '../exit-code.ts';
-import { UsageError } from '../failure.ts';
+import { UsageError, refuseTogether } from '../failure.ts';
 import type { ListShape } from '../output/printer.ts';
 import { packageVersion } from '../package-version.ts';
 import type { Session } from '../session.ts';
@@ -126,9 +125,7 @@ async function watchedRange(
     refuseEmptyBound('PREFIX', prefix);
     return rangeArgument(session, undefined, undefined, prefix);
   }
-  if (prefix !== undefined) {
-    throw new UsageError('PREFIX and --stream cannot be used together', 'omit one of them');
-  }
+  refuseTogether({ PREFIX: prefix, '--stream': stream });
   const { streams } = await session.admin();
   return (await streams.get(stream, session.limits())).range;
 }
@@ -200,7 +197,6 @@ export function watchCommand(program: Command, app: App): Command {
       'braid watch --since 5m --limit 10',
     ],
     modes: ['table', 'wide', 'jsonl', 'raw', 'name'],
-    mode: 'table',
     options: [
       flag('--stream <name>', 'watch the keys of this stream, instead of PREFIX'),
       flag('--key <key>', 'watch this one key, instead of PREFIX'),
@@ -245,7 +241,6 @@ export function watchCommand(program: Command, app: App): Command {
       } else {
         await printRecords(session, String(db.admin().clusterId), flags, found);
       }
-      return EXIT_DONE;
     },
   });
 }

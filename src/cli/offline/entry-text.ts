@@ -13,7 +13,7 @@ import {
   RecordError,
   type WriteOp,
 } from '../../offline/formats.ts';
-import { formatCount, formatEnd, formatKey, formatStart, type KeyFormat } from '../text-form.ts';
+import { type KeyFormat, boundsObject, formatCount, formatEnd, formatKey, formatStart } from '../text-form.ts';
 
 /** Operations of one entry that a table shows; documents have all of them. */
 const OPS_SHOWN_MAX = 4;
@@ -75,11 +75,7 @@ function opObject(op: WriteOp, format: KeyFormat): object {
         ...(op.expireAtMs === 0 ? {} : { expireAt: moment(op.expireAtMs) }),
       };
     case 'delete-range':
-      return {
-        type: op.type,
-        startKey: op.range.start.length === 0 ? null : formatKey(op.range.start, format),
-        endKey: op.range.end.length === 0 ? null : formatKey(op.range.end, format),
-      };
+      return { type: op.type, ...boundsObject(op.range, format) };
     case 'compare-and-swap':
       return {
         type: op.type,

@@ -1,6 +1,7 @@
 /** `braid offline inspect`: what the directory of a process that does not run holds. */
 import { type Command, InvalidArgumentError } from 'commander';
 import { regionId } from '../../base/ids.ts';
+import type { KeyRange } from '../../base/key-range.ts';
 import { formatBytes } from '../../base/units.ts';
 import { type Engine, IDENT_FORMAT, loadGroup, loadGroupRegions } from '../../offline/formats.ts';
 import { countLocks, walkValues } from '../../storage/record-walk.ts';
@@ -8,15 +9,16 @@ import { type App, addCommand } from '../command.ts';
 import { flag } from '../common-options.ts';
 import { EXIT_DONE, EXIT_NO, type ExitCode } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
-import { isMachineMode, LIST_MODES } from '../output/mode.ts';
-import { type Field, type ListShape, section, type Single } from '../output/printer.ts';
+import { isMachineMode } from '../output/mode.ts';
+import { type Field, type ListShape, type Single, section, sectionIfAny } from '../output/printer.ts';
 import { ProgressLine } from '../output/progress.ts';
+import { type Column, rangeColumns } from '../output/table.ts';
 import type { Session } from '../session.ts';
-import { formatCount, formatEnd, formatStart, type KeyFormat, parseId } from '../text-form.ts';
+import { type KeyFormat, boundsObject, formatCount, parseId } from '../text-form.ts';
 import { type OpenDirectory, openDirectory } from '../../offline/data-directory.ts';
 import { epochText, type EntryView, viewEntry } from './entry-text.ts';
 import type { DatabaseFiles } from '../../offline/frozen-copy.ts';
-import { factsObject, rangeObject, regionColumns, regionSingle } from './region-shapes.ts';
+import { factsObject, regionColumns, regionSingle } from './region-shapes.ts';
 import {
   INDEX_MAX,
   isLive,
@@ -59,8 +61,6 @@ export function inspectCommand(offline: Command, app: App): void {
       'braid offline inspect braid-data/store-1 2 -o yaml',
       'braid offline inspect braid-data/store-1 2 --log 10..20',
     ],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [
       flag('--log <from..to>', 'print these log entries of the region, both ends included').argParser(indexRange),
     ],
@@ -183,11 +183,8 @@ const filesText = ({ tables, tableBytes, logs }: DatabaseFiles): string =>
 
 /** `2 normal, 1 tombstone`. */
 function stateCounts(facts: StoreFacts): string {
-  const counts = new Map<string, number>();
-  for (const { state } of facts.regions) {
-    counts.set(state, (counts.get(state) ?? 0) + 1);
-  }
-  return [...counts].map(([state, count]) => `${formatCount(count)} ${state}`).join(', ') || 'none';
+  const byState = Map.groupBy(facts.regions, ({ state }) => state);
+  return [...byState].map(([state, { length }]) => `${formatCount(length)} ${state}`).join(', ') || 'none';
 }
 
 function storeSingle(
@@ -220,46 +217,30 @@ function storeSingle(
       regions: facts.regions.map((region) => factsObject(region, format)),
       redirects: facts.redirects,
       stagedSnapshots: facts.staged.map(stagedObject),
-      cleaning: facts.cleaning.map((range) => rangeObject(range, format)),
+      cleaning: facts.cleaning.map((range) => boundsObject(range, format)),
       problems: facts.bad,
     },
     name: facts.regions.map(({ id }) => String(id)).join('\n'),
     fields,
     sections: [
       section('Regions', regionColumns(format), facts.regions),
-      ...(facts.staged.length === 0
-        ? []
-        : [
-            section(
-              'Staged snapshots',
-              [
-                { head: 'staging', cell: (staged: StagedFacts) => staged.stagingId, align: 'right' },
-                { head: 'region', cell: ({ record }: StagedFacts) => record?.region.id ?? '' },
-                {
-                  head: 'complete',
-                  cell: ({ record }: StagedFacts) => (record === undefined ? 'no' : 'yes'),
-                },
-                { head: 'records', cell: ({ rows }: StagedFacts) => rows, align: 'right' },
-                { head: 'size', cell: ({ bytes }: StagedFacts) => formatBytes(bytes), align: 'right' },
-              ],
-              facts.staged,
-            ),
-          ]),
-      ...(facts.cleaning.length === 0
-        ? []
-        : [
-            section(
-              'Ranges being cleaned',
-              [
-                { head: 'start', cell: (range) => formatStart(range.start, format) },
-                { head: 'end', cell: (range) => formatEnd(range.end, format) },
-              ],
-              facts.cleaning,
-            ),
-          ]),
+      sectionIfAny('Staged snapshots', STAGED_COLUMNS, facts.staged),
+      sectionIfAny(
+        'Ranges being cleaned',
+        rangeColumns(format, (range: KeyRange) => range),
+        facts.cleaning,
+      ),
     ],
   };
 }
+
+const STAGED_COLUMNS: readonly Column<StagedFacts>[] = [
+  { head: 'staging', cell: ({ stagingId }) => stagingId, align: 'right' },
+  { head: 'region', cell: ({ record }) => record?.region.id ?? '' },
+  { head: 'complete', cell: ({ record }) => (record === undefined ? 'no' : 'yes') },
+  { head: 'records', cell: ({ rows }) => rows, align: 'right' },
+  { head: 'size', cell: ({ bytes }) => formatBytes(bytes), align: 'right' },
+];
 
 const stagedObject = ({ stagingId, record, rows, bytes }: StagedFacts): Readonly<Record<string, unknown>> => ({
   stagingId,
@@ -304,20 +285,16 @@ async function placementSingle(
       { name: 'member', value: member === undefined ? 'alone' : `${member.name} (${member.memberId})` },
       { name: 'cluster', value: String(content?.clusterId ?? '') },
       { name: 'database', value: filesText(copy.files) },
-      ...(group === undefined
-        ? []
-        : [
-            {
-              name: 'members',
-              value: group.membership.members.map(({ name, address }) => `${name} at ${address}`).join(', '),
-            },
-            { name: 'hard state', value: `term ${group.hardState.term}, commit ${group.hardState.commit}` },
-            { name: 'applied', value: group.applied.index },
-            { name: 'truncated', value: group.truncated.index },
-            { name: 'last', value: `${last?.index ?? 0} (term ${last?.term ?? 0})` },
-            { name: 'log entries', value: formatCount(group.entries.length) },
-            { name: 'stores', value: group.state.stores.size },
-          ]),
+      {
+        name: 'members',
+        value: group?.membership.members.map(({ name, address }) => `${name} at ${address}`).join(', '),
+      },
+      { name: 'hard state', value: group && `term ${group.hardState.term}, commit ${group.hardState.commit}` },
+      { name: 'applied', value: group?.applied.index },
+      { name: 'truncated', value: group?.truncated.index },
+      { name: 'last', value: last && `${last.index} (term ${last.term})` },
+      { name: 'log entries', value: group && formatCount(group.entries.length) },
+      { name: 'stores', value: group?.state.stores.size },
       { name: 'regions', value: formatCount(regions.length) },
     ],
   };

@@ -59,17 +59,6 @@ async function ofRows(session: Session, file: ImportSource): Promise<LoadSource>
   const { keyFormat } = session.options;
   const { mappedRows } = await checkFile(file, {
     format: 'rows',
-    formatOfName: undefined,
-    keyColumn: undefined,
-    valueColumns: undefined,
-    columns: undefined,
-    header: undefined,
-    headerRow: undefined,
-    encoding: undefined,
-    lineEnd: undefined,
-    delimiter: undefined,
-    quote: undefined,
-    trim: undefined,
     recordCharsMax: LINE_BYTES_MAX,
     // Expiry is judged by the time of each region, not by the clock of this machine.
     mapperOf: ({ layout }) => new DumpedRowMapper({ ...limits, keyPrefix: EMPTY_BYTES, keyFormat, nowMs: 0, layout }),

@@ -10,17 +10,15 @@ import { flag } from '../common-options.ts';
 import { confirmByName } from '../confirm.ts';
 import { allowEmptyFlag, type BoundFlags, refuseEmptyBounds } from '../empty-bounds.ts';
 import { EXIT_DONE, EXIT_PARTLY, type ExitCode } from '../exit-code.ts';
-import { UsageError } from '../failure.ts';
+import { UsageError, refuseTogether } from '../failure.ts';
 import { rangeArgument } from '../kv/arguments.ts';
-import { LIST_MODES } from '../output/mode.ts';
-import { section, type Single } from '../output/printer.ts';
-import type { Column } from '../output/table.ts';
+import { type Single, sectionIfAny } from '../output/printer.ts';
+import { type Column, rangeColumns } from '../output/table.ts';
 import type { Session } from '../session.ts';
-import { formatCount, formatEnd, formatNumberOf, formatStart, type KeyFormat, parseId } from '../text-form.ts';
+import { type KeyFormat, boundsObject, formatCount, formatNumberOf, parseId } from '../text-form.ts';
 import { type OpenStore, openStoreDirectory, openStoreForWriting } from '../../offline/data-directory.ts';
 import { openLoadSource } from './load-source.ts';
 import { type LoadSource, LoadTarget, StoreLoad } from '../../offline/load-write.ts';
-import { rangeObject } from './region-shapes.ts';
 import { readStore } from '../../storage/store-content.ts';
 import { liveInOrder } from '../../offline/verify-store.ts';
 
@@ -56,8 +54,6 @@ export function loadCommand(offline: Command, app: App): void {
       'braid offline load braid-data/store-2 backups/monday --region 7 --replace --yes',
       'braid import users.csv --key-column id --dry-run --print | braid offline load braid-data/store-2 -',
     ],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [
       flag('--region <id>', 'only rows of this region').argParser((text: string) => parseId(text, 'region')),
       flag('--prefix <key>', 'only keys with this prefix'),
@@ -78,9 +74,7 @@ export function loadCommand(offline: Command, app: App): void {
 }
 
 async function load(session: Session, dir: string, name: string, flags: LoadFlags): Promise<ExitCode> {
-  if (flags.prefix !== undefined && flags.end !== undefined) {
-    throw new UsageError('--end and --prefix cannot be used together', 'omit one of them');
-  }
+  refuseTogether({ '--end': flags.end, '--prefix': flags.prefix });
   const wanted = rangeArgument(session, flags.start, flags.end, flags.prefix);
   const isDryRun = flags.dryRun === true;
   if (!isDryRun && flags.replace === true) {
@@ -190,8 +184,7 @@ const sumOf = (targets: readonly LoadTarget[], count: 'rows' | 'bytes' | 'writte
 
 const columns = (format: KeyFormat): readonly Column<LoadTarget>[] => [
   { head: 'region', cell: ({ region }) => region.id, align: 'right' },
-  { head: 'start', cell: ({ region }) => formatStart(region.range.start, format) },
-  { head: 'end', cell: ({ region }) => formatEnd(region.range.end, format) },
+  ...rangeColumns(format, ({ region }: LoadTarget) => region.range),
   { head: 'rows', cell: ({ rows }) => formatCount(rows), align: 'right' },
   { head: 'size', cell: ({ bytes }) => formatBytes(bytes), align: 'right' },
   { head: 'deleted first', cell: ({ removed }) => formatCount(removed), align: 'right' },
@@ -221,7 +214,7 @@ function summaryOf(
       ...skipped,
       regions: touched.map((one) => ({
         id: one.region.id,
-        ...rangeObject(one.region.range, format),
+        ...boundsObject(one.region.range, format),
         ...countsOf([one]),
       })),
     },
@@ -235,6 +228,6 @@ function summaryOf(
       { name: 'not selected', value: formatCount(skipped.unselected) },
       { name: 'without a replica', value: formatCount(skipped.withoutReplica) },
     ],
-    sections: touched.length === 0 ? [] : [section('Regions', columns(format), touched)],
+    sections: [sectionIfAny('Regions', columns(format), touched)],
   };
 }

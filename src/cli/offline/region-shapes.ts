@@ -1,11 +1,10 @@
 /** How replicas of an offline store look: as rows of a list, and one of them with everything. */
-import type { KeyRange } from '../../base/key-range.ts';
 import { formatBytes, formatNumberOf } from '../../base/units.ts';
 import { revisionMs, NO_REVISION } from '../../meta/revision.ts';
 import { formatEpoch, formatRegion, type Peer, type Region } from '../../meta/region.ts';
 import type { Field, Single } from '../output/printer.ts';
 import type { Column } from '../output/table.ts';
-import { formatEnd, formatKey, formatStart, type KeyFormat } from '../text-form.ts';
+import { type KeyFormat, boundsObject, formatEnd, formatStart } from '../text-form.ts';
 import { commitOf, lastPosition, type RegionFacts } from '../../storage/store-content.ts';
 
 const ROLE_MARKS: Readonly<Record<Peer['role'], string>> = {
@@ -18,14 +17,9 @@ const ROLE_MARKS: Readonly<Record<Peer['role'], string>> = {
 const peersText = (region: Region | undefined): string =>
   region === undefined ? '' : region.peers.map((peer) => `${peer.storeId}${ROLE_MARKS[peer.role]}`).join(',');
 
-export const rangeObject = (range: KeyRange, format: KeyFormat): Readonly<Record<string, unknown>> => ({
-  startKey: range.start.length === 0 ? null : formatKey(range.start, format),
-  endKey: range.end.length === 0 ? null : formatKey(range.end, format),
-});
-
 export const regionObject = (region: Region, format: KeyFormat): Readonly<Record<string, unknown>> => ({
   id: region.id,
-  ...rangeObject(region.range, format),
+  ...boundsObject(region.range, format),
   epoch: region.epoch,
   peers: region.peers,
 });
@@ -35,7 +29,7 @@ export function factsObject(facts: RegionFacts, format: KeyFormat): Readonly<Rec
   return {
     id: facts.id,
     state: facts.state,
-    ...(local === undefined ? {} : { ...rangeObject(local.region.range, format), epoch: local.region.epoch }),
+    ...(local === undefined ? {} : { ...boundsObject(local.region.range, format), epoch: local.region.epoch }),
     peers: local?.region.peers ?? [],
     appliedIndex: apply?.appliedIndex,
     appliedTerm: apply?.appliedTerm,
@@ -92,89 +86,58 @@ export function regionSingle(
   const { local, raft, apply, log, fence } = facts;
   const merge = local?.mergeState;
   const versioning = local?.region.versioning;
+  const revision = apply?.maxRevision ?? NO_REVISION;
   const last = lastPosition(facts);
   const fields: Field[] = [
     { name: 'region', value: facts.id },
     { name: 'state', value: facts.state },
-    ...(local === undefined
-      ? []
-      : [
-          { name: 'start', value: formatStart(local.region.range.start, format) },
-          { name: 'end', value: formatEnd(local.region.range.end, format) },
-          { name: 'epoch', value: `${formatEpoch(local.region.epoch)} (members:range)` },
-          {
-            name: 'peers',
-            value: local.region.peers
-              .map((peer) => `${peer.id} on store ${peer.storeId}${ROLE_MARKS[peer.role]}`)
-              .join(', '),
-          },
-        ]),
-    ...(raft === undefined
-      ? []
-      : [
-          {
-            name: 'hard state',
-            value: `term ${raft.term}, voted for ${raft.vote === 0 ? 'nobody' : `peer ${raft.vote}`}, commit ${raft.commit}`,
-          },
-          { name: 'own peer', value: raft.peerId },
-        ]),
-    ...(apply === undefined
-      ? []
-      : [
-          { name: 'applied', value: `${apply.appliedIndex} (term ${apply.appliedTerm})` },
-          { name: 'truncated', value: `${apply.truncatedIndex} (term ${apply.truncatedTerm})` },
-          ...(apply.maxRevision === NO_REVISION
-            ? []
-            : [
-                {
-                  name: 'revision',
-                  value: `${apply.maxRevision} (${new Date(revisionMs(apply.maxRevision)).toISOString()})`,
-                },
-              ]),
-        ]),
+    { name: 'start', value: local && formatStart(local.region.range.start, format) },
+    { name: 'end', value: local && formatEnd(local.region.range.end, format) },
+    { name: 'epoch', value: local && `${formatEpoch(local.region.epoch)} (members:range)` },
+    {
+      name: 'peers',
+      value: local?.region.peers
+        .map((peer) => `${peer.id} on store ${peer.storeId}${ROLE_MARKS[peer.role]}`)
+        .join(', '),
+    },
+    {
+      name: 'hard state',
+      value:
+        raft &&
+        `term ${raft.term}, voted for ${raft.vote === 0 ? 'nobody' : `peer ${raft.vote}`}, commit ${raft.commit}`,
+    },
+    { name: 'own peer', value: raft?.peerId },
+    { name: 'applied', value: apply && `${apply.appliedIndex} (term ${apply.appliedTerm})` },
+    { name: 'truncated', value: apply && `${apply.truncatedIndex} (term ${apply.truncatedTerm})` },
+    {
+      name: 'revision',
+      value: revision === NO_REVISION ? undefined : `${revision} (${new Date(revisionMs(revision)).toISOString()})`,
+    },
     { name: 'commit', value: commitOf(facts) },
     { name: 'last', value: `${last.index} (term ${last.term})` },
     { name: 'log', value: `${formatNumberOf(log.count, 'entry', 'entries')}, ${formatBytes(log.bytes)}` },
-    ...(merge === undefined
-      ? []
-      : [
-          {
-            name: facts.state === 'tombstone' ? 'merged into' : 'merging into',
-            value: formatRegion(merge.target),
-          },
-          {
-            name: 'merge',
-            value: `prepared by entry ${merge.commit}, entries from ${merge.minIndex} on are sent along`,
-          },
-        ]),
-    ...(facts.stagingId === undefined
-      ? []
-      : [{ name: 'being installed', value: `staged snapshot ${facts.stagingId}` }]),
-    ...(fence === undefined
-      ? []
-      : [
-          {
-            name: 'fenced',
-            value: `${fence.reason} at entry ${fence.index} since ${new Date(fence.wallMs).toISOString()}`,
-          },
-        ]),
-    ...(versioning === undefined
-      ? []
-      : [
-          {
-            name: 'transactions',
-            value: `${formatNumberOf(rows?.locks ?? 0, 'lock')}, safe point ${versioning.safePoint}, outcome safe point ${versioning.outcomeSafePoint}`,
-          },
-        ]),
+    { name: facts.state === 'tombstone' ? 'merged into' : 'merging into', value: merge && formatRegion(merge.target) },
+    {
+      name: 'merge',
+      value: merge && `prepared by entry ${merge.commit}, entries from ${merge.minIndex} on are sent along`,
+    },
+    {
+      name: 'being installed',
+      value: facts.stagingId === undefined ? undefined : `staged snapshot ${facts.stagingId}`,
+    },
+    {
+      name: 'fenced',
+      value: fence && `${fence.reason} at entry ${fence.index} since ${new Date(fence.wallMs).toISOString()}`,
+    },
+    {
+      name: 'transactions',
+      value:
+        versioning &&
+        `${formatNumberOf(rows?.locks ?? 0, 'lock')}, safe point ${versioning.safePoint}, outcome safe point ${versioning.outcomeSafePoint}`,
+    },
     { name: 'redirects', value: facts.redirects },
-    ...(rows === undefined
-      ? []
-      : [{ name: 'data', value: `${formatNumberOf(rows.keys, 'row')}, ${formatBytes(rows.bytes)}` }]),
+    { name: 'data', value: rows && `${formatNumberOf(rows.keys, 'row')}, ${formatBytes(rows.bytes)}` },
     ...facts.bad.map(({ what, reason }) => ({ name: 'problem', value: `${what}: ${reason}` })),
   ];
-  return {
-    document: { kind: 'OfflineRegion', ...factsObject(facts, format), ...(rows === undefined ? {} : { rows }) },
-    name: String(facts.id),
-    fields,
-  };
+  return { document: { kind: 'OfflineRegion', ...factsObject(facts, format), rows }, name: String(facts.id), fields };
 }

@@ -10,11 +10,10 @@ import { count, flag } from '../common-options.ts';
 import { confirmByName } from '../confirm.ts';
 import { EXIT_DONE, EXIT_PARTLY, EXIT_REFUSED, type ExitCode } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
-import { LIST_MODES } from '../output/mode.ts';
-import { section, type Single } from '../output/printer.ts';
-import { type Column, formatTable } from '../output/table.ts';
+import { type Single, sectionIfAny } from '../output/printer.ts';
+import { type Column, formatTable, rangeColumns } from '../output/table.ts';
 import type { Session } from '../session.ts';
-import { formatEnd, formatNumberOf, formatStart, type KeyFormat } from '../text-form.ts';
+import { type KeyFormat, boundsObject, formatNumberOf } from '../text-form.ts';
 import { OfflineDirectoryError, openStoreDirectory, openStoreForWriting } from '../../offline/data-directory.ts';
 import {
   lostVoters,
@@ -25,7 +24,7 @@ import {
   type Survivor,
 } from '../../offline/recover-plan.ts';
 import { BACKUP_FILE, carryOut, recoveredBefore } from '../../offline/recover-write.ts';
-import { rangeObject, regionObject } from './region-shapes.ts';
+import { regionObject } from './region-shapes.ts';
 import type { PendingTakeover } from '../../offline/takeover.ts';
 import { INDEX_MAX, isLive, lastPosition, readEntries, readStore } from '../../storage/store-content.ts';
 
@@ -61,8 +60,6 @@ export function unsafeRecoverCommand(offline: Command, app: App): void {
       'braid offline unsafe-recover braid-data/store-1 --lost-stores 2,3 --i-understand-data-loss',
       'braid offline unsafe-recover s1 s4 --lost-stores 2,3,5 --i-understand-data-loss --yes -o json',
     ],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [
       flag('--lost-stores <ids>', 'ids of the permanently lost stores, separated by commas')
         .argParser(storeIds)
@@ -203,29 +200,25 @@ async function planFrozen(dirs: readonly string[], flags: RecoverFlags): Promise
 /** Opens all stores for writing, plans again, and carries the plan out if it is the one that was shown. */
 async function recoverOpen(dirs: readonly string[], flags: RecoverFlags, shown: RecoverPlan): Promise<RecoverPlan> {
   const engines = new Map<string, Engine>();
-  try {
-    const survivors: Survivor[] = [];
-    for (const directory of dirs) {
-      const { ident, engine } = await openStoreForWriting(directory);
-      engines.set(directory, engine);
-      survivors.push(await readSurvivor(directory, ident, engine));
-    }
-    const plan = planRecovery(survivors, flags);
-    if (outline(plan) !== outline(shown)) {
-      throw new AppError('Refused', 'the directories have changed since the plan was made', {
-        hint: 'make sure that no store runs on them, and run the command again',
-      });
-    }
-    const at = new Date();
-    for (const region of plan.regions) {
-      await carryOut(engines.get(region.chosen.directory) as Engine, region, { at, reason: flags.reason });
-    }
-    return plan;
-  } finally {
-    for (const engine of engines.values()) {
-      await engine.close();
-    }
+  await using opened = new AsyncDisposableStack();
+  const survivors: Survivor[] = [];
+  for (const directory of dirs) {
+    const { ident, engine } = await openStoreForWriting(directory);
+    opened.defer(() => engine.close());
+    engines.set(directory, engine);
+    survivors.push(await readSurvivor(directory, ident, engine));
   }
+  const plan = planRecovery(survivors, flags);
+  if (outline(plan) !== outline(shown)) {
+    throw new AppError('Refused', 'the directories have changed since the plan was made', {
+      hint: 'make sure that no store runs on them, and run the command again',
+    });
+  }
+  const at = new Date();
+  for (const region of plan.regions) {
+    await carryOut(engines.get(region.chosen.directory) as Engine, region, { at, reason: flags.reason });
+  }
+  return plan;
 }
 
 /** Everything a plan decides, as one text. */
@@ -260,8 +253,7 @@ const whatText = ({ action }: RegionPlan): string => {
 
 const columns = (format: KeyFormat): readonly Column<RegionPlan>[] => [
   { head: 'region', cell: ({ region }) => region.id, align: 'right' },
-  { head: 'start', cell: ({ region }) => formatStart(region.range.start, format) },
-  { head: 'end', cell: ({ region }) => formatEnd(region.range.end, format) },
+  ...rangeColumns(format, ({ region }: RegionPlan) => region.range),
   { head: 'lost voters', cell: lostVoters },
   { head: 'store', cell: ({ chosen }) => chosen.ident.storeId, align: 'right' },
   { head: 'last term', cell: ({ facts }) => lastPosition(facts).term, align: 'right' },
@@ -286,7 +278,7 @@ function planObject(plan: RegionPlan, format: KeyFormat): Readonly<Record<string
   const last = lastPosition(facts);
   return {
     id: region.id,
-    ...rangeObject(region.range, format),
+    ...boundsObject(region.range, format),
     epoch: region.epoch,
     state: facts.state,
     lostPeers,
@@ -332,6 +324,6 @@ function planSingle(
       { name: 'refused', value: counts.refused },
       { name: 'with their majority', value: plan.healthy },
     ],
-    sections: plan.regions.length === 0 ? [] : [section('Regions', columns(format), plan.regions)],
+    sections: [sectionIfAny('Regions', columns(format), plan.regions)],
   };
 }

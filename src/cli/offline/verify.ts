@@ -6,9 +6,9 @@ import { formatBytes } from '../../base/units.ts';
 import { damageOf, type Engine, loadGroup, loadGroupRegions, tablesOf } from '../../offline/formats.ts';
 import { type App, addCommand } from '../command.ts';
 import { EXIT_DONE, EXIT_NO, type ExitCode } from '../exit-code.ts';
-import { LIST_MODES } from '../output/mode.ts';
-import { section, type Single } from '../output/printer.ts';
+import { type Single, sectionIfAny } from '../output/printer.ts';
 import { ProgressLine } from '../output/progress.ts';
+import type { Column } from '../output/table.ts';
 import type { Session } from '../session.ts';
 import { formatCount, formatKey } from '../text-form.ts';
 import { directoryKind, type OpenDirectory, openDirectory } from '../../offline/data-directory.ts';
@@ -30,8 +30,6 @@ export function verifyCommand(offline: Command, app: App): void {
       'Checks the write-ahead log, every checksum, and the logs and states of all regions. Also checks that no regions overlap and that every row belongs to a region, and prints the hash of each region. The exit code is 5 if there are findings. This command changes nothing.',
     arguments: { dir: 'data directory of a store or of a PD member' },
     examples: ['braid offline verify braid-data/store-1', 'braid offline verify /var/lib/braid/store -o json --quiet'],
-    modes: LIST_MODES,
-    mode: 'table',
     task: ([dir]) => `verify ${dir}`,
     run: (session, [dir]) => verify(session, dir as string),
   });
@@ -44,7 +42,7 @@ async function verify(session: Session, dir: string): Promise<ExitCode> {
   let done = NOTHING_READ;
   const { state } = copy;
   if (state.type === 'damaged') {
-    findings.push({ code: 'DamagedDatabase', regionId: 0, detail: state.error.message });
+    findings.push(damaged(state.error.message));
     await session.printer.note('the database cannot be opened: nothing in it was checked');
   } else {
     done =
@@ -57,16 +55,12 @@ async function verify(session: Session, dir: string): Promise<ExitCode> {
   return findings.length === 0 ? EXIT_DONE : EXIT_NO;
 }
 
+const damaged = (detail: string): Finding => ({ code: 'DamagedDatabase', regionId: 0, detail });
+
 const logFindings = ({ files }: FrozenCopy): Finding[] =>
   files.logs.flatMap(({ name, finding }) =>
     finding.type === 'damaged'
-      ? [
-          {
-            code: 'DamagedDatabase',
-            regionId: 0,
-            detail: `${name} is corrupt at byte ${finding.offset}, and intact records follow`,
-          },
-        ]
+      ? [damaged(`${name} is corrupt at byte ${finding.offset}, and intact records follow`)]
       : [],
   );
 
@@ -76,7 +70,7 @@ async function tableFindings({ signal }: Session, dir: string): Promise<Finding[
     signal.throwIfAborted();
     const detail = await damageOf(table);
     if (detail !== undefined) {
-      findings.push({ code: 'DamagedDatabase', regionId: 0, detail });
+      findings.push(damaged(detail));
     }
   }
   return findings;
@@ -144,6 +138,20 @@ async function verifyPlacement(
   return { findings, regions: [], rows, rowBytes, cleaningRows: 0 };
 }
 
+const FINDING_COLUMNS: readonly Column<Finding>[] = [
+  { head: 'code', cell: ({ code }) => code },
+  { head: 'region', cell: ({ regionId }) => (regionId === 0 ? '' : regionId), align: 'right' },
+  { head: 'detail', cell: ({ detail }) => detail },
+];
+
+const REGION_COLUMNS: readonly Column<RegionSum>[] = [
+  { head: 'id', cell: ({ id }) => id, align: 'right' },
+  { head: 'applied', cell: ({ appliedIndex }) => appliedIndex, align: 'right' },
+  { head: 'rows', cell: ({ keys }) => keys, align: 'right' },
+  { head: 'size', cell: ({ sizeBytes }) => formatBytes(sizeBytes), align: 'right' },
+  { head: 'hash', cell: ({ hash }) => hash ?? '' },
+];
+
 function reportSingle(opened: OpenDirectory, done: Verification, isOpened: boolean): Single {
   const { findings, regions, rows, rowBytes, cleaningRows } = done;
   const { copy } = opened;
@@ -180,39 +188,6 @@ function reportSingle(opened: OpenDirectory, done: Verification, isOpened: boole
       },
       { name: 'findings', value: findings.length === 0 ? 'none' : formatCount(findings.length) },
     ],
-    sections: [
-      ...(findings.length === 0
-        ? []
-        : [
-            section(
-              'Findings',
-              [
-                { head: 'code', cell: (finding: Finding) => finding.code },
-                {
-                  head: 'region',
-                  cell: ({ regionId }: Finding) => (regionId === 0 ? '' : regionId),
-                  align: 'right',
-                },
-                { head: 'detail', cell: ({ detail }: Finding) => detail },
-              ],
-              findings,
-            ),
-          ]),
-      ...(regions.length === 0
-        ? []
-        : [
-            section(
-              'Regions',
-              [
-                { head: 'id', cell: ({ id }: RegionSum) => id, align: 'right' },
-                { head: 'applied', cell: ({ appliedIndex }: RegionSum) => appliedIndex, align: 'right' },
-                { head: 'rows', cell: ({ keys }: RegionSum) => keys, align: 'right' },
-                { head: 'size', cell: ({ sizeBytes }: RegionSum) => formatBytes(sizeBytes), align: 'right' },
-                { head: 'hash', cell: ({ hash }: RegionSum) => hash ?? '' },
-              ],
-              regions,
-            ),
-          ]),
-    ],
+    sections: [sectionIfAny('Findings', FINDING_COLUMNS, findings), sectionIfAny('Regions', REGION_COLUMNS, regions)],
   };
 }

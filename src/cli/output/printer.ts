@@ -11,20 +11,20 @@ import { type Condition, filterRows, findColumn, sortRows, withFields } from './
 import { type Cells, type Column, TableLayout, WIDTH_SAMPLE_ROWS, cellsOf, formatTable } from './table.ts';
 
 export interface PrinterOptions {
-  readonly mode: OutputMode;
-  readonly hasHead: boolean;
+  readonly output: OutputMode;
+  readonly headers: boolean;
   /** Heads of the columns to show, in this order; undefined shows the usual ones. */
   readonly columns: readonly string[] | undefined;
   /** Column or field to sort by; a leading minus reverses. */
   readonly sortBy: string | undefined;
-  /** Only rows for which all of these hold. */
-  readonly where: readonly Condition[];
+  /** Only rows for which all of these hold. Only lists have this flag and the next two. */
+  readonly where?: readonly Condition[];
   /** At most so many rows; undefined shows all. */
-  readonly limit: number | undefined;
+  readonly limit?: number | undefined;
   /** Only these fields of each row; undefined shows the usual ones. */
-  readonly fields: readonly string[] | undefined;
+  readonly fields?: readonly string[] | undefined;
   /** No remarks on stderr; errors are printed all the same. */
-  readonly isQuiet: boolean;
+  readonly quiet: boolean;
 }
 
 /** How one kind of list looks. */
@@ -42,7 +42,8 @@ export interface ListShape<R> {
 /** One named value of a single thing. */
 export interface Field {
   readonly name: string;
-  readonly value: string | number;
+  /** A field without a value is not shown. */
+  readonly value: string | number | undefined;
   readonly isWide?: boolean;
 }
 
@@ -59,10 +60,17 @@ export const section = <R>(title: string, columns: readonly Column<R>[], rows: r
   cells: () => cellsOf(title, columns, rows),
 });
 
+/** Returns undefined if there are no rows, so that the section is not shown. */
+export const sectionIfAny = <R>(
+  title: string,
+  columns: readonly Column<R>[],
+  rows: readonly R[],
+): Section | undefined => (rows.length === 0 ? undefined : section(title, columns, rows));
+
 export interface Single {
   readonly document: Document;
   readonly fields: readonly Field[];
-  readonly sections?: readonly Section[];
+  readonly sections?: readonly (Section | undefined)[];
   /** For the modes `name` and `raw`. */
   readonly name?: string;
   readonly raw?: string | Uint8Array;
@@ -70,7 +78,7 @@ export interface Single {
 
 const FIELD_COLUMNS: readonly Column<Field>[] = [
   { head: 'field', cell: (field) => field.name },
-  { head: 'value', cell: (field) => field.value },
+  { head: 'value', cell: (field) => field.value ?? '' },
 ];
 
 export class Printer {
@@ -83,19 +91,19 @@ export class Printer {
   }
 
   get mode(): OutputMode {
-    return this.#options.mode;
+    return this.#options.output;
   }
 
   /** A remark for people, ending in a line feed. */
   async note(text: string): Promise<void> {
-    if (!this.#options.isQuiet) {
+    if (!this.#options.quiet) {
       await this.#io.stderr.write(`${text}\n`);
     }
   }
 
   /** Whether rows are chosen or ordered here, so that all of them must be known first. */
   get isChoosy(): boolean {
-    return this.#options.where.length > 0 || this.#options.sortBy !== undefined;
+    return (this.#options.where ?? []).length > 0 || this.#options.sortBy !== undefined;
   }
 
   /**
@@ -103,12 +111,12 @@ export class Printer {
    * that they all lack may be there in later ones.
    */
   chosen<R>(shape: ListShape<R>, rows: readonly R[], isPart = false): readonly R[] {
-    return filterRows(shape, rows, this.#options.where, isPart);
+    return filterRows(shape, rows, this.#options.where ?? [], isPart);
   }
 
   /** `tail` adds fields to the document of the whole list. */
   async list<R>(given: ListShape<R>, rows: readonly R[], tail: Readonly<Record<string, unknown>> = {}): Promise<void> {
-    const { mode, sortBy, limit, fields } = this.#options;
+    const { output: mode, sortBy, limit, fields } = this.#options;
     const chosen = this.chosen(given, rows);
     const sorted = (sortBy === undefined ? chosen : sortRows(given, chosen, sortBy)).slice(0, limit);
     const shape = fields === undefined ? given : { ...given, ...withFields(given, rows, fields) };
@@ -123,18 +131,10 @@ export class Printer {
       case 'yaml':
         await this.text(toYaml({ kind: shape.kind, items: sorted.map(shape.toObject), ...tail }));
         break;
-      case 'jsonl':
-        await this.text(sorted.map((row) => toJsonLine(shape.toObject(row))).join(''));
-        break;
-      case 'name':
-        await this.text(sorted.map((row) => `${shape.name?.(row) ?? ''}\n`).join(''));
-        break;
-      case 'csv':
-      case 'raw':
-        for (const row of sorted) {
-          await this.text(shape.raw?.(row) ?? '');
+      default:
+        for (const part of unframedRows(mode, shape, sorted)) {
+          await this.text(part);
         }
-        break;
     }
   }
 
@@ -143,60 +143,39 @@ export class Printer {
    * @param isLive the next block may take long: tables do not wait for more rows to find their widths
    */
   async stream<R>(shape: ListShape<R>, blocks: AsyncIterable<readonly R[]>, isLive = false): Promise<number> {
-    const { mode, hasHead } = this.#options;
+    const { output: mode, headers: hasHead } = this.#options;
     if (this.#options.sortBy !== undefined) {
       throw new UsageError('streamed output cannot be sorted', 'omit --sort-by, or pipe the output to sort');
     }
-    const json = new JsonListWriter(shape.kind);
-    const yaml = new YamlListWriter(shape.kind);
+    const Writer = mode === 'json' ? JsonListWriter : mode === 'yaml' ? YamlListWriter : undefined;
+    const writer = Writer && new Writer(shape.kind);
     const isTable = mode === 'table' || mode === 'wide';
     const table = isTable ? new TableLayout(this.#shownColumns(shape.columns), hasHead) : undefined;
     let sample: R[] | undefined = [];
     let count = 0;
-    if (mode === 'json') {
-      await this.#out(json.head());
-    } else if (mode === 'yaml') {
-      await this.#out(yaml.head());
+    if (writer !== undefined) {
+      await this.#out(writer.head());
     }
     for await (const rows of blocks) {
       count += rows.length;
-      switch (mode) {
-        case 'json':
-          await this.#out(rows.map((row) => json.row(shape.toObject(row))).join(''));
-          break;
-        case 'yaml':
-          await this.#out(rows.map((row) => yaml.row(shape.toObject(row))).join(''));
-          break;
-        case 'jsonl':
-          await this.#out(rows.map((row) => toJsonLine(shape.toObject(row))).join(''));
-          break;
-        case 'name':
-          await this.#out(rows.map((row) => `${shape.name?.(row) ?? ''}\n`).join(''));
-          break;
-        case 'csv':
-        case 'raw':
-          for (const row of rows) {
-            await this.#out(shape.raw?.(row) ?? '');
-          }
-          break;
-        case 'table':
-        case 'wide':
-          if (sample === undefined) {
-            await this.#out((table as TableLayout<R>).block(rows));
-            break;
-          }
-          sample.push(...rows);
-          if (isLive || sample.length >= WIDTH_SAMPLE_ROWS) {
-            await this.#out((table as TableLayout<R>).block(sample));
-            sample = undefined;
-          }
-          break;
+      if (writer !== undefined) {
+        await this.#out(rows.map((row) => writer.row(shape.toObject(row))).join(''));
+      } else if (table === undefined) {
+        for (const part of unframedRows(mode, shape, rows)) {
+          await this.#out(part);
+        }
+      } else if (sample === undefined) {
+        await this.#out(table.block(rows));
+      } else {
+        sample.push(...rows);
+        if (isLive || sample.length >= WIDTH_SAMPLE_ROWS) {
+          await this.#out(table.block(sample));
+          sample = undefined;
+        }
       }
     }
-    if (mode === 'json') {
-      await this.#out(json.end());
-    } else if (mode === 'yaml') {
-      await this.#out(yaml.end());
+    if (writer !== undefined) {
+      await this.#out(writer.end());
     } else if (table !== undefined && sample !== undefined) {
       await this.#out(table.block(sample));
     }
@@ -204,29 +183,24 @@ export class Printer {
   }
 
   async single(thing: Single): Promise<void> {
-    const { mode } = this.#options;
+    const { mode } = this;
     switch (mode) {
       case 'json':
-        await this.text(toJson(thing.document));
-        break;
+        return this.text(toJson(thing.document));
       case 'yaml':
-        await this.text(toYaml(thing.document));
-        break;
+        return this.text(toYaml(thing.document));
       case 'jsonl':
-        await this.text(toJsonLine(thing.document));
-        break;
+        return this.text(toJsonLine(thing.document));
       case 'name':
-        await this.text(`${thing.name ?? ''}\n`);
-        break;
+        return this.text(`${thing.name ?? ''}\n`);
       case 'csv':
       case 'raw':
-        await this.text(thing.raw ?? '');
-        break;
+        return this.text(thing.raw ?? '');
       case 'table':
       case 'wide': {
-        const fields = thing.fields.filter((field) => mode === 'wide' || field.isWide !== true);
-        await this.#tables([section('', FIELD_COLUMNS, fields), ...(thing.sections ?? [])]);
-        break;
+        const fields = thing.fields.filter(({ value, isWide }) => value !== undefined && (mode === 'wide' || !isWide));
+        const sections = thing.sections?.filter((one) => one !== undefined) ?? [];
+        return this.#tables([section('', FIELD_COLUMNS, fields), ...sections]);
       }
     }
   }
@@ -245,7 +219,7 @@ export class Printer {
 
   /** The first has no title. */
   #tables(sections: readonly Section[]): Promise<void> {
-    const { hasHead } = this.#options;
+    const { headers: hasHead } = this.#options;
     const { onTable } = this.#io;
     let text = '';
     for (const [i, part] of sections.entries()) {
@@ -265,10 +239,20 @@ export class Printer {
   #shownColumns<R>(all: readonly Column<R>[]): readonly Column<R>[] {
     const wanted = this.#options.columns;
     if (wanted === undefined) {
-      return all.filter((column) => this.#options.mode === 'wide' || column.isWide !== true);
+      return all.filter((column) => this.#options.output === 'wide' || column.isWide !== true);
     }
     return wanted.map((head) => requireColumn(all, head, '--columns'));
   }
+}
+
+/** Returns the output of rows in the modes that print nothing around them: `jsonl`, `name`, `csv` and `raw`. */
+function unframedRows<R>(mode: OutputMode, shape: ListShape<R>, rows: readonly R[]): (string | Uint8Array)[] {
+  if (mode === 'jsonl') {
+    return [rows.map((row) => toJsonLine(shape.toObject(row))).join('')];
+  }
+  return mode === 'name'
+    ? [rows.map((row) => `${shape.name?.(row) ?? ''}\n`).join('')]
+    : rows.map((row) => shape.raw?.(row) ?? '');
 }
 
 function requireColumn<R>(all: readonly Column<R>[], head: string, flag: string): Column<R> {

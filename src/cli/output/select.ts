@@ -9,9 +9,19 @@ import { closestName } from '../../client/core/options.ts';
 import { UsageError } from '../failure.ts';
 import type { Column } from './table.ts';
 
-/** Longest match first. */
-const OPERATORS = ['!=', '<=', '>=', '=', '<', '>', '~'] as const;
-type Operator = (typeof OPERATORS)[number];
+export type Comparison = '=' | '!=' | '<' | '<=' | '>' | '>=';
+
+type Operator = Comparison | '~';
+
+/** Each takes the sign of the comparison of the stored side with the given one. */
+export const HOLDS: Readonly<Record<Comparison, (order: number) => boolean>> = {
+  '=': (order) => order === 0,
+  '!=': (order) => order !== 0,
+  '<': (order) => order < 0,
+  '<=': (order) => order <= 0,
+  '>': (order) => order > 0,
+  '>=': (order) => order >= 0,
+};
 
 /** One `--where`. */
 export interface Condition {
@@ -28,6 +38,7 @@ export interface RowShape<R> {
 
 /** `size<1MiB`, `state=up`, `address~10.0.`; undefined when it is none. */
 export function parseCondition(text: string): Condition | undefined {
+  // The longer operators come first, so that they match as a whole.
   const match = /^\s*([^!<>=~]+?)\s*(!=|<=|>=|=|<|>|~)\s*(.*?)\s*$/s.exec(text);
   return match === null
     ? undefined
@@ -178,21 +189,7 @@ function holds(value: unknown, condition: Condition): boolean {
   if (literal === '') {
     return operator === '!=';
   }
-  const order = compareValues(actual, literalLike(actual, condition));
-  switch (operator) {
-    case '=':
-      return order === 0;
-    case '!=':
-      return order !== 0;
-    case '<':
-      return order < 0;
-    case '<=':
-      return order <= 0;
-    case '>':
-      return order > 0;
-    case '>=':
-      return order >= 0;
-  }
+  return HOLDS[operator](compareValues(actual, literalLike(actual, condition)));
 }
 
 const WORDS_OF_TRUTH: Readonly<Record<string, boolean>> = { true: true, yes: true, false: false, no: false };

@@ -1,6 +1,8 @@
 /** Tables for people and for grep and awk: no borders, upper-case heads, one line per row, nothing truncated. */
 import widthOf from 'fast-string-width';
 import { escapeKey, utf8 } from '../../base/bytes.ts';
+import type { KeyRange } from '../../base/key-range.ts';
+import { type KeyFormat, formatEnd, formatStart } from '../text-form.ts';
 
 export interface Column<R> {
   /** Head as shown; also the name for --columns, without case. */
@@ -12,6 +14,19 @@ export interface Column<R> {
   /** Left out unless the output mode is wide or the column is asked for by name. */
   readonly isWide?: boolean;
 }
+
+/** Returns a right-aligned column. `--where` and `--sort-by` compare its amounts instead of their texts. */
+export const amountColumn = <R, V extends number | undefined>(
+  head: string,
+  value: (row: R) => V,
+  text: (amount: V) => string,
+): Column<R> => ({ head, cell: (row) => text(value(row)), value, align: 'right' });
+
+/** Returns the columns `start` and `end`. */
+export const rangeColumns = <R>(format: KeyFormat, rangeOf: (row: R) => KeyRange): Column<R>[] => [
+  { head: 'start', cell: (row) => formatStart(rangeOf(row).start, format) },
+  { head: 'end', cell: (row) => formatEnd(rangeOf(row).end, format) },
+];
 
 const GAP = '   ';
 /** Rows that decide the widths of a table that is written while its rows still come. */

@@ -9,6 +9,7 @@ import type { GrpcNet } from '../../rpc/grpc/grpc-net.ts';
 import { loadServerTls } from '../../rpc/grpc/tls-credentials.ts';
 import type { TlsSettings } from '../../server/settings.ts';
 import { withoutPemText } from '../../base/credentials.ts';
+import { messageOf } from '../failure.ts';
 
 /** Time between two looks at the files. */
 export const CERTIFICATE_CHECK_MS = 5_000;
@@ -17,12 +18,10 @@ export interface CertificateWatchOptions {
   readonly tls: Pick<TlsSettings, 'ca' | 'cert' | 'key'> & Partial<TlsSettings>;
   readonly net: Pick<GrpcNet, 'renewTls'>;
   readonly log: Logger;
-  /** Default: {@link CERTIFICATE_CHECK_MS}. */
-  readonly intervalMs?: number;
 }
 
 /** Looks until the function that comes back is called. Does not keep the process alive. */
-export function watchCertificates({ tls, net, log, intervalMs }: CertificateWatchOptions): () => void {
+export function watchCertificates({ tls, net, log }: CertificateWatchOptions): () => void {
   const files = new CertificateFiles(tls, loadServerTls);
   const shown = { ca: withoutPemText(tls.ca), cert: withoutPemText(tls.cert), key: withoutPemText(tls.key) };
   const look = (): void => {
@@ -33,11 +32,10 @@ export function watchCertificates({ tls, net, log, intervalMs }: CertificateWatc
       net.renewTls(change.credentials);
       log.info({ cert: shown.cert }, 'the certificates were renewed');
     } else if (change.type === 'invalid') {
-      const why = change.cause instanceof Error ? change.cause.message : String(change.cause);
+      const why = messageOf(change.cause);
       log.warn({ why }, 'the certificate files changed but are invalid; keeping the current certificates');
     }
   };
-  const timer = setInterval(look, intervalMs ?? CERTIFICATE_CHECK_MS);
-  timer.unref();
+  const timer = setInterval(look, CERTIFICATE_CHECK_MS).unref();
   return () => clearInterval(timer);
 }

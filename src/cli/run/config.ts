@@ -5,7 +5,8 @@ import { configSample } from '../../server/config-sample.ts';
 import type { App } from '../command.ts';
 import { choice } from '../common-options.ts';
 import { EXIT_DONE } from '../exit-code.ts';
-import { addExamples, runReported } from './frame.ts';
+import { addExamples } from '../help-sections.ts';
+import { runReported } from './frame.ts';
 import { credentialsOf } from './credentials.ts';
 
 const ROLES = ['store', 'pd'] as const;

@@ -2,6 +2,7 @@
  * How a long-running command is told to stop: Ctrl-C, SIGTERM, the end of its terminal, a message of the process that
  * started it, or that process going away. The same channel tells the parent when the command is ready.
  */
+import type { ChildProcess } from 'node:child_process';
 import { isatty } from 'node:tty';
 
 /** From a parent to its child. */
@@ -40,19 +41,20 @@ export interface StopRequest {
   readonly reason: string;
 }
 
-export function isReadyMessage(message: unknown): message is ReadyMessage {
-  return typeof message === 'object' && message !== null && (message as { type?: unknown }).type === 'ready';
+const hasType = (message: unknown, type: string): boolean =>
+  (message as { type?: unknown } | null | undefined)?.type === type;
+
+export const isReadyMessage = (message: unknown): message is ReadyMessage => hasType(message, 'ready');
+export const isRemovedMessage = (message: unknown): message is RemovedMessage => hasType(message, 'removed');
+const isStopMessage = (message: unknown): message is StopMessage => hasType(message, 'stop');
+const isSignalMessage = (message: unknown): message is SignalMessage => hasType(message, 'signal');
+
+/** A child that has just exited needs no message, so a failure is ignored. */
+export function sendToChild(child: ChildProcess, message: StopMessage | SignalMessage): void {
+  if (child.connected) {
+    child.send(message, () => undefined);
+  }
 }
-
-export function isRemovedMessage(message: unknown): message is RemovedMessage {
-  return typeof message === 'object' && message !== null && (message as { type?: unknown }).type === 'removed';
-}
-
-const isStopMessage = (message: unknown): message is StopMessage =>
-  typeof message === 'object' && message !== null && (message as { type?: unknown }).type === 'stop';
-
-const isSignalMessage = (message: unknown): message is SignalMessage =>
-  typeof message === 'object' && message !== null && (message as { type?: unknown }).type === 'signal';
 
 /** Standard input, output and errors, as far as they are a terminal. */
 const terminals = (): readonly number[] => [0, 1, 2].filter((descriptor) => isatty(descriptor));
@@ -104,18 +106,12 @@ export class StopRequests {
       }
     };
     const onInterrupt = (): void => onSignal('SIGINT', 'direct');
-    const onTerm = (): void => onSignal('SIGTERM', 'direct');
-    const onDirectHup = (): void => onHup('direct');
     interrupted.addEventListener('abort', onInterrupt, { once: true });
-    process.on('SIGTERM', onTerm);
-    process.on('SIGHUP', onDirectHup);
-    this.#removers.push(
-      () => interrupted.removeEventListener('abort', onInterrupt),
-      () => process.off('SIGTERM', onTerm),
-      () => process.off('SIGHUP', onDirectHup),
-    );
+    this.#removers.push(() => interrupted.removeEventListener('abort', onInterrupt));
+    this.#listen('SIGTERM', () => onSignal('SIGTERM', 'direct'));
+    this.#listen('SIGHUP', () => onHup('direct'));
     if (process.send !== undefined) {
-      const onMessage = (message: unknown): void => {
+      this.#listen('message', (message) => {
         if (isStopMessage(message)) {
           this.#arrive({ graceful: message.graceful, reason: 'the parent process' });
         } else if (isSignalMessage(message)) {
@@ -125,15 +121,14 @@ export class StopRequests {
             onSignal(message.signal, 'forwarded');
           }
         }
-      };
-      const onDisconnect = (): void => this.#arrive({ graceful: false, reason: 'the parent process exited' });
-      process.on('message', onMessage);
-      process.on('disconnect', onDisconnect);
-      this.#removers.push(
-        () => process.off('message', onMessage),
-        () => process.off('disconnect', onDisconnect),
-      );
+      });
+      this.#listen('disconnect', () => this.#arrive({ graceful: false, reason: 'the parent process exited' }));
     }
+  }
+
+  #listen(event: string, listener: (message: unknown) => void): void {
+    process.on(event, listener);
+    this.#removers.push(() => process.off(event, listener));
   }
 
   #arrive(request: StopRequest): void {

@@ -78,8 +78,7 @@ export function setAside(dataDir: string, n: number): string | undefined {
 }
 
 /** Settings are written once; a region size given later replaces them. Without one, the split size grows in phases. */
-export function writeSettings(dataDir: string, regionSize: number | undefined, stores: number): void {
-  const given = regionSize;
+export function writeSettings(dataDir: string, given: number | undefined, stores: number): void {
   const storeFile = join(dataDir, 'store.toml');
   const pdFile = join(dataDir, 'pd.toml');
   if (given === undefined && existsSync(storeFile) && existsSync(pdFile)) {

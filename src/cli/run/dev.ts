@@ -15,6 +15,7 @@
 import { writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { type Command, Option } from 'commander';
 import { EXIT_CODE_BUG, EXIT_CODE_STORAGE } from '../../base/assert.ts';
 import { formatBytes } from '../../base/units.ts';
@@ -37,7 +38,7 @@ import {
   writeSettings,
 } from './dev-directory.ts';
 import { devTls, memberTlsFlags, tlsAdvice, writeCertificates } from './dev-tls.ts';
-import { addExamples, announce, runReported } from './frame.ts';
+import { addProcessCommand, announce } from './frame.ts';
 import { Member, type MemberExit } from './member.ts';
 import { makeDirectories } from '../../env/real/directories.ts';
 
@@ -88,64 +89,47 @@ const statusUrl = ({ portBase, tls }: DevRecord, n: number): string =>
   `http://${statusAddress(portBase, n)}/${tls ? 'metrics' : 'status'}`;
 
 export function registerDev(program: Command, app: App): void {
-  const command = program
-    .command('dev')
-    .summary('Run a local cluster for development')
-    .description(
+  addProcessCommand<DevFlags>(program, app, {
+    name: 'dev',
+    summary: 'Run a local cluster for development',
+    description:
       'Run PD (the placement driver) and several stores as processes on this machine. Data is kept between ' +
-        `starts. The first regions split at ${formatBytes(REGION_INITIAL_BYTES)}, so a small data set is enough to show splits. The maximum region size then grows to the usual ${formatBytes(DEFAULT_STORE_CONFIG.raftstore.regionMaxSizeBytes)} with the number of regions.`,
-    )
-    .addOption(flag('--data-dir <directory>', 'directory for data, settings and logs').default('./braid-data'))
-    .addOption(
+      `starts. The first regions split at ${formatBytes(REGION_INITIAL_BYTES)}, so a small data set is enough to show splits. The maximum region size then grows to the usual ${formatBytes(DEFAULT_STORE_CONFIG.raftstore.regionMaxSizeBytes)} with the number of regions.`,
+    options: [
+      flag('--data-dir <directory>', 'directory for data, settings and logs').default('./braid-data'),
       flag('--stores <n>', 'number of stores; never fewer than the directory already has')
         .default(undefined, '3')
         .argParser(count(1, STORES_MAX)),
-    )
-    .addOption(
       flag('--pd-members <n>', 'number of PD members; never fewer than the directory already has')
         .default(undefined, '1')
         .argParser(count(1, PD_MEMBERS_MAX)),
-    )
-    .addOption(
       flag('--port-base <port>', 'port of PD; the stores use the following ports')
         .default(undefined, String(PORT_BASE_DEFAULT))
         .argParser(count(1024, 65_000)),
-    )
-    .addOption(
       flag('--region-size <size>', 'fixed size at which regions split, instead of one that grows').argParser(sizeBytes),
-    )
-    .addOption(
       new Option('--tls', 'use TLS, with certificates for every role in <data-dir>/certs; later starts keep using it'),
-    )
-    .addOption(new Option('--no-tls', 'turn TLS off again'))
-    .addOption(new Option('--small-regions', `short for --region-size ${formatBytes(SMALL_REGION_BYTES)}`))
-    .addOption(
+      new Option('--no-tls', 'turn TLS off again'),
+      new Option('--small-regions', `short for --region-size ${formatBytes(SMALL_REGION_BYTES)}`),
       flag('--pod-names <names>', 'names of the stores, separated by commas')
         .default(undefined, 'pod1,pod2,pod3')
         .argParser(words),
-    )
-    .addOption(
       new Option(
         '--demo',
         `load sample data and generate traffic on ${DEMO_STORES} stores; only keys under demo/ are written`,
       ).conflicts('addStore'),
-    )
-    .addOption(new Option('--add-store', 'add a store to the cluster that is running from this directory'));
-  addExamples(command, [
-    'braid dev',
-    'braid dev --demo',
-    'braid dev --pd-members 3',
-    'braid dev --tls',
-    'braid dev --stores 5 --data-dir /tmp/five --port-base 12379',
-    'braid dev --small-regions',
-    'braid dev --add-store',
-  ]);
-  command.action(async () => {
-    const flags = command.opts<DevFlags>();
-    const task = flags.addStore === true ? 'add a store' : 'run the cluster';
-    app.exitCode = await runReported(app, task, () =>
-      flags.addStore === true ? addStore(app, flags) : runCluster(app, flags),
-    );
+      new Option('--add-store', 'add a store to the cluster that is running from this directory'),
+    ],
+    examples: [
+      'braid dev',
+      'braid dev --demo',
+      'braid dev --pd-members 3',
+      'braid dev --tls',
+      'braid dev --stores 5 --data-dir /tmp/five --port-base 12379',
+      'braid dev --small-regions',
+      'braid dev --add-store',
+    ],
+    task: (flags) => (flags.addStore === true ? 'add a store' : 'run the cluster'),
+    run: (flags) => (flags.addStore === true ? addStore(app, flags) : runCluster(app, flags)),
   });
 }
 
@@ -244,9 +228,7 @@ function describeExit(exit: MemberExit): string {
 
 /** @returns the id of a store; undefined if the cluster has removed it */
 async function waitReady(member: Member, dataDir: string): Promise<number | undefined> {
-  const limit = timeLimit(READY_LIMIT_MS);
-  const result = await Promise.race([member.ready(), limit.passed]);
-  limit.clear();
+  const result = await Promise.race([member.ready(), sleep(READY_LIMIT_MS, undefined, { ref: false })]);
   if (result !== undefined && 'isRemoved' in result && result.isRemoved) {
     return undefined;
   }
@@ -255,14 +237,6 @@ async function waitReady(member: Member, dataDir: string): Promise<number | unde
     throw new DevError(`${member.name} ${why}`, `see its output above and the log files in ${join(dataDir, 'log')}`);
   }
   return result.storeId;
-}
-
-function timeLimit(ms: number): { readonly passed: Promise<undefined>; clear(): void } {
-  let timer: NodeJS.Timeout | undefined;
-  const passed = new Promise<undefined>((resolve) => {
-    timer = setTimeout(resolve, ms, undefined);
-  });
-  return { passed, clear: () => clearTimeout(timer) };
 }
 
 function probe(address: string): Promise<NodeJS.ErrnoException | undefined> {
@@ -485,9 +459,7 @@ async function waitUsable(dataDir: string, record: DevRecord): Promise<void> {
     if (regions.every(isComplete)) {
       return;
     }
-    await new Promise((resolve) => {
-      setTimeout(resolve, REPLICAS_POLL_MS);
-    });
+    await sleep(REPLICAS_POLL_MS);
   }
 }
 

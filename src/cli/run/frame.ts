@@ -8,27 +8,63 @@ import type { App } from '../command.ts';
 import { flag } from '../common-options.ts';
 import { endOf } from '../ending.ts';
 import type { ExitCode } from '../exit-code.ts';
+import { messageOf } from '../failure.ts';
+import { addExamples } from '../help-sections.ts';
 import { ReaderGoneError } from '../io.ts';
+import { insecureFlag } from './safeguards.ts';
 
-export const TLS_FLAGS = (): Option[] => [
-  flag('--tls-ca <file>', 'CA certificates (PEM) of the cluster; enables TLS on all connections'),
-  flag('--tls-cert <file>', 'certificate (PEM) of this process'),
-  flag('--tls-key <file>', 'private key (PEM) of --tls-cert'),
-];
+/** The values that flags give to settings, by the names of the settings. */
+export type Settings = Readonly<Record<string, string | undefined>>;
 
-export const tlsFlags = (flags: {
-  readonly tlsCa?: string;
-  readonly tlsCert?: string;
-  readonly tlsKey?: string;
-}): Readonly<Record<string, string | undefined>> => ({
-  'tls.ca': flags.tlsCa,
-  'tls.cert': flags.tlsCert,
-  'tls.key': flags.tlsKey,
-});
+/** The flags of both servers that are not settings. */
+export interface ServerFlags {
+  readonly config?: string;
+  readonly supervised?: true;
+  readonly insecure?: true;
+}
 
-export const LOG_FLAGS = (): Option[] => [
-  flag('--log-level <level>', `minimum log level: ${LOG_LEVELS.join(', ')}`),
-  flag('--log-file <file>', 'log to this file instead of stderr'),
+interface ProcessSpec<Flags> {
+  readonly name: string;
+  readonly summary: string;
+  readonly description: string;
+  readonly options: readonly Option[];
+  readonly examples: readonly string[];
+  /** Completes "cannot …" in the first line of an error. */
+  readonly task: (flags: Flags) => string;
+  readonly run: (flags: Flags, settings: Settings) => Promise<ExitCode>;
+}
+
+/** Adds a command that runs a process. It has none of the common options, because it is no client of a cluster. */
+export function addProcessCommand<Flags extends object>(program: Command, app: App, spec: ProcessSpec<Flags>): Command {
+  const command = program.command(spec.name).summary(spec.summary).description(spec.description);
+  spec.options.forEach((option) => command.addOption(option));
+  addExamples(command, spec.examples);
+  return command.action(async () => {
+    const flags = command.opts<Flags & ServerFlags & { readonly set?: readonly string[] }>();
+    const values = command.opts<Settings>();
+    const named = command.options.flatMap((option) =>
+      'setting' in option ? [[String(option.setting), values[option.attributeName()]] as const] : [],
+    );
+    const settings = { ...Object.fromEntries(named), ...assignments(flags.set ?? []) };
+    app.exitCode = await runReported(app, spec.task(flags), () => spec.run(flags, settings), flags.supervised);
+  });
+}
+
+/** Makes an option give its value to a setting. */
+export const settingOption = (setting: string, option: Option): Option => Object.assign(option, { setting });
+
+/** Returns the last flags of both servers. */
+export const serverFlags = (): Option[] => [
+  supervisedFlag(),
+  settingOption(
+    'tls.ca',
+    flag('--tls-ca <file>', 'CA certificates (PEM) of the cluster; enables TLS on all connections'),
+  ),
+  settingOption('tls.cert', flag('--tls-cert <file>', 'certificate (PEM) of this process')),
+  settingOption('tls.key', flag('--tls-key <file>', 'private key (PEM) of --tls-cert')),
+  insecureFlag(),
+  settingOption('log.level', flag('--log-level <level>', `minimum log level: ${LOG_LEVELS.join(', ')}`)),
+  settingOption('log.file', flag('--log-file <file>', 'log to this file instead of stderr')),
   setFlag(),
 ];
 
@@ -46,21 +82,12 @@ function setFlag(): Option {
   });
 }
 
-export const logFlags = (flags: {
-  readonly logLevel?: string;
-  readonly logFile?: string;
-}): Readonly<Record<string, string | undefined>> => ({ 'log.level': flags.logLevel, 'log.file': flags.logFile });
-
 /** `a.b=c` texts as a record. */
 export const assignments = (texts: readonly string[]): Readonly<Record<string, string>> =>
   Object.fromEntries(texts.map((text) => [text.slice(0, text.indexOf('=')), text.slice(text.indexOf('=') + 1)]));
 
-export function addExamples(command: Command, examples: readonly string[]): void {
-  command.addHelpText('after', `\nExamples:\n${examples.map((example) => `  ${example}`).join('\n')}`);
-}
-
 /** Has no environment twin, because `BRAID_SUPERVISED` belongs to the archiver, which may share its environment with a server. */
-export const supervisedFlag = (): Option =>
+const supervisedFlag = (): Option =>
   new Option(
     '--supervised',
     'exit with 74 if the start finds corrupt data, and with 78 after a removal from the cluster',
@@ -102,8 +129,7 @@ export async function announce(app: App, text: string): Promise<void> {
     await app.io.stdout.write(text);
   } catch (error) {
     if (!(error instanceof ReaderGoneError)) {
-      const why = error instanceof Error ? error.message : String(error);
-      await app.io.stderr.write(`${text}${why}; the server keeps running\n`);
+      await app.io.stderr.write(`${text}${messageOf(error)}; the server keeps running\n`);
     }
   }
 }

@@ -1,12 +1,6 @@
 /** One process of a local cluster: started as a child of this program, watched, stopped. */
 import { type ChildProcess, spawn } from 'node:child_process';
-import {
-  isReadyMessage,
-  isRemovedMessage,
-  type ReadyMessage,
-  type SignalMessage,
-  type StopMessage,
-} from './control.ts';
+import { isReadyMessage, isRemovedMessage, sendToChild, type ReadyMessage } from './control.ts';
 import { storeEnvironment } from './thread-pool.ts';
 
 export interface MemberExit {
@@ -25,15 +19,11 @@ export interface MemberOptions {
   readonly onErrorLine: (line: string) => void;
 }
 
-/** Lines kept to explain a failed start. */
-const ERROR_LINES_MAX = 20;
-
 export class Member {
   readonly name: string;
   readonly #child: ChildProcess;
   readonly #ready: Promise<ReadyMessage | MemberExit>;
   readonly #exited: Promise<MemberExit>;
-  readonly #errorLines: string[] = [];
   #exit: MemberExit | undefined;
   #isRemoved = false;
 
@@ -45,13 +35,10 @@ export class Member {
       detached: true,
       stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
     });
-    let announce: (message: ReadyMessage) => void = () => undefined;
-    const announced = new Promise<ReadyMessage>((resolve) => {
-      announce = resolve;
-    });
+    const announced = Promise.withResolvers<ReadyMessage>();
     this.#child.on('message', (message) => {
       if (isReadyMessage(message)) {
-        announce(message);
+        announced.resolve(message);
       } else if (isRemovedMessage(message)) {
         this.#isRemoved = true;
       }
@@ -61,41 +48,20 @@ export class Member {
         this.#exit ??= exit;
         resolve(this.#exit);
       };
-      this.#child.once('error', (error) => {
-        this.#errorLines.push(error.message);
-        onExit({ code: undefined, signal: undefined, isRemoved: false });
-      });
+      this.#child.once('error', () => onExit({ code: undefined, signal: undefined, isRemoved: false }));
       this.#child.once('close', (code, signal) =>
         onExit({ code: code ?? undefined, signal: signal ?? undefined, isRemoved: this.#isRemoved }),
       );
     });
-    this.#ready = Promise.race([announced, this.#exited]);
+    this.#ready = Promise.race([announced.promise, this.#exited]);
     let rest = '';
     this.#child.stderr?.setEncoding('utf8').on('data', (text: string) => {
       const lines = `${rest}${text}`.split('\n');
       rest = lines.pop() ?? '';
       for (const line of lines) {
-        this.#errorLines.push(line);
-        if (this.#errorLines.length > ERROR_LINES_MAX) {
-          this.#errorLines.shift();
-        }
         options.onErrorLine(line);
       }
     });
-  }
-
-  get pid(): number | undefined {
-    return this.#child.pid;
-  }
-
-  /** Undefined while it runs. */
-  get exit(): MemberExit | undefined {
-    return this.#exit;
-  }
-
-  /** The latest lines of its stderr. */
-  get errorLines(): readonly string[] {
-    return this.#errorLines;
   }
 
   /** Resolves with what it announced, or with how it ended instead. */
@@ -109,10 +75,7 @@ export class Member {
 
   /** Passes SIGHUP on: the member opens its log file anew. */
   hangUp(): void {
-    const message: SignalMessage = { type: 'signal', signal: 'SIGHUP' };
-    if (this.#child.connected) {
-      this.#child.send(message, () => undefined);
-    }
+    sendToChild(this.#child, { type: 'signal', signal: 'SIGHUP' });
   }
 
   /** Asks it to stop; kills it if that takes longer than `limitMs`. */
@@ -120,11 +83,7 @@ export class Member {
     if (this.#exit !== undefined) {
       return;
     }
-    const message: StopMessage = { type: 'stop', graceful: options.graceful };
-    if (this.#child.connected) {
-      // A child that has just gone is what was asked for.
-      this.#child.send(message, () => undefined);
-    }
+    sendToChild(this.#child, { type: 'stop', graceful: options.graceful });
     const timer = setTimeout(() => this.#child.kill('SIGKILL'), options.limitMs);
     await this.#exited;
     clearTimeout(timer);

@@ -32,10 +32,7 @@ const isAddress = (source: string): boolean => /^[^/\\]+:\d+$/.test(source) && !
 async function readDirectory(path: string): Promise<Inventory> {
   const opened = await openStoreDirectory(path);
   await using copy = opened.copy;
-  if (copy.state.type !== 'sound') {
-    throw copy.state.error;
-  }
-  const inventory = await readInventory(copy.state.engine, opened.ident, await readSavedStores(path, opened.ident));
+  const inventory = await readInventory(copy.engine, opened.ident, await readSavedStores(path, opened.ident));
   return { ...inventory, access: (await readSavedAccess(path, opened.ident.clusterId))?.entries };
 }
 

@@ -15,8 +15,6 @@ import {
 import { type App, addCommand } from '../command.ts';
 import { count, duration, flag, words } from '../common-options.ts';
 import { confirmByName } from '../confirm.ts';
-import { EXIT_DONE } from '../exit-code.ts';
-import { LIST_MODES } from '../output/mode.ts';
 import type { Single } from '../output/printer.ts';
 import { formatAge, formatCount } from '../text-form.ts';
 
@@ -51,8 +49,6 @@ export function registerPdRecover(pd: Command, app: App): void {
       'braid pd recover --data-dir pd2 --yes -o json',
       'braid pd recover --data-dir new-pd --from-stores 127.0.0.1:20160',
     ],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [
       flag('--config <file>', 'configuration file (TOML) of the member, used to find its data directory'),
       flag('--data-dir <directory>', 'data directory of the surviving member, or the new directory for --from-stores'),
@@ -92,7 +88,7 @@ export function registerPdRecover(pd: Command, app: App): void {
           const { rebuildFromStores } = await import('./pd-rebuild.ts');
           const request = { sources: fromStores, dataDir, idsAhead, timeAheadMs, isYes: options.yes };
           await rebuildFromStores(session, real.env, { ...request, isDryRun: options.dryRun === true });
-          return EXIT_DONE;
+          return;
         }
         const recover = (isDryRun: boolean): Promise<Recovery> =>
           recoverPd(real.env, dataDir, { idsAhead, timeAheadMs, isDryRun });
@@ -100,7 +96,7 @@ export function registerPdRecover(pd: Command, app: App): void {
         if (options.dryRun === true) {
           await session.printer.note('dry run: nothing was changed');
           await session.printer.single(recoverySingle(planned, dataDir));
-          return EXIT_DONE;
+          return;
         }
         await confirmByName(session, planText(planned), planned.survivor.name, options.yes);
         const done = await recover(false);
@@ -108,7 +104,7 @@ export function registerPdRecover(pd: Command, app: App): void {
         await session.printer.note(
           `${done.survivor.name} is now the only member: start it with "braid pd --name ${done.survivor.name} --data-dir ${dataDir}", then add members with --join and empty directories`,
         );
-        return EXIT_DONE;
+        return;
       } finally {
         await real.close();
       }

@@ -7,106 +7,73 @@ import { packageVersion } from '../package-version.ts';
 import { type ExitCode, EXIT_DONE } from '../exit-code.ts';
 import { announceReady, announceRemoved, StopRequests } from './control.ts';
 import { runUnlessFirstProcess } from './thread-pool.ts';
-import {
-  addExamples,
-  announce,
-  assignments,
-  LOG_FLAGS,
-  logFlags,
-  runReported,
-  supervisedFlag,
-  TLS_FLAGS,
-  tlsFlags,
-} from './frame.ts';
-import { insecureFlag, refuseOpenPorts, refuseOtherRole } from './safeguards.ts';
+import { type ServerFlags, type Settings, addProcessCommand, announce, serverFlags, settingOption } from './frame.ts';
+import { refuseOpenPorts, refuseOtherRole } from './safeguards.ts';
 import { registerPdRecover } from './pd-recover.ts';
 import { makePrivateDirectory } from '../../env/real/directories.ts';
 
-interface PdFlags {
-  readonly config?: string;
-  readonly name?: string;
-  readonly addr?: string;
-  readonly advertiseAddr?: string;
-  readonly txnAddr?: string;
-  readonly txnAdvertiseAddr?: string;
-  readonly statusAddr?: string;
-  readonly dataDir?: string;
-  readonly dashboardAddr?: string;
-  readonly join?: string;
-  readonly initialCluster?: string;
-  readonly tlsCa?: string;
-  readonly tlsCert?: string;
-  readonly tlsKey?: string;
-  readonly logLevel?: string;
-  readonly logFile?: string;
-  readonly supervised?: true;
-  readonly insecure?: true;
-  readonly set: readonly string[];
-}
-
 export function registerPd(program: Command, app: App): void {
-  const command = program
-    .command('pd')
-    // Flags behind "recover" are its own.
-    .enablePositionalOptions()
-    .summary('Run or recover a member of PD (the placement driver)')
-    .description(
+  const command = addProcessCommand<ServerFlags>(program, app, {
+    name: 'pd',
+    summary: 'Run or recover a member of PD (the placement driver)',
+    description:
       'Run a member of PD, the placement driver, which tracks regions and schedules their replicas. With an empty data directory, the member creates a new cluster (alone or with the members in --initial-cluster) or joins an existing one (--join). Later starts need neither flag. The order of precedence is flags, environment variables, the configuration file, defaults. "braid config default pd" lists all settings.',
-    )
-    .addOption(flag('--config <file>', 'configuration file (TOML)'))
-    .addOption(flag('--name <name>', 'unique name of this member (pd)'))
-    .addOption(flag('--addr <address>', 'listen address for stores, clients and other members (127.0.0.1:2379)'))
-    .addOption(flag('--advertise-addr <address>', 'address that others connect to, if it differs from --addr'))
-    .addOption(
-      flag(
-        '--txn-addr <address>',
-        "listen address for TiKV's transactional clients (port 2381 if --addr has port 2379)",
+    options: [
+      flag('--config <file>', 'configuration file (TOML)'),
+      settingOption('pd.name', flag('--name <name>', 'unique name of this member (pd)')),
+      settingOption(
+        'pd.addr',
+        flag('--addr <address>', 'listen address for stores, clients and other members (127.0.0.1:2379)'),
       ),
-    )
-    .addOption(
-      flag('--txn-advertise-addr <address>', 'address that those clients connect to, if it is not the advertised host'),
-    )
-    // BRAID_STATUS_ADDR is that of a store, which may share its environment with this process.
-    .addOption(new Option('--status-addr <address>', 'listen address for metrics and probes, always plain HTTP (none)'))
-    .addOption(flag('--data-dir <directory>', 'data directory of this member (braid-pd)'))
-    .addOption(flag('--dashboard-addr <address>', 'listen address of the dashboard, such as 127.0.0.1:2390 (off)'))
-    .addOption(flag('--join <endpoints>', 'members of the cluster to join, separated by commas'))
-    .addOption(flag('--initial-cluster <list>', 'all members of a new cluster: pd1=host:port,pd2=...'));
-  for (const option of [supervisedFlag(), ...TLS_FLAGS(), insecureFlag(), ...LOG_FLAGS()]) {
-    command.addOption(option);
-  }
-  addExamples(command, [
-    'braid pd --addr 127.0.0.1:2379 --data-dir pd',
-    'braid pd --name pd4 --addr 10.0.0.4:2379 --data-dir pd --join 10.0.0.1:2379,10.0.0.2:2379 --insecure',
-    'braid pd --config pd.toml --set placement.max-replicas=5',
-  ]);
-  registerPdRecover(command, app);
-  command.action(async () => {
-    const flags = command.opts<PdFlags>();
-    app.exitCode = await runReported(app, 'run PD', () => runPd(app, flags), flags.supervised);
+      settingOption(
+        'pd.advertise-addr',
+        flag('--advertise-addr <address>', 'address that others connect to, if it differs from --addr'),
+      ),
+      settingOption(
+        'pd.txn-addr',
+        flag(
+          '--txn-addr <address>',
+          "listen address for TiKV's transactional clients (port 2381 if --addr has port 2379)",
+        ),
+      ),
+      settingOption(
+        'pd.txn-advertise-addr',
+        flag(
+          '--txn-advertise-addr <address>',
+          'address that those clients connect to, if it is not the advertised host',
+        ),
+      ),
+      // BRAID_STATUS_ADDR is that of a store, which may share its environment with this process.
+      settingOption(
+        'pd.status-addr',
+        new Option('--status-addr <address>', 'listen address for metrics and probes, always plain HTTP (none)'),
+      ),
+      settingOption('pd.data-dir', flag('--data-dir <directory>', 'data directory of this member (braid-pd)')),
+      settingOption(
+        'dashboard.addr',
+        flag('--dashboard-addr <address>', 'listen address of the dashboard, such as 127.0.0.1:2390 (off)'),
+      ),
+      settingOption('pd.join', flag('--join <endpoints>', 'members of the cluster to join, separated by commas')),
+      settingOption(
+        'pd.initial-cluster',
+        flag('--initial-cluster <list>', 'all members of a new cluster: pd1=host:port,pd2=...'),
+      ),
+      ...serverFlags(),
+    ],
+    examples: [
+      'braid pd --addr 127.0.0.1:2379 --data-dir pd',
+      'braid pd --name pd4 --addr 10.0.0.4:2379 --data-dir pd --join 10.0.0.1:2379,10.0.0.2:2379 --insecure',
+      'braid pd --config pd.toml --set placement.max-replicas=5',
+    ],
+    task: () => 'run PD',
+    run: (flags, settings) => runPd(app, flags, settings),
   });
+  // Flags after "recover" are its own.
+  registerPdRecover(command.enablePositionalOptions(), app);
 }
 
-async function runPd(app: App, flags: PdFlags): Promise<ExitCode> {
-  const { config, origins } = loadPdConfig({
-    file: flags.config,
-    env: app.io.env,
-    flags: {
-      'pd.name': flags.name,
-      'pd.addr': flags.addr,
-      'pd.advertise-addr': flags.advertiseAddr,
-      'pd.txn-addr': flags.txnAddr,
-      'pd.txn-advertise-addr': flags.txnAdvertiseAddr,
-      'pd.status-addr': flags.statusAddr,
-      'pd.data-dir': flags.dataDir,
-      'pd.join': flags.join,
-      'pd.initial-cluster': flags.initialCluster,
-      'dashboard.addr': flags.dashboardAddr,
-      ...tlsFlags(flags),
-      ...logFlags(flags),
-      ...assignments(flags.set),
-    },
-  });
+async function runPd(app: App, flags: ServerFlags, settings: Settings): Promise<ExitCode> {
+  const { config, origins } = loadPdConfig({ file: flags.config, env: app.io.env, flags: settings });
   refuseOpenPorts([config.pd.addr, config.pd.txnAddr, config.dashboard.addr], config.tls, flags, app.io.env);
   refuseOtherRole(config.pd.dataDir, 'pd');
   const code = await runUnlessFirstProcess();

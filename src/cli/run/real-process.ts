@@ -14,8 +14,6 @@ import { watchCertificates } from './certificate-watch.ts';
 import { detourLogger, refusalLogger } from './connection-log.ts';
 import { credentialsOf } from './credentials.ts';
 
-/** Failpoints of a process under test, as `name=action;…` or `parent`. */
-
 export interface RealProcess {
   readonly env: Env;
   readonly metrics: Metrics;
@@ -39,6 +37,7 @@ export function createRealProcess(options: {
   const log = createPinoLogger({ level, fields: options.fields, ...(file === '' ? {} : { destination: file }) });
   // The data directory may belong to another account, as a mounted volume does, and then stays open.
   process.umask(0o077);
+  // A process under test gets its failpoints as `name=action;…` or `parent`.
   const failpoints = process.env[FAILPOINTS_VARIABLE];
   if (failpoints) {
     log.warn(

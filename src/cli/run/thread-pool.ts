@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process';
 import { MIB } from '../../base/units.ts';
 import { THREAD_POOL_SIZE_RECOMMENDED } from '../../engine/settings.ts';
 import { isEndingMessage } from '../../env/real/end-process.ts';
-import { type SignalMessage, survivesTerminal } from './control.ts';
+import { sendToChild, survivesTerminal } from './control.ts';
 
 const POOL_VARIABLE = 'UV_THREADPOOL_SIZE';
 /** As shells report a process that was killed. */
@@ -53,12 +53,7 @@ async function runAsChild(): Promise<number> {
     detached: true,
   });
   // Through the channel rather than as a signal: a supervisor that tells every process of a service has told the child.
-  const forward = (signal: NodeJS.Signals): void => {
-    const message: SignalMessage = { type: 'signal', signal };
-    if (child.connected) {
-      child.send(message, () => undefined);
-    }
-  };
+  const forward = (signal: NodeJS.Signals): void => sendToChild(child, { type: 'signal', signal });
   survivesTerminal();
   const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
   for (const signal of signals) {

@@ -6,10 +6,8 @@ import { choice, flag, reasonFlag, span } from '../common-options.ts';
 import { confirmByName } from '../confirm.ts';
 import { moment } from '../ctl/moment.ts';
 import { refuseEmptyBound } from '../empty-bounds.ts';
-import { EXIT_DONE } from '../exit-code.ts';
 import { UsageError } from '../failure.ts';
 import { rangeArgument } from '../kv/arguments.ts';
-import { LIST_MODES } from '../output/mode.ts';
 import { detailsSingle, listedShape, streamShape, streamSingle, wasOpenAt } from './shapes.ts';
 
 interface CreateFlags {
@@ -21,7 +19,7 @@ interface CreateFlags {
   readonly maxRetention?: number;
 }
 
-const ONE_STREAM = { arguments: { name: 'name of the stream' }, modes: LIST_MODES, mode: 'table' } as const;
+const ONE_STREAM = { arguments: { name: 'name of the stream' } } as const;
 
 function onePrefix(text: string, before: string | undefined): string {
   if (before !== undefined) {
@@ -38,8 +36,6 @@ export function registerStreamCommands(program: Command, app: App): void {
     usage: 'list',
     summary: 'List streams',
     examples: ['braid stream list', 'braid stream list -o json'],
-    modes: LIST_MODES,
-    mode: 'table',
     isList: true,
     isWatchable: true,
     task: () => 'list streams',
@@ -47,7 +43,6 @@ export function registerStreamCommands(program: Command, app: App): void {
       const { streams } = await session.admin();
       const all = await streams.list(session.limits());
       await session.printer.list(streamShape(session.options.keyFormat, all), all);
-      return EXIT_DONE;
     },
   });
   addCommand(stream, app, {
@@ -65,7 +60,6 @@ export function registerStreamCommands(program: Command, app: App): void {
       await session.printer.single(
         detailsSingle(await streams.show(name, session.limits()), session.options.keyFormat),
       );
-      return EXIT_DONE;
     },
   });
   addPartitions(stream, app);
@@ -96,7 +90,6 @@ function addPartitions(stream: Command, app: App): void {
         listedShape(session.options.keyFormat),
         all.filter((partition) => at === undefined || wasOpenAt(partition, at)),
       );
-      return EXIT_DONE;
     },
   });
 }
@@ -144,7 +137,6 @@ function addCreate(stream: Command, app: App): void {
       });
       await session.printer.note(`stream ${name} is recording; read it with: braid watch --stream ${name} --earliest`);
       await session.printer.single(streamSingle(created, session.options.keyFormat));
-      return EXIT_DONE;
     },
   });
 }
@@ -173,7 +165,6 @@ function addDrop(stream: Command, app: App): void {
       }
       await session.printer.note(dryRun === true ? `dry run: ${plan}` : `stream ${name} was dropped`);
       await session.printer.single(streamSingle(found, session.options.keyFormat));
-      return EXIT_DONE;
     },
   });
 }

@@ -10,7 +10,7 @@ import type {
 } from '../../client/admin/streams.ts';
 import { type ArchiveHole, type ArchiveStatus, isOpenHole } from '../../meta/archive.ts';
 import { tsMs } from '../../meta/timestamp.ts';
-import { type ListShape, type Single, section } from '../output/printer.ts';
+import { type ListShape, type Single, section, sectionIfAny } from '../output/printer.ts';
 import type { Column } from '../output/table.ts';
 import { type KeyFormat, formatEnd, formatKey, formatStart } from '../text-form.ts';
 
@@ -152,12 +152,12 @@ export function detailsSingle(stream: StreamDetails, format: KeyFormat): Single 
       ...single.fields,
       { name: 'kept', value: formatBytes(bytes) },
       { name: 'lag', value: formatDurationMs(lagMs) },
-      ...(unrecordedRegions === 0 ? [] : [{ name: 'regions not recording yet', value: unrecordedRegions }]),
+      { name: 'regions not recording yet', value: unrecordedRegions || undefined },
     ],
     sections: [
       section('Partitions', partitionColumns(format), partitions),
-      ...(pins.length === 0 ? [] : [section('Pins', PIN_COLUMNS, pins)]),
-      ...(holes.length === 0 ? [] : [section('Holes', HOLE_COLUMNS, holes)]),
+      sectionIfAny('Pins', PIN_COLUMNS, pins),
+      sectionIfAny('Holes', HOLE_COLUMNS, holes),
     ],
   };
 }

@@ -6,9 +6,9 @@ import { formatBytes } from '../../base/units.ts';
 import { TRANSACTION_BYTES_MAX } from '../../meta/txn.ts';
 import { type App, addCommand } from '../command.ts';
 import { EXIT_DONE, EXIT_NO, type ExitCode } from '../exit-code.ts';
-import { InputFileError, UsageError } from '../failure.ts';
+import { InputFileError, UsageError, messageOf } from '../failure.ts';
 import { readAll } from '../io.ts';
-import { COMMON_MODES } from '../output/mode.ts';
+import { COMMON_MODES, isMachineMode } from '../output/mode.ts';
 import type { Session } from '../session.ts';
 import { formatKey, formatNumberOf, showValue } from '../text-form.ts';
 import { type Executed, execute, type Result } from './execute.ts';
@@ -20,8 +20,6 @@ const INPUT_BYTES_MAX: number = 2 * TRANSACTION_BYTES_MAX;
 
 /** The table names at most this many conditions that did not hold. */
 const FAILED_LINES_SHOWN = 10;
-
-const DOCUMENT_MODES: readonly string[] = ['json', 'jsonl', 'yaml'];
 
 export function txnCommand(program: Command, app: App): Command {
   return addCommand<object>(program, app, {
@@ -40,7 +38,6 @@ export function txnCommand(program: Command, app: App): Command {
       String.raw`printf 'if\nabsent(user:ada)\nthen\nput user:ada Ada\nput mail:ada@example.com ada\n' | braid txn -o json`,
     ],
     modes: COMMON_MODES,
-    mode: 'table',
     task: ([file = '-']) => `run the transaction from ${nameOf(file)}`,
     run: async (session, [file]) => run(session, await readScript(session, file)),
   });
@@ -60,11 +57,7 @@ async function readScript(session: Session, given: string | undefined): Promise<
   const bytes = await readAll(file === '-' ? session.io.stdin : createReadStream(file), INPUT_BYTES_MAX).catch(
     (cause: unknown) => {
       session.signal.throwIfAborted();
-      throw new InputFileError(
-        `${name} cannot be read: ${cause instanceof Error ? cause.message : String(cause)}`,
-        'check the path',
-        { cause },
-      );
+      throw new InputFileError(`${name} cannot be read: ${messageOf(cause)}`, 'check the path', { cause });
     },
   );
   if (bytes === undefined) {
@@ -88,7 +81,7 @@ async function run(session: Session, script: Script): Promise<ExitCode> {
   const db = await session.db();
   const body = (tx: Transaction): Promise<Executed> => execute(tx, script);
   // A document has the field commitTs, for which even a transaction within one region must take timestamps.
-  const { value, commitTs } = DOCUMENT_MODES.includes(session.options.output)
+  const { value, commitTs } = isMachineMode(session.options.output)
     ? await db.transaction(body, { details: true })
     : { value: await db.transaction(body), commitTs: undefined };
   session.hasChanged = value.results.some(({ type }) => type !== 'get');

@@ -1,8 +1,10 @@
 /** Runs the script of `braid txn` inside a transaction. */
 import { compareBytes } from '../../base/bytes.ts';
+import { portionsOf } from '../../base/portions.ts';
 import type { DetailedEntry, KeyValue } from '../../client/kv/kv-types.ts';
 import type { Transaction } from '../../client/txn/transaction.ts';
-import type { Comparison, Condition, Operation, Script } from './script.ts';
+import { HOLDS } from '../output/select.ts';
+import type { Condition, Operation, Script } from './script.ts';
 
 export type Result =
   | { readonly type: 'put'; readonly key: Uint8Array }
@@ -18,20 +20,9 @@ export interface Executed {
 /** The number of conditions that are read at a time. */
 const READS_MAX = 1024;
 
-/** Each takes the sign of the comparison of the stored side with the given one. */
-const HOLDS: Readonly<Record<Comparison, (order: number) => boolean>> = {
-  '=': (order) => order === 0,
-  '!=': (order) => order !== 0,
-  '<': (order) => order < 0,
-  '<=': (order) => order <= 0,
-  '>': (order) => order > 0,
-  '>=': (order) => order >= 0,
-};
-
 export async function execute(tx: Transaction, { conditions, success, failure }: Script): Promise<Executed> {
   const failedLines: number[] = [];
-  for (let from = 0; from < conditions.length; from += READS_MAX) {
-    const some = conditions.slice(from, from + READS_MAX);
+  for (const some of portionsOf(conditions, () => 1, READS_MAX)) {
     const found = await Promise.all(some.map(({ key }) => tx.get(key, { details: true })));
     failedLines.push(...some.filter((condition, i) => !holds(condition, found[i])).map(({ line }) => line));
   }

@@ -8,9 +8,8 @@ import { isEmptyRange, type KeyRange } from '../../base/key-range.ts';
 import { ENTRY_BYTES_MAX, KEY_BYTES_MAX } from '../../client/core/defaults.ts';
 import { span } from '../common-options.ts';
 import { InputFileError, UsageError } from '../failure.ts';
+import type { Comparison } from '../output/select.ts';
 import { type KeyFormat, parseKey } from '../text-form.ts';
-
-export type Comparison = '=' | '!=' | '<' | '<=' | '>' | '>=';
 
 export type Condition = { readonly line: number; readonly key: Uint8Array } & (
   | { readonly type: 'exists'; readonly exists: boolean }

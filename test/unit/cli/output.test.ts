@@ -39,14 +39,14 @@ function printerOf(options: Partial<PrinterOptions> = {}): {
   const stderr = new MemorySink();
   const io = { stdout, stderr } as unknown as CliIo;
   const printer = new Printer(io, {
-    mode: 'table',
-    hasHead: true,
+    output: 'table',
+    headers: true,
     columns: undefined,
     sortBy: undefined,
     where: [],
     limit: undefined,
     fields: undefined,
-    isQuiet: false,
+    quiet: false,
     ...options,
   });
   return { printer, stdout, stderr };
@@ -64,11 +64,11 @@ describe('tables', () => {
   });
 
   test('show more columns when they are wide', async () => {
-    expect(await listed({ mode: 'wide' })).toBe('ID   NAME   SIZE\n 2   beta     10\n11   -         9\n');
+    expect(await listed({ output: 'wide' })).toBe('ID   NAME   SIZE\n 2   beta     10\n11   -         9\n');
   });
 
   test('leave out the heads on request', async () => {
-    expect(await listed({ hasHead: false })).toBe(' 2   beta\n11   -\n');
+    expect(await listed({ headers: false })).toBe(' 2   beta\n11   -\n');
   });
 
   test('show the columns asked for, in that order and without case', async () => {
@@ -83,9 +83,9 @@ describe('tables', () => {
   });
 
   test('are sorted by number where cells are numbers, and reversed by a minus', async () => {
-    expect(await listed({ sortBy: 'size', hasHead: false })).toBe('11   -\n 2   beta\n');
-    expect(await listed({ sortBy: '-id', hasHead: false })).toBe('11   -\n 2   beta\n');
-    expect(await listed({ sortBy: 'id', hasHead: false })).toBe(' 2   beta\n11   -\n');
+    expect(await listed({ sortBy: 'size', headers: false })).toBe('11   -\n 2   beta\n');
+    expect(await listed({ sortBy: '-id', headers: false })).toBe('11   -\n 2   beta\n');
+    expect(await listed({ sortBy: 'id', headers: false })).toBe(' 2   beta\n11   -\n');
   });
 
   test('never break lines and never truncate', () => {
@@ -166,27 +166,27 @@ describe('documents', () => {
 
 describe('modes', () => {
   test('a list can be JSON, JSON lines, YAML, names or raw', async () => {
-    expect(JSON.parse(await listed({ mode: 'json' }))).toEqual({
+    expect(JSON.parse(await listed({ output: 'json' }))).toEqual({
       apiVersion: 'braid/v1',
       kind: 'RowList',
       items: ROWS,
     });
-    expect(await listed({ mode: 'jsonl' })).toBe('{"id":2,"name":"beta","size":10}\n{"id":11,"name":"","size":9}\n');
-    expect(parse(await listed({ mode: 'yaml' }))).toEqual({ apiVersion: 'braid/v1', kind: 'RowList', items: ROWS });
-    expect(await listed({ mode: 'name' })).toBe('2\n11\n');
-    expect(await listed({ mode: 'raw' })).toBe('beta;;');
+    expect(await listed({ output: 'jsonl' })).toBe('{"id":2,"name":"beta","size":10}\n{"id":11,"name":"","size":9}\n');
+    expect(parse(await listed({ output: 'yaml' }))).toEqual({ apiVersion: 'braid/v1', kind: 'RowList', items: ROWS });
+    expect(await listed({ output: 'name' })).toBe('2\n11\n');
+    expect(await listed({ output: 'raw' })).toBe('beta;;');
   });
 
   test.each(['table', 'wide', 'json', 'jsonl', 'name', 'raw'] as const)(
     'a stream of blocks prints the same %s as the list',
     async (mode) => {
-      const { printer, stdout } = printerOf({ mode });
+      const { printer, stdout } = printerOf({ output: mode });
       const blocks = async function* (): AsyncGenerator<readonly Row[]> {
         yield [ROWS[0] as Row];
         yield [ROWS[1] as Row];
       };
       expect(await printer.stream(SHAPE, blocks())).toBe(2);
-      expect(stdout.text).toBe(await listed({ mode }));
+      expect(stdout.text).toBe(await listed({ output: mode }));
     },
   );
 
@@ -231,7 +231,7 @@ describe('modes', () => {
     const loud = printerOf();
     await loud.printer.note('hello');
     expect([loud.stdout.text, loud.stderr.text]).toEqual(['', 'hello\n']);
-    const quiet = printerOf({ isQuiet: true });
+    const quiet = printerOf({ quiet: true });
     await quiet.printer.note('hello');
     expect(quiet.stderr.text).toBe('');
   });

@@ -7,8 +7,8 @@ import { WaitEndedError } from '../../ending.ts';
 import { EXIT_DONE, EXIT_PARTLY, EXIT_REFUSED, type ExitCode } from '../../exit-code.ts';
 import type { ListShape } from '../../output/printer.ts';
 import type { Session } from '../../session.ts';
-import type { KeyFormat } from '../../text-form.ts';
-import { rangeObject, rangeText } from '../shapes.ts';
+import { type KeyFormat, rangeText } from '../../text-form.ts';
+import { rangeObject } from '../shapes.ts';
 import { modeOf, stateObject, stateText } from './state-text.ts';
 
 export type WantedState = Exclude<Parameters<AdminClient['maintenance']['set']>[1], 'reload'>;
@@ -55,19 +55,13 @@ export async function changeRegions(
   to: WantedState,
   options: ChangeOptions,
 ): Promise<readonly ChangedRegion[]> {
-  const { dryRun, force, isDetached, forMs, expectVersion, afterDrain } = options;
+  const { isDetached, ...request } = options;
+  const { dryRun } = request;
   // Whoever names a region by its id does not mean the one that its other half has become.
   const mayRepeat = !('regionId' in choice);
   const rows = new Map<number, ChangedRegion>();
   for (let round = 1; ; round++) {
-    const results = await admin.maintenance.set(choice, to, {
-      ...session.limits(),
-      dryRun,
-      force,
-      ...(afterDrain === undefined ? {} : { afterDrain }),
-      ...(forMs === undefined ? {} : { forMs }),
-      ...(expectVersion === undefined ? {} : { expectVersion }),
-    });
+    const results = await admin.maintenance.set(choice, to, { ...session.limits(), ...request });
     const made: ChangedRegion[] = [];
     for (const result of results) {
       made.push(
@@ -88,7 +82,7 @@ export async function changeRegions(
     }
     const isOver = !mayRepeat || !made.some(({ refusal }) => refusal !== undefined && AGAIN.has(refusal.code));
     if (isOver || dryRun || isDetached || round === ROUNDS_MAX) {
-      return dryRun || isDetached ? [...rows.values()] : asTheyAre(session, admin, [...rows.values()]);
+      return dryRun || isDetached ? [...rows.values()] : asTheyAre(session, [...rows.values()]);
     }
   }
 }
@@ -121,12 +115,7 @@ async function waited(
     if (session.signal.aborted) {
       throw new WaitEndedError('stopped waiting; the change continues, check it with: braid ctl maintenance status');
     }
-    const code =
-      error instanceof OperatorFailedError
-        ? String(error.details['reasonCode'])
-        : error instanceof RefusedError
-          ? error.reason
-          : undefined;
+    const code = refusalCodeOf(error);
     if (code === undefined || !isListed(code)) {
       throw error;
     }
@@ -135,21 +124,22 @@ async function waited(
   }
 }
 
+/** Returns the cluster's reason for a refused request or a failed operator, and undefined for other errors. */
+export function refusalCodeOf(error: unknown): string | undefined {
+  if (error instanceof OperatorFailedError) {
+    return String(error.details['reasonCode']);
+  }
+  return error instanceof RefusedError ? error.reason : undefined;
+}
+
 /** The rows with their regions as the placement service knows them now. */
-async function asTheyAre(
-  session: Session,
-  admin: AdminClient,
-  rows: readonly ChangedRegion[],
-): Promise<readonly ChangedRegion[]> {
+async function asTheyAre(session: Session, rows: readonly ChangedRegion[]): Promise<readonly ChangedRegion[]> {
   const [first, last] = [rows[0], rows.at(-1)];
   if (first === undefined || last === undefined) {
     return rows;
   }
-  const { regions } = await admin.regions({
-    ...session.limits(),
-    start: first.before.range.start,
-    end: last.before.range.end,
-  });
+  const range = { start: first.before.range.start, end: last.before.range.end };
+  const { regions } = await (await session.admin()).regions({ ...session.limits(), ...range });
   const byId = new Map(regions.map((region) => [region.id, region]));
   return rows.map((row) => ({ ...row, after: byId.get(row.before.id) }));
 }

@@ -1,7 +1,6 @@
 /** Which regions a command is about: an id, a key, a Partition or a range. */
 import type { Option } from 'commander';
 import { FULL_RANGE } from '../../../base/key-range.ts';
-import type { AdminClient } from '../../../client/admin/admin.ts';
 import type { RegionDetails } from '../../../client/admin/admin-wire.ts';
 import { RefusedError } from '../../../client/core/errors.ts';
 import type { RegionChoice } from '../../../client/admin/maintenance.ts';
@@ -79,11 +78,10 @@ export const choiceOnStore = (
  */
 export async function chosenRegions(
   session: Session,
-  admin: AdminClient,
   choice: RegionChoice,
   storeId?: number,
 ): Promise<readonly RegionDetails[]> {
-  const found = (await regionsOf(session, admin, choice)).filter(
+  const found = (await regionsOf(session, choice)).filter(
     ({ peers }) => storeId === undefined || peers.some((peer) => peer.storeId === storeId),
   );
   if (found.length === 0) {
@@ -93,11 +91,8 @@ export async function chosenRegions(
   return found;
 }
 
-async function regionsOf(
-  session: Session,
-  admin: AdminClient,
-  choice: RegionChoice,
-): Promise<readonly RegionDetails[]> {
+async function regionsOf(session: Session, choice: RegionChoice): Promise<readonly RegionDetails[]> {
+  const admin = await session.admin();
   if ('range' in choice) {
     return (await admin.regions({ ...session.limits(), ...choice.range })).regions;
   }

@@ -5,13 +5,13 @@ import type { RegionDetails } from '../../../client/admin/admin-wire.ts';
 import { AFTER_DRAIN } from '../../../client/core/defaults.ts';
 import type { AfterDrain } from '../../../client/admin/maintenance.ts';
 import { type App, addCommand } from '../../command.ts';
-import { expectVersionFlag, flag, reasonFlag, span } from '../../common-options.ts';
+import { expectVersionFlag, flag, reasonFlag } from '../../common-options.ts';
 import type { ExitCode } from '../../exit-code.ts';
-import { UsageError } from '../../failure.ts';
-import { LIST_MODES } from '../../output/mode.ts';
+import { UsageError, refuseTogether } from '../../failure.ts';
 import type { Session } from '../../session.ts';
 import { runWait } from '../waiting.ts';
 import { changeRegions, changeShape, exitCodeOfRows, isAboutLock, type WantedState } from './change.ts';
+import { resumeAfterFlag } from '../pause-commands.ts';
 import { CHOICE_HELP, type ChoiceFlags, choiceFlags, choiceOf, requiredChoice } from './choice.ts';
 import { watchDrain } from './drain-progress.ts';
 import { logCommand } from './log-command.ts';
@@ -44,14 +44,7 @@ const subjectOf = ({ store }: StoreFlags): string => (store === undefined ? 'reg
 const changeFlags = (isTimed: boolean): Option[] => [
   ...choiceFlags(),
   storeFlag(),
-  ...(isTimed
-    ? [
-        flag(
-          '--for <time>',
-          'resume automatically after this time; by default the state lasts until you resume',
-        ).argParser(span),
-      ]
-    : []),
+  ...(isTimed ? [resumeAfterFlag()] : []),
   flag(
     '--wait',
     'wait until the state is in effect (default); when draining, wait until no key is left and show progress',
@@ -91,8 +84,6 @@ export function maintenanceCommands(ctl: Command, app: App): void {
       'braid ctl maintenance set unavailable --store 3 --reason "check the file system"',
       'braid ctl maintenance set available --partition orders',
     ],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [...changeFlags(true), thenFlag()],
     task: ([state], options) => `set ${subjectOf(options)} to the state ${state}`,
     run: (session, [word, region], options) => {
@@ -112,8 +103,6 @@ export function maintenanceCommands(ctl: Command, app: App): void {
       'braid ctl maintenance pause 7 --for 15m --reason "resize the disk"',
       'braid ctl maintenance pause --store 3 --reason upgrade',
     ],
-    modes: LIST_MODES,
-    mode: 'table',
     options: changeFlags(true),
     task: (_, options) => `pause ${subjectOf(options)}`,
     run: (session, [region], options) => change(session, 'paused', region, options),
@@ -127,8 +116,6 @@ export function maintenanceCommands(ctl: Command, app: App): void {
       'braid ctl maintenance drain 9 --then merge --wait',
       'braid ctl maintenance drain --partition orders --reason "moved out"',
     ],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [...changeFlags(false), thenFlag()],
     task: (_, options) => `drain ${subjectOf(options)}`,
     run: (session, [region], options) => change(session, 'draining', region, options),
@@ -139,8 +126,6 @@ export function maintenanceCommands(ctl: Command, app: App): void {
     details: `A region that was paused while draining returns to draining; resume it again to stop draining. ${CHOICE_HELP} ${LEFT_ALONE} For a store, the command returns when the store has reported and caught up.`,
     arguments: { region: 'region id' },
     examples: ['braid ctl maintenance resume 7', 'braid ctl maintenance resume --store 3'],
-    modes: LIST_MODES,
-    mode: 'table',
     options: changeFlags(false),
     task: (_, options) => `resume ${subjectOf(options)}`,
     run: (session, [region], options) => change(session, 'resume', region, options),
@@ -154,8 +139,6 @@ export function maintenanceCommands(ctl: Command, app: App): void {
       'braid ctl maintenance lock 7 --reason "under investigation"',
       'braid ctl maintenance lock --prefix orders/',
     ],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [...choiceFlags(), flag('--force', 'take over a lock that another administrator holds'), ...commonFlags()],
     task: () => 'lock regions',
     run: (session, [region], options) => change(session, 'lock', region, options),
@@ -166,8 +149,6 @@ export function maintenanceCommands(ctl: Command, app: App): void {
     details: CHOICE_HELP,
     arguments: { region: 'region id' },
     examples: ['braid ctl maintenance unlock 7', 'braid ctl maintenance unlock --partition orders --force'],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [
       ...choiceFlags(),
       flag('--force', 'also release a lock that another administrator or a reload holds'),
@@ -186,7 +167,7 @@ async function change(
   to: WantedState,
   region: string | undefined,
   flags: ChangeFlags,
-): Promise<ExitCode> {
+): Promise<ExitCode | void> {
   requireFitting(to, flags);
   if (flags.store !== undefined && !isAboutLock(to)) {
     return changeStore(session, to, { ...flags, store: flags.store }, choiceOf(session, region, flags) !== undefined);
@@ -219,7 +200,7 @@ async function change(
   }
   const shape = changeShape(to, session.options.keyFormat);
   if (to === 'draining' && flags.wait === true && changed.length > 0) {
-    const now = await watchDrain(session, admin, changed);
+    const now = await watchDrain(session, changed);
     // The keys of one that was merged away are its neighbour's now.
     const holderOf = ({ range }: RegionDetails) => now.find((one) => rangeContains(one.range, range.start));
     await session.printer.list(
@@ -238,10 +219,8 @@ async function change(
 }
 
 function requireFitting(to: WantedState, { wait, detach, allReplicas, store, then }: ChangeFlags): void {
-  if (detach === true && (wait ?? allReplicas) === true) {
-    const other = wait === true ? '--wait' : '--all-replicas';
-    throw new UsageError(`${other} and --detach cannot be used together`, 'omit one of them');
-  }
+  refuseTogether({ '--wait': wait, '--detach': detach });
+  refuseTogether({ '--all-replicas': allReplicas, '--detach': detach });
   if (store !== undefined && (then ?? allReplicas) !== undefined) {
     throw new UsageError('--then and --all-replicas apply to regions, not to a store', 'omit them');
   }

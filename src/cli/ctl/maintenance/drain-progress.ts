@@ -1,5 +1,4 @@
 /** Shows the progress of draining regions: the keys left, the share that is done, the rate and an estimate. */
-import type { AdminClient } from '../../../client/admin/admin.ts';
 import type { RegionDetails } from '../../../client/admin/admin-wire.ts';
 import type { DrainStatus } from '../../../client/admin/wait.ts';
 import type { Session } from '../../session.ts';
@@ -47,9 +46,9 @@ export class DrainProgress {
 /** Waits until the regions are drained, and returns the regions that then cover their keys. */
 export async function watchDrain(
   session: Session,
-  admin: AdminClient,
   regions: readonly RegionDetails[],
 ): Promise<readonly RegionDetails[]> {
+  const admin = await session.admin();
   const progress = new DrainProgress();
   const print = progressPrinter(session, { redraws: true });
   const onProgress = ({ draining }: DrainStatus): Promise<void> => {

@@ -5,7 +5,6 @@ import type { AuditEntry, AuditPage } from '../../../client/admin/admin-wire.ts'
 import { type App, addCommand } from '../../command.ts';
 import { flag, positive } from '../../common-options.ts';
 import { EXIT_DONE, EXIT_PARTLY } from '../../exit-code.ts';
-import { LIST_MODES } from '../../output/mode.ts';
 import type { Session } from '../../session.ts';
 import { moment } from '../moment.ts';
 import { AUDIT_SHAPE } from '../shapes.ts';
@@ -33,8 +32,6 @@ export function logCommand(maintenance: Command, app: App): void {
       'braid ctl maintenance log --since 24h',
       'braid ctl maintenance log --where by=ada --where type=store-state -o json',
     ],
-    modes: LIST_MODES,
-    mode: 'table',
     isList: true,
     options: [
       flag(

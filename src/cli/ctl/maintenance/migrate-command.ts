@@ -3,19 +3,17 @@ import type { Command } from 'commander';
 import { rangesOverlap } from '../../../base/key-range.ts';
 import type { AdminClient, Submission } from '../../../client/admin/admin.ts';
 import type { OperatorInfo, RegionDetails } from '../../../client/admin/admin-wire.ts';
-import { OperatorFailedError, RefusedError } from '../../../client/core/errors.ts';
 import { type App, addCommand } from '../../command.ts';
-import { type ExpectEpochFlag, expectedEpoch, expectEpochFlag, flag, reasonFlag } from '../../common-options.ts';
+import { type ExpectEpochFlag, expectEpochFlag, flag, reasonFlag } from '../../common-options.ts';
 import { WaitEndedError } from '../../ending.ts';
 import { EXIT_PARTLY, EXIT_REFUSED } from '../../exit-code.ts';
-import { UsageError } from '../../failure.ts';
-import { LIST_MODES } from '../../output/mode.ts';
+import { UsageError, messageOf } from '../../failure.ts';
 import type { ListShape } from '../../output/printer.ts';
 import type { Session } from '../../session.ts';
-import { type KeyFormat } from '../../text-form.ts';
+import { type KeyFormat, rangeText } from '../../text-form.ts';
 import { rest } from '../../watch.ts';
-import { peersText, rangeObject, rangeText } from '../shapes.ts';
-import { exitCodeOfRows } from './change.ts';
+import { peersText, rangeObject } from '../shapes.ts';
+import { exitCodeOfRows, refusalCodeOf } from './change.ts';
 import { CHOICE_HELP, type ChoiceFlags, choiceFlags, choiceOnStore, chosenRegions } from './choice.ts';
 import { resolveStore } from '../store-name.ts';
 
@@ -61,8 +59,6 @@ export function migrateCommand(maintenance: Command, app: App): void {
       'braid ctl maintenance migrate --prefix orders/ --to-engine lmdb',
       'braid ctl maintenance migrate --store 1 --to-store 4',
     ],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [
       ...choiceFlags(),
       flag('--store <store>', 'select the regions with a replica on this store; with --to-store, that replica moves'),
@@ -79,20 +75,20 @@ export function migrateCommand(maintenance: Command, app: App): void {
       const choice = choiceOnStore(session, region, options);
       const storeId = options.store === undefined ? undefined : await resolveStore(session, options.store);
       const admin = await session.admin();
-      const regions = await chosenRegions(session, admin, choice, storeId);
-      const expected = expectedEpoch(options);
-      if (expected.expectEpoch !== undefined && regions.length !== 1) {
+      const regions = await chosenRegions(session, choice, storeId);
+      const { expectVersion: expectEpoch } = options;
+      if (expectEpoch !== undefined && regions.length !== 1) {
         throw new UsageError(
           `an expected version applies to one region, but ${regions.length} regions are selected`,
           'select one region',
         );
       }
       const rows: Migrated[] = [];
-      const how = { isAlone: regions.length === 1, dryRun: options.dryRun ?? false, expected };
+      const how = { isAlone: regions.length === 1, dryRun: options.dryRun ?? false, expectEpoch };
       for (const before of regions) {
         rows.push(await migrate(session, admin, before, goal, how));
         for (const part of await othersIn(session, admin, before)) {
-          rows.push(await migrate(session, admin, part, goal, { ...how, isAlone: false, expected: {} }));
+          rows.push(await migrate(session, admin, part, goal, { ...how, isAlone: false, expectEpoch: undefined }));
         }
       }
       if (options.dryRun === true) {
@@ -133,7 +129,7 @@ interface MigrateOptions {
   readonly isAlone: boolean;
   readonly dryRun: boolean;
   /** Of the region before its first move. */
-  readonly expected: ReturnType<typeof expectedEpoch>;
+  readonly expectEpoch: ExpectEpochFlag['expectVersion'];
 }
 
 /** One region's failure does not stop the others. */
@@ -142,13 +138,14 @@ async function migrate(
   admin: AdminClient,
   before: RegionDetails,
   goal: Goal,
-  { isAlone, dryRun, expected }: MigrateOptions,
+  { isAlone, dryRun, expectEpoch }: MigrateOptions,
 ): Promise<Migrated> {
   let moves = 0;
   const now = async (): Promise<RegionDetails> => (await admin.region(before.id, { signal: session.signal })).region;
   try {
     while (moves < MOVES_MAX) {
-      const made = await nextMove(session, admin, before.id, goal, { dryRun, ...(moves === 0 ? expected : {}) });
+      const options = { dryRun, expectEpoch: moves === 0 ? expectEpoch : undefined };
+      const made = await nextMove(session, admin, before.id, goal, options);
       if (made === undefined || dryRun) {
         const outcome = made !== undefined ? 'planned' : moves === 0 ? 'unchanged' : 'changed';
         return { before, after: await now(), outcome, detail: made?.brief ?? '' };
@@ -157,35 +154,25 @@ async function migrate(
       session.hasChanged = true;
       await session.printer.note(made.brief);
     }
-    return {
-      before,
-      after: await now(),
-      outcome: 'refused',
-      detail: `the migration is not complete after ${moves} moves`,
-    };
+    const detail = `the migration is not complete after ${moves} moves`;
+    return { before, after: await now(), outcome: 'refused', detail };
   } catch (error) {
     if (session.signal.aborted) {
       throw new WaitEndedError(
         `stopped waiting; the current move of region ${before.id} continues, but no further move will start`,
       );
     }
-    if ((isAlone && moves === 0) || !(error instanceof RefusedError || error instanceof OperatorFailedError)) {
+    const code = refusalCodeOf(error);
+    if ((isAlone && moves === 0) || code === undefined) {
       throw error;
     }
-    if (codeOf(error) === 'RegionNotFound') {
+    if (code === 'RegionNotFound') {
       return { before, after: before, outcome: 'unchanged', detail: 'merged into a neighbor in the meantime' };
     }
     const done = moves === 0 ? '' : ` (after ${moves} ${moves === 1 ? 'replica' : 'replicas'} had moved)`;
-    return { before, after: await now(), outcome: 'refused', detail: `${codeOf(error)}: ${error.message}${done}` };
+    return { before, after: await now(), outcome: 'refused', detail: `${code}: ${messageOf(error)}${done}` };
   }
 }
-
-const codeOf = (error: unknown): string =>
-  error instanceof RefusedError
-    ? error.reason
-    : error instanceof OperatorFailedError
-      ? String(error.details['reasonCode'])
-      : '';
 
 /** Carries out the next move, or plans it; undefined when the region is there. */
 async function nextMove(
@@ -193,7 +180,7 @@ async function nextMove(
   admin: AdminClient,
   region: number,
   goal: Goal,
-  options: Pick<MigrateOptions, 'dryRun'> & MigrateOptions['expected'],
+  options: Omit<MigrateOptions, 'isAlone'>,
 ): Promise<OperatorInfo | undefined> {
   for (let tries = 1; ; tries++) {
     try {
@@ -201,14 +188,10 @@ async function nextMove(
       if (made.type === 'nothing-to-do') {
         return undefined;
       }
-      return made.type === 'planned'
-        ? made.operator
-        : await admin.waitOperator(made.operator.id, {
-            signal: session.signal,
-            ...(session.isTimeoutGiven ? { timeoutMs: session.leftMs } : {}),
-          });
+      const limits = session.isTimeoutGiven ? session.limits() : { signal: session.signal };
+      return made.type === 'planned' ? made.operator : await admin.waitOperator(made.operator.id, limits);
     } catch (error) {
-      const isPassing = AGAIN.has(codeOf(error)) && options.expectEpoch === undefined;
+      const isPassing = AGAIN.has(refusalCodeOf(error) ?? '') && options.expectEpoch === undefined;
       if (!isPassing || tries === TRIES_MAX || session.signal.aborted) {
         throw error;
       }

@@ -12,11 +12,10 @@ import { type ExpectVersionFlag, expectedVersion, expectVersionFlag, flag, reaso
 import { confirmByName } from '../../confirm.ts';
 import { EXIT_DONE, EXIT_PARTLY, EXIT_REFUSED, type ExitCode } from '../../exit-code.ts';
 import { UsageError } from '../../failure.ts';
-import { LIST_MODES } from '../../output/mode.ts';
 import type { ListShape } from '../../output/printer.ts';
 import type { Session } from '../../session.ts';
-import { type KeyFormat } from '../../text-form.ts';
-import { rangeObject, rangeText } from '../shapes.ts';
+import { type KeyFormat, rangeText } from '../../text-form.ts';
+import { rangeObject } from '../shapes.ts';
 import { CHOICE_HELP, type ChoiceFlags, choiceFlags, choiceOf, choiceOnStore, chosenRegions } from './choice.ts';
 import { modeOf } from './state-text.ts';
 import { resolveStore } from '../store-name.ts';
@@ -46,8 +45,6 @@ export function reloadCommand(maintenance: Command, app: App): void {
       'braid ctl maintenance reload 7 9 --keep-paused',
       'braid ctl maintenance reload 7 --store 2 --authoritative',
     ],
-    modes: LIST_MODES,
-    mode: 'table',
     options: [
       ...choiceFlags(),
       flag('--store <store>', 'select the regions with a replica on this store, or restrict the selection to them'),
@@ -76,7 +73,7 @@ async function reload(session: Session, ids: readonly string[], flags: ReloadFla
   const ranges: KeyRange[] = [];
   let regions: readonly RegionDetails[] = [];
   for (const choice of choices) {
-    const found = await chosenRegions(session, admin, choice, storeId);
+    const found = await chosenRegions(session, choice, storeId);
     regions = regions.concat(found);
     ranges.push('range' in choice ? choice.range : spanOf(found));
   }
@@ -92,11 +89,10 @@ async function reload(session: Session, ids: readonly string[], flags: ReloadFla
     const plan = `The data of ${formatNumberOf(regions.length, 'region')} on other stores will be lost where it differs from store ${storeId}. Transactions that involve this data may remain partly applied.`;
     await confirmByName(session, plan, String(storeId), flags.yes);
   }
-  const on = storeId === undefined ? {} : { storeId };
   const begun = await admin.maintenance.reload(ranges, {
     ...session.limits(),
     ...expectedVersion(flags),
-    ...on,
+    storeId,
     authoritative,
     keepPaused,
   });
@@ -146,7 +142,7 @@ async function follow(session: Session, admin: AdminClient, started: ReloadInfo)
   return ended;
 }
 
-async function cancel(session: Session, ids: readonly string[], flags: ReloadFlags): Promise<ExitCode> {
+async function cancel(session: Session, ids: readonly string[], flags: ReloadFlags): Promise<void> {
   if (choiceOf(session, ids[0], flags) !== undefined || flags.store !== undefined || flags.dryRun === true) {
     throw new UsageError('--cancel applies to the whole running reload', 'omit the regions, --store and --dry-run');
   }
@@ -156,7 +152,6 @@ async function cancel(session: Session, ids: readonly string[], flags: ReloadFla
     canceled === undefined ? 'nothing to do: no reload is running' : `${reloadText(canceled)}, canceled`,
   );
   await session.printer.list(reloadShape('reloaded', session.options.keyFormat), canceled?.results ?? []);
-  return EXIT_DONE;
 }
 
 /** @param regions at least one, in the order of their keys */

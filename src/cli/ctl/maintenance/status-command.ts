@@ -7,13 +7,11 @@ import type { MaintenanceMode, ReloadInfo } from '../../../client/admin/maintena
 import { reloadText } from '../../../client/admin/wait.ts';
 import { type App, addCommand } from '../../command.ts';
 import { flag } from '../../common-options.ts';
-import { EXIT_DONE } from '../../exit-code.ts';
-import { UsageError } from '../../failure.ts';
-import { LIST_MODES } from '../../output/mode.ts';
+import { refuseTogether } from '../../failure.ts';
 import type { ListShape } from '../../output/printer.ts';
 import type { Session } from '../../session.ts';
-import { type KeyFormat } from '../../text-form.ts';
-import { rangeObject, rangeText, timeText } from '../shapes.ts';
+import { type KeyFormat, rangeText } from '../../text-form.ts';
+import { rangeObject, timeText } from '../shapes.ts';
 import { type ChoiceFlags, choiceFlags, choiceOf, chosenRegions } from './choice.ts';
 import { allAudit } from './log-command.ts';
 import { drainText, isPlainState, modeOf, stateObject } from './state-text.ts';
@@ -26,8 +24,6 @@ export function statusCommand(maintenance: Command, app: App): void {
     details: 'With a region id, --key, --partition, a range or --store, lists the selection in any state.',
     arguments: { region: 'region id' },
     examples: ['braid ctl maintenance status', 'braid ctl maintenance status --where state=draining --watch'],
-    modes: LIST_MODES,
-    mode: 'table',
     isList: true,
     isQuestion: true,
     isWatchable: true,
@@ -35,9 +31,7 @@ export function statusCommand(maintenance: Command, app: App): void {
     task: () => 'show the states of regions',
     run: async (session, [region], options) => {
       const choice = choiceOf(session, region, options);
-      if (choice !== undefined && options.store !== undefined) {
-        throw new UsageError('--store and a choice of regions cannot be used together', 'omit one of them');
-      }
+      refuseTogether({ '--store': options.store, 'a choice of regions': choice });
       const admin = await session.admin();
       const { keyFormat } = session.options;
       const rows =
@@ -47,12 +41,11 @@ export function statusCommand(maintenance: Command, app: App): void {
             ])
           : choice === undefined
             ? await unusualRows(session, admin)
-            : (await chosenRegions(session, admin, choice)).map((one) => regionRow(one, keyFormat));
+            : (await chosenRegions(session, choice)).map((one) => regionRow(one, keyFormat));
       await session.printer.list(STATUS_SHAPE, rows);
       if (options.store === undefined && rows.every((row) => row.region === undefined)) {
         await session.printer.note('no region is in maintenance');
       }
-      return EXIT_DONE;
     },
   });
 }

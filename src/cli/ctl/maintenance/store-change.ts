@@ -4,10 +4,9 @@ import { formatNumberOf } from '../../../base/units.ts';
 import type { StoreInfo } from '../../../client/admin/admin-wire.ts';
 import type { WaitOptions } from '../../../client/admin/poll.ts';
 import { type ExpectVersionFlag, expectedVersion, flag } from '../../common-options.ts';
-import { EXIT_DONE, type ExitCode } from '../../exit-code.ts';
-import { UsageError } from '../../failure.ts';
+import { refuseTogether } from '../../failure.ts';
 import type { Session } from '../../session.ts';
-import { storeSingle } from '../shapes.ts';
+import { showStore } from '../shapes.ts';
 import { drainStore } from '../store-commands.ts';
 import { resolveStore } from '../store-name.ts';
 import { progressPrinter, runWait } from '../waiting.ts';
@@ -37,10 +36,8 @@ export async function changeStore(
   to: 'available' | 'draining' | 'paused' | 'unavailable' | 'resume',
   flags: StoreFlags & { readonly store: string },
   namesRegions: boolean,
-): Promise<ExitCode> {
-  if (namesRegions) {
-    throw new UsageError('--store and a choice of regions cannot be used together', 'omit one of them');
-  }
+): Promise<void> {
+  refuseTogether({ '--store': flags.store, 'a choice of regions': namesRegions });
   const id = await resolveStore(session, flags.store);
   switch (to) {
     case 'draining':
@@ -59,13 +56,13 @@ async function pauseStore(
   id: number,
   to: 'paused' | 'unavailable',
   flags: StoreFlags,
-): Promise<ExitCode> {
+): Promise<void> {
   const admin = await session.admin();
   const { force = false, dryRun = false } = flags;
   const store = await admin.maintenance.setStore(id, to, {
     ...session.limits(),
     ...expectedVersion(flags),
-    ...(flags.for === undefined ? {} : { forMs: flags.for }),
+    forMs: flags.for,
     force,
     dryRun,
     retryMs: dryRun || flags.detach === true ? 0 : Math.min(session.leftMs, CATCH_UP_MS),
@@ -74,10 +71,10 @@ async function pauseStore(
     await session.printer.note(
       `dry run: ${formatNumberOf(store.leaderCount, 'leader')} would leave store ${id}; nothing was changed`,
     );
-    return show(session, store);
+    return showStore(session, store);
   }
   if (flags.detach === true) {
-    return show(session, store);
+    return showStore(session, store);
   }
   const paused = await waitForStore(session, id, (options) => admin.wait.storePaused(store, options));
   const next =
@@ -87,24 +84,21 @@ async function pauseStore(
         ? 'has closed its database: you can work on its disk'
         : 'is unreachable: make sure that it is stopped before you work on its disk';
   await session.printer.note(`store ${id} ${next}, then: braid ctl maintenance resume --store ${id}`);
-  return show(session, paused);
+  return showStore(session, paused);
 }
 
-async function resumeStore(session: Session, id: number, flags: StoreFlags): Promise<ExitCode> {
+async function resumeStore(session: Session, id: number, flags: StoreFlags): Promise<void> {
   const admin = await session.admin();
   const expected = { ...session.limits(), ...expectedVersion(flags) };
   const before = await admin.store(id, session.limits());
   if (before.pause === undefined && before.state === 'removing') {
-    return show(
-      session,
-      await admin.setStoreState(id, 'up', { ...expected, ...(flags.dryRun === true ? { dryRun: true } : {}) }),
-    );
+    return showStore(session, await admin.setStoreState(id, 'up', { ...expected, dryRun: flags.dryRun }));
   }
   const store = await admin.maintenance.setStore(id, 'available', { ...expected, dryRun: flags.dryRun ?? false });
   if (flags.dryRun === true || flags.detach === true) {
-    return show(session, store);
+    return showStore(session, store);
   }
-  return show(session, await waitForStore(session, id, (options) => admin.wait.storeResumed(store, options)));
+  return showStore(session, await waitForStore(session, id, (options) => admin.wait.storeResumed(store, options)));
 }
 
 function waitForStore(
@@ -115,9 +109,4 @@ function waitForStore(
   const print = progressPrinter(session);
   const interrupted = `stopped waiting; the change remains in effect, check it with: braid ctl store show ${id}`;
   return runWait(session, interrupted, (limits) => wait({ ...limits, onProgress: (_, message) => print(message) }));
-}
-
-async function show(session: Session, store: StoreInfo): Promise<ExitCode> {
-  await session.printer.single(storeSingle(store));
-  return EXIT_DONE;
 }

@@ -1,4 +1,4 @@
-/** pdpb <-> heartbeats, operator steps, routes and time stamps of `meta/`. */
+/** pdpb <-> heartbeats, operator steps and routes of `meta/`. */
 import { unreachable } from '../base/assert.ts';
 import { copyBytes } from '../base/bytes.ts';
 import { term } from '../base/ids.ts';
@@ -21,7 +21,6 @@ import {
   type ResponseHeader,
   type SplitID,
   type StoreStats,
-  type Timestamp,
 } from '../gen/pdpb.ts';
 import type {
   ClusterReport,
@@ -36,7 +35,6 @@ import type {
 } from '../meta/heartbeat.ts';
 import { parseCopies } from '../meta/replica-copy.ts';
 import { REFUSED_STEPS, type StepRefusal } from '../meta/step-refusal.ts';
-import { LOGICAL_BITS } from '../meta/timestamp.ts';
 import { BadMessageError } from './bad-message-error.ts';
 import {
   fromWireMaintenance,
@@ -448,25 +446,4 @@ export function fromWireRoute(route: WireRouteLike): RegionRoute | undefined {
     downPeers: route.downPeers.map(({ peer }) => fromWirePeer(required(peer, 'down peer'))),
     pendingPeers: route.pendingPeers.map(fromWirePeer),
   };
-}
-
-// --------------------------------------------------------------------------------------------------------- time stamps
-
-/** Bits of the counter inside one millisecond. */
-const TSO_LOGICAL_MASK: bigint = (1n << BigInt(LOGICAL_BITS)) - 1n;
-
-/** @param tso Unix milliseconds in the upper bits, counter in the lower {@link LOGICAL_BITS} */
-export const toWireTimestamp = (tso: bigint): Timestamp => ({
-  physical: Number(tso >> BigInt(LOGICAL_BITS)),
-  logical: Number(tso & TSO_LOGICAL_MASK),
-  suffixBits: 0,
-});
-
-/** @throws BadMessageError when the counter does not fit */
-export function fromWireTimestamp(timestamp: Timestamp): bigint {
-  const logical = BigInt(safeNumber(timestamp.logical, 'logical'));
-  if (logical > TSO_LOGICAL_MASK) {
-    throw new BadMessageError('pdpb.Timestamp', new Error(`logical ${logical} needs more than ${LOGICAL_BITS} bits`));
-  }
-  return (BigInt(safeNumber(timestamp.physical, 'physical')) << BigInt(LOGICAL_BITS)) | logical;
 }

@@ -21,7 +21,6 @@ import {
   fromWireSplitIds,
   fromWireStats,
   fromWireStoreReport,
-  fromWireTimestamp,
   toRequestHeader,
   toWireOrder,
   toWireReply,
@@ -29,7 +28,6 @@ import {
   toWireSplitIds,
   toWireStats,
   toWireStoreReport,
-  toWireTimestamp,
 } from '../../src/codec/pd-wire.ts';
 import { formatRegionError } from '../../src/codec/region-error.ts';
 import { RegionOrder, RegionReport, StoreReport } from '../../src/gen/braid/placement/v1/placement.ts';
@@ -199,12 +197,7 @@ describe('domain values through protobuf bytes', () => {
     );
   });
 
-  test('time stamps and ids of splits', async () => {
-    await fc.assert(
-      fc.property(fc.bigInt({ min: 0n, max: 2n ** 63n - 1n }), (tso) => {
-        expect(fromWireTimestamp(toWireTimestamp(tso))).toBe(tso);
-      }),
-    );
+  test('ids of splits', () => {
     const ids = { newRegionId: regionId(9), newPeerIds: [peerId(10), peerId(11)] };
     expect(fromWireSplitIds(toWireSplitIds(ids))).toEqual(ids);
   });
@@ -243,7 +236,6 @@ describe('refusals', () => {
     expect(() => fromWireReply(wireMessage(RegionHeartbeatResponse, { splitRegion: { policy: 0, keys: [] } }))).toThrow(
       BadMessageError,
     );
-    expect(() => fromWireTimestamp({ physical: 1, logical: 2 ** 18, suffixBits: 0 })).toThrow(BadMessageError);
   });
 
   test('errors that only other servers raise keep their text', () => {

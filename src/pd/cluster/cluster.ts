@@ -224,12 +224,6 @@ export class Cluster {
     this.#stores.set(record.store.id, { ...known, record, stats: known?.stats, seenAtMs: known?.seenAtMs ?? nowMs });
   }
 
-  dropStore(id: StoreId): void {
-    assert(this.tree.ofStore(id).peers.size === 0, 'a store with replicas must not be forgotten', { store: id });
-    this.#bestIsolation = undefined;
-    this.#stores.delete(id);
-  }
-
   /** The isolation score of a replica that is as far from one other replica as any two stores are. */
   get bestIsolation(): number {
     this.#bestIsolation ??= this.#farthest();

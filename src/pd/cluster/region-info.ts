@@ -8,7 +8,7 @@ import type { ListedPart } from '../../meta/capture.ts';
 import type { ConsistencyReport, RegionHeartbeat } from '../../meta/heartbeat.ts';
 import { maintenanceOf } from '../../meta/maintenance.ts';
 import type { PlanRegion } from '../../meta/merge-plan.ts';
-import { type Peer, type Region, findPeer, findPeerOnStore, isInJointState, regionsEqual } from '../../meta/region.ts';
+import { type Peer, type Region, findPeerOnStore, isInJointState, regionsEqual } from '../../meta/region.ts';
 import type { ReplicaCopy } from '../../meta/replica-copy.ts';
 import type { TimestampReason } from '../../meta/txn.ts';
 import { reasonOf, type VersioningReason } from '../../meta/versioning.ts';
@@ -188,11 +188,6 @@ export const isHealthy = (info: RegionInfo): boolean =>
   info.downPeers.length === 0 &&
   info.pendingPeers.length === 0 &&
   !isInJointState(info.region);
-
-/** The leader as the descriptor lists it now (its role may have changed since the report named it). */
-export function leaderPeer(info: RegionInfo): Peer | undefined {
-  return info.leader === undefined ? undefined : findPeer(info.region, info.leader.id);
-}
 
 /** Returns the bytes that are read and written per second. */
 export const trafficOf = (info: RegionInfo): number => info.bytesReadPerSecond + info.bytesWrittenPerSecond;

@@ -104,7 +104,6 @@ export interface Partition {
 // ------------------------------------------------------------------------------------------------------- assignments
 
 export const ASSIGNMENT_TYPES = ['New', 'InWorkerSplit', 'InWorkerMerge', 'InterWorkerMove'] as const;
-export type AssignmentType = (typeof ASSIGNMENT_TYPES)[number];
 
 export interface NewSpec {
   readonly type: 'New';

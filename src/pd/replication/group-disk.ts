@@ -6,11 +6,10 @@ import { fromUtf8, keyAfter, utf8 } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { RecordError, decodeRecord, encodeRecord, fieldArray, fieldBytes } from '../../codec/record.ts';
 import { type Engine, EngineOpenError, type EngineSnapshot } from '../../env/engine.ts';
-import type { Region } from '../../meta/region.ts';
-import { encodeEntry } from '../../codec/raft-records.ts';
+import { decodeEntry, encodeEntry } from '../../codec/raft-records.ts';
 import type { Entry, HardState, Snapshot } from '../../raft/types.ts';
 import type { PdState } from '../state/pd-state.ts';
-import { loadRegions, loadState } from '../state/state-log.ts';
+import { loadState } from '../state/state-log.ts';
 import {
   APPLIED_KEY,
   type GroupIdent,
@@ -30,7 +29,6 @@ import {
   encodeIdent,
 } from './group-record.ts';
 import type { SavedGroup } from './group-fsm.ts';
-import { decodeSavedEntries } from './group-storage.ts';
 import {
   EMPTY_MEMBERSHIP,
   type Member,
@@ -117,7 +115,7 @@ export async function loadGroup(engine: Engine): Promise<SavedGroup> {
   }
   const { state } = await loadState(engine);
   const position = decodeApplied(applied);
-  const entries = decodeSavedEntries((await readAll(engine, LOG_KEYS)).map(([, value]) => value));
+  const entries = (await readAll(engine, LOG_KEYS)).map(([, value]) => decodeEntry(value));
   return {
     hardState: decodeHardState(raft),
     membership: members === undefined ? EMPTY_MEMBERSHIP : decodeMembership(members),
@@ -127,9 +125,6 @@ export async function loadGroup(engine: Engine): Promise<SavedGroup> {
     state,
   };
 }
-
-/** Region descriptors as of the last batch that was written; some may be outdated or overlap. */
-export const loadGroupRegions = (engine: Engine): Promise<readonly Region[]> => loadRegions(engine);
 
 // ------------------------------------------------------------------------------------------------------- snapshots
 

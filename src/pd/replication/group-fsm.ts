@@ -164,7 +164,6 @@ export class GroupFsm {
   #state: PdState;
   #membership: Membership;
   #applied: LogPosition;
-  #role: Role = 'follower';
   #isInstalling = false;
   /** The applied index when a snapshot was last in transfer, or 0 once all members have reached it. */
   #catchUpIndex = 0;
@@ -250,10 +249,6 @@ export class GroupFsm {
     return this.#node.term;
   }
 
-  get role(): Role {
-    return this.#role;
-  }
-
   get isLeader(): boolean {
     return this.#lead.term !== undefined;
   }
@@ -274,10 +269,6 @@ export class GroupFsm {
   /** Whether a membership change is in progress, which blocks another one. */
   get changesMembership(): boolean {
     return this.#node.pendingConfIndex > this.#applied.index || this.#node.isJoint;
-  }
-
-  get leadTransferee(): number {
-    return this.#node.leadTransferee;
   }
 
   /** Returns the leader's view of every member, including itself; empty on a non-leader. The next call overwrites the entries. */
@@ -745,7 +736,6 @@ export class GroupFsm {
   // --------------------------------------------------------------------------------------------------- leadership
 
   #changeRole(role: Role): void {
-    this.#role = role;
     const { term } = this.#node;
     if (role !== 'leader') {
       this.#stepDown();

@@ -12,7 +12,7 @@ import { FEATURE_LEVEL } from '../../meta/feature-level.ts';
 import type { ProcessReport } from '../../meta/heartbeat.ts';
 import { LeaderWatch } from '../../raft/leader-watch.ts';
 import { asksForPromise } from '../../raft/lease-length.ts';
-import type { ConfChangeV2, Message, Role } from '../../raft/types.ts';
+import type { ConfChangeV2, Message } from '../../raft/types.ts';
 import { type Result, ok, refuse, refused } from '../schedule/verdict.ts';
 import type { AuditEntry, AuditInput } from '../state/audit-log.ts';
 import type { PdResult, PdState } from '../state/pd-state.ts';
@@ -80,12 +80,8 @@ export interface MemberStatus extends Member {
 }
 
 export interface GroupStatus {
-  readonly self: number;
-  readonly role: Role;
   readonly term: number;
-  readonly leader: Member | undefined;
   readonly members: readonly MemberStatus[];
-  readonly commitIndex: number;
   readonly appliedIndex: number;
 }
 
@@ -221,14 +217,10 @@ export class PdGroup {
   }
 
   status(): GroupStatus {
-    const { id, membership, leader, role, term, commitIndex, applied } = this.#fsm;
+    const { id, membership, leader, term, commitIndex, applied } = this.#fsm;
     const progress = this.#fsm.progress();
     return {
-      self: id,
-      role,
       term,
-      leader,
-      commitIndex,
       appliedIndex: applied.index,
       members: membership.members.map((member) => {
         const seen = progress.find((one) => one.id === member.id);

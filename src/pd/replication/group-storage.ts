@@ -4,7 +4,7 @@
  * queue preserves the order, and no message that acknowledges its content is sent before it is durable.
  */
 import { assert } from '../../base/assert.ts';
-import { decodeEntry, encodeEntry } from '../../codec/raft-records.ts';
+import { encodeEntry } from '../../codec/raft-records.ts';
 import type { WriteBatch } from '../../env/engine.ts';
 import { MemoryStorage } from '../../raft/memory-storage.ts';
 import type { ConfState, Entry, HardState, LogErrorCode, LogStorage, Snapshot } from '../../raft/types.ts';
@@ -21,9 +21,6 @@ export interface SavedLog {
   /** The entries in order, starting directly after `truncated`. */
   readonly entries: readonly Entry[];
 }
-
-/** @throws RecordError */
-export const decodeSavedEntries = (values: readonly Uint8Array[]): Entry[] => values.map(decodeEntry);
 
 export class GroupStorage implements LogStorage {
   readonly #memory: MemoryStorage = new MemoryStorage();

@@ -70,7 +70,7 @@ interface AuditedChange {
 export type JoinPlan =
   | ({ readonly type: 'add'; readonly member: Member } & AuditedChange)
   /** A learner with this name never started. It is removed first, because its id must not be reused. */
-  | ({ readonly type: 'replace'; readonly old: Member } & AuditedChange);
+  | ({ readonly type: 'replace' } & AuditedChange);
 
 /** The author of a membership change, and the version of the membership on which it is based. */
 export interface MemberChangeOptions {
@@ -145,7 +145,7 @@ export function planJoin(
   }
   if (named !== undefined) {
     const audit = removedAudit(named, { actor: '', reason: 'it never started and is joining again' }, wallMs);
-    return ok({ type: 'replace', old: named, ...removal(named.id, audit) });
+    return ok({ type: 'replace', ...removal(named.id, audit) });
   }
   if (membership.members.length >= MEMBERS_MAX) {
     return refused(refuse('TooManyMembers', `the cluster already has ${MEMBERS_MAX} PD members`, 'remove one first'));

@@ -19,7 +19,6 @@ export type SchedulerChange =
     };
 
 export interface SchedulerPlan {
-  readonly name: SwitchName;
   /** Undefined: everything is as wanted. */
   readonly record: SchedulerRecord | undefined;
   readonly baseVersion: number;
@@ -54,7 +53,6 @@ export function planSchedulerChange(
   const { text, ...parts } = next.value;
   const record: SchedulerRecord = { ...current, ...parts, version: current.version + 1 };
   return ok({
-    name,
     record: isSame(record, current) ? undefined : record,
     baseVersion: current.version,
     text,

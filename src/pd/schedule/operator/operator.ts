@@ -40,7 +40,6 @@ export interface OperatorPlan {
 export interface StepTimes {
   startedWallMs: number;
   finishedWallMs: number;
-  startedMs: number;
   sends: number;
   /** Last thing known about the step; empty for nothing. */
   detail: string;
@@ -131,7 +130,6 @@ export class Operator {
     this.stepTimes = plan.steps.map(() => ({
       startedWallMs: 0,
       finishedWallMs: 0,
-      startedMs: 0,
       sends: 0,
       detail: '',
     }));
@@ -305,7 +303,6 @@ export class Operator {
   #enter(now: Times): void {
     const times = this.stepTimes[this.#current];
     if (times !== undefined) {
-      times.startedMs = now.monoMs;
       times.startedWallMs = now.wallMs;
     }
   }

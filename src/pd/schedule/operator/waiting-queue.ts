@@ -23,14 +23,6 @@ export class WaitingQueue {
     this.#rng = rng;
   }
 
-  get length(): number {
-    let sum = 0;
-    for (const bucket of this.#buckets.values()) {
-      sum += bucket.length;
-    }
-    return sum;
-  }
-
   countOf(maker: string): number {
     let count = 0;
     for (const bucket of this.#buckets.values()) {

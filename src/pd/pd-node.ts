@@ -181,7 +181,7 @@ export class PdNode implements LeaderContext {
     return node;
   }
 
-  async #start(state: PdState, regions: readonly Region[]): Promise<void> {
+  async #start(state: Readonly<PdState>, regions: readonly Region[]): Promise<void> {
     const { placement } = this;
     assert(state.meta !== undefined, 'the cluster record exists once the node was identified');
     placement.cluster.setMaxReplicas(state.meta.maxReplicas);

@@ -85,7 +85,7 @@ export class Resources implements RegionClaims {
   }
 
   /** Takes over the state of earlier leaders. */
-  load(state: PdState): void {
+  load(state: Readonly<PdState>): void {
     this.store.load(state.resources.values(), state.resourceVersion);
     this.setPins(new Set(state.pins));
     this.pauses.set(state.pauses);

@@ -2,14 +2,13 @@
  * Operations on the whole database of one PD member: founding a Raft group, upgrading from an older version, joining, loading, and
  * creating and installing snapshots. Each operation is either one atomic batch or read-only.
  */
-import { fromUtf8, keyAfter, utf8 } from '../../base/bytes.ts';
-import type { KeyRange } from '../../base/key-range.ts';
+import { fromUtf8, utf8 } from '../../base/bytes.ts';
 import { RecordError, decodeRecord, encodeRecord, fieldArray, fieldBytes } from '../../codec/record.ts';
-import { type Engine, EngineOpenError, type EngineSnapshot } from '../../env/engine.ts';
+import { type Engine, EngineOpenError } from '../../env/engine.ts';
 import { decodeEntry, encodeEntry } from '../../codec/raft-records.ts';
 import type { Entry, HardState, Snapshot } from '../../raft/types.ts';
 import type { PdState } from '../state/pd-state.ts';
-import { loadState } from '../state/state-log.ts';
+import { loadState, readEntries } from '../state/state-log.ts';
 import {
   APPLIED_KEY,
   type GroupIdent,
@@ -38,7 +37,6 @@ import {
   foundingMembership,
 } from './membership.ts';
 
-const PAGE_MAX = 1_000;
 /** The maximum size of a snapshot, which is sent in one piece. */
 export const SNAPSHOT_BYTES_MAX: number = 512 * 1024 * 1024;
 const SNAPSHOT_VERSION = 1;
@@ -115,7 +113,7 @@ export async function loadGroup(engine: Engine): Promise<SavedGroup> {
   }
   const { state } = await loadState(engine);
   const position = decodeApplied(applied);
-  const entries = (await readAll(engine, LOG_KEYS)).map(([, value]) => decodeEntry(value));
+  const entries = (await readEntries(engine, LOG_KEYS)).map(([, value]) => decodeEntry(value));
   return {
     hardState: decodeHardState(raft),
     membership: members === undefined ? EMPTY_MEMBERSHIP : decodeMembership(members),
@@ -141,7 +139,7 @@ export async function makeSnapshot(engine: Engine): Promise<Snapshot | undefined
     }
     const { index, term } = decodeApplied(applied).applied;
     const { confState } = decodeMembership(members);
-    const pairs = await readAll(engine, STATE_KEYS, view);
+    const pairs = await readEntries(engine, STATE_KEYS, view);
     const data = encodeRecord(SNAPSHOT_VERSION, [pairs.flat()]);
     return data.length > SNAPSHOT_BYTES_MAX ? undefined : { data, metadata: { index, term, confState } };
   } finally {
@@ -164,7 +162,7 @@ export async function installSnapshot(
   if (pairs.length % 2 !== 0) {
     throw new RecordError('a snapshot of PD has a key without a value');
   }
-  const old = [...(await readAll(engine, STATE_KEYS)), ...(await readAll(engine, LOG_KEYS))];
+  const old = [...(await readEntries(engine, STATE_KEYS)), ...(await readEntries(engine, LOG_KEYS))];
   const batch = engine.createBatch();
   for (const [key] of old) {
     batch.del(key);
@@ -182,26 +180,4 @@ export async function installSnapshot(
   const members = await engine.get(MEMBERS_KEY);
   const { state } = await loadState(engine);
   return { state, membership: members === undefined ? EMPTY_MEMBERSHIP : decodeMembership(members) };
-}
-
-async function readAll(
-  engine: Engine,
-  range: KeyRange,
-  snapshot?: EngineSnapshot,
-): Promise<(readonly [Uint8Array, Uint8Array])[]> {
-  const all: (readonly [Uint8Array, Uint8Array])[] = [];
-  let { start } = range;
-  for (;;) {
-    const page = await engine.scan({
-      range: { start, end: range.end },
-      limit: PAGE_MAX,
-      ...(snapshot === undefined ? {} : { snapshot }),
-    });
-    all.push(...page.entries);
-    const last = page.entries.at(-1);
-    if (!page.more || last === undefined) {
-      return all;
-    }
-    start = keyAfter(last[0]);
-  }
 }

@@ -31,19 +31,18 @@ import {
   type Role,
   type Snapshot,
 } from '../../raft/types.ts';
-import { encodeRegion } from '../../codec/raft-records.ts';
-import type { PdCommand, PdRecordKey, PdResult, PdState } from '../state/pd-state.ts';
-import { writeRecord } from '../state/state-log.ts';
-import { regionKey } from '../state/record.ts';
+import type { PdResult, PdState } from '../state/pd-state.ts';
+import { applyCommand } from '../state/state-log.ts';
 import type { GroupConfig } from './config.ts';
 import {
   APPLIED_KEY,
-  type GroupCommand,
-  type LogPosition,
-  MEMBERS_KEY,
   decodeGroupEntry,
   encodeApplied,
   encodeGroupEntry,
+  type GroupCommand,
+  type LogPosition,
+  MEMBERS_KEY,
+  writeRegions,
 } from './group-record.ts';
 import { GroupStorage, type SavedLog } from './group-storage.ts';
 import { Lead } from './lead.ts';
@@ -229,7 +228,7 @@ export class GroupFsm {
 
   // ------------------------------------------------------------------------------------------------------ views
 
-  get state(): PdState {
+  get state(): Readonly<PdState> {
     return this.#state;
   }
 
@@ -606,16 +605,11 @@ export class GroupFsm {
     switch (command.type) {
       case 'command':
         return {
-          outcome: { type: 'applied', result: this.#applyCommand(command.command, batch) },
+          outcome: { type: 'applied', result: applyCommand(this.#state, command.command, batch) },
           membersChanged: false,
         };
       case 'regions':
-        for (const region of command.changes.saves) {
-          batch.put(regionKey(region.id), encodeRegion(region));
-        }
-        for (const id of command.changes.deletes) {
-          batch.del(regionKey(id));
-        }
+        writeRegions(command.changes, batch);
         return { outcome: DONE, membersChanged: false };
       case 'member':
         this.#membership = updatedMembership(this.#membership, command.member);
@@ -641,24 +635,8 @@ export class GroupFsm {
     if (audit === undefined) {
       return DONE;
     }
-    const touched: PdRecordKey[] = [];
-    const firstAudit = this.#state.note([audit], touched);
-    this.#writeRecords(touched, batch);
-    return { type: 'applied', result: { type: 'done', ...(firstAudit === undefined ? {} : { firstAudit }) } };
-  }
-
-  #applyCommand(command: PdCommand, batch: WriteBatch): PdResult {
-    const touched: PdRecordKey[] = [];
-    const result = this.#state.apply(command, touched);
-    assert(result.type === 'done' || touched.length === 0, 'a refused command changed the state');
-    this.#writeRecords(touched, batch);
-    return result;
-  }
-
-  #writeRecords(touched: readonly PdRecordKey[], batch: WriteBatch): void {
-    for (const key of touched) {
-      writeRecord(this.#state, key, batch);
-    }
+    const command = { type: 'audited', command: undefined, audits: [audit] } as const;
+    return { type: 'applied', result: applyCommand(this.#state, command, batch) };
   }
 
   #answer(entry: Entry, outcome: ProposalOutcome): void {

@@ -185,7 +185,7 @@ export class PdGroup {
     return this.#fsm.id;
   }
 
-  get state(): PdState {
+  get state(): Readonly<PdState> {
     return this.#fsm.state;
   }
 

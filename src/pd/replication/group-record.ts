@@ -11,15 +11,17 @@
  * 'pd/members'         the membership; like every key under 'pd/', it is part of the state and of its snapshots
  * ```
  */
-import { concatBytes, prefixEnd, utf8 } from '../../base/bytes.ts';
+import { prefixEnd, utf8 } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { decodeRegion, encodeRegion } from '../../codec/raft-records.ts';
 import { RecordError, decodeRecord, encodeRecord, fieldArray, fieldBytes, fieldInt } from '../../codec/record.ts';
 import { type RegionId, regionId } from '../../base/ids.ts';
+import type { WriteBatch } from '../../env/engine.ts';
 import type { Region } from '../../meta/region.ts';
 import type { HardState } from '../../raft/types.ts';
 import { decodeCommand, encodeCommand } from '../state/command-record.ts';
 import type { PdCommand } from '../state/pd-state.ts';
+import { numberedKey, regionKey } from '../state/record.ts';
 import { type Member, decodeMember, encodeMember } from './membership.ts';
 
 const VERSION = 1;
@@ -38,11 +40,7 @@ export const LOG_KEYS: KeyRange = { start: LOG_PREFIX, end: prefixEnd(LOG_PREFIX
 /** Everything that is replicated. */
 export const STATE_KEYS: KeyRange = { start: STATE_PREFIX, end: prefixEnd(STATE_PREFIX) };
 
-export function logKey(index: number): Uint8Array {
-  const out = new Uint8Array(8);
-  new DataView(out.buffer).setBigUint64(0, BigInt(index));
-  return concatBytes(LOG_PREFIX, out);
-}
+export const logKey = (index: number): Uint8Array => numberedKey(LOG_PREFIX, index);
 
 /** The identity of the member that owns a directory. Only the name may change. */
 export interface GroupIdent {
@@ -103,6 +101,15 @@ export function decodeApplied(bytes: Uint8Array): AppliedRecord {
 export interface RegionChanges {
   readonly saves: readonly Region[];
   readonly deletes: readonly RegionId[];
+}
+
+export function writeRegions({ saves, deletes }: RegionChanges, batch: WriteBatch): void {
+  for (const region of saves) {
+    batch.put(regionKey(region.id), encodeRegion(region));
+  }
+  for (const id of deletes) {
+    batch.del(regionKey(id));
+  }
 }
 
 /** The command in a normal log entry. */

@@ -3,9 +3,10 @@
  * same way on every member.
  */
 import { assert } from '../../base/assert.ts';
-import { RecordError, decodeRecord, encodeRecord, fieldArray, fieldInt } from '../../codec/record.ts';
+import { decodeRecord, encodeRecord, fieldArray, fieldInt } from '../../codec/record.ts';
 import { type AuditInput, packAudit, unpackAudit } from '../state/audit-log.ts';
 import { ConfChangeType, type ConfChangeV2, type ConfState } from '../../raft/types.ts';
+import { fieldText } from '../state/record.ts';
 
 /** Valid member names. They are easy to type and need no escaping in file systems and shells. */
 export const MEMBER_NAME_PATTERN: RegExp = /^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$/;
@@ -130,13 +131,6 @@ export const encodeRemoval = (audit: AuditInput): Uint8Array => encodeRecord(VER
 // ------------------------------------------------------------------------------------------------------- records
 
 const VERSION = 1;
-
-function fieldText(value: unknown, what: string): string {
-  if (typeof value !== 'string') {
-    throw new RecordError(`${what} is not text`);
-  }
-  return value;
-}
 
 const packMember = ({ id, name, address }: Member): unknown[] => [id, name, address];
 

@@ -17,8 +17,9 @@ import type { StoreRecord } from '../cluster/store-info.ts';
 import { NEW_CLUSTER_DEFAULTS } from '../ids/cluster-id.ts';
 import { type PdCommand, PdState } from '../state/pd-state.ts';
 import { regionKey } from '../state/record.ts';
+import { applyCommand } from '../state/state-log.ts';
 import { inspectDisk } from './group-disk.ts';
-import { carryOut, RECOVERY_VERSIONS_AHEAD, type RecoveryOptions, RecoveryRefusedError } from './recover.ts';
+import { RECOVERY_VERSIONS_AHEAD, type RecoveryOptions, RecoveryRefusedError } from './recover.ts';
 import type { AccessEntry } from '../../meta/access.ts';
 
 export interface Inventory {
@@ -189,7 +190,7 @@ export async function writeRebuilt(engine: Engine, plan: RebuildPlan, wallMs: nu
   ];
   const state = new PdState();
   const batch = engine.createBatch();
-  commands.forEach((command) => carryOut(batch, state, command));
+  commands.forEach((command) => applyCommand(state, command, batch));
   batch.del(regionKey(placeholder.id));
   plan.regions.forEach((region) => batch.put(regionKey(region.id), encodeRegion(region)));
   await engine.write(batch);

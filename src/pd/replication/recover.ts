@@ -7,22 +7,21 @@
  * the unchanged member or the new Raft group. (The idea is that of tikv/pd's pd-recover and etcd's forced new cluster.)
  */
 import { AppError } from '../../base/app-error.ts';
-import { encodeRegion } from '../../codec/raft-records.ts';
 import type { Engine, WriteBatch } from '../../env/engine.ts';
 import { decodeConfChangeV2 } from '../../raft/conf-change.ts';
 import { type Entry, EntryType } from '../../raft/types.ts';
-import type { PdCommand, PdRecordKey, PdState } from '../state/pd-state.ts';
-import { regionKey } from '../state/record.ts';
-import { writeRecord } from '../state/state-log.ts';
+import type { PdCommand, PdState } from '../state/pd-state.ts';
+import { applyCommand } from '../state/state-log.ts';
 import { inspectDisk, loadGroup } from './group-disk.ts';
 import {
   APPLIED_KEY,
-  MEMBERS_KEY,
-  RAFT_KEY,
   decodeGroupEntry,
   encodeApplied,
   encodeHardState,
   logKey,
+  MEMBERS_KEY,
+  RAFT_KEY,
+  writeRegions,
 } from './group-record.ts';
 import {
   type Member,
@@ -112,14 +111,14 @@ export async function recoverGroup(engine: Engine, options: RecoveryOptions): Pr
     lastId: replayed.lastId,
     version: replayed.version + 1,
   };
-  const lost = lostMembers(before, survivor.id);
+  const lost = before.members.filter(({ id }) => id !== survivor.id);
   if (lost.length === 0) {
     throw new RecoveryRefusedError(
       'this is the only member, so there is no lost member to remove',
       'start it as usual',
     );
   }
-  const ids = { before: idsBefore, after: Math.max(state.idLimit, largestStoreId(state)) + options.idsAhead };
+  const ids = { before: idsBefore, after: Math.max(state.idLimit, ...state.stores.keys()) + options.idsAhead };
   const timeMs = {
     before: state.tsoSavedMs,
     after: Math.max(state.tsoSavedMs, Math.floor(options.wallMs)) + options.timeAheadMs,
@@ -137,7 +136,7 @@ export async function recoverGroup(engine: Engine, options: RecoveryOptions): Pr
     },
   ];
   for (const command of jumps) {
-    carryOut(batch, state, command);
+    applyCommand(state, command, batch);
   }
   const last = saved.entries.at(-1) ?? saved.truncated;
   const position = last.index > saved.applied.index ? { index: last.index, term: last.term } : saved.applied;
@@ -195,15 +194,10 @@ function replay(
     }
     switch (command.type) {
       case 'command':
-        carryOut(batch, state, command.command);
+        applyCommand(state, command.command, batch);
         break;
       case 'regions':
-        for (const region of command.changes.saves) {
-          batch.put(regionKey(region.id), encodeRegion(region));
-        }
-        for (const id of command.changes.deletes) {
-          batch.del(regionKey(id));
-        }
+        writeRegions(command.changes, batch);
         break;
       case 'member':
         membership = updatedMembership(membership, command.member);
@@ -214,23 +208,4 @@ function replay(
     }
   }
   return membership;
-}
-
-export function carryOut(batch: WriteBatch, state: PdState, command: PdCommand): void {
-  const touched: PdRecordKey[] = [];
-  state.apply(command, touched);
-  for (const key of touched) {
-    writeRecord(state, key, batch);
-  }
-}
-
-const lostMembers = ({ members }: Membership, survivor: number): readonly Member[] =>
-  members.filter(({ id }) => id !== survivor);
-
-function largestStoreId(state: PdState): number {
-  let largest = 0;
-  for (const id of state.stores.keys()) {
-    largest = Math.max(largest, id);
-  }
-  return largest;
 }

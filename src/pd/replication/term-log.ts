@@ -31,7 +31,7 @@ export class TermLog implements RegionLog {
     this.term = options.term;
   }
 
-  get state(): PdState {
+  get state(): Readonly<PdState> {
     return this.#group.state;
   }
 

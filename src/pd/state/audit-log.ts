@@ -3,9 +3,10 @@
  * the lead. An entry is written in the batch of the change it tells of; there is never one without the other. Bounded:
  * the oldest entries go first, in the same way on every member.
  */
-import { concatBytes, prefixEnd, utf8 } from '../../base/bytes.ts';
+import { prefixEnd, utf8 } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { RecordError, decodeRecord, encodeRecord, fieldArray, fieldInt } from '../../codec/record.ts';
+import { numberedKey } from './record.ts';
 
 /** Entries kept at most. */
 export const AUDIT_ENTRIES_MAX = 10_000;
@@ -129,11 +130,7 @@ const PREFIX = utf8('pd/audit/');
 
 export const AUDIT_KEYS: KeyRange = { start: PREFIX, end: prefixEnd(PREFIX) };
 
-export function auditKey(sequence: number): Uint8Array {
-  const out = new Uint8Array(8);
-  new DataView(out.buffer).setBigUint64(0, BigInt(sequence));
-  return concatBytes(PREFIX, out);
-}
+export const auditKey = (sequence: number): Uint8Array => numberedKey(PREFIX, sequence);
 
 /** An entry without its number, as commands and membership changes carry it. */
 export const packAudit = (input: AuditInput): readonly unknown[] => [

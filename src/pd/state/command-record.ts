@@ -16,7 +16,16 @@ import { decodeReload, encodeReload } from './reload-record.ts';
 import { schedulerFields, schedulerOfFields } from './scheduler-record.ts';
 import { settingsFields, settingsOfFields } from './settings-record.ts';
 import { streamChangeFields, streamChangeOf } from './stream-record.ts';
-import { decodePause, decodeResource, decodeStore, encodePause, encodeResource, encodeStore } from './record.ts';
+import {
+  decodePause,
+  decodeResource,
+  decodeStore,
+  encodePause,
+  encodeResource,
+  encodeStore,
+  fieldBig,
+  fieldText,
+} from './record.ts';
 import { decodeJumps, encodeJumps } from './timeline-record.ts';
 import { decodeAccess, encodeAccess } from './access-record.ts';
 import { decodeAffinities, encodeAffinities } from './affinity-record.ts';
@@ -149,14 +158,9 @@ export function encodeCommand(command: PdCommand): Uint8Array {
   return encodeRecord(VERSION, [KIND[command.type], ...fieldsOf(command)]);
 }
 
-function text(value: unknown): string {
-  if (typeof value !== 'string') {
-    throw new RecordError('a field of a command is not text');
-  }
-  return value;
-}
+const text = (value: unknown): string => fieldText(value, 'a field of a command');
 
-const big = (value: unknown): bigint => (typeof value === 'bigint' ? value : BigInt(fieldInt(value, 'safe point')));
+const big = (value: unknown): bigint => fieldBig(value, 'safe point');
 const int = (value: unknown): number => fieldInt(value, 'a field of a command');
 const bytesOf = (value: unknown): Uint8Array => fieldBytes(value, 'a field of a command');
 

@@ -160,62 +160,47 @@ const DONE: PdResult = { type: 'done' };
 const isNext = (change: { readonly baseVersion: number; readonly version: number }, current: number): boolean =>
   change.baseVersion === current && change.version > current;
 
+/** Only commands and loading change the state. All other code gets it as `Readonly<PdState>`. */
 export class PdState {
   readonly taskGroups: TaskGroupState = new TaskGroupState();
   readonly access: AccessTable = new AccessTable();
-  #meta: ClusterMeta | undefined;
+  meta: ClusterMeta | undefined;
+  idLimit = 0;
+  tsoSavedMs = 0;
+  readersMs: number | undefined;
+  jumps: readonly Jump[] = [];
+  affinities: SavedAffinities = NO_AFFINITIES;
+  gcSafePoint = 0n;
+  /** It is 0 until the first walk has finished. */
+  outcomeSafePoint = 0n;
+  /** The largest version given to a document so far. */
+  resourceVersion = 0;
+  /** The pauses are in key order, and do not overlap. */
+  pauses: readonly RegionPause[] = [];
+  keptRanges: readonly KeptRange[] = [];
+  /** The reload that is running, or that ran last. */
+  reload: ReloadJob | undefined;
+  /** The largest version given to a rule so far. */
+  ruleVersion = 0;
+  streams: StreamSet = NO_STREAMS;
+  /** The settings of PD that are set at run time. */
+  settings: RunTimeSettings = NO_SETTINGS;
+  /** Every cluster time that PD has reported is below this one. It is 0 if none was reported since the cluster can store this. */
+  timeReservedMs = 0;
+  /** Commands and formats up to this level may be written, here and on stores. */
+  featureLevel: number = FIRST_FEATURE_LEVEL;
   readonly #stores = new Map<StoreId, StoreRecord>();
-  #idLimit = 0;
-  #tsoSavedMs = 0;
-  #readersMs: number | undefined;
-  #jumps: readonly Jump[] = [];
-  #affinities: SavedAffinities = NO_AFFINITIES;
   readonly #switches = new Map<string, SwitchSetting>();
   readonly #switchVersions = new Map<string, number>();
-  #gcSafePoint = 0n;
-  #outcomeSafePoint = 0n;
   readonly #serviceSafePoints = new Map<string, ServiceSafePoint>();
   readonly #resources = new Map<string, Resource>();
-  #resourceVersion = 0;
   readonly #pins = new Set<RegionId>();
-  #pauses: readonly RegionPause[] = [];
-  #keptRanges: readonly KeptRange[] = [];
-  #reload: ReloadJob | undefined;
   readonly #rules = new Map<string, PlacementRule>();
-  #ruleVersion = 0;
-  #streams: StreamSet = NO_STREAMS;
   readonly #schedulers = new Map<string, SchedulerRecord>();
-  #settings: RunTimeSettings = NO_SETTINGS;
-  #timeReservedMs = 0;
-  #featureLevel = FIRST_FEATURE_LEVEL;
   readonly #audit = new AuditLog();
-
-  get meta(): ClusterMeta | undefined {
-    return this.#meta;
-  }
 
   get stores(): ReadonlyMap<StoreId, StoreRecord> {
     return this.#stores;
-  }
-
-  get idLimit(): number {
-    return this.#idLimit;
-  }
-
-  get tsoSavedMs(): number {
-    return this.#tsoSavedMs;
-  }
-
-  get readersMs(): number | undefined {
-    return this.#readersMs;
-  }
-
-  get jumps(): readonly Jump[] {
-    return this.#jumps;
-  }
-
-  get affinities(): SavedAffinities {
-    return this.#affinities;
   }
 
   get switches(): ReadonlyMap<string, SwitchSetting> {
@@ -227,14 +212,6 @@ export class PdState {
     return this.#switchVersions;
   }
 
-  get gcSafePoint(): bigint {
-    return this.#gcSafePoint;
-  }
-
-  get outcomeSafePoint(): bigint {
-    return this.#outcomeSafePoint;
-  }
-
   get serviceSafePoints(): ReadonlyMap<string, ServiceSafePoint> {
     return this.#serviceSafePoints;
   }
@@ -244,27 +221,8 @@ export class PdState {
     return this.#resources;
   }
 
-  /** The largest version given to a document so far. */
-  get resourceVersion(): number {
-    return this.#resourceVersion;
-  }
-
   get pins(): ReadonlySet<RegionId> {
     return this.#pins;
-  }
-
-  /** In key order, without overlaps. */
-  get pauses(): readonly RegionPause[] {
-    return this.#pauses;
-  }
-
-  get keptRanges(): readonly KeptRange[] {
-    return this.#keptRanges;
-  }
-
-  /** The one that runs, or ran last. */
-  get reload(): ReloadJob | undefined {
-    return this.#reload;
   }
 
   /** Placement rules by name. */
@@ -272,33 +230,9 @@ export class PdState {
     return this.#rules;
   }
 
-  /** The largest version given to a rule so far. */
-  get ruleVersion(): number {
-    return this.#ruleVersion;
-  }
-
-  get streams(): StreamSet {
-    return this.#streams;
-  }
-
   /** Checkers and schedulers that were changed, by name. */
   get schedulers(): ReadonlyMap<string, SchedulerRecord> {
     return this.#schedulers;
-  }
-
-  /** Settings of the service that are set at run time. */
-  get settings(): RunTimeSettings {
-    return this.#settings;
-  }
-
-  /** Every cluster time that was ever told is below; 0 if none was since the cluster can keep this. */
-  get timeReservedMs(): number {
-    return this.#timeReservedMs;
-  }
-
-  /** Commands and formats up to this level may be written, here and on stores. */
-  get featureLevel(): number {
-    return this.#featureLevel;
   }
 
   /** What people changed and what was removed. */
@@ -342,26 +276,26 @@ export class PdState {
       case 'set-max-replicas':
         return this.#setMaxReplicas(command.maxReplicas, touched);
       case 'extend-ids':
-        if (this.#idLimit !== command.expected || command.limit <= this.#idLimit) {
+        if (this.idLimit !== command.expected || command.limit <= this.idLimit) {
           return { type: 'refused', reason: 'not-current' };
         }
-        this.#idLimit = command.limit;
+        this.idLimit = command.limit;
         touched.push({ type: 'ids' });
         return DONE;
       case 'extend-tso':
-        if (command.savedMs <= this.#tsoSavedMs) {
+        if (command.savedMs <= this.tsoSavedMs) {
           return { type: 'refused', reason: 'not-current' };
         }
-        this.#tsoSavedMs = command.savedMs;
-        this.#readersMs = command.readersMs;
+        this.tsoSavedMs = command.savedMs;
+        this.readersMs = command.readersMs;
         touched.push({ type: 'tso' });
         return DONE;
       case 'set-timeline':
-        this.#jumps = command.jumps;
+        this.jumps = command.jumps;
         touched.push({ type: 'timeline' });
         return DONE;
       case 'set-affinities':
-        this.#affinities = command.ranges;
+        this.affinities = command.ranges;
         touched.push({ type: 'affinities' });
         return DONE;
       case 'set-switch': {
@@ -375,14 +309,14 @@ export class PdState {
         return DONE;
       }
       case 'advance-gc-safe-point':
-        if (command.safePoint > this.#gcSafePoint) {
-          this.#gcSafePoint = command.safePoint;
+        if (command.safePoint > this.gcSafePoint) {
+          this.gcSafePoint = command.safePoint;
           touched.push({ type: 'gc' });
         }
         return DONE;
       case 'advance-outcome-safe-point':
-        if (command.safePoint > this.#outcomeSafePoint) {
-          this.#outcomeSafePoint = command.safePoint;
+        if (command.safePoint > this.outcomeSafePoint) {
+          this.outcomeSafePoint = command.safePoint;
           touched.push({ type: 'gc' });
         }
         return DONE;
@@ -405,30 +339,30 @@ export class PdState {
         touched.push({ type: 'pins' });
         return DONE;
       case 'pause-range': {
-        const pauses = withPause(this.#pauses, command.pause);
+        const pauses = withPause(this.pauses, command.pause);
         if (pauses.length > PAUSES_MAX) {
           return { type: 'refused', reason: 'too-many' };
         }
         return this.#setPauses(pauses, touched);
       }
       case 'keep-range': {
-        const ranges = withKeptRange(this.#keptRanges, command.kept, command.wallMs);
+        const ranges = withKeptRange(this.keptRanges, command.kept, command.wallMs);
         if (ranges.length > KEPT_RANGES_MAX) {
           return { type: 'refused', reason: 'too-many' };
         }
-        this.#keptRanges = ranges;
+        this.keptRanges = ranges;
         touched.push({ type: 'kept-ranges' });
         return DONE;
       }
       case 'put-reload':
-        this.#reload = command.job;
+        this.reload = command.job;
         touched.push({ type: 'reload' });
         return DONE;
       case 'resume-range':
-        return this.#setPauses(withoutRange(this.#pauses, command.range), touched);
+        return this.#setPauses(withoutRange(this.pauses, command.range), touched);
       case 'forget-pauses':
         return this.#setPauses(
-          this.#pauses.filter((pause) => !isPauseOver(pause, command.wallMs)),
+          this.pauses.filter((pause) => !isPauseOver(pause, command.wallMs)),
           touched,
         );
       case 'change-rules':
@@ -445,17 +379,17 @@ export class PdState {
       case 'change-documents':
         return this.#changeDocuments(command, touched);
       case 'reserve-time':
-        if (command.untilMs <= this.#timeReservedMs) {
+        if (command.untilMs <= this.timeReservedMs) {
           return { type: 'refused', reason: 'not-current' };
         }
-        this.#timeReservedMs = command.untilMs;
+        this.timeReservedMs = command.untilMs;
         touched.push({ type: 'time' });
         return DONE;
       case 'raise-level':
-        if (command.level <= this.#featureLevel) {
+        if (command.level <= this.featureLevel) {
           return { type: 'refused', reason: 'not-current' };
         }
-        this.#featureLevel = command.level;
+        this.featureLevel = command.level;
         touched.push({ type: 'level' });
         return DONE;
       default:
@@ -464,23 +398,23 @@ export class PdState {
   }
 
   #setPauses(pauses: readonly RegionPause[], touched: PdRecordKey[]): PdResult {
-    this.#pauses = pauses;
+    this.pauses = pauses;
     touched.push({ type: 'pauses' });
     return DONE;
   }
 
   #initCluster(clusterId: bigint, maxReplicas: number, touched: PdRecordKey[]): PdResult {
-    if (this.#meta !== undefined) {
+    if (this.meta !== undefined) {
       return { type: 'refused', reason: 'exists' };
     }
-    this.#meta = { clusterId, bootstrapped: false, maxReplicas, bootstrapWallMs: 0, firstRegion: undefined };
+    this.meta = { clusterId, bootstrapped: false, maxReplicas, bootstrapWallMs: 0, firstRegion: undefined };
     touched.push({ type: 'meta' });
     return DONE;
   }
 
   #bootstrap(command: Extract<PlainCommand, { type: 'bootstrap' }>, touched: PdRecordKey[]): PdResult {
     const { store, region } = command;
-    if (this.#meta === undefined || this.#meta.bootstrapped) {
+    if (this.meta === undefined || this.meta.bootstrapped) {
       return { type: 'refused', reason: 'exists' };
     }
     const [peer, ...others] = region.peers;
@@ -497,23 +431,23 @@ export class PdState {
     if (!valid) {
       return { type: 'refused', reason: 'invalid' };
     }
-    this.#meta = { ...this.#meta, bootstrapped: true, bootstrapWallMs: command.wallMs, firstRegion: region };
+    this.meta = { ...this.meta, bootstrapped: true, bootstrapWallMs: command.wallMs, firstRegion: region };
     this.#stores.set(store.store.id, store);
     touched.push({ type: 'meta' }, { type: 'store', id: store.store.id }, { type: 'first-region', region });
     return DONE;
   }
 
   #setMaxReplicas(maxReplicas: number, touched: PdRecordKey[]): PdResult {
-    if (this.#meta === undefined || !Number.isSafeInteger(maxReplicas) || maxReplicas < 1) {
+    if (this.meta === undefined || !Number.isSafeInteger(maxReplicas) || maxReplicas < 1) {
       return { type: 'refused', reason: 'invalid' };
     }
-    this.#meta = { ...this.#meta, maxReplicas };
+    this.meta = { ...this.meta, maxReplicas };
     touched.push({ type: 'meta' });
     return DONE;
   }
 
   #changeResources(change: ResourceChange, touched: PdRecordKey[]): PdResult {
-    if (!isNext(change, this.#resourceVersion)) {
+    if (!isNext(change, this.resourceVersion)) {
       return { type: 'refused', reason: 'not-current' };
     }
     for (const { kind, name } of change.deletes) {
@@ -524,13 +458,13 @@ export class PdState {
       this.#resources.set(resourceKey(resource.kind, resource.meta.name), resource);
       touched.push({ type: 'resource', kind: resource.kind, name: resource.meta.name });
     }
-    this.#resourceVersion = change.version;
+    this.resourceVersion = change.version;
     touched.push({ type: 'resource-version' });
     return DONE;
   }
 
   #changeRules(change: RuleChange, touched: PdRecordKey[]): PdResult {
-    if (!isNext(change, this.#ruleVersion)) {
+    if (!isNext(change, this.ruleVersion)) {
       return { type: 'refused', reason: 'not-current' };
     }
     for (const name of change.deletes) {
@@ -539,7 +473,7 @@ export class PdState {
     for (const rule of change.puts) {
       this.#rules.set(ruleName(rule), rule);
     }
-    this.#ruleVersion = change.version;
+    this.ruleVersion = change.version;
     touched.push({ type: 'rules' });
     return DONE;
   }
@@ -551,12 +485,12 @@ export class PdState {
   #changeDocuments(changes: DocumentChanges, touched: PdRecordKey[]): PdResult {
     const { resources, rules, streams, settings, schedulers = [], switches = [] } = changes;
     const isCurrent =
-      (resources === undefined || isNext(resources, this.#resourceVersion)) &&
-      (rules === undefined || isNext(rules, this.#ruleVersion)) &&
-      (streams === undefined || streams.baseVersion === this.#streams.version) &&
+      (resources === undefined || isNext(resources, this.resourceVersion)) &&
+      (rules === undefined || isNext(rules, this.ruleVersion)) &&
+      (streams === undefined || streams.baseVersion === this.streams.version) &&
       schedulers.every((write) => this.#isNextScheduler(write)) &&
       (settings === undefined ||
-        isNext({ baseVersion: settings.baseVersion, version: settings.settings.version }, this.#settings.version));
+        isNext({ baseVersion: settings.baseVersion, version: settings.settings.version }, this.settings.version));
     if (!isCurrent) {
       return { type: 'refused', reason: 'not-current' };
     }
@@ -567,14 +501,14 @@ export class PdState {
       this.#changeRules(rules, touched);
     }
     if (streams !== undefined) {
-      this.#streams = changeStreams(this.#streams, streams);
+      this.streams = changeStreams(this.streams, streams);
       touched.push({ type: 'streams' });
     }
     for (const entry of this.access.merge(changes.access ?? [])) {
       touched.push({ type: 'access', entry });
     }
     if (settings !== undefined) {
-      this.#settings = settings.settings;
+      this.settings = settings.settings;
       touched.push({ type: 'settings' });
     }
     for (const { record } of schedulers) {
@@ -589,81 +523,46 @@ export class PdState {
     return DONE;
   }
 
-  /** Takes over what an earlier process wrote; only for loading. */
+  /** Fills the collections with what an earlier process wrote. Call it only while loading. */
   restore(saved: SavedState): void {
-    this.#meta = saved.meta;
     for (const record of saved.stores) {
       this.#stores.set(record.store.id, record);
     }
-    this.#idLimit = saved.idLimit;
-    this.#tsoSavedMs = saved.tsoSavedMs;
-    this.#readersMs = saved.readersMs;
-    this.#jumps = saved.jumps ?? [];
-    this.#affinities = saved.affinities ?? NO_AFFINITIES;
     for (const [name, setting] of saved.switches) {
       this.#switches.set(name, setting);
     }
     for (const [name, version] of saved.switchVersions) {
       this.#switchVersions.set(name, version);
     }
-    this.#gcSafePoint = saved.gcSafePoint;
-    this.#outcomeSafePoint = saved.outcomeSafePoint ?? 0n;
     for (const point of saved.serviceSafePoints) {
       this.#serviceSafePoints.set(point.serviceId, point);
     }
     for (const resource of saved.resources) {
       this.#resources.set(resourceKey(resource.kind, resource.meta.name), resource);
     }
-    this.#resourceVersion = saved.resourceVersion;
     for (const id of saved.pins) {
       this.#pins.add(id);
     }
-    this.#pauses = saved.pauses;
-    this.#keptRanges = saved.keptRanges ?? [];
-    this.#reload = saved.reload;
     for (const rule of saved.rules.rules) {
       this.#rules.set(ruleName(rule), rule);
     }
-    this.#ruleVersion = saved.rules.version;
-    this.#streams = saved.streams ?? NO_STREAMS;
+    this.ruleVersion = saved.rules.version;
     for (const record of saved.schedulers) {
       this.#schedulers.set(record.name, record);
     }
-    this.#settings = saved.settings ?? NO_SETTINGS;
-    this.#timeReservedMs = saved.timeReservedMs ?? 0;
-    this.#featureLevel = saved.featureLevel ?? FIRST_FEATURE_LEVEL;
     this.#audit.restore(saved.audit);
   }
 }
 
 export interface SavedState {
-  readonly meta: ClusterMeta | undefined;
   readonly stores: readonly StoreRecord[];
-  readonly idLimit: number;
-  readonly tsoSavedMs: number;
-  readonly readersMs?: number | undefined;
-  readonly jumps?: readonly Jump[] | undefined;
-  readonly affinities?: SavedAffinities | undefined;
   readonly switches: readonly (readonly [string, SwitchSetting])[];
   readonly switchVersions: readonly (readonly [string, number])[];
-  readonly gcSafePoint: bigint;
-  /** Absent until the first walk has finished. */
-  readonly outcomeSafePoint?: bigint | undefined;
   readonly serviceSafePoints: readonly ServiceSafePoint[];
   readonly resources: readonly Resource[];
-  readonly resourceVersion: number;
   readonly pins: readonly RegionId[];
-  readonly pauses: readonly RegionPause[];
-  readonly keptRanges?: readonly KeptRange[] | undefined;
-  readonly reload?: ReloadJob | undefined;
   readonly rules: SavedRules;
-  readonly streams?: StreamSet | undefined;
   readonly schedulers: readonly SchedulerRecord[];
-  /** Absent before anything was ever set at run time. */
-  readonly settings?: RunTimeSettings | undefined;
-  /** Both absent before the cluster has the level that keeps them. */
-  readonly timeReservedMs?: number | undefined;
-  readonly featureLevel?: number | undefined;
   readonly audit: readonly AuditEntry[];
 }
 

@@ -33,15 +33,15 @@ export const TIME_KEY: Uint8Array = utf8('pd/time');
 export const LEVEL_KEY: Uint8Array = utf8('pd/level');
 export const PAUSES_KEY: Uint8Array = utf8('pd/pauses');
 
-/** Eight bytes, big endian, so that keys sort by id. */
-function idBytes(id: number): Uint8Array {
+/** Appends the number as eight bytes, big endian, so that keys sort by it. */
+export function numberedKey(prefix: Uint8Array, number: number): Uint8Array {
   const out = new Uint8Array(8);
-  new DataView(out.buffer).setBigUint64(0, BigInt(id));
-  return out;
+  new DataView(out.buffer).setBigUint64(0, BigInt(number));
+  return concatBytes(prefix, out);
 }
 
-export const storeKey = (id: StoreId): Uint8Array => concatBytes(STORE_PREFIX, idBytes(id));
-export const regionKey = (id: RegionId): Uint8Array => concatBytes(REGION_PREFIX, idBytes(id));
+export const storeKey = (id: StoreId): Uint8Array => numberedKey(STORE_PREFIX, id);
+export const regionKey = (id: RegionId): Uint8Array => numberedKey(REGION_PREFIX, id);
 
 export const STORE_KEYS: KeyRange = { start: STORE_PREFIX, end: prefixEnd(STORE_PREFIX) };
 export const REGION_KEYS: KeyRange = { start: REGION_PREFIX, end: prefixEnd(REGION_PREFIX) };
@@ -50,7 +50,7 @@ export const documentKey = (kind: ResourceKind, name: string): Uint8Array =>
   concatBytes(RESOURCE_PREFIX, utf8(`${kind}/${name}`));
 export const RESOURCE_KEYS: KeyRange = { start: RESOURCE_PREFIX, end: prefixEnd(RESOURCE_PREFIX) };
 
-function fieldText(value: unknown, what: string): string {
+export function fieldText(value: unknown, what: string): string {
   if (typeof value !== 'string') {
     throw new RecordError(`${what} is not text`);
   }
@@ -71,7 +71,7 @@ function fieldBool(value: unknown, what: string): boolean {
   return value;
 }
 
-function fieldBig(value: unknown, what: string): bigint {
+export function fieldBig(value: unknown, what: string): bigint {
   if (typeof value === 'bigint') {
     return value;
   }

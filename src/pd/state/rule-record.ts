@@ -3,6 +3,7 @@ import { copyBytes, utf8 } from '../../base/bytes.ts';
 import { RecordError, decodeRecord, encodeRecord, fieldArray, fieldBytes, fieldInt } from '../../codec/record.ts';
 import { CONSTRAINT_OPS, type PlacementRule, RULE_ROLES, compareRules } from '../schedule/placement/rule.ts';
 import type { SavedRules } from './pd-state.ts';
+import { fieldText } from './record.ts';
 
 const VERSION = 1;
 
@@ -35,12 +36,7 @@ export const ruleFields = (rule: PlacementRule): readonly unknown[] => [
   rule.version,
 ];
 
-function text(value: unknown): string {
-  if (typeof value !== 'string') {
-    throw new RecordError('a field of a placement rule is not text');
-  }
-  return value;
-}
+const text = (value: unknown): string => fieldText(value, 'a field of a placement rule');
 
 /** @throws RecordError */
 export function ruleOfFields(value: unknown): PlacementRule {

@@ -3,6 +3,7 @@ import { utf8 } from '../../base/bytes.ts';
 import { storeId } from '../../base/ids.ts';
 import { RecordError, decodeRecord, encodeRecord, fieldArray, fieldInt } from '../../codec/record.ts';
 import type { SchedulerPresence, SchedulerRecord } from '../schedule/scheduler-settings.ts';
+import { fieldText } from './record.ts';
 
 const VERSION = 1;
 /** Numbers of the states; never given another meaning. */
@@ -47,9 +48,4 @@ export function schedulerOfFields(value: unknown): SchedulerRecord {
   };
 }
 
-function text(value: unknown): string {
-  if (typeof value !== 'string') {
-    throw new RecordError('a name of a scheduler or parameter is not text');
-  }
-  return value;
-}
+const text = (value: unknown): string => fieldText(value, 'a name of a scheduler or parameter');

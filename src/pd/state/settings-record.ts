@@ -1,7 +1,8 @@
 /** Bytes of what administrators set at run time: one record, because it is small and read as a whole. */
 import { utf8 } from '../../base/bytes.ts';
-import { RecordError, decodeRecord, encodeRecord, fieldArray, fieldInt } from '../../codec/record.ts';
+import { decodeRecord, encodeRecord, fieldArray, fieldInt } from '../../codec/record.ts';
 import type { RunTimeSettings, SettingValue } from '../settings.ts';
+import { fieldText } from './record.ts';
 
 const VERSION = 1;
 
@@ -39,12 +40,7 @@ export const encodeSettings = (settings: RunTimeSettings): Uint8Array =>
 export const decodeSettings = (bytes: Uint8Array): RunTimeSettings =>
   settingsOfFields(decodeRecord(bytes, 'settings', VERSION, 5).fields);
 
-function text(value: unknown): string {
-  if (typeof value !== 'string') {
-    throw new RecordError('a field of a setting is not text');
-  }
-  return value;
-}
+const text = (value: unknown): string => fieldText(value, 'a field of a setting');
 
 function valueOf(value: unknown): SettingValue {
   // Integers above 32 bits may be read as bigint.

@@ -5,12 +5,15 @@
  */
 import { assert } from '../../base/assert.ts';
 import { keyAfter, startsWith, utf8 } from '../../base/bytes.ts';
-import type { KeyRange } from '../../base/key-range.ts';
+import { FULL_RANGE, type KeyRange } from '../../base/key-range.ts';
 import type { RegionId } from '../../base/ids.ts';
-import { type Engine, EngineOpenError, type WriteBatch } from '../../env/engine.ts';
+import { type Engine, EngineOpenError, type EngineSnapshot, type WriteBatch } from '../../env/engine.ts';
 import { decodeRegion, encodeRegion } from '../../codec/raft-records.ts';
+import { FIRST_FEATURE_LEVEL } from '../../meta/feature-level.ts';
 import type { Region } from '../../meta/region.ts';
 import { resourceKey } from '../documents/resource.ts';
+import { NO_SETTINGS } from '../settings.ts';
+import { NO_STREAMS } from '../stream/stream.ts';
 import { TASK_GROUP_KEYS, decodeGroups, writeGroupRecord } from '../taskgroup/record.ts';
 import { type PdCommand, type PdRecordKey, type PdResult, PdState } from './pd-state.ts';
 import {
@@ -58,7 +61,7 @@ import { SETTINGS_KEY, decodeSettings, encodeSettings } from './settings-record.
 import { KEPT_RANGES_KEY, decodeKeptRanges, encodeKeptRanges } from './kept-range-record.ts';
 import { TIMELINE_KEY, decodeJumps, encodeJumps } from './timeline-record.ts';
 import { ACCESS_KEYS, accessKey, decodeAccess, encodeAccess } from './access-record.ts';
-import { AFFINITIES_KEY, decodeAffinities, encodeAffinities } from './affinity-record.ts';
+import { AFFINITIES_KEY, decodeAffinities, encodeAffinities, NO_AFFINITIES } from './affinity-record.ts';
 
 export interface StateLog {
   /**
@@ -67,7 +70,7 @@ export interface StateLog {
    */
   propose(command: PdCommand): Promise<PdResult>;
   /** The state as of the last command applied. */
-  readonly state: PdState;
+  readonly state: Readonly<PdState>;
 }
 
 /** Besides commands takes region descriptors, which nobody waits for. */
@@ -178,6 +181,17 @@ export function writeRecord(state: PdState, key: PdRecordKey, batch: WriteBatch)
   }
 }
 
+/** Applies a command, and adds the records that it has changed to a batch. */
+export function applyCommand(state: PdState, command: PdCommand, batch: WriteBatch): PdResult {
+  const touched: PdRecordKey[] = [];
+  const result = state.apply(command, touched);
+  assert(result.type === 'done' || touched.length === 0, 'a refused command changed the state');
+  for (const key of touched) {
+    writeRecord(state, key, batch);
+  }
+  return result;
+}
+
 export interface LoadedState {
   readonly state: PdState;
   /** Descriptors written by earlier processes; some may be outdated or overlap. */
@@ -191,11 +205,7 @@ export interface LoadedState {
 export async function loadState(engine: Engine): Promise<LoadedState> {
   const meta = await engine.get(META_KEY);
   if (meta === undefined) {
-    const page = await engine.scan({
-      range: { start: new Uint8Array(0), end: new Uint8Array(0) },
-      limit: 1,
-      keysOnly: true,
-    });
+    const page = await engine.scan({ range: FULL_RANGE, limit: 1, keysOnly: true });
     if (page.entries.length > 0 && !isGroupKey(page.entries[0]?.[0])) {
       throw new EngineOpenError(
         'the data directory holds a database that does not belong to PD',
@@ -222,32 +232,36 @@ export async function loadState(engine: Engine): Promise<LoadedState> {
     ]);
   const [timeline, affinities, keptRanges] = await engine.getMany([TIMELINE_KEY, AFFINITIES_KEY, KEPT_RANGES_KEY]);
   const savedSwitches = switches === undefined ? { switches: [], versions: [] } : decodeSwitches(switches);
+  const savedTso = tso && decodeTso(tso);
   const gcSaved = gc === undefined ? { safePoint: 0n, services: [], outcomeSafePoint: 0n } : decodeGc(gc);
   const state = new PdState();
+  state.meta = meta && decodeMeta(meta);
+  state.idLimit = ids === undefined ? 0 : decodeLimit(ids, 'id limit');
+  state.tsoSavedMs = savedTso?.tsoSavedMs ?? 0;
+  state.readersMs = savedTso?.readersMs;
+  state.jumps = timeline === undefined ? [] : decodeJumps(timeline);
+  state.affinities = affinities === undefined ? NO_AFFINITIES : decodeAffinities(affinities);
+  state.gcSafePoint = gcSaved.safePoint;
+  state.outcomeSafePoint = gcSaved.outcomeSafePoint;
+  state.resourceVersion = documents === undefined ? 0 : decodeLimit(documents, 'document version');
+  state.pauses = pauses === undefined ? [] : decodePauses(pauses);
+  state.keptRanges = keptRanges === undefined ? [] : decodeKeptRanges(keptRanges);
+  state.reload = reload && decodeReload(reload);
+  state.streams = streams === undefined ? NO_STREAMS : decodeStreams(streams);
+  // This record is absent until something is set at run time.
+  state.settings = settings === undefined ? NO_SETTINGS : decodeSettings(settings);
+  // These two records are absent until the cluster has the level that stores them.
+  state.timeReservedMs = time === undefined ? 0 : decodeLimit(time, 'cluster time');
+  state.featureLevel = level === undefined ? FIRST_FEATURE_LEVEL : decodeLimit(level, 'feature level');
   state.restore({
-    meta: meta === undefined ? undefined : decodeMeta(meta),
     stores: (await readAll(engine, STORE_KEYS)).map(decodeStore),
-    idLimit: ids === undefined ? 0 : decodeLimit(ids, 'id limit'),
-    ...(tso === undefined ? { tsoSavedMs: 0 } : decodeTso(tso)),
-    jumps: timeline && decodeJumps(timeline),
-    affinities: affinities && decodeAffinities(affinities),
     switches: savedSwitches.switches,
     switchVersions: savedSwitches.versions,
-    gcSafePoint: gcSaved.safePoint,
-    outcomeSafePoint: gcSaved.outcomeSafePoint,
     serviceSafePoints: gcSaved.services,
     resources: (await readAll(engine, RESOURCE_KEYS)).map(decodeResource),
-    resourceVersion: documents === undefined ? 0 : decodeLimit(documents, 'document version'),
     pins: pins === undefined ? [] : decodePins(pins),
-    pauses: pauses === undefined ? [] : decodePauses(pauses),
-    keptRanges: keptRanges && decodeKeptRanges(keptRanges),
-    reload: reload === undefined ? undefined : decodeReload(reload),
     rules: rules === undefined ? { version: 0, rules: [] } : decodeRules(rules),
-    streams: streams === undefined ? undefined : decodeStreams(streams),
     schedulers: schedulers === undefined ? [] : decodeSchedulers(schedulers),
-    settings: settings === undefined ? undefined : decodeSettings(settings),
-    timeReservedMs: time === undefined ? undefined : decodeLimit(time, 'cluster time'),
-    featureLevel: level === undefined ? undefined : decodeLimit(level, 'feature level'),
     audit: (await readAll(engine, AUDIT_KEYS)).map(decodeAudit),
   });
   state.access.merge((await readAll(engine, ACCESS_KEYS)).map(decodeAccess));
@@ -264,17 +278,26 @@ export const loadRegions = async (engine: Engine): Promise<readonly Region[]> =>
 /** A member that has joined holds records of the group before its first state. */
 const isGroupKey = (key: Uint8Array | undefined): boolean => key !== undefined && startsWith(key, utf8('group/'));
 
-async function readAll(engine: Engine, range: KeyRange): Promise<Uint8Array[]> {
-  const values: Uint8Array[] = [];
-  let start = range.start;
+const readAll = async (engine: Engine, range: KeyRange): Promise<Uint8Array[]> =>
+  (await readEntries(engine, range)).map(([, value]) => value);
+
+export async function readEntries(
+  engine: Engine,
+  range: KeyRange,
+  snapshot?: EngineSnapshot,
+): Promise<(readonly [Uint8Array, Uint8Array])[]> {
+  const all: (readonly [Uint8Array, Uint8Array])[] = [];
+  let { start } = range;
   for (;;) {
-    const page = await engine.scan({ range: { start, end: range.end }, limit: LOAD_PAGE_MAX });
-    for (const [, value] of page.entries) {
-      values.push(value);
-    }
+    const page = await engine.scan({
+      range: { start, end: range.end },
+      limit: LOAD_PAGE_MAX,
+      ...(snapshot && { snapshot }),
+    });
+    all.push(...page.entries);
     const last = page.entries.at(-1);
     if (!page.more || last === undefined) {
-      return values;
+      return all;
     }
     start = keyAfter(last[0]);
   }

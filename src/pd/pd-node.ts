@@ -130,18 +130,16 @@ export class PdNode implements LeaderContext {
       onOperatorEnd: (operator) => this.operatorWaits.onEnd(operator),
       onRegionReport: (region) => this.operatorWaits.onRegion(region),
     });
-    const auditor = new Auditor({ clock, log, placement });
-    const act: LeaderContext['act'] = (change) => this.act(change);
     const inTurn: DocumentManager['inTurn'] = (run, requireCaller) => this.documents.inTurn(run, requireCaller);
     this.placement = placement;
-    this.auditor = auditor;
+    this.auditor = new Auditor(this);
     this.taskGroups = new TaskGroupKeeper({
       clock,
       state: log.state.taskGroups,
-      propose: (command, events) => auditor.change(command, events),
+      propose: (command, events) => this.auditor.change(command, events),
       isLeading: () => this.isLeading,
     });
-    this.processes = new ProcessManager({ clock, log, logger: env.log, placement, members });
+    this.processes = new ProcessManager(this, members);
     const transactions = config.transactions ?? DEFAULT_TRANSACTIONS_CONFIG;
     this.timestamps = new TimestampService(this, config.allocation, this.processes, transactions.historyMs);
     this.safePoints = new SafePoints(this, this.timestamps);
@@ -149,18 +147,11 @@ export class PdNode implements LeaderContext {
     this.walks = new Walks(this, transactions, this.safePoints, this.timestamps);
     this.stores = new StoreRequests(this, this.processes);
     this.splits = new SplitRequests(this, this.ids);
-    this.pauses = new PauseManager({ clock, log, auditor, act });
-    this.reloads = new ReloadKeeper({ clock, log, auditor, act });
-    this.documents = new DocumentManager({
-      clock,
-      log,
-      auditor,
-      placement,
-      act,
-      onSettings: () => this.#useSettings(),
-    });
+    this.pauses = new PauseManager(this);
+    this.reloads = new ReloadKeeper(this);
+    this.documents = new DocumentManager(this, () => this.#useSettings());
     this.streams = new StreamKeeper({ log, nowMs: () => this.processes.nowMs(), inTurn });
-    this.schedulers = new SchedulerManager({ log, placement, auditor, inTurn });
+    this.schedulers = new SchedulerManager(this, inTurn);
   }
 
   /**
@@ -254,7 +245,7 @@ export class PdNode implements LeaderContext {
   /** Stops and waits for what is being written. */
   async close(): Promise<void> {
     this.stop();
-    await this.stores.flush();
+    await this.stores.manager.flush();
     await this.documents.settled;
     await this.auditor.written();
     await this.log.flush();

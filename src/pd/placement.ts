@@ -8,9 +8,9 @@ import { compareBytes, keyAfter } from '../base/bytes.ts';
 import type { Clock } from '../env/clock.ts';
 import type { Rng } from '../env/rng.ts';
 import type { RegionHeartbeat, StoreHeartbeat } from '../meta/heartbeat.ts';
-import { type Region, type RegionEpoch, type Store, epochsEqual, formatEpoch } from '../meta/region.ts';
+import { type Region, type RegionEpoch, epochsEqual, formatEpoch } from '../meta/region.ts';
 import { Cluster, type ReportVerdict } from './cluster/cluster.ts';
-import { PAUSE_MAX_MS, PAUSE_REASON_MAX, type RegionPause } from './cluster/pauses.ts';
+import { checkPauseDuration, checkPauseReason, type RegionPause } from './cluster/pauses.ts';
 import {
   type EventInput,
   EventList,
@@ -23,7 +23,6 @@ import {
 import type { RegionInfo } from './cluster/region-info.ts';
 import { isFenced, type StoreRecord } from './cluster/store-info.ts';
 import { IMPAIRED_CODES } from './cluster/store-health.ts';
-import type { StoreSettingsChange } from './cluster/store-settings.ts';
 import type { PlacementConfig } from './defaults.ts';
 import { type Check, firstRefusal, mergeChecks } from './schedule/checker/merge-checks.ts';
 import { mergeCheckerChecks } from './schedule/checker/merge-choice.ts';
@@ -68,7 +67,7 @@ import {
   unknownSwitch,
 } from './schedule/verdict.ts';
 import { AUDIT_TEXT_CHARS_MAX, type AuditEntry, type AuditInput } from './state/audit-log.ts';
-import { StorePlanner, type StoreTarget, storeRemoved } from './stores/store-planner.ts';
+import { StorePlanner, storeRemoved } from './stores/store-planner.ts';
 import { OperatorTally } from './schedule/operator/tally.ts';
 import { DrainedRegions } from './schedule/drained-regions.ts';
 import { refusedInError, refusedSplit } from './schedule/maintenance-rules.ts';
@@ -137,12 +136,12 @@ export class Placement {
   readonly resources: Resources;
   readonly redirects: ClusterRedirects;
   readonly outcomes: Outcomes;
+  readonly stores: StorePlanner;
   /** The operators whose goal is in the audit log. */
   readonly #audited = new WeakSet<Operator>();
   readonly #reconciler: Reconciler;
   readonly #drained: DrainedRegions = new DrainedRegions();
   readonly #factory: OperatorFactory;
-  readonly #stores: StorePlanner;
   readonly #hooks: Pick<PlacementOptions, 'onRegionReport' | 'onOperatorEnd' | 'takeId'>;
   readonly #clock: PlacementOptions['clock'];
   #saves: Region[] = [];
@@ -211,7 +210,7 @@ export class Placement {
       nowMs,
       event: (event) => this.event(event),
     });
-    this.#stores = new StorePlanner({
+    this.stores = new StorePlanner({
       cluster: this.cluster,
       clock,
       coordinator: this.coordinator,
@@ -416,8 +415,8 @@ export class Placement {
     this.events.add(event, this.#clock.wallMs(), audit);
   }
 
-  /** Something that the audit log keeps already. */
-  kept({ wallMs, type, message, actor, reason, certificate, sequence }: AuditEntry): void {
+  /** Lists the event of an entry that is already in the audit log. */
+  listAudited({ wallMs, type, message, actor, reason, certificate, sequence }: AuditEntry): void {
     this.events.add({ type: type as EventType, message, actor, reason, certificate }, wallMs, sequence);
   }
 
@@ -478,37 +477,7 @@ export class Placement {
     }
   }
 
-  // --------------------------------------------------------------------------------------------------- stores
-
-  /** See {@link StorePlanner.planPutStore}. */
-  planPutStore(store: Store, starts: number | undefined): Result<StoreRecord> {
-    return this.#stores.planPutStore(store, starts);
-  }
-
-  /** See {@link StorePlanner.planStoreState}. */
-  planStoreState(
-    id: StoreId,
-    target: StoreTarget,
-    physicallyDestroyed: boolean,
-    expectVersion?: number,
-  ): Result<StoreRecord | undefined> {
-    return this.#stores.planStoreState(id, target, physicallyDestroyed, expectVersion);
-  }
-
-  /** See {@link StorePlanner.planStoreSettings}. */
-  planStoreSettings(id: StoreId, change: StoreSettingsChange, expectVersion?: number): Result<StoreRecord | undefined> {
-    return this.#stores.planStoreSettings(id, change, expectVersion);
-  }
-
-  /** See {@link StorePlanner.planRemovals}. */
-  planRemovals(): StoreRecord[] {
-    return this.#stores.planRemovals();
-  }
-
-  /** See {@link StorePlanner.removalBlockers}. */
-  removalBlockers(id: StoreId): Refusal[] {
-    return this.#stores.removalBlockers(id);
-  }
+  // ---------------------------------------------------------------------------------------------------- rules
 
   /** What a changed or new placement rule means. */
   planSetRule(version: number, rule: PlacementRule, expectVersion: number | undefined): Result<RulePlan> {
@@ -647,7 +616,7 @@ export class Placement {
   explainStore(id: StoreId): Finding[] | undefined {
     return this.cluster.store(id) === undefined
       ? undefined
-      : explainStore(this.#explainContext(), id, this.removalBlockers(id));
+      : explainStore(this.#explainContext(), id, this.stores.removalBlockers(id));
   }
 
   /** Undefined for an unknown name. */
@@ -721,31 +690,17 @@ export class Placement {
     actor: string,
     expectEpoch?: RegionEpoch,
   ): Result<RegionPause> {
-    const info = this.cluster.tree.get(id);
-    if (info === undefined) {
-      return refused(regionNotFound(id));
+    const found = this.findRegion(id, expectEpoch);
+    if (found.type === 'refused') {
+      return found;
     }
-    const changed = this.epochRefusal(info, expectEpoch);
-    if (changed !== undefined) {
-      return refused(changed);
-    }
-    if (reason.length > PAUSE_REASON_MAX) {
-      return refused(
-        refuse('InvalidArgument', `a reason of ${reason.length} characters`, `give at most ${PAUSE_REASON_MAX}`),
-      );
-    }
-    if (!Number.isSafeInteger(forMs) || forMs < 0 || forMs > PAUSE_MAX_MS) {
-      return refused(
-        refuse(
-          'InvalidArgument',
-          `${forMs} ms is not a valid pause duration`,
-          `give at most ${PAUSE_MAX_MS / 86_400_000} days`,
-        ),
-      );
+    const refusal = checkPauseReason(reason) ?? checkPauseDuration(forMs);
+    if (refusal !== undefined) {
+      return refused(refusal);
     }
     const sinceWallMs = Math.max(0, Math.floor(this.#clock.wallMs()));
     const untilWallMs = forMs === 0 ? undefined : sinceWallMs + forMs;
-    return ok({ range: info.region.range, regionId: id, reason, actor, sinceWallMs, untilWallMs });
+    return ok({ range: found.value.region.range, regionId: id, reason, actor, sinceWallMs, untilWallMs });
   }
 
   /**
@@ -795,15 +750,22 @@ export class Placement {
         );
   }
 
-  #request(id: RegionId, options: RequestOptions, make: (info: RegionInfo) => Result<Made>): Result<Submitted> {
+  /** Returns a region, unless it is unknown or has another epoch than the expected one. */
+  findRegion(id: RegionId, expected: RegionEpoch | undefined): Result<RegionInfo> {
     const info = this.cluster.tree.get(id);
     if (info === undefined) {
       return refused(regionNotFound(id));
     }
-    const changed = this.epochRefusal(info, options.expectEpoch);
-    if (changed !== undefined) {
-      return refused(changed);
+    const changed = this.epochRefusal(info, expected);
+    return changed === undefined ? ok(info) : refused(changed);
+  }
+
+  #request(id: RegionId, options: RequestOptions, make: (info: RegionInfo) => Result<Made>): Result<Submitted> {
+    const found = this.findRegion(id, options.expectEpoch);
+    if (found.type === 'refused') {
+      return found;
     }
+    const info = found.value;
     if (info.merging) {
       return refused(mergeInProgress(id));
     }

@@ -1495,7 +1495,7 @@ class PdWorld {
     store.downSinceMs = this.#scheduler.nowMs;
     const replace = async (): Promise<void> => {
       await this.#insist((node) =>
-        node.stores.setStoreState(id, 'removing', { physicallyDestroyed: true, dryRun: false, actor: 'nemesis' }),
+        node.stores.manager.setState(id, 'removing', { physicallyDestroyed: true, dryRun: false, actor: 'nemesis' }),
       );
       await this.#admit(await this.#joinStore());
     };

@@ -28,6 +28,18 @@ export interface RegionPause {
   readonly untilWallMs: number | undefined;
 }
 
+export const checkPauseReason = (reason: string): Refusal | undefined =>
+  reason.length > PAUSE_REASON_MAX
+    ? refuse('InvalidArgument', `a reason of ${reason.length} characters`, `give at most ${PAUSE_REASON_MAX}`)
+    : undefined;
+
+export function checkPauseDuration(forMs: number): Refusal | undefined {
+  const hint = `give at most ${PAUSE_MAX_MS / 86_400_000} days`;
+  return Number.isSafeInteger(forMs) && forMs >= 0 && forMs <= PAUSE_MAX_MS
+    ? undefined
+    : refuse('InvalidArgument', `${forMs} ms is not a valid pause duration`, hint);
+}
+
 /** What is left of the pauses when `range` is taken out of them. */
 export const withoutRange = (pauses: readonly RegionPause[], range: KeyRange): RegionPause[] =>
   pauses.flatMap((pause) => subtractRange(pause.range, range).map((part) => ({ ...pause, range: part })));

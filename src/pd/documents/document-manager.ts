@@ -4,9 +4,8 @@
  */
 import { onAbort } from '../../base/abort.ts';
 import { assert } from '../../base/assert.ts';
-import type { Clock } from '../../env/clock.ts';
-import type { Auditor } from '../auditor.ts';
 import type { Author, EventInput, EventType } from '../cluster/events.ts';
+import type { LeaderContext } from '../leader-context.ts';
 import type { Placement } from '../placement.ts';
 import {
   type AnyDocument,
@@ -23,24 +22,12 @@ import type { RulePlan } from '../schedule/placement/rule-plan.ts';
 import { isSwitchName } from '../schedule/switches.ts';
 import type { Refusal, Result } from '../schedule/verdict.ts';
 import type { DocumentChanges, PlainCommand } from '../state/pd-state.ts';
-import type { RegionLog } from '../state/state-log.ts';
 import { accessSpecShown } from './access-document.ts';
 import type { KnownCertificates } from './user-certificates.ts';
 import { type CallerCheck, ChangeQueue, type Requested } from '../change-queue.ts';
 
 /** The maximum number of changes that one call of `reconcile` writes; the next call continues. */
 const RECONCILE_ROUNDS_MAX = 32;
-
-export interface DocumentManagerOptions {
-  readonly clock: Pick<Clock, 'wallMs' | 'setTimer' | 'clearTimer'>;
-  readonly log: Pick<RegionLog, 'state'>;
-  readonly auditor: Auditor;
-  readonly placement: Placement;
-  /** Runs a change on the placement logic and executes its effects. */
-  readonly act: <T>(change: (placement: Placement) => T) => T;
-  /** Called after changed settings have become durable. */
-  readonly onSettings: () => void;
-}
 
 interface ChangeOptions extends Requested {
   readonly dryRun: boolean;
@@ -49,19 +36,18 @@ interface ChangeOptions extends Requested {
 }
 
 export class DocumentManager {
-  readonly #options: DocumentManagerOptions;
-  readonly #placement: Placement;
-  readonly #log: DocumentManagerOptions['log'];
+  readonly #ctx: LeaderContext;
+  /** Called after changed settings have become durable. */
+  readonly #onSettings: () => void;
   readonly #watchers = new Set<() => void>();
   /** Each change is planned on the result of the previous one. */
   readonly #changes = new ChangeQueue();
   #isReconciling = false;
   #stopped = false;
 
-  constructor(options: DocumentManagerOptions) {
-    this.#options = options;
-    this.#placement = options.placement;
-    this.#log = options.log;
+  constructor(ctx: LeaderContext, onSettings: () => void) {
+    this.#ctx = ctx;
+    this.#onSettings = onSettings;
   }
 
   /** Wakes all watchers immediately and stops reconciling. */
@@ -91,12 +77,12 @@ export class DocumentManager {
     options: Requested & { readonly dryRun: boolean; readonly author: Author },
   ): Promise<Result<RulePlan>> {
     return this.inTurn(async () => {
-      const planned = plan(this.#placement, this.#log.state.ruleVersion);
+      const planned = plan(this.#ctx.placement, this.#ctx.log.state.ruleVersion);
       if (planned.type === 'refused' || planned.value.change === undefined || options.dryRun) {
         return planned;
       }
       const { change, outcome, rule } = planned.value;
-      const result = await this.#options.auditor.change({ type: 'change-rules', change }, [
+      const result = await this.#ctx.auditor.change({ type: 'change-rules', change }, [
         {
           type: 'rule-changed',
           message: `placement rule ${ruleName(rule)} was ${outcome}`,
@@ -110,7 +96,7 @@ export class DocumentManager {
   }
 
   #useRules(): void {
-    this.#placement.cluster.setRules([...this.#log.state.rules.values()]);
+    this.#ctx.placement.cluster.setRules([...this.#ctx.log.state.rules.values()]);
   }
 
   // ------------------------------------------------------------------------------------------- documents of all kinds
@@ -134,20 +120,20 @@ export class DocumentManager {
   }
 
   #view({ author, certificates }: Partial<ChangeOptions>): DocumentsView {
-    const { cluster, resources } = this.#placement;
+    const { cluster, resources } = this.#ctx.placement;
     return {
       cluster,
       resources,
-      rules: this.#placement.ruleView(this.#log.state.ruleVersion),
-      settings: this.#log.state.settings,
-      access: this.#log.state.access,
+      rules: this.#ctx.placement.ruleView(this.#ctx.log.state.ruleVersion),
+      settings: this.#ctx.log.state.settings,
+      access: this.#ctx.log.state.access,
       certificates,
-      streams: this.#log.state.streams,
-      taskGroups: this.#log.state.taskGroups,
-      switches: this.#log.state.switches,
-      switchVersions: this.#log.state.switchVersions,
+      streams: this.#ctx.log.state.streams,
+      taskGroups: this.#ctx.log.state.taskGroups,
+      switches: this.#ctx.log.state.switches,
+      switchVersions: this.#ctx.log.state.switchVersions,
       author,
-      wallMs: Math.max(0, Math.floor(this.#options.clock.wallMs())),
+      wallMs: Math.max(0, Math.floor(this.#ctx.env.clock.wallMs())),
     };
   }
 
@@ -167,14 +153,14 @@ export class DocumentManager {
     if (command === undefined) {
       return;
     }
-    const result = await this.#options.auditor.change(command, events);
+    const result = await this.#ctx.auditor.change(command, events);
     assert(result.type === 'done', 'another member changed the documents', { command: command.type });
-    this.#options.act((placement) => {
+    this.#ctx.act((placement) => {
       if (changes.settings !== undefined) {
-        this.#options.onSettings();
+        this.#onSettings();
       }
       if (changes.schedulers !== undefined) {
-        placement.cluster.setSchedulers(this.#log.state.schedulers.values());
+        placement.cluster.setSchedulers(this.#ctx.log.state.schedulers.values());
       }
       for (const { name, enabled } of changes.switches ?? []) {
         if (isSwitchName(name)) {
@@ -209,13 +195,13 @@ export class DocumentManager {
 
   /** Runs reconciler rounds while there is something to write; the last round starts the operators. */
   reconcile(): Promise<void> | undefined {
-    if (this.#isReconciling || this.#placement.resources.store.version === 0) {
+    if (this.#isReconciling || this.#ctx.placement.resources.store.version === 0) {
       return undefined;
     }
     this.#isReconciling = true;
     const rounds = this.inTurn(async () => {
       for (let i = 0; i < RECONCILE_ROUNDS_MAX && !this.#stopped; i++) {
-        const change = this.#options.act((placement) => placement.reconcile());
+        const change = this.#ctx.act((placement) => placement.reconcile());
         if (change === undefined) {
           return;
         }
@@ -229,32 +215,32 @@ export class DocumentManager {
 
   /** Applies the Assignment that PD proposes automatically. It is refused if it no longer fits when its turn comes. */
   assign(): Promise<unknown> | undefined {
-    if (this.#placement.proposeAssignment() === undefined) {
+    if (this.#ctx.placement.proposeAssignment() === undefined) {
       return undefined;
     }
     const plan = (): DocumentPlan => {
-      const document = this.#placement.proposeAssignment();
-      return this.#placement.resources.planApply(document === undefined ? [] : [document]);
+      const document = this.#ctx.placement.proposeAssignment();
+      return this.#ctx.placement.resources.planApply(document === undefined ? [] : [document]);
     };
     return this.change(plan, { dryRun: false });
   }
 
   /** A crash before the write is durable leaves the documents as they were. */
   async #writeResources(change: ResourceChange, events: readonly EventInput[] = []): Promise<void> {
-    const result = await this.#options.auditor.change({ type: 'change-resources', change }, events);
+    const result = await this.#ctx.auditor.change({ type: 'change-resources', change }, events);
     assert(result.type === 'done', 'another member changed the documents', { base: change.baseVersion });
-    this.#placement.resources.store.apply(change);
+    this.#ctx.placement.resources.store.apply(change);
   }
 
   /** Resolves with the changes after a version, or with an empty list after `waitMs`; undefined if they are no longer retained. */
   async wait(version: number, waitMs: number, signal?: AbortSignal): Promise<readonly WatchedChange[] | undefined> {
-    const { store } = this.#placement.resources;
+    const { store } = this.#ctx.placement.resources;
     const known = store.changesAfter(version);
     if (known?.length !== 0 || waitMs <= 0 || this.#stopped || signal?.aborted === true) {
       return known;
     }
     await new Promise<void>((resolve) => {
-      const { clock } = this.#options;
+      const { clock } = this.#ctx.env;
       const timer = clock.setTimer(waitMs, () => wake(), 'pd-watch-documents');
       const wake = (): void => {
         clock.clearTimer(timer);

@@ -1,14 +1,12 @@
 /** Runs the one reload of the cluster for one leadership: admits it, writes each step before it is taken, gives up on regions. */
 import { formatNumberOf, MIB } from '../../base/units.ts';
-import type { Clock } from '../../env/clock.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { isUndecided, maintenanceOf } from '../../meta/maintenance.ts';
-import type { Auditor } from '../auditor.ts';
 import type { Author, EventInput } from '../cluster/events.ts';
 import type { RegionInfo } from '../cluster/region-info.ts';
+import type { LeaderContext } from '../leader-context.ts';
 import type { Placement } from '../placement.ts';
 import { ok, type Refusal, type Result, refuse, refused } from '../schedule/verdict.ts';
-import type { RegionLog } from '../state/state-log.ts';
 import { changeIdOf, isRunning, type ReloadJob, type ReloadOrder, withResult } from './job.ts';
 import { nextStep } from './step.ts';
 import { type CallerCheck, ChangeQueue } from '../change-queue.ts';
@@ -19,28 +17,21 @@ const LOCK_WAIT_MS = 30_000;
 const COMPARISON_WAIT_MS: number = 10 * 60_000;
 const COMPARISON_MS_PER_MIB = 600;
 
-export interface ReloadKeeperOptions {
-  readonly clock: Pick<Clock, 'monoMs' | 'wallMs'>;
-  readonly log: Pick<RegionLog, 'state'>;
-  readonly auditor: Pick<Auditor, 'change'>;
-  readonly act: <T>(change: (placement: Placement) => T) => T;
-}
-
 export class ReloadKeeper {
-  readonly #options: ReloadKeeperOptions;
+  readonly #ctx: LeaderContext;
   /** Each change is planned on what the one before left. */
   readonly #changes = new ChangeQueue();
   #isAttending = false;
   #writtenMs: number;
 
-  constructor(options: ReloadKeeperOptions) {
-    this.#options = options;
-    this.#writtenMs = options.clock.monoMs();
+  constructor(ctx: LeaderContext) {
+    this.#ctx = ctx;
+    this.#writtenMs = ctx.env.clock.monoMs();
   }
 
   /** The one that runs, or ran last. */
   get job(): ReloadJob | undefined {
-    return this.#options.log.state.reload;
+    return this.#ctx.log.state.reload;
   }
 
   get #running(): ReloadJob | undefined {
@@ -74,7 +65,7 @@ export class ReloadKeeper {
         return refused(busy);
       }
       const id = (this.job?.id ?? 0) + 1;
-      const sinceWallMs = Math.max(0, Math.floor(this.#options.clock.wallMs()));
+      const sinceWallMs = Math.max(0, Math.floor(this.#ctx.env.clock.wallMs()));
       const job = {
         ...order,
         id,
@@ -132,9 +123,8 @@ export class ReloadKeeper {
 
   /** What is to be written; undefined while the job waits. */
   #step(job: ReloadJob): ReloadJob | undefined {
-    const { act, clock } = this.#options;
-    const step = act(({ cluster }) => nextStep(job, cluster.tree));
-    const waitedMs = clock.monoMs() - this.#writtenMs;
+    const step = this.#ctx.act(({ cluster }) => nextStep(job, cluster.tree));
+    const waitedMs = this.#ctx.env.clock.monoMs() - this.#writtenMs;
     switch (step.type) {
       case 'write':
         return step.job;
@@ -148,7 +138,7 @@ export class ReloadKeeper {
       }
       case 'lock': {
         const isLate = waitedMs >= LOCK_WAIT_MS;
-        const refusal = act((placement) => lock(placement, job, step.info, isLate));
+        const refusal = this.#ctx.act((placement) => lock(placement, job, step.info, isLate));
         const { code = 'NoLeader', message = `the leader of region ${step.turn.regionId} is unreachable` } =
           refusal ?? {};
         return isLate ? withResult(job, { ...step.turn, code, message }) : undefined;
@@ -157,8 +147,8 @@ export class ReloadKeeper {
   }
 
   async #write(job: ReloadJob, events: readonly EventInput[]): Promise<void> {
-    await this.#options.auditor.change({ type: 'put-reload', job }, events);
-    this.#writtenMs = this.#options.clock.monoMs();
+    await this.#ctx.auditor.change({ type: 'put-reload', job }, events);
+    this.#writtenMs = this.#ctx.env.clock.monoMs();
   }
 }
 

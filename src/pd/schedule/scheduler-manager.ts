@@ -1,12 +1,10 @@
 /** Changes checkers and schedulers during one PD leadership: plans a change on the current settings, writes it, then applies it. */
 import { assert } from '../../base/assert.ts';
-import type { Auditor } from '../auditor.ts';
 import type { Author } from '../cluster/events.ts';
-import type { Placement } from '../placement.ts';
+import type { LeaderContext } from '../leader-context.ts';
 import { type SchedulerChange, type SchedulerPlan, planSchedulerChange } from './scheduler-plan.ts';
 import type { SwitchName } from './switches.ts';
 import { type Result, ok } from './verdict.ts';
-import type { RegionLog } from '../state/state-log.ts';
 import type { ChangeQueue, Requested } from '../change-queue.ts';
 
 export interface SchedulerChangeOptions extends Author, Requested {
@@ -16,30 +14,19 @@ export interface SchedulerChangeOptions extends Author, Requested {
   readonly expectVersion: number | undefined;
 }
 
-export interface SchedulerManagerOptions {
-  readonly log: Pick<RegionLog, 'state'>;
-  readonly auditor: Auditor;
-  readonly placement: Placement;
-  /** Runs a change after all earlier changes of documents and schedulers, so that it is planned on their result. */
-  readonly inTurn: ChangeQueue['run'];
-}
-
 export class SchedulerManager {
-  readonly #log: SchedulerManagerOptions['log'];
-  readonly #auditor: Auditor;
-  readonly #placement: Placement;
-  readonly #inTurn: SchedulerManagerOptions['inTurn'];
+  readonly #ctx: LeaderContext;
+  /** Runs a change after all earlier changes of documents and schedulers, so that it is planned on their result. */
+  readonly #inTurn: ChangeQueue['run'];
 
-  constructor(options: SchedulerManagerOptions) {
-    this.#log = options.log;
-    this.#auditor = options.auditor;
-    this.#placement = options.placement;
-    this.#inTurn = options.inTurn;
+  constructor(ctx: LeaderContext, inTurn: ChangeQueue['run']) {
+    this.#ctx = ctx;
+    this.#inTurn = inTurn;
   }
 
   /** Loads the scheduler records from the replicated state, including those that earlier leaders wrote. */
   load(): void {
-    this.#placement.cluster.setSchedulers(this.#log.state.schedulers.values());
+    this.#ctx.placement.cluster.setSchedulers(this.#ctx.log.state.schedulers.values());
   }
 
   /**
@@ -59,12 +46,12 @@ export class SchedulerManager {
     change: SchedulerChange,
     { dryRun, expectVersion, ...author }: SchedulerChangeOptions,
   ): Promise<Result<SchedulerPlan>> {
-    const planned = planSchedulerChange(this.#placement.cluster, name, change, expectVersion);
+    const planned = planSchedulerChange(this.#ctx.placement.cluster, name, change, expectVersion);
     if (planned.type === 'refused' || planned.value.record === undefined || dryRun) {
       return planned;
     }
     const { record, baseVersion, text } = planned.value;
-    const result = await this.#auditor.change({ type: 'change-scheduler', record, baseVersion }, [
+    const result = await this.#ctx.auditor.change({ type: 'change-scheduler', record, baseVersion }, [
       { type: 'scheduler-changed', message: `${name} ${text}`, ...author },
     ]);
     assert(result.type === 'done', 'another member changed a scheduler', { name, base: baseVersion });

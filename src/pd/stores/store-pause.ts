@@ -6,12 +6,12 @@ import type { StoreId } from '../../base/ids.ts';
 import type { Clock } from '../../env/clock.ts';
 import type { Peer } from '../../meta/region.ts';
 import type { Cluster } from '../cluster/cluster.ts';
-import { PAUSE_MAX_MS, PAUSE_REASON_MAX } from '../cluster/pauses.ts';
+import { checkPauseDuration, checkPauseReason } from '../cluster/pauses.ts';
 import { type RegionInfo, isDown, isPending, votersOf } from '../cluster/region-info.ts';
 import { type StoreRecord, changedSettings, isPaused, settingsOf } from '../cluster/store-info.ts';
 import { sidesOf } from '../schedule/operator/quorum-guard.ts';
-import { type Refusal, type Result, ok, refuse, refused, storeNotFound } from '../schedule/verdict.ts';
-import { storeConflict, storeRemoved } from './store-planner.ts';
+import { type Refusal, type Result, ok, refuse, refused } from '../schedule/verdict.ts';
+import { changeable } from './store-planner.ts';
 
 /** The default duration of a store's pause. */
 const PAUSE_DEFAULT_MS: number = 30 * 60_000;
@@ -44,19 +44,14 @@ export function planStorePause(
   if (record.type === 'refused') {
     return record;
   }
-  if (!Number.isSafeInteger(forMs) || forMs < 0 || forMs > PAUSE_MAX_MS) {
-    const hint = `give at most ${PAUSE_MAX_MS / 86_400_000} days`;
-    return refused(refuse('InvalidArgument', `${forMs} ms is not a valid pause duration`, hint));
-  }
-  if (reason.length > PAUSE_REASON_MAX) {
-    const hint = `give at most ${PAUSE_REASON_MAX}`;
-    return refused(refuse('InvalidArgument', `a reason of ${reason.length} characters`, hint));
-  }
   const before = record.value.settings?.pause;
   const isRenewed = before !== undefined && (before.isUnavailable === true || !isUnavailable);
-  const risk = force || isRenewed ? undefined : quorumRefusal(cluster, id, clock.monoMs());
-  if (risk !== undefined) {
-    return refused(risk);
+  const refusal =
+    checkPauseDuration(forMs) ??
+    checkPauseReason(reason) ??
+    (force || isRenewed ? undefined : quorumRefusal(cluster, id, clock.monoMs()));
+  if (refusal !== undefined) {
+    return refused(refusal);
   }
   const sinceWallMs = Math.max(0, Math.floor(clock.wallMs()));
   const pause = {
@@ -102,18 +97,6 @@ export function isToBeClosed(cluster: Cluster, id: StoreId): boolean {
   return (
     settingsOf(info).pause?.isUnavailable === true && (info?.stats?.isClosed === true || leadersLeft(cluster, id) === 0)
   );
-}
-
-function changeable(cluster: Cluster, id: StoreId, expectVersion: number | undefined): Result<StoreRecord> {
-  const info = cluster.store(id);
-  if (info === undefined) {
-    return refused(storeNotFound(id));
-  }
-  const conflict = storeConflict(info, expectVersion);
-  if (conflict !== undefined) {
-    return refused(conflict);
-  }
-  return info.record.store.state === 'tombstone' ? refused(storeRemoved(id)) : ok(info.record);
 }
 
 /** Returns the reason why the cluster needs the store; undefined if no region would lose its majority without it. */

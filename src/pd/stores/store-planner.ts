@@ -137,14 +137,11 @@ export class StorePlanner {
     physicallyDestroyed: boolean,
     expectVersion?: number,
   ): Result<StoreRecord | undefined> {
-    const info = this.#view.cluster.store(id);
-    if (info === undefined) {
-      return refused(storeNotFound(id));
+    const found = findStore(this.#view.cluster, id, expectVersion);
+    if (found.type === 'refused') {
+      return found;
     }
-    const conflict = storeConflict(info, expectVersion);
-    if (conflict !== undefined) {
-      return refused(conflict);
-    }
+    const info = found.value;
     switch (target) {
       case 'up':
         return this.#planUp(info);
@@ -218,22 +215,15 @@ export class StorePlanner {
 
   /** The record to write for changed settings or labels of a store; undefined if nothing changes. */
   planStoreSettings(id: StoreId, change: StoreSettingsChange, expectVersion?: number): Result<StoreRecord | undefined> {
-    const info = this.#view.cluster.store(id);
-    if (info === undefined) {
-      return refused(storeNotFound(id));
-    }
-    const conflict = storeConflict(info, expectVersion);
-    if (conflict !== undefined) {
-      return refused(conflict);
-    }
-    if (info.record.store.state === 'tombstone') {
-      return refused(storeRemoved(id));
+    const current = changeable(this.#view.cluster, id, expectVersion);
+    if (current.type === 'refused') {
+      return current;
     }
     const problem = problemOfSettings(change);
     if (problem !== undefined) {
       return refused(problem);
     }
-    const record = changedRecord(info.record, change);
+    const record = changedRecord(current.value, change);
     if (
       record.settings?.leadersEvicted === true &&
       this.#view.cluster.schedulers.record('grant-leader').stores.includes(id)
@@ -247,7 +237,7 @@ export class StorePlanner {
         ),
       );
     }
-    if (record.settings?.leadersEvicted === true && settingsOf(info).leadersEvicted === false) {
+    if (record.settings?.leadersEvicted === true && current.value.settings?.leadersEvicted !== true) {
       const nowMs = this.#view.clock.monoMs();
       const others = this.#view.cluster
         .stores()
@@ -269,7 +259,7 @@ export class StorePlanner {
         );
       }
     }
-    return ok(sameRecord(record, info.record) ? undefined : record);
+    return ok(sameRecord(record, current.value) ? undefined : record);
   }
 
   #planRemoved(info: StoreInfo, physicallyDestroyed: boolean): Result<StoreRecord | undefined> {
@@ -348,13 +338,27 @@ const removedRecord = (record: StoreRecord): StoreRecord => ({
   settings: changedSettings(record, { pause: undefined }),
 });
 
-export const storeConflict = (info: StoreInfo, expected: number | undefined): Refusal | undefined => {
+/** Returns a store, unless it is unknown or its settings have another version than the expected one. */
+function findStore(cluster: Cluster, id: StoreId, expected: number | undefined): Result<StoreInfo> {
+  const info = cluster.store(id);
+  if (info === undefined) {
+    return refused(storeNotFound(id));
+  }
   const { version } = settingsOf(info);
-  const { id } = info.record.store;
   return expected === undefined || expected === version
-    ? undefined
-    : versionConflict(`the settings record of store ${id}`, version, expected, { store_id: id });
-};
+    ? ok(info)
+    : refused(versionConflict(`the settings record of store ${id}`, version, expected, { store_id: id }));
+}
+
+/** Returns the record of a store whose settings may change. */
+export function changeable(cluster: Cluster, id: StoreId, expectVersion: number | undefined): Result<StoreRecord> {
+  const found = findStore(cluster, id, expectVersion);
+  if (found.type === 'refused') {
+    return found;
+  }
+  const { record } = found.value;
+  return record.store.state === 'tombstone' ? refused(storeRemoved(id)) : ok(record);
+}
 
 /**
  * Whether the store's directory was restored to an earlier state, from which its start count then continues. Normally each start has

@@ -1,30 +1,27 @@
-/** Handles the requests of stores and the administrator's requests about stores: bootstrap, registration, heartbeats, state. */
-import type { StoreId } from '../../base/ids.ts';
+/** Handles the requests of stores for bootstrap, registration and heartbeats, and the periodic work on their records. */
 import { FLOOR_LEVEL } from '../../meta/feature-level.ts';
 import type { StoreHeartbeat } from '../../meta/heartbeat.ts';
 import { type Region, regionsEqual, type Store } from '../../meta/region.ts';
 import type { StoreRecord } from '../cluster/store-info.ts';
-import type { StoreSettingsChange } from '../cluster/store-settings.ts';
 import type { LeaderContext } from '../leader-context.ts';
 import type { ProcessManager } from '../time/process-manager.ts';
 import { type Refusal, refuse } from '../schedule/verdict.ts';
-import { type StoreChangeOptions, StoreManager, type StoreStateOptions } from './store-manager.ts';
-import type { StorePauseOrder } from './store-pause.ts';
-import type { StoreTarget } from './store-planner.ts';
+import { StoreManager } from './store-manager.ts';
 import type { CallerCheck } from '../change-queue.ts';
 
 const notBootstrapped = (): Refusal =>
   refuse('NotBootstrapped', 'the cluster has no first store yet', 'bootstrap it with a first store');
 
 export class StoreRequests {
+  /** Executes the changes of stores, including those that administrators request. */
+  readonly manager: StoreManager;
   readonly #ctx: LeaderContext;
   readonly #processes: ProcessManager;
-  readonly #stores: StoreManager;
 
   constructor(ctx: LeaderContext, processes: ProcessManager) {
     this.#ctx = ctx;
     this.#processes = processes;
-    this.#stores = new StoreManager({ clock: ctx.env.clock, auditor: ctx.auditor, placement: ctx.placement });
+    this.manager = new StoreManager(ctx);
   }
 
   onStoreHeartbeat(heartbeat: StoreHeartbeat): Refusal | undefined {
@@ -42,7 +39,7 @@ export class StoreRequests {
       record !== undefined &&
       wallMs - record.lastHeartbeatWallMs >= this.#ctx.placement.cluster.config.storeHeartbeatSaveMs
     ) {
-      this.#ctx.inBackground(this.#stores.noteHeartbeat(heartbeat.storeId, wallMs));
+      this.#ctx.inBackground(this.manager.noteHeartbeat(heartbeat.storeId, wallMs));
     }
     return refusal;
   }
@@ -99,42 +96,15 @@ export class StoreRequests {
     if (!this.#ctx.placement.cluster.bootstrapped) {
       return notBootstrapped();
     }
-    return this.#processes.admit(store.id, featureLevel, () => this.#stores.put(store, starts, requireCaller));
-  }
-
-  /** An administrator wants a store emptied, gone or back. */
-  setStoreState(id: StoreId, target: StoreTarget, options: StoreStateOptions): Promise<Refusal | undefined> {
-    return this.#stores.setState(id, target, options);
-  }
-
-  /** An administrator changes settings or labels of a store. */
-  setStoreSettings(
-    id: StoreId,
-    change: StoreSettingsChange,
-    options: StoreChangeOptions,
-  ): Promise<Refusal | undefined> {
-    return this.#stores.setSettings(id, change, options);
-  }
-
-  /** An administrator lets a store rest; undefined = has it take part again. */
-  setStorePause(
-    id: StoreId,
-    wish: StorePauseOrder | undefined,
-    options: StoreChangeOptions & { readonly dryRun: boolean },
-  ): Promise<Refusal | undefined> {
-    return this.#stores.setPause(id, wish, options);
+    return this.#processes.admit(store.id, featureLevel, () => this.manager.put(store, starts, requireCaller));
   }
 
   /** Removes the stores that have been emptied, and ends expired pauses. */
   tick(): void {
-    for (const { store } of this.#ctx.placement.planRemovals()) {
-      this.#ctx.inBackground(this.#stores.removeEmpty(store.id));
+    for (const { store } of this.#ctx.placement.stores.planRemovals()) {
+      this.#ctx.inBackground(this.manager.removeEmpty(store.id));
     }
-    this.#ctx.inBackground(this.#stores.endPauses());
-  }
-
-  flush(): Promise<void> {
-    return this.#stores.flush();
+    this.#ctx.inBackground(this.manager.endPauses());
   }
 }
 

@@ -7,15 +7,12 @@
  */
 import { assert } from '../../base/assert.ts';
 import type { StoreId } from '../../base/ids.ts';
-import type { Clock } from '../../env/clock.ts';
-import type { Logger } from '../../env/log.ts';
 import { FEATURE_LEVEL, FLOOR_LEVEL, versionOfLevel } from '../../meta/feature-level.ts';
 import type { ClusterReport, ProcessReport } from '../../meta/heartbeat.ts';
 import type { StoreInfo } from '../cluster/store-info.ts';
-import type { Placement } from '../placement.ts';
+import type { LeaderContext } from '../leader-context.ts';
 import { type Refusal, refuse } from '../schedule/verdict.ts';
 import type { PdCommand, PdResult } from '../state/pd-state.ts';
-import type { StateLog } from '../state/state-log.ts';
 import { ClusterClock, doMostAgree, medianOffset } from './cluster-clock.ts';
 import type { ProcessStatus, ProcessesStatus } from './process-problems.ts';
 import { type MemberSight, type ProcessSight, sightOf } from './process-sight.ts';
@@ -25,19 +22,12 @@ const RESERVED_AHEAD_MS = 250;
 /** How long a new leader waits for the processes beyond a majority before it reports a time. */
 const SETTLE_MS = 3_000;
 
-export interface ProcessManagerOptions {
-  readonly clock: Clock;
-  readonly log: StateLog;
-  readonly logger: Logger;
-  readonly placement: Placement;
-  readonly members: () => readonly MemberSight[];
-}
-
 /** Whether a process is known, but has not reported its time. */
 const isSilent = (sight: ProcessSight | undefined): boolean => sight !== undefined && sight.offsetMs === undefined;
 
 export class ProcessManager {
-  readonly #options: ProcessManagerOptions;
+  readonly #ctx: LeaderContext;
+  readonly #members: () => readonly MemberSight[];
   readonly #stores = new Map<StoreId, ProcessSight>();
   readonly #time: ClusterClock;
   readonly #startedMs: number;
@@ -47,17 +37,18 @@ export class ProcessManager {
   /** The number of store registrations in flight. */
   #joining = 0;
 
-  constructor(options: ProcessManagerOptions) {
-    this.#options = options;
-    this.#time = new ClusterClock(options.log.state.timeReservedMs);
-    this.#startedMs = options.clock.monoMs();
+  constructor(ctx: LeaderContext, members: () => readonly MemberSight[]) {
+    this.#ctx = ctx;
+    this.#members = members;
+    this.#time = new ClusterClock(ctx.log.state.timeReservedMs);
+    this.#startedMs = ctx.env.clock.monoMs();
   }
 
   // ------------------------------------------------------------------------------------------------------- reports
 
   /** Records a store's report. */
   onStore(id: StoreId, report: ProcessReport | undefined): void {
-    this.#stores.set(id, sightOf(report, this.#options.clock.monoMs()));
+    this.#stores.set(id, sightOf(report, this.#ctx.env.clock.monoMs()));
     this.follow();
   }
 
@@ -68,7 +59,7 @@ export class ProcessManager {
   async admit(id: StoreId, level: number, register: () => Promise<Refusal | undefined>): Promise<Refusal | undefined> {
     const needed = Math.max(this.featureLevel, this.#raising?.level ?? 0);
     if (level < needed) {
-      if (this.#options.placement.cluster.store(id) !== undefined) {
+      if (this.#ctx.placement.cluster.store(id) !== undefined) {
         // The store exits, and this lets `ctl check` say why.
         this.#stores.set(id, { offsetMs: this.#stores.get(id)?.offsetMs, version: '', featureLevel: level });
       }
@@ -93,7 +84,7 @@ export class ProcessManager {
   follow(): void {
     const processes = this.#processes().filter(({ sight }) => !isSilent(sight));
     const offsets = processes.flatMap(({ sight }) => sight?.offsetMs ?? []);
-    const monoMs = this.#options.clock.monoMs();
+    const monoMs = this.#ctx.env.clock.monoMs();
     const isEarly = !this.#isTimeKnown && offsets.length < processes.length && monoMs - this.#startedMs < SETTLE_MS;
     if (isEarly && !doMostAgree(offsets, processes.length)) {
       return;
@@ -107,7 +98,7 @@ export class ProcessManager {
 
   /** Returns cluster time; undefined while too few clocks are known. The time sent to other processes comes from `report`. */
   nowMs(): number | undefined {
-    return this.#time.nowMs(this.#options.clock.monoMs());
+    return this.#time.nowMs(this.#ctx.env.clock.monoMs());
   }
 
   /** Returns the cluster report for a store. @throws the errors of a proposal, if leadership is lost */
@@ -118,7 +109,7 @@ export class ProcessManager {
   }
 
   async #tell(): Promise<number | undefined> {
-    const { log } = this.#options;
+    const { log } = this.#ctx;
     const nowMs = this.nowMs();
     if (nowMs === undefined) {
       return undefined;
@@ -135,7 +126,7 @@ export class ProcessManager {
   // ------------------------------------------------------------------------------------------------------- level
 
   get featureLevel(): number {
-    return this.#options.log.state.featureLevel;
+    return this.#ctx.log.state.featureLevel;
   }
 
   /** Gives a new cluster, or one that was stopped for its upgrade, the level that this version relies on. Call it before serving. */
@@ -148,7 +139,7 @@ export class ProcessManager {
 
   /** Raises the level as soon as every process supports a higher one. */
   async #raiseLevel(): Promise<void> {
-    const { placement, logger } = this.#options;
+    const { placement, env } = this.#ctx;
     if (this.#raising === undefined) {
       const level = Math.min(...this.#processes().map(({ sight }) => sight?.featureLevel ?? 0), FEATURE_LEVEL);
       // The level is not raised before the first store exists, because the store that bootstraps the cluster may run the last release.
@@ -157,7 +148,7 @@ export class ProcessManager {
       }
       const done = this.#propose({ type: 'raise-level', level })
         .then(() => {
-          logger.info({ featureLevel: level }, 'every process supports a newer feature level, which is now in use');
+          env.log.info({ featureLevel: level }, 'every process supports a newer feature level, which is now in use');
           placement.event({ type: 'feature-level', message: `the cluster uses feature level ${level} from now on` });
         })
         .finally(() => {
@@ -169,7 +160,7 @@ export class ProcessManager {
   }
 
   async #propose(command: PdCommand): Promise<PdResult> {
-    const result = await this.#options.log.propose(command);
+    const result = await this.#ctx.log.propose(command);
     assert(result.type === 'done', 'only the leader changes time and level', { command: command.type });
     return result;
   }
@@ -177,14 +168,14 @@ export class ProcessManager {
   // ------------------------------------------------------------------------------------------------------- views
 
   #registered(): StoreInfo[] {
-    return this.#options.placement.cluster
+    return this.#ctx.placement.cluster
       .stores()
       .filter(({ record }) => record.store.state !== 'tombstone' && !record.physicallyDestroyed);
   }
 
   #processes(): { readonly sight: ProcessSight | undefined }[] {
     return [
-      ...this.#options.members(),
+      ...this.#members(),
       ...this.#registered().map(({ record }) => ({ sight: this.#stores.get(record.store.id) })),
     ];
   }
@@ -203,14 +194,14 @@ export class ProcessManager {
     const timeMs = this.nowMs();
     return sight?.offsetMs === undefined || timeMs === undefined
       ? undefined
-      : Math.round(sight.offsetMs + this.#options.clock.monoMs() - timeMs);
+      : Math.round(sight.offsetMs + this.#ctx.env.clock.monoMs() - timeMs);
   }
 
   /** Returns the status of all processes, PD members first. */
   status(): ProcessesStatus {
-    const { clock, members } = this.#options;
+    const { clock } = this.#ctx.env;
     const processes: ProcessStatus[] = [
-      ...members().map(({ id, name, sight }) => ({
+      ...this.#members().map(({ id, name, sight }) => ({
         role: 'pd' as const,
         id,
         name: `placement member ${name}`,

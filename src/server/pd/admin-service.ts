@@ -214,7 +214,7 @@ function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
     .unary(adminMethods.setStoreSettings, async (request, call) => {
       context.check(request.header, call);
       const store = id(storeId, request.storeId);
-      const refusal = await node.stores.setStoreSettings(store, settingsChangeOf(request), {
+      const refusal = await node.stores.manager.setSettings(store, settingsChangeOf(request), {
         requireCaller: context.watchCaller(call),
         ...authorOf(request.header, call),
         ...expected(request.expectVersion),
@@ -241,7 +241,7 @@ function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
       const running = isDestroyed ? await context.waitFor(call, runningStoreRefusal(node, store)) : undefined;
       const refusal =
         running ??
-        (await node.stores.setStoreState(store, target, {
+        (await node.stores.manager.setState(store, target, {
           physicallyDestroyed: request.physicallyDestroyed,
           dryRun: request.dryRun,
           requireCaller: context.watchCaller(call),

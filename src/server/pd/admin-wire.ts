@@ -209,7 +209,7 @@ export function storeToWire(info: StoreInfo, node: PdNode, nowMs: number): WireS
     sendingSnapshots: stats?.sendingSnapshots ?? 0,
     receivingSnapshots: stats?.receivingSnapshots ?? 0,
     applyingSnapshots: stats?.applyingSnapshots ?? 0,
-    blockers: placement.removalBlockers(store.id).map((refusal) => blockerToWire(refusal, store.id)),
+    blockers: placement.stores.removalBlockers(store.id).map((refusal) => blockerToWire(refusal, store.id)),
     leadersEvicted,
     leaderWeight,
     regionWeight,

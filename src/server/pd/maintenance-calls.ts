@@ -73,7 +73,7 @@ export function addStoreMaintenanceCall(builder: ServiceBuilder, context: Servic
     const id = storeId(request.storeId);
     const author = authorOf(request.header, call);
     const wish = to === 'available' ? undefined : { ...author, forMs, force, isUnavailable: to === 'unavailable' };
-    const refusal = await node.stores.setStorePause(id, wish, {
+    const refusal = await node.stores.manager.setPause(id, wish, {
       ...author,
       dryRun,
       requireCaller: context.watchCaller(call),

@@ -77,7 +77,7 @@ export function addMemberCalls(builder: ServiceBuilder, context: ServiceContext)
       context.check(request.header, call);
       const result = await group.removeMember(request.member, request.dryRun, optionsOf(request, call));
       if (result.type === 'ok' && result.value.audit !== undefined) {
-        node.placement.kept(result.value.audit);
+        node.placement.listAudited(result.value.audit);
       }
       return reply(result);
     })

@@ -27,7 +27,7 @@ export function addMembershipCalls(builder: ServiceBuilder, member: () => PdMemb
       return { refusal: { code, message, hint }, clusterId: '0', memberId: 0 };
     }
     if (result.value.audit !== undefined) {
-      node?.placement.kept(result.value.audit);
+      node?.placement.listAudited(result.value.audit);
     }
     return { refusal: undefined, clusterId: String(clusterId), memberId: result.value.id };
   });

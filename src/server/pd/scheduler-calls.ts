@@ -89,13 +89,13 @@ async function evict(
     return refusedWith(absent);
   }
   const change = { leadersEvicted: type === 'add' };
-  const planned = placement.planStoreSettings(id, change, expectVersion);
+  const planned = placement.stores.planStoreSettings(id, change, expectVersion);
   if (planned.type === 'refused') {
     return refusedWith(planned.refusal);
   }
   const isEvicted = settingsOf(cluster.store(id)).leadersEvicted;
   if (!dryRun) {
-    const refusal = await node.stores.setStoreSettings(id, change, {
+    const refusal = await node.stores.manager.setSettings(id, change, {
       ...author,
       ...(expectVersion === undefined ? {} : { expectVersion }),
     });

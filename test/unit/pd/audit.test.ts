@@ -252,10 +252,10 @@ describe('a placement service', () => {
     const { world, node } = await cluster(1, 'pd1');
     const settle = <T>(promise: Promise<T>): Promise<T> => world.settle(promise);
     await settle(node.controls.setSwitch('merge-checker', true, 'ada', { reason: 'why' }));
-    await settle(node.stores.setStoreSettings(S(2), { leaderWeight: 2 }, ADA));
+    await settle(node.stores.manager.setSettings(S(2), { leaderWeight: 2 }, ADA));
     const state = { physicallyDestroyed: false, dryRun: false, ...ADA };
-    await settle(node.stores.setStoreState(S(2), 'removing', { ...state, dryRun: true }));
-    expect(codeOf(await settle(node.stores.setStoreState(S(2), 'removing', state)))).toBe('TooFewStores');
+    await settle(node.stores.manager.setState(S(2), 'removing', { ...state, dryRun: true }));
+    expect(codeOf(await settle(node.stores.manager.setState(S(2), 'removing', state)))).toBe('TooFewStores');
     await settle(node.controls.pinRegion(R(2), true, ADA));
     await settle(node.controls.pinRegion(R(2), true, ADA));
     await settle(node.pauses.pause(R(2), { forMs: 60_000, ...ADA }));
@@ -372,7 +372,7 @@ describe('a change that was made for another version', () => {
     const { world, node } = await cluster(5, 'pd1');
     const version = (): number | undefined => node.placement.cluster.store(S(2))?.record.settings?.version;
     const weigh = (leaderWeight: number, expectVersion?: number): Promise<Refusal | undefined> =>
-      node.stores.setStoreSettings(
+      node.stores.manager.setSettings(
         S(2),
         { leaderWeight },
         { ...ADA, ...(expectVersion === undefined ? {} : { expectVersion }) },
@@ -394,10 +394,10 @@ describe('a change that was made for another version', () => {
     expect(version()).toBe(2);
     const state = { physicallyDestroyed: true, dryRun: false, ...ADA };
     expect(
-      codeOf(await world.settle(node.stores.setStoreState(S(2), 'removing', { ...state, expectVersion: 1 }))),
+      codeOf(await world.settle(node.stores.manager.setState(S(2), 'removing', { ...state, expectVersion: 1 }))),
     ).toBe('Conflict');
     expect(
-      await world.settle(node.stores.setStoreState(S(2), 'removing', { ...state, expectVersion: 2 })),
+      await world.settle(node.stores.manager.setState(S(2), 'removing', { ...state, expectVersion: 2 })),
     ).toBeUndefined();
     expect(version()).toBe(3);
     await world.settle(node.stores.putStore(store(3, [{ key: 'zone', value: 'a' }])));

@@ -201,7 +201,7 @@ test.each([0, 5, 90])(
     [4, 5, 6].forEach((id) => world.addStore(id));
     run(world, seconds);
     for (const id of [1, 2, 3]) {
-      const planned = placement.planStoreState(S(id), 'removing', false);
+      const planned = placement.stores.planStoreState(S(id), 'removing', false);
       if (planned.type === 'ok' && planned.value !== undefined) {
         placement.cluster.applyStoreRecord(planned.value, world.time.nowMs);
       }

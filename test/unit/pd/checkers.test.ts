@@ -156,17 +156,17 @@ describe('replica checker', () => {
   test('empties a store that is being removed, its leaders included', () => {
     const world = new World(WARM, [1, 2, 3, 4]);
     world.region({ id: 1, on: ['1', '2', '3'] });
-    const planned = world.placement.planStoreState(S(1), 'removing', false);
+    const planned = world.placement.stores.planStoreState(S(1), 'removing', false);
     if (planned.type !== 'ok' || planned.value === undefined) {
       throw new Error('the removal was refused');
     }
     world.placement.cluster.applyStoreRecord(planned.value, world.time.monoMs());
-    expect(world.placement.removalBlockers(S(1)).length).toBe(1);
-    expect(world.placement.planRemovals()).toEqual([]);
+    expect(world.placement.stores.removalBlockers(S(1)).length).toBe(1);
+    expect(world.placement.stores.planRemovals()).toEqual([]);
     repair(world);
     expect([world.shape(1), world.truth(1).leader.storeId]).toEqual(['2 3 4', 2]);
-    expect(world.placement.removalBlockers(S(1))).toEqual([]);
-    expect(world.placement.planRemovals().map((record) => record.store.state)).toEqual(['tombstone']);
+    expect(world.placement.stores.removalBlockers(S(1))).toEqual([]);
+    expect(world.placement.stores.planRemovals().map((record) => record.store.state)).toEqual(['tombstone']);
   });
 
   test('a store is not kept from leaving by what keeps its regions from merging', () => {
@@ -184,14 +184,14 @@ describe('replica checker', () => {
       wantsLearner: () => false,
       protects: (_, store) => store === 4,
     };
-    const planned = placement.planStoreState(S(4), 'removing', false);
+    const planned = placement.stores.planStoreState(S(4), 'removing', false);
     if (planned.type !== 'ok' || planned.value === undefined) {
       throw new Error('the removal was refused');
     }
     placement.cluster.applyStoreRecord(planned.value, world.time.monoMs());
     repair(world);
     expect(placement.coordinator.blockedReason(R(2))?.code).toBe('RegionPinned');
-    expect(placement.removalBlockers(S(4)).map(({ code }) => code)).toEqual(['PeersLeft']);
+    expect(placement.stores.removalBlockers(S(4)).map(({ code }) => code)).toEqual(['PeersLeft']);
   });
 
   test('removes surplus peers, sparing the leader', () => {

@@ -20,7 +20,7 @@ function served(form: 'words' | 'pods', pods: readonly string[] = PODS): Documen
 
 function setState(made: DocumentWorld, id: number, target: 'removing' | 'removed'): void {
   const { placement, time } = made.world;
-  const planned = placement.planStoreState(S(id), target, target === 'removed');
+  const planned = placement.stores.planStoreState(S(id), target, target === 'removed');
   if (planned.type === 'refused' || planned.value === undefined) {
     throw new Error(`the store is not ${target}: ${JSON.stringify(planned)}`);
   }

@@ -223,7 +223,7 @@ describe('bootstrap and stores', () => {
     const node = await machine.bootstrapped({ maxReplicas: 1 });
     await machine.settle(node.stores.putStore(store(2)));
     const options = { physicallyDestroyed: false, dryRun: false, actor: 'test' };
-    expect(await machine.settle(node.stores.setStoreState(S(2), 'removing', options))).toBeUndefined();
+    expect(await machine.settle(node.stores.manager.setState(S(2), 'removing', options))).toBeUndefined();
     await machine.settle(node.stores.putStore({ ...store(2, 'moved:2'), labels: [{ key: 'host', value: 'b' }] }));
     expect(node.placement.cluster.store(S(2))?.record.store).toMatchObject({
       state: 'offline',
@@ -240,7 +240,7 @@ describe('bootstrap and stores', () => {
     const node = await machine.bootstrapped({ maxReplicas: 1, warmupMaxMs: 0, storeCheckMs: 100 });
     await machine.settle(node.stores.putStore(store(2)));
     const options = { physicallyDestroyed: false, dryRun: false, actor: 'test' };
-    await machine.settle(node.stores.setStoreState(S(2), 'removing', options));
+    await machine.settle(node.stores.manager.setState(S(2), 'removing', options));
     while (node.placement.cluster.store(S(2))?.record.store.state !== 'tombstone') {
       expect(machine.clock.monoMs()).toBeLessThan(5_000);
       await machine.clock.step();
@@ -253,8 +253,8 @@ describe('bootstrap and stores', () => {
     const machine = new Machine();
     const node = await machine.bootstrapped();
     const options = { physicallyDestroyed: false, dryRun: false, actor: 'test' };
-    expect((await machine.settle(node.stores.setStoreState(S(1), 'removing', options)))?.code).toBe('TooFewStores');
-    expect((await machine.settle(node.stores.setStoreState(S(1), 'removed', options)))?.code).toBe('StoreNotDown');
+    expect((await machine.settle(node.stores.manager.setState(S(1), 'removing', options)))?.code).toBe('TooFewStores');
+    expect((await machine.settle(node.stores.manager.setState(S(1), 'removed', options)))?.code).toBe('StoreNotDown');
     expect(node.placement.cluster.store(S(1))?.record.store.state).toBe('up');
   });
 });

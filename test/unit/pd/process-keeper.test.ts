@@ -156,7 +156,7 @@ describe('feature level', () => {
     const { machine, node } = await withStores(2);
     expect((await report(machine, node, 2, 0)).featureLevel).toBe(FLOOR_LEVEL);
     const options = { physicallyDestroyed: true, dryRun: false, actor: 'test' };
-    expect(await machine.settle(node.stores.setStoreState(S(1), 'removing', options))).toBeUndefined();
+    expect(await machine.settle(node.stores.manager.setState(S(1), 'removing', options))).toBeUndefined();
     expect((await report(machine, node, 2, 0)).featureLevel).toBe(FEATURE_LEVEL);
   });
 

@@ -61,7 +61,7 @@ test("balancing compares the fullest of a region's stores with the emptiest othe
 
 test('the move of a drain names the store', () => {
   const { placement, time } = oneRegion();
-  const planned = placement.planStoreState(S(3), 'removing', false);
+  const planned = placement.stores.planStoreState(S(3), 'removing', false);
   placement.cluster.applyStoreRecord(planned.type === 'ok' ? planned.value! : expect.unreachable(), time.nowMs);
   placement.tickPatrol();
   expect(placement.controller.runningOn(R(1))?.note).toBe('store 3 is being removed');

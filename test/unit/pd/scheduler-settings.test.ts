@@ -244,7 +244,7 @@ describe('what a parameter changes', () => {
     const { world, settings } = quiet('evict-leader');
     fill(world, 12, ['1', '2', '3']);
     settings.set('evict-leader', { batch: 2 });
-    const planned = world.placement.planStoreSettings(S(1), { leadersEvicted: true });
+    const planned = world.placement.stores.planStoreSettings(S(1), { leadersEvicted: true });
     expect(planned.type).toBe('ok');
     if (planned.type === 'ok' && planned.value !== undefined) {
       world.placement.cluster.applyStoreRecord(planned.value, 0);
@@ -388,13 +388,13 @@ describe('schedulers that are added and removed', () => {
       const add = (id: number | undefined): string | undefined =>
         code(settings.plan('grant-leader', { type: 'add', storeId: id === undefined ? undefined : S(id) }));
       expect([add(undefined), add(9), add(2)]).toEqual(['InvalidArgument', 'StoreNotFound', undefined]);
-      const evicted = world.placement.planStoreSettings(S(2), { leadersEvicted: true });
+      const evicted = world.placement.stores.planStoreSettings(S(2), { leadersEvicted: true });
       if (evicted.type === 'ok' && evicted.value !== undefined) {
         world.placement.cluster.applyStoreRecord(evicted.value, 0);
       }
       expect(add(2)).toBe('LeadersEvicted');
       settings.add('grant-leader', 1);
-      expect(world.placement.planStoreSettings(S(1), { leadersEvicted: true })).toMatchObject({
+      expect(world.placement.stores.planStoreSettings(S(1), { leadersEvicted: true })).toMatchObject({
         refusal: { code: 'LeadersGranted' },
       });
     });

@@ -32,7 +32,7 @@ const peers = (world: World): number[] =>
 
 /** As the placement service does after the record was written. */
 function settings(world: World, id: number, change: StoreSettingsChange): void {
-  const planned = world.placement.planStoreSettings(S(id), change);
+  const planned = world.placement.stores.planStoreSettings(S(id), change);
   if (planned.type === 'refused' || planned.value === undefined) {
     throw new Error('nothing was changed');
   }
@@ -59,7 +59,7 @@ describe('evict-leader', () => {
 
   test('is refused for the only store that could lead', () => {
     const world = new World({ warmupMaxMs: 0 }, [1]);
-    expect(world.placement.planStoreSettings(S(1), { leadersEvicted: true })).toMatchObject({
+    expect(world.placement.stores.planStoreSettings(S(1), { leadersEvicted: true })).toMatchObject({
       refusal: { code: 'TooFewStores' },
     });
   });
@@ -102,7 +102,7 @@ describe('settings of stores', () => {
     const world = new World({ warmupMaxMs: 0 }, [1, 2, 3, 4]);
     settings(world, 1, { leadersEvicted: true, leaderWeight: 2, labels: [{ key: 'zone', value: 'a' }] });
     const { store } = (world.placement.cluster.store(S(1)) as StoreInfo).record;
-    const again = world.placement.planPutStore({ ...store, labels: [{ key: 'host', value: 'h' }] }, undefined);
+    const again = world.placement.stores.planPutStore({ ...store, labels: [{ key: 'host', value: 'h' }] }, undefined);
     expect(again).toMatchObject({
       value: {
         settings: { leadersEvicted: true, leaderWeight: 2 },
@@ -114,12 +114,12 @@ describe('settings of stores', () => {
         },
       },
     });
-    const removing = world.placement.planStoreState(S(1), 'removing', false);
+    const removing = world.placement.stores.planStoreState(S(1), 'removing', false);
     expect(removing).toMatchObject({ value: { settings: { leadersEvicted: true, removal: { peers: 0 } } } });
     const record = (removing as { value: StoreRecord }).value;
     expect(decodeStore(encodeStore(record))).toEqual(record);
     world.placement.cluster.applyStoreRecord(record, 0);
-    expect(world.placement.planStoreState(S(1), 'up', false)).toMatchObject({
+    expect(world.placement.stores.planStoreState(S(1), 'up', false)).toMatchObject({
       value: { settings: { leadersEvicted: true, removal: undefined } },
     });
   });
@@ -133,7 +133,9 @@ describe('settings of stores', () => {
     [{ labels: [{ key: 'a', value: 'x'.repeat(200) }] }],
   ] satisfies [StoreSettingsChange][])('%j is refused', (change) => {
     const world = new World({}, [1, 2]);
-    expect(world.placement.planStoreSettings(S(1), change)).toMatchObject({ refusal: { code: 'InvalidArgument' } });
+    expect(world.placement.stores.planStoreSettings(S(1), change)).toMatchObject({
+      refusal: { code: 'InvalidArgument' },
+    });
   });
 
   test('a limit of its own replaces that of the cluster, 0 is none', () => {

@@ -241,7 +241,7 @@ describe('the record', () => {
     const { record } = world.placement.cluster.store(S(3)) as StoreInfo;
     expect(decodeStore(encodeStore(record))).toEqual(record);
     expect(record.settings?.pause).toMatchObject({ actor: 'ada', reason: 'upgrade' });
-    expect(world.placement.planPutStore({ ...record.store, startTimestamp: 9 }, 2)).toMatchObject({
+    expect(world.placement.stores.planPutStore({ ...record.store, startTimestamp: 9 }, 2)).toMatchObject({
       value: { settings: { pause: record.settings?.pause } },
     });
   });
@@ -251,15 +251,17 @@ describe('the record', () => {
     let node = await machine.bootstrapped();
     await machine.settle(node.stores.putStore(store(2), 1));
     const planned = await machine.settle(
-      node.stores.setStorePause(S(2), { ...WISH, forMs: 60_000 }, { ...options, dryRun: true }),
+      node.stores.manager.setPause(S(2), { ...WISH, forMs: 60_000 }, { ...options, dryRun: true }),
     );
     expect([planned, node.placement.cluster.store(S(2))?.record.settings?.pause]).toEqual([undefined, undefined]);
-    expect(await machine.settle(node.stores.setStorePause(S(2), { ...WISH, forMs: 60_000 }, options))).toBeUndefined();
-    expect(await machine.settle(node.stores.setStorePause(S(2), WISH, { ...options, expectVersion: 0 }))).toMatchObject(
-      {
-        code: 'Conflict',
-      },
-    );
+    expect(
+      await machine.settle(node.stores.manager.setPause(S(2), { ...WISH, forMs: 60_000 }, options)),
+    ).toBeUndefined();
+    expect(
+      await machine.settle(node.stores.manager.setPause(S(2), WISH, { ...options, expectVersion: 0 })),
+    ).toMatchObject({
+      code: 'Conflict',
+    });
     machine.crash();
     node = await machine.start();
     const pauseOf = () => node.placement.cluster.store(S(2))?.record.settings?.pause;

@@ -418,7 +418,7 @@ describe('the placement service as seen by a store', () => {
     const labels = async (): Promise<string[]> =>
       (await service.getStore(storeId(ident.storeId))).labels.map(({ key, value }) => `${key}=${value}`).toSorted();
     const label = (key: string, value: string): Promise<unknown> =>
-      pd.node.stores.setStoreSettings(storeId(ident.storeId), { labels: [{ key, value }] }, { actor: 'test' });
+      pd.node.stores.manager.setSettings(storeId(ident.storeId), { labels: [{ key, value }] }, { actor: 'test' });
 
     expect(await start('zone=a', 'rack=r1')).toEqual([]);
     expect(await start('zone=b')).toEqual([
@@ -439,7 +439,7 @@ describe('the placement service as seen by a store', () => {
     const service = await bootstrapped();
     await service.putStore(storeOf(5));
     const how = { physicallyDestroyed: true, dryRun: false, actor: 'test' };
-    expect(await pd.node.stores.setStoreState(storeId(5), 'removing', how)).toBeUndefined();
+    expect(await pd.node.stores.manager.setState(storeId(5), 'removing', how)).toBeUndefined();
     await vi.waitFor(
       () => expect(pd.node.placement.cluster.store(storeId(5))?.record.store.state).toBe('tombstone'),
       WAIT,

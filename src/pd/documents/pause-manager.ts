@@ -13,7 +13,7 @@ export interface PauseOptions {
   readonly actor: string;
   readonly certificate?: string | undefined;
   /** If set, the request is refused unless the region has exactly this epoch. */
-  readonly expectEpoch?: RegionEpoch;
+  readonly expectEpoch?: RegionEpoch | undefined;
 }
 
 /** What became of the operators on the paused regions. */

@@ -76,7 +76,7 @@ export type JoinPlan =
 export interface MemberChangeOptions {
   readonly author?: Author;
   /** If set, the change is refused unless the membership has this version. */
-  readonly expectVersion?: number;
+  readonly expectVersion?: number | undefined;
 }
 
 const removal = (id: number, audit: AuditInput): AuditedChange => ({

@@ -12,7 +12,7 @@ export interface SwitchOptions {
   readonly reason?: string;
   readonly certificate?: string | undefined;
   /** Refused unless it was set so often before. */
-  readonly expectVersion?: number;
+  readonly expectVersion?: number | undefined;
 }
 
 export class ScheduleControls {

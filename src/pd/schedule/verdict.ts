@@ -188,3 +188,5 @@ export const storeNotFound = (id: number): Refusal =>
 
 export const unknownSwitch = (name: string): Refusal =>
   refuse('UnknownSwitch', `there is no checker or scheduler ${name}`, 'list them: braid ctl scheduler list', { name });
+
+export const noStoreYet = (): Refusal => refuse('NotBootstrapped', 'the cluster has no store yet', 'start a store');

@@ -4,7 +4,6 @@ import type { AccessReport, AccessReportReply } from '../../gen/braid/placement/
 import type { AccessEntry } from '../../meta/access.ts';
 import { describe, isRevoked } from '../../pd/documents/user-certificates.ts';
 import type { CallerCheck } from '../../pd/change-queue.ts';
-import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import { placementMethods } from '../../rpc/services/placement.ts';
 import type { SeenCertificates } from '../access/seen-certificates.ts';
@@ -12,7 +11,7 @@ import { authorOf } from './author.ts';
 import { CallerAudit } from './caller-audit.ts';
 import type { ChangeGuard } from './change-guard.ts';
 import { suspendedGroups } from '../../pd/taskgroup/grants.ts';
-import type { ServiceContext } from './context.ts';
+import type { LeaderServiceBuilder, ServiceContext } from './context.ts';
 import { parseCutoff } from '../../meta/revocation-cutoff.ts';
 
 export class AccessReports {
@@ -33,19 +32,15 @@ export class AccessReports {
     this.audit = new CallerAudit(context.node);
   }
 
-  addTo(builder: ServiceBuilder): void {
+  addTo(builder: LeaderServiceBuilder): void {
     const context = this.#context;
     builder
-      .unary(placementMethods.reportAccess, async (report, call) => {
-        context.check(report.header, call);
-        return {
-          header: context.header(),
-          term: context.members().term,
-          table: await this.#answer(report, context.watchCaller(call)),
-        };
-      })
-      .unary(adminMethods.auditRestore, async ({ header, ...restore }, call) => {
-        context.check(header, call);
+      .checked(placementMethods.reportAccess, async (report, call) => ({
+        header: context.header(),
+        term: context.members().term,
+        table: await this.#answer(report, context.watchCaller(call)),
+      }))
+      .checked(adminMethods.auditRestore, async ({ header, ...restore }, call) => {
         await this.audit.noteRestore(restore, authorOf(header, call), (call.role ?? 'admin') !== 'admin');
         return {};
       });

@@ -4,17 +4,19 @@ import { type RegionId, isSafeId, regionId, storeId } from '../../base/ids.ts';
 import { RpcError, RpcStatus, type ServerCall } from '../../env/net.ts';
 import {
   type ExplainRequest,
+  type GetOperatorRequest,
+  type GetRegionRequest,
   type ListRegionsRequest,
   type ListRegionsResponse,
   type OperatorOptions,
-  RegionFilter as WireFilter,
   type RequestHeader,
   type SetStoreSettingsRequest,
   SplitPolicy,
-  type StepRefusal as WireStepRefusal,
-  StoreTarget as WireTarget,
   type SubmitOperatorResponse,
   type Switch,
+  RegionFilter as WireFilter,
+  type StepRefusal as WireStepRefusal,
+  StoreTarget as WireTarget,
 } from '../../gen/braid/admin/v1/admin.ts';
 import {
   matchesFilter,
@@ -35,16 +37,16 @@ import { processProblems } from '../../pd/time/process-problems.ts';
 import type { Operator } from '../../pd/schedule/operator/operator.ts';
 import { SWITCHES, type SwitchInfo } from '../../pd/schedule/switches.ts';
 import {
-  type Refusal,
-  type Result,
+  noStoreYet,
   ok,
+  type Refusal,
   refuse,
   refused,
   regionNotFound,
+  type Result,
   storeNotFound,
   unknownSwitch,
 } from '../../pd/schedule/verdict.ts';
-import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import type { Author } from '../../pd/cluster/events.ts';
 import { authorOf } from './author.ts';
@@ -60,10 +62,11 @@ import {
   regionToWire,
   stepRefusalToWire,
   stepsToWire,
-  storeToWire,
+  storeReply,
   storesSummary,
+  storeToWire,
 } from './admin-wire.ts';
-import type { ServiceContext } from './context.ts';
+import type { LeaderServiceBuilder, ServiceContext } from './context.ts';
 import { runningStoreRefusal } from './destroyed-store.ts';
 import { groupSummaries, lagTimeOf } from './group-summary.ts';
 import { inheritedToWire } from './inherited-wire.ts';
@@ -82,7 +85,7 @@ const HOLES_PER_ANSWER_MAX = 64;
 /** Longest time an answer about an operator is held back. */
 const OPERATOR_WAIT_MAX_MS = 30_000;
 
-export function addAdminService(builder: ServiceBuilder, context: ServiceContext): void {
+export function addAdminService(builder: LeaderServiceBuilder, context: ServiceContext): void {
   addStatusCalls(builder, context);
   addStoreCalls(builder, context);
   addRegionCalls(builder, context);
@@ -101,11 +104,10 @@ function id<T>(make: (value: number) => T, value: number): T {
   return make(value);
 }
 
-function addStatusCalls(builder: ServiceBuilder, context: ServiceContext): void {
+function addStatusCalls(builder: LeaderServiceBuilder, context: ServiceContext): void {
   const { node } = context;
   const { placement } = node;
-  builder.unary(adminMethods.getStatus, (request, call) => {
-    context.check(request.header, call);
+  builder.checked(adminMethods.getStatus, () => {
     const nowMs = context.clock.monoMs();
     const totals = regionTotals(placement.cluster, nowMs);
     const warmup = placement.coordinator.warmup();
@@ -151,8 +153,7 @@ function addStatusCalls(builder: ServiceBuilder, context: ServiceContext): void 
       term,
     };
   });
-  builder.unary(adminMethods.listAudit, (request, call) => {
-    context.check(request.header, call);
+  builder.checked(adminMethods.listAudit, (request) => {
     const limit = request.limit === 0 ? AUDIT_PER_ANSWER_MAX : Math.min(request.limit, AUDIT_PER_ANSWER_MAX);
     const { audit } = node;
     return {
@@ -190,12 +191,11 @@ const TARGETS: ReadonlyMap<WireTarget, StoreTarget> = new Map([
   [WireTarget.STORE_TARGET_REMOVED, 'removed'],
 ]);
 
-function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
+function addStoreCalls(builder: LeaderServiceBuilder, context: ServiceContext): void {
   const { node } = context;
   const { placement } = node;
   builder
-    .unary(adminMethods.listStores, (request, call) => {
-      context.check(request.header, call);
+    .checked(adminMethods.listStores, (request) => {
       const nowMs = context.clock.monoMs();
       return {
         stores: placement.cluster
@@ -204,36 +204,28 @@ function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
           .map((info) => storeToWire(info, node, nowMs)),
       };
     })
-    .unary(adminMethods.getStore, (request, call) => {
-      context.check(request.header, call);
+    .checked(adminMethods.getStore, (request) => {
       const info = placement.cluster.store(id(storeId, request.storeId));
       return info === undefined
         ? { refusal: refusalToWire(storeNotFound(request.storeId)), store: undefined }
         : { refusal: undefined, store: storeToWire(info, node, context.clock.monoMs()) };
     })
-    .unary(adminMethods.setStoreSettings, async (request, call) => {
-      context.check(request.header, call);
+    .checked(adminMethods.setStoreSettings, async (request, call) => {
       const store = id(storeId, request.storeId);
       const refusal = await node.stores.manager.setSettings(store, settingsChangeOf(request), {
         requireCaller: context.watchCaller(call),
         ...authorOf(request.header, call),
-        ...expected(request.expectVersion),
+        expectVersion: request.expectVersion,
       });
-      const info = placement.cluster.store(store);
-      return {
-        refusal: refusal === undefined ? undefined : refusalToWire(refusal),
-        store: info === undefined ? undefined : storeToWire(info, node, context.clock.monoMs()),
-      };
+      return storeReply(context, store, refusal);
     })
-    .unary(adminMethods.setStoreState, async (request, call) => {
-      context.check(request.header, call);
+    .checked(adminMethods.setStoreState, async (request, call) => {
       const target = TARGETS.get(request.target);
       if (target === undefined) {
         return {
           refusal: refusalToWire(
             refuse('InvalidArgument', 'no target state was given', 'give up, removing or removed'),
           ),
-          store: undefined,
         };
       }
       const store = id(storeId, request.storeId);
@@ -246,19 +238,11 @@ function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
           dryRun: request.dryRun,
           requireCaller: context.watchCaller(call),
           ...authorOf(request.header, call),
-          ...expected(request.expectVersion),
+          expectVersion: request.expectVersion,
         }));
-      const info = placement.cluster.store(store);
-      return {
-        refusal: refusal === undefined ? undefined : refusalToWire(refusal),
-        store: info === undefined ? undefined : storeToWire(info, node, context.clock.monoMs()),
-      };
+      return storeReply(context, store, refusal);
     });
 }
-
-/** 0 is a version, too: that of what was never changed. */
-const expected = (version: number | undefined): { readonly expectVersion?: number } =>
-  version === undefined ? {} : { expectVersion: version };
 
 /** @throws RpcError when both a limit and none is asked for */
 function settingsChangeOf(request: SetStoreSettingsRequest): StoreSettingsChange {
@@ -291,24 +275,15 @@ const FILTERS: ReadonlyMap<WireFilter, RegionFilter> = new Map([
   [WireFilter.REGION_FILTER_MAINTENANCE, 'maintenance'],
 ]);
 
-function addRegionCalls(builder: ServiceBuilder, context: ServiceContext): void {
+function addRegionCalls(builder: LeaderServiceBuilder, context: ServiceContext): void {
   const { placement } = context.node;
   const { tree } = placement.cluster;
   builder
-    .unary(adminMethods.listRegions, (request, call) => {
-      context.check(request.header, call);
-      return listRegions(context, request);
-    })
-    .unary(adminMethods.getRegion, (request, call) => {
-      context.check(request.header, call);
+    .checked(adminMethods.listRegions, (request) => listRegions(context, request))
+    .checked(adminMethods.getRegion, (request) => {
       const info = findRegion(placement, request.which);
       if (info === undefined) {
-        return {
-          refusal: refusalToWire(regionMissing(request.which)),
-          region: undefined,
-          previous: undefined,
-          next: undefined,
-        };
+        return { refusal: refusalToWire(regionMissing(request.which)) };
       }
       const nowMs = context.clock.monoMs();
       const { previous, next } = tree.neighbours(info);
@@ -321,8 +296,7 @@ function addRegionCalls(builder: ServiceBuilder, context: ServiceContext): void 
     });
 }
 
-type Which =
-  { readonly $case: 'id'; readonly value: number } | { readonly $case: 'key'; readonly value: Uint8Array } | undefined;
+type Which = GetRegionRequest['which'];
 
 function findRegion(placement: Placement, which: Which): RegionInfo | undefined {
   const { tree } = placement.cluster;
@@ -386,7 +360,7 @@ function optionsOf({ reason, ...author }: Author, options: OperatorOptions | und
 }
 
 /** Requests that start operators. */
-function addChangeCalls(builder: ServiceBuilder, context: ServiceContext): void {
+function addChangeCalls(builder: LeaderServiceBuilder, context: ServiceContext): void {
   const submit = async (
     request: { readonly header?: RequestHeader | undefined; readonly options?: OperatorOptions | undefined },
     call: ServerCall,
@@ -401,10 +375,7 @@ function addChangeCalls(builder: ServiceBuilder, context: ServiceContext): void 
     const options = { ...optionsOf(authorOf(request.header, call), request.options), resumes };
     const result = context.node.isBootstrapped
       ? context.node.act((placement) => start(placement, options))
-      : ({
-          type: 'refused',
-          refusal: refuse('NotBootstrapped', 'the cluster has no store yet', 'start a store'),
-        } as const);
+      : refused<Submitted>(noStoreYet());
     const answer = submitted(context, result, options.dryRun === true);
     // Whoever has the answer finds the request in the audit log, whichever member leads then.
     await context.node.auditor.written();
@@ -435,8 +406,7 @@ function addChangeCalls(builder: ServiceBuilder, context: ServiceContext): void 
             );
       }),
     )
-    .unary(adminMethods.mergeRegion, async (request, call) => {
-      context.check(request.header, call);
+    .checked(adminMethods.mergeRegion, async (request, call) => {
       const [source, target] = [id(regionId, request.sourceId), id(regionId, request.targetId)];
       await awaitBriefObstacles(context, call, source, target);
       return submit(request, call, (placement, options) => {
@@ -451,10 +421,7 @@ function addChangeCalls(builder: ServiceBuilder, context: ServiceContext): void 
       submit(request, call, (placement, options) => {
         const region = id(regionId, request.regionId);
         if (request.policy === SplitPolicy.SPLIT_POLICY_USE_KEYS && request.keys.length === 0) {
-          return {
-            type: 'refused',
-            refusal: refuse('NoSplitKeys', 'no split keys were given', 'give keys, or split in the middle'),
-          };
+          return refused(refuse('NoSplitKeys', 'no split keys were given', 'give keys, or split in the middle'));
         }
         const keys = request.policy === SplitPolicy.SPLIT_POLICY_USE_KEYS ? request.keys.map(copyBytes) : [];
         return placement.splitRegion(region, keys, { ...options, force: request.force });
@@ -501,8 +468,7 @@ function submitted(context: ServiceContext, result: Result<Submitted>, planned: 
   };
 }
 
-type WhichOperator =
-  { readonly $case: 'id'; readonly value: number } | { readonly $case: 'regionId'; readonly value: number } | undefined;
+type WhichOperator = GetOperatorRequest['which'];
 
 /** The latest one comes first. */
 function endedOperators({ controller, outcomes }: Placement): Operator[] {
@@ -546,14 +512,13 @@ const operatorMissing = (which: WhichOperator): Refusal =>
         },
       );
 
-function addOperatorCalls(builder: ServiceBuilder, context: ServiceContext): void {
+function addOperatorCalls(builder: LeaderServiceBuilder, context: ServiceContext): void {
   const { node } = context;
   const { placement } = node;
   const { controller, cluster } = placement;
   const toWire = (operator: Operator): ReturnType<typeof operatorToWire> => operatorToWire(operator, cluster.config);
   builder
-    .unary(adminMethods.listOperators, (request, call) => {
-      context.check(request.header, call);
+    .checked(adminMethods.listOperators, (request) => {
       const operators = [
         ...placement.outcomes.openMerges(),
         ...controller.running(),
@@ -565,8 +530,7 @@ function addOperatorCalls(builder: ServiceBuilder, context: ServiceContext): voi
           .map(toWire),
       };
     })
-    .unary(adminMethods.getOperator, async (request, call) => {
-      context.check(request.header, call);
+    .checked(adminMethods.getOperator, async (request, call) => {
       const operator = findOperator(placement, request.which);
       if (operator === undefined) {
         const inherited = request.which?.$case === 'id' ? placement.outcomes.inherited(request.which.value) : undefined;
@@ -580,8 +544,7 @@ function addOperatorCalls(builder: ServiceBuilder, context: ServiceContext): voi
       const found = request.asksStores === true ? await withStoreReports(node, call, operator) : toWire(operator);
       return { refusal: undefined, operator: found };
     })
-    .unary(adminMethods.finishedOperators, (request, call) => {
-      context.check(request.header, call);
+    .checked(adminMethods.finishedOperators, (request) => {
       const isWanted = (region: RegionId, finishedMs: number): boolean =>
         (request.regionId === 0 || region === request.regionId) && finishedMs >= request.sinceUnixMs;
       const limit = request.limit || Infinity;
@@ -592,8 +555,7 @@ function addOperatorCalls(builder: ServiceBuilder, context: ServiceContext): voi
         .map((operator) => inheritedToWire(operator, cluster.config));
       return { operators: [...own.slice(0, limit).map(toWire), ...inherited].slice(0, limit) };
     })
-    .unary(adminMethods.cancelOperator, async (request, call) => {
-      context.check(request.header, call);
+    .checked(adminMethods.cancelOperator, async (request, call) => {
       const operator = findOperator(placement, request.which);
       if (operator === undefined) {
         return { refusal: refusalToWire(operatorMissing(request.which)), operator: undefined };
@@ -603,8 +565,7 @@ function addOperatorCalls(builder: ServiceBuilder, context: ServiceContext): voi
       await node.auditor.written();
       return { refusal: refusal === undefined ? undefined : refusalToWire(refusal), operator: toWire(operator) };
     })
-    .unary(adminMethods.explain, (request, call) => {
-      context.check(request.header, call);
+    .checked(adminMethods.explain, (request) => {
       const { which } = request;
       const [findings, missing] = explain(placement, which);
       return {
@@ -612,8 +573,7 @@ function addOperatorCalls(builder: ServiceBuilder, context: ServiceContext): voi
         findings: (findings ?? []).map(findingToWire),
       };
     })
-    .unary(adminMethods.explainMerge, (request, call) => {
-      context.check(request.header, call);
+    .checked(adminMethods.explainMerge, (request) => {
       const [source, target] = [id(regionId, request.sourceId), id(regionId, request.targetId)];
       const checks = placement.explainMerge(source, target, request.automatic);
       const allowed = checks.every((check) => check.refusal === undefined);
@@ -658,7 +618,7 @@ function lastRefusalOfMerge(placement: Placement, source: RegionId, target: Regi
   return attempt?.lastRefusal === undefined ? undefined : stepRefusalToWire(attempt.lastRefusal);
 }
 
-function addSettingCalls(builder: ServiceBuilder, context: ServiceContext): void {
+function addSettingCalls(builder: LeaderServiceBuilder, context: ServiceContext): void {
   const { node } = context;
   const { placement } = node;
   const toWire = (info: SwitchInfo): Switch => {
@@ -673,12 +633,8 @@ function addSettingCalls(builder: ServiceBuilder, context: ServiceContext): void
     };
   };
   builder
-    .unary(adminMethods.listSwitches, (request, call) => {
-      context.check(request.header, call);
-      return { switches: SWITCHES.map(toWire) };
-    })
-    .unary(adminMethods.setSwitch, async (request, call) => {
-      context.check(request.header, call);
+    .checked(adminMethods.listSwitches, () => ({ switches: SWITCHES.map(toWire) }))
+    .checked(adminMethods.setSwitch, async (request, call) => {
       const name = placement.switchName(request.name);
       if (name.type === 'refused') {
         return { refusal: refusalToWire(name.refusal), switch: undefined };
@@ -687,7 +643,7 @@ function addSettingCalls(builder: ServiceBuilder, context: ServiceContext): void
       const refusal = await node.controls.setSwitch(name.value, request.enabled, actor, {
         offMs: request.offMs,
         ...author,
-        ...expected(request.expectVersion),
+        expectVersion: request.expectVersion,
       });
       if (refusal !== undefined) {
         return { refusal: refusalToWire(refusal), switch: undefined };

@@ -1,13 +1,17 @@
 /** Domain -> braid.admin.v1. Ids stay numbers, absent times are 0, ages are relative to `nowMs`. */
 import type { StoreId } from '../../base/ids.ts';
 import {
+  type GetStoreResponse,
+  OperatorPriority,
+  OperatorStatus,
+  StepState,
+  type StoresSummary,
+  StoreState,
   type AuditEntry as WireAuditEntry,
   type Check as WireCheck,
   type Event as WireEvent,
   type Finding as WireFinding,
   type Operator as WireOperator,
-  OperatorPriority,
-  OperatorStatus,
   type Peer as WirePeer,
   PeerRole as WirePeerRole,
   type Problem as WireProblem,
@@ -16,10 +20,7 @@ import {
   type Region as WireRegion,
   type Step as WireStep,
   type StepRefusal as WireStepRefusal,
-  StepState,
   type Store as WireStore,
-  StoreState,
-  type StoresSummary,
 } from '../../gen/braid/admin/v1/admin.ts';
 import type { Peer, PeerRole } from '../../meta/region.ts';
 import { versioningText } from '../../meta/versioning.ts';
@@ -47,6 +48,7 @@ import type { OperatorStatus as DomainStatus } from '../../pd/schedule/operator/
 import type { Refusal } from '../../pd/schedule/verdict.ts';
 import type { AuditEntry } from '../../pd/state/audit-log.ts';
 import type { ProcessesStatus } from '../../pd/time/process-problems.ts';
+import type { ServiceContext } from './context.ts';
 
 const ROLES: Readonly<Record<PeerRole, WirePeerRole>> = {
   voter: WirePeerRole.PEER_ROLE_VOTER,
@@ -234,6 +236,16 @@ export function storeToWire(info: StoreInfo, node: PdNode, nowMs: number): WireS
   };
 }
 
+/** Returns the answer to a change of a store, which shows the store as it is now. */
+export function storeReply(
+  { node, clock }: ServiceContext,
+  id: StoreId,
+  refusal: Refusal | undefined,
+): GetStoreResponse {
+  const info = node.placement.cluster.store(id);
+  return { refusal: refusal && refusalToWire(refusal), store: info && storeToWire(info, node, clock.monoMs()) };
+}
+
 function blockerToWire(refusal: Refusal, store: StoreId): WireProblem {
   return {
     code: refusal.code,
@@ -305,15 +317,10 @@ export const auditToWire = ({ wallMs: unixMs, ...entry }: AuditEntry): WireAudit
 });
 
 const stepToWire = (step: StepProgress): WireStep => ({
-  type: step.type,
-  text: step.text,
+  ...step,
   state: STEP_STATES[step.state],
   startedUnixMs: wallMs(step.startedWallMs),
   finishedUnixMs: wallMs(step.finishedWallMs),
-  detail: step.detail,
-  current: step.current,
-  sends: step.sends,
-  phase: step.phase,
   timeoutMs: wallMs(step.timeoutMs),
 });
 
@@ -364,11 +371,10 @@ export function operatorToWire(
     epoch: { confVer: operator.epoch.confVer, version: operator.epoch.version },
     steps: stepsToWire(operator, config),
     phases: phases.map((phase) => ({
-      name: phase.name,
+      ...phase,
       state: STEP_STATES[phase.state],
       startedUnixMs: wallMs(phase.startedWallMs),
       finishedUnixMs: wallMs(phase.finishedWallMs),
-      detail: phase.detail,
     })),
     cancelable: operator.isCancelable,
     isMergeSource: operator.isMergeSource,

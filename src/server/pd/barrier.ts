@@ -21,12 +21,11 @@ import type { HoldReply, HoldRequest, RangePosition } from '../../gen/braid/peer
 import { ONE_ORDER_LEVEL } from '../../meta/feature-level.ts';
 import { composeTimestamp } from '../../pd/tso/timestamp-oracle.ts';
 import { openStream, type TypedStream } from '../../rpc/call.ts';
-import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import { barrierMethods, HoldStep } from '../../rpc/services/barrier.ts';
 import { HOLD_MS_MAX } from '../service/barrier-service.ts';
 import { type BorrowedChannel, SharedChannels } from '../transport/shared-channels.ts';
-import type { ServiceContext } from './context.ts';
+import type { LeaderServiceBuilder, ServiceContext } from './context.ts';
 
 const ATTEMPT_MS_MAX = 2_500;
 /** The first pause before the stores are asked again for a region that has no leader. */
@@ -139,11 +138,10 @@ export class Barriers {
     );
   }
 
-  addTo(builder: ServiceBuilder): void {
+  addTo(builder: LeaderServiceBuilder): void {
     const context = this.#context;
     const { clock, node } = context;
-    builder.unary(adminMethods.takeBarrier, ({ header, startKey, endKey }, call) => {
-      context.check(header, call);
+    builder.checked(adminMethods.takeBarrier, ({ startKey, endKey }, call) => {
       const range = { start: copyBytes(startKey), end: copyBytes(endKey) };
       if (isEmptyRange(range)) {
         throw new RpcError(RpcStatus.INVALID_ARGUMENT, 'the range of a barrier is empty');

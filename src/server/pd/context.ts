@@ -7,6 +7,8 @@ import type { GroupStatus } from '../../pd/replication/group-loop.ts';
 import type { CallerCheck } from '../../pd/change-queue.ts';
 import type { PdMember } from '../../pd/pd-member.ts';
 import type { PdNode } from '../../pd/pd-node.ts';
+import type { UnaryMethod } from '../../rpc/method.ts';
+import { ServiceBuilder, type TypedUnaryHandler } from '../../rpc/service-builder.ts';
 import type { Scheme } from './config.ts';
 import { type KeyFormat, PLAIN_KEYS } from './key-format.ts';
 import type { Refusal, RefusalCode } from '../../pd/schedule/verdict.ts';
@@ -30,6 +32,8 @@ const ERROR_TYPES: Readonly<Partial<Record<RefusalCode, ErrorType>>> = {
   StoreRolledBack: ErrorType.INVALID_VALUE,
   ProgramTooOld: ErrorType.INCOMPATIBLE_VERSION,
 };
+
+type CallHeader = { readonly clusterId: string; readonly reason?: string } | undefined;
 
 export class ServiceContext {
   readonly node: PdNode;
@@ -97,7 +101,7 @@ export class ServiceContext {
    * Cluster id 0 means that the caller does not know it yet.
    * @throws RpcError, NotLeaderError
    */
-  check(header: { readonly clusterId: string; readonly reason?: string } | undefined, call: ServerCall): void {
+  check(header: CallHeader, call: ServerCall): void {
     this.checkCaller(header, call);
     this.node.requireLead();
   }
@@ -123,7 +127,7 @@ export class ServiceContext {
   }
 
   /** As `check`, for calls that look at the lead themselves. */
-  checkCaller(header: { readonly clusterId: string; readonly reason?: string } | undefined, call: ServerCall): void {
+  checkCaller(header: CallHeader, call: ServerCall): void {
     if ((header?.reason?.length ?? 0) > REASON_CHARS_MAX) {
       throw new RpcError(RpcStatus.INVALID_ARGUMENT, `a reason has at most ${REASON_CHARS_MAX} characters`);
     }
@@ -135,6 +139,27 @@ export class ServiceContext {
     if (wanted !== undefined && wanted !== '' && !this.#ownHosts.has(hostOf(wanted))) {
       throw new RpcError(RpcStatus.UNAVAILABLE, `not leader: this member does not forward to ${wanted}`);
     }
+  }
+}
+
+/** Collects the calls that only the leader answers. */
+export class LeaderServiceBuilder extends ServiceBuilder {
+  readonly #context: ServiceContext;
+
+  constructor(context: ServiceContext) {
+    super();
+    this.#context = context;
+  }
+
+  /** Adds a unary call whose handler runs only after {@link ServiceContext.check} has accepted the header of the request. */
+  checked<Request extends { readonly header?: CallHeader }, Reply>(
+    method: UnaryMethod<Request, Reply>,
+    handler: TypedUnaryHandler<Request, Reply>,
+  ): this {
+    return this.unary(method, (request, call) => {
+      this.#context.check(request.header, call);
+      return handler(request, call);
+    });
   }
 }
 

@@ -11,8 +11,8 @@ import type { Store } from '../../meta/region.ts';
 import { isFenced } from '../../pd/cluster/store-info.ts';
 import type { PdNode } from '../../pd/pd-node.ts';
 import { type Refusal, refuse } from '../../pd/schedule/verdict.ts';
-import { unaryCall } from '../../rpc/call.ts';
 import { processMethods } from '../../rpc/services/process.ts';
+import { callOnce } from './call-once.ts';
 
 /** Together with {@link STOP_NOTICE_MS}, this stays below the two seconds for which clients wait by default. */
 const PROBE_TIMEOUT_MS = 1_200;
@@ -46,15 +46,12 @@ function reportingStore({ placement: { cluster }, env }: PdNode, id: StoreId): S
 
 /** Compares the id, because the replacement of a lost store may already listen at the same address. */
 async function answers(net: Net, { id, address }: Store): Promise<boolean> {
-  const channel = net.dial(address);
   try {
-    return (await unaryCall(channel, processMethods.getLoad, {}, { timeoutMs: PROBE_TIMEOUT_MS })).storeId === id;
+    return (await callOnce(net, address, processMethods.getLoad, {}, PROBE_TIMEOUT_MS)).storeId === id;
   } catch (error) {
     if (error instanceof RpcError) {
       return false;
     }
     throw error;
-  } finally {
-    channel.close();
   }
 }

@@ -4,7 +4,6 @@ import { isSafeId, regionId } from '../../base/ids.ts';
 import { RpcError, RpcStatus } from '../../env/net.ts';
 import type { ApplyDocumentsResponse, Document, DocumentResult as WireResult } from '../../gen/braid/admin/v1/admin.ts';
 import { isArchiveStream } from '../../meta/archive.ts';
-import type { RegionEpoch } from '../../meta/region.ts';
 import type { PauseOutcome } from '../../pd/documents/pause-manager.ts';
 import type { PdNode } from '../../pd/pd-node.ts';
 import type { Placement } from '../../pd/placement.ts';
@@ -31,15 +30,14 @@ import type { DocumentPlan } from '../../pd/documents/resources.ts';
 import { effectiveSettings, formatValue, settingOf, showSettings } from '../../pd/settings.ts';
 import { partitionSpecShown, specShown, statusShown } from '../../pd/documents/render.ts';
 import { writtenSpec } from '../../pd/documents/written.ts';
-import { refuse, refused, regionNotFound } from '../../pd/schedule/verdict.ts';
+import { noStoreYet, refused, regionNotFound } from '../../pd/schedule/verdict.ts';
 import { type StreamDocument, streamSpecShown } from '../../pd/stream/stream-document.ts';
 import { streamDocument } from '../../pd/stream/stream-plan.ts';
 import { livePins } from '../../pd/stream/stream.ts';
-import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import { refusalToWire, regionToWire } from './admin-wire.ts';
 import { authorOf } from './author.ts';
-import type { ServiceContext } from './context.ts';
+import type { LeaderServiceBuilder, ServiceContext } from './context.ts';
 import { requirePin, streamsOfUser } from './group-rights.ts';
 import { lagTimeOf } from './group-summary.ts';
 import { toWirePart } from '../../codec/listed-part-wire.ts';
@@ -58,9 +56,6 @@ const REGIONS_MAX = 64;
 
 const NO_TLS = 'this has no effect, because the cluster does not use TLS';
 
-const expectedEpoch = (epoch: RegionEpoch | undefined): { readonly expectEpoch?: RegionEpoch } =>
-  epoch === undefined ? {} : { expectEpoch: epoch };
-
 /** A document that is not JSON becomes undefined, and is refused like any other that makes no sense. */
 function fromText(text: string): unknown {
   try {
@@ -70,7 +65,7 @@ function fromText(text: string): unknown {
   }
 }
 
-export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContext, access: AccessReports): void {
+export function addDocumentCalls(builder: LeaderServiceBuilder, context: ServiceContext, access: AccessReports): void {
   const { node, clock } = context;
   const { placement } = node;
   const toWire = (document: AnyDocument, isAlone = false): Document =>
@@ -91,16 +86,10 @@ export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContex
       ),
     ),
   });
-  const change = async (run: () => Promise<Answered>): Promise<ApplyDocumentsResponse> => {
-    if (!node.isBootstrapped) {
-      const refusal = refuse('NotBootstrapped', 'the cluster has no store yet', 'start a store');
-      return { refusal: refusalToWire(refusal), results: [] };
-    }
-    return answer(await run());
-  };
+  const change = async (run: () => Promise<Answered>): Promise<ApplyDocumentsResponse> =>
+    answer(node.isBootstrapped ? await run() : { refusal: noStoreYet(), results: [] });
   builder
-    .unary(adminMethods.applyDocuments, (request, call) => {
-      context.check(request.header, call);
+    .checked(adminMethods.applyDocuments, (request, call) => {
       if (request.documents.reduce((sum, text) => sum + text.length, 0) > REQUEST_CHARS_MAX) {
         throw new RpcError(RpcStatus.INVALID_ARGUMENT, `documents of more than ${REQUEST_CHARS_MAX} characters`);
       }
@@ -120,8 +109,7 @@ export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContex
         });
       });
     })
-    .unary(adminMethods.deleteDocument, (request, call) => {
-      context.check(request.header, call);
+    .checked(adminMethods.deleteDocument, (request, call) => {
       const { kind, name, expectVersion, dryRun, header } = request;
       const author = authorOf(header, call);
       return change(async () => {
@@ -136,8 +124,7 @@ export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContex
         });
       });
     })
-    .unary(adminMethods.retryAssignment, (request, call) => {
-      context.check(request.header, call);
+    .checked(adminMethods.retryAssignment, (request, call) => {
       const { name, header, expectVersion } = request;
       const author = authorOf(header, call);
       const plan = (): DocumentPlan => placement.resources.planRetry(name, author, expectVersion);
@@ -145,8 +132,7 @@ export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContex
         node.documents.change(plan, { dryRun: false, author, requireCaller: context.watchCaller(call) }),
       );
     })
-    .unary(adminMethods.listDocuments, (request, call) => {
-      context.check(request.header, call);
+    .checked(adminMethods.listDocuments, (request, call) => {
       const { kind, name } = request;
       const found =
         call.role === 'user'
@@ -157,8 +143,7 @@ export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContex
         ? { refusal: refusalToWire(found), documents: [], version }
         : { refusal: undefined, documents: found.map((document) => toWire(document, name !== '')), version };
     })
-    .unary(adminMethods.watchDocuments, async (request, call) => {
-      context.check(request.header, call);
+    .checked(adminMethods.watchDocuments, async (request, call) => {
       const changes = await context.longPoll(call, (signal) =>
         node.documents.wait(request.afterVersion, Math.min(request.waitMs, WATCH_WAIT_MAX_MS), signal),
       );
@@ -183,14 +168,12 @@ export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContex
             })),
           };
     })
-    .unary(adminMethods.pinStream, async ({ header, stream, holder, fromUnixMs }, call) => {
-      context.check(header, call);
+    .checked(adminMethods.pinStream, async ({ stream, holder, fromUnixMs }, call) => {
       requirePin(node, call, stream, holder);
       const refusal = await node.streams.pin({ stream, holder, fromMs: fromUnixMs }, context.watchCaller(call));
       return { refusal: refusal === undefined ? undefined : refusalToWire(refusal) };
     })
-    .unary(adminMethods.reportArchive, ({ header, stream, location, newestPointUnixMs, holes, damage }, call) => {
-      context.check(header, call);
+    .checked(adminMethods.reportArchive, ({ stream, location, newestPointUnixMs, holes, damage }) => {
       const times = [newestPointUnixMs, ...holes.flatMap((hole) => [hole.fromUnixMs, hole.untilUnixMs])];
       if (times.some((unixMs = 0) => Number.isNaN(new Date(unixMs).getTime()))) {
         throw new RpcError(RpcStatus.INVALID_ARGUMENT, 'a time in the report of an archive is out of range');
@@ -203,8 +186,7 @@ export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContex
       });
       return { refusal: refusal === undefined ? undefined : refusalToWire(refusal) };
     })
-    .unary(adminMethods.listPartitions, ({ header, startKey: start, endKey: end }, call) => {
-      context.check(header, call);
+    .checked(adminMethods.listPartitions, ({ startKey: start, endKey: end }) => {
       const entries = catalogueOf(placement.cluster.tree.values(), { start, end });
       return {
         partitions: entries.map((entry) => ({
@@ -214,8 +196,7 @@ export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContex
         })),
       };
     })
-    .unary(adminMethods.pinRegion, async (request, call) => {
-      context.check(request.header, call);
+    .checked(adminMethods.pinRegion, async (request, call) => {
       if (!isSafeId(request.regionId) || placement.cluster.tree.get(regionId(request.regionId)) === undefined) {
         return { refusal: refusalToWire(regionNotFound(request.regionId)), changed: false };
       }
@@ -230,15 +211,14 @@ export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContex
         ? { refusal: refusalToWire(pinned.refusal), changed: false }
         : { refusal: undefined, changed: pinned.value };
     })
-    .unary(adminMethods.pauseRegion, async (request, call) => {
-      context.check(request.header, call);
+    .checked(adminMethods.pauseRegion, async (request, call) => {
       const { reason, ...author } = authorOf(request.header, call);
       const paused = isSafeId(request.regionId)
         ? await node.pauses.pause(regionId(request.regionId), {
             reason: request.reason === '' ? reason : request.reason,
             forMs: request.forMs,
             ...author,
-            ...expectedEpoch(request.expectEpoch),
+            expectEpoch: request.expectEpoch,
           })
         : refused<PauseOutcome>(regionNotFound(request.regionId));
       return paused.type === 'refused'
@@ -250,12 +230,11 @@ export function addDocumentCalls(builder: ServiceBuilder, context: ServiceContex
             goingOperatorIds: paused.value.going.map(({ id }) => id),
           };
     })
-    .unary(adminMethods.resumeRegion, async (request, call) => {
-      context.check(request.header, call);
+    .checked(adminMethods.resumeRegion, async (request, call) => {
       const resumed = isSafeId(request.regionId)
         ? await node.pauses.resume(regionId(request.regionId), {
             ...authorOf(request.header, call),
-            ...expectedEpoch(request.expectEpoch),
+            expectEpoch: request.expectEpoch,
           })
         : refused<boolean>(regionNotFound(request.regionId));
       return {

@@ -27,11 +27,10 @@ import {
   regionNotFound,
   storeNotFound,
 } from '../../pd/schedule/verdict.ts';
-import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
-import { operatorToWire, refusalToWire, regionToWire, storeToWire } from './admin-wire.ts';
+import { operatorToWire, refusalToWire, regionToWire, storeReply } from './admin-wire.ts';
 import { authorOf } from './author.ts';
-import type { ServiceContext } from './context.ts';
+import type { LeaderServiceBuilder, ServiceContext } from './context.ts';
 
 /** Regions changed by one call at most; whoever asks goes on behind them. */
 const REGIONS_PER_CALL_MAX = 128;
@@ -42,10 +41,9 @@ const LOCKING: ReadonlySet<string> = new Set(['lock', 'unlock']);
 /** Longest time after which a region serves again by itself. */
 const FOR_MAX_MS = 366 * 24 * 60 * 60 * 1_000;
 
-export function addMaintenanceCalls(builder: ServiceBuilder, context: ServiceContext): void {
+export function addMaintenanceCalls(builder: LeaderServiceBuilder, context: ServiceContext): void {
   const { node } = context;
-  builder.unary(adminMethods.setMaintenance, async (request, call) => {
-    context.check(request.header, call);
+  builder.checked(adminMethods.setMaintenance, async (request, call) => {
     const answer = setMaintenance(context, request, authorOf(request.header, call));
     // Whoever has the answer finds the request in the audit log, whichever member leads then.
     await node.auditor.written();
@@ -54,10 +52,9 @@ export function addMaintenanceCalls(builder: ServiceBuilder, context: ServiceCon
 }
 
 /** Lets stores rest and resumes them. */
-export function addStoreMaintenanceCall(builder: ServiceBuilder, context: ServiceContext): void {
-  const { node, clock } = context;
-  builder.unary(adminMethods.setStoreMaintenance, async (request, call) => {
-    context.check(request.header, call);
+export function addStoreMaintenanceCall(builder: LeaderServiceBuilder, context: ServiceContext): void {
+  const { node } = context;
+  builder.checked(adminMethods.setStoreMaintenance, async (request, call) => {
     const { to, forMs, force, dryRun, expectVersion } = request;
     const isKnown = to === 'paused' || to === 'unavailable' || to === 'available';
     if (!isSafeId(request.storeId) || !isKnown) {
@@ -77,21 +74,13 @@ export function addStoreMaintenanceCall(builder: ServiceBuilder, context: Servic
       ...author,
       dryRun,
       requireCaller: context.watchCaller(call),
-      ...(expectVersion === undefined ? {} : { expectVersion }),
+      expectVersion,
     });
-    const info = node.placement.cluster.store(id);
-    return {
-      refusal: refusal === undefined ? undefined : refusalToWire(refusal),
-      store: info === undefined ? undefined : storeToWire(info, node, clock.monoMs()),
-    };
+    return storeReply(context, id, refusal);
   });
 }
 
-const refusedWith = (refusal: Refusal): SetMaintenanceResponse => ({
-  refusal: refusalToWire(refusal),
-  results: [],
-  rest: undefined,
-});
+const refusedWith = (refusal: Refusal): SetMaintenanceResponse => ({ refusal: refusalToWire(refusal), results: [] });
 
 function setMaintenance(
   context: ServiceContext,
@@ -178,16 +167,11 @@ function changeOne(
   const options = { actor: wish.by, certificate, dryRun, ...(wish.reason === '' ? {} : { note: wish.reason }) };
   const own = wishFor(maintenanceOf(info.region), wish, request);
   const result = node.act((placement) => placement.maintain(info.region.id, own, options));
-  return result.type === 'refused'
-    ? { region, refusal: refusalToWire(result.refusal), operator: undefined }
-    : {
-        region,
-        refusal: undefined,
-        operator:
-          result.value.operator === undefined
-            ? undefined
-            : operatorToWire(result.value.operator, node.placement.cluster.config, dryRun),
-      };
+  if (result.type === 'refused') {
+    return { region, refusal: refusalToWire(result.refusal) };
+  }
+  const { operator } = result.value;
+  return { region, operator: operator && operatorToWire(operator, node.placement.cluster.config, dryRun) };
 }
 
 function wishOf(node: PdNode, request: SetMaintenanceRequest, author: Author): Result<MaintenanceWish> {

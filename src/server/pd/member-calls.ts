@@ -1,18 +1,20 @@
 /** braid.admin.v1.Admin: the members of the placement service itself. */
 import type { ServerCall } from '../../env/net.ts';
-import type { ChangeMemberResponse, Member as WireMember, RequestHeader } from '../../gen/braid/admin/v1/admin.ts';
-import type { Author } from '../../pd/cluster/events.ts';
+import type {
+  ChangeMemberResponse,
+  RemoveMemberRequest,
+  Member as WireMember,
+} from '../../gen/braid/admin/v1/admin.ts';
 import type { Problem } from '../../pd/cluster/statistics.ts';
 import type { GroupStatus, MemberStatus } from '../../pd/replication/group-loop.ts';
 import type { MemberChangeOptions } from '../../pd/replication/membership-change.ts';
 import type { Member } from '../../pd/replication/membership.ts';
 import type { Result } from '../../pd/schedule/verdict.ts';
-import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import { refusalToWire } from './admin-wire.ts';
 import type { Scheme } from './config.ts';
 import { authorOf } from './author.ts';
-import type { ServiceContext } from './context.ts';
+import type { LeaderServiceBuilder, ServiceContext } from './context.ts';
 import { urlOf } from './discovery-service.ts';
 
 export const memberToWire = (member: MemberStatus, scheme: Scheme): WireMember => ({
@@ -36,22 +38,14 @@ export const memberProblems = (status: GroupStatus): Problem[] =>
       hint: `start it again, or replace it: braid ctl pd member remove ${name}`,
     }));
 
-const optionsOf = (
-  {
-    header,
-    expectVersion,
-  }: {
-    readonly header?: RequestHeader | undefined;
-    readonly expectVersion?: number | undefined;
-  },
-  call: ServerCall,
-): MemberChangeOptions & { readonly author: Author } => ({
-  author: authorOf(header, call),
-  ...(expectVersion === undefined ? {} : { expectVersion }),
-});
+type ChangeRequest = Pick<RemoveMemberRequest, 'header' | 'expectVersion'>;
+
+function optionsOf({ header, expectVersion }: ChangeRequest, call: ServerCall): MemberChangeOptions {
+  return { author: authorOf(header, call), expectVersion };
+}
 
 /** Every change is written to the event list, with who asked for it. */
-export function addMemberCalls(builder: ServiceBuilder, context: ServiceContext): void {
+export function addMemberCalls(builder: LeaderServiceBuilder, context: ServiceContext): void {
   const { node, scheme } = context;
   const { group } = context.member;
   const reply = (result: Result<Member>): ChangeMemberResponse => {
@@ -64,8 +58,7 @@ export function addMemberCalls(builder: ServiceBuilder, context: ServiceContext)
     return { refusal: undefined, member: memberToWire(member, scheme) };
   };
   builder
-    .unary(adminMethods.listMembers, (request, call) => {
-      context.check(request.header, call);
+    .checked(adminMethods.listMembers, () => {
       const { members, term } = group.status();
       return {
         members: members.map((member) => memberToWire(member, scheme)),
@@ -73,16 +66,14 @@ export function addMemberCalls(builder: ServiceBuilder, context: ServiceContext)
         version: group.membership.version,
       };
     })
-    .unary(adminMethods.removeMember, async (request, call) => {
-      context.check(request.header, call);
+    .checked(adminMethods.removeMember, async (request, call) => {
       const result = await group.removeMember(request.member, request.dryRun, optionsOf(request, call));
       if (result.type === 'ok' && result.value.audit !== undefined) {
         node.placement.listAudited(result.value.audit);
       }
       return reply(result);
     })
-    .unary(adminMethods.setMemberPriority, async (request, call) => {
-      context.check(request.header, call);
+    .checked(adminMethods.setMemberPriority, async (request, call) => {
       const options = optionsOf(request, call);
       const result = await group.setPriority(request.member, request.priority, options);
       if (result.type === 'ok') {
@@ -91,8 +82,7 @@ export function addMemberCalls(builder: ServiceBuilder, context: ServiceContext)
       }
       return reply(result);
     })
-    .unary(adminMethods.transferMemberLeader, async (request, call) => {
-      context.check(request.header, call);
+    .checked(adminMethods.transferMemberLeader, async (request, call) => {
       const options = optionsOf(request, call);
       const planned = group.planTransfer(request.member === '' ? undefined : request.member, options);
       if (planned.type === 'refused' || planned.value.id === group.id) {

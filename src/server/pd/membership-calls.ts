@@ -1,6 +1,7 @@
 /** braid.pd.v1.Group/Join and UpdateMember, as the leader answers them. */
 import { RpcError, RpcStatus } from '../../env/net.ts';
 import { FIRST_FEATURE_LEVEL } from '../../meta/feature-level.ts';
+import { refused } from '../../pd/schedule/verdict.ts';
 import { tooOld } from '../../pd/time/process-manager.ts';
 import type { PdMember } from '../../pd/pd-member.ts';
 import type { ServiceBuilder } from '../../rpc/service-builder.ts';
@@ -17,11 +18,10 @@ export function addMembershipCalls(builder: ServiceBuilder, member: () => PdMemb
   builder.unary(groupMethods.join, async ({ name, address, featureLevel }) => {
     const { group, clusterId, node } = running();
     const level = Math.max(FIRST_FEATURE_LEVEL, featureLevel);
-    if (level < group.state.featureLevel) {
-      const { code, message, hint } = tooOld(`the PD member ${name}`, level, group.state.featureLevel);
-      return { refusal: { code, message, hint }, clusterId: '0', memberId: 0 };
-    }
-    const result = await group.addMember({ name, address });
+    const result =
+      level < group.state.featureLevel
+        ? refused(tooOld(`the PD member ${name}`, level, group.state.featureLevel))
+        : await group.addMember({ name, address });
     if (result.type === 'refused') {
       const { code, message, hint } = result.refusal;
       return { refusal: { code, message, hint }, clusterId: '0', memberId: 0 };

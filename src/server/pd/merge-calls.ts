@@ -7,9 +7,9 @@ import type { PdNode } from '../../pd/pd-node.ts';
 import { hasOnlyBriefObstacles } from '../../pd/schedule/checker/merge-checks.ts';
 import { judgeMerge, mergeQuestion, type StoreAnswer } from '../../pd/schedule/operator/merge-stores.ts';
 import type { Operator } from '../../pd/schedule/operator/operator.ts';
-import { unaryCall } from '../../rpc/call.ts';
 import { processMethods } from '../../rpc/services/process.ts';
 import { operatorToWire } from './admin-wire.ts';
+import { callOnce } from './call-once.ts';
 import type { ServiceContext } from './context.ts';
 
 const OBSTACLE_WAIT_MS_MAX = 3_000;
@@ -70,9 +70,8 @@ async function askStore(node: PdNode, id: StoreId, attempt: MergeAttempt, timeou
   if (store === undefined || store.state === 'tombstone') {
     return 'unreachable';
   }
-  const channel = node.env.net.dial(store.address);
   try {
-    const report = await unaryCall(channel, processMethods.getMerge, attempt, { timeoutMs });
+    const report = await callOnce(node.env.net, store.address, processMethods.getMerge, attempt, timeoutMs);
     // Another store may have taken over the address.
     return report.storeId === id ? report : 'unreachable';
   } catch (error) {
@@ -80,7 +79,5 @@ async function askStore(node: PdNode, id: StoreId, attempt: MergeAttempt, timeou
       return 'unreachable';
     }
     throw error;
-  } finally {
-    channel.close();
   }
 }

@@ -3,17 +3,13 @@
  * range is empty.
  */
 import { metaStorageMethods } from '../../rpc/services/meta-storage.ts';
-import type { ServiceBuilder } from '../../rpc/service-builder.ts';
-import type { ServiceContext } from './context.ts';
+import type { LeaderServiceBuilder, ServiceContext } from './context.ts';
 
-export function addMetaStorageService(builder: ServiceBuilder, context: ServiceContext): void {
-  builder.unary(metaStorageMethods.get, (request, call) => {
-    context.check(request.header, call);
-    return {
-      header: { clusterId: context.header().clusterId, error: undefined, revision: 1 },
-      kvs: [],
-      more: false,
-      count: 0,
-    };
-  });
+export function addMetaStorageService(builder: LeaderServiceBuilder, context: ServiceContext): void {
+  builder.checked(metaStorageMethods.get, () => ({
+    header: { clusterId: context.header().clusterId, error: undefined, revision: 1 },
+    kvs: [],
+    more: false,
+    count: 0,
+  }));
 }

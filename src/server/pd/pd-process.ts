@@ -30,7 +30,7 @@ import {
   parseInitialCluster,
   pdConfig,
 } from './config.ts';
-import { ServiceContext } from './context.ts';
+import { LeaderServiceBuilder, ServiceContext } from './context.ts';
 import { addDocumentCalls } from './document-calls.ts';
 import { addTransactionCalls } from './transaction-calls.ts';
 import { addRuleCalls } from './rule-calls.ts';
@@ -184,10 +184,7 @@ class StartingPd {
   #transport: RpcGroupTransport | undefined;
   #announcing: TimerId | undefined;
   #closing: Promise<void> | undefined;
-  #tellRemoved: (error: MemberRemovedError) => void = () => undefined;
-  readonly #removed: Promise<MemberRemovedError> = new Promise((resolve) => {
-    this.#tellRemoved = resolve;
-  });
+  readonly #removed: PromiseWithResolvers<MemberRemovedError> = Promise.withResolvers();
 
   constructor(env: Env, config: PdConfig, engine: Engine, facts: ProcessFacts, metrics: Metrics) {
     this.#env = env;
@@ -405,7 +402,7 @@ class StartingPd {
       clusterId,
       member,
       gate: this.#clientGate,
-      removed: this.#removed,
+      removed: this.#removed.promise,
       get node(): PdNode {
         const { node } = member;
         if (node === undefined) {
@@ -512,7 +509,7 @@ class StartingPd {
     this.#front.stop();
     this.#barriers?.close();
     this.#txnPort.stop();
-    this.#tellRemoved(new MemberRemovedError(this.#config.name));
+    this.#removed.resolve(new MemberRemovedError(this.#config.name));
   }
 
   #serve(node: PdNode): void {
@@ -521,7 +518,6 @@ class StartingPd {
     if (member === undefined || listener === undefined || this.#closing !== undefined) {
       return;
     }
-    const builder = new ServiceBuilder();
     const context = new ServiceContext({
       node,
       member,
@@ -531,6 +527,7 @@ class StartingPd {
       hosts: [this.#address, listener.address],
       scheme: this.#config.scheme,
     });
+    const builder = new LeaderServiceBuilder(context);
     addPdService(builder, context);
     addTimestampCalls(builder, context);
     addSafePointCalls(builder, context);

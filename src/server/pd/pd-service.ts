@@ -16,12 +16,11 @@ import {
 import type { StoreHeartbeat } from '../../meta/heartbeat.ts';
 import type { SplitCause } from '../../pd/schedule/coordinator.ts';
 import type { Operator } from '../../pd/schedule/operator/operator.ts';
-import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { pdMethods } from '../../rpc/services/pd.ts';
 import { placementMethods } from '../../rpc/services/placement.ts';
 import { levelOf, startsOf, STORE_STARTS } from '../transport/identity.ts';
 import { authorOf } from './author.ts';
-import type { ServiceContext } from './context.ts';
+import type { LeaderServiceBuilder, ServiceContext } from './context.ts';
 import { addRoutingCalls } from './routing-calls.ts';
 import { scatterRegions, splitRegions } from './split-calls.ts';
 import { regionOf, statsOf, storeOf, storeReportOf, storeToWire } from './wire.ts';
@@ -40,7 +39,7 @@ const SPLIT_CAUSES: ReadonlyMap<SplitReason, SplitCause> = new Map([
 /** Version stores and clients see; clients only compare it with old releases of TiKV. */
 const CLUSTER_VERSION = '8.5.0';
 
-export function addPdService(builder: ServiceBuilder, context: ServiceContext): void {
+export function addPdService(builder: LeaderServiceBuilder, context: ServiceContext): void {
   addClientCalls(builder, context);
   addClusterCalls(builder, context);
   addStoreCalls(builder, context);
@@ -48,29 +47,22 @@ export function addPdService(builder: ServiceBuilder, context: ServiceContext): 
 }
 
 /** The calls that both ports serve. Those that only stores make are left out. */
-export function addClientCalls(builder: ServiceBuilder, context: ServiceContext): void {
+export function addClientCalls(builder: LeaderServiceBuilder, context: ServiceContext): void {
   addLookups(builder, context);
   addRoutingCalls(builder, context);
   addRequestedSplits(builder, context);
   addOperatorCalls(builder, context);
 }
 
-function addLookups(builder: ServiceBuilder, context: ServiceContext): void {
+function addLookups(builder: LeaderServiceBuilder, context: ServiceContext): void {
   const { node } = context;
   builder
-    .unary(pdMethods.isBootstrapped, (request, call) => {
-      context.check(request.header, call);
-      return { header: context.header(), bootstrapped: node.isBootstrapped };
-    })
-    .unary(pdMethods.getClusterConfig, (request, call) => {
-      context.check(request.header, call);
-      return {
-        header: context.notBootstrapped() ?? context.header(),
-        cluster: { id: String(node.clusterId), maxPeerCount: node.placement.cluster.config.maxReplicas },
-      };
-    })
-    .unary(pdMethods.getStore, (request, call) => {
-      context.check(request.header, call);
+    .checked(pdMethods.isBootstrapped, () => ({ header: context.header(), bootstrapped: node.isBootstrapped }))
+    .checked(pdMethods.getClusterConfig, () => ({
+      header: context.notBootstrapped() ?? context.header(),
+      cluster: { id: String(node.clusterId), maxPeerCount: node.placement.cluster.config.maxReplicas },
+    }))
+    .checked(pdMethods.getStore, (request, call) => {
       const info = node.placement.cluster.store(toStoreId(request.storeId));
       if (info === undefined) {
         // Old clients ignore the header's error and retry an answer without a store for 20 s, so the call itself fails.
@@ -91,8 +83,7 @@ function addLookups(builder: ServiceBuilder, context: ServiceContext): void {
         stats: info.stats === undefined ? undefined : toWireStats(info.stats),
       };
     })
-    .unary(pdMethods.getAllStores, (request, call) => {
-      context.check(request.header, call);
+    .checked(pdMethods.getAllStores, (request) => {
       const stores = node.placement.cluster
         .stores()
         .filter((info) => !isOfOriginal(context, info))
@@ -105,24 +96,21 @@ function addLookups(builder: ServiceBuilder, context: ServiceContext): void {
 const isOfOriginal = ({ member }: ServiceContext, { record, stats }: StoreInfo): boolean =>
   member.isCopy && stats?.startTimeSeconds !== record.store.startTimestamp && record.store.state !== 'tombstone';
 
-function addClusterCalls(builder: ServiceBuilder, context: ServiceContext): void {
+function addClusterCalls(builder: LeaderServiceBuilder, context: ServiceContext): void {
   const { node } = context;
   builder
-    .unary(pdMethods.bootstrap, async (request, call) => {
-      context.check(request.header, call);
+    .checked(pdMethods.bootstrap, async (request) => {
       const refusal = await node.stores.bootstrap(storeOf(request.store), regionOf(request.region));
       return { header: refusal === undefined ? context.header() : context.refusal(refusal) };
     })
-    .unary(pdMethods.allocID, async (request, call) => {
-      context.check(request.header, call);
+    .checked(pdMethods.allocID, async (request) => {
       const count = Math.max(1, request.count);
       const first = await node.ids.allocate(count);
       return first.type === 'refused'
         ? { header: context.refusal(first.refusal), id: 0, count: 0 }
         : { header: context.header(), id: first.value + count - 1, count };
     })
-    .unary(pdMethods.putClusterConfig, async (request, call) => {
-      context.check(request.header, call);
+    .checked(pdMethods.putClusterConfig, async (request, call) => {
       const refusal = await node.controls.setMaxReplicas(
         request.cluster?.maxPeerCount ?? 0,
         call.caller && authorOf(undefined, call),
@@ -131,11 +119,10 @@ function addClusterCalls(builder: ServiceBuilder, context: ServiceContext): void
     });
 }
 
-function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
+function addStoreCalls(builder: LeaderServiceBuilder, context: ServiceContext): void {
   const { node } = context;
   builder
-    .unary(pdMethods.putStore, async (request, call) => {
-      context.check(request.header, call);
+    .checked(pdMethods.putStore, async (request, call) => {
       const refusal = await node.stores.putStore(
         storeOf(request.store),
         startsOf(call.metadata[STORE_STARTS]),
@@ -144,10 +131,7 @@ function addStoreCalls(builder: ServiceBuilder, context: ServiceContext): void {
       );
       return { header: refusal === undefined ? context.header() : context.refusal(refusal) };
     })
-    .unary(pdMethods.storeHeartbeat, (request, call) => {
-      context.check(request.header, call);
-      return onStoreHeartbeat(context, statsOf(request.stats));
-    })
+    .checked(pdMethods.storeHeartbeat, (request) => onStoreHeartbeat(context, statsOf(request.stats)))
     .unary(placementMethods.reportStore, async (report, call) => {
       context.check(report.heartbeat?.header, call);
       const stats = storeReportOf(report);
@@ -203,11 +187,10 @@ function onStoreHeartbeat(context: ServiceContext, stats: StoreHeartbeat): Store
   };
 }
 
-function addSplitCalls(builder: ServiceBuilder, context: ServiceContext): void {
+function addSplitCalls(builder: LeaderServiceBuilder, context: ServiceContext): void {
   const { node } = context;
   builder
-    .unary(pdMethods.askBatchSplit, async (request, call) => {
-      context.check(request.header, call);
+    .checked(pdMethods.askBatchSplit, async (request) => {
       const ids = await node.splits.askBatchSplit(
         regionOf(request.region),
         request.splitCount,
@@ -218,8 +201,7 @@ function addSplitCalls(builder: ServiceBuilder, context: ServiceContext): void {
         ? { header: context.refusal(ids.refusal), ids: [] }
         : { header: context.header(), ids: ids.value.map(toWireSplitIds) };
     })
-    .unary(pdMethods.askSplit, async (request, call) => {
-      context.check(request.header, call);
+    .checked(pdMethods.askSplit, async (request) => {
       const ids = await node.splits.askBatchSplit(regionOf(request.region), 1);
       if (ids.type === 'refused') {
         return { header: context.refusal(ids.refusal), newRegionId: 0, newPeerIds: [] };
@@ -227,32 +209,25 @@ function addSplitCalls(builder: ServiceBuilder, context: ServiceContext): void {
       const [id] = ids.value;
       return { header: context.header(), newRegionId: id?.newRegionId ?? 0, newPeerIds: [...(id?.newPeerIds ?? [])] };
     })
-    .unary(pdMethods.reportBatchSplit, (request, call) => {
-      context.check(request.header, call);
+    .checked(pdMethods.reportBatchSplit, (request) => {
       node.onSplitReport(request.regions.map((region) => regionOf(region)));
       return { header: context.header() };
     })
-    .unary(pdMethods.reportSplit, (request, call) => {
-      context.check(request.header, call);
+    .checked(pdMethods.reportSplit, (request) => {
       node.onSplitReport([regionOf(request.left), regionOf(request.right)]);
       return { header: context.header() };
     });
 }
 
-function addRequestedSplits(builder: ServiceBuilder, context: ServiceContext): void {
+function addRequestedSplits(builder: LeaderServiceBuilder, context: ServiceContext): void {
+  const split = (keys: readonly Uint8Array[], call: ServerCall): ReturnType<typeof splitRegions> =>
+    splitRegions(context, keys.map(context.keys.keyOf), waitBudgetMs(call), context.watchCaller(call));
   builder
-    .unary(pdMethods.splitRegions, async (request, call) => {
-      context.check(request.header, call);
-      const result = await splitRegions(
-        context,
-        request.splitKeys.map(context.keys.keyOf),
-        waitBudgetMs(call),
-        context.watchCaller(call),
-      );
+    .checked(pdMethods.splitRegions, async (request, call) => {
+      const result = await split(request.splitKeys, call);
       return { header: context.header(), finishedPercentage: result.percentage, regionsId: result.newRegions };
     })
-    .unary(pdMethods.scatterRegion, (request, call) => {
-      context.check(request.header, call);
+    .checked(pdMethods.scatterRegion, (request) => {
       const single = request.regionId === 0 ? (request.region?.id ?? 0) : request.regionId;
       const ids = request.regionsId.length > 0 ? request.regionsId : [single];
       const failed = scatterRegions(context, ids, request.group);
@@ -262,14 +237,8 @@ function addRequestedSplits(builder: ServiceBuilder, context: ServiceContext): v
         failedRegionsId: failed,
       };
     })
-    .unary(pdMethods.splitAndScatterRegions, async (request, call) => {
-      context.check(request.header, call);
-      const result = await splitRegions(
-        context,
-        request.splitKeys.map(context.keys.keyOf),
-        waitBudgetMs(call),
-        context.watchCaller(call),
-      );
+    .checked(pdMethods.splitAndScatterRegions, async (request, call) => {
+      const result = await split(request.splitKeys, call);
       const failed = scatterRegions(context, result.newRegions, request.group);
       return {
         header: context.header(),
@@ -289,9 +258,8 @@ const waitBudgetMs = (call: ServerCall): number =>
 
 const percentage = (done: number, of: number): number => (of === 0 ? 100 : Math.floor((done * 100) / of));
 
-function addOperatorCalls(builder: ServiceBuilder, context: ServiceContext): void {
-  builder.unary(pdMethods.getOperator, (request, call): GetOperatorResponse => {
-    context.check(request.header, call);
+function addOperatorCalls(builder: LeaderServiceBuilder, context: ServiceContext): void {
+  builder.checked(pdMethods.getOperator, (request): GetOperatorResponse => {
     const { controller } = context.node.placement;
     const id = toRegionId(request.regionId);
     const operator = controller.runningOn(id) ?? controller.history().find((ended) => ended.regionId === id);
@@ -307,23 +275,16 @@ function operatorReply(header: ResponseHeader, id: number, operator: Operator | 
     regionId: id,
     desc: utf8(operator?.maker ?? ''),
     kind: utf8(operator?.kinds.join(',') ?? ''),
-    status: operator === undefined ? OperatorStatus.CANCEL : statusToWire(operator),
+    status: operator === undefined ? OperatorStatus.CANCEL : STATUSES[operator.status],
   };
 }
 
-function statusToWire(operator: Operator): OperatorStatus {
-  switch (operator.status) {
-    case 'created':
-    case 'started':
-      return OperatorStatus.RUNNING;
-    case 'success':
-      return OperatorStatus.SUCCESS;
-    case 'replaced':
-      return OperatorStatus.REPLACE;
-    case 'timeout':
-    case 'expired':
-      return OperatorStatus.TIMEOUT;
-    case 'canceled':
-      return OperatorStatus.CANCEL;
-  }
-}
+const STATUSES: Readonly<Record<Operator['status'], OperatorStatus>> = {
+  created: OperatorStatus.RUNNING,
+  started: OperatorStatus.RUNNING,
+  success: OperatorStatus.SUCCESS,
+  replaced: OperatorStatus.REPLACE,
+  timeout: OperatorStatus.TIMEOUT,
+  expired: OperatorStatus.TIMEOUT,
+  canceled: OperatorStatus.CANCEL,
+};

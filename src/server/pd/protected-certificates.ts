@@ -4,27 +4,19 @@
  */
 import type { Net, ServerCall } from '../../env/net.ts';
 import type { CertificateInUse } from '../../pd/documents/user-certificates.ts';
-import { unaryCall } from '../../rpc/call.ts';
 import { processMethods } from '../../rpc/services/process.ts';
+import { callOnce } from './call-once.ts';
 import type { ServiceContext } from './context.ts';
 
 /** A revocation is urgent, so a server that needs longer does not count as running. */
 const ANSWER_MS = 1_500;
 
 async function ask(net: Net, holder: string, address: string): Promise<CertificateInUse[]> {
-  const channel = net.dial(address);
   try {
-    const { certificate, isRoleMissing } = await unaryCall(
-      channel,
-      processMethods.getSettings,
-      {},
-      { timeoutMs: ANSWER_MS },
-    );
+    const { certificate, isRoleMissing } = await callOnce(net, address, processMethods.getSettings, {}, ANSWER_MS);
     return certificate === undefined ? [] : [{ holder, certificate, isRoleMissing }];
   } catch {
     return [];
-  } finally {
-    channel.close();
   }
 }
 

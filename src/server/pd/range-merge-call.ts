@@ -13,11 +13,10 @@ import {
   storeObstacle,
 } from '../../pd/schedule/range-merge.ts';
 import type { Refusal } from '../../pd/schedule/verdict.ts';
-import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import { refusalToWire } from './admin-wire.ts';
 import { authorOf } from './author.ts';
-import type { ServiceContext } from './context.ts';
+import type { LeaderServiceBuilder, ServiceContext } from './context.ts';
 
 /** Returns why a merge could not start. The audit log gets one entry, because thousands of merges would displace all others. */
 function startRound(placement: Placement, range: KeyRange, plan: RangePlan, author: Author): Refusal | undefined {
@@ -39,10 +38,9 @@ function startRound(placement: Placement, range: KeyRange, plan: RangePlan, auth
   return refusals[0] ?? obstacle;
 }
 
-export function addRangeMergeCall(builder: ServiceBuilder, context: ServiceContext): void {
+export function addRangeMergeCall(builder: LeaderServiceBuilder, context: ServiceContext): void {
   const { node } = context;
-  builder.unary(adminMethods.mergeRange, async (request, call) => {
-    context.check(request.header, call);
+  builder.checked(adminMethods.mergeRange, async (request, call) => {
     const { coordinator, controller } = node.placement;
     const range = { start: copyBytes(request.start), end: copyBytes(request.end) };
     const plan = planRange(coordinator.mergeContext(), range, request.keepPlain);

@@ -8,10 +8,9 @@ import { isRunning, type ReloadJob } from '../../pd/reload/job.ts';
 import { isMeant } from '../../pd/reload/step.ts';
 import { maintenanceRefusal } from '../../pd/schedule/maintenance-rules.ts';
 import { type Refusal, type Result, refuse, refused, storeNotFound } from '../../pd/schedule/verdict.ts';
-import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import { refusalToWire } from './admin-wire.ts';
-import type { ServiceContext } from './context.ts';
+import type { LeaderServiceBuilder, ServiceContext } from './context.ts';
 import type { ServerCall } from '../../env/net.ts';
 import { authorOf } from './author.ts';
 
@@ -19,22 +18,17 @@ import { authorOf } from './author.ts';
 const RANGES_MAX = 1_024;
 const RANGE_BYTES_MAX = 262_144;
 
-export function addReloadCalls(builder: ServiceBuilder, context: ServiceContext): void {
+export function addReloadCalls(builder: LeaderServiceBuilder, context: ServiceContext): void {
   const { reloads } = context.node;
   const shown = (job: ReloadJob | undefined): ReloadResponse =>
     job === undefined ? {} : { reload: reloadToWire(job) };
   builder
-    .unary(adminMethods.startReload, async (request, call) => {
-      context.check(request.header, call);
+    .checked(adminMethods.startReload, async (request, call) => {
       const started = await start(context, request, call);
       return started.type === 'refused' ? { refusal: refusalToWire(started.refusal) } : shown(started.value);
     })
-    .unary(adminMethods.getReload, ({ header }, call) => {
-      context.check(header, call);
-      return shown(reloads.job);
-    })
-    .unary(adminMethods.cancelReload, async ({ header }, call) => {
-      context.check(header, call);
+    .checked(adminMethods.getReload, () => shown(reloads.job))
+    .checked(adminMethods.cancelReload, async ({ header }, call) => {
       await reloads.cancel(authorOf(header, call), context.watchCaller(call));
       return shown(reloads.job);
     });

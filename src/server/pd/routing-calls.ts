@@ -4,6 +4,7 @@ import { type KeyRange, compareEnds, isBeforeEnd } from '../../base/key-range.ts
 import { toRegionId } from '../../codec/meta-wire.ts';
 import {
   ErrorType,
+  type GetRegionResponse,
   type QueryRegionRequest,
   type QueryRegionResponse,
   type Region as RegionEntry,
@@ -11,44 +12,27 @@ import {
   type ScanRegionsResponse,
 } from '../../gen/pdpb.ts';
 import type { RegionInfo } from '../../pd/cluster/region-info.ts';
-import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { toRpcError } from '../../rpc/service-builder.ts';
 import { pdMethods } from '../../rpc/services/pd.ts';
-import type { ServiceContext } from './context.ts';
+import type { LeaderServiceBuilder, ServiceContext } from './context.ts';
 import { leaderOrNone, regionReply, routeToWire } from './wire.ts';
 
-export function addRoutingCalls(builder: ServiceBuilder, context: ServiceContext): void {
+export function addRoutingCalls(builder: LeaderServiceBuilder, context: ServiceContext): void {
   const { cluster } = context.node.placement;
   const { tree } = cluster;
   const { keys } = context;
   const toWire = (info: RegionInfo): RegionEntry => routeToWire(info, keys);
+  const reply = (info: RegionInfo | undefined): GetRegionResponse =>
+    regionReply(context.notBootstrapped() ?? context.header(), info, keys);
   const rangeOf = ({ startKey, endKey }: { startKey: Uint8Array; endKey: Uint8Array }): KeyRange => ({
     start: keys.keyOf(startKey),
     end: keys.keyOf(endKey),
   });
   builder
-    .unary(pdMethods.getRegion, (request, call) => {
-      context.check(request.header, call);
-      return regionReply(
-        context.notBootstrapped() ?? context.header(),
-        cluster.routeTo(keys.keyOf(request.regionKey)),
-        keys,
-      );
-    })
-    .unary(pdMethods.getPrevRegion, (request, call) => {
-      context.check(request.header, call);
-      return regionReply(
-        context.notBootstrapped() ?? context.header(),
-        tree.findPrevious(keys.keyOf(request.regionKey)),
-        keys,
-      );
-    })
-    .unary(pdMethods.getRegionByID, (request, call) => {
-      context.check(request.header, call);
-      return regionReply(context.notBootstrapped() ?? context.header(), tree.get(toRegionId(request.regionId)), keys);
-    })
-    .unary(pdMethods.scanRegions, (request, call): ScanRegionsResponse => {
-      context.check(request.header, call);
+    .checked(pdMethods.getRegion, ({ regionKey }) => reply(cluster.routeTo(keys.keyOf(regionKey))))
+    .checked(pdMethods.getPrevRegion, ({ regionKey }) => reply(tree.findPrevious(keys.keyOf(regionKey))))
+    .checked(pdMethods.getRegionByID, ({ regionId }) => reply(tree.get(toRegionId(regionId))))
+    .checked(pdMethods.scanRegions, (request): ScanRegionsResponse => {
       const limit = request.limit > 0 ? request.limit : Number.POSITIVE_INFINITY;
       const found = tree.scan(rangeOf(request), limit);
       return {
@@ -58,8 +42,7 @@ export function addRoutingCalls(builder: ServiceBuilder, context: ServiceContext
         regions: found.map(toWire),
       };
     })
-    .unary(pdMethods.batchScanRegions, (request, call) => {
-      context.check(request.header, call);
+    .checked(pdMethods.batchScanRegions, (request) => {
       const ranges = request.ranges.map(rangeOf);
       const limit = request.limit > 0 ? request.limit : Number.POSITIVE_INFINITY;
       const missing = context.notBootstrapped();

@@ -1,6 +1,13 @@
 /** Calls of braid.admin.v1.Admin about placement rules. */
 import { copyBytes } from '../../base/bytes.ts';
-import type { ChangeRuleResponse, PlacementRule as WireRule } from '../../gen/braid/admin/v1/admin.ts';
+import type { ServerCall } from '../../env/net.ts';
+import type {
+  ChangeRuleResponse,
+  DeleteRuleRequest,
+  SetRuleRequest,
+  PlacementRule as WireRule,
+} from '../../gen/braid/admin/v1/admin.ts';
+import type { Placement } from '../../pd/placement.ts';
 import {
   CONSTRAINT_OPS,
   DEFAULT_RULE_NAME,
@@ -10,21 +17,25 @@ import {
   ruleName,
 } from '../../pd/schedule/placement/rule.ts';
 import { type RulePlan, ruleNotFound } from '../../pd/schedule/placement/rule-plan.ts';
-import { type Refusal, type Result, ok, refuse, refused } from '../../pd/schedule/verdict.ts';
-import type { ServiceBuilder } from '../../rpc/service-builder.ts';
+import { noStoreYet, ok, type Refusal, refuse, refused, type Result } from '../../pd/schedule/verdict.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import { authorOf } from './author.ts';
 import { refusalToWire } from './admin-wire.ts';
-import type { ServiceContext } from './context.ts';
+import type { LeaderServiceBuilder, ServiceContext } from './context.ts';
 
-export function addRuleCalls(builder: ServiceBuilder, context: ServiceContext): void {
+export function addRuleCalls(builder: LeaderServiceBuilder, context: ServiceContext): void {
   const { node } = context;
   const { cluster } = node.placement;
-  const notBootstrapped = (): Result<RulePlan> =>
-    refused(refuse('NotBootstrapped', 'the cluster has no store yet', 'start a store'));
+  const change = async (
+    { header, reason, dryRun }: SetRuleRequest | DeleteRuleRequest,
+    call: ServerCall,
+    plan: (placement: Placement, version: number) => Result<RulePlan>,
+  ): Promise<ChangeRuleResponse> => {
+    const author = { ...authorOf(header, call), reason: reason || (header?.reason ?? '') };
+    return answer(await node.documents.changeRules(plan, { dryRun, author, requireCaller: context.watchCaller(call) }));
+  };
   builder
-    .unary(adminMethods.listRules, (request, call) => {
-      context.check(request.header, call);
+    .checked(adminMethods.listRules, (request) => {
       const first = defaultRule(cluster.config.maxReplicas);
       const { rules } = cluster.rules;
       const all =
@@ -41,41 +52,20 @@ export function addRuleCalls(builder: ServiceBuilder, context: ServiceContext): 
         ? { refusal: refusalToWire(ruleNotFound(request.group, request.id)), rules: [] }
         : { refusal: undefined, rules: found.map(ruleToWire) };
     })
-    .unary(adminMethods.setRule, async (request, call) => {
-      context.check(request.header, call);
-      const { dryRun, expectVersion } = request;
-      const note = request.reason || (request.header?.reason ?? '');
+    .checked(adminMethods.setRule, (request, call) => {
       const rule = ruleFromWire(request.rule);
       if (rule.type === 'refused') {
         return answer(rule);
       }
-      return answer(
-        node.isBootstrapped
-          ? await node.documents.changeRules(
-              (placement, version) => placement.planSetRule(version, rule.value, expectVersion),
-              {
-                dryRun,
-                author: { ...authorOf(request.header, call), reason: note },
-                requireCaller: context.watchCaller(call),
-              },
-            )
-          : notBootstrapped(),
-      );
+      return node.isBootstrapped
+        ? change(request, call, (placement, version) =>
+            placement.planSetRule(version, rule.value, request.expectVersion),
+          )
+        : answer(refused(noStoreYet()));
     })
-    .unary(adminMethods.deleteRule, async (request, call) => {
-      context.check(request.header, call);
-      const { group, id, dryRun, expectVersion } = request;
-      const note = request.reason || (request.header?.reason ?? '');
-      return answer(
-        await node.documents.changeRules(
-          (placement, version) => placement.planDeleteRule(version, group, id, expectVersion),
-          {
-            dryRun,
-            author: { ...authorOf(request.header, call), reason: note },
-            requireCaller: context.watchCaller(call),
-          },
-        ),
-      );
+    .checked(adminMethods.deleteRule, (request, call) => {
+      const { group, id, expectVersion } = request;
+      return change(request, call, (placement, version) => placement.planDeleteRule(version, group, id, expectVersion));
     });
 }
 
@@ -88,19 +78,11 @@ function answer(plan: Result<RulePlan>): ChangeRuleResponse {
   return { refusal: undefined, outcome, rule: ruleToWire(rule), regionsToSplit, regionsToChange };
 }
 
-const ruleToWire = (rule: PlacementRule): WireRule => ({
-  group: rule.group,
-  id: rule.id,
-  index: rule.index,
-  override: rule.override,
-  start: rule.range.start,
-  end: rule.range.end,
-  role: rule.role,
-  count: rule.count,
+const ruleToWire = ({ range, ...rule }: PlacementRule): WireRule => ({
+  ...rule,
+  ...range,
   constraints: rule.constraints.map(({ key, op, values }) => ({ key, op, values: [...values] })),
   locationLabels: [...rule.locationLabels],
-  isolationLevel: rule.isolationLevel,
-  version: rule.version,
 });
 
 const unknownWord = (field: string, word: string, known: readonly string[]): Refusal =>

@@ -1,26 +1,20 @@
 /** The calls that read and move the safe points of garbage collection. */
 import { copyBytes, fromUtf8, utf8 } from '../../base/bytes.ts';
 import { laterTs } from '../../meta/timestamp.ts';
-import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { pdMethods } from '../../rpc/services/pd.ts';
 import { placementMethods } from '../../rpc/services/placement.ts';
-import type { ServiceContext } from './context.ts';
+import type { LeaderServiceBuilder, ServiceContext } from './context.ts';
 import { updateService, isVisible } from './service-safe-points.ts';
 
-export function addSafePointCalls(builder: ServiceBuilder, context: ServiceContext): void {
+export function addSafePointCalls(builder: LeaderServiceBuilder, context: ServiceContext): void {
   const { safePoints } = context.node;
   builder
-    .unary(pdMethods.getGCSafePoint, (request, call) => {
-      context.check(request.header, call);
-      return { header: context.header(), safePoint: String(safePoints.gcSafePoint) };
-    })
-    .unary(pdMethods.updateGCSafePoint, async (request, call) => {
-      context.check(request.header, call);
+    .checked(pdMethods.getGCSafePoint, () => ({ header: context.header(), safePoint: String(safePoints.gcSafePoint) }))
+    .checked(pdMethods.updateGCSafePoint, async (request, call) => {
       const effective = await safePoints.advanceGcSafePoint(BigInt(request.safePoint), context.watchCaller(call));
       return { header: context.header(), newSafePoint: String(effective) };
     })
-    .unary(pdMethods.updateServiceGCSafePoint, async (request, call) => {
-      context.check(request.header, call);
+    .checked(pdMethods.updateServiceGCSafePoint, async (request, call) => {
       const lowest = await updateService(context, call, {
         name: fromUtf8(request.serviceId),
         ttlSeconds: Number(request.TTL),
@@ -34,8 +28,7 @@ export function addSafePointCalls(builder: ServiceBuilder, context: ServiceConte
         minSafePoint: String(laterTs(lowest?.safePoint ?? 0n, safePoints.gcSafePoint)),
       };
     })
-    .unary(placementMethods.getSafePoints, (request, call) => {
-      context.check(request.header, call);
+    .checked(placementMethods.getSafePoints, (request) => {
       const { gcSafePoint, outcomeSafePoint } = safePoints;
       return {
         header: context.header(),
@@ -44,8 +37,7 @@ export function addSafePointCalls(builder: ServiceBuilder, context: ServiceConte
         floorTs: request.ageMs === undefined ? undefined : context.node.timestamps.floorAt(request.ageMs)?.toString(),
       };
     })
-    .unary(placementMethods.finishCollection, async (request, call) => {
-      context.check(request.header, call);
+    .checked(placementMethods.finishCollection, async (request) => {
       const { safePoint, skipped, oldestLock } = request;
       await context.node.walks.finish({
         safePoint: BigInt(safePoint),

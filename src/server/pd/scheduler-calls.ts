@@ -14,25 +14,22 @@ import { type SchedulerChange, notAdded } from '../../pd/schedule/scheduler-plan
 import { SchedulerSettings } from '../../pd/schedule/scheduler-settings.ts';
 import { SWITCHES, type SwitchName, isSwitchName, switchInfo } from '../../pd/schedule/switches.ts';
 import { type Refusal, refuse, unknownSwitch } from '../../pd/schedule/verdict.ts';
-import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import type { Requested } from '../../pd/change-queue.ts';
 import type { Author } from '../../pd/cluster/events.ts';
 import { authorOf } from './author.ts';
 import { refusalToWire } from './admin-wire.ts';
-import type { ServiceContext } from './context.ts';
+import type { LeaderServiceBuilder, ServiceContext } from './context.ts';
 
-export function addSchedulerCalls(builder: ServiceBuilder, context: ServiceContext): void {
+export function addSchedulerCalls(builder: LeaderServiceBuilder, context: ServiceContext): void {
   const { node } = context;
   const { placement } = node;
   builder
-    .unary(adminMethods.listSchedulers, (request, call) => {
-      context.check(request.header, call);
+    .checked(adminMethods.listSchedulers, () => {
       const { schedulers } = placement.cluster;
       return { schedulers: SWITCHES.map(({ name }) => schedulerToWire(placement, name, schedulers)) };
     })
-    .unary(adminMethods.changeScheduler, async (request, call) => {
-      context.check(request.header, call);
+    .checked(adminMethods.changeScheduler, async (request, call) => {
       const { name } = request;
       if (!isSwitchName(name)) {
         return refusedWith(unknownSwitch(name));
@@ -67,11 +64,7 @@ async function changeScheduler(
   const { schedulers } = node.placement.cluster;
   const view = new SchedulerSettings(schedulers.configured);
   view.load([record ?? schedulers.record(name)]);
-  return {
-    refusal: undefined,
-    scheduler: schedulerToWire(node.placement, name, view),
-    changed: record !== undefined,
-  };
+  return { scheduler: schedulerToWire(node.placement, name, view), changed: record !== undefined };
 }
 
 /** To be about a store is a setting of that store, and the version is that of the store's settings. */
@@ -95,10 +88,7 @@ async function evict(
   }
   const isEvicted = settingsOf(cluster.store(id)).leadersEvicted;
   if (!dryRun) {
-    const refusal = await node.stores.manager.setSettings(id, change, {
-      ...author,
-      ...(expectVersion === undefined ? {} : { expectVersion }),
-    });
+    const refusal = await node.stores.manager.setSettings(id, change, { ...author, expectVersion });
     if (refusal !== undefined) {
       return refusedWith(refusal);
     }
@@ -111,7 +101,6 @@ async function evict(
 
 const refusedWith = (refusal: Refusal): ChangeSchedulerResponse => ({
   refusal: refusalToWire(refusal),
-  scheduler: undefined,
   changed: false,
 });
 

@@ -1,6 +1,7 @@
 /** Splits and scatters that clients ask for: operators are started and, for splits, waited for. */
 import { compareBytes, copyBytes, equalBytes } from '../../base/bytes.ts';
 import { type RegionId, isSafeId, regionId } from '../../base/ids.ts';
+import { sleep } from '../../env/clock.ts';
 import type { Operator } from '../../pd/schedule/operator/operator.ts';
 import type { CallerCheck } from '../../pd/change-queue.ts';
 import type { ServiceContext } from './context.ts';
@@ -21,10 +22,7 @@ export async function splitRegions(
   const { node, clock } = context;
   const { tree } = node.placement.cluster;
   const keys = splitKeys.map(copyBytes).sort(compareBytes);
-  const before = new Set<RegionId>();
-  for (const info of tree.values()) {
-    before.add(info.region.id);
-  }
+  const before = new Set(Iterator.from(tree.values()).map(({ region }) => region.id));
   const deadlineMs = clock.monoMs() + budgetMs;
   const hopeless = new Set<Uint8Array>();
   const wanted = (): Uint8Array[] => keys.filter((key) => !hopeless.has(key) && !isBorder(context, key));
@@ -44,9 +42,7 @@ export async function splitRegions(
     const asked = missing.length;
     missing = wanted();
     if (missing.length === asked) {
-      await new Promise<void>((resolve) =>
-        clock.setTimer(Math.min(RETRY_MS, Math.max(1, deadlineMs - clock.monoMs())), resolve, 'pd-split-retry'),
-      );
+      await sleep(clock, Math.min(RETRY_MS, Math.max(1, deadlineMs - clock.monoMs())), 'pd-split-retry');
       missing = wanted();
     }
   }
@@ -70,17 +66,11 @@ function isBorder(context: ServiceContext, key: Uint8Array): boolean {
 /** One operator per region that contains keys, with these; regions that cannot be split now are left for the next round. */
 function startSplits(context: ServiceContext, keys: readonly Uint8Array[]): Map<Operator, readonly Uint8Array[]> {
   const { node } = context;
-  const byRegion = new Map<RegionId, Uint8Array[]>();
-  for (const key of keys) {
-    const info = node.placement.cluster.tree.find(key);
-    if (info !== undefined) {
-      byRegion.set(info.region.id, [...(byRegion.get(info.region.id) ?? []), key]);
-    }
-  }
+  const byRegion = Map.groupBy(keys, (key) => node.placement.cluster.tree.find(key)?.region.id);
   const operators = new Map<Operator, readonly Uint8Array[]>();
   for (const [id, inside] of byRegion) {
-    const result = node.act((placement) => placement.splitRegion(id, inside));
-    if (result.type === 'ok' && result.value.operator !== undefined) {
+    const result = id === undefined ? undefined : node.act((placement) => placement.splitRegion(id, inside));
+    if (result?.type === 'ok' && result.value.operator !== undefined) {
       operators.set(result.value.operator, inside);
     }
   }

@@ -7,11 +7,10 @@ import type { Author } from '../../pd/cluster/events.ts';
 import type { GroupCoordinator } from '../../pd/taskgroup/coordinator.ts';
 import { GroupRefusedError } from '../../pd/taskgroup/refusals.ts';
 import type { RequestOf, UnaryMethod } from '../../rpc/method.ts';
-import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { taskGroupMethods as methods } from '../../rpc/services/task-groups.ts';
 import { refusalToWire } from './admin-wire.ts';
 import { authorOf } from './author.ts';
-import type { ServiceContext } from './context.ts';
+import type { LeaderServiceBuilder, ServiceContext } from './context.ts';
 import { groupsOfUser, requireGroup } from './group-rights.ts';
 import { groupSummaries, lagTimeOf, summaryOf } from './group-summary.ts';
 
@@ -25,7 +24,7 @@ interface Headed {
 const refOf = ({ group }: Headed): GroupRef => group ?? { name: '', createdMs: 0 };
 const nothing = (): object => ({});
 
-export function addTaskGroupService(builder: ServiceBuilder, context: ServiceContext): void {
+export function addTaskGroupService(builder: LeaderServiceBuilder, context: ServiceContext): void {
   const { node } = context;
   const groups = node.taskGroups;
   const of = (request: Headed): GroupCoordinator => groups.of(refOf(request));
@@ -34,8 +33,7 @@ export function addTaskGroupService(builder: ServiceBuilder, context: ServiceCon
     method: UnaryMethod<Request, Reply>,
     answer: (request: Request, author: Author, call: ServerCall) => NoInfer<Reply> | Promise<NoInfer<Reply>>,
   ): void {
-    builder.unary(method, async (request, call) => {
-      context.check(request.header, call);
+    builder.checked(method, async (request, call) => {
       if (method.path !== methods.list.path || request.name !== undefined) {
         requireGroup(node, call, request.name ?? refOf(request).name);
       }

@@ -1,33 +1,29 @@
 /** The deadlock detection and the timeline for stores, and what administrators can see of transactions at PD. */
 import { waitFromWire, waitToWire } from '../../codec/lock-wait-wire.ts';
 import { blockersOf } from '../../pd/gc/status.ts';
-import type { ServiceBuilder } from '../../rpc/service-builder.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import { placementMethods } from '../../rpc/services/placement.ts';
 import { authorOf } from './author.ts';
-import type { ServiceContext } from './context.ts';
+import type { LeaderServiceBuilder, ServiceContext } from './context.ts';
 import { isVisible } from './service-safe-points.ts';
 import { hasKey } from '../access/rights.ts';
 import { EMPTY_BYTES } from '../../base/bytes.ts';
 
-export function addTransactionCalls(builder: ServiceBuilder, context: ServiceContext): void {
+export function addTransactionCalls(builder: LeaderServiceBuilder, context: ServiceContext): void {
   const { waitGraph, walks, safePoints, auditor, timestamps } = context.node;
   builder
-    .unary(placementMethods.reportWait, ({ header, wait, isOver }, call) => {
-      context.check(header, call);
+    .checked(placementMethods.reportWait, ({ wait, isOver }) => {
       if (wait !== undefined && isOver) {
         waitGraph.remove(waitFromWire(wait));
       }
       const cycle = wait === undefined || isOver ? [] : waitGraph.add(waitFromWire(wait));
       return { header: context.header(), cycle: cycle.map(waitToWire) };
     })
-    .unary(placementMethods.getTimeline, async ({ header }, call) => {
-      context.check(header, call);
+    .checked(placementMethods.getTimeline, async () => {
       const timeline = await timestamps.timeline.report();
       return { header: context.header(), timeline: { ...timeline, jumps: [...timeline.jumps] } };
     })
-    .unary(adminMethods.releaseSafePoint, async ({ header, service: serviceId }, call) => {
-      context.check(header, call);
+    .checked(adminMethods.releaseSafePoint, async ({ header, service: serviceId }, call) => {
       if (safePoints.services.some((service) => service.serviceId === serviceId)) {
         const message = `the safe point of the service ${JSON.stringify(serviceId)} was released`;
         await auditor.change({ type: 'drop-service-safe-point', serviceId }, [
@@ -36,8 +32,7 @@ export function addTransactionCalls(builder: ServiceBuilder, context: ServiceCon
       }
       return {};
     })
-    .unary(adminMethods.getTransactions, ({ header }, call) => {
-      context.check(header, call);
+    .checked(adminMethods.getTransactions, (_, call) => {
       const status = walks.status();
       const rights = call.caller?.rights;
       return {

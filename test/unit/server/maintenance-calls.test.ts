@@ -5,9 +5,8 @@ import { realClock } from '../../../src/env/real/index.ts';
 import type { SetMaintenanceRequest, SetMaintenanceResponse } from '../../../src/gen/braid/admin/v1/admin.ts';
 import { maintenanceOf } from '../../../src/meta/maintenance.ts';
 import { unaryCall } from '../../../src/rpc/call.ts';
-import { ServiceBuilder } from '../../../src/rpc/service-builder.ts';
 import { adminMethods } from '../../../src/rpc/services/admin.ts';
-import type { ServiceContext } from '../../../src/server/pd/context.ts';
+import { LeaderServiceBuilder, type ServiceContext } from '../../../src/server/pd/context.ts';
 import { addMaintenanceCalls } from '../../../src/server/pd/maintenance-calls.ts';
 import { FakeNet } from '../client/fake-net.ts';
 import { World } from '../pd/world.ts';
@@ -37,7 +36,7 @@ class Service {
         auditor: { written: () => Promise.resolve() },
       },
     } as unknown as ServiceContext;
-    const builder = new ServiceBuilder();
+    const builder = new LeaderServiceBuilder(context);
     addMaintenanceCalls(builder, context);
     this.#net.serve('pd:1', builder.build());
   }

@@ -13,9 +13,9 @@ import { FEATURE_LEVEL } from '../../../meta/feature-level.ts';
 import type { GroupIdent } from '../../../pd/replication/group-record.ts';
 import type { Member } from '../../../pd/replication/membership.ts';
 import type { RefusalCode } from '../../../pd/schedule/verdict.ts';
-import { unaryCall } from '../../../rpc/call.ts';
 import { groupMethods } from '../../../rpc/services/group.ts';
 import { pdMethods } from '../../../rpc/services/pd.ts';
+import { callOnce } from '../call-once.ts';
 import type { NamedAddress } from '../config.ts';
 
 export interface JoinEnv {
@@ -76,19 +76,11 @@ export async function chooseFounding(
 
 /** Returns the cluster id of the member at `address`: 0 if it has no cluster, undefined if it is unreachable. */
 async function clusterOf(env: JoinEnv, address: string): Promise<bigint | undefined> {
-  const channel = env.net.dial(address);
   try {
-    const reply = await unaryCall(
-      channel,
-      pdMethods.getMembers,
-      { header: undefined },
-      { timeoutMs: PROBE_TIMEOUT_MS },
-    );
+    const reply = await callOnce(env.net, address, pdMethods.getMembers, { header: undefined }, PROBE_TIMEOUT_MS);
     return BigInt(reply.header?.clusterId ?? 0);
   } catch {
     return undefined;
-  } finally {
-    channel.close();
   }
 }
 

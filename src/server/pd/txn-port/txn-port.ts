@@ -12,14 +12,14 @@ import { type Listener, RpcError, RpcStatus, type ServiceTable, type Gate } from
 import type { PdMember } from '../../../pd/pd-member.ts';
 import type { PdNode } from '../../../pd/pd-node.ts';
 import type { Member } from '../../../pd/replication/membership.ts';
-import { unaryCall } from '../../../rpc/call.ts';
 import { ServiceBuilder } from '../../../rpc/service-builder.ts';
 import { groupMethods } from '../../../rpc/services/group.ts';
 import { pdMethods } from '../../../rpc/services/pd.ts';
 import { HealthService } from '../../service/health-service.ts';
+import { callOnce } from '../call-once.ts';
 import { DEFAULT_PD_PORT, DEFAULT_TXN_PORT, type PdConfig, type TxnPortConfig } from '../config.ts';
 import type { ChangeGuard } from '../change-guard.ts';
-import { ServiceContext } from '../context.ts';
+import { LeaderServiceBuilder, ServiceContext } from '../context.ts';
 import { addDiscovery, type MembersView } from '../discovery-service.ts';
 import { Front } from '../front.ts';
 import type { EnforcedGate } from '../waiting-call.ts';
@@ -206,13 +206,8 @@ export class TxnPort {
     if (leader === undefined) {
       throw refusal();
     }
-    const channel = env.net.dial(leader.address);
-    try {
-      const header = { clusterId: String(clusterId), senderId: 0, callerId: '', callerComponent: '' };
-      await unaryCall(channel, pdMethods.updateGCSafePoint, { header, safePoint }, { timeoutMs: FORWARD_TIMEOUT_MS });
-    } finally {
-      channel.close();
-    }
+    const header = { clusterId: String(clusterId), senderId: 0, callerId: '', callerComponent: '' };
+    await callOnce(env.net, leader.address, pdMethods.updateGCSafePoint, { header, safePoint }, FORWARD_TIMEOUT_MS);
   }
 
   /** This member leads from now on. */
@@ -232,7 +227,7 @@ export class TxnPort {
       keys: encodedKeys(mainAddress()),
       gate: this.#options.enforcedGate,
     });
-    const builder = new ServiceBuilder();
+    const builder = new LeaderServiceBuilder(context);
     addClientCalls(builder, context);
     addTimestampCalls(builder, context);
     addSafePointCalls(builder, context);

@@ -12,8 +12,9 @@ import {
   type PlacementConfig,
   checkPlacementConfig,
 } from './defaults.ts';
+import { DocumentError, fail } from './documents/fields.ts';
 import { GROUP_SETTINGS } from './replication/config.ts';
-import { type Refusal, type Result, ok, refuse, refused } from './schedule/verdict.ts';
+import { type Refusal, refuse } from './schedule/verdict.ts';
 import { keyOf, numberKindOf, rowsOf, type SettingRows } from './setting-row.ts';
 
 export type SettingValue = number | boolean | readonly string[];
@@ -207,48 +208,48 @@ export function formatValue({ kind }: Pick<RunTimeSetting, 'kind'>, value: Setti
   }
 }
 
-/** Reads a value as a document writes it. A refusal names the path of the field and what is allowed there. */
-export function parseValue(setting: RunTimeSetting, value: unknown, path: string): Result<SettingValue> {
+/** Reads a value as a document writes it. A refusal names the path of the field and what is allowed there. @throws DocumentError */
+export function parseValue(setting: RunTimeSetting, value: unknown, path: string): SettingValue {
   const { kind } = setting;
-  const no = (problem: string, hint: string): Result<SettingValue> =>
-    refused(refuse('InvalidDocument', `${path} ${problem}`, hint, { path }));
   switch (kind) {
     case 'boolean':
-      return typeof value === 'boolean' ? ok(value) : no('must be true or false', 'write true or false without quotes');
+      return typeof value === 'boolean'
+        ? value
+        : fail(path, 'must be true or false', 'write true or false without quotes');
     case 'labels':
-      return parseLabels(setting, value, no);
+      return parseLabels(setting, value, path);
     case 'duration':
-    case 'size': {
-      const isDuration = kind === 'duration';
-      const zero = value === 0 || value === '0' ? 0 : undefined;
-      const parse = isDuration ? parseDurationMs : parseSizeBytes;
-      const number = zero ?? (typeof value === 'string' ? parse(value) : undefined);
-      const example = isDuration ? '250ms, 10s or 5m' : '512KiB or 8MiB';
-      return number === undefined
-        ? no(`must be a ${isDuration ? 'duration' : 'size'} with its unit`, `write it like ${example}`)
-        : inLimits(setting, Math.round(number), path);
-    }
+    case 'size':
+      return inLimits(setting, parseNumber(kind, value === '0' ? 0 : value, path), path);
     case 'integer':
     case 'ratio':
-      if (
-        typeof value !== 'number' ||
-        !Number.isFinite(value) ||
-        (kind === 'integer' && !Number.isSafeInteger(value))
-      ) {
-        const what = kind === 'integer' ? 'a whole number' : 'a number';
-        return no(`must be ${what}`, `write ${what} without quotes`);
-      }
-      return inLimits(setting, value, path);
+      return inLimits(setting, parseNumber(kind, value, path), path);
   }
 }
 
-function inLimits(setting: RunTimeSetting, value: number, path: string): Result<SettingValue> {
+/** Reads the number of a setting or of a scheduler's parameter, without a check of its range. @throws DocumentError */
+export function parseNumber(kind: SettingKind, value: unknown, path: string): number {
+  const isDuration = kind === 'duration';
+  if (isDuration || kind === 'size') {
+    const parse = isDuration ? parseDurationMs : parseSizeBytes;
+    const number = value === 0 ? 0 : typeof value === 'string' ? parse(value) : undefined;
+    const example = isDuration ? '250ms, 10s or 5m' : '512KiB or 8MiB';
+    return Math.round(number ?? fail(path, `must be a ${kind} with its unit`, `write it like ${example}`));
+  }
+  if (typeof value !== 'number' || !Number.isFinite(value) || (kind === 'integer' && !Number.isSafeInteger(value))) {
+    const what = kind === 'integer' ? 'a whole number' : 'a number';
+    fail(path, `must be ${what}`, `write ${what} without quotes`);
+  }
+  return value;
+}
+
+function inLimits(setting: RunTimeSetting, value: number, path: string): number {
   const { min, max } = setting;
   if (value >= min && value <= max) {
-    return ok(value);
+    return value;
   }
   const shown = (number: number): string => String(formatValue(setting, number));
-  return refused(
+  throw new DocumentError(
     refuse('InvalidDocument', `${path} must not be ${shown(value)}`, `give ${shown(min)} to ${shown(max)}`, {
       path,
       min: shown(min),
@@ -257,23 +258,19 @@ function inLimits(setting: RunTimeSetting, value: number, path: string): Result<
   );
 }
 
-function parseLabels(
-  { max }: RunTimeSetting,
-  value: unknown,
-  no: (problem: string, hint: string) => Result<SettingValue>,
-): Result<SettingValue> {
+function parseLabels({ max }: RunTimeSetting, value: unknown, path: string): string[] {
   if (!Array.isArray(value) || value.length > max) {
-    return no(`must be a list of at most ${max} labels`, 'write the widest first, for example [zone, rack, host]');
+    fail(path, `must be a list of at most ${max} labels`, 'write the widest first, for example [zone, rack, host]');
   }
   const labels = value as readonly unknown[];
   const isLabel = (label: unknown): label is string =>
     typeof label === 'string' && label.length > 0 && label.length <= LABEL_CHARS_MAX;
   if (!labels.every(isLabel)) {
-    return no('contains an invalid label', `labels are strings of 1 to ${LABEL_CHARS_MAX} characters`);
+    fail(path, 'contains an invalid label', `labels are strings of 1 to ${LABEL_CHARS_MAX} characters`);
   }
   return new Set(labels.map((label) => label.toLowerCase())).size === labels.length
-    ? ok([...labels])
-    : no('names a label twice', 'name each label once; labels are case-insensitive');
+    ? [...labels]
+    : fail(path, 'names a label twice', 'name each label once; labels are case-insensitive');
 }
 
 /** Why values that make sense one by one make none together with the rest; the path of the first one that is involved. */

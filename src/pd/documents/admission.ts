@@ -42,15 +42,7 @@ export interface AdmissionFacts {
 export type Outcome = 'created' | 'changed' | 'unchanged' | 'deleted' | 'ending';
 
 export type Admitted =
-  | {
-      readonly type: 'ok';
-      readonly outcome: Outcome;
-      readonly before: Resource | undefined;
-      readonly after: Resource | undefined;
-    }
-  | { readonly type: 'refused'; readonly refusal: Refusal };
-
-const no = (refusal: Refusal): Admitted => ({ type: 'refused', refusal });
+  Refusal | { readonly outcome: Outcome; readonly before: Resource | undefined; readonly after: Resource | undefined };
 
 /** The maximum number of Partitions and Assignments together. */
 export const RESOURCES_MAX = 20_000;
@@ -59,18 +51,16 @@ export function admitDocument(draft: ResourceDraft, document: ParsedDocument, fa
   const before = draft.get(document.kind, document.name);
   const refusal = checkVersion(document, before);
   if (refusal !== undefined) {
-    return no(refusal);
+    return refusal;
   }
   if (before !== undefined && isAsWritten(draft, before, document.spec)) {
-    return { type: 'ok', outcome: 'unchanged', before, after: before };
+    return { outcome: 'unchanged', before, after: before };
   }
   if (before === undefined && draft.size >= RESOURCES_MAX) {
-    return no(
-      refuse(
-        'TooManyResources',
-        `the limit of ${RESOURCES_MAX} documents has been reached`,
-        'delete completed Assignments',
-      ),
+    return refuse(
+      'TooManyResources',
+      `the limit of ${RESOURCES_MAX} documents has been reached`,
+      'delete completed Assignments',
     );
   }
   const planned =
@@ -78,10 +68,10 @@ export function admitDocument(draft: ResourceDraft, document: ParsedDocument, fa
       ? planPartition(draft, document, before as Partition | undefined, facts)
       : planAssignment(draft, document, before as Assignment | undefined, facts);
   if ('code' in planned) {
-    return no(planned);
+    return planned;
   }
   draft.put(planned);
-  return { type: 'ok', outcome: before === undefined ? 'created' : 'changed', before, after: planned };
+  return { outcome: before === undefined ? 'created' : 'changed', before, after: planned };
 }
 
 /**
@@ -159,7 +149,7 @@ function planPartition(
     const isReady = before.status.ready && primaryOf(before.spec) === primaryOf(spec);
     return { ...changed, status: { ...before.status, ready: isReady } };
   }
-  return { kind: 'Partition', meta: newMeta(document.name, facts), spec, status: NO_PARTITION_STATUS };
+  return newPartition(document.name, spec, facts.newUid(), facts.wallMs);
 }
 
 function podPath(spec: PartitionSpec, i: number): string {
@@ -232,11 +222,7 @@ function mergedRangeOf(view: ResourceView, { spec, status }: Assignment): KeyRan
   if (spec.type !== 'InWorkerMerge') {
     return undefined;
   }
-  const parts = status.merge === undefined ? sortedParts(view, spec) : undefined;
-  const [first, last] = [parts?.[0], parts?.at(-1)];
-  return first === undefined || last === undefined
-    ? status.merge?.range
-    : { start: first.spec.range.start, end: last.spec.range.end };
+  return status.merge?.range ?? rangeOfParts(sortedParts(view, spec));
 }
 
 /** Refuses a range with a placement rule boundary inside: a Partition is one region, and a region has one list of rules. */
@@ -396,19 +382,18 @@ export function sortedParts(view: ResourceView, spec: MergeSpec): Partition[] | 
   return (parts as Partition[]).sort((a, b) => compareBytes(a.spec.range.start, b.spec.range.start));
 }
 
+/** Returns the range from the first to the last of these sorted parts, or undefined if there are none. */
+export function rangeOfParts(parts: readonly (Partition | undefined)[] = []): KeyRange | undefined {
+  const [first, last] = [parts[0], parts.at(-1)];
+  return first && last && { start: first.spec.range.start, end: last.spec.range.end };
+}
+
 /** Returns the ranges between consecutive parts. */
 export function gapsBetween(parts: readonly Partition[]): KeyRange[] {
-  const gaps: KeyRange[] = [];
-  for (const [i, part] of parts.entries()) {
-    const next = parts[i + 1];
-    if (next !== undefined) {
-      const gap = { start: part.spec.range.end, end: next.spec.range.start };
-      if (!isEmptyRange(gap)) {
-        gaps.push(gap);
-      }
-    }
-  }
-  return gaps;
+  return parts
+    .slice(1)
+    .map((next, i) => ({ start: (parts[i] as Partition).spec.range.end, end: next.spec.range.start }))
+    .filter((gap) => !isEmptyRange(gap));
 }
 
 function checkMerge(view: ResourceView, name: string, spec: MergeSpec, facts: AdmissionFacts): Refusal | undefined {
@@ -420,8 +405,8 @@ function checkMerge(view: ResourceView, name: string, spec: MergeSpec, facts: Ad
     }
   }
   const parts = sortedParts(view, spec);
-  const [first, last] = [parts?.[0], parts?.at(-1)];
-  if (parts === undefined || first === undefined || last === undefined) {
+  const range = rangeOfParts(parts);
+  if (parts === undefined || range === undefined) {
     return undefined;
   }
   const mergedName = mergedNameOf(name, spec);
@@ -437,11 +422,7 @@ function checkMerge(view: ResourceView, name: string, spec: MergeSpec, facts: Ad
       { path },
     );
   }
-  return (
-    checkGaps(view, spec, parts) ??
-    checkRuleBoundaries(path, { start: first.spec.range.start, end: last.spec.range.end }, facts) ??
-    checkSize(spec, { start: first.spec.range.start, end: last.spec.range.end }, facts)
-  );
+  return checkGaps(view, spec, parts) ?? checkRuleBoundaries(path, range, facts) ?? checkSize(spec, range, facts);
 }
 
 function checkGaps(view: ResourceView, spec: MergeSpec, parts: readonly Partition[]): Refusal | undefined {
@@ -496,34 +477,30 @@ export function admitDelete(
 ): Admitted {
   const before = draft.get(kind, name);
   if (before === undefined) {
-    return no(
-      refuse('ResourceNotFound', `there is no ${kind} ${name}`, `list them with "ctl get ${kind.toLowerCase()}"`),
-    );
+    return refuse('ResourceNotFound', `there is no ${kind} ${name}`, `list them with "ctl get ${kind.toLowerCase()}"`);
   }
   if (expectVersion !== 0 && expectVersion !== before.meta.resourceVersion) {
-    return no(
-      refuse(
-        'Conflict',
-        `${kind} ${name} has the version ${before.meta.resourceVersion}, not ${expectVersion}`,
-        'read it again',
-        {
-          resource_version: before.meta.resourceVersion,
-        },
-      ),
+    return refuse(
+      'Conflict',
+      `${kind} ${name} has the version ${before.meta.resourceVersion}, not ${expectVersion}`,
+      'read it again',
+      {
+        resource_version: before.meta.resourceVersion,
+      },
     );
   }
   if (before.kind === 'Partition') {
     const refusal = lockedRefusal(draft, name, 'metadata.name');
     if (refusal !== undefined) {
-      return no(refusal);
+      return refusal;
     }
   } else if (isActive(before) && !canEndNow(before)) {
     const after: Assignment = { ...before, status: { ...before.status, aborting: true } };
     if (!before.status.aborting) {
       draft.put(after);
     }
-    return { type: 'ok', outcome: 'ending', before, after };
+    return { outcome: 'ending', before, after };
   }
   draft.delete(kind, name);
-  return { type: 'ok', outcome: 'deleted', before, after: undefined };
+  return { outcome: 'deleted', before, after: undefined };
 }

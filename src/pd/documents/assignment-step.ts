@@ -1,5 +1,6 @@
 /** Code shared by the phases of all Assignments: the description of a step, conditions, and the remaining proxy time. */
 import type { StoreId } from '../../base/ids.ts';
+import { withSpec } from './admission.ts';
 import type { Facts } from './facts.ts';
 import { type OperatorRequest, condition } from './partition-phase.ts';
 import {
@@ -87,15 +88,6 @@ function restOf({ tries }: AssignmentStatus, facts: Facts): Condition | undefine
     : undefined;
 }
 
-/** Returns the conditions that remain until the Assignment is removed. */
-function lasting({ status }: Assignment): Condition[] {
-  const conditions: Condition[] = [];
-  if (status.aborting) {
-    conditions.push(condition('Aborting', 'it was deleted and stops after its current step'));
-  }
-  return conditions;
-}
-
 /** Keeps the Assignment in its phase: records what it waits for, or requests an operator unless it is backing off or stalled. */
 export function stay(
   assignment: Assignment,
@@ -105,10 +97,13 @@ export function stay(
 ): AssignmentStep {
   const rest = operatorRequest === undefined ? undefined : (restOf(assignment.status, facts) ?? blocked);
   const isResting = rest !== undefined && rest !== blocked;
-  const all = [...lasting(assignment), ...conditions, ...(rest === undefined ? [] : [rest])];
+  // This condition remains until the Assignment is removed.
+  const aborting = assignment.status.aborting
+    ? [condition('Aborting', 'it was deleted and stops after its current step')]
+    : [];
+  const all = [...aborting, ...conditions, ...(rest === undefined ? [] : [rest])];
   if (!conditionsEqual(all, assignment.status.conditions)) {
-    const written = change(assignment, { conditions: all });
-    return written;
+    return change(assignment, { conditions: all });
   }
   return isResting ? NOTHING : { ...NOTHING, operatorRequest };
 }
@@ -126,8 +121,6 @@ export function savesRemaining(status: AssignmentStatus, now: number, thresholdM
 
 /** Returns the Partition with a new spec. */
 export const respecified = (partition: Partition, spec: PartitionSpec, ready: boolean): Partition => ({
-  ...partition,
-  spec,
-  meta: { ...partition.meta, generation: partition.meta.generation + 1 },
+  ...withSpec(partition, spec),
   status: { ...partition.status, ready, conditions: [] },
 });

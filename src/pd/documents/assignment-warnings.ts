@@ -5,7 +5,7 @@ import type { EvacuationView } from './evacuation.ts';
 import { chooseMergeTarget } from './merge-phase.ts';
 import type { AssignmentSpec } from './resource.ts';
 import type { ResourceView } from './resource-store.ts';
-import { sortedParts } from './admission.ts';
+import { rangeOfParts, sortedParts } from './admission.ts';
 
 export function assignmentWarnings(
   spec: AssignmentSpec,
@@ -16,8 +16,8 @@ export function assignmentWarnings(
     return [];
   }
   const parts = spec.type === 'InWorkerMerge' ? sortedParts(view, spec) : [view.partition(spec.partition)];
-  const [first, last] = [parts?.[0], parts?.at(-1)];
-  const regions = first && last && facts.regionsIn({ start: first.spec.range.start, end: last.spec.range.end });
+  const range = rangeOfParts(parts);
+  const regions = range && facts.regionsIn(range);
   if (parts === undefined || regions === undefined) {
     return [];
   }

@@ -13,31 +13,23 @@ import {
   settingOf,
 } from '../settings.ts';
 import type { Result } from '../schedule/verdict.ts';
-import { DocumentError, envelopeOf, fail, headOf, isAbsent, isFields, reading, textOf } from './fields.ts';
+import { fail, isAbsent, isFields, type ParsedHead, partsOf, reading, textOf } from './fields.ts';
 
 /** The name of the only Config. */
 export const CONFIG_NAME = 'placement';
 
-export interface ParsedConfig {
-  /** If set, the document is refused unless the settings still have this version. */
-  readonly resourceVersion: number | undefined;
+export interface ParsedConfig extends ParsedHead {
   readonly values: RunTimeSettings['values'];
-  readonly warnings: readonly string[];
 }
 
 export const parseConfigDocument = (document: unknown): Result<ParsedConfig> => reading(() => parse(document));
 
 function parse(document: unknown): ParsedConfig {
-  const warnings: string[] = [];
-  const fields = envelopeOf(document);
-  const head = headOf(fields, warnings);
-  if (textOf(head.name, 'metadata.name') !== CONFIG_NAME) {
-    fail('metadata.name', `is not ${CONFIG_NAME}`, `there is only one Config: name it ${CONFIG_NAME}`);
-  }
-  if (head.uid !== undefined) {
-    fail('metadata.uid', 'does not belong to a Config', 'omit it');
-  }
-  const { spec } = fields;
+  const { spec, resourceVersion, warnings } = partsOf(document, 'Config', (name) => {
+    if (textOf(name, 'metadata.name') !== CONFIG_NAME) {
+      fail('metadata.name', `is not ${CONFIG_NAME}`, `there is only one Config: name it ${CONFIG_NAME}`);
+    }
+  });
   if (!isFields(spec)) {
     fail('spec', isAbsent(spec) ? 'is missing' : 'must be an object', 'write the settings below it, or {} for none');
   }
@@ -55,13 +47,9 @@ function parse(document: unknown): ParsedConfig {
     if (isAbsent(value)) {
       fail(path, 'has no value', 'write a value, or omit the setting to use the configuration file');
     }
-    const read = parseValue(setting, value, path);
-    if (read.type === 'refused') {
-      throw new DocumentError(read.refusal);
-    }
-    values.set(name, read.value);
+    values.set(name, parseValue(setting, value, path));
   }
-  return { resourceVersion: head.resourceVersion, values, warnings };
+  return { resourceVersion, values, warnings };
 }
 
 /** Returns a hint that lists the settings that share a word with the unknown name, or all settings if none does. */

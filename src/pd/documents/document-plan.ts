@@ -7,13 +7,7 @@ import type { Cluster } from '../cluster/cluster.ts';
 import type { Author } from '../cluster/events.ts';
 import type { PlacementConfig } from '../defaults.ts';
 import { type RunTimeSettings, type SettingsChange, effectiveSettings, relationRefusal } from '../settings.ts';
-import {
-  DEFAULT_RULE_NAME,
-  type PlacementRule,
-  defaultRule,
-  ruleName,
-  rulesEqual,
-} from '../schedule/placement/rule.ts';
+import { type PlacementRule, ruleName, rulesEqual } from '../schedule/placement/rule.ts';
 import {
   type RuleChange,
   type RulePlanView,
@@ -36,7 +30,7 @@ import {
   streamDocument,
   streamNotFound,
 } from '../stream/stream-plan.ts';
-import { conflict, unreadable } from './document-refusals.ts';
+import { conflict, refusedResult, skipped, unreadable } from './document-refusals.ts';
 import { isFields } from './fields.ts';
 import { DOCUMENT_KINDS, type DocumentKind, type Resource } from './resource.ts';
 import { type DocumentResult, type Resources, refusalOfCount, resourceNotFound } from './resources.ts';
@@ -100,48 +94,29 @@ export function planDocuments(view: DocumentsView, documents: readonly unknown[]
   }
   const [configs, rules, schedulers] = [of('Config'), of('PlacementRule'), of('Scheduler')];
   const results = new Map<number, AnyResult>();
-  const take = (indexes: readonly number[], made: readonly AnyResult[]): void =>
-    indexes.forEach((index, i) => results.set(index, made[i] as AnyResult));
+  /** Plans the documents at these positions of the request, and records their results. */
+  const planAt = <Plan extends Pick<DocumentsPlan, 'results'>>(
+    indexes: readonly number[],
+    plan: (some: readonly unknown[]) => Plan,
+  ): Plan => {
+    const made = plan(indexes.map((i) => documents[i]));
+    indexes.forEach((index, i) => results.set(index, made.results[i] as AnyResult));
+    return made;
+  };
 
-  const settings = planConfigs(
-    view,
-    configs.map((i) => documents[i]),
-  );
-  take(configs, settings.results);
+  const settings = planAt(configs, (some) => planConfigs(view, some));
   const { config } = effectiveSettings(view.cluster.baseConfig, settings.values);
-  const ruled = planRules(
-    view,
-    config,
-    rules.map((i) => documents[i]),
-  );
-  take(rules, ruled.results);
-  const scheduled = planSchedulers(
-    view,
-    schedulers.map((i) => documents[i]),
-  );
-  take(schedulers, scheduled.results);
-  const streamed = planStreams(
-    view,
-    of('Stream').map((i) => documents[i]),
-  );
-  take(of('Stream'), streamed.results);
-  const access = planAccess(
-    view,
-    ofAccess.map((i) => documents[i]),
-  );
-  take(ofAccess, access.results);
+  const ruled = planAt(rules, (some) => planRules(view, config, some));
+  const scheduled = planAt(schedulers, (some) => planSchedulers(view, some));
+  const streamed = planAt(of('Stream'), (some) => planStreams(view, some));
+  const access = planAt(ofAccess, (some) => planAccess(view, some));
   const last = rules.at(-1) ?? configs.at(-1);
   const isSound = [...results.values()].every((result) => result.refusal === undefined);
   if (ruled.problem !== undefined && last !== undefined && isSound) {
-    results.set(last, refusedAs(results.get(last) as AnyResult, ruled.problem));
+    results.set(last, refusedResult(results.get(last) as AnyResult, ruled.problem));
   }
   const others = documents.flatMap((_, i) => (results.has(i) ? [] : [i]));
-  const planned = view.resources.planApply(
-    others.map((i) => documents[i]),
-    view.author,
-    ruled.set,
-  );
-  take(others, planned.results);
+  const planned = planAt(others, (some) => view.resources.planApply(some, view.author, ruled.set));
 
   const inOrder = documents.map((_, i) => results.get(i) as AnyResult);
   const refusal = inOrder.find((result) => result.refusal !== undefined)?.refusal;
@@ -161,17 +136,6 @@ export function planDocuments(view: DocumentsView, documents: readonly unknown[]
     },
   };
 }
-
-const refusedAs = (result: AnyResult, refusal: Refusal): AnyResult => ({
-  ...result,
-  outcome: 'refused',
-  refusal,
-  before: undefined,
-  after: undefined,
-});
-
-const skipped = (result: AnyResult): AnyResult =>
-  result.refusal === undefined ? { ...result, outcome: 'skipped', after: result.before } : result;
 
 // ---------------------------------------------------------------------------------------------------------- settings
 
@@ -443,7 +407,7 @@ export function planDeleteDocument(
 
 const refusedDelete = (kind: DocumentKind, name: string, refusal: Refusal): DocumentsPlan => ({
   refusal,
-  results: [{ kind, name, outcome: 'refused', refusal, warnings: [], before: undefined, after: undefined }],
+  results: [refusedResult({ kind, name }, refusal)],
   changes: {},
 });
 
@@ -542,9 +506,7 @@ export function listDocuments(view: DocumentsView, kind: string, name: string): 
 }
 
 function listRules({ cluster }: DocumentsView, text: string): readonly AnyDocument[] | Refusal {
-  const { rules } = cluster.rules;
-  const isReplaced = cluster.rules.get(DEFAULT_RULE_NAME.group, DEFAULT_RULE_NAME.id) !== undefined;
-  const all = isReplaced ? rules : [defaultRule(cluster.config.maxReplicas), ...rules];
+  const all = cluster.rules.withDefault;
   const name = text === '' ? undefined : parseRuleName(text);
   const found = all.filter((rule) => text === '' || (name !== undefined && ruleName(rule) === ruleName(name)));
   return text !== '' && found.length === 0

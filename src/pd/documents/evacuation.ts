@@ -7,7 +7,7 @@ import type { Cluster } from '../cluster/cluster.ts';
 import { type RegionInfo, isPending, peerOn } from '../cluster/region-info.ts';
 import { type Cost, accepts, movedRoles, relocationCosts } from '../schedule/filter/relocation.ts';
 import { checkLeaderTarget } from '../schedule/filter/store-filter.ts';
-import type { ClusterFacts } from './facts.ts';
+import type { Facts } from './facts.ts';
 import { type Partition, primaryOf } from './resource.ts';
 import { type ResourceStore, servingPartitions } from './resource-store.ts';
 
@@ -20,7 +20,7 @@ const MOVES_MAX = 4;
 export interface EvacuationView {
   readonly store: ResourceStore;
   readonly cluster: Cluster;
-  readonly facts: ClusterFacts;
+  readonly facts: Facts;
   readonly nowMs: number;
 }
 

@@ -16,35 +16,11 @@ import type { Operator } from '../schedule/operator/operator.ts';
 /** The label of a store that names its pod. */
 export const POD_LABEL = 'name';
 
-export interface Facts {
-  readonly config: PlacementConfig;
-  readonly wallMs: number;
-  readonly pods: readonly string[];
-  /** Returns the regions that overlap the range, in key order; undefined while a part of the range is in no known region. */
-  regionsIn(range: KeyRange): readonly RegionInfo[] | undefined;
-  regionAt(key: Uint8Array): RegionInfo | undefined;
-  storeOfPod(pod: string): StoreId | undefined;
-  podOfStore(store: StoreId): string | undefined;
-  /** Whether the store is up, has reported recently, and is not paused. */
-  isUsable(store: StoreId): boolean;
-  /** Whether an administrator has paused the store. */
-  isPaused(store: StoreId): boolean;
-  /** Whether the store is being drained and is still reachable. */
-  isLeaving(store: StoreId): boolean;
-  /** How a pod was lost, if it was. A paused pod is expected to return. */
-  lossOf(pod: string): 'removed' | 'down' | undefined;
-  runningOn(info: RegionInfo): Operator | undefined;
-  /** Ranks the stores of the region as the destination of a merge. */
-  safetyOf(info: RegionInfo): number;
-  /** Whether another store could take the replica that is on `store`. */
-  hasSpareStore(info: RegionInfo, store: StoreId): boolean;
-}
-
 export function podNameOf(labels: readonly { readonly key: string; readonly value: string }[]): string | undefined {
   return labels.find((label) => label.key.toLowerCase() === POD_LABEL)?.value;
 }
 
-export class ClusterFacts implements Facts {
+export class Facts {
   readonly wallMs: number;
   readonly #cluster: Cluster;
   readonly #controller: OperatorController;
@@ -81,6 +57,7 @@ export class ClusterFacts implements Facts {
     return [...this.#stores.keys()].sort();
   }
 
+  /** Returns the regions that overlap the range, in key order; undefined while a part of the range is in no known region. */
   regionsIn(range: KeyRange): readonly RegionInfo[] | undefined {
     const found = this.#cluster.tree.overlaps(range);
     let at: Uint8Array | undefined;
@@ -105,14 +82,17 @@ export class ClusterFacts implements Facts {
     return this.#pods.get(store);
   }
 
+  /** Whether the store is up, has reported recently, and is not paused. */
   isUsable(store: StoreId): boolean {
     return this.#cluster.isUsable(store, this.#monoMs) && !this.isPaused(store);
   }
 
+  /** Whether an administrator has paused the store. */
   isPaused(store: StoreId): boolean {
     return isPaused(this.#cluster.store(store));
   }
 
+  /** Whether the store is being drained and is still reachable. */
   isLeaving(store: StoreId): boolean {
     return (
       this.#cluster.store(store)?.record.store.state === 'offline' &&
@@ -120,6 +100,7 @@ export class ClusterFacts implements Facts {
     );
   }
 
+  /** How a pod was lost, if it was. A paused pod is expected to return. */
   lossOf(pod: string): 'removed' | 'down' | undefined {
     const store = this.storeOfPod(pod);
     // A name that no store has, not even a removed one, may be passing from one store to another.
@@ -138,6 +119,7 @@ export class ClusterFacts implements Facts {
     return this.#controller.runningOn(info.region.id);
   }
 
+  /** Ranks the stores of the region as the destination of a merge. */
   safetyOf(info: RegionInfo): number {
     return this.#cluster.isFullyReplicated(info) && !isInJointState(info.region) ? safetyOf(this.#cluster, info) : 0;
   }
@@ -145,10 +127,6 @@ export class ClusterFacts implements Facts {
   /** The store that would take the replica that is on `store`. */
   spareStore(info: RegionInfo, store: StoreId): Result<StoreId> {
     return chooseTarget(this.#cluster, info, findPeerOnStore(info.region, store), this.#monoMs, () => true);
-  }
-
-  hasSpareStore(info: RegionInfo, store: StoreId): boolean {
-    return this.spareStore(info, store).type === 'ok';
   }
 
   sizeOf(range: KeyRange): number {

@@ -185,6 +185,29 @@ export function headOf(fields: Fields, warnings: string[]): DocumentHead {
   };
 }
 
+/** What the documents that configure PD have in common after they were parsed. */
+export interface ParsedHead {
+  /** If set, the document is refused unless the stored one still has this version. */
+  readonly resourceVersion: number | undefined;
+  readonly warnings: readonly string[];
+}
+
+/** Reads a document of a kind that has no uid, except for its spec, which is returned as it was written. */
+export function partsOf<Name>(
+  document: unknown,
+  kind: string,
+  readName: (name: unknown) => Name,
+): ParsedHead & { readonly name: Name; readonly spec: unknown } {
+  const warnings: string[] = [];
+  const fields = envelopeOf(document);
+  const head = headOf(fields, warnings);
+  const name = readName(head.name);
+  if (head.uid !== undefined) {
+    fail('metadata.uid', `does not belong to a ${kind}`, 'omit it');
+  }
+  return { name, resourceVersion: head.resourceVersion, warnings, spec: fields['spec'] };
+}
+
 /** Runs a reader and converts a thrown {@link DocumentError} into a refused result. */
 export function reading<T>(read: () => T): Result<T> {
   try {

@@ -4,14 +4,13 @@
  * the target. Whether a part has been merged is derived only from the target's range, never from stored state.
  */
 import type { StoreId } from '../../base/ids.ts';
-import { type KeyRange, compareEnds, formatRange, rangeCovers, rangesEqual } from '../../base/key-range.ts';
-import { compareBytes } from '../../base/bytes.ts';
+import { formatRange, isLeftNeighbour, rangeCovers, rangesEqual } from '../../base/key-range.ts';
 import { planGroup } from '../../meta/merge-plan.ts';
 import { isInJointState } from '../../meta/region.ts';
 import { type RegionInfo, peerOn, toPlanRegion } from '../cluster/region-info.ts';
 import { rolesOf } from '../schedule/filter/relocation.ts';
 import { isAligned } from '../schedule/operator/merge-pair.ts';
-import { gapsBetween, mergedNameOf, newPartition, sortedParts } from './admission.ts';
+import { gapsBetween, mergedNameOf, newPartition, rangeOfParts, sortedParts } from './admission.ts';
 import {
   type AssignmentStep,
   NOTHING,
@@ -24,10 +23,11 @@ import {
   stay,
 } from './assignment-step.ts';
 import type { Facts } from './facts.ts';
-import { type OperatorRequest, condition } from './partition-phase.ts';
+import { condition, isSameRange, type OperatorRequest } from './partition-phase.ts';
 import {
   type Assignment,
   type Condition,
+  type ConditionType,
   type MergePlan,
   type MergeSpec,
   type Partition,
@@ -71,18 +71,15 @@ const absorbed = (plan: MergePlan): Condition[] =>
 function begin(assignment: Assignment, spec: MergeSpec, context: StepContext): AssignmentStep {
   const { view, facts, newUid } = context;
   const parts = sortedParts(view, spec);
-  const [first, last] = [parts?.[0], parts?.at(-1)];
-  if (parts === undefined || first === undefined || last === undefined) {
+  const range = rangeOfParts(parts);
+  if (parts === undefined || range === undefined) {
     return stay(assignment, context, [condition('WaitingForRegions', 'a part no longer exists')]);
   }
-  const waiting = parts.find(
-    (part) => !part.status.ready || !rangesEqual(regionOf(part, facts)?.region.range ?? NO_RANGE, part.spec.range),
-  );
+  const waiting = parts.find((part) => !part.status.ready || !isSameRange(regionOf(part, facts), part.spec.range));
   if (waiting !== undefined) {
     const text = `Partition ${waiting.meta.name} does not have its own region yet`;
     return stay(assignment, context, [condition('WaitingForRegions', text)]);
   }
-  const range: KeyRange = { start: first.spec.range.start, end: last.spec.range.end };
   const regions = facts.regionsIn(range);
   if (regions === undefined || regions.some((info) => info.leader === undefined)) {
     const text = `some regions of ${formatRange(range)} are unknown or have no leader`;
@@ -121,8 +118,6 @@ function begin(assignment: Assignment, spec: MergeSpec, context: StepContext): A
     { puts: [merged] },
   );
 }
-
-const NO_RANGE: KeyRange = { start: new Uint8Array([0]), end: new Uint8Array([0]) };
 
 const regionOf = (part: Partition, facts: Facts): RegionInfo | undefined => facts.regionAt(part.spec.range.start);
 
@@ -178,43 +173,31 @@ const isSent = (info: RegionInfo, facts: Facts): boolean => {
 
 // ------------------------------------------------------------------------------------------------------------ loading
 
-/** What prevents the regions from being merged in sequence. If nothing does, there are no conditions and no requested operator. */
-interface Alignment {
-  readonly aligned: boolean;
+/** What prevents the regions from being merged in sequence. */
+interface Obstacle {
   readonly conditions: readonly Condition[];
-  readonly operatorRequest: OperatorRequest | undefined;
+  readonly operatorRequest?: OperatorRequest;
 }
 
-function align(plan: MergePlan, seen: Seen, facts: Facts): Alignment {
-  const wait = (type: 'WaitingForRegions' | 'NotCaughtUp' | 'Unhealthy', message: string): Alignment => ({
-    aligned: false,
-    conditions: [condition(type, message)],
-    operatorRequest: undefined,
-  });
+const waitFor = (type: ConditionType, message: string): Obstacle => ({ conditions: [condition(type, message)] });
+
+/** Returns undefined if all regions are aligned. */
+function align(plan: MergePlan, seen: Seen, facts: Facts): Obstacle | undefined {
   const podStore = facts.storeOfPod(plan.pod);
   const target = alignOne(seen.target, undefined, podStore, facts);
   if (target !== undefined) {
-    return 'operatorRequest' in target
-      ? { aligned: false, conditions: [], operatorRequest: target.operatorRequest }
-      : wait(target.type, target.message);
+    return target;
   }
-  let waiting: Problem | undefined;
+  let waiting: Obstacle | undefined;
   for (const source of seen.others) {
-    const problem = alignOne(source, seen.target, podStore, facts);
-    if (problem !== undefined && 'operatorRequest' in problem) {
+    const obstacle = alignOne(source, seen.target, podStore, facts);
+    if (obstacle?.operatorRequest !== undefined) {
       // The other regions are aligned concurrently: each tick starts one more operator.
-      return { aligned: false, conditions: [], operatorRequest: problem.operatorRequest };
+      return obstacle;
     }
-    waiting ??= problem;
+    waiting ??= obstacle;
   }
-  return waiting === undefined
-    ? { aligned: true, conditions: [], operatorRequest: undefined }
-    : wait(waiting.type, waiting.message);
-}
-
-interface Problem {
-  readonly type: 'WaitingForRegions' | 'NotCaughtUp' | 'Unhealthy';
-  readonly message: string;
+  return waiting;
 }
 
 /** Checks that a region is healthy, is on the target's stores with the same roles, and has its leader on the common pod. */
@@ -223,49 +206,40 @@ function alignOne(
   target: RegionInfo | undefined,
   podStore: StoreId | undefined,
   facts: Facts,
-): Problem | { readonly operatorRequest: OperatorRequest } | undefined {
+): Obstacle | undefined {
   const { id } = info.region;
   if (info.leader === undefined || info.reportedAtMs === undefined) {
-    return { type: 'WaitingForRegions', message: `region ${id} has no known leader` };
+    return waitFor('WaitingForRegions', `region ${id} has no known leader`);
   }
   const [down] = info.downPeers;
   if (down !== undefined) {
-    return { type: 'Unhealthy', message: `the replica of region ${id} on store ${down.peer.storeId} is down` };
+    return waitFor('Unhealthy', `the replica of region ${id} on store ${down.peer.storeId} is down`);
   }
   const silent = info.region.peers.find((peer) => !facts.isUsable(peer.storeId));
   if (silent !== undefined) {
-    return {
-      type: 'Unhealthy',
-      message: `store ${silent.storeId}, which has a replica of region ${id}, is unreachable`,
-    };
+    return waitFor('Unhealthy', `store  ${silent.storeId}, which has a replica of region ${id}, is unreachable`);
   }
   const [pending] = info.pendingPeers;
   if (pending !== undefined) {
-    return { type: 'NotCaughtUp', message: `the replica of region ${id} on store ${pending.storeId} is catching up` };
+    return waitFor('NotCaughtUp', `the replica of region ${id} on store ${pending.storeId} is catching up`);
   }
   if (facts.runningOn(info) !== undefined || info.merging || isInJointState(info.region)) {
-    return { type: 'NotCaughtUp', message: `region ${id} is being moved into place` };
+    return waitFor('NotCaughtUp', `region ${id} is being moved into place`);
   }
   if (target !== undefined && !isAligned(info.region, target.region)) {
-    return {
-      operatorRequest: {
-        type: 'reshape',
-        region: info,
-        wanted: rolesOf(target),
-        brief: `move region ${id} to the stores of region ${target.region.id}`,
-      },
-    };
+    const brief = `move region ${id} to the stores of region ${target.region.id}`;
+    return { conditions: [], operatorRequest: { type: 'reshape', region: info, wanted: rolesOf(target), brief } };
   }
   if (podStore !== undefined && info.leader.storeId !== podStore && peerOn(info, podStore)?.role === 'voter') {
-    return { operatorRequest: { type: 'transfer', region: info, to: podStore } };
+    return { conditions: [], operatorRequest: { type: 'transfer', region: info, to: podStore } };
   }
   return undefined;
 }
 
 function load(assignment: Assignment, plan: MergePlan, seen: Seen, context: StepContext): AssignmentStep {
   const { facts } = context;
-  const alignment = align(plan, seen, facts);
-  if (seen.hasBegun || seen.others.length === 0 || alignment.aligned) {
+  const obstacle = align(plan, seen, facts);
+  if (seen.hasBegun || seen.others.length === 0 || obstacle === undefined) {
     // Requests for the target's own old route may be redirected as well.
     const regions = [...seen.others, seen.target].map((info) => info.region.id);
     const known = [...new Set([...plan.regions, ...regions])];
@@ -276,7 +250,7 @@ function load(assignment: Assignment, plan: MergePlan, seen: Seen, context: Step
       conditions: absorbed(plan),
     });
   }
-  return stay(assignment, context, [...absorbed(plan), ...alignment.conditions], alignment.operatorRequest);
+  return stay(assignment, context, [...absorbed(plan), ...obstacle.conditions], obstacle.operatorRequest);
 }
 
 // ---------------------------------------------------------------------------------------------------------- following
@@ -343,16 +317,16 @@ function follow(
     return stay(assignment, context, absorbed(plan));
   }
   const next = nextSource(seen, plan);
-  const alignment = align(plan, { ...seen, others: seen.hasBegun && next !== undefined ? [next] : seen.others }, facts);
-  if (!seen.hasBegun && !alignment.aligned) {
+  const obstacle = align(plan, { ...seen, others: seen.hasBegun && next !== undefined ? [next] : seen.others }, facts);
+  if (!seen.hasBegun && obstacle !== undefined) {
     return change(assignment, {
       phase: 'loading',
       main: 'loading',
-      conditions: [...absorbed(plan), ...alignment.conditions],
+      conditions: [...absorbed(plan), ...obstacle.conditions],
     });
   }
-  if (!alignment.aligned) {
-    return stay(assignment, context, [...absorbed(plan), ...alignment.conditions], alignment.operatorRequest);
+  if (obstacle !== undefined) {
+    return stay(assignment, context, [...absorbed(plan), ...obstacle.conditions], obstacle.operatorRequest);
   }
   return next === undefined
     ? stay(assignment, context, absorbed(plan))
@@ -366,19 +340,11 @@ const served = (merged: Partition, pod: string): Partition =>
 /** Returns the smaller of the target's two neighbors. A gap is always merged before the part on its far side. */
 function nextSource(seen: Seen, plan: MergePlan): RegionInfo | undefined {
   const { range } = seen.target.region;
-  const left = seen.others.find(
-    ({ region }) => region.range.end.length > 0 && compareBytes(region.range.end, range.start) === 0,
-  );
-  const right =
-    range.end.length === 0
-      ? undefined
-      : seen.others.find(({ region }) => compareBytes(region.range.start, range.end) === 0);
-  const inside = [left, right].filter(
-    (info): info is RegionInfo =>
-      info !== undefined &&
-      compareBytes(plan.range.start, info.region.range.start) <= 0 &&
-      compareEnds(info.region.range.end, plan.range.end) <= 0,
-  );
+  const left = seen.others.find(({ region }) => isLeftNeighbour(region.range, range));
+  const right = seen.others.find(({ region }) => isLeftNeighbour(range, region.range));
+  const inside = [left, right]
+    .filter((info) => info !== undefined)
+    .filter(({ region }) => rangeCovers(plan.range, region.range));
   return inside.toSorted((a, b) => a.sizeBytes - b.sizeBytes)[0];
 }
 

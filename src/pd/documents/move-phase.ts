@@ -51,10 +51,13 @@ const pair = (from: string, to: string): readonly (readonly [string, string])[] 
   ['toPod', to],
 ];
 
+const waitFor = (assignment: Assignment, context: StepContext, text: string): AssignmentStep =>
+  stay(assignment, context, [condition('WaitingForRegions', text)]);
+
 export function stepMove(assignment: Assignment, spec: MoveSpec, context: StepContext): AssignmentStep {
   const partition = context.view.partition(spec.partition);
   if (partition === undefined) {
-    return stay(assignment, context, [condition('WaitingForRegions', `Partition ${spec.partition} is not known`)]);
+    return waitFor(assignment, context, `Partition ${spec.partition}  is not known`);
   }
   const others = partition.spec.pods.filter(({ name }) => name !== spec.from && name !== spec.to);
   const following: PodAssignment[] = [
@@ -94,9 +97,7 @@ export function stepMove(assignment: Assignment, spec: MoveSpec, context: StepCo
   switch (phase) {
     case '': {
       if (!partition.status.ready) {
-        return stay(assignment, context, [
-          condition('WaitingForRegions', `Partition ${spec.partition} is not served by ${spec.from} yet`),
-        ]);
+        return waitFor(assignment, context, `Partition ${spec.partition}  is not served by ${spec.from} yet`);
       }
       const status = { phase: 'loading', parts: pair('primary', 'loading'), conditions: [] } as const;
       return change(assignment, status, { puts: [withPods(partition, following)] });
@@ -161,10 +162,9 @@ function endMove(
 export function stepNew(assignment: Assignment, spec: NewSpec, context: StepContext): AssignmentStep {
   const partition = context.view.partition(spec.partition);
   if (partition === undefined) {
-    return stay(assignment, context, [condition('WaitingForRegions', `Partition ${spec.partition} is not known`)]);
+    return waitFor(assignment, context, `Partition ${spec.partition}  is not known`);
   }
-  const primary = partition.spec.pods.find(({ type }) => type === 'primary')?.name;
-  if (primary !== spec.primary) {
+  if (primaryOf(partition.spec) !== spec.primary) {
     const pods: PodAssignment[] = [
       { name: spec.primary, type: 'primary' },
       ...partition.spec.pods.filter(({ name, type }) => type !== 'primary' && name !== spec.primary),
@@ -179,12 +179,14 @@ export function stepNew(assignment: Assignment, spec: NewSpec, context: StepCont
 
 // -------------------------------------------------------------------------------------------------------------- split
 
+const partsIn = (names: readonly string[], state: string): [string, string][] => names.map((name) => [name, state]);
+
 export function stepSplit(assignment: Assignment, spec: SplitSpec, context: StepContext): AssignmentStep {
   const { view, facts } = context;
   const { status } = assignment;
   const parent = view.partition(spec.partition);
   if (parent === undefined) {
-    return stay(assignment, context, [condition('WaitingForRegions', `Partition ${spec.partition} is not known`)]);
+    return waitFor(assignment, context, `Partition ${spec.partition}  is not known`);
   }
   const { range } = parent.spec;
   const region = facts.regionAt(range.start);
@@ -192,9 +194,7 @@ export function stepSplit(assignment: Assignment, spec: SplitSpec, context: Step
   if (plan === undefined) {
     return parent.status.ready && isSameRange(region, range)
       ? beginSplit(assignment, spec, parent, context)
-      : stay(assignment, context, [
-          condition('WaitingForRegions', `Partition ${spec.partition} does not have its own region yet`),
-        ]);
+      : waitFor(assignment, context, `Partition ${spec.partition}  does not have its own region yet`);
   }
   const left = { start: range.start, end: spec.splitKey };
   const right = { start: spec.splitKey, end: range.end };
@@ -219,11 +219,7 @@ export function stepSplit(assignment: Assignment, spec: SplitSpec, context: Step
       facts.runningOn(region) === undefined &&
       !isInJointState(region.region);
     return isReady && isSameRange(region, range)
-      ? change(assignment, {
-          phase: 'following',
-          parts: plan.names.map((name) => [name, 'following'] as const),
-          conditions: [],
-        })
+      ? change(assignment, { phase: 'following', parts: partsIn(plan.names, 'following'), conditions: [] })
       : stay(
           assignment,
           context,
@@ -271,7 +267,7 @@ function beginSplit(assignment: Assignment, spec: SplitSpec, parent: Partition, 
     {
       phase: 'loading',
       main: 'primary',
-      parts: names.map((name) => [name, 'loading'] as const),
+      parts: partsIn(names, 'loading'),
       split: { range, names },
       conditions: [],
     },
@@ -286,18 +282,14 @@ function endSplit(assignment: Assignment, parent: Partition, plan: SplitPlan, { 
     .filter((child): child is Partition => child !== undefined)
     .map((child) => ({ ...child, status: { ...parent.status, ready: parent.status.ready, conditions: [] } }));
   const more = { puts: children, deletes: [parent.meta.name] };
-  return assignment.status.phase === 'following' && !assignment.status.aborting
+  if (assignment.status.aborting) {
+    return remove(assignment, more);
+  }
+  return assignment.status.phase === 'following'
     ? change(
         assignment,
-        {
-          phase: 'completed',
-          main: 'disconnected',
-          parts: plan.names.map((name) => [name, 'primary'] as const),
-          conditions: [],
-        },
+        { phase: 'completed', main: 'disconnected', parts: partsIn(plan.names, 'primary'), conditions: [] },
         more,
       )
-    : assignment.status.aborting
-      ? remove(assignment, more)
-      : change(assignment, { phase: 'following', parts: plan.names.map((name) => [name, 'following'] as const) });
+    : change(assignment, { phase: 'following', parts: partsIn(plan.names, 'following') });
 }

@@ -175,14 +175,8 @@ function stepWords(partition: Partition, region: RegionInfo, facts: Facts): Part
   const store = pod === undefined ? undefined : facts.storeOfPod(pod);
   const isThere = pod === undefined || isLeaderOn(region, store);
   const conditions = pod === undefined ? [] : unhealthy([pod], facts);
-  let operatorRequest: OperatorRequest | undefined;
-  if (store !== undefined && !isThere && conditions.length === 0) {
-    const lead = bringPrimary(region, store, undefined, facts);
-    if (lead.condition !== undefined) {
-      conditions.push(lead.condition);
-    }
-    operatorRequest = lead.operatorRequest;
-  }
+  const mustMove = store !== undefined && !isThere && conditions.length === 0;
+  const plan = mustMove ? bringPrimary(region, store, undefined, facts) : {};
   // A pod that no longer exists serves nothing, regardless of its previous status.
   const pods: PartitionStatus['pods'] =
     pod === undefined || store === undefined
@@ -191,7 +185,10 @@ function stepWords(partition: Partition, region: RegionInfo, facts: Facts): Part
         ? [[pod, 'primary']]
         : status.pods.filter(([name]) => name === pod);
   const ready = isThere || (status.ready && pods.length > 0);
-  return { status: statusOf(status, ready, pods, conditions), operatorRequest };
+  return {
+    status: statusOf(status, ready, pods, plan.conditions ?? conditions),
+    operatorRequest: plan.operatorRequest,
+  };
 }
 
 /** Returns conditions for unhealthy pods, even while an operator runs, because it may wait a long time for one of them. */
@@ -210,9 +207,12 @@ function unhealthy(pods: readonly string[], facts: Facts): Condition[] {
   });
 }
 
-interface Lead {
-  readonly operatorRequest: OperatorRequest | undefined;
-  readonly condition: Condition | undefined;
+/** What a Partition needs next. */
+interface PodPlan {
+  readonly operatorRequest?: OperatorRequest;
+  readonly conditions?: readonly Condition[];
+  /** A leaving pod that keeps its replica but is no longer listed in the status. */
+  readonly kept?: string;
 }
 
 /** Conditions are stored, so this one has only the rates of an abandoned copy, which no longer change. */
@@ -223,21 +223,20 @@ const notCaughtUp = (region: RegionInfo, store: StoreId, subject: string): Condi
  * Makes the replica on `store` the leader. `demoted` is the store whose replica becomes a learner when the new primary takes over
  * its vote. If it is undefined, the current leader keeps or loses its vote, depending on the number of voters.
  */
-function bringPrimary(region: RegionInfo, store: StoreId, demoted: StoreId | undefined, facts: Facts): Lead {
+function bringPrimary(region: RegionInfo, store: StoreId, demoted: StoreId | undefined, facts: Facts): PodPlan {
   const id = region.region.id;
   if (!facts.isUsable(store)) {
-    return { operatorRequest: undefined, condition: condition('Unhealthy', `store ${store} is unreachable`) };
+    return { conditions: [condition('Unhealthy', `store ${store} is unreachable`)] };
   }
   if (isInJointState(region.region) || facts.runningOn(region) !== undefined || region.merging) {
-    return { operatorRequest: undefined, condition: undefined };
+    return {};
   }
   const peer = peerOn(region, store);
   if (peer !== undefined && isPending(region, peer)) {
-    const subject = `the replica of region ${id} on store ${store}`;
-    return { operatorRequest: undefined, condition: notCaughtUp(region, store, subject) };
+    return { conditions: [notCaughtUp(region, store, `the replica of region ${id} on store ${store}`)] };
   }
   if (peer?.role === 'voter') {
-    return { operatorRequest: { type: 'transfer', region, to: store }, condition: undefined };
+    return { operatorRequest: { type: 'transfer', region, to: store } };
   }
   const wanted = rolesOf(region);
   wanted.set(store, 'voter');
@@ -247,10 +246,8 @@ function bringPrimary(region: RegionInfo, store: StoreId, demoted: StoreId | und
   } else if (leaving !== undefined && votersOf(region.region).length >= facts.config.maxReplicas) {
     wanted.delete(leaving);
   }
-  return {
-    operatorRequest: { type: 'reshape', region, wanted, brief: `transfer leader of region ${id} to store ${store}` },
-    condition: undefined,
-  };
+  const brief = `transfer leader of region ${id} to store ${store}`;
+  return { operatorRequest: { type: 'reshape', region, wanted, brief } };
 }
 
 // ------------------------------------------------------------------------------------------------------- assigned pods
@@ -267,9 +264,11 @@ function stepPods(partition: Partition, region: RegionInfo, facts: Facts): Parti
     spec.form === 'pods'
       ? primary !== undefined && now.get(primary) === 'primary'
       : [...now.values()].includes('primary');
+  const names = spec.pods.map(({ name }) => name);
   const plan = planPods(partition, region, before, facts);
   const next = statusOf(status, ready, plan.kept === undefined ? pods : pods.filter(([name]) => name !== plan.kept), [
-    ...plan.conditions,
+    ...unhealthy(names, facts),
+    ...(plan.conditions ?? []),
     ...votingFollowers(partition, region, facts),
   ]);
   return { status: next, operatorRequest: plan.operatorRequest };
@@ -290,27 +289,20 @@ function podsNow(partition: Partition, region: RegionInfo, facts: Facts): (reado
   const primary = primaryOf(spec);
   const isTaken = isLeaderOn(region, primary === undefined ? undefined : facts.storeOfPod(primary));
   const pods = new Map<string, PodStatus>();
-  const put = (pod: string, value: PodStatus | undefined): void => {
-    if (value !== undefined) {
-      pods.set(pod, value);
-    }
-  };
   // Pods stay in the order in which they were added, so that the status is stable from step to step.
-  for (const pod of [...before.keys(), ...spec.pods.map(({ name }) => name)]) {
-    if (pods.has(pod)) {
-      continue;
-    }
+  for (const pod of new Set([...before.keys(), ...spec.pods.map(({ name }) => name)])) {
     const store = facts.storeOfPod(pod);
     const peer = store === undefined ? undefined : peerOn(region, store);
     const entry = spec.pods.find(({ name }) => name === pod);
-    put(pod, entry === undefined ? leavingStatus(peer) : podStatus(entry, peer, before.get(pod), region, isTaken));
+    if (entry !== undefined) {
+      pods.set(pod, podStatus(entry, peer, before.get(pod), region, isTaken));
+    } else if (peer !== undefined) {
+      // A pod that is no longer in the spec is shown until its replica is removed.
+      pods.set(pod, 'unassigning');
+    }
   }
   return [...pods];
 }
-
-/** A pod that is no longer in the spec is shown until its replica is removed. */
-const leavingStatus = (peer: Peer | undefined): PodStatus | undefined =>
-  peer === undefined ? undefined : 'unassigning';
 
 function podStatus(
   entry: PodAssignment,
@@ -323,32 +315,18 @@ function podStatus(
   switch (entry.type) {
     case 'primary':
       // The new primary keeps its previous status until it is the leader. After that, an election does not reset the status.
-      if (isTaken) {
-        return 'primary';
-      }
-      if (before === 'primary' && peer !== undefined) {
+      if (isTaken || (before === 'primary' && peer !== undefined)) {
         return 'primary';
       }
       return before === 'follower' || (before === undefined && holdsData) ? 'follower' : 'starting';
     case 'proxy':
-      return isTaken || before === undefined
-        ? 'proxy'
-        : before === 'primary' || before === 'follower'
-          ? before
-          : 'proxy';
+      return !isTaken && (before === 'primary' || before === 'follower') ? before : 'proxy';
     case 'follower':
       if (before === 'primary' && !isTaken) {
         return 'primary';
       }
       return holdsData && before !== undefined ? 'follower' : 'starting';
   }
-}
-
-interface PodPlan {
-  readonly operatorRequest: OperatorRequest | undefined;
-  readonly conditions: readonly Condition[];
-  /** A leaving pod that keeps its replica but is no longer listed in the status. */
-  readonly kept: string | undefined;
 }
 
 function planPods(
@@ -358,28 +336,17 @@ function planPods(
   facts: Facts,
 ): PodPlan {
   const { spec } = partition;
-  const sick = unhealthy(
-    spec.pods.map(({ name }) => name),
-    facts,
-  );
-  const operatorRequest = (made: OperatorRequest | undefined, ...conditions: readonly Condition[]): PodPlan => ({
-    operatorRequest: made,
-    conditions: [...sick, ...conditions],
-    kept: undefined,
-  });
-  const nothing = operatorRequest(undefined);
   const primary = primaryOf(spec) as string;
   const store = facts.storeOfPod(primary);
   if (store === undefined) {
-    return nothing;
+    return {};
   }
   // If the primary is unusable, the current leader still adds the other pods. Otherwise no pod could ever take over.
   if (!isLeaderOn(region, store) && facts.isUsable(store)) {
-    const plan = planPrimary(partition, region, before, store, facts);
-    return { ...plan, conditions: [...sick, ...plan.conditions] };
+    return planPrimary(partition, region, before, store, facts);
   }
   if (facts.runningOn(region) !== undefined || region.merging) {
-    return nothing;
+    return {};
   }
   const missing = spec.pods.find(
     ({ name, type }) => type === 'follower' && isMissing(region, facts.storeOfPod(name), facts),
@@ -387,12 +354,8 @@ function planPods(
   if (missing !== undefined) {
     const to = facts.storeOfPod(missing.name) as StoreId;
     const wanted = rolesOf(region).set(to, 'learner');
-    return operatorRequest({
-      type: 'reshape',
-      region,
-      wanted,
-      brief: `add follower of region ${region.region.id} on store ${to}`,
-    });
+    const brief = `add follower of region ${region.region.id} on store ${to}`;
+    return { operatorRequest: { type: 'reshape', region, wanted, brief } };
   }
   const slow = spec.pods.find(({ name }) => {
     const on = facts.storeOfPod(name);
@@ -400,10 +363,9 @@ function planPods(
     return peer !== undefined && isPending(region, peer);
   });
   if (slow !== undefined) {
-    return operatorRequest(undefined, notCaughtUp(region, facts.storeOfPod(slow.name) as StoreId, `pod ${slow.name}`));
+    return { conditions: [notCaughtUp(region, facts.storeOfPod(slow.name) as StoreId, `pod ${slow.name}`)] };
   }
-  const plan = planLeaving(partition, region, before, facts);
-  return { ...plan, conditions: [...sick, ...plan.conditions] };
+  return planLeaving(partition, region, before, facts);
 }
 
 const isMissing = (region: RegionInfo, store: StoreId | undefined, facts: Facts): boolean =>
@@ -423,7 +385,7 @@ function planPrimary(
   const isHandover = old !== undefined && old !== primary;
   if (isHandover && before.get(primary) !== 'follower') {
     const text = `pod ${primary} can become primary once it is a follower; it is ${before.get(primary) ?? 'not assigned'}`;
-    return { operatorRequest: undefined, conditions: [condition('NotCaughtUp', text)], kept: undefined };
+    return { conditions: [condition('NotCaughtUp', text)] };
   }
   const oldStore = old === undefined ? undefined : facts.storeOfPod(old);
   const staysAs = spec.pods.find(({ name }) => name === old)?.type;
@@ -431,12 +393,7 @@ function planPrimary(
     isHandover && staysAs !== undefined && oldStore !== undefined && peerOn(region, oldStore)?.role === 'voter'
       ? oldStore
       : undefined;
-  const lead = bringPrimary(region, store, demoted, facts);
-  return {
-    operatorRequest: lead.operatorRequest,
-    conditions: lead.condition === undefined ? [] : [lead.condition],
-    kept: undefined,
-  };
+  return bringPrimary(region, store, demoted, facts);
 }
 
 /** Removes the replica of a pod that was shown as `unassigning`. A voter that is still needed is replaced first. */
@@ -461,7 +418,7 @@ function planLeaving(
       const wanted = rolesOf(region);
       wanted.delete(store);
       const brief = `remove region ${region.region.id} from store ${store}`;
-      return { operatorRequest: { type: 'reshape', region, wanted, brief }, conditions: [], kept: undefined };
+      return { operatorRequest: { type: 'reshape', region, wanted, brief } };
     }
     // A learner left by an administrator or an earlier step is promoted before this voter is removed.
     const learner = region.region.peers.find(
@@ -471,15 +428,15 @@ function planLeaving(
       const wanted = rolesOf(region).set(learner.storeId, 'voter');
       wanted.delete(store);
       const brief = `replace store ${store} of region ${region.region.id} with store ${learner.storeId}`;
-      return { operatorRequest: { type: 'reshape', region, wanted, brief }, conditions: [], kept: undefined };
+      return { operatorRequest: { type: 'reshape', region, wanted, brief } };
     }
-    if (facts.hasSpareStore(region, store)) {
-      return { operatorRequest: { type: 'replace', region, store }, conditions: [], kept: undefined };
+    if (facts.spareStore(region, store).type === 'ok') {
+      return { operatorRequest: { type: 'replace', region, store } };
     }
     const text = `pod ${pod} keeps an ordinary replica of region ${region.region.id}: no other store could take it`;
-    return { operatorRequest: undefined, conditions: [condition('ReplicaKept', text)], kept: pod };
+    return { conditions: [condition('ReplicaKept', text)], kept: pod };
   }
-  return { operatorRequest: undefined, conditions: [], kept: undefined };
+  return {};
 }
 
 export const isSameRange = (info: RegionInfo | undefined, range: KeyRange): boolean =>

@@ -2,6 +2,7 @@
 import { endOfPrefix, equalBytes, fromUtf8, isAmbiguousKeyText, toHex, utf8 } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import { type Fields, encodingOf, fail, fieldsOf, isAbsent, isFields, keyOf } from './fields.ts';
+import type { KeyEncoding } from './resource.ts';
 
 /** Reads `spec.prefix` or `spec.range`. Without them, the document applies to all keys. */
 export function keysOf({ prefix, range }: Fields): KeyRange {
@@ -43,15 +44,19 @@ function refuseEmptyRange(value: unknown): void {
 const failEmpty = (field: string): never =>
   fail(field, 'is empty, so it would not limit the keys', 'if that is intended, omit it');
 
+export const keyText = (key: Uint8Array, encoding: KeyEncoding): string =>
+  encoding === 'hex' ? toHex(key) : fromUtf8(key);
+
+/** Renders a range, omitting unbounded ends. */
+export const boundsShown = ({ start, end }: KeyRange, encoding: KeyEncoding): Fields => ({
+  ...(start.length === 0 ? {} : { start: keyText(start, encoding) }),
+  ...(end.length === 0 ? {} : { end: keyText(end, encoding) }),
+  ...(encoding === 'text' ? {} : { encoding }),
+});
+
 /** Renders the field as a user would write it. */
-export function rangeShown({ start, end }: KeyRange): Fields {
-  const isText = [start, end].every(isPlainText);
-  const shown = (key: Uint8Array): string => (isText ? fromUtf8(key) : toHex(key));
-  const range = {
-    ...(start.length === 0 ? {} : { start: shown(start) }),
-    ...(end.length === 0 ? {} : { end: shown(end) }),
-    ...(isText ? {} : { encoding: 'hex' }),
-  };
+export function rangeShown(keys: KeyRange): Fields {
+  const range = boundsShown(keys, [keys.start, keys.end].every(isPlainText) ? 'text' : 'hex');
   return Object.keys(range).length === 0 ? {} : { range };
 }
 

@@ -17,11 +17,11 @@ import {
   backoffMs,
   change,
 } from './assignment-step.ts';
-import type { ClusterFacts } from './facts.ts';
+import type { Facts } from './facts.ts';
 import { makerOf, stepMerge } from './merge-phase.ts';
 import { stepMove, stepNew, stepSplit } from './move-phase.ts';
 import { type OperatorRequest, condition, stepPartition } from './partition-phase.ts';
-import { type Assignment, type Condition, type Partition, type Resource } from './resource.ts';
+import { type Assignment, type Condition, type Partition, partitionsOf, type Resource } from './resource.ts';
 import { type ResourceChange, ResourceDraft } from './resource-store.ts';
 import type { Resources } from './resources.ts';
 
@@ -118,15 +118,7 @@ export class Reconciler {
     yield* active;
     // Splits and merges lock their Partitions. In a move, the reconciliation of the Partition itself does the work.
     const held = new Set(
-      active.flatMap(({ spec, status }) =>
-        spec.type === 'InWorkerMerge'
-          ? status.merge === undefined
-            ? []
-            : [...spec.partitions, status.merge.mergedName]
-          : spec.type === 'InWorkerSplit' && status.split !== undefined
-            ? [spec.partition, ...status.split.names]
-            : [],
-      ),
+      active.filter(({ status }) => (status.merge ?? status.split) !== undefined).flatMap(partitionsOf),
     );
     const partitions = store.partitions().filter(({ meta }) => !held.has(meta.name));
     const settled = partitions.filter((partition) => isSettled(partition));
@@ -148,7 +140,7 @@ export class Reconciler {
     }
   }
 
-  #step(resource: Resource, facts: ClusterFacts): AssignmentStep {
+  #step(resource: Resource, facts: Facts): AssignmentStep {
     if (resource.kind === 'Partition') {
       const { status, operatorRequest } = stepPartition(resource, facts);
       const blocked = operatorRequest === undefined ? undefined : this.#blockedCondition(resource);
@@ -199,7 +191,7 @@ export class Reconciler {
   }
 
   /** Counts operators of the Assignment that ended since the last one that was counted. */
-  #countEnded(assignment: Assignment, facts: ClusterFacts): AssignmentStep | undefined {
+  #countEnded(assignment: Assignment, facts: Facts): AssignmentStep | undefined {
     const maker = makerOf(assignment);
     const { tries } = assignment.status;
     const ended = this.#controller.history().find((operator) => operator.maker === maker && isCounted(operator));
@@ -219,7 +211,7 @@ export class Reconciler {
 
   // ----------------------------------------------------------------------------------------------- operator requests
 
-  #startOperator(resource: Resource, operatorRequest: OperatorRequest, facts: ClusterFacts): void {
+  #startOperator(resource: Resource, operatorRequest: OperatorRequest, facts: Facts): void {
     const { name, author } = resource.meta;
     const isAutomatic = resource.kind === 'Assignment' && author === undefined && name.startsWith(ASSIGNER_PREFIX);
     const purpose = isAutomatic ? 'merge' : 'request';
@@ -236,7 +228,7 @@ export class Reconciler {
     }
   }
 
-  #submit(operatorRequest: OperatorRequest, maker: Maker, facts: ClusterFacts): Refusal | undefined {
+  #submit(operatorRequest: OperatorRequest, maker: Maker, facts: Facts): Refusal | undefined {
     const made = this.#make(operatorRequest, maker, facts);
     if (made.type === 'refused') {
       return made.refusal;
@@ -244,7 +236,7 @@ export class Reconciler {
     return made.value === undefined ? undefined : this.#controller.submit(made.value);
   }
 
-  #make(operatorRequest: OperatorRequest, maker: Maker, facts: ClusterFacts): Result<OperatorGroup | undefined> {
+  #make(operatorRequest: OperatorRequest, maker: Maker, facts: Facts): Result<OperatorGroup | undefined> {
     switch (operatorRequest.type) {
       case 'split':
         return this.#factory.split(operatorRequest.region, operatorRequest.keys, maker);

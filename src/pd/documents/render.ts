@@ -1,28 +1,16 @@
 /** Renders documents with exactly the fields of docs/operating/documents.md. Further details are reported outside the status. */
-import { fromUtf8, isAmbiguousKeyText, toHex } from '../../base/bytes.ts';
-import type { KeyRange } from '../../base/key-range.ts';
+import { fromUtf8, isAmbiguousKeyText } from '../../base/bytes.ts';
+import { boundsShown, keyText } from './range-field.ts';
 import type { Assignment, AssignmentSpec, KeyEncoding, Partition, PartitionSpec, Resource } from './resource.ts';
 
 type Shown = Readonly<Record<string, unknown>>;
-
-const keyText = (key: Uint8Array, encoding: KeyEncoding): string => (encoding === 'hex' ? toHex(key) : fromUtf8(key));
 
 /** A stored key may be a text that `apply` refuses. */
 const shownEncoding = (stored: KeyEncoding, ...keys: Uint8Array[]): KeyEncoding =>
   keys.some((key) => isAmbiguousKeyText(fromUtf8(key))) ? 'hex' : stored;
 
-/** Renders a range, omitting unbounded ends. */
-function rangeShown(range: KeyRange, stored: KeyEncoding): Shown {
-  const encoding = shownEncoding(stored, range.start, range.end);
-  return {
-    ...(range.start.length === 0 ? {} : { start: keyText(range.start, encoding) }),
-    ...(range.end.length === 0 ? {} : { end: keyText(range.end, encoding) }),
-    ...(encoding === 'text' ? {} : { encoding }),
-  };
-}
-
 export function partitionSpecShown(spec: PartitionSpec): Shown {
-  const range = rangeShown(spec.range, spec.encoding);
+  const range = boundsShown(spec.range, shownEncoding(spec.encoding, spec.range.start, spec.range.end));
   const maintenance = spec.maintenance === undefined ? {} : { maintenance: spec.maintenance };
   if (spec.form === 'pods') {
     return { range, assignedPods: spec.pods.map((pod) => ({ name: pod.name, type: pod.type })), ...maintenance };

@@ -114,9 +114,7 @@ export class ResourceStore extends ResourceView {
   }
 
   override list(kind: ResourceKind): readonly Resource[] {
-    const known = this.#lists.get(kind) ?? super.list(kind);
-    this.#lists.set(kind, known);
-    return known;
+    return this.#lists.getOrInsertComputed(kind, () => super.list(kind));
   }
 
   override activeAssignments(): readonly Assignment[] {
@@ -299,14 +297,9 @@ export class ResourceDraft extends ResourceView {
           deletes.push({ kind: kind as ResourceKind, name });
         }
       } else {
-        puts.push(withVersion(resource, version));
+        puts.push({ ...resource, meta: { ...resource.meta, resourceVersion: version } });
       }
     }
     return { baseVersion: this.#base.version, puts, deletes, version };
   }
-}
-
-function withVersion(resource: Resource, resourceVersion: number): Resource {
-  const meta = { ...resource.meta, resourceVersion };
-  return resource.kind === 'Partition' ? { ...resource, meta } : { ...resource, meta };
 }

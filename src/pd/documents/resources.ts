@@ -21,8 +21,9 @@ import type { RuleSet } from '../schedule/placement/rule-set.ts';
 import { type Refusal, refuse, versionConflict } from '../schedule/verdict.ts';
 import { type Admitted, type Outcome, admitDelete, admitDocument } from './admission.ts';
 import { assignmentWarnings } from './assignment-warnings.ts';
+import { skipped, unreadable } from './document-refusals.ts';
 import { type EvacuationView, successorOf } from './evacuation.ts';
-import { ClusterFacts } from './facts.ts';
+import { Facts } from './facts.ts';
 import { parseDocument } from './parse.ts';
 import {
   type Assignment,
@@ -92,9 +93,9 @@ export class Resources implements RegionClaims {
     this.keptRanges = state.keptRanges;
   }
 
-  facts(): ClusterFacts {
+  facts(): Facts {
     const wallMs = Math.max(0, Math.floor(this.#clock.wallMs()));
-    return new ClusterFacts(this.#cluster, this.#controller, { wallMs, monoMs: this.#clock.monoMs() });
+    return new Facts(this.#cluster, this.#controller, { wallMs, monoMs: this.#clock.monoMs() });
   }
 
   /** Returns a new uid. It includes the version, because a later leadership in this process draws the same random numbers again. */
@@ -120,21 +121,14 @@ export class Resources implements RegionClaims {
       config: facts.config,
       wallMs: facts.wallMs,
       pods: facts.pods,
-      sizeOf: (range: Parameters<ClusterFacts['sizeOf']>[0]) => facts.sizeOf(range),
-      ruleBoundariesIn: (range: Parameters<ClusterFacts['sizeOf']>[0]) => rules.bordersIn(range),
+      sizeOf: (range: Parameters<Facts['sizeOf']>[0]) => facts.sizeOf(range),
+      ruleBoundariesIn: (range: Parameters<Facts['sizeOf']>[0]) => rules.bordersIn(range),
       newUid: () => this.newUid(),
     };
     const results = documents.map((document): DocumentResult => {
       const parsed = parseDocument(document);
       if (parsed.type === 'refused') {
-        return {
-          ...nameLike(document),
-          outcome: 'refused',
-          refusal: parsed.refusal,
-          warnings: [],
-          before: undefined,
-          after: undefined,
-        };
+        return unreadable(document, parsed.refusal);
       }
       const { kind, name, warnings } = parsed.value;
       const result = resultOf(admitDocument(draft, parsed.value, admission));
@@ -148,12 +142,7 @@ export class Resources implements RegionClaims {
   planDelete(kind: string, name: string, expectVersion: number, author?: Author): DocumentPlan {
     const known = RESOURCE_KINDS.find((candidate) => candidate.toLowerCase() === kind.toLowerCase());
     if (known === undefined) {
-      const refusal = refuse(
-        'UnknownKind',
-        `${kind} is not a kind of document`,
-        `kinds are ${RESOURCE_KINDS.join(', ')}`,
-      );
-      return { refusal, results: [], change: undefined };
+      return { refusal: unknownKind(kind), results: [], change: undefined };
     }
     const draft = new ResourceDraft(this.store);
     // A transition that has not been planned yet has changed nothing. The reconciler undoes the others.
@@ -177,24 +166,20 @@ export class Resources implements RegionClaims {
     const before = this.store.assignment(name);
     let admitted: Admitted;
     if (before === undefined) {
-      admitted = { type: 'refused', refusal: resourceNotFound('Assignment', name) };
+      admitted = resourceNotFound('Assignment', name);
     } else if (expectVersion !== 0 && expectVersion !== before.meta.resourceVersion) {
-      const { resourceVersion } = before.meta;
-      admitted = { type: 'refused', refusal: versionConflict(`Assignment ${name}`, resourceVersion, expectVersion) };
+      admitted = versionConflict(`Assignment ${name}`, before.meta.resourceVersion, expectVersion);
     } else if (before.status.tries.failures === 0) {
-      admitted = {
-        type: 'refused',
-        refusal: refuse(
-          'NotStalled',
-          `Assignment ${name} has not failed`,
-          `check it with "ctl describe assignment ${name}"`,
-        ),
-      };
+      admitted = refuse(
+        'NotStalled',
+        `Assignment ${name} has not failed`,
+        `check it with "ctl describe assignment ${name}"`,
+      );
     } else {
       const { lastOperatorId } = before.status.tries;
       const after: Assignment = { ...before, status: { ...before.status, tries: { ...NO_TRIES, lastOperatorId } } };
       draft.put(after);
-      admitted = { type: 'ok', outcome: 'changed', before, after };
+      admitted = { outcome: 'changed', before, after };
     }
     const results = [{ kind: 'Assignment', name, warnings: [], ...resultOf(admitted) }];
     return planOf(authored(results, draft, author), draft);
@@ -204,7 +189,7 @@ export class Resources implements RegionClaims {
   list(kind: string, name: string): Resource[] | Refusal {
     const kinds = RESOURCE_KINDS.filter((known) => kind === '' || known.toLowerCase() === kind.toLowerCase());
     if (kinds.length === 0) {
-      return refuse('UnknownKind', `${kind} is not a kind of document`, `kinds are ${RESOURCE_KINDS.join(', ')}`);
+      return unknownKind(kind);
     }
     const found = kinds
       .flatMap((known) => this.store.list(known))
@@ -426,9 +411,10 @@ export class Resources implements RegionClaims {
     const isLeaderUsable = leader !== undefined && facts.isUsable(leader);
     return (
       isLeaderUsable &&
+      toStore !== leader &&
       this.partitionsOn(info).some(({ spec }) => {
-        const primary = spec.pods.find((pod) => pod.type === 'primary')?.name;
-        return primary !== undefined && facts.storeOfPod(primary) === leader && toStore !== leader;
+        const primary = primaryOf(spec);
+        return primary !== undefined && facts.storeOfPod(primary) === leader;
       })
     );
   }
@@ -443,6 +429,9 @@ export class Resources implements RegionClaims {
   }
 }
 
+const unknownKind = (kind: string): Refusal =>
+  refuse('UnknownKind', `${kind} is not a kind of document`, `kinds are ${RESOURCE_KINDS.join(', ')}`);
+
 export const resourceNotFound = (kind: string, name: string): Refusal =>
   refuse(
     'ResourceNotFound',
@@ -454,9 +443,9 @@ export const resourceNotFound = (kind: string, name: string): Refusal =>
   );
 
 function resultOf(admitted: Admitted): Omit<DocumentResult, 'kind' | 'name' | 'warnings'> {
-  return admitted.type === 'refused'
-    ? { outcome: 'refused', refusal: admitted.refusal, before: undefined, after: undefined }
-    : { outcome: admitted.outcome, refusal: undefined, before: admitted.before, after: admitted.after };
+  return 'code' in admitted
+    ? { outcome: 'refused', refusal: admitted, before: undefined, after: undefined }
+    : { ...admitted, refusal: undefined };
 }
 
 /** Records the author and reason in every document that was changed and still exists. */
@@ -492,24 +481,9 @@ export const refusalOfCount = (count: number): Refusal | undefined =>
       )
     : undefined;
 
-/** Extracts the kind and name, as far as possible, from a document that could not be parsed. */
-export function nameLike(document: unknown): { readonly kind: string; readonly name: string } {
-  const text = (value: unknown): string => (typeof value === 'string' ? value.substring(0, 64) : '');
-  const fields = (value: unknown): Record<string, unknown> =>
-    typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : {};
-  return { kind: text(fields(document)['kind']), name: text(fields(fields(document)['metadata'])['name']) };
-}
-
 function planOf(results: readonly DocumentResult[], draft: ResourceDraft): DocumentPlan {
-  const first = results.find((result) => result.refusal !== undefined);
-  if (first?.refusal === undefined) {
-    return { refusal: undefined, results, change: draft.change() };
-  }
-  return {
-    refusal: first.refusal,
-    results: results.map((result) =>
-      result.refusal === undefined ? { ...result, outcome: 'skipped', after: result.before } : result,
-    ),
-    change: undefined,
-  };
+  const refusal = results.find((result) => result.refusal !== undefined)?.refusal;
+  return refusal === undefined
+    ? { refusal, results, change: draft.change() }
+    : { refusal, results: results.map(skipped), change: undefined };
 }

@@ -9,15 +9,23 @@ import {
   ruleName,
 } from '../schedule/placement/rule.ts';
 import { type Refusal, type Result, refuse } from '../schedule/verdict.ts';
-import { envelopeOf, fail, fieldsOf, flagOf, headOf, isAbsent, listOf, reading, textOf, wordOf } from './fields.ts';
+import {
+  fail,
+  fieldsOf,
+  flagOf,
+  isAbsent,
+  listOf,
+  type ParsedHead,
+  partsOf,
+  reading,
+  textOf,
+  wordOf,
+} from './fields.ts';
 import { keysOf, rangeShown } from './range-field.ts';
 
 /** A parsed rule. Whether it is consistent with the other rules is decided later. */
-export interface ParsedRule {
-  /** If set, the document is refused unless the rule still has this version. */
-  readonly resourceVersion: number | undefined;
+export interface ParsedRule extends ParsedHead {
   readonly rule: PlacementRule;
-  readonly warnings: readonly string[];
 }
 
 /** Parses `group/id`; a single word names a rule of the group `default`. Returns undefined for anything else. */
@@ -31,23 +39,15 @@ export function parseRuleName(text: string): { readonly group: string; readonly 
 
 export const parseRuleDocument = (document: unknown): Result<ParsedRule> => reading(() => parse(document));
 
+function ruleNameOf(value: unknown): Pick<PlacementRule, 'group' | 'id'> {
+  const written = textOf(value, 'metadata.name');
+  const problem = `is not a valid rule name: ${JSON.stringify(written.slice(0, 80))}`;
+  return parseRuleName(written) ?? fail('metadata.name', problem, 'write GROUP/ID, for example default/ssd');
+}
+
 function parse(document: unknown): ParsedRule {
-  const warnings: string[] = [];
-  const fields = envelopeOf(document);
-  const head = headOf(fields, warnings);
-  const written = textOf(head.name, 'metadata.name');
-  const name = parseRuleName(written);
-  if (name === undefined) {
-    fail(
-      'metadata.name',
-      `is not a valid rule name: ${JSON.stringify(written.slice(0, 80))}`,
-      'write GROUP/ID, for example default/ssd',
-    );
-  }
-  if (head.uid !== undefined) {
-    fail('metadata.uid', 'does not belong to a PlacementRule', 'omit it');
-  }
-  const spec = fieldsOf(fields['spec'], 'spec', [
+  const { name, spec: written, ...head } = partsOf(document, 'PlacementRule', ruleNameOf);
+  const spec = fieldsOf(written, 'spec', [
     'index',
     'override',
     'prefix',
@@ -72,7 +72,7 @@ function parse(document: unknown): ParsedRule {
     isolationLevel: isAbsent(spec['isolationLevel']) ? '' : textOf(spec['isolationLevel'], 'spec.isolationLevel'),
     version: 0,
   };
-  return { resourceVersion: head.resourceVersion, rule, warnings };
+  return { ...head, rule };
 }
 
 function constraintOf(value: unknown, path: string): LabelConstraint {

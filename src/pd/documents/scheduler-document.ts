@@ -2,62 +2,50 @@
  * Checkers and schedulers as documents: whether they are enabled, and their parameters. Anything that the spec omits has its
  * default. The document includes neither a temporary pause nor whether a scheduler has been added.
  */
-import { parseDurationMs, parseSizeBytes } from '../../base/units.ts';
-import { type ParameterSpec, type ParameterUnit, isWholeUnit, parametersOf } from '../schedule/parameters.ts';
+import { type ParameterSpec, type ParameterUnit, parametersOf } from '../schedule/parameters.ts';
 import { type SwitchName, type SwitchSetting, isSwitchName } from '../schedule/switches.ts';
 import type { SchedulerRecord } from '../schedule/scheduler-settings.ts';
 import { type Result, refuse } from '../schedule/verdict.ts';
-import { formatValue } from '../settings.ts';
+import { formatValue, parseNumber } from '../settings.ts';
 import {
   DocumentError,
-  envelopeOf,
   fail,
   fieldsOf,
-  headOf,
   isAbsent,
   isFields,
   join,
+  type ParsedHead,
+  partsOf,
   reading,
   textOf,
 } from './fields.ts';
 
-export interface ParsedScheduler {
+export interface ParsedScheduler extends ParsedHead {
   readonly name: SwitchName;
-  /** If set, the document is refused unless the stored one still has this version. */
-  readonly resourceVersion: number | undefined;
   /** Undefined if the document leaves it at the default of the cluster. */
   readonly enabled: boolean | undefined;
   readonly parameters: readonly { readonly name: string; readonly value: number }[];
-  readonly warnings: readonly string[];
 }
 
 export const parseSchedulerDocument = (document: unknown): Result<ParsedScheduler> => reading(() => parse(document));
 
-function parse(document: unknown): ParsedScheduler {
-  const warnings: string[] = [];
-  const fields = envelopeOf(document);
-  const head = headOf(fields, warnings);
-  const name = textOf(head.name, 'metadata.name');
+function schedulerNameOf(written: unknown): SwitchName {
+  const name = textOf(written, 'metadata.name');
   if (!isSwitchName(name)) {
     const path = 'metadata.name';
     const message = `${path} ${JSON.stringify(name.slice(0, 80))} is not a checker or scheduler`;
     throw new DocumentError(refuse('UnknownSwitch', message, 'list them: braid ctl get scheduler', { path }));
   }
-  if (head.uid !== undefined) {
-    fail('metadata.uid', 'does not belong to a Scheduler', 'omit it');
-  }
-  const spec = fieldsOf(fields['spec'], 'spec', ['enabled', 'parameters']);
-  const { enabled, parameters } = spec as { readonly enabled?: unknown; readonly parameters?: unknown };
+  return name;
+}
+
+function parse(document: unknown): ParsedScheduler {
+  const { spec, ...head } = partsOf(document, 'Scheduler', schedulerNameOf);
+  const { enabled, parameters } = fieldsOf(spec, 'spec', ['enabled', 'parameters']);
   if (!isAbsent(enabled) && typeof enabled !== 'boolean') {
     fail('spec.enabled', 'must be true or false', 'write true or false without quotes');
   }
-  return {
-    name,
-    resourceVersion: head.resourceVersion,
-    enabled: isAbsent(enabled) ? undefined : enabled,
-    parameters: parametersIn(name, parameters),
-    warnings,
-  };
+  return { ...head, enabled: enabled ?? undefined, parameters: parametersIn(head.name, parameters) };
 }
 
 function parametersIn(name: SwitchName, written: unknown): ParsedScheduler['parameters'] {
@@ -76,35 +64,9 @@ function parametersIn(name: SwitchName, written: unknown): ParsedScheduler['para
       const hint = known === '' ? `${name} has no parameters` : `parameters of ${name} are ${known}`;
       fail(join(path, parameter), 'is not a known parameter', hint, 'UnknownField');
     }
-    return { name: parameter, value: valueOf(spec, value, join(path, parameter)) };
+    // The range of the value is checked when the change is planned.
+    return { name: parameter, value: parseNumber(KIND_OF[spec.unit], value, join(path, parameter)) };
   });
-}
-
-/** Parses a parameter value. Its range is checked when the change is planned. */
-function valueOf(spec: ParameterSpec, value: unknown, path: string): number {
-  const isDuration = spec.unit === 'milliseconds';
-  if (isDuration || spec.unit.startsWith('bytes')) {
-    const parse = isDuration ? parseDurationMs : parseSizeBytes;
-    const number = value === 0 ? 0 : typeof value === 'string' ? parse(value) : undefined;
-    if (number === undefined) {
-      const what = isDuration ? 'a duration' : 'a size';
-      fail(
-        path,
-        `must be ${what} with its unit`,
-        `write it like ${isDuration ? '250ms, 10s or 5m' : '512KiB or 8MiB'}`,
-      );
-    }
-    return Math.round(number);
-  }
-  if (
-    typeof value !== 'number' ||
-    !Number.isFinite(value) ||
-    (isWholeUnit(spec.unit) && !Number.isSafeInteger(value))
-  ) {
-    const what = isWholeUnit(spec.unit) ? 'a whole number' : 'a number';
-    fail(path, `must be ${what}`, `write ${what} without quotes`);
-  }
-  return value;
 }
 
 const KIND_OF: Readonly<Record<ParameterUnit, Parameters<typeof formatValue>[0]['kind']>> = {

@@ -4,13 +4,13 @@ import { isEmptyRange } from '../../base/key-range.ts';
 import { parseDurationMs } from '../../base/units.ts';
 import { STREAM_GRACE_MS } from '../../meta/capture.ts';
 import {
-  type Fields,
-  envelopeOf,
   fail,
+  type Fields,
   fieldsOf,
-  headOf,
   isAbsent,
   nameOf,
+  type ParsedHead,
+  partsOf,
   reading,
   wordOf,
 } from '../documents/fields.ts';
@@ -28,25 +28,16 @@ export interface StreamDocument {
   readonly stream: Stream;
 }
 
-export interface ParsedStream {
+export interface ParsedStream extends ParsedHead {
   readonly name: string;
-  /** Given to be refused when the stream has changed since; undefined = any. */
-  readonly resourceVersion: number | undefined;
   readonly spec: StreamSpec;
-  readonly warnings: readonly string[];
 }
 
 export const parseStreamDocument = (document: unknown): Result<ParsedStream> => reading(() => parse(document));
 
 function parse(document: unknown): ParsedStream {
-  const warnings: string[] = [];
-  const fields = envelopeOf(document);
-  const head = headOf(fields, warnings);
-  const name = nameOf(head.name, 'metadata.name');
-  if (head.uid !== undefined) {
-    fail('metadata.uid', 'does not belong to a Stream', 'omit it');
-  }
-  const written = fieldsOf(fields['spec'], 'spec', ['prefix', 'range', 'values', 'retention', 'maxRetention']);
+  const parts = partsOf(document, 'Stream', (name) => nameOf(name, 'metadata.name'));
+  const written = fieldsOf(parts.spec, 'spec', ['prefix', 'range', 'values', 'retention', 'maxRetention']);
   const range = keysOf(written);
   if (isEmptyRange(range)) {
     fail('spec.range', 'is an empty range', 'write an end that sorts after the start');
@@ -58,7 +49,7 @@ function parse(document: unknown): ParsedStream {
     retentionMs,
     retentionMaxMs: durationOf(written, 'maxRetention', retentionMs) ?? Math.max(retentionMs, PINNED_MS_DEFAULT),
   };
-  return { name, resourceVersion: head.resourceVersion, spec, warnings };
+  return { ...parts, spec };
 }
 
 const durationShown = (ms: number): string => formatValue({ kind: 'duration' }, ms) as string;

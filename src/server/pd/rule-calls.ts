@@ -8,14 +8,7 @@ import type {
   PlacementRule as WireRule,
 } from '../../gen/braid/admin/v1/admin.ts';
 import type { Placement } from '../../pd/placement.ts';
-import {
-  CONSTRAINT_OPS,
-  DEFAULT_RULE_NAME,
-  type PlacementRule,
-  RULE_ROLES,
-  defaultRule,
-  ruleName,
-} from '../../pd/schedule/placement/rule.ts';
+import { CONSTRAINT_OPS, type PlacementRule, RULE_ROLES } from '../../pd/schedule/placement/rule.ts';
 import { type RulePlan, ruleNotFound } from '../../pd/schedule/placement/rule-plan.ts';
 import { noStoreYet, ok, type Refusal, refuse, refused, type Result } from '../../pd/schedule/verdict.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
@@ -36,14 +29,7 @@ export function addRuleCalls(builder: LeaderServiceBuilder, context: ServiceCont
   };
   builder
     .checked(adminMethods.listRules, (request) => {
-      const first = defaultRule(cluster.config.maxReplicas);
-      const { rules } = cluster.rules;
-      const all =
-        request.key !== undefined
-          ? cluster.rules.at(request.key).rules
-          : rules.some((rule) => ruleName(rule) === ruleName(DEFAULT_RULE_NAME))
-            ? rules
-            : [first, ...rules];
+      const all = request.key === undefined ? cluster.rules.withDefault : cluster.rules.at(request.key).rules;
       const found = all.filter(
         ({ group, id }) =>
           (request.group === '' || group === request.group) && (request.id === '' || id === request.id),

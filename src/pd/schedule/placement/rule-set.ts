@@ -27,8 +27,11 @@ export interface RuleSegment {
 }
 
 export class RuleSet {
-  readonly #rules: readonly PlacementRule[];
-  readonly #segments: readonly RuleSegment[];
+  /** The rules that administrators have set, in the order in which they apply. */
+  readonly rules: readonly PlacementRule[];
+  /** The same rules after the default rule, unless one of them replaces it. */
+  readonly withDefault: readonly PlacementRule[];
+  readonly segments: readonly RuleSegment[];
   readonly #borders: readonly Uint8Array[];
 
   /**
@@ -36,13 +39,14 @@ export class RuleSet {
    * @param maxReplicas voters wanted where no rule says otherwise
    */
   constructor(rules: readonly PlacementRule[], maxReplicas: number) {
-    this.#rules = [...rules].sort(compareRules);
-    this.#borders = bordersOf(this.#rules);
+    this.rules = [...rules].sort(compareRules);
+    this.#borders = bordersOf(this.rules);
     const isReplaced = rules.some((rule) => ruleName(rule) === ruleName(DEFAULT_RULE_NAME));
     const first = defaultRule(maxReplicas);
-    const all = isReplaced ? this.#rules : [...this.#rules, first].sort(compareRules);
+    this.withDefault = isReplaced ? this.rules : [first, ...this.rules];
+    const all = isReplaced ? this.rules : [...this.rules, first].sort(compareRules);
     const starts = [new Uint8Array(0), ...this.#borders];
-    this.#segments = starts.map((start, i) => {
+    this.segments = starts.map((start, i) => {
       const held = effective(all.filter((rule) => rangeContains(rule.range, start)));
       return {
         range: { start, end: starts[i + 1] ?? new Uint8Array(0) },
@@ -52,32 +56,23 @@ export class RuleSet {
     });
   }
 
-  /** Set by administrators, in the order they apply. */
-  get rules(): readonly PlacementRule[] {
-    return this.#rules;
-  }
-
-  get segments(): readonly RuleSegment[] {
-    return this.#segments;
-  }
-
   get(group: string, id: string): PlacementRule | undefined {
-    return this.#rules.find((rule) => rule.group === group && rule.id === id);
+    return this.rules.find((rule) => rule.group === group && rule.id === id);
   }
 
   /** The rules at a key. */
   at(key: Uint8Array): RuleSegment {
     let low = 0;
-    let high = this.#segments.length - 1;
+    let high = this.segments.length - 1;
     while (low < high) {
       const middle = Math.ceil((low + high) / 2);
-      if (compareBytes((this.#segments[middle] as RuleSegment).range.start, key) <= 0) {
+      if (compareBytes((this.segments[middle] as RuleSegment).range.start, key) <= 0) {
         low = middle;
       } else {
         high = middle - 1;
       }
     }
-    return this.#segments[low] as RuleSegment;
+    return this.segments[low] as RuleSegment;
   }
 
   isBorder(key: Uint8Array): boolean {
@@ -91,14 +86,14 @@ export class RuleSet {
 
   /** Why these rules as a whole cannot hold; undefined if they can. */
   problem(): Refusal | undefined {
-    if (this.#rules.length > RULES_MAX) {
+    if (this.rules.length > RULES_MAX) {
       return refuse(
         'TooManyRules',
         `the limit of ${RULES_MAX} rules has been reached`,
         'delete rules that are not needed',
       );
     }
-    for (const { range, rules } of this.#segments) {
+    for (const { range, rules } of this.segments) {
       const names = rules.map(ruleName).join(', ');
       const details = { range: formatRange(range), rules: names };
       if (!rules.some(({ role }) => role === 'voter' || role === 'leader')) {

@@ -114,13 +114,13 @@ async function isCopiedMember(
 export class PdMember {
   /** Whether the member started on a copy of a running member's directory. */
   readonly isCopy: boolean;
+  readonly group: PdGroup;
   readonly #env: Env;
   readonly #engine: Engine;
   readonly #ident: GroupIdent;
   readonly #config: PdMemberConfig;
   readonly #address: string;
   readonly #events: Partial<PdMemberEvents>;
-  readonly #group: PdGroup;
   #serving: Serving = { type: 'no' };
   readonly #waiters = new Set<(node: PdNode | undefined) => void>();
   #isClosed = false;
@@ -133,7 +133,7 @@ export class PdMember {
     this.#config = options.config;
     this.#address = options.address;
     this.#events = options.events ?? {};
-    this.#group = new PdGroup({
+    this.group = new PdGroup({
       env: options.env,
       engine: options.engine,
       id: options.ident.memberId,
@@ -163,12 +163,8 @@ export class PdMember {
     engine.onPoisoned((reason) => env.abort('storage', `the PD database failed: ${reason}`));
     await awaitEarlierPromises(env, engine, TIMEOUT_KEY, electionTimeoutMs(options.config.group));
     const member = new PdMember(options, saved, isCopy);
-    member.#group.start();
+    member.group.start();
     return member;
-  }
-
-  get group(): PdGroup {
-    return this.#group;
   }
 
   get id(): number {
@@ -181,11 +177,11 @@ export class PdMember {
 
   /** 0 until the cluster has one, which is before anything is served. */
   get clusterId(): bigint {
-    return this.#group.state.meta?.clusterId ?? this.#ident.clusterId;
+    return this.group.state.meta?.clusterId ?? this.#ident.clusterId;
   }
 
   get leader(): Member | undefined {
-    return this.#group.leader;
+    return this.group.leader;
   }
 
   /** The node that serves at this moment; undefined on a member that does not lead. */
@@ -195,13 +191,13 @@ export class PdMember {
 
   /** The refusal of everything only the serving member does. */
   notLeader(): NotLeaderError {
-    const leads = this.#group.leadTerm !== undefined;
-    return this.#group.notLeader(leads ? 'this member cannot currently confirm its leadership' : undefined);
+    const leads = this.group.leadTerm !== undefined;
+    return this.group.notLeader(leads ? 'this member cannot currently confirm its leadership' : undefined);
   }
 
   /** Whether this member is a group of one. */
   get isAlone(): boolean {
-    return isSoleVoter(this.#group.membership, this.id);
+    return isSoleVoter(this.group.membership, this.id);
   }
 
   /** Resolves when this member serves; undefined if it is closed before. */
@@ -215,11 +211,11 @@ export class PdMember {
   /** Lets another member lead before this one stops, and waits for it no longer than `limitMs`. */
   async handOver(limitMs: number): Promise<void> {
     const { clock } = this.#env;
-    if (this.node?.isLeading !== true || this.isAlone || this.#group.transferLeader(undefined).type === 'refused') {
+    if (this.node?.isLeading !== true || this.isAlone || this.group.transferLeader(undefined).type === 'refused') {
       return;
     }
     const deadlineMs = clock.monoMs() + limitMs;
-    while (this.#group.leadTerm !== undefined && clock.monoMs() < deadlineMs) {
+    while (this.group.leadTerm !== undefined && clock.monoMs() < deadlineMs) {
       await sleep(clock, HAND_OVER_LOOK_MS, 'pd-hand-over');
     }
   }
@@ -237,7 +233,7 @@ export class PdMember {
     }
     this.#stopServing();
     this.#wake(undefined);
-    await this.#group.close();
+    await this.group.close();
     await this.#engine.close();
   }
 
@@ -264,7 +260,7 @@ export class PdMember {
         this.#env.abort('bug', `PD cannot start serving: ${String(cause)}`, cause);
       }
       this.#pause(term, START_AGAIN_MS).then(
-        () => this.#group.leadTerm === term && this.#isStarting(term) && this.#onLead(term),
+        () => this.group.leadTerm === term && this.#isStarting(term) && this.#onLead(term),
         () => undefined,
       );
     });
@@ -276,7 +272,7 @@ export class PdMember {
 
   /** Loads what earlier leaders left, and reserves the windows above theirs. */
   async #startServing(term: number): Promise<void> {
-    const group = this.#group;
+    const group = this.group;
     await group.flush();
     const regions = await loadRegions(this.#engine);
     if (!this.#isStarting(term)) {
@@ -328,9 +324,9 @@ export class PdMember {
 
   /** The leader makes its own new address known; other members ask it to. */
   #announceAddress(): void {
-    const known = findMember(this.#group.membership, this.id);
+    const known = findMember(this.group.membership, this.id);
     if (known !== undefined && (known.address !== this.#address || known.name !== this.name)) {
-      this.#group
+      this.group
         .updateMember({ id: this.id, name: this.name, address: this.#address })
         .catch((cause: unknown) => this.#env.log.debug({ cause }, 'the address of this member was not written yet'));
     }

@@ -14,7 +14,6 @@ import {
   isLeftNeighbour,
   rangeContains,
   rangesEqual,
-  rangesOverlap,
 } from '../../base/key-range.ts';
 import type { Region } from '../../meta/region.ts';
 import type { RegionInfo } from './region-info.ts';
@@ -54,13 +53,18 @@ interface MutableSets {
   work: number;
 }
 
-const NO_SETS: StoreRegionSets = {
+const emptySets = (): MutableSets => ({
   peers: new Set(),
   leaders: new Set(),
   learners: new Set(),
   pending: new Set(),
   working: new Set(),
-};
+  sizeBytes: 0,
+  unmeasured: 0,
+  work: 0,
+});
+
+const NO_SETS: StoreRegionSets = emptySets();
 
 /** A region made anew by disaster recovery: first epoch, but not the whole key space. It may displace anything. */
 const isRecreated = (region: Region): boolean =>
@@ -113,16 +117,7 @@ export class RegionTree {
 
   /** All known regions that share a key with `range`, in key order. */
   overlaps(range: KeyRange): RegionInfo[] {
-    const found: RegionInfo[] = [];
-    const first = this.#byStart.floor(range.start);
-    const from = first !== undefined && rangesOverlap(first[1].region.range, range) ? first[0] : range.start;
-    for (const [start, info] of this.#byStart.entriesFrom(from)) {
-      if (!isBeforeEnd(start, range.end)) {
-        break;
-      }
-      found.push(info);
-    }
-    return found;
+    return this.scan(range, Infinity);
   }
 
   /** Up to `limit` regions in key order, from the one containing `range.start` (or the next one) up to `range.end`. */
@@ -349,21 +344,7 @@ export class RegionTree {
   }
 
   #setsOf(store: StoreId): MutableSets {
-    let sets = this.#byStore.get(store);
-    if (sets === undefined) {
-      sets = {
-        peers: new Set(),
-        leaders: new Set(),
-        learners: new Set(),
-        pending: new Set(),
-        working: new Set(),
-        sizeBytes: 0,
-        unmeasured: 0,
-        work: 0,
-      };
-      this.#byStore.set(store, sets);
-    }
-    return sets;
+    return this.#byStore.getOrInsertComputed(store, emptySets);
   }
 }
 

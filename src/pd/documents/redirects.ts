@@ -6,6 +6,7 @@
  */
 import type { RegionId, StoreId } from '../../base/ids.ts';
 import type { Cluster } from '../cluster/cluster.ts';
+import { dropOldest } from '../drop-oldest.ts';
 import type { Redirects } from './assignment-step.ts';
 
 /** A request to retire redirects is dropped if it has not been repeated for this long. */
@@ -49,12 +50,7 @@ export class ClusterRedirects implements Redirects {
       }
     }
     for (const region of regions) {
-      const requested = this.#requests.get(requestKey(region, on));
-      if (requested === undefined) {
-        this.#requests.set(requestKey(region, on), { firstMs: nowMs, lastMs: nowMs });
-      } else {
-        requested.lastMs = nowMs;
-      }
+      this.#requests.getOrInsert(requestKey(region, on), { firstMs: nowMs, lastMs: nowMs }).lastMs = nowMs;
     }
   }
 
@@ -95,7 +91,8 @@ export class ClusterRedirects implements Redirects {
       }
       const toldMs = this.#toldMs.get(region);
       if (toldMs === undefined) {
-        this.#remember(region, now);
+        this.#toldMs.set(region, now);
+        dropOldest(this.#toldMs, TIMED_MAX);
         return false;
       }
       const isDue = now - toldMs >= cluster.config.proxyThresholdMs && !isKept(region);
@@ -120,15 +117,5 @@ export class ClusterRedirects implements Redirects {
     return [requestKey(region), requestKey(region, store)].some(
       (key) => (this.#requests.get(key)?.lastMs ?? Number.NEGATIVE_INFINITY) >= sinceMs,
     );
-  }
-
-  #remember(region: RegionId, nowMs: number): void {
-    this.#toldMs.set(region, nowMs);
-    for (const oldest of this.#toldMs.keys()) {
-      if (this.#toldMs.size <= TIMED_MAX) {
-        break;
-      }
-      this.#toldMs.delete(oldest);
-    }
   }
 }

@@ -142,12 +142,7 @@ export class PdGroup {
     this.#config = config;
     this.#transport = options.transport;
     this.#events = options.events;
-    this.#leaderWatch = new LeaderWatch(env.clock, config, (lost) => {
-      if (!this.#isClosed) {
-        this.#guard(() => this.#fsm.lost(lost));
-        this.#schedule();
-      }
-    });
+    this.#leaderWatch = new LeaderWatch(env.clock, config, (lost) => this.#feed(() => this.#fsm.lost(lost)));
     const rng = env.rng.fork(`pd-group-${id}`);
     this.#fsm = new GroupFsm({
       id,
@@ -260,11 +255,10 @@ export class PdGroup {
       if (asksForPromise(message)) {
         this.#leaderWatch.promise(message.from, message.promiseMs);
       }
-      this.#guard(() => {
+      this.#feed(() => {
         this.#fsm.introduce(from);
         this.#fsm.receive(message);
       });
-      this.#schedule();
     }
   }
 
@@ -272,8 +266,7 @@ export class PdGroup {
   unreachable(id: number): void {
     if (!this.#isClosed) {
       this.#leaderWatch.onClosed(id);
-      this.#guard(() => this.#fsm.unreachable(id));
-      this.#schedule();
+      this.#feed(() => this.#fsm.unreachable(id));
     }
   }
 
@@ -284,17 +277,14 @@ export class PdGroup {
    */
   async propose(term: number, command: GroupCommand): Promise<PdResult> {
     const outcome = await this.#ask((done) => this.#fsm.propose(term, command, done));
-    switch (outcome.type) {
-      case 'applied':
-        return outcome.result;
-      case 'lost':
-        throw new LeadershipLostError();
-      case 'busy':
-        throw new GroupBusyError();
-      case 'not-leader':
-      case 'refused':
-        throw this.notLeader();
+    if (outcome.type !== 'applied') {
+      throw this.#errorOf(outcome);
     }
+    return outcome.result;
+  }
+
+  #errorOf({ type }: Exclude<ProposalOutcome, { type: 'applied' }>): Error {
+    return type === 'lost' ? new LeadershipLostError() : type === 'busy' ? new GroupBusyError() : this.notLeader();
   }
 
   notLeader(why?: string): NotLeaderError {
@@ -439,11 +429,9 @@ export class PdGroup {
           refuse('MembershipChanging', `the change is not possible now: ${outcome.reason}`, 'try again in a moment'),
         );
       case 'lost':
-        throw new LeadershipLostError();
       case 'busy':
-        throw new GroupBusyError();
       case 'not-leader':
-        throw this.notLeader();
+        throw this.#errorOf(outcome);
     }
   }
 
@@ -560,9 +548,8 @@ export class PdGroup {
   #write(batch: WriteBatch, number: number | undefined): void {
     this.#lastWrite = this.#engine.write(batch).then(
       () => {
-        if (number !== undefined && !this.#isClosed) {
-          this.#guard(() => this.#fsm.persisted(number));
-          this.#schedule();
+        if (number !== undefined) {
+          this.#feed(() => this.#fsm.persisted(number));
         }
       },
       (cause: unknown) => this.#writeFailed(cause),
@@ -617,12 +604,7 @@ export class PdGroup {
       { to: describeMember(to), index: message.snapshot?.metadata.index },
       'sending a snapshot of the state',
     );
-    this.#transport.sendSnapshot(to, message, (sent) => {
-      if (!this.#isClosed) {
-        this.#guard(() => this.#fsm.snapshotSent(to.id, sent));
-        this.#schedule();
-      }
-    });
+    this.#transport.sendSnapshot(to, message, (sent) => this.#feed(() => this.#fsm.snapshotSent(to.id, sent)));
   }
 
   #makeSnapshot(): void {
@@ -652,12 +634,7 @@ export class PdGroup {
     this.#lastWrite = this.#lastWrite
       .then(() => installSnapshot(this.#engine, effect))
       .then(
-        (saved) => {
-          if (!this.#isClosed) {
-            this.#guard(() => this.#fsm.installed(saved, effect));
-            this.#schedule();
-          }
-        },
+        (saved) => this.#feed(() => this.#fsm.installed(saved, effect)),
         (cause: unknown) => {
           this.#writeFailed(cause);
           if (!(cause instanceof EngineClosedError)) {
@@ -669,6 +646,14 @@ export class PdGroup {
           }
         },
       );
+  }
+
+  /** Gives the state machine an input and schedules a round for its output, unless this member is closed. */
+  #feed(input: () => void): void {
+    if (!this.#isClosed) {
+      this.#guard(input);
+      this.#schedule();
+    }
   }
 
   /** Runs a step, and aborts the process on a broken invariant, because continuing could make the members diverge. */

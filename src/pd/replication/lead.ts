@@ -4,6 +4,7 @@
  */
 import { Lease } from '../../raft/lease.ts';
 import type { LeaseLength } from '../../raft/lease-length.ts';
+import { dropOldest } from '../drop-oldest.ts';
 
 /** The maximum number of unanswered lease renewals that are remembered. */
 const RENEWALS_MAX = 64;
@@ -142,10 +143,7 @@ export class Lead {
     }
     const id = this.#nextRenewal++;
     this.#renewals.set(id, nowMs);
-    if (this.#renewals.size > RENEWALS_MAX) {
-      const [oldest] = this.#renewals.keys();
-      this.#renewals.delete(oldest as number);
-    }
+    dropOldest(this.#renewals, RENEWALS_MAX);
     const context = new Uint8Array(CONTEXT_BYTES);
     new DataView(context.buffer).setBigUint64(0, BigInt(id));
     return context;

@@ -8,6 +8,7 @@ import type { Rng } from '../../env/rng.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import type { RegionInfo } from '../cluster/region-info.ts';
 import type { Problem } from '../cluster/statistics.ts';
+import { dropOldest } from '../drop-oldest.ts';
 import { CHECKERS, type Checker, type CheckerContext } from './checker/checkers.ts';
 import type { MergeCheckerContext } from './checker/merge-choice.ts';
 import { MergeRuns } from './checker/merge-runs.ts';
@@ -133,12 +134,7 @@ export class Coordinator {
       this.#splits.delete(id);
       this.#splits.set(id, { atMs: this.#nowMs(), cause });
     }
-    for (const id of this.#splits.keys()) {
-      if (this.#splits.size <= SPLITS_MAX) {
-        return;
-      }
-      this.#splits.delete(id);
-    }
+    dropOldest(this.#splits, SPLITS_MAX);
   }
 
   /** Why the region was split lately, as its store said when it asked for ids. */
@@ -323,12 +319,7 @@ export class Coordinator {
       return;
     }
     this.#blocked.set(region, blocked);
-    for (const id of this.#blocked.keys()) {
-      if (this.#blocked.size <= BLOCKED_MAX) {
-        return;
-      }
-      this.#blocked.delete(id);
-    }
+    dropOldest(this.#blocked, BLOCKED_MAX);
   }
 
   #schedulerContext(): SchedulerContext {

@@ -13,7 +13,6 @@ import { CHECKERS, type CheckerContext } from './checker/checkers.ts';
 import { firstRefusal, mergeChecks } from './checker/merge-checks.ts';
 import { isQuiet, unsplitLimits, usageOf } from './checker/merge-usage.ts';
 import { isSilent } from './checker/peer-condition.ts';
-import type { Coordinator } from './coordinator.ts';
 import {
   checkConnected,
   checkOptionalLeaderTarget,
@@ -21,17 +20,16 @@ import {
   checkRoom,
   checkStable,
 } from './filter/store-filter.ts';
-import type { OperatorController } from './operator/controller.ts';
 import type { OperatorFactory } from './operator/create.ts';
 import { hasRole } from './placement/fit.ts';
 import { leftAsItIs, lockedByPeople } from './maintenance-rules.ts';
 import { type ParameterUnit, parametersOf } from './parameters.ts';
 import { formatConstraint, ruleName } from './placement/rule.ts';
 import { leaderScore, projectedLoads, regionScore } from './scheduler/load.ts';
-import { SWITCHES, type SwitchName, type Switches } from './switches.ts';
+import { SWITCHES, type SwitchName } from './switches.ts';
 import { type Refusal, refuse } from './verdict.ts';
 import { describeProgress } from './operator/progress.ts';
-import { lowSpaceHint, repairHint } from './wait-reasons.ts';
+import { lowSpaceHint, repairHint, type Scheduling } from './wait-reasons.ts';
 import { VERSIONING_REASONS } from '../../meta/versioning.ts';
 
 export interface Finding {
@@ -43,12 +41,8 @@ export interface Finding {
   readonly refusal: Refusal | undefined;
 }
 
-export interface ExplainContext {
-  readonly cluster: Cluster;
-  readonly controller: OperatorController;
-  readonly coordinator: Coordinator;
+export interface ExplainContext extends Scheduling {
   readonly factory: OperatorFactory;
-  readonly switches: Switches;
   readonly nowMs: number;
 }
 

@@ -3,6 +3,7 @@ import type { RegionId, StoreId } from '../../base/ids.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import type { Problem } from '../cluster/statistics.ts';
 import { settingsOf } from '../cluster/store-info.ts';
+import { dropOldest } from '../drop-oldest.ts';
 import type { Operator } from './operator/operator.ts';
 import type { RuleSet } from './placement/rule-set.ts';
 
@@ -51,12 +52,7 @@ export class ReturningRegions {
         this.#trips.set(key, { ...old, atMs, returns: old.returns + 1, adder: maker });
       }
     }
-    for (const key of this.#trips.keys()) {
-      if (this.#trips.size <= REPLICAS_MAX) {
-        return;
-      }
-      this.#trips.delete(key);
-    }
+    dropOldest(this.#trips, REPLICAS_MAX);
   }
 
   /** An administrator also moves regions by changing the rules, or the labels and weights of stores. */

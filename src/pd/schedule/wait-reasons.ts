@@ -14,7 +14,7 @@ import { moveObstacle } from './filter/move-obstacle.ts';
 import { balancingSpaceBytes } from './scheduler/balance-region.ts';
 import type { SwitchName, Switches } from './switches.ts';
 
-interface Scheduling {
+export interface Scheduling {
   readonly cluster: Cluster;
   readonly controller: OperatorController;
   readonly coordinator: Coordinator;

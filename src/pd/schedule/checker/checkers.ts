@@ -210,7 +210,8 @@ function checkByRules(
 ): CheckerVerdict {
   const isBad = damaged !== undefined && damaged.id !== info.leader?.id;
   const verdict = verdictOf(
-    checkRules(info, context, {
+    checkRules(info, {
+      ...context,
       maker,
       canTake: tokens(info, context),
       isLost: (peer) => isLost(info, peer, context) || (isBad && peer.id === damaged.id),

@@ -15,6 +15,7 @@ import type { OperatorController } from '../operator/controller.ts';
 import { isAligned } from '../operator/merge-pair.ts';
 import { ruleName } from '../placement/rule.ts';
 import { leftAsItIs, refusedMerge } from '../maintenance-rules.ts';
+import { jointState, noLeader, operatorExists } from '../region-refusals.ts';
 import { type Refusal, type RefusalCode, refuse, regionNotFound } from '../verdict.ts';
 import { addUsage, isQuiet, leavesRoom, unsplitLimits, usageOf } from './merge-usage.ts';
 
@@ -85,8 +86,8 @@ const RULES: readonly Rule[] = [
   ...ofBoth(
     ['not-paused', (c, info) => c.cluster.claims.pausedReason(info), 'run', 'range'],
     ['not-held', (c, info, automatic) => (automatic ? undefined : c.cluster.claims.heldReason(info)), 'range'],
-    ['has-leader', (_, info) => checkLeader(info), 'brief'],
-    ['not-joint', (_, info) => checkJoint(info), 'brief', 'busy'],
+    ['has-leader', (_, info) => (info.leader ? undefined : noLeader(info.region)), 'brief'],
+    ['not-joint', (_, info) => (isInJointState(info.region) ? jointState(info.region) : undefined), 'brief', 'busy'],
     ['no-down-peer', (_, info) => checkDown(info), 'run'],
     ['no-pending-peer', checkPending, 'brief', 'busy'],
     ['not-damaged', checkDamage, 'run'],
@@ -226,23 +227,6 @@ function checkKept({ cluster }: MergeCheckContext, a: RegionInfo, b: RegionInfo)
   return areSiblings(a.region, b.region) ? cluster.claims.keptReason(a.region, b.region) : undefined;
 }
 
-function checkLeader(info: RegionInfo): Refusal | undefined {
-  return info.leader
-    ? undefined
-    : refuseRegion(info, 'NoLeader', 'has no known leader', 'wait until its leader has reported');
-}
-
-function checkJoint(info: RegionInfo): Refusal | undefined {
-  return isInJointState(info.region)
-    ? refuseRegion(
-        info,
-        'JointState',
-        'is in the middle of a membership change',
-        'wait until it has left the joint state',
-      )
-    : undefined;
-}
-
 function checkDown(info: RegionInfo): Refusal | undefined {
   const [down] = info.downPeers;
   return down === undefined
@@ -297,9 +281,7 @@ function checkOperator(context: MergeCheckContext, info: RegionInfo, automatic: 
   if (running === undefined || (!automatic && running.priority !== 'urgent' && running.isCancelable)) {
     return undefined;
   }
-  const predicate = `already has operator ${running.id} (${running.brief})`;
-  const hint = 'wait until it has finished, or cancel it';
-  return refuseRegion(info, 'OperatorExists', predicate, hint, { operator_id: running.id });
+  return operatorExists(running);
 }
 
 /** New peers must never be brought to a store that is silent or being emptied. */

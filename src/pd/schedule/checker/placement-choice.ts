@@ -13,6 +13,7 @@ import {
   movedRoles,
   relocationCosts,
 } from '../filter/relocation.ts';
+import { compareRanks } from '../operator/builder.ts';
 import type { SlotTarget } from '../placement/fit.ts';
 import { type Result, ok, refuse, refused } from '../verdict.ts';
 
@@ -83,18 +84,13 @@ export function chooseSurplus(cluster: Cluster, info: RegionInfo): Peer | undefi
     (peer) => peer.role === 'voter' && !cluster.claims.protects(info, peer.storeId),
   );
   const fullnessOf = fullness(cluster);
-  const rank = (peer: Peer): readonly [number, number, number, number] => {
-    return [
-      -isolationOf(cluster, info, movedRoles(info, peer.storeId, undefined)),
-      peer.id === info.leader?.id ? 1 : 0,
-      -fullnessOf(peer.storeId),
-      -peer.id,
-    ];
-  };
-  return [...voters].sort((a, b) => {
-    const [x, y] = [rank(a), rank(b)];
-    return x[0] - y[0] || x[1] - y[1] || x[2] - y[2] || x[3] - y[3];
-  })[0];
+  const rank = (peer: Peer): readonly number[] => [
+    -isolationOf(cluster, info, movedRoles(info, peer.storeId, undefined)),
+    peer.id === info.leader?.id ? 1 : 0,
+    -fullnessOf(peer.storeId),
+    -peer.id,
+  ];
+  return voters.sort((a, b) => compareRanks(rank(a), rank(b)))[0];
 }
 
 /** A move that separates the replicas better, if there is one. */

@@ -19,24 +19,24 @@ import { chooseTarget, stayingStores } from './placement-choice.ts';
 import { lastStandIn, standIn } from './stand-in.ts';
 
 /** What the rule checker needs from its caller: which peers are lost, and which stores have room for another one. */
-export interface RuleCheckerView {
+export interface RuleContext extends CheckerContext {
   readonly isLost: (peer: Peer) => boolean;
   readonly canTake: (store: StoreId) => boolean;
   readonly maker: Maker;
 }
 
-export function checkRules(info: RegionInfo, context: CheckerContext, view: RuleCheckerView): Result<Made> {
+export function checkRules(info: RegionInfo, context: RuleContext): Result<Made> {
   const { cluster } = context;
   const fit = fitRegion(info, cluster.rulesOf(info), cluster.fitView(), (peer) => removalPriority(info, peer, context));
   const isDead = (peer: Peer): boolean =>
-    isSilent(info, peer, context) && (view.isLost(peer) || !cluster.claims.protects(info, peer.storeId));
+    isSilent(info, peer, context) && (context.isLost(peer) || !cluster.claims.protects(info, peer.storeId));
   const repairs: readonly (() => Result<Made>)[] = [
-    () => removeSpare(info, fit, fit.orphans.find(isDead), context, view),
+    () => removeSpare(info, fit, fit.orphans.find(isDead), context),
     // A rule that no store can meet must not hold up the repairs for the other rules.
-    ...fit.slots.map((slot) => () => replaceLost(info, fit, slot, context, view)),
+    ...fit.slots.map((slot) => () => replaceLost(info, fit, slot, context)),
     // A draining voter may be needed for the majority until the dead ones are replaced.
-    () => removeSpare(info, fit, fit.orphans.find(view.isLost), context, view),
-    () => fillSlots(info, fit, context, view),
+    () => removeSpare(info, fit, fit.orphans.find(context.isLost), context),
+    () => fillSlots(info, fit, context),
   ];
   let refusal: Refusal | undefined;
   for (const repair of repairs) {
@@ -47,22 +47,22 @@ export function checkRules(info: RegionInfo, context: CheckerContext, view: Rule
     refusal ??= made.type === 'refused' ? made.refusal : undefined;
   }
   const isComplete = refusal === undefined;
-  const made = correctRoles(info, fit, context, view, isComplete);
+  const made = correctRoles(info, fit, context, isComplete);
   if (!isComplete) {
     return made.type === 'ok' && made.value !== undefined ? made : refused(refusal as Refusal);
   }
   for (const step of [
     () => made,
-    () => removeOrphan(info, fit, context, view),
-    () => placeLeader(info, fit, context, view),
-    () => demoteFollower(info, context, view.canTake, view.maker),
+    () => removeOrphan(info, fit, context),
+    () => placeLeader(info, fit, context),
+    () => demoteFollower(info, context, context.canTake, context.maker),
   ]) {
     const next = step();
     if (next.type === 'refused' || next.value !== undefined) {
       return next;
     }
   }
-  return improve(info, fit, context, view);
+  return improve(info, fit, context);
 }
 
 const NOTHING: Result<Made> = ok(undefined);
@@ -73,10 +73,9 @@ function placeFor(
   fit: Fit,
   slot: Slot,
   leaving: Peer | undefined,
-  { cluster, nowMs }: CheckerContext,
-  view: RuleCheckerView,
+  { cluster, nowMs, canTake }: RuleContext,
 ): Result<StoreId> {
-  const target = chooseTarget(cluster, info, leaving, nowMs, view.canTake, targetOf(fit, slot, cluster.fitView()));
+  const target = chooseTarget(cluster, info, leaving, nowMs, canTake, targetOf(fit, slot, cluster.fitView()));
   // A refusal that names a store has found one that matches the rule.
   return target.type === 'refused' && target.refusal.details['store_id'] === undefined
     ? refused(lacking(info, slot))
@@ -92,31 +91,19 @@ const lacking = (info: RegionInfo, { rule }: Slot): Refusal =>
   );
 
 /** Removes a replica that no rule asks for, unless it votes and a rule still lacks a replica. */
-function removeSpare(
-  info: RegionInfo,
-  fit: Fit,
-  orphan: Peer | undefined,
-  context: CheckerContext,
-  view: RuleCheckerView,
-): Result<Made> {
+function removeSpare(info: RegionInfo, fit: Fit, orphan: Peer | undefined, context: RuleContext): Result<Made> {
   return orphan !== undefined && (orphan.role === 'learner' || fit.slots.every((slot) => slot.peer !== undefined))
-    ? context.factory.removePeer(info, orphan.storeId, view.maker)
+    ? context.factory.removePeer(info, orphan.storeId, context.maker)
     : NOTHING;
 }
 
 /** A lost learner is removed. A lost voter leaves only together with its replacement. */
-function replaceLost(
-  info: RegionInfo,
-  fit: Fit,
-  slot: Slot,
-  context: CheckerContext,
-  view: RuleCheckerView,
-): Result<Made> {
-  if (slot.peer === undefined || !view.isLost(slot.peer)) {
+function replaceLost(info: RegionInfo, fit: Fit, slot: Slot, context: RuleContext): Result<Made> {
+  if (slot.peer === undefined || !context.isLost(slot.peer)) {
     return NOTHING;
   }
   if (slot.peer.role === 'learner') {
-    return context.factory.removePeer(info, slot.peer.storeId, view.maker);
+    return context.factory.removePeer(info, slot.peer.storeId, context.maker);
   }
   // A voter that is to become a learner leaves its vote to a missing voter first.
   const missingVoter = fit.slots.find(({ peer, rule }) => peer === undefined && isVoting(rule.role));
@@ -127,13 +114,13 @@ function replaceLost(
   );
   if (leftover !== undefined) {
     // If it is of no use it goes first: its store may be the only one that could take the new replica.
-    const repair = isVoting(goal.rule.role) ? standIn(info, leftover, slot.peer, context, view.maker) : undefined;
-    return repair ?? context.factory.removePeer(info, leftover.storeId, view.maker);
+    const repair = isVoting(goal.rule.role) ? standIn(info, leftover, slot.peer, context, context.maker) : undefined;
+    return repair ?? context.factory.removePeer(info, leftover.storeId, context.maker);
   }
-  const target = placeFor(info, fit, goal, slot.peer, context, view);
+  const target = placeFor(info, fit, goal, slot.peer, context);
   if (target.type === 'refused') {
     const allowed = fit.orphans.filter((peer) => isVoting(goal.rule.role) && isAllowed(goal, peer, context));
-    return lastStandIn(target.refusal, info, allowed, slot.peer, context, view.maker) ?? target;
+    return lastStandIn(target.refusal, info, allowed, slot.peer, context, context.maker) ?? target;
   }
   const wanted = rolesOf(info);
   wanted.delete(slot.peer.storeId);
@@ -142,16 +129,16 @@ function replaceLost(
     info,
     wanted,
     `move region ${info.region.id} from store ${slot.peer.storeId} to store ${target.value}`,
-    view.maker,
+    context.maker,
   );
 }
 
 /** The first missing replica that a store can take. */
-function fillSlots(info: RegionInfo, fit: Fit, context: CheckerContext, view: RuleCheckerView): Result<Made> {
+function fillSlots(info: RegionInfo, fit: Fit, context: RuleContext): Result<Made> {
   let refusal: Refusal | undefined;
   for (const slot of fit.slots.filter(({ peer }) => peer === undefined)) {
-    for (const wanted of reachable(slot, fit, context, view)) {
-      const made = fillSlot(info, fit, wanted, context, view);
+    for (const wanted of reachable(slot, fit, context)) {
+      const made = fillSlot(info, fit, wanted, context);
       if (made.type === 'ok') {
         return made;
       }
@@ -165,7 +152,7 @@ function fillSlots(info: RegionInfo, fit: Fit, context: CheckerContext, view: Ru
  * The slot itself and, if no store fits it, those whose replicas may take its place, directly or by making room for one
  * another: then one of these is to be filled, and all move up (an alternating path, as in the matching of the fit).
  */
-function reachable(slot: Slot, fit: Fit, context: CheckerContext, view: RuleCheckerView): readonly Slot[] {
+function reachable(slot: Slot, fit: Fit, context: RuleContext): readonly Slot[] {
   const found = [slot];
   for (const wanted of found) {
     for (const other of fit.slots) {
@@ -175,7 +162,7 @@ function reachable(slot: Slot, fit: Fit, context: CheckerContext, view: RuleChec
         rule !== wanted.rule &&
         !found.includes(other) &&
         isAllowed(wanted, peer, context) &&
-        !view.isLost(peer)
+        !context.isLost(peer)
       ) {
         found.push(other);
       }
@@ -190,18 +177,12 @@ function isAllowed({ rule }: Slot, peer: Peer, { cluster }: CheckerContext): boo
 }
 
 /** A replica that no rule asks for gives its place in the quorum to the missing one, so that voters stay as many. */
-function fillSlot(
-  info: RegionInfo,
-  fit: Fit,
-  slot: Slot,
-  context: CheckerContext,
-  view: RuleCheckerView,
-): Result<Made> {
+function fillSlot(info: RegionInfo, fit: Fit, slot: Slot, context: RuleContext): Result<Made> {
   const leaving = fit.orphans.find(
     (peer) =>
       (peer.role !== 'learner') === isVoting(slot.rule.role) && !context.cluster.claims.protects(info, peer.storeId),
   );
-  const target = placeFor(info, fit, slot, leaving, context, view);
+  const target = placeFor(info, fit, slot, leaving, context);
   if (target.type === 'refused') {
     return target;
   }
@@ -211,23 +192,17 @@ function fillSlot(
     const swapped = new Map(wanted);
     swapped.delete(leaving.storeId);
     const brief = `${what} in place of the one on store ${leaving.storeId}`;
-    const made = context.factory.reshape(info, swapped, brief, view.maker);
+    const made = context.factory.reshape(info, swapped, brief, context.maker);
     // Without the one that leaves nobody could lead: it goes when somebody can.
     if (made.type === 'ok' || made.refusal.code !== 'NoLeaderCandidate') {
       return made;
     }
   }
-  return context.factory.reshape(info, wanted, what, view.maker);
+  return context.factory.reshape(info, wanted, what, context.maker);
 }
 
 /** All in one change: a region never votes with fewer than before or after. Nobody stops voting while one is missing. */
-function correctRoles(
-  info: RegionInfo,
-  fit: Fit,
-  context: CheckerContext,
-  view: RuleCheckerView,
-  isComplete: boolean,
-): Result<Made> {
+function correctRoles(info: RegionInfo, fit: Fit, context: RuleContext, isComplete: boolean): Result<Made> {
   const wrong = fit.slots.filter(
     ({ peer, rule }) => peer !== undefined && !hasRole(peer, rule) && (isComplete || isVoting(rule.role)),
   );
@@ -242,16 +217,16 @@ function correctRoles(
     }
     wanted.set(peer.storeId, roleOf(rule));
   }
-  return context.factory.reshape(info, wanted, `change roles of region ${info.region.id}`, view.maker);
+  return context.factory.reshape(info, wanted, `change roles of region ${info.region.id}`, context.maker);
 }
 
-function removeOrphan(info: RegionInfo, fit: Fit, context: CheckerContext, view: RuleCheckerView): Result<Made> {
+function removeOrphan(info: RegionInfo, fit: Fit, context: RuleContext): Result<Made> {
   const removable = fit.orphans.filter((peer) => !context.cluster.claims.protects(info, peer.storeId));
   // The leader goes last: its removal moves the lead.
   const orphan = removable.find((peer) => peer.id !== info.leader?.id) ?? removable[0];
   return orphan === undefined
     ? NOTHING
-    : context.factory.removePeer(info, leastUseful(info, orphan, context), view.maker);
+    : context.factory.removePeer(info, leastUseful(info, orphan, context), context.maker);
 }
 
 /** The fit ignores isolation, so the orphan may be the only voter in its zone. Another voter then leaves, if all of them are healthy. */
@@ -272,12 +247,7 @@ function leastUseful(info: RegionInfo, orphan: Peer, context: CheckerContext): S
 }
 
 /** The lead belongs to the slot of the rule that asks for it, and never to a follower. */
-function placeLeader(
-  info: RegionInfo,
-  fit: Fit,
-  { cluster, factory, nowMs }: CheckerContext,
-  view: RuleCheckerView,
-): Result<Made> {
+function placeLeader(info: RegionInfo, fit: Fit, { cluster, factory, nowMs, maker }: RuleContext): Result<Made> {
   const { leader } = info;
   if (leader === undefined || cluster.claims.protects(info, leader.storeId)) {
     return NOTHING;
@@ -301,7 +271,7 @@ function placeLeader(
       !isDown(info, peer) &&
       checkOptionalLeaderTarget(cluster, peer.storeId, nowMs) === undefined
     ) {
-      return factory.transferLeader(info, peer.storeId, { ...view.maker, priority: 'medium' });
+      return factory.transferLeader(info, peer.storeId, { ...maker, priority: 'medium' });
     }
   }
   return NOTHING;
@@ -311,7 +281,7 @@ function placeLeader(
 export function demoteFollower(
   info: RegionInfo,
   { cluster, factory, nowMs }: CheckerContext,
-  canTake: RuleCheckerView['canTake'],
+  canTake: RuleContext['canTake'],
   maker: Maker,
 ): Result<Made> {
   for (const peer of info.region.peers) {
@@ -333,7 +303,7 @@ export function demoteFollower(
 }
 
 /** A store that meets the rule and separates the replicas better, if there is one. */
-function improve(info: RegionInfo, fit: Fit, context: CheckerContext, view: RuleCheckerView): Result<Made> {
+function improve(info: RegionInfo, fit: Fit, context: RuleContext): Result<Made> {
   const { cluster } = context;
   const fitView = cluster.fitView();
   for (const slot of fit.slots) {
@@ -352,9 +322,9 @@ function improve(info: RegionInfo, fit: Fit, context: CheckerContext, view: Rule
     const scoreOf = (one: Store): number => isolationScore(one, others, wanted.locationLabels);
     const least = wanted.accepts(store) ? scoreOf(store) : -1;
     const better = { ...wanted, accepts: (one: Store) => wanted.accepts(one) && scoreOf(one) > least };
-    const target = chooseTarget(cluster, info, peer, context.nowMs, view.canTake, better, 'optional');
+    const target = chooseTarget(cluster, info, peer, context.nowMs, context.canTake, better, 'optional');
     if (target.type === 'ok') {
-      return context.factory.move(info, peer.storeId, target.value, { ...view.maker, priority: 'medium' });
+      return context.factory.move(info, peer.storeId, target.value, { ...context.maker, priority: 'medium' });
     }
   }
   return NOTHING;

@@ -8,6 +8,7 @@ import { assert } from '../../../base/assert.ts';
 import type { PeerId, StoreId } from '../../../base/ids.ts';
 import { type Peer, findPeerOnStore, isInJointState } from '../../../meta/region.ts';
 import type { RegionInfo } from '../../cluster/region-info.ts';
+import { jointState, noCandidate, noIds } from '../region-refusals.ts';
 import { type Result, ok, refuse, refused } from '../verdict.ts';
 import type { PeerRef, Step } from './step.ts';
 
@@ -47,22 +48,13 @@ interface Plan {
 }
 
 const byStore = (a: { readonly storeId: StoreId }, b: { readonly storeId: StoreId }): number => a.storeId - b.storeId;
-const refOf = (peer: Peer): PeerRef => ({ storeId: peer.storeId, peerId: peer.id });
+export const refOf = (peer: Peer): PeerRef => ({ storeId: peer.storeId, peerId: peer.id });
 
 /** The steps, none if the region is already as wanted. */
 export function buildSteps(request: BuildRequest, view: BuilderView): Result<Step[]> {
   const { region } = request.region;
   if (isInJointState(region)) {
-    return refused(
-      refuse(
-        'JointState',
-        `region ${region.id} is in the middle of a membership change`,
-        'wait until it has left the joint state',
-        {
-          region_id: region.id,
-        },
-      ),
-    );
+    return refused(jointState(region));
   }
   if (![...request.wanted.values()].includes('voter')) {
     return refused(
@@ -85,7 +77,7 @@ function plan(request: BuildRequest, view: BuilderView): Result<Plan> {
     if (findPeerOnStore(region, store) === undefined) {
       const id = view.takePeerId();
       if (id === undefined) {
-        return refused(refuse('IdsExhausted', 'no ids are currently reserved', 'try again in a moment'));
+        return refused(noIds());
       }
       adds.push({ ref: { storeId: store, peerId: id }, role });
     }
@@ -104,16 +96,7 @@ function plan(request: BuildRequest, view: BuilderView): Result<Plan> {
   const originLeader = request.region.leader?.storeId;
   const finalLeader = request.leader ?? chooseLeader(request, view, originLeader);
   if (finalLeader === undefined || request.wanted.get(finalLeader) !== 'voter') {
-    return refused(
-      refuse(
-        'NoLeaderCandidate',
-        `no store could hold the leader of region ${region.id} afterwards`,
-        'check that the stores are up',
-        {
-          region_id: region.id,
-        },
-      ),
-    );
+    return refused(noCandidate(region));
   }
   return ok({ adds, removes, promotes, demotes, originLeader, finalLeader });
 }
@@ -137,7 +120,8 @@ function chooseLeader(request: BuildRequest, view: BuilderView, origin: StoreId 
   return candidates.sort((a, b) => compareRanks(rank(a), rank(b)))[0];
 }
 
-function compareRanks(a: readonly number[], b: readonly number[]): number {
+/** Compares two lists of the same length by their first elements that differ. */
+export function compareRanks(a: readonly number[], b: readonly number[]): number {
   for (const [i, value] of a.entries()) {
     const difference = value - (b[i] as number);
     if (difference !== 0) {

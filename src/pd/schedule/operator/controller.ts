@@ -15,7 +15,9 @@ import type { Cluster } from '../../cluster/cluster.ts';
 import { absentMs, isFenced, isPaused, settingsOf } from '../../cluster/store-info.ts';
 import { type RegionInfo, peerOn, votersOf } from '../../cluster/region-info.ts';
 import type { PlacementConfig } from '../../defaults.ts';
+import { dropOldest } from '../../drop-oldest.ts';
 import type { RuleSet } from '../placement/rule-set.ts';
+import { operatorExists } from '../region-refusals.ts';
 import { type Refusal, refuse, regionNotFound } from '../verdict.ts';
 import { checkDetour } from './detour.ts';
 import { awaitedCopy, checkCanCatchUp, copyProgress } from './copy-progress.ts';
@@ -50,12 +52,6 @@ export interface ControllerOptions {
 const PROMOTIONS_MAX = 64;
 /** Time until a step that its store refused for a passing reason is sent again; what passes mostly passes soon. */
 const REFUSED_RETRY_MS = 500;
-
-const RELATED: EndReason = {
-  code: 'RelatedMergeRegion',
-  text: 'the paired operator of the merge ended',
-  hint: 'check the operator of the other region for the cause',
-};
 
 export class OperatorController {
   readonly #cluster: Cluster;
@@ -382,13 +378,7 @@ export class OperatorController {
     if (first.isMergeSource !== (second?.isMergeTarget ?? false) || first.isMergeTarget) {
       return refuse('LonelyMerge', 'a merge needs operators on both regions', 'report this: it is a bug');
     }
-    for (const operator of group) {
-      const refusal = this.#admitOne(operator);
-      if (refusal !== undefined) {
-        return refusal;
-      }
-    }
-    return undefined;
+    return this.#admitOne(first) ?? (second && this.#admitOne(second));
   }
 
   #admitOne(operator: Operator): Refusal | undefined {
@@ -403,12 +393,7 @@ export class OperatorController {
     }
     const running = this.#running.get(operator.regionId);
     if (running !== undefined && !this.#mayReplace(running, operator)) {
-      return refuse(
-        'OperatorExists',
-        `region ${operator.regionId} already has operator ${running.id} (${running.brief})`,
-        'wait until it has finished, or cancel it',
-        { region_id: operator.regionId, operator_id: running.id },
-      );
+      return operatorExists(running);
     }
     if (operator.isExpired(this.#clock.monoMs(), this.#config.operatorExpiryMs)) {
       return refuse('Expired', 'the plan is too old', 'try again');
@@ -893,12 +878,7 @@ export class OperatorController {
     this.#nextPushMs.delete(operator);
     this.#history.delete(operator.id);
     this.#history.set(operator.id, operator);
-    for (const id of this.#history.keys()) {
-      if (this.#history.size <= this.#config.operatorHistoryMax) {
-        break;
-      }
-      this.#history.delete(id);
-    }
+    dropOldest(this.#history, this.#config.operatorHistoryMax);
     this.#onEnd(operator);
   }
 }
@@ -925,8 +905,8 @@ function isRefusalOf(refusal: StepRefusal, step: Step): boolean {
   }
 }
 
-function partnerReason(reason: EndReason): EndReason {
-  return { code: RELATED.code, text: `${RELATED.text}: ${reason.text}`, hint: reason.hint };
+function partnerReason({ text, hint }: EndReason): EndReason {
+  return { code: 'RelatedMergeRegion', text: `the paired operator of the merge ended: ${text}`, hint };
 }
 
 function detailOf(operator: Operator, step: Step, info: RegionInfo, command: RegionStep | undefined): string {

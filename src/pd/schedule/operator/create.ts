@@ -4,7 +4,7 @@
  */
 import { formatNumberOf } from '../../../base/units.ts';
 import { compareBytes } from '../../../base/bytes.ts';
-import { type PeerId, type StoreId, peerId } from '../../../base/ids.ts';
+import { type StoreId, peerId } from '../../../base/ids.ts';
 import { equalBytes } from '../../../base/bytes.ts';
 import { rangeContains } from '../../../base/key-range.ts';
 import {
@@ -18,16 +18,17 @@ import type { Cluster } from '../../cluster/cluster.ts';
 import { type RegionInfo, isDown, isPending, votersOf } from '../../cluster/region-info.ts';
 import { distance } from '../../cluster/store-info.ts';
 import { isSilent } from '../checker/peer-condition.ts';
-import { type Purpose, type Roles, checkRelocation, rolesOf } from '../filter/relocation.ts';
+import { checkRelocation, movedRoles, type Purpose, type Roles, rolesOf } from '../filter/relocation.ts';
 import { checkHealthy, checkLeaderTarget, checkPeerTarget } from '../filter/store-filter.ts';
 import { maintenanceRefusal, refusedMerge, refusedSteps } from '../maintenance-rules.ts';
 import type { RoleChange } from '../outcome/goal.ts';
+import { jointState, noCandidate, noIds, noLeader } from '../region-refusals.ts';
 import { type Refusal, type Result, ok, refuse, refused } from '../verdict.ts';
-import { type WantedRole, buildSteps } from './builder.ts';
+import { buildSteps, refOf, type WantedRole } from './builder.ts';
 import type { OperatorController } from './controller.ts';
 import { isAligned } from './merge-pair.ts';
 import type { Operator, OperatorKind, OperatorPlan, Priority } from './operator.ts';
-import type { PeerRef, Step } from './step.ts';
+import type { Step } from './step.ts';
 import type { OperatorGroup } from './waiting-queue.ts';
 
 /** Who makes an operator and how urgent it is. */
@@ -100,10 +101,8 @@ export class OperatorFactory {
     if (refusal !== undefined) {
       return refused(refusal);
     }
-    const wanted = rolesOf(info);
-    wanted.delete(from);
-    wanted.set(to, peer.role === 'learner' ? 'learner' : 'voter');
-    return this.#reshape(info, wanted, `move region ${info.region.id} from store ${from} to store ${to}`, maker);
+    const wanted = movedRoles(info, from, to);
+    return this.reshape(info, wanted, `move region ${info.region.id} from store ${from} to store ${to}`, maker);
   }
 
   addPeer(info: RegionInfo, store: StoreId, role: WantedRole, maker: Maker): Result<Made> {
@@ -119,16 +118,15 @@ export class OperatorFactory {
       return refused(refusal);
     }
     const wanted = rolesOf(info).set(store, role);
-    return this.#reshape(info, wanted, `add ${role} of region ${info.region.id} on store ${store}`, maker);
+    return this.reshape(info, wanted, `add ${role} of region ${info.region.id} on store ${store}`, maker);
   }
 
   removePeer(info: RegionInfo, store: StoreId, maker: Maker): Result<Made> {
     if (findPeerOnStore(info.region, store) === undefined) {
       return refused(peerNotFound(info.region, store));
     }
-    const wanted = rolesOf(info);
-    wanted.delete(store);
-    return this.#reshape(info, wanted, `remove peer of region ${info.region.id} from store ${store}`, maker);
+    const wanted = movedRoles(info, store, undefined);
+    return this.reshape(info, wanted, `remove peer of region ${info.region.id} from store ${store}`, maker);
   }
 
   /** @param isUrgent also where the placement rules want no lead */
@@ -201,11 +199,6 @@ export class OperatorFactory {
     return this.#single(info, steps, ['split'], brief, maker);
   }
 
-  /** Brings the region to exactly these peers. */
-  reshape(info: RegionInfo, wanted: ReadonlyMap<StoreId, WantedRole>, brief: string, maker: Maker): Result<Made> {
-    return this.#reshape(info, wanted, brief, maker);
-  }
-
   /** Gives the replicas on these stores their roles, and leaves the others as they are. */
   changeRoles(info: RegionInfo, changes: readonly RoleChange[], brief: string, maker: Maker): Result<Made> {
     const wanted = rolesOf(info);
@@ -216,7 +209,7 @@ export class OperatorFactory {
         wanted.set(store, role);
       }
     }
-    return this.#reshape(info, wanted, brief, maker);
+    return this.reshape(info, wanted, brief, maker);
   }
 
   /** Lets people rest, drain, take away, lock or reload a region, or have it serve again. */
@@ -258,10 +251,6 @@ export class OperatorFactory {
 
   /** Ends a joint state that was left behind. */
   leaveJoint(info: RegionInfo, maker: Maker): Result<Made> {
-    const refOf = (peer: { readonly storeId: StoreId; readonly id: PeerId }): PeerRef => ({
-      storeId: peer.storeId,
-      peerId: peer.id,
-    });
     const promotes = info.region.peers.filter((peer) => peer.role === 'incoming-voter').map(refOf);
     const demotes = info.region.peers.filter((peer) => peer.role === 'demoting-voter').map(refOf);
     if (promotes.length + demotes.length === 0) {
@@ -310,7 +299,6 @@ export class OperatorFactory {
         return refused(jointState(info.region));
       }
     }
-    const kinds = new Set<OperatorKind>(['merge']);
     let align: readonly Step[] = [];
     if (!isAligned(source.region, target.region)) {
       const built = this.#build(source, rolesOf(target), maker);
@@ -318,20 +306,20 @@ export class OperatorFactory {
         return built;
       }
       align = built.value;
-      kindsOf(align).forEach((kind) => kinds.add(kind));
     }
+    const kinds: OperatorKind[] = ['merge', ...kindsOf(align)];
     const brief = `merge region ${source.region.id} into region ${target.region.id}`;
     const ends = { source: source.region, target: target.region };
     const sourceOperator = this.#make(
       {
-        ...plan(source, maker, brief, [...kinds]),
+        ...plan(source, maker, brief, kinds),
         roles: rolesOf(target),
         steps: [...align, { type: 'merge-region', ...ends }],
       },
       maker.operatorId,
     );
     const targetOperator = this.#make({
-      ...plan(target, maker, brief, [...kinds]),
+      ...plan(target, maker, brief, kinds),
       steps: [{ type: 'merge-region-passive', ...ends }],
     });
     return sourceOperator === undefined || targetOperator === undefined
@@ -339,7 +327,8 @@ export class OperatorFactory {
       : ok(this.#controller.pair(sourceOperator, targetOperator));
   }
 
-  #reshape(info: RegionInfo, wanted: ReadonlyMap<StoreId, WantedRole>, brief: string, maker: Maker): Result<Made> {
+  /** Brings the region to exactly these peers. */
+  reshape(info: RegionInfo, wanted: ReadonlyMap<StoreId, WantedRole>, brief: string, maker: Maker): Result<Made> {
     if (info.leader === undefined) {
       return refused(noLeader(info.region));
     }
@@ -395,10 +384,7 @@ export class OperatorFactory {
       return refused(untouchable);
     }
     const roles = steps.some(({ type }) => type === 'add-learner') ? wanted : undefined;
-    const operator = this.#make(
-      { ...plan(info, maker, brief, [...new Set([maker.kind, ...kinds])]), steps, roles },
-      maker.operatorId,
-    );
+    const operator = this.#make({ ...plan(info, maker, brief, kinds), steps, roles }, maker.operatorId);
     return operator === undefined ? refused(noIds()) : ok([operator]);
   }
 
@@ -432,13 +418,8 @@ function purposeOf({ kind, priority }: Maker): Purpose {
   return kind === 'admin' ? 'request' : kind === 'merge' ? 'merge' : 'optional';
 }
 
-function kindsOf(steps: readonly Step[]): OperatorKind[] {
-  const kinds = new Set<OperatorKind>();
-  for (const step of steps) {
-    kinds.add(step.type === 'transfer-leader' ? 'leader' : 'region');
-  }
-  return [...kinds];
-}
+const kindsOf = (steps: readonly Step[]): OperatorKind[] =>
+  steps.map(({ type }) => (type === 'transfer-leader' ? 'leader' : 'region'));
 
 const peerNotFound = (region: Region, store: StoreId): Refusal =>
   refuse('PeerNotFound', `region ${region.id} has no peer on store ${store}`, 'show the region to see its peers', {
@@ -459,30 +440,3 @@ const peerPending = (region: Region, store: StoreId): Refusal =>
     'wait until it has caught up',
     { region_id: region.id, store_id: store },
   );
-
-const noLeader = (region: Region): Refusal =>
-  refuse('NoLeader', `region ${region.id} has no known leader`, 'wait until its leader has reported', {
-    region_id: region.id,
-  });
-
-const jointState = (region: Region): Refusal =>
-  refuse(
-    'JointState',
-    `region ${region.id} is in the middle of a membership change`,
-    'wait until it has left the joint state',
-    {
-      region_id: region.id,
-    },
-  );
-
-const noCandidate = (region: Region): Refusal =>
-  refuse(
-    'NoLeaderCandidate',
-    `no store could hold the leader of region ${region.id} afterwards`,
-    'check that the stores are up',
-    {
-      region_id: region.id,
-    },
-  );
-
-const noIds = (): Refusal => refuse('IdsExhausted', 'no ids are currently reserved', 'try again in a moment');

@@ -11,6 +11,7 @@ import { chooseTarget, stayingStores } from '../checker/placement-choice.ts';
 import { keepsRules, movedRoles } from '../filter/relocation.ts';
 import { checkPeerTarget } from '../filter/store-filter.ts';
 import { type Refusal, type Result, ok, refuse, refused } from '../verdict.ts';
+import { compareRanks } from './builder.ts';
 
 export type MigrationGoal =
   /** One replica is to be there; `from` names the one that goes, if that matters. */
@@ -74,10 +75,8 @@ function toStore(
     peer.id === info.leader?.id ? 1 : 0,
     -cluster.tree.sizeOfStoreBytes(peer.storeId),
   ];
-  const [leaving] = info.region.peers
-    .map((peer) => ({ peer, rank: rank(peer) }))
-    .sort((a, b) => a.rank.map((n, i) => n - (b.rank[i] as number)).find((n) => n !== 0) ?? 0);
-  return { from: (leaving as { readonly peer: Peer }).peer.storeId, to };
+  const [leaving] = info.region.peers.toSorted((a, b) => compareRanks(rank(a), rank(b)));
+  return { from: (leaving as Peer).storeId, to };
 }
 
 function toEngine(cluster: Cluster, info: RegionInfo, engine: string, nowMs: number): Result<ReplicaMove | undefined> {

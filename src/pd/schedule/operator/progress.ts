@@ -4,7 +4,7 @@ import type { MergePhaseName, MergeProgress } from '../../../meta/merge-progress
 import type { PlacementConfig } from '../../defaults.ts';
 import type { StoreAnswer } from './merge-stores.ts';
 import type { Operator } from './operator.ts';
-import { describeStep, phaseOf, timeoutMsOf } from './step.ts';
+import { describeStep, STEP_PHASES, timeoutMsOf } from './step.ts';
 
 export type ProgressState = 'waiting' | 'running' | 'done' | 'failed' | 'skipped';
 
@@ -54,7 +54,7 @@ export function stepProgress(operator: Operator, config: PlacementConfig): StepP
       detail: times?.detail ?? '',
       current: i === operator.currentIndex && operator.status === 'started',
       sends: times?.sends ?? 0,
-      phase: operator.isMergeSource && step.type !== 'merge-region' ? 'align' : phaseOf(step),
+      phase: operator.isMergeSource && step.type !== 'merge-region' ? 'align' : STEP_PHASES[step.type],
       timeoutMs: timeoutMsOf(step, operator.sizeBytes, config),
     };
   });
@@ -79,13 +79,7 @@ export function phaseProgress(operator: Operator, config: PlacementConfig, repor
 }
 
 function plainPhases(steps: readonly StepProgress[]): PhaseProgress[] {
-  const names = [...new Set(steps.map((step) => step.phase))];
-  return names.map((name) =>
-    summarize(
-      name,
-      steps.filter((step) => step.phase === name),
-    ),
-  );
+  return [...Map.groupBy(steps, (step) => step.phase)].map(([name, own]) => summarize(name, own));
 }
 
 function summarize(name: string, steps: readonly StepProgress[]): PhaseProgress {

@@ -63,16 +63,9 @@ export function isFinished(step: Step, info: RegionInfo): boolean {
       return at !== undefined && (at === step.toStore || step.candidates.includes(at));
     }
     case 'enter-joint':
-      return (
-        step.promotes.every((ref) => matches(info.region, ref, isVoterOrIncoming)) &&
-        step.demotes.every((ref) => goneOrMatches(info.region, ref, isLearnerOrDemoting))
-      );
+      return hasEntered(step, info.region);
     case 'leave-joint':
-      return (
-        step.promotes.every((ref) => matches(info.region, ref, (p) => p.role === 'voter')) &&
-        step.demotes.every((ref) => goneOrMatches(info.region, ref, (p) => p.role === 'learner')) &&
-        jointCount(info.region) === 0
-      );
+      return hasLeft(step, info.region) && jointCount(info.region) === 0;
     case 'split-region': {
       // The store may have split the region elsewhere because of its size, and then it refuses these keys.
       const { range } = info.region;
@@ -102,18 +95,10 @@ export function confVerChanged(step: Step, region: Region): number {
       const id = findPeerOnStore(region, step.storeId)?.id;
       return id === undefined || (step.peerId !== undefined && id !== step.peerId) ? 1 : 0;
     }
-    case 'enter-joint': {
-      const done =
-        step.promotes.every((ref) => matches(region, ref, isVoterOrIncoming)) &&
-        step.demotes.every((ref) => goneOrMatches(region, ref, isLearnerOrDemoting));
-      return done ? step.promotes.length + step.demotes.length : 0;
-    }
-    case 'leave-joint': {
-      const done =
-        step.promotes.every((ref) => matches(region, ref, (p) => p.role === 'voter')) &&
-        step.demotes.every((ref) => goneOrMatches(region, ref, (p) => p.role === 'learner'));
-      return done ? step.promotes.length + step.demotes.length : 0;
-    }
+    case 'enter-joint':
+      return hasEntered(step, region) ? step.promotes.length + step.demotes.length : 0;
+    case 'leave-joint':
+      return hasLeft(step, region) ? step.promotes.length + step.demotes.length : 0;
     case 'transfer-leader':
     case 'split-region':
     case 'merge-region':
@@ -124,6 +109,16 @@ export function confVerChanged(step: Step, region: Region): number {
       return unreachable(step);
   }
 }
+
+type JointStep = Extract<Step, { type: 'enter-joint' | 'leave-joint' }>;
+
+const hasEntered = ({ promotes, demotes }: JointStep, region: Region): boolean =>
+  promotes.every((ref) => matches(region, ref, isVoterOrIncoming)) &&
+  demotes.every((ref) => goneOrMatches(region, ref, isLearnerOrDemoting));
+
+const hasLeft = ({ promotes, demotes }: JointStep, region: Region): boolean =>
+  promotes.every((ref) => matches(region, ref, (p) => p.role === 'voter')) &&
+  demotes.every((ref) => goneOrMatches(region, ref, (p) => p.role === 'learner'));
 
 function matches(region: Region, ref: PeerRef, role: (peer: Peer) => boolean): boolean {
   const peer = findPeerOnStore(region, ref.storeId);
@@ -196,18 +191,9 @@ export function checkStep(step: Step, info: RegionInfo, view: StepView): EndReas
 }
 
 /** A learner on a store that went away meanwhile would be a voter that cannot answer, while another one is demoted. */
-function checkPromotes(
-  step: Extract<Step, { type: 'enter-joint' }>,
-  info: RegionInfo,
-  view: StepView,
-): EndReason | undefined {
-  for (const { storeId } of step.promotes) {
-    const reason = peerOn(info, storeId)?.role === 'learner' ? checkStoreAlive(storeId, view) : undefined;
-    if (reason !== undefined) {
-      return reason;
-    }
-  }
-  return undefined;
+function checkPromotes({ promotes }: JointStep, info: RegionInfo, view: StepView): EndReason | undefined {
+  const learners = promotes.filter(({ storeId }) => peerOn(info, storeId)?.role === 'learner');
+  return learners.map(({ storeId }) => checkStoreAlive(storeId, view)).find(Boolean);
 }
 
 export function checkStoreAlive(store: StoreId, view: StepView): EndReason | undefined {
@@ -248,44 +234,29 @@ function checkTransfer(
 }
 
 /** All listed peers must have changed, or none, and no other peer may be between two memberships. */
-function checkJoint(
-  step: Extract<Step, { type: 'enter-joint' | 'leave-joint' }>,
-  info: RegionInfo,
-): EndReason | undefined {
+function checkJoint(step: JointStep, info: RegionInfo): EndReason | undefined {
   const entering = step.type === 'enter-joint';
+  // Each peer has either its role of the joint state, or the one that it has before or after that state.
+  const changes = [
+    { refs: step.promotes, joint: 'incoming-voter', plain: entering ? 'learner' : 'voter' },
+    { refs: step.demotes, joint: 'demoting-voter', plain: entering ? 'voter' : 'learner' },
+  ];
   let before = false;
   let inside = false;
-  for (const ref of step.promotes) {
-    const peer = findPeerOnStore(info.region, ref.storeId);
-    if (peer?.id !== ref.peerId) {
-      return stale(`peer ${ref.peerId} is not on store ${ref.storeId}`);
-    }
-    if (
-      peer.role === 'demoting-voter' ||
-      (entering && peer.role === 'voter') ||
-      (!entering && peer.role === 'learner')
-    ) {
-      return stale(`peer ${peer.id} is unexpectedly a ${peer.role}`);
-    }
-    before ||= peer.role !== 'incoming-voter';
-    inside ||= peer.role === 'incoming-voter';
-  }
-  for (const ref of step.demotes) {
-    const peer = findPeerOnStore(info.region, ref.storeId);
-    if (peer?.id !== ref.peerId) {
-      return stale(`peer ${ref.peerId} is not on store ${ref.storeId}`);
-    }
-    if (
-      peer.role === 'incoming-voter' ||
-      (entering && peer.role === 'learner') ||
-      (!entering && peer.role === 'voter')
-    ) {
-      return stale(`peer ${peer.id} is unexpectedly a ${peer.role}`);
-    }
-    before ||= peer.role !== 'demoting-voter';
-    inside ||= peer.role === 'demoting-voter';
-    if (!entering && peer.role === 'demoting-voter' && info.leader?.id === peer.id) {
-      return stale(`leaving the joint state would demote the leader on store ${ref.storeId}`);
+  for (const { refs, joint, plain } of changes) {
+    for (const ref of refs) {
+      const peer = findPeerOnStore(info.region, ref.storeId);
+      if (peer?.id !== ref.peerId) {
+        return stale(`peer ${ref.peerId} is not on store ${ref.storeId}`);
+      }
+      if (peer.role !== joint && peer.role !== plain) {
+        return stale(`peer ${peer.id} is unexpectedly a ${peer.role}`);
+      }
+      before ||= peer.role === plain;
+      inside ||= peer.role === joint;
+      if (!entering && peer.role === 'demoting-voter' && info.leader?.id === peer.id) {
+        return stale(`leaving the joint state would demote the leader on store ${ref.storeId}`);
+      }
     }
   }
   if (before && inside) {
@@ -395,29 +366,18 @@ export const isQuick = (step: Step): boolean =>
   step.type === 'enter-joint' ||
   step.type === 'leave-joint';
 
-export function phaseOf(step: Step): StepPhase {
-  switch (step.type) {
-    case 'add-learner':
-      return 'add-learner';
-    case 'promote-learner':
-    case 'enter-joint':
-    case 'leave-joint':
-      return 'promote';
-    case 'transfer-leader':
-      return 'transfer';
-    case 'remove-peer':
-      return 'remove';
-    case 'split-region':
-      return 'split';
-    case 'merge-region':
-    case 'merge-region-passive':
-      return 'merge';
-    case 'set-maintenance':
-      return 'maintenance';
-    default:
-      return unreachable(step);
-  }
-}
+export const STEP_PHASES: Readonly<Record<Step['type'], StepPhase>> = {
+  'add-learner': 'add-learner',
+  'promote-learner': 'promote',
+  'enter-joint': 'promote',
+  'leave-joint': 'promote',
+  'transfer-leader': 'transfer',
+  'remove-peer': 'remove',
+  'split-region': 'split',
+  'merge-region': 'merge',
+  'merge-region-passive': 'merge',
+  'set-maintenance': 'maintenance',
+};
 
 const refText = (refs: readonly PeerRef[], sign: string): string[] => refs.map((ref) => `${sign}${ref.storeId}`);
 

@@ -43,13 +43,9 @@ export const peerUse = (storeId: StoreId, direction: LimitDirection, sizeBytes: 
 });
 
 export function limitUses(steps: readonly Step[], sizeBytes: number): LimitUse[] {
-  const uses: LimitUse[] = [];
-  for (const step of steps) {
-    if (step.type === 'add-learner' || step.type === 'remove-peer') {
-      uses.push(peerUse(step.storeId, step.type === 'add-learner' ? 'add' : 'remove', sizeBytes));
-    }
-  }
-  return uses;
+  return steps
+    .filter((step) => step.type === 'add-learner' || step.type === 'remove-peer')
+    .map(({ type, storeId }) => peerUse(storeId, type === 'add-learner' ? 'add' : 'remove', sizeBytes));
 }
 
 export class StoreLimits {

@@ -3,14 +3,13 @@
  * one list of rules; regions are split at those borders and never merged across them. Immutable: a change makes another.
  */
 import { compareBytes, equalBytes } from '../../../base/bytes.ts';
-import { type KeyRange, formatRange, rangeContains } from '../../../base/key-range.ts';
+import { formatRange, isBeforeEnd, type KeyRange, rangeContains } from '../../../base/key-range.ts';
 import { type Refusal, refuse } from '../verdict.ts';
 import {
   DEFAULT_RULE_NAME,
   type PlacementRule,
   RULES_MAX,
   RULE_REPLICAS_MAX,
-  bordersInside,
   compareRules,
   defaultRule,
   isVoting,
@@ -81,7 +80,9 @@ export class RuleSet {
 
   /** Keys strictly inside the range at which other rules begin to hold. */
   bordersIn(range: KeyRange): readonly Uint8Array[] {
-    return this.#borders.length === 0 ? this.#borders : bordersInside(range, this.#borders);
+    return this.#borders.length === 0
+      ? this.#borders
+      : this.#borders.filter((key) => compareBytes(range.start, key) < 0 && isBeforeEnd(key, range.end));
   }
 
   /** Why these rules as a whole cannot hold; undefined if they can. */

@@ -2,7 +2,6 @@
  * Placement rules: how many replicas of which role a key range has, and on which stores (tikv/pd
  * pkg/schedule/placement). A rule is a value; {@link RuleSet} says which rules hold for a key.
  */
-import { compareBytes } from '../../../base/bytes.ts';
 import { FULL_RANGE, type KeyRange, formatRange, isEmptyRange, rangesEqual } from '../../../base/key-range.ts';
 import type { Store } from '../../../meta/region.ts';
 import { labelOf } from '../../cluster/store-info.ts';
@@ -209,11 +208,4 @@ function problemOfLabels(rule: PlacementRule, clusterLabels: readonly string[]):
     );
   }
   return undefined;
-}
-
-/** Borders of a rule strictly inside a range, in key order. */
-export function bordersInside(range: KeyRange, borders: readonly Uint8Array[]): Uint8Array[] {
-  return borders.filter(
-    (key) => compareBytes(range.start, key) < 0 && (range.end.length === 0 || compareBytes(key, range.end) < 0),
-  );
 }

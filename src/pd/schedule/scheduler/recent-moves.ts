@@ -4,6 +4,7 @@
  */
 import type { RegionId, StoreId } from '../../../base/ids.ts';
 import type { RegionInfo } from '../../cluster/region-info.ts';
+import { dropOldest } from '../../drop-oldest.ts';
 import type { Operator } from '../operator/operator.ts';
 
 /** How long the lead, or a replica, is not brought back to where it was. */
@@ -41,12 +42,7 @@ export class RecentMoves {
   #add(key: string, untilMs: number): void {
     this.#untilMs.delete(key);
     this.#untilMs.set(key, untilMs);
-    for (const oldest of this.#untilMs.keys()) {
-      if (this.#untilMs.size <= MOVES_MAX) {
-        return;
-      }
-      this.#untilMs.delete(oldest);
-    }
+    dropOldest(this.#untilMs, MOVES_MAX);
   }
 
   wasMovedForLoad(region: RegionId | 'any', nowMs: number): boolean {

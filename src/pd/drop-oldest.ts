@@ -1,0 +1,11 @@
+/** Bounds the maps in which PD remembers recent events. */
+
+/** Deletes the entries that were inserted first, until at most `sizeMax` are left. */
+export function dropOldest<Key>(map: Map<Key, unknown>, sizeMax: number): void {
+  for (const key of map.keys()) {
+    if (map.size <= sizeMax) {
+      return;
+    }
+    map.delete(key);
+  }
+}

@@ -217,7 +217,7 @@ function alignOne(
   }
   const silent = info.region.peers.find((peer) => !facts.isUsable(peer.storeId));
   if (silent !== undefined) {
-    return waitFor('Unhealthy', `store  ${silent.storeId}, which has a replica of region ${id}, is unreachable`);
+    return waitFor('Unhealthy', `store ${silent.storeId}, which has a replica of region ${id}, is unreachable`);
   }
   const [pending] = info.pendingPeers;
   if (pending !== undefined) {

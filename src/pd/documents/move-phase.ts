@@ -57,7 +57,7 @@ const waitFor = (assignment: Assignment, context: StepContext, text: string): As
 export function stepMove(assignment: Assignment, spec: MoveSpec, context: StepContext): AssignmentStep {
   const partition = context.view.partition(spec.partition);
   if (partition === undefined) {
-    return waitFor(assignment, context, `Partition ${spec.partition}  is not known`);
+    return waitFor(assignment, context, `Partition ${spec.partition} is not known`);
   }
   const others = partition.spec.pods.filter(({ name }) => name !== spec.from && name !== spec.to);
   const following: PodAssignment[] = [
@@ -97,7 +97,7 @@ export function stepMove(assignment: Assignment, spec: MoveSpec, context: StepCo
   switch (phase) {
     case '': {
       if (!partition.status.ready) {
-        return waitFor(assignment, context, `Partition ${spec.partition}  is not served by ${spec.from} yet`);
+        return waitFor(assignment, context, `Partition ${spec.partition} is not served by ${spec.from} yet`);
       }
       const status = { phase: 'loading', parts: pair('primary', 'loading'), conditions: [] } as const;
       return change(assignment, status, { puts: [withPods(partition, following)] });
@@ -162,7 +162,7 @@ function endMove(
 export function stepNew(assignment: Assignment, spec: NewSpec, context: StepContext): AssignmentStep {
   const partition = context.view.partition(spec.partition);
   if (partition === undefined) {
-    return waitFor(assignment, context, `Partition ${spec.partition}  is not known`);
+    return waitFor(assignment, context, `Partition ${spec.partition} is not known`);
   }
   if (primaryOf(partition.spec) !== spec.primary) {
     const pods: PodAssignment[] = [
@@ -186,7 +186,7 @@ export function stepSplit(assignment: Assignment, spec: SplitSpec, context: Step
   const { status } = assignment;
   const parent = view.partition(spec.partition);
   if (parent === undefined) {
-    return waitFor(assignment, context, `Partition ${spec.partition}  is not known`);
+    return waitFor(assignment, context, `Partition ${spec.partition} is not known`);
   }
   const { range } = parent.spec;
   const region = facts.regionAt(range.start);
@@ -194,7 +194,7 @@ export function stepSplit(assignment: Assignment, spec: SplitSpec, context: Step
   if (plan === undefined) {
     return parent.status.ready && isSameRange(region, range)
       ? beginSplit(assignment, spec, parent, context)
-      : waitFor(assignment, context, `Partition ${spec.partition}  does not have its own region yet`);
+      : waitFor(assignment, context, `Partition ${spec.partition} does not have its own region yet`);
   }
   const left = { start: range.start, end: spec.splitKey };
   const right = { start: spec.splitKey, end: range.end };

@@ -4,7 +4,7 @@ import type { KeyRange } from '../base/key-range.ts';
 export interface Capture {
   /** Commit timestamp at which the open part of the history began; with the region's start key it names that part. */
   readonly openTs: bigint;
-  /** Values that are replaced or deleted are kept, too. */
+  /** Values that are replaced or deleted are retained too. */
   readonly keepsPrevious: boolean;
   /** Changes older than this may be forgotten. */
   readonly retentionMs: number;

@@ -129,7 +129,7 @@ export type KeyError =
   | { readonly type: 'lock-not-found'; readonly key: Uint8Array }
   | { readonly type: 'txn-not-found'; readonly primary: Uint8Array }
   | { readonly type: 'primary-mismatch'; readonly lock: LockInfo }
-  /** The keys have kept their old values only since `sinceTs`. The caller must begin again with a later timestamp. */
+  /** The keys have retained their old values only since `sinceTs`. The caller must begin again with a later timestamp. */
   | { readonly type: 'too-early'; readonly sinceTs: bigint }
   | { readonly type: 'abort'; readonly code: AbortCode; readonly message: string };
 

@@ -131,7 +131,7 @@ export class Affinities {
   }
 
   /** Whether no automatic split may cut it: it is held and in one region, or it is on its way there. */
-  isKept(affinity: Affinity): boolean {
+  isProtected(affinity: Affinity): boolean {
     const { cluster, nowMs } = this.#options;
     return (
       (affinity.obstacle === undefined && nowMs() - affinity.seenMs <= SAMPLE_AGE_MS_MAX) ||
@@ -139,9 +139,9 @@ export class Affinities {
     );
   }
 
-  keptIn(info: RegionInfo): KeyRange[] {
+  protectedIn(info: RegionInfo): KeyRange[] {
     return this.of(info)
-      .filter((one) => this.isKept(one))
+      .filter((one) => this.isProtected(one))
       .map(({ range }) => range);
   }
 
@@ -149,7 +149,7 @@ export class Affinities {
   reviewSplit(info: RegionInfo, wanted: readonly Uint8Array[]): Refusal | undefined {
     const { id, range } = info.region;
     const work = this.#samples.usageOf(info).keysPerSecond;
-    const keys = quietKeys(wanted, range, { groups: this.#groups, kept: this.keptIn(info), work });
+    const keys = quietKeys(wanted, range, { groups: this.#groups, whole: this.protectedIn(info), work });
     if (keys.length === wanted.length && keys.every((key, i) => equalBytes(key, wanted[i] as Uint8Array))) {
       return undefined;
     }

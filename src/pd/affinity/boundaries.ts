@@ -21,15 +21,15 @@ export function sharedEdges(groups: readonly KeyGroup[], group: KeyGroup, region
 
 /**
  * Returns the keys to use instead of the wanted ones, which may be none.
- * @param kept these ranges are not cut at all
+ * @param whole these ranges are not cut at all
  * @param work the keys per second of the region
  */
 export function quietKeys(
   wanted: readonly Uint8Array[],
   region: KeyRange,
-  { groups, kept, work }: { groups: readonly KeyGroup[]; kept: readonly KeyRange[]; work: number },
+  { groups, whole, work }: { groups: readonly KeyGroup[]; whole: readonly KeyRange[]; work: number },
 ): Uint8Array[] {
-  const isAllowed = (key: Uint8Array): boolean => !kept.some((range) => cuts(key, range));
+  const isAllowed = (key: Uint8Array): boolean => !whole.some((range) => cuts(key, range));
   return wanted.flatMap((key) => {
     const group = groups.find(({ range, keysPerSecond }) => cuts(key, range) && keysPerSecond >= AVOIDED_SHARE * work);
     const edges = group === undefined ? [] : sharedEdges(groups, group, region);

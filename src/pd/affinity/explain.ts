@@ -13,7 +13,9 @@ const WARNING_SHARE = 0.75;
 const SHOWN_MAX = 8;
 
 export function affinityFindings(affinities: Affinities, cluster: Cluster, info: RegionInfo, nowMs: number): Finding[] {
-  const all = affinities.of(info).filter((one) => nowMs - one.seenMs <= SAMPLE_AGE_MS_MAX || affinities.isKept(one));
+  const all = affinities
+    .of(info)
+    .filter((one) => nowMs - one.seenMs <= SAMPLE_AGE_MS_MAX || affinities.isProtected(one));
   return all
     .filter((one) => all.find(({ range }) => rangesOverlap(range, one.range)) === one)
     .slice(0, SHOWN_MAX)

@@ -60,9 +60,9 @@ export function needsSpreading(cluster: Cluster, samples: Samples, info: RegionI
   ) {
     return false;
   }
-  const { cheap, crossing } = samples.usageOf(info);
-  const [whole, together] = [costOf(cluster, info), costOf(cluster, info, partOf(info, cheap + crossing))];
-  // A split makes the cheap transactions expensive, which only a large cluster can make up for.
+  const { oneRegion, crossing } = samples.usageOf(info);
+  const [whole, together] = [costOf(cluster, info), costOf(cluster, info, partOf(info, oneRegion + crossing))];
+  // A split turns one-region commits into expensive ones, which only a large cluster can make up for.
   const onAllReplicas = ({ leader, follower }: Cost): number => leader + (info.region.peers.length - 1) * follower;
   const splitPercent = onAllReplicas(whole) + (1 / ONE_REGION_COST - 1) * onAllReplicas(together);
   const stores = cluster.stores().filter(({ record }) => record.store.state === 'up').length;

@@ -8,7 +8,7 @@ import { checkTasks } from '../cluster/busy-partitions.ts';
 import type { Cluster } from '../cluster/cluster.ts';
 import type { RegionInfo } from '../cluster/region-info.ts';
 import { DEFAULT_PLACEMENT_CONFIG } from '../defaults.ts';
-import { keptApart, type MergeCheckContext } from '../schedule/checker/merge-checks.ts';
+import { boundaryObstacle, type MergeCheckContext } from '../schedule/checker/merge-checks.ts';
 import { type Refusal, refuse } from '../schedule/verdict.ts';
 import type { End, KeyGroup } from './key-groups.ts';
 import { mergedPercent, mergedPercentMax } from './load.ts';
@@ -138,7 +138,7 @@ export function mergeObstacle(
   }
   return regions
     .slice(1)
-    .map((right, i) => keptApart(context, regions[i] as RegionInfo, right))
+    .map((right, i) => boundaryObstacle(context, regions[i] as RegionInfo, right))
     .find((refusal) => refusal !== undefined);
 }
 

@@ -27,10 +27,10 @@ export interface Usage {
   readonly keysPerSecond: number;
   /** The share of them that transactions use. */
   readonly transactions: number;
-  /** The share whose transactions would take the cheap path within one region, but cross regions. */
+  /** The share whose transactions could use a one-region commit, but cross regions. */
   readonly crossing: number;
-  /** The share whose transactions take that path already. */
-  readonly cheap: number;
+  /** The share whose transactions use a one-region commit already. */
+  readonly oneRegion: number;
   /** The share whose transactions take timestamps even within one region. */
   readonly timestamps: number;
 }
@@ -81,14 +81,14 @@ export class Samples {
   usageOf({ region, keysPerSecond }: RegionInfo): Usage {
     const samples = this.#recent.get(region.id)?.samples;
     if (samples === undefined) {
-      return { keysPerSecond, transactions: 0, crossing: 0, cheap: 0, timestamps: 0 };
+      return { keysPerSecond, transactions: 0, crossing: 0, oneRegion: 0, timestamps: 0 };
     }
     const all = sumOf(samples, (sample) => sample.keysPerSecond);
     const shareOf = (rate: (sample: TransactionSample) => number): number => sumOf(samples, rate) / (all || 1);
     const transactions = shareOf((sample) => sample.transactionKeysPerSecond);
     const crossing = shareOf((sample) => sample.crossingKeysPerSecond);
     const timestamps = shareOf((sample) => sample.timestampKeysPerSecond);
-    const cheap = transactions - crossing - timestamps;
-    return { keysPerSecond: all / samples.length, transactions, crossing, cheap, timestamps };
+    const oneRegion = transactions - crossing - timestamps;
+    return { keysPerSecond: all / samples.length, transactions, crossing, oneRegion, timestamps };
   }
 }

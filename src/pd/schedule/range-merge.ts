@@ -22,7 +22,7 @@ import {
   mayAlign,
   type MergeCheckContext,
   mergeChecks,
-  keptApart,
+  boundaryObstacle,
 } from './checker/merge-checks.ts';
 import { unsplitLimits } from './checker/merge-usage.ts';
 import { isolationOf, relocationWarnings, rolesOf, safetyOf } from './filter/relocation.ts';
@@ -52,7 +52,8 @@ export function planRange(context: MergeCheckContext, range: KeyRange, keepsPlai
   const anchors = anchorsAmong(context, infos);
   const members = infos.map((info, i): Member => {
     const next = infos[i + 1];
-    const barrier = next && (keptApart(context, info, next) ?? (keepsPlain ? checkVersioning(info, next) : undefined));
+    const barrier =
+      next && (boundaryObstacle(context, info, next) ?? (keepsPlain ? checkVersioning(info, next) : undefined));
     const region = toPlanRegion(info, anchors.has(info), safetyOf(cluster, info));
     return { ...region, joinsNext: barrier === undefined, barrier };
   });

@@ -1,4 +1,4 @@
-/** Streams: ranges whose changes are kept while nobody listens, and the pins of consumers that are behind. */
+/** A stream is a range whose changes are retained while no consumer reads them. Lagging consumers set pins on it. */
 import type { KeyRange } from '../../base/key-range.ts';
 import type { StreamOrder } from '../../meta/capture.ts';
 
@@ -69,7 +69,7 @@ export function orderOf(stream: Stream, nowMs: number): StreamOrder {
  * The cluster time at which a change from `changeMs` may be deleted, which is the inverse of {@link orderOf}.
  * @param isRenewed a running consumer keeps renewing its pin
  */
-export function keptUntilMs(stream: Stream, changeMs: number, isRenewed: boolean): number {
+export function retainedUntilMs(stream: Stream, changeMs: number, isRenewed: boolean): number {
   const pinEnds = stream.pins.filter(({ fromMs }) => fromMs <= changeMs).map(({ setAtMs }) => setAtMs + PIN_LASTS_MS);
   const wantedMs = isRenewed ? Number.POSITIVE_INFINITY : Math.max(changeMs + stream.retentionMs, ...pinEnds);
   return Math.min(wantedMs, changeMs + stream.retentionMaxMs);

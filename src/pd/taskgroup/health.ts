@@ -9,7 +9,7 @@ import { formatBytes, formatDurationMs, formatNumberOf } from '../../base/units.
 import { asFailure, type DeliveryFailure } from '../../meta/delivery-failure.ts';
 import { lowReachedMs, type PartitionRecord, reachedMs } from '../../meta/partition-record.ts';
 import { type GroupProblem, type GroupSummary, MAX_LAG_MS } from '../../meta/task-group.ts';
-import { keptUntilMs, type Stream } from '../stream/stream.ts';
+import { retainedUntilMs, type Stream } from '../stream/stream.ts';
 
 /** A group is warned once its oldest undelivered change has used this share of the time for which it is retained. */
 const EXPIRING_SHARE = 0.8;
@@ -191,13 +191,13 @@ function firstToExpire({ group, open, streams, nowMs }: GroupFacts, own: Stream)
   const expiring = open.flatMap((record): readonly Retained[] => {
     const { state, start, end } = record;
     const changeMs = reachedMs(record);
-    const ownMs = keptUntilMs(own, changeMs, group.members.length > 0);
+    const ownMs = retainedUntilMs(own, changeMs, group.members.length > 0);
     if (state !== 'OPEN' || !isExpiring({ changeMs, untilMs: ownMs })) {
       return [];
     }
     const range = { start: fromHex(start) ?? EMPTY_BYTES, end: fromHex(end) ?? EMPTY_BYTES };
     const sharing = streams.filter((stream) => rangesOverlap(stream.range, range));
-    const untilMs = Math.max(ownMs, ...sharing.map((stream) => keptUntilMs(stream, changeMs, false)));
+    const untilMs = Math.max(ownMs, ...sharing.map((stream) => retainedUntilMs(stream, changeMs, false)));
     return [{ changeMs, untilMs }].filter(isExpiring);
   });
   return expiring.toSorted((a, b) => a.untilMs - b.untilMs)[0];

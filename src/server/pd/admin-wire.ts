@@ -116,7 +116,7 @@ export function regionToWire(info: RegionInfo, placement: Placement, nowMs: numb
     lastReportAgeMs: info.reportedAtMs === undefined ? 0 : wallMs(nowMs - info.reportedAtMs),
     reportSeen: info.reportedAtMs !== undefined,
     pinned: placement.resources.pinnedReason(info) !== undefined,
-    hasAffinity: placement.affinities.keptIn(info).length > 0 || undefined,
+    hasAffinity: placement.affinities.protectedIn(info).length > 0 || undefined,
     partition: placement.resources.partitionOf(info)?.meta.name ?? '',
     consistency: check && { index: check.index, unixMs: wallMs(check.wallMs), result: check.result },
     damagedPeerIds: region.peers

@@ -4,7 +4,7 @@ import { FULL_RANGE } from '../../../src/base/key-range.ts';
 import { type DeliveryFailure, taskFailureIn } from '../../../src/meta/delivery-failure.ts';
 import type { PartitionProgress, PartitionRecord } from '../../../src/meta/partition-record.ts';
 import { tsAt } from '../../../src/meta/timestamp.ts';
-import { keptUntilMs, orderOf, type Stream } from '../../../src/pd/stream/stream.ts';
+import { retainedUntilMs, orderOf, type Stream } from '../../../src/pd/stream/stream.ts';
 import { type GroupFacts, groupProblems } from '../../../src/pd/taskgroup/health.ts';
 
 const NOW_MS = Date.UTC(2030, 0, 10);
@@ -150,7 +150,7 @@ test.each([STREAM, pinned(HOUR_MS, 0), { ...pinned(HOUR_MS, 0), retentionMaxMs: 
   'the predicted end of a change is when stores are first told to delete it (%#)',
   (stream) => {
     const changeMs = NOW_MS - HOUR_MS / 2;
-    const endMs = keptUntilMs(stream, changeMs, false);
+    const endMs = retainedUntilMs(stream, changeMs, false);
     const isKept = (atMs: number): boolean => atMs - orderOf(stream, atMs).keepsMs <= changeMs;
     expect([isKept(endMs - 1), isKept(endMs + 1)]).toEqual([true, false]);
   },

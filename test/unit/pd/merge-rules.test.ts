@@ -19,7 +19,7 @@ import { DEFAULT_PLACEMENT_CONFIG, type PlacementConfig } from '../../../src/pd/
 import {
   canAnchor,
   firstRefusal,
-  keptApart,
+  boundaryObstacle,
   mayJoin,
   mergeChecks,
   sourceRefusal,
@@ -138,7 +138,7 @@ describe.each([
     expect(p.failed().includes(`${side}-${name}`)).toBe(name !== 'not-held');
     expect(p.failed(false).includes(`${side}-${name}`)).toBe(stops.includes('request'));
     expect(mayJoin(p.context, p.info(3 - id), p.info(id))).toBe(!stops.includes('run'));
-    expect(keptApart(p.context, p.info(1), p.info(2)) !== undefined).toBe(stops.includes('range'));
+    expect(boundaryObstacle(p.context, p.info(1), p.info(2)) !== undefined).toBe(stops.includes('range'));
   });
 
   test.each([

@@ -179,8 +179,11 @@ export function mayJoin(context: MergeCheckContext, info: RegionInfo, neighbor: 
 }
 
 /** Returns why the merge of a range leaves the boundary between two neighbors. */
-export const keptApart = (context: MergeCheckContext, left: RegionInfo, right: RegionInfo): Refusal | undefined =>
-  RANGE_RULES.map(({ judge }) => judge(context, left, right, false)).find(Boolean);
+export const boundaryObstacle = (
+  context: MergeCheckContext,
+  left: RegionInfo,
+  right: RegionInfo,
+): Refusal | undefined => RANGE_RULES.map(({ judge }) => judge(context, left, right, false)).find(Boolean);
 
 /** Whether other regions may be aligned with this one. `checkMove` decides for each of them. */
 export const canAnchor = (context: MergeCheckContext, info: RegionInfo): boolean =>

@@ -110,10 +110,6 @@ export class AccessTable {
     return this.#revoked.has(fingerprint);
   }
 
-  hasCutoff(user: string): boolean {
-    return this.#cutoffs.has(user);
-  }
-
   /** Whether the certificate was issued too early to be accepted by name. */
   isBeforeCutoff({ name, fingerprint, issuedMs = 0 }: Certificate): boolean {
     return (this.#cutoffs.get(name) ?? []).some(({ untilMs, except }) => issuedMs <= untilMs && fingerprint !== except);

@@ -12,7 +12,6 @@ import { CallerAudit } from './caller-audit.ts';
 import type { ChangeGuard } from './change-guard.ts';
 import { suspendedGroups } from '../../pd/taskgroup/grants.ts';
 import type { LeaderServiceBuilder, ServiceContext } from './context.ts';
-import { parseCutoff } from '../../meta/revocation-cutoff.ts';
 
 export class AccessReports {
   readonly audit: CallerAudit;
@@ -22,8 +21,6 @@ export class AccessReports {
   readonly #guard: Pick<ChangeGuard, 'noteReport'>;
   /** The version of the table that each store enforces and has saved. */
   readonly #confirmed = new Map<number, number>();
-  /** The stores whose version saves cutoffs without enforcing them. */
-  readonly #ignoringCutoffs = new Set<number>();
 
   constructor(context: ServiceContext, seen: SeenCertificates, guard: Pick<ChangeGuard, 'noteReport'>) {
     this.#context = context;
@@ -65,11 +62,6 @@ export class AccessReports {
     if (report.digest !== access.digest) {
       return { entries: access.entries };
     }
-    if (report.enforcesCutoffs === true) {
-      this.#ignoringCutoffs.delete(report.storeId);
-    } else {
-      this.#ignoringCutoffs.add(report.storeId);
-    }
     if (report.isSaved) {
       this.#confirmed.set(report.storeId, access.version);
     }
@@ -78,11 +70,8 @@ export class AccessReports {
 
   /** Returns what a document shows besides its spec. */
   observed(entry: AccessEntry): object {
-    const { stores, access } = this.#context.node.log.state;
-    const needsCutoffs =
-      entry.isAcceptedByName === true ? access.hasCutoff(entry.name) : parseCutoff(entry.name) !== undefined;
-    const isConfirmed = (id: number): boolean =>
-      (this.#confirmed.get(id) ?? 0) >= entry.version && !(needsCutoffs && this.#ignoringCutoffs.has(id));
+    const { stores } = this.#context.node.log.state;
+    const isConfirmed = (id: number): boolean => (this.#confirmed.get(id) ?? 0) >= entry.version;
     const unconfirmedStores = [...stores.values()]
       .filter(({ store }) => store.state !== 'tombstone' && !isConfirmed(store.id))
       .map(({ store }) => store.id);

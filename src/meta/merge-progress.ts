@@ -72,7 +72,7 @@ export interface StoreMergeReport {
 export interface StoreMergeProgress {
   readonly storeId: number;
   readonly step: MergeStep | 'unknown';
-  /** The step is `unknown` if the store is `unreachable`, or if reports are `unsupported` by its version. */
+  /** The step is `unknown` if the store is `unreachable`. */
   readonly state: 'waiting' | 'running' | 'done' | 'unreachable';
   readonly detail: string;
   /** It is undefined until the store has taken a path, and after the store has restarted. */

@@ -25,10 +25,6 @@ export type ServeVerdict =
 export const composeTimestamp = (ts: Timestamp): bigint =>
   (BigInt(ts.physical) << BigInt(LOGICAL_BITS)) | BigInt(ts.logical);
 
-export function splitTimestamp(ts: bigint): Timestamp {
-  return { physical: Number(ts >> BigInt(LOGICAL_BITS)), logical: Number(ts & BigInt(LOGICAL_MAX)) };
-}
-
 export class TimestampOracle {
   readonly #windowMs: number;
   #saved: number;

@@ -1,11 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { IdAllocator } from '../../../src/pd/ids/id-allocator.ts';
-import {
-  LOGICAL_MAX,
-  TimestampOracle,
-  composeTimestamp,
-  splitTimestamp,
-} from '../../../src/pd/tso/timestamp-oracle.ts';
+import { LOGICAL_MAX, TimestampOracle, composeTimestamp } from '../../../src/pd/tso/timestamp-oracle.ts';
 
 describe('IdAllocator', () => {
   test('gives nothing before a window is durable, then exactly the window', () => {
@@ -68,12 +63,8 @@ describe('TimestampOracle', () => {
     expect(next(oracle, 10) - first).toBe(10n);
   });
 
-  test('the bit form has 18 logical bits and round trips', () => {
+  test('the bit form has 18 logical bits', () => {
     expect(composeTimestamp({ physical: 1, logical: 2 })).toBe(262_146n);
-    expect(splitTimestamp(composeTimestamp({ physical: 1_700_000_000_123, logical: 77 }))).toEqual({
-      physical: 1_700_000_000_123,
-      logical: 77,
-    });
   });
 
   test('follows the clock, and stands still when the clock goes back', () => {

@@ -18,6 +18,7 @@ import {
   type DiskContent,
   inspectDisk,
   loadGroup,
+  loadGroupRegions,
   loadOriginalAddress,
   saveOriginalAddress,
 } from './replication/group-disk.ts';
@@ -28,7 +29,6 @@ import { type GroupIdent, TIMEOUT_KEY } from './replication/group-record.ts';
 import { type Member, findMember, isSoleVoter } from './replication/membership.ts';
 import { PdNode, type PdNodeConfig } from './pd-node.ts';
 import { TermLog } from './replication/term-log.ts';
-import { loadRegions } from './state/state-log.ts';
 
 export interface PdMemberConfig extends PdNodeConfig {
   readonly group: GroupConfig;
@@ -274,7 +274,7 @@ export class PdMember {
   async #startServing(term: number): Promise<void> {
     const group = this.group;
     await group.flush();
-    const regions = await loadRegions(this.#engine);
+    const regions = await loadGroupRegions(this.#engine);
     if (!this.#isStarting(term)) {
       return;
     }

@@ -6,9 +6,10 @@ import { fromUtf8, utf8 } from '../../base/bytes.ts';
 import { RecordError, decodeRecord, encodeRecord, fieldArray, fieldBytes } from '../../codec/record.ts';
 import { type Engine, EngineOpenError } from '../../env/engine.ts';
 import { decodeEntry, encodeEntry } from '../../codec/raft-records.ts';
+import type { Region } from '../../meta/region.ts';
 import type { Entry, HardState, Snapshot } from '../../raft/types.ts';
 import type { PdState } from '../state/pd-state.ts';
-import { loadState, readEntries } from '../state/state-log.ts';
+import { loadRegions, loadState, readEntries } from '../state/state-log.ts';
 import {
   APPLIED_KEY,
   type GroupIdent,
@@ -123,6 +124,9 @@ export async function loadGroup(engine: Engine): Promise<SavedGroup> {
     state,
   };
 }
+
+/** Region descriptors as of the last batch that was written; some may be outdated or overlap. */
+export const loadGroupRegions = (engine: Engine): Promise<readonly Region[]> => loadRegions(engine);
 
 // ------------------------------------------------------------------------------------------------------- snapshots
 

@@ -350,8 +350,7 @@ describe('members', () => {
     await world.until(() => world.serving()[0]?.name === target, 'the other one serves', 10_000);
     expect(node.isLeading).toBe(false);
     expect(await timestamp(world)).toBeGreaterThan(time);
-    const unready = member.group.status();
-    expect(unready.leader?.name).toBe(target);
+    expect(member.group.leader?.name).toBe(target);
     expect(() => member.group.transferLeader(name)).toThrow(NotLeaderError);
   });
 

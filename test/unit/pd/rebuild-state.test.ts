@@ -2,8 +2,9 @@
 import { expect, test, vi } from 'vitest';
 import { regionId, storeId } from '../../../src/base/ids.ts';
 import { type Peer, type Region, unlistedStore } from '../../../src/meta/region.ts';
+import { loadGroupRegions } from '../../../src/pd/replication/group-disk.ts';
 import { type Inventory, planRebuild } from '../../../src/pd/replication/rebuild.ts';
-import { loadRegions, loadState } from '../../../src/pd/state/state-log.ts';
+import { loadState } from '../../../src/pd/state/state-log.ts';
 import { rebuildPd } from '../../../src/server/pd/rebuild.ts';
 import { instantEngine } from '../../support/instant-engine.ts';
 import { numbered, someRegion, span, stub } from '../../support/stubs.ts';
@@ -80,7 +81,7 @@ test('the directory holds the whole plan, and is never overwritten', async () =>
   expect([...state.stores.values()]).toMatchObject(
     [1, 2, 3].map((id) => ({ store: { id }, physicallyDestroyed: false, lastHeartbeatWallMs: 0 })),
   );
-  expect((await loadRegions(engine)).map(({ id }) => id)).toEqual([2]);
+  expect((await loadGroupRegions(engine)).map(({ id }) => id)).toEqual([2]);
   await expect(rebuild()).rejects.toThrow('already holds');
   expect([open.mock.lastCall, close.mock.calls.length]).toEqual([[{ path: 'pd', createIfMissing: true }], 2]);
 });

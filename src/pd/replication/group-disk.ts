@@ -38,6 +38,7 @@ import {
   foundingMembership,
 } from './membership.ts';
 
+const PAGE_MAX = 1_000;
 /** The maximum size of a snapshot, which is sent in one piece. */
 export const SNAPSHOT_BYTES_MAX: number = 512 * 1024 * 1024;
 const SNAPSHOT_VERSION = 1;
@@ -114,7 +115,7 @@ export async function loadGroup(engine: Engine): Promise<SavedGroup> {
   }
   const { state } = await loadState(engine);
   const position = decodeApplied(applied);
-  const entries = (await readEntries(engine, LOG_KEYS)).map(([, value]) => decodeEntry(value));
+  const entries = (await readEntries(engine, LOG_KEYS, PAGE_MAX)).map(([, value]) => decodeEntry(value));
   return {
     hardState: decodeHardState(raft),
     membership: members === undefined ? EMPTY_MEMBERSHIP : decodeMembership(members),
@@ -143,7 +144,7 @@ export async function makeSnapshot(engine: Engine): Promise<Snapshot | undefined
     }
     const { index, term } = decodeApplied(applied).applied;
     const { confState } = decodeMembership(members);
-    const pairs = await readEntries(engine, STATE_KEYS, view);
+    const pairs = await readEntries(engine, STATE_KEYS, PAGE_MAX, view);
     const data = encodeRecord(SNAPSHOT_VERSION, [pairs.flat()]);
     return data.length > SNAPSHOT_BYTES_MAX ? undefined : { data, metadata: { index, term, confState } };
   } finally {
@@ -166,7 +167,10 @@ export async function installSnapshot(
   if (pairs.length % 2 !== 0) {
     throw new RecordError('a snapshot of PD has a key without a value');
   }
-  const old = [...(await readEntries(engine, STATE_KEYS)), ...(await readEntries(engine, LOG_KEYS))];
+  const old = [
+    ...(await readEntries(engine, STATE_KEYS, PAGE_MAX)),
+    ...(await readEntries(engine, LOG_KEYS, PAGE_MAX)),
+  ];
   const batch = engine.createBatch();
   for (const [key] of old) {
     batch.del(key);

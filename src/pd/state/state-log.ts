@@ -279,11 +279,12 @@ export const loadRegions = async (engine: Engine): Promise<readonly Region[]> =>
 const isGroupKey = (key: Uint8Array | undefined): boolean => key !== undefined && startsWith(key, utf8('group/'));
 
 const readAll = async (engine: Engine, range: KeyRange): Promise<Uint8Array[]> =>
-  (await readEntries(engine, range)).map(([, value]) => value);
+  (await readEntries(engine, range, LOAD_PAGE_MAX)).map(([, value]) => value);
 
 export async function readEntries(
   engine: Engine,
   range: KeyRange,
+  pageMax: number,
   snapshot?: EngineSnapshot,
 ): Promise<(readonly [Uint8Array, Uint8Array])[]> {
   const all: (readonly [Uint8Array, Uint8Array])[] = [];
@@ -291,7 +292,7 @@ export async function readEntries(
   for (;;) {
     const page = await engine.scan({
       range: { start, end: range.end },
-      limit: LOAD_PAGE_MAX,
+      limit: pageMax,
       ...(snapshot && { snapshot }),
     });
     all.push(...page.entries);

@@ -1,6 +1,7 @@
 /** Decides which calls of an adapter wait for which. Two calls conflict if they share a key and at least one of them writes. */
 import { toLatin1 } from '../base/bytes.ts';
 import type { KeyRange } from '../base/key-range.ts';
+import { type TextRange, textRangeOf } from '../base/key-texts.ts';
 
 /** The keys that a call uses. */
 export type Scope = readonly Uint8Array[] | KeyRange;
@@ -22,12 +23,7 @@ interface KeyUsers<Call> {
   readers: Set<Turn<Call>> | undefined;
 }
 
-interface Bounds {
-  readonly start: string;
-  readonly end: string;
-}
-
-const contains = ({ start, end }: Bounds, key: string): boolean => key >= start && (end === '' || key < end);
+const contains = ({ start, end }: TextRange, key: string): boolean => key >= start && (end === '' || key < end);
 
 function waitFor<Call>(turn: Turn<Call>, earlier: Turn<Call> | undefined): void {
   if (earlier !== undefined && earlier !== turn && earlier.successors.at(-1) !== turn) {
@@ -45,7 +41,7 @@ function waitForUsers<Call>(turn: Turn<Call>, { writer, readers }: KeyUsers<Call
 
 export class CallOrder<Call> {
   readonly #keys = new Map<string, KeyUsers<Call>>();
-  readonly #ranges = new Map<Turn<Call>, Bounds>();
+  readonly #ranges = new Map<Turn<Call>, TextRange>();
   readonly #onReady: (turn: Turn<Call>) => void;
 
   /** @param onReady is called for each call when all earlier calls that conflict with it have been removed */
@@ -57,7 +53,7 @@ export class CallOrder<Call> {
     const keys = 'start' in scope ? [] : scope.map(toLatin1);
     const turn: Turn<Call> = { call, writes, keys, successors: [], blockers: 0 };
     if ('start' in scope) {
-      this.#addRange(turn, { start: toLatin1(scope.start), end: toLatin1(scope.end) });
+      this.#addRange(turn, textRangeOf(scope));
     } else {
       this.#addKeys(turn);
     }
@@ -98,8 +94,7 @@ export class CallOrder<Call> {
       }
     }
     for (const key of turn.keys) {
-      const users = this.#keys.get(key) ?? { writer: undefined, readers: undefined };
-      this.#keys.set(key, users);
+      const users = this.#keys.getOrInsert(key, { writer: undefined, readers: undefined });
       waitForUsers(turn, users);
       if (turn.writes) {
         users.writer = turn;
@@ -110,7 +105,7 @@ export class CallOrder<Call> {
     }
   }
 
-  #addRange(turn: Turn<Call>, bounds: Bounds): void {
+  #addRange(turn: Turn<Call>, bounds: TextRange): void {
     for (const [earlier, other] of this.#ranges) {
       if ((turn.writes || earlier.writes) && (contains(bounds, other.start) || contains(other, bounds.start))) {
         waitFor(turn, earlier);

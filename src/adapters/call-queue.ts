@@ -19,12 +19,7 @@ class Call extends AsyncResource {
   work: Work<unknown>;
   readonly kind: string | undefined;
   madeMs: number;
-  resolve!: (result: unknown) => void;
-  reject!: (error: unknown) => void;
-  readonly result = new Promise<unknown>((resolve, reject) => {
-    this.resolve = resolve;
-    this.reject = reject;
-  });
+  readonly result = Promise.withResolvers<unknown>();
 
   constructor(work: Work<unknown>, kind: string | undefined, madeMs: number) {
     super('BraidAdapterCall');
@@ -83,12 +78,12 @@ export class CallQueue {
       return this.#add([key], true, work, kind);
     }
     last.work = work;
-    return last.result as Promise<void>;
+    return last.result.promise as Promise<void>;
   }
 
   /** Resolves when all calls that were made so far have succeeded or failed. */
   async settled(): Promise<void> {
-    await Promise.allSettled([...this.#running, ...this.#waiting].map(({ result }) => result));
+    await Promise.allSettled([...this.#running, ...this.#waiting].map(({ result }) => result.promise));
   }
 
   /** The connection calls this before it closes. It refuses further calls, and waits up to `drainMs` for the others. */
@@ -129,7 +124,7 @@ export class CallQueue {
     this.#waiting.add(call);
     this.#order.add(call, scope, writes);
     this.#advance();
-    return call.result as Promise<Result>;
+    return call.result.promise as Promise<Result>;
   }
 
   #advance(): void {
@@ -161,9 +156,9 @@ export class CallQueue {
     try {
       const view = await this.view;
       startedMs = this.#nowMs();
-      call.resolve(await call.runInAsyncScope(call.work, undefined, view));
+      call.result.resolve(await call.runInAsyncScope(call.work, undefined, view));
     } catch (error) {
-      call.reject(error);
+      call.result.reject(error);
       this.#expireAfter(error, startedMs);
     }
     this.#running.delete(call);
@@ -191,7 +186,7 @@ export class CallQueue {
         { cause, details: { timeoutMs } },
       );
       this.#waiting.delete(call);
-      call.reject(error);
+      call.result.reject(error);
     }
   }
 

@@ -11,9 +11,7 @@ export class BridgedEntries {
 
   /** Returns the view of a namespace's entries, or undefined if it has none. Only the first call asks the cluster. */
   of(adapterView: Braid, namespace: string): Promise<Braid | undefined> {
-    const known = this.#views.get(namespace) ?? this.#find(adapterView.sub(`/${namespace}::`), namespace);
-    this.#views.set(namespace, known);
-    return known;
+    return this.#views.getOrInsertComputed(namespace, () => this.#find(adapterView.sub(`/${namespace}::`), namespace));
   }
 
   async #find(view: Braid, namespace: string): Promise<Braid | undefined> {

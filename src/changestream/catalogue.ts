@@ -58,7 +58,7 @@ export class Catalogue {
     return found;
   }
 
-  /** Everything that is kept of the range. Switches no recording on. */
+  /** Lists all retained history of the range. It does not start any recording. */
   async survey(): Promise<Survey> {
     const lags = new Map<string, number>();
     let unrecorded = 0;

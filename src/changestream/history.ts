@@ -1,4 +1,5 @@
 /** The history of changes as readers know it: parts, their changes, and what stores answer about them. */
+import { toLatin1 } from '../base/bytes.ts';
 import type { KeyRange } from '../base/key-range.ts';
 import type { Clock } from '../env/clock.ts';
 import { type HistoryPart, tokenOf } from '../meta/capture.ts';
@@ -28,7 +29,7 @@ export interface KnownPart extends HistoryPart {
   readonly endTs: bigint | undefined;
   /** Positions from this one on can be read; undefined if nothing was forgotten. */
   readonly forgottenTs: bigint | undefined;
-  /** Of the changes that are kept. */
+  /** The size of the retained changes. */
   readonly bytes: number;
 }
 
@@ -113,4 +114,4 @@ export interface HistoryAccess {
 
 export type PartName = Pick<HistoryPart, 'start' | 'openTs'>;
 
-export const nameOf = ({ start, openTs }: PartName): string => `${Buffer.from(start).toString('latin1')}/${openTs}`;
+export const nameOf = ({ start, openTs }: PartName): string => `${toLatin1(start)}/${openTs}`;

@@ -159,16 +159,16 @@ export function usableParts(
   lineage: ReadonlyMap<string, KnownPart | undefined>,
   range: KeyRange,
 ): ReadonlyMap<string, KnownPart> {
-  const kept = [...lineage.values()].flatMap((part) => part ?? []);
+  const retained = [...lineage.values()].flatMap((part) => part ?? []);
   const isGone = (part: HistoryPart): boolean => lineage.get(nameOf(part)) === undefined;
-  const holes: HistoryPart[] = kept.flatMap(({ parents }) => parents.filter(isGone));
+  const holes: HistoryPart[] = retained.flatMap(({ parents }) => parents.filter(isGone));
   // Some keys of a part may have gone unrecorded for a while, and no later part names the child that they were in.
-  const begun = kept.filter((part) => !continues(part, range));
+  const begun = retained.filter((part) => !continues(part, range));
   const isBrokenOff = (part: KnownPart): boolean =>
     part.endTs !== undefined &&
     begun.some((later) => later.openTs > part.openTs && !continues(later, intersectRanges(part, range) ?? part));
   const usable = new Map<string, KnownPart>();
-  for (const part of kept.toSorted((a, b) => Number(b.openTs - a.openTs))) {
+  for (const part of retained.toSorted((a, b) => Number(b.openTs - a.openTs))) {
     const isBeforeHole =
       isBrokenOff(part) || holes.some((hole) => hole.openTs > part.openTs && rangesOverlap(hole, part));
     if (!isBeforeHole) {

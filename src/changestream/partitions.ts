@@ -67,15 +67,15 @@ export const partitionReader = (
 
   async skipsNothing(stream, partition, after, roots) {
     const range = intersectRanges(partition, stream.range) ?? partition;
-    const kept = roots.map((root) => root.partition);
+    const retained = roots.map((root) => root.partition);
     const skipped = roots.flatMap((root) => {
       // The changes of a key are retained from the oldest partition that has it.
-      const older = kept.filter(({ openTs }) => openTs < root.partition.openTs);
+      const older = retained.filter(({ openTs }) => openTs < root.partition.openTs);
       return outside(root.partition, older)
         .flatMap((keys) => intersectRanges(keys, range) ?? [])
         .map((keys) => ({ ...keys, ts: wholeTsOf({ after }), untilTs: root.after.ts }));
     });
-    return isCovered(range, kept) && (await areUnchanged(layoutOf(access, stream), skipped));
+    return isCovered(range, retained) && (await areUnchanged(layoutOf(access, stream), skipped));
   },
 
   async read(stream, partition, after, { waitMs, signal }) {

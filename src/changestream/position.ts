@@ -114,7 +114,7 @@ function shortened(progress: Progress): string {
  * @param beganMs cluster time of the first reading
  */
 export function positionBehind(scanned: readonly Scanned[], beganMs: number): string {
-  // The newest commit of a quiet region may be older than anything that is kept of a busy one.
+  // The newest commit of a quiet region may be older than all retained history of a busy one.
   const oldestTs = scanned.map(({ ts }) => ts).reduce(earlierTs);
   const othersAfterTs = laterTs(oldestTs, tsAt(beganMs - UNDER_WAY_MS));
   return encodePosition({

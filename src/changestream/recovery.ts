@@ -42,11 +42,8 @@ export async function findContinuation(context: LayoutContext, standing: Standin
   const { access, range, signal } = context;
   const delivered = deliveredOf(standing, range);
   const overlaps = new Map<string, readonly Delivered[]>();
-  const deliveredIn = (part: KnownPart): readonly Delivered[] => {
-    const found = overlaps.get(nameOf(part)) ?? delivered.filter((one) => rangesOverlap(one, part));
-    overlaps.set(nameOf(part), found);
-    return found;
-  };
+  const deliveredIn = (part: KnownPart): readonly Delivered[] =>
+    overlaps.getOrInsertComputed(nameOf(part), () => delivered.filter((one) => rangesOverlap(one, part)));
   const deliveredTs = (part: KnownPart): bigint =>
     deliveredIn(part)
       .map(({ ts }) => ts)
@@ -70,21 +67,21 @@ export async function findContinuation(context: LayoutContext, standing: Standin
   const reached: Reached[] = [];
   const waiting: Child[] = [];
   for (const [name, part] of usable) {
-    const keptTs = part.forgottenTs ?? part.openTs;
+    const retainedTs = part.forgottenTs ?? part.openTs;
     const own = positions.get(name);
     const parents = part.parents.filter((parent) => usable.has(nameOf(parent)));
-    if (own !== undefined && own.ts >= keptTs && parents.length === 0) {
+    if (own !== undefined && own.ts >= retainedTs && parents.length === 0) {
       reached.push({ ...part, after: own });
       continue;
     }
     for (const keys of outside(part, parents)) {
-      for (const one of deliveredIn(part).filter((other) => other.ts < keptTs && rangesOverlap(other, keys))) {
-        unreadable.push({ ...(intersectRanges(one, keys) as KeyRange), ts: one.ts, untilTs: keptTs });
+      for (const one of deliveredIn(part).filter((other) => other.ts < retainedTs && rangesOverlap(other, keys))) {
+        unreadable.push({ ...(intersectRanges(one, keys) as KeyRange), ts: one.ts, untilTs: retainedTs });
       }
     }
     if (parents.length === 0) {
       const ts = deliveredTs(part);
-      reached.push({ ...part, after: behind(laterTs(keptTs, earlierTs(ts, newest.get(name) ?? ts))) });
+      reached.push({ ...part, after: behind(laterTs(retainedTs, earlierTs(ts, newest.get(name) ?? ts))) });
     } else if (parents.length < part.parents.length || !continues(part, range)) {
       waiting.push({ ...part, parents });
     }

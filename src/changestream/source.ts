@@ -43,7 +43,7 @@ export type PartitionPage =
       /** Set if the partition ends behind these changes. Each parent of a merged child names it. */
       readonly children: readonly PartitionStart[] | undefined;
     }
-  /** What follows the asked position is not kept any more. */
+  /** The changes after the requested position are no longer retained. */
   | { readonly type: 'gap' };
 
 export interface RowPage {

@@ -98,11 +98,7 @@ export class IndexLayout {
   }
 
   entriesOf(row: Omit<Row, 'bytes'> | undefined): Entries {
-    const entries = new Map<string, Entry>();
-    for (const entry of row === undefined ? [] : this.listOf(row)) {
-      entries.set(toLatin1(entry.key), entry);
-    }
-    return entries;
+    return new Map(row && this.listOf(row).map((entry) => [toLatin1(entry.key), entry]));
   }
 
   /** Returns the entries of a record, which may repeat. */

@@ -3,7 +3,7 @@ import { findStream } from './origin.ts';
 import type { PartitionState } from './protocol/message.ts';
 import { hasEnded, newTask, type Task } from './protocol/task-state.ts';
 import { failureOf, storeTaskFailure } from './run/failures.ts';
-import { Latch, STOPPED, settlesWithin } from './run/patience.ts';
+import { STOPPED, settlesWithin } from './run/patience.ts';
 import { awaitSink } from './run/readiness.ts';
 import { SkipCounter } from './run/skip-counter.ts';
 import { TaskLoop, type TaskSeams } from './run/task-loop.ts';
@@ -35,7 +35,7 @@ export function runTask(options: TaskOptions, seams?: TaskSeams): RunningTask {
   const { env, group, ordinal = 1, onStatus } = options;
   const settings = groupSettings(options.settings);
   const fresh = (): Task => newTask(`${group}-${ordinal}-${drawUuid(env.rng)}`, settings);
-  const active = new Latch();
+  const active = Promise.withResolvers<void>();
   let task = fresh();
   let loop: TaskLoop | undefined;
   const stopping = new AbortController();
@@ -44,7 +44,7 @@ export function runTask(options: TaskOptions, seams?: TaskSeams): RunningTask {
 
   const afterStep = (): void => {
     if (task.phase === 'ACTIVE') {
-      active.open();
+      active.resolve();
     }
     if (onStatus !== undefined) {
       const status = statusOf(task);
@@ -90,7 +90,7 @@ export function runTask(options: TaskOptions, seams?: TaskSeams): RunningTask {
     }
     throw error;
   });
-  const ready = Promise.race([active.opened, done]);
+  const ready = Promise.race([active.promise, done]);
   // A caller may look at either of the two.
   ready.catch(() => undefined);
   return {

@@ -3,7 +3,6 @@ import { describe, expect, test } from 'vitest';
 import { AppError } from '../../src/base/app-error.ts';
 import { describeGroup, type GroupView } from '../../src/taskgroup/describe.ts';
 import { KafkaError } from '../../src/taskgroup/kafka/failure.ts';
-import { Latch } from '../../src/taskgroup/run/patience.ts';
 import type { Sink, SinkRecord } from '../../src/taskgroup/sink.ts';
 import type { TaskOptions } from '../../src/taskgroup/task-options.ts';
 import { GroupWorld, type TaskProcess } from '../sim/group/world.ts';
@@ -60,13 +59,13 @@ describe('a task whose sink is not ready', () => {
   test('misses nothing that is written while a slow sink prepares', async () => {
     const world = new GroupWorld(1, 1);
     const records: SinkRecord[] = [];
-    const prepared = new Latch();
+    const prepared = Promise.withResolvers<void>();
     const write: Sink['write'] = (more) => Promise.resolve(void records.push(...more));
-    world.start({ from: { type: 'now' }, ...sinkOf({ prepare: () => prepared.opened, write }) });
+    world.start({ from: { type: 'now' }, ...sinkOf({ prepare: () => prepared.promise, write }) });
     await world.run(1_000);
     world.stream.write(1);
     await world.run(5_000);
-    prepared.open();
+    prepared.resolve();
     await world.run(5_000);
     expect(records.filter(({ type }) => type === 'change')).toHaveLength(1);
   });

@@ -4,7 +4,7 @@
  */
 import { copyBytes } from '../../base/bytes.ts';
 import type { KeyRange } from '../../base/key-range.ts';
-import type { Method } from '../../rpc/method.ts';
+import type { ReplyOf } from '../../rpc/method.ts';
 import type { adminMethods } from '../../rpc/services/admin.ts';
 import type { processMethods } from '../../rpc/services/process.ts';
 import { type AfterDrain, afterDrainOf, type MaintenanceMode } from '../../meta/maintenance.ts';
@@ -20,6 +20,7 @@ import type { PeerRole, RegionEpoch } from '../../meta/region.ts';
 import { parseCopies, type ReplicaCopy } from '../../meta/replica-copy.ts';
 import type { TimestampReason } from '../../meta/txn.ts';
 import { parseReason, parseTimestampReason, type VersioningReason } from '../../meta/versioning.ts';
+import { ServerRefusedError } from '../core/errors.ts';
 
 export type { MergePath } from '../../meta/merge-path.ts';
 export type {
@@ -32,7 +33,6 @@ export type {
 } from '../../meta/merge-progress.ts';
 export { describeCopy } from '../../meta/replica-copy.ts';
 
-type ReplyOf<M> = M extends Method<infer _Request, infer R> ? R : never;
 type Admin = typeof adminMethods;
 type WireStatus = ReplyOf<Admin['getStatus']>;
 type WireProcesses = NonNullable<WireStatus['processes']>;
@@ -55,12 +55,6 @@ type WirePauseAnswer = ReplyOf<Admin['pauseRegion']>;
 type WireSettings = ReplyOf<(typeof processMethods)['getSettings']>;
 type WireEvents = ReplyOf<Admin['listEvents']>;
 type WireAudit = ReplyOf<Admin['listAudit']>;
-
-export interface WireHeader {
-  readonly clusterId: string;
-  readonly actor: string;
-  readonly reason: string;
-}
 
 /** Something that keeps the cluster from being healthy, or a store from being removed. */
 export interface Problem {
@@ -305,11 +299,14 @@ export interface Finding {
   readonly refusal: { readonly code: string; readonly message: string; readonly hint: string } | undefined;
 }
 
+export const refusalFromWire = (refusal: WireRefusal | undefined): Finding['refusal'] =>
+  refusal && { code: refusal.code, message: refusal.message, hint: refusal.hint };
+
 export const findingFromWire = ({ name, detail, refusal }: WireFinding): Finding => ({
   name,
   passed: refusal === undefined,
   detail,
-  refusal: refusal === undefined ? undefined : { code: refusal.code, message: refusal.message, hint: refusal.hint },
+  refusal: refusalFromWire(refusal),
 });
 
 export interface AdminPeer {
@@ -648,153 +645,74 @@ export const filterToWire = (filter: RegionFilter): 0 | 1 | 2 | 3 | 4 | 5 | 6 | 
 export const targetToWire = (target: StoreTarget): 0 | 1 | 2 | 3 => STORE_TARGETS.indexOf(target) as 0 | 1 | 2 | 3;
 
 /** Ids and times use 0 for "none". */
-const given = (value: number): number | undefined => (value === 0 ? undefined : value);
+export const given = (value: number): number | undefined => (value === 0 ? undefined : value);
+
+export function present<T>(value: T | undefined, what: string): T {
+  if (value === undefined) {
+    throw new ServerRefusedError(`the response from PD lacks the ${what}`);
+  }
+  return value;
+}
 
 const problemFromWire = (problem: WireProblem): Problem => ({
-  code: problem.code,
-  message: problem.message,
-  hint: problem.hint,
+  ...problem,
   storeId: given(problem.storeId),
   regionId: given(problem.regionId),
 });
 
-export const memberFromWire = ({
-  name,
-  id,
-  clientUrls,
-  isLeader,
-  isVoter,
-  isAnswering,
-  lag,
-  leaderPriority = 0,
-}: WireStatus['members'][number]): PlacementMember => ({
-  name,
-  id,
-  clientUrls,
-  isLeader,
-  isVoter,
-  isAnswering,
-  lag,
-  leaderPriority,
+export const memberFromWire = (member: WireStatus['members'][number]): PlacementMember => ({
+  ...member,
+  leaderPriority: member.leaderPriority ?? 0,
 });
 
-export function statusFromWire(status: WireStatus): ClusterStatus {
-  const { stores, regions, warmup } = status;
-  return {
-    clusterId: BigInt(status.clusterId),
-    bootstrapped: status.bootstrapped,
-    members: status.members.map(memberFromWire),
-    stores: {
-      up: stores?.up ?? 0,
-      disconnected: stores?.disconnected ?? 0,
-      down: stores?.down ?? 0,
-      removing: stores?.removing ?? 0,
-      removed: stores?.removed ?? 0,
-      capacityBytes: stores?.capacityBytes ?? 0,
-      usedBytes: stores?.usedBytes ?? 0,
-      availableBytes: stores?.availableBytes ?? 0,
-    },
-    regions: {
-      total: regions?.total ?? 0,
-      withoutLeader: regions?.withoutLeader ?? 0,
-      withDownPeers: regions?.withDownPeers ?? 0,
-      withPendingPeers: regions?.withPendingPeers ?? 0,
-      underReplicated: regions?.underReplicated ?? 0,
-      overReplicated: regions?.overReplicated ?? 0,
-      inJointState: regions?.inJointState ?? 0,
-      withLearners: regions?.withLearners ?? 0,
-      holes: regions?.holes ?? 0,
-      sizeBytes: regions?.sizeBytes ?? 0,
-      keys: regions?.keys ?? 0,
-      reported: regions?.reported ?? 0,
-      unmeasured: regions?.unmeasured ?? 0,
-    },
-    runningOperators: status.runningOperators,
-    problems: status.problems.map(problemFromWire),
-    ...(status.warnings.length > 0 && { warnings: status.warnings.map(problemFromWire) }),
-    warmup: {
-      done: warmup?.done ?? false,
-      reportedRegions: warmup?.reportedRegions ?? 0,
-      knownRegions: warmup?.knownRegions ?? 0,
-      elapsedMs: warmup?.elapsedMs ?? 0,
-      limitMs: warmup?.limitMs ?? 0,
-    },
-    maxReplicas: status.maxReplicas,
-    uptimeMs: status.uptimeMs,
-    processes: status.processes === undefined ? undefined : processesFromWire(status.processes),
-  };
-}
+export const statusFromWire = (status: WireStatus): ClusterStatus => ({
+  clusterId: BigInt(status.clusterId),
+  bootstrapped: status.bootstrapped,
+  members: status.members.map(memberFromWire),
+  stores: present(status.stores, 'stores'),
+  regions: present(status.regions, 'regions'),
+  runningOperators: status.runningOperators,
+  problems: status.problems.map(problemFromWire),
+  ...(status.warnings.length > 0 && { warnings: status.warnings.map(problemFromWire) }),
+  warmup: present(status.warmup, 'warm-up'),
+  maxReplicas: status.maxReplicas,
+  uptimeMs: status.uptimeMs,
+  processes: status.processes && processesFromWire(status.processes),
+});
 
 const processesFromWire = ({ clusterUnixMs, featureLevel, list }: WireProcesses): ProcessesInfo => ({
-  clusterUnixMs: clusterUnixMs === 0 ? undefined : clusterUnixMs,
+  clusterUnixMs: given(clusterUnixMs),
   featureLevel,
   list: list.map((info) => ({
-    name: info.name,
-    role: info.role,
-    id: info.id,
+    ...info,
     clockDifferenceMs: info.clockDifferenceMs,
-    featureLevel: info.featureLevel === 0 ? undefined : info.featureLevel,
+    featureLevel: given(info.featureLevel),
     version: info.version === '' ? undefined : info.version,
   })),
 });
 
 const pauseOfStore = ({ actor, ...rest }: NonNullable<WireStore['pause']>): StorePause => ({ ...rest, by: actor });
 
-export const storeInfoFromWire = (store: WireStore): StoreInfo => ({
-  id: store.id,
-  address: store.address,
-  statusAddress: store.statusAddress,
-  state: STORE_STATES[store.state] ?? 'unknown',
-  labels: Object.fromEntries(store.labels.map(({ key, value }) => [key, value])),
-  version: store.version,
-  capacityBytes: store.capacityBytes,
-  availableBytes: store.availableBytes,
-  usedBytes: store.usedBytes,
-  regionCount: store.regionCount,
-  leaderCount: store.leaderCount,
-  learnerCount: store.learnerCount,
-  pendingPeerCount: store.pendingPeerCount,
-  regionSizeBytes: store.regionSizeBytes,
-  unmeasuredRegions: store.unmeasuredRegions,
-  lastHeartbeatAgeMs: store.heartbeatSeen ? store.lastHeartbeatAgeMs : undefined,
-  startUnixMs: store.startUnixMs,
-  isBusy: store.isBusy,
-  isStopping: store.isStopping,
-  sendingSnapshots: store.sendingSnapshots,
-  receivingSnapshots: store.receivingSnapshots,
-  applyingSnapshots: store.applyingSnapshots,
-  blockers: store.blockers.map(problemFromWire),
-  leadersEvicted: store.leadersEvicted,
-  leaderWeight: store.leaderWeight,
-  regionWeight: store.regionWeight,
-  limitPerMinute: store.limitPerMinute,
-  limitIsOwn: store.limitIsOwn,
-  settingsVersion: store.settingsVersion,
-  clockDifferenceMs: store.clockDifferenceMs,
-  ...(store.storageError === undefined ? {} : { storageError: store.storageError }),
-  removal:
-    store.removingSinceUnixMs === 0
-      ? undefined
-      : {
-          sinceUnixMs: store.removingSinceUnixMs,
-          peers: store.removingPeers,
-          sizeBytes: store.removingSizeBytes,
-        },
-  ...(store.engine === '' ? {} : { engine: store.engine }),
-  ...(store.pause === undefined ? {} : { pause: pauseOfStore(store.pause) }),
-  ...(store.isClosed === true ? { isClosed: true } : {}),
-});
+export function storeInfoFromWire({ storageError, engine, pause, isClosed, ...wire }: WireStore): StoreInfo {
+  const { heartbeatSeen, removingSinceUnixMs, removingPeers, removingSizeBytes, ...store } = wire;
+  const removal = { sinceUnixMs: removingSinceUnixMs, peers: removingPeers, sizeBytes: removingSizeBytes };
+  return {
+    ...store,
+    state: STORE_STATES[store.state] ?? 'unknown',
+    labels: Object.fromEntries(store.labels.map(({ key, value }) => [key, value])),
+    lastHeartbeatAgeMs: heartbeatSeen ? store.lastHeartbeatAgeMs : undefined,
+    blockers: store.blockers.map(problemFromWire),
+    ...(storageError && { storageError }),
+    removal: removingSinceUnixMs === 0 ? undefined : removal,
+    ...(engine !== '' && { engine }),
+    ...(pause && { pause: pauseOfStore(pause) }),
+    ...(isClosed === true && { isClosed }),
+  };
+}
 
-const peerFromWire = (peer: WirePeer): AdminPeer => ({
-  id: peer.id,
-  storeId: peer.storeId,
-  role: ROLES[peer.role] ?? 'voter',
-});
+const peerFromWire = (peer: WirePeer): AdminPeer => ({ ...peer, role: ROLES[peer.role] ?? 'voter' });
 
-const epochFromWire = (epoch: { readonly confVer: number; readonly version: number } | undefined): RegionEpoch => ({
-  confVer: epoch?.confVer ?? 0,
-  version: epoch?.version ?? 0,
-});
+const epochFromWire = (epoch: RegionEpoch | undefined): RegionEpoch => epoch ?? { confVer: 0, version: 0 };
 
 const rangeFromWire = (part: { readonly startKey: Uint8Array; readonly endKey: Uint8Array }): KeyRange => ({
   start: copyBytes(part.startKey),
@@ -832,18 +750,13 @@ export const regionDetailsFromWire = (region: WireRegion): RegionDetails => ({
   ...(region.fault === undefined ? {} : { fault: region.fault }),
 });
 
-const maintenanceFromWire = (wire: NonNullable<WireRegion['maintenance']>): RegionMaintenance => ({
+const maintenanceFromWire = ({ afterDrain, ...wire }: NonNullable<WireRegion['maintenance']>): RegionMaintenance => ({
+  ...wire,
   mode: wire.mode as MaintenanceMode,
-  version: wire.version,
-  sinceUnixMs: wire.sinceUnixMs,
   untilUnixMs: given(wire.untilUnixMs),
-  by: wire.by,
-  reason: wire.reason,
   lock: wire.lock,
-  draining: wire.draining,
   keysAtStart: given(wire.keysAtStart),
-  drained: wire.drained,
-  ...afterDrainOf(wire.afterDrain),
+  ...afterDrainOf(afterDrain),
 });
 
 export const regionListFromWire = (list: WireRegionList): RegionList => ({
@@ -852,26 +765,16 @@ export const regionListFromWire = (list: WireRegionList): RegionList => ({
   more: list.more,
 });
 
-const stepFromWire = (step: WireStep): OperatorStep => ({
-  type: step.type,
-  text: step.text,
-  state: STEP_STATES[step.state] ?? 'waiting',
-  startedUnixMs: given(step.startedUnixMs),
-  finishedUnixMs: given(step.finishedUnixMs),
-  detail: step.detail,
-  current: step.current,
-  sends: step.sends,
-  phase: step.phase,
-  timeoutMs: step.timeoutMs,
+/** Converts the fields that steps and phases have in common. */
+const progressFromWire = (wire: WireStep | WirePhase) => ({
+  state: STEP_STATES[wire.state] ?? 'waiting',
+  startedUnixMs: given(wire.startedUnixMs),
+  finishedUnixMs: given(wire.finishedUnixMs),
 });
 
-const phaseFromWire = (phase: WirePhase): OperatorPhase => ({
-  name: phase.name,
-  state: STEP_STATES[phase.state] ?? 'waiting',
-  startedUnixMs: given(phase.startedUnixMs),
-  finishedUnixMs: given(phase.finishedUnixMs),
-  detail: phase.detail,
-});
+const stepFromWire = (step: WireStep): OperatorStep => ({ ...step, ...progressFromWire(step) });
+
+const phaseFromWire = (phase: WirePhase): OperatorPhase => ({ ...phase, ...progressFromWire(phase) });
 
 const mergePhaseFromWire = (phase: WirePhase): OperatorPhase => ({
   ...phaseFromWire(phase),
@@ -884,10 +787,9 @@ const mergeReplicaFromWire = (replica: MergeReplica | undefined): MergeReplica |
 const mergeFromWire = (merge: NonNullable<WireOperator['merge']>): MergeProgress => ({
   ...merge,
   stores: merge.stores.map((store) => ({
-    storeId: store.storeId,
+    ...store,
     step: store.step as StoreMergeProgress['step'],
     state: store.state as StoreMergeProgress['state'],
-    detail: store.detail,
     path: MERGE_PATHS.find((path) => path === store.path),
     entriesFromCommitMerge: store.entriesFromCommitMerge,
     source: mergeReplicaFromWire(store.source),
@@ -896,85 +798,49 @@ const mergeFromWire = (merge: NonNullable<WireOperator['merge']>): MergeProgress
   })),
 });
 
-export const operatorFromWire = (operator: WireOperator): OperatorInfo => ({
-  id: operator.id,
-  regionId: operator.regionId,
+export const operatorFromWire = ({ outcome, merge, ...operator }: WireOperator): OperatorInfo => ({
+  ...operator,
   relatedRegionId: given(operator.relatedRegionId),
   relatedOperatorId: given(operator.relatedOperatorId),
-  desc: operator.desc,
-  brief: operator.brief,
-  kinds: operator.kinds,
   priority: PRIORITIES[operator.priority] ?? 'medium',
   status: OPERATOR_STATUSES[operator.status] ?? 'unknown',
-  ...(operator.outcome !== undefined && { outcome: operator.outcome as OperatorInfo['outcome'] }),
-  reasonCode: operator.reasonCode,
-  reason: operator.reason,
-  hint: operator.hint,
   createdUnixMs: given(operator.createdUnixMs),
   startedUnixMs: given(operator.startedUnixMs),
   finishedUnixMs: given(operator.finishedUnixMs),
-  timeoutMs: operator.timeoutMs,
   epoch: epochFromWire(operator.epoch),
   steps: operator.steps.map(stepFromWire),
   phases: operator.phases.map(operator.isMergeSource ? mergePhaseFromWire : phaseFromWire),
-  cancelable: operator.cancelable,
-  isMergeSource: operator.isMergeSource,
-  isMergeTarget: operator.isMergeTarget,
-  note: operator.note,
   lastRefusal: operator.lastRefusal,
-  ...(operator.merge !== undefined && { merge: mergeFromWire(operator.merge) }),
+  ...(outcome !== undefined && { outcome: outcome as OperatorInfo['outcome'] }),
+  ...(merge && { merge: mergeFromWire(merge) }),
 });
 
 export const explanationFromWire = (explanation: WireExplanation): MergeExplanation => ({
   allowed: explanation.allowed,
-  checks: explanation.checks.map(({ name, passed, refusal }) => ({
-    name,
-    passed,
-    refusal: refusal === undefined ? undefined : { code: refusal.code, message: refusal.message, hint: refusal.hint },
-  })),
+  checks: explanation.checks.map(({ name, passed, refusal }) => ({ name, passed, refusal: refusalFromWire(refusal) })),
   steps: explanation.steps.map(stepFromWire),
   lastRefusal: explanation.lastRefusal,
 });
 
-export const switchFromWire = ({
-  name,
-  enabled,
-  description,
-  idleReason,
-  offUntilUnixMs,
-  version,
-}: WireSwitch): SwitchInfo => ({
-  name,
-  enabled,
-  description,
-  idleReason,
-  offUntilUnixMs: given(offUntilUnixMs),
-  version,
+export const switchFromWire = (wire: WireSwitch): SwitchInfo => ({
+  ...wire,
+  offUntilUnixMs: given(wire.offUntilUnixMs),
 });
 
-export const pauseAnswerFromWire = ({
-  changed,
-  stoppedOperatorIds,
-  goingOperatorIds,
-}: WirePauseAnswer): PauseAnswer => ({
-  changed,
-  stoppedOperatorIds,
-  goingOperatorIds,
+export const pauseAnswerFromWire = ({ refusal: _, ...answer }: WirePauseAnswer): PauseAnswer => answer;
+
+const subjectsFromWire = (wire: Record<'regionId' | 'storeId' | 'operatorId', number>) => ({
+  regionId: given(wire.regionId),
+  storeId: given(wire.storeId),
+  operatorId: given(wire.operatorId),
 });
 
 export const eventsFromWire = (reply: WireEvents): ClusterEvents => ({
-  events: reply.events.map((event) => ({
-    sequence: event.sequence,
-    unixMs: event.unixMs,
-    type: event.type,
-    message: event.message,
-    regionId: given(event.regionId),
-    ...(event.sourceRegionId !== undefined && { sourceRegionId: event.sourceRegionId }),
-    storeId: given(event.storeId),
-    operatorId: given(event.operatorId),
-    actor: event.actor,
-    reason: event.reason,
-    ...(event.certificate !== '' && { certificate: event.certificate }),
+  events: reply.events.map(({ certificate, sourceRegionId, ...event }) => ({
+    ...event,
+    ...subjectsFromWire(event),
+    ...(sourceRegionId !== undefined && { sourceRegionId }),
+    ...(certificate !== '' && { certificate }),
     auditSequence: given(event.auditSequence),
   })),
   oldestSequence: reply.oldestSequence,
@@ -986,9 +852,7 @@ export const auditFromWire = ({ entries, oldestSequence, lastSequence }: WireAud
     ...entry,
     ...(subtype !== undefined && { subtype }),
     ...(certificate !== '' && { certificate }),
-    regionId: given(entry.regionId),
-    storeId: given(entry.storeId),
-    operatorId: given(entry.operatorId),
+    ...subjectsFromWire(entry),
   })),
   oldestSequence,
   lastSequence,

@@ -31,8 +31,6 @@ import {
   type SwitchInfo,
   type AuditPage,
   type ClusterEvents,
-  type WireHeader,
-  type WireRefusal,
   type WireSubmission,
   type Finding,
   type StoreSettingsChange,
@@ -51,11 +49,12 @@ import {
   storeInfoFromWire,
   switchFromWire,
   targetToWire,
+  present,
 } from './admin-wire.ts';
 import type { CallerUsage } from './callers.ts';
-import { rethrowWithCaller } from '../core/caller-stack.ts';
 import type { ClientCore } from '../core/client-core.ts';
-import { type DocumentCalls, Documents } from './documents.ts';
+import { AdminCalls } from './calls.ts';
+import { Documents } from './documents.ts';
 import { Maintenance } from './maintenance.ts';
 import {
   type MergeRangeOptions,
@@ -72,16 +71,16 @@ import { Streams } from './streams.ts';
 import { Schedulers } from './schedulers.ts';
 import { Waits } from './wait.ts';
 import { LEADER_PRIORITY_MAX } from '../../meta/leader-priority.ts';
-import { ACTOR_CHARS_MAX, ADMIN_TRY_TIMEOUT_MS, PD_TRY_TIMEOUT_MS } from '../core/defaults.ts';
-import {
-  refusedError,
-  ServerRefusedError,
-  InvalidArgumentError,
-  UnavailableError,
-  tlsErrorOf,
-} from '../core/errors.ts';
+import { ACTOR_CHARS_MAX } from '../core/defaults.ts';
+import { ServerRefusedError, InvalidArgumentError, UnavailableError, tlsErrorOf } from '../core/errors.ts';
 import { Groups } from '../group/groups.ts';
-import { type CallOptions, parseEndpoint, requireKnownOptions, requireTimeoutMs } from '../core/options.ts';
+import {
+  type CallOptions,
+  parseEndpoint,
+  requireKnownOptions,
+  requireTimeoutMs,
+  CALL_OPTIONS,
+} from '../core/options.ts';
 import { refuseAmbiguity, refuseStrayFields } from '../core/stray-fields.ts';
 
 export interface OperatorRequestOptions extends CallOptions {
@@ -121,13 +120,6 @@ export interface ExpectEpoch {
   readonly expectEpoch?: { readonly confVer: number; readonly version: number } | undefined;
 }
 
-const expectedVersion = ({ expectVersion }: ExpectVersion): ExpectVersion =>
-  expectVersion === undefined ? {} : { expectVersion };
-
-const expectedEpoch = ({ expectEpoch }: ExpectEpoch): { expectEpoch?: { confVer: number; version: number } } =>
-  expectEpoch === undefined ? {} : { expectEpoch: { ...expectEpoch } };
-
-const CALL_OPTIONS = ['timeoutMs', 'signal'] as const;
 const SETTINGS: readonly (keyof StoreSettingsChange)[] = [
   'leadersEvicted',
   'leaderWeight',
@@ -147,29 +139,16 @@ const HOLD_MARGIN_MS = 2000;
 const SPLIT_USE_KEYS = 0;
 const SPLIT_APPROXIMATE = 1;
 
-interface WireOperatorOptions {
-  readonly dryRun: boolean;
-  readonly expectEpoch?: { confVer: number; version: number } | undefined;
-  readonly reason: string;
-}
+/** Returns a copy, because the request may be encoded after the call has returned. */
+const expectedEpoch = ({ expectEpoch }: ExpectEpoch): ExpectEpoch['expectEpoch'] => expectEpoch && { ...expectEpoch };
 
-const operatorOptions = (options: OperatorRequestOptions): WireOperatorOptions => ({
-  dryRun: options.dryRun ?? false,
-  ...(options.expectEpoch === undefined ? {} : { expectEpoch: { ...options.expectEpoch } }),
-  reason: options.reason ?? '',
-});
+const requireTarget = (call: string, target: object, fields: readonly string[]): void =>
+  refuseStrayFields(`the target of ${call}`, target, { fields, misplaced: OPERATOR_OPTIONS });
 
 type WhichOperator = { $case: 'id'; value: number } | { $case: 'regionId'; value: number };
 
 const whichOperator = (which: number | { readonly regionId: number }): WhichOperator =>
   typeof which === 'number' ? { $case: 'id', value: which } : { $case: 'regionId', value: which.regionId };
-
-function present<T>(value: T | undefined, what: string): T {
-  if (value === undefined) {
-    throw new ServerRefusedError(`the response from PD lacks the ${what}`);
-  }
-  return value;
-}
 
 function directFailure(endpoint: string, subject: string, cause: unknown): unknown {
   if (!(cause instanceof RpcError)) {
@@ -188,10 +167,8 @@ export const REASON_CHARS_MAX = 512;
 
 export class AdminClient implements AsyncDisposable {
   readonly #core: ClientCore;
-  readonly #actor: string;
-  readonly #reason: string;
   readonly #ownsCore: boolean;
-  readonly #calls: DocumentCalls;
+  readonly #calls: AdminCalls;
   /** Partition and Assignment documents. */
   readonly documents: Documents;
   /** Placement rules. */
@@ -216,13 +193,7 @@ export class AdminClient implements AsyncDisposable {
   ) {
     this.#core = core;
     this.#ownsCore = options.owns;
-    this.#actor = options.actor ?? core.options.name;
-    this.#reason = options.reason ?? '';
-    const calls: DocumentCalls = {
-      core,
-      header: () => this.#header(),
-      call: (method, request, callOptions, how) => this.#call(method, request, callOptions, how),
-    };
+    const calls = new AdminCalls(core, options.actor ?? core.options.name, options.reason ?? '');
     this.#calls = calls;
     this.documents = new Documents(calls);
     this.rules = new Rules(calls);
@@ -248,7 +219,7 @@ export class AdminClient implements AsyncDisposable {
         },
       );
     }
-    return new AdminClient(this.#core, { owns: false, actor: this.#actor, reason });
+    return new AdminClient(this.#core, { owns: false, actor: this.#calls.actor, reason });
   }
 
   /**
@@ -262,7 +233,7 @@ export class AdminClient implements AsyncDisposable {
         hint: `give 1 to ${ACTOR_CHARS_MAX} characters`,
       });
     }
-    return new AdminClient(this.#core, { owns: false, actor, reason: this.#reason });
+    return new AdminClient(this.#core, { owns: false, actor, reason: this.#calls.reason });
   }
 
   /**
@@ -293,7 +264,7 @@ export class AdminClient implements AsyncDisposable {
   }
 
   async status(options?: CallOptions): Promise<ClusterStatus> {
-    return statusFromWire(await this.#read(adminMethods.getStatus, { header: this.#header() }, options));
+    return statusFromWire(await this.#calls.read(adminMethods.getStatus, {}, options));
   }
 
   /** Returns the PD members as the PD leader sees them. */
@@ -305,7 +276,7 @@ export class AdminClient implements AsyncDisposable {
   async placementMembership(
     options?: CallOptions,
   ): Promise<{ readonly members: readonly PlacementMember[]; readonly version: number }> {
-    const { members, version } = await this.#read(adminMethods.listMembers, { header: this.#header() }, options);
+    const { members, version } = await this.#calls.read(adminMethods.listMembers, {}, options);
     return { members: members.map(memberFromWire), version };
   }
 
@@ -382,13 +353,8 @@ export class AdminClient implements AsyncDisposable {
     member: string,
     options: CallOptions & ExpectVersion & { readonly dryRun?: boolean | undefined } = {},
   ): Promise<PlacementMember> {
-    const request = {
-      header: this.#header(),
-      member,
-      dryRun: options.dryRun ?? false,
-      ...expectedVersion(options),
-    };
-    const reply = await this.#change(adminMethods.removeMember, request, options, ['dryRun', 'expectVersion']);
+    const request = { member, dryRun: options.dryRun ?? false, expectVersion: options.expectVersion };
+    const reply = await this.#calls.change(adminMethods.removeMember, request, options, ['dryRun', 'expectVersion']);
     return memberFromWire(present(reply.member, 'member'));
   }
 
@@ -398,8 +364,8 @@ export class AdminClient implements AsyncDisposable {
    * @param options `expectVersion` is the expected membership version
    */
   async transferPlacementLeader(member?: string, options: CallOptions & ExpectVersion = {}): Promise<PlacementMember> {
-    const request = { header: this.#header(), member: member ?? '', ...expectedVersion(options) };
-    const reply = await this.#change(adminMethods.transferMemberLeader, request, options, ['expectVersion']);
+    const request = { member: member ?? '', expectVersion: options.expectVersion };
+    const reply = await this.#calls.change(adminMethods.transferMemberLeader, request, options, ['expectVersion']);
     return memberFromWire(present(reply.member, 'member'));
   }
 
@@ -417,22 +383,22 @@ export class AdminClient implements AsyncDisposable {
     if (!Number.isInteger(priority) || priority < 0 || priority > LEADER_PRIORITY_MAX) {
       throw new InvalidArgumentError(`priority must be an integer from 0 to ${LEADER_PRIORITY_MAX}`);
     }
-    const request = { header: this.#header(), member, priority, ...expectedVersion(options) };
-    const reply = await this.#change(adminMethods.setMemberPriority, request, options, ['expectVersion']);
+    const request = { member, priority, expectVersion: options.expectVersion };
+    const reply = await this.#calls.change(adminMethods.setMemberPriority, request, options, ['expectVersion']);
     return memberFromWire(present(reply.member, 'member'));
   }
 
   async stores(
     options: CallOptions & { readonly includeRemoved?: boolean | undefined } = {},
   ): Promise<readonly StoreInfo[]> {
-    const request = { header: this.#header(), includeRemoved: options.includeRemoved ?? false };
-    return (await this.#read(adminMethods.listStores, request, options, ['includeRemoved'])).stores.map(
+    const request = { includeRemoved: options.includeRemoved ?? false };
+    return (await this.#calls.read(adminMethods.listStores, request, options, ['includeRemoved'])).stores.map(
       storeInfoFromWire,
     );
   }
 
   async store(id: number, options?: CallOptions): Promise<StoreInfo> {
-    const reply = await this.#read(adminMethods.getStore, { header: this.#header(), storeId: id }, options);
+    const reply = await this.#calls.read(adminMethods.getStore, { storeId: id }, options);
     return storeInfoFromWire(present(reply.store, 'store'));
   }
 
@@ -450,14 +416,13 @@ export class AdminClient implements AsyncDisposable {
       } = {},
   ): Promise<StoreInfo> {
     const request = {
-      header: this.#header(),
       storeId: id,
       target: targetToWire(target),
       physicallyDestroyed: options.physicallyDestroyed ?? false,
       dryRun: options.dryRun ?? false,
-      ...expectedVersion(options),
+      expectVersion: options.expectVersion,
     };
-    const reply = await this.#change(adminMethods.setStoreState, request, options, [
+    const reply = await this.#calls.change(adminMethods.setStoreState, request, options, [
       'physicallyDestroyed',
       'dryRun',
       'expectVersion',
@@ -473,18 +438,15 @@ export class AdminClient implements AsyncDisposable {
   ): Promise<StoreInfo> {
     requireKnownOptions('setStoreSettings', change, SETTINGS);
     const request = {
-      header: this.#header(),
       storeId: id,
-      ...(change.leadersEvicted === undefined ? {} : { leadersEvicted: change.leadersEvicted }),
-      ...(change.leaderWeight === undefined ? {} : { leaderWeight: change.leaderWeight }),
-      ...(change.regionWeight === undefined ? {} : { regionWeight: change.regionWeight }),
-      ...(typeof change.limitPerMinute === 'number' ? { limitPerMinute: change.limitPerMinute } : {}),
+      ...change,
+      limitPerMinute: typeof change.limitPerMinute === 'number' ? change.limitPerMinute : undefined,
       clearLimit: change.limitPerMinute === null,
       labels: Object.entries(change.labels ?? {}).map(([key, value]) => ({ key, value })),
       replaceLabels: change.replaceLabels ?? false,
-      ...expectedVersion(options),
+      expectVersion: options.expectVersion,
     };
-    const reply = await this.#change(adminMethods.setStoreSettings, request, options, ['expectVersion']);
+    const reply = await this.#calls.change(adminMethods.setStoreSettings, request, options, ['expectVersion']);
     return storeInfoFromWire(present(reply.store, 'store'));
   }
 
@@ -499,17 +461,13 @@ export class AdminClient implements AsyncDisposable {
         : 'storeId' in what
           ? ({ $case: 'storeId', value: what.storeId } as const)
           : ({ $case: 'scheduler', value: what.scheduler } as const);
-    const reply = await this.#read(adminMethods.explain, { header: this.#header(), which }, options);
+    const reply = await this.#calls.read(adminMethods.explain, { which }, options);
     return reply.findings.map(findingFromWire);
   }
 
   /** Moves a region's replicas and its leader to the least used stores. */
   scatterRegion(regionId: number, options: OperatorRequestOptions = {}): Promise<Submission> {
-    return this.#submit(
-      adminMethods.scatterRegion,
-      { header: this.#header(), regionId, options: operatorOptions(options) },
-      options,
-    );
+    return this.#submit(adminMethods.scatterRegion, { regionId }, options);
   }
 
   /** Returns regions in key order, and the gaps between them. */
@@ -520,10 +478,9 @@ export class AdminClient implements AsyncDisposable {
     const limit = options.limit ?? Infinity;
     let start = encodeRawKey(options.start ?? '');
     for (let isStep = false; ; isStep = true) {
-      const reply = await this.#call(
+      const reply = await this.#calls.call(
         adminMethods.listRegions,
         {
-          header: this.#header(),
           limit: Math.min(REGION_PAGE, limit - regions.length),
           start,
           end: encodeRawKey(options.end ?? ''),
@@ -531,7 +488,7 @@ export class AdminClient implements AsyncDisposable {
           filter: filterToWire(options.filter ?? 'all'),
         },
         options,
-        { once: false, known: ['start', 'end', 'storeId', 'filter', 'limit'], isStep },
+        { known: ['start', 'end', 'storeId', 'filter', 'limit'], isStep },
       );
       const page = regionListFromWire(reply);
       regions.push(...page.regions);
@@ -545,21 +502,15 @@ export class AdminClient implements AsyncDisposable {
 
   /** Returns one region and its neighbours. The region is selected by its id or by a key that it contains. */
   async region(which: number | { readonly key: RawKey }, options?: CallOptions): Promise<RegionNeighbourhood> {
-    const reply = await this.#read(
-      adminMethods.getRegion,
-      {
-        header: this.#header(),
-        which:
-          typeof which === 'number'
-            ? { $case: 'id' as const, value: which }
-            : { $case: 'key' as const, value: encodeRawKey(which.key) },
-      },
-      options,
-    );
+    const selected =
+      typeof which === 'number'
+        ? { $case: 'id' as const, value: which }
+        : { $case: 'key' as const, value: encodeRawKey(which.key) };
+    const reply = await this.#calls.read(adminMethods.getRegion, { which: selected }, options);
     return {
       region: regionDetailsFromWire(present(reply.region, 'region')),
-      previous: reply.previous === undefined ? undefined : regionDetailsFromWire(reply.previous),
-      next: reply.next === undefined ? undefined : regionDetailsFromWire(reply.next),
+      previous: reply.previous && regionDetailsFromWire(reply.previous),
+      next: reply.next && regionDetailsFromWire(reply.next),
     };
   }
 
@@ -569,19 +520,10 @@ export class AdminClient implements AsyncDisposable {
     move: { readonly fromStore: number; readonly toStore: number },
     options: OperatorRequestOptions = {},
   ): Promise<Submission> {
-    refuseStrayFields('the target of moveRegion', move, {
-      fields: ['fromStore', 'toStore'],
-      misplaced: OPERATOR_OPTIONS,
-    });
+    requireTarget('moveRegion', move, ['fromStore', 'toStore']);
     return this.#submit(
       adminMethods.moveRegion,
-      {
-        header: this.#header(),
-        regionId,
-        fromStore: move.fromStore,
-        toStore: move.toStore,
-        options: operatorOptions(options),
-      },
+      { regionId, fromStore: move.fromStore, toStore: move.toStore },
       options,
     );
   }
@@ -595,21 +537,16 @@ export class AdminClient implements AsyncDisposable {
     to: { readonly toStore: number; readonly fromStore?: number | undefined } | { readonly toEngine: string },
     options: OperatorRequestOptions = {},
   ): Promise<Submission> {
-    refuseStrayFields('the target of migrateRegion', to, {
-      fields: ['fromStore', 'toStore', 'toEngine'],
-      misplaced: OPERATOR_OPTIONS,
-    });
+    requireTarget('migrateRegion', to, ['fromStore', 'toStore', 'toEngine']);
     refuseAmbiguity('migrateRegion', to, ['toStore', 'toEngine']);
     refuseAmbiguity('migrateRegion', to, ['fromStore', 'toEngine']);
     const request = {
-      header: this.#header(),
       regionId,
       to:
         'toEngine' in to
           ? { $case: 'engine' as const, value: to.toEngine }
           : { $case: 'store' as const, value: to.toStore },
       fromStore: 'toStore' in to ? (to.fromStore ?? 0) : 0,
-      options: operatorOptions(options),
     };
     return this.#submit(adminMethods.migrateRegion, request, options);
   }
@@ -622,13 +559,10 @@ export class AdminClient implements AsyncDisposable {
     merge: { readonly source: number; readonly target: number },
     options: OperatorRequestOptions = {},
   ): Promise<Submission> {
-    refuseStrayFields('the target of mergeRegions', merge, {
-      fields: ['source', 'target'],
-      misplaced: OPERATOR_OPTIONS,
-    });
+    requireTarget('mergeRegions', merge, ['source', 'target']);
     return this.#submit(
       adminMethods.mergeRegion,
-      { header: this.#header(), sourceId: merge.source, targetId: merge.target, options: operatorOptions(options) },
+      { sourceId: merge.source, targetId: merge.target },
       // PD waits for brief obstacles for a part of the attempt's time, so the one attempt gets all of the call's time.
       { ...options, timeoutMs: options.timeoutMs ?? this.#core.options.timeoutMs },
     );
@@ -640,7 +574,7 @@ export class AdminClient implements AsyncDisposable {
    * @throws OperatorFailedError if no merge has succeeded for a minute, or if an administrator cancels one
    */
   async mergeRange(target: MergeRangeTarget, options: MergeRangeOptions = {}): Promise<MergeRangeResult> {
-    const admin = this.withReason(options.reason ?? this.#reason);
+    const admin = this.withReason(options.reason ?? this.#calls.reason);
     return new RangeMerge(admin, admin.#calls, target).run(options);
   }
 
@@ -661,12 +595,10 @@ export class AdminClient implements AsyncDisposable {
     return this.#submit(
       adminMethods.splitRegion,
       {
-        header: this.#header(),
         regionId,
         policy: keys.length > 0 ? SPLIT_USE_KEYS : SPLIT_APPROXIMATE,
         keys: Array.from(keys, encodeRawKey),
         force: options.force ?? false,
-        options: operatorOptions(options),
       },
       options,
       ['force'],
@@ -674,11 +606,7 @@ export class AdminClient implements AsyncDisposable {
   }
 
   transferLeader(regionId: number, toStore: number, options: OperatorRequestOptions = {}): Promise<Submission> {
-    return this.#submit(
-      adminMethods.transferLeader,
-      { header: this.#header(), regionId, toStore, options: operatorOptions(options) },
-      options,
-    );
+    return this.#submit(adminMethods.transferLeader, { regionId, toStore }, options);
   }
 
   addPeer(
@@ -686,40 +614,21 @@ export class AdminClient implements AsyncDisposable {
     storeId: number,
     options: OperatorRequestOptions & { readonly learner?: boolean | undefined } = {},
   ): Promise<Submission> {
-    return this.#submit(
-      adminMethods.addPeer,
-      {
-        header: this.#header(),
-        regionId,
-        storeId,
-        learner: options.learner ?? false,
-        options: operatorOptions(options),
-      },
-      options,
-      ['learner'],
-    );
+    const request = { regionId, storeId, learner: options.learner ?? false };
+    return this.#submit(adminMethods.addPeer, request, options, ['learner']);
   }
 
   removePeer(regionId: number, storeId: number, options: OperatorRequestOptions = {}): Promise<Submission> {
-    return this.#submit(
-      adminMethods.removePeer,
-      { header: this.#header(), regionId, storeId, options: operatorOptions(options) },
-      options,
-    );
+    return this.#submit(adminMethods.removePeer, { regionId, storeId }, options);
   }
 
   /** Returns the running operators. */
   async operators(
     options: CallOptions & { readonly kind?: string | undefined; readonly includeWaiting?: boolean | undefined } = {},
   ): Promise<readonly OperatorInfo[]> {
-    const request = {
-      header: this.#header(),
-      kind: options.kind ?? '',
-      includeWaiting: options.includeWaiting ?? true,
-    };
-    return (await this.#read(adminMethods.listOperators, request, options, ['kind', 'includeWaiting'])).operators.map(
-      operatorFromWire,
-    );
+    const request = { kind: options.kind ?? '', includeWaiting: options.includeWaiting ?? true };
+    const reply = await this.#calls.read(adminMethods.listOperators, request, options, ['kind', 'includeWaiting']);
+    return reply.operators.map(operatorFromWire);
   }
 
   /** Returns one operator that is running or has finished recently. For a merge, `merge` says where each store is. */
@@ -743,12 +652,11 @@ export class AdminClient implements AsyncDisposable {
     } = {},
   ): Promise<readonly OperatorInfo[]> {
     const request = {
-      header: this.#header(),
       limit: options.limit ?? 0,
       regionId: options.regionId ?? 0,
       sinceUnixMs: options.sinceUnixMs ?? 0,
     };
-    const reply = await this.#read(adminMethods.finishedOperators, request, options, [
+    const reply = await this.#calls.read(adminMethods.finishedOperators, request, options, [
       'limit',
       'regionId',
       'sinceUnixMs',
@@ -761,11 +669,7 @@ export class AdminClient implements AsyncDisposable {
    * `waitOperator` tells what becomes of it.
    */
   async cancelOperator(which: number | { readonly regionId: number }, options?: CallOptions): Promise<OperatorInfo> {
-    const reply = await this.#change(
-      adminMethods.cancelOperator,
-      { header: this.#header(), which: whichOperator(which) },
-      options,
-    );
+    const reply = await this.#calls.change(adminMethods.cancelOperator, { which: whichOperator(which) }, options);
     return operatorFromWire(present(reply.operator, 'operator'));
   }
 
@@ -783,20 +687,13 @@ export class AdminClient implements AsyncDisposable {
     merge: { readonly source: number; readonly target: number },
     options: CallOptions & { readonly automatic?: boolean | undefined } = {},
   ): Promise<MergeExplanation> {
-    const request = {
-      header: this.#header(),
-      sourceId: merge.source,
-      targetId: merge.target,
-      automatic: options.automatic ?? false,
-    };
-    return explanationFromWire(await this.#read(adminMethods.explainMerge, request, options, ['automatic']));
+    const request = { sourceId: merge.source, targetId: merge.target, automatic: options.automatic ?? false };
+    return explanationFromWire(await this.#calls.read(adminMethods.explainMerge, request, options, ['automatic']));
   }
 
   /** Returns the checkers and schedulers that can be switched off. */
   async switches(options?: CallOptions): Promise<readonly SwitchInfo[]> {
-    return (await this.#read(adminMethods.listSwitches, { header: this.#header() }, options)).switches.map(
-      switchFromWire,
-    );
+    return (await this.#calls.read(adminMethods.listSwitches, {}, options)).switches.map(switchFromWire);
   }
 
   /**
@@ -808,14 +705,8 @@ export class AdminClient implements AsyncDisposable {
     enabled: boolean,
     options: CallOptions & ExpectVersion & { readonly offMs?: number | undefined } = {},
   ): Promise<SwitchInfo> {
-    const request = {
-      header: this.#header(),
-      name,
-      enabled,
-      offMs: options.offMs ?? 0,
-      ...expectedVersion(options),
-    };
-    const reply = await this.#change(adminMethods.setSwitch, request, options, ['offMs', 'expectVersion']);
+    const request = { name, enabled, offMs: options.offMs ?? 0, expectVersion: options.expectVersion };
+    const reply = await this.#calls.change(adminMethods.setSwitch, request, options, ['offMs', 'expectVersion']);
     return switchFromWire(present(reply.switch, 'switch'));
   }
 
@@ -824,8 +715,8 @@ export class AdminClient implements AsyncDisposable {
    * @returns whether the call changed anything
    */
   async pinRegion(regionId: number, pinned: boolean, options: CallOptions & ExpectEpoch = {}): Promise<boolean> {
-    const request = { header: this.#header(), regionId, pinned, ...expectedEpoch(options) };
-    return (await this.#change(adminMethods.pinRegion, request, options, ['expectEpoch'])).changed;
+    const request = { regionId, pinned, expectEpoch: expectedEpoch(options) };
+    return (await this.#calls.change(adminMethods.pinRegion, request, options, ['expectEpoch'])).changed;
   }
 
   /**
@@ -838,20 +729,19 @@ export class AdminClient implements AsyncDisposable {
       ExpectEpoch & { readonly reason?: string | undefined; readonly forMs?: number | undefined } = {},
   ): Promise<PauseAnswer> {
     const request = {
-      header: this.#header(),
       regionId,
       reason: options.reason ?? '',
       forMs: options.forMs ?? 0,
-      ...expectedEpoch(options),
+      expectEpoch: expectedEpoch(options),
     };
     const known = ['reason', 'forMs', 'expectEpoch'];
-    return pauseAnswerFromWire(await this.#change(adminMethods.pauseRegion, request, options, known));
+    return pauseAnswerFromWire(await this.#calls.change(adminMethods.pauseRegion, request, options, known));
   }
 
   /** Removes all of the region's keys from any pause that covers them. */
   async resumeRegion(regionId: number, options: CallOptions & ExpectEpoch = {}): Promise<PauseAnswer> {
-    const request = { header: this.#header(), regionId, ...expectedEpoch(options) };
-    return pauseAnswerFromWire(await this.#change(adminMethods.resumeRegion, request, options, ['expectEpoch']));
+    const request = { regionId, expectEpoch: expectedEpoch(options) };
+    return pauseAnswerFromWire(await this.#calls.change(adminMethods.resumeRegion, request, options, ['expectEpoch']));
   }
 
   /**
@@ -866,21 +756,21 @@ export class AdminClient implements AsyncDisposable {
     if (!Number.isSafeInteger(options?.forMs) || options.forMs < 1) {
       throw new InvalidArgumentError('keepRange needs forMs, a positive whole number');
     }
-    const header = this.withReason(options.reason ?? this.#reason).#header();
-    const request = { header, name, ...rangeOf('keepRange', target), forMs: options.forMs };
-    const { kept } = await this.#change(adminMethods.keepRange, request, options, ['forMs', 'reason']);
+    const calls = this.withReason(options.reason ?? this.#calls.reason).#calls;
+    const request = { name, ...rangeOf('keepRange', target), forMs: options.forMs };
+    const { kept } = await calls.change(adminMethods.keepRange, request, options, ['forMs', 'reason']);
     return keptRangeFromWire(present(kept, 'kept range'));
   }
 
   /** Returns the ranges that are kept now. The one that ends last comes first. */
   async keptRanges(options?: CallOptions): Promise<readonly KeptRange[]> {
-    const { ranges } = await this.#read(adminMethods.listKeptRanges, { header: this.#header() }, options);
+    const { ranges } = await this.#calls.read(adminMethods.listKeptRanges, {}, options);
     return ranges.map(keptRangeFromWire);
   }
 
   /** Ends a kept range early, and returns whether one of this name was kept. Ranges that overlap it stay. */
   async releaseRange(name: string, options?: CallOptions): Promise<boolean> {
-    return (await this.#change(adminMethods.releaseRange, { header: this.#header(), name }, options)).changed;
+    return (await this.#calls.change(adminMethods.releaseRange, { name }, options)).changed;
   }
 
   /**
@@ -895,13 +785,12 @@ export class AdminClient implements AsyncDisposable {
     } = {},
   ): Promise<ClusterEvents> {
     const request = {
-      header: this.#header(),
       afterSequence: options.afterSequence ?? 0,
       afterTerm: options.afterTerm ?? 0,
       limit: options.limit ?? 0,
     };
     const known = ['afterSequence', 'afterTerm', 'limit'];
-    return eventsFromWire(await this.#read(adminMethods.listEvents, request, options, known));
+    return eventsFromWire(await this.#calls.read(adminMethods.listEvents, request, options, known));
   }
 
   /** Records in the audit log that a restore begins. */
@@ -909,8 +798,8 @@ export class AdminClient implements AsyncDisposable {
     description: string,
     options?: CallOptions & { readonly isArchive?: boolean | undefined },
   ): Promise<void> {
-    const request = { header: this.#header(), description, isArchive: options?.isArchive === true };
-    await this.#read(adminMethods.auditRestore, request, options, ['isArchive']);
+    const request = { description, isArchive: options?.isArchive === true };
+    await this.#calls.read(adminMethods.auditRestore, request, options, ['isArchive']);
   }
 
   /**
@@ -921,8 +810,8 @@ export class AdminClient implements AsyncDisposable {
   async audit(
     options: CallOptions & { readonly afterSequence?: number | undefined; readonly limit?: number | undefined } = {},
   ): Promise<AuditPage> {
-    const request = { header: this.#header(), afterSequence: options.afterSequence ?? 0, limit: options.limit ?? 0 };
-    return auditFromWire(await this.#read(adminMethods.listAudit, request, options, ['afterSequence', 'limit']));
+    const request = { afterSequence: options.afterSequence ?? 0, limit: options.limit ?? 0 };
+    return auditFromWire(await this.#calls.read(adminMethods.listAudit, request, options, ['afterSequence', 'limit']));
   }
 
   /** Waits up to `drainMs` (default 0) for running calls. A client made by `Braid.admin` leaves the connection open. */
@@ -935,110 +824,41 @@ export class AdminClient implements AsyncDisposable {
     return this.close();
   }
 
-  #header(): WireHeader {
-    return { clusterId: String(this.#core.pd.clusterId), actor: this.#actor, reason: this.#reason };
-  }
-
   async #operator(
     which: number | { readonly regionId: number },
     { waitMs, asksStores }: OperatorRead,
     options: CallOptions,
   ): Promise<OperatorInfo> {
-    const request = { header: this.#header(), which: whichOperator(which), waitMs, ...(asksStores && { asksStores }) };
-    const reply = await this.#call(adminMethods.getOperator, request, options, {
-      once: false,
-      known: [],
+    const request = { which: whichOperator(which), waitMs, ...(asksStores && { asksStores }) };
+    const reply = await this.#calls.call(adminMethods.getOperator, request, options, {
       tryTimeoutMs: waitMs + Math.min(HOLD_MARGIN_MS, options.timeoutMs ?? Infinity),
     });
     return operatorFromWire(present(reply.operator, 'operator'));
   }
 
-  async #submit<Request extends { readonly options?: WireOperatorOptions | undefined }>(
+  async #submit<Request>(
     method: UnaryMethod<Request, WireSubmission>,
-    request: Request,
+    subject: NoInfer<Request>,
     options: OperatorRequestOptions,
     more: readonly string[] = [],
   ): Promise<Submission> {
-    const reply = await this.#change(method, request, options, [...OPERATOR_OPTIONS, ...more]);
+    const how = { dryRun: options.dryRun ?? false, expectEpoch: expectedEpoch(options), reason: options.reason ?? '' };
+    const request = { ...subject, options: how };
+    const reply = await this.#calls.change(method, request, options, [...OPERATOR_OPTIONS, ...more]);
     if (reply.nothingToDo) {
       return { type: 'nothing-to-do' };
     }
     const operator = operatorFromWire(present(reply.operator, 'operator'));
     if (options.dryRun !== true) {
       // The operator's own steps change the epoch. PD starts an id only once, so this request may be retried.
-      const again = { ...request, options: { ...request.options, expectEpoch: undefined, resumes: operator.id } };
-      rememberRequest(this.#core, operator.id, (limits) => this.#read(method, again, limits));
+      const again = { ...subject, options: { ...how, expectEpoch: undefined, resumes: operator.id } };
+      rememberRequest(this.#core, operator.id, (limits) => this.#calls.read(method, again, limits));
     }
     return {
       type: options.dryRun === true ? 'planned' : 'started',
       operator,
       ...(reply.warnings && { warnings: reply.warnings.texts }),
     };
-  }
-
-  #read<Request, Reply>(
-    method: UnaryMethod<Request, Reply>,
-    request: Request,
-    options: CallOptions | undefined,
-    more: readonly string[] = [],
-  ): Promise<Reply> {
-    return this.#call(method, request, options, { once: false, known: more });
-  }
-
-  #change<Request, Reply>(
-    method: UnaryMethod<Request, Reply>,
-    request: Request,
-    options: CallOptions | undefined,
-    more: readonly string[] = [],
-  ): Promise<Reply> {
-    return this.#call(method, request, options, { once: true, known: more });
-  }
-
-  async #call<Request, Reply>(
-    method: UnaryMethod<Request, Reply>,
-    request: Request,
-    options: CallOptions | undefined,
-    how: {
-      readonly once: boolean;
-      readonly known: readonly string[];
-      readonly tryTimeoutMs?: number;
-      /** Returns a response that contains a refusal instead of throwing, because the response has further details. */
-      readonly keepsRefusal?: boolean;
-      /** The request continues a call that has begun, so a closing client accepts it. */
-      readonly isStep?: boolean;
-    },
-  ): Promise<Reply> {
-    requireKnownOptions(method.path, options, [...CALL_OPTIONS, ...how.known]);
-    refuseStrayFields('expectEpoch', (options as ExpectEpoch | undefined)?.expectEpoch, {
-      fields: ['confVer', 'version'],
-    });
-    if (how.isStep !== true) {
-      this.#core.requireOpen(method.path, options?.signal);
-    }
-    // A read is retried on another member if the leader does not respond. A change is sent only once, so it waits for the response.
-    const tryTimeoutMs =
-      how.tryTimeoutMs ?? (how.once ? Math.max(PD_TRY_TIMEOUT_MS, options?.timeoutMs ?? 0) : ADMIN_TRY_TIMEOUT_MS);
-    const timeoutMs = Math.max(
-      requireTimeoutMs(options?.timeoutMs, 'timeoutMs') ?? this.#core.options.timeoutMs,
-      how.tryTimeoutMs ?? 0,
-    );
-    const call = this.#core.request(method.path.replace(/.*\//, 'admin.'), async () => {
-      const reply = await this.#core.pd.call(method, request, {
-        timeoutMs,
-        tryTimeoutMs,
-        once: how.once,
-        hasStrictDeadline: true,
-        isLongPoll: how.tryTimeoutMs !== undefined,
-        ...(options?.signal === undefined ? {} : { signal: options.signal }),
-      });
-      const { refusal } = reply as { readonly refusal?: WireRefusal | undefined };
-      if (refusal !== undefined && how.keepsRefusal !== true) {
-        throw refusedError(refusal);
-      }
-      return reply;
-    });
-    // A long poll only observes work that continues in the cluster, so `close` does not wait for it.
-    return how.tryTimeoutMs === undefined ? this.#core.track(call) : call.catch(rethrowWithCaller);
   }
 }
 

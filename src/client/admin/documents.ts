@@ -5,16 +5,15 @@
 import { brandClasses } from '../../base/brand.ts';
 import { sleep } from '../../env/clock.ts';
 import type { Certificate } from '../../meta/access.ts';
-import type { UnaryMethod } from '../../rpc/method.ts';
+import type { UnaryMethod, ReplyOf } from '../../rpc/method.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
-import { type RegionDetails, type WireHeader, type WireRefusal, regionDetailsFromWire } from './admin-wire.ts';
-import type { ClientCore } from '../core/client-core.ts';
+import { type RegionDetails, type WireRefusal, regionDetailsFromWire, refusalFromWire } from './admin-wire.ts';
 import { OPERATOR_WAIT_MS_MAX } from '../core/defaults.ts';
 import { AbortError, BraidError, InvalidArgumentError, RefusedError } from '../core/errors.ts';
 import type { CallOptions } from '../core/options.ts';
 import { refuseStrayFields } from '../core/stray-fields.ts';
+import type { AdminCalls } from './calls.ts';
 
-type ReplyOf<M> = M extends UnaryMethod<infer _Request, infer Reply> ? Reply : never;
 type WireApplied = ReplyOf<(typeof adminMethods)['applyDocuments']>;
 type WireResult = WireApplied['results'][number];
 type WireDocument = NonNullable<WireResult['before']>;
@@ -105,23 +104,6 @@ export class DocumentsRefusedError extends RefusedError {
   }
 }
 
-/** The means of sending admin requests to PD, which `AdminClient` provides. */
-export interface DocumentCalls {
-  readonly core: ClientCore;
-  readonly header: () => WireHeader;
-  readonly call: <Request, Reply>(
-    method: UnaryMethod<Request, Reply>,
-    request: Request,
-    options: CallOptions | undefined,
-    how: {
-      readonly once: boolean;
-      readonly known: readonly string[];
-      readonly tryTimeoutMs?: number;
-      readonly keepsRefusal?: boolean;
-    },
-  ) => Promise<Reply>;
-}
-
 /** The extra time allowed for a watch response, beyond the time that PD was asked to wait. */
 const HOLD_MARGIN_MS = 2_000;
 /** The delay before a failed watch call is retried. */
@@ -151,9 +133,9 @@ function refuseChangedElement(this: Record<string, unknown>, name: string, value
 }
 
 export class Documents {
-  readonly #calls: DocumentCalls;
+  readonly #calls: AdminCalls;
 
-  constructor(calls: DocumentCalls) {
+  constructor(calls: AdminCalls) {
     this.#calls = calls;
   }
 
@@ -163,7 +145,6 @@ export class Documents {
    */
   async apply(documents: readonly unknown[], options: ApplyOptions = {}): Promise<readonly DocumentResult[]> {
     const request = {
-      header: this.#calls.header(),
       documents: documents.map((document) => JSON.stringify(document, refuseChangedElement) ?? 'null'),
       dryRun: options.dryRun ?? false,
       force: options.force ?? false,
@@ -178,13 +159,7 @@ export class Documents {
     name: string,
     options: CallOptions & { readonly expectVersion?: number | undefined; readonly dryRun?: boolean | undefined } = {},
   ): Promise<DocumentResult> {
-    const request = {
-      header: this.#calls.header(),
-      kind,
-      name,
-      expectVersion: options.expectVersion ?? 0,
-      dryRun: options.dryRun ?? false,
-    };
+    const request = { kind, name, expectVersion: options.expectVersion ?? 0, dryRun: options.dryRun ?? false };
     const results = await this.#results(adminMethods.deleteDocument, request, options, ['expectVersion', 'dryRun']);
     return results[0] as DocumentResult;
   }
@@ -194,7 +169,7 @@ export class Documents {
     name: string,
     options: CallOptions & { readonly expectVersion?: number | undefined } = {},
   ): Promise<DocumentResult> {
-    const request = { header: this.#calls.header(), name, expectVersion: options.expectVersion ?? 0 };
+    const request = { name, expectVersion: options.expectVersion ?? 0 };
     const results = await this.#results(adminMethods.retryAssignment, request, options, ['expectVersion']);
     return results[0] as DocumentResult;
   }
@@ -206,11 +181,8 @@ export class Documents {
   async list(
     options: CallOptions & { readonly kind?: DocumentKind | undefined; readonly name?: string | undefined } = {},
   ): Promise<DocumentList> {
-    const request = { header: this.#calls.header(), kind: options.kind ?? '', name: options.name ?? '' };
-    const reply = await this.#calls.call(adminMethods.listDocuments, request, options, {
-      once: false,
-      known: ['kind', 'name'],
-    });
+    const request = { kind: options.kind ?? '', name: options.name ?? '' };
+    const reply = await this.#calls.read(adminMethods.listDocuments, request, options, ['kind', 'name']);
     return { documents: reply.documents.map(documentFromWire), version: reply.version };
   }
 
@@ -233,16 +205,13 @@ export class Documents {
       hint: 'the watch reports all documents; filter the changes in the loop',
     });
     const { signal } = options;
+    const tryTimeoutMs = OPERATOR_WAIT_MS_MAX + HOLD_MARGIN_MS;
     let { afterVersion } = options;
     while (signal?.aborted !== true) {
-      const request = { header: this.#calls.header(), afterVersion, waitMs: OPERATOR_WAIT_MS_MAX };
+      const request = { afterVersion, waitMs: OPERATOR_WAIT_MS_MAX };
       let reply: ReplyOf<(typeof adminMethods)['watchDocuments']>;
       try {
-        reply = await this.#calls.call(adminMethods.watchDocuments, request, signal === undefined ? {} : { signal }, {
-          once: false,
-          known: [],
-          tryTimeoutMs: OPERATOR_WAIT_MS_MAX + HOLD_MARGIN_MS,
-        });
+        reply = await this.#calls.call(adminMethods.watchDocuments, request, { signal }, { tryTimeoutMs });
       } catch (error) {
         if (error instanceof AbortError || !(error instanceof BraidError) || !error.retryable) {
           throw error;
@@ -278,14 +247,13 @@ const resultFromWire = (result: WireResult): DocumentResult => ({
   kind: result.kind,
   name: result.name,
   outcome: result.outcome as DocumentOutcome,
-  problem:
-    result.refusal === undefined
-      ? undefined
-      : { code: result.refusal.code, message: result.refusal.message, hint: result.refusal.hint },
+  problem: refusalFromWire(result.refusal),
   warnings: [...result.warnings],
-  before: result.before === undefined ? undefined : documentFromWire(result.before),
-  after: result.after === undefined ? undefined : documentFromWire(result.after),
+  before: result.before && documentFromWire(result.before),
+  after: result.after && documentFromWire(result.after),
 });
+
+const parseIfPresent = (json: string): unknown => (json === '' ? undefined : JSON.parse(json));
 
 const documentFromWire = (document: WireDocument): DocumentInfo => ({
   kind: document.kind as DocumentKind,
@@ -305,12 +273,8 @@ const documentFromWire = (document: WireDocument): DocumentInfo => ({
   settled: document.settled,
   changedBy: document.changedBy,
   changeReason: document.changeReason,
-  observed:
-    document.observedJson === '' ? undefined : (JSON.parse(document.observedJson) as Readonly<Record<string, unknown>>),
-  written:
-    document.writtenJson === ''
-      ? undefined
-      : (JSON.parse(document.writtenJson) as Readonly<Record<string, unknown>> | null),
+  observed: parseIfPresent(document.observedJson) as DocumentInfo['observed'],
+  written: parseIfPresent(document.writtenJson) as DocumentInfo['written'],
 });
 
 brandClasses({ DocumentsRefusedError });

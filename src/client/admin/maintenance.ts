@@ -2,7 +2,7 @@
 import { encodeRawKey, type RawKey } from '../kv/array-key.ts';
 import type { KeyRange } from '../../base/key-range.ts';
 import type { AfterDrain, MaintenanceMode } from '../../meta/maintenance.ts';
-import type { UnaryMethod } from '../../rpc/method.ts';
+import type { ReplyOf, RequestOf } from '../../rpc/method.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
 import {
   type OperatorInfo,
@@ -11,8 +11,9 @@ import {
   operatorFromWire,
   regionDetailsFromWire,
   storeInfoFromWire,
+  refusalFromWire,
 } from './admin-wire.ts';
-import type { DocumentCalls } from './documents.ts';
+import type { AdminCalls } from './calls.ts';
 import { delay } from './poll.ts';
 import { RefusedError, refusedError, ServerRefusedError } from '../core/errors.ts';
 import { type CallOptions, requireTimeoutMs } from '../core/options.ts';
@@ -20,8 +21,6 @@ import { refuseAmbiguity, refuseStrayFields } from '../core/stray-fields.ts';
 
 export type { AfterDrain, MaintenanceMode } from '../../meta/maintenance.ts';
 
-type RequestOf<M> = M extends UnaryMethod<infer Request, infer _Reply> ? Request : never;
-type ReplyOf<M> = M extends UnaryMethod<infer _Request, infer Reply> ? Reply : never;
 type WireWhich = NonNullable<RequestOf<(typeof adminMethods)['setMaintenance']>['which']>;
 type WireResult = ReplyOf<(typeof adminMethods)['setMaintenance']>['results'][number];
 
@@ -101,12 +100,13 @@ export interface ReloadInfo {
   readonly results: readonly ReloadResult[];
 }
 
+const SET_OPTIONS = ['forMs', 'expectVersion', 'dryRun', 'force', 'keepPaused', 'afterDrain'];
 const PAUSE_RETRY_MS = 250;
 
 export class Maintenance {
-  readonly #calls: DocumentCalls;
+  readonly #calls: AdminCalls;
 
-  constructor(calls: DocumentCalls) {
+  constructor(calls: AdminCalls) {
     this.#calls = calls;
   }
 
@@ -127,7 +127,6 @@ export class Maintenance {
     let wire = whichToWire(which);
     for (;;) {
       const request = {
-        header: this.#calls.header(),
         which: wire,
         to,
         forMs: options.forMs ?? 0,
@@ -135,11 +134,10 @@ export class Maintenance {
         force: options.force ?? false,
         keepPaused: options.keepPaused ?? false,
         afterDrain: options.afterDrain ?? '',
-        ...(options.expectVersion === undefined ? {} : { expectVersion: options.expectVersion }),
+        expectVersion: options.expectVersion,
       };
-      const known = ['forMs', 'expectVersion', 'dryRun', 'force', 'keepPaused', 'afterDrain'];
       // Refusals in later parts of a range are reported per region, because the caller must learn which operators have already started.
-      const how = { once: true, known, keepsRefusal: results.length > 0 };
+      const how = { once: true, known: SET_OPTIONS, keepsRefusal: results.length > 0 };
       const reply = await this.#calls.call(adminMethods.setMaintenance, request, options, how);
       if (reply.refusal !== undefined && reply.results.length === 0) {
         throw refusedError(reply.refusal);
@@ -164,25 +162,14 @@ export class Maintenance {
     options: SetStoreMaintenanceOptions = {},
   ): Promise<StoreInfo> {
     const { forMs = 0, force = false, dryRun = false, expectVersion } = options;
-    const request = {
-      header: this.#calls.header(),
-      storeId,
-      to,
-      forMs,
-      force,
-      dryRun,
-      ...(expectVersion === undefined ? {} : { expectVersion }),
-    };
+    const request = { storeId, to, forMs, force, dryRun, expectVersion };
     const known = ['forMs', 'force', 'dryRun', 'expectVersion', 'retryMs'];
     const { core } = this.#calls;
     const retryUntilMs =
       core.env.clock.monoMs() + (requireTimeoutMs(options.retryMs === 0 ? undefined : options.retryMs, 'retryMs') ?? 0);
     for (;;) {
       try {
-        const { store } = await this.#calls.call(adminMethods.setStoreMaintenance, request, options, {
-          once: true,
-          known,
-        });
+        const { store } = await this.#calls.change(adminMethods.setStoreMaintenance, request, options, known);
         if (store === undefined) {
           throw new ServerRefusedError('PD answered without the store');
         }
@@ -204,18 +191,9 @@ export class Maintenance {
    */
   async reload(ranges: readonly KeyRange[], options: ReloadOptions = {}): Promise<ReloadInfo> {
     const { storeId = 0, authoritative = false, keepPaused = false, expectVersion } = options;
-    const request = {
-      header: this.#calls.header(),
-      ranges: [...ranges],
-      storeId,
-      authoritative,
-      keepPaused,
-      expectVersion,
-    };
+    const request = { ranges: [...ranges], storeId, authoritative, keepPaused, expectVersion };
     const known = ['storeId', 'authoritative', 'keepPaused', 'expectVersion'];
-    const reload = reloadFromWire(
-      await this.#calls.call(adminMethods.startReload, request, options, { once: true, known }),
-    );
+    const reload = reloadFromWire(await this.#calls.change(adminMethods.startReload, request, options, known));
     if (reload === undefined) {
       throw new ServerRefusedError('PD answered without the reload');
     }
@@ -224,38 +202,31 @@ export class Maintenance {
 
   /** Returns the running or most recent reload, or undefined if there has never been one. */
   async reloadStatus(options?: CallOptions): Promise<ReloadInfo | undefined> {
-    const request = { header: this.#calls.header() };
-    return reloadFromWire(await this.#calls.call(adminMethods.getReload, request, options, { once: false, known: [] }));
+    return reloadFromWire(await this.#calls.read(adminMethods.getReload, {}, options));
   }
 
   /** Cancels the running reload, if there is one. The region that is being reloaded resumes service automatically. */
   async cancelReload(options?: CallOptions): Promise<ReloadInfo | undefined> {
-    const request = { header: this.#calls.header() };
-    return reloadFromWire(
-      await this.#calls.call(adminMethods.cancelReload, request, options, { once: true, known: [] }),
-    );
+    return reloadFromWire(await this.#calls.change(adminMethods.cancelReload, {}, options));
   }
 }
 
 const reloadFromWire = ({ reload }: ReplyOf<(typeof adminMethods)['getReload']>): ReloadInfo | undefined =>
-  reload === undefined
-    ? undefined
-    : {
-        ...reload,
-        state: reload.state === 'running' || reload.state === 'canceled' ? reload.state : 'ended',
-        storeId: reload.storeId || undefined,
-        regionId: reload.regionId || undefined,
-        results: reload.results.map(({ startKey, endKey, code, ...rest }) => ({
-          ...rest,
-          range: { start: startKey, end: endKey },
-          code: code || undefined,
-        })),
-      };
+  reload && {
+    ...reload,
+    state: reload.state === 'running' || reload.state === 'canceled' ? reload.state : 'ended',
+    storeId: reload.storeId || undefined,
+    regionId: reload.regionId || undefined,
+    results: reload.results.map(({ startKey, endKey, code, ...rest }) => ({
+      ...rest,
+      range: { start: startKey, end: endKey },
+      code: code || undefined,
+    })),
+  };
 
 function whichToWire(which: RegionChoice<RawKey>): WireWhich {
   const fields = ['regionId', 'key', 'range', 'partition'];
-  const misplaced = ['forMs', 'expectVersion', 'dryRun', 'force', 'keepPaused', 'afterDrain'];
-  refuseStrayFields('the target of maintenance.set', which, { fields, misplaced });
+  refuseStrayFields('the target of maintenance.set', which, { fields, misplaced: SET_OPTIONS });
   refuseAmbiguity('maintenance.set', which, fields);
   if ('regionId' in which) {
     return { $case: 'regionId', value: which.regionId };
@@ -274,7 +245,7 @@ function resultFromWire({ region, refusal, operator }: WireResult): MaintenanceR
   }
   return {
     region: regionDetailsFromWire(region),
-    operator: operator === undefined ? undefined : operatorFromWire(operator),
-    refusal: refusal === undefined ? undefined : { code: refusal.code, message: refusal.message, hint: refusal.hint },
+    operator: operator && operatorFromWire(operator),
+    refusal: refusalFromWire(refusal),
   };
 }

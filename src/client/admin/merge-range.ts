@@ -10,7 +10,7 @@ import { encodeRawKey, type Prefix, type RawKey } from '../kv/array-key.ts';
 import { prefix as prefixRange, requireEnd } from '../kv/ranges.ts';
 import { isEnded, type OperatorInfo, type WireRangeRound } from './admin-wire.ts';
 import type { AdminClient } from './admin.ts';
-import type { DocumentCalls } from './documents.ts';
+import type { AdminCalls } from './calls.ts';
 import { failureOf } from './operator-wait.ts';
 import { type Check, poll, type WaitOptions } from './poll.ts';
 
@@ -89,7 +89,7 @@ const regionsOf = (pages: readonly WireRangeRound[]): number =>
 
 export class RangeMerge {
   readonly #admin: AdminClient;
-  readonly #calls: DocumentCalls;
+  readonly #calls: AdminCalls;
   readonly #range: KeyRange;
   /** The latest plan of each page that is not finished. The first one begins at `#start`, and each keeps its first end. */
   #pages: WireRangeRound[] = [];
@@ -102,7 +102,7 @@ export class RangeMerge {
   #nextRoundMs = 0;
   #obstacle: Error | undefined;
 
-  constructor(admin: AdminClient, calls: DocumentCalls, target: MergeRangeTarget) {
+  constructor(admin: AdminClient, calls: AdminCalls, target: MergeRangeTarget) {
     this.#admin = admin;
     this.#calls = calls;
     this.#range = rangeOf(NAME, target);
@@ -142,8 +142,8 @@ export class RangeMerge {
 
   /** PD plans from the regions, so the request may be retried. */
   #request({ start, end }: KeyRange, dryRun: boolean, limits: CallOptions): Promise<WireRangeRound> {
-    const request = { header: this.#calls.header(), start, end, dryRun, keepPlain: this.#keepPlain };
-    return this.#calls.call(adminMethods.mergeRange, request, limits, { once: false, known: [] });
+    const request = { start, end, dryRun, keepPlain: this.#keepPlain };
+    return this.#calls.read(adminMethods.mergeRange, request, limits);
   }
 
   async #plan(limits: CallOptions): Promise<WireRangeRound[]> {

@@ -48,7 +48,7 @@ export async function poll<State>(core: ClientCore, spec: Poll<State>, options: 
   const checkTimeoutMs = Math.max(CHECK_TIMEOUT_MS, core.options.timeoutMs);
   for (;;) {
     const timeoutMs = Math.ceil(Math.min(checkTimeoutMs, Math.max(0, deadlineMs - clock.monoMs()) + LAST_CHECK_MS));
-    const limits = { timeoutMs, ...(signal === undefined ? {} : { signal }) };
+    const limits = { timeoutMs, signal };
     const { state, missing } = await spec.check(limits);
     if (missing === undefined) {
       return state;

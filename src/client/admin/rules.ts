@@ -1,13 +1,12 @@
 /** Lists, sets and deletes the placement rules of a cluster. PD validates each change and reports its effect. */
 import { encodeRawKey, type RawKey } from '../kv/array-key.ts';
-import type { UnaryMethod } from '../../rpc/method.ts';
+import type { ReplyOf } from '../../rpc/method.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
-import type { DocumentCalls } from './documents.ts';
+import type { AdminCalls } from './calls.ts';
 import { ServerRefusedError } from '../core/errors.ts';
 import { type CallOptions, requireKnownOptions } from '../core/options.ts';
 import { refuseStrayFields } from '../core/stray-fields.ts';
 
-type ReplyOf<M> = M extends UnaryMethod<infer _Request, infer Reply> ? Reply : never;
 type WireRule = ReplyOf<(typeof adminMethods)['listRules']>['rules'][number];
 type WireChange = ReplyOf<(typeof adminMethods)['setRule']>;
 
@@ -82,9 +81,9 @@ const SETTINGS: readonly (keyof RuleSettings)[] = [
 const CHANGE_OPTIONS = ['dryRun', 'expectVersion', 'reason'] as const;
 
 export class Rules {
-  readonly #calls: DocumentCalls;
+  readonly #calls: AdminCalls;
 
-  constructor(calls: DocumentCalls) {
+  constructor(calls: AdminCalls) {
     this.#calls = calls;
   }
 
@@ -100,15 +99,11 @@ export class Rules {
     } = {},
   ): Promise<readonly RuleInfo[]> {
     const request = {
-      header: this.#calls.header(),
       group: options.group ?? '',
       id: options.id ?? '',
-      ...(options.key === undefined ? {} : { key: encodeRawKey(options.key) }),
+      key: options.key === undefined ? undefined : encodeRawKey(options.key),
     };
-    const { rules } = await this.#calls.call(adminMethods.listRules, request, options, {
-      once: false,
-      known: ['group', 'id', 'key'],
-    });
+    const { rules } = await this.#calls.read(adminMethods.listRules, request, options, ['group', 'id', 'key']);
     return rules.map(ruleFromWire);
   }
 
@@ -119,7 +114,7 @@ export class Rules {
       refuseStrayFields('a constraint', constraint, { fields: ['key', 'op', 'values'] });
     }
     const request = {
-      ...this.#request(options),
+      ...changeToWire(options),
       rule: {
         group: rule.group,
         id: rule.id,
@@ -135,48 +130,27 @@ export class Rules {
         version: 0,
       },
     };
-    const how = { once: true, known: CHANGE_OPTIONS };
-    return changeFromWire(await this.#calls.call(adminMethods.setRule, request, options, how));
+    return changeFromWire(await this.#calls.change(adminMethods.setRule, request, options, CHANGE_OPTIONS));
   }
 
   async delete(group: string, id: string, options: RuleChangeOptions = {}): Promise<RuleChange> {
-    const request = { ...this.#request(options), group, id };
-    const how = { once: true, known: CHANGE_OPTIONS };
-    return changeFromWire(await this.#calls.call(adminMethods.deleteRule, request, options, how));
-  }
-
-  #request({ dryRun, expectVersion, reason }: RuleChangeOptions): {
-    readonly header: ReturnType<DocumentCalls['header']>;
-    readonly dryRun: boolean;
-    readonly reason: string;
-    readonly expectVersion?: number;
-  } {
-    return {
-      header: this.#calls.header(),
-      dryRun: dryRun ?? false,
-      reason: reason ?? '',
-      ...(expectVersion === undefined ? {} : { expectVersion }),
-    };
+    const request = { ...changeToWire(options), group, id };
+    return changeFromWire(await this.#calls.change(adminMethods.deleteRule, request, options, CHANGE_OPTIONS));
   }
 }
 
+const changeToWire = ({ dryRun, expectVersion, reason }: RuleChangeOptions) => ({
+  dryRun: dryRun ?? false,
+  reason: reason ?? '',
+  expectVersion,
+});
+
 const ruleFromWire = (rule: WireRule): RuleInfo => ({
-  group: rule.group,
-  id: rule.id,
-  index: rule.index,
-  override: rule.override,
+  ...rule,
   start: new Uint8Array(rule.start),
   end: new Uint8Array(rule.end),
   role: rule.role as RuleInfo['role'],
-  count: rule.count,
-  constraints: rule.constraints.map(({ key, op, values }) => ({
-    key,
-    op: op as RuleConstraint['op'],
-    values: [...values],
-  })),
-  locationLabels: [...rule.locationLabels],
-  isolationLevel: rule.isolationLevel,
-  version: rule.version,
+  constraints: rule.constraints as RuleConstraint[],
 });
 
 function changeFromWire(reply: WireChange): RuleChange {

@@ -1,12 +1,11 @@
 /** Lists, adds, removes and configures the checkers and schedulers of a cluster. */
-import type { UnaryMethod } from '../../rpc/method.ts';
+import type { ReplyOf, RequestOf } from '../../rpc/method.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
-import type { DocumentCalls } from './documents.ts';
+import { given } from './admin-wire.ts';
+import type { AdminCalls } from './calls.ts';
 import { ServerRefusedError } from '../core/errors.ts';
 import type { CallOptions } from '../core/options.ts';
 
-type RequestOf<M> = M extends UnaryMethod<infer Request, infer _Reply> ? Request : never;
-type ReplyOf<M> = M extends UnaryMethod<infer _Request, infer Reply> ? Reply : never;
 type WireScheduler = ReplyOf<(typeof adminMethods)['listSchedulers']>['schedulers'][number];
 type WireChange = NonNullable<RequestOf<(typeof adminMethods)['changeScheduler']>['change']>;
 
@@ -54,17 +53,15 @@ export interface SchedulerChanged {
 const CHANGE_OPTIONS = ['dryRun', 'expectVersion'] as const;
 
 export class Schedulers {
-  readonly #calls: DocumentCalls;
+  readonly #calls: AdminCalls;
 
-  constructor(calls: DocumentCalls) {
+  constructor(calls: AdminCalls) {
     this.#calls = calls;
   }
 
   /** Returns all checkers and schedulers, including those that were removed or never added. */
   async list(options: CallOptions = {}): Promise<readonly SchedulerInfo[]> {
-    const request = { header: this.#calls.header() };
-    const how = { once: false, known: [] };
-    const { schedulers } = await this.#calls.call(adminMethods.listSchedulers, request, options, how);
+    const { schedulers } = await this.#calls.read(adminMethods.listSchedulers, {}, options);
     return schedulers.map(schedulerFromWire);
   }
 
@@ -106,15 +103,9 @@ export class Schedulers {
   }
 
   async #change(name: string, change: WireChange, options: SchedulerChangeOptions): Promise<SchedulerChanged> {
-    const request = {
-      header: this.#calls.header(),
-      name,
-      change,
-      dryRun: options.dryRun ?? false,
-      ...(options.expectVersion === undefined ? {} : { expectVersion: options.expectVersion }),
-    };
+    const request = { name, change, dryRun: options.dryRun ?? false, expectVersion: options.expectVersion };
     const known = [...CHANGE_OPTIONS, change.$case === 'configure' ? 'reset' : 'storeId'];
-    const reply = await this.#calls.call(adminMethods.changeScheduler, request, options, { once: true, known });
+    const reply = await this.#calls.change(adminMethods.changeScheduler, request, options, known);
     if (reply.scheduler === undefined) {
       throw new ServerRefusedError('PD answered without the scheduler');
     }
@@ -123,21 +114,13 @@ export class Schedulers {
 }
 
 const schedulerFromWire = (wire: WireScheduler): SchedulerInfo => ({
-  name: wire.name,
+  ...wire,
   kind: wire.kind as SchedulerInfo['kind'],
-  description: wire.description,
   state: wire.state as SchedulerInfo['state'],
-  idleReason: wire.idleReason,
-  offUntilUnixMs: wire.offUntilUnixMs === 0 ? undefined : wire.offUntilUnixMs,
-  storeIds: [...wire.storeIds],
-  version: wire.version,
-  parameters: wire.parameters.map(({ name, unit, description, value, defaultValue, min, max }) => ({
-    name,
-    unit: unit as SchedulerParameter['unit'],
-    description,
-    value,
+  offUntilUnixMs: given(wire.offUntilUnixMs),
+  parameters: wire.parameters.map(({ defaultValue, ...parameter }) => ({
+    ...parameter,
+    unit: parameter.unit as SchedulerParameter['unit'],
     default: defaultValue,
-    min,
-    max,
   })),
 });

@@ -83,7 +83,7 @@ async function split(
   try {
     const submission = await admin.splitRegion(regionId, borders, { ...limits, reason });
     if (submission.type === 'started') {
-      await admin.waitOperator(submission.operator.id, limits.signal === undefined ? {} : { signal: limits.signal });
+      await admin.waitOperator(submission.operator.id, { signal: limits.signal });
     }
     return submission.type === 'started';
   } catch (error) {

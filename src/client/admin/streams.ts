@@ -10,9 +10,10 @@ import { fromWirePart } from '../../codec/listed-part-wire.ts';
 import type { ArchiveReport, ArchiveStatus } from '../../meta/archive.ts';
 import { tsMs } from '../../meta/timestamp.ts';
 import { adminMethods } from '../../rpc/services/admin.ts';
-import { type DocumentCalls, type DocumentInfo, Documents } from './documents.ts';
+import type { AdminCalls } from './calls.ts';
+import { type DocumentInfo, Documents } from './documents.ts';
 import { RefusedError } from '../core/errors.ts';
-import { type CallOptions, requireKnownOptions } from '../core/options.ts';
+import { type CallOptions, requireKnownOptions, CALL_OPTIONS } from '../core/options.ts';
 import { refuseAmbiguity } from '../core/stray-fields.ts';
 import type { Prefix } from '../kv/array-key.ts';
 import { all, prefix as prefixRange } from '../kv/ranges.ts';
@@ -81,11 +82,13 @@ export interface StreamDetails extends StreamSummary {
   readonly unrecordedRegions: number;
 }
 
+const CREATE_OPTIONS = [...CALL_OPTIONS, 'range', 'prefix', 'values', 'retentionMs', 'maxRetentionMs'];
+
 export class Streams {
-  readonly #calls: DocumentCalls;
+  readonly #calls: AdminCalls;
   readonly #documents: Documents;
 
-  constructor(calls: DocumentCalls) {
+  constructor(calls: AdminCalls) {
     this.#calls = calls;
     this.#documents = new Documents(calls);
   }
@@ -95,15 +98,7 @@ export class Streams {
    * @throws RefusedError `Conflict` if the stream exists with other settings
    */
   async create(name: string, options: StreamOptions = {}): Promise<StreamSummary> {
-    requireKnownOptions('streams.create', options, [
-      'timeoutMs',
-      'signal',
-      'range',
-      'prefix',
-      'values',
-      'retentionMs',
-      'maxRetentionMs',
-    ]);
+    requireKnownOptions('streams.create', options, CREATE_OPTIONS);
     refuseAmbiguity('streams.create', options, ['range', 'prefix']);
     const {
       prefix,
@@ -167,11 +162,8 @@ export class Streams {
   /** Returns the stream's partitions from PD's catalogue, oldest first. No store has to respond, but the list may be a few seconds old. */
   async partitions(name: string, options?: CallOptions): Promise<readonly ListedPartition[]> {
     const { range } = await this.get(name, options);
-    const request = { header: this.#calls.header(), startKey: range.start, endKey: range.end };
-    const { partitions } = await this.#calls.call(adminMethods.listPartitions, request, options, {
-      once: false,
-      known: [],
-    });
+    const request = { startKey: range.start, endKey: range.end };
+    const { partitions } = await this.#calls.read(adminMethods.listPartitions, request, options);
     return partitions.map(({ holder, children, ...wire }) => {
       const part = fromWirePart(wire);
       const { start, end, openTs, endTs, parents } = part;
@@ -187,23 +179,22 @@ export class Streams {
   /**
    * Retains the changes after `revision` beyond the retention period, up to `maxRetentionMs`. A pin expires one day after it was last set.
    */
-  pin(name: string, holder: string, revision: bigint, options?: CallOptions): Promise<void> {
-    return this.#pin(name, holder, Math.max(0, tsMs(revision)), options);
+  async pin(name: string, holder: string, revision: bigint, options?: CallOptions): Promise<void> {
+    const request = { stream: name, holder, fromUnixMs: Math.max(0, tsMs(revision)) };
+    await this.#calls.read(adminMethods.pinStream, request, options);
   }
 
-  unpin(name: string, holder: string, options?: CallOptions): Promise<void> {
-    return this.#pin(name, holder, undefined, options);
+  async unpin(name: string, holder: string, options?: CallOptions): Promise<void> {
+    await this.#calls.read(adminMethods.pinStream, { stream: name, holder }, options);
   }
 
   /**
-   * Tells PD the state of the archive that follows a stream, for `ctl check` and the metrics. A PD whose version does not know
-   * archives is no error.
+   * Tells PD the state of the archive that follows a stream, for `ctl check` and the metrics.
    * @throws RefusedError `ResourceNotFound` if there is no such stream of an archive
    */
   async reportArchive(stream: string, report: ArchiveReport, options?: CallOptions): Promise<void> {
     const wholeMs = (unixMs: number | undefined): number | undefined => unixMs && Math.floor(unixMs);
     const request = {
-      header: this.#calls.header(),
       stream,
       location: report.location,
       damage: report.damage,
@@ -214,22 +205,12 @@ export class Streams {
         reason,
       })),
     };
-    await this.#calls.call(adminMethods.reportArchive, request, options, { once: false, known: [] });
+    await this.#calls.read(adminMethods.reportArchive, request, options);
   }
 
   /** Returns a change source for consumers that divide the partitions of a stream among themselves. */
   source(): ChangeSource {
     return changeSource(this.#calls.core, this);
-  }
-
-  async #pin(
-    stream: string,
-    holder: string,
-    fromUnixMs: number | undefined,
-    options: CallOptions | undefined,
-  ): Promise<void> {
-    const request = { header: this.#calls.header(), stream, holder, fromUnixMs };
-    await this.#calls.call(adminMethods.pinStream, request, options, { once: false, known: [] });
   }
 
   #access({ timeoutMs }: CallOptions): HistoryAccess {

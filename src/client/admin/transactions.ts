@@ -8,7 +8,7 @@ import type { CallLimits } from '../core/call.ts';
 import { BraidError, briefOf } from '../core/errors.ts';
 import { type CallOptions, requireCount, requireKnownOptions, requireTimeoutMs } from '../core/options.ts';
 import { checkOf, limitsOf, partAfter, TxnCalls } from '../txn/calls.ts';
-import type { DocumentCalls } from './documents.ts';
+import type { AdminCalls } from './calls.ts';
 
 export interface LockListOptions extends CallOptions {
   /** Default: all keys. */
@@ -83,16 +83,20 @@ async function stateOf(calls: TxnCalls, lock: LockInfo, ageMs: number, limits: C
     : { state: 'expired', explanation: `its client has stopped sending heartbeats; it is resolved by ${RESOLVED_BY}` };
 }
 
-export class Transactions {
-  readonly #calls: DocumentCalls;
+const unknownState = (cause: unknown): TransactionState => ({
+  state: 'unknown',
+  explanation: `its primary cannot be asked: ${briefOf(cause)}`,
+});
 
-  constructor(calls: DocumentCalls) {
+export class Transactions {
+  readonly #calls: AdminCalls;
+
+  constructor(calls: AdminCalls) {
     this.#calls = calls;
   }
 
   async status(options?: CallOptions): Promise<TransactionStatus> {
-    const { call, header } = this.#calls;
-    const reply = await call(adminMethods.getTransactions, { header: header() }, options, { once: false, known: [] });
+    const reply = await this.#calls.read(adminMethods.getTransactions, {}, options);
     return {
       ...reply,
       nowTs: BigInt(reply.nowTs),
@@ -109,8 +113,7 @@ export class Transactions {
 
   /** Removes the safe point of a service. Its reads fail once the garbage collection has passed it. */
   async release(service: string, options?: CallOptions): Promise<void> {
-    const { call, header } = this.#calls;
-    await call(adminMethods.releaseSafePoint, { header: header(), service }, options, { once: false, known: [] });
+    await this.#calls.read(adminMethods.releaseSafePoint, { service }, options);
   }
 
   /** Lists locks, and asks their primaries about them, which needs the role `write`. The timeout applies to each call to a region. */
@@ -125,7 +128,7 @@ export class Transactions {
       policy: { ...core.options.policy, onPaused: 'fail' },
     });
     const calls = new TxnCalls(core);
-    const { nowTs, jumps = [] } = await this.status({ timeoutMs, ...(signal && { signal }) });
+    const { nowTs, jumps = [] } = await this.status({ timeoutMs, signal });
     const maxTs = olderThanMs > 0 ? tsOfTime(jumps, timeOfTs(jumps, nowTs) - olderThanMs) : LATEST_TS;
     const found: LockInfo[] = [];
     const unread: LockList['unread'][number][] = [];
@@ -150,15 +153,7 @@ export class Transactions {
       const { type, startTs, waiters = 0 } = lock;
       const name = `${startTs} ${toLatin1(lock.primary)}`;
       const ageMs = elapsedMs(jumps, startTs, nowTs);
-      const state =
-        states.get(name) ??
-        stateOf(calls, lock, ageMs, limits()).catch(
-          (cause: unknown): TransactionState => ({
-            state: 'unknown',
-            explanation: `its primary cannot be asked: ${briefOf(cause)}`,
-          }),
-        );
-      states.set(name, state);
+      const state = states.getOrInsertComputed(name, () => stateOf(calls, lock, ageMs, limits()).catch(unknownState));
       return {
         key: copyBytes(lock.key),
         type,

@@ -4,7 +4,7 @@ import { copyBytes } from '../../base/bytes.ts';
 import { CLAIM_VALUE_BYTES_MAX } from '../../codec/lock-record.ts';
 import { type CallLimits, keyText } from '../core/call.ts';
 import { ClientClosedError, InvalidArgumentError } from '../core/errors.ts';
-import type { CallOptions } from '../core/options.ts';
+import { type CallOptions, CALL_OPTIONS } from '../core/options.ts';
 import { refuseStrayFunctions } from '../core/stray-functions.ts';
 import { rethrowWithCaller, withCaller } from '../core/caller-stack.ts';
 import type { Codec } from '../kv/codecs.ts';
@@ -23,8 +23,6 @@ export interface Leader<V> {
 
 /** Checks the options of a call, and applies the defaults of the view. */
 export type LimitsOf = (options: CallOptions | undefined, call: string, known: readonly string[]) => CallLimits;
-
-const CALL_OPTIONS = ['timeoutMs', 'signal'] as const;
 
 /** Chooses one leader among processes, in the order in which they have begun to campaign. */
 export class Election<V> implements AsyncDisposable {

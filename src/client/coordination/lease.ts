@@ -8,7 +8,7 @@ import { keyAfter } from '../../base/bytes.ts';
 import { sleep } from '../../env/clock.ts';
 import type { CallLimits } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
-import type { CallOptions } from '../core/options.ts';
+import { type CallOptions, CALL_OPTIONS } from '../core/options.ts';
 import { refuseStrayFunctions } from '../core/stray-functions.ts';
 import type { EntryCodecs } from '../kv/entry-codec.ts';
 import type { Input } from '../kv/kv-types.ts';
@@ -23,8 +23,6 @@ export interface LeaseOptions extends CallOptions {
   /** How long the keys outlive an owner that has died or is cut off, from 1,000 ms to a day. Default: 10,000. */
   readonly ttlMs?: number | undefined;
 }
-
-const CALL_OPTIONS = ['timeoutMs', 'signal'] as const;
 
 /** Keys that exist while this process is alive, and expire together when it is not. */
 export class Lease<K, V> implements AsyncDisposable {

@@ -31,7 +31,7 @@ export interface CallLimits {
   readonly read: ReadMode;
   /** The bound of a read with `nearest`. */
   readonly maxStaleMs?: number | undefined;
-  readonly policy?: MaintenancePolicy;
+  readonly policy?: MaintenancePolicy | undefined;
   /** The call is a step of an operation that `close` waits for, so it is accepted while the client drains. */
   readonly isStep?: boolean;
   /** Something expires if the call is late, so it shares neither a connection nor a queue with ordinary calls. */
@@ -122,11 +122,6 @@ export class Call implements WheelItem {
     this.maxStaleMs = this.read === 'nearest' ? limits.maxStaleMs : undefined;
     this.onAnswer = onAnswer;
     this.onError = onError;
-    this.entry = undefined;
-    this.peer = undefined;
-    this.conn = undefined;
-    this.backoffTimer = undefined;
-    this.forgetSignal = undefined;
   }
 
   /** Whether the call can still end with its true result if the answer to its last attempt is given up. */

@@ -103,17 +103,13 @@ export class ClientCore {
     this.outsideWrites = new OutsideWrites(env.asyncContext?.());
     const name = options.name === NAME_DEFAULT ? (env.origin?.program ?? NAME_DEFAULT) : String(options.name);
     this.router = new RequestRouter({
+      ...options,
       env: this.env,
       pd: this.pd,
       leaderSearch,
       regionSearch,
-      zone: options.zone,
       clientId: formatClientId(name, env.origin, env.rng.fork('client-id').u32()),
       tracer,
-      onMaintenance: options.onMaintenance,
-      queueMax: options.queueMax,
-      maxInFlightPerStore: options.maxInFlightPerStore,
-      regionCacheMax: options.regionCacheMax,
     });
   }
 

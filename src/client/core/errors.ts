@@ -207,10 +207,7 @@ export function lastingTlsError(errors: readonly (TlsError | undefined)[]): TlsE
 export function tlsErrorOf(error: unknown): TlsError | undefined {
   const failure = error instanceof TlsFailure ? error : error instanceof Error ? error.cause : undefined;
   return failure instanceof TlsFailure
-    ? new TlsError(failure.reason, failure.message, {
-        cause: error,
-        ...(failure.hint === undefined ? {} : { hint: failure.hint }),
-      })
+    ? new TlsError(failure.reason, failure.message, { cause: error, hint: failure.hint })
     : undefined;
 }
 

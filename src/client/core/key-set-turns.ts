@@ -30,6 +30,7 @@ interface Line {
   readonly waiters: Set<Waiter>;
 }
 
+const emptyLine = (): Line => ({ holder: undefined, waiters: new Set() });
 const firstOf = ({ waiters }: Line): Waiter | undefined => waiters.values().next().value;
 
 export class KeySetTurns {
@@ -72,19 +73,14 @@ export class KeySetTurns {
         endAfter(TURN_MS_MAX);
         resolve(waiter);
       };
-      const waiter: Waiter = { keys, lines: keys.map((key) => this.#lineOf(key)), leave, start, passes: 0 };
+      const lines = keys.map((key) => this.#lines.getOrInsertComputed(key, emptyLine));
+      const waiter: Waiter = { keys, lines, leave, start, passes: 0 };
       const forgetSignal = signal === undefined ? undefined : onAbort(signal, leave);
       waiter.lines.forEach(({ waiters }) => waiters.add(waiter));
       if (!this.#grant(waiter)) {
         endAfter(timeoutMs);
       }
     });
-  }
-
-  #lineOf(key: string): Line {
-    const line = this.#lines.get(key) ?? { holder: undefined, waiters: new Set() };
-    this.#lines.set(key, line);
-    return line;
   }
 
   /** The oldest waiter is the first in all of its lines, so reservations never block it. */

@@ -26,8 +26,7 @@ export class KeyTurns {
    * turn, so a caller that hangs does not block the key.
    */
   take(key: string, timeoutMs: number, signal: AbortSignal | undefined): Promise<() => void> {
-    const queue = this.#queues.get(key) ?? new Set();
-    this.#queues.set(key, queue);
+    const queue = this.#queues.getOrInsertComputed(key, () => new Set());
     return new Promise((resolve) => {
       const waiter: Waiter = { grant: () => resolve(leave) };
       const leave = (): void => {

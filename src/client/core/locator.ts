@@ -2,6 +2,7 @@
 import { compareBytes, EMPTY_BYTES } from '../../base/bytes.ts';
 import type { RegionId, StoreId } from '../../base/ids.ts';
 import type { TimerId } from '../../env/clock.ts';
+import type { RegionRoute } from '../../meta/heartbeat.ts';
 import type { Peer, Region, Store } from '../../meta/region.ts';
 import { UNREACHABLE_METADATA } from '../../rpc/client-id.ts';
 import { backoffMs } from './backoff.ts';
@@ -38,7 +39,7 @@ export interface LocatorOptions {
 /** The router, which gets the waiting calls back. */
 export interface LocatorOwner {
   dispatch(call: Call): void;
-  retryLater(call: Call, cause: unknown, atLeastMs: number): void;
+  retryLater(call: Call, cause: unknown): void;
   fail(call: Call, error: unknown): void;
   /** Asks these stores for the region of the call. It never rejects. */
   askStores(stores: readonly StoreId[], call: Call): Promise<Region | undefined>;
@@ -255,7 +256,7 @@ export class Locator {
       } else if (call === asking) {
         // PD knows no region here, or an older one than the cache does.
         const what = new UnavailableError(`PD has no current region for ${call.describe()}`);
-        this.#owner.retryLater(call, what, 0);
+        this.#owner.retryLater(call, what);
       } else {
         this.#waiting.push(call);
       }
@@ -279,15 +280,14 @@ export class Locator {
     if (this.cached(call) === undefined) {
       return false;
     }
-    this.#owner.retryLater(call, call.cause, 0);
+    this.#owner.retryLater(call, call.cause);
     return true;
   }
 
   /** Fetches the region that contains `key` and some that follow, and caches them. */
   async load(key: Uint8Array, count: number, timeoutMs: number): Promise<void> {
     for (const route of await this.#pd.scanRegions(key, EMPTY_BYTES, count, timeoutMs)) {
-      this.cache.insert(route.region, route.leader);
-      this.#prefetchAddresses(route.region);
+      this.#learn(route);
     }
   }
 
@@ -298,10 +298,7 @@ export class Locator {
       at !== undefined && compareBytes(at.region.range.start, end) === 0
         ? await this.#pd.getPreviousRegion(end, timeoutMs)
         : at;
-    if (route !== undefined) {
-      this.cache.insert(route.region, route.leader);
-      this.#prefetchAddresses(route.region);
-    }
+    this.#learn(route);
   }
 
   /** Asks for a region again while calls continue with what is known. */
@@ -333,10 +330,7 @@ export class Locator {
         done();
         this.#lookupFailures = 0;
         this.#hasReloadFailed = false;
-        if (route !== undefined) {
-          this.cache.insert(route.region, route.leader);
-          this.#prefetchAddresses(route.region);
-        }
+        this.#learn(route);
       },
       () => {
         // The cached view stays; the next failed try asks again.
@@ -377,7 +371,7 @@ export class Locator {
     this.#zoneCheckAtMs = nowMs + ZONE_RETRY_MS;
     const warn = (stores: readonly Store[]): void => {
       this.#zoneCheckAtMs = Infinity;
-      stores.filter(({ state }) => state !== 'tombstone').forEach((store) => this.#noteStore(store.id, store));
+      this.#noteStores(stores);
       const zones = new Set([...this.#zones.values()].filter((zone) => zone !== undefined));
       if (!zones.has(this.#zone ?? '')) {
         const known =
@@ -394,31 +388,27 @@ export class Locator {
     this.#zones.set(id, labels.find(({ key }) => key === 'zone')?.value);
   }
 
-  #prefetchAddresses(region: Region): void {
-    if (!region.peers.every(({ storeId }) => this.#addresses.has(storeId))) {
-      void this.loadStores();
+  #noteStores(stores: readonly Store[]): void {
+    stores.filter(({ state }) => state !== 'tombstone').forEach((store) => this.#noteStore(store.id, store));
+  }
+
+  /** Caches a route, and fetches the addresses of its stores if any is unknown. */
+  #learn(route: RegionRoute | undefined): void {
+    if (route !== undefined) {
+      this.cache.insert(route.region, route.leader);
+      if (!route.region.peers.every(({ storeId }) => this.#addresses.has(storeId))) {
+        void this.loadStores();
+      }
     }
   }
 
   /** Learns the addresses and zones of all stores at once, so that a leader may move while PD is down. It never rejects. */
-  loadStores(): Promise<void> {
-    if (this.#isPrefetching) {
-      return Promise.resolve();
+  async loadStores(): Promise<void> {
+    if (!this.#isPrefetching) {
+      this.#isPrefetching = true;
+      // A failure does no harm, because the first call to a store asks for its address itself.
+      this.#noteStores(await this.#pd.getAllStores(PD_TRY_TIMEOUT_MS).catch(() => []));
+      this.#isPrefetching = false;
     }
-    this.#isPrefetching = true;
-    return this.#pd.getAllStores(PD_TRY_TIMEOUT_MS).then(
-      (stores) => {
-        this.#isPrefetching = false;
-        for (const store of stores) {
-          if (store.state !== 'tombstone') {
-            this.#noteStore(store.id, store);
-          }
-        }
-      },
-      () => {
-        // Only a convenience: the first call to a store asks for its address itself.
-        this.#isPrefetching = false;
-      },
-    );
   }
 }

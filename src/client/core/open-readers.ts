@@ -1,4 +1,4 @@
-/** The open transactions and snapshots of a client. Each request for timestamps tells PD what they need, so that nothing more is kept. */
+/** The open transactions and snapshots of a client. Each request for timestamps tells PD what they need, so that nothing more is retained. */
 import type { TimerId } from '../../env/clock.ts';
 import type { ReaderClaim } from '../../meta/txn.ts';
 import { TIMEOUT_MS_MAX } from './defaults.ts';

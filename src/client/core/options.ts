@@ -76,6 +76,8 @@ export interface CallOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
+export const CALL_OPTIONS = ['timeoutMs', 'signal'] as const;
+
 export interface ResolvedOptions {
   readonly pd: readonly string[];
   readonly name: string;
@@ -265,16 +267,9 @@ export function requireCount(
 
 /** Returns the known name with the smallest edit distance from `word`, or undefined if even that name is too different. */
 export function closestName(word: string, known: readonly string[]): string | undefined {
-  let best: string | undefined;
-  let bestDistance = Infinity;
-  for (const name of known) {
-    const distance = editDistance(word.toLowerCase(), name.toLowerCase());
-    if (distance < bestDistance) {
-      bestDistance = distance;
-      best = name;
-    }
-  }
-  return best !== undefined && bestDistance <= Math.max(2, Math.floor(Math.max(word.length, best.length) / 2))
+  const distanceTo = (name: string): number => editDistance(word.toLowerCase(), name.toLowerCase());
+  const [best] = known.toSorted((a, b) => distanceTo(a) - distanceTo(b));
+  return best !== undefined && distanceTo(best) <= Math.max(2, Math.floor(Math.max(word.length, best.length) / 2))
     ? best
     : undefined;
 }

@@ -2,7 +2,7 @@
  * Sends routing queries to PD. The client tracks the PD members, follows the leader, and holds the cluster id that every response
  * must carry. It must never cache regions, which is the job of the region cache.
  */
-import type { RegionId, StoreId } from '../../base/ids.ts';
+import type { StoreId } from '../../base/ids.ts';
 import { VERSION } from '../../base/version.ts';
 import { type Clock, sleep } from '../../env/clock.ts';
 import { type CallOptions as ChannelCallOptions, type Channel, RpcError, RpcStatus } from '../../env/net.ts';
@@ -160,10 +160,6 @@ export class PdClient {
     return this.#leader;
   }
 
-  get endpoints(): readonly string[] {
-    return this.#endpoints;
-  }
-
   /** The error that is set while the latest response from PD says that it belongs to another cluster. */
   get mismatch(): ClusterMismatchError | undefined {
     return this.#mismatch;
@@ -212,32 +208,13 @@ export class PdClient {
   }
 
   async getRegion(key: Uint8Array, timeoutMs: number, isProbe: boolean = false): Promise<RegionRoute | undefined> {
-    const reply = await this.#ask(
-      pdMethods.getRegion,
-      { header: this.header(), regionKey: key, needBuckets: false },
-      timeoutMs,
-      { isProbe },
-    );
-    return fromWireRoute(reply);
+    const request = { regionKey: key, needBuckets: false };
+    return fromWireRoute(await this.#ask(pdMethods.getRegion, request, timeoutMs, { isProbe }));
   }
 
   /** Returns the region immediately before the one that contains `key`. */
   async getPreviousRegion(key: Uint8Array, timeoutMs: number): Promise<RegionRoute | undefined> {
-    const reply = await this.#ask(
-      pdMethods.getPrevRegion,
-      { header: this.header(), regionKey: key, needBuckets: false },
-      timeoutMs,
-    );
-    return fromWireRoute(reply);
-  }
-
-  async getRegionById(id: RegionId, timeoutMs: number): Promise<RegionRoute | undefined> {
-    const reply = await this.#ask(
-      pdMethods.getRegionByID,
-      { header: this.header(), regionId: id, needBuckets: false },
-      timeoutMs,
-    );
-    return fromWireRoute(reply);
+    return fromWireRoute(await this.#ask(pdMethods.getPrevRegion, { regionKey: key, needBuckets: false }, timeoutMs));
   }
 
   /** Returns at most `limit` regions in key order, beginning with the one that contains `start`. An empty `end` means no bound. */
@@ -247,19 +224,14 @@ export class PdClient {
     limit: number,
     timeoutMs: number,
   ): Promise<readonly RegionRoute[]> {
-    const request = { header: this.header(), startKey: start, endKey: end, limit };
+    const request = { startKey: start, endKey: end, limit };
     const { regions } = await this.#ask(pdMethods.scanRegions, request, timeoutMs);
     return regions.map(fromWireRoute).filter((route) => route !== undefined);
   }
 
   /** Rejects if PD never allocated the id. */
   async getStore(id: StoreId, timeoutMs: number, metadata?: Record<string, string>): Promise<Store> {
-    const { store } = await this.#ask(
-      pdMethods.getStore,
-      { header: this.header(), storeId: id },
-      timeoutMs,
-      metadata && { metadata },
-    );
+    const { store } = await this.#ask(pdMethods.getStore, { storeId: id }, timeoutMs, { metadata });
     if (store === undefined) {
       throw new ServerRefusedError(`PD has no record of store ${id}`);
     }
@@ -267,7 +239,7 @@ export class PdClient {
   }
 
   async getAllStores(timeoutMs: number): Promise<readonly Store[]> {
-    const request = { header: this.header(), excludeTombstoneStores: false };
+    const request = { excludeTombstoneStores: false };
     return (await this.#ask(pdMethods.getAllStores, request, timeoutMs)).stores.map(fromWireStore);
   }
 
@@ -281,7 +253,7 @@ export class PdClient {
     request: Request | (() => Request),
     options: {
       readonly timeoutMs: number;
-      readonly signal?: AbortSignal;
+      readonly signal?: AbortSignal | undefined;
       readonly once?: boolean;
       /** The call uses a connection that carries no large requests or replies. */
       readonly isKeepAlive?: boolean;
@@ -292,7 +264,7 @@ export class PdClient {
       /** The call is not retried. */
       readonly isProbe?: boolean;
       readonly tryTimeoutMs?: number;
-      readonly metadata?: Readonly<Record<string, string>>;
+      readonly metadata?: Readonly<Record<string, string>> | undefined;
     },
   ): Promise<Reply> {
     const deadlineMs = this.#env.clock.monoMs() + options.timeoutMs;
@@ -437,11 +409,11 @@ export class PdClient {
   /** Calls a method of pdpb.PD like `call` does, and throws if the response header contains an error. */
   async #ask<Request, Reply extends { readonly header?: { readonly error?: PdError | undefined } | undefined }>(
     method: UnaryMethod<Request, Reply>,
-    request: Request,
+    request: NoInfer<Request>,
     timeoutMs: number,
-    options?: { readonly metadata?: Record<string, string>; readonly isProbe?: boolean },
+    options?: { readonly metadata?: Record<string, string> | undefined; readonly isProbe?: boolean },
   ): Promise<Reply> {
-    const reply = await this.call(method, request, { timeoutMs, ...options });
+    const reply = await this.call(method, { ...request, header: this.header() }, { timeoutMs, ...options });
     const error = reply.header?.error;
     if (error !== undefined && error.type === NOT_BOOTSTRAPPED) {
       throw new UnavailableError('the cluster has no store yet', {
@@ -492,12 +464,7 @@ export class PdClient {
 
   #channel(address: string, isKeepAlive: boolean = false): Channel {
     const channels = isKeepAlive ? this.#keepAliveChannels : this.#channels;
-    let channel = channels.get(address);
-    if (channel === undefined) {
-      channel = this.#env.net.dial(address);
-      channels.set(address, channel);
-    }
-    return channel;
+    return channels.getOrInsertComputed(address, () => this.#env.net.dial(address));
   }
 
   #noteSuccess(address: string): void {
@@ -662,7 +629,10 @@ export class PdClient {
       },
     ).finally(() => grace.abort());
     if (found === undefined) {
-      this.#throwIfTls();
+      const tlsError = lastingTlsError(this.#endpoints.map((endpoint) => this.#tlsFailures.get(endpoint)));
+      if (tlsError !== undefined) {
+        throw tlsError;
+      }
       if (last instanceof RpcError && last.status === RpcStatus.PERMISSION_DENIED) {
         throw refusalOf('connect', last);
       }
@@ -692,13 +662,6 @@ export class PdClient {
       );
     }
     this.#mustCheckVersion = status !== RpcStatus.OK && status !== RpcStatus.PERMISSION_DENIED;
-  }
-
-  #throwIfTls(): void {
-    const error = lastingTlsError(this.#endpoints.map((endpoint) => this.#tlsFailures.get(endpoint)));
-    if (error !== undefined) {
-      throw error;
-    }
   }
 
   #acceptIdentity(endpoint: string, clusterId: bigint): void {
@@ -742,17 +705,14 @@ export class PdClient {
   /** Returns the cluster id of the endpoints, if any responds. Does not wait for endpoints that do not respond soon after the first one. */
   async #compareIdentities(timeoutMs: number): Promise<bigint | undefined> {
     const seen = new Map<bigint, string>();
-    let answered: () => void = () => {};
-    const first = new Promise<void>((resolve) => {
-      answered = resolve;
-    });
+    const firstAnswer = Promise.withResolvers<void>();
     const asked = Promise.all(
       this.#endpoints.map(async (endpoint) => {
         try {
           const members = await this.#members(endpoint, timeoutMs);
           seen.set(members.clusterId, endpoint);
           this.#noteSuccess(endpoint);
-          answered();
+          firstAnswer.resolve();
         } catch (cause) {
           this.#noteFailure(endpoint, cause);
         }
@@ -761,7 +721,7 @@ export class PdClient {
     const grace = new AbortController();
     await Promise.race([
       asked,
-      first.then(() => sleep(this.#env.clock, IDENTITY_GRACE_MS, 'client-identity', grace.signal)),
+      firstAnswer.promise.then(() => sleep(this.#env.clock, IDENTITY_GRACE_MS, 'client-identity', grace.signal)),
     ]);
     grace.abort();
     if (seen.size > 1) {

@@ -86,8 +86,7 @@ export class RegionQueues {
   run<R>(task: QueuedTask<R>): Promise<R> {
     const { dueMs, signal } = task;
     const queuedMs = this.#clock.monoMs();
-    const queue = this.#queues.get(task.queue) ?? new Queue();
-    this.#queues.set(task.queue, queue);
+    const queue = this.#queues.getOrInsertComputed(task.queue, () => new Queue());
     if ((queue.waiting.length === 0 && this.#hasRoom(queue)) || signal?.aborted === true) {
       return this.#execute(queue, task, queuedMs);
     }

@@ -115,9 +115,7 @@ export class ReplicaRanking {
   }
 
   #preferenceOf(store: StoreId): number {
-    const preference = this.#preferences.get(store) ?? this.#env.rng.float();
-    this.#preferences.set(store, preference);
-    return preference;
+    return this.#preferences.getOrInsertComputed(store, () => this.#env.rng.float());
   }
 
   #isUp(store: StoreId): boolean {

@@ -50,7 +50,7 @@ import {
 } from './errors.ts';
 import { FailureQueue } from './failure-queue.ts';
 import { LEADER_WAIT, LeaderWaits } from './leader-waits.ts';
-import { Locator } from './locator.ts';
+import { Locator, type LocatorOptions } from './locator.ts';
 import { findOutcome } from './lost-write.ts';
 import type { PdClient } from './pd-client.ts';
 import type { CachedRegion, RegionCache } from './region-cache.ts';
@@ -65,29 +65,21 @@ import { NO_ITEMS } from '../../base/short-list.ts';
 /** Asks stores for the region of a call. It never rejects. */
 export type RegionSearch = (pool: ChannelPool, stores: readonly StoreId[], call: Call) => Promise<Region | undefined>;
 
-export interface RequestRouterOptions {
-  readonly env: ClientEnv;
-  readonly pd: PdClient;
+export interface RequestRouterOptions extends LocatorOptions {
   /** A small call that is routed like its argument, and that only a leader answers. */
   readonly leaderSearch: CallKind<Call, undefined>;
   readonly regionSearch?: RegionSearch | undefined;
   readonly clientId: string;
-  readonly zone?: string | undefined;
   readonly queueMax: number;
   readonly maxInFlightPerStore: number;
-  readonly regionCacheMax: number;
-  readonly tracer?: Tracer | undefined;
   readonly onMaintenance?: MaintenanceHook | undefined;
 }
 
 /** The region a batch was grouped by has changed: the caller must group its keys again. */
 export class RegroupSignal extends Error {
-  /** The reason why the last attempt failed, if there was one. */
-  override readonly cause: unknown;
-
+  /** @param cause the reason why the last attempt failed, if there was one */
   constructor(cause: unknown) {
-    super('the regions of a batch have changed');
-    this.cause = cause;
+    super('the regions of a batch have changed', { cause });
   }
 }
 
@@ -134,7 +126,7 @@ export class RequestRouter implements StoreConnOwner {
   readonly #onWritesEnded: (() => void)[] = [];
   #closed: ClientClosedError | undefined;
   #isDestroyed = false;
-  #onIdle: (() => void)[] = [];
+  readonly #onIdle: (() => void)[] = [];
 
   /** The stores whose address last answered as a member of another cluster. */
   readonly #foreignStores = new Set<StoreId>();
@@ -147,7 +139,7 @@ export class RequestRouter implements StoreConnOwner {
     this.#queueMax = options.queueMax;
     this.locator = new Locator(options, {
       dispatch: (call) => this.#dispatch(call),
-      retryLater: (call, cause, atLeastMs) => this.#retryLater(call, cause, atLeastMs),
+      retryLater: (call, cause) => this.#retryLater(call, cause),
       fail: (call, error) => this.#fail(call, error),
       askStores: (stores, call) => options.regionSearch?.(this.#pool, stores, call) ?? Promise.resolve(undefined),
       isFinished: () => this.#closed !== undefined && this.#active === 0,
@@ -157,17 +149,9 @@ export class RequestRouter implements StoreConnOwner {
     this.#failures = new FailureQueue(options.env.clock);
     this.#sharedRetries = new SharedRetries(options.env.clock, (call) => this.#dispatch(call));
     this.#deadlines = new TimerWheel(options.env.clock, 'client-deadline', (call) => this.#onDeadline(call));
-    const { env, tracer, pd, clientId } = options;
+    const { env, pd } = options;
     const createPool = (maxInFlight: number, queueMax: number): ChannelPool =>
-      new ChannelPool({
-        env,
-        clientId,
-        maxInFlight,
-        queueMax,
-        tracer,
-        clusterId: () => String(pd.clusterId),
-        owner: this,
-      });
+      new ChannelPool({ ...options, maxInFlight, queueMax, clusterId: () => String(pd.clusterId), owner: this });
     this.#pool = createPool(options.maxInFlightPerStore, options.queueMax);
     this.#keepAlivePool = createPool(IN_FLIGHT_PER_STORE_DEFAULT, KEEP_ALIVES_MAX);
     this.#ranking = new ReplicaRanking(env, options.zone, this.#pool, this.locator);
@@ -283,7 +267,7 @@ export class RequestRouter implements StoreConnOwner {
         this.#fail(call, finalError);
         return;
       }
-      this.#retryLater(call, this.#noStoreError(entry, call), 0);
+      this.#retryLater(call, this.#noStoreError(entry, call));
       return;
     }
     if (call.read === 'nearest') {
@@ -419,10 +403,6 @@ export class RequestRouter implements StoreConnOwner {
     }
   }
 
-  onUnsent(call: Call, cause: unknown): void {
-    this.#retryAfterFailure(call, cause);
-  }
-
   /** Fails the call now instead of at its deadline, so that the caller can do something else and the call's memory is freed. */
   onTooLate(call: Call): void {
     const { phase, attempts, timeoutMs, cause } = call;
@@ -442,7 +422,8 @@ export class RequestRouter implements StoreConnOwner {
     } else if (!call.isRepeatable) {
       this.#recover(call, ` was sent to ${call.where()}, then the connection broke: ${briefOf(cause)}`, cause);
     } else {
-      this.#retryAfterFailure(call, cause);
+      // A call that may be repeated is retried as if it had not been sent.
+      this.onUnsent(call, cause);
     }
   }
 
@@ -542,7 +523,7 @@ export class RequestRouter implements StoreConnOwner {
     }
   }
 
-  #retryAfterFailure(call: Call, cause: unknown): void {
+  onUnsent(call: Call, cause: unknown): void {
     if (this.#closed !== undefined && cause === this.#closed) {
       this.#fail(call, this.#closedError(call, false));
       return;
@@ -551,24 +532,13 @@ export class RequestRouter implements StoreConnOwner {
       call.entry.needsReload = true;
     }
     const text = `${call.where()} cannot be reached: ${briefOf(cause)}`;
-    this.#retryLater(
-      call,
-      withoutStack(() => new UnavailableError(text, { cause })),
-      0,
-    );
+    const unreachableStore = withoutStack(() => new UnavailableError(text, { cause }));
+    this.#retryLater(call, unreachableStore);
   }
 
   findLeader(call: Call, signal: AbortSignal): Promise<unknown> {
     const { dueMs, timeoutMs, isKeepAlive, policy } = call;
-    const limits = {
-      dueMs,
-      timeoutMs,
-      isKeepAlive,
-      signal,
-      read: 'leader',
-      isStep: true,
-      ...(policy && { policy }),
-    } as const;
+    const limits = { dueMs, timeoutMs, isKeepAlive, signal, policy, read: 'leader', isStep: true } as const;
     return new Promise((resolve) => this.start(new Call(this.#leaderSearch, call, limits, resolve, resolve)));
   }
 
@@ -643,42 +613,36 @@ export class RequestRouter implements StoreConnOwner {
       case 'epoch-not-match':
         if (this.cache.learnEpochs(entry, error.currentRegions, peer.storeId) === 'updated') {
           this.#retryNow(call, cause);
-        } else {
-          this.locator.keepAsFallback(entry, peer);
-          this.#retryLater(call, cause, 0);
+          return;
         }
-        return;
+        this.locator.keepAsFallback(entry, peer);
+        break;
       case 'mismatch-peer-id':
         this.#distrustRoute(call, entry, peer);
         if (entry.inCache && entry.leader === undefined && error.storePeerId > peer.id) {
           // The region has left the store and returned. Without PD, the new replica may be the only one that can name the leader.
           entry.leader = { ...peer, id: error.storePeerId };
         }
-        this.#retryLater(call, cause, 0);
-        return;
+        break;
       case 'region-not-found':
       case 'key-not-in-region':
         this.#distrustRoute(call, entry, peer);
-        this.#retryLater(call, cause, 0);
-        return;
+        break;
       case 'store-not-match':
         this.#distrustRoute(call, entry, peer);
         this.locator.forgetAddress(peer.storeId);
         this.#poolOf(call).conn(peer.storeId).distrustAddress(cause);
-        this.#retryLater(call, cause, 0);
-        return;
+        break;
       case 'maintenance':
         if (error.code === 'StorageError') {
           this.#tryNextReplica(call, entry, peer);
         }
-        this.#retryLater(call, cause, 0);
-        return;
+        break;
       case 'stale-command':
       case 'region-not-initialized':
       case 'message':
         this.#tryNextReplica(call, entry, peer);
-        this.#retryLater(call, cause, 0);
-        return;
+        break;
       case 'server-is-busy':
         this.#retryLater(call, cause, Math.min(error.backoffMs, BUSY_HINT_MS_MAX));
         return;
@@ -690,11 +654,11 @@ export class RequestRouter implements StoreConnOwner {
       case 'proposal-in-merging-mode':
       case 'recovery-in-progress':
       case 'undetermined-result':
-        this.#retryLater(call, cause, 0);
-        return;
+        break;
       default:
         unreachable(error);
     }
+    this.#retryLater(call, cause);
   }
 
   /** A replica that names newer regions is asked again. After any other refusal the call goes to the next replica without a delay. */
@@ -735,7 +699,7 @@ export class RequestRouter implements StoreConnOwner {
     }
     entry.needsReload = true;
     this.#tryNextReplica(call, entry, peer);
-    this.#retryLater(call, cause, 0);
+    this.#retryLater(call, cause);
   }
 
   /**
@@ -793,7 +757,7 @@ export class RequestRouter implements StoreConnOwner {
   /** Retries without a delay. This is for refusals that named a better route. */
   #retryNow(call: Call, cause: unknown): void {
     if (call.immediate >= IMMEDIATE_RETRIES_MAX) {
-      this.#retryLater(call, cause, 0);
+      this.#retryLater(call, cause);
       return;
     }
     call.cause = cause;
@@ -805,7 +769,7 @@ export class RequestRouter implements StoreConnOwner {
 
   /** Retries after the backoff delay, or as soon as a follower reports a new leader. */
   #retryAfterElection(call: Call, entry: CachedRegion, cause: unknown, lost?: StoreId): void {
-    this.#retryLater(call, cause, 0);
+    this.#retryLater(call, cause);
     const { attempts } = call;
     const resume = (): void => {
       if (call.phase !== 'backoff' || call.attempts !== attempts) {
@@ -828,7 +792,7 @@ export class RequestRouter implements StoreConnOwner {
     }
   }
 
-  #retryLater(call: Call, cause: unknown, atLeastMs: number): void {
+  #retryLater(call: Call, cause: unknown, atLeastMs: number = 0): void {
     if (call.kind === LEADER_WAIT) {
       // The next retry of a waiting call sends a new one.
       this.#fail(call, cause);
@@ -968,11 +932,7 @@ export class RequestRouter implements StoreConnOwner {
       this.#onWritesEnded.splice(0).forEach((resolve) => resolve());
     }
     if (this.#active === 0 && this.#onIdle.length > 0) {
-      const waiting = this.#onIdle;
-      this.#onIdle = [];
-      for (const resolve of waiting) {
-        resolve();
-      }
+      this.#onIdle.splice(0).forEach((resolve) => resolve());
     }
   }
 }

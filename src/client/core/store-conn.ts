@@ -723,12 +723,8 @@ export class StoreConn {
   #targetOf(channel: Channel, call: Call, timeoutMs: number): Target {
     const { clock } = this.#env;
     const context = contextOf(call, this.#clusterId(), clock.monoMs());
-    const shared = <T>(create: (channel: Channel) => T): T => {
-      if (!this.#shared.has(create)) {
-        this.#shared.set(create, create(channel));
-      }
-      return this.#shared.get(create) as T;
-    };
+    const shared = <T>(create: (channel: Channel) => T): T =>
+      this.#shared.getOrInsertComputed(create, () => create(channel)) as T;
     return { context, regionRange: (call.entry as CachedRegion).region.range, channel, clock, timeoutMs, shared };
   }
 

@@ -82,6 +82,14 @@ export function encodeCalls(calls: readonly Call[], clusterId: string, nowMs: nu
   return encodeBatchRequest({ requests, requestIds });
 }
 
+export const wireRange = ({ start, end }: KeyRange): { startKey: Uint8Array; endKey: Uint8Array } => ({
+  startKey: start,
+  endKey: end,
+});
+
+/** Timestamps and revisions are decimal strings, in which 0 stands for none. */
+export const timestampOf = (text: string): bigint | undefined => (text === '0' ? undefined : BigInt(text));
+
 /** Returns the part of a range that is inside the region to which its call was routed. */
 export function partInRegion(range: KeyRange, regionRange: KeyRange): KeyRange {
   const part = intersectRanges(range, regionRange);

@@ -32,7 +32,7 @@ async function ask<Request, Reply extends ReplyOf<typeof methods.join>>(
       once,
       isLongPoll: waitMs > 0,
       isKeepAlive: method.path === methods.heartbeat.path,
-      ...(signal === undefined ? {} : { signal }),
+      signal,
     },
   );
   if (reply.refusal !== undefined) {

@@ -12,7 +12,7 @@ import type { SyncMessage } from '../../taskgroup/protocol/message.ts';
 import { type Attempts, STOPPED, isRefusal, persist } from '../../taskgroup/run/patience.ts';
 import type { RestoredStart, SavedGroup } from '../../taskgroup/saved.ts';
 import type { RunningTask } from '../../taskgroup/task-options.ts';
-import type { DocumentCalls } from '../admin/documents.ts';
+import type { AdminCalls } from '../admin/calls.ts';
 import { InvalidArgumentError, RefusedError } from '../core/errors.ts';
 import { type CallOptions, requireCount, requireKnownOptions } from '../core/options.ts';
 import { type OpenBackend, openBackend, requireBrokers, withoutOptions } from './backend.ts';
@@ -51,14 +51,20 @@ const definitionOf = ({ name, createdMs, stream, brokers }: GroupDefinition): Gr
   stream,
   brokers,
 });
-const summaryOf = (kept: { readonly config: string }): GroupSummary =>
-  ({ ...kept, config: JSON.parse(kept.config) as unknown }) as GroupSummary;
+const summaryOf = (stored: { readonly config: string }): GroupSummary =>
+  ({ ...stored, config: JSON.parse(stored.config) as unknown }) as GroupSummary;
+
+function ignoreNotFound(error: unknown): undefined {
+  if (!(error instanceof RefusedError && error.reason === 'GroupNotFound')) {
+    throw error;
+  }
+}
 
 export class Groups {
-  readonly #calls: DocumentCalls;
+  readonly #calls: AdminCalls;
   readonly #source: () => ChangeSource;
 
-  constructor(calls: DocumentCalls, source: () => ChangeSource) {
+  constructor(calls: AdminCalls, source: () => ChangeSource) {
     this.#calls = calls;
     this.#source = source;
   }
@@ -77,7 +83,8 @@ export class Groups {
       this.#call(methods.list, {}, {}),
     ]);
     const listed = groups.find(({ name }) => name === options.group);
-    const known = listed === undefined ? await this.#unlisted(options.group) : summaryOf(listed);
+    // A user's list lacks the groups that it may not run. Asked by name, PD denies such a group and says why.
+    const known = listed === undefined ? await this.get(options.group).catch(ignoreNotFound) : summaryOf(listed);
     const stream = options.stream ?? known?.stream ?? options.group;
     return startTask(
       this.#calls.core,
@@ -247,14 +254,10 @@ export class Groups {
     const saved: SavedGroup[] = [];
     for (const group of await this.list(options)) {
       const { name, stream, brokers, config } = group;
-      try {
-        const { entries } = await this.#call(methods.readCheckpoints, { group, keys: [] }, options);
-        saved.push({ name, stream, brokers, config, partitions: savedPartitions(entries) });
-      } catch (error) {
-        // A group that was dropped in the meantime is not saved.
-        if (!(error instanceof RefusedError && error.reason === 'GroupNotFound')) {
-          throw error;
-        }
+      // A group that was dropped in the meantime is not saved.
+      const stored = await this.#call(methods.readCheckpoints, { group, keys: [] }, options).catch(ignoreNotFound);
+      if (stored !== undefined) {
+        saved.push({ name, stream, brokers, config, partitions: savedPartitions(stored.entries) });
       }
     }
     return saved;
@@ -290,24 +293,14 @@ export class Groups {
     return true;
   }
 
-  /** A user's list lacks the groups that it may not run. Asked by name, PD denies such a group and says why. */
-  #unlisted(name: string): Promise<GroupSummary | undefined> {
-    return this.get(name).catch((error: unknown) => {
-      if (error instanceof RefusedError && error.reason === 'GroupNotFound') {
-        return undefined;
-      }
-      throw error;
-    });
-  }
-
   /** `before` is the text of its settings. */
   async #find(
     name: string,
     options: CallOptions,
   ): Promise<{ readonly group: GroupSummary; readonly before: string; readonly nowMs: number }> {
     const { groups, nowMs } = await this.#call(methods.list, { name }, options);
-    const kept = groups[0] as (typeof groups)[number];
-    return { group: summaryOf(kept), before: kept.config, nowMs };
+    const stored = groups[0] as (typeof groups)[number];
+    return { group: summaryOf(stored), before: stored.config, nowMs };
   }
 
   async #standing(name: string, options: CallOptions): Promise<Standing> {
@@ -349,7 +342,7 @@ export class Groups {
     options: CallOptions,
     once = false,
   ): Promise<Reply> {
-    return this.#calls.call(method, { ...request, header: this.#calls.header() }, options, { once, known: KNOWN });
+    return this.#calls.call(method, request, options, { once, known: KNOWN });
   }
 
   async #using<T>(

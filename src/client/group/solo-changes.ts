@@ -168,12 +168,12 @@ export class SoloChanges<K, V> implements AsyncIterable<SoloChange<K, V>>, Async
 
   async #open(host: SoloHost<K, V>): Promise<Watch<K, V>> {
     const { stream, prefix, range, from = 'now', signal, onBadEntry } = this.#options;
-    const limits = signal === undefined ? {} : { signal };
+    const start = from === 'initial' ? { initial: true } : { from };
     const options = {
-      ...limits,
-      ...(onBadEntry && { onBadEntry }),
-      ...(this.#options.onResolved && { resolved: true }),
-      ...(from === 'initial' ? { initial: true } : { from }),
+      ...start,
+      signal,
+      onBadEntry: onBadEntry || undefined,
+      resolved: Boolean(this.#options.onResolved),
     };
     if (stream === undefined) {
       const keys = prefix === undefined ? range : prefixRange(prefix);
@@ -181,7 +181,7 @@ export class SoloChanges<K, V> implements AsyncIterable<SoloChange<K, V>>, Async
       host.view.filter?.requireMatchIn(raw, 'the range');
       return host.watch(raw, host.view, options);
     }
-    const info = await host.streams.get(stream, limits);
+    const info = await host.streams.get(stream, { signal });
     this.#values = info.values;
     return host.watch(info.range, viewOfStream(host.view, info), { ...options, previous: info.values === 'old+new' });
   }

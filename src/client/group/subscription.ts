@@ -3,7 +3,7 @@ import { onAbort } from '../../base/abort.ts';
 import { toHex } from '../../base/bytes.ts';
 import type { StreamInfo } from '../../changestream/index.ts';
 import { ALLOWED_CONFIG, deadLetterOf } from '../../taskgroup/config.ts';
-import { Latch, persist, STOPPED, settlesWithin, type TaskEnv } from '../../taskgroup/run/patience.ts';
+import { persist, STOPPED, settlesWithin, type TaskEnv } from '../../taskgroup/run/patience.ts';
 import { allowedOf } from '../../taskgroup/settings.ts';
 import type { SinkChange } from '../../taskgroup/sink.ts';
 import { withCaller } from '../core/caller-stack.ts';
@@ -93,8 +93,8 @@ export class Subscription<K, V> implements AsyncDisposable {
   readonly #running = new Set<Promise<void>>();
   /** Never rejects. */
   readonly #over: Promise<void>;
-  readonly #ending = new Latch();
-  #progress = new Latch();
+  readonly #ending = Promise.withResolvers<void>();
+  #progress = Promise.withResolvers<void>();
   #held = 0;
   #isEnding = false;
   #hasFeedEnded = false;
@@ -172,7 +172,7 @@ export class Subscription<K, V> implements AsyncDisposable {
     // Only reading on tells why, and calls that hang must not keep from that.
     void this.#feed.ended?.then(() => {
       this.#hasFeedEnded = true;
-      this.#progress.open();
+      this.#progress.resolve();
     });
     // A feed that fails to start reports that when it is read, and is not at fault if it was closed.
     this.#deadLetters?.catch((error: unknown) =>
@@ -185,7 +185,7 @@ export class Subscription<K, V> implements AsyncDisposable {
       () => this.#end(),
       (error: unknown) => this.#end({ error }),
     );
-    await this.#ending.opened;
+    await this.#ending.promise;
     this.draining = settlesWithin(env.clock, CLOSE_MS, Promise.all(this.#running));
     await this.draining;
     this.draining = undefined;
@@ -206,8 +206,8 @@ export class Subscription<K, V> implements AsyncDisposable {
     this.#failure ??= failure;
     this.#isEnding = true;
     this.#stop.abort(STOPPED);
-    this.#ending.open();
-    this.#progress.open();
+    this.#ending.resolve();
+    this.#progress.resolve();
   }
 
   async #read(changes: AsyncIterator<Fed<K, V>>): Promise<void> {
@@ -231,16 +231,15 @@ export class Subscription<K, V> implements AsyncDisposable {
 
   async #untilHolding(most: number): Promise<void> {
     while (this.#held > most && !this.#isEnding && !this.#hasFeedEnded) {
-      this.#progress = new Latch();
-      await this.#progress.opened;
+      this.#progress = Promise.withResolvers<void>();
+      await this.#progress.promise;
     }
   }
 
   #queue(key: string, change: Fed<K, V>): void {
-    const lane = this.#lanes.get(key) ?? [];
+    const lane = this.#lanes.getOrInsert(key, []);
     this.#held++;
     if (lane.push(change) === 1) {
-      this.#lanes.set(key, lane);
       this.#due.push(key);
       this.#startDue();
     }
@@ -259,7 +258,7 @@ export class Subscription<K, V> implements AsyncDisposable {
         } else {
           this.#due.push(key);
         }
-        this.#progress.open();
+        this.#progress.resolve();
         this.#startDue();
       });
       this.#running.add(call);

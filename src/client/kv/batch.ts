@@ -56,6 +56,13 @@ export function itemsOf<T>(inputs: readonly T[], keyOf: (input: T) => Uint8Array
   return items;
 }
 
+/** Stores one result at all positions of the items. */
+export function settle<R>(results: R[], items: readonly Item<unknown>[], result: R): void {
+  for (const position of items.flatMap(({ at }) => at)) {
+    results[position] = result;
+  }
+}
+
 export interface GroupRun<T> {
   readonly core: ClientCore;
   readonly limits: CallLimits;
@@ -179,7 +186,6 @@ export type WriteResult =
 const WRITTEN: WriteResult = Object.freeze({ type: 'written' });
 
 /** Only the conditional writes of `RegionData` can keep a value. */
-/** Only `regionData().write` keeps existing values. */
 export type BatchResult = WriteResult | { readonly type: 'kept' };
 
 /**
@@ -247,11 +253,6 @@ export async function writeMany(
     );
   }
   const results = new Array<WriteResult>(writes.length).fill(WRITTEN);
-  const settle = (settled: readonly Item<BatchWrite>[], result: WriteResult): void => {
-    for (const position of settled.flatMap(({ at }) => at)) {
-      results[position] = result;
-    }
-  };
   const run = (group: readonly Item<BatchWrite>[], isPut: boolean): Promise<void> =>
     runGroups(
       {
@@ -264,7 +265,9 @@ export async function writeMany(
           }
           const ops = sent.map((item) => item.what);
           if (hasDetails) {
-            await core.run(DATA_WRITE, ops, limits, ({ revision }) => settle(sent, { type: 'written', revision }));
+            await core.run(DATA_WRITE, ops, limits, ({ revision }) =>
+              settle(results, sent, { type: 'written', revision }),
+            );
           } else if (ops.some(({ expireAtMs }) => expireAtMs !== undefined)) {
             await core.run(DATA_WRITE, ops, limits, () => {});
           } else if (isPut) {
@@ -273,7 +276,7 @@ export async function writeMany(
             await core.run(BATCH_DELETE, { keys: sent.map((item) => item.key) }, limits, () => {});
           }
         },
-        onError: (failed, error) => settle(failed, failureOf(error)),
+        onError: (failed, error) => settle(results, failed, failureOf(error)),
       },
       group,
     );
@@ -281,9 +284,12 @@ export async function writeMany(
   return results;
 }
 
-const sizeOf = (item: Item<BatchWrite>): number => item.key.length + (item.what.value?.length ?? 0);
+type SizedItem = Item<{ readonly value: Uint8Array | undefined }>;
 
-function fitNonAtomic(items: readonly Item<BatchWrite>[]): number {
+const sizeOf = (item: SizedItem): number => item.key.length + (item.what.value?.length ?? 0);
+
+/** Returns how many of the leading items belong in one command. */
+export function fitNonAtomic(items: readonly SizedItem[]): number {
   let bytes = 0;
   let count = 0;
   for (const item of items) {

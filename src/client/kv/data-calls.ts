@@ -6,7 +6,7 @@ import { type CountedPage, dataMethods } from '../../rpc/services/data.ts';
 import { keyText } from '../core/call.ts';
 import { answered, type CallKind, type Target, type WireContext } from '../core/call-kind.ts';
 import { SCAN_PAGE_BYTES_TARGET } from '../core/defaults.ts';
-import { batched, owned, ownRpc, partInRegion, refusal } from '../core/wire.ts';
+import { batched, owned, ownRpc, partInRegion, refusal, timestampOf } from '../core/wire.ts';
 import {
   BY_SCAN,
   byKey,
@@ -30,7 +30,7 @@ export interface Records {
   readonly nowMs: number | undefined;
 }
 
-interface Written {
+export interface Written {
   /** It is false if a condition did not hold. */
   readonly written: boolean;
   readonly revision: bigint | undefined;
@@ -84,13 +84,13 @@ export const DATA_WRITE: CallKind<readonly DataWrite[], Written> = {
   ),
   method: dataMethods.write.path,
   isWrite: true,
-  recover: (_, write) => answered({ written: true, revision: revisionOf(write), previous: [] }),
+  recover: (_, write) => answered({ written: true, revision: timestampOf(write.revision), previous: [] }),
   ...batched(
     'BraidWrite',
     (ops: readonly DataWrite[], context) => ({ context, ops: ops.map(toWire) }),
     (reply) => ({
       written: reply.written,
-      revision: revisionOf(reply),
+      revision: timestampOf(reply.revision),
       previous: reply.previous.map(({ exists, entry }) =>
         exists && entry !== undefined ? storedEntryOf(entry, copy) : undefined,
       ),
@@ -107,7 +107,7 @@ export const SWAP: CallKind<readonly [DataWrite], Written> = {
       ? undefined
       : answered({
           written: true,
-          revision: revisionOf(write),
+          revision: timestampOf(write.revision),
           previous: [write.previous && storedEntryOf(write.previous, copy)],
         }),
 };
@@ -165,7 +165,11 @@ export const DATA_DELETE_RANGE: CallKind<Range, DeletionStep> = {
       return undefined;
     }
     const isWhole = equalBytes(endKey, partInRegion(range, regionRange).end);
-    return answered({ revision: revisionOf(write), resumeKey: isWhole ? undefined : copy(endKey), keys: undefined });
+    return answered({
+      revision: timestampOf(write.revision),
+      resumeKey: isWhole ? undefined : copy(endKey),
+      keys: undefined,
+    });
   },
   transport: ownRpc(async ({ range }, { channel, context, regionRange, timeoutMs }) => {
     const { start, end } = partInRegion(range, regionRange);
@@ -174,7 +178,11 @@ export const DATA_DELETE_RANGE: CallKind<Range, DeletionStep> = {
     const { resumeKey = EMPTY_BYTES, keys } = reply.deleted ?? {};
     return (
       refusal(reply.regionError, reply.error) ??
-      answered({ revision: revisionOf(reply), resumeKey: resumeKey.length === 0 ? undefined : copy(resumeKey), keys })
+      answered({
+        revision: timestampOf(reply.revision),
+        resumeKey: resumeKey.length === 0 ? undefined : copy(resumeKey),
+        keys,
+      })
     );
   }),
 };
@@ -255,9 +263,6 @@ function openScan(
     openedAtVersion: openedAt,
   });
 }
-
-const revisionOf = ({ revision }: { readonly revision: string }): bigint | undefined =>
-  revision === '0' ? undefined : BigInt(revision);
 
 const copy = (bytes: Uint8Array): Uint8Array => owned(bytes, Infinity);
 

@@ -14,6 +14,7 @@ import { guardOf } from '../coordination/guard.ts';
 import { Lease, type LeaseOptions } from '../coordination/lease.ts';
 import { acquire, Lock, lockArguments, type LockedWork, type LockOptions } from '../coordination/lock.ts';
 import type { LockKey } from '../coordination/lock-feed.ts';
+import { partAfter } from '../txn/calls.ts';
 import {
   type IncrementOptions,
   type IncrementResult,
@@ -82,7 +83,13 @@ import type {
   WriteOp,
   WriteRevision,
 } from './kv-types.ts';
-import { type CallOptions, requireCount, requireKnownOptions, requireTimeoutMs } from '../core/options.ts';
+import {
+  type CallOptions,
+  requireCount,
+  requireKnownOptions,
+  requireTimeoutMs,
+  CALL_OPTIONS,
+} from '../core/options.ts';
 import type { NestedView } from './nested-view.ts';
 import { type Page, type PageOptions, readPage } from './page.ts';
 import { refusePromise, unconvertible } from './promises.ts';
@@ -103,12 +110,7 @@ import { applyChange, type DELETE, isExpectedValue, requireExplicitDelete, requi
 import { entryKey, rawKeyOf, rawRange, rawValue } from './view.ts';
 import { readChoiceOf } from './read-options.ts';
 
-export interface ViewSettings<K, V> {
-  readonly prefix: Uint8Array;
-  readonly key: Codec<K>;
-  readonly value: Codec<V>;
-  /** See {@link EntryCodecs.keepsRaw}. */
-  readonly keepsRaw?: boolean;
+export interface ViewSettings<K, V> extends EntryCodecs<K, V> {
   readonly timeoutMs: number;
   readonly hasDefaultTimeout: boolean;
   readonly signal: AbortSignal | undefined;
@@ -117,7 +119,6 @@ export interface ViewSettings<K, V> {
   readonly policy: MaintenancePolicy;
 }
 
-const CALL_OPTIONS = ['timeoutMs', 'signal'] as const;
 const READ_OPTIONS = [...CALL_OPTIONS, 'read', 'maxStaleMs'] as const;
 const VIEW_OPTIONS = [...READ_OPTIONS, ...POLICY_OPTIONS, 'explicitDelete'] as const;
 const GET_OPTIONS = [...READ_OPTIONS, 'details'] as const;
@@ -863,11 +864,9 @@ export class Braid<K = Uint8Array, V = Uint8Array> implements AsyncDisposable {
         requireNotAborted('regions', limits.signal);
         const { start, end }: KeyRange = rest;
         const routes = await this.#core.pd.scanRegions(start, end, REGIONS_PAGE, limits.timeoutMs);
-        for (const route of routes) {
-          found.push(regionInfo(route.region, route.leader));
-        }
+        found.push(...routes.map(({ region, leader }) => regionInfo(region, leader)));
         const last = routes.at(-1);
-        rest = last === undefined || routes.length < REGIONS_PAGE ? undefined : nextPart(last.region.range.end, end);
+        rest = last === undefined || routes.length < REGIONS_PAGE ? undefined : partAfter(rest, last.region.range);
       }
       return found;
     });
@@ -1049,11 +1048,6 @@ export function rootView(core: ClientCore): Braid {
 
 const wantsDetails = (options: (CallOptions & Optional<WithDetails>) | undefined): boolean =>
   requireFlag(options?.details, 'details');
-
-function nextPart(reached: Uint8Array, end: Uint8Array): KeyRange | undefined {
-  const isEnd = reached.length === 0 || (end.length > 0 && Buffer.compare(reached, end) >= 0);
-  return isEnd ? undefined : { start: reached, end };
-}
 
 function watchStart(from: WatchOptions['from']): WatchStart {
   if (from === undefined || from === 'now' || from === 'earliest') {

@@ -2,24 +2,27 @@
  * Access to stored entries, including expiry and revision, for tools that copy data between clusters. It reads whole regions, each as one
  * snapshot, and writes batches, optionally only where no newer value exists. Keys are raw.
  */
+import { toLatin1 } from '../../base/bytes.ts';
 import type { RegionId } from '../../base/ids.ts';
 import { type KeyRange, compareEnds } from '../../base/key-range.ts';
-import { failureOf, requireWritten, type Item, itemsOf, runGroups } from './batch.ts';
+import {
+  failureOf,
+  requireWritten,
+  type Item,
+  itemsOf,
+  runGroups,
+  fitNonAtomic,
+  type GroupRun,
+  settle,
+} from './batch.ts';
 import { rethrowWithCaller, withCaller } from '../core/caller-stack.ts';
 import type { CallLimits } from '../core/call.ts';
 import { stillHolds } from './compare.ts';
-import { DATA_GET, DATA_READ, DATA_WRITE } from './data-calls.ts';
+import { DATA_GET, DATA_READ, DATA_WRITE, type Written } from './data-calls.ts';
 import type { DataWrite, StoredEntry, WriteCondition } from './records.ts';
 import type { ClientCore } from '../core/client-core.ts';
-import { BATCH_KEYS_MAX, BATCH_WRITE_BYTES_TARGET } from '../core/defaults.ts';
 import { type EntryStream, type ScanPage, storedEntryOf } from './entry-stream.ts';
-import {
-  type BraidError,
-  InvalidArgumentError,
-  ServerRefusedError,
-  UnavailableError,
-  briefOf,
-} from '../core/errors.ts';
+import { type BraidError, InvalidArgumentError, UnavailableError, briefOf } from '../core/errors.ts';
 import { refuseStrayFields } from '../core/stray-fields.ts';
 import { openRangesSnapshot, type RangesSnapshot, type SnapshotTimestamps } from '../txn/ranges-snapshot.ts';
 
@@ -91,12 +94,6 @@ const ENTRY = { ...WRITE_CONDITIONS, fields: ['key', 'value', 'expireAtMs', 'rev
 const WRITTEN: EntryOutcome = Object.freeze({ type: 'written' });
 const KEPT: EntryOutcome = Object.freeze({ type: 'kept' });
 
-interface BatchOutcome {
-  readonly written: boolean;
-  /** What the keys held before. */
-  readonly previous: readonly (StoredEntry | undefined)[];
-}
-
 export class RegionData {
   readonly #core: ClientCore;
   readonly #limits: RegionDataLimits;
@@ -111,7 +108,6 @@ export class RegionData {
    * Opens a snapshot of the region that contains `range.start`, limited to `range`. If the region's leader moves or its store stops during
    * the read, the iteration throws a retryable UnavailableError. The entries read so far remain valid, and repeating the call reads the
    * whole part again from a later snapshot. Resuming after the last key instead would mix two snapshots.
-   * @throws UnsupportedError if the store runs an older release
    */
   async read(range: KeyRange, options: ReadRegionOptions = {}): Promise<RegionPart> {
     refuseStrayFields('the options of read', options, {
@@ -187,72 +183,54 @@ export class RegionData {
       }
     }
     const outcomes = new Array<EntryOutcome>(entries.length).fill(WRITTEN);
-    const settle = (items: readonly Item<EntryToWrite>[], outcome: EntryOutcome): void => {
-      for (const position of items.flatMap(({ at }) => at)) {
-        outcomes[position] = outcome;
+    const onKept = (kept: readonly Item<EntryToWrite>[]): void => settle(outcomes, kept, KEPT);
+    const send = async (items: readonly Item<EntryToWrite>[]): Promise<void> => {
+      if (when === 'always') {
+        await this.#write(items.map(({ what }) => toWrite(what, undefined)));
+      } else if (when === 'if-absent') {
+        await this.#writeUnless(items, new Map(), () => true, onKept);
+      } else {
+        await this.#writeUnless(items, await this.#current(items), isNoNewer, onKept);
       }
     };
-    const callLimits = (): CallLimits => this.#callLimits();
-    await runGroups(
-      {
-        core: this.#core,
-        // Each request gets its own deadline, regardless of the number of requests.
-        get limits(): CallLimits {
-          return callLimits();
-        },
-        fit,
-        send: async (items) => {
-          switch (when) {
-            case 'always':
-              await this.#write(items.map(({ what }) => toWrite(what, undefined)));
-              break;
-            case 'if-absent':
-              await this.#writeUnless(
-                items,
-                new Map(),
-                () => true,
-                (kept) => settle(kept, KEPT),
-              );
-              break;
-            case 'if-older':
-              await this.#writeUnless(
-                items,
-                await this.#current(items),
-                ({ what }, current) => (current.revision ?? 0n) >= (what.revision ?? 0n),
-                (kept) => settle(kept, KEPT),
-              );
-          }
-        },
-        onError: (items, error) => settle(items, failureOf(error)),
-      },
-      itemsOf(entries, ({ key }) => key),
-    );
+    await this.#inGroups(entries, send, (items, error) => settle(outcomes, items, failureOf(error)));
     return requireWritten(outcomes);
   }
 
   /** Deletes keys, grouped by region. After a failure, any of them may have been deleted. */
   async delete(keys: readonly Uint8Array[]): Promise<void> {
     this.#core.requireOpen('deleting entries', this.#limits.signal);
-    const callLimits = (): CallLimits => this.#callLimits();
     const failures: unknown[] = [];
-    await runGroups<EntryToWrite>(
-      {
-        core: this.#core,
-        get limits(): CallLimits {
-          return callLimits();
-        },
-        fit,
-        send: async (items) => void (await this.#write(items.map(({ key }) => ({ key, value: undefined })))),
-        onError: (_, error) => void failures.push(error),
-      },
-      itemsOf(
-        keys.map((key) => ({ key, value: new Uint8Array(0) })),
-        ({ key }) => key,
-      ),
+    await this.#inGroups(
+      keys.map((key) => ({ key, value: undefined })),
+      async (items) => void (await this.#write(items.map(({ what }) => what))),
+      (_, error) => void failures.push(error),
     );
     if (failures.length > 0) {
       throw withCaller(failures[0]);
     }
+  }
+
+  #inGroups<T extends DataWrite>(
+    writes: readonly T[],
+    send: GroupRun<T>['send'],
+    onError: GroupRun<T>['onError'],
+  ): Promise<void> {
+    const callLimits = (): CallLimits => this.#callLimits();
+    const run: GroupRun<T> = {
+      core: this.#core,
+      // Each request gets its own deadline, regardless of the number of requests.
+      get limits(): CallLimits {
+        return callLimits();
+      },
+      fit: fitNonAtomic,
+      send,
+      onError,
+    };
+    return runGroups(
+      run,
+      itemsOf(writes, ({ key }) => key),
+    );
   }
 
   /**
@@ -270,7 +248,7 @@ export class RegionData {
     let rest = items;
     for (;;) {
       const isKept = (item: Item<EntryToWrite>): boolean => {
-        const found = current.get(idOf(item.key));
+        const found = current.get(toLatin1(item.key));
         return found !== undefined && isProtected(item, found);
       };
       onKept(rest.filter(isKept));
@@ -278,25 +256,12 @@ export class RegionData {
       if (rest.length === 0) {
         return;
       }
-      const ops = rest.map(({ key, what }) => toWrite(what, stillHolds(current.get(idOf(key)))));
-      let answer: BatchOutcome;
-      try {
-        answer = await this.#write(ops);
-      } catch (error) {
-        if (!(error instanceof ServerRefusedError) || rest.length === 1) {
-          throw error;
-        }
-        // Until every process in the cluster supports multiple conditions, a request may carry only one.
-        for (const item of rest) {
-          await this.#writeUnless([item], current, isProtected, onKept);
-        }
-        return;
-      }
-      const { written, previous } = answer;
+      const ops = rest.map(({ key, what }) => toWrite(what, stillHolds(current.get(toLatin1(key)))));
+      const { written, previous } = await this.#write(ops);
       if (written) {
         return;
       }
-      current = new Map(previous.flatMap((entry) => (entry === undefined ? [] : [[idOf(entry.key), entry]])));
+      current = new Map(previous.flatMap((entry) => (entry === undefined ? [] : [[toLatin1(entry.key), entry]])));
     }
   }
 
@@ -306,11 +271,11 @@ export class RegionData {
       DATA_GET,
       { keys },
       this.#callLimits(),
-      (answer) => new Map(answer.entries.map((entry) => [idOf(entry.key), entry])),
+      (answer) => new Map(answer.entries.map((entry) => [toLatin1(entry.key), entry])),
     );
   }
 
-  #write(ops: readonly DataWrite[]): Promise<BatchOutcome> {
+  #write(ops: readonly DataWrite[]): Promise<Written> {
     return this.#core.run(DATA_WRITE, ops, this.#callLimits(), (answer) => answer);
   }
 
@@ -320,7 +285,8 @@ export class RegionData {
   }
 }
 
-const idOf = (key: Uint8Array): string => Buffer.from(key.buffer, key.byteOffset, key.length).toString('latin1');
+const isNoNewer = ({ what }: Item<EntryToWrite>, current: StoredEntry): boolean =>
+  (current.revision ?? 0n) >= (what.revision ?? 0n);
 
 const toWrite = ({ key, value, expireAtMs }: EntryToWrite, condition: WriteCondition | undefined): DataWrite => ({
   key,
@@ -328,19 +294,6 @@ const toWrite = ({ key, value, expireAtMs }: EntryToWrite, condition: WriteCondi
   expireAtMs,
   condition,
 });
-
-function fit(items: readonly Item<EntryToWrite>[]): number {
-  let bytes = 0;
-  let count = 0;
-  for (const { what } of items) {
-    bytes += what.key.length + what.value.length;
-    if (count > 0 && (count >= BATCH_KEYS_MAX || bytes > BATCH_WRITE_BYTES_TARGET)) {
-      break;
-    }
-    count++;
-  }
-  return count;
-}
 
 interface PageContext extends RegionDataLimits {
   readonly regionId: RegionId;

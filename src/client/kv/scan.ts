@@ -261,36 +261,24 @@ function truncated(page: RawPage, range: KeyRange, limit: number, reverse: boole
   return { entries, cursor: undefined, rest: restOf(range, range, entries, limit, reverse) };
 }
 
-const restOf = (
+/** Returns the part of `range` that remains after a page of `region`. */
+function restOf(
   range: KeyRange,
   region: KeyRange,
   entries: readonly ScannedEntry[],
   limit: number,
   reverse: boolean,
-): KeyRange | undefined => (reverse ? restBelow : restAbove)(range, region, entries, limit);
-
-function restAbove(
-  range: KeyRange,
-  region: KeyRange,
-  entries: readonly ScannedEntry[],
-  limit: number,
 ): KeyRange | undefined {
+  if (reverse) {
+    const end = entries.length >= limit ? (entries.at(-1) as ScannedEntry)[0] : region.start;
+    // An empty upper bound would mean "no bound", but here it means that no keys remain below.
+    return end.length === 0 || compareBytes(end, range.start) <= 0 ? undefined : { start: range.start, end };
+  }
   if (entries.length >= limit) {
     return nonEmpty({ start: keyAfter((entries.at(-1) as ScannedEntry)[0]), end: range.end });
   }
   // The region is exhausted.
   return compareEnds(region.end, range.end) >= 0 ? undefined : nonEmpty({ start: region.end, end: range.end });
-}
-
-function restBelow(
-  range: KeyRange,
-  region: KeyRange,
-  entries: readonly ScannedEntry[],
-  limit: number,
-): KeyRange | undefined {
-  const end = entries.length >= limit ? (entries.at(-1) as ScannedEntry)[0] : region.start;
-  // An empty upper bound would mean "no bound", but here it means that no keys remain below.
-  return end.length === 0 || compareBytes(end, range.start) <= 0 ? undefined : { start: range.start, end };
 }
 
 const nonEmpty = (range: KeyRange): KeyRange | undefined => (isEmptyRange(range) ? undefined : range);

@@ -1,7 +1,7 @@
 /**
  * The commit protocol. S is the start timestamp and C the commit timestamp. The primary is the key whose outcome decides.
  *
- *   one region:            prewrite that checks the reads and commits ─► answer
+ *   one phase:             prewrite that checks the reads and commits ─► answer
  *   primary last:          lock the keys of the other regions ─► the same in the primary's region ─► answer ─► commit the rest
  *   otherwise:             lock all keys ─► take C ─► validate the reads ─► commit the primary ─► answer ─► commit the rest
  *

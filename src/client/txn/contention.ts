@@ -10,12 +10,13 @@ import { TURN_KEYS_MAX, TURN_MS_MAX, TURN_RANGES_MAX } from '../../meta/txn.ts';
 import type { CallLimits } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import type { Turn } from '../core/key-set-turns.ts';
+import { wireRange } from '../core/wire.ts';
 import type { Attempt } from './attempt.ts';
 import type { Conflict } from './commit.ts';
 import { limitsOf } from './calls.ts';
 import { IN_ORDER_KEYS_MAX } from './limits.ts';
 import { Reservation } from './reservation.ts';
-import { AWAIT_TURN, quickTimestamp, wireRange } from './one-region-calls.ts';
+import { AWAIT_TURN, quickTimestamp } from './one-region-calls.ts';
 
 /** A transaction that writes more keys takes its turn only on the key of its conflict. */
 const OWN_TURN_KEYS_MAX = 64;

@@ -4,7 +4,7 @@ import { MIB } from '../../base/units.ts';
 /** The most keys that one transaction may write. */
 export const TRANSACTION_KEYS_MAX = 250_000;
 
-/** A one-phase commit is one Raft entry, so a larger transaction takes two phases even in one region. */
+/** A one-phase commit is one Raft entry, so a larger transaction takes two phases even if a single region has all of its keys. */
 export const ONE_PHASE_KEYS_MAX = 2048;
 export const ONE_PHASE_BYTES_MAX: number = 2 * MIB;
 /** A transaction across regions with at most this many keys commits its primary's region last, in one phase. */

@@ -1,8 +1,6 @@
 /** The calls of a transaction that stays within one region. */
 import { compareBytes, copyBytes } from '../../base/bytes.ts';
-import type { KeyRange } from '../../base/key-range.ts';
 import type {
-  EarlierReads,
   TxnCommitReply,
   TxnCommitRequest,
   TxnReadReply,
@@ -50,11 +48,6 @@ interface TurnArgs {
   readonly key: Uint8Array;
   readonly request: TxnTurnRequest;
 }
-
-export const wireRange = ({ start, end }: KeyRange): EarlierReads['ranges'][number] => ({
-  startKey: start,
-  endKey: end,
-});
 
 const BY_SPAN = {
   routingKey: ({ span }: { readonly span: Span }): Uint8Array => span.first,

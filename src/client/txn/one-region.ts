@@ -1,5 +1,5 @@
 /**
- * Runs an attempt without the protocol of `commit.ts`, for as long as it stays within one region.
+ * The one-region commit. An attempt runs without the protocol of `commit.ts` for as long as it stays within one region.
  *
  *   reads of one consistent state (one-region-reads.ts) ─► one write, which commits only if all of that is unchanged
  *
@@ -104,7 +104,7 @@ async function send(
     return undefined;
   }
   const { span } = reads;
-  assert(span !== undefined, 'a commit in one region has no keys');
+  assert(span !== undefined, 'a one-region commit has no keys');
   const afterRevision = core.router.cache.locate(span.first)?.revision ?? 0n;
   const request = { checks, optionalChecks, earlier: reads.earlier(ranges), turn: commit.takeTurnId() };
   const [reply, region] = await core

@@ -1,5 +1,5 @@
 /**
- * Holds PD's safe point back, so that old values are kept and no region is switched off. All snapshots of a client share one service
+ * Holds PD's safe point back, so that old values are retained and no region is switched off. All snapshots of a client share one service
  * safe point, at the oldest of them. The client's claim covers a snapshot at first, so a short one writes nothing to PD.
  */
 import { onAbort } from '../../base/abort.ts';
@@ -31,10 +31,7 @@ export async function safePointOf(
   timeoutMs: number,
   signal: AbortSignal | undefined,
 ): Promise<bigint> {
-  const reply = await pd.call(pdMethods.getGCSafePoint, () => ({ header: pd.header() }), {
-    timeoutMs,
-    ...(signal === undefined ? {} : { signal }),
-  });
+  const reply = await pd.call(pdMethods.getGCSafePoint, () => ({ header: pd.header() }), { timeoutMs, signal });
   return BigInt(reply.safePoint);
 }
 
@@ -59,7 +56,7 @@ function delayOf({ pd, env }: ClientCore, client: ClientHolds, timeoutMs: number
   return client.delay.ms;
 }
 
-/** What one snapshot or backup needs to be kept. */
+/** Retains the history that one snapshot or backup needs. */
 export class SafePointHold {
   /** The safe point stays at or below this timestamp. */
   readonly ts: bigint;
@@ -267,7 +264,7 @@ class Registration {
     const { header, minSafePoint } = await pd.call(pdMethods.updateServiceGCSafePoint, request, {
       timeoutMs,
       isKeepAlive,
-      ...(ttlSeconds > 0 && this.#sending && { signal: this.#sending.signal }),
+      signal: ttlSeconds > 0 ? this.#sending?.signal : undefined,
     });
     if (header?.error !== undefined && header.error.type !== 0) {
       throw new ServerRefusedError(`PD refused the safe point of a snapshot: ${header.error.message}`);

@@ -5,7 +5,7 @@ import { type HistoryAccess, nameOf } from '../../changestream/history.ts';
 import { extendedWaitMs } from '../../changestream/pace.ts';
 import { backoffMs } from '../core/backoff.ts';
 import type { CallKind } from '../core/call-kind.ts';
-import type { ReadMode } from '../core/call.ts';
+import type { ReadMode, CallLimits } from '../core/call.ts';
 import type { ClientCore } from '../core/client-core.ts';
 import { AbortError, BraidError, GapError, InvalidArgumentError, UnavailableError } from '../core/errors.ts';
 import { CAPTURE, CHECK_UNCHANGED, LIST_PARTS, READ_CHANGES } from './history-calls.ts';
@@ -18,16 +18,14 @@ const BACKOFF_CAP_MS = 2_000;
 /** @param read where pages come from; only leaders begin recordings, and give watermarks of quiet regions */
 export function historyAccess(core: ClientCore, timeoutMs: number, read: ReadMode = 'leader'): HistoryAccess {
   const { clock, rng } = core.env;
-  const run = <Args, Answer>(
-    kind: CallKind<Args, Answer>,
-    args: Args,
-    forMs: number,
-    signal: AbortSignal | undefined,
-    from: ReadMode = 'leader',
-  ): Promise<Answer> =>
-    core.run(kind, args, { dueMs: clock.monoMs() + forMs, timeoutMs: forMs, signal, read: from }, (answer) => answer);
+  const limits = (signal: AbortSignal | undefined, forMs = timeoutMs, startMs = clock.monoMs()): CallLimits => ({
+    dueMs: startMs + forMs,
+    timeoutMs: forMs,
+    signal,
+    read: 'leader',
+  });
   const regionEnd: HistoryAccess['regionEnd'] = async (key, signal) =>
-    (await core.locate(key, { dueMs: clock.monoMs() + timeoutMs, timeoutMs, signal, read: 'leader' })).region.range.end;
+    (await core.locate(key, limits(signal))).region.range.end;
   /** The timeout does not count the time in which the region answers the calls of other watches. */
   const runQueued = <Args, Answer>(
     kind: CallKind<Args, Answer>,
@@ -39,8 +37,7 @@ export function historyAccess(core: ClientCore, timeoutMs: number, read: ReadMod
       timeoutMs,
       dueMs: Infinity,
       signal,
-      run: (progressMs) =>
-        core.run(kind, args, { dueMs: progressMs + timeoutMs, timeoutMs, signal, read: 'leader' }, (answer) => answer),
+      run: (progressMs) => core.run(kind, args, limits(signal, timeoutMs, progressMs), (answer) => answer),
     });
   const capture: HistoryAccess['capture'] = (key, terms, signal) => runQueued(CAPTURE, { key, ...terms }, signal);
   // A watch asks for every page with the same range.
@@ -53,14 +50,8 @@ export function historyAccess(core: ClientCore, timeoutMs: number, read: ReadMod
     renew: async (key, terms, signal) => {
       const name = JSON.stringify([toLatin1(await regionEnd(key, signal)), { ...terms, range: undefined }]);
       return core.renewals.join(clock, name, key, async () => {
-        const limits = {
-          dueMs: clock.monoMs() + timeoutMs,
-          timeoutMs,
-          signal,
-          read: 'leader',
-          isKeepAlive: true,
-        } as const;
-        return (await core.run(CAPTURE, { key, ...terms }, limits, (answer) => answer)).part;
+        const keepAlive = { ...limits(signal), isKeepAlive: true };
+        return (await core.run(CAPTURE, { key, ...terms }, keepAlive, (answer) => answer)).part;
       });
     },
     checkUnchanged: ({ start: key, end }, afterTs, throughTs, signal) =>
@@ -86,7 +77,8 @@ export function historyAccess(core: ClientCore, timeoutMs: number, read: ReadMod
           onRetry,
         };
         const startedMs = clock.monoMs();
-        const reading = run(READ_CHANGES, args, waitMs + WAIT_MARGIN_MS, unwanted, from);
+        const pageLimits = { ...limits(unwanted, waitMs + WAIT_MARGIN_MS), read: from };
+        const reading = core.run(READ_CHANGES, args, pageLimits, (page) => page);
         reading.then(
           (page) =>
             page.type === 'changes' && page.closing === undefined

@@ -8,7 +8,7 @@ import { unaryCall } from '../../rpc/call.ts';
 import type { ReplyOf } from '../../rpc/method.ts';
 import { ChangeType, changesMethods } from '../../rpc/services/changes.ts';
 import { answered, type CallKind } from '../core/call-kind.ts';
-import { ownRpc, refusal } from '../core/wire.ts';
+import { ownRpc, refusal, wireRange, timestampOf } from '../core/wire.ts';
 import { byKey, type OneKey } from '../kv/call-routes.ts';
 import { readsOnStream } from './read-stream.ts';
 
@@ -42,13 +42,6 @@ const fromChange = (wire: WireChange): RawChange => ({
   commitTs: wire.commitTs === undefined ? undefined : BigInt(wire.commitTs),
 });
 
-const toWireRange = ({ start, end }: KeyRange): { startKey: Uint8Array; endKey: Uint8Array } => ({
-  startKey: start,
-  endKey: end,
-});
-
-const known = (ts: string): bigint | undefined => (ts === '0' ? undefined : BigInt(ts));
-
 /** Makes the region of the key record its changes. */
 export const CAPTURE: CallKind<OneKey & CaptureTerms, ReplyOfType<'captured'>> = {
   ...byKey('data-capture'),
@@ -61,7 +54,7 @@ export const CAPTURE: CallKind<OneKey & CaptureTerms, ReplyOfType<'captured'>> =
       keepPrevious: keepsPrevious,
       retentionMs,
       forMs,
-      range: range && toWireRange(range),
+      range: range && wireRange(range),
     };
     const reply = await unaryCall(channel, changesMethods.capture, request, { timeoutMs });
     const { part = { startKey: EMPTY_BYTES, endKey: EMPTY_BYTES, openTs: '0', regionId: 0 } } = reply;
@@ -101,7 +94,7 @@ export const READ_CHANGES: CallKind<ChangesArgs, ReplyOfType<'changes' | 'forgot
       openTs: String(openTs),
       afterTs: String(after.ts),
       afterNumber: after.number,
-      range: toWireRange(range),
+      range: wireRange(range),
       waitMs,
       pageBytes,
     };
@@ -122,8 +115,8 @@ function changesOf(reply: ReplyOf<typeof changesMethods.read>): ReplyOfType<'cha
           children: closing.children.map(fromPart),
           parents: closing.parents.map(fromPart),
         },
-        throughTs: known(reply.throughTs),
-        watermarkTs: known(reply.watermarkTs),
+        throughTs: timestampOf(reply.throughTs),
+        watermarkTs: timestampOf(reply.watermarkTs),
         next: next && { ts: BigInt(next.ts), number: next.number },
       };
 }
@@ -141,7 +134,7 @@ export const LIST_PARTS: CallKind<
     const reply = await unaryCall(
       channel,
       changesMethods.listParts,
-      { context, range: toWireRange(range), lineageOf },
+      { context, range: wireRange(range), lineageOf },
       { timeoutMs },
     );
     const parts = reply.parts.flatMap(({ part, parents, endTs, forgottenTs, bytes }) =>
@@ -150,8 +143,8 @@ export const LIST_PARTS: CallKind<
         : {
             ...fromPart(part),
             parents: parents.map(fromPart),
-            endTs: known(endTs),
-            forgottenTs: known(forgottenTs),
+            endTs: timestampOf(endTs),
+            forgottenTs: timestampOf(forgottenTs),
             bytes,
           },
     );

@@ -24,10 +24,7 @@ export class PageSizes {
     this.forget(part);
     const fastestMs = Math.min(before.fastestMs, tookMs);
     const wanted = Math.min(before.bytes * (isFull ? 2 : DECAY), fastestMs * BYTES_PER_MS, CHANGE_PAGE_BYTES_MAX);
-    let free = TOTAL_BYTES_MAX;
-    for (const other of this.#enlarged.values()) {
-      free -= other.bytes;
-    }
+    const free = this.#enlarged.values().reduce((left, other) => left - other.bytes, TOTAL_BYTES_MAX);
     const bytes = Math.floor(Math.min(wanted, free));
     if (bytes > CHANGE_PAGE_BYTES && tookMs < SLOW_MS) {
       this.#enlarged.set(part, { bytes, fastestMs });

@@ -52,8 +52,7 @@ export class Connections {
   }
 
   async use<T>(broker: BrokerAddress, signal: AbortSignal, request: Request<T>): Promise<T> {
-    const idle = this.#idle.get(brokerText(broker)) ?? [];
-    this.#idle.set(brokerText(broker), idle);
+    const idle = this.#idle.getOrInsert(brokerText(broker), []);
     while (idle.at(-1)?.isConnected() === false) {
       discard(idle.pop() as Connection);
     }

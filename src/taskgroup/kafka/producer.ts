@@ -2,6 +2,7 @@
 import type { MessageRecord, NumericMap, produceV9 } from '@platformatic/kafka';
 import { AppError } from '../../base/app-error.ts';
 import { portionsOf } from '../../base/portions.ts';
+import { sumOf } from '../../base/sum.ts';
 import { KIB, MIB } from '../../base/units.ts';
 import type { BrokerAddress } from './address.ts';
 import { type KafkaCluster, REQUEST_MS, type TopicSpec } from './cluster.ts';
@@ -93,16 +94,7 @@ export class Producer {
     this.#identity = undefined;
     let offset: number;
     try {
-      offset = await this.#cluster.patiently(
-        () =>
-          this.#attempt(
-            identity,
-            records.filter((record) => !stored.has(record)),
-            signal,
-            stored,
-          ),
-        { signal },
-      );
+      offset = await this.#cluster.patiently(() => this.#attempt(identity, records, signal, stored), { signal });
     } catch (error) {
       const reason = reasonOf(error);
       throw error instanceof AppError && FORGOTTEN.includes(reason ?? '')
@@ -131,19 +123,19 @@ export class Producer {
 
   async #attempt(
     identity: Identity,
-    records: readonly OutgoingRecord[],
+    portion: readonly OutgoingRecord[],
     signal: AbortSignal | undefined,
     stored: Set<OutgoingRecord>,
   ): Promise<number> {
     const { name } = this.#topic;
+    const records = portion.filter((record) => !stored.has(record));
     const { leaders } = await this.#cluster.topic(this.#topic, { signal });
     // A topic that was created anew may have fewer partitions; any broker says so.
     const leaderOf = ({ partition }: OutgoingRecord): BrokerAddress =>
       (leaders[partition] ?? leaders[0]) as BrokerAddress;
-    const limitMs =
-      REQUEST_MS + Math.floor(records.reduce((sum, record) => sum + sizeOf(record), 0) / MIB) * MS_PER_MIB;
-    const requests = [...new Set(records.map(leaderOf))].map((leader) => {
-      const messages = records.filter((record) => leaderOf(record) === leader).map((record) => messageOf(name, record));
+    const limitMs = REQUEST_MS + Math.floor(sumOf(records, sizeOf) / MIB) * MS_PER_MIB;
+    const requests = [...Map.groupBy(records, leaderOf)].map(([leader, own]) => {
+      const messages = own.map((record) => messageOf(name, record));
       return this.#cluster.ask(
         leader,
         `topic ${name}`,

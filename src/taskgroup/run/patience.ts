@@ -76,11 +76,3 @@ export function settlesWithin(clock: Clock, limitMs: number, work: Promise<unkno
     work.then(over, over);
   });
 }
-
-/** A promise that is resolved from outside. */
-export class Latch<T = void> {
-  open: (value: T) => void = () => {};
-  readonly opened: Promise<T> = new Promise((resolve) => {
-    this.open = resolve;
-  });
-}

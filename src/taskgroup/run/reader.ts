@@ -255,7 +255,7 @@ export class PartitionReader {
     return next;
   }
 
-  /** A page that leads to the oldest history that is kept of these keys, if that skips no change or the settings allow it. */
+  /** A page that leads to the oldest retained history of these keys, if that skips no change or the settings allow it. */
   async #bridge(partition: Partition): Promise<PartitionPage> {
     const { env, source, stream, settings } = this.#context;
     const { token, openTs } = partition;
@@ -263,17 +263,17 @@ export class PartitionReader {
       return failWithoutStream(this.#context);
     }
     const roots = await this.#ask(() => source.roots(stream, { type: 'earliest' }));
-    const kept =
+    const retained =
       roots === 'gap'
         ? []
         : roots.filter((root) => root.partition.openTs >= openTs && rangesOverlap(root.partition, partition));
-    const rest = kept.find((root) => root.partition.token === token);
+    const rest = retained.find((root) => root.partition.token === token);
     const after = positionOf(this.#progress);
-    const isAhead = rest === undefined ? kept.length > 0 : isLater(rest.after, after);
+    const isAhead = rest === undefined ? retained.length > 0 : isLater(rest.after, after);
     if (!isAhead) {
       return { type: 'gap' };
     }
-    if ((await this.#ask(async () => source.skipsNothing?.(stream, partition, after, kept))) !== true) {
+    if ((await this.#ask(async () => source.skipsNothing?.(stream, partition, after, retained))) !== true) {
       if (settings.onExpired === 'fail') {
         return { type: 'gap' };
       }
@@ -284,7 +284,7 @@ export class PartitionReader {
       }
     }
     const children =
-      rest === undefined ? kept.map((root) => ({ ...root, parents: [...root.parents, token] })) : undefined;
+      rest === undefined ? retained.map((root) => ({ ...root, parents: [...root.parents, token] })) : undefined;
     return { type: 'changes', changes: [], after: rest?.after ?? after, children };
   }
 

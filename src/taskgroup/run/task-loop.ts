@@ -13,7 +13,7 @@ import type { Sink } from '../sink.ts';
 import type { TaskOptions } from '../task-options.ts';
 import { Lease } from './lease.ts';
 import { Ledger } from './ledger.ts';
-import { isRefusal, Latch, persist, STOPPED, settlesWithin } from './patience.ts';
+import { isRefusal, persist, STOPPED, settlesWithin } from './patience.ts';
 import { PartitionReader, type ReaderContext } from './reader.ts';
 import { SinkTime } from './sink-time.ts';
 import { SyncLink } from './sync-link.ts';
@@ -48,7 +48,7 @@ type Ending = { readonly type: 'stopped' | 'fenced' } | { readonly type: 'failed
 export class TaskLoop {
   readonly #task: Task;
   readonly #options: LoopOptions;
-  readonly #ending = new Latch<Ending>();
+  readonly #ending = Promise.withResolvers<Ending>();
   readonly #over = new AbortController();
   readonly #context: ReaderContext;
   readonly #syncReader: SyncReader;
@@ -84,7 +84,7 @@ export class TaskLoop {
       this.#syncReader,
       settings.syncFullStateMaxBytes,
       { env, signal, what: 'reach the sync topic', isFinal },
-      (error) => (isRefusal(error) ? this.#ending.open({ type: 'failed', error }) : this.#post({ type: 'expired' })),
+      (error) => (isRefusal(error) ? this.#ending.resolve({ type: 'failed', error }) : this.#post({ type: 'expired' })),
     );
   }
 
@@ -98,7 +98,7 @@ export class TaskLoop {
     if (this.#task.settings.load === 'bytes') {
       this.#watch(this.#every(WEIGH_MS, () => this.#weigh()));
     }
-    const ending = await this.#ending.opened;
+    const ending = await this.#ending.promise;
     if (ending.type !== 'fenced') {
       await this.#handOver();
     }
@@ -111,7 +111,7 @@ export class TaskLoop {
   }
 
   stop(): void {
-    this.#ending.open({ type: 'stopped' });
+    this.#ending.resolve({ type: 'stopped' });
   }
 
   async #sync(): Promise<void> {
@@ -191,10 +191,10 @@ export class TaskLoop {
       }
       afterStep();
     } catch (error) {
-      this.#ending.open({ type: 'failed', error });
+      this.#ending.resolve({ type: 'failed', error });
     }
     if (this.#task.phase === 'FENCED') {
-      this.#ending.open({ type: 'fenced' });
+      this.#ending.resolve({ type: 'fenced' });
     }
   }
 
@@ -248,7 +248,7 @@ export class TaskLoop {
     if (event.type === 'alive') {
       this.#context.lease.renew(event.sentMs);
     } else if (event.type === 'failed') {
-      this.#ending.open(event);
+      this.#ending.resolve(event);
     } else if (event.type === 'joined' && event.generation <= pastGeneration) {
       // Every epoch of this group would be ignored as an old one.
       const error = new AppError(
@@ -256,7 +256,7 @@ export class TaskLoop {
         `${syncTopic(this.#options.group)} has the epochs of another group`,
         { hint: 'choose another name for the group, or delete the topic if it is unused' },
       );
-      this.#ending.open({ type: 'failed', error });
+      this.#ending.resolve({ type: 'failed', error });
     } else {
       this.#post(event);
     }
@@ -302,6 +302,6 @@ export class TaskLoop {
 
   /** The first failure ends the task; what is aborted behind its end goes unheard. */
   #watch(work: Promise<unknown>): void {
-    work.catch((error: unknown) => this.#ending.open({ type: 'failed', error }));
+    work.catch((error: unknown) => this.#ending.resolve({ type: 'failed', error }));
   }
 }

@@ -13,7 +13,6 @@ import { RAW_CHANGE } from '../../../src/client/watch/decode-change.ts';
 import { sleep } from '../../../src/env/clock.ts';
 import { SILENT_LOGGER } from '../../../src/env/log.ts';
 import { createRng } from '../../../src/env/rng.ts';
-import { Latch } from '../../../src/taskgroup/run/patience.ts';
 import type { SinkChange } from '../../../src/taskgroup/sink.ts';
 import { ManualClock } from '../../support/manual-clock.ts';
 
@@ -29,12 +28,12 @@ function subscribe(
   options: HandlerOptions<number, never> = {},
 ) {
   const events: (number | 'closed')[] = [];
-  const closed = new Latch();
+  const closed = Promise.withResolvers<void>();
   const feed: Feed<number, never> = {
     ready: Promise.resolve(),
     close: () => {
       events.push('closed');
-      return Promise.resolve(closed.open());
+      return Promise.resolve(closed.resolve());
     },
     async *[Symbol.asyncIterator]() {
       for (const [sequence, key] of keys.entries()) {
@@ -56,7 +55,7 @@ function subscribe(
           ? { ...at, type: 'deleteRange', key: undefined, end: undefined, range: FULL_RANGE }
           : { ...at, type: 'delete', key, previous: undefined, cause: 'client' };
       }
-      await closed.opened;
+      await closed.promise;
     },
   };
   const core = {
